@@ -105,7 +105,7 @@ func (s *Service) priorityOf(o *Consume) (int32, error) {
 		return 0, wire.Errorf(wire.PreconditionFailed, "invalid arg 'x-priority' for a consumer of queue '%s': a whole number of 32 bits is expected", o.Queue)
 	}
 	if n != 0 {
-		return int32(n), refusal(s.node.Image().NeedsPrioritiesLevel("consumers with x-priority"))
+		return int32(n), refusal(s.node.Image().NeedsLevel(meta.PrioritiesLevel, "consumers with x-priority"))
 	}
 	return 0, nil
 }

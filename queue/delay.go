@@ -30,7 +30,7 @@ func (s *Service) delayed(vhost string, m *message.Message, to []router.Target) 
 	if at == 0 {
 		return m, nil
 	}
-	if err := img.NeedsPrioritiesLevel("delayed messages"); err != nil {
+	if err := img.NeedsLevel(meta.PrioritiesLevel, "delayed messages"); err != nil {
 		return nil, refusal(err)
 	}
 	for _, t := range to {
@@ -56,7 +56,7 @@ func (s *Service) CancelDelayed(ctx context.Context, vhost, queue string, partit
 	if t == nil {
 		return 0, noQueue(vhost, queue)
 	}
-	if err := img.NeedsPrioritiesLevel("delayed messages"); err != nil {
+	if err := img.NeedsLevel(meta.PrioritiesLevel, "delayed messages"); err != nil {
 		return 0, refusal(err)
 	}
 	if !t.HasLedger() || partition < 0 || int(partition) >= len(t.Partitions) {

@@ -107,7 +107,7 @@ func (s *Service) filterOf(arguments wire.Table) ([]byte, error) {
 
 // checkFilterLevel refuses filters while some broker may not know them: it would let everything through.
 func (s *Service) checkFilterLevel() error {
-	return refusal(s.node.Image().NeedsPrioritiesLevel("Filters"))
+	return refusal(s.node.Image().NeedsLevel(meta.PrioritiesLevel, "Filters"))
 }
 
 // streamEnd asks the leader of a partition where the next message goes.

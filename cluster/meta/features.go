@@ -22,11 +22,12 @@ const (
 	// default replication factor, and RaiseFactor. 2: the epoch in ReplicasRemoved and ReplicasAdded. 3: DropChoice.
 	// 4: topics with an empty cleanup.policy, or a retention.bytes below -1. 5: queues, exchanges, bindings, policies and vhosts.
 	// 6: users and ACLs. 7: queues with priorities, delayed messages, order by key, and priorities of consumers.
+	// 8: share groups, half messages, retries by a table, filters of queues, and delayed messages for plain topics.
 	FeatureBalsa = "balsa.version"
 )
 
 // BalsaLevel is the balsa.version of this version of Balsa.
-const BalsaLevel = 7
+const BalsaLevel = 8
 
 // MetadataLevel is the metadata.version of this version of Balsa, by Kafka's count (29 is 4.2-IV1): features, client
 // quotas and group configurations in the image.

@@ -18,12 +18,16 @@ const QueuesLevel = 5
 // PrioritiesLevel is the balsa.version at which the ledgers of queues may have priorities, delayed messages, keys, and priorities of consumers.
 const PrioritiesLevel = 7
 
-// NeedsPrioritiesLevel refuses what a ledger of an older broker would not understand. what is the subject of the sentence, in the plural.
-func (i *Image) NeedsPrioritiesLevel(what string) error {
-	if i.Feature(FeatureBalsa) >= PrioritiesLevel {
+// ShareLevel is the balsa.version at which a cluster may have share groups, half messages, retries by a table, filters of queues, and delayed
+// messages for plain topics.
+const ShareLevel = 8
+
+// NeedsLevel refuses a feature while balsa.version is below level. what names the feature, in the plural.
+func (i *Image) NeedsLevel(level int16, what string) error {
+	if i.Feature(FeatureBalsa) >= level {
 		return nil
 	}
-	return refuse(kerr.UnsupportedVersion, "%s need balsa.version %d: `balsa feature upgrade` raises it when every broker has this version.", what, PrioritiesLevel)
+	return refuse(kerr.UnsupportedVersion, "%s need balsa.version %d: `balsa feature upgrade` raises it when every broker has this version.", what, level)
 }
 
 // Settings of topics that AMQP clients declared. A topic gets one of them when it is created, or never, and none changes.
