@@ -134,6 +134,14 @@ func (l *Ledger) apply(c *Command, follows bool) {
 		} else if ok {
 			l.offer(r, 0)
 		}
+	case Defer:
+		if r, ok := l.delayed.remove(c.Until, c.First); ok {
+			l.offer(r, c.Due)
+		}
+	case GiveUp:
+		if r, ok := l.delayed.remove(c.Until, c.First); ok {
+			l.die(r, ReasonUnanswered)
+		}
 	}
 }
 

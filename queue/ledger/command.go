@@ -20,6 +20,8 @@ const (
 	Set                    // changes a setting
 	Admit                  // by the leader: what to do with the records from Next on. Only for a ledger with the setting Screened
 	Hasten                 // by the leader: ends the delay of a record, or removes it
+	Defer                  // by the leader: gives a delayed record another time. It needs balsa.version 8
+	GiveUp                 // by the leader: a delayed record dies, with ReasonUnanswered. It needs balsa.version 8
 )
 
 // Outcome is how a delivery ended. The first four are those of package queue.
@@ -43,6 +45,7 @@ const (
 	ReasonMaxLength                   //
 	ReasonDeliveryLimit               //
 	ReasonForward                     // it is not dead: the Worker passes it on (setting Forward)
+	ReasonUnanswered                  // the leader has given up waiting for a decision about it
 )
 
 // Setting names what a Set command changes.
@@ -64,6 +67,7 @@ const (
 	Screened                           // 1: no record is assigned before an Admit says how. These settings and commands need balsa.version 7
 	ByKey                              // 1: of the records with the same key only the oldest can be ready, held or delayed. The others wait behind it
 	Forward                            // 1: records that are ready go to the Worker, not to consumers
+	RetryGrowth                        // how the delay grows with each failure: see GrowLinear. This setting needs balsa.version 8
 
 	Settings // above all of them
 )
@@ -72,6 +76,13 @@ const (
 const (
 	RetryReturned = 1
 	RetryFailed   = 2
+)
+
+// Values of the setting RetryGrowth.
+const (
+	GrowLinear   = 0 // RetryDelay times the failures
+	GrowDoubling = 1 // RetryDelay after the first failure, and twice as long after each further one
+	GrowRocketMQ = 2 // RocketMQ's table, from 10 s to 2 h. RetryDelay does not count
 )
 
 // Values of the setting Closed. The last two can be added up. A ledger that does not meet the condition stays open.
@@ -115,16 +126,16 @@ type Command struct {
 	Priority  int32  // Attach: while a consumer with a higher one wants records, others get none. Other values than 0 need balsa.version 7
 
 	Outcome Outcome // Settle, Detach
-	Due     int64   // Settle with Returned or Failed: not delivered before this time, in ms since 1970. 0: as the settings say
+	Due     int64   // Settle with Returned or Failed: not delivered before this time, in ms since 1970. 0: as the settings say. Defer: the new time
 	Reason  Reason  // Remove
 	Ranges  []Range // Settle: delivery numbers. Remove: offsets. At most MaxRanges
 
 	Setting Setting // Set
 	Value   int64   // Set
 
-	First    int64       // Admit: the offset of the first record, which must be Next. Hasten: the record
+	First    int64       // Admit: the offset of the first record, which must be Next. Hasten, Defer, GiveUp: the record
 	Admitted []Admission // Admit: at most MaxRanges
-	Until    int64       // Hasten: the time until which the record is delayed. Another one: the command has no effect
+	Until    int64       // Hasten, Defer, GiveUp: the time until which the record is delayed. With another one the command has no effect
 	Discard  bool        // Hasten: the record is settled, otherwise it is ready
 }
 
@@ -161,6 +172,8 @@ var ErrCorrupt = errors.New("ledger: not understood")
 //	set:      6, setting (1 byte), value ±
 //	admit:    7, first, how many; for each: 16 * n + (1 discard, 2 priority, 4 due, 8 key), then those that it names: 1 byte, ± time, 8 bytes
 //	hasten:   8 + (1 if it is discarded), offset, until ±
+//	defer:    10, offset, until ±, due
+//	give up:  11, offset, until ±
 //	settle:   16 + outcome, consumer, ranges
 //	settle:   32 + outcome, consumer, due ±, ranges
 //	settle:   48 + outcome, consumer, n - 1. The n numbers behind the last one that the session has settled for this consumer
@@ -175,6 +188,8 @@ const (
 	itemAdmit   = 7
 	itemHasten  = 8
 	itemDiscard = 9
+	itemDefer   = 10
+	itemGiveUp  = 11
 	itemSettle  = 16
 	itemDelayed = 32
 	itemNext    = 48
@@ -319,6 +334,12 @@ func (e *encoder) append(b []byte, c *Command) []byte {
 	case Hasten:
 		b = binary.AppendUvarint(append(b, itemHasten+flag(c.Discard, 1)), uint64(c.First))
 		return binary.AppendVarint(b, c.Until)
+	case Defer:
+		b = binary.AppendUvarint(append(b, itemDefer), uint64(c.First))
+		return binary.AppendUvarint(binary.AppendVarint(b, c.Until), uint64(c.Due))
+	case GiveUp:
+		b = binary.AppendUvarint(append(b, itemGiveUp), uint64(c.First))
+		return binary.AppendVarint(b, c.Until)
 	}
 	panic(fmt.Sprintf("ledger: a command of kind %d", c.Kind))
 }
@@ -433,6 +454,11 @@ func (d *decoder) command(item byte) bool {
 		d.readAdmissions()
 	case itemHasten, itemDiscard:
 		c.Kind, c.Discard, c.First, c.Until = Hasten, item == itemDiscard, d.offset(), r.Varint()
+	case itemDefer:
+		c.Kind, c.First = Defer, d.offset()
+		c.Until, c.Due = r.Varint(), d.offset()
+	case itemGiveUp:
+		c.Kind, c.First, c.Until = GiveUp, d.offset(), r.Varint()
 	default:
 		c.Kind = Settle
 		switch {

@@ -27,6 +27,8 @@ func every() []Command {
 		{Kind: Admit, First: 100, Admitted: []Admission{{N: 3, Discard: true}, {N: 1, Priority: 255, Due: 1_700_000_000_000, Key: 1<<64 - 1}, {N: 1<<32 - 1}}},
 		{Kind: Hasten, First: 100, Until: 1_700_000_000_000},
 		{Kind: Hasten, First: 101, Until: 5, Discard: true},
+		{Kind: Defer, First: 102, Until: 1 << 61, Due: 1<<61 + 1},
+		{Kind: GiveUp, First: 103, Until: 1 << 61},
 		{Kind: Open, Session: Session{Broker: -5, Number: 1}, Seq: 1},
 	}
 }

@@ -28,13 +28,13 @@
 //
 // # Delays
 //
-// A record that is returned may have to wait: until the time that its Settle names, or as the settings RetryOf, RetryDelay and
-// RetryDelayLimit say. It becomes ready with the first frame that has its time. NextDue tells when the leader has to log one.
+// A record that is returned may have to wait: until the time that its Settle names, or as the settings RetryOf, RetryDelay,
+// RetryDelayLimit and RetryGrowth say. It becomes ready with the first frame that has its time. NextDue tells when the leader has to log one.
 //
 // # Priorities, delayed messages, order by key, filters
 //
 // These need the content of records, which only the leader reads. With the setting Screened nothing is assigned from Next on before the leader has
 // read it and logged an Admit: it gives each record a priority, a time and a key, or discards it. With ByKey the records of one key come one at a time,
 // in order, also while the first one is delayed after a failure. With Forward records go to the Worker when their time has come, which passes them on.
-// Hasten ends the delay of one record, or cancels it.
+// Hasten ends the delay of one record, or cancels it. Defer gives it another time, and GiveUp makes it dead: half messages wait as delayed records.
 package ledger

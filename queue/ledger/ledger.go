@@ -74,8 +74,8 @@ type Ledger struct {
 	traffic struct{ delivered, done uint64 }
 }
 
-// retry says how returned records are delayed: the settings RetryOf, RetryDelay and RetryDelayLimit.
-type retry struct{ of, delay, limit int64 }
+// retry says how returned records are delayed: the settings RetryOf, RetryDelay, RetryDelayLimit and RetryGrowth.
+type retry struct{ of, delay, limit, growth int64 }
 
 // New returns the ledger of a log without records.
 func New() *Ledger {
@@ -141,6 +141,12 @@ func (l *Ledger) Unread() int64 {
 // EachDelayed calls f for the records whose time has not come, by their times, until it returns false.
 func (l *Ledger) EachDelayed(f func(offset, due int64) bool) {
 	l.delayed.each(func(r *returned) bool { return f(r.offset, r.due) })
+}
+
+// DelayedUntil says whether the record at an offset is delayed until this time.
+func (l *Ledger) DelayedUntil(offset, due int64) bool {
+	_, _, ok := l.delayed.locate(due, offset)
+	return ok
 }
 
 // NextDue returns when the next delayed record becomes ready. It does so with the first frame that has this time.

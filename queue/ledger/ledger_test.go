@@ -166,6 +166,12 @@ func someCommand(r *rand.Rand, n *naive, before []Command) Command {
 			c.First = delayed[r.IntN(len(delayed))]
 			c.Until = n.records[c.First].due
 		}
+		switch r.IntN(4) {
+		case 0:
+			c.Kind, c.Discard, c.Due = Defer, false, max(0, n.time+r.Int64N(20)-5)
+		case 1:
+			c.Kind, c.Discard = GiveUp, false
+		}
 	default:
 		settings := int(Screened)
 		if n.more {
@@ -187,6 +193,8 @@ func someCommand(r *rand.Rand, n *naive, before []Command) Command {
 			c.Value = r.Int64N(10) - 1
 		case RetryOf, RetryDelay, RetryDelayLimit:
 			c.Value = r.Int64N(4)
+		case RetryGrowth:
+			c.Value = r.Int64N(3)
 		default:
 			c.Value = r.Int64N(2)
 		}

@@ -17,6 +17,7 @@ type naive struct {
 	heldLimit, backLimit  int
 	maxLength             int64
 	retry                 [3]int64 // of, delay, limit
+	growth                int64
 	screened, byKey       bool
 	forward               bool
 	chosen                *naiveConsumer         // the active one
@@ -171,6 +172,18 @@ func (n *naive) finish(offset int64, outcome Outcome, due int64) {
 	}
 	if due == 0 && (outcome == Returned && n.retry[0]%2 == 1 || outcome == Failed && n.retry[0] >= 2) {
 		delay := n.retry[1] * int64(max(1, r.failures))
+		switch n.growth {
+		case GrowDoubling:
+			delay = n.retry[1]
+			for range r.failures - 1 {
+				delay = min(2*delay, 1<<40)
+			}
+		case GrowRocketMQ:
+			minutes := []int64{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 20, 30, 60, 120}
+			if delay = 10_000 + 20_000*int64(max(r.failures-1, 0)); r.failures > 2 {
+				delay = 60_000 * minutes[min(r.failures-3, len(minutes)-1)]
+			}
+		}
 		if n.retry[2] > 0 && delay > n.retry[2] {
 			delay = n.retry[2]
 		}
@@ -412,12 +425,16 @@ func (n *naive) command(c *Command, s *naiveSession) {
 		if n.screened && c.First == n.next {
 			n.admit(c.Admitted)
 		}
-	case Hasten:
+	case Hasten, Defer, GiveUp:
 		if r := n.records[c.First]; r != nil && r.holder == nil && !r.behind && r.due != 0 && r.due == c.Until {
-			if c.Discard {
+			switch {
+			case c.Kind == GiveUp:
+				r.due = 0
+				n.die(c.First, ReasonUnanswered)
+			case c.Discard:
 				n.leave(c.First)
-			} else {
-				n.offer(c.First, 0)
+			default:
+				n.offer(c.First, c.Due)
 			}
 		}
 	}
@@ -528,6 +545,8 @@ func (n *naive) set(s Setting, v int64) {
 		n.byKey = v != 0
 	case Forward:
 		n.forward = v != 0
+	case RetryGrowth:
+		n.growth = v
 	}
 }
 

@@ -92,6 +92,28 @@ func TestRetrySettings(t *testing.T) {
 }
 
 // basic.get takes the oldest message, or nothing. Then its consumer is gone.
+// The delay of a retry grows with each failure.
+func TestRetryGrowth(t *testing.T) {
+	const s, m, h = 1000, 60_000, 3_600_000
+	for _, c := range []struct {
+		retry retry
+		want  []int64
+	}{
+		{retry{RetryFailed, 100, 250, GrowLinear}, []int64{100, 200, 250}},
+		{retry{RetryFailed, 100, 1000, GrowDoubling}, []int64{100, 200, 400, 800, 1000, 1000}},
+		{retry{RetryFailed, 0, 0, GrowRocketMQ}, []int64{10 * s, 30 * s, m, 2 * m, 3 * m, 4 * m, 5 * m, 6 * m, 7 * m, 8 * m, 9 * m, 10 * m, 20 * m, 30 * m, h, 2 * h, 2 * h}},
+	} {
+		for i, want := range c.want {
+			if got := c.retry.due(0, Failed, uint16(i+1)); got != want {
+				t.Errorf("%+v: %d ms after failure %d, want %d", c.retry, got, i+1, want)
+			}
+		}
+	}
+	if got := (&retry{RetryFailed, maxDelay, 0, GrowDoubling}).due(0, Failed, 60_000); got != maxDelay {
+		t.Errorf("the longest delay is %d", got)
+	}
+}
+
 func TestGet(t *testing.T) {
 	l, s, seq := consumers(t, 0, 0)
 	get := func(id uint64) string {

@@ -163,11 +163,17 @@ func (l *returnedList) cutPriority(due, first, last int64, f func(record)) {
 	l.chunks = slices.Delete(l.chunks, begin+len(kept), end)
 }
 
+// locate returns the place of one record.
+func (l *returnedList) locate(due, offset int64) (chunk, i int, ok bool) {
+	l.sort()
+	chunk, i = l.find(due, offset)
+	return chunk, i, chunk < len(l.chunks) && l.chunks[chunk][i].due == due && l.chunks[chunk][i].offset == offset
+}
+
 // remove takes out one record.
 func (l *returnedList) remove(due, offset int64) (r record, ok bool) {
-	l.sort()
-	k, i := l.find(due, offset)
-	if k == len(l.chunks) || l.chunks[k][i].due != due || l.chunks[k][i].offset != offset {
+	k, i, ok := l.locate(due, offset)
+	if !ok {
 		return r, false
 	}
 	r = l.chunks[k][i].record

@@ -41,18 +41,33 @@ func (l *Ledger) set(s Setting, value int64) {
 		l.byKey = value != 0
 	case Forward:
 		l.forward = value != 0
+	case RetryGrowth:
+		l.retry.growth = min(max(value, GrowLinear), GrowRocketMQ)
 	}
 }
 
 // maxDelay is longer than anybody waits for a retry, and has room for a multiplication.
 const maxDelay = 1 << 40 // ms, 34 years
 
+// rocketMQRetries are the seconds for which RocketMQ delays a message after its first failure, its second, and so on.
+var rocketMQRetries = [...]int64{10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1200, 1800, 3600, 7200}
+
 // due returns when a record that comes back now may be delivered again; 0 is at once.
 func (r *retry) due(now int64, outcome Outcome, failures uint16) int64 {
 	if r.of&RetryReturned == 0 && outcome == Returned || r.of&RetryFailed == 0 && outcome == Failed {
 		return 0
 	}
-	delay := r.delay * int64(max(failures, 1))
+	n := int(max(failures, 1))
+	delay := r.delay * int64(n)
+	switch r.growth {
+	case GrowDoubling:
+		delay = maxDelay
+		if shift := min(n-1, 40); r.delay <= maxDelay>>shift {
+			delay = r.delay << shift
+		}
+	case GrowRocketMQ:
+		delay = 1000 * rocketMQRetries[min(n, len(rocketMQRetries))-1]
+	}
 	if r.limit > 0 {
 		delay = min(delay, r.limit)
 	}
@@ -91,6 +106,8 @@ func (l *Ledger) Setting(s Setting) int64 {
 		return number(l.byKey)
 	case Forward:
 		return number(l.forward)
+	case RetryGrowth:
+		return l.retry.growth
 	}
 	return 0
 }

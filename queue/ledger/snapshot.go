@@ -24,7 +24,7 @@ import (
 //
 // A ledger that has never used what needs balsa.version 7 gives version 1. Version 2 also has
 //
-//	behind the flags: more flags (1 byte: 1 screened, 2 by key, 4 forward)
+//	behind the flags: more flags (1 byte: 1 screened, 2 by key, 4 forward; from balsa.version 8 on also 8 * the growth of retries)
 //	behind each consumer's exclusive: its priority ±
 //	behind each record's first number: its priority (1 byte)
 //	for ready records: the offset itself instead of the difference
@@ -42,6 +42,7 @@ const (
 	stateScreened = 1
 	stateByKey    = 2
 	stateForward  = 4
+	stateGrowth   = 8
 )
 
 // Snapshot encodes the state.
@@ -54,7 +55,7 @@ func (l *Ledger) Snapshot() []byte {
 	w.numbers(uint64(l.retry.of), uint64(l.retry.delay), uint64(l.retry.limit))
 	w.b = append(w.b, flag(l.deadLetters, stateDeadLetters)|flag(l.single, stateSingle)|flag(l.closed, stateClosed)|flag(l.used, stateUsed))
 	if w.more {
-		w.b = append(w.b, flag(l.screened, stateScreened)|flag(l.byKey, stateByKey)|flag(l.forward, stateForward))
+		w.b = append(w.b, flag(l.screened, stateScreened)|flag(l.byKey, stateByKey)|flag(l.forward, stateForward)|byte(l.retry.growth)*stateGrowth)
 	}
 	w.numbers(l.worker.last)
 	w.deliveries(&l.worker.held)
@@ -244,12 +245,13 @@ func (r *reader) all() {
 	r.must(l.heldLimit > 0 && l.returnedLimit > 0)
 	l.maxLength = r.Varint()
 	r.must(l.maxLength >= -1)
-	l.retry = retry{int64(r.number(RetryReturned | RetryFailed)), int64(r.number(maxDelay)), int64(r.number(maxDelay))}
+	l.retry = retry{of: int64(r.number(RetryReturned | RetryFailed)), delay: int64(r.number(maxDelay)), limit: int64(r.number(maxDelay))}
 	flags := r.flags(15)
 	l.deadLetters, l.single = flags&stateDeadLetters != 0, flags&stateSingle != 0
 	l.closed, l.used = flags&stateClosed != 0, flags&stateUsed != 0
 	if r.more {
-		more := r.flags(7)
+		more := r.flags(GrowRocketMQ*stateGrowth + 7)
+		l.retry.growth = int64(more / stateGrowth)
 		l.more, l.screened, l.byKey, l.forward = true, more&stateScreened != 0, more&stateByKey != 0, more&stateForward != 0
 	}
 	l.worker.last = r.number(most)
@@ -409,7 +411,7 @@ func (r *reader) record(offset int64) record {
 		r.must(x.failures > 0)
 	}
 	if n&2 != 0 {
-		reason := r.number(uint64(ReasonForward))
+		reason := r.number(uint64(ReasonUnanswered))
 		r.must(reason > 0)
 		x.mark |= mark(reason)
 	}
