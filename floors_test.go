@@ -29,6 +29,8 @@ var floors = [][]string{
 	{"queue"},
 	{"coordinator", "auth"},
 	{"broker", "amqp", "admin"},
+	{"operations"}, // a client of the front doors
+	{"console"},
 	{"server"},
 	{"cli"},
 	{""}, // main

@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func aclCommand() *cli.Command {
@@ -81,8 +82,8 @@ func resources(c *cli.Context) (out []meta.ACLResource, err error) {
 	return out, nil
 }
 
-// operations reads arguments such as read or describe,alter-configs.
-func operations(args []string) (out []kmsg.ACLOperation, err error) {
+// aclOperations reads arguments such as read or describe,alter-configs.
+func aclOperations(args []string) (out []kmsg.ACLOperation, err error) {
 	for _, arg := range args {
 		for word := range strings.SplitSeq(arg, ",") {
 			op, err := kmsg.ParseACLOperation(word)
@@ -164,7 +165,7 @@ func newRules(c *cli.Context, allow bool) ([]meta.ACL, error) {
 	if err != nil {
 		return nil, err
 	}
-	ops, err := operations(args[1:])
+	ops, err := aclOperations(args[1:])
 	if err != nil {
 		return nil, err
 	}
@@ -235,13 +236,13 @@ func addRules(c *cli.Context, rules []meta.ACL) error {
 		req.Creations = append(req.Creations, a)
 	}
 	return withBoth(c, func(ctx context.Context, adm adminClient) error {
-		resp, err := adm.kafka.Request(ctx, anyBroker{req, c.Duration("timeout")})
+		resp, err := adm.Kafka.Request(ctx, operations.AnyBroker{Request: req, Within: c.Duration("timeout")})
 		if err != nil {
 			return err
 		}
 		for i, r := range resp.(*kmsg.CreateACLsResponse).Results {
 			if err := kerr.ErrorForCode(r.ErrorCode); err != nil && i < len(rules) {
-				return brokerError(rules[i].String(), err, textOf(r.ErrorMessage))
+				return brokerError(rules[i].String(), err, operations.TextOf(r.ErrorMessage))
 			}
 		}
 		noteAuthorizer(ctx, c, adm)
@@ -251,7 +252,7 @@ func addRules(c *cli.Context, rules []meta.ACL) error {
 
 // noteAuthorizer says so if nobody checks the rules.
 func noteAuthorizer(ctx context.Context, c *cli.Context, adm adminClient) {
-	s := readAccess(ctx, adm)
+	s := operations.ReadAccess(ctx, adm)
 	if s != nil && s.Authorizer == admin.AuthorizerOff {
 		fmt.Fprintln(c.App.ErrWriter, "balsa: the rules count when authorizer.class.name is set; until then everybody may do everything")
 	}

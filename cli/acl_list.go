@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func aclListCommand() *cli.Command {
@@ -79,7 +80,7 @@ func listRules(ctx context.Context, c *cli.Context, adm adminClient, filters []k
 		req := kmsg.NewPtrDescribeACLsRequest()
 		req.ResourceType, req.ResourceName, req.ResourcePatternType = f.ResourceType, f.ResourceName, f.ResourcePatternType
 		req.Principal, req.Host, req.Operation, req.PermissionType = f.Principal, f.Host, f.Operation, f.PermissionType
-		kresp, err := adm.kafka.Request(ctx, anyBroker{req, c.Duration("timeout")})
+		kresp, err := adm.Kafka.Request(ctx, operations.AnyBroker{Request: req, Within: c.Duration("timeout")})
 		if err != nil {
 			return nil, err
 		}
@@ -88,7 +89,7 @@ func listRules(ctx context.Context, c *cli.Context, adm adminClient, filters []k
 			return nil, nil // there are no rules, and nobody would check them
 		}
 		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-			return nil, brokerError("ACLs", err, textOf(resp.ErrorMessage))
+			return nil, brokerError("ACLs", err, operations.TextOf(resp.ErrorMessage))
 		}
 		for _, r := range resp.Resources {
 			resource := meta.ACLResource{Type: r.ResourceType, Name: r.ResourceName, Prefixed: r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed}
@@ -126,7 +127,7 @@ func aclRemove(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	ops, err := operations(args[min(1, len(args)):])
+	ops, err := aclOperations(args[min(1, len(args)):])
 	if err != nil {
 		return err
 	}
@@ -186,7 +187,7 @@ func narrowed(c *cli.Context, filters []kmsg.DeleteACLsRequestFilter, ops []kmsg
 func removeRules(ctx context.Context, c *cli.Context, adm adminClient, filters []kmsg.DeleteACLsRequestFilter) ([]meta.ACL, error) {
 	req := kmsg.NewPtrDeleteACLsRequest()
 	req.Filters = filters
-	kresp, err := adm.kafka.Request(ctx, anyBroker{req, c.Duration("timeout")})
+	kresp, err := adm.Kafka.Request(ctx, operations.AnyBroker{Request: req, Within: c.Duration("timeout")})
 	if err != nil {
 		return nil, err
 	}
@@ -196,7 +197,7 @@ func removeRules(ctx context.Context, c *cli.Context, adm adminClient, filters [
 			continue // there are no rules
 		}
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-			return nil, brokerError("ACLs", err, textOf(r.ErrorMessage))
+			return nil, brokerError("ACLs", err, operations.TextOf(r.ErrorMessage))
 		}
 		for _, m := range r.MatchingACLs {
 			rules = append(rules, meta.ACL{
@@ -227,7 +228,7 @@ func aclExplain(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	ops, err := operations(args[1:2])
+	ops, err := aclOperations(args[1:2])
 	if err != nil {
 		return err
 	}
@@ -285,13 +286,4 @@ func resourceOf(s string) (meta.ACLResource, error) {
 		return meta.ACLResource{}, usageError{fmt.Sprintf("%q is no resource; it is the name of a topic, group:NAME, transactional-id:NAME or cluster", s)}
 	}
 	return meta.ACLResource{Type: t, Name: name}, nil
-}
-
-// readAccess asks a broker how far the check of rights is switched on. Brokers of older versions do not say.
-func readAccess(ctx context.Context, adm adminClient) *admin.AccessStatus {
-	var s admin.AccessStatus
-	if err := kafkaOperator(adm.kafka).call(ctx, http.MethodGet, "/v1/access", "", &s); err != nil {
-		return nil
-	}
-	return &s
 }

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -10,10 +9,11 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 const (
@@ -145,38 +145,6 @@ func withAdmin(c *cli.Context, f func(ctx context.Context, adm *kadm.Client) err
 	return withBoth(c, func(ctx context.Context, adm adminClient) error { return f(ctx, adm.Client) })
 }
 
-// adminClient is an administrative client and the client under it, for requests that it cannot make.
-type adminClient struct {
-	*kadm.Client
-	kafka *kgo.Client
-}
-
-// anyBroker hides the type of a request from kgo, which would wait for the controller, or ask every broker for its part. Any
-// broker answers for all, and the controller may be gone.
-type anyBroker struct {
-	kmsg.Request
-	timeout time.Duration // of the work that the request asks for
-}
-
-// Timeout has kgo wait for the answer for so much longer.
-func (a anyBroker) Timeout() int32 { return int32(a.timeout.Milliseconds()) }
-
-// controllerWait is how long askController waits for a controller. Other brokers may name one that has just died.
-const controllerWait = 5 * time.Second
-
-// askController sends a read request to the controller, which has the newest metadata. Without a controller any broker answers.
-func (a adminClient) askController(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	short, cancel := context.WithTimeout(ctx, controllerWait)
-	defer cancel()
-	known, err := a.kafka.Request(short, anyBroker{Request: kmsg.NewPtrDescribeClusterRequest()})
-	if err == nil && known.(*kmsg.DescribeClusterResponse).ControllerID >= 0 {
-		if resp, err := a.kafka.Request(short, req); err == nil {
-			return resp, nil
-		}
-	}
-	return a.kafka.Request(ctx, anyBroker{Request: req})
-}
-
 // withBoth is withAdmin for commands that need both clients.
 func withBoth(c *cli.Context, f func(ctx context.Context, adm adminClient) error) error {
 	cl, err := connect(c)
@@ -186,30 +154,10 @@ func withBoth(c *cli.Context, f func(ctx context.Context, adm adminClient) error
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
-	adm := adminClient{kadm.NewClient(cl), cl}
+	adm := operations.NewClient(cl)
 	adm.SetTimeoutMillis(int32(min(c.Duration("timeout"), time.Hour).Milliseconds()))
 	return f(ctx, adm)
 }
-
-// brokerError makes an error of a broker's answer: its message, or the description of the code, and the code's name.
-func brokerError(what string, err error, message string) error {
-	var ke *kerr.Error
-	if !errors.As(err, &ke) {
-		return fmt.Errorf("%s: %w", what, err)
-	}
-	if message == "" || message == err.Error() {
-		message = ke.Description
-	}
-	return answeredError{fmt.Sprintf("%s: %s (%s)", what, message, ke.Message), err}
-}
-
-type answeredError struct {
-	text string
-	err  error
-}
-
-func (e answeredError) Error() string { return e.text }
-func (e answeredError) Unwrap() error { return e.err }
 
 // commandLine makes a command to type next, which reaches the same brokers as this one.
 func commandLine(c *cli.Context) func(command string) string {

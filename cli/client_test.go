@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // A frozen broker takes connections and says nothing. Named first it does not keep commands from the others.
@@ -51,7 +53,7 @@ func TestTransferLeader(t *testing.T) {
 
 	// Right after a cancellation the replica that goes is listed still. It does not come back for good.
 	replicas := func() []int32 {
-		var states []partitionState
+		var states []operations.PartitionState
 		if err := json.Unmarshal([]byte(c.must("partition list one -o json")), &states); err != nil {
 			t.Fatal(err)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/broker"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func clusterNodesCommand() *cli.Command {
@@ -38,9 +39,9 @@ func clusterNodesCommand() *cli.Command {
 }
 
 // readNodes asks the brokers at --brokers. If none takes Kafka clients, a broker's HTTP server tells what it knows.
-func readNodes(ctx context.Context, c *cli.Context) (nodes []nodeState, err error) {
+func readNodes(ctx context.Context, c *cli.Context) (nodes []operations.Node, err error) {
 	err = withBoth(c, func(_ context.Context, adm adminClient) error {
-		v, err := viewCluster(ctx, adm)
+		v, err := operations.ViewCluster(ctx, adm)
 		if err == nil {
 			nodes = v.Nodes
 		}
@@ -58,15 +59,15 @@ func readNodes(ctx context.Context, c *cli.Context) (nodes []nodeState, err erro
 		return nil, err
 	}
 	for _, b := range s.Brokers {
-		nodes = append(nodes, nodeState{
-			ID: b.ID, Address: kafkaAddress(&b), Rack: b.Rack, Up: b.Alive, Leads: b.Leads, Replicas: b.Replicas,
+		nodes = append(nodes, operations.Node{
+			ID: b.ID, Address: operations.KafkaAddress(&b), Rack: b.Rack, Up: b.Alive, Leads: b.Leads, Replicas: b.Replicas,
 			NodeInfo: broker.NodeInfo{Version: b.Version, Drained: b.Drained, Leaving: b.Leaving, Voter: b.Voter, DiskFull: b.DiskFull},
 		})
 	}
 	return nodes, nil
 }
 
-func printNodes(w io.Writer, nodes []nodeState, now time.Time) error {
+func printNodes(w io.Writer, nodes []operations.Node, now time.Time) error {
 	var rows [][]string
 	for _, n := range nodes {
 		dash := func(s string) string {
@@ -79,12 +80,12 @@ func printNodes(w io.Writer, nodes []nodeState, now time.Time) error {
 		if n.Bytes != nil {
 			size = bytesText(*n.Bytes)
 		}
-		state := n.state()
+		state := n.State()
 		if !n.Down.IsZero() {
 			state += ", for " + max(0, now.Sub(n.Down)).Truncate(time.Second).String()
 		}
 		rows = append(rows, []string{
-			strconv.Itoa(int(n.ID)), n.Address, dash(n.Rack), dash(n.Version), state, strconv.Itoa(n.Leads), strconv.Itoa(n.Replicas), size, n.freeText(),
+			strconv.Itoa(int(n.ID)), n.Address, dash(n.Rack), dash(n.Version), state, strconv.Itoa(n.Leads), strconv.Itoa(n.Replicas), size, n.FreeText(),
 		})
 	}
 	return printTable(w, []string{"BROKER", "ADDRESS", "RACK", "VERSION", "STATE", "LEADS", "REPLICAS", "BYTES", "FREE"}, rows)

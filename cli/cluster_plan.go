@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cluster/plan"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // planFlags returns the flags that limit a plan.
@@ -49,11 +49,11 @@ func clusterPlanCommand() *cli.Command {
 				return err
 			}
 			return withBoth(c, func(ctx context.Context, adm adminClient) error {
-				v, err := viewCluster(ctx, adm)
+				v, err := operations.ViewCluster(ctx, adm)
 				if err != nil {
 					return err
 				}
-				p, err := o.plan(v)
+				p, err := o.Plan(v)
 				if err != nil {
 					return err
 				}
@@ -68,19 +68,12 @@ func clusterPlanCommand() *cli.Command {
 	}
 }
 
-// planOptions are the values of planFlags.
-type planOptions struct {
-	topics  []string
-	exclude []int32
-	plan.Options
-}
-
-func readPlanOptions(c *cli.Context) (o planOptions, err error) {
+func readPlanOptions(c *cli.Context) (o operations.PlanOptions, err error) {
 	if _, err := arguments(c, 0, 0, ""); err != nil {
 		return o, err
 	}
-	o.topics = c.StringSlice("topic")
-	if o.exclude, err = nodeIDs("--exclude", strings.Join(c.StringSlice("exclude"), ",")); err != nil {
+	o.Topics = c.StringSlice("topic")
+	if o.Exclude, err = operations.NodeIDs("--exclude", strings.Join(c.StringSlice("exclude"), ",")); err != nil {
 		return o, err
 	}
 	percent := c.Int("tolerance")
@@ -89,66 +82,6 @@ func readPlanOptions(c *cli.Context) (o planOptions, err error) {
 	}
 	o.Tolerance = float64(percent) / 100
 	return o, nil
-}
-
-// plan makes a plan for the cluster as it will be after the reassignments under way.
-func (o *planOptions) plan(v *clusterView) (plan.Plan, error) {
-	var brokers []plan.Broker
-	for _, n := range v.Nodes {
-		excluded := slices.Contains(o.exclude, n.ID)
-		brokers = append(brokers, plan.Broker{ID: n.ID, Rack: n.Rack, Alive: n.Up && !n.Drained && !excluded, Leaving: n.Leaving && !excluded})
-	}
-	for _, id := range o.exclude {
-		if !slices.ContainsFunc(brokers, func(b plan.Broker) bool { return b.ID == id }) {
-			return plan.Plan{}, usageError{fmt.Sprintf("--exclude: there is no broker %d", id)}
-		}
-	}
-	seen := map[string]bool{}
-	var parts []plan.Partition
-	others := map[int32]*plan.Load{} // what brokers hold of topics that are not planned
-	for i := range v.Partitions {
-		p := &v.Partitions[i]
-		seen[p.Topic] = true
-		if len(o.topics) > 0 && !slices.Contains(o.topics, p.Topic) {
-			addLoad(others, p)
-			continue
-		}
-		parts = append(parts, plan.Partition{
-			Topic: p.Topic, ID: p.Partition, Replicas: p.target(), Bytes: p.size(),
-			// The controller is raising the number of its replicas.
-			Fixed: p.Leader < 0 || len(p.Adding) != len(p.Removing),
-		})
-	}
-	for _, t := range o.topics {
-		if !seen[t] {
-			return plan.Plan{}, withCode(exitNotFound, fmt.Errorf("there is no topic %q", t))
-		}
-	}
-	o.EvenTopics = true
-	made := plan.Make(brokers, parts, o.Options)
-	for _, loads := range [][]plan.Load{made.Before, made.After} {
-		for i := range loads {
-			if other := others[loads[i].Broker]; other != nil {
-				loads[i].Replicas += other.Replicas
-				loads[i].Leaders += other.Leaders
-				loads[i].Bytes += other.Bytes
-			}
-		}
-	}
-	return made, nil
-}
-
-func addLoad(loads map[int32]*plan.Load, p *partitionState) {
-	for i, id := range p.target() {
-		if loads[id] == nil {
-			loads[id] = &plan.Load{}
-		}
-		loads[id].Replicas++
-		loads[id].Bytes += p.size()
-		if i == 0 {
-			loads[id].Leaders++
-		}
-	}
 }
 
 // reassignmentFile is the file of kafka-reassign-partitions.sh.
@@ -212,7 +145,7 @@ func printMoves(w io.Writer, p plan.Plan, limit int) error {
 	if err := printTable(w, []string{"BROKER", "REPLICAS", "PREFERRED", "BYTES"}, rows); err != nil {
 		return err
 	}
-	fmt.Fprintf(w, "\n%s\n", costText(p.Moves))
+	fmt.Fprintf(w, "\n%s\n", operations.CostText(p.Moves))
 	return nil
 }
 
@@ -221,33 +154,4 @@ func changeText(before, after string) string {
 		return before
 	}
 	return before + " -> " + after
-}
-
-// costOf returns how many partitions and replicas are copied, and their bytes.
-// costText says what the moves copy, and how many of them copy nothing.
-func costText(moves []plan.Move) string {
-	partitions, replicas, size := costOf(moves)
-	var costs []string
-	if partitions > 0 {
-		costs = append(costs, fmt.Sprintf("%s of %s to copy, %s in all", plural(replicas, "replica"), plural(partitions, "partition"), bytesText(size)))
-	}
-	switch turned := len(moves) - partitions; turned {
-	case 0:
-	case 1:
-		costs = append(costs, "1 partition only changes the order of its replicas")
-	default:
-		costs = append(costs, fmt.Sprintf("%d partitions only change the order of their replicas", turned))
-	}
-	return strings.Join(costs, "; ")
-}
-
-func costOf(moves []plan.Move) (partitions, replicas int, size int64) {
-	for _, m := range moves {
-		if len(m.Added) > 0 {
-			partitions++
-			replicas += len(m.Added)
-			size += m.Bytes
-		}
-	}
-	return partitions, replicas, size
 }

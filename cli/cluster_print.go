@@ -8,12 +8,13 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // maxListed bounds the partitions that the table lists; -o json lists all.
 const maxListed = 20
 
-func printStatus(c *cli.Context, r *clusterStatusReport) error {
+func printStatus(c *cli.Context, r *operations.Status) error {
 	if jsonOutput(c) {
 		return printJSON(c.App.Writer, r)
 	}
@@ -33,13 +34,13 @@ func printStatus(c *cli.Context, r *clusterStatusReport) error {
 		if rack == "" {
 			rack = "-"
 		}
-		rows = append(rows, []string{strconv.Itoa(int(b.ID)), b.Address, b.state(), rack, strconv.Itoa(b.Leads), strconv.Itoa(b.Replicas), b.freeText()})
+		rows = append(rows, []string{strconv.Itoa(int(b.ID)), b.Address, b.State(), rack, strconv.Itoa(b.Leads), strconv.Itoa(b.Replicas), b.FreeText()})
 	}
 	if err := printTable(w, []string{"BROKER", "ADDRESS", "STATE", "RACK", "LEADS", "REPLICAS", "FREE"}, rows); err != nil {
 		return err
 	}
 	fmt.Fprintf(w, "\nunder-replicated %d  leaderless %d  reassigning %d%s\n", len(r.UnderReplicated), len(r.Leaderless), len(r.Reassigning),
-		raisedText(r.Reassigning))
+		operations.RaisedText(r.Reassigning))
 	if q := r.Queues; q != nil {
 		fmt.Fprintf(w, "queues %d  ready messages %d  held %d  consumers %d\n", q.Queues, q.Ready, q.Held, q.Consumers)
 	}
@@ -56,8 +57,8 @@ func printStatus(c *cli.Context, r *clusterStatusReport) error {
 }
 
 // printTroubled lists partitions without a leader, then those that lack replicas; in both the users' topics come first.
-func printTroubled(c *cli.Context, r *clusterStatusReport) error {
-	list := append([]partitionStatus{}, r.Leaderless...)
+func printTroubled(c *cli.Context, r *operations.Status) error {
+	list := append([]operations.Partition{}, r.Leaderless...)
 	for _, p := range r.UnderReplicated {
 		if p.Leader >= 0 {
 			list = append(list, p)
@@ -67,7 +68,7 @@ func printTroubled(c *cli.Context, r *clusterStatusReport) error {
 		return nil
 	}
 	var rows [][]string
-	for _, p := range usersFirst(list)[:min(maxListed, len(list))] {
+	for _, p := range operations.UsersFirst(list)[:min(maxListed, len(list))] {
 		rows = append(rows, []string{p.Topic, strconv.Itoa(int(p.Partition)), nodeText(p.Leader), joinInts(p.Replicas), joinInts(p.InSync)})
 	}
 	fmt.Fprintln(c.App.Writer)
@@ -78,48 +79,4 @@ func printTroubled(c *cli.Context, r *clusterStatusReport) error {
 		fmt.Fprintf(c.App.Writer, "... and %d more; -o json lists all\n", rest)
 	}
 	return nil
-}
-
-func (b *brokerStatus) state() string {
-	return stateText(b.Up, b.Leaving, b.Drained, b.DiskFull)
-}
-
-// stateText is up or down, and what else an operator has to know of a broker.
-func stateText(up, leaving, drained, full bool) string {
-	state := "down"
-	if up {
-		state = "up"
-	}
-	switch {
-	case leaving:
-		state += ", leaving"
-	case drained:
-		state += ", drained"
-	}
-	if full {
-		state += ", disk full"
-	}
-	return state
-}
-
-func (d *diskSpace) freeText() string {
-	if d.FreeBytes == nil {
-		return "-"
-	}
-	return bytesText(*d.FreeBytes)
-}
-
-// raisedText says how many of the reassignments under way add replicas without taking any: the brokers do that by themselves
-// when a cluster has grown.
-func raisedText(moving []partitionStatus) string {
-	n := 0
-	for _, p := range moving {
-		if len(p.Adding) > 0 && len(p.Removing) == 0 {
-			n++
-		}
-	}
-	if n == 0 {
-		return ""
-	}
-	return fmt.Sprintf(" (%d to a higher replication factor)", n)
 }

@@ -4,11 +4,10 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/cluster/plan"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func clusterRebalanceCommand() *cli.Command {
@@ -40,7 +39,7 @@ func clusterRebalanceCommand() *cli.Command {
 			}
 			var rate int64
 			if text := c.String("throttle"); text != "" {
-				if rate, err = parseRate(text); err != nil {
+				if rate, err = operations.ParseRate(text); err != nil {
 					return err
 				}
 			}
@@ -49,18 +48,14 @@ func clusterRebalanceCommand() *cli.Command {
 	}
 }
 
-const (
-	maxMoves = 10_000
-	// maxOrders bounds the partitions of one request that only change the order of their replicas, or hold an election.
-	maxOrders = 500
-)
+const maxMoves = 10_000
 
-func rebalance(ctx context.Context, c *cli.Context, adm adminClient, o *planOptions, rate int64) error {
-	v, err := viewCluster(ctx, adm)
+func rebalance(ctx context.Context, c *cli.Context, adm adminClient, o *operations.PlanOptions, rate int64) error {
+	v, err := operations.ViewCluster(ctx, adm)
 	if err != nil {
 		return err
 	}
-	p, err := o.plan(v)
+	p, err := o.Plan(v)
 	if err != nil {
 		return err
 	}
@@ -78,31 +73,17 @@ func rebalance(ctx context.Context, c *cli.Context, adm adminClient, o *planOpti
 			return err
 		}
 	}
-	r := &rebalancer{c: c, adm: adm, o: o, w: w, limit: c.Int("max-moves"), rate: rate}
-	r.follow(p)
-	if err := r.run(c.Context); err != nil || !c.Bool("wait") || len(r.throttled) == 0 {
-		if len(r.throttled) > 0 {
-			fmt.Fprintf(c.App.ErrWriter, "The rate stays set on brokers %s until balsa partition reassign --remove-throttle.\n", joinInts(r.throttled))
+	r := &operations.Rebalancer{
+		Adm: adm, Options: o, Out: w, Warnings: c.App.ErrWriter, Limit: c.Int("max-moves"), Rate: rate, Wait: c.Bool("wait"), Timeout: c.Duration("timeout"),
+	}
+	r.Follow(p)
+	if err := r.Run(c.Context); err != nil || !c.Bool("wait") || len(r.Throttled) == 0 {
+		if len(r.Throttled) > 0 {
+			fmt.Fprintf(c.App.ErrWriter, "The rate stays set on brokers %s until balsa partition reassign --remove-throttle.\n", joinInts(r.Throttled))
 		}
 		return err
 	}
 	last, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
-	return endThrottle(last, c, adm, r.throttled)
-}
-
-// splitMoves separates the moves that copy from those that do not. Brokers that are to be emptied come first, then racks.
-func splitMoves(moves []plan.Move) (copies, orders []plan.Move) {
-	urgency := []plan.Reason{plan.Leaving, plan.Racks, plan.Replicas, plan.Leaders, plan.Topics, plan.Bytes}
-	for _, m := range moves {
-		if len(m.Added) > 0 {
-			copies = append(copies, m)
-		} else {
-			orders = append(orders, m)
-		}
-	}
-	slices.SortStableFunc(copies, func(a, b plan.Move) int {
-		return slices.Index(urgency, a.Reasons[0]) - slices.Index(urgency, b.Reasons[0])
-	})
-	return copies, orders
+	return operations.EndThrottle(last, c.App.ErrWriter, adm, r.Throttled)
 }

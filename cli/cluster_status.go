@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func clusterStatusCommand() *cli.Command {
@@ -52,7 +54,7 @@ func clusterStatusCommand() *cli.Command {
 }
 
 // checked is the error of --check.
-func checked(c *cli.Context, r *clusterStatusReport) error {
+func checked(c *cli.Context, r *operations.Status) error {
 	if r.Healthy || !c.Bool("check") {
 		return nil
 	}
@@ -69,7 +71,7 @@ func awaitCluster(c *cli.Context) error {
 		defer cancel()
 	}
 	shown := ""
-	var last *clusterStatusReport
+	var last *operations.Status
 	for {
 		r, err := readStatus(ctx, c)
 		if _, wrong := errors.AsType[usageError](err); wrong {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"io"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,18 +13,18 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/broker"
-	"github.com/balsa-broker/balsa/cluster/plan"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // What the brokers tell becomes a plan: drained brokers are left alone, those that leave are emptied, partitions count where they
 // are on their way to, and the file is one that partition reassign reads.
 func TestPlanOfView(t *testing.T) {
-	node := func(id int32, up, drained, leaving bool) nodeState {
-		return nodeState{ID: id, Up: up, NodeInfo: broker.NodeInfo{Drained: drained, Leaving: leaving}}
+	node := func(id int32, up, drained, leaving bool) operations.Node {
+		return operations.Node{ID: id, Up: up, NodeInfo: broker.NodeInfo{Drained: drained, Leaving: leaving}}
 	}
-	v := &clusterView{
-		Nodes: []nodeState{node(1, true, false, false), node(2, true, false, false), node(3, true, true, false), node(4, true, false, true), node(5, false, false, false)},
-		Partitions: []partitionState{
+	v := &operations.View{
+		Nodes: []operations.Node{node(1, true, false, false), node(2, true, false, false), node(3, true, true, false), node(4, true, false, true), node(5, false, false, false)},
+		Partitions: []operations.PartitionState{
 			{Topic: "t", Partition: 0, Leader: 1, Replicas: []int32{1}, Sizes: map[int32]int64{1: 10}},
 			{Topic: "t", Partition: 1, Leader: 3, Replicas: []int32{3}},
 			{Topic: "t", Partition: 2, Leader: 4, Replicas: []int32{4}, Sizes: map[int32]int64{4: 30}},
@@ -35,8 +34,8 @@ func TestPlanOfView(t *testing.T) {
 			{Topic: "u", Partition: 0, Leader: 4, Replicas: []int32{4}},
 		},
 	}
-	o := planOptions{topics: []string{"t"}}
-	p, err := o.plan(v)
+	o := operations.PlanOptions{Topics: []string{"t"}}
+	p, err := o.Plan(v)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,113 +47,18 @@ func TestPlanOfView(t *testing.T) {
 		t.Fatal(err)
 	}
 	moves, err := readPlan(cli.NewContext(cli.NewApp(), nil, nil), file)
-	if err != nil || len(moves) != 1 || moves[0].name() != "t:2" || !slices.Equal(moves[0].To, p.Moves[0].To) {
+	if err != nil || len(moves) != 1 || moves[0].Name() != "t:2" || !slices.Equal(moves[0].To, p.Moves[0].To) {
 		t.Errorf("%+v, %v", moves, err)
 	}
-	o.exclude = []int32{4}
-	if p, err := o.plan(v); err != nil || len(p.Moves) > 0 {
+	o.Exclude = []int32{4}
+	if p, err := o.Plan(v); err != nil || len(p.Moves) > 0 {
 		t.Errorf("%+v, %v", p.Moves, err)
 	}
-	if _, err := (&planOptions{exclude: []int32{6}}).plan(v); exitCode(err) != exitUsage {
+	if _, err := (&operations.PlanOptions{Exclude: []int32{6}}).Plan(v); exitCode(err) != exitUsage {
 		t.Error(err)
 	}
-	if _, err := (&planOptions{topics: []string{"x"}}).plan(v); exitCode(err) != exitNotFound {
+	if _, err := (&operations.PlanOptions{Topics: []string{"x"}}).Plan(v); exitCode(err) != exitNotFound {
 		t.Error(err)
-	}
-}
-
-// A partition that has no leader at this moment may get one that is not preferred: a rebalance does not end before it has one.
-func TestUnpreferred(t *testing.T) {
-	v := &clusterView{
-		Nodes: []nodeState{{ID: 1, Up: true}, {ID: 2, Up: true}, {ID: 3}},
-		Partitions: []partitionState{
-			{Topic: "t", Partition: 0, Leader: 1, Replicas: []int32{1, 2}},
-			{Topic: "t", Partition: 1, Leader: 1, Replicas: []int32{2, 1}},
-			{Topic: "t", Partition: 2, Leader: -1, Replicas: []int32{2, 1}},
-			{Topic: "t", Partition: 3, Leader: 2, Replicas: []int32{3, 2}},
-			{Topic: "t", Partition: 4, Leader: -1, Replicas: []int32{3}},
-		},
-	}
-	set, leaderless := new(planOptions).unpreferred(v)
-	if len(set) != 1 || len(set["t"]) != 1 || !set.Lookup("t", 1) || leaderless != 1 {
-		t.Errorf("%v, %d without a leader", set, leaderless)
-	}
-}
-
-// A plan leaves out what has no leader: a new one waits until all have one, or it would leave out the same partitions again.
-func TestReplanWaitsForLeaders(t *testing.T) {
-	v := &clusterView{
-		Nodes: []nodeState{{ID: 1, Up: true}, {ID: 2, Up: true}},
-		Partitions: []partitionState{
-			{Topic: "t", Partition: 0, Leader: -1, Replicas: []int32{1, 2}},
-			{Topic: "t", Partition: 1, Leader: -1, Replicas: []int32{1, 2}},
-		},
-	}
-	r := &rebalancer{o: new(planOptions), w: io.Discard, progress: time.Now()}
-	if again, err := r.replan(v); !again || err != nil || r.plans != 0 {
-		t.Fatalf("without leaders: again %t, %v, %d plans", again, err, r.plans)
-	}
-	v.Partitions[0].Leader, v.Partitions[1].Leader, v.Nodes[1].Up = 1, 1, false
-	if again, err := r.replan(v); !again || err != nil || r.plans != 0 {
-		t.Fatalf("without a broker: again %t, %v, %d plans", again, err, r.plans)
-	}
-	v.Nodes[1].Up = true
-	if again, err := r.replan(v); !again || err != nil || len(r.orders) != 1 {
-		t.Fatalf("with leaders: again %t, %v, orders %+v", again, err, r.orders)
-	}
-	for i := range v.Partitions {
-		if v.Partitions[i].Partition == r.orders[0].Partition {
-			v.Partitions[i].Replicas = r.orders[0].To
-		}
-	}
-	if again, err := r.replan(v); again || err != nil {
-		t.Fatalf("when the plan is carried out: again %t, %v", again, err)
-	}
-}
-
-// A plan gives up on a broker that stays away. When it comes back during the moves of that plan, the rebalance must plan again before it ends.
-// A cluster that never stays even ends it, too.
-func TestRebalanceEndsWithAnEmptyPlan(t *testing.T) {
-	v := &clusterView{
-		Nodes: []nodeState{{ID: 1, Up: true}, {ID: 2}},
-		Partitions: []partitionState{
-			{Topic: "t", Partition: 0, Leader: 1, Replicas: []int32{1, 2}},
-			{Topic: "t", Partition: 1, Leader: 1, Replicas: []int32{1, 2}},
-		},
-	}
-	r := &rebalancer{o: new(planOptions), w: io.Discard, progress: time.Now().Add(-leaderWait)}
-	if again, err := r.replan(v); again || err != nil {
-		t.Fatalf("without a broker for long: again %t, %v", again, err)
-	}
-	v.Nodes[1].Up = true
-	for i := range maxPlans {
-		if again, err := r.replan(v); !again || err != nil || len(r.orders) != 1 {
-			t.Fatalf("plan %d with all brokers: again %t, %v, orders %+v", i, again, err, r.orders)
-		}
-	}
-	if again, err := r.replan(v); again || err == nil {
-		t.Fatalf("after %d plans: again %t, %v", maxPlans, again, err)
-	}
-}
-
-// A reassignment towards a broker that died, or of a partition without a leader, takes no room and is not waited for for ever.
-func TestRebalancePassesTheStalled(t *testing.T) {
-	copies := partitionState{Topic: "t", Partition: 0, Leader: 1, Replicas: []int32{1, 2}, Adding: []int32{2}}
-	dead := partitionState{Topic: "t", Partition: 1, Leader: 1, Replicas: []int32{1, 5}, Adding: []int32{5}, Offline: []int32{5}}
-	leaderless := partitionState{Topic: "t", Partition: 2, Leader: -1, Replicas: []int32{5, 1}, Adding: []int32{1}}
-	r := &rebalancer{}
-	r.look([]partitionState{copies, dead, leaderless})
-	if r.underway != 1 || len(r.stalled) != 2 || !r.moves() {
-		t.Errorf("%d under way, %d stalled", r.underway, len(r.stalled))
-	}
-	r.look([]partitionState{dead, leaderless})
-	if r.underway != 0 || !r.moves() {
-		t.Error("a broker that was down for a moment is not waited for")
-	}
-	r.progress = time.Now().Add(-leaderWait)
-	r.look([]partitionState{dead, leaderless})
-	if r.moves() {
-		t.Error("waits for ever")
 	}
 }
 
@@ -162,7 +66,7 @@ func TestPrintNodes(t *testing.T) {
 	now := time.UnixMilli(10_000_000)
 	size := int64(2048)
 	var out bytes.Buffer
-	err := printNodes(&out, []nodeState{
+	err := printNodes(&out, []operations.Node{
 		{ID: 1, Address: "a:9092", Rack: "r1", Up: true, NodeInfo: broker.NodeInfo{Version: "1.2", Drained: true}, Leads: 3, Replicas: 4, Bytes: &size},
 		{ID: 2, Address: "b:9092", NodeInfo: broker.NodeInfo{Down: now.Add(-90 * time.Second)}},
 	}, now)
@@ -188,7 +92,7 @@ func TestRebalanceCommand(t *testing.T) {
 	testBroker(t, map[string]string{"node.id": "2", "balsa.join": gossip})
 	deadline := time.Now().Add(time.Minute)
 	for {
-		var nodes []nodeState
+		var nodes []operations.Node
 		if err := json.Unmarshal([]byte(c.must("cluster nodes -o json")), &nodes); err != nil {
 			t.Fatal(err)
 		}
@@ -216,7 +120,7 @@ func TestRebalanceCommand(t *testing.T) {
 	// A longer or shorter list raises and lowers the factor.
 	for _, to := range []string{"2,1", "1"} {
 		c.must("partition reassign orders:0 --to "+to+" --wait", "all reassignments are done")
-		var states []partitionState
+		var states []operations.PartitionState
 		if err := json.Unmarshal([]byte(c.must("partition list orders -o json")), &states); err != nil {
 			t.Fatal(err)
 		}
@@ -246,40 +150,4 @@ func (s *shownTwice) Write(b []byte) (int, error) {
 		s.done()
 	}
 	return n, err
-}
-
-// A plan for one topic makes that topic even, whatever else the brokers hold: a new broker gets its share, and no more.
-func TestPlanForOneTopic(t *testing.T) {
-	v := &clusterView{}
-	for id := range int32(4) {
-		v.Nodes = append(v.Nodes, nodeState{ID: id + 1, Up: true})
-	}
-	for i := range int32(6) {
-		at := i%3 + 1
-		v.Partitions = append(v.Partitions,
-			partitionState{Topic: "busy", Partition: i, Leader: at, Replicas: []int32{at}, Sizes: map[int32]int64{at: 10}},
-			partitionState{Topic: "idle", Partition: i, Leader: 4, Replicas: []int32{4}},
-		)
-	}
-	p, err := (&planOptions{topics: []string{"busy"}}).plan(v)
-	if err != nil || len(p.Moves) != 1 || p.Moves[0].Topic != "busy" || p.Moves[0].To[0] != 4 {
-		t.Errorf("%+v, %v", p.Moves, err)
-	}
-	if last := p.After[3]; last.Replicas != 7 || last.Leaders != 7 || last.Bytes != 10 {
-		t.Errorf("%+v", last)
-	}
-}
-
-// The costs name what there is to do, and nothing that there is not.
-func TestCostsOfPlan(t *testing.T) {
-	copied, turned := plan.Move{Added: []int32{4}, Bytes: 1024}, plan.Move{}
-	for want, moves := range map[string][]plan.Move{
-		"1 replica of 1 partition to copy, 1.0 KiB in all":                                                       {copied},
-		"2 replicas of 2 partitions to copy, 2.0 KiB in all; 1 partition only changes the order of its replicas": {copied, copied, turned},
-		"2 partitions only change the order of their replicas":                                                   {turned, turned},
-	} {
-		if got := costText(moves); got != want {
-			t.Errorf("%q, want %q", got, want)
-		}
-	}
 }

@@ -11,11 +11,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // completeTimeout bounds what a cluster is asked for when somebody presses the tab key.
@@ -270,14 +270,14 @@ func fromCluster(ctx context.Context) namesOf {
 			return nil
 		}
 		defer cl.Close()
-		adm := adminClient{kadm.NewClient(cl), cl}
+		adm := operations.NewClient(cl)
 		var out []string
 		switch kind {
 		case "TOPIC":
 			topics, _ := adm.ListTopics(ctx)
 			out = topics.Names()
 		case "GROUP":
-			groups, _ := listGroups(ctx, adm, nil, nil)
+			groups, _ := operations.ListGroups(ctx, adm, nil, nil)
 			for _, g := range groups {
 				out = append(out, g.Group)
 			}

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func configListCommand() *cli.Command {
@@ -39,9 +41,9 @@ func configListCommand() *cli.Command {
 						return err
 					}
 				}
-				settings, err := describeConfigs(ctx, adm, targets)
-				return showSettings(c, settings, err, func(t configTarget, s *kmsg.DescribeConfigsResponseResourceConfig) bool {
-					return s.Source == t.own() || (!all && s.Source == kmsg.ConfigSourceStaticBrokerConfig && t.kind == kmsg.ConfigResourceTypeBroker)
+				settings, err := operations.DescribeConfigs(ctx, adm, targets)
+				return showSettings(c, settings, err, func(t operations.ConfigTarget, s *kmsg.DescribeConfigsResponseResourceConfig) bool {
+					return s.Source == t.Own() || (!all && s.Source == kmsg.ConfigSourceStaticBrokerConfig && t.Kind == kmsg.ConfigResourceTypeBroker)
 				})
 			})
 		},
@@ -49,21 +51,21 @@ func configListCommand() *cli.Command {
 }
 
 // allTargets are all brokers, each of them, all topics but the internal ones, and the groups that have settings.
-func allTargets(ctx context.Context, adm adminClient) ([]configTarget, error) {
-	targets := []configTarget{{kmsg.ConfigResourceTypeBroker, ""}}
-	view, err := viewNodes(ctx, adm) // also those that are down: that their settings are missing must not go unnoticed
+func allTargets(ctx context.Context, adm adminClient) ([]operations.ConfigTarget, error) {
+	targets := []operations.ConfigTarget{{Kind: kmsg.ConfigResourceTypeBroker, Name: ""}}
+	view, err := operations.ViewNodes(ctx, adm) // also those that are down: that their settings are missing must not go unnoticed
 	if err != nil {
 		return nil, err
 	}
 	for _, b := range view.Nodes {
-		targets = append(targets, configTarget{kmsg.ConfigResourceTypeBroker, fmt.Sprint(b.ID)})
+		targets = append(targets, operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeBroker, Name: fmt.Sprint(b.ID)})
 	}
 	topics, err := adm.ListTopics(ctx) // without the internal ones, whose settings the brokers choose
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range topics.Names() {
-		targets = append(targets, configTarget{kmsg.ConfigResourceTypeTopic, name})
+		targets = append(targets, operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeTopic, Name: name})
 	}
 	groups, err := adm.ListConfigResources(ctx, kmsg.ConfigResourceTypeGroupConfig)
 	if err == nil { // before Kafka 4.1 nobody can tell
@@ -71,7 +73,7 @@ func allTargets(ctx context.Context, adm adminClient) ([]configTarget, error) {
 	}
 	for _, g := range groups.Resources {
 		if g.Type == kmsg.ConfigResourceTypeGroupConfig {
-			targets = append(targets, configTarget{g.Type, g.Name})
+			targets = append(targets, operations.ConfigTarget{Kind: g.Type, Name: g.Name})
 		}
 	}
 	if errors.Is(err, kerr.UnsupportedVersion) {
@@ -100,19 +102,19 @@ func configDescribeCommand() *cli.Command {
 				return err
 			}
 			if len(targets) == 0 {
-				targets = []configTarget{{kmsg.ConfigResourceTypeBroker, ""}}
+				targets = []operations.ConfigTarget{{Kind: kmsg.ConfigResourceTypeBroker, Name: ""}}
 			}
 			return withBoth(c, func(ctx context.Context, adm adminClient) error {
-				settings, err := describeConfigs(ctx, adm, targets)
+				settings, err := operations.DescribeConfigs(ctx, adm, targets)
 				failures := []error{err}
 				for _, s := range settings {
 					for _, name := range names {
-						if s.find(name) == nil {
+						if s.Find(name) == nil {
 							failures = append(failures, noSetting(s, name))
 						}
 					}
 				}
-				return showSettings(c, settings, errors.Join(failures...), func(_ configTarget, s *kmsg.DescribeConfigsResponseResourceConfig) bool {
+				return showSettings(c, settings, errors.Join(failures...), func(_ operations.ConfigTarget, s *kmsg.DescribeConfigsResponseResourceConfig) bool {
 					return len(names) == 0 || slices.Contains(names, s.Name)
 				})
 			})
@@ -120,12 +122,12 @@ func configDescribeCommand() *cli.Command {
 	}
 }
 
-func noSetting(s described, name string) error {
-	if s.name == "" {
+func noSetting(s operations.Described, name string) error {
+	if s.Name == "" {
 		return withCode(exitNotFound, fmt.Errorf("%s is not set for all brokers; --broker shows what is in force at one", name))
 	}
 	var known []string
-	for _, c := range s.configs {
+	for _, c := range s.Configs {
 		known = append(known, c.Name)
 	}
 	return withCode(exitNotFound, fmt.Errorf("%s has no setting %s%s", s, name, strings.TrimSuffix(suggest(name, known), "; see --help")))
@@ -144,20 +146,20 @@ type clusterSetting struct {
 }
 
 // showSettings shows the wanted ones of the settings that were found. It returns err, which tells of the others.
-func showSettings(c *cli.Context, all []described, err error, wanted func(configTarget, *kmsg.DescribeConfigsResponseResourceConfig) bool) error {
+func showSettings(c *cli.Context, all []operations.Described, err error, wanted func(operations.ConfigTarget, *kmsg.DescribeConfigsResponseResourceConfig) bool) error {
 	rows, table := []clusterSetting{}, [][]string(nil)
 	header := []string{"OF", "SETTING", "VALUE", "FROM", "OTHERWISE"}
 	if c.Bool("doc") {
 		header = append(header, "MEANING")
 	}
 	for _, s := range all {
-		for i := range s.configs {
-			v := &s.configs[i]
-			if !wanted(s.configTarget, v) {
+		for i := range s.Configs {
+			v := &s.Configs[i]
+			if !wanted(s.ConfigTarget, v) {
 				continue
 			}
-			kind, _, _ := strings.Cut(configTarget{s.kind, "-"}.String(), " ")
-			r := clusterSetting{Of: kind, Name: s.name, Setting: v.Name, Value: v.Value, Source: v.Source.String(), ReadOnly: v.ReadOnly, Doc: textOf(v.Documentation)}
+			kind, _, _ := strings.Cut(operations.ConfigTarget{Kind: s.Kind, Name: "-"}.String(), " ")
+			r := clusterSetting{Of: kind, Name: s.Name, Setting: v.Name, Value: v.Value, Source: v.Source.String(), ReadOnly: v.ReadOnly, Doc: operations.TextOf(v.Documentation)}
 			for _, y := range v.ConfigSynonyms {
 				if y.Source != v.Source {
 					r.Otherwise = inUnitOf(v.Name, y.Name, y.Value)

@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func configSetCommand() *cli.Command {
@@ -33,17 +34,17 @@ func configSetCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			ofBrokers := len(targets) == 0 || slices.ContainsFunc(targets, func(t configTarget) bool { return t.kind == kmsg.ConfigResourceTypeBroker })
-			var changes []settingChange
+			ofBrokers := len(targets) == 0 || slices.ContainsFunc(targets, func(t operations.ConfigTarget) bool { return t.Kind == kmsg.ConfigResourceTypeBroker })
+			var changes []operations.SettingChange
 			for _, a := range args {
 				name, value, ok := strings.Cut(a, "=")
 				if !ok || name == "" {
 					return usageError{fmt.Sprintf("config set wants SETTING=VALUE, got %q", a)}
 				}
-				if n, hasUnit := plainSetting(name, value); hasUnit && !ofBrokers { // those of brokers are plain numbers, as in their files
+				if n, hasUnit := operations.PlainSetting(name, value); hasUnit && !ofBrokers { // those of brokers are plain numbers, as in their files
 					value = strconv.FormatInt(n, 10)
 				}
-				changes = append(changes, settingChange{name, &value})
+				changes = append(changes, operations.SettingChange{Name: name, Value: &value})
 			}
 			return changeSettings(c, changes)
 		},
@@ -68,22 +69,22 @@ func configUnsetCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			var changes []settingChange
+			var changes []operations.SettingChange
 			for _, name := range names {
-				for _, t := range append(targets, configTarget{kind: kmsg.ConfigResourceTypeBroker})[:max(len(targets), 1)] {
+				for _, t := range append(targets, operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeBroker})[:max(len(targets), 1)] {
 					if err := config.Known(scopeOf(t), name); err != nil { // brokers take the removal of what is not there
 						return usageError{"config unset: " + err.Error()}
 					}
 				}
-				changes = append(changes, settingChange{name, nil})
+				changes = append(changes, operations.SettingChange{Name: name, Value: nil})
 			}
 			return changeSettings(c, changes)
 		},
 	}
 }
 
-func scopeOf(t configTarget) config.Scope {
-	switch t.kind {
+func scopeOf(t operations.ConfigTarget) config.Scope {
+	switch t.Kind {
 	case kmsg.ConfigResourceTypeTopic:
 		return config.ScopeTopic
 	case kmsg.ConfigResourceTypeGroupConfig:
@@ -103,17 +104,17 @@ type changedSetting struct {
 }
 
 // changeSettings sets or unsets settings of the targets that the flags name, and shows each change.
-func changeSettings(c *cli.Context, changes []settingChange) error {
+func changeSettings(c *cli.Context, changes []operations.SettingChange) error {
 	targets, err := targetsOf(c)
 	if err != nil {
 		return err
 	}
 	if len(targets) == 0 {
-		targets = []configTarget{{kind: kmsg.ConfigResourceTypeBroker}}
+		targets = []operations.ConfigTarget{{Kind: kmsg.ConfigResourceTypeBroker}}
 	}
 	return withBoth(c, func(ctx context.Context, adm adminClient) error {
-		before, _ := describeConfigs(ctx, adm, targets) // a broker that is down can be changed, and not be asked
-		failed := alterConfigs(ctx, adm, targets, changes, c.Bool("dry-run"))
+		before, _ := operations.DescribeConfigs(ctx, adm, targets) // a broker that is down can be changed, and not be asked
+		failed := operations.AlterConfigs(ctx, adm, targets, changes, c.Bool("dry-run"))
 		status := "changed"
 		if c.Bool("dry-run") {
 			status = "would be changed"
@@ -124,11 +125,11 @@ func changeSettings(c *cli.Context, changes []settingChange) error {
 				failures = append(failures, failed[t])
 				continue
 			}
-			kind, _, _ := strings.Cut(configTarget{t.kind, "-"}.String(), " ")
+			kind, _, _ := strings.Cut(operations.ConfigTarget{Kind: t.Kind, Name: "-"}.String(), " ")
 			for _, change := range changes {
-				r := changedSetting{Of: kind, Name: t.name, Setting: change.name, After: change.value, Status: status}
-				if i := slices.IndexFunc(before, func(d described) bool { return d.configTarget == t }); i >= 0 {
-					if was := before[i].find(change.name); was != nil && was.Source == t.own() {
+				r := changedSetting{Of: kind, Name: t.Name, Setting: change.Name, After: change.Value, Status: status}
+				if i := slices.IndexFunc(before, func(d operations.Described) bool { return d.ConfigTarget == t }); i >= 0 {
+					if was := before[i].Find(change.Name); was != nil && was.Source == t.Own() {
 						r.Before = was.Value
 					}
 				}

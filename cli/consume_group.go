@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // consumeAsMember runs balsa consume --group. It commits records after it has printed them. Without --follow it stops when nothing is
@@ -137,13 +139,13 @@ func commitPrinted(c *cli.Context, cl *kgo.Client, records []*kgo.Record) error 
 func somethingLeft(c *cli.Context, cl *kgo.Client, names []string, from startAt, looked map[topicPart]int64) (settled bool, left string, err error) {
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
-	adm := adminClient{kadm.NewClient(cl), cl}
-	s, err := describeGroup(ctx, adm, c.String("group"))
+	adm := operations.NewClient(cl)
+	s, err := operations.DescribeGroup(ctx, adm, c.String("group"))
 	if err != nil || s.State != "Stable" {
 		return false, "", ignoreNotFound(err) // the member still joins
 	}
 	id, _ := cl.GroupMetadata()
-	i := slices.IndexFunc(s.Members, func(m groupMember) bool { return m.Member == id })
+	i := slices.IndexFunc(s.Members, func(m operations.GroupMember) bool { return m.Member == id })
 	if i < 0 {
 		return false, "", nil
 	}
@@ -202,7 +204,7 @@ func somethingLeft(c *cli.Context, cl *kgo.Client, names []string, from startAt,
 // topicsOfMember returns the topics to subscribe to. They must exist.
 func topicsOfMember(c *cli.Context, names *topicNames, lives *topicLives) (topics []string, err error) {
 	err = withBoth(c, func(ctx context.Context, adm adminClient) error {
-		if topics, err = names.resolve(ctx, adm.kafka); err != nil {
+		if topics, err = names.resolve(ctx, adm.Kafka); err != nil {
 			return err
 		}
 		details, err := adm.ListTopics(ctx, topics...)

@@ -7,9 +7,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 const (
@@ -30,8 +31,8 @@ func leaveGroup(c *cli.Context, cl *kgo.Client) {
 		// A join lasts until all members have joined, or until their sessions have ended. It ends at once when the member is put out.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), leaveTimeout)
 		id, epoch := cl.GroupMetadata()
-		if m := (groupMember{Member: id, Epoch: &epoch, classic: c.String("group-protocol") == "classic"}); id != "" {
-			_ = removeMember(ctx, adminClient{kadm.NewClient(cl), cl}, c.String("group"), m)
+		if m := (operations.GroupMember{Member: id, Epoch: &epoch, Classic: c.String("group-protocol") == "classic"}); id != "" {
+			_ = removeMember(ctx, operations.NewClient(cl), c.String("group"), m)
 		}
 		cancel()
 	}

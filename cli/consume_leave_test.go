@@ -15,14 +15,16 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // membersOf waits until a group has n members.
-func (c commands) membersOf(group string, n int) []groupMember {
+func (c commands) membersOf(group string, n int) []operations.GroupMember {
 	c.t.Helper()
 	for {
 		code, out, _ := c.run("group describe " + group + " -o json")
-		var states []groupState
+		var states []operations.GroupState
 		if code == 0 {
 			if err := json.Unmarshal([]byte(out), &states); err != nil {
 				c.t.Fatal(err)

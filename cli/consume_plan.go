@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // topicPart names a partition.
@@ -186,7 +188,7 @@ func listed(offsets kadm.ListedOffsets, err error) (kadm.ListedOffsets, error) {
 	if parts, ok := errors.AsType[*kadm.ShardErrors](err); ok {
 		for _, p := range parts.Errs {
 			if errors.Is(p.Err, kerr.LeaderNotAvailable) {
-				return nil, answeredError{"a partition has no leader now: balsa partition list --unhealthy shows which (LEADER_NOT_AVAILABLE)", p.Err}
+				return nil, operations.Reworded("a partition has no leader now: balsa partition list --unhealthy shows which (LEADER_NOT_AVAILABLE)", p.Err)
 			}
 		}
 	}

@@ -9,28 +9,16 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/operations"
 )
-
-// damagedReplica is a replica that is out of service, as its broker reported it.
-type damagedReplica struct {
-	Broker    int32  `json:"broker"`
-	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
-	Replica   uint64 `json:"replica"`
-	Damaged   bool   `json:"damaged"` // it is rebuilt from its peers; otherwise the broker tries to open it again
-	// NeedsRecovery: its machine lost power under flush.policy=replicated. The replica waits until all others were heard.
-	NeedsRecovery bool   `json:"needs_recovery,omitempty"`
-	Reason        string `json:"reason"`
-	Waits         string `json:"waits,omitempty"` // why it is not rebuilt yet
-}
 
 func damagedFlag() cli.Flag {
 	return &cli.StringFlag{Name: "http", Usage: "the broker with this HTTP `ADDRESS` tells of the damaged replicas"}
 }
 
 // readDamaged asks the broker at --http, or any, for the replicas that do not work.
-func readDamaged(ctx context.Context, c *cli.Context, adm adminClient) ([]damagedReplica, error) {
-	o := kafkaOperator(adm.kafka)
+func readDamaged(ctx context.Context, c *cli.Context, adm adminClient) ([]operations.DamagedReplica, error) {
+	o := kafkaOperator(adm.Kafka)
 	if address := c.String("http"); address != "" {
 		a, err := accessOf(c)
 		if err != nil {
@@ -44,21 +32,10 @@ func readDamaged(ctx context.Context, c *cli.Context, adm adminClient) ([]damage
 	if err := o.call(ctx, http.MethodGet, "/v1/cluster?local=false", "", s); err != nil {
 		return nil, err
 	}
-	return damagedReplicas(s), nil
+	return operations.DamagedReplicas(s), nil
 }
 
-// damagedReplicas lists the damaged replicas of all brokers.
-func damagedReplicas(s *admin.ClusterStatus) []damagedReplica {
-	out := []damagedReplica{}
-	for _, b := range s.Brokers {
-		for _, d := range b.Damaged {
-			out = append(out, damagedReplica{b.ID, d.Topic, d.Partition, d.Replica, d.Damaged, d.NeedsRecovery, d.Reason, d.Waits})
-		}
-	}
-	return out
-}
-
-func printDamaged(c *cli.Context, list []damagedReplica) error {
+func printDamaged(c *cli.Context, list []operations.DamagedReplica) error {
 	w := c.App.Writer
 	fmt.Fprintf(w, "\ndamaged replicas %d\n", len(list))
 	if len(list) == 0 {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // statusServer answers with these damaged replicas of broker 2.
@@ -29,10 +30,10 @@ func statusServer(t *testing.T, damaged ...cluster.ReplicaFailure) (address stri
 }
 
 func TestDamagedReplicasAreListed(t *testing.T) {
-	got := damagedReplicas(&admin.ClusterStatus{Brokers: []admin.BrokerStatus{{ID: 2, Damaged: []cluster.ReplicaFailure{
+	got := operations.DamagedReplicas(&admin.ClusterStatus{Brokers: []admin.BrokerStatus{{ID: 2, Damaged: []cluster.ReplicaFailure{
 		{Topic: "orders", Partition: 3, Replica: 9, Damaged: true, Reason: "a bad frame", Waits: "no leader"},
 	}}}})
-	if len(got) != 1 || got[0] != (damagedReplica{2, "orders", 3, 9, true, false, "a bad frame", "no leader"}) {
+	if len(got) != 1 || got[0] != (operations.DamagedReplica{Broker: 2, Topic: "orders", Partition: 3, Replica: 9, Damaged: true, NeedsRecovery: false, Reason: "a bad frame", Waits: "no leader"}) {
 		t.Fatalf("%+v", got)
 	}
 	var out bytes.Buffer

@@ -19,6 +19,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // Limits of a bundle.
@@ -172,9 +173,9 @@ func clusterSources(c *cli.Context) (sources []bundleSource, done func(), err er
 	if err != nil {
 		return nil, nil, err
 	}
-	ctx, cancel := context.WithTimeout(c.Context, answerTime)
+	ctx, cancel := context.WithTimeout(c.Context, operations.AnswerTime)
 	defer cancel()
-	view, err := viewNodes(ctx, adminClient{kafka: cl})
+	view, err := operations.ViewNodes(ctx, adminClient{Kafka: cl})
 	if err != nil {
 		cl.Close()
 		return nil, nil, err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // brokerFlags returns the flags of commands that change what one broker is to be.
@@ -129,7 +130,7 @@ func waitForBroker(c *cli.Context, o operator, path string, s *cluster.BrokerSta
 	}
 	shown, heard := "", time.Now()
 	for {
-		if line := brokerLine(s); line != shown && !jsonOutput(c) {
+		if line := operations.BrokerLine(s); line != shown && !jsonOutput(c) {
 			fmt.Fprintln(c.App.Writer, line)
 			shown = line
 		}
@@ -155,40 +156,11 @@ func waitForBroker(c *cli.Context, o operator, path string, s *cluster.BrokerSta
 	}
 }
 
-// brokerLine describes a state in one line.
-func brokerLine(s *cluster.BrokerState) string {
-	line := fmt.Sprintf("broker %d: %s, leads %s, holds %s", s.Broker, s.State, plural(s.Leads, "partition"), plural(s.Replicas, "replica"))
-	switch s.State {
-	case cluster.StateDecommissioned:
-		return fmt.Sprintf("broker %d: %s", s.Broker, s.State)
-	case cluster.StateDecommissioning:
-		line += fmt.Sprintf(" (%d on their way out)", s.Moving)
-		if s.Voter {
-			line += ", votes in the controller group"
-		}
-	}
-	if !s.Alive {
-		line += ", is not alive"
-	}
-	if s.Waiting > 0 {
-		line += fmt.Sprintf("; %d cannot go on, the first: %s", s.Waiting, waitLine(s, 0))
-	}
-	return line
-}
-
-func waitLine(s *cluster.BrokerState, i int) string {
-	w := s.Waits[i]
-	if w.Topic == "" {
-		return w.Reason
-	}
-	return fmt.Sprintf("%s:%d %s", w.Topic, w.Partition, w.Reason)
-}
-
 func printBrokerState(c *cli.Context, s *cluster.BrokerState) error {
 	return showText(c, s, func(w io.Writer) error {
-		_, err := fmt.Fprintln(w, brokerLine(s))
+		_, err := fmt.Fprintln(w, operations.BrokerLine(s))
 		for i := 1; i < min(len(s.Waits), maxListed); i++ {
-			fmt.Fprintln(w, "  "+waitLine(s, i))
+			fmt.Fprintln(w, "  "+operations.WaitLine(s, i))
 		}
 		return err
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/server"
 )
 
@@ -56,17 +57,17 @@ func exitCode(err error) int {
 		return exitOK
 	case errors.As(err, &coded):
 		return coded.code
-	case errors.As(err, &usage), errors.As(err, &setting), errors.As(err, &files):
+	case errors.As(err, &usage), errors.As(err, &setting), errors.As(err, &files), errors.Is(err, operations.ErrInvalid):
 		return exitUsage
 	case errors.Is(err, errInterrupted), errors.Is(err, context.Canceled):
 		return exitInterrupted
-	case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.UnknownTopicID), errors.Is(err, kerr.GroupIDNotFound),
-		errors.Is(err, kerr.TransactionalIDNotFound):
+	case errors.Is(err, operations.ErrUnreachable):
+		return exitUnreachable
+	case operations.NotFound(err):
 		return exitNotFound
 	case errors.Is(err, kerr.TopicAlreadyExists):
 		return exitExists
-	case errors.Is(err, kerr.SaslAuthenticationFailed), errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.GroupAuthorizationFailed),
-		errors.Is(err, kerr.ClusterAuthorizationFailed), errors.Is(err, kerr.TransactionalIDAuthorizationFailed):
+	case operations.Refused(err):
 		return exitRefused
 	case unreachable(err):
 		return exitUnreachable

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func featureCommand() *cli.Command {
@@ -39,7 +41,7 @@ func clusterFeatures(ctx context.Context, adm adminClient) ([]clusterFeature, er
 	for _, id := range m.Brokers.NodeIDs() {
 		req := kmsg.NewPtrApiVersionsRequest()
 		req.ClientSoftwareName, req.ClientSoftwareVersion = "balsa", "1"
-		kresp, err := adm.kafka.Broker(int(id)).Request(ctx, req)
+		kresp, err := adm.Kafka.Broker(int(id)).Request(ctx, req)
 		if err != nil {
 			return nil, brokerError(fmt.Sprintf("broker %d", id), err, "")
 		}
@@ -195,17 +197,17 @@ func updateFeatures(ctx context.Context, adm adminClient, updates []kadm.Feature
 		f.Feature, f.MaxVersionLevel, f.UpgradeType = u.Feature, u.MaxVersionLevel, 1
 		req.FeatureUpdates = append(req.FeatureUpdates, f)
 	}
-	resp, err := req.RequestWith(ctx, adm.kafka)
+	resp, err := req.RequestWith(ctx, adm.Kafka)
 	if err != nil {
 		return err
 	}
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return brokerError("features", err, textOf(resp.ErrorMessage))
+		return brokerError("features", err, operations.TextOf(resp.ErrorMessage))
 	}
 	var failures []error
 	for _, r := range resp.Results {
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-			failures = append(failures, brokerError(r.Feature, err, textOf(r.ErrorMessage)))
+			failures = append(failures, brokerError(r.Feature, err, operations.TextOf(r.ErrorMessage)))
 		}
 	}
 	return errors.Join(failures...)

@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func groupDeleteCommand() *cli.Command {
@@ -51,7 +53,7 @@ func groupDeleteCommand() *cli.Command {
 
 // previewDelete says which groups would be deleted, and which refused.
 func previewDelete(ctx context.Context, c *cli.Context, adm adminClient, names []string) error {
-	states, failed := describeGroups(ctx, adm, names...)
+	states, failed := operations.DescribeGroups(ctx, adm, names...)
 	done, failures := []groupStatus{}, []error(nil)
 	for _, name := range sortedKeys(failed) {
 		if c.Bool("if-exists") && exitCode(failed[name]) == exitNotFound {
@@ -61,7 +63,7 @@ func previewDelete(ctx context.Context, c *cli.Context, adm adminClient, names [
 		failures = append(failures, failed[name])
 	}
 	for _, s := range states {
-		offsets, err := committedOffsets(ctx, adm, s.Group)
+		offsets, err := operations.CommittedOffsets(ctx, adm, s.Group)
 		if len(s.Members) > 0 {
 			err = groupError(s.Group, kerr.NonEmptyGroup, "")
 		}
@@ -82,19 +84,6 @@ type groupStatus struct {
 
 func printGroupStatuses(c *cli.Context, all []groupStatus) error {
 	return showLines(c, all, func(s groupStatus) string { return s.Group + ": " + s.Status })
-}
-
-// groupError says what to do about the errors that have an answer.
-func groupError(group string, err error, message string) error {
-	switch {
-	case errors.Is(err, kerr.GroupIDNotFound):
-		return errNoGroup(group)
-	case errors.Is(err, kerr.NonEmptyGroup):
-		return answeredError{fmt.Sprintf("group %s has members: stop them first (NON_EMPTY_GROUP)", group), err}
-	case errors.Is(err, kerr.GroupSubscribedToTopic):
-		return answeredError{fmt.Sprintf("group %s consumes the topic: stop its members first (GROUP_SUBSCRIBED_TO_TOPIC)", group), err}
-	}
-	return brokerError("group "+group, err, message)
 }
 
 func groupDeleteOffsetsCommand() *cli.Command {
@@ -120,16 +109,16 @@ func groupDeleteOffsetsCommand() *cli.Command {
 			}
 			return withBoth(c, func(ctx context.Context, adm adminClient) error {
 				group := args[0]
-				if _, err := describeGroup(ctx, adm, group); err != nil {
+				if _, err := operations.DescribeGroup(ctx, adm, group); err != nil {
 					return err
 				}
-				committed, err := committedOffsets(ctx, adm, group)
+				committed, err := operations.CommittedOffsets(ctx, adm, group)
 				if err != nil {
 					return err
 				}
 				var set kadm.TopicsSet
 				for _, o := range committed {
-					if wanted.has(o.Topic, o.Partition) {
+					if wanted.Has(o.Topic, o.Partition) {
 						set.Add(o.Topic, o.Partition)
 					}
 				}

@@ -8,6 +8,8 @@ import (
 	"strconv"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func groupExportCommand() *cli.Command {
@@ -38,7 +40,7 @@ func groupExport(c *cli.Context) error {
 		return err
 	}
 	return withBoth(c, func(ctx context.Context, adm adminClient) error {
-		committed, failed := committedByGroup(ctx, adm, groups...)
+		committed, failed := operations.CommittedByGroup(ctx, adm, groups...)
 		rows, failures := []fileOffset{}, []error(nil)
 		for _, name := range groups {
 			if err := failed[name]; err != nil {

@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func groupRemoveMemberCommand() *cli.Command {
@@ -43,13 +45,13 @@ func groupRemoveMember(c *cli.Context) error {
 		Status     string             `json:"status"`
 	}
 	return withBoth(c, func(ctx context.Context, adm adminClient) error {
-		s, err := describeGroup(ctx, adm, group)
+		s, err := operations.DescribeGroup(ctx, adm, group)
 		if err != nil {
 			return err
 		}
-		var members []groupMember
+		var members []operations.GroupMember
 		for _, name := range names {
-			i := slices.IndexFunc(s.Members, func(m groupMember) bool { return m.Instance == name || m.Member == name })
+			i := slices.IndexFunc(s.Members, func(m operations.GroupMember) bool { return m.Instance == name || m.Member == name })
 			if i < 0 {
 				return withCode(exitNotFound, fmt.Errorf("group %s has no member %s; balsa group describe %s lists them", group, name, group))
 			}
@@ -66,23 +68,23 @@ func groupRemoveMember(c *cli.Context) error {
 				status = "removed"
 			}
 			rows = append(rows, row{m.Member, m.Instance, m.Partitions, status})
-			table = append(table, []string{m.Member, cmp.Or(m.Instance, "-"), m.partitionsText(), status})
+			table = append(table, []string{m.Member, cmp.Or(m.Instance, "-"), m.PartitionsText(), status})
 		}
 		return showWith(c, rows, []string{"MEMBER", "INSTANCE", "PARTITIONS", "STATUS"}, table, errors.Join(failures...))
 	})
 }
 
 // removeMember says to the coordinator what a member says when it leaves for good. It is no error if the member has gone.
-func removeMember(ctx context.Context, adm adminClient, group string, m groupMember) error {
+func removeMember(ctx context.Context, adm adminClient, group string, m operations.GroupMember) error {
 	var err error
-	if m.Epoch != nil && !m.classic {
+	if m.Epoch != nil && !m.Classic {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Group, req.MemberID, req.MemberEpoch = group, m.Member, -1
 		if m.Instance != "" {
 			req.InstanceID = &m.Instance
 		}
 		var resp *kmsg.ConsumerGroupHeartbeatResponse
-		if resp, err = req.RequestWith(ctx, adm.kafka); err == nil {
+		if resp, err = req.RequestWith(ctx, adm.Kafka); err == nil {
 			err = kerr.ErrorForCode(resp.ErrorCode)
 		}
 	} else {
@@ -95,7 +97,7 @@ func removeMember(ctx context.Context, adm adminClient, group string, m groupMem
 		leaving.Reason = new("removed with balsa")
 		req.Group, req.MemberID, req.Members = group, m.Member, append(req.Members, leaving) // MemberID is for brokers before Kafka 2.4
 		var resp *kmsg.LeaveGroupResponse
-		if resp, err = req.RequestWith(ctx, adm.kafka); err == nil {
+		if resp, err = req.RequestWith(ctx, adm.Kafka); err == nil {
 			err = kerr.ErrorForCode(resp.ErrorCode)
 			for _, a := range resp.Members {
 				err = errors.Join(err, kerr.ErrorForCode(a.ErrorCode))

@@ -16,6 +16,7 @@ import (
 
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/server"
 )
 
@@ -163,7 +164,7 @@ func TestGroupCommands(t *testing.T) {
 	}
 	var lag struct {
 		Total      int64 `json:"total_lag"`
-		Partitions []partitionLag
+		Partitions []operations.PartitionLag
 	}
 	if err := json.Unmarshal([]byte(c.must("group lag billing -o json")), &lag); err != nil || lag.Total != 1 || len(lag.Partitions) != 2 {
 		t.Errorf("%+v %v", lag, err)

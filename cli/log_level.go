@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func logLevelCommand() *cli.Command {
@@ -23,17 +25,17 @@ func logLevelCommand() *cli.Command {
 const rootLogger = "root"
 
 // loggerTargets are the brokers of --broker, or all that are up.
-func loggerTargets(ctx context.Context, c *cli.Context, adm adminClient) ([]configTarget, error) {
-	var out []configTarget
+func loggerTargets(ctx context.Context, c *cli.Context, adm adminClient) ([]operations.ConfigTarget, error) {
+	var out []operations.ConfigTarget
 	for _, id := range c.IntSlice("broker") {
-		out = append(out, configTarget{kmsg.ConfigResourceTypeBrokerLogger, fmt.Sprint(id)})
+		out = append(out, operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeBrokerLogger, Name: fmt.Sprint(id)})
 	}
 	if len(out) > 0 {
 		return out, nil
 	}
 	m, err := adm.BrokerMetadata(ctx)
 	for _, id := range m.Brokers.NodeIDs() {
-		out = append(out, configTarget{kmsg.ConfigResourceTypeBrokerLogger, fmt.Sprint(id)})
+		out = append(out, operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeBrokerLogger, Name: fmt.Sprint(id)})
 	}
 	return out, err
 }
@@ -73,11 +75,11 @@ func logLevelListCommand() *cli.Command {
 				if err != nil {
 					return err
 				}
-				brokers, err := describeConfigs(ctx, adm, targets)
+				brokers, err := operations.DescribeConfigs(ctx, adm, targets)
 				rows := []brokerLogger{}
 				for _, b := range brokers {
-					for _, l := range b.configs {
-						rows = append(rows, brokerLogger{b.name, l.Name, textOf(l.Value)})
+					for _, l := range b.Configs {
+						rows = append(rows, brokerLogger{b.Name, l.Name, operations.TextOf(l.Value)})
 					}
 				}
 				return showLoggers(c, rows, err)
@@ -101,7 +103,7 @@ func logLevelSetCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			var changes []settingChange
+			var changes []operations.SettingChange
 			for _, a := range args {
 				logger, level, named := strings.Cut(a, "=")
 				if !named {
@@ -114,20 +116,20 @@ func logLevelSetCommand() *cli.Command {
 				case !slices.Contains([]string{"TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL"}, *value):
 					return usageError{fmt.Sprintf("%q is not a level: debug, info, warn or error", a)}
 				}
-				changes = append(changes, settingChange{logger, value})
+				changes = append(changes, operations.SettingChange{Name: logger, Value: value})
 			}
 			return withBoth(c, func(ctx context.Context, adm adminClient) error {
 				targets, err := loggerTargets(ctx, c, adm)
 				if err != nil {
 					return err
 				}
-				failed := alterConfigs(ctx, adm, targets, changes, c.Bool("dry-run"))
+				failed := operations.AlterConfigs(ctx, adm, targets, changes, c.Bool("dry-run"))
 				rows, failures := []brokerLogger{}, []error(nil)
 				for _, t := range targets {
 					failures = append(failures, failed[t])
 					for _, change := range changes {
 						if failed[t] == nil {
-							rows = append(rows, brokerLogger{t.name, change.name, cmp.Or(textOf(change.value), "default")})
+							rows = append(rows, brokerLogger{t.Name, change.Name, cmp.Or(operations.TextOf(change.Value), "default")})
 						}
 					}
 				}

@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // Commands for queues, exchanges and virtual hosts use the broker's management API, which is RabbitMQ's: /api/... of the operator's API.
@@ -55,8 +57,8 @@ func (o operator) manage(ctx context.Context, method, path string, body, out any
 		return 0, err
 	}
 	response, err := o.http.Do(request)
-	if errors.Is(err, errNoOperator) {
-		return 0, errNoOperator
+	if errors.Is(err, operations.ErrNoOperator) {
+		return 0, operations.ErrNoOperator
 	}
 	if err != nil {
 		return 0, o.unreachable(err)

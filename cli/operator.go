@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -12,21 +10,19 @@ import (
 	"net"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/broker"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // The operator's API is what brokers do that Kafka has no request for: /v1/... of their HTTP server. Commands reach it through
 // --brokers, inside Kafka's protocol, or through --http. Both give an *http.Client, so a command does not know which it uses.
 
 const (
-	// operatorTimeout is longer than any route takes.
-	operatorTimeout = 40 * time.Second
+	operatorTimeout = operations.OperatorTimeout
 	maxAnswerBytes  = 256 << 20
 )
 
@@ -79,7 +75,7 @@ func kafkaOperator(cl *kgo.Client) operator { return brokerOperator(cl, broker.A
 
 // brokerOperator asks the broker with an id, or broker.AnyBroker.
 func brokerOperator(cl *kgo.Client, id string) operator {
-	return operator{&http.Client{Transport: kafkaTransport{cl}, CheckRedirect: stay}, "http://" + id, nil}
+	return operator{&http.Client{Transport: operations.Transport{Kafka: cl}, CheckRedirect: stay}, "http://" + id, nil}
 }
 
 // operatorBeside finds the HTTP server of a broker that takes no Kafka clients, as it does while it knows no controller: the one at
@@ -123,8 +119,8 @@ func (o operator) do(ctx context.Context, method, path, consent string, limit in
 		request.Header.Set(consent, "yes")
 	}
 	response, err := o.http.Do(request)
-	if errors.Is(err, errNoOperator) {
-		return nil, 0, errNoOperator
+	if errors.Is(err, operations.ErrNoOperator) {
+		return nil, 0, operations.ErrNoOperator
 	}
 	if err != nil {
 		return nil, 0, o.unreachable(err)
@@ -153,34 +149,4 @@ func (o operator) call(ctx context.Context, method, path, consent string, out an
 		return fmt.Errorf("%s%s: %w", o.root, path, err)
 	}
 	return nil
-}
-
-// kafkaTransport carries HTTP requests inside Kafka's protocol (broker/operator.go). The host of a request is
-// broker.AnyBroker or the id of a broker.
-type kafkaTransport struct{ kafka *kgo.Client }
-
-var errNoOperator = errors.New("the broker does not know this request: it is of an older version, or not Balsa. --http names a broker's HTTP address")
-
-// RoundTrip implements http.RoundTripper.
-func (t kafkaTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	var message bytes.Buffer
-	if err := r.Write(&message); err != nil {
-		return nil, err
-	}
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(broker.OperatorTag, message.Bytes())
-	resp, err := t.kafka.Request(r.Context(), anyBroker{req, operatorTimeout})
-	if err != nil {
-		return nil, err
-	}
-	var answer []byte
-	resp.(*kmsg.DescribeClusterResponse).UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == broker.OperatorTag {
-			answer = value
-		}
-	})
-	if answer == nil {
-		return nil, errNoOperator
-	}
-	return http.ReadResponse(bufio.NewReader(bytes.NewReader(answer)), r)
 }

@@ -105,34 +105,5 @@ func printTable(w io.Writer, header []string, rows [][]string) error {
 	return nil
 }
 
-// joinInts prints 1,2,3; none is "-".
-func joinInts[T int | int32 | int64](ids []T) string {
-	if len(ids) == 0 {
-		return "-"
-	}
-	var b strings.Builder
-	for i, id := range ids {
-		if i > 0 {
-			b.WriteByte(',')
-		}
-		fmt.Fprint(&b, id)
-	}
-	return b.String()
-}
-
-// bytesText prints a size in binary units.
-func bytesText(n int64) string {
-	const unit = 1024
-	if n < unit {
-		return fmt.Sprintf("%d B", n)
-	}
-	value, exp := float64(n)/unit, 0
-	for value >= unit && exp < 4 {
-		value /= unit
-		exp++
-	}
-	return fmt.Sprintf("%.1f %ciB", value, "KMGTP"[exp])
-}
-
 // topicID prints a topic's ID as Kafka's tools do.
 func topicID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }

@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func partitionElectCommand() *cli.Command {
@@ -27,7 +29,7 @@ func partitionElectCommand() *cli.Command {
 			return withBoth(c, func(ctx context.Context, adm adminClient) error {
 				var set kadm.TopicsSet
 				for _, a := range c.Args().Slice() {
-					topic, part, err := topicPartition(a)
+					topic, part, err := operations.TopicPartition(a)
 					if err != nil {
 						return err
 					}
@@ -98,7 +100,7 @@ func electLeaders(ctx context.Context, c *cli.Context, adm adminClient, set kadm
 
 // handOver elects a partition's new preferred replica. The leader answers that no election is needed until it knows that another replica is
 // preferred, and for a moment there is no leader. handOver therefore tries for some seconds. The caller's own election reports what is still wrong then.
-func handOver(ctx context.Context, adm adminClient, m *move, set kadm.TopicsSet) error {
+func handOver(ctx context.Context, adm adminClient, m *operations.Move, set kadm.TopicsSet) error {
 	for until := time.Now().Add(5 * time.Second); time.Now().Before(until); {
 		details, err := adm.ListTopicsWithInternal(ctx, m.Topic)
 		if err != nil {
@@ -131,7 +133,7 @@ func partitionTransferCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			topic, part, err := topicPartition(args[0])
+			topic, part, err := operations.TopicPartition(args[0])
 			if err != nil {
 				return err
 			}
@@ -140,28 +142,28 @@ func partitionTransferCommand() *cli.Command {
 			}
 			to := int32(c.Int("to"))
 			return withBoth(c, func(ctx context.Context, adm adminClient) error {
-				plan, err := completePlan(ctx, adm, nil, args, []int32{to})
+				plan, err := operations.CompletePlan(ctx, adm, nil, args, []int32{to})
 				if err != nil {
 					return err
 				}
 				m := &plan[0]
 				i := slices.Index(m.From, to)
 				if i < 0 {
-					return fmt.Errorf("broker %d holds no replica of %s, which is on %s", to, m.name(), joinInts(m.From))
+					return fmt.Errorf("broker %d holds no replica of %s, which is on %s", to, m.Name(), joinInts(m.From))
 				}
-				moving, err := listReassignments(ctx, adm)
+				moving, err := operations.ListReassignments(ctx, adm)
 				if err != nil {
 					return err
 				}
-				if _, ok := moving[m.name()]; ok {
-					return fmt.Errorf("%s is being reassigned: its leadership can be handed over when that is done, or cancelled", m.name())
+				if _, ok := moving[m.Name()]; ok {
+					return fmt.Errorf("%s is being reassigned: its leadership can be handed over when that is done, or cancelled", m.Name())
 				}
 				var set kadm.TopicsSet
 				set.Add(topic, part)
 				if i > 0 {
 					m.To = slices.Concat([]int32{to}, m.From[:i], m.From[i+1:])
 					// A replica that a cancellation takes back is listed until it has gone, and would stay.
-					if err := carryOut(kadm.ForbidAlterRf(ctx), adm, plan); err != nil {
+					if err := operations.CarryOut(kadm.ForbidAlterRf(ctx), adm, plan); err != nil {
 						return err
 					}
 					if err := handOver(ctx, adm, m, set); err != nil {

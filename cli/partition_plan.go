@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/internal/text"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 const maxPlanBytes = 64 << 20
@@ -30,7 +31,7 @@ type partitionInPlan struct {
 }
 
 // readPlan reads a plan from a file, or from standard input for "-".
-func readPlan(c *cli.Context, file string) ([]move, error) {
+func readPlan(c *cli.Context, file string) ([]operations.Move, error) {
 	in := c.App.Reader
 	if file != "-" {
 		f, err := os.Open(file)
@@ -44,7 +45,7 @@ func readPlan(c *cli.Context, file string) ([]move, error) {
 	if err == nil && len(b) > maxPlanBytes {
 		err = fmt.Errorf("the file is larger than %s", bytesText(maxPlanBytes))
 	}
-	var moves []move
+	var moves []operations.Move
 	if err == nil {
 		moves, err = parsePlan(b)
 	}
@@ -54,7 +55,7 @@ func readPlan(c *cli.Context, file string) ([]move, error) {
 	return moves, nil
 }
 
-func parsePlan(b []byte) ([]move, error) {
+func parsePlan(b []byte) ([]operations.Move, error) {
 	b, err := text.Document(b)
 	if err != nil {
 		return nil, err
@@ -75,61 +76,61 @@ func parsePlan(b []byte) ([]move, error) {
 	if err := json.Unmarshal(b, &raw); err != nil {
 		return nil, err
 	}
-	var moves []move
+	var moves []operations.Move
 	seen := map[string]bool{}
 	at := 0
 	for i, p := range plan.Partitions {
 		at += bytes.Index(b[at:], raw.Partitions[i])
 		m, err := p.move()
-		if err == nil && seen[m.name()] {
-			err = fmt.Errorf("%s stands there twice", m.name())
+		if err == nil && seen[m.Name()] {
+			err = fmt.Errorf("%s stands there twice", m.Name())
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", place(b, at), err)
 		}
 		at += len(raw.Partitions[i])
-		seen[m.name()] = true
+		seen[m.Name()] = true
 		moves = append(moves, m)
 	}
 	return moves, nil
 }
 
-func (p *partitionInPlan) move() (move, error) {
+func (p *partitionInPlan) move() (operations.Move, error) {
 	switch {
 	case p.Topic == nil || *p.Topic == "":
-		return move{}, fmt.Errorf(`the "topic" is missing`)
+		return operations.Move{}, fmt.Errorf(`the "topic" is missing`)
 	case p.Partition == nil:
-		return move{}, fmt.Errorf(`the "partition" of topic %s is missing`, *p.Topic)
+		return operations.Move{}, fmt.Errorf(`the "partition" of topic %s is missing`, *p.Topic)
 	case *p.Partition < 0:
-		return move{}, fmt.Errorf("%s has no partition %d", *p.Topic, *p.Partition)
+		return operations.Move{}, fmt.Errorf("%s has no partition %d", *p.Topic, *p.Partition)
 	}
-	m := move{Topic: *p.Topic, Partition: *p.Partition, To: p.Replicas}
+	m := operations.Move{Topic: *p.Topic, Partition: *p.Partition, To: p.Replicas}
 	if len(p.Replicas) == 0 {
-		return m, fmt.Errorf("%s has no replicas", m.name())
+		return m, fmt.Errorf("%s has no replicas", m.Name())
 	}
 	return m, nil
 }
 
 // checkMoves refuses what the cluster would refuse, so that a dry run says it too.
-func checkMoves(ctx context.Context, adm adminClient, plan []move) error {
-	v, err := viewNodes(ctx, adm)
+func checkMoves(ctx context.Context, adm adminClient, plan []operations.Move) error {
+	v, err := operations.ViewNodes(ctx, adm)
 	if err != nil {
 		return err
 	}
 	for _, m := range plan {
 		for i, id := range m.To {
-			at := slices.IndexFunc(v.Nodes, func(n nodeState) bool { return n.ID == id })
+			at := slices.IndexFunc(v.Nodes, func(n operations.Node) bool { return n.ID == id })
 			switch {
 			case at < 0:
-				return fmt.Errorf("%s: there is no broker %d", m.name(), id)
+				return fmt.Errorf("%s: there is no broker %d", m.Name(), id)
 			case slices.Contains(m.To[:i], id):
-				return fmt.Errorf("%s: broker %d is named twice", m.name(), id)
+				return fmt.Errorf("%s: broker %d is named twice", m.Name(), id)
 			case slices.Contains(m.From, id):
 				continue
 			case v.Nodes[at].Drained || v.Nodes[at].Leaving:
-				return fmt.Errorf("%s: broker %d is drained or decommissioned: it gets no new replicas", m.name(), id)
+				return fmt.Errorf("%s: broker %d is drained or decommissioned: it gets no new replicas", m.Name(), id)
 			case !v.Nodes[at].Up:
-				return fmt.Errorf("%s: broker %d is down: a new replica on it would not catch up", m.name(), id)
+				return fmt.Errorf("%s: broker %d is down: a new replica on it would not catch up", m.Name(), id)
 			}
 		}
 	}

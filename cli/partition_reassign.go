@@ -8,11 +8,11 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func partitionReassignCommand() *cli.Command {
@@ -47,18 +47,6 @@ func partitionReassignCommand() *cli.Command {
 	}
 }
 
-// move is one partition of a plan.
-type move struct {
-	Topic     string  `json:"topic"`
-	Partition int32   `json:"partition"`
-	From      []int32 `json:"from"`
-	To        []int32 `json:"to"` // null: cancel
-	Error     string  `json:"error,omitempty"`
-	failure   error   // what Error tells
-}
-
-func (m *move) name() string { return fmt.Sprintf("%s:%d", m.Topic, m.Partition) }
-
 func partitionReassign(c *cli.Context) error {
 	args := c.Args().Slice()
 	ways := 0
@@ -70,7 +58,7 @@ func partitionReassign(c *cli.Context) error {
 	var rate int64
 	if text := c.String("throttle"); text != "" {
 		var err error
-		if rate, err = parseRate(text); err != nil {
+		if rate, err = operations.ParseRate(text); err != nil {
 			return err
 		}
 	}
@@ -89,11 +77,11 @@ func partitionReassign(c *cli.Context) error {
 	if all := c.Bool("cancel") && len(args) == 0; !all && (len(args) == 0) != (c.String("file") != "") {
 		return usageError{"the partitions are arguments (TOPIC or TOPIC:PARTITION), or stand in --file"}
 	}
-	nodes, err := nodeIDs("--to", c.String("to"))
+	nodes, err := operations.NodeIDs("--to", c.String("to"))
 	if err != nil {
 		return err
 	}
-	var plan []move
+	var plan []operations.Move
 	if file := c.String("file"); file != "" {
 		if plan, err = readPlan(c, file); err != nil {
 			return err
@@ -101,7 +89,7 @@ func partitionReassign(c *cli.Context) error {
 	}
 	return withBoth(c, func(ctx context.Context, adm adminClient) error {
 		if c.Bool("cancel") && len(args) == 0 {
-			now, err := listReassignments(ctx, adm)
+			now, err := operations.ListReassignments(ctx, adm)
 			if err != nil {
 				return err
 			}
@@ -109,7 +97,7 @@ func partitionReassign(c *cli.Context) error {
 				return errors.New("no reassignment is under way")
 			}
 		}
-		plan, err := completePlan(ctx, adm, plan, args, nodes)
+		plan, err := operations.CompletePlan(ctx, adm, plan, args, nodes)
 		if err != nil {
 			return err
 		}
@@ -119,198 +107,62 @@ func partitionReassign(c *cli.Context) error {
 			}
 		}
 		var failed error
-		var th throttle
+		var th operations.Throttle
 		if !c.Bool("dry-run") {
 			if rate > 0 {
-				now, err := listReassignments(ctx, adm)
-				if err != nil {
-					return err
-				}
-				th = throttleOf(plan, now)
-				if err := th.set(ctx, adm, rate); err != nil {
+				if th, err = operations.ThrottleMoves(ctx, adm, plan, rate); err != nil {
 					return err
 				}
 			}
-			failed = carryOut(ctx, adm, plan)
-			if failed != nil && rate > 0 {
-				failed = errors.Join(failed, th.forget(ctx, adm, slices.DeleteFunc(slices.Clone(plan), func(m move) bool { return m.Error == "" })))
-			}
+			failed = th.CarryOut(ctx, adm, plan)
 		}
-		if i := slices.IndexFunc(plan, func(m move) bool { return len(m.To) == 2 && len(m.From) != 2 }); i >= 0 {
-			warnOfTwoReplicas(ctx, c, adm, plan[i].name())
+		if i := slices.IndexFunc(plan, func(m operations.Move) bool { return len(m.To) == 2 && len(m.From) != 2 }); i >= 0 {
+			warnOfTwoReplicas(ctx, c, adm, plan[i].Name())
 		}
 		err = showText(c, plan, func(io.Writer) error { return printPlanOfMoves(c, plan) })
 		if err = errors.Join(failed, err); err != nil || !c.Bool("wait") || c.Bool("dry-run") {
-			if len(th.brokers) > 0 {
-				fmt.Fprintf(c.App.ErrWriter, "The rate stays set on brokers %s until balsa partition reassign --remove-throttle.\n", joinInts(th.brokers))
+			if len(th.Brokers) > 0 {
+				fmt.Fprintf(c.App.ErrWriter, "The rate stays set on brokers %s until balsa partition reassign --remove-throttle.\n", joinInts(th.Brokers))
 			}
 			return err
 		}
 		err = watchReassignments(c, adm, plan)
-		if len(th.brokers) == 0 || c.Context.Err() != nil {
+		if len(th.Brokers) == 0 || c.Context.Err() != nil {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 		defer cancel()
-		return errors.Join(err, endThrottle(ctx, c, adm, th.brokers))
+		return errors.Join(err, operations.EndThrottle(ctx, c.App.ErrWriter, adm, th.Brokers))
 	})
-}
-
-// endThrottle removes the rates that a move needed, unless other reassignments still need them.
-func endThrottle(ctx context.Context, c *cli.Context, adm adminClient, brokers []int32) error {
-	now, err := listReassignments(ctx, adm)
-	if err != nil {
-		return err
-	}
-	if len(now) > 0 {
-		_, err := fmt.Fprintln(c.App.ErrWriter, "Other reassignments are under way: the rates stay set until balsa partition reassign --remove-throttle.")
-		return err
-	}
-	return alterRates(ctx, adm, brokers, nil)
 }
 
 // changeThrottle sets the rate of the current reassignments. 0 removes every throttle.
 func changeThrottle(c *cli.Context, rate int64) error {
 	return withBoth(c, func(ctx context.Context, adm adminClient) error {
 		if rate == 0 {
-			topics, brokers, err := removeThrottle(ctx, adm)
+			topics, brokers, err := operations.RemoveThrottle(ctx, adm)
 			if err == nil {
 				_, err = fmt.Fprintf(c.App.Writer, "removed from %d topics and brokers %s\n", topics, joinInts(brokers))
 			}
 			return err
 		}
-		now, err := listReassignments(ctx, adm)
+		now, err := operations.ListReassignments(ctx, adm)
 		if err != nil {
 			return err
 		}
-		th := throttleOf(nil, now)
-		if len(th.brokers) == 0 {
+		th := operations.ThrottleOf(nil, now)
+		if len(th.Brokers) == 0 {
 			return errors.New("no reassignment that copies anything is under way")
 		}
-		if err := th.set(ctx, adm, rate); err != nil {
+		if err := th.Set(ctx, adm, rate); err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(c.App.Writer, "%s/s on brokers %s\n", bytesText(rate), joinInts(th.brokers))
+		_, err = fmt.Fprintf(c.App.Writer, "%s/s on brokers %s\n", bytesText(rate), joinInts(th.Brokers))
 		return err
 	})
 }
 
-// nodeIDs reads a list of brokers, the value of a flag.
-func nodeIDs(flag, s string) ([]int32, error) {
-	if s == "" {
-		return nil, nil
-	}
-	var nodes []int32
-	for part := range strings.SplitSeq(s, ",") {
-		n, err := strconv.ParseInt(strings.TrimSpace(part), 10, 32)
-		if err != nil || n < 0 || slices.Contains(nodes, int32(n)) {
-			return nil, usageError{fmt.Sprintf("%s: %q is not a list of brokers such as 2,3,4", flag, s)}
-		}
-		nodes = append(nodes, int32(n))
-	}
-	return nodes, nil
-}
-
-// completePlan adds the current brokers of each partition. Without a plan it makes one from the arguments.
-func completePlan(ctx context.Context, adm adminClient, plan []move, args []string, nodes []int32) ([]move, error) {
-	var topics []string
-	for _, m := range plan {
-		topics = append(topics, m.Topic)
-	}
-	var moving reassignments // when a topic's moves are to be cancelled
-	if nodes == nil && len(args) > 0 {
-		var err error
-		if moving, err = listReassignments(ctx, adm); err != nil {
-			return nil, err
-		}
-	}
-	type target struct {
-		topic string
-		part  int32
-	}
-	var targets []target
-	for _, a := range args {
-		topic, part, err := topicPartition(a)
-		if err != nil {
-			return nil, err
-		}
-		topics = append(topics, topic)
-		targets = append(targets, target{topic, part})
-	}
-	slices.Sort(topics)
-	details, err := adm.ListTopicsWithInternal(ctx, slices.Compact(topics)...)
-	if err != nil {
-		return nil, err
-	}
-	if err := details.Error(); err != nil {
-		for _, d := range details.Sorted() {
-			if d.Err != nil {
-				return nil, brokerError(d.Topic, d.Err, "")
-			}
-		}
-	}
-	for i := range plan {
-		p, ok := details[plan[i].Topic].Partitions[plan[i].Partition]
-		if !ok {
-			return nil, fmt.Errorf("there is no partition %s", plan[i].name())
-		}
-		plan[i].From = p.Replicas
-	}
-	for _, t := range targets {
-		found := false
-		for k, p := range details[t.topic].Partitions.Sorted() {
-			if t.part >= 0 && p.Partition != t.part {
-				continue
-			}
-			found = true
-			m := move{Topic: t.topic, Partition: p.Partition, From: p.Replicas}
-			if _, ok := moving[m.name()]; nodes == nil && t.part < 0 && !ok {
-				continue // nothing to cancel
-			}
-			if nodes != nil {
-				shift := 0
-				if t.part < 0 {
-					shift = k % len(nodes)
-				}
-				m.To = slices.Concat(nodes[shift:], nodes[:shift])
-			}
-			plan = append(plan, m)
-		}
-		if !found {
-			return nil, fmt.Errorf("there is no partition %s:%d", t.topic, t.part)
-		}
-	}
-	if len(plan) == 0 {
-		return nil, errors.New("none of these partitions is being reassigned")
-	}
-	return plan, nil
-}
-
-// carryOut requests the moves, and stores refusals in the plan.
-func carryOut(ctx context.Context, adm adminClient, plan []move) error {
-	var req kadm.AlterPartitionAssignmentsReq
-	for _, m := range plan {
-		req.Assign(m.Topic, m.Partition, m.To)
-	}
-	answers, err := adm.AlterPartitionAssignments(ctx, req)
-	if err != nil {
-		return err
-	}
-	var failures []error
-	for i := range plan {
-		m := &plan[i]
-		a, ok := answers[m.Topic][m.Partition]
-		if !ok {
-			m.Error, m.failure = "not answered", fmt.Errorf("%s: the broker did not answer for it", m.name())
-		} else if a.Err != nil {
-			m.Error, m.failure = a.Err.Error(), brokerError(m.name(), a.Err, a.ErrMessage)
-		}
-		failures = append(failures, m.failure)
-	}
-	return errors.Join(failures...)
-}
-
-func printPlanOfMoves(c *cli.Context, plan []move) error {
+func printPlanOfMoves(c *cli.Context, plan []operations.Move) error {
 	var rows [][]string
 	for _, m := range plan {
 		to := joinInts(m.To)
@@ -338,12 +190,12 @@ func partitionReassignmentsCommand() *cli.Command {
 				if c.Bool("watch") {
 					return watchReassignments(c, adm, nil)
 				}
-				states, err := reassigning(ctx, adm)
+				states, err := operations.Reassigning(ctx, adm)
 				if err != nil {
 					return err
 				}
-				var meter progressMeter
-				now := meter.look(states, time.Now())
+				var meter operations.ProgressMeter
+				now := meter.Look(states, time.Now())
 				return showText(c, now, func(w io.Writer) error {
 					if len(now) == 0 {
 						_, err := fmt.Fprintln(w, "no reassignment is under way")

@@ -10,10 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-
 	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // The command and the broker's HTTP server understand each other: a dry run asks, without it the broker acts, and a refusal is an
@@ -109,18 +108,18 @@ func TestMoveThatEndsElsewhere(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders")
 	cl := c.client()
-	adm := adminClient{kadm.NewClient(cl), cl}
+	adm := operations.NewClient(cl)
 	details, err := adm.ListTopics(t.Context(), "orders")
 	if err != nil {
 		t.Fatal(err)
 	}
 	has := details["orders"].Partitions[0].Replicas
-	for _, plan := range [][]move{nil, {{Topic: "orders", To: has}}, {{Topic: "orders"}}} {
+	for _, plan := range [][]operations.Move{nil, {{Topic: "orders", To: has}}, {{Topic: "orders"}}} {
 		if elsewhere, err := missed(t.Context(), adm, plan); err != nil || elsewhere != nil {
 			t.Errorf("%+v: %v, %v", plan, elsewhere, err)
 		}
 	}
-	if elsewhere, err := missed(t.Context(), adm, []move{{Topic: "orders", To: []int32{has[0] + 1}}}); err != nil || elsewhere == nil {
+	if elsewhere, err := missed(t.Context(), adm, []operations.Move{{Topic: "orders", To: []int32{has[0] + 1}}}); err != nil || elsewhere == nil {
 		t.Errorf("%v, %v", elsewhere, err)
 	}
 }

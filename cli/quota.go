@@ -8,10 +8,9 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/internal/units"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func quotaCommand() *cli.Command {
@@ -113,7 +112,7 @@ func quotaListCommand() *cli.Command {
 				return err
 			}
 			return withAdmin(c, func(ctx context.Context, adm *kadm.Client) error {
-				quotas, err := describeQuotas(ctx, adm, entity, false)
+				quotas, err := operations.DescribeQuotas(ctx, adm, entity, false)
 				if err != nil {
 					return err
 				}
@@ -128,19 +127,6 @@ func quotaListCommand() *cli.Command {
 			})
 		},
 	}
-}
-
-// describeQuotas asks for the quotas of an entity. With exact it leaves out quotas for a part of it, such as one client of a user.
-func describeQuotas(ctx context.Context, adm *kadm.Client, entity kadm.ClientQuotaEntity, exact bool) (kadm.DescribedClientQuotas, error) {
-	var filter []kadm.DescribeClientQuotaComponent
-	for _, p := range entity {
-		f := kadm.DescribeClientQuotaComponent{Type: p.Type, MatchName: p.Name}
-		if p.Name == nil {
-			f.MatchType = kmsg.QuotasMatchTypeDefault
-		}
-		filter = append(filter, f)
-	}
-	return adm.DescribeClientQuotas(ctx, exact, filter)
 }
 
 func quotaSetCommand() *cli.Command {
@@ -164,7 +150,7 @@ func quotaSetCommand() *cli.Command {
 				if !ok || key == "" {
 					return usageError{fmt.Sprintf("quota set wants QUOTA=VALUE, got %q", a)}
 				}
-				value, err := quotaValue(key, text)
+				value, err := operations.QuotaValue(key, text)
 				if err != nil {
 					return usageError{fmt.Sprintf("%s: %v", key, err)}
 				}
@@ -173,18 +159,6 @@ func quotaSetCommand() *cli.Command {
 			return changeQuotas(c, ops)
 		},
 	}
-}
-
-// quotaValue reads a number, and of bytes also a size: 10MB or 10MB/s.
-func quotaValue(key, s string) (float64, error) {
-	if n, err := strconv.ParseFloat(s, 64); err == nil {
-		return n, nil
-	}
-	if !strings.HasSuffix(key, "_byte_rate") {
-		return 0, fmt.Errorf("%q is not a number", s)
-	}
-	n, err := units.Size(strings.TrimSuffix(s, "/s"))
-	return float64(n), err
 }
 
 func quotaRemoveCommand() *cli.Command {
@@ -219,7 +193,7 @@ func changeQuotas(c *cli.Context, ops []kadm.AlterClientQuotaOp) error {
 		return usageError{"say for whom: --user, --client, --ip, or --user-defaults, --client-defaults, --ip-defaults"}
 	}
 	return withAdmin(c, func(ctx context.Context, adm *kadm.Client) error {
-		quotas, err := describeQuotas(ctx, adm, entity, true)
+		quotas, err := operations.DescribeQuotas(ctx, adm, entity, true)
 		if err != nil {
 			return err
 		}

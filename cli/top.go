@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/broker"
+	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/server"
 )
 
@@ -85,15 +86,15 @@ func (m *loadMeter) once(ctx context.Context) (*clusterLoad, error) {
 
 // look returns the rates since the last look.
 func (m *loadMeter) look(ctx context.Context) (*clusterLoad, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	ctx, cancel := context.WithTimeout(ctx, operations.AnswerTime)
 	defer cancel()
-	view, err := viewNodes(ctx, m.adm)
+	view, err := operations.ViewNodes(ctx, m.adm)
 	if err != nil {
 		return nil, err
 	}
-	r := &clusterStatusReport{}
-	r.addNodes(view.Nodes)
-	r.addDisks(ctx, m.adm)
+	r := &operations.Status{}
+	r.AddNodes(view.Nodes)
+	r.AddDisks(ctx, m.adm)
 	sample := trafficSample{}
 	var mu sync.Mutex // guards sample and failure
 	var failure error
@@ -103,10 +104,10 @@ func (m *loadMeter) look(ctx context.Context) (*clusterLoad, error) {
 			continue
 		}
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, controllerWait)
+			ctx, cancel := context.WithTimeout(ctx, operations.ControllerWait)
 			defer cancel()
 			t := &server.Traffic{}
-			o := brokerOperator(m.adm.kafka, strconv.Itoa(int(b.ID)))
+			o := brokerOperator(m.adm.Kafka, strconv.Itoa(int(b.ID)))
 			err := o.call(ctx, http.MethodGet, "/v1/traffic", "", t)
 			mu.Lock()
 			defer mu.Unlock()
@@ -129,7 +130,7 @@ func (m *loadMeter) look(ctx context.Context) (*clusterLoad, error) {
 			i = len(l.Brokers)
 			l.Brokers = append(l.Brokers, brokerLoad{ID: b.ID})
 		}
-		l.Brokers[i].State, l.Brokers[i].diskSpace = b.state(), b.diskSpace
+		l.Brokers[i].State, l.Brokers[i].DiskSpace = b.State(), b.DiskSpace
 	}
 	slices.SortFunc(l.Brokers, func(a, b brokerLoad) int { return int(a.ID - b.ID) })
 	return l, nil
@@ -150,7 +151,7 @@ func printLoad(w io.Writer, l *clusterLoad, height int) error {
 	}
 	add := func(i int, row ...string) { tables[i].rows = append(tables[i].rows, row) }
 	for _, b := range l.Brokers {
-		row := []string{strconv.Itoa(int(b.ID)), b.State, "-", "-", "-", b.freeText()}
+		row := []string{strconv.Itoa(int(b.ID)), b.State, "-", "-", "-", b.FreeText()}
 		if b.Measured {
 			copy(row[2:], b.columns())
 		}

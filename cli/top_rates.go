@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/server"
 )
 
@@ -35,7 +36,7 @@ type brokerLoad struct {
 	// Measured is false for a broker that did not answer twice. Its part is missing in the topics' rates.
 	Measured bool `json:"measured"`
 	rates
-	diskSpace
+	operations.DiskSpace
 }
 
 type topicLoad struct {

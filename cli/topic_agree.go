@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func yesFlag() cli.Flag {
@@ -32,7 +34,7 @@ func chosenTopics(c *cli.Context, args []string, what string) (topics []string, 
 		return args, err
 	}
 	err = withBoth(c, func(ctx context.Context, adm adminClient) error {
-		topics, err = names.resolve(ctx, adm.kafka)
+		topics, err = names.resolve(ctx, adm.Kafka)
 		return err
 	})
 	if err != nil || c.Bool("dry-run") {
@@ -47,8 +49,8 @@ func chosenTopics(c *cli.Context, args []string, what string) (topics []string, 
 
 // warnOfTwoReplicas warns that a partition with two replicas needs both, since they elect a leader by majority. In Kafka one is enough.
 func warnOfTwoReplicas(ctx context.Context, c *cli.Context, adm adminClient, what string) {
-	v, err := viewNodes(ctx, adm)
-	if err != nil || !slices.ContainsFunc(v.Nodes, func(n nodeState) bool { return n.Version != "" }) {
+	v, err := operations.ViewNodes(ctx, adm)
+	if err != nil || !slices.ContainsFunc(v.Nodes, func(n operations.Node) bool { return n.Version != "" }) {
 		return // only Balsa's brokers report a version
 	}
 	fmt.Fprintf(c.App.ErrWriter, "balsa: warning: with two replicas, %s stops when one of their brokers fails, because a majority must agree; three survive that\n", what)

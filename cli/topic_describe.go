@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func topicDescribeCommand() *cli.Command {
@@ -33,7 +35,7 @@ func topicDescribeCommand() *cli.Command {
 				return err
 			}
 			return withBoth(c, func(ctx context.Context, adm adminClient) error {
-				topics, err := names.resolve(ctx, adm.kafka)
+				topics, err := names.resolve(ctx, adm.Kafka)
 				if err != nil {
 					return err
 				}
@@ -104,8 +106,8 @@ func topicDescribe(ctx context.Context, c *cli.Context, adm *kadm.Client, topics
 			if p.Err != nil {
 				row.Error = p.Err.Error()
 			}
-			row.Start = offsetOf(starts, name, p.Partition)
-			row.End = offsetOf(ends, name, p.Partition)
+			row.Start = operations.OffsetOf(starts, name, p.Partition)
+			row.End = operations.OffsetOf(ends, name, p.Partition)
 			logs.Each(func(d kadm.DescribedLogDir) {
 				if x, ok := d.Topics.Lookup(name, p.Partition); ok && d.Broker == p.Leader {
 					row.Bytes = &x.Size
@@ -131,13 +133,6 @@ func topicDescribe(ctx context.Context, c *cli.Context, adm *kadm.Client, topics
 	}
 	err = showText(c, descriptions, func(io.Writer) error { return printDescriptions(c, descriptions) })
 	return errors.Join(append(failures, err)...)
-}
-
-func offsetOf(listed kadm.ListedOffsets, topic string, partition int32) *int64 {
-	if o, ok := listed.Lookup(topic, partition); ok && o.Err == nil {
-		return &o.Offset
-	}
-	return nil
 }
 
 func printDescriptions(c *cli.Context, descriptions []topicDescription) error {

@@ -50,7 +50,7 @@ func topicList(c *cli.Context) error {
 		return err
 	}
 	return withBoth(c, func(ctx context.Context, adm adminClient) error {
-		topics, err := names.resolve(ctx, adm.kafka)
+		topics, err := names.resolve(ctx, adm.Kafka)
 		if err != nil {
 			return err
 		}

@@ -4,11 +4,10 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/internal/units"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func configFlag(usage string) cli.Flag {
@@ -32,27 +31,10 @@ func keyValues(flag string, values []string) ([][2]string, error) {
 func topicSettings(c *cli.Context) ([][2]string, error) {
 	pairs, err := keyValues("config", c.StringSlice("config"))
 	for i, kv := range pairs {
-		if n, ok := plainSetting(kv[0], kv[1]); ok {
+		if n, ok := operations.PlainSetting(kv[0], kv[1]); ok {
 			pairs[i][1] = strconv.FormatInt(n, 10)
 			fmt.Fprintf(c.App.ErrWriter, "%s=%s: %d\n", kv[0], kv[1], n)
 		}
 	}
 	return pairs, err
-}
-
-// plainSetting turns 7d into milliseconds for settings called *.ms, and 1GB into bytes for *.bytes, since Kafka takes plain numbers only. The broker
-// refuses what plainSetting does not understand.
-func plainSetting(name, value string) (int64, bool) {
-	if _, err := strconv.ParseFloat(value, 64); err == nil {
-		return 0, false
-	}
-	switch {
-	case strings.HasSuffix(name, ".ms"):
-		d, err := units.Duration(value)
-		return d.Milliseconds(), err == nil && d%time.Millisecond == 0
-	case strings.HasSuffix(name, ".bytes"):
-		n, err := units.Size(value)
-		return n, err == nil
-	}
-	return 0, false
 }

@@ -108,7 +108,7 @@ func topicTrim(c *cli.Context, before startAt) error {
 
 // planTrim returns the partitions that have records before the given position.
 func planTrim(ctx context.Context, c *cli.Context, adm adminClient, names *topicNames, before startAt) ([]trimmed, error) {
-	topics, err := names.resolve(ctx, adm.kafka)
+	topics, err := names.resolve(ctx, adm.Kafka)
 	if err != nil {
 		return nil, err
 	}

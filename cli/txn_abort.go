@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func txnAbortCommand() *cli.Command {
@@ -55,7 +57,7 @@ func txnAbort(c *cli.Context) error {
 			result.Producer, result.Status, err = abortByID(ctx, adm, args[0])
 			return err
 		}
-		topic, part, err := topicPartition(c.String("partition"))
+		topic, part, err := operations.TopicPartition(c.String("partition"))
 		if err != nil || part < 0 {
 			return usageError{fmt.Sprintf("--partition is TOPIC:PARTITION, not %q", c.String("partition"))}
 		}
@@ -97,7 +99,7 @@ func abortByID(ctx context.Context, adm adminClient, id string) (producer int64,
 	req.TransactionalID, req.TransactionTimeoutMillis = &id, max(t.TimeoutMillis, 1)
 	req.ProducerID, req.ProducerEpoch = -1, -1
 	for wait := 10 * time.Millisecond; ; wait = min(2*wait, time.Second) {
-		resp, err := req.RequestWith(ctx, adm.kafka)
+		resp, err := req.RequestWith(ctx, adm.Kafka)
 		if err != nil {
 			return 0, "", err
 		}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // openTransactions returns the producers that have a transaction open in these partitions. With an error the others are missing.
@@ -63,7 +65,7 @@ func txnFindHanging(c *cli.Context) error {
 	var set kadm.TopicsSet
 	var topics []string
 	for _, a := range c.Args().Slice() {
-		topic, part, err := topicPartition(a)
+		topic, part, err := operations.TopicPartition(a)
 		if err != nil {
 			return err
 		}

@@ -1,4 +1,4 @@
-package cli
+package operations
 
 import (
 	"context"
@@ -12,10 +12,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/broker"
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// nodeState describes one broker.
-type nodeState struct {
+func (d *DiskSpace) FreeText() string {
+	if d.FreeBytes == nil {
+		return "-"
+	}
+	return words.Bytes(*d.FreeBytes)
+}
+
+// Node describes one broker.
+type Node struct {
 	ID      int32  `json:"id"`
 	Address string `json:"address"`
 	Rack    string `json:"rack,omitempty"`
@@ -25,27 +33,27 @@ type nodeState struct {
 	Replicas int `json:"replicas"`
 	// Bytes is the size of its replicas. Null: it did not answer.
 	Bytes *int64 `json:"bytes"`
-	diskSpace
+	DiskSpace
 }
 
-// diskSpace describes the disk with a broker's data.
-type diskSpace struct {
+// DiskSpace describes the disk with a broker's data.
+type DiskSpace struct {
 	FreeBytes *int64 `json:"free_bytes"` // null: the broker did not answer
 	DiskBytes *int64 `json:"disk_bytes"`
 }
 
-func (n *nodeState) state() string { return stateText(n.Up, n.Leaving, n.Drained, n.DiskFull) }
+func (n *Node) State() string { return stateText(n.Up, n.Leaving, n.Drained, n.DiskFull) }
 
-// clusterView describes the cluster. Its parts come from several requests, so they are not of one instant.
-type clusterView struct {
+// View describes the cluster. Its parts come from several requests, so they are not of one instant.
+type View struct {
 	ID         string
 	Controller int32
-	Nodes      []nodeState // all that are registered, by id
-	Partitions []partitionState
+	Nodes      []Node // all that are registered, by id
+	Partitions []PartitionState
 }
 
-// viewNodes asks for the registered brokers and their marks.
-func viewNodes(ctx context.Context, adm adminClient) (*clusterView, error) {
+// ViewNodes asks for the registered brokers and their marks.
+func ViewNodes(ctx context.Context, adm Client) (*View, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
 	req.UnknownTags.Set(broker.NodeTag, nil)
@@ -57,9 +65,9 @@ func viewNodes(ctx context.Context, adm adminClient) (*clusterView, error) {
 	if err != nil {
 		return nil, fmt.Errorf("describing the cluster: %w", err)
 	}
-	v := &clusterView{ID: resp.ClusterID, Controller: resp.ControllerID}
+	v := &View{ID: resp.ClusterID, Controller: resp.ControllerID}
 	for _, b := range resp.Brokers {
-		n := nodeState{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), Up: !b.IsFenced}
+		n := Node{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), Up: !b.IsFenced}
 		if b.Rack != nil {
 			n.Rack = *b.Rack
 		}
@@ -70,13 +78,13 @@ func viewNodes(ctx context.Context, adm adminClient) (*clusterView, error) {
 		})
 		v.Nodes = append(v.Nodes, n)
 	}
-	slices.SortFunc(v.Nodes, func(a, b nodeState) int { return int(a.ID - b.ID) })
+	slices.SortFunc(v.Nodes, func(a, b Node) int { return int(a.ID - b.ID) })
 	return v, nil
 }
 
-// viewCluster also asks for the partitions, and every broker for the sizes of its replicas. It leaves out offsets.
-func viewCluster(ctx context.Context, adm adminClient) (*clusterView, error) {
-	v, err := viewNodes(ctx, adm)
+// ViewCluster also asks for the partitions, and every broker for the sizes of its replicas. It leaves out offsets.
+func ViewCluster(ctx context.Context, adm Client) (*View, error) {
+	v, err := ViewNodes(ctx, adm)
 	if err != nil {
 		return nil, err
 	}
@@ -84,11 +92,11 @@ func viewCluster(ctx context.Context, adm adminClient) (*clusterView, error) {
 	if err != nil {
 		return nil, err
 	}
-	moves, err := listReassignments(ctx, adm)
+	moves, err := ListReassignments(ctx, adm)
 	if err != nil {
 		return nil, err
 	}
-	short, cancel := context.WithTimeout(ctx, answerTime/3) // a broker that hangs does not hold up the others' answers
+	short, cancel := context.WithTimeout(ctx, AnswerTime/3) // a broker that hangs does not hold up the others' answers
 	defer cancel()
 	logs, err := adm.DescribeAllLogDirs(short, nil)
 	if se := (*kadm.ShardErrors)(nil); err != nil && (!errors.As(err, &se) || se.AllFailed) {
@@ -96,14 +104,14 @@ func viewCluster(ctx context.Context, adm adminClient) (*clusterView, error) {
 	}
 	for _, d := range details.Sorted() {
 		for _, p := range d.Partitions.Sorted() {
-			s := partitionState{
+			s := PartitionState{
 				Topic: d.Topic, Partition: p.Partition, Leader: p.Leader, Epoch: p.LeaderEpoch, Replicas: p.Replicas, InSync: p.ISR,
 				Offline: p.OfflineReplicas, Sizes: map[int32]int64{},
 			}
-			if m, ok := moves[s.name()]; ok {
+			if m, ok := moves[s.Name()]; ok {
 				s.Adding, s.Removing, s.Moving = m.AddingReplicas, m.RemovingReplicas, true
 			}
-			s.Health = s.health()
+			s.Health = s.judge()
 			v.Partitions = append(v.Partitions, s)
 		}
 	}
@@ -112,7 +120,7 @@ func viewCluster(ctx context.Context, adm adminClient) (*clusterView, error) {
 }
 
 // down counts the brokers that are not up and not being decommissioned.
-func (v *clusterView) down() (count int) {
+func (v *View) down() (count int) {
 	for _, n := range v.Nodes {
 		if !n.Up && !n.Leaving {
 			count++
@@ -122,13 +130,13 @@ func (v *clusterView) down() (count int) {
 }
 
 // count adds up the replicas, leaderships and bytes of each broker.
-func (v *clusterView) count(logs kadm.DescribedAllLogDirs) {
+func (v *View) count(logs kadm.DescribedAllLogDirs) {
 	type key struct {
 		topic string
 		part  int32
 	}
-	at := make(map[key]*partitionState, len(v.Partitions))
-	nodes := make(map[int32]*nodeState, len(v.Nodes))
+	at := make(map[key]*PartitionState, len(v.Partitions))
+	nodes := make(map[int32]*Node, len(v.Nodes))
 	for i := range v.Nodes {
 		nodes[v.Nodes[i].ID] = &v.Nodes[i]
 	}
@@ -165,12 +173,12 @@ func (v *clusterView) count(logs kadm.DescribedAllLogDirs) {
 }
 
 // target returns the replica set that a partition has, or will have after its reassignment.
-func (s *partitionState) target() []int32 {
+func (s *PartitionState) target() []int32 {
 	return slices.DeleteFunc(slices.Clone(s.Replicas), func(id int32) bool { return slices.Contains(s.Removing, id) })
 }
 
 // size returns the size of the leader's replica, or of the largest that is known.
-func (s *partitionState) size() int64 {
+func (s *PartitionState) size() int64 {
 	if n, ok := s.Sizes[s.Leader]; ok {
 		return n
 	}

@@ -1,15 +1,18 @@
-package cli
+package operations
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// finding is one thing that an operator should know.
-type finding struct {
+// Finding is one thing that an operator should know.
+type Finding struct {
 	Says string `json:"says"`
 	// Next is what to do about it, step by step, mostly commands to type. Empty: nothing, or what an earlier finding says.
 	Next []string `json:"next,omitempty"`
@@ -17,10 +20,11 @@ type finding struct {
 	Trouble bool `json:"trouble"`
 }
 
-// diagnose fills Diagnosis, the cause before what follows from it, and Healthy. command makes a balsa command that reaches the same
-// brokers.
-func (r *clusterStatusReport) diagnose(now time.Time, command func(string) string) {
-	d := &diagnosis{r: r, now: now, command: command, up: map[int32]bool{}}
+// Diagnose fills Diagnosis, the cause before what follows from it, and Healthy. program is how balsa is called. command makes a balsa command
+// that reaches the same brokers.
+func (r *Status) Diagnose(now time.Time, program string, command func(string) string) {
+	slices.SortFunc(r.Brokers, func(a, b Broker) int { return cmp.Compare(a.ID, b.ID) })
+	d := &diagnosis{r: r, now: now, program: program, command: command, up: map[int32]bool{}}
 	for _, b := range r.Brokers {
 		d.up[b.ID] = b.Up
 	}
@@ -32,7 +36,7 @@ func (r *clusterStatusReport) diagnose(now time.Time, command func(string) strin
 	d.behind()
 	d.security()
 	d.refused()
-	r.Healthy = !slices.ContainsFunc(d.found, func(f finding) bool { return f.Trouble })
+	r.Healthy = !slices.ContainsFunc(d.found, func(f Finding) bool { return f.Trouble })
 	if r.Healthy {
 		up := 0
 		for _, b := range r.Brokers {
@@ -40,27 +44,28 @@ func (r *clusterStatusReport) diagnose(now time.Time, command func(string) strin
 				up++
 			}
 		}
-		d.found = append([]finding{{Says: fmt.Sprintf("All is well: %s up, every replica is in sync.", areText(up, "broker"))}}, d.found...)
+		d.found = append([]Finding{{Says: fmt.Sprintf("All is well: %s up, every replica is in sync.", areText(up, "broker"))}}, d.found...)
 	}
 	d.underWay()
 	r.Diagnosis = d.found
 }
 
 type diagnosis struct {
-	r       *clusterStatusReport
+	r       *Status
 	now     time.Time
+	program string
 	command func(string) string
 	up      map[int32]bool
 	lost    bool // the controller has no majority: nothing can be decided
-	found   []finding
+	found   []Finding
 }
 
 func (d *diagnosis) trouble(says string, next ...string) {
-	d.found = append(d.found, finding{Says: says, Next: next, Trouble: true})
+	d.found = append(d.found, Finding{Says: says, Next: next, Trouble: true})
 }
 
 func (d *diagnosis) note(says string, next ...string) {
-	d.found = append(d.found, finding{Says: says, Next: next})
+	d.found = append(d.found, Finding{Says: says, Next: next})
 }
 
 func (d *diagnosis) controller() {
@@ -81,7 +86,7 @@ func (d *diagnosis) controller() {
 			start = fmt.Sprintf("start %d of %s", missing, brokersText(down))
 		}
 		d.trouble(fmt.Sprintf("The controller has no majority: %s vote, and %s down. Partitions with a leader go on. Nothing can be created, moved or recovered.",
-			brokersText(voters), isAre(down)), start, "only if too many of their disks are lost for good: "+programName()+" cluster recover --help")
+			brokersText(voters), isAre(down)), start, "only if too many of their disks are lost for good: "+d.program+" cluster recover --help")
 	case d.r.Controller < 0 && d.r.Cluster == "" && len(voters) == 0: // it waits for a majority, or for the others of a new cluster
 		d.trouble("This broker has started and knows no cluster yet: it looks for the others.", d.command("cluster status --watch"))
 	case d.r.Controller < 0 && len(voters) == 0: // brokers of an older version do not tell who votes
@@ -96,7 +101,7 @@ func (d *diagnosis) brokersDown() {
 		if b.Up || b.Leaving {
 			continue
 		}
-		f := finding{Says: fmt.Sprintf("Broker %d is down.", b.ID), Trouble: b.Voter || b.Replicas > 0}
+		f := Finding{Says: fmt.Sprintf("Broker %d is down.", b.ID), Trouble: b.Voter || b.Replicas > 0}
 		if !b.Down.IsZero() {
 			f.Says = fmt.Sprintf("Broker %d is down, for %s.", b.ID, max(0, d.now.Sub(b.Down)).Truncate(time.Second))
 		}
@@ -114,7 +119,7 @@ func (d *diagnosis) fullDisks() {
 		}
 		free := ""
 		if b.FreeBytes != nil {
-			free = fmt.Sprintf(" (%s free)", bytesText(*b.FreeBytes))
+			free = fmt.Sprintf(" (%s free)", words.Bytes(*b.FreeBytes))
 		}
 		d.trouble(fmt.Sprintf("The disk of broker %d is full%s. It takes no records, and brokers with room lead its partitions. Restart no broker before it has room.",
 			b.ID, free), "find what is large: "+d.command("partition list"), "keep less of it: "+d.command("topic alter TOPIC -c retention.ms=3600000"))
@@ -122,7 +127,7 @@ func (d *diagnosis) fullDisks() {
 }
 
 func (d *diagnosis) leaderless() {
-	var offline, others []partitionStatus
+	var offline, others []Partition
 	missing := map[int32]bool{}
 	for _, p := range d.r.Leaderless {
 		down := slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool { return d.up[id] })
@@ -143,7 +148,7 @@ func (d *diagnosis) leaderless() {
 		d.trouble(fmt.Sprintf("%s no leader, because half of their replicas or more are down: %s.", hasText(len(offline), "partition"), fewNames(offline)), next...)
 	}
 	if len(others) > 0 {
-		first := fewNames(usersFirst(others)[:1])
+		first := fewNames(UsersFirst(others)[:1])
 		next := []string{d.command("partition describe " + first)}
 		if !d.lost {
 			next = append(next, "if it stays so, see what recovery would lose: "+d.command("partition recover "+first))
@@ -197,14 +202,14 @@ func (d *diagnosis) underWay() {
 		}
 	}
 	if n := len(d.r.Reassigning); n > 0 {
-		d.note(areText(n, "partition")+" being moved"+raisedText(d.r.Reassigning)+".", d.command("partition reassignments --watch"))
+		d.note(areText(n, "partition")+" being moved"+RaisedText(d.r.Reassigning)+".", d.command("partition reassignments --watch"))
 	}
 }
 
 // fewNames lists a few partitions, those of internal topics last.
-func fewNames(list []partitionStatus) string {
+func fewNames(list []Partition) string {
 	const most = 3
-	list = usersFirst(list)
+	list = UsersFirst(list)
 	var names []string
 	for _, p := range list[:min(most, len(list))] {
 		names = append(names, fmt.Sprintf("%s:%d", p.Topic, p.Partition))
@@ -215,10 +220,10 @@ func fewNames(list []partitionStatus) string {
 	return strings.Join(names, ", ")
 }
 
-// usersFirst is a copy of the list with the partitions of internal topics at its end.
-func usersFirst(list []partitionStatus) []partitionStatus {
+// UsersFirst is a copy of the list with the partitions of internal topics at its end.
+func UsersFirst(list []Partition) []Partition {
 	list = slices.Clone(list)
-	slices.SortStableFunc(list, func(a, b partitionStatus) int {
+	slices.SortStableFunc(list, func(a, b Partition) int {
 		switch {
 		case a.Internal == b.Internal:
 			return 0
@@ -258,14 +263,14 @@ func isAre(ids []int32) string {
 
 func areText(n int, noun string) string {
 	if n == 1 {
-		return plural(n, noun) + " is"
+		return words.Plural(n, noun) + " is"
 	}
-	return plural(n, noun) + " are"
+	return words.Plural(n, noun) + " are"
 }
 
 func hasText(n int, noun string) string {
 	if n == 1 {
-		return plural(n, noun) + " has"
+		return words.Plural(n, noun) + " has"
 	}
-	return plural(n, noun) + " have"
+	return words.Plural(n, noun) + " have"
 }

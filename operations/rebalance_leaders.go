@@ -1,4 +1,4 @@
-package cli
+package operations
 
 import (
 	"context"
@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 // leaderWait is how long a partition may have no leader before a rebalance ends without it.
@@ -19,17 +21,17 @@ const maxPlans = 10
 
 // unpreferred returns partitions whose preferred replica could lead and does not, maxOrders at most. leaderless counts those without any leader
 // whose preferred replica could lead.
-func (o *planOptions) unpreferred(v *clusterView) (set kadm.TopicsSet, leaderless int) {
+func (o *PlanOptions) unpreferred(v *View) (set kadm.TopicsSet, leaderless int) {
 	up := map[int32]bool{}
 	for _, n := range v.Nodes {
-		up[n.ID] = n.Up && !n.Drained && !n.Leaving && !slices.Contains(o.exclude, n.ID)
+		up[n.ID] = n.Up && !n.Drained && !n.Leaving && !slices.Contains(o.Exclude, n.ID)
 	}
 	n := 0
 	for i := range v.Partitions {
 		p := &v.Partitions[i]
 		first := p.Replicas[0]
 		switch {
-		case p.Leader == first || !up[first] || len(o.topics) > 0 && !slices.Contains(o.topics, p.Topic):
+		case p.Leader == first || !up[first] || len(o.Topics) > 0 && !slices.Contains(o.Topics, p.Topic):
 		case p.Leader < 0:
 			leaderless++
 		default:
@@ -43,25 +45,25 @@ func (o *planOptions) unpreferred(v *clusterView) (set kadm.TopicsSet, leaderles
 
 // replan reports whether there is more to do before the elections. It waits up to leaderWait for missing brokers and leaders, because a plan
 // leaves them out. Then it plans again: the last plan is out of date if brokers came back, or if others changed partitions or their sizes.
-func (r *rebalancer) replan(v *clusterView) (again bool, err error) {
-	if _, leaderless := r.o.unpreferred(v); leaderless+v.down() > 0 && time.Since(r.progress) < leaderWait {
+func (r *Rebalancer) replan(v *View) (again bool, err error) {
+	if _, leaderless := r.Options.unpreferred(v); leaderless+v.down() > 0 && time.Since(r.progress) < leaderWait {
 		return true, nil
 	}
-	p, err := r.o.plan(v)
+	p, err := r.Options.Plan(v)
 	if err != nil || len(p.Moves) == 0 {
 		return false, err
 	}
 	if r.plans == maxPlans {
 		return false, fmt.Errorf("the cluster is uneven after %d plans, because it keeps changing; run it again later", maxPlans)
 	}
-	fmt.Fprintln(r.w, "planned anew: the cluster has changed since the last plan")
-	r.follow(p)
+	fmt.Fprintln(r.Out, "planned anew: the cluster has changed since the last plan")
+	r.Follow(p)
 	return true, nil
 }
 
 // elect gives the leaderships to the preferred replicas that are in sync. It is done when a new plan has no moves, and nothing is to be elected.
-func (r *rebalancer) elect(ctx context.Context) (done bool, err error) {
-	v, err := viewCluster(ctx, r.adm)
+func (r *Rebalancer) elect(ctx context.Context) (done bool, err error) {
+	v, err := ViewCluster(ctx, r.Adm)
 	if err != nil {
 		return false, err
 	}
@@ -69,16 +71,16 @@ func (r *rebalancer) elect(ctx context.Context) (done bool, err error) {
 	if again || err != nil {
 		return err != nil, err // another attempt would end with the same error
 	}
-	set, leaderless := r.o.unpreferred(v)
+	set, leaderless := r.Options.unpreferred(v)
 	if len(set) == 0 {
 		if leaderless > 0 {
-			fmt.Fprintf(r.w, "done, but %s without a leader\n", plural(leaderless, "partition"))
+			fmt.Fprintf(r.Out, "done, but %s without a leader\n", words.Plural(leaderless, "partition"))
 			return true, nil
 		}
-		fmt.Fprintln(r.w, "done: every preferred replica leads")
+		fmt.Fprintln(r.Out, "done: every preferred replica leads")
 		return true, nil
 	}
-	results, err := r.adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, set)
+	results, err := r.Adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, set)
 	if err != nil {
 		return false, err
 	}
@@ -90,7 +92,7 @@ func (r *rebalancer) elect(ctx context.Context) (done bool, err error) {
 				continue
 			}
 			name := fmt.Sprintf("%s:%d", topic, id)
-			r.refused[name] = brokerError(name, e.Err, e.ErrMessage)
+			r.refused[name] = BrokerError(name, e.Err, e.ErrMessage)
 		}
 	}
 	return false, nil

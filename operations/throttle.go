@@ -1,9 +1,10 @@
-package cli
+package operations
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"slices"
 	"strconv"
@@ -14,19 +15,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/units"
 )
 
-// throttle lists the replicas and brokers that a throttle of reassignments affects, as kafka-reassign-partitions.sh sets it. Existing replicas
+// Throttle lists the replicas and brokers that a throttle of reassignments affects, as kafka-reassign-partitions.sh sets it. Existing replicas
 // send, new ones receive, and the brokers of both have a rate.
-type throttle struct {
+type Throttle struct {
 	leaders, followers map[string][]string // by topic: partition:broker
-	brokers            []int32
+	Brokers            []int32
 }
 
-// throttleOf returns the throttle for a plan and for the reassignments under way, by TOPIC:PARTITION. It needs both, because the lists of a
+// ThrottleOf returns the throttle for a plan and for the reassignments under way, by TOPIC:PARTITION. It needs both, because the lists of a
 // topic are set as a whole.
-func throttleOf(plan []move, now reassignments) throttle {
-	t := throttle{leaders: map[string][]string{}, followers: map[string][]string{}}
+func ThrottleOf(plan []Move, now Reassignments) Throttle {
+	t := Throttle{leaders: map[string][]string{}, followers: map[string][]string{}}
 	add := func(topic string, part int32, from, to []int32) {
 		name := func(node int32) string { return fmt.Sprintf("%d:%d", part, node) }
 		for _, node := range from {
@@ -35,15 +37,15 @@ func throttleOf(plan []move, now reassignments) throttle {
 		for _, node := range to {
 			t.followers[topic] = append(t.followers[topic], name(node))
 		}
-		t.brokers = append(append(t.brokers, from...), to...)
+		t.Brokers = append(append(t.Brokers, from...), to...)
 	}
 	planned := map[string]bool{}
 	for _, m := range plan {
 		if m.To == nil {
 			continue
 		}
-		planned[m.name()] = true
-		coming := now[m.name()].AddingReplicas
+		planned[m.Name()] = true
+		coming := now[m.Name()].AddingReplicas
 		come := slices.DeleteFunc(slices.Clone(m.To), func(n int32) bool { return slices.Contains(m.From, n) && !slices.Contains(coming, n) })
 		stay := slices.DeleteFunc(slices.Clone(m.From), func(n int32) bool { return slices.Contains(coming, n) })
 		if len(come) > 0 {
@@ -58,8 +60,8 @@ func throttleOf(plan []move, now reassignments) throttle {
 		from := slices.DeleteFunc(slices.Clone(p.Replicas), func(n int32) bool { return slices.Contains(p.AddingReplicas, n) })
 		add(topic, p.Partition, from, p.AddingReplicas)
 	}
-	slices.Sort(t.brokers)
-	t.brokers = slices.Compact(t.brokers)
+	slices.Sort(t.Brokers)
+	t.Brokers = slices.Compact(t.Brokers)
 	for _, lists := range []map[string][]string{t.leaders, t.followers} {
 		for _, l := range lists {
 			slices.Sort(l)
@@ -78,9 +80,9 @@ func listOf(replicas []string) string {
 	return "*"
 }
 
-// set sets the lists of the topics, then the rate of every broker in bytes per second. It leaves a list that is "*".
-func (t throttle) set(ctx context.Context, adm adminClient, perSecond int64) error {
-	if len(t.brokers) == 0 {
+// Set sets the lists of the topics, then the rate of every broker in bytes per second. It leaves a list that is "*".
+func (t Throttle) Set(ctx context.Context, adm Client, perSecond int64) error {
+	if len(t.Brokers) == 0 {
 		return nil // nothing is copied
 	}
 	var topics []string
@@ -108,11 +110,11 @@ func (t throttle) set(ctx context.Context, adm adminClient, perSecond int64) err
 		}
 	}
 	rate := strconv.FormatInt(perSecond, 10)
-	return alterRates(ctx, adm, t.brokers, &rate)
+	return AlterRates(ctx, adm, t.Brokers, &rate)
 }
 
-// forget removes partitions whose move was refused from the lists.
-func (t throttle) forget(ctx context.Context, adm adminClient, refused []move) error {
+// Forget removes partitions whose move was refused from the lists.
+func (t Throttle) Forget(ctx context.Context, adm Client, refused []Move) error {
 	var errs []error
 	for _, m := range refused {
 		of := func(list []string) *string {
@@ -139,14 +141,14 @@ func altered(responses kadm.AlterConfigsResponses, err error) error {
 	var errs []error
 	for _, r := range responses {
 		if r.Err != nil {
-			errs = append(errs, brokerError("settings of "+r.Name, r.Err, r.ErrMessage))
+			errs = append(errs, BrokerError("settings of "+r.Name, r.Err, r.ErrMessage))
 		}
 	}
 	return errors.Join(errs...)
 }
 
 // throttledTopics returns the lists of throttled replicas by topic and setting. Topics nil means all topics.
-func throttledTopics(ctx context.Context, adm adminClient, topics []string) (map[string]map[string]string, error) {
+func throttledTopics(ctx context.Context, adm Client, topics []string) (map[string]map[string]string, error) {
 	if topics == nil {
 		details, err := adm.ListTopicsWithInternal(ctx)
 		if err != nil {
@@ -164,7 +166,7 @@ func throttledTopics(ctx context.Context, adm adminClient, topics []string) (map
 			r.ConfigNames = []string{config.LeaderThrottledReplicas, config.FollowerThrottledReplicas}
 			req.Resources = append(req.Resources, r)
 		}
-		resp, err := req.RequestWith(ctx, adm.kafka)
+		resp, err := req.RequestWith(ctx, adm.Kafka)
 		if err != nil {
 			return nil, err
 		}
@@ -182,8 +184,8 @@ func throttledTopics(ctx context.Context, adm adminClient, topics []string) (map
 	return out, nil
 }
 
-// alterRates sets the throttle's rate on brokers. Nil removes it.
-func alterRates(ctx context.Context, adm adminClient, brokers []int32, rate *string) error {
+// AlterRates sets the throttle's rate on brokers. Nil removes it.
+func AlterRates(ctx context.Context, adm Client, brokers []int32, rate *string) error {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	for _, id := range brokers {
 		r := kmsg.NewIncrementalAlterConfigsRequestResource()
@@ -197,7 +199,7 @@ func alterRates(ctx context.Context, adm adminClient, brokers []int32, rate *str
 		}
 		req.Resources = append(req.Resources, r)
 	}
-	resp, err := adm.kafka.Request(ctx, anyBroker{Request: req})
+	resp, err := adm.Kafka.Request(ctx, AnyBroker{Request: req})
 	if err != nil {
 		return err
 	}
@@ -208,14 +210,14 @@ func alterRates(ctx context.Context, adm adminClient, brokers []int32, rate *str
 			if r.ErrorMessage != nil {
 				message = *r.ErrorMessage
 			}
-			errs = append(errs, brokerError("settings of broker "+r.ResourceName, err, message))
+			errs = append(errs, BrokerError("settings of broker "+r.ResourceName, err, message))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// removeThrottle removes the lists of all topics and the rates of all brokers. It returns how many topics had lists, and the brokers.
-func removeThrottle(ctx context.Context, adm adminClient) (topics int, brokers []int32, err error) {
+// RemoveThrottle removes the lists of all topics and the rates of all brokers. It returns how many topics had lists, and the brokers.
+func RemoveThrottle(ctx context.Context, adm Client) (topics int, brokers []int32, err error) {
 	lists, err := throttledTopics(ctx, adm, nil)
 	if err != nil {
 		return 0, nil, err
@@ -230,21 +232,34 @@ func removeThrottle(ctx context.Context, adm adminClient) (topics int, brokers [
 			{Op: kadm.DeleteConfig, Name: config.LeaderThrottledReplicas}, {Op: kadm.DeleteConfig, Name: config.FollowerThrottledReplicas},
 		}, names...))
 	}
-	v, verr := viewNodes(ctx, adm)
+	v, verr := ViewNodes(ctx, adm)
 	if verr != nil {
 		return len(names), nil, errors.Join(err, verr)
 	}
 	for _, n := range v.Nodes {
 		brokers = append(brokers, n.ID)
 	}
-	return len(names), brokers, errors.Join(err, alterRates(ctx, adm, brokers, nil))
+	return len(names), brokers, errors.Join(err, AlterRates(ctx, adm, brokers, nil))
 }
 
-// parseRate reads 50MB, 50MB/s, 20MiB or a number of bytes per second.
-func parseRate(s string) (int64, error) {
-	n, err := parseBytes(strings.TrimSuffix(s, "/s"))
-	if err != nil || n < 1 || n == math.MaxInt64 {
-		return 0, usageError{fmt.Sprintf("--throttle: %q is not a rate such as 50MB (per second)", s)}
+// ParseRate reads 50MB, 50MB/s, 20MiB or a number of bytes per second.
+func ParseRate(s string) (int64, error) {
+	n, err := units.Size(strings.TrimSuffix(s, "/s"))
+	if err != nil || n < 1 || n > 1<<50 {
+		return 0, Invalid("--throttle: %q is not a rate such as 50MB (per second)", s)
 	}
 	return n, nil
+}
+
+// EndThrottle removes the rates that a move needed, unless other reassignments still need them.
+func EndThrottle(ctx context.Context, warnings io.Writer, adm Client, brokers []int32) error {
+	now, err := ListReassignments(ctx, adm)
+	if err != nil {
+		return err
+	}
+	if len(now) > 0 {
+		_, err := fmt.Fprintln(warnings, "Other reassignments are under way: the rates stay set until balsa partition reassign --remove-throttle.")
+		return err
+	}
+	return AlterRates(ctx, adm, brokers, nil)
 }

@@ -1,4 +1,4 @@
-package cli
+package operations
 
 import (
 	"strings"
@@ -10,8 +10,8 @@ import (
 func TestDiagnosis(t *testing.T) {
 	now := time.UnixMilli(10_000_000)
 	free := int64(1 << 20)
-	brokers := func(change func(b []brokerStatus)) []brokerStatus {
-		b := []brokerStatus{
+	brokers := func(change func(b []Broker)) []Broker {
+		b := []Broker{
 			{ID: 1, Address: "a:9092", Up: true, Voter: true, Replicas: 1},
 			{ID: 2, Address: "b:9092", Up: true, Voter: true, Replicas: 1},
 			{ID: 3, Address: "c:9092", Up: true, Voter: true, Replicas: 1},
@@ -21,18 +21,18 @@ func TestDiagnosis(t *testing.T) {
 		}
 		return b
 	}
-	down := func(ids ...int32) []brokerStatus {
-		return brokers(func(b []brokerStatus) {
+	down := func(ids ...int32) []Broker {
+		return brokers(func(b []Broker) {
 			for _, id := range ids {
 				b[id-1].Up, b[id-1].Down = false, now.Add(-90*time.Second)
 			}
 		})
 	}
-	part := func(topic string, leader int32, inSync ...int32) []partitionStatus {
-		return []partitionStatus{{Topic: topic, Internal: strings.HasPrefix(topic, "__"), Partition: 4, Leader: leader, Replicas: []int32{1, 2, 3}, InSync: inSync}}
+	part := func(topic string, leader int32, inSync ...int32) []Partition {
+		return []Partition{{Topic: topic, Internal: strings.HasPrefix(topic, "__"), Partition: 4, Leader: leader, Replicas: []int32{1, 2, 3}, InSync: inSync}}
 	}
-	security := func(values ...string) clusterStatusReport {
-		return clusterStatusReport{Controller: 1, Brokers: brokers(func(b []brokerStatus) {
+	security := func(values ...string) Status {
+		return Status{Controller: 1, Brokers: brokers(func(b []Broker) {
 			for i, v := range values {
 				b[i].Cluster = v
 			}
@@ -40,11 +40,11 @@ func TestDiagnosis(t *testing.T) {
 	}
 	well := "All is well: 3 brokers are up, every replica is in sync."
 	for name, c := range map[string]struct {
-		report  clusterStatusReport
+		report  Status
 		healthy bool
 		says    []string
 	}{
-		"all is well": {clusterStatusReport{Controller: 1, Brokers: brokers(nil)}, true, []string{"All is well: 3 brokers are up, every replica is in sync."}},
+		"all is well": {Status{Controller: 1, Brokers: brokers(nil)}, true, []string{"All is well: 3 brokers are up, every replica is in sync."}},
 		"two brokers accept encrypted connections": {security("accept", "accept", ""), true, []string{
 			well, "Brokers 1 and 2 accept encrypted connections, broker 3 does not yet. -> restart broker 3 with balsa.cluster.security=accept" +
 				" -> or, to go back: restart brokers 1 and 2 with balsa.cluster.security=plaintext",
@@ -62,12 +62,12 @@ func TestDiagnosis(t *testing.T) {
 			"Brokers 2 and 3 require encryption. Broker 1 takes plain text only. They do not understand each other. -> restart broker 1 with balsa.cluster.security=send",
 		}},
 		"a broker is refused": {
-			clusterStatusReport{Controller: 1, Brokers: brokers(func(b []brokerStatus) { b[0].Refused = map[string]string{"broker 4": "its certificate is old"} })},
+			Status{Controller: 1, Brokers: brokers(func(b []Broker) { b[0].Refused = map[string]string{"broker 4": "its certificate is old"} })},
 			true,
 			[]string{well, "Broker 1 says of broker 4: its certificate is old."},
 		},
 		"one broker is gone": {
-			clusterStatusReport{Controller: 1, Brokers: down(2), UnderReplicated: part("orders", 1, 1, 3)},
+			Status{Controller: 1, Brokers: down(2), UnderReplicated: part("orders", 1, 1, 3)},
 			false,
 			[]string{
 				"Broker 2 is down, for 1m30s. -> start it at b:9092 -> if it is lost for good: balsa cluster decommission 2",
@@ -75,7 +75,7 @@ func TestDiagnosis(t *testing.T) {
 			},
 		},
 		"no controller majority": {
-			clusterStatusReport{Controller: -1, Brokers: down(2, 3), Leaderless: append(part("__consumer_offsets", -1, 1), part("orders", -1, 1)...)},
+			Status{Controller: -1, Brokers: down(2, 3), Leaderless: append(part("__consumer_offsets", -1, 1), part("orders", -1, 1)...)},
 			false,
 			[]string{
 				"The controller has no majority: brokers 1, 2 and 3 vote, and 2 and 3 are down. Partitions with a leader go on. Nothing can be created, moved or recovered." +
@@ -84,30 +84,30 @@ func TestDiagnosis(t *testing.T) {
 				"2 partitions have no leader, because half of their replicas or more are down: orders:4, __consumer_offsets:4.",
 			},
 		},
-		"an election": {clusterStatusReport{Controller: -1, Brokers: brokers(nil)}, false, []string{
+		"an election": {Status{Controller: -1, Brokers: brokers(nil)}, false, []string{
 			"No controller is known. A majority of its voters is up, so one is being elected. -> balsa cluster status --watch",
 		}},
 		"a full disk": {
-			clusterStatusReport{Controller: 1, Brokers: brokers(func(b []brokerStatus) { b[2].DiskFull, b[2].FreeBytes = true, &free })},
+			Status{Controller: 1, Brokers: brokers(func(b []Broker) { b[2].DiskFull, b[2].FreeBytes = true, &free })},
 			false,
 			[]string{"The disk of broker 3 is full (1.0 MiB free). It takes no records, and brokers with room lead its partitions. Restart no broker before it has room." +
 				" -> find what is large: balsa partition list -> keep less of it: balsa topic alter TOPIC -c retention.ms=3600000"},
 		},
-		"a replica is behind": {clusterStatusReport{Controller: 1, Brokers: brokers(nil), UnderReplicated: part("orders", 1, 1, 3)}, false, []string{
+		"a replica is behind": {Status{Controller: 1, Brokers: brokers(nil), UnderReplicated: part("orders", 1, 1, 3)}, false, []string{
 			"1 partition has replicas that are not in sync on broker 2: they are catching up. -> balsa cluster status --check --wait",
 		}},
-		"no leader": {clusterStatusReport{Controller: 1, Brokers: brokers(nil), Leaderless: part("orders", -1, 1, 3)}, false, []string{
+		"no leader": {Status{Controller: 1, Brokers: brokers(nil), Leaderless: part("orders", -1, 1, 3)}, false, []string{
 			"1 partition has no leader, though enough replicas are up: orders:4. -> balsa partition describe orders:4" +
 				" -> if it stays so, see what recovery would lose: balsa partition recover orders:4",
 		}},
-		"damaged": {clusterStatusReport{Controller: 1, Brokers: brokers(nil), Damaged: make([]damagedReplica, 2)}, false, []string{
+		"damaged": {Status{Controller: 1, Brokers: brokers(nil), Damaged: make([]DamagedReplica, 2)}, false, []string{
 			"2 replicas are out of service; the list below says what each waits for. -> balsa cluster status --watch",
 		}},
-		"maintenance": {clusterStatusReport{Controller: 1, Brokers: brokers(func(b []brokerStatus) { b[1].Drained = true })}, true, []string{
+		"maintenance": {Status{Controller: 1, Brokers: brokers(func(b []Broker) { b[1].Drained = true })}, true, []string{
 			"All is well: 3 brokers are up, every replica is in sync.", "Broker 2 is drained. -> balsa cluster undrain 2",
 		}},
 	} {
-		c.report.diagnose(now, func(command string) string { return "balsa " + command })
+		c.report.Diagnose(now, "balsa", func(command string) string { return "balsa " + command })
 		var says []string
 		for _, f := range c.report.Diagnosis {
 			says = append(says, strings.Join(append([]string{f.Says}, f.Next...), " -> "))

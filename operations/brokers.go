@@ -1,0 +1,37 @@
+package operations
+
+import (
+	"fmt"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/internal/words"
+)
+
+// BrokerLine describes a state in one line.
+func BrokerLine(s *cluster.BrokerState) string {
+	line := fmt.Sprintf("broker %d: %s, leads %s, holds %s", s.Broker, s.State, words.Plural(s.Leads, "partition"), words.Plural(s.Replicas, "replica"))
+	switch s.State {
+	case cluster.StateDecommissioned:
+		return fmt.Sprintf("broker %d: %s", s.Broker, s.State)
+	case cluster.StateDecommissioning:
+		line += fmt.Sprintf(" (%d on their way out)", s.Moving)
+		if s.Voter {
+			line += ", votes in the controller group"
+		}
+	}
+	if !s.Alive {
+		line += ", is not alive"
+	}
+	if s.Waiting > 0 {
+		line += fmt.Sprintf("; %d cannot go on, the first: %s", s.Waiting, WaitLine(s, 0))
+	}
+	return line
+}
+
+func WaitLine(s *cluster.BrokerState, i int) string {
+	w := s.Waits[i]
+	if w.Topic == "" {
+		return w.Reason
+	}
+	return fmt.Sprintf("%s:%d %s", w.Topic, w.Partition, w.Reason)
+}

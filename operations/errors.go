@@ -1,0 +1,92 @@
+package operations
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+)
+
+// BrokerError makes an error of a broker's answer: its message, or the description of the code, and the code's name.
+func BrokerError(what string, err error, message string) error {
+	var ke *kerr.Error
+	if !errors.As(err, &ke) {
+		return fmt.Errorf("%s: %w", what, err)
+	}
+	if message == "" || message == err.Error() {
+		message = ke.Description
+	}
+	return answeredError{fmt.Sprintf("%s: %s (%s)", what, message, ke.Message), err}
+}
+
+type answeredError struct {
+	text string
+	err  error
+}
+
+func (e answeredError) Error() string { return e.text }
+
+func (e answeredError) Unwrap() error { return e.err }
+
+func TextOf(s *string) string {
+	if s == nil {
+		return ""
+	}
+	return *s
+}
+
+// GroupError says what to do about the errors that have an answer.
+func GroupError(group string, err error, message string) error {
+	switch {
+	case errors.Is(err, kerr.GroupIDNotFound):
+		return errNoGroup(group)
+	case errors.Is(err, kerr.NonEmptyGroup):
+		return answeredError{fmt.Sprintf("group %s has members: stop them first (NON_EMPTY_GROUP)", group), err}
+	case errors.Is(err, kerr.GroupSubscribedToTopic):
+		return answeredError{fmt.Sprintf("group %s consumes the topic: stop its members first (GROUP_SUBSCRIBED_TO_TOPIC)", group), err}
+	}
+	return BrokerError("group "+group, err, message)
+}
+
+func errNoGroup(group string) error {
+	return kind(ErrNotFound, fmt.Errorf("there is no group %s", group))
+}
+
+// Kinds of errors that Kafka's protocol has no code for. errors.Is finds them; they are not part of the text.
+var (
+	ErrNotFound    = errors.New("not found")
+	ErrInvalid     = errors.New("wrong input")
+	ErrUnreachable = errors.New("no broker answers")
+)
+
+type kindError struct{ kind, err error }
+
+func (e kindError) Error() string   { return e.err.Error() }
+func (e kindError) Unwrap() []error { return []error{e.kind, e.err} }
+
+func kind(of, err error) error { return kindError{of, err} }
+
+// Invalid makes an error of the kind ErrInvalid.
+func Invalid(format string, a ...any) error { return kind(ErrInvalid, fmt.Errorf(format, a...)) }
+
+// Missing makes an error of the kind ErrNotFound.
+func Missing(format string, a ...any) error { return kind(ErrNotFound, fmt.Errorf(format, a...)) }
+
+// NotFound reports whether err says that a topic, a group or the like does not exist.
+func NotFound(err error) bool {
+	return isAny(err, ErrNotFound, kerr.UnknownTopicOrPartition, kerr.UnknownTopicID, kerr.GroupIDNotFound, kerr.TransactionalIDNotFound)
+}
+
+// Refused reports whether err says that the login failed, or that a right is missing.
+func Refused(err error) bool {
+	return isAny(err, kerr.SaslAuthenticationFailed, kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed,
+		kerr.TransactionalIDAuthorizationFailed)
+}
+
+func isAny(err error, targets ...error) bool {
+	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+}
+
+// Reworded is err with another text.
+func Reworded(text string, err error) error { return answeredError{text, err} }

@@ -1,0 +1,164 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/internal/words"
+)
+
+// ListedGroup is a row of group list.
+type ListedGroup struct {
+	Group       string `json:"group"`
+	Type        string `json:"type"`     // classic or consumer (KIP-848)
+	Protocol    string `json:"protocol"` // consumer, connect, ...; empty for groups that only keep offsets
+	State       string `json:"state"`
+	Coordinator int32  `json:"coordinator"`
+}
+
+// ListGroups asks every broker for the groups that it coordinates. With an error the list is that of the brokers that
+// answered.
+func ListGroups(ctx context.Context, adm Client, states, types []string) ([]ListedGroup, error) {
+	req := kmsg.NewPtrListGroupsRequest()
+	req.StatesFilter, req.TypesFilter = states, types
+	groups, failures := []ListedGroup{}, []error(nil)
+	for _, shard := range adm.Kafka.RequestSharded(ctx, req) {
+		err := shard.Err
+		if resp, ok := shard.Resp.(*kmsg.ListGroupsResponse); ok && err == nil {
+			err = kerr.ErrorForCode(resp.ErrorCode)
+			for _, g := range resp.Groups {
+				groups = append(groups, ListedGroup{g.Group, strings.ToLower(g.GroupType), g.ProtocolType, g.GroupState, shard.Meta.NodeID})
+			}
+		}
+		if err != nil {
+			failures = append(failures, BrokerError(fmt.Sprintf("broker %d", shard.Meta.NodeID), err, ""))
+		}
+	}
+	slices.SortFunc(groups, func(a, b ListedGroup) int { return strings.Compare(a.Group, b.Group) })
+	return groups, errors.Join(failures...)
+}
+
+// GroupState is what group describe tells, and what lag and reset-offsets go by.
+type GroupState struct {
+	Group       string        `json:"group"`
+	Type        string        `json:"type"`
+	State       string        `json:"state"`
+	Assignor    string        `json:"assignor"`
+	Epoch       *int32        `json:"epoch,omitempty"` // of a consumer group (KIP-848)
+	Coordinator int32         `json:"coordinator"`
+	Members     []GroupMember `json:"members"`
+	Lag         *GroupLag     `json:"offsets,omitempty"`
+}
+
+type GroupMember struct {
+	Member     string             `json:"member"`
+	Instance   string             `json:"instance,omitempty"`
+	Client     string             `json:"client"`
+	Host       string             `json:"host"`
+	Epoch      *int32             `json:"epoch,omitempty"`
+	Partitions map[string][]int32 `json:"partitions"`
+
+	Classic bool // it speaks the classic protocol in a group of KIP-848
+}
+
+func (m GroupMember) PartitionsText() string {
+	var parts []string
+	for _, t := range sortedKeys(m.Partitions) {
+		parts = append(parts, t+":"+words.Ints(m.Partitions[t]))
+	}
+	if len(parts) == 0 {
+		return "-"
+	}
+	return strings.Join(parts, " ")
+}
+
+// DescribeGroup is describeGroups for one group.
+func DescribeGroup(ctx context.Context, adm Client, group string) (*GroupState, error) {
+	states, failures := DescribeGroups(ctx, adm, group)
+	if len(states) == 0 {
+		return nil, failures[group]
+	}
+	return states[0], nil
+}
+
+// DescribeGroups asks for groups in their own protocols. It returns those that exist in the order of their names, and the errors by
+// group.
+func DescribeGroups(ctx context.Context, adm Client, groups ...string) ([]*GroupState, map[string]error) {
+	var states []*GroupState
+	failures := map[string]error{}
+	if len(groups) == 0 {
+		return nil, failures
+	}
+	// Brokers that do not know KIP-848 answer with an error, and all groups are asked for as classic ones.
+	consumer, _ := adm.DescribeConsumerGroups(ctx, groups...)
+	var others []string
+	for _, name := range groups {
+		if g, ok := consumer[name]; ok && g.Err == nil {
+			states = append(states, consumerGroup(g))
+		} else {
+			others = append(others, name)
+		}
+	}
+	if len(others) > 0 {
+		classic, err := adm.DescribeGroups(ctx, others...)
+		for _, name := range others {
+			g, ok := classic[name]
+			switch {
+			case !ok:
+				failures[name] = BrokerError(name, cmp.Or(err, error(kerr.CoordinatorNotAvailable)), "")
+			case errors.Is(g.Err, kerr.GroupIDNotFound), g.Err == nil && g.State == "Dead":
+				failures[name] = errNoGroup(name)
+			case g.Err != nil:
+				failures[name] = BrokerError(name, g.Err, g.ErrMessage)
+			default:
+				states = append(states, classicGroup(g))
+			}
+		}
+	}
+	slices.SortFunc(states, func(a, b *GroupState) int { return strings.Compare(a.Group, b.Group) })
+	return states, failures
+}
+
+func consumerGroup(g kadm.DescribedConsumerGroup) *GroupState {
+	s := &GroupState{
+		Group: g.Group, Type: "consumer", State: g.State, Assignor: g.AssignorName, Epoch: &g.Epoch, Coordinator: g.Coordinator.NodeID,
+		Members: []GroupMember{},
+	}
+	for _, m := range g.Members {
+		out := GroupMember{Member: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch, Partitions: map[string][]int32{}}
+		out.Classic = m.MemberType == 0
+		if m.InstanceID != nil {
+			out.Instance = *m.InstanceID
+		}
+		for t, ps := range m.Assignment {
+			out.Partitions[t] = sortedKeys(ps)
+		}
+		s.Members = append(s.Members, out)
+	}
+	return s
+}
+
+func classicGroup(g kadm.DescribedGroup) *GroupState {
+	s := &GroupState{Group: g.Group, Type: "classic", State: g.State, Assignor: g.Protocol, Coordinator: g.Coordinator.NodeID, Members: []GroupMember{}}
+	for _, m := range g.Members {
+		out := GroupMember{Member: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Partitions: map[string][]int32{}}
+		if m.InstanceID != nil {
+			out.Instance = *m.InstanceID
+		}
+		if a, ok := m.Assigned.AsConsumer(); ok {
+			for _, t := range a.Topics {
+				out.Partitions[t.Topic] = slices.Sorted(slices.Values(t.Partitions))
+			}
+		}
+		s.Members = append(s.Members, out)
+	}
+	return s
+}

@@ -1,0 +1,189 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+// GroupLag is how far a group is behind, partition by partition.
+type GroupLag struct {
+	Total      *int64         `json:"total_lag"`          // of the partitions where it is known; null: there is nothing but unknown lag
+	Unknown    int            `json:"unknown_partitions"` // partitions whose lag is not known
+	Partitions []PartitionLag `json:"partitions"`
+}
+
+type PartitionLag struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Committed *int64 `json:"committed"` // null: nothing is committed
+	Start     *int64 `json:"start"`     // null: not known, no leader
+	End       *int64 `json:"end"`       // null: not known, no leader
+	Lag       *int64 `json:"lag"`       // null: not known
+	// BeyondEnd: records were lost or the topic was made anew since the commit. The group's next offset is that of auto.offset.reset.
+	BeyondEnd bool   `json:"beyond_end,omitempty"`
+	Member    string `json:"member,omitempty"`
+	Client    string `json:"client,omitempty"`
+}
+
+// count sets the lag: the offsets from the committed one to the end that the log still has. Without a commit it is known only for
+// an empty partition, because the members' settings decide where they begin.
+func (p *PartitionLag) count() {
+	switch {
+	case p.End == nil:
+	case p.Committed == nil:
+		if p.Start != nil && *p.Start >= *p.End {
+			p.Lag = new(int64)
+		}
+	case *p.Committed > *p.End:
+		p.BeyondEnd = true
+	default:
+		from := *p.Committed
+		if p.Start != nil {
+			from = max(from, *p.Start)
+		}
+		p.Lag = new(max(0, *p.End-from))
+	}
+}
+
+// LagText is the lag as a word: a number, or why there is none.
+func (p *PartitionLag) LagText() string {
+	switch {
+	case p.BeyondEnd:
+		return "beyond the end"
+	case p.Lag == nil:
+		return "-"
+	}
+	return strconv.FormatInt(*p.Lag, 10)
+}
+
+// LagOf compares a group's offsets with the logs of the partitions that it committed or that its members have.
+func LagOf(ctx context.Context, adm Client, s *GroupState) (*GroupLag, error) {
+	if err := LagsOf(ctx, adm, []*GroupState{s})[s.Group]; err != nil {
+		return nil, err
+	}
+	return s.Lag, nil
+}
+
+// LagsOf sets the lag of many groups with one request for offsets to each broker. It returns the errors by group.
+func LagsOf(ctx context.Context, adm Client, groups []*GroupState) map[string]error {
+	var names []string
+	for _, s := range groups {
+		names = append(names, s.Group)
+	}
+	// The ends are asked for after the commits, or a group that reads meanwhile would seem to be beyond them.
+	committed, failures := CommittedByGroup(ctx, adm, names...)
+	topics := map[string]bool{}
+	for _, s := range groups {
+		if failures[s.Group] != nil {
+			continue
+		}
+		s.Lag = &GroupLag{Partitions: partitionsOf(s, committed[s.Group])}
+		for _, p := range s.Lag.Partitions {
+			topics[p.Topic] = true
+		}
+	}
+	if len(topics) == 0 {
+		return failures
+	}
+	starts, startErr := adm.ListStartOffsets(ctx, sortedKeys(topics)...)
+	ends, endErr := adm.ListEndOffsets(ctx, sortedKeys(topics)...)
+	for _, err := range []error{startErr, endErr} {
+		if _, some := errors.AsType[*kadm.ShardErrors](err); err != nil && !some {
+			for _, name := range names {
+				failures[name] = err
+			}
+			return failures
+		}
+	}
+	for _, s := range groups {
+		if s.Lag != nil {
+			s.Lag.sum(starts, ends)
+		}
+	}
+	return failures
+}
+
+// partitionsOf lists the partitions that a group committed or that its members have, sorted.
+func partitionsOf(s *GroupState, committed []kadm.Offset) []PartitionLag {
+	type key struct {
+		topic string
+		part  int32
+	}
+	rows := map[key]*PartitionLag{}
+	row := func(t string, p int32) *PartitionLag {
+		if rows[key{t, p}] == nil {
+			rows[key{t, p}] = &PartitionLag{Topic: t, Partition: p}
+		}
+		return rows[key{t, p}]
+	}
+	for _, o := range committed {
+		row(o.Topic, o.Partition).Committed = &o.At
+	}
+	for _, m := range s.Members {
+		for t, ps := range m.Partitions {
+			for _, p := range ps {
+				r := row(t, p)
+				r.Member, r.Client = m.Member, m.Client
+			}
+		}
+	}
+	out := make([]PartitionLag, 0, len(rows))
+	for _, r := range rows {
+		out = append(out, *r)
+	}
+	slices.SortFunc(out, func(a, b PartitionLag) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	return out
+}
+
+// sum counts the lag of each partition and of all.
+func (l *GroupLag) sum(starts, ends kadm.ListedOffsets) {
+	total := int64(0)
+	for i := range l.Partitions {
+		p := &l.Partitions[i]
+		p.Start, p.End = OffsetOf(starts, p.Topic, p.Partition), OffsetOf(ends, p.Topic, p.Partition)
+		if p.count(); p.Lag == nil {
+			l.Unknown++
+			continue
+		}
+		total += *p.Lag
+	}
+	if total > 0 || (l.Unknown == 0 && len(l.Partitions) > 0) {
+		l.Total = &total
+	}
+}
+
+// CommittedOffsets are the offsets that a group committed, by topic and partition. None is no error.
+func CommittedOffsets(ctx context.Context, adm Client, group string) ([]kadm.Offset, error) {
+	all, failures := CommittedByGroup(ctx, adm, group)
+	return all[group], failures[group]
+}
+
+// CommittedByGroup is committedOffsets for many groups. It returns the errors by group.
+func CommittedByGroup(ctx context.Context, adm Client, groups ...string) (map[string][]kadm.Offset, map[string]error) {
+	all, failures := map[string][]kadm.Offset{}, map[string]error{}
+	for name, g := range adm.FetchManyOffsets(ctx, groups...) {
+		if g.Err != nil {
+			failures[name] = GroupError(name, g.Err, "")
+			continue
+		}
+		for _, t := range sortedKeys(g.Fetched) {
+			for _, p := range sortedKeys(g.Fetched[t]) {
+				o := g.Fetched[t][p]
+				if o.Err != nil {
+					failures[name] = BrokerError(fmt.Sprintf("group %s, %s:%d", name, t, p), o.Err, "")
+				} else if o.At >= 0 {
+					all[name] = append(all[name], o.Offset)
+				}
+			}
+		}
+	}
+	return all, failures
+}

@@ -1,0 +1,215 @@
+package operations
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/broker"
+	"github.com/balsa-broker/balsa/internal/words"
+)
+
+// PartitionState is what the brokers tell of one partition.
+type PartitionState struct {
+	Topic     string          `json:"topic"`
+	Partition int32           `json:"partition"`
+	Leader    int32           `json:"leader"` // -1: none
+	Epoch     int32           `json:"leader_epoch"`
+	Replicas  []int32         `json:"replicas"`
+	InSync    []int32         `json:"in_sync"`
+	Offline   []int32         `json:"offline,omitempty"`
+	Adding    []int32         `json:"adding,omitempty"`
+	Removing  []int32         `json:"removing,omitempty"`
+	Moving    bool            `json:"-"`            // a reassignment is under way
+	Start     *int64          `json:"start_offset"` // null: not known
+	End       *int64          `json:"end_offset"`
+	Sizes     map[int32]int64 `json:"bytes"`                   // on the brokers that answer
+	Lacks     map[int32]int64 `json:"bytes_lacking,omitempty"` // of the leader's log, by broker, as the leader tells
+	Health    string          `json:"health"`
+
+	Damaged []DamagedReplica `json:"damaged,omitempty"`
+}
+
+func (s *PartitionState) Name() string { return fmt.Sprintf("%s:%d", s.Topic, s.Partition) }
+
+func (s *PartitionState) SizeText(node int32) string {
+	if n, ok := s.Sizes[node]; ok {
+		return words.Bytes(n)
+	}
+	return "-"
+}
+
+// Left is how many bytes a replica lacks of what the leader has. Where the leader does not tell (it is of another version, or Kafka)
+// the sizes of their files are compared, which roll at the same places on every replica.
+func (s *PartitionState) Left(node int32) (int64, bool) {
+	if n, ok := s.Lacks[node]; ok {
+		return n, true
+	}
+	leader, ok := s.Sizes[s.Leader]
+	if !ok || slices.Contains(s.Offline, node) {
+		return 0, false
+	}
+	return max(0, leader-s.Sizes[node]), true
+}
+
+func (s *PartitionState) LagText(node int32) string {
+	if n, ok := s.Left(node); ok {
+		return words.Bytes(n)
+	}
+	return "-"
+}
+
+func (s *PartitionState) judge() string {
+	var out []string
+	switch {
+	case s.Leader < 0:
+		out = append(out, "no leader")
+	case len(s.InSync) < len(s.Replicas)-len(s.Adding):
+		out = append(out, "under-replicated")
+	}
+	if len(s.Adding)+len(s.Removing) > 0 {
+		out = append(out, "reassigning")
+	}
+	if len(out) == 0 {
+		return "ok"
+	}
+	return strings.Join(out, ", ")
+}
+
+// PartitionStates gathers what is known of the partitions of some topics (none: all), by topic and number. With an error the
+// states are those of the topics that could be told.
+func PartitionStates(ctx context.Context, adm Client, topics []string) ([]PartitionState, error) {
+	states := []PartitionState{}
+	details, err := adm.ListTopicsWithInternal(ctx, topics...)
+	if err != nil {
+		return states, err
+	}
+	var failures []error
+	var names []string
+	var set kadm.TopicsSet
+	for _, d := range details.Sorted() {
+		if d.Err != nil {
+			failures = append(failures, BrokerError(d.Topic, d.Err, ""))
+			continue
+		}
+		names = append(names, d.Topic)
+		for _, p := range d.Partitions.Sorted() {
+			set.Add(d.Topic, p.Partition)
+		}
+	}
+	if len(names) == 0 {
+		return states, errors.Join(failures...)
+	}
+	// What some brokers cannot tell is left out: the rest is still wanted.
+	starts, _ := adm.ListStartOffsets(ctx, names...)
+	ends, _ := adm.ListEndOffsets(ctx, names...)
+	logs := logSizes(ctx, adm, set)
+	moves, err := ListReassignments(ctx, adm)
+	if err != nil {
+		failures = append(failures, err)
+	}
+	for _, name := range names {
+		for _, p := range details[name].Partitions.Sorted() {
+			s := PartitionState{
+				Topic: name, Partition: p.Partition, Leader: p.Leader, Epoch: p.LeaderEpoch, Replicas: p.Replicas, InSync: p.ISR,
+				Offline: p.OfflineReplicas, Start: OffsetOf(starts, name, p.Partition), End: OffsetOf(ends, name, p.Partition),
+				Sizes: map[int32]int64{},
+			}
+			if m, ok := moves[s.Name()]; ok {
+				s.Adding, s.Removing, s.Moving = m.AddingReplicas, m.RemovingReplicas, true
+			}
+			if l, ok := logs[s.Name()]; ok {
+				s.Sizes, s.Lacks = l.sizes, l.lacks[p.Leader]
+			}
+			s.Health = s.judge()
+			states = append(states, s)
+		}
+	}
+	return states, errors.Join(failures...)
+}
+
+// LogSize is what the brokers tell of the logs of one partition.
+type LogSize struct {
+	sizes map[int32]int64           // by broker
+	lacks map[int32]map[int32]int64 // by the broker that tells: what the replicas of others lack
+}
+
+// logSizes asks every broker for the logs of partitions, by TOPIC:PARTITION. Of those that do not answer nothing is told.
+func logSizes(ctx context.Context, adm Client, set kadm.TopicsSet) map[string]LogSize {
+	req := kmsg.NewPtrDescribeLogDirsRequest()
+	for _, t := range set.Sorted() {
+		rt := kmsg.NewDescribeLogDirsRequestTopic()
+		rt.Topic, rt.Partitions = t.Topic, t.Partitions
+		req.Topics = append(req.Topics, rt)
+	}
+	out := map[string]LogSize{}
+	for _, shard := range adm.Kafka.RequestSharded(ctx, req) {
+		resp, ok := shard.Resp.(*kmsg.DescribeLogDirsResponse)
+		if shard.Err != nil || !ok {
+			continue
+		}
+		for _, d := range resp.Dirs {
+			for _, t := range d.Topics {
+				for _, p := range t.Partitions {
+					name := fmt.Sprintf("%s:%d", t.Topic, p.Partition)
+					l, ok := out[name]
+					if !ok {
+						l = LogSize{map[int32]int64{}, map[int32]map[int32]int64{}}
+						out[name] = l
+					}
+					l.sizes[shard.Meta.NodeID] += p.Size
+					p.UnknownTags.Each(func(tag uint32, b []byte) {
+						if tag == broker.LacksTag {
+							l.lacks[shard.Meta.NodeID] = broker.DecodeLacks(b)
+						}
+					})
+				}
+			}
+		}
+	}
+	return out
+}
+
+// Reassignments under way, by TOPIC:PARTITION.
+type Reassignments map[string]kmsg.ListPartitionReassignmentsResponseTopicPartition
+
+func ListReassignments(ctx context.Context, adm Client) (Reassignments, error) {
+	req := kmsg.NewPtrListPartitionReassignmentsRequest() // of all topics: kadm cannot ask for that
+	resp, err := adm.askController(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	out := Reassignments{}
+	for _, t := range resp.(*kmsg.ListPartitionReassignmentsResponse).Topics {
+		for _, p := range t.Partitions {
+			out[fmt.Sprintf("%s:%d", t.Topic, p.Partition)] = p
+		}
+	}
+	return out, nil
+}
+
+func OffsetOf(listed kadm.ListedOffsets, topic string, partition int32) *int64 {
+	if o, ok := listed.Lookup(topic, partition); ok && o.Err == nil {
+		return &o.Offset
+	}
+	return nil
+}
+
+// TopicPartition reads TOPIC or TOPIC:PARTITION; the partition is -1 for a whole topic.
+func TopicPartition(s string) (topic string, partition int32, err error) {
+	topic, number, ok := strings.Cut(s, ":")
+	if !ok {
+		return topic, -1, nil
+	}
+	n, err := strconv.ParseInt(number, 10, 32)
+	if err != nil || n < 0 || topic == "" {
+		return "", 0, Invalid("%q is not TOPIC or TOPIC:PARTITION", s)
+	}
+	return topic, int32(n), nil
+}

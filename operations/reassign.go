@@ -1,0 +1,158 @@
+package operations
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+// Move is one partition of a plan.
+type Move struct {
+	Topic     string  `json:"topic"`
+	Partition int32   `json:"partition"`
+	From      []int32 `json:"from"`
+	To        []int32 `json:"to"` // null: cancel
+	Error     string  `json:"error,omitempty"`
+	failure   error   // what Error tells
+}
+
+func (m *Move) Name() string { return fmt.Sprintf("%s:%d", m.Topic, m.Partition) }
+
+// CompletePlan adds the current brokers of each partition. Without a plan it makes one from the arguments.
+func CompletePlan(ctx context.Context, adm Client, plan []Move, args []string, nodes []int32) ([]Move, error) {
+	var topics []string
+	for _, m := range plan {
+		topics = append(topics, m.Topic)
+	}
+	var moving Reassignments // when a topic's moves are to be cancelled
+	if nodes == nil && len(args) > 0 {
+		var err error
+		if moving, err = ListReassignments(ctx, adm); err != nil {
+			return nil, err
+		}
+	}
+	type target struct {
+		topic string
+		part  int32
+	}
+	var targets []target
+	for _, a := range args {
+		topic, part, err := TopicPartition(a)
+		if err != nil {
+			return nil, err
+		}
+		topics = append(topics, topic)
+		targets = append(targets, target{topic, part})
+	}
+	slices.Sort(topics)
+	details, err := adm.ListTopicsWithInternal(ctx, slices.Compact(topics)...)
+	if err != nil {
+		return nil, err
+	}
+	if err := details.Error(); err != nil {
+		for _, d := range details.Sorted() {
+			if d.Err != nil {
+				return nil, BrokerError(d.Topic, d.Err, "")
+			}
+		}
+	}
+	for i := range plan {
+		p, ok := details[plan[i].Topic].Partitions[plan[i].Partition]
+		if !ok {
+			return nil, fmt.Errorf("there is no partition %s", plan[i].Name())
+		}
+		plan[i].From = p.Replicas
+	}
+	for _, t := range targets {
+		found := false
+		for k, p := range details[t.topic].Partitions.Sorted() {
+			if t.part >= 0 && p.Partition != t.part {
+				continue
+			}
+			found = true
+			m := Move{Topic: t.topic, Partition: p.Partition, From: p.Replicas}
+			if _, ok := moving[m.Name()]; nodes == nil && t.part < 0 && !ok {
+				continue // nothing to cancel
+			}
+			if nodes != nil {
+				shift := 0
+				if t.part < 0 {
+					shift = k % len(nodes)
+				}
+				m.To = slices.Concat(nodes[shift:], nodes[:shift])
+			}
+			plan = append(plan, m)
+		}
+		if !found {
+			return nil, fmt.Errorf("there is no partition %s:%d", t.topic, t.part)
+		}
+	}
+	if len(plan) == 0 {
+		return nil, errors.New("none of these partitions is being reassigned")
+	}
+	return plan, nil
+}
+
+// CarryOut requests the moves, and stores refusals in the plan.
+func CarryOut(ctx context.Context, adm Client, plan []Move) error {
+	var req kadm.AlterPartitionAssignmentsReq
+	for _, m := range plan {
+		req.Assign(m.Topic, m.Partition, m.To)
+	}
+	answers, err := adm.AlterPartitionAssignments(ctx, req)
+	if err != nil {
+		return err
+	}
+	var failures []error
+	for i := range plan {
+		m := &plan[i]
+		a, ok := answers[m.Topic][m.Partition]
+		if !ok {
+			m.Error, m.failure = "not answered", fmt.Errorf("%s: the broker did not answer for it", m.Name())
+		} else if a.Err != nil {
+			m.Error, m.failure = a.Err.Error(), BrokerError(m.Name(), a.Err, a.ErrMessage)
+		}
+		failures = append(failures, m.failure)
+	}
+	return errors.Join(failures...)
+}
+
+// NodeIDs reads a list of brokers, the value of a flag.
+func NodeIDs(flag, s string) ([]int32, error) {
+	if s == "" {
+		return nil, nil
+	}
+	var nodes []int32
+	for part := range strings.SplitSeq(s, ",") {
+		n, err := strconv.ParseInt(strings.TrimSpace(part), 10, 32)
+		if err != nil || n < 0 || slices.Contains(nodes, int32(n)) {
+			return nil, Invalid("%s: %q is not a list of brokers such as 2,3,4", flag, s)
+		}
+		nodes = append(nodes, int32(n))
+	}
+	return nodes, nil
+}
+
+// ThrottleMoves sets a rate in bytes per second for the moves of a plan that is about to begin, and for those under way.
+func ThrottleMoves(ctx context.Context, adm Client, plan []Move, rate int64) (Throttle, error) {
+	now, err := ListReassignments(ctx, adm)
+	if err != nil {
+		return Throttle{}, err
+	}
+	th := ThrottleOf(plan, now)
+	return th, th.Set(ctx, adm, rate)
+}
+
+// CarryOut requests the moves, and takes those that are refused out of the throttle again. The zero Throttle is none.
+func (t Throttle) CarryOut(ctx context.Context, adm Client, plan []Move) error {
+	failed := CarryOut(ctx, adm, plan)
+	if failed == nil {
+		return nil
+	}
+	return errors.Join(failed, t.Forget(ctx, adm, slices.DeleteFunc(slices.Clone(plan), func(m Move) bool { return m.Error == "" })))
+}

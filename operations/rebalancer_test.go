@@ -1,0 +1,102 @@
+package operations
+
+import (
+	"io"
+	"testing"
+	"time"
+)
+
+// A partition that has no leader at this moment may get one that is not preferred: a rebalance does not end before it has one.
+func TestUnpreferred(t *testing.T) {
+	v := &View{
+		Nodes: []Node{{ID: 1, Up: true}, {ID: 2, Up: true}, {ID: 3}},
+		Partitions: []PartitionState{
+			{Topic: "t", Partition: 0, Leader: 1, Replicas: []int32{1, 2}},
+			{Topic: "t", Partition: 1, Leader: 1, Replicas: []int32{2, 1}},
+			{Topic: "t", Partition: 2, Leader: -1, Replicas: []int32{2, 1}},
+			{Topic: "t", Partition: 3, Leader: 2, Replicas: []int32{3, 2}},
+			{Topic: "t", Partition: 4, Leader: -1, Replicas: []int32{3}},
+		},
+	}
+	set, leaderless := new(PlanOptions).unpreferred(v)
+	if len(set) != 1 || len(set["t"]) != 1 || !set.Lookup("t", 1) || leaderless != 1 {
+		t.Errorf("%v, %d without a leader", set, leaderless)
+	}
+}
+
+// A plan leaves out what has no leader: a new one waits until all have one, or it would leave out the same partitions again.
+func TestReplanWaitsForLeaders(t *testing.T) {
+	v := &View{
+		Nodes: []Node{{ID: 1, Up: true}, {ID: 2, Up: true}},
+		Partitions: []PartitionState{
+			{Topic: "t", Partition: 0, Leader: -1, Replicas: []int32{1, 2}},
+			{Topic: "t", Partition: 1, Leader: -1, Replicas: []int32{1, 2}},
+		},
+	}
+	r := &Rebalancer{Options: new(PlanOptions), Out: io.Discard, progress: time.Now()}
+	if again, err := r.replan(v); !again || err != nil || r.plans != 0 {
+		t.Fatalf("without leaders: again %t, %v, %d plans", again, err, r.plans)
+	}
+	v.Partitions[0].Leader, v.Partitions[1].Leader, v.Nodes[1].Up = 1, 1, false
+	if again, err := r.replan(v); !again || err != nil || r.plans != 0 {
+		t.Fatalf("without a broker: again %t, %v, %d plans", again, err, r.plans)
+	}
+	v.Nodes[1].Up = true
+	if again, err := r.replan(v); !again || err != nil || len(r.orders) != 1 {
+		t.Fatalf("with leaders: again %t, %v, orders %+v", again, err, r.orders)
+	}
+	for i := range v.Partitions {
+		if v.Partitions[i].Partition == r.orders[0].Partition {
+			v.Partitions[i].Replicas = r.orders[0].To
+		}
+	}
+	if again, err := r.replan(v); again || err != nil {
+		t.Fatalf("when the plan is carried out: again %t, %v", again, err)
+	}
+}
+
+// A plan gives up on a broker that stays away. When it comes back during the moves of that plan, the rebalance must plan again before it ends.
+// A cluster that never stays even ends it, too.
+func TestRebalanceEndsWithAnEmptyPlan(t *testing.T) {
+	v := &View{
+		Nodes: []Node{{ID: 1, Up: true}, {ID: 2}},
+		Partitions: []PartitionState{
+			{Topic: "t", Partition: 0, Leader: 1, Replicas: []int32{1, 2}},
+			{Topic: "t", Partition: 1, Leader: 1, Replicas: []int32{1, 2}},
+		},
+	}
+	r := &Rebalancer{Options: new(PlanOptions), Out: io.Discard, progress: time.Now().Add(-leaderWait)}
+	if again, err := r.replan(v); again || err != nil {
+		t.Fatalf("without a broker for long: again %t, %v", again, err)
+	}
+	v.Nodes[1].Up = true
+	for i := range maxPlans {
+		if again, err := r.replan(v); !again || err != nil || len(r.orders) != 1 {
+			t.Fatalf("plan %d with all brokers: again %t, %v, orders %+v", i, again, err, r.orders)
+		}
+	}
+	if again, err := r.replan(v); again || err == nil {
+		t.Fatalf("after %d plans: again %t, %v", maxPlans, again, err)
+	}
+}
+
+// A reassignment towards a broker that died, or of a partition without a leader, takes no room and is not waited for for ever.
+func TestRebalancePassesTheStalled(t *testing.T) {
+	copies := PartitionState{Topic: "t", Partition: 0, Leader: 1, Replicas: []int32{1, 2}, Adding: []int32{2}}
+	dead := PartitionState{Topic: "t", Partition: 1, Leader: 1, Replicas: []int32{1, 5}, Adding: []int32{5}, Offline: []int32{5}}
+	leaderless := PartitionState{Topic: "t", Partition: 2, Leader: -1, Replicas: []int32{5, 1}, Adding: []int32{1}}
+	r := &Rebalancer{}
+	r.look([]PartitionState{copies, dead, leaderless})
+	if r.underway != 1 || len(r.stalled) != 2 || !r.moves() {
+		t.Errorf("%d under way, %d stalled", r.underway, len(r.stalled))
+	}
+	r.look([]PartitionState{dead, leaderless})
+	if r.underway != 0 || !r.moves() {
+		t.Error("a broker that was down for a moment is not waited for")
+	}
+	r.progress = time.Now().Add(-leaderWait)
+	r.look([]PartitionState{dead, leaderless})
+	if r.moves() {
+		t.Error("waits for ever")
+	}
+}

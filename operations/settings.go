@@ -1,0 +1,178 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/internal/units"
+)
+
+// ConfigTarget is what settings belong to. A broker without a name stands for all brokers.
+type ConfigTarget struct {
+	Kind kmsg.ConfigResourceType
+	Name string
+}
+
+func (t ConfigTarget) String() string {
+	switch t.Kind {
+	case kmsg.ConfigResourceTypeTopic:
+		return "topic " + t.Name
+	case kmsg.ConfigResourceTypeGroupConfig:
+		return "group " + t.Name
+	}
+	if t.Name == "" {
+		return "all brokers"
+	}
+	return "broker " + t.Name
+}
+
+// oneBroker says whether the settings are those of a single broker, which only it can tell.
+func (t ConfigTarget) oneBroker() bool {
+	return t.Name != "" && (t.Kind == kmsg.ConfigResourceTypeBroker || t.Kind == kmsg.ConfigResourceTypeBrokerLogger)
+}
+
+// Own is the source of what is set on the target itself.
+func (t ConfigTarget) Own() kmsg.ConfigSource {
+	switch {
+	case t.Kind == kmsg.ConfigResourceTypeTopic:
+		return kmsg.ConfigSourceDynamicTopicConfig
+	case t.Kind == kmsg.ConfigResourceTypeGroupConfig:
+		return kmsg.ConfigSourceGroupConfig
+	case t.Name == "":
+		return kmsg.ConfigSourceDynamicDefaultBrokerConfig
+	}
+	return kmsg.ConfigSourceDynamicBrokerConfig
+}
+
+// Described are the settings of one target.
+type Described struct {
+	ConfigTarget
+	Configs []kmsg.DescribeConfigsResponseResourceConfig // by name
+}
+
+func (d Described) Find(name string) *kmsg.DescribeConfigsResponseResourceConfig {
+	i := slices.IndexFunc(d.Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool { return c.Name == name })
+	if i < 0 {
+		return nil
+	}
+	return &d.Configs[i]
+}
+
+// maxDescribed is how many targets are described with one request: brokers bound their answers.
+const maxDescribed = 500
+
+// DescribeConfigs asks for the settings of targets, each broker for its own. With an error the result has those that were answered.
+func DescribeConfigs(ctx context.Context, adm Client, targets []ConfigTarget) ([]Described, error) {
+	var out []Described
+	var failures []error
+	for some := range slices.Chunk(targets, maxDescribed) {
+		req := kmsg.NewPtrDescribeConfigsRequest()
+		req.IncludeSynonyms, req.IncludeDocumentation = true, true
+		for _, t := range some {
+			r := kmsg.NewDescribeConfigsRequestResource()
+			r.ResourceType, r.ResourceName = t.Kind, t.Name
+			req.Resources = append(req.Resources, r)
+		}
+		for _, shard := range adm.Kafka.RequestSharded(ctx, req) {
+			if shard.Err != nil {
+				for _, r := range shard.Req.(*kmsg.DescribeConfigsRequest).Resources {
+					t := ConfigTarget{r.ResourceType, r.ResourceName}
+					err := BrokerError(t.String(), shard.Err, "")
+					if t.oneBroker() {
+						err = kind(ErrUnreachable, fmt.Errorf("%s does not answer, and only it knows its settings (%w)", t, shard.Err))
+					}
+					failures = append(failures, err)
+				}
+				continue
+			}
+			for _, r := range shard.Resp.(*kmsg.DescribeConfigsResponse).Resources {
+				t := ConfigTarget{r.ResourceType, r.ResourceName}
+				if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
+					failures = append(failures, BrokerError(t.String(), err, TextOf(r.ErrorMessage)))
+					continue
+				}
+				slices.SortFunc(r.Configs, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int { return cmp.Compare(a.Name, b.Name) })
+				out = append(out, Described{t, r.Configs})
+			}
+		}
+	}
+	slices.SortFunc(out, func(a, b Described) int {
+		return cmp.Or(slices.Index(targets, a.ConfigTarget)-slices.Index(targets, b.ConfigTarget), 0)
+	})
+	return out, errors.Join(failures...)
+}
+
+// SettingChange is a new value for a setting. Nil undoes what was set.
+type SettingChange struct {
+	Name  string
+	Value *string
+}
+
+// AlterConfigs changes settings of targets, or with validateOnly has the brokers check the change. It returns the errors by target.
+func AlterConfigs(ctx context.Context, adm Client, targets []ConfigTarget, changes []SettingChange, validateOnly bool) map[ConfigTarget]error {
+	failures := map[ConfigTarget]error{}
+	for _, t := range targets {
+		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+		req.ValidateOnly = validateOnly
+		r := kmsg.NewIncrementalAlterConfigsRequestResource()
+		r.ResourceType, r.ResourceName = t.Kind, t.Name
+		for _, change := range changes {
+			c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
+			c.Name, c.Value = change.Name, change.Value
+			if change.Value == nil {
+				c.Op = kmsg.IncrementalAlterConfigOpDelete
+			}
+			r.Configs = append(r.Configs, c)
+		}
+		req.Resources = append(req.Resources, r)
+		var err error
+		if t.Kind == kmsg.ConfigResourceTypeBroker && t.oneBroker() {
+			// Any broker of Balsa takes the settings of one that is down. Kafka's refuse what is not their own.
+			if err = alteredConfigs(adm.Kafka.Request(ctx, AnyBroker{Request: req})); !errors.Is(err, kerr.InvalidRequest) {
+				failures[t] = err
+				continue
+			}
+		}
+		failures[t] = alteredConfigs(adm.Kafka.Request(ctx, req))
+	}
+	return failures
+}
+
+// alteredConfigs is the error in the answer about one target.
+func alteredConfigs(resp kmsg.Response, err error) error {
+	if err != nil {
+		return err
+	}
+	for _, r := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
+		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
+			return BrokerError(ConfigTarget{r.ResourceType, r.ResourceName}.String(), err, TextOf(r.ErrorMessage))
+		}
+	}
+	return nil
+}
+
+// PlainSetting turns 7d into milliseconds for settings called *.ms, and 1GB into bytes for *.bytes, since Kafka takes plain numbers only. The broker
+// refuses what plainSetting does not understand.
+func PlainSetting(name, value string) (int64, bool) {
+	if _, err := strconv.ParseFloat(value, 64); err == nil {
+		return 0, false
+	}
+	switch {
+	case strings.HasSuffix(name, ".ms"):
+		d, err := units.Duration(value)
+		return d.Milliseconds(), err == nil && d%time.Millisecond == 0
+	case strings.HasSuffix(name, ".bytes"):
+		n, err := units.Size(value)
+		return n, err == nil
+	}
+	return 0, false
+}
