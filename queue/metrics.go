@@ -31,6 +31,7 @@ var (
 	descOldest    = desc("oldest_message_seconds", "For how long the oldest message waits in any queue that this broker leads.")
 	descWaiting   = desc("unconfirmed_messages", "Messages of this broker's publishers that are not stored yet.")
 	descLetters   = desc("dead_letters_total", "Dead letters of the queues that this broker leads: those that a queue has taken, and those that were dropped because none does.", "result")
+	descRedriven  = desc("redriven_messages_total", "Dead letters that this broker has moved back to a queue.")
 	descLongest   = desc("publish_wait_seconds", "For how long the first of the unconfirmed messages waits to be stored.")
 )
 
@@ -70,6 +71,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	} {
 		ch <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, g.value)
 	}
+	ch <- prometheus.MustNewConstMetric(descRedriven, prometheus.CounterValue, float64(c.s.lookups.redriven.Load()))
 	letters := &c.s.deadLetters
 	ch <- prometheus.MustNewConstMetric(descLetters, prometheus.CounterValue, float64(letters.stored.Load()), "stored")
 	ch <- prometheus.MustNewConstMetric(descLetters, prometheus.CounterValue, float64(letters.dropped.Load()), "dropped")

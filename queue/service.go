@@ -51,6 +51,7 @@ type Service struct {
 
 	deadLetters letterCounts
 	blocked     blocked
+	lookups     lookups
 
 	mu       sync.Mutex // guards the maps
 	leads    map[meta.PartitionKey]*lead
@@ -99,6 +100,7 @@ func New(o Options) *Service {
 	s.watched.Store(new([]*watch))
 	s.run.Store(uint64(time.Now().UnixMilli()))
 	s.closedLimit, s.bufferLimit = closedLimit, bufferLimit
+	s.lookups.init()
 	s.process = uint64(time.Now().UnixNano())
 	return s
 }
@@ -116,6 +118,7 @@ func (s *Service) Start(n *cluster.Node) {
 	n.OnCall(clusterwire.KindDeliver, s.serveDeliver)
 	n.OnCall(clusterwire.KindStream, s.serveStream)
 	n.OnCall(clusterwire.KindReply, s.serveReply)
+	n.OnCall(clusterwire.KindLookup, s.serveLookup)
 	s.wg.Go(s.beat)
 	s.wg.Go(s.look)
 	s.wg.Go(s.followTopics)

@@ -70,6 +70,8 @@ var accessOf = func() map[string]needs {
 		"GET /api/queues/{vhost}/{name}/peek": on(consume, "name"), "POST /api/queues/{vhost}/{name}/get": on(consume, "name"),
 		"DELETE /api/queues/{vhost}/{name}/contents": on(consume, "name"), "DELETE /api/queues/{vhost}/{name}/delayed": on(consume, "name"),
 
+		"POST /api/queues/{vhost}/{name}/redrive": on(consume, "name"), // and Write on each target
+
 		"GET /api/exchanges/{vhost}/{name}": on(describe, "name"), "GET /api/exchanges/{vhost}/{name}/bindings/source": on(describe, "name"),
 		"GET /api/exchanges/{vhost}/{name}/bindings/destination": on(describe, "name"), "PUT /api/exchanges/{vhost}/{name}": on(create, "name"),
 		"DELETE /api/exchanges/{vhost}/{name}": on(remove, "name"), "POST /api/exchanges/{vhost}/{name}/publish": toPublish,

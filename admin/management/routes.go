@@ -12,6 +12,8 @@ func (a *api) routes(add func(pattern string, f func(*http.Request) (any, error)
 		"GET " + LocalQueues + "/{topic}/{partition}": a.peekOwn,
 		"GET /api/queues/{vhost}/{name}/peek":         a.peek,
 
+		"POST /api/queues/{vhost}/{name}/redrive": a.redrive,
+
 		"GET /api/overview":     a.overview,
 		"GET /api/cluster-name": a.clusterName,
 		"GET /api/nodes":        a.listNodes,

@@ -27,4 +27,5 @@ const (
 	KindVersion   Kind = 50 // answer when your metadata has this version
 	KindReply     Kind = 51 // answers to requests of the receiver's clients, which are stored nowhere
 	KindRebuild   Kind = 44 // an operator wants a replica of a group that the receiver leads rebuilt
+	KindLookup    Kind = 60 // find messages in a partition, tell what happened to one, or let moved ones go
 )

@@ -1,0 +1,342 @@
+package queue
+
+import (
+	"context"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/amqp/wire"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/queue/deadletter"
+	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/router"
+)
+
+// Redrive asks to move dead letters back to the queues in which they died.
+type Redrive struct {
+	VHost, Queue string
+	Selection    Selection
+	Count        int64  // at most so many; 0: all
+	To           string // the queue or stream that gets all of them; "": each goes where it died
+	DryRun       bool
+	Cursor       string                  // of the Redriven before
+	MayWrite     func(queue string) bool // says whether the client may publish to a queue. It may be called after Redrive has returned
+}
+
+// Redriven tells what one Redrive did, or would do.
+type Redriven struct {
+	Moved   int64            `json:"moved"`
+	Targets map[string]int64 `json:"targets"` // of Moved, by queue
+	Left    []Left           `json:"left"`
+	// Doubled counts the moved letters that were not waiting any more when they were to be removed. A consumer may have got them, too.
+	Doubled int64  `json:"doubled"`
+	Cursor  string `json:"cursor,omitempty"` // time is up: a Redrive with this cursor goes on
+}
+
+// Left counts chosen letters that stay in the dead-letter queue.
+type Left struct {
+	Target string `json:"target"` // "": it has none, or there are too many to name them
+	Reason string `json:"reason"`
+	Count  int64  `json:"count"`
+}
+
+// Why a letter stays.
+const (
+	LeftNoOrigin  = "no_origin"      // it is no dead letter, or it died in the dead-letter queue itself
+	LeftNoQueue   = "no_queue"       // its target does not exist
+	LeftForbidden = "access_refused" // the client may not write to its target
+	LeftRefused   = "refused"        // its target is full, or the letter is too large for it
+)
+
+// maxLeft bounds the targets that Redriven.Left names.
+const maxLeft = 100
+
+// Leave counts letters that stay.
+func (r *Redriven) Leave(l Left) {
+	if len(r.Left) >= maxLeft && !slices.ContainsFunc(r.Left, l.like) {
+		l.Target = ""
+	}
+	if i := slices.IndexFunc(r.Left, l.like); i >= 0 {
+		r.Left[i].Count += l.Count
+	} else {
+		r.Left = append(r.Left, l)
+	}
+}
+
+func (l Left) like(other Left) bool { return l.Target == other.Target && l.Reason == other.Reason }
+
+// Redrive moves the chosen letters that wait in a queue now, the oldest of each partition first. A letter leaves the queue after its target has
+// confirmed it. Letters that are on their way when ctx ends are still removed when they are confirmed.
+func (s *Service) Redrive(ctx context.Context, o Redrive) (Redriven, error) {
+	t, err := s.redriveFrom(&o)
+	if err != nil {
+		return Redriven{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupPatience)
+	defer cancel()
+	m := &mover{s: s, o: o, topic: t, id: rand.Uint64() | 1, began: time.Now(), refusing: map[string]bool{}}
+	m.done = Redriven{Targets: map[string]int64{}, Left: []Left{}}
+	over := make(chan error, 1)
+	s.wg.Go(func() { over <- m.run(ctx) })
+	select {
+	case err = <-over:
+	case <-ctx.Done():
+		err = wire.Errorf(wire.InternalError, "queue '%s' or a target has no leader, or no room on its disk; the move ends with the messages that are on their way", o.Queue)
+	case <-s.ctx.Done():
+		err = errStopping
+	}
+	if err == nil {
+		return m.done, nil
+	}
+	err = s.explain(err, o.Queue)
+	if moved := m.moved.Load(); moved > 0 {
+		err = wire.Errorf(wire.InternalError, "%v (after %d messages were moved)", err, moved)
+	}
+	return Redriven{}, err
+}
+
+// redriveFrom checks a request, and returns the dead-letter queue.
+func (s *Service) redriveFrom(o *Redrive) (*meta.Topic, error) {
+	t, err := s.lookedUp(o.VHost, o.Queue, "moves of dead letters")
+	if err != nil {
+		return nil, err
+	}
+	if !t.HasLedger() {
+		return nil, wire.Errorf(wire.PreconditionFailed, "'%s' is a stream: its messages cannot be taken out", o.Queue)
+	}
+	if o.To != "" {
+		to := s.node.Image().Queue(o.VHost, o.To)
+		if to == nil {
+			return nil, noQueue(o.VHost, o.To)
+		}
+		if to.ID == t.ID {
+			return nil, wire.Errorf(wire.PreconditionFailed, "the messages are in '%s' already", o.To)
+		}
+	}
+	_, err = o.Selection.compile()
+	return t, err
+}
+
+// mover is one Redrive. It is used by one goroutine; others may read moved.
+type mover struct {
+	s     *Service
+	o     Redrive
+	topic *meta.Topic
+	id    uint64
+	began time.Time
+
+	refusing map[string]bool // targets that have refused a letter. They get no later one, so the letters keep their order
+	done     Redriven
+	moved    atomic.Int64
+}
+
+// wanted is how many letters may still be moved.
+func (m *mover) wanted() int64 {
+	if m.o.Count == 0 {
+		return math.MaxInt64
+	}
+	return m.o.Count - m.done.Moved
+}
+
+func (m *mover) run(ctx context.Context) error {
+	c, err := m.s.cursorOf(ctx, m.topic, m.o.Cursor)
+	if err != nil {
+		return err
+	}
+	for i := range c {
+		if !c[i].left() {
+			continue
+		}
+		if err := m.partition(ctx, meta.PartitionKey{Topic: m.topic.ID, Partition: int32(i)}, &c[i]); err != nil || m.wanted() == 0 {
+			return err
+		}
+		if m.late() {
+			break
+		}
+	}
+	m.done.Cursor = c.text(m.topic)
+	return nil
+}
+
+func (m *mover) late() bool { return time.Since(m.began) >= m.s.lookups.time }
+
+// partition moves letters of one partition: at least one step, and then until none is left or time is up.
+func (m *mover) partition(ctx context.Context, key meta.PartitionKey, todo *span) error {
+	q := scanQuestion{Selection: m.o.Selection, Below: todo.below, Waiting: true}
+	if !m.o.DryRun {
+		q.Mover, q.Body = m.id, -1
+		defer m.tell(key, true)
+	}
+	for {
+		q.From, q.Limit = todo.from, scanMessages
+		a, err := m.s.inquire(ctx, key, lookupQuestion{Scan: &q})
+		if err != nil {
+			return err
+		}
+		if err := m.step(key, a.Scan.Found); err != nil {
+			return err
+		}
+		if todo.from = a.Scan.Next; !todo.left() || m.wanted() == 0 || m.late() || ctx.Err() != nil {
+			return ctx.Err()
+		}
+	}
+}
+
+// tell renews the claim on a partition, or ends it. If the leader does not hear it, the claim ends by itself.
+func (m *mover) tell(key meta.PartitionKey, last bool) {
+	ctx, cancel := context.WithTimeout(m.s.ctx, time.Second)
+	defer cancel()
+	_, _ = m.s.inquire(ctx, key, lookupQuestion{Drop: &dropQuestion{Mover: m.id, Last: last}})
+}
+
+// moving is a letter on its way to its target.
+type moving struct {
+	offset  int64
+	target  string
+	topic   *meta.Topic
+	key     []byte // of its new record
+	message message.Message
+}
+
+// step moves some letters, or leaves them.
+func (m *mover) step(key meta.PartitionKey, found []Found) error {
+	allowed := map[string]bool{} // asked anew for each step: a right may be taken away
+	for len(found) > 0 && m.wanted() > 0 {
+		var list []moving
+		for ; len(found) > 0 && int64(len(list)) < m.wanted(); found = found[1:] {
+			letter, reason := m.address(&found[0], allowed)
+			if reason != "" {
+				m.done.Leave(Left{letter.target, reason, 1})
+			} else {
+				list = append(list, letter)
+			}
+		}
+		if m.o.DryRun {
+			m.count(list)
+		} else if err := m.move(key, list); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *mover) count(list []moving) {
+	for i := range list {
+		m.done.Moved++
+		m.done.Targets[list[i].target]++
+	}
+}
+
+// address finds the target of a letter, or the reason why it stays.
+func (m *mover) address(f *Found, allowed map[string]bool) (letter moving, reason string) {
+	revived, origin, err := deadletter.Revive(&message.Message{
+		Exchange: string(f.Exchange), RoutingKey: string(f.RoutingKey), Properties: f.Properties, Body: f.Body, Letter: f.Letter,
+	})
+	letter = moving{offset: f.Offset, target: m.o.To, message: revived}
+	if letter.target == "" && origin != name(m.topic) {
+		letter.target = origin
+	}
+	if err != nil || letter.target == "" {
+		return letter, LeftNoOrigin
+	}
+	if _, asked := allowed[letter.target]; !asked {
+		allowed[letter.target] = m.o.MayWrite(letter.target)
+	}
+	img := m.s.node.Image()
+	letter.topic = img.Queue(m.o.VHost, letter.target)
+	switch {
+	case !allowed[letter.target]:
+		return letter, LeftForbidden
+	case letter.topic == nil:
+		return letter, LeftNoQueue
+	case m.refusing[letter.target]:
+		return letter, LeftRefused
+	}
+	letter.key = f.Key
+	if origin != "" {
+		letter.key = formerKey(img, m.o.VHost, origin, &revived)
+	}
+	return letter, ""
+}
+
+// formerKey is the key that a message had in the queue in which it died. Its letter has another one, that of the dead-letter queue's binding.
+func formerKey(img *meta.Image, vhost, origin string, m *message.Message) []byte {
+	if key, ok := message.HeaderText(m.Properties, "x-kafka-key"); ok && m.Exchange == "" {
+		return []byte(key)
+	}
+	to, _ := router.RouteLetter(img, vhost, m, nil) // without a route it has no key
+	for _, t := range to {
+		if t.Keyed && name(t.Topic) == origin {
+			return []byte(t.Key)
+		}
+	}
+	return nil
+}
+
+// outcomes hears what became of the letters of one step. Their tags are their places in errs.
+type outcomes struct {
+	errs []error
+	left atomic.Int64
+	all  chan struct{} // closed when none is left
+}
+
+// Confirmed is called by the pipes of the targets.
+func (o *outcomes) Confirmed(tags []uint64, err error) {
+	for _, tag := range tags {
+		o.errs[tag] = err
+	}
+	if len(tags) > 0 && o.left.Add(-int64(len(tags))) == 0 {
+		close(o.all)
+	}
+}
+
+// move publishes letters, and removes those that are confirmed. It waits for as long as the broker runs: a pipe stores a letter whenever its target
+// has a leader again, and then the letter must leave the dead-letter queue.
+func (m *mover) move(key meta.PartitionKey, list []moving) error {
+	if len(list) == 0 {
+		return nil
+	}
+	heard := &outcomes{errs: make([]error, len(list)), all: make(chan struct{})}
+	heard.left.Store(int64(len(list)))
+	for i := range list {
+		l := &list[i]
+		to, n := meta.PartitionKey{Topic: l.topic.ID}, len(l.topic.Partitions)
+		if to.Partition = int32(l.offset / messagesInTurn % int64(n)); l.key != nil {
+			to.Partition = router.Partition(string(l.key), n)
+		}
+		m.s.pipeTo(to, l.key, &l.message, heard, uint64(i))
+	}
+	renew := time.NewTicker(claimTime / 3)
+	defer renew.Stop()
+	for waits := true; waits; {
+		select {
+		case <-heard.all:
+			waits = false
+		case <-renew.C:
+			m.tell(key, false)
+		case <-m.s.ctx.Done():
+			return errStopping
+		}
+	}
+	drop := dropQuestion{Mover: m.id}
+	for i, l := range list {
+		switch {
+		case m.s.node.Image().TopicsByID[l.topic.ID] == nil: // a pipe confirms what it has for a queue that was deleted
+			m.done.Leave(Left{l.target, LeftNoQueue, 1})
+		case heard.errs[i] != nil:
+			m.refusing[l.target] = true
+			m.done.Leave(Left{l.target, LeftRefused, 1})
+		default:
+			m.count(list[i : i+1])
+			drop.Offsets = append(drop.Offsets, l.offset)
+		}
+	}
+	m.moved.Store(m.done.Moved)
+	m.s.lookups.redriven.Add(int64(len(drop.Offsets)))
+	a, err := m.s.inquire(m.s.ctx, key, lookupQuestion{Drop: &drop})
+	m.done.Doubled += int64(len(drop.Offsets)) - a.Dropped
+	return err
+}
