@@ -113,7 +113,7 @@ func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
 		return preconditionFailed("reply consumer already set")
 	}
 	ch.beside(id, func() error {
-		k.queue, err = c.s.q.Consume(c.ctx, queue.Consume{
+		k.queue, err = c.s.q.Consume(c.named(), queue.Consume{
 			VHost: c.vhost, Queue: name, Tag: k.tag, Owner: c.owner, Prefetch: k.limit, NoAck: k.noAck, Exclusive: m.Exclusive,
 			Arguments: m.Arguments, Wake: k.wake, Cancelled: k.cancelled,
 		})
@@ -248,7 +248,7 @@ func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
 	}
 	ch.beside(id, func() error {
 		c := ch.c
-		d, from, ready, err := c.s.q.Get(c.ctx, c.vhost, name, c.owner)
+		d, from, ready, err := c.s.q.Get(c.named(), c.vhost, name, c.owner)
 		if err != nil {
 			return err
 		}

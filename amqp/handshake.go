@@ -1,12 +1,14 @@
 package amqp
 
 import (
+	"context"
 	"io"
 	"math"
 	"time"
 
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/queue"
 )
 
 // handshake brings the connection to the point where channels can be opened.
@@ -41,6 +43,12 @@ func (c *conn) handshake() error {
 	c.startTicking()
 	c.log.Debug("AMQP client connected", "user", c.user, "vhost", c.vhost)
 	return nil
+}
+
+// named returns the connection's context with who the client is. Traces of messages tell it.
+func (c *conn) named() context.Context {
+	label, _ := c.properties["connection_name"].(string)
+	return queue.WithClient(c.ctx, queue.Client{Connection: c.name(), Label: label, User: c.user})
 }
 
 // preamble09 is how some clients begin that speak 0-9-1 all the same, such as AnyEvent::RabbitMQ.

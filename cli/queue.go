@@ -17,7 +17,7 @@ func queueCommand() *cli.Command {
 		Name: "queue", Usage: "manage queues: messages that each go to one consumer",
 		Subcommands: []*cli.Command{
 			queueListCommand(), queueDescribeCommand(), queueDeclareCommand(), queueDeleteCommand(), queuePurgeCommand(), queuePeekCommand(), queueCancelCommand(),
-			queueRedriveCommand(),
+			queueFindCommand(), queueTraceCommand(), queueRedriveCommand(),
 		},
 	}
 }

@@ -128,6 +128,7 @@ func (s *Service) attach(ctx context.Context, c *member, keys []meta.PartitionKe
 		x.nextID++
 		p.id = x.nextID
 		x.parts[p.id] = p
+		s.remember(ctx, p)
 		x.addLocked(p.attach())
 		waits[i] = x.waitLocked()
 		x.sendLocked(true)

@@ -22,9 +22,11 @@ import (
 
 // lookupQuestion has one of its fields.
 type lookupQuestion struct {
-	End  bool          `json:"end,omitempty"` // where does the partition end?
-	Scan *scanQuestion `json:"scan,omitempty"`
-	Drop *dropQuestion `json:"drop,omitempty"`
+	End   bool          `json:"end,omitempty"` // where does the partition end?
+	Scan  *scanQuestion `json:"scan,omitempty"`
+	Drop  *dropQuestion `json:"drop,omitempty"`
+	Trace *int64        `json:"trace,omitempty"` // what happened to the message at this offset?
+	Names []Holder      `json:"names,omitempty"` // for their broker, not for the leader: who were these consumers?
 }
 
 // lookupAnswer has Refused, or what belongs to the question.
@@ -33,6 +35,8 @@ type lookupAnswer struct {
 	End     int64       `json:"end,omitempty"`
 	Scan    scanAnswer  `json:"scan,omitzero"`
 	Dropped int64       `json:"dropped,omitempty"`
+	History *History    `json:"history,omitempty"`
+	Names   []Client    `json:"names,omitempty"`
 }
 
 const (
@@ -48,6 +52,9 @@ const (
 type lookups struct {
 	slots    chan struct{}
 	redriven atomic.Int64
+	read     atomic.Int64 // messages that steps have looked at
+	replayed atomic.Int64 // entries of logs
+	names    names
 
 	time time.Duration // lookupTime, but in tests
 
@@ -109,6 +116,9 @@ func (s *Service) serveLookup(ctx context.Context, _ int32, payload []byte) ([]b
 	if json.Unmarshal(rest, &q) != nil {
 		return nil, clusterwire.ErrMalformed
 	}
+	if q.Names != nil {
+		return json.Marshal(lookupAnswer{Names: s.clientsOf(key, q.Names)})
+	}
 	at, err := s.lookupSite(key)
 	if err != nil {
 		return nil, err
@@ -160,6 +170,8 @@ func (at *site) answer(ctx context.Context, q *lookupQuestion) (a lookupAnswer, 
 		a.Scan, err = at.scan(ctx, q.Scan)
 	case q.Drop != nil && at.lead != nil:
 		a.Dropped, err = at.drop(ctx, q.Drop)
+	case q.Trace != nil && at.lead != nil:
+		a.History, err = at.trace(ctx, *q.Trace)
 	default:
 		err = wire.Errorf(wire.NotImplemented, "the leader of '%s' does not know this request", name(at.topic))
 	}

@@ -82,6 +82,9 @@ type Found struct {
 	Body       []byte `json:"body"`
 	Size       int    `json:"size"`             // of the whole body
 	Letter     bool   `json:"letter,omitempty"` // the broker has written its header x-death
+
+	State   string   `json:"state,omitempty"`   // in a queue: see stateNames
+	History *History `json:"history,omitempty"` // if Search.Trace
 }
 
 // scanQuestion asks for the next messages that a selection takes.
@@ -107,6 +110,9 @@ const (
 	scanBytes    = 4 << 20
 	scanTime     = time.Second
 )
+
+// clockSteps is how far the times of a log with LogAppendTime may step back when another broker leads.
+const clockSteps = 60_000 // ms
 
 // scanner reads a log for one step. It has buffers of its own: the batches that the leader keeps for consumers stay.
 type scanner struct {
@@ -145,6 +151,10 @@ func (at *site) scan(ctx context.Context, q *scanQuestion) (scanAnswer, error) {
 	if r.Next >= r.below {
 		r.Next = rest
 	}
+	at.s.lookups.read.Add(r.Read)
+	if at.lead != nil && !q.Waiting {
+		at.lead.tellStates(r.Found)
+	}
 	return r.scanAnswer, err
 }
 
@@ -179,6 +189,10 @@ func (r *scanner) read(ctx context.Context) error {
 			return err
 		}
 		stream.buf = b
+		if until := r.q.Selection.Until; until > 0 && r.log.Config().LogAppendTime && b.MaxTimestamp() > until+clockSteps {
+			r.Next = r.below
+			continue
+		}
 		aborted, err := stream.aborted(b)
 		if err != nil {
 			return err

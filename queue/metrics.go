@@ -32,6 +32,8 @@ var (
 	descWaiting   = desc("unconfirmed_messages", "Messages of this broker's publishers that are not stored yet.")
 	descLetters   = desc("dead_letters_total", "Dead letters of the queues that this broker leads: those that a queue has taken, and those that were dropped because none does.", "result")
 	descRedriven  = desc("redriven_messages_total", "Dead letters that this broker has moved back to a queue.")
+	descLookedAt  = desc("lookup_messages_total", "Messages that this broker has read for those who find, trace or redrive messages.")
+	descReplayed  = desc("trace_entries_total", "Entries of logs that this broker has replayed to tell what happened to messages.")
 	descLongest   = desc("publish_wait_seconds", "For how long the first of the unconfirmed messages waits to be stored.")
 )
 
@@ -72,6 +74,8 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, g.value)
 	}
 	ch <- prometheus.MustNewConstMetric(descRedriven, prometheus.CounterValue, float64(c.s.lookups.redriven.Load()))
+	ch <- prometheus.MustNewConstMetric(descLookedAt, prometheus.CounterValue, float64(c.s.lookups.read.Load()))
+	ch <- prometheus.MustNewConstMetric(descReplayed, prometheus.CounterValue, float64(c.s.lookups.replayed.Load()))
 	letters := &c.s.deadLetters
 	ch <- prometheus.MustNewConstMetric(descLetters, prometheus.CounterValue, float64(letters.stored.Load()), "stored")
 	ch <- prometheus.MustNewConstMetric(descLetters, prometheus.CounterValue, float64(letters.dropped.Load()), "dropped")

@@ -218,7 +218,7 @@ func TestRedriveEndsIfLettersDieAgain(t *testing.T) {
 func TestRedriveLosesNothingInACrash(t *testing.T) {
 	for _, victim := range []string{"mover", "leader"} {
 		t.Run(victim, func(t *testing.T) {
-			brokers := newestCluster(t)
+			brokers := testCluster(t, 3)
 			declared(t, brokers[0].Service, "work", wire.Table{})
 			const count = 3 * scanMessages
 			numbered(t, brokers[0].Service, "work", 1, count, "1")
@@ -261,14 +261,4 @@ func TestRedriveLosesNothingInACrash(t *testing.T) {
 			}
 		})
 	}
-}
-
-// newestCluster starts three brokers that have all features.
-func newestCluster(t *testing.T) []*testBroker {
-	t.Helper()
-	brokers := testCluster(t, 3)
-	for _, b := range brokers {
-		until(t, "the cluster has its features", func() bool { return b.node.Image().Feature(meta.FeatureBalsa) == meta.BalsaLevel })
-	}
-	return brokers
 }

@@ -71,6 +71,7 @@ var accessOf = func() map[string]needs {
 		"DELETE /api/queues/{vhost}/{name}/contents": on(consume, "name"), "DELETE /api/queues/{vhost}/{name}/delayed": on(consume, "name"),
 
 		"POST /api/queues/{vhost}/{name}/redrive": on(consume, "name"), // and Write on each target
+		"GET /api/queues/{vhost}/{name}/find":     on(consume, "name"), "GET /api/queues/{vhost}/{name}/trace": on(consume, "name"),
 
 		"GET /api/exchanges/{vhost}/{name}": on(describe, "name"), "GET /api/exchanges/{vhost}/{name}/bindings/source": on(describe, "name"),
 		"GET /api/exchanges/{vhost}/{name}/bindings/destination": on(describe, "name"), "PUT /api/exchanges/{vhost}/{name}": on(create, "name"),
@@ -174,15 +175,23 @@ func (a *api) mayForward(r *http.Request, d *declaration) error {
 	return a.allowed(r, onCluster(alter)(r)...)
 }
 
+// userOf is the name with which the client has logged in. Without a login it is empty.
+func userOf(r *http.Request) string {
+	principal := auth.IdentityOfRequest(r).Principal
+	if principal == auth.Anonymous {
+		return ""
+	}
+	return strings.TrimPrefix(principal, "User:")
+}
+
 // whoami names the user. Without a login it is the one that RabbitMQ has from the start.
 func (a *api) whoami(r *http.Request) (any, error) {
-	id := auth.IdentityOfRequest(r)
-	if id.Principal == "" || id.Principal == auth.Anonymous {
+	if userOf(r) == "" {
 		return guest, nil
 	}
 	tag := "administrator"
-	if a.Guard.Checks(id) {
+	if a.Guard.Checks(auth.IdentityOfRequest(r)) {
 		tag = "management"
 	}
-	return object{"name": strings.TrimPrefix(id.Principal, "User:"), "tags": []string{tag}}, nil
+	return object{"name": userOf(r), "tags": []string{tag}}, nil
 }

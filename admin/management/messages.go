@@ -150,12 +150,13 @@ func (a *api) getMessages(r *http.Request) (any, error) {
 	if err != nil || count < 0 || count > maxGet || !known || !slices.Contains([]string{"auto", "base64"}, body.Encoding) {
 		return nil, badRequest("count is a number up to 10000, ackmode one such as ack_requeue_true, and encoding auto or base64")
 	}
+	ctx := queue.WithClient(r.Context(), queue.Client{Connection: r.RemoteAddr, Label: "management API", User: userOf(r)})
 	list, taken := []object{}, 0
 	for range count {
 		if taken >= maxGetBytes {
 			break
 		}
-		d, consumer, left, err := a.Queues.Get(r.Context(), part(r, "vhost"), part(r, "name"), "")
+		d, consumer, left, err := a.Queues.Get(ctx, part(r, "vhost"), part(r, "name"), "")
 		if err != nil {
 			return nil, err
 		}
@@ -168,22 +169,27 @@ func (a *api) getMessages(r *http.Request) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		payload, encoding := d.Message.Body, "string"
+		payload := d.Message.Body
 		size := len(payload)
 		taken += size
 		if body.Truncate > 0 && size > body.Truncate {
 			payload = payload[:body.Truncate]
 		}
-		text := string(payload)
-		if body.Encoding == "base64" || !utf8.Valid(payload) {
-			text, encoding = base64.StdEncoding.EncodeToString(payload), "base64"
-		}
+		text, encoding := encodeBytes(payload, body.Encoding == "base64")
 		list = append(list, object{
 			"exchange": d.Message.Exchange, "routing_key": d.Message.RoutingKey, "redelivered": d.Count > 1, "message_count": left, "properties": p,
 			"payload": text, "payload_encoding": encoding, "payload_bytes": size,
 		})
 	}
 	return list, nil
+}
+
+// encodeBytes returns bytes as text for JSON, and the name of the encoding.
+func encodeBytes(b []byte, alwaysBase64 bool) (text, encoding string) {
+	if alwaysBase64 || !utf8.Valid(b) {
+		return base64.StdEncoding.EncodeToString(b), "base64"
+	}
+	return string(b), "string"
 }
 
 // peeked is a message that stays in its queue. The bytes are in base64.

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/queue"
 )
 
@@ -49,7 +48,7 @@ func (a *api) redrive(r *http.Request) (any, error) {
 	}
 	done, err := a.Queues.Redrive(r.Context(), o)
 	if err == nil && !o.DryRun && done.Moved > 0 {
-		a.Logger.Info("Dead letters were moved", "vhost", o.VHost, "queue", o.Queue, "messages", done.Moved, "user", auth.IdentityOfRequest(r).Principal)
+		a.Logger.Info("Dead letters were moved", "vhost", o.VHost, "queue", o.Queue, "messages", done.Moved, "user", userOf(r))
 	}
 	return done, err
 }

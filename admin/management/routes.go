@@ -13,6 +13,8 @@ func (a *api) routes(add func(pattern string, f func(*http.Request) (any, error)
 		"GET /api/queues/{vhost}/{name}/peek":         a.peek,
 
 		"POST /api/queues/{vhost}/{name}/redrive": a.redrive,
+		"GET /api/queues/{vhost}/{name}/find":     a.find,
+		"GET /api/queues/{vhost}/{name}/trace":    a.trace,
 
 		"GET /api/overview":     a.overview,
 		"GET /api/cluster-name": a.clusterName,

@@ -4,6 +4,8 @@ import (
 	"math/bits"
 	"slices"
 	"sort"
+
+	"github.com/balsa-broker/balsa/internal/fields"
 )
 
 // What people who look for a message want to know of a ledger. Nothing in this file changes one.
@@ -146,4 +148,121 @@ func (u *unsettled) from(offset int64) []block {
 func (u *unsettled) has(offset int64) bool {
 	rest := u.from(offset)
 	return len(rest) > 0 && rest[0].number == uint64(offset)/64 && rest[0].bits&(1<<(offset%64)) != 0
+}
+
+// Tracker follows one record through a ledger that is being replayed. The zero Place is that of a record that is not stored yet.
+type Tracker struct {
+	Offset int64
+	Place  Place
+
+	died uint64 // how many records the Worker had got at the last Look
+
+	// Of the consumer that held the record at the last Look.
+	mark uint64
+	last uint64 // the last command of its session
+}
+
+// Look finds the record after the ledger has changed, and says whether its place is another one. It is quick while the place is the same.
+func (t *Tracker) Look(l *Ledger) (moved bool) {
+	if !t.stays(l) {
+		before := t.Place
+		t.Place = l.Places([]int64{t.Offset})[0]
+		moved = t.Place != before
+	}
+	t.died = l.worker.last
+	if t.Place.State == StateHeld {
+		c := l.consumer(t.Place.Consumer)
+		t.mark, t.last = c.mark, c.session.last
+	}
+	return moved
+}
+
+// stays says that the record is still at its place. If it returns false, that is not known.
+func (t *Tracker) stays(l *Ledger) bool {
+	p := &t.Place
+	among := func(list *returnedList, due int64) bool {
+		k, i, ok := list.locate(due, t.Offset)
+		return ok && list.chunks[k][i].count == p.Count
+	}
+	switch p.State {
+	case StateAbsent:
+		return t.Offset >= l.end
+	case StateNew:
+		return t.Offset >= l.next
+	case StateReady:
+		return among(&l.ready, -int64(p.Priority))
+	case StateDelayed:
+		return among(&l.delayed, p.Due)
+	case StateBehind:
+		_, head := l.keys.heads[t.Offset]
+		return !head && l.unsettled.has(t.Offset) && l.worker.last == t.died
+	case StateHeld, StateDead:
+		c := l.consumer(p.Consumer)
+		if c == nil {
+			return false
+		}
+		i := c.held.from(p.Number)
+		return i < len(c.held.list) && c.held.list[i].number == p.Number && c.held.list[i].offset == t.Offset
+	}
+	return false
+}
+
+// Cause returns the command of a frame that has taken the record from the place of the last Look before the frame. Its kind is 0 if there is none: then
+// time has passed, a consumer had room, or the queue was too long. Of an Admit only Discard is set, and is about this record.
+func (t *Tracker) Cause(frame []byte) Command {
+	d := decoder{r: fields.Reader{Rest: frame}}
+	d.r.Byte()
+	d.r.Uvarint()
+	for d.next() {
+		c := d.c
+		switch {
+		case c.Kind == Set && c.Setting == Start:
+			return c
+		case t.Place.State == StateHeld && t.endsDelivery(&c, d.follows):
+			return c
+		case t.Place.State == StateHeld || t.Place.State == StateDead:
+		case c.Kind == Remove && within(c.Ranges, uint64(t.Offset)):
+			return c
+		case c.Kind == Admit && t.Place.State == StateNew && discards(&c, t.Offset):
+			return Command{Kind: Admit, Discard: true}
+		case c.Kind > Admit && c.First == t.Offset && t.Place.State == StateDelayed && c.Until == t.Place.Due:
+			return c
+		}
+	}
+	return Command{}
+}
+
+// endsDelivery says whether a command takes the record from the consumer that holds it.
+func (t *Tracker) endsDelivery(c *Command, follows bool) bool {
+	holder := t.Place.Consumer
+	switch {
+	case c.Kind == Set:
+		return c.Setting == Recovered
+	case c.Kind == Open:
+		return c.Session.Broker == holder.Broker && c.Session.Number > holder.Number
+	case c.Session != holder.Session || c.Seq > 0 && c.Seq <= t.last: // or it was applied before
+		return false
+	case c.Kind == Detach:
+		return c.Consumer == 0 || c.Consumer == holder.ID
+	case c.Kind != Settle || c.Consumer != holder.ID:
+		return false
+	case follows: // it is the first one of this consumer in the frame
+		return t.Place.Number > t.mark && within(c.Ranges, t.Place.Number-t.mark)
+	}
+	return within(c.Ranges, t.Place.Number)
+}
+
+func within(ranges []Range, n uint64) bool {
+	return slices.ContainsFunc(ranges, func(r Range) bool { return r.First <= n && n <= r.Last })
+}
+
+// discards says whether an Admit settles the record at an offset.
+func discards(c *Command, offset int64) bool {
+	behind := c.First
+	for _, a := range c.Admitted {
+		if behind += int64(a.N); offset < behind {
+			return a.Discard && offset >= c.First
+		}
+	}
+	return false
 }

@@ -1,0 +1,71 @@
+package partition
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/balsa-broker/balsa/segment"
+)
+
+// The past of a ledger: a checkpoint has one of its earlier states, and the log has all that it was told since. Reading them takes no lock for which
+// appends or the FSM wait longer than a moment.
+
+// Checkpoints lists the entries behind which a replay can begin, in order. 0 stands for the empty state before entry 1.
+func (p *Partition) Checkpoints() (indexes []uint64) {
+	first, applied := p.log.FirstIndex(), p.applied.Load()
+	if first <= 1 {
+		indexes = append(indexes, 0)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i := range p.durable {
+		if i > 0 && i+1 >= first && i <= applied {
+			indexes = append(indexes, i)
+		}
+	}
+	slices.Sort(indexes)
+	return indexes
+}
+
+// LedgerAt returns what the ledger's Snapshot gave at an entry of Checkpoints. It fails if the checkpoint was removed since.
+func (p *Partition) LedgerAt(index uint64) ([]byte, error) {
+	if index == 0 {
+		return nil, nil
+	}
+	c, _, err := readCheckpoint(p.o.FS, p.o.Dir, index, checkpointSuffix)
+	if err != nil {
+		return nil, err
+	}
+	return c.machine, nil
+}
+
+// ReplayLedger calls f with the entries that the ledger has applied behind one entry and up to another, until f returns false. command is nil for a
+// batch. ErrOffsetOutOfRange: retention has deleted some of them.
+func (p *Partition) ReplayLedger(after, upTo uint64, f func(e segment.Entry, command []byte) bool) error {
+	upTo = min(upTo, p.applied.Load())
+	if after >= upTo {
+		return nil
+	}
+	err := p.log.Scan(after+1, func(e segment.Entry) bool {
+		more := true
+		switch {
+		case e.Index > upTo:
+			return false
+		case e.Type == segment.Batch:
+			more = f(e, nil)
+		case e.Type == segment.Command && len(e.Payload) > 0 && e.Payload[0] == cmdMachine:
+			more = f(e, e.Payload[1:])
+		}
+		return more && e.Last() < upTo // what follows may not be committed
+	})
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, segment.ErrClosed):
+		return ErrClosed
+	case errors.Is(err, segment.ErrNotFound), errors.Is(err, segment.ErrMoved):
+		return ErrOffsetOutOfRange
+	}
+	return fmt.Errorf("%w: replay behind entry %d: %w", ErrStorage, after, p.spoiled(err))
+}

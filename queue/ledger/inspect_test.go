@@ -1,0 +1,107 @@
+package ledger
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+)
+
+// placeIn is where a naive ledger has a record. It leaves out the consumer.
+func placeIn(n *naive, offset int64) Place {
+	r := n.records[offset]
+	switch {
+	case offset >= n.end:
+		return Place{State: StateAbsent}
+	case offset >= n.next:
+		return Place{State: StateNew}
+	case r == nil:
+		return Place{State: StateSettled}
+	case r.behind:
+		return Place{State: StateBehind}
+	}
+	p := Place{State: StateReady, Count: uint32(r.count), Failures: uint32(r.failures), Priority: r.priority}
+	switch {
+	case r.holder == n.worker:
+		p.State, p.Number, p.Reason = StateDead, r.number, r.reason
+	case r.holder != nil:
+		p.State, p.Number = StateHeld, r.number
+	case r.due > 0:
+		p.State, p.Due = StateDelayed, r.due
+	}
+	return p
+}
+
+// After any commands:
+//   - Places and a Tracker have each record where a naive ledger has it, and Waiting lists those that wait.
+//   - A delivery that has ended has a cause, and its outcome fits what became of the record.
+func TestInspectLikeANaiveLedger(t *testing.T) {
+	causes := 0
+	for seed := range seeds(t, 40) {
+		r := rand.New(rand.NewPCG(seed, 3))
+		l, n := New(), newNaive()
+		n.more = seed%2 == 1
+		trackers, offsets := make([]Tracker, 200), make([]int64, 200)
+		for i := range trackers {
+			trackers[i].Offset, offsets[i] = int64(i), int64(i)
+		}
+		for step := range 300 {
+			var what []Command
+			var frame []byte
+			if r.IntN(4) == 0 {
+				n.extend(r.Int64N(5))
+				l.Extend(n.end)
+			} else {
+				for range r.IntN(4) {
+					what = append(what, someCommand(r, n, what))
+				}
+				time := n.time + r.Int64N(5) - 1
+				frame, _ = l.AppendFrame(nil, time, what)
+				n.apply(time, what)
+				if _, err := l.Apply(frame); err != nil {
+					t.Fatal(err)
+				}
+			}
+			from, below := r.Int64N(n.end+1), r.Int64N(int64(len(offsets)))
+			var waiting []int64
+			for i, place := range l.Places(offsets) {
+				want, before := placeIn(n, int64(i)), trackers[i]
+				if want.State == StateHeld && n.find(place.Consumer) == n.records[int64(i)].holder {
+					want.Consumer = place.Consumer
+				}
+				moved := trackers[i].Look(l)
+				if place != want || trackers[i].Place != want || moved != (before.Place != want) {
+					t.Fatalf("seed %d, step %d, after %+v: record %d is at %+v, tracked at %+v, want %+v", seed, step, what, i, place, trackers[i].Place, want)
+				}
+				if s := want.State; (s == StateNew || s == StateReady || s == StateBehind) && from <= int64(i) && int64(i) < below {
+					waiting = append(waiting, int64(i))
+				}
+				if moved && before.Place.State == StateHeld {
+					causes++
+					if c := before.Cause(frame); !fits(&c, before.Place, want) {
+						t.Fatalf("seed %d, step %d, after %+v: record %d went from %+v to %+v by %+v", seed, step, what, i, before.Place, want, c)
+					}
+				}
+			}
+			if got := l.Waiting(from, below, 7); !slices.Equal(got, waiting[:min(len(waiting), 7)]) {
+				t.Fatalf("seed %d, step %d: %v wait from %d below %d, want %v", seed, step, got, from, below, waiting)
+			}
+		}
+	}
+	if causes == 0 {
+		t.Error("no delivery has ended")
+	}
+}
+
+// fits says whether a command can have taken a record from a consumer to another place.
+func fits(c *Command, from, to Place) bool {
+	rewound := to.State == StateNew || to.Count < from.Count || to.Failures < from.Failures
+	switch {
+	case c.Kind == 0:
+		return false
+	case c.Kind == Set || to.State == StateSettled || rewound || to.Failures == 0: // a rewind in the same frame forgets all
+		return true
+	case c.Kind == Open || c.Outcome == Failed:
+		return to.Failures == from.Failures+1
+	}
+	return to.Failures == from.Failures && (c.Outcome == Returned || to.State == StateDead)
+}

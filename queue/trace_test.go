@@ -1,0 +1,281 @@
+package queue
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/balsa-broker/balsa/amqp/wire"
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// traced returns the history of the message at an offset; nil if the log does not have it.
+func traced(t *testing.T, s *Service, queue string, offset int64) *History {
+	t.Helper()
+	found := searched(t, s, Search{Queue: queue, Offset: &offset, Trace: true})
+	if len(found) == 0 {
+		return nil
+	}
+	return found[0].History
+}
+
+// story is a history without times. A consumer stands behind an @.
+func story(h *History) string {
+	var words []string
+	for _, e := range h.Events {
+		word := strings.TrimSuffix(e.What+":"+e.Reason, ":")
+		if c := e.Consumer; c != nil && (e.What == "delivered" || e.What == "repeated") && !c.Get {
+			word += fmt.Sprintf("@%d/%s", c.Broker, c.Tag)
+		}
+		words = append(words, word)
+	}
+	if !h.Complete {
+		words = append(words, "...")
+	}
+	return strings.Join(words, " ")
+}
+
+// awaitStory waits until a story has the wanted length or more: the leader does some things by itself.
+func awaitStory(t *testing.T, s *Service, queue string, offset int64, want string) (h *History) {
+	t.Helper()
+	until(t, "the story is "+want, func() bool {
+		h = traced(t, s, queue, offset)
+		return len(h.Events) >= len(strings.Fields(want))
+	})
+	wantText(t, story(h), want)
+	return h
+}
+
+func tagged(t *testing.T, s *Service, queue, tag string) (*member, <-chan struct{}) {
+	t.Helper()
+	wake := make(chan struct{}, 1)
+	ctx := WithClient(t.Context(), Client{Connection: "here -> there", User: "ann"})
+	c, err := s.Consume(ctx, Consume{VHost: "/", Queue: queue, Tag: tag, Prefetch: 1, Wake: func() {
+		select {
+		case wake <- struct{}{}:
+		default:
+		}
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c.(*member), wake
+}
+
+// Each entry that ends a delivery also assigns the message again, to the same consumer: the trace has both.
+func TestTraceOfRetries(t *testing.T) {
+	s := oneBroker(t, meta.BalsaLevel)
+	declared(t, s, "work", wire.Table{"x-delivery-limit": int32(2)})
+	began := time.Now().UnixMilli()
+	c, wake := tagged(t, s, "work", "first")
+	published(t, s, "work", "", "poison")
+	c.Settle(Returned, takeOne(t, c, wake).Number)
+	c.Settle(Failed, takeOne(t, c, wake).Number)
+	takeOne(t, c, wake)
+	c.Close()
+	got(t, s, "work", Failed)
+	h := awaitStory(t, s, "work", 0, "stored delivered@1/first returned repeated@1/first failed repeated@1/first failed:consumer_gone repeated failed "+
+		"dead:delivery_limit settled:dead_letter")
+	if e := h.Events[5]; e.Delivery != 3 || e.Failures != 1 || e.Consumer.Client != (Client{Tag: "first", Connection: "here -> there", User: "ann"}) {
+		t.Errorf("%+v to %+v", e, e.Consumer)
+	}
+	for _, e := range h.Events {
+		if e.Time < began-jitter || e.Time > time.Now().UnixMilli()+jitter {
+			t.Errorf("%+v has not happened since %d", e, began)
+		}
+	}
+}
+
+func TestTraceOfEachEnd(t *testing.T) {
+	s := oneBroker(t, meta.BalsaLevel)
+	for i, c := range []struct {
+		arguments  wire.Table
+		properties wire.Properties
+		do         func(queue string) error
+		want       string
+	}{
+		{want: "stored"},
+		{do: settles(t, s, Done), want: "stored delivered settled"},
+		{do: settles(t, s, Rejected), want: "stored delivered rejected dropped:rejected"},
+		{arguments: wire.Table{"x-delivery-limit": int32(0)}, do: settles(t, s, Failed), want: "stored delivered failed dropped:delivery_limit"},
+		{arguments: wire.Table{"x-max-length": int32(0)}, want: "stored dropped:maxlen"},
+		{arguments: wire.Table{"x-message-ttl": int32(1)}, want: "stored expired dropped:expired"},
+		{arguments: wire.Table{"x-message-ttl": int32(1), "x-dead-letter-exchange": "amq.fanout"}, want: "stored expired dead:expired settled:dead_letter"},
+		{
+			arguments: wire.Table{"x-delayed-retry-type": "all", "x-delayed-retry-min": int32(1)}, do: settles(t, s, Failed, Done),
+			want: "stored delivered failed delayed ready repeated settled",
+		},
+		{
+			do:   func(queue string) error { _, err := s.PurgeQueue(t.Context(), "/", queue, ""); return err },
+			want: "stored removed:purged",
+		},
+		{
+			properties: wire.Properties{Headers: wire.Table{"balsa-delay": int32(3_600_000)}}, want: "stored delayed removed:cancelled",
+			do: func(queue string) error {
+				awaitStory(t, s, queue, 0, "stored delayed")
+				_, err := s.CancelDelayed(t.Context(), "/", queue, 0, 0, "")
+				return err
+			},
+		},
+	} {
+		queue := fmt.Sprint("q", i)
+		if _, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: queue, Durable: true, Arguments: c.arguments}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := s.status(t.Context(), meta.PartitionKey{Topic: s.node.Image().Queue("/", queue).ID}); err != nil {
+			t.Fatal(err)
+		}
+		err := send(t, s, "", queue, "m", c.properties)
+		if err == nil && c.do != nil {
+			err = c.do(queue)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		awaitStory(t, s, queue, 0, c.want)
+	}
+}
+
+// settles gets the first message of a queue once for each outcome.
+func settles(t *testing.T, s *Service, outcomes ...Outcome) func(string) error {
+	return func(queue string) error {
+		for _, o := range outcomes {
+			got(t, s, queue, o)
+		}
+		return nil
+	}
+}
+
+// A trace is the same when the log's first segments are gone, when another broker leads, and when all have restarted. It reads only the segments in
+// which something happened to the message.
+func TestTraceOutlivesSegmentsLeadersAndProcesses(t *testing.T) {
+	brokers := testCluster(t, 3)
+	key := testQueue(t, brokers[0], "work")
+	configure(t, brokers[0].Service, "work", "retention.ms", "-1")
+	configure(t, brokers[0].Service, "work", "segment.bytes", "524288")
+	for _, b := range brokers {
+		until(t, "the settings count", func() bool {
+			p, ok := b.node.Partition(key.Topic, 0)
+			return ok && p.Config().SegmentBytes == 524288
+		})
+	}
+	leader := leaderOf(t, brokers, key)
+	gateway := brokers[leader.id%3]
+	s := gateway.Service
+	const each = 20 // messages of one call of fill: four segments
+	fill := func() {
+		for range each {
+			published(t, s, "work", "", strings.Repeat("x", 100<<10))
+			got(t, s, "work", Done)
+		}
+	}
+	// The consumer is attached in a segment that goes, so only a checkpoint knows of it.
+	fill()
+	c, wake := tagged(t, s, "work", "slow")
+	published(t, s, "work", "", "before")
+	before := takeOne(t, c, wake)
+	fill()
+	c.Settle(Done, before.Number)
+	published(t, s, "work", "", "ours")
+	const ours = 2*each + 1
+	d := takeOne(t, c, wake)
+	fill()
+	c.Settle(Failed, d.Number)
+	d = takeOne(t, c, wake)
+	fill()
+	c.Settle(Done, d.Number)
+	want := fmt.Sprintf("stored delivered@%d/slow failed repeated@%[1]d/slow settled", gateway.id)
+	first := awaitStory(t, brokers[gateway.id%3].Service, "work", ours, want)
+	c.Close()
+
+	leader = leaderOf(t, brokers, key)
+	log := leader.leadOf(key).log
+	until(t, "the segments have checkpoints", func() bool { return len(log.Checkpoints()) > 12 })
+	replayed := leader.lookups.replayed.Load()
+	traced(t, s, "work", ours)
+	if n := leader.lookups.replayed.Load() - replayed; n >= 2*each*3 { // each message between its first and last event has three entries or more
+		t.Errorf("%d entries were replayed", n)
+	}
+
+	if _, err := log.DeleteRecords(t.Context(), ours); err != nil {
+		t.Fatal(err)
+	}
+	for _, b := range brokers {
+		p, _ := b.node.Partition(key.Topic, 0)
+		until(t, "segments are deleted", func() bool { return p.Checkpoints()[0] > 3*each })
+	}
+	if h := traced(t, s, "work", ours-1); h != nil {
+		t.Errorf("a deleted message has the history %+v", h)
+	}
+	same := func(when string, at *testBroker) {
+		t.Helper()
+		if h := traced(t, at.Service, "work", ours); !reflect.DeepEqual(h, first) {
+			t.Errorf("%s: %s: %+v\nwant %+v", when, story(h), h, first)
+		}
+	}
+	same("after retention", gateway)
+	if leader != gateway {
+		leader.kill()
+		same("with another leader", gateway)
+		rejoin(t, leader, brokers)
+	}
+	for _, b := range brokers {
+		b.kill()
+		rejoin(t, b, brokers)
+	}
+	for range each + 1 { // the IDs begin anew
+		tagged(t, gateway.Service, "work", "new")
+	}
+	for _, e := range first.Events {
+		if e.Consumer != nil {
+			e.Consumer.Client = Client{}
+		}
+	}
+	same("after restarts", gateway)
+}
+
+// rejoin starts a broker that was killed, and waits until it serves. Each start has new addresses.
+func rejoin(t *testing.T, b *testBroker, brokers []*testBroker) {
+	t.Helper()
+	b.join = nil
+	for _, other := range brokers {
+		if _, gossip := other.node.Addresses(); other != b {
+			b.join = append(b.join, gossip)
+		}
+	}
+	b.start(t, 0)
+	until(t, "the broker is ready", func() bool { return b.node.Ready() == nil && b.node.Image().Queue("/", "work") != nil })
+}
+
+// The messages of a broker that dies come again, and the trace says why.
+func TestTraceOfADeadBroker(t *testing.T) {
+	brokers := testCluster(t, 3)
+	key := testQueue(t, brokers[0], "work")
+	leader := leaderOf(t, brokers, key)
+	gateway := brokers[leader.id%3]
+	published(t, leader.Service, "work", "", "m")
+	c, wake := tagged(t, gateway.Service, "work", "doomed")
+	takeOne(t, c, wake)
+	gateway.kill()
+	rejoin(t, gateway, brokers)
+	got(t, leader.Service, "work", Done)
+	awaitStory(t, leader.Service, "work", 0, fmt.Sprintf("stored delivered@%d/ failed:broker_gone repeated settled", gateway.id))
+}
+
+// A message that comes back without end has a trace that ends.
+func TestTraceHasALimit(t *testing.T) {
+	s := oneBroker(t, meta.BalsaLevel)
+	if _, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "work"}); err != nil { // not durable: its log is not synced
+		t.Fatal(err)
+	}
+	published(t, s, "work", "", "m")
+	c, wake := tagged(t, s, "work", "c")
+	for range maxEvents/2 + 10 {
+		c.Settle(Returned, takeOne(t, c, wake).Number)
+	}
+	if h := traced(t, s, "work", 0); h.Complete || len(h.Events) != maxEvents {
+		t.Errorf("%d events, complete: %v", len(h.Events), h.Complete)
+	}
+}
