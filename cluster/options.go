@@ -40,6 +40,8 @@ type Options struct {
 	// replica begins and ceases to serve as the leader. The topic is that of the metadata with which the replica is opened, which may
 	// be from before this run: only what never changes counts, such as the name and the setting balsa.queue.
 	Machine func(t *meta.Topic, partition int32) partition.StateMachine
+	// Shares makes what keeps the share groups of a local replica (nil: nothing does). The same holds for it.
+	Shares func(t *meta.Topic, partition int32) partition.Shares
 
 	Rack      string
 	Version   string

@@ -69,11 +69,14 @@ func (n *Node) partitionOptions(r *replica, t *meta.Topic, fsys vfs.FS, cfg func
 	if n.opt.Machine != nil {
 		machine = n.opt.Machine(t, r.key.Partition)
 	}
-	leads, _ := machine.(Leading)
+	var shares partition.Shares
+	if n.opt.Shares != nil {
+		shares = n.opt.Shares(t, r.key.Partition)
+	}
 	n.replicas.overrule(n.Image, r)
 	return partition.Options{
-		Machine: machine,
-		Topic:   r.topic, TopicID: r.key.Topic, ID: r.key.Partition, Self: r.Self, Dir: r.dir, FS: fsys,
+		Machine: machine, Shares: shares, BeforeShares: func() error { return n.folder.MarkShares(n.opt.FS) },
+		Topic: r.topic, TopicID: r.key.Topic, ID: r.key.Partition, Self: r.Self, Dir: r.dir, FS: fsys,
 		Sync: n.syncer, Votes: n.votes.Replica(r.Self.ID), VotesLost: r.Self.ID < n.votes.ForgottenBelow(), Config: cfg, ClockTrusted: n.clock.trusted,
 		DiskFull: func() error { return n.diskFull(r) }, DiskTight: n.disk.isTight, DiskReserved: &n.disk.reserved, Overruled: &r.overruled,
 		NewTransport: func(p *partition.Partition) (raft.Transport, error) {
@@ -86,8 +89,10 @@ func (n *Node) partitionOptions(r *replica, t *meta.Topic, fsys vfs.FS, cfg func
 			return e, nil
 		},
 		OnLeader: func(p *partition.Partition, leading bool, epoch int32) {
-			if leads != nil {
-				leads.Leads(p, leading, epoch)
+			for _, rider := range []any{machine, shares} {
+				if leads, ok := rider.(Leading); ok {
+					leads.Leads(p, leading, epoch)
+				}
 			}
 			n.onLeader(r, p, leading, epoch)
 		},

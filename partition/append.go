@@ -166,13 +166,18 @@ func (p *Partition) Propose(ctx context.Context, payload []byte) (any, error) {
 // refused with ErrNotLeader. AppendResult.Response is what Apply returned. The payload is copied. A full disk refuses no command, and
 // batches in flight leave room for commandPlaces of them, since commands make room for batches. It blocks as Append does.
 func (p *Partition) ProposeIn(epoch int32, payload []byte, timeout time.Duration) *Pending {
+	return p.proposeIn(epoch, []byte{cmdMachine}, payload, timeout)
+}
+
+// proposeIn is ProposeIn for a command that begins with head.
+func (p *Partition) proposeIn(epoch int32, head, payload []byte, timeout time.Duration) *Pending {
 	switch {
 	case epoch < 0:
 		return failedPending(ErrNotLeader)
 	case len(payload) > MaxCommand:
 		return failedPending(fmt.Errorf("%w: a command of %d bytes, the limit is %d", record.ErrTooLarge, len(payload), MaxCommand))
 	}
-	o := &op{data: append([]byte{cmdMachine}, payload...), inEpoch: epoch, producerID: -1}
+	o := &op{data: append(head, payload...), inEpoch: epoch, producerID: -1}
 	o.ticket.kind = kindCommand
 	return p.submit(o, timeoutOrDefault(timeout), nil)
 }

@@ -31,6 +31,7 @@ type checkpoint struct {
 	txns        txnState // of which open stands in the producers
 	purge       purge
 	machine     []byte // StateMachine.Snapshot's
+	shares      []byte // Shares.Snapshot's
 }
 
 const (
@@ -48,7 +49,7 @@ var errBadCheckpoint = errors.New("checkpoint does not check")
 //
 //	offset size field
 //	     0    8 magic "BALSACKP"
-//	     8    4 version = 3
+//	     8    4 version = 3, or 4 with share groups
 //	    12    8 index
 //	    20    8 term
 //	    28    8 next offset
@@ -63,6 +64,7 @@ var errBadCheckpoint = errors.New("checkpoint does not check")
 //	              8 producer id, 8 first offset, 8 offset of the marker, 8 last stable offset after it
 //	          8 horizon of tombstones and markers, 8 the next one, 8 since when all have compacted past that, ms
 //	          4 length, and that many bytes of state machine
+//	          4 length, and that many bytes of share groups: only in version 4
 //	          4 CRC-32C of the above
 //
 // Producers stand in order of id, so that equal states give equal bytes. Version 1 lacks what concerns transactions: of a
@@ -71,7 +73,11 @@ var errBadCheckpoint = errors.New("checkpoint does not check")
 func (c *checkpoint) encode() []byte {
 	b := make([]byte, 0, 128+len(c.conf)+len(c.machine)+len(c.producers)*88+len(c.txns.aborted)*32)
 	b = append(b, "BALSACKP"...)
-	b = binary.BigEndian.AppendUint32(b, 3)
+	version := uint32(3)
+	if len(c.shares) > 0 {
+		version = 4
+	}
+	b = binary.BigEndian.AppendUint32(b, version)
 	b = binary.BigEndian.AppendUint64(b, c.index)
 	b = binary.BigEndian.AppendUint64(b, c.term)
 	b = binary.BigEndian.AppendUint64(b, uint64(c.next))
@@ -113,6 +119,9 @@ func (c *checkpoint) encode() []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(c.purge.pending))
 	b = binary.BigEndian.AppendUint64(b, uint64(c.purge.at))
 	b = appendBytes(b, c.machine)
+	if version == 4 {
+		b = appendBytes(b, c.shares)
+	}
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
@@ -144,7 +153,7 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 		return nil, fmt.Errorf("%w: no header", errBadCheckpoint)
 	}
 	version := binary.BigEndian.Uint32(b[8:])
-	if version < 1 || version > 3 {
+	if version < 1 || version > 4 {
 		return nil, fmt.Errorf("%w: version %d", errBadCheckpoint, version)
 	}
 	if crc32.Checksum(b[:len(b)-4], castagnoli) != binary.BigEndian.Uint32(b[len(b)-4:]) {
@@ -183,7 +192,10 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	}
 	c.txns.open = transactionsOf(c.producers)
 	c.machine = slices.Clone(d.Bytes(int(d.Uint32())))
-	if d.Bad || len(d.Rest) != 0 {
+	if version > 3 {
+		c.shares = slices.Clone(d.Bytes(int(d.Uint32())))
+	}
+	if d.Bad || len(d.Rest) != 0 || (version > 3 && len(c.shares) == 0) {
 		return nil, fmt.Errorf("%w: length", errBadCheckpoint)
 	}
 	if len(c.conf) > 0 {

@@ -18,12 +18,14 @@ import (
 //	          transaction open that began below (commands of older versions end before it)
 //	compacted: 3, then the offset that every replica has compacted past (8), and since when, ms (8)
 //	purge:    4, then such an offset (8): tombstones and markers below may go
+//	shares:   5, then an index (varint), then a frame of the share groups. The entries of this kind up to that index are obsolete
 const (
 	cmdMachine  = 0
 	cmdLogStart = 1
 	cmdForget   = 2
 	cmdMark     = 3
 	cmdPurge    = 4
+	cmdShares   = 5
 )
 
 func encodeLogStart(offset int64) []byte {

@@ -211,7 +211,7 @@ func (p *Partition) cleanPass(c Cleaner, done *Cleaned) (more bool, err error) {
 		return false, err
 	}
 	f.walk.reset(f.aborted)
-	got, err := p.log.Compact(segment.Compaction{UpTo: f.upTo, Pace: pace, Rewrite: f.rewrite})
+	got, err := p.log.Compact(segment.Compaction{UpTo: f.upTo, Pace: pace, Rewrite: f.rewrite, Obsolete: f.obsolete})
 	done.BytesBefore += got.BytesBefore
 	done.BytesAfter += got.BytesAfter
 	done.SegmentsBefore += got.SegmentsBefore
@@ -257,6 +257,7 @@ type filter struct {
 	mustClose     map[int64]bool // producers whose next marker a checkpoint waits for
 	records, kept int64
 	left          int64
+	sharesUpTo    uint64 // the commands of share groups up to this index are obsolete
 }
 
 // openAt is a transaction that is open in the checkpoint as of offset next.
@@ -333,6 +334,9 @@ func (f *filter) readKeys(pace func(int) error) error {
 	f.walk.reset(f.aborted)
 	first := true
 	err := f.p.log.Frames(from, f.r.index, pace, func(e segment.Entry, frame []byte) error {
+		if e.Type == segment.Command {
+			f.noteShares(e.Payload)
+		}
 		if e.Type != segment.Batch {
 			return nil
 		}

@@ -136,6 +136,10 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 			}
 			break
 		}
+		if isShares(e.Payload) {
+			err = p.applyShares(e.Payload)
+			break
+		}
 		var ended []record.Batch
 		needed := p.needed() // the ledger's lock is never taken under this one
 		p.mu.Lock()
@@ -269,6 +273,9 @@ func (p *Partition) capture(index uint64) (*checkpoint, []byte, error) {
 	if p.o.Machine != nil {
 		c.machine = p.o.Machine.Snapshot()
 	}
+	if p.o.Shares != nil {
+		c.shares = p.o.Shares.Snapshot()
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c.next, c.confIndex, c.conf, c.producers, c.txns, c.purge = p.next, p.confIndex, p.conf, p.producers, p.txns, p.purge
@@ -386,6 +393,11 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	defer p.storeMu.Unlock()
 	if c.index <= p.log.LastIndex() || c.index <= p.Committed() {
 		return fmt.Errorf("restore: the log already reaches entry %d", c.index)
+	}
+	if len(c.shares) > 0 {
+		if err := p.admitShares(); err != nil {
+			return fmt.Errorf("restore: %w", err)
+		}
 	}
 	if err := p.install(c, body); err != nil {
 		p.failStop(err)

@@ -40,7 +40,7 @@ func (p *Partition) worthCapture() bool {
 // fillSegment has the leader append a batch without a message when commands alone fill a segment. Segments are named by their first offset,
 // so one without a record could not be closed: it would grow without end, and each start would read all of it.
 func (p *Partition) fillSegment() {
-	if p.ledger == nil || p.log.Recordless() < p.o.Config().SegmentBytes {
+	if (p.ledger == nil && !p.shared.Load()) || p.log.Recordless() < p.o.Config().SegmentBytes {
 		return
 	}
 	epoch, ok := p.Leading()

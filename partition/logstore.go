@@ -130,6 +130,11 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 		return p.storeFailed(errReserved, nil, false)
 	}
 	conf := slices.ContainsFunc(entries, func(e segment.NewEntry) bool { return e.Type == segment.Configuration })
+	if !p.shared.Load() && slices.ContainsFunc(entries, ofShares) {
+		if err := p.admitShares(); err != nil {
+			return p.storeFailed(err, firstOwn, conf)
+		}
+	}
 	err := p.log.Append(entries)
 	if err == nil && slices.ContainsFunc(entries, isMarker) {
 		// Their coordinator never sends them again. Were one lost, the producer's next marker would decide about this transaction.

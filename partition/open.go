@@ -76,6 +76,9 @@ func (o *Options) setDefaults() {
 	if o.ClockTrusted == nil {
 		o.ClockTrusted = func(time.Time) error { return nil }
 	}
+	if o.BeforeShares == nil {
+		o.BeforeShares = func() error { return nil }
+	}
 	if o.OnSettled == nil {
 		o.OnSettled = func() {}
 	}
@@ -390,6 +393,9 @@ func (p *Partition) load(c *checkpoint) error {
 		if err := p.o.Machine.Restore(state); err != nil {
 			return fmt.Errorf("restore the state machine at entry %d: %w", c.index, err)
 		}
+	}
+	if err := p.restoreShares(c.shares); err != nil {
+		return fmt.Errorf("restore the share groups at entry %d: %w", c.index, err)
 	}
 	p.mu.Lock()
 	p.next, p.confIndex, p.conf, p.producers, p.txns, p.purge = c.next, c.confIndex, c.conf, c.producers, c.txns, c.purge

@@ -105,9 +105,12 @@ type Options struct {
 	// ReplicaLag returns how long ago a follower last acknowledged the end of the leader's log (from the transport).
 	ReplicaLag func(r Replica) (lag time.Duration, matchIndex uint64, ok bool)
 	Machine    StateMachine // may be nil
-	Timing     Timing
-	Logger     *slog.Logger
-	Now        func() time.Time
+	Shares     Shares       // may be nil
+	// BeforeShares is called before the replica first stores anything of a share group. After an error nothing is stored (rule S1).
+	BeforeShares func() error
+	Timing       Timing
+	Logger       *slog.Logger
+	Now          func() time.Time
 
 	// The rest is optional; 0 is the default.
 	ReplicaLagMax    time.Duration        // replica.lag.time.max.ms; 30 s
@@ -179,6 +182,7 @@ type Partition struct {
 	applied   atomic.Uint64
 	leading   atomic.Int32 // the epoch while serving, else -1
 	hasConf   atomic.Bool
+	shared    atomic.Bool // admitShares has succeeded
 	failure   atomic.Pointer[error]
 
 	mu sync.Mutex

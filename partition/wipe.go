@@ -112,6 +112,9 @@ func (p *Partition) wipeState() error {
 			return fmt.Errorf("wipe the state machine: %w", err)
 		}
 	}
+	if err := p.restoreShares(nil); err != nil {
+		return fmt.Errorf("wipe the share groups: %w", err)
+	}
 	p.mu.Lock()
 	p.next, p.confIndex, p.conf, p.producers, p.txns = 0, 0, nil, map[int64]*producer{}, txnState{}
 	p.purge = purge{}

@@ -25,6 +25,8 @@ type Compaction struct {
 	// Rewrite decides about a batch: frame itself when all of it stays, another batch with the same offsets, producer and
 	// term when some of it does, nil when nothing is left to keep. frame is good until it returns.
 	Rewrite func(e Entry, frame []byte) ([]byte, error)
+	// Obsolete says whether a command is taken out. Nil: all stay.
+	Obsolete func(e Entry) bool
 	// Pace is called with the bytes that were read or written since its last call; its error ends the compaction.
 	Pace func(bytes int) error
 }
@@ -83,7 +85,7 @@ func (l *Log) SetCleaned(c Cleaned, generation uint64) error {
 }
 
 // Compact rewrites closed segments, in order, without what Rewrite takes out: batches, and Raft's no-ops, barriers and void
-// entries beside them, become gap frames; configurations and commands stay. Neighbours that together take no more than
+// entries beside them, become gap frames; so do obsolete commands. Configurations stay. Neighbours that together take no more than
 // Config.SegmentBytes become one segment. Their sizes count as they were before, as in Kafka, so segments that this call makes
 // small are merged by the next. Appends and reads go on; ranges that were handed out stay as they are.
 //
@@ -354,7 +356,13 @@ func (w *rewriter) copy(s *seg, c Compaction) error {
 				e.Header = out[:record.HeaderSize:record.HeaderSize]
 			}
 			return w.put(e, out)
-		case Configuration, Command:
+		case Command:
+			if c.Obsolete != nil && c.Obsolete(e) {
+				w.changed = true
+				return w.drop(e, nil)
+			}
+			return w.put(e, frame)
+		case Configuration:
 			return w.put(e, frame)
 		default:
 			return w.drop(e, frame)
@@ -426,7 +434,7 @@ func (w *rewriter) write(e Entry, frame []byte) {
 	rec := indexRec{pos: w.pos, index: e.Index, offset: e.BaseOffset, maxTS: s.maxTS, term: e.Term, kind: recSparse}
 	if e.Type != Batch {
 		rec.kind, rec.typ = recReserved, e.Type
-		for first, last := e.Index, e.Last(); first <= last && !(e.Type == Command && w.l.noCommands); {
+		for first, last := e.Index, e.Last(); first <= last && !(e.Type == Command && w.l.noCommands.Load()); {
 			n := min(last-first+1, math.MaxUint32)
 			w.runs = append(w.runs, run{first: first, n: uint32(n), typ: e.Type})
 			first += n

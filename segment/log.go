@@ -49,7 +49,7 @@ type Log struct {
 	flushed     time.Time // all that was appended before is durable
 	terms       []termStart
 	runs        []run
-	noCommands  bool // runs lack the commands (Options.ManyCommands); fixed after Open
+	noCommands  atomic.Bool // runs lack commands (Options.ManyCommands, ExpectCommands); it is never unset
 	configs     []configEntry
 	recent      ring
 	hints       hints

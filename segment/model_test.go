@@ -179,7 +179,7 @@ func verify(t rapid.TB, l *Log, m *model) {
 	for _, e := range live {
 		checkTerm(e.Index, e.Term)
 		typ, payload, ok := l.Type(e.Index)
-		if l.noCommands && typ == Batch && e.Type == Command {
+		if l.noCommands.Load() && typ == Batch && e.Type == Command {
 			typ = Command // it takes one for the other
 		}
 		if !ok || typ != e.Type || typ == Configuration && !bytes.Equal(payload, e.Payload) {

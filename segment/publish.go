@@ -128,7 +128,7 @@ func (l *Log) noteTerm(term, index uint64, offset int64) {
 }
 
 func (l *Log) noteReserved(index uint64, t Type, payload []byte) {
-	if t == Command && l.noCommands {
+	if t == Command && l.noCommands.Load() {
 		return
 	}
 	if n := len(l.runs); n > 0 && l.runs[n-1].typ == t && l.runs[n-1].first+uint64(l.runs[n-1].n) == index &&

@@ -173,13 +173,14 @@ func (l *Log) ReadOffsets(offset, limit int64, maxBytes int, minOne bool) ([]Ran
 		}
 		out = nil
 	}
+	around := l.noCommands.Load()
 	err := l.settled(func(gen uint64) error {
 		release()
 		c, err := l.locateOffset(offset)
 		if err != nil || c.s == nil {
 			return err
 		}
-		if l.noCommands {
+		if around {
 			out, err = l.readAround(c, limit, maxBytes, minOne, gen)
 			return err
 		}
@@ -206,6 +207,10 @@ func (l *Log) ReadOffsets(offset, limit int64, maxBytes int, minOne bool) ([]Ran
 		}
 		return nil
 	})
+	if around != l.noCommands.Load() { // ExpectCommands came in between: a command may have passed for a batch
+		release()
+		return l.ReadOffsets(offset, limit, maxBytes, minOne)
+	}
 	if err != nil {
 		release()
 	}

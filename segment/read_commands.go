@@ -5,6 +5,13 @@ import "fmt"
 // A log with many commands (Options.ManyCommands) keeps in memory no word of where they stand: 16 bytes for each would grow without end.
 // ReadOffsets looks at the heads of the frames on its way instead, each once, and takes the batches between the commands.
 
+// ExpectCommands makes the log one with many commands from now on, as Options.ManyCommands does from its start.
+func (l *Log) ExpectCommands() {
+	l.wmu.Lock()
+	defer l.wmu.Unlock()
+	l.noCommands.Store(true)
+}
+
 // stretch is a run of batches in one segment, with nothing between them.
 type stretch struct{ from, to cursor }
 

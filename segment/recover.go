@@ -20,7 +20,8 @@ import (
 // end of the last segment may be torn and is cut there; anything else that does not check is ErrCorrupt (rule 12).
 func Open(o Options) (*Log, error) {
 	o = o.withDefaults()
-	l := &Log{o: o, noCommands: o.ManyCommands}
+	l := &Log{o: o}
+	l.noCommands.Store(o.ManyCommands)
 	if err := l.open(); err != nil {
 		if l.idx.f != nil {
 			_ = l.idx.f.Close()
@@ -235,7 +236,9 @@ func (l *Log) adopt(st *state) {
 	l.startOffset, l.firstIndex, l.prevTerm = st.startOffset, st.firstIndex, st.prevTerm
 	l.nextIndex, l.nextOffset = st.nextIndex, st.nextOffset
 	l.terms, l.runs, l.configs, l.cleaned = st.terms, st.runs, st.configs, st.cleaned
-	if l.noCommands = l.noCommands || st.noCommands; !st.noCommands && l.noCommands {
+	if st.noCommands {
+		l.noCommands.Store(true)
+	} else if l.noCommands.Load() {
 		l.runs = slices.DeleteFunc(l.runs, func(r run) bool { return r.typ == Command })
 	}
 	l.persisted = persisted{valid: true, next: st.nextIndex, unsynced: st.flags&stateUnsynced != 0, boot: st.boot}

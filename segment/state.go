@@ -226,7 +226,7 @@ func (l *Log) stateAt(c cursor, flags uint32) *state {
 		nextOffset:  c.offset,
 		boot:        l.o.BootID,
 		cleaned:     l.cleaned,
-		noCommands:  l.noCommands,
+		noCommands:  l.noCommands.Load(),
 	}
 	l.mu.RLock()
 	defer l.mu.RUnlock()

@@ -277,7 +277,7 @@ func (l *Log) Reset(next uint64, offset int64, prevTerm uint64) error {
 	}
 	st := &state{
 		flags: stateResetting, startOffset: offset, firstIndex: next, prevTerm: prevTerm, nextIndex: next,
-		nextOffset: offset, lastTerm: prevTerm, boot: l.o.BootID, noCommands: l.noCommands,
+		nextOffset: offset, lastTerm: prevTerm, boot: l.o.BootID, noCommands: l.noCommands.Load(),
 	}
 	if err := l.writeState(st); err != nil {
 		return l.fail("reset", err)

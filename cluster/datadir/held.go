@@ -17,27 +17,34 @@ type Held struct {
 	lock *os.File
 
 	mu     sync.Mutex
-	queues bool // the folder is known to have format 3; guarded by mu
+	format int // the folder is known to have at least this one; guarded by mu
 }
 
 // MarkQueues gives the folder format 3, durably. It is called before the folder stores anything of a ledger (rule Q14): older versions
 // would skip the commands of ledgers without a word, and they refuse the folder instead. A folder that never had a queue keeps its format,
 // and can go back to them.
-func (h *Held) MarkQueues(fsys vfs.FS) error {
+func (h *Held) MarkQueues(fsys vfs.FS) error { return h.mark(fsys, QueuesFormat) }
+
+// MarkShares gives the folder format 4, durably. It is called before the folder stores anything of a share group (rule S1): older versions
+// would take its commands and checkpoints for damage, and they refuse the folder instead.
+func (h *Held) MarkShares(fsys vfs.FS) error { return h.mark(fsys, SharesFormat) }
+
+// mark raises the folder's format. It never lowers it.
+func (h *Held) mark(fsys vfs.FS, format int) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.queues {
+	if h.format >= format {
 		return nil
 	}
 	id, err := Read(fsys, h.dir) // what this process has in memory may lack the cluster's ID
 	if err != nil {
 		return err
 	}
-	id.Format = QueuesFormat
+	id.Format = max(id.Format, format)
 	if err := id.Save(fsys, h.dir); err != nil {
 		return err
 	}
-	h.queues = true
+	h.format = id.Format
 	return nil
 }
 

@@ -45,16 +45,19 @@ const (
 //	1  before transactions
 //	2  checkpoints of version 3, the log's state of version 2 (transactions, compaction); the journal
 //	3  ledgers: their commands in the logs, their state in checkpoints. Only folders with a replica of a queue have it (Held.MarkQueues)
+//	4  share groups: their commands in the logs, checkpoints of version 4. Only folders with a replica that one has read have it (Held.MarkShares)
 //
 // A folder on which Recover is at work has a format of its own, so that no version starts on it.
 const (
 	FormatVersion = 2
 	QueuesFormat  = 3
+	SharesFormat  = 4
 	oldestFormat  = 1
 
 	formatGoesOn = 1001 // Recover makes this disk's member the only voter of the controller group
 	formatJoins  = 1002 // Recover prepares this disk to join the cluster that went on
 	withQueues   = 2    // is added to these two if the folder has format 3
+	withShares   = 4    // or this, if it has format 4
 )
 
 // Errors of opening a data folder.
@@ -98,6 +101,8 @@ func (id Identity) recovery() (doing, then int) {
 		return id.Format, FormatVersion
 	case formatGoesOn + withQueues, formatJoins + withQueues:
 		return id.Format - withQueues, QueuesFormat
+	case formatGoesOn + withShares, formatJoins + withShares:
+		return id.Format - withShares, SharesFormat
 	}
 	return 0, id.Format
 }
@@ -169,9 +174,9 @@ func Read(fsys vfs.FS, dir string) (Identity, error) {
 	if err != nil {
 		return Identity{}, err
 	}
-	if _, format := id.recovery(); format < oldestFormat || format > QueuesFormat {
+	if _, format := id.recovery(); format < oldestFormat || format > SharesFormat {
 		return Identity{}, fmt.Errorf("%w: %s has format %d, this version reads %d to %d; a newer one has written there: start that one again",
-			ErrFormat, name, id.Format, oldestFormat, QueuesFormat)
+			ErrFormat, name, id.Format, oldestFormat, SharesFormat)
 	}
 	return id, nil
 }

@@ -65,12 +65,12 @@ func TestDataFolderFormat(t *testing.T) {
 	if buf, err := vfs.ReadFile(after, dir+"/"+MetaFile, maxMetaSize); err != nil || !strings.Contains(string(buf), `"format": 2`) {
 		t.Fatalf("after a crash: %s, %v", buf, err)
 	}
-	for _, format := range []int{0, QueuesFormat + 1} {
+	for _, format := range []int{0, SharesFormat + 1} {
 		if err := (Identity{Format: format, NodeID: 1, Incarnation: 5}).Save(after, dir); err != nil {
 			t.Fatal(err)
 		}
 		_, err := Load(after, dir, 1)
-		if !errors.Is(err, ErrFormat) || !strings.Contains(err.Error(), fmt.Sprintf("has format %d, this version reads 1 to 3", format)) {
+		if !errors.Is(err, ErrFormat) || !strings.Contains(err.Error(), fmt.Sprintf("has format %d, this version reads 1 to 4", format)) {
 			t.Errorf("format %d: %v", format, err)
 		}
 	}

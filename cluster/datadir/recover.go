@@ -190,8 +190,12 @@ func (w *recoverer) begin() error {
 	if next.Generation++; next.Generation == 0 {
 		return fmt.Errorf("this disk was %d members of the controller group: use another one", controller.Generations)
 	}
-	if next.Format, next.ClusterID = w.format, w.o.Join; w.id.Format == QueuesFormat {
+	next.Format, next.ClusterID = w.format, w.o.Join
+	switch w.id.Format {
+	case QueuesFormat:
 		next.Format += withQueues
+	case SharesFormat:
+		next.Format += withShares
 	}
 	if next.ClusterID == "" {
 		var err error

@@ -173,7 +173,7 @@ func (i *Image) CheckDeclared(topic string, configs map[string]string) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(q.Arguments)) {
 		if arguments[name].later {
-			if err := i.NeedsLevel(PrioritiesLevel, "queues with " + name); err != nil {
+			if err := i.NeedsLevel(PrioritiesLevel, "queues with "+name); err != nil {
 				return err
 			}
 		}

@@ -26,6 +26,8 @@ const (
 	KindStream    Kind = 49 // messages of a stream from an offset on
 	KindVersion   Kind = 50 // answer when your metadata has this version
 	KindReply     Kind = 51 // answers to requests of the receiver's clients, which are stored nowhere
+	KindGrant     Kind = 64 // does this share group read this partition, and from where?
+	KindShares    Kind = 65 // how does a share group stand in these partitions?
 	KindRebuild   Kind = 44 // an operator wants a replica of a group that the receiver leads rebuilt
 	KindLookup    Kind = 60 // find messages in a partition, tell what happened to one, or let moved ones go
 )
