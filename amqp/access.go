@@ -150,21 +150,16 @@ type outlet struct {
 	known         bool
 }
 
-// allowedPublish checks basic.publish.
+// allowedPublish checks basic.publish. The default exchange also sends a message to the queues that its headers CC and BCC name.
 func (ch *channel) allowedPublish() error {
-	return ch.allowedMessage(ch.content.exchange, ch.content.key, ch.content.properties)
-}
-
-// allowedMessage checks the right to publish a message. The default exchange also sends it to the queues that its headers CC and BCC name.
-func (ch *channel) allowedMessage(exchange, key string, properties []byte) error {
-	c := ch.c
+	c, m := ch.c, &ch.content
 	if !c.s.o.Guard.Checks(c.identity) {
 		return nil
 	}
-	if err := ch.allowedOutlet(exchange, key); err != nil || exchange != "" {
+	if err := ch.allowedOutlet(); err != nil || m.exchange != "" {
 		return err
 	}
-	more, _ := router.MoreKeys(properties) // malformed headers are refused when the message is routed
+	more, _ := router.MoreKeys(m.properties) // malformed headers are refused when the message is routed
 	for _, key := range more {
 		if err := c.allowedDirectly(key); err != nil {
 			return err
@@ -174,20 +169,20 @@ func (ch *channel) allowedMessage(exchange, key string, properties []byte) error
 }
 
 // allowedOutlet checks the exchange and the routing key of a message. It remembers the last answer until the rules change.
-func (ch *channel) allowedOutlet(exchange, key string) error {
-	c, last := ch.c, &ch.outlet
+func (ch *channel) allowedOutlet() error {
+	c, m, last := ch.c, &ch.content, &ch.outlet
 	rules := c.s.o.Guard.Rules()
-	if last.known && last.rules == rules && last.exchange == exchange && (exchange != "" || last.key == key) {
+	if last.known && last.rules == rules && last.exchange == m.exchange && (m.exchange != "" || last.key == m.key) {
 		return nil
 	}
 	var err error
-	if exchange == "" {
-		err = c.allowedDirectly(key)
+	if m.exchange == "" {
+		err = c.allowedDirectly(m.key)
 	} else {
-		err = c.allowed(wire.IDPublish, asked{kmsg.ACLOperationWrite, "exchange", exchange})
+		err = c.allowed(wire.IDPublish, asked{kmsg.ACLOperationWrite, "exchange", m.exchange})
 	}
 	if err == nil {
-		*last = outlet{rules: rules, exchange: exchange, key: key, known: true}
+		*last = outlet{rules: rules, exchange: m.exchange, key: m.key, known: true}
 	}
 	return err
 }

@@ -4,14 +4,9 @@ import (
 	"context"
 	"io"
 	"math"
-	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/balsa-broker/balsa/amqp/wire"
-	"github.com/balsa-broker/balsa/auth"
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/queue"
 )
@@ -35,7 +30,7 @@ func (c *conn) handshake() error {
 	if err != nil {
 		return err
 	}
-	if err := c.enter(open.VirtualHost); err != nil {
+	if err := c.s.q.CheckVHost(open.VirtualHost); err != nil {
 		return &methodError{idConnectionOpen, err}
 	}
 	c.vhost = open.VirtualHost
@@ -48,29 +43,6 @@ func (c *conn) handshake() error {
 	c.startTicking()
 	c.log.Debug("AMQP client connected", "user", c.user, "vhost", c.vhost)
 	return nil
-}
-
-// enter refuses a virtual host that the client cannot use. Only a client with a right in it learns whether it exists. Everybody knows the default one.
-func (c *conn) enter(vhost string) error {
-	if vhost != meta.DefaultVHost && !c.hasRightIn(vhost) {
-		return notAllowed("access to vhost '%s' refused for user '%s'", vhost, strings.TrimPrefix(c.identity.Principal, "User:"))
-	}
-	return c.s.q.CheckVHost(vhost)
-}
-
-// hasRightIn says whether the client may use some name in a virtual host, declare everywhere, or list the virtual hosts.
-func (c *conn) hasRightIn(vhost string) bool {
-	g, prefix := c.s.o.Guard, meta.QueueName{VHost: vhost}.Resource()
-	for _, op := range []kmsg.ACLOperation{kmsg.ACLOperationDescribe, kmsg.ACLOperationCreate, kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationDelete} {
-		if g.AllowsSomeWith(c.identity, op, kmsg.ACLResourceTypeTopic, prefix) {
-			return true
-		}
-	}
-	onCluster := func(op kmsg.ACLOperation) auth.Right {
-		return auth.Right{Operation: op, Type: kmsg.ACLResourceTypeCluster, Name: auth.ClusterName}
-	}
-	return g.CheckAny(c.identity, idConnectionOpen.String(), onCluster(kmsg.ACLOperationCreate), onCluster(kmsg.ACLOperationDelete),
-		onCluster(kmsg.ACLOperationDescribe), auth.Right{Operation: kmsg.ACLOperationDescribe, Type: kmsg.ACLResourceTypeTopic, Name: prefix})
 }
 
 // named returns the connection's context with who the client is. Traces of messages tell it.

@@ -53,12 +53,6 @@ func (ch *channel) commit(id wire.MethodID) error {
 		return preconditionFailed("channel is not transactional")
 	}
 	tx := ch.tx
-	for i := range tx.messages { // a right may have been taken away since basic.publish
-		m := &tx.messages[i].message
-		if err := ch.allowedMessage(m.Exchange, m.RoutingKey, m.Properties); err != nil {
-			return err
-		}
-	}
 	ch.tx = &transaction{}
 	ch.beside(id, func() error {
 		c := ch.c

@@ -178,22 +178,17 @@ func (g *Guard) Explain(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceTyp
 // AllowsSome says whether a client may do something with at least one resource of a type. In the dry run it tells what the rules say: who asks goes on to
 // Check, which logs the refusal.
 func (g *Guard) AllowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType) bool {
-	return g.AllowsSomeWith(id, op, t, "")
+	return !g.Checks(id) || g.allowsSome(id, op, t)
 }
 
-// AllowsSomeWith is AllowsSome for the resources whose names begin with a prefix.
-func (g *Guard) AllowsSomeWith(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType, prefix string) bool {
-	return !g.Checks(id) || g.allowsSome(id, op, t, prefix)
-}
-
-func (g *Guard) allowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType, prefix string) bool {
-	if g.byRulesForSome(id, t, prefix).Has(op) {
+func (g *Guard) allowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType) bool {
+	if g.byRulesForSome(id, t, "").Has(op) {
 		return true
 	}
 	for _, principal := range []string{id.Principal, everybody} {
 		for _, s := range g.granted.of(g.o.Image().ACLs, principal) {
 			switch {
-			case s.Type != t, !strings.HasPrefix(s.Name, prefix):
+			case s.Type != t:
 			case s.Prefixed && g.byRulesForSome(id, t, s.Name).Has(op), !s.Prefixed && g.byRules(id, t, s.Name).Has(op):
 				return true
 			}

@@ -171,7 +171,7 @@ func TestAllowsSome(t *testing.T) {
 		for text := range strings.SplitSeq(rules, ";") {
 			list = append(list, rule(t, text))
 		}
-		if got := guard(t, nil, list...).allowsSome(Identity{Principal: "User:alice", Host: "::1"}, kmsg.ACLOperationWrite, topic, ""); got != want {
+		if got := guard(t, nil, list...).allowsSome(Identity{Principal: "User:alice", Host: "::1"}, kmsg.ACLOperationWrite, topic); got != want {
 			t.Errorf("%s: %v", rules, got)
 		}
 	}
@@ -196,7 +196,7 @@ func TestAllowsSomeAgreesWithAWalk(t *testing.T) {
 		g := guard(t, map[string]string{"allow.everyone.if.no.acl.found": pick("true", "false", "false")}, rules...)
 		id := Identity{Principal: "User:a", Host: pick("1.1.1.1", "2.2.2.2")}
 		want := slices.ContainsFunc(names[1:], func(name string) bool { return g.byRules(id, topic, name).Has(kmsg.ACLOperationWrite) })
-		if got := g.allowsSome(id, kmsg.ACLOperationWrite, topic, ""); got != want {
+		if got := g.allowsSome(id, kmsg.ACLOperationWrite, topic); got != want {
 			t.Fatalf("%v, want %v: %v", got, want, rules)
 		}
 	}
@@ -213,7 +213,7 @@ func TestNamesWithStars(t *testing.T) {
 		}
 	}
 	prefix.Allow = false
-	if g := guard(t, nil, rule(t, "allow alice write *"), prefix); !g.allowsSome(alice, kmsg.ACLOperationWrite, topic, "") {
+	if g := guard(t, nil, rule(t, "allow alice write *"), prefix); !g.allowsSome(alice, kmsg.ACLOperationWrite, topic) {
 		t.Error("a prefix * denies all names")
 	}
 }

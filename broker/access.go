@@ -3,8 +3,8 @@ package broker
 // Rights of Kafka's requests
 //
 // Every API has a row in the table accessOf (access_table.go): the rules that a request must pass before its handler sees it. A rule refuses the
-// request as a whole, or takes out of it what the client may not name, and completes the answer. So handlers know nothing of rights. Three do
-// look for themselves: Produce and Fetch, which have no row of that kind, and what lists topics in pages.
+// request as a whole, or takes out of it what the client may not name, and completes the answer. So handlers know nothing of rights. Some do
+// look for themselves: Produce, Fetch, ShareFetch and ShareAcknowledge, which have no row of that kind, and what lists topics in pages.
 //
 // Requests of other brokers and of super users are not checked, and nothing is while there is no authorizer.
 
@@ -154,7 +154,7 @@ var repeated = map[string][]string{
 }
 
 // identifying are the fields by which a client finds the entry of an answer. Others of the same name mean something else in an answer.
-var identifying = []string{"Topic", "TopicID", "Partition", "Group", "MemberID", "InstanceID", "ProducerID", "ResourceType", "ResourceName", "TransactionalID", "Type", "Name"}
+var identifying = []string{"Topic", "TopicID", "Partition", "Group", "GroupID", "MemberID", "InstanceID", "ProducerID", "ResourceType", "ResourceName", "TransactionalID", "Type", "Name"}
 
 func repeatAll(from, to reflect.Value, code int16) {
 	if !from.IsValid() || from.Kind() != reflect.Slice {

@@ -298,13 +298,15 @@ func checkFindCoordinator(q *inquiry) {
 }
 
 func checkSubscription(q *inquiry) {
-	for _, name := range q.req.(*kmsg.ConsumerGroupHeartbeatRequest).SubscribedTopicNames {
+	for _, name := range reflect.ValueOf(q.req).Elem().FieldByName("SubscribedTopicNames").Interface().([]string) {
 		if !q.may(opDescribe, aTopic, name) {
 			q.refuse(protocol.TopicAuthorizationFailed)
 			return
 		}
 	}
 }
+
+const hiddenTopics = "The group has described topic(s) that the client is not authorized to describe."
 
 func hideAssignments(q *inquiry) {
 	afterwards(q, func(resp *kmsg.ConsumerGroupDescribeResponse) {
@@ -317,7 +319,7 @@ func hideAssignments(q *inquiry) {
 				continue
 			}
 			g.ErrorCode, g.Members = protocol.TopicAuthorizationFailed, nil
-			g.ErrorMessage = new("The group has described topic(s) that the client is not authorized to describe.")
+			g.ErrorMessage = new(hiddenTopics)
 		}
 	})
 }

@@ -67,6 +67,14 @@ var accessOf = map[int16][]rule{
 	protocol.ConsumerGroupHeartbeat: {onGroup(opRead), {"Describe on each topic", checkSubscription}},
 	protocol.ConsumerGroupDescribe:  {onNamed("Groups", "Groups", aGroup, opDescribe), {"Describe on each topic assigned", hideAssignments}},
 
+	protocol.ShareGroupHeartbeat:  {onShareGroup(opRead), {"Describe on each topic", checkSubscription}},
+	protocol.ShareGroupDescribe:   {onNamed("GroupIDs", "Groups", aGroup, opDescribe), {"Describe on each topic assigned", hideShareAssignments}},
+	protocol.ShareFetch:           {inHandler("Read on the group; Read on each topic")},
+	protocol.ShareAcknowledge:     {inHandler("Read on the group; Read on each topic")},
+	protocol.DescribeShareOffsets: {{"Describe on the group and each topic", checkShareOffsets}},
+	protocol.AlterShareOffsets:    {onShareGroup(opRead), onTopics(opRead)},
+	protocol.DeleteShareOffsets:   {onShareGroup(opDelete), onTopics(opRead)},
+
 	protocol.CreateTopics:            {{"Create on the cluster or the topic; DescribeConfigs on the topic, to see its settings", checkCreateTopics}},
 	protocol.DeleteTopics:            {{"Delete on the cluster or the topic", checkDeleteTopics}},
 	protocol.CreatePartitions:        {onTopics(opAlter)},

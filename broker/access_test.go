@@ -64,6 +64,8 @@ var strangersRequests = func() map[int16][]strangersRequest {
 		protocol.JoinGroup: one(group), protocol.Heartbeat: one(group), protocol.LeaveGroup: one(group), protocol.SyncGroup: one(group),
 		protocol.DescribeGroups: one(group), protocol.DeleteGroups: one(group), protocol.OffsetDelete: one(group),
 		protocol.ConsumerGroupHeartbeat: one(group), protocol.ConsumerGroupDescribe: one(group),
+		protocol.ShareGroupHeartbeat: one(group), protocol.ShareGroupDescribe: one(group), protocol.ShareFetch: one(group), protocol.ShareAcknowledge: one(group),
+		protocol.DescribeShareOffsets: one(group), protocol.AlterShareOffsets: one(group), protocol.DeleteShareOffsets: one(group),
 		protocol.ListGroups: one(), protocol.ListTransactions: one(), protocol.ApiVersions: one(),
 		protocol.SaslHandshake: one(protocol.IllegalSaslState), protocol.SaslAuthenticate: one(protocol.IllegalSaslState),
 		protocol.CreateTopics: one(topic), protocol.DeleteTopics: one(topic), protocol.DeleteRecords: one(topic), protocol.CreatePartitions: one(topic),
@@ -103,6 +105,8 @@ func fill(v reflect.Value, topicID [16]byte) {
 		case name == "Topic":
 		case f.Type() == reflect.TypeFor[*string]() && (name == "TransactionalID" || name == "Name"):
 			f.Set(reflect.ValueOf(new(secret + "txn")))
+		case f.Type() == reflect.TypeFor[*string]() && name == "GroupID":
+			f.Set(reflect.ValueOf(new(secret + "group")))
 		case f.Kind() == reflect.String:
 			f.SetString(secret + strings.ToLower(strings.TrimSuffix(name, "ID")))
 		case f.Kind() == reflect.Slice && f.Type().Elem().Kind() != reflect.Uint8:

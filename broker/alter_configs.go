@@ -21,6 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/queue/share"
 )
 
 func handleAlterConfigs(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
@@ -94,6 +95,7 @@ type target struct {
 	broker    *config.Broker    // what topics and groups inherit from, and what bounds them
 	current   map[string]string // what is set on it now
 	inherited func(name string) string
+	image     *meta.Image // for a group's settings, which may name topics
 	// together says of a broker's settings whether they can be in force with all others.
 	together func(next map[string]string, changed func(name string) bool) error
 }
@@ -169,7 +171,7 @@ func (s *Server) target(res resource) (target, error) {
 		if _, taken := meta.ClientMetricsName(res.name); taken {
 			return target{}, refusal(protocol.InvalidGroupID, "This name is reserved.")
 		}
-		return target{scope: config.ScopeGroup, broker: b, current: img.GroupConfig[res.name], inherited: func(name string) string {
+		return target{scope: config.ScopeGroup, broker: b, image: img, current: img.GroupConfig[res.name], inherited: func(name string) string {
 			return config.InheritedByGroup(name, b)
 		}}, nil
 	case kmsg.ConfigResourceTypeClientMetrics:
@@ -272,6 +274,13 @@ func (t target) check(set map[string]*string, replaceAll bool) error {
 		}
 		return config.ValidateTopic(next, t.broker)
 	case config.ScopeGroup:
+		for name, value := range set {
+			if value != nil {
+				if err := share.CheckSetting(name, *value, t.image, t.broker); err != nil {
+					return err
+				}
+			}
+		}
 		return config.ValidateGroup(next, t.broker)
 	case config.ScopeClientMetrics:
 		return config.ValidateClientMetrics(next)

@@ -109,6 +109,9 @@ var served = sync.OnceValue(func() map[string]meta.FeatureRange {
 	if serves(kmsg.ConsumerGroupHeartbeat, 0) {
 		f[meta.FeatureGroup] = meta.FeatureRange{Max: 1}
 	}
+	if serves(kmsg.ShareFetch, 1) {
+		f[meta.FeatureShare] = meta.FeatureRange{Max: 1}
+	}
 	if serves(kmsg.Produce, 12) && serves(kmsg.EndTxn, 5) && serves(kmsg.TxnOffsetCommit, 5) {
 		f[meta.FeatureTransaction] = meta.FeatureRange{Max: 2}
 	}

@@ -80,7 +80,7 @@ var txnAPIs = []apiHandler{
 }
 
 func init() {
-	for _, list := range [][]apiHandler{dataAPIs, adminAPIs, groupAPIs, txnAPIs} {
+	for _, list := range [][]apiHandler{dataAPIs, adminAPIs, groupAPIs, shareAPIs, txnAPIs} {
 		for _, h := range list {
 			v, ok := protocol.Versions[h.key]
 			if !ok {

@@ -1,7 +1,7 @@
 package broker
 
 // Authorised operations: what the client may do with a topic, a group and the cluster, as Metadata, DescribeTopicPartitions,
-// DescribeCluster, DescribeGroups and ConsumerGroupDescribe tell it on request (KIP-430).
+// DescribeCluster, DescribeGroups, ConsumerGroupDescribe and ShareGroupDescribe tell it on request (KIP-430).
 
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -69,6 +69,12 @@ func (s *Server) addOperations(r *requestContext, req kmsg.Request, resp kmsg.Re
 		for i := range resp.Groups {
 			if g := &resp.Groups[i]; req.(*kmsg.DescribeGroupsRequest).IncludeAuthorizedOperations && g.ErrorCode == 0 {
 				g.AuthorizedOperations = s.operations(r, aGroup, g.Group, groupOperations)
+			}
+		}
+	case *kmsg.ShareGroupDescribeResponse:
+		for i := range resp.Groups {
+			if g := &resp.Groups[i]; req.(*kmsg.ShareGroupDescribeRequest).IncludeAuthorizedOperations && g.ErrorCode == 0 {
+				g.AuthorizedOperations = s.operations(r, aGroup, g.GroupID, groupOperations)
 			}
 		}
 	case *kmsg.ConsumerGroupDescribeResponse:

@@ -66,6 +66,7 @@ type conn struct {
 	timer  *time.Timer
 	// sentAway are the partitions for which the client was sent to another replica, and when (fetch_follower.go).
 	sentAway map[fetchKey]time.Time
+	sharing  bool // it has opened a share session
 }
 
 // request that was read, on its way to the writer.
@@ -324,7 +325,7 @@ func (k *conn) readRequest() (*request, error) {
 	if hd.Key == protocol.Produce {
 		r.budget = k.s.budget
 	}
-	if h.handle != nil {
+	if h.handle != nil || hd.Key == protocol.ShareFetch {
 		cost = min(decodedFactor*cost, k.s.budgetMax/4) // one client alone does not take all
 	}
 	known := hd.Version >= h.min && hd.Version <= h.max
@@ -466,6 +467,9 @@ func (k *conn) write() {
 		if k.timer != nil {
 			k.timer.Stop()
 		}
+		if k.sharing {
+			k.s.shareSessions.closeOf(k)
+		}
 	}()
 	for r := range k.queue {
 		if r.idle != nil {
@@ -494,8 +498,9 @@ func (k *conn) write() {
 // partitions from the others for as long as a session. As in Kafka they are carried out, unless they have waited here for longer than this:
 // the client may have said something newer on another connection since.
 var lastWords = map[kmsg.Key]time.Duration{
-	kmsg.LeaveGroup: time.Minute, kmsg.ConsumerGroupHeartbeat: time.Minute,
-	kmsg.OffsetCommit: time.Second, kmsg.TxnOffsetCommit: time.Second, kmsg.EndTxn: time.Second,
+	kmsg.LeaveGroup: time.Minute, kmsg.ConsumerGroupHeartbeat: time.Minute, kmsg.ShareGroupHeartbeat: time.Minute,
+	kmsg.ShareAcknowledge: time.Minute,
+	kmsg.OffsetCommit:     time.Second, kmsg.TxnOffsetCommit: time.Second, kmsg.EndTxn: time.Second,
 }
 
 // lastWordTime bounds what is done for a client that may be gone.
@@ -527,6 +532,9 @@ func (k *conn) answer(r *request) {
 	case r.header.Key == protocol.Fetch:
 		k.flush()
 		err = k.answerFetch(r)
+	case r.header.Key == protocol.ShareFetch:
+		k.flush()
+		err = k.answerShareFetch(r)
 	default:
 		k.flush()
 		req := kmsg.RequestForKey(r.header.Key)

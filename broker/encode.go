@@ -58,3 +58,14 @@ func (e *encoder) nullableString(s *string) {
 		e.i16(-1)
 	}
 }
+
+func (e *encoder) endpointList(brokers []endpoint) {
+	e.array(len(brokers))
+	for _, b := range brokers {
+		e.i32(b.id)
+		e.string(b.host)
+		e.i32(b.port)
+		e.nullableString(b.rack)
+		e.tags()
+	}
+}

@@ -508,14 +508,7 @@ func (e *encoder) endpoints(brokers []endpoint) {
 		return
 	}
 	in := encoder{flex: true}
-	in.array(len(brokers))
-	for _, b := range brokers {
-		in.i32(b.id)
-		in.string(b.host)
-		in.i32(b.port)
-		in.nullableString(b.rack)
-		in.tags()
-	}
+	in.endpointList(brokers)
 	e.uvarint(1)
 	e.uvarint(0)
 	e.uvarint(len(in.b))

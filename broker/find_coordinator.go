@@ -4,8 +4,8 @@ package broker
 //
 // Which broker coordinates a group (type 0) or a transactional id (type 1); from version 4 of several keys at once. The first
 // call creates the internal topic. While the partition of the key has no leader that is alive the answer waits for half a second,
-// and is then COORDINATOR_NOT_AVAILABLE. There are no share groups (type 2, version 6) yet: INVALID_REQUEST, as from a Kafka that
-// has them disabled.
+// and is then COORDINATOR_NOT_AVAILABLE. There is no share coordinator (type 2, version 6), which only Kafka's brokers ask for:
+// INVALID_REQUEST. Share groups have coordinators of type 0.
 
 import (
 	"context"

@@ -77,12 +77,15 @@ func (m *metrics) register(r prometheus.Registerer, s *Server) error {
 	sessions := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: "balsa", Subsystem: "kafka", Name: "fetch_sessions", Help: "Incremental fetch sessions.",
 	}, func() float64 { return float64(s.sessions.len()) })
+	shareSessions := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Namespace: "balsa", Subsystem: "kafka", Name: "share_sessions", Help: "Share sessions: one for each member of a share group that reads from this broker.",
+	}, func() float64 { return float64(s.shareSessions.count()) })
 	meters := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: "balsa", Subsystem: "kafka", Name: "quota_meters", Help: "Clients that are measured against quotas.",
 	}, func() float64 { return float64(s.quotas.len()) })
 	for _, c := range []prometheus.Collector{
 		m.requests, m.errs, m.latency, m.bytesIn, m.bytesOut, m.refused, m.malformed, m.producedBytes, m.producedBatches,
-		m.fetchedBytes, m.followerReads, m.throttles, m.throttleSeconds, connections, limit, sessions, meters,
+		m.fetchedBytes, m.followerReads, m.throttles, m.throttleSeconds, connections, limit, sessions, shareSessions, meters,
 	} {
 		if err := r.Register(c); err != nil {
 			return err

@@ -24,6 +24,7 @@ import (
 	"github.com/balsa-broker/balsa/coordinator/txn"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/queue/share"
 )
 
 // Node is what a broker needs of the cluster; *cluster.Node is it, and a single-broker one in tests.
@@ -84,6 +85,8 @@ type Options struct {
 	After    func(time.Duration) <-chan time.Time // how throttled connections wait; nil: time.After
 	// Groups coordinates consumer groups; nil: no coordinator is available.
 	Groups *group.Coordinator
+	// Shares gives share groups their records; nil: ShareFetch and ShareAcknowledge are refused.
+	Shares *share.Service
 	// Transactions is asked about the first batches of transactions; nil: Txn is, or they are refused.
 	Transactions Transactions
 	// Operator serves operators who have no access to the HTTP port (operator.go); nil: it answers 404.
@@ -120,6 +123,8 @@ type Server struct {
 	sessions       *sessionCache
 	topics         atomic.Pointer[topicConfigs]
 	groups         *group.Coordinator
+	shares         *share.Service
+	shareSessions  shareSessions
 	txn            *txn.Coordinator
 	ids            *txn.IDs
 	quotas         *quotas
@@ -169,7 +174,7 @@ func New(o Options) (*Server, error) {
 	c := o.Config()
 	s := &Server{
 		node: o.Node, config: o.Config, log: loglevel.For(o.Logger, loglevel.Broker), levels: loglevel.Of(o.Logger), now: o.Now, began: o.Now(), listeners: o.Listeners,
-		groups: o.Groups, transactions: o.Transactions, operator: o.Operator, amqp: o.AMQP, guard: o.Guard, txn: o.Txn, ids: txn.NewIDs(o.Node.ProducerIDs),
+		groups: o.Groups, shares: o.Shares, transactions: o.Transactions, operator: o.Operator, amqp: o.AMQP, guard: o.Guard, txn: o.Txn, ids: txn.NewIDs(o.Node.ProducerIDs),
 		m:        newMetrics(),
 		sessions: newSessionCache(c.FetchSessionSlots()),
 		conns:    map[*conn]struct{}{}, perIP: map[string]int{},

@@ -116,6 +116,7 @@ func TestMetricsPage(t *testing.T) {
 		{"Traffic between brokers", "balsa_transport_"},
 		{"Clients", "balsa_kafka_"},
 		{"Consumer groups", "balsa_group_"},
+		{"Share groups", "balsa_share_"},
 		{"Transactions", "balsa_txn_"},
 		{"Queues", "balsa_queue_"},
 		{"AMQP clients", "balsa_amqp_"},

@@ -52,9 +52,8 @@ func orForever() (func(string) error, string) {
 
 // shareReset checks share.auto.offset.reset.
 func shareReset() (func(string) error, string) {
-	duration := regexp.MustCompile(`^by_duration:P[0-9A-Z.]+$`)
 	return func(v string) error {
-		if v != "latest" && v != "earliest" && !duration.MatchString(v) {
+		if _, ok := resetAge(v); !ok && v != "latest" && v != "earliest" {
 			return kafkaWords("String must be one of: latest, earliest, by_duration:PnDTnHnMn.nS")
 		}
 		return nil

@@ -63,7 +63,11 @@ func Markdown() []byte {
 		if s.inert {
 			continue
 		}
-		p("| `%s` | %s | %s | %s | %s | %s |", s.Name, lower(s.Type), s.shown(), s.valid, s.Doc, code(s.synonyms[0].name))
+		from := ""
+		if len(s.synonyms) > 0 {
+			from = code(s.synonyms[0].name)
+		}
+		p("| `%s` | %s | %s | %s | %s | %s |", s.Name, lower(s.Type), s.shown(), s.valid, s.Doc, from)
 	}
 	p("\nTaken without effect:")
 	for _, why := range reasons(groupSettings) {

@@ -14,6 +14,7 @@ import (
 type Group struct {
 	ConsumerSessionTimeout    time.Duration // of a member of a KIP-848 group
 	ConsumerHeartbeatInterval time.Duration
+	Share                     Share
 }
 
 // ValidateGroup checks a group's overrides, each, against the broker's bounds, and together. The error is an *Error.
@@ -37,17 +38,17 @@ func ValidateGroup(overrides map[string]string, b *Broker) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(groupBounds)) {
 		n, lo, hi := value(name), groupBounds[name][0], groupBounds[name][1]
-		switch {
+		switch _, set := overrides[name]; {
+		case !set:
 		case n < b.v.long(lo):
 			return &Error{Name: name, Scope: ScopeGroup, Msg: fmt.Sprintf("%s must be greater than or equal to %s", name, lo)}
 		case n > b.v.long(hi):
 			return &Error{Name: name, Scope: ScopeGroup, Msg: fmt.Sprintf("%s must be less than or equal to %s", name, hi)}
 		}
 	}
-	if value("consumer.session.timeout.ms") <= value("consumer.heartbeat.interval.ms") {
-		return &Error{
-			Name: "consumer.session.timeout.ms", Scope: ScopeGroup,
-			Msg: "consumer.session.timeout.ms must be greater than consumer.heartbeat.interval.ms",
+	for _, kind := range []string{"consumer", "share"} {
+		if session, beat := kind+".session.timeout.ms", kind+".heartbeat.interval.ms"; value(session) <= value(beat) {
+			return &Error{Name: session, Scope: ScopeGroup, Msg: session + " must be greater than " + beat}
 		}
 	}
 	return nil
@@ -57,6 +58,12 @@ func ValidateGroup(overrides map[string]string, b *Broker) error {
 var groupBounds = map[string][2]string{
 	"consumer.session.timeout.ms":    {"group.consumer.min.session.timeout.ms", "group.consumer.max.session.timeout.ms"},
 	"consumer.heartbeat.interval.ms": {"group.consumer.min.heartbeat.interval.ms", "group.consumer.max.heartbeat.interval.ms"},
+
+	"share.session.timeout.ms":         {"group.share.min.session.timeout.ms", "group.share.max.session.timeout.ms"},
+	"share.heartbeat.interval.ms":      {"group.share.min.heartbeat.interval.ms", "group.share.max.heartbeat.interval.ms"},
+	"share.record.lock.duration.ms":    {"group.share.min.record.lock.duration.ms", "group.share.max.record.lock.duration.ms"},
+	"share.delivery.count.limit":       {"group.share.min.delivery.count.limit", "group.share.max.delivery.count.limit"},
+	"share.partition.max.record.locks": {"group.share.min.partition.max.record.locks", "group.share.max.partition.max.record.locks"},
 }
 
 // ResolveGroup puts a group's overrides over the broker's defaults; what lies outside the broker's bounds (they were
@@ -72,6 +79,9 @@ func ResolveGroup(overrides map[string]string, b *Broker) (Group, error) {
 			} else {
 				v[s.Name] = s.canonical(o)
 			}
+			if bounds, ok := groupBounds[s.Name]; ok {
+				v[s.Name] = strconv.FormatInt(min(max(v.long(s.Name), b.v.long(bounds[0])), b.v.long(bounds[1])), 10)
+			}
 		}
 	}
 	for name := range overrides {
@@ -79,13 +89,10 @@ func ResolveGroup(overrides map[string]string, b *Broker) (Group, error) {
 			errs = append(errs, unknown(ScopeGroup, name))
 		}
 	}
-	bounded := func(name string) time.Duration {
-		bounds := groupBounds[name]
-		return millis(min(max(v.long(name), b.v.long(bounds[0])), b.v.long(bounds[1])))
-	}
 	return Group{
-		ConsumerSessionTimeout:    bounded("consumer.session.timeout.ms"),
-		ConsumerHeartbeatInterval: bounded("consumer.heartbeat.interval.ms"),
+		ConsumerSessionTimeout:    millis(v.long("consumer.session.timeout.ms")),
+		ConsumerHeartbeatInterval: millis(v.long("consumer.heartbeat.interval.ms")),
+		Share:                     shareOf(v),
 	}, errors.Join(errs...)
 }
 

@@ -21,7 +21,11 @@ func TestValidateGroup(t *testing.T) {
 		{map[string]string{"consumer.heartbeat.interval.ms": "0"}, "at least 1"},
 		{map[string]string{"consumer.heartbeat.interval.ms": "5s"}, "Not a number"},
 		{map[string]string{"consumer.heartbeat.ms": "1"}, "Unknown group config name: consumer.heartbeat.ms"},
-		{map[string]string{"share.session.timeout.ms": "45000"}, ""}, // taken without effect
+		{map[string]string{"share.session.timeout.ms": "45000"}, ""},
+		{map[string]string{"share.record.lock.duration.ms": "14999"}, "greater than or equal to group.share.min.record.lock.duration.ms"},
+		{map[string]string{"share.delivery.count.limit": "11"}, "less than or equal to group.share.max.delivery.count.limit"},
+		{map[string]string{"share.partition.max.record.locks": "4001"}, "less than or equal to group.share.max.partition.max.record.locks"},
+		{map[string]string{"share.auto.offset.reset": "by_duration:P1Y"}, "by_duration:PnDTnHnMn.nS"},
 		{map[string]string{"share.session.timeout.ms": "0"}, "at least 1"},
 	} {
 		err := ValidateGroup(c.set, Default())
@@ -47,18 +51,18 @@ func TestResolveGroup(t *testing.T) {
 	for _, c := range []struct {
 		b         *Broker
 		set       map[string]string
-		want      Group
+		want      [2]time.Duration // session and heartbeat
 		complaint string
 	}{
-		{Default(), nil, Group{45 * time.Second, 5 * time.Second}, ""},
-		{b, nil, Group{46 * time.Second, 7 * time.Second}, ""},
-		{b, map[string]string{"consumer.session.timeout.ms": " 50000 "}, Group{50 * time.Second, 7 * time.Second}, ""},
+		{Default(), nil, [2]time.Duration{45 * time.Second, 5 * time.Second}, ""},
+		{b, nil, [2]time.Duration{46 * time.Second, 7 * time.Second}, ""},
+		{b, map[string]string{"consumer.session.timeout.ms": " 50000 "}, [2]time.Duration{50 * time.Second, 7 * time.Second}, ""},
 		// The bounds were others when it was set.
-		{b, map[string]string{"consumer.session.timeout.ms": "70000", "consumer.heartbeat.interval.ms": "1"}, Group{60 * time.Second, 5 * time.Second}, ""},
-		{b, map[string]string{"consumer.session.timeout.ms": "soon", "later.ms": "1"}, Group{46 * time.Second, 7 * time.Second}, "later.ms"},
+		{b, map[string]string{"consumer.session.timeout.ms": "70000", "consumer.heartbeat.interval.ms": "1"}, [2]time.Duration{60 * time.Second, 5 * time.Second}, ""},
+		{b, map[string]string{"consumer.session.timeout.ms": "soon", "later.ms": "1"}, [2]time.Duration{46 * time.Second, 7 * time.Second}, "later.ms"},
 	} {
 		got, err := ResolveGroup(c.set, c.b)
-		if got != c.want || (err == nil) != (c.complaint == "") || err != nil && !strings.Contains(err.Error(), c.complaint) {
+		if [2]time.Duration{got.ConsumerSessionTimeout, got.ConsumerHeartbeatInterval} != c.want || (err == nil) != (c.complaint == "") || err != nil && !strings.Contains(err.Error(), c.complaint) {
 			t.Errorf("%v: %+v, %v", c.set, got, err)
 		}
 	}
@@ -70,7 +74,7 @@ func TestDescribeGroup(t *testing.T) {
 	if len(got) != len(Settings(ScopeGroup)) {
 		t.Fatal(got)
 	}
-	beat, session := got[1], got[2]
+	beat, session := got[3], got[4]
 	if session.Source != SourceGroup || session.Value != "50000" || session.ReadOnly || len(session.Synonyms) != 2 ||
 		session.Synonyms[1] != (Synonym{Name: "group.consumer.session.timeout.ms", Value: "45000", Source: SourceDefault}) {
 		t.Errorf("%+v", session)
@@ -94,5 +98,16 @@ func TestCoordinatorDefaults(t *testing.T) {
 	up, err := NewBroker(map[string]string{"group.consumer.migration.policy": "UPGRADE", "group.coordinator.rebalance.protocols": "classic"})
 	if err != nil || !up.ConsumerGroupUpgrade() || up.ConsumerGroupDowngrade() || up.ConsumerGroups() {
 		t.Error(err)
+	}
+}
+
+func TestResetAge(t *testing.T) {
+	for text, want := range map[string]time.Duration{
+		"PT0S": 0, "PT1.5S": 1500 * time.Millisecond, "P2D": 48 * time.Hour, "P1DT2H3M4S": 26*time.Hour + 184*time.Second, "pt5m": 5 * time.Minute,
+		"P": -1, "PT": -1, "P1M": -1, "-PT1S": -1, "PT1S2M": -1, "PT9999999999H": -1, "P99999DT2000000H": -1,
+	} {
+		if got, ok := resetAge("by_duration:" + text); ok != (want >= 0) || (ok && got != want) {
+			t.Errorf("%s: %v, %v; want %v", text, got, ok, want)
+		}
 	}
 }

@@ -30,6 +30,27 @@ var coordinatorSettings = []*Setting{
 	brokerRow("group.consumer.regex.refresh.interval.ms", Int, ReadOnly, "600000", "Time after which the topics of a group's regular expressions are looked up again.").
 		kept("Kept and described; they are looked up as soon as the topics change.").with(atLeast(10_000)),
 
+	// Share groups (KIP-932).
+	brokerRow("group.share.session.timeout.ms", Int, ReadOnly, "45000", "Default of the groups' share.session.timeout.ms.").with(atLeast(1)),
+	brokerRow("group.share.min.session.timeout.ms", Int, ReadOnly, "45000", "The least share.session.timeout.ms that a group may set.").with(atLeast(1)),
+	brokerRow("group.share.max.session.timeout.ms", Int, ReadOnly, "60000", "The largest share.session.timeout.ms that a group may set.").with(atLeast(1)),
+	brokerRow("group.share.heartbeat.interval.ms", Int, ReadOnly, "5000", "Default of the groups' share.heartbeat.interval.ms.").with(atLeast(1)),
+	brokerRow("group.share.min.heartbeat.interval.ms", Int, ReadOnly, "5000", "The least share.heartbeat.interval.ms that a group may set.").with(atLeast(1)),
+	brokerRow("group.share.max.heartbeat.interval.ms", Int, ReadOnly, "15000", "The largest share.heartbeat.interval.ms that a group may set.").with(atLeast(1)),
+	brokerRow("group.share.record.lock.duration.ms", Int, ReadOnly, "30000", "Default of the groups' share.record.lock.duration.ms.").with(between(1000, 3_600_000)),
+	brokerRow("group.share.min.record.lock.duration.ms", Int, ReadOnly, "15000", "The least share.record.lock.duration.ms that a group may set.").with(between(1000, 3_600_000)),
+	brokerRow("group.share.max.record.lock.duration.ms", Int, ReadOnly, "60000", "The largest share.record.lock.duration.ms that a group may set.").with(between(1000, 3_600_000)),
+	brokerRow("group.share.delivery.count.limit", Int, ReadOnly, "5", "Default of the groups' share.delivery.count.limit.").with(between(2, 25)),
+	brokerRow("group.share.min.delivery.count.limit", Int, ReadOnly, "2", "The least share.delivery.count.limit that a group may set.").with(between(2, 25)),
+	brokerRow("group.share.max.delivery.count.limit", Int, ReadOnly, "10", "The largest share.delivery.count.limit that a group may set.").with(between(2, 25)),
+	brokerRow("group.share.partition.max.record.locks", Int, ReadOnly, "2000", "Default of the groups' share.partition.max.record.locks.").with(between(100, 10_000)),
+	brokerRow("group.share.min.partition.max.record.locks", Int, ReadOnly, "100", "The least share.partition.max.record.locks that a group may set.").with(between(100, 10_000)),
+	brokerRow("group.share.max.partition.max.record.locks", Int, ReadOnly, "4000", "The largest share.partition.max.record.locks that a group may set.").with(between(100, 10_000)),
+	brokerRow("group.share.max.size", Int, ReadOnly, "200", "Members of a share group.").with(between(1, 1000)),
+	brokerRow("group.share.max.share.sessions", Int, ReadOnly, "2000", "Share sessions of a broker. A consumer has one with each broker that it reads from.").with(atLeast(1)),
+	brokerRow("errors.deadletterqueue.topic.name.prefix", String, ClusterWide, "dlq.", "The names of the share groups' dead-letter topics must begin with this.").any(),
+	brokerRow("errors.deadletterqueue.auto.create.topics.enable", Boolean, ClusterWide, "false", "Whether a share group's dead-letter topic is created with its first letter.").any(),
+
 	// Committed offsets.
 	brokerRow("offsets.topic.num.partitions", Int, ReadOnly, "50", "Partitions of `__consumer_offsets` when it is created; must not change afterwards.").with(between(1, 1000)),
 	brokerRow("offsets.topic.replication.factor", Short, ReadOnly, "-1", "Replicas of `__consumer_offsets`; -1: default.replication.factor.").

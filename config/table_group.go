@@ -1,9 +1,6 @@
 package config
 
-const (
-	noShareGroups   = "Balsa has no share groups (KIP-932)."
-	noStreamsGroups = "Balsa has no streams groups (KIP-1071)."
-)
+const noStreamsGroups = "Balsa has no streams groups (KIP-1071)."
 
 // groupSettings are the configurations of a group (resource type GROUP), by name. The broker's settings of the same names give
 // the defaults.
@@ -15,20 +12,22 @@ var groupSettings = []*Setting{
 	groupRow("consumer.session.timeout.ms", Int, "45000", "A member of a consumer group (KIP-848) that was silent for this long is out; the broker's minimum and maximum bound it.",
 		from("group.consumer.session.timeout.ms")).with(atLeast(1)),
 
-	groupRow("errors.deadletterqueue.copy.record.enable", Boolean, "false", "Whether a record that cannot be delivered is copied as a whole.").kept(noShareGroups).any(),
-	groupRow("errors.deadletterqueue.topic.name", String, "", "The topic for records that cannot be delivered.").kept(noShareGroups).any(),
-	groupRow("share.assignment.interval.ms", Int, "1000", "The pause between two assignments.", from("group.share.assignment.interval.ms")).kept(noShareGroups).with(atLeast(0)),
-	groupRow("share.auto.offset.reset", String, "latest", "Where a new share group begins.").kept(noShareGroups).with(shareReset()),
-	groupRow("share.delivery.count.limit", Int, "5", "How often a record is delivered at most.", from("group.share.delivery.count.limit")).kept(noShareGroups).with(atLeast(2)),
-	groupRow("share.heartbeat.interval.ms", Int, "5000", "Time between two heartbeats.", from("group.share.heartbeat.interval.ms")).kept(noShareGroups).with(atLeast(1)),
-	groupRow("share.isolation.level", String, "read_uncommitted", "Whether records of open and aborted transactions are delivered.").kept(noShareGroups).
+	groupRow(FilterSQL, String, "", "A share group gets only the records whose headers meet this SQL92 condition. Empty: all.").any(),
+	groupRow(FilterTags, String, "", "A share group gets only the records whose header TAGS has one of these values, which two vertical bars separate. Empty: all.").any(),
+	groupRow("errors.deadletterqueue.copy.record.enable", Boolean, "false", "Whether a dead letter of a share group has the key and the value of its record.").any(),
+	groupRow(DeadLetterTopic, String, "", "The topic for the records of a share group that were rejected or delivered too often. Empty: they are dropped.").any(),
+	groupRow("share.assignment.interval.ms", Int, "1000", "The pause between two assignments.", from("group.share.assignment.interval.ms")).
+		kept("Balsa assigns as soon as a member or a topic changes.").with(atLeast(0)),
+	groupRow("share.auto.offset.reset", String, "latest", "Where a share group begins to read a topic.").with(shareReset()),
+	groupRow("share.delivery.count.limit", Int, "5", "A record is given up when so many of its deliveries have failed.", from("group.share.delivery.count.limit")).with(atLeast(2)),
+	groupRow("share.heartbeat.interval.ms", Int, "5000", "Time between two heartbeats of a member of a share group.", from("group.share.heartbeat.interval.ms")).with(atLeast(1)),
+	groupRow("share.isolation.level", String, "read_uncommitted", "Whether a share group gets the records of open and aborted transactions.").
 		with(oneOf("read_committed", "read_uncommitted")),
-	groupRow("share.partition.max.record.locks", Int, "2000", "Records of a partition that are with consumers at a time.", from("group.share.partition.max.record.locks")).
-		kept(noShareGroups).with(atLeast(100)),
-	groupRow("share.record.lock.duration.ms", Int, "30000", "How long a consumer has a record for itself.", from("group.share.record.lock.duration.ms")).
-		kept(noShareGroups).with(atLeast(1000)),
-	groupRow("share.renew.acknowledge.enable", Boolean, "true", "Whether consumers may ask for more time for a record.").kept(noShareGroups).any(),
-	groupRow("share.session.timeout.ms", Int, "45000", "A member that was silent for this long is out.", from("group.share.session.timeout.ms")).kept(noShareGroups).with(atLeast(1)),
+	groupRow("share.partition.max.record.locks", Int, "2000", "Records of a partition that were delivered and are not settled, at most.", from("group.share.partition.max.record.locks")).
+		with(atLeast(100)),
+	groupRow("share.record.lock.duration.ms", Int, "30000", "How long a consumer has a record for itself.", from("group.share.record.lock.duration.ms")).with(atLeast(1000)),
+	groupRow("share.renew.acknowledge.enable", Boolean, "true", "Whether consumers may ask for more time for a record.").any(),
+	groupRow("share.session.timeout.ms", Int, "45000", "A member of a share group that was silent for this long is out.", from("group.share.session.timeout.ms")).with(atLeast(1)),
 
 	groupRow("streams.assignment.interval.ms", Int, "1000", "The pause between two assignments.", from("group.streams.assignment.interval.ms")).kept(noStreamsGroups).with(atLeast(0)),
 	unsetGroupRow("streams.assignor.name", "Who assigns the tasks."),

@@ -73,8 +73,7 @@ var topicSettings = []*Setting{
 		from("compression.zstd.level")).with(between(-131072, 22)),
 	topicRow("delete.retention.ms", Long, dayMs, "How long tombstones of a compacted topic are kept.",
 		from("log.cleaner.delete.retention.ms")).with(atLeast(0)),
-	topicRow("errors.deadletterqueue.group.enable", Boolean, "false", "Whether share groups may put records that they cannot deliver into this topic.").
-		kept("Kept and described; there are no share groups.").any(),
+	topicRow("errors.deadletterqueue.group.enable", Boolean, "false", "Whether share groups may put records that they cannot deliver into this topic.").any(),
 	topicRow("file.delete.delay.ms", Long, "60000", "How long the file of a deleted segment stays on disk, for reads that are under way.",
 		from("log.segment.delete.delay.ms")).with(atLeast(0)),
 	topicRow("flush.messages", Long, maxLong, "Records between two forced syncs.",

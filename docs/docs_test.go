@@ -32,6 +32,10 @@ func TestNumbersAreThoseOfTheCode(t *testing.T) {
 		{"limits.md", "commits offsets | 1,024 bytes |", "maxCommitterID = 1024"},
 		{"limits.md", "SyncGroup request | 4 MiB |", "handle: handleSyncGroup, maxBytes: 4 << 20"},
 		{"limits.md", "`__transaction_state` | 200,000 |", "maxIDs = 200_000"},
+		{"limits.md", "of a share group | 4,000 |", "maxShareTopics = 4000"},
+		{"limits.md", "share groups of a partition | 1,000 |", "maxGroups = 1000"},
+		{"limits.md", "of a share session | 50,000 |", "maxSharePartitions = 50_000"},
+		{"upgrade.md", "\n| 4 | share groups. ", "SharesFormat = 4"},
 		{"limits.md", "record of 900 KiB |", "maxTxnBytes = 900 << 10"},
 		{"limits.md", "| time of one request | 10 s", "lookupTime = 10 * time.Second"},
 		{"limits.md", "waits for leaders | 30 s |", "lookupPatience = 30 * time.Second"},
@@ -64,7 +68,7 @@ func TestNumbersAreThoseOfTheCode(t *testing.T) {
 		{"queues.md", "the messages go to others after 10 s", "silentMargin = 2 * time.Second"},
 		{"design/queues.md", "| 3 s, since it sent", "freshFor = 3 * time.Second"},
 		{"design/queues.md", "wait up to 20 ms for others", "gatherAcks = 20 * time.Millisecond"},
-		{"upgrade.md", "\n| 7 | queues with priorities", "BalsaLevel = 7"},
+		{"upgrade.md", "\n| 8 | share groups", "BalsaLevel = 8"},
 		{"upgrade.md", "\n| 2 | transactions, compaction, the journal |", "FormatVersion = 2"},
 		{"upgrade.md", "\n| 3 | queues. ", "QueuesFormat = 3"},
 		{"design/timing.md", "| silence | 1.5 s", "def(&t.Silence, 1500*time.Millisecond)"},
@@ -151,8 +155,9 @@ func sources(t *testing.T, suffix string) string {
 // The examples on the pages are pieces of the programs in examples/, which run in CI as far as their languages allow it.
 func TestExamplesAreThoseOfTheFiles(t *testing.T) {
 	for page, files := range map[string]map[string]string{
-		"clients.md": {"### Python": "python/example.py", "### Go": "go/main.go", "### Java": "java/Example.java", "### Node": "node/example.js"},
-		"queues.md":  {"### Python": "python/queues.py", "### Go": "go/queues/main.go", "### Java": "java/Queues.java", "### Node": "node/queues.js"},
+		"clients.md":      {"### Python": "python/example.py", "### Go": "go/main.go", "### Java": "java/Example.java", "### Node": "node/example.js"},
+		"share-groups.md": {"## A consumer": "go/share/main.go"},
+		"queues.md":       {"### Python": "python/queues.py", "### Go": "go/queues/main.go", "### Java": "java/Queues.java", "### Node": "node/queues.js"},
 	} {
 		text, err := Pages.ReadFile(page)
 		if err != nil {

@@ -30,6 +30,9 @@ func TestExamples(t *testing.T) {
 		{"python", func(t *testing.T) []string {
 			return []string{pythonWith(t, "confluent_kafka"), filepath.Join(examples, "python", "example.py")}
 		}, "", kafka},
+		{"share group in go", func(*testing.T) []string {
+			return []string{"go", "run", filepath.Join(examples, "go", "share")}
+		}, "", []string{"did wash in delivery 1\n", "did fold in delivery 1\n", "did dry in delivery 2\n"}},
 		{"queues in go", func(*testing.T) []string {
 			return []string{"go", "-C", filepath.Join(examples, "go", "queues"), "run", "."}
 		}, "amqp://", queues},

@@ -106,8 +106,12 @@ const (
 	UnsupportedEndpointType            int16 = 115
 	UnknownControllerID                int16 = 116
 	TransactionAbortable               int16 = 120
+	InvalidRecordState                 int16 = 121
+	ShareSessionNotFound               int16 = 122
+	InvalidShareSessionEpoch           int16 = 123
 	InvalidRegularExpression           int16 = 128
 	RebootstrapRequired                int16 = 129
+	ShareSessionLimitReached           int16 = 133
 )
 
 // ErrorName is the name that Kafka gives an error code; for logs and metric labels.
@@ -219,6 +223,10 @@ var errorNames = map[int16]string{
 	UnsupportedEndpointType:            "UNSUPPORTED_ENDPOINT_TYPE",
 	UnknownControllerID:                "UNKNOWN_CONTROLLER_ID",
 	TransactionAbortable:               "TRANSACTION_ABORTABLE",
+	InvalidRecordState:                 "INVALID_RECORD_STATE",
+	ShareSessionNotFound:               "SHARE_SESSION_NOT_FOUND",
+	InvalidShareSessionEpoch:           "INVALID_SHARE_SESSION_EPOCH",
+	ShareSessionLimitReached:           "SHARE_SESSION_LIMIT_REACHED",
 	InvalidRegularExpression:           "INVALID_REGULAR_EXPRESSION",
 	RebootstrapRequired:                "REBOOTSTRAP_REQUIRED",
 }

@@ -86,8 +86,20 @@ func flexibleLayout(key, version int16) (string, bool) {
 		return "[s(4)]", true
 	case ConsumerGroupHeartbeat:
 		return later(1, "ss4ss4(s)s[u(4)]", "ss4ss4(s)ss[u(4)]"), true
-	case ConsumerGroupDescribe:
+	case ConsumerGroupDescribe, ShareGroupDescribe:
 		return "(s)1", true
+	case ShareGroupHeartbeat:
+		return "ss4s(s)", true
+	case ShareFetch:
+		return later(2, "ss444444[u[4[88(1)]]][u(4)]", "ss44444411[u[4[88(1)]]][u(4)]"), true
+	case ShareAcknowledge:
+		return later(2, "ss4[u[4[88(1)]]]", "ss41[u[4[88(1)]]]"), true
+	case DescribeShareOffsets:
+		return "[s[s(4)]]", true
+	case AlterShareOffsets:
+		return "s[s[48]]", true
+	case DeleteShareOffsets:
+		return "s[s]", true
 	case DescribeConfigs:
 		return "[1s(s)]11", true
 	case AlterConfigs:

@@ -56,6 +56,13 @@ const (
 	ConsumerGroupDescribe   int16 = 69
 	ListConfigResources     int16 = 74
 	DescribeTopicPartitions int16 = 75
+	ShareGroupHeartbeat     int16 = 76
+	ShareGroupDescribe      int16 = 77
+	ShareFetch              int16 = 78
+	ShareAcknowledge        int16 = 79
+	DescribeShareOffsets    int16 = 90 // DescribeShareGroupOffsets
+	AlterShareOffsets       int16 = 91 // AlterShareGroupOffsets
+	DeleteShareOffsets      int16 = 92 // DeleteShareGroupOffsets
 )
 
 // Range of versions of an API.
@@ -122,6 +129,13 @@ var Versions = map[int16]Range{
 	ConsumerGroupDescribe:   same(0, 1),
 	ListConfigResources:     same(0, 1),
 	DescribeTopicPartitions: same(0, 0),
+	ShareGroupHeartbeat:     same(1, 1),
+	ShareGroupDescribe:      same(1, 1),
+	ShareFetch:              same(1, 2),
+	ShareAcknowledge:        same(1, 2),
+	DescribeShareOffsets:    same(0, 1),
+	AlterShareOffsets:       same(0, 0),
+	DeleteShareOffsets:      same(0, 0),
 }
 
 func same(lo, hi int16) Range { return Range{Min: lo, Max: hi, Advertised: lo} }

@@ -43,7 +43,7 @@ func (s *Service) DeclareExchange(ctx context.Context, x Exchange) error {
 		if kind, _ := x.Arguments[router.DelayedTypeArgument].(string); !slices.Contains(exchangeTypes, kind) {
 			return wire.Errorf(wire.PreconditionFailed, "exchange '%s' of type %s needs the argument %s: one of %s", x.Name, x.Type, router.DelayedTypeArgument, strings.Join(exchangeTypes, ", "))
 		}
-		if err := img.NeedsLevel(meta.PrioritiesLevel, "exchanges of type " + x.Type); err != nil {
+		if err := img.NeedsLevel(meta.PrioritiesLevel, "exchanges of type "+x.Type); err != nil {
 			return refusal(err)
 		}
 	case !slices.Contains(exchangeTypes, x.Type):

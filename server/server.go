@@ -31,6 +31,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/logtail"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/queue/share"
 )
 
 const (
@@ -64,6 +65,7 @@ type Server struct {
 	groups     *group.Coordinator
 	txn        *txn.Coordinator
 	queues     *queue.Service
+	shares     *share.Service
 	guard      *auth.Guard
 	management atomic.Pointer[http.Handler] // nil until the queues have started
 	http       *admin.Server
@@ -171,8 +173,9 @@ func tryListeners(kafka []Listener) (listeners []Listener, advertised []meta.Lis
 func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) error {
 	b := s.o.Config
 	s.txn = txn.New(txn.Options{Config: s.config, Logger: s.o.Logger, Registerer: s.registry})
-	s.groups = group.New(group.Options{Config: s.config, Logger: s.o.Logger, Registerer: s.registry, Transactions: s.txn})
 	s.queues = queue.New(queue.Options{Logger: s.o.Logger})
+	s.shares = share.New(share.Options{Logger: s.o.Logger, Store: s.queues.Store})
+	s.groups = group.New(group.Options{Config: s.config, Logger: s.o.Logger, Registerer: s.registry, Transactions: s.txn, Shares: s.shares})
 	tenants := []coordinator.Tenant{s.groups, s.txn.Tenant()}
 	internal := coordinator.Machines(tenants...)
 	node, err := cluster.Start(ctx, cluster.Options{
@@ -190,6 +193,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 			}
 			return internal(t, p)
 		},
+		Shares: s.shares.Machine,
 	})
 	if err != nil {
 		return explainStart(err, b)
@@ -201,6 +205,8 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 	}
 	s.txn.Start(node)
 	s.queues.Start(node)
+	s.shares.Start(node, s.groups)
+	s.registry.MustRegister(s.shares.Collector())
 	s.registry.MustRegister(s.queues.Collector())
 	s.serveManagement(node)
 	s.registry.MustRegister(admin.Collector(node, admin.MinISR(node.Config)))
@@ -266,7 +272,7 @@ func (s *Server) serveClients(addresses []Listener) (err error) {
 	}
 	sockets = s.addLocal(sockets)
 	s.kafka, err = broker.New(broker.Options{
-		Node: node, Listeners: sockets, Config: node.Config, Logger: s.o.Logger, Registry: s.registry, Groups: s.groups, Txn: s.txn,
+		Node: node, Listeners: sockets, Config: node.Config, Logger: s.o.Logger, Registry: s.registry, Groups: s.groups, Shares: s.shares, Txn: s.txn,
 		Operator: s.http.Handler(), AMQP: s.amqp.ServeConn, Guard: s.guard,
 	})
 	if err != nil {
@@ -371,6 +377,9 @@ func (s *Server) Stop() error {
 	}
 	if node != nil {
 		errs = append(errs, node.Close(ctx))
+	}
+	if s.shares != nil {
+		s.shares.Close()
 	}
 	if s.http != nil {
 		errs = append(errs, s.http.Shutdown(ctx))

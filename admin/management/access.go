@@ -1,7 +1,6 @@
 package management
 
 import (
-	"cmp"
 	"net/http"
 	"slices"
 	"strings"
@@ -183,15 +182,6 @@ func userOf(r *http.Request) string {
 		return ""
 	}
 	return strings.TrimPrefix(principal, "User:")
-}
-
-// publisherOf is the name that the client's messages may have as user_id. Where nobody logs in and no rights count, every name is right, as in AMQP.
-func (a *api) publisherOf(r *http.Request) string {
-	given, _, _ := r.BasicAuth()
-	if a.Guard.Checks(auth.IdentityOfRequest(r)) {
-		given = ""
-	}
-	return cmp.Or(userOf(r), given, "guest")
 }
 
 // whoami names the user. Without a login it is the one that RabbitMQ has from the start.

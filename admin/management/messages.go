@@ -84,9 +84,6 @@ func (a *api) publish(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if claimed, user := body.Properties.UserID, a.publisherOf(r); claimed != "" && claimed != user {
-		return nil, badRequest(fmt.Sprintf("user_id property set to '%s' but authenticated user was '%s'", claimed, user))
-	}
 	if body.Payload == nil {
 		return nil, badRequest("key_missing: payload")
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/coordinator"
 )
 
@@ -20,6 +21,7 @@ import (
 const (
 	typeClassic  = "classic"
 	typeConsumer = "consumer"
+	typeShare    = "share"
 )
 
 // listed is what ListGroups and the metrics show of a group.
@@ -71,6 +73,9 @@ func (s *shard) describe(g *group) (l listed, ok bool) {
 		ok = true
 		if r.Consumer != nil && k.idle() {
 			l.kind, l.protocolType, l.state, l.members = typeConsumer, consumerProtocol, r.Consumer.stateName(), r.Consumer.memberCount()
+		}
+		if r.Share != nil {
+			l.kind, l.protocolType, l.state, l.members = typeShare, typeShare, r.Share.stateName(), len(r.Share.Members)
 		}
 	})
 	return l, ok
@@ -172,13 +177,18 @@ func (c *Coordinator) DeleteGroups(ctx context.Context, req *kmsg.DeleteGroupsRe
 	resp := kmsg.NewPtrDeleteGroupsResponse()
 	for _, id := range req.Groups {
 		s, err := c.lead(id)
+		var shared []meta.PartitionKey
 		if err == nil {
 			err = s.decide(ctx, id, func(g *group) error {
 				if err := s.mayDelete(g); err != nil {
 					return err
 				}
+				shared = s.sharePartitions(id)
 				return s.deleteGroup(g)
 			})
+		}
+		if err == nil {
+			c.standings(ctx, id, shared) // their leaders drop the group's ledgers
 		}
 		r := kmsg.DeleteGroupsResponseGroup{Group: id, ErrorCode: code(err)}
 		if err != nil {
@@ -225,6 +235,11 @@ func (s *shard) deleteGroup(g *group) error {
 		}
 		if r.Consumer != nil {
 			records = append(records, r.Consumer.tombstones(g.id)...)
+		}
+		if r.Share != nil {
+			for _, record := range r.Share.records(g.id) {
+				records = append(records, Record{Key: record.Key})
+			}
 		}
 		if r.Classic != nil {
 			records = append(records, classicTombstone(g.id))
@@ -279,7 +294,7 @@ func (c *Coordinator) OffsetDelete(ctx context.Context, req *kmsg.OffsetDeleteRe
 func (s *shard) deleteOffsets(g *group, req *kmsg.OffsetDeleteRequest, exists func(Partition) bool) ([]kmsg.OffsetDeleteResponseTopic, error) {
 	l, ok := s.describe(g)
 	switch {
-	case !ok:
+	case !ok || l.kind == typeShare:
 		return nil, kerr.GroupIDNotFound
 	case l.kind == typeClassic && l.state != phaseEmpty.String() && l.protocolType != consumerProtocol:
 		return nil, kerr.NonEmptyGroup // whatever they do with it

@@ -26,6 +26,8 @@ func (c *Coordinator) Committed(wanted func(group string) bool) []Committed {
 				switch {
 				case g.Consumer != nil:
 					one.Members = g.Consumer.memberCount()
+				case g.Share != nil:
+					one.Members = len(g.Share.Members)
 				case g.Classic != nil:
 					one.Members = len(g.Classic.Members)
 				}

@@ -36,7 +36,8 @@ type world struct {
 	now       time.Time
 	assignors []string // the first is the default
 	maxSize   int
-	groups    int // in this partition of __consumer_offsets
+	groups    int  // in this partition of __consumer_offsets
+	share     bool // the name is that of a share group
 	group     config.Group
 	// refresh says that the topics are to be looked at though nobody's subscription changed.
 	refresh bool

@@ -104,6 +104,8 @@ func (d *draft) admit(h *heartbeat) error {
 	}
 	join := r.MemberEpoch == joinEpoch
 	switch {
+	case d.share:
+		return refuse(kerr.GroupIDNotFound, "Group %s is not a consumer group.", d.id)
 	case r.MemberEpoch < 0:
 		return d.leave(h)
 	case d.c.gone() && !join:

@@ -49,7 +49,7 @@ func consumerKey(kind int16, group, of string) []byte {
 
 func hasMember(kind int16) bool {
 	switch kind {
-	case kindConsumerMember, kindConsumerTargetOf, kindConsumerCurrent, kindConsumerRegex:
+	case kindConsumerMember, kindConsumerTargetOf, kindConsumerCurrent, kindConsumerRegex, kindShareMember, kindShareTopic:
 		return true
 	}
 	return false

@@ -38,6 +38,8 @@ type Options struct {
 	Logger *slog.Logger
 	// Transactions is asked about offsets that are committed in one; nil: they are refused.
 	Transactions Transactions
+	// Shares is asked how share groups stand in their partitions; nil: they have begun none.
+	Shares Shares
 	// Registerer takes the metrics; nil: none are kept.
 	Registerer prometheus.Registerer
 }
@@ -57,6 +59,7 @@ type Coordinator struct {
 	imagePoll time.Duration // between two looks for topics that were deleted
 
 	transactions Transactions
+	shares       Shares
 
 	commits, rebalances, expired atomic.Int64 // offsets committed, generations assigned, offsets that retention took
 }
@@ -75,7 +78,7 @@ func New(o Options) *Coordinator {
 	}
 	o.Logger = loglevel.For(o.Logger, loglevel.Group)
 	c := &Coordinator{
-		config: o.Config, clock: o.Now, log: o.Logger, transactions: o.Transactions, imagePoll: time.Second,
+		config: o.Config, clock: o.Now, log: o.Logger, transactions: o.Transactions, shares: o.Shares, imagePoll: time.Second,
 	}
 	c.runtime = coordinator.New(coordinator.Options[*State]{
 		Topic: Topic, NewState: NewState, Now: o.Now, Logger: o.Logger, Spec: c.spec,
@@ -205,6 +208,7 @@ func (s *shard) begin() {
 		})
 	}
 	s.beginConsumers()
+	s.beginShares()
 	go s.janitor()
 }
 
@@ -218,6 +222,7 @@ func (s *shard) end() {
 			g.dead = true
 			g.classic.stop()
 			g.consumer.stopAll()
+			g.share.stopAll()
 			g.turn.Release(whole)
 		}
 	}
@@ -236,6 +241,7 @@ type group struct {
 
 	classic  *classic
 	consumer consumerSide
+	share    shareSide
 }
 
 // whole of the shares of a group.

@@ -90,6 +90,9 @@ func (s *shard) join(g *group, client Client, req *kmsg.JoinGroupRequest, wait c
 		}
 	})
 	switch {
+	case s.isShare(g):
+		refuse(req.MemberID, kerr.InconsistentGroupProtocol)
+		return
 	case s.hasConsumers(g):
 		s.joinConsumers(g, client, req, wait)
 		return

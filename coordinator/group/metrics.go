@@ -32,6 +32,7 @@ func noGroups() map[groupState]int {
 	for _, s := range []string{"Empty", "Assigning", "Reconciling", "Stable"} {
 		m[groupState{typeConsumer, s}] = 0
 	}
+	m[groupState{typeShare, phaseEmpty.String()}], m[groupState{typeShare, phaseStable.String()}] = 0, 0
 	return m
 }
 
@@ -44,7 +45,7 @@ func (m collector) Describe(out chan<- *prometheus.Desc) {
 func (m collector) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
-	groups, members := noGroups(), map[string]int{typeClassic: 0, typeConsumer: 0}
+	groups, members := noGroups(), map[string]int{typeClassic: 0, typeConsumer: 0, typeShare: 0}
 	shards, _ := m.c.leads()
 	for _, s := range shards {
 		for _, g := range s.list(ctx) {

@@ -156,6 +156,9 @@ func (s *shard) checkCommit(g *group, by Committer, txn bool) error {
 			return
 		}
 		exists = true
+		if r.Share != nil {
+			refused = kerr.GroupIDNotFound
+		}
 		if r.Consumer != nil && k.idle() {
 			consumers = new(true)
 			if !txn || !by.nobody() {
@@ -168,6 +171,8 @@ func (s *shard) checkCommit(g *group, by Committer, txn bool) error {
 		if refused != nil && code(refused) == kerr.StaleMemberEpoch.Code && !txn && by.Version < 9 {
 			return kerr.UnsupportedVersion // a client that does not know the error
 		}
+		return refused
+	case refused != nil:
 		return refused
 	case !exists && by.Generation >= 0:
 		// A group without members cannot have had this one, unless it was lost: that one is to join again.

@@ -16,6 +16,7 @@ import (
 //	0, 1  OffsetCommitKey        group, topic, partition  ->  OffsetCommitValue v0-4
 //	2     GroupMetadataKey       group                    ->  GroupMetadataValue v0-4
 //	3-8, 16  of KIP-848, see consumer_records.go
+//	10, 11, 1000  of share groups, see share_state.go
 //
 // A record without a value takes what its key names away.
 

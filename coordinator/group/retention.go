@@ -79,15 +79,23 @@ func (s *shard) unknownTopics(before map[meta.TopicID]struct{}) map[meta.TopicID
 	}
 	img := s.c.image()
 	now, twice := map[meta.TopicID]struct{}{}, map[meta.TopicID]struct{}{}
+	note := func(id meta.TopicID) {
+		if id == (meta.TopicID{}) || img.TopicsByID[id] != nil {
+			return
+		}
+		now[id] = struct{}{}
+		if _, ok := before[id]; ok {
+			twice[id] = struct{}{}
+		}
+	}
 	s.lead.View(func(st *State) {
 		st.Groups(func(g *Group) {
 			for _, o := range g.Offsets {
-				if o.TopicID == [16]byte{} || img.TopicsByID[o.TopicID] != nil {
-					continue
-				}
-				now[o.TopicID] = struct{}{}
-				if _, ok := before[o.TopicID]; ok {
-					twice[o.TopicID] = struct{}{}
+				note(o.TopicID)
+			}
+			if g.Share != nil {
+				for id := range g.Share.Topics {
+					note(id)
 				}
 			}
 		})
@@ -102,6 +110,7 @@ func (s *shard) unknownTopics(before map[meta.TopicID]struct{}) map[meta.TopicID
 // tombstone takes that one too, which may be of another topic with the same name. What is left after the marker is found by the
 // look for offsets of topics that are not there.
 func (s *shard) forgetTopics(gone map[meta.TopicID]struct{}) {
+	s.forgetShareTopics(gone)
 	of := func(g *Group) (ps []Partition) {
 		for p, o := range g.Offsets {
 			if _, ok := gone[o.TopicID]; ok && !g.unstable(p) {
@@ -161,6 +170,9 @@ func (s *shard) expireGroup(g *group, now time.Time) {
 			}
 		}
 		left = len(r.Offsets) + len(r.Pending) - len(old)
+		if r.Share != nil { // its offsets do not expire
+			left += len(r.Share.Topics)
+		}
 		return old
 	})
 	if err := s.appendAll(records); err != nil {

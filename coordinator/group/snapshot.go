@@ -10,7 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// A snapshot is the records that lead to the state, sorted: group by group its metadata, its KIP-848 records, its
+// A snapshot is the records that lead to the state, sorted: group by group its metadata, its KIP-848 or share records, its
 // offsets, then its offsets in open transactions. One state has one snapshot.
 //
 //	version byte, then per record
@@ -41,6 +41,11 @@ func (s *State) Snapshot() []byte {
 		}
 		if g.Consumer != nil {
 			for _, r := range g.Consumer.appendRecords(id, nil) {
+				add(r, none)
+			}
+		}
+		if g.Share != nil {
+			for _, r := range g.Share.records(id) {
 				add(r, none)
 			}
 		}

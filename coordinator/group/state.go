@@ -1,5 +1,5 @@
-// Package group is the group coordinator: consumer groups of both protocols and their committed offsets, as a state
-// machine that rides on the partitions of __consumer_offsets.
+// Package group is the group coordinator: consumer groups of both protocols and their committed offsets, and the members of
+// share groups, as a state machine that rides on the partitions of __consumer_offsets.
 package group
 
 import (
@@ -56,10 +56,11 @@ type Group struct {
 	Pending  map[int64]map[Partition]Offset
 	Classic  *Classic       // nil: never joined by the classic protocol, or of the other one
 	Consumer *ConsumerGroup // the KIP-848 part; nil: none
+	Share    *ShareGroup    // a share group has no other part
 }
 
 func (g *Group) gone() bool {
-	return len(g.Offsets) == 0 && len(g.Pending) == 0 && g.Classic == nil && g.Consumer == nil
+	return len(g.Offsets) == 0 && len(g.Pending) == 0 && g.Classic == nil && g.Consumer == nil && g.Share == nil
 }
 
 // State is the replicated state of one partition of __consumer_offsets: a pure function of the partition's committed
@@ -107,6 +108,8 @@ func (s *State) replay(r Record, at Position) error {
 		return s.replayOffset(key, r.Value, at)
 	case kindGroup:
 		return s.replayClassic(key, r.Value)
+	case kindShare, kindShareMember, kindShareTopic:
+		return s.replayShare(key, r.Value)
 	default:
 		return s.replayConsumer(key, r)
 	}

@@ -65,9 +65,10 @@ var suites = map[string]suite{
 		must: []string{
 			"JoinGroup", "SyncGroup", "Heartbeat", "LeaveGroup", "OffsetCommit", "OffsetFetch", "FindCoordinator",
 			"ConsumerGroupHeartbeat", "InitProducerID", "TxnOffsetCommit", "EndTxn", "DeleteGroups",
+			"ShareGroupHeartbeat", "ShareFetch", "ShareAcknowledge", "DescribeShareGroupOffsets", "AlterShareGroupOffsets", "DeleteShareGroupOffsets",
 			"CreateTopics", "DeleteTopics", "Produce", "Fetch", "SASLAuthenticate", // with those above, a reason for each of kgoRights
 		},
-		refuse: []string{"skipping validation"},
+		refuse: []string{"skipping validation", "does not support share groups"},
 		hasty:  []string{"TestIssue769", "TestIssue648", "TestDirectPartitionPurge", "TestConsumeMaxDecompressBatchBytes"},
 	},
 	"watermill": {

@@ -15,10 +15,10 @@ var kgoListeners = []string{"SSL", "SASL_PLAINTEXT", "SASL_SSL", "PLAINTEXT"}
 const kgoPassword = "the password of kgo"
 
 // kgoRights are the arguments of `balsa acl allow` for all that the suite does: a program that makes and deletes topics and groups of any name, writes, reads,
-// and uses transactions. Describe comes with each of them. Nothing on the cluster is among them, and no setting.
+// and uses transactions. Describe comes with each of them. Nothing on the cluster is among them, and only the settings of groups.
 var kgoRights = [][]string{
 	{"kgo", "create,delete,write,read", "--topic", "*"},
-	{"kgo", "read,delete", "--group", "*"},
+	{"kgo", "read,delete,alter-configs", "--group", "*"},
 	{"kgo", "write", "--transactional-id", "*"},
 	// Of the suite itself: the tests that run apart, and the metrics.
 	{"ANONYMOUS", "create,delete,write", "--topic", "*"},

@@ -1,0 +1,235 @@
+package share
+
+import (
+	"errors"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/segment"
+)
+
+// maxScan bounds the bytes of batches that one Acquire reads or passes over. Others wait for the book meanwhile.
+const maxScan = 4 << 20
+
+// Limits bound what a session acquires from a partition.
+type Limits struct {
+	Records int64
+	Strict  bool // Records counts also in the middle of a batch; otherwise that batch is acquired to its end
+	Bytes   int
+	MinOne  bool // the first batch may be larger than Bytes
+}
+
+// Acquired is a run of records that a session holds now. Both ends belong to it.
+type Acquired struct {
+	First, Last int64
+	Deliveries  int16 // this one included
+}
+
+// Delivery is the result of Acquire. Nothing of it may reach the consumer before Wait has returned nil (rule S2).
+type Delivery struct {
+	Acquired []Acquired
+	Records  int64
+	Batches  []segment.Range // those with the acquired records; pinned until Release
+	Bytes    int
+	Wait     Wait
+
+	// Without records: one of these is closed when another try may find some.
+	Changed [2]<-chan struct{}
+
+	reader reader
+}
+
+// Release lets the batches go. It is safe on a zero Delivery, and more than once.
+func (d *Delivery) Release() {
+	d.reader.release()
+	d.Batches = nil
+}
+
+var alreadyClosed = func() chan struct{} {
+	c := make(chan struct{})
+	close(c)
+	return c
+}()
+
+// Acquire locks the ready records with the lowest offsets for the session. The error is ErrNotOpen if Open has to come first.
+func (c *Session) Acquire(key meta.PartitionKey, limits Limits) (Delivery, error) {
+	b := c.book(key)
+	if b == nil {
+		return Delivery{}, ErrNotOpen
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.ledger == nil || c.isClosed() {
+		c.lost(b)
+		return Delivery{}, ErrNotOpen
+	}
+	b.trim()
+	set := c.s.settings(c.group)
+	if set.err != nil {
+		return Delivery{}, set.err
+	}
+	a := acquisition{b: b, holder: c, limits: limits, set: set, until: time.Now().Add(set.LockDuration)}
+	a.Changed = [2]<-chan struct{}{b.l.log.Changed(), b.changes()} // before the end is read: no record is missed
+	a.reader = reader{log: b.l.log, end: b.end(set), committed: set.ReadCommitted}
+	err := a.run()
+	a.Wait = b.flush().wait
+	if errors.Is(err, partition.ErrOffsetOutOfRange) { // the log start has moved meanwhile
+		err, a.Changed[0] = nil, alreadyClosed
+	}
+	if a.Records == 0 {
+		a.Release()
+		return a.Delivery, err
+	}
+	c.s.count(acquiredRecords, a.Records)
+	b.watch(a.until)
+	return a.Delivery, nil // the next call meets the error again
+}
+
+// acquisition is one call of Acquire. The book's lock is held.
+type acquisition struct {
+	Delivery
+	b      *book
+	holder *Session
+	limits Limits
+	set    *settings
+	until  time.Time
+
+	sent int64 // the offset behind the last batch in Batches
+	full bool  // no more is wanted
+}
+
+// run goes through the records that are ready again, and then through those that were never delivered.
+func (a *acquisition) run() error {
+	ledger := a.b.ledger
+	for at := int64(0); !a.full; {
+		want, ok := a.candidate(at)
+		if !ok || (a.Records >= a.limits.Records && want.first >= a.sent) {
+			return nil
+		}
+		if a.reader.scanned >= maxScan {
+			a.Changed[0] = alreadyClosed
+			return nil
+		}
+		b, err := a.reader.seek(want.first)
+		if err != nil {
+			return err
+		}
+		switch {
+		case b == nil || b.first > want.first: // compaction has taken these
+			if b != nil {
+				want = want.cut(0, b.first-1)
+			}
+			a.b.settle(want.first, want.last)
+		case b.aborted || b.empty:
+			want = want.cut(0, b.last)
+			a.b.settle(want.first, want.last)
+		case a.set.filtered() && want.first >= ledger.next:
+			want = want.cut(0, b.last)
+			err = a.takeMatches(want, b)
+		default:
+			want = want.cut(0, b.last)
+			a.take(want, b)
+		}
+		if err != nil {
+			return err
+		}
+		at = want.last + 1
+	}
+	return nil
+}
+
+// candidate returns the first records from an offset on that may be acquired.
+func (a *acquisition) candidate(at int64) (span, bool) {
+	ledger := a.b.ledger
+	for i := ledger.from(at); i < len(ledger.spans); i++ {
+		if s := &ledger.spans[i]; s.ready() {
+			want := s.cut(at, a.reader.end-1)
+			return want, want.first <= want.last
+		}
+	}
+	fresh := span{first: ledger.next, last: a.reader.end - 1, state: state{fate: open}}
+	return fresh, fresh.first <= fresh.last && ledger.unsettled < a.set.MaxLocks
+}
+
+// takeMatches takes the records that the group's filter matches, and settles the others.
+func (a *acquisition) takeMatches(want span, b *batch) error {
+	matches, more, err := a.reader.matches(b, want, a.set)
+	if err != nil {
+		return err
+	}
+	passed := func(last int64) {
+		if first := a.b.ledger.next; first <= last {
+			a.b.l.s.count(filteredRecords, last-first+1)
+			a.b.settle(first, last)
+		}
+	}
+	for _, m := range matches {
+		passed(m.first - 1)
+		if a.take(m, b); a.b.ledger.next <= m.last {
+			return nil
+		}
+	}
+	if !more {
+		passed(want.last)
+	}
+	return nil
+}
+
+// take acquires as many of the wanted records of a batch as the limits allow. If that is not all, the acquisition is full.
+func (a *acquisition) take(want span, b *batch) {
+	n := want.size()
+	if want.first >= a.b.ledger.next {
+		n = min(n, a.set.MaxLocks-a.b.ledger.unsettled)
+	}
+	if a.limits.Strict {
+		n = min(n, a.limits.Records-a.Records)
+	}
+	part, suspect := a.portion(want, b)
+	n = min(n, part)
+	newBatch := b.last >= a.sent
+	tooLarge := newBatch && a.Bytes+b.size > a.limits.Bytes && (a.Bytes > 0 || !a.limits.MinOne)
+	if n <= 0 || tooLarge || (suspect && a.Records > 0) || (newBatch && a.Records >= a.limits.Records) {
+		a.full = true
+		return
+	}
+	a.full = suspect || n < want.size()
+	if newBatch {
+		a.send(b)
+	}
+	want.last = want.first + n - 1
+	want.deliveries = min(want.deliveries+1, maxDeliveries)
+	want.holder, want.until = a.holder, a.until
+	a.b.write(want)
+	a.Records += n
+	if k := len(a.Acquired) - 1; k >= 0 && a.Acquired[k].Last+1 == want.first && a.Acquired[k].Deliveries == int16(want.deliveries) {
+		a.Acquired[k].Last = want.last
+	} else {
+		a.Acquired = append(a.Acquired, Acquired{want.first, want.last, int16(want.deliveries)})
+	}
+}
+
+// portion says how many records of a batch may go together. Records that have failed often are suspect: they go without others, in ever
+// smaller parts, and for their last delivery one at a time. So a record that kills its consumer does not take its neighbours along.
+func (a *acquisition) portion(want span, b *batch) (n int64, suspect bool) {
+	failures, limit := int(want.failures), a.set.DeliveryLimit
+	from := max(2, (limit+1)/2)
+	switch {
+	case failures < from:
+		return want.size(), false
+	case failures >= limit-1:
+		return 1, true
+	}
+	return max((b.last-b.first+1)>>(failures-from+1), 1), true
+}
+
+// send adds a batch to the delivery.
+func (a *acquisition) send(b *batch) {
+	a.sent = b.last + 1
+	a.Bytes += b.size
+	if k := len(a.Batches) - 1; k >= 0 && a.Batches[k].File == b.file && a.Batches[k].Pos+int64(a.Batches[k].Len) == b.pos {
+		a.Batches[k].Len += b.size
+		return
+	}
+	a.Batches = append(a.Batches, segment.Range{File: b.file, Pos: b.pos, Len: b.size})
+}

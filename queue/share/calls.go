@@ -1,0 +1,172 @@
+package share
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/fields"
+)
+
+// Two calls between brokers. Both have the same question. Numbers are varints; those marked with ± are signed.
+//
+//	question:    length and name of the group, then for each partition: topic (16 bytes), number (4 bytes)
+//	KindGrant:   leader to coordinator, for one partition -> ID (8 bytes), start ±
+//	KindShares:  coordinator to leader -> for each partition: start ±, lag ±, leader epoch ± (-1: the leader cannot tell)
+
+const (
+	// maxAsked bounds the partitions of one question, and atOnce those that a leader looks at side by side.
+	maxAsked = 1000
+	atOnce   = 32
+	// callTimeout bounds one call of a coordinator.
+	callTimeout = 2 * askTimeout
+)
+
+// ErrNoLeader is the error of a Standing that no leader has told in time.
+var ErrNoLeader = errors.New("the leader of the partition does not answer")
+
+func appendQuestion(group string, keys ...meta.PartitionKey) []byte {
+	b := appendString(nil, group)
+	for _, k := range keys {
+		b = binary.BigEndian.AppendUint32(append(b, k.Topic[:]...), uint32(k.Partition))
+	}
+	return b
+}
+
+func readQuestion(b []byte) (group string, keys []meta.PartitionKey, err error) {
+	r := &fields.Reader{Rest: b}
+	group = readString(r)
+	for len(r.Rest) > 0 && len(keys) < maxAsked {
+		var k meta.PartitionKey
+		copy(k.Topic[:], r.Bytes(len(k.Topic)))
+		k.Partition = int32(r.Uint32())
+		keys = append(keys, k)
+	}
+	if r.Bad || len(r.Rest) > 0 || len(keys) == 0 {
+		return "", nil, wire.ErrMalformed
+	}
+	return group, keys, nil
+}
+
+func (s *Service) askGrant(ctx context.Context, group string, key meta.PartitionKey) (Grant, error) {
+	node, err := s.coordinator.Find(ctx, group)
+	if err != nil {
+		return Grant{}, err
+	}
+	answer, err := s.node.Call(ctx, node, wire.KindGrant, appendQuestion(group, key))
+	if err != nil {
+		return Grant{}, err
+	}
+	r := fields.Reader{Rest: answer}
+	grant := Grant{ID: r.Uint64(), Start: r.Varint()}
+	if r.Bad {
+		return Grant{}, wire.ErrMalformed
+	}
+	return grant, nil
+}
+
+func (s *Service) serveGrant(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
+	group, keys, err := readQuestion(payload)
+	if err != nil {
+		return nil, err
+	}
+	grant, err := s.coordinator.ShareGrant(ctx, group, keys[0])
+	if err != nil {
+		return nil, err
+	}
+	return binary.AppendVarint(binary.BigEndian.AppendUint64(nil, grant.ID), grant.Start), nil
+}
+
+// Standings has the leaders of partitions follow the group's coordinator, and returns how the group stands there. It tries again until all
+// have answered, or ctx ends.
+func (s *Service) Standings(ctx context.Context, group string, keys []meta.PartitionKey) map[meta.PartitionKey]Standing {
+	all := make(map[meta.PartitionKey]Standing, len(keys))
+	for _, k := range keys {
+		all[k] = failedStanding(ErrNoLeader)
+	}
+	for wait := 10 * time.Millisecond; ; wait = min(2*wait, retryPause) {
+		byLeader, missing := map[int32][]meta.PartitionKey{}, false
+		for k, st := range all {
+			if st.Err == nil || s.node.Image().TopicsByID[k.Topic] == nil {
+				continue
+			}
+			missing = true
+			if l, ok := s.node.Leader(k.Topic, k.Partition); ok {
+				byLeader[l.Node] = append(byLeader[l.Node], k)
+			}
+		}
+		var mu sync.Mutex
+		var wg sync.WaitGroup
+		answered := 0
+		for node, keys := range byLeader {
+			wg.Go(func() {
+				for some := range slices.Chunk(keys, maxAsked) {
+					told := s.askStandings(ctx, node, group, some)
+					mu.Lock()
+					for k, st := range told {
+						all[k] = st
+						answered++
+					}
+					mu.Unlock()
+				}
+			})
+		}
+		wg.Wait()
+		if !missing || (answered == 0 && !pause(ctx, wait)) {
+			return all
+		}
+	}
+}
+
+// askStandings returns what one broker can tell.
+func (s *Service) askStandings(ctx context.Context, node int32, group string, keys []meta.PartitionKey) map[meta.PartitionKey]Standing {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	answer, err := s.node.Call(ctx, node, wire.KindShares, appendQuestion(group, keys...))
+	if err != nil {
+		return nil
+	}
+	told := map[meta.PartitionKey]Standing{}
+	r := fields.Reader{Rest: answer}
+	for _, k := range keys {
+		if st := (Standing{Start: r.Varint(), Lag: r.Varint(), Epoch: int32(r.Varint())}); !r.Bad && st.Epoch >= 0 {
+			told[k] = st
+		}
+	}
+	return told
+}
+
+func (s *Service) serveStandings(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
+	group, keys, err := readQuestion(payload)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout) // one partition that hangs does not cost the answer of the others
+	defer cancel()
+	standings := make([]Standing, len(keys))
+	var g errgroup.Group
+	g.SetLimit(atOnce)
+	for i, k := range keys {
+		g.Go(func() error {
+			if l, err := s.lead(k); err != nil {
+				standings[i] = failedStanding(err)
+			} else {
+				standings[i] = l.standing(ctx, group)
+			}
+			return nil
+		})
+	}
+	var answer []byte
+	err = g.Wait()
+	for _, st := range standings {
+		answer = binary.AppendVarint(binary.AppendVarint(binary.AppendVarint(answer, st.Start), st.Lag), int64(st.Epoch))
+	}
+	return answer, err
+}

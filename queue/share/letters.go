@@ -1,0 +1,217 @@
+package share
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/protocol/record"
+)
+
+// A record that is given up stays in the ledger until its dead letter is committed (rule S6). If the leader fails in between, the next one
+// writes the letter again.
+
+const (
+	// letterTimeout bounds one attempt to store a batch of letters.
+	letterTimeout = 15 * time.Second
+	// maxLetterPause bounds the time between two attempts.
+	maxLetterPause = 10 * time.Second
+	// maxLetterBatch bounds a batch of letters, unless a single one is larger.
+	maxLetterBatch = 512 << 10
+	// recordOverhead is room for the lengths in a record and for its batch.
+	recordOverhead = 128
+)
+
+// bury starts writeLetters if records wait for it. b.mu is held.
+func (b *book) bury() {
+	if !b.burying && b.ledger != nil && slices.ContainsFunc(b.ledger.spans, span.dead) {
+		b.burying = b.l.s.spawn(b.writeLetters)
+	}
+}
+
+// writeLetters runs until no record waits for its dead letter, or the lead ends.
+func (b *book) writeLetters() {
+	for wait := retryPause; ; {
+		b.mu.Lock()
+		ledger := b.ledger
+		var dead []span
+		if ledger != nil {
+			dead = slices.DeleteFunc(slices.Clone(ledger.spans), func(s span) bool { return !s.dead() })
+		}
+		b.burying = len(dead) > 0
+		b.mu.Unlock()
+		if len(dead) == 0 || b.l.latest().wait(b.l.ctx) != nil { // no letter for a death that may not count
+			return
+		}
+		upTo, err := b.sendLetters(dead)
+		if err != nil {
+			if b.l.leads() {
+				b.l.s.count(failedLetters, 1)
+				b.l.s.log.Warn("Dead letters of a share group are not written: its records wait", "group", b.group, "topic", b.l.m.topic,
+					"partition", b.l.m.key.Partition, "err", err)
+			}
+			if !pause(b.l.ctx, wait) {
+				return
+			}
+			wait = min(2*wait, maxLetterPause)
+			continue
+		}
+		wait = retryPause
+		b.mu.Lock()
+		for _, s := range dead {
+			if b.ledger == ledger && s.first <= upTo {
+				b.settle(s.first, min(s.last, upTo))
+			}
+		}
+		b.publish()
+		b.mu.Unlock()
+	}
+}
+
+// sendLetters stores one batch with the letters of the first dead records, and returns the offset of the last one.
+func (b *book) sendLetters(dead []span) (upTo int64, err error) {
+	s := b.l.s
+	set := s.settings(b.group)
+	if set.DeadLetterTopic == "" { // not any more
+		return maxOffset, nil
+	}
+	ctx, cancel := context.WithTimeout(b.l.ctx, letterTimeout)
+	defer cancel()
+	t, err := s.findLetterTopic(ctx, set.DeadLetterTopic)
+	if err != nil {
+		return 0, err
+	}
+	target, _ := config.ResolveTopic(t.Configs, s.node.Config())
+	w := letterWriter{b: b, copies: set.CopyDeadRecords, largest: target.MaxMessageBytes, now: time.Now().UnixMilli()}
+	if upTo, err = w.writeAll(dead); err != nil || w.batch.Len() == 0 {
+		return upTo, err
+	}
+	n := w.batch.Len()
+	key := meta.PartitionKey{Topic: t.ID, Partition: b.l.m.key.Partition % int32(len(t.Partitions))}
+	if err := s.store(ctx, key, w.batch.Build()); err != nil {
+		return 0, err
+	}
+	s.count(writtenLetters, int64(n))
+	return upTo, nil
+}
+
+// findLetterTopic creates the topic if it is missing and the broker's settings allow that.
+func (s *Service) findLetterTopic(ctx context.Context, name string) (*meta.Topic, error) {
+	t, err := letterTopic(name, s.node.Image(), s.node.Config())
+	if t != nil || err != nil {
+		return t, err
+	}
+	made, errs := s.node.CreateTopics(ctx, []cluster.TopicSpec{{
+		Name: name, Partitions: -1, ReplicationFactor: -1, Configs: map[string]string{takesLetters: "true", "cleanup.policy": "delete"},
+	}}, false)
+	return made[0], errs[0]
+}
+
+// letterWriter builds one batch of dead letters.
+type letterWriter struct {
+	b       *book
+	copies  bool
+	largest int // batch that the target takes
+	now     int64
+	batch   record.Builder
+}
+
+// writeAll adds letters until the batch is full, and returns the last offset that it has dealt with. Offsets without a record get no letter,
+// but those that retention has taken get one without key and value.
+func (w *letterWriter) writeAll(dead []span) (upTo int64, err error) {
+	log := w.b.l.log
+	r := reader{log: log, end: log.HighWatermark()}
+	defer r.release()
+	for _, s := range dead {
+		for s.first <= s.last {
+			if s.first < log.LogStart() {
+				if !w.add(s.state, &record.Record{Offset: s.first}) {
+					return s.first - 1, nil
+				}
+				s.first++
+				continue
+			}
+			b, err := r.seek(s.first)
+			if err != nil {
+				return 0, err
+			}
+			if b == nil || b.first > s.last {
+				break
+			}
+			refused := int64(-1)
+			err = r.records(b, s.first, s.last, func(rec *record.Record) bool {
+				if !w.add(s.state, rec) {
+					refused = rec.Offset
+				}
+				return refused < 0
+			})
+			if err != nil || refused >= 0 {
+				return refused - 1, err
+			}
+			s.first = b.last + 1
+		}
+	}
+	return maxOffset, nil
+}
+
+// add returns false if the batch is full. A record that the target cannot take gets a letter without key and value.
+func (w *letterWriter) add(st state, rec *record.Record) bool {
+	why := "Offset rejected by client."
+	if st.fate == exhausted {
+		why = "Offset delivery count exceeded the threshold."
+	}
+	m := w.b.l.m
+	var headers []record.Header
+	size := recordOverhead
+	for _, h := range [][2]string{
+		{"topic", m.topic},
+		{"partition", strconv.Itoa(int(m.key.Partition))},
+		{"offset", strconv.FormatInt(rec.Offset, 10)},
+		{"group", w.b.group},
+		{"delivery.count", strconv.Itoa(int(st.deliveries))},
+		{"message", why},
+	} {
+		name := "__dlq.errors." + h[0]
+		headers = append(headers, record.Header{Key: []byte(name), Value: []byte(h[1])})
+		size += len(name) + len(h[1])
+	}
+	var key, value []byte
+	if w.copies && size+len(rec.Key)+len(rec.Value) <= w.largest {
+		key, value = rec.Key, rec.Value
+	}
+	if w.batch.Len() > 0 && w.batch.Bytes()+size+len(key)+len(value) > min(w.largest, maxLetterBatch) {
+		return false
+	}
+	w.batch.Add(w.now, key, value, headers...)
+	return true
+}
+
+// awaitLetters returns when the rejected records of a ledger have their dead letters.
+func (b *book) awaitLetters(ctx context.Context, of *ledger, rejected []span) error {
+	for len(rejected) > 0 {
+		b.mu.Lock()
+		replaced, changed := b.ledger != of, b.changes()
+		rejected = slices.DeleteFunc(rejected, func(s span) bool { return len(of.within(s.first, s.last)) == 0 })
+		b.mu.Unlock()
+		if len(rejected) == 0 {
+			break
+		}
+		if replaced {
+			return ErrNotHeld
+		}
+		select {
+		case <-changed:
+		case <-b.l.ctx.Done():
+			return partition.ErrNotLeader
+		case <-ctx.Done():
+			return errors.Join(ErrLetterWaits, ctx.Err())
+		}
+	}
+	return nil
+}

@@ -1,0 +1,139 @@
+package share
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/filter"
+)
+
+// settings are those of a group, with its filters compiled. Immutable.
+type settings struct {
+	config.Share
+	filters []*filter.Filter // a record must match all
+	err     error            // a filter is not understood: the group gets nothing, rather than what it does not want
+}
+
+func newSettings(overrides map[string]string, b *config.Broker) *settings {
+	group, _ := config.ResolveGroup(overrides, b) // what is not valid is as if it were not set
+	set := &settings{Share: group.Share}
+	for name, expression := range map[string]string{config.FilterTags: set.FilterTags, config.FilterSQL: set.FilterSQL} {
+		if f, err := compile(name, expression); err != nil {
+			set.err = fmt.Errorf("%s: %w", name, err)
+		} else if f != nil {
+			set.filters = append(set.filters, f)
+		}
+	}
+	return set
+}
+
+// compile returns nil for an empty expression.
+func compile(setting, expression string) (*filter.Filter, error) {
+	switch {
+	case strings.TrimSpace(expression) == "":
+		return nil, nil
+	case setting == config.FilterTags:
+		return filter.Tags(expression)
+	}
+	return filter.SQL(expression)
+}
+
+func (s *settings) filtered() bool { return len(s.filters) > 0 }
+
+// match says whether the group wants a record. Of several headers with one name the last counts.
+func (s *settings) match(r *record.Record) bool {
+	header := func(name string) (v filter.Value) {
+		r.Headers(func(h record.Header) bool {
+			if string(h.Key) == name && h.Value != nil {
+				v = filter.Text(string(h.Value))
+			}
+			return true
+		})
+		return v
+	}
+	for _, f := range s.filters {
+		if !f.Match(header) {
+			return false
+		}
+	}
+	return true
+}
+
+// resolved are the settings of the groups as of one image.
+type resolved struct {
+	image  *meta.Image
+	broker *config.Broker
+	common *settings // of the groups without settings of their own
+	groups sync.Map  // *settings by group
+}
+
+// settings returns those of a group as they are now.
+func (s *Service) settings(group string) *settings {
+	img, b := s.node.Image(), s.node.Config()
+	r := s.resolved.Load()
+	if r == nil || r.image != img || r.broker != b {
+		r = &resolved{image: img, broker: b, common: newSettings(nil, b)}
+		s.resolved.Store(r)
+	}
+	overrides := img.GroupConfig[group]
+	if overrides == nil {
+		return r.common
+	}
+	set, ok := r.groups.Load(group)
+	if !ok {
+		set, _ = r.groups.LoadOrStore(group, newSettings(overrides, b))
+	}
+	return set.(*settings)
+}
+
+// LockDuration is how long a consumer of a group has a record for itself.
+func (s *Service) LockDuration(group string) time.Duration { return s.settings(group).LockDuration }
+
+// CheckSetting says why a group may not get a setting that names a filter or a topic. The error is a *config.Error.
+func CheckSetting(name, value string, img *meta.Image, b *config.Broker) error {
+	var err error
+	switch value = strings.TrimSpace(value); name {
+	case config.FilterTags, config.FilterSQL:
+		if _, err = compile(name, value); err == nil {
+			err = img.NeedsLevel(meta.ShareLevel, "Filters")
+		}
+	case config.DeadLetterTopic:
+		if value != "" {
+			_, err = letterTopic(value, img, b)
+		}
+	}
+	if err != nil {
+		return &config.Error{Name: name, Scope: config.ScopeGroup, Msg: fmt.Sprintf("Invalid value %.200s for configuration %s: %v", value, name, err)}
+	}
+	return nil
+}
+
+// takesLetters is the setting by which a topic allows dead letters.
+const takesLetters = "errors.deadletterqueue.group.enable"
+
+// letterTopic returns a dead-letter topic, or says why it cannot be one. It returns nil for one that is to be created.
+func letterTopic(name string, img *meta.Image, b *config.Broker) (*meta.Topic, error) {
+	t := img.Topics[name]
+	switch {
+	case strings.HasPrefix(name, "__"):
+		return nil, errors.New("names that begin with __ are for internal topics")
+	case !strings.HasPrefix(name, b.DeadLetterPrefix()):
+		return nil, fmt.Errorf("the name must begin with %q (errors.deadletterqueue.topic.name.prefix)", b.DeadLetterPrefix())
+	case t == nil && b.CreateDeadLetterTopics():
+		return nil, meta.ValidateName(name)
+	case t == nil:
+		return nil, errors.New("there is no such topic; create it with " + takesLetters + "=true")
+	case !strings.EqualFold(strings.TrimSpace(t.Configs[takesLetters]), "true"):
+		return nil, errors.New("the topic needs " + takesLetters + "=true")
+	}
+	if c, _ := config.ResolveTopic(t.Configs, b); c.CleanupCompact {
+		return nil, errors.New("the topic is compacted, and would lose letters")
+	}
+	return t, nil
+}
