@@ -26,6 +26,7 @@ func consumeCommand() *cli.Command {
 			"  balsa consume orders --from @15m --partition 0,3\n" +
 			"  balsa consume orders --key customer-7\n" +
 			"  balsa consume orders --group billing --follow                 as a member of a group: commits what was printed\n" +
+			"  balsa consume jobs --share-group workers --follow             as from a queue: each record goes to one member\n" +
 			"  balsa consume orders --from -5 --format '%p:%o %k=%v\\n'      the last five of each partition\n" +
 			"  balsa consume orders -o json > orders.json                    balsa produce --input json takes it back\n\n" +
 			"Format: %t topic, %p partition, %o offset, %k key, %v value, %d timestamp (%d{go[2006-01-02T15:04:05Z]}),\n" +
@@ -41,6 +42,7 @@ func consumeCommand() *cli.Command {
 			&cli.StringFlag{Name: "format", Value: `%v\n`, Usage: "how to print a record"},
 			&cli.StringFlag{Name: "group", Aliases: []string{"g"}, Usage: "join consumer group `GROUP`: begin at its offsets, and commit"},
 			&cli.StringFlag{Name: "group-protocol", Value: "classic", Usage: "how to join it: `PROTOCOL` classic or consumer (KIP-848)"},
+			&cli.StringFlag{Name: "share-group", Usage: "join share group `GROUP`: share the records with its other members, and accept them. A new group begins at --from"},
 			&cli.BoolFlag{Name: "read-committed", Usage: "leave out records of aborted or open transactions"},
 			outputFlag(),
 		),
@@ -96,6 +98,9 @@ func consume(c *cli.Context) error {
 	names, err := newTopicNames(args, c.Bool("regex"))
 	if err != nil {
 		return err
+	}
+	if c.IsSet("share-group") {
+		return consumeShared(c, names, wanted.from, show, out)
 	}
 	opts := []kgo.Opt{kgo.KeepControlRecords(), kgo.FetchMaxWait(500 * time.Millisecond), kgo.FetchMaxBytes(16 << 20)}
 	if wanted.committed {

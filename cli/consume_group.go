@@ -52,7 +52,7 @@ func consumeAsMember(c *cli.Context, names *topicNames, from startAt, opts []kgo
 	looked := map[topicPart]int64{} // no record before this offset is left to print
 	for {
 		asked := time.Now()
-		records, err := pollMember(c, cl)
+		records, err := pollMember(c, cl, c.String("group"))
 		if err != nil {
 			return err
 		}
@@ -101,7 +101,7 @@ func consumeAsMember(c *cli.Context, names *topicNames, from startAt, opts []kgo
 }
 
 // pollMember returns after pollTime at the latest, so that the caller notices the end of a topic.
-func pollMember(c *cli.Context, cl *kgo.Client) ([]*kgo.Record, error) {
+func pollMember(c *cli.Context, cl *kgo.Client, group string) ([]*kgo.Record, error) {
 	ctx, cancel := context.WithTimeout(c.Context, pollTime)
 	defer cancel()
 	fetches := cl.PollFetches(ctx)
@@ -109,7 +109,7 @@ func pollMember(c *cli.Context, cl *kgo.Client) ([]*kgo.Record, error) {
 		if errors.Is(e.Err, context.DeadlineExceeded) || errors.Is(e.Err, context.Canceled) || kerr.IsRetriable(e.Err) {
 			continue
 		}
-		return nil, groupError(c.String("group"), e.Err, "")
+		return nil, groupError(group, e.Err, "")
 	}
 	return fetches.Records(), nil
 }

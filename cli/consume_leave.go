@@ -36,6 +36,11 @@ func leaveGroup(c *cli.Context, cl *kgo.Client) {
 		}
 		cancel()
 	}
+	closeSoon(cl)
+}
+
+// closeSoon closes a client, and waits for that no longer than leaveTimeout.
+func closeSoon(cl *kgo.Client) {
 	closed := make(chan struct{})
 	go func() {
 		cl.Close()

@@ -13,7 +13,7 @@ import (
 
 func groupCommand() *cli.Command {
 	return &cli.Command{
-		Name: "group", Usage: "consumer groups: their lag, members and offsets",
+		Name: "group", Usage: "consumer groups and share groups: their lag, members and offsets",
 		Subcommands: []*cli.Command{
 			groupListCommand(), groupDescribeCommand(), groupLagCommand(), groupResetCommand(), groupExportCommand(), groupRemoveMemberCommand(),
 			groupDeleteCommand(), groupDeleteOffsetsCommand(),
@@ -30,7 +30,7 @@ func groupListCommand() *cli.Command {
 			"  balsa group list --type consumer -o json",
 		Flags: clientFlags(
 			&cli.StringSliceFlag{Name: "state", Usage: "only groups in this `STATE` (Empty, Stable, PreparingRebalance, ...); may be given several times"},
-			&cli.StringSliceFlag{Name: "type", Usage: "only groups of this `TYPE`: classic or consumer"},
+			&cli.StringSliceFlag{Name: "type", Usage: "only groups of this `TYPE`: classic, consumer or share"},
 			outputFlag(),
 		),
 		Action: func(c *cli.Context) error {

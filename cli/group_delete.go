@@ -109,7 +109,8 @@ func groupDeleteOffsetsCommand() *cli.Command {
 			}
 			return withBoth(c, func(ctx context.Context, adm adminClient) error {
 				group := args[0]
-				if _, err := operations.DescribeGroup(ctx, adm, group); err != nil {
+				remove, err := offsetRemover(ctx, adm, group, wanted)
+				if err != nil {
 					return err
 				}
 				committed, err := operations.CommittedOffsets(ctx, adm, group)
@@ -134,7 +135,7 @@ func groupDeleteOffsetsCommand() *cli.Command {
 							answers[t.Topic][p] = nil
 						}
 					}
-				} else if answers, err = adm.DeleteOffsets(ctx, group, set); err != nil {
+				} else if answers, err = remove(set); err != nil {
 					return groupError(group, err, "")
 				}
 				type row struct {
@@ -157,4 +158,26 @@ func groupDeleteOffsetsCommand() *cli.Command {
 			})
 		},
 	}
+}
+
+// offsetRemover returns the request that deletes offsets of a group of this type.
+func offsetRemover(ctx context.Context, adm adminClient, group string, wanted operations.WantedTopics,
+) (func(kadm.TopicsSet) (kadm.DeleteOffsetsResponses, error), error) {
+	s, err := operations.DescribeGroup(ctx, adm, group)
+	if err != nil {
+		return nil, err
+	}
+	if s.Type != operations.TypeShare {
+		return func(set kadm.TopicsSet) (kadm.DeleteOffsetsResponses, error) {
+			return adm.DeleteOffsets(ctx, group, set)
+		}, nil
+	}
+	for _, partitions := range wanted {
+		if len(partitions) > 0 {
+			return nil, usageError{"a share group forgets whole topics: name no partitions"}
+		}
+	}
+	return func(set kadm.TopicsSet) (kadm.DeleteOffsetsResponses, error) {
+		return operations.DeleteShareOffsets(ctx, adm, group, set)
+	}, nil
 }

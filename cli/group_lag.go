@@ -42,7 +42,7 @@ func groupLagCommand() *cli.Command {
 		Name: "lag", Usage: "show how far groups are behind", ArgsUsage: "[GROUP...]",
 		Description: "Of one group it shows every partition. Of several, or of all if none is named, it shows a line each.\n" +
 			"The lag counts what the group can still read: no records that retention has deleted. It is unknown (-) where the group has\n" +
-			"committed nothing yet.\n\n" +
+			"committed nothing yet. Of a share group it counts the records that are not settled, and COMMITTED is the first of them.\n\n" +
 			"Examples:\n" +
 			"  balsa group lag                               all groups\n" +
 			"  balsa group lag billing\n" +
@@ -133,7 +133,7 @@ func showLags(ctx context.Context, c *cli.Context, adm adminClient, groups []str
 			failures = append(failures, err)
 		}
 		for _, g := range listed {
-			if g.Type != "share" && g.Type != "streams" { // their offsets are no group's commits
+			if g.Type != "streams" { // its offsets are no group's commits
 				groups = append(groups, g.Group)
 			}
 		}

@@ -77,7 +77,13 @@ func groupRemoveMember(c *cli.Context) error {
 // removeMember says to the coordinator what a member says when it leaves for good. It is no error if the member has gone.
 func removeMember(ctx context.Context, adm adminClient, group string, m operations.GroupMember) error {
 	var err error
-	if m.Epoch != nil && !m.Classic {
+	if m.Share {
+		req := &kmsg.ShareGroupHeartbeatRequest{GroupID: group, MemberID: m.Member, MemberEpoch: -1}
+		var resp *kmsg.ShareGroupHeartbeatResponse
+		if resp, err = req.RequestWith(ctx, adm.Kafka); err == nil {
+			err = kerr.ErrorForCode(resp.ErrorCode)
+		}
+	} else if m.Epoch != nil && !m.Classic {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Group, req.MemberID, req.MemberEpoch = group, m.Member, -1
 		if m.Instance != "" {

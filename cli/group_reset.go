@@ -35,6 +35,7 @@ func groupResetCommand() *cli.Command {
 			&cli.StringFlag{Name: "to-group", Usage: "to where `GROUP` is"},
 			&cli.StringFlag{Name: "to-file", Aliases: []string{"from-file"}, Usage: "to the offsets in `FILE`; - is standard input"},
 			&cli.StringSliceFlag{Name: "topic", Aliases: []string{"t"}, Usage: "only `TOPIC[:PARTITION,...]`; may be given several times"},
+			&cli.BoolFlag{Name: "share", Usage: "a group that does not exist becomes a share group"},
 			&cli.BoolFlag{Name: "execute", Usage: "do it"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only say what would be done (the default)"},
 			outputFlag(),
@@ -108,7 +109,7 @@ func printReset(c *cli.Context, group string, moves []operations.OffsetMove) err
 
 // readResetTarget reads the flag that says where to, and the file that it may name.
 func readResetTarget(c *cli.Context, group string) (operations.ResetTarget, error) {
-	t := operations.ResetTarget{}
+	t := operations.ResetTarget{Share: c.Bool("share")}
 	for _, name := range resetTargets {
 		if !c.IsSet(name) {
 			continue

@@ -18,7 +18,7 @@ import (
 // ListedGroup is a row of group list.
 type ListedGroup struct {
 	Group       string `json:"group"`
-	Type        string `json:"type"`     // classic or consumer (KIP-848)
+	Type        string `json:"type"`     // classic, consumer (KIP-848) or share (KIP-932)
 	Protocol    string `json:"protocol"` // consumer, connect, ...; empty for groups that only keep offsets
 	State       string `json:"state"`
 	Coordinator int32  `json:"coordinator"`
@@ -52,7 +52,7 @@ type GroupState struct {
 	Type        string        `json:"type"`
 	State       string        `json:"state"`
 	Assignor    string        `json:"assignor"`
-	Epoch       *int32        `json:"epoch,omitempty"` // of a consumer group (KIP-848)
+	Epoch       *int32        `json:"epoch,omitempty"` // of a consumer group (KIP-848) or a share group
 	Coordinator int32         `json:"coordinator"`
 	Members     []GroupMember `json:"members"`
 	Lag         *GroupLag     `json:"offsets,omitempty"`
@@ -67,6 +67,7 @@ type GroupMember struct {
 	Partitions map[string][]int32 `json:"partitions"`
 
 	Classic bool // it speaks the classic protocol in a group of KIP-848
+	Share   bool `json:"-"` // it is a member of a share group
 }
 
 func (m GroupMember) PartitionsText() string {
@@ -123,6 +124,7 @@ func DescribeGroups(ctx context.Context, adm Client, groups ...string) ([]*Group
 			}
 		}
 	}
+	states = append(states, describeShareGroups(ctx, adm, failures)...)
 	slices.SortFunc(states, func(a, b *GroupState) int { return strings.Compare(a.Group, b.Group) })
 	return states, failures
 }
@@ -133,13 +135,10 @@ func consumerGroup(g kadm.DescribedConsumerGroup) *GroupState {
 		Members: []GroupMember{},
 	}
 	for _, m := range g.Members {
-		out := GroupMember{Member: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch, Partitions: map[string][]int32{}}
+		out := GroupMember{Member: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch, Partitions: listed(m.Assignment)}
 		out.Classic = m.MemberType == 0
 		if m.InstanceID != nil {
 			out.Instance = *m.InstanceID
-		}
-		for t, ps := range m.Assignment {
-			out.Partitions[t] = sortedKeys(ps)
 		}
 		s.Members = append(s.Members, out)
 	}

@@ -35,7 +35,7 @@ type PartitionLag struct {
 // an empty partition, because the members' settings decide where they begin.
 func (p *PartitionLag) count() {
 	switch {
-	case p.End == nil:
+	case p.End == nil || p.Lag != nil: // that of a share group is known already
 	case p.Committed == nil:
 		if p.Start != nil && *p.Start >= *p.End {
 			p.Lag = new(int64)
@@ -74,16 +74,26 @@ func LagOf(ctx context.Context, adm Client, s *GroupState) (*GroupLag, error) {
 func LagsOf(ctx context.Context, adm Client, groups []*GroupState) map[string]error {
 	var names []string
 	for _, s := range groups {
-		names = append(names, s.Group)
+		if s.Type != TypeShare {
+			names = append(names, s.Group)
+		}
 	}
 	// The ends are asked for after the commits, or a group that reads meanwhile would seem to be beyond them.
-	committed, failures := CommittedByGroup(ctx, adm, names...)
+	committed, failures := fetchCommitted(ctx, adm, names)
 	topics := map[string]bool{}
 	for _, s := range groups {
+		if s.Type == TypeShare {
+			lag, err := shareLag(ctx, adm, s.Group)
+			if err != nil {
+				failures[s.Group] = err
+			}
+			s.Lag = lag
+		} else if failures[s.Group] == nil {
+			s.Lag = &GroupLag{Partitions: partitionsOf(s, committed[s.Group])}
+		}
 		if failures[s.Group] != nil {
 			continue
 		}
-		s.Lag = &GroupLag{Partitions: partitionsOf(s, committed[s.Group])}
 		for _, p := range s.Lag.Partitions {
 			topics[p.Topic] = true
 		}
@@ -95,8 +105,8 @@ func LagsOf(ctx context.Context, adm Client, groups []*GroupState) map[string]er
 	ends, endErr := adm.ListEndOffsets(ctx, sortedKeys(topics)...)
 	for _, err := range []error{startErr, endErr} {
 		if _, some := errors.AsType[*kadm.ShardErrors](err); err != nil && !some {
-			for _, name := range names {
-				failures[name] = err
+			for _, s := range groups {
+				failures[s.Group] = err
 			}
 			return failures
 		}
@@ -168,6 +178,13 @@ func CommittedOffsets(ctx context.Context, adm Client, group string) ([]kadm.Off
 
 // CommittedByGroup is committedOffsets for many groups. It returns the errors by group.
 func CommittedByGroup(ctx context.Context, adm Client, groups ...string) (map[string][]kadm.Offset, map[string]error) {
+	all, failures := fetchCommitted(ctx, adm, groups)
+	addShareOffsets(ctx, adm, groups, all, failures)
+	return all, failures
+}
+
+// fetchCommitted is CommittedByGroup without share groups.
+func fetchCommitted(ctx context.Context, adm Client, groups []string) (map[string][]kadm.Offset, map[string]error) {
 	all, failures := map[string][]kadm.Offset{}, map[string]error{}
 	for name, g := range adm.FetchManyOffsets(ctx, groups...) {
 		if g.Err != nil {

@@ -28,6 +28,7 @@ type ResetTarget struct {
 	Flag   string      // one of resetTargets
 	Number int64       // of to-offset and shift; milliseconds of to-time
 	Exact  OffsetTable // of to-group and to-file
+	Share  bool        // a group that does not exist is to become a share group
 }
 
 // OffsetTable holds offsets by topic and partition.
@@ -52,6 +53,7 @@ type OffsetMove struct {
 	To        int64  `json:"to"`
 
 	metadata string // what the other group committed with the offset
+	share    bool   // the group is a share group
 }
 
 // PlanReset works out the new offsets: of the partitions that are wanted, or else of those that the target or the group has offsets of.
@@ -63,7 +65,10 @@ func PlanReset(ctx context.Context, adm Client, group string, target ResetTarget
 		return nil, err
 	case err == nil && len(s.Members) > 0:
 		return nil, fmt.Errorf("group %s has %s (%s): stop them first", group, words.Plural(len(s.Members), "member"), s.State)
+	case err == nil && target.Share && s.Type != TypeShare:
+		return nil, fmt.Errorf("group %s is no share group", group)
 	}
+	share := target.Share || (err == nil && s.Type == TypeShare)
 	committed, err := CommittedOffsets(ctx, adm, group)
 	if err != nil && !NotFound(err) {
 		return nil, err
@@ -98,7 +103,7 @@ func PlanReset(ctx context.Context, adm Client, group string, target ResetTarget
 			if whole := len(wanted) > 0 && target.Exact == nil; !wanted.Has(t, p) || (!has && !whole) {
 				continue
 			}
-			m := OffsetMove{Topic: t, Partition: p}
+			m := OffsetMove{Topic: t, Partition: p, share: share}
 			old, committed := from[t][p]
 			if committed {
 				m.From = &old.At
@@ -172,6 +177,9 @@ func ExecuteReset(ctx context.Context, adm Client, group string, moves []OffsetM
 	offsets := kadm.Offsets{}
 	for _, m := range moves {
 		offsets.Add(kadm.Offset{Topic: m.Topic, Partition: m.Partition, At: m.To, LeaderEpoch: -1, Metadata: m.metadata})
+	}
+	if len(moves) > 0 && moves[0].share {
+		return resetShareGroup(ctx, adm, group, offsets)
 	}
 	answers, err := adm.CommitOffsets(ctx, group, offsets)
 	if err != nil {
