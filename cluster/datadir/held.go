@@ -6,8 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"sync"
 
+	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
@@ -16,8 +16,8 @@ type Held struct {
 	dir  string
 	lock *os.File
 
-	mu     sync.Mutex
-	format int // the folder is known to have at least this one; guarded by mu
+	mu     iolock.Mutex // held while the identity is written
+	format int          // the folder is known to have at least this one; guarded by mu
 }
 
 // MarkQueues gives the folder format 3, durably. It is called before the folder stores anything of a ledger (rule Q14): older versions
