@@ -19,7 +19,7 @@ import (
 // Kafka's clients, and for those of AMQP that use the queue "orders". RabbitMQ's rights are these operations:
 //
 //	configure   Create to declare, Delete to delete
-//	write       Write: to publish to an exchange, to bind a queue, to name an exchange for dead letters
+//	write       Write: to publish to an exchange, to bind a queue, to name an exchange for dead letters, forwarded messages or questions
 //	read        Read: to consume, get and purge, and of the exchange to which something is bound
 //	            Describe to ask passively whether something exists
 //
@@ -94,10 +94,11 @@ func (ch *channel) allowedTopology(id wire.MethodID, method any, name string) er
 		default:
 			rights = []asked{{create, "queue", name}}
 		}
-		arguments := queue.PlainTable(m.Arguments) // as the queue will have them: a byte array is a text, too
-		if letters, ok := arguments["x-dead-letter-exchange"].(string); ok && !m.Passive {
-			key, _ := arguments["x-dead-letter-routing-key"].(string)
-			rights = append(rights, asked{read, "queue", rights[0].name}, deadLetters(letters, key))
+		if m.Passive {
+			break
+		}
+		for _, to := range meta.Outlets(queue.PlainTable(m.Arguments)) { // as the queue will have them: a byte array is a text, too
+			rights = append(rights, asked{read, "queue", rights[0].name}, deadLetters(to.Exchange, to.Key))
 		}
 	case *wire.QueueDelete:
 		rights = []asked{{remove, "queue", name}}

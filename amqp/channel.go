@@ -258,7 +258,7 @@ func (ch *channel) handleMethod(id wire.MethodID, arguments, payload []byte) err
 		if err != nil {
 			return err
 		}
-		returned := queue.Returned
+		returned := queue.Nacked
 		if id == idReject {
 			multiple, requeue, returned = false, multiple, queue.Failed
 		}

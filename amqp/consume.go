@@ -120,7 +120,7 @@ func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
 		if err != nil {
 			return err
 		}
-		k.counts = c.isQuorum(name)
+		k.counts = c.countsFailures(name)
 		if m, ok := k.queue.(*queue.Mailbox); ok {
 			ch.mailbox = m.Name()
 		}
@@ -233,9 +233,10 @@ func (ch *channel) cancel(id wire.MethodID, m *wire.BasicCancel) {
 	})
 }
 
-func (c *conn) isQuorum(name string) bool {
+// countsFailures says whether the messages of a queue get the header x-delivery-count.
+func (c *conn) countsFailures(name string) bool {
 	q, _ := c.s.q.Queue(c.vhost, name)
-	return q.Type == "quorum"
+	return q.Type == "quorum" || q.Arguments["x-retries"] != nil
 }
 
 func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
@@ -256,7 +257,7 @@ func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
 			c.send(ch.id, &wire.BasicGetEmpty{})
 			return nil
 		}
-		k := &consumer{ch: ch, queue: from, noAck: m.NoAck, get: true, over: true, counts: c.isQuorum(name)}
+		k := &consumer{ch: ch, queue: from, noAck: m.NoAck, get: true, over: true, counts: c.countsFailures(name)}
 		c.mu.Lock()
 		ch.open[k] = struct{}{}
 		c.got = append(c.got, got{k, *d, uint32(ready)})

@@ -182,7 +182,7 @@ func (k *memoryConsumer) Settle(o queue.Outcome, numbers ...uint64) {
 		if o == queue.Failed {
 			msg.failed++
 		}
-		if o == queue.Failed || o == queue.Returned {
+		if o == queue.Failed || o == queue.Returned || o == queue.Nacked {
 			k.q.ready = append(k.q.ready, msg)
 		}
 	}

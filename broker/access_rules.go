@@ -62,7 +62,7 @@ func (q *inquiry) mayCreate(topic string) bool {
 	return q.mayAny(auth.Right{Operation: opCreate, Type: aCluster, Name: auth.ClusterName}, auth.Right{Operation: opCreate, Type: aTopic, Name: topic})
 }
 
-// mayDeclare checks a topic that the request makes a queue or a stream of AMQP. Its name there may be another than the topic's. Its dead letters may go
+// mayDeclare checks a topic that the request makes a queue or a stream of AMQP. Its name there may be another than the topic's. Its dead letters and what it forwards may go
 // to any queue: that needs the right that the HTTP API wants for it.
 func (q *inquiry) mayDeclare(t kmsg.CreateTopicsRequestTopic) bool {
 	configs := map[string]string{}
@@ -78,7 +78,7 @@ func (q *inquiry) mayDeclare(t kmsg.CreateTopicsRequestTopic) bool {
 	if name := queue.Key().Resource(); name != t.Topic && !q.mayCreate(name) {
 		return false
 	}
-	return queue.Arguments["x-dead-letter-exchange"] == nil || q.may(opAlter, aCluster, auth.ClusterName)
+	return len(meta.Outlets(queue.Arguments)) == 0 || q.may(opAlter, aCluster, auth.ClusterName)
 }
 
 // rightsSettings are the settings with which somebody could give all rights to himself.

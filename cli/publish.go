@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -27,7 +28,8 @@ func publishCommand() *cli.Command {
 			"  balsa publish orders --key-separator : < orders.txt      each line begins with its routing key\n" +
 			"  echo soon | balsa publish --queue jobs --expiration 60s\n" +
 			"  echo later | balsa publish --queue jobs --delay 5m\n" +
-			"  echo morning | balsa publish --queue jobs --at 2030-01-01T08:00:00Z --message-id alarm-7",
+			"  echo morning | balsa publish --queue jobs --at 2030-01-01T08:00:00Z --message-id alarm-7\n" +
+			"  echo paid | balsa publish --queue checkout --half-id order-7      waits for balsa queue commit",
 		Flags: clientFlags(
 			&cli.StringFlag{Name: "queue", Aliases: []string{"q"}, Usage: "send to this `QUEUE`, instead of an exchange"},
 			&cli.StringFlag{Name: "key", Aliases: []string{"k"}, Usage: "the routing `KEY` of all messages"},
@@ -38,6 +40,7 @@ func publishCommand() *cli.Command {
 			&cli.DurationFlag{Name: "delay", Usage: "deliver the messages after this `TIME`, at most 8760h"},
 			&cli.StringFlag{Name: "at", Usage: "deliver the messages at this `TIME`"},
 			&cli.StringFlag{Name: "message-id", Usage: "the `ID` of the messages, by which balsa queue cancel finds them"},
+			&cli.StringFlag{Name: "half-id", Usage: "send half messages of the transaction with this `ID`"},
 			&cli.IntFlag{Name: "priority", Usage: "the messages' priority `N`, at most 255"},
 			&cli.StringFlag{Name: "encoding", Usage: "`NAME` of the lines' encoding, such as windows-1252, or binary", DefaultText: "UTF-8 or UTF-16"},
 			&cli.IntFlag{Name: "max-line-bytes", Value: 16 << 20, Usage: "a longer line is an error"},
@@ -90,6 +93,9 @@ func publishProperties(c *cli.Context, headers []kgo.RecordHeader) ([]byte, erro
 			return nil, usageError{"--expiration is a time such as 30s"}
 		}
 		p.Expiration = strconv.FormatInt(e.Milliseconds(), 10)
+	}
+	if c.IsSet("half-id") {
+		headers = append(slices.Clip(headers), kgo.RecordHeader{Key: message.HeaderHalfID, Value: []byte(c.String("half-id"))})
 	}
 	p.Headers = headerTable(headers)
 	if err := addDelay(c, &p); err != nil {

@@ -18,6 +18,7 @@ func queueCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			queueListCommand(), queueDescribeCommand(), queueDeclareCommand(), queueDeleteCommand(), queuePurgeCommand(), queuePeekCommand(), queueCancelCommand(),
 			queueFindCommand(), queueTraceCommand(), queueRedriveCommand(),
+			queueCommitCommand(), queueRollbackCommand(),
 		},
 	}
 }

@@ -22,6 +22,10 @@ func queueDeclareCommand() *cli.Command {
 			"  balsa queue declare jobs --argument x-message-ttl=60000 --argument x-dead-letter-exchange=dead\n" +
 			"  balsa queue declare alarms --max-priority 9                    messages with a higher priority come first\n" +
 			"  balsa queue declare ledger --single-active                     one consumer gets all, the others stand by\n" +
+			"  balsa queue declare mails --retries 16                         what fails comes later each time, then goes to %DLQ%mails\n" +
+			"  balsa queue declare large --filter 'amount > 100'              drops the messages that do not match\n" +
+			"  balsa queue declare later --forward-to audit                   passes each message on when its delay is over\n" +
+			"  balsa queue declare checkout --forward-to orders --half-check questions      ... or when its sender commits it\n" +
 			"  balsa queue declare events --argument x-queue-type=stream      a topic that keeps what was read",
 		Flags: managementFlags(
 			argumentFlag("`ARGUMENT=VALUE` of the queue, such as x-max-length=1000; may be given several times"),
@@ -29,6 +33,14 @@ func queueDeclareCommand() *cli.Command {
 			&cli.BoolFlag{Name: "single-active", Usage: "only one consumer gets messages, until it goes"},
 			&cli.BoolFlag{Name: "delayed", Usage: "Kafka clients, too, may write messages with a delay"},
 			&cli.BoolFlag{Name: "order-by-key", Usage: "of the messages with one key, the next comes when the one before is settled"},
+			&cli.IntFlag{Name: "max-delayed", Usage: "refuse delayed messages while `N` of them wait", DefaultText: "1000000"},
+			&cli.IntFlag{Name: "retries", Usage: "deliver a message that fails `N` more times, later each time; then it is a dead letter"},
+			&cli.DurationFlag{Name: "retry-delay", Usage: "the `TIME` before the first retry; it doubles for each further one", DefaultText: "RocketMQ's table, 10s to 2h"},
+			&cli.StringFlag{Name: "filter", Usage: "keep only the messages that fulfil this `CONDITION` of SQL"},
+			&cli.StringFlag{Name: "tags", Usage: "keep only the messages with one of these `TAGS`, such as 'a || b'"},
+			&cli.StringFlag{Name: "forward-to", Usage: "take no consumers, and pass the messages on to this `QUEUE` or topic"},
+			&cli.StringFlag{Name: "forward-exchange", Usage: "pass them on to this `EXCHANGE`; --forward-to is the routing key then"},
+			&cli.StringFlag{Name: "half-check", Usage: "pass a message on only when it is committed, and ask a silent sender through this `QUEUE`"},
 			&cli.BoolFlag{Name: "auto-delete", Usage: "delete it when its last consumer has gone"},
 			outputFlag(),
 		),
@@ -51,7 +63,20 @@ func queueArguments(c *cli.Context) (map[string]any, error) {
 	if err != nil {
 		return nil, err
 	}
-	for flag, name := range map[string]string{"max-priority": "x-max-priority", "single-active": "x-single-active-consumer", "delayed": "x-delayed", "order-by-key": "x-order-by-key"} {
+	if c.IsSet("forward-to") && arguments["x-forward-exchange"] == nil {
+		arguments["x-forward-exchange"] = "" // the default exchange, unless --forward-exchange names another
+	}
+	if c.IsSet("retry-delay") {
+		if !c.IsSet("retries") {
+			return nil, usageError{"--retry-delay needs --retries"}
+		}
+		arguments["x-delayed-retry-min"] = c.Duration("retry-delay").Milliseconds()
+	}
+	for flag, name := range map[string]string{
+		"max-priority": "x-max-priority", "single-active": "x-single-active-consumer", "delayed": "x-delayed", "order-by-key": "x-order-by-key",
+		"max-delayed": "x-max-delayed", "retries": "x-retries", "filter": "x-filter-sql", "tags": "x-filter-tags",
+		"forward-to": "x-forward-routing-key", "forward-exchange": "x-forward-exchange", "half-check": "x-half-check",
+	} {
 		if c.IsSet(flag) {
 			arguments[name] = c.Value(flag)
 		}
@@ -112,7 +137,7 @@ func queuePurgeCommand() *cli.Command {
 func queuePeekCommand() *cli.Command {
 	return &cli.Command{
 		Name: "peek", Usage: "print messages that wait in a queue, and leave them there", ArgsUsage: "QUEUE",
-		Description: "The queue and its consumers do not notice. The messages are those that will be delivered next.\n\n" +
+		Description: "The queue and its consumers do not notice. The messages are those that will be delivered next, or forwarded.\n\n" +
 			"Examples:\n" +
 			"  balsa queue peek orders\n" +
 			"  balsa queue peek orders --count 100 -o json\n\n" + messageFormatHelp,

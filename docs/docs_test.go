@@ -64,6 +64,8 @@ func TestNumbersAreThoseOfTheCode(t *testing.T) {
 		{"queues.md", "| channels of a connection | 2,047 |", "channelMax = 2047"},
 		{"queues.md", "not stored yet | 16 MiB |", "maxUnconfirmed = 16 << 20"},
 		{"queues.md", "| messages of a transaction | 64 MiB |", "maxTransaction = 4 * maxMessage"},
+		{"queues.md", "1,000,000 without it, 10,000,000 at most", "defaultMaxDelayed = 1_000_000"},
+		{"queues.md", "1,000,000 without it, 10,000,000 at most", "maxDelayed = 10_000_000"},
 		{"queues.md", "Without it 20 for `quorum`", "quorumDeliveryLimit = 20"},
 		{"queues.md", "the messages go to others after 10 s", "silentMargin = 2 * time.Second"},
 		{"design/queues.md", "| 3 s, since it sent", "freshFor = 3 * time.Second"},

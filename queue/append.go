@@ -21,7 +21,7 @@ const (
 	appendUnknown                // the partition has forgotten the producer: send it as a new one
 	appendTooLarge               // never
 	appendFull                   // the leader's disk is full: send it again when there is room
-	appendRefused                // the queue is full: overflow=reject-publish
+	appendRefused                // the queue is full: overflow=reject-publish, or x-max-delayed
 )
 
 // Flags of an append.
@@ -50,8 +50,14 @@ func (s *Service) serveAppend(ctx context.Context, _ int32, payload []byte) ([]b
 		l.buryRefused(batch)
 		return []byte{byte(appendRefused)}, nil
 	}
-	if data[0]&appendDelayed != 0 && (l == nil || !l.takesDelayed()) {
-		return []byte{byte(appendLater)}, nil
+	if data[0]&appendDelayed != 0 {
+		limits := l.limits()
+		if limits == nil || !l.takesDelayed() {
+			return []byte{byte(appendLater)}, nil
+		}
+		if data[0]&appendAgain == 0 && l.fullOfDelayed(limits) {
+			return []byte{byte(appendRefused)}, nil
+		}
 	}
 	return []byte{byte(s.append(ctx, key, batch))}, nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/router"
 )
 
 // Consume asks for a consumer.
@@ -46,6 +47,7 @@ type Consumer interface {
 type member struct {
 	o        Consume
 	priority int32
+	nacked   Outcome      // what Nacked means in this queue
 	limit    atomic.Int64 // the last that Limit was told, and 1 more; 0: o.Prefetch counts
 	parts    []*part      // one for each partition; immutable
 
@@ -77,7 +79,10 @@ func (s *Service) Consume(ctx context.Context, o Consume) (Consumer, error) {
 	if !t.HasLedger() {
 		return s.follow(ctx, o, t)
 	}
-	c := &member{o: o}
+	if err := consumable(t, o.Arguments); err != nil {
+		return nil, err
+	}
+	c := &member{o: o, nacked: nackedIn(t)}
 	if c.priority, err = s.priorityOf(&o); err != nil {
 		return nil, err
 	}
@@ -92,6 +97,29 @@ func (s *Service) Consume(ctx context.Context, o Consume) (Consumer, error) {
 		return nil, s.explain(err, o.Queue)
 	}
 	return c, nil
+}
+
+// consumable refuses a consumer of a queue that forwards its messages, and one that asks for another filter than the queue has. All consumers of
+// a queue share its messages, so what one of them left out would wait for ever, or be lost to the others.
+func consumable(t *meta.Topic, arguments wire.Table) error {
+	q := t.Queue
+	if q.Forwards() {
+		return wire.Errorf(wire.PreconditionFailed, "queue '%s' forwards its messages, so it takes no consumer", q.Name)
+	}
+	for _, name := range []string{router.SQLArgument, router.TagsArgument} {
+		if asked, ok := arguments[name]; ok && plainValue(asked) != q.Arguments[name] {
+			return wire.Errorf(wire.PreconditionFailed, "queue '%s' does not have this %s: give it to the queue when you declare it, or to its binding", q.Name, name)
+		}
+	}
+	return nil
+}
+
+// nackedIn returns what basic.nack with requeue means in a queue.
+func nackedIn(t *meta.Topic) Outcome {
+	if t.Queue.Arguments["x-retries"] != nil {
+		return Failed
+	}
+	return Returned
 }
 
 // priorityOf returns the priority of a consumer: its argument x-priority.
@@ -181,6 +209,9 @@ func (c *member) Take(limit int) (list []Delivery) {
 }
 
 func (c *member) Settle(o Outcome, numbers ...uint64) {
+	if o == Nacked {
+		o = c.nacked
+	}
 	for i := 0; i < len(numbers); {
 		index := numbers[i] >> numberBits
 		n := i + 1

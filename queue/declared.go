@@ -31,6 +31,9 @@ func (s *Service) Queue(vhost, name string) (Declared, bool) {
 	return d, true
 }
 
+// name is what a message about a queue, a stream or a topic calls it.
+func name(t *meta.Topic) string { return nameIn(meta.DefaultVHost, t) }
+
 // nameIn is the name that AMQP clients of a vhost have for the queue or stream of a topic.
 func nameIn(vhost string, t *meta.Topic) string {
 	switch {

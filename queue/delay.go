@@ -15,12 +15,12 @@ import (
 )
 
 // delayed returns the message for its targets with the time of its delivery, if it has headers that delay it. The header x-delay counts for an
-// exchange of the type x-delayed-message, and for a queue with the argument x-delayed.
+// exchange of the type x-delayed-message, and for a queue with the argument x-delayed or one that forwards. It may change to.
 func (s *Service) delayed(vhost string, m *message.Message, to []router.Target) (*message.Message, error) {
 	img := s.node.Image()
 	x := img.Exchange(vhost, m.Exchange)
 	counts := x != nil && x.Type == router.Delayed || slices.ContainsFunc(to, func(t router.Target) bool {
-		return t.Topic.Queue != nil && t.Topic.Queue.Arguments["x-delayed"] == true
+		return t.Topic.Queue != nil && (t.Topic.Queue.Arguments["x-delayed"] == true || forwards(t))
 	})
 	now, _ := s.clock()
 	at, err := m.DeliverAt(now, counts)
@@ -33,19 +33,20 @@ func (s *Service) delayed(vhost string, m *message.Message, to []router.Target) 
 	if err := img.NeedsLevel(meta.PrioritiesLevel, "delayed messages"); err != nil {
 		return nil, refusal(err)
 	}
-	for _, t := range to {
-		if !t.Topic.HasLedger() {
-			return nil, wire.Errorf(wire.PreconditionFailed, "a delayed message can only go to queues, and %s is a stream", name(t.Topic))
-		}
-	}
-	return m.Delay(at), nil
+	return m.Delay(at), s.holdDelayed(vhost, to)
 }
 
-func name(t *meta.Topic) string {
-	if t.Queue != nil {
-		return t.Queue.Name
+// holdDelayed replaces each stream or topic among the targets of a delayed message by the queue in which the message waits for it.
+func (s *Service) holdDelayed(vhost string, to []router.Target) (err error) {
+	for i := range to {
+		if to[i].Topic.HasLedger() {
+			continue
+		}
+		if to[i].Topic, err = s.delayQueue(vhost, to[i].Topic); err != nil {
+			return err
+		}
 	}
-	return t.Name
+	return nil
 }
 
 // CancelDelayed removes delayed messages of a queue before their time has come, and returns how many: the one at an offset of a partition, or if
@@ -59,8 +60,13 @@ func (s *Service) CancelDelayed(ctx context.Context, vhost, queue string, partit
 	if err := img.NeedsLevel(meta.PrioritiesLevel, "delayed messages"); err != nil {
 		return 0, refusal(err)
 	}
-	if !t.HasLedger() || partition < 0 || int(partition) >= len(t.Partitions) {
-		return 0, wire.Errorf(wire.PreconditionFailed, "'%s' is a stream, or has no partition %d", queue, partition)
+	if !t.HasLedger() {
+		if t = img.Queue(vhost, ownName(delayPrefix, queue)); t == nil || !t.HasLedger() {
+			return 0, nil // the stream never had a delayed message
+		}
+	}
+	if partition < 0 || int(partition) >= len(t.Partitions) {
+		return 0, wire.Errorf(wire.PreconditionFailed, "queue '%s' has no partition %d", queue, partition)
 	}
 	op := append(binary.AppendVarint([]byte{opCancel}, offset), id...)
 	if offset < 0 {

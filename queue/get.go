@@ -17,6 +17,9 @@ func (s *Service) Get(ctx context.Context, vhost, queue, owner string) (d *Deliv
 	if !t.HasLedger() {
 		return nil, nil, 0, wire.Errorf(wire.NotImplemented, "basic.get not supported by stream queues: consume from '%s'", queue)
 	}
+	if err := consumable(t, nil); err != nil {
+		return nil, nil, 0, err
+	}
 	for i := 0; i < len(t.Partitions); {
 		key := meta.PartitionKey{Topic: t.ID, Partition: int32(i)}
 		s.published(ctx, key)
@@ -41,6 +44,7 @@ func (s *Service) Get(ctx context.Context, vhost, queue, owner string) (d *Deliv
 		if err != nil {
 			return nil, nil, 0, s.explain(err, queue)
 		}
+		c.nacked = nackedIn(t)
 		x := c.parts[0].x
 		x.mu.Lock()
 		defer x.mu.Unlock()

@@ -50,6 +50,7 @@ var errNotLeader = errors.New("queue: this broker does not lead the queue")
 func newLead(m *machine, p *partition.Partition, epoch int32) *lead {
 	l := &lead{machine: m, log: p, epoch: epoch, began: time.Now()}
 	l.verified = l.began
+	l.messages.parser = l.parser()
 	l.ctx, l.end = context.WithCancel(m.s.ctx)
 	return l
 }

@@ -24,7 +24,7 @@ const (
 	letterRetry = time.Second
 )
 
-// letters publishes the dead letters of a queue: the messages that the ledger's Worker holds. It settles each when all its targets have it.
+// letters publishes the messages that the ledger's Worker holds: dead letters, and what the queue forwards. It settles each when all its targets have it.
 // If the leader fails before, the next one publishes the letter again.
 type letters struct {
 	inHand atomic.Int64 // letters that were taken and are not settled
@@ -56,6 +56,13 @@ func (l *lead) bury(limits *limits) {
 		})
 		b.inHand.Add(int64(len(list)))
 	})
+	if limits.forwarding != nil && !l.half { // they stand in the order of their times
+		offsets := make([]int64, len(list))
+		for i := range list {
+			offsets[i] = list[i].Offset
+		}
+		l.gather(offsets, end)
+	}
 	for i := range list {
 		if b.bytes.Load() >= letterBytes {
 			b.mu.Lock()
@@ -65,22 +72,22 @@ func (l *lead) bury(limits *limits) {
 			l.plan(letterRetry)
 			return
 		}
-		l.publishLetter(limits, &list[i], end)
+		l.publishLetter(limits, &list[i], end, false)
 	}
 }
 
-// publishLetter publishes the letter of one message. What becomes of it is told to Confirmed.
-func (l *lead) publishLetter(limits *limits, d *ledger.Delivery, end int64) {
+// publishLetter forwards one message, or publishes its dead letter. unroutable says that it could not be forwarded. Confirmed hears the outcome.
+func (l *lead) publishLetter(limits *limits, d *ledger.Delivery, end int64, unroutable bool) {
 	if l.ctx.Err() != nil {
 		return
 	}
-	confirm := &letterConfirmer{l: l, limits: limits, delivery: *d, end: end}
+	confirm := &letterConfirmer{l: l, limits: limits, delivery: *d, end: end, unroutable: unroutable}
 	if l.letters.bytes.Load() >= letterBytes {
 		confirm.again()
 		return
 	}
 	m, err := l.messages.read(l, d.Offset, end)
-	if errors.Is(err, errNoMessage) || err == nil && !limits.letters {
+	if errors.Is(err, errNoMessage) || (err == nil && !limits.letters) {
 		confirm.settle()
 		return
 	}
@@ -89,16 +96,36 @@ func (l *lead) publishLetter(limits *limits, d *ledger.Delivery, end int64) {
 		confirm.again()
 		return
 	}
-	letter, err := l.letter(&m.message, d.Reason, limits)
-	routed := false
-	if err == nil {
-		confirm.size = letterSize(&m.message)
-		l.letters.bytes.Add(confirm.size)
-		routed, err = l.s.publish(l.name().VHost, &letter.Message, letter.Cycles, confirm, d.Number)
+	confirm.size = letterSize(&m.message)
+	l.letters.bytes.Add(confirm.size)
+	if d.Reason == ledger.ReasonForward && limits.forwarding != nil && !unroutable {
+		confirm.forwards = true
+		if err := l.forward(limits.forwarding, &m, confirm); err != nil {
+			confirm.Confirmed(nil, err)
+		}
+		return
 	}
-	if !routed {
-		confirm.Confirmed(nil, errors.Join(err, errNoRoute))
+	vhost := l.name().VHost
+	publish := func() {
+		letter, err := l.letter(&m.message, d.Reason, limits)
+		routed := false
+		if err == nil {
+			routed, err = l.s.publish(vhost, &letter.Message, letter.Cycles, confirm, d.Number)
+		}
+		if !routed {
+			confirm.Confirmed(nil, errors.Join(err, errNoRoute))
+		}
 	}
+	if !limits.ownLetters || l.s.node.Image().Queue(vhost, *limits.key) != nil {
+		publish()
+		return
+	}
+	l.s.wg.Go(func() { // the declaration may take long, and the queue has other work
+		if _, err := l.s.ensure(vhost, *limits.key, nil); err != nil {
+			l.s.log.Debug("A dead-letter queue cannot be declared", "queue", *limits.key, "err", err)
+		}
+		publish()
+	})
 }
 
 // buryRefused publishes dead letters of messages that the full queue has refused, if it is to. Each is tried once, and dropped
@@ -108,7 +135,7 @@ func (l *lead) buryRefused(b record.Batch) {
 	if limits == nil || !limits.refusedDie || !limits.letters {
 		return
 	}
-	parser := message.Parser{Queue: l.queue, Partition: l.key.Partition}
+	parser := l.parser()
 	_ = record.ForEach(b, record.Limits{}, func(r *record.Record) bool { // the batch was checked
 		m := parser.Parse(r)
 		if l.letters.bytes.Load() >= letterBytes {
@@ -163,12 +190,22 @@ type letterConfirmer struct {
 	delivery ledger.Delivery
 	end      int64
 	size     int64 // counts in letters.bytes
+
+	forwards   bool // the message itself was published, not its dead letter
+	unroutable bool // it cannot be forwarded
 }
 
-// Confirmed settles the message. If a target has refused it, it is tried again when the queue's strategy is at-least-once.
+// Confirmed settles the message. If a target has refused it, it is tried again when the queue's strategy is at-least-once. A message
+// that is forwarded is tried until it is taken, and becomes a dead letter if that can never be.
 func (c *letterConfirmer) Confirmed(_ []uint64, err error) {
 	c.l.letters.bytes.Add(-c.size)
 	switch {
+	case c.forwards && err == nil:
+		c.l.s.forwarded.Add(1)
+	case c.forwards:
+		c.unroutable = errors.Is(err, errNoTarget) || errors.Is(err, errTooLarge)
+		c.again()
+		return
 	case err == nil:
 		c.l.s.deadLetters.stored.Add(1)
 	case c.limits.exact:
@@ -184,7 +221,7 @@ func (c *letterConfirmer) again() {
 	time.AfterFunc(letterRetry, func() {
 		c.l.s.wg.Go(func() {
 			if limits := c.l.tending.limits.Load(); limits != nil { // they may have changed
-				c.l.publishLetter(limits, &c.delivery, c.end)
+				c.l.publishLetter(limits, &c.delivery, c.end, c.unroutable)
 			}
 		})
 	})

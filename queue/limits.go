@@ -1,8 +1,12 @@
 package queue
 
 import (
+	"time"
+
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/queue/filter"
 	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/router"
 )
 
 // limits are what the arguments and the policy of a queue say of its messages.
@@ -22,21 +26,40 @@ type limits struct {
 	delayed     bool  // Kafka clients may write delayed messages, so each message is looked at. Of others the gateways know
 	maxPriority int64 // higher priorities count as this one; -1: messages have none
 
-	exchange string
-	key      *string // x-dead-letter-routing-key; nil: there is none
+	maxDelayed int64 // further delayed messages are refused
+
+	filter     *filter.Filter // nil: the queue takes all messages
+	forwarding *forwarding    // nil: consumers get the messages
+	checking   *checking      // nil: they are no half messages
+
+	ownLetters bool // the dead letters go to a queue that the broker declares
+	exchange   string
+	key        *string // x-dead-letter-routing-key; nil: there is none
 }
 
 // ledgerSettings are those that follow from a queue's arguments.
 var ledgerSettings = []ledger.Setting{
 	ledger.DeliveryLimit, ledger.DeadLetters, ledger.MaxLength, ledger.RetryOf, ledger.RetryDelay, ledger.RetryDelayLimit,
-	ledger.SingleActive, ledger.Screened, ledger.ByKey,
+	ledger.SingleActive, ledger.Screened, ledger.ByKey, ledger.Forward, ledger.RetryGrowth, ledger.ReturnedLimit,
 }
 
 // quorumDeliveryLimit is that of a queue that was declared as a quorum queue without a limit. RabbitMQ's other queues have none.
 const quorumDeliveryLimit = 20
 
+const (
+	// defaultMaxDelayed is x-max-delayed of a queue that names none.
+	defaultMaxDelayed = 1_000_000
+	// defaultReturned and highestReturned are values of a ledger's setting ReturnedLimit.
+	defaultReturned, highestReturned = 1_000_000, 16_000_000
+	// longestRetry is x-delayed-retry-max of a queue with x-retries that names none. It is the end of RocketMQ's table.
+	longestRetry = 2 * time.Hour
+)
+
 // arguments are those of a queue, with the names of its policy's keys.
-type arguments struct{ own, policy map[string]any }
+type arguments struct {
+	queue       string
+	own, policy map[string]any
+}
 
 // text returns a text. The queue's own argument counts before the policy's.
 func (a arguments) text(name string) *string {
@@ -96,10 +119,75 @@ func (a arguments) limits() *limits {
 	l.delayed = a.own["x-delayed"] == true
 	byKey := a.own["x-order-by-key"] == true
 	l.ledger[ledger.ByKey] = number(byKey)
-	l.ledger[ledger.Screened] = number(l.maxPriority > 0 || l.delayed || byKey)
+	l.maxDelayed = a.number("max-delayed", defaultMaxDelayed)
+	l.filter, _ = router.CompileFilter(a.own) // the declaration was checked
+	a.retries(l)
+	a.forwarding(l)
+	l.ledger[ledger.Screened] = number(l.maxPriority > 0 || l.delayed || byKey || l.filter != nil)
 	l.ledger[ledger.SingleActive] = number(a.own["x-single-active-consumer"] == true)
 	l.asKept()
 	return l
+}
+
+// number is least, with a value for a queue that has none.
+func (a arguments) number(name string, otherwise int64) int64 {
+	if n := a.least(name); n >= 0 {
+		return n
+	}
+	return otherwise
+}
+
+// retries reads x-retries. Its delays are RocketMQ's, unless the queue names the first one: then they double.
+func (a arguments) retries(l *limits) {
+	retries, ok := a.own["x-retries"].(int64)
+	if !ok {
+		return
+	}
+	l.ledger[ledger.DeliveryLimit] = retries
+	if a.own["x-delayed-retry-type"] == nil {
+		l.ledger[ledger.RetryOf] = ledger.RetryFailed
+	}
+	l.ledger[ledger.RetryDelayLimit] = a.number("delayed-retry-max", longestRetry.Milliseconds())
+	l.ledger[ledger.RetryGrowth] = ledger.GrowRocketMQ
+	if a.least("delayed-retry-min") >= 0 {
+		l.ledger[ledger.RetryGrowth] = ledger.GrowDoubling
+	}
+	a.keepLetters(l)
+}
+
+// forwarding reads the arguments of a queue that passes its messages on. The defaults for half messages are RocketMQ's.
+func (a arguments) forwarding(l *limits) {
+	exchange, ok := a.own[meta.ForwardExchange].(string)
+	if !ok {
+		return
+	}
+	l.forwarding = &forwarding{exchange, a.text("forward-routing-key")}
+	l.delayed, l.exact, l.ledger[ledger.Forward] = true, true, 1
+	a.keepLetters(l)
+	if queue, ok := a.own[meta.HalfCheck].(string); ok {
+		l.checking = &checking{
+			queue: queue, limit: a.number("half-check-limit", 15),
+			after:    time.Duration(a.number("half-check-after", 6_000)) * time.Millisecond,
+			interval: time.Duration(a.number("half-check-interval", 30_000)) * time.Millisecond,
+		}
+	}
+}
+
+// keepLetters gives a queue without a dead-letter exchange a dead-letter queue of its own.
+func (a arguments) keepLetters(l *limits) {
+	if !l.letters {
+		l.letters, l.exact, l.ownLetters, l.key = true, true, true, new(ownName(deadPrefix, a.queue))
+		l.ledger[ledger.DeadLetters] = 1
+	}
+}
+
+// returnedLimit is the setting ReturnedLimit of a screened ledger. It leaves room for other messages beside the delayed ones. A half queue
+// always needs room for decisions.
+func (l *limits) returnedLimit() int64 {
+	if l.checking != nil {
+		return highestReturned
+	}
+	return max(l.maxDelayed+l.maxDelayed/10, defaultReturned)
 }
 
 func number(b bool) int64 {
@@ -129,18 +217,34 @@ func limitsOf(img *meta.Image, key meta.PartitionKey) *limits {
 	}
 	var a arguments
 	if t.Queue != nil {
-		a.own = t.Queue.Arguments
+		a.queue, a.own = t.Queue.Name, t.Queue.Arguments
 		_, a.policy = img.PolicyOf(t)
 	}
-	l := a.limits()
-	return l
+	if t.Queue.Forwards() {
+		a.policy = meta.ForwardingPolicy(a.policy)
+	}
+	return a.limits()
+}
+
+// limits returns the limits of the queue. It returns nil if the queue is being deleted, or if l is nil.
+func (l *lead) limits() *limits {
+	if l == nil {
+		return nil
+	}
+	if known := l.tending.limits.Load(); known != nil {
+		return known
+	}
+	return limitsOf(l.s.node.Image(), l.key) // this leadership has just begun
 }
 
 // changes returns the commands that give a ledger the settings of l. A ledger that is screened stays so.
 func (l *limits) changes(book *ledger.Ledger) (commands []ledger.Command) {
 	wanted := l.ledger
-	if wanted[ledger.Screened] = max(wanted[ledger.Screened], book.Setting(ledger.Screened)); wanted[ledger.Screened] != 0 {
+	wanted[ledger.Screened] = max(wanted[ledger.Screened], book.Setting(ledger.Screened))
+	wanted[ledger.ReturnedLimit] = defaultReturned
+	if wanted[ledger.Screened] != 0 {
 		wanted[ledger.MaxLength] = -1 // see shorten
+		wanted[ledger.ReturnedLimit] = l.returnedLimit()
 	}
 	for _, s := range ledgerSettings {
 		if book.Setting(s) != wanted[s] {

@@ -21,6 +21,8 @@ type machine struct {
 	queue string // the topic's name
 
 	autoDelete bool // the queue goes with its last consumer
+	forwards   bool // it passes its messages on
+	half       bool // they are half messages
 
 	mu     sync.Mutex // guards ledger
 	ledger *ledger.Ledger
@@ -35,6 +37,7 @@ var _ partition.Ledger = (*machine)(nil)
 func newMachine(s *Service, t *meta.Topic, p int32) *machine {
 	return &machine{
 		s: s, key: meta.PartitionKey{Topic: t.ID, Partition: p}, queue: t.Name, ledger: ledger.New(), autoDelete: t.Queue != nil && t.Queue.AutoDelete,
+		forwards: t.Queue.Forwards(), half: t.Queue.Half(),
 	}
 }
 

@@ -17,6 +17,7 @@ type messages struct {
 	mu      iolock.Mutex // held while the disk reads
 	batches []*batch     // the one that was used last stands last
 	parser  message.Parser
+	ahead   ahead
 	idle    atomic.Int32 // how often tidy was called since a batch was used; -1: none is kept
 }
 
@@ -42,6 +43,9 @@ var errNoMessage = errors.New("queue: no message at this offset")
 // read returns the message at a committed offset. It aliases the batch, which never changes. end is behind the last offset that is known
 // to be committed.
 func (m *messages) read(l *lead, offset, end int64) (stored, error) {
+	if kept, ok := m.ahead.find(offset); ok {
+		return kept, nil
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	b, err := m.find(l, offset, end)
@@ -73,19 +77,12 @@ func (m *messages) find(l *lead, offset, end int64) (*batch, error) {
 			return b, nil
 		}
 	}
-	data, err := l.log.ReadBatch(offset, end, nil)
-	if errors.Is(err, partition.ErrOffsetOutOfRange) {
-		return nil, errNoMessage
-	}
-	if err == nil && data.Codec() != record.CodecNone {
-		data, err = record.Rewrite(data, record.CodecNone, 0, record.Limits{})
-	}
+	data, err := l.readBatch(offset, end, nil)
 	if err != nil {
 		return nil, err
 	}
 	b := &batch{base: min(offset, data.BaseOffset()), next: data.NextOffset()}
 	if !data.Control() {
-		m.parser.Queue, m.parser.Partition = l.queue, l.key.Partition
 		b.stored = make([]stored, 0, data.Count())
 		err = record.ForEach(data, record.Limits{}, func(r *record.Record) bool { // not compressed: the records alias data
 			b.stored = append(b.stored, stored{r.Offset, r.Timestamp, m.parser.Parse(r), r.Key})
@@ -101,6 +98,18 @@ func (m *messages) find(l *lead, offset, end int64) (*batch, error) {
 	}
 	m.batches = append(m.batches, b)
 	return b, nil
+}
+
+// readBatch reads the batch that has an offset, and uncompresses it. The result may use buf.
+func (l *lead) readBatch(offset, end int64, buf []byte) (record.Batch, error) {
+	data, err := l.log.ReadBatch(offset, end, buf)
+	if errors.Is(err, partition.ErrOffsetOutOfRange) {
+		return nil, errNoMessage
+	}
+	if err == nil && data.Codec() != record.CodecNone {
+		return record.Rewrite(data, record.CodecNone, 0, record.Limits{})
+	}
+	return data, err
 }
 
 // tidy lets the batches go if none was used since the call before: an idle queue keeps none. It may wait for the disk.

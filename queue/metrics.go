@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -23,7 +24,7 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 var (
 	descReady     = desc("ready_messages", "Messages that no consumer holds, in the queues that this broker leads.")
 	descHeld      = desc("held_messages", "Messages that consumers hold, in the queues that this broker leads.")
-	descDelayed   = desc("delayed_messages", "Messages whose time has not come, in the queues that this broker leads.")
+	descDelayed   = desc("delayed_messages", "Delayed messages, retries and half messages that wait, in the queues that this broker leads.")
 	descBehind    = desc("waiting_messages", "Messages that wait for an older one with the same key, in the queues that this broker leads.")
 	descDead      = desc("dead_messages", "Messages on their way to a dead-letter exchange, in the queues that this broker leads.")
 	descConsumers = desc("consumers", "Consumers of the queues that this broker leads.")
@@ -34,6 +35,10 @@ var (
 	descRedriven  = desc("redriven_messages_total", "Dead letters that this broker has moved back to a queue.")
 	descLookedAt  = desc("lookup_messages_total", "Messages that this broker has read for those who find, trace or redrive messages.")
 	descReplayed  = desc("trace_entries_total", "Entries of logs that this broker has replayed to tell what happened to messages.")
+	descForwarded = desc("forwarded_messages_total", "Messages that the queues which this broker leads have passed on: delayed ones, and half messages that were committed.")
+	descFiltered  = desc("filtered_messages_total", "Messages that the filters of the queues which this broker leads have dropped.")
+	descHalves    = desc("half_messages_total", "Half messages of the queues that this broker leads, by their end: committed, rolled_back or unanswered.", "result")
+	descQuestions = desc("half_questions_total", "Questions about half messages that the queues which this broker leads have asked.")
 	descLongest   = desc("publish_wait_seconds", "For how long the first of the unconfirmed messages waits to be stored.")
 )
 
@@ -73,10 +78,18 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	} {
 		ch <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, g.value)
 	}
-	ch <- prometheus.MustNewConstMetric(descRedriven, prometheus.CounterValue, float64(c.s.lookups.redriven.Load()))
-	ch <- prometheus.MustNewConstMetric(descLookedAt, prometheus.CounterValue, float64(c.s.lookups.read.Load()))
-	ch <- prometheus.MustNewConstMetric(descReplayed, prometheus.CounterValue, float64(c.s.lookups.replayed.Load()))
-	letters := &c.s.deadLetters
-	ch <- prometheus.MustNewConstMetric(descLetters, prometheus.CounterValue, float64(letters.stored.Load()), "stored")
-	ch <- prometheus.MustNewConstMetric(descLetters, prometheus.CounterValue, float64(letters.dropped.Load()), "dropped")
+	count := func(d *prometheus.Desc, n *atomic.Int64, labels ...string) {
+		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n.Load()), labels...)
+	}
+	count(descLetters, &c.s.deadLetters.stored, "stored")
+	count(descLetters, &c.s.deadLetters.dropped, "dropped")
+	count(descRedriven, &c.s.lookups.redriven)
+	count(descLookedAt, &c.s.lookups.read)
+	count(descReplayed, &c.s.lookups.replayed)
+	count(descForwarded, &c.s.forwarded)
+	count(descFiltered, &c.s.filtered)
+	count(descHalves, &c.s.halves.committed, "committed")
+	count(descHalves, &c.s.halves.rolledBack, "rolled_back")
+	count(descHalves, &c.s.halves.unanswered, "unanswered")
+	count(descQuestions, &c.s.halves.questions)
 }

@@ -17,7 +17,7 @@ type Peeked struct {
 // peekBytes is the size at which Peek takes no further message.
 const peekBytes = 8 << 20
 
-// Peek returns up to limit messages of a partition that no consumer holds, in the order in which they will be delivered. There are fewer if
+// Peek returns up to limit messages of a partition that no consumer holds, in the order in which they will be delivered or forwarded. There are fewer if
 // they are large. The queue does not notice. led is false if this broker does not lead the partition.
 func (s *Service) Peek(key meta.PartitionKey, limit int) (list []Peeked, led bool, err error) {
 	l := s.leadOf(key)
@@ -26,7 +26,16 @@ func (s *Service) Peek(key meta.PartitionKey, limit int) (list []Peeked, led boo
 	}
 	var ranges []ledger.Range
 	var end int64
-	l.view(func(book *ledger.Ledger) { ranges, end = book.Oldest(int64(limit), book.End()), book.End() })
+	l.view(func(book *ledger.Ledger) {
+		if end = book.End(); !l.forwards {
+			ranges = book.Oldest(int64(limit), end)
+			return
+		}
+		book.EachDelayed(func(offset, _ int64) bool {
+			ranges = append(ranges, ledger.Range{First: uint64(offset), Last: uint64(offset)})
+			return len(ranges) < limit
+		})
+	})
 	size := 0
 	for _, r := range ranges {
 		for offset := int64(r.First); offset <= int64(r.Last) && size < peekBytes; offset++ {

@@ -259,7 +259,7 @@ func (p *pipe) send(out *outgoing) error {
 			case appendRefused:
 				return errQueueFull
 			case appendTooLarge:
-				return wire.Errorf(wire.PreconditionFailed, "message is larger than the queue's topic takes")
+				return errTooLarge
 			case appendLater:
 			}
 		}
@@ -267,4 +267,7 @@ func (p *pipe) send(out *outgoing) error {
 	}
 }
 
-var errQueueFull = errors.New("queue: the queue is full, and refuses new messages")
+var (
+	errQueueFull = errors.New("queue: the queue is full, and refuses new messages")
+	errTooLarge  = wire.Errorf(wire.PreconditionFailed, "message is larger than the queue's topic takes")
+)

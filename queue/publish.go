@@ -57,6 +57,28 @@ func (s *Service) publish(vhost string, m *message.Message, without func(queue s
 			return false, err
 		}
 	}
+	if !m.Letter && slices.ContainsFunc(to, func(t router.Target) bool { return t.Topic.Queue.Half() }) {
+		if m, err = checkHalf(m); err != nil {
+			return false, err
+		}
+	}
+	s.send(to, m, c, tag)
+	return len(to) > 0, nil
+}
+
+// checkHalf refuses a message that a half queue cannot use. A half message counts for x-max-delayed, and a decision does not.
+func checkHalf(m *message.Message) (*message.Message, error) {
+	_, decision, err := m.Half()
+	if err != nil {
+		return nil, wire.Errorf(wire.PreconditionFailed, "a queue of half messages refuses the message: %v", err)
+	}
+	counted := *m
+	counted.Delayed = m.Delayed || decision == ""
+	return &counted, nil
+}
+
+// send gives a message to the pipes of its targets.
+func (s *Service) send(to []router.Target, m *message.Message, c Confirmer, tag uint64) {
 	if len(to) > 1 {
 		all := &shared{c: c, tag: [1]uint64{tag}}
 		all.left.Store(int32(len(to)))
@@ -76,7 +98,6 @@ func (s *Service) publish(vhost string, m *message.Message, without func(queue s
 		}
 		s.pipeTo(key, recordKey, m, c, tag)
 	}
-	return len(to) > 0, nil
 }
 
 // targets has lists for the router, so that a message needs no new one.

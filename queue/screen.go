@@ -8,9 +8,10 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/router"
 )
 
-// screening reads the new messages of a queue with priorities, delayed messages or order by key, and logs how its ledger has to take them (ledger.Admit). Consumers get nothing
+// screening reads the new messages of a queue with priorities, delayed messages, order by key or a filter, and logs how its ledger has to take them (ledger.Admit). Consumers get nothing
 // before that. Other queues never start it.
 type screening struct {
 	mu      sync.Mutex
@@ -62,10 +63,7 @@ func (l *lead) screenAll() {
 
 // screenSome reads and admits the next messages.
 func (l *lead) screenSome() error {
-	limits := l.tending.limits.Load()
-	if limits == nil { // this leadership has just begun
-		limits = limitsOf(l.s.node.Image(), l.key)
-	}
+	limits := l.limits()
 	if limits == nil {
 		return errNotLeader // the queue is being deleted
 	}
@@ -91,6 +89,7 @@ func (l *lead) admissions(limits *limits, next, end int64) (list []ledger.Admiss
 		list = append(list, a)
 	}
 	absent := ledger.Admission{Discard: true}
+	match := router.Matcher(limits.filter)
 	for read := 0; next < end && len(list) < ledger.MaxRanges/2 && read < screenBytes; {
 		b, err := l.messages.batch(l, next, end)
 		if errors.Is(err, errNoMessage) {
@@ -110,7 +109,12 @@ func (l *lead) admissions(limits *limits, next, end int64) (list []ledger.Admiss
 			if m.offset > next {
 				add(absent, m.offset-next)
 			}
-			add(limits.admission(m), 1)
+			if match == nil || match.Match(&m.message) {
+				add(limits.admission(m), 1)
+			} else {
+				add(absent, 1)
+				l.s.filtered.Add(1)
+			}
 			next = m.offset + 1
 			read += len(m.message.Body) + len(m.message.Properties)
 		}
@@ -124,6 +128,9 @@ func (l *lead) admissions(limits *limits, next, end int64) (list []ledger.Admiss
 
 // admission says how the ledger has to take one message.
 func (l *limits) admission(m *stored) (a ledger.Admission) {
+	if l.checking != nil {
+		return ledger.Admission{Due: undecided}
+	}
 	if l.maxPriority > 0 {
 		a.Priority = uint8(min(int64(m.message.Priority()), l.maxPriority))
 	}
@@ -144,14 +151,26 @@ func keyNumber(key []byte) uint64 {
 // due is the time before which a message must not be delivered; 0: there is none.
 func (l *limits) due(m *stored) int64 { return max(m.message.StoredDelay(m.time, l.delayed), 0) }
 
+// fullOfDelayed says that the queue refuses further delayed messages.
+func (l *lead) fullOfDelayed(limits *limits) (full bool) {
+	l.view(func(book *ledger.Ledger) { full = book.Delayed() >= limits.maxDelayed })
+	return full
+}
+
 // takesDelayed has the ledger wait for the leader before it assigns new messages, and says whether it does. The first delayed message of a queue is
 // stored after that.
 func (l *lead) takesDelayed() bool {
+	limits := l.limits()
+	if limits == nil {
+		return false
+	}
 	screened := false
 	l.view(func(book *ledger.Ledger) { screened = book.Setting(ledger.Screened) != 0 })
 	return screened || l.propose(&proposal{commands: []ledger.Command{
 		{Kind: ledger.Set, Setting: ledger.Screened, Value: 1},
 		{Kind: ledger.Set, Setting: ledger.MaxLength, Value: -1}, // see shorten
+		{Kind: ledger.Set, Setting: ledger.ReturnedLimit, Value: limits.returnedLimit()},
+		{Kind: ledger.Set, Setting: ledger.Forward, Value: limits.ledger[ledger.Forward]}, // a new queue may not have its settings yet
 	}}) == nil
 }
 

@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -43,6 +45,7 @@ type Service struct {
 	bufferLimit int64         // the same
 
 	buffered atomic.Int64 // bytes of the messages that wait for this broker's clients
+	copied   atomic.Int64 // bytes of the messages that were read ahead
 
 	run     atomic.Uint64 // of this process: later ones have higher numbers
 	numbers atomic.Uint64 // of sessions, in this run
@@ -50,6 +53,10 @@ type Service struct {
 	ids     producerIDs
 
 	deadLetters letterCounts
+	halves      halfCounts
+	forwarded   atomic.Int64       // messages that queues have passed on
+	filtered    atomic.Int64       // messages that the filters of queues have dropped
+	declaring   singleflight.Group // see ensure
 	blocked     blocked
 	lookups     lookups
 

@@ -33,6 +33,9 @@ type tending struct {
 	closed    atomic.Int64 // when the queue was found closed, in ns since 1970; 0: it is open
 	leaving   atomic.Bool  // the queue is being deleted, because nobody uses it
 
+	halves   *halves      // of tendOnce; nil: they have to be read from the ledger
+	examined atomic.Int64 // halves.next
+
 	weight weight       // of tendOnce
 	bytes  atomic.Int64 // the weight, as it was found last
 }
@@ -103,6 +106,11 @@ func (l *lead) plan(d time.Duration) {
 	}
 }
 
+// planIn is plan for a time in ms, which may be too long for a Duration.
+func (l *lead) planIn(ms int64) {
+	l.plan(time.Duration(min(max(ms, 0), time.Hour.Milliseconds())) * time.Millisecond)
+}
+
 // tend does all that is due. Calls that come meanwhile have it done once more.
 func (l *lead) tend() {
 	t := &l.tending
@@ -140,6 +148,9 @@ func (l *lead) tendOnce() {
 	}
 	l.shorten(limits)
 	l.weigh(limits)
+	if limits.checking != nil {
+		l.tendHalves(limits.checking)
+	}
 	l.bury(limits)
 	l.leaveUnused(limits)
 	l.openAbandoned()
@@ -152,11 +163,12 @@ type apparent struct {
 	consumers   int64
 	unread      int64 // messages that the ledger takes when the leader has read them
 	admitted    int64 // ready messages without those that were never assigned. In a screened ledger they are all that a consumer could get
+	next        int64 // of the ledger
 }
 
 func glance(book *ledger.Ledger) apparent {
 	due, _ := book.NextDue()
-	return apparent{book.Ready(), book.Dead(), due, int64(book.Consumers()), book.Unread(), admitted(book)}
+	return apparent{book.Ready(), book.Dead(), due, int64(book.Consumers()), book.Unread(), admitted(book), book.Next()}
 }
 
 // glanced plans what a change of the ledger makes necessary.
@@ -170,7 +182,10 @@ func (l *lead) glanced(a apparent) {
 		l.plan(headWait)
 	}
 	if a.due > 0 {
-		l.plan(max(time.Until(time.UnixMilli(a.due)), 0))
+		l.planIn(min(a.due, l.messages.ahead.nextPass(a.due)) - time.Now().UnixMilli())
+	}
+	if l.half && a.next > l.tending.examined.Load() {
+		l.plan(0)
 	}
 	if l.tending.consumers.Swap(a.consumers) > a.consumers {
 		l.use()
@@ -235,16 +250,18 @@ const clockRetry = 100 * time.Millisecond
 func (l *lead) wake(now int64, trusted bool) {
 	var due int64
 	l.view(func(book *ledger.Ledger) { due, _ = book.NextDue() })
-	switch {
-	case due == 0:
-	case !trusted:
+	if due == 0 {
+		return
+	}
+	if !trusted {
 		l.plan(clockRetry)
-	case due <= now:
-		if l.propose(&proposal{}) != nil { // any frame brings the time
-			l.plan(clockRetry)
-		}
-	default:
-		l.plan(time.Duration(due-now) * time.Millisecond)
+		return
+	}
+	l.readAhead(now, due)
+	if due > now {
+		l.planIn(due - now)
+	} else if l.propose(&proposal{}) != nil { // any frame brings the time
+		l.plan(clockRetry)
 	}
 }
 
@@ -305,7 +322,7 @@ func (l *lead) expire(ctx context.Context, limits *limits) {
 			commands = append(commands, ledger.Command{Kind: ledger.Remove, Reason: ledger.ReasonPurged, Ranges: absent})
 		}
 		if next > now && next < math.MaxInt64 {
-			l.plan(time.Duration(min(next-now, int64(time.Hour/time.Millisecond))) * time.Millisecond)
+			l.planIn(next - now)
 		}
 		if len(commands) == 0 || l.propose(&proposal{commands: commands}) != nil {
 			return

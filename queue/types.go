@@ -25,7 +25,8 @@ type Outcome uint8
 
 const (
 	Done     Outcome = iota // acknowledged: never delivered again
-	Returned                // ready again, at its old place; not counted as failed (nack with requeue, recover)
+	Returned                // ready again, at its old place; not counted as failed (recover, a consumer that took too long)
 	Failed                  // the same, and counts for the delivery limit (reject with requeue, connection lost)
 	Rejected                // to the dead letters, or dropped (reject and nack without requeue)
+	Nacked                  // nack with requeue: Failed in a queue with x-retries, otherwise Returned
 )

@@ -169,7 +169,7 @@ func (a *api) visible(r *http.Request, list []object) []object {
 
 // mayForward refuses a declaration that sends messages on to another exchange, unless the client administers the cluster.
 func (a *api) mayForward(r *http.Request, d *declaration) error {
-	if d.Arguments["x-dead-letter-exchange"] == nil && d.Arguments["alternate-exchange"] == nil {
+	if len(meta.Outlets(d.Arguments)) == 0 && d.Arguments["alternate-exchange"] == nil {
 		return nil
 	}
 	return a.allowed(r, onCluster(alter)(r)...)

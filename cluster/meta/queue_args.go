@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/balsa-broker/balsa/queue/filter"
 )
 
 // argument is one `x-` argument that a queue, a stream or both may be declared with.
@@ -20,9 +22,13 @@ type argument struct {
 	policy bool
 	// first: the argument matters when the queue is made, or never. Another value is no other queue.
 	first bool
-	// later: the argument needs PrioritiesLevel.
-	later bool
-	check func(v any) error
+	// forwarding: a queue that forwards its messages may have it.
+	forwarding bool
+	// level is the balsa.version that the argument needs.
+	level int16
+	// needs and excludes name another argument.
+	needs, excludes string
+	check           func(v any) error
 }
 
 // maxMillis bounds TTLs and expiries, as in RabbitMQ: ten years.
@@ -31,29 +37,41 @@ const maxMillis = 10 * 365 * 24 * int64(time.Hour/time.Millisecond)
 // Limits of arguments.
 const (
 	maxQueuePartitions = 1000
+	maxDelayed         = 10_000_000
+	maxRetries         = 1000
 	minStreamSegment   = 1 << 20
 )
 
 // arguments are those that have an effect, and four at the end that have none in today's RabbitMQ either.
 var arguments = map[string]argument{
-	"x-queue-type":                    {queue: true, stream: true, check: oneOf("classic", "quorum", "stream")},
+	"x-queue-type":                    {queue: true, stream: true, forwarding: true, check: oneOf("classic", "quorum", "stream")},
 	"x-message-ttl":                   {queue: true, policy: true, check: whole(0, maxMillis)},
 	"x-expires":                       {queue: true, policy: true, check: whole(1, maxMillis)},
 	"x-max-length":                    {queue: true, policy: true, check: whole(0, math.MaxInt64)},
 	"x-max-length-bytes":              {queue: true, stream: true, policy: true, check: whole(0, math.MaxInt64)},
 	"x-overflow":                      {queue: true, policy: true, check: oneOf("drop-head", "reject-publish", "reject-publish-dlx")},
-	"x-dead-letter-exchange":          {queue: true, policy: true, check: text},
-	"x-dead-letter-routing-key":       {queue: true, policy: true, check: text},
+	"x-dead-letter-exchange":          {queue: true, policy: true, forwarding: true, check: text},
+	"x-dead-letter-routing-key":       {queue: true, policy: true, forwarding: true, needs: "x-dead-letter-exchange", check: text},
 	"x-dead-letter-strategy":          {queue: true, policy: true, check: oneOf("at-most-once", "at-least-once")},
 	"x-delivery-limit":                {queue: true, policy: true, check: whole(-1, math.MaxInt32)},
 	"x-delayed-retry-type":            {queue: true, policy: true, check: oneOf("disabled", "all", "failed", "returned")},
 	"x-delayed-retry-min":             {queue: true, policy: true, check: whole(0, maxMillis)},
 	"x-delayed-retry-max":             {queue: true, policy: true, check: whole(0, maxMillis)},
-	"x-max-priority":                  {queue: true, later: true, check: whole(0, math.MaxUint8)},
-	"x-delayed":                       {queue: true, later: true, check: yesOrNo},
-	"x-order-by-key":                  {queue: true, later: true, check: yesOrNo},
-	"x-single-active-consumer":        {queue: true, later: true, check: yesOrNo},
-	"x-partitions":                    {queue: true, stream: true, check: whole(1, maxQueuePartitions)},
+	"x-max-priority":                  {queue: true, level: PrioritiesLevel, check: whole(0, math.MaxUint8)},
+	"x-delayed":                       {queue: true, level: PrioritiesLevel, check: yesOrNo},
+	"x-order-by-key":                  {queue: true, level: PrioritiesLevel, check: yesOrNo},
+	"x-single-active-consumer":        {queue: true, level: PrioritiesLevel, check: yesOrNo},
+	"x-max-delayed":                   {queue: true, policy: true, forwarding: true, level: ShareLevel, check: whole(1, maxDelayed)},
+	"x-retries":                       {queue: true, level: ShareLevel, excludes: "x-delivery-limit", check: whole(0, maxRetries)},
+	"x-filter-sql":                    {queue: true, level: ShareLevel, excludes: "x-filter-tags", check: compiles(filter.SQL)},
+	"x-filter-tags":                   {queue: true, level: ShareLevel, check: compiles(filter.Tags)},
+	ForwardExchange:                   {queue: true, forwarding: true, level: ShareLevel, check: text},
+	ForwardKey:                        {queue: true, forwarding: true, level: ShareLevel, needs: ForwardExchange, check: text},
+	HalfCheck:                         {queue: true, forwarding: true, level: ShareLevel, needs: ForwardExchange, check: text},
+	"x-half-check-after":              {queue: true, forwarding: true, level: ShareLevel, needs: HalfCheck, check: whole(1, maxMillis)},
+	"x-half-check-interval":           {queue: true, forwarding: true, level: ShareLevel, needs: HalfCheck, check: whole(1, maxMillis)},
+	"x-half-check-limit":              {queue: true, forwarding: true, level: ShareLevel, needs: HalfCheck, check: whole(1, maxRetries)},
+	"x-partitions":                    {queue: true, stream: true, forwarding: true, check: whole(1, maxQueuePartitions)},
 	"x-quorum-initial-group-size":     {queue: true, first: true, check: whole(1, HardMaxReplicas)},
 	"x-initial-cluster-size":          {stream: true, first: true, check: whole(1, HardMaxReplicas)},
 	"x-max-age":                       {stream: true, check: func(v any) error { _, err := ageOf(v); return err }},
@@ -82,6 +100,17 @@ func yesOrNo(v any) error {
 		return errors.New("expected is true or false")
 	}
 	return nil
+}
+
+func compiles(compile func(string) (*filter.Filter, error)) func(any) error {
+	return func(v any) error {
+		s, ok := v.(string)
+		if !ok {
+			return errors.New("a text is expected")
+		}
+		_, err := compile(s)
+		return err
+	}
 }
 
 func oneOf(names ...string) func(any) error {
@@ -156,8 +185,8 @@ func (q *Queue) Check() error {
 	if t := q.Arguments["x-queue-type"]; t != nil && (t == "stream") != q.Stream {
 		return invalid("x-queue-type", "it belongs into the setting %s", StreamConfig)
 	}
-	if _, key := q.Arguments["x-dead-letter-routing-key"]; key && q.Arguments["x-dead-letter-exchange"] == nil {
-		return invalid("x-dead-letter-routing-key", "there is no x-dead-letter-exchange")
+	if name, err := q.checkTogether(); err != nil {
+		return invalid(name, "%v", err)
 	}
 	return nil
 }
@@ -172,10 +201,8 @@ func (i *Image) CheckDeclared(topic string, configs map[string]string) error {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(q.Arguments)) {
-		if arguments[name].later {
-			if err := i.NeedsLevel(PrioritiesLevel, "queues with "+name); err != nil {
-				return err
-			}
+		if err := i.NeedsLevel(arguments[name].level, "queues with "+name); err != nil {
+			return err
 		}
 	}
 	return CheckQueueTopic(configs)

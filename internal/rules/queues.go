@@ -82,4 +82,14 @@ var ofQueues = []removal{
 		"maxInflight+commandPlaces", "maxInflight",
 		"partition", "TestRuleQ17CommandsHaveRoom",
 	},
+	{
+		q + 19, "a decision leaves the ledger after its half messages", "queue/half.go",
+		"return append(commands, done)", "return append([]ledger.Command{done}, commands...)",
+		"queue", "TestRuleQ19DecisionLeavesLast",
+	},
+	{
+		q + 20, "no half message dies while a stored decision is unread", "queue/half.go",
+		"case len(t.halves.unread) > 0:", "case len(t.halves.unread) < 0:",
+		"queue", "TestRuleQ20StoredDecisionCounts",
+	},
 }

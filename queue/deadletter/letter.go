@@ -32,12 +32,14 @@ const (
 	bccHeader   = "BCC"
 )
 
-// reasons are those that RabbitMQ's clients know.
+// reasons are the words in x-death. RabbitMQ has the first four.
 var reasons = map[ledger.Reason]string{
 	ledger.ReasonRejected:      "rejected",
 	ledger.ReasonExpired:       "expired",
 	ledger.ReasonMaxLength:     "maxlen",
 	ledger.ReasonDeliveryLimit: "delivery_limit",
+	ledger.ReasonForward:       "unroutable", // nothing takes a message that was to be forwarded
+	ledger.ReasonUnanswered:    "unanswered",
 }
 
 // New makes the dead letter of m. Its header x-death has one entry for each queue and reason, with a count. The expiration of m moves

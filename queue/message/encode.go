@@ -21,6 +21,9 @@ const (
 //
 // A message without headers, priority and expiration is the fast path: it costs no allocation beyond dst.
 func AppendRecord(dst []byte, timestampDelta int64, offsetDelta int32, key []byte, m *Message) []byte {
+	if m.Kafka != nil {
+		return appendKafkaRecord(dst, timestampDelta, offsetDelta, key, m)
+	}
 	properties := m.Properties
 	if len(properties) < 2 {
 		properties = []byte{0, 0}
@@ -50,15 +53,7 @@ func AppendRecord(dst []byte, timestampDelta int64, offsetDelta int32, key []byt
 		varintSize(int64(len(headerAMQP))) + len(headerAMQP) + varintSize(int64(amqp)) + amqp +
 		textBytes
 
-	dst = binary.AppendVarint(dst, int64(size))
-	dst = append(dst, 0) // attributes: none are defined
-	dst = binary.AppendVarint(dst, timestampDelta)
-	dst = binary.AppendVarint(dst, int64(offsetDelta))
-	if key == nil {
-		dst = binary.AppendVarint(dst, -1)
-	} else {
-		dst = appendBytes(dst, key)
-	}
+	dst = appendRecordHead(dst, size, timestampDelta, offsetDelta, key)
 	dst = appendBytes(dst, m.Body)
 	dst = binary.AppendVarint(dst, int64(headers))
 	dst = appendBytes(dst, headerAMQP)
@@ -82,6 +77,22 @@ func AppendRecord(dst []byte, timestampDelta int64, offsetDelta int32, key []byt
 		pool.Put(text)
 	}
 	return dst
+}
+
+// appendRecordHead appends what stands before the value of a record.
+func appendRecordHead(dst []byte, size int, timestampDelta int64, offsetDelta int32, key []byte) []byte {
+	dst = binary.AppendVarint(dst, int64(size))
+	dst = append(dst, 0) // attributes: none are defined
+	dst = binary.AppendVarint(dst, timestampDelta)
+	dst = binary.AppendVarint(dst, int64(offsetDelta))
+	return appendNullable(dst, key)
+}
+
+func appendNullable(dst, b []byte) []byte {
+	if b == nil {
+		return binary.AppendVarint(dst, -1)
+	}
+	return appendBytes(dst, b)
 }
 
 var emptyTable = wire.AppendTable(nil, nil)

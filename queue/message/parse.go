@@ -9,6 +9,7 @@ import (
 type Parser struct {
 	Queue     string // the routing key of records that Kafka clients wrote
 	Partition int32
+	KeepKafka bool // sets Message.Kafka
 
 	// Names of the last message. Most messages have the names of the one before, and then cost no allocation.
 	exchange, routingKey string
@@ -19,7 +20,13 @@ func (p *Parser) Parse(r *record.Record) Message {
 	if m, ok := p.published(r); ok {
 		return m
 	}
-	return Message{RoutingKey: p.Queue, Properties: kafkaProperties(r, p.Partition), Body: r.Value}
+	m := Message{RoutingKey: p.Queue, Properties: kafkaProperties(r, p.Partition), Body: r.Value}
+	if p.KeepKafka {
+		kept := &Kafka{}
+		r.Headers(func(h record.Header) bool { kept.Headers = append(kept.Headers, h); return true })
+		m.Kafka = kept
+	}
+	return m
 }
 
 // published returns the message of a record that AppendRecord made. Kafka clients can write a header "amqp" too: so everything is checked,

@@ -78,7 +78,7 @@ func CheckBinding(kind string, arguments wire.Table) error {
 	if _, _, err := recordKeySource(arguments); err != nil {
 		return err
 	}
-	if _, err := compileFilter(arguments); err != nil {
+	if _, err := CompileFilter(arguments); err != nil {
 		return err
 	}
 	if kind == "headers" {
@@ -142,7 +142,7 @@ func newTables(kind string, count int, bindings iter.Seq[*meta.Binding]) *tables
 		arguments := readArguments(b.Arguments)
 		to := binding{of: b, exchange: b.Exchange, topic: b.Topic}
 		to.source, to.header, _ = recordKeySource(arguments)
-		to.filter, _ = compileFilter(arguments)
+		to.filter, _ = CompileFilter(arguments)
 		switch kind {
 		case "fanout":
 			t.all = append(t.all, to)

@@ -8,7 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// Arguments that filter: of a binding, and of a consumer of a stream.
+// Arguments that filter: of a binding, of a queue, and of a consumer of a stream.
 const (
 	SQLArgument  = "x-filter-sql"  // a condition over the properties of messages
 	TagsArgument = "x-filter-tags" // "a || b"
@@ -30,16 +30,22 @@ type Filter struct {
 
 // NewFilter makes the filter that the arguments ask for, and returns nil if they ask for none. It is used by one goroutine at a time.
 func NewFilter(arguments wire.Table) (*Filter, error) {
-	f, err := compileFilter(arguments)
+	f, err := CompileFilter(arguments)
+	return Matcher(f), err
+}
+
+// Matcher returns a Filter for a compiled expression, or nil for nil. It is used by one goroutine at a time.
+func Matcher(f *filter.Filter) *Filter {
 	if f == nil {
-		return nil, err
+		return nil
 	}
 	x := &Filter{f: f}
 	x.get = valueOf(&x.fields)
-	return x, nil
+	return x
 }
 
-func compileFilter(arguments wire.Table) (*filter.Filter, error) {
+// CompileFilter compiles the expression that the arguments have. It returns nil if they have none.
+func CompileFilter(arguments wire.Table) (*filter.Filter, error) {
 	sql, bySQL := arguments[SQLArgument]
 	tags, byTags := arguments[TagsArgument]
 	name, value, compile := SQLArgument, sql, filter.SQL

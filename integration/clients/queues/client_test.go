@@ -23,7 +23,12 @@ type client struct {
 // connect opens a connection with one channel. Both are closed after the test.
 func connect(t testing.TB) *client {
 	t.Helper()
-	conn, err := amqp.Dial(server(t))
+	return connectTo(t, server(t))
+}
+
+func connectTo(t testing.TB, url string) *client {
+	t.Helper()
+	conn, err := amqp.Dial(url)
 	if err != nil {
 		t.Fatalf("connect: %v", err)
 	}

@@ -10,7 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// proxy stands for a broker that can be killed when the tests run against one other server: all proxies lead to it.
+// proxy is a way to a server whose connections can be cut. When the tests run against one other server, it stands for a broker that can be killed.
 type proxy struct {
 	listener net.Listener
 	to       string
@@ -20,9 +20,9 @@ type proxy struct {
 	dead  bool
 }
 
-func newProxy(t testing.TB) *proxy {
+func newProxy(t testing.TB, url string) *proxy {
 	t.Helper()
-	uri, err := amqp.ParseURI(*otherServer)
+	uri, err := amqp.ParseURI(url)
 	must(t, err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)

@@ -35,7 +35,7 @@ func trio(t *testing.T) (addresses []string, kill func(port string)) {
 	byPort := map[string]func(){}
 	if *otherServer != "" {
 		for range 3 {
-			p := newProxy(t)
+			p := newProxy(t, *otherServer)
 			addresses = append(addresses, p.listener.Addr().String())
 			byPort[port(addresses)] = p.kill
 		}

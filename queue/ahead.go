@@ -1,0 +1,154 @@
+package queue
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/message"
+)
+
+// Delayed messages become ready by their times, so each one may stand in another batch. To read a whole batch for each would be too slow. The
+// leader reads the messages that are due soon in one pass over the log, and keeps copies of them.
+const (
+	// aheadTime is how far one pass looks ahead. The next pass begins when half of that time is over.
+	aheadTime = 3 * time.Second
+	// aheadKept is how long the copies of a pass are kept.
+	aheadKept = 2 * aheadTime
+	// aheadFew messages are not worth a pass.
+	aheadFew = 16
+	// aheadMessages and aheadBytes bound one pass. aheadLimit bounds the copies of all queues of a broker.
+	aheadMessages = 100_000
+	aheadBytes    = 32 << 20
+	aheadLimit    = 256 << 20
+	// copyOverhead is what a copy takes beside its bytes.
+	copyOverhead = 256
+)
+
+// ahead has the copies of one queue. Readers take no lock.
+type ahead struct {
+	mu     sync.Mutex                // is held to replace passes
+	passes atomic.Pointer[[]*copies] // nil: there is none
+
+	running atomic.Bool
+	horizon atomic.Int64 // ms since 1970: the messages that are due until then were read, or are being read
+}
+
+// copies are the messages of one pass, by offset. They are immutable.
+type copies struct{ stored map[int64]stored }
+
+func (a *ahead) find(offset int64) (stored, bool) {
+	if passes := a.passes.Load(); passes != nil {
+		for _, c := range *passes {
+			if m, ok := c.stored[offset]; ok {
+				return m, true
+			}
+		}
+	}
+	return stored{}, false
+}
+
+func (a *ahead) change(f func([]*copies) []*copies) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	var passes []*copies
+	if old := a.passes.Load(); old != nil {
+		passes = slices.Clone(*old)
+	}
+	if passes = f(passes); len(passes) == 0 {
+		a.passes.Store(nil)
+		return
+	}
+	a.passes.Store(&passes)
+}
+
+// nextPass returns when the next pass is to begin, in ms since 1970. due is when the next delayed message becomes ready.
+func (a *ahead) nextPass(due int64) int64 {
+	return max(due, a.horizon.Load()) - aheadTime.Milliseconds()/2
+}
+
+// readAhead begins a pass if it is time for one. due is when the next delayed message becomes ready.
+func (l *lead) readAhead(now, due int64) {
+	a, span := &l.messages.ahead, aheadTime.Milliseconds()
+	from := a.horizon.Load()
+	if wait := a.nextPass(due) - now; wait > 0 {
+		l.planIn(wait)
+		return
+	}
+	if a.running.Swap(true) {
+		return
+	}
+	a.horizon.Store(now + span)
+	l.s.wg.Go(func() {
+		defer a.running.Store(false)
+		var offsets []int64
+		var end int64
+		l.view(func(book *ledger.Ledger) {
+			end = book.End()
+			book.EachDelayed(func(offset, due int64) bool {
+				if due > from && due <= now+span {
+					offsets = append(offsets, offset)
+				}
+				return due <= now+span && len(offsets) < aheadMessages
+			})
+		})
+		l.gather(offsets, end)
+	})
+}
+
+// gather keeps copies of messages for a while, as far as there is room. It reads each batch once. What it leaves out is read when it is needed,
+// and errors are reported then.
+func (l *lead) gather(offsets []int64, end int64) {
+	a := &l.messages.ahead
+	offsets = slices.DeleteFunc(offsets, func(offset int64) bool { _, ok := a.find(offset); return ok })
+	if len(offsets) < aheadFew {
+		return
+	}
+	slices.Sort(offsets)
+	c, parser, size := &copies{make(map[int64]stored, len(offsets))}, l.parser(), int64(0)
+	var buf []byte
+	for len(offsets) > 0 && size < aheadBytes && l.s.copied.Load() < aheadLimit && l.ctx.Err() == nil {
+		data, err := l.readBatch(offsets[0], end, buf)
+		if errors.Is(err, errNoMessage) {
+			offsets = offsets[1:]
+			continue
+		}
+		if err != nil {
+			break
+		}
+		before := size
+		buf = data
+		_ = record.ForEach(data, record.Limits{}, func(r *record.Record) bool {
+			for len(offsets) > 0 && offsets[0] < r.Offset {
+				offsets = offsets[1:]
+			}
+			if len(offsets) > 0 && offsets[0] == r.Offset && !data.Control() {
+				m := parser.Parse(r)
+				c.stored[r.Offset] = stored{r.Offset, r.Timestamp, m.Clone(), bytes.Clone(r.Key)}
+				size += int64(m.Size() + len(r.Key) + copyOverhead)
+			}
+			return len(offsets) > 0
+		})
+		l.s.copied.Add(size - before)
+		for len(offsets) > 0 && offsets[0] < data.NextOffset() {
+			offsets = offsets[1:]
+		}
+	}
+	a.change(func(passes []*copies) []*copies { return append(passes, c) })
+	time.AfterFunc(aheadKept, func() {
+		a.change(func(passes []*copies) []*copies {
+			return slices.DeleteFunc(passes, func(p *copies) bool { return p == c })
+		})
+		l.s.copied.Add(-size)
+	})
+}
+
+// parser returns a parser for the records of this queue.
+func (l *lead) parser() message.Parser {
+	return message.Parser{Queue: l.queue, Partition: l.key.Partition, KeepKafka: l.forwards}
+}
