@@ -7,15 +7,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/integration/deliveries"
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// TestQueues loses every broker, one after the other and each in three ways, under publishers with confirms and consumers with acks.
+// TestQueues loses every broker, one after the other and each in three ways, under publishers with confirms and consumers with acks. The queues have
+// all styles: priorities, delays, keys, retries, filters and half messages.
 func TestQueues(t *testing.T) {
 	t.Parallel()
 	c := start(t, harness.Options{Nodes: 3})
 	ctx := deadline(t, 10*time.Minute)
-	load, err := c.StartQueueLoad(ctx, harness.QueueLoadOptions{Prefix: "work", Pace: 5 * time.Millisecond})
+	load, err := c.StartQueueLoad(ctx, harness.QueueLoadOptions{Prefix: "work", Styles: deliveries.Styles, Pace: 5 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}

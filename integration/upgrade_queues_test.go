@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/amqp/client"
 	"github.com/balsa-broker/balsa/amqp/wire"
+	"github.com/balsa-broker/balsa/integration/deliveries"
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
@@ -21,12 +22,7 @@ func TestUpgradeToQueues(t *testing.T) {
 	t.Parallel()
 	u := startUpgrade(t, released)
 	u.roll(u.new)
-	command := u.refusedQueue()
-	t.Logf("a client is told to run `%s`", command)
-	args := append(strings.Fields(command)[1:], "--brokers", u.Nodes[0].KafkaAddr)
-	if out, err := exec.CommandContext(deadline(t, time.Minute), u.new, args...).CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", command, err, out)
-	}
+	u.run(u.refusedQueue(nil))
 	load, err := u.StartQueueLoad(deadline(t, time.Minute), harness.QueueLoadOptions{Prefix: "after", Queues: 3, Pace: time.Millisecond})
 	must(t, err)
 	must(t, load.WaitMoving(deadline(t, time.Minute)))
@@ -55,13 +51,54 @@ func TestUpgradeToQueues(t *testing.T) {
 	u.finish()
 }
 
+// beforeRetries is a release with queues of balsa.version 7.
+const beforeRetries = "2dd707f"
+
+// Queues of the version before work through a rolling upgrade, and lose nothing. Retries, filters and half messages wait for the feature level, and
+// then work beside them.
+func TestUpgradeWithQueues(t *testing.T) {
+	t.Parallel()
+	u := startUpgrade(t, beforeRetries)
+	options := harness.QueueLoadOptions{Prefix: "before", Queues: int(deliveries.OlderStyles), Styles: deliveries.OlderStyles, Pace: 5 * time.Millisecond}
+	before, err := u.StartQueueLoad(deadline(t, time.Minute), options)
+	must(t, err)
+	defer before.Stop()
+	for _, n := range u.Nodes {
+		must(t, before.WaitMoving(deadline(t, time.Minute)))
+		u.restart(n, u.new)
+	}
+	u.run(u.refusedQueue(wire.Table{"x-retries": int32(3)}))
+	options.Prefix, options.FirstStyle, options.Styles = "after", deliveries.OlderStyles, deliveries.Styles
+	after, err := u.StartQueueLoad(deadline(t, time.Minute), options)
+	must(t, err)
+	defer after.Stop()
+	must(t, after.WaitMoving(deadline(t, time.Minute)))
+	u.restart(u.Nodes[0], u.new)
+	for _, load := range []*harness.QueueLoad{before, after} {
+		must(t, load.WaitMoving(deadline(t, time.Minute)))
+		_, err := load.Finish(deadline(t, 2*time.Minute))
+		must(t, err)
+	}
+	u.finish()
+}
+
+// run runs a command of the new version that a refusal has named.
+func (u *upgrade) run(command string) {
+	u.Helper()
+	u.Logf("a client is told to run `%s`", command)
+	args := append(strings.Fields(command)[1:], "--brokers", u.Nodes[0].KafkaAddr)
+	if out, err := exec.CommandContext(deadline(u.T, time.Minute), u.new, args...).CombinedOutput(); err != nil {
+		u.Fatalf("%s: %v\n%s", command, err, out)
+	}
+}
+
 // refusedQueue declares a queue, and returns the command that the refusal names.
-func (u *upgrade) refusedQueue() string {
+func (u *upgrade) refusedQueue(arguments wire.Table) string {
 	u.Helper()
 	ctx := deadline(u.T, time.Minute)
 	c, err := u.DialAMQP(ctx, u.Nodes[0], client.Options{})
 	must(u.T, err)
-	_, err = client.Call[*wire.QueueDeclareOk](ctx, c, &wire.QueueDeclare{Queue: "early", Durable: true})
+	_, err = client.Call[*wire.QueueDeclareOk](ctx, c, &wire.QueueDeclare{Queue: "early", Durable: true, Arguments: arguments})
 	if err == nil {
 		u.Fatal("a queue was made before the feature level was raised")
 	}

@@ -41,8 +41,22 @@ func (h *History) Check() []history.Violation {
 	first := map[way]id{} // the last message that came for the first time
 	for _, name := range names {
 		m := h.messages[name]
-		if m.confirmed > 0 && len(m.deliveries) == 0 {
+		if m.missing() {
 			add("lost", h.proof(name), "%v was confirmed and never delivered", name)
+		}
+		if len(m.deliveries) > 0 {
+			came, older := m.deliveries[0].at, id{name.publisher, name.seq - keys}
+			switch before := h.messages[older]; {
+			case m.withheld || came < m.committed:
+				add("withheld", h.proof(name), "%v came although it was filtered out, or not committed", name)
+			case came < m.due-clockSlack:
+				add("early", h.proof(name), "%v came before %.3fs", name, m.due.Seconds())
+			case h.style == ByKey && before != nil && before.confirmed > 0 && (before.acked == 0 || came < before.acked):
+				add("key", append(h.proof(older), h.proof(name)...), "%v came before %v was acknowledged", name, older)
+			}
+		}
+		if h.style.copies() {
+			continue
 		}
 		fresh, certain := 0, 0
 		for _, d := range m.deliveries {
@@ -54,7 +68,7 @@ func (h *History) Check() []history.Violation {
 			}
 			fresh++
 			w := way{name.publisher, d.to}
-			if before, ok := first[w]; ok && h.numberOf(before, d.to) > d.number {
+			if before, ok := first[w]; ok && h.style.ordered() && h.numberOf(before, d.to) > d.number {
 				add("order", append(h.proof(before), h.proof(name)...), "%v was sent before %v and came after it", before, name)
 			}
 			first[w] = name

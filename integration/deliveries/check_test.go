@@ -3,6 +3,7 @@ package deliveries
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/balsa-broker/balsa/integration/history"
 )
@@ -10,7 +11,7 @@ import (
 // sound is a history without faults: publisher 1 has sent eight messages. "a", with a prefetch of 2, got the first six and acknowledged them.
 // "b" got the others, returned the first of them, and got it again.
 func sound() (h *History, a, b *Consumer) {
-	h = New()
+	h = New(Plain)
 	a, b = h.Consumer("a", 1, 2), h.Consumer("b", 2, 10)
 	for seq := range 8 {
 		h.Sent(1, seq)
@@ -129,6 +130,58 @@ func TestSilentBrokers(t *testing.T) {
 	h.Silent(1)
 	if found := h.Check(); len(found) > 0 {
 		t.Error(found)
+	}
+}
+
+// Each style has promises of its own. want is empty for a history that keeps them.
+func TestStyles(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		style Style
+		do    func(h *History, send, get func(seq int))
+		want  string
+	}{
+		{"a delayed message comes at once", Priorities, func(h *History, send, get func(int)) {
+			send(33)
+			h.messages[id{1, 33}].due += time.Hour
+			get(33)
+		}, "early"},
+		{"priorities change the order", Priorities, func(_ *History, send, get func(int)) { send(1); send(2); get(2); get(1) }, ""},
+		{"a message overtakes its key", ByKey, func(h *History, send, get func(int)) {
+			send(1)
+			send(1 + keys)
+			h.Consumer("slow", 1, 0).Delivered(value(1), false)
+			get(1 + keys)
+		}, "key"},
+		{"the messages of a key come in turn", ByKey, func(_ *History, send, get func(int)) { send(1); send(1 + keys); get(1); get(1 + keys) }, ""},
+		{"a filter lets the wrong one through", Retries, func(_ *History, send, get func(int)) { send(7); get(7) }, "withheld"},
+		{"a filter drops what does not match", Retries, func(_ *History, send, _ func(int)) { send(7) }, ""},
+		{"a filter drops a match", Retries, func(_ *History, send, _ func(int)) { send(8) }, "lost"},
+		{"a message is forwarded twice", Forwarded, func(_ *History, send, get func(int)) { send(1); get(1); get(1) }, ""},
+		{"a message comes after its rollback", Half, func(_ *History, send, get func(int)) { send(4); get(4) }, "withheld"},
+		{"a committed message never comes", Half, func(_ *History, send, _ func(int)) { send(5) }, "lost"},
+		{"a message comes before its commit", Half, func(h *History, _, get func(int)) {
+			h.Sent(1, 5)
+			get(5)
+			h.started = h.started.Add(-time.Second)
+			h.Confirmed(1, 5)
+		}, "withheld"},
+		{"a question rolls back an open transaction", Half, func(h *History, _, _ func(int)) {
+			h.Sent(1, 5)
+			h.Answer(value(5))
+			h.Confirmed(1, 5)
+		}, ""},
+	} {
+		h := New(c.style)
+		consumer := h.Consumer("a", 1, 0)
+		c.do(h, func(seq int) { h.Sent(1, seq); h.Confirmed(1, seq) }, func(seq int) { consumer.Delivered(value(seq), false); consumer.Acked(1) })
+		got := ""
+		for _, v := range h.Check() {
+			got += v.Kind
+		}
+		if got != c.want {
+			t.Errorf("%s: found %q, want %q", c.name, got, c.want)
+		}
 	}
 }
 

@@ -9,6 +9,9 @@
 //	order      a consumer got a publisher's messages for the first time in another order than they were sent
 //	alien      a message that nobody sent: damaged, or from elsewhere
 //	prefetch   a consumer held more messages than it had asked for
+//	early      a delayed message came before its time
+//	withheld   a message came that the queue's filter does not match, or whose transaction was not committed
+//	key        a message came before the one before it with the same key was acknowledged
 //
 // AMQP does not answer acknowledgements. But a consumer whose prefetch is used up gets its next message only when an earlier
 // acknowledgement is committed. So with a prefetch of 10 the 25th delivery proves that the first 15 are.
@@ -25,6 +28,8 @@ import (
 // History of one queue. Its methods and those of its parts may be called concurrently.
 type History struct {
 	mu        sync.Mutex
+	style     Style
+	decisions chan []byte
 	started   time.Time
 	messages  map[id]*message
 	consumers []*Consumer
@@ -41,7 +46,16 @@ func (i id) String() string { return fmt.Sprintf("%d:%d", i.publisher, i.seq) }
 type message struct {
 	sent, confirmed time.Duration // since the history's start; 0: it was not
 	deliveries      []delivery
+
+	due       time.Duration // it must not come before
+	withheld  bool          // it must not come
+	ended     bool          // the transaction of a half message is over
+	committed time.Duration // when that was committed
+	acked     time.Duration // when a consumer first acknowledged it
 }
+
+// missing says that the message has to come, and has not.
+func (m *message) missing() bool { return m.confirmed > 0 && !m.withheld && len(m.deliveries) == 0 }
 
 // delivery is one message that came to a consumer.
 type delivery struct {
@@ -67,24 +81,34 @@ type Consumer struct {
 }
 
 // New returns an empty history that begins now.
-func New() *History { return &History{started: time.Now(), messages: map[id]*message{}} }
+func New(s Style) *History {
+	return &History{style: s, decisions: make(chan []byte, 1000), started: time.Now(), messages: map[id]*message{}}
+}
 
 func (h *History) now() time.Duration { return max(time.Since(h.started), 1) }
 
 // Sent says that a message is about to be published: history.Value(publisher, seq, ...). Each is published once. A publisher is one channel:
-// its messages are in order.
-func (h *History) Sent(publisher, seq int) {
+// its messages are in order. Sent returns the properties of the message.
+func (h *History) Sent(publisher, seq int) (properties []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.messages[id{publisher, seq}] = &message{sent: h.now()}
+	name, m := id{publisher, seq}, &message{sent: h.now()}
+	h.messages[name] = m
+	p := h.dress(name, m)
+	return p.Append(nil)
 }
 
 // Confirmed says that the server has confirmed a message.
 func (h *History) Confirmed(publisher, seq int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.messages[id{publisher, seq}].confirmed = h.now()
+	name := id{publisher, seq}
+	m := h.messages[name]
+	m.confirmed = h.now()
 	h.confirmed++
+	if h.style == Half {
+		h.endLocked(name, m)
+	}
 }
 
 // Consumer adds a consumer that is connected to a broker. It settles its deliveries in order.
@@ -129,6 +153,9 @@ func (c *Consumer) settle(n int, ack bool) {
 	defer c.h.mu.Unlock()
 	for range n {
 		c.acked[c.settled] = ack
+		if m := c.h.messages[c.got[c.settled]]; ack && m != nil && m.acked == 0 {
+			m.acked = c.h.now()
+		}
 		c.settled++
 	}
 }
@@ -167,7 +194,7 @@ func (h *History) Missing() (n int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, m := range h.messages {
-		if m.confirmed > 0 && len(m.deliveries) == 0 {
+		if m.missing() {
 			n++
 		}
 	}

@@ -193,10 +193,7 @@ func (l *QueueLoad) Finish(ctx context.Context) (confirmed int, err error) {
 		}
 		n, _ := q.history.Counts()
 		confirmed += n
-		errs = append(errs, l.call(ctx, "delete "+q.name, func(ctx context.Context, c *client.Client) error {
-			_, err := client.Call[*wire.QueueDeleteOk](ctx, c, &wire.QueueDelete{Queue: q.name})
-			return err
-		}))
+		errs = append(errs, l.call(ctx, "delete "+q.name, q.delete))
 	}
 	if s := l.fault.Load(); s != nil {
 		errs = append(errs, errors.New(*s))

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,10 +38,13 @@ type QueueLoadOptions struct {
 	Size     int
 	InFlight int
 	Pace     time.Duration // of a publisher between two messages
+	// The queues take the styles below Styles in turn, from FirstStyle on. With zero values all are plain.
+	Styles, FirstStyle deliveries.Style
 }
 
 // loadedQueue is one queue under load.
 type loadedQueue struct {
+	deliveries.Layout
 	name    string
 	history *deliveries.History
 	// When the last confirm came, and the last message; unix nanoseconds.
@@ -65,23 +69,46 @@ func (c *Cluster) StartQueueLoad(ctx context.Context, o QueueLoadOptions) (*Queu
 	l.publish, l.stopPublishing = context.WithCancel(context.Background())
 	l.consume, l.stopConsuming = context.WithCancel(context.Background())
 	for i := range o.Queues {
-		q := &loadedQueue{name: fmt.Sprintf("%s-%d", o.Prefix, i), history: deliveries.New()}
-		declare := &wire.QueueDeclare{Queue: q.name, Durable: true, Arguments: wire.Table{"x-queue-type": "quorum"}}
-		if err := l.call(ctx, "declare "+q.name, func(ctx context.Context, c *client.Client) error {
-			_, err := client.Call[*wire.QueueDeclareOk](ctx, c, declare)
-			return err
-		}); err != nil {
+		name, style := fmt.Sprintf("%s-%d", o.Prefix, i), (o.FirstStyle+deliveries.Style(i))%max(o.Styles, 1)
+		q := &loadedQueue{name: name, Layout: style.Layout(name), history: deliveries.New(style)}
+		if err := l.call(ctx, "declare "+name, q.declare); err != nil {
 			l.stopPublishing()
 			l.stopConsuming()
 			return nil, err
 		}
 		l.queues = append(l.queues, q)
 		l.publishing.Go(func() { l.publishTo(q) })
+		if style == deliveries.Half {
+			l.consuming.Go(func() { l.decideFor(q) })
+		}
 		for j := range 2 {
 			l.consuming.Go(func() { l.consumeFrom(q, j, prefetches[(i+2*j)%len(prefetches)]) })
 		}
 	}
 	return l, nil
+}
+
+func (q *loadedQueue) declare(ctx context.Context, c *client.Client) error {
+	for _, declare := range q.Queues {
+		if _, err := client.Call[*wire.QueueDeclareOk](ctx, c, declare); err != nil {
+			return err
+		}
+	}
+	if q.Binding == nil {
+		return nil
+	}
+	_, err := client.Call[*wire.QueueBindOk](ctx, c, q.Binding)
+	return err
+}
+
+// delete deletes the queues that forward before their targets.
+func (q *loadedQueue) delete(ctx context.Context, c *client.Client) error {
+	for _, declared := range slices.Backward(q.Queues) {
+		if _, err := client.Call[*wire.QueueDeleteOk](ctx, c, &wire.QueueDelete{Queue: declared.Queue}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // DialAMQP opens an AMQP connection to a broker: its Kafka listener takes it.
@@ -183,17 +210,13 @@ func (l *QueueLoad) publishWith(c *client.Client, q *loadedQueue, publisher int,
 		case <-l.publish.Done():
 			return l.lastConfirms(c, slots)
 		}
-		q.history.Sent(publisher, seq)
-		_, err = c.Publish("", q.name, false, persistent, value(publisher, seq, l.o.Size))
+		_, err = c.Publish(q.Exchange, q.Key, false, q.history.Sent(publisher, seq), value(publisher, seq, l.o.Size))
 		if l.o.Pace > 0 {
 			sleep(l.publish, l.o.Pace)
 		}
 	}
 	return err
 }
-
-// persistent is the property delivery-mode=2 as it stands in a content header.
-var persistent = []byte{0x10, 0, 2}
 
 // lastConfirms waits for what is in flight: its fate belongs to the history.
 func (l *QueueLoad) lastConfirms(c *client.Client, slots chan struct{}) error {

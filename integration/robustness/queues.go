@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/balsa-broker/balsa/integration/deliveries"
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
@@ -18,6 +19,7 @@ func (e *environment) startQueues(round int) (err error) {
 	pace := 2 * time.Millisecond
 	e.queues, err = e.c.StartQueueLoad(e.timeout(stuckWrites), harness.QueueLoadOptions{
 		Prefix: fmt.Sprintf("queues-%d", round), Queues: max(queuesPerRound/e.clusters, 2), Size: 200,
+		Styles: deliveries.Styles, FirstStyle: deliveries.Style(round),
 		Pace: min(pace*time.Duration(e.clusters*e.clusters), 100*time.Millisecond),
 	})
 	if err != nil {

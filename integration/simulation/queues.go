@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -23,6 +24,7 @@ type QueueLoad struct {
 
 	c          *Cluster
 	name       string
+	layout     deliveries.Layout
 	pace       time.Duration
 	publishers int
 	stop       chan struct{} // the publisher sends nothing new
@@ -34,19 +36,31 @@ type QueueLoad struct {
 const vhost = "/"
 
 // StartQueueLoad declares a queue and begins to use it.
-func (c *Cluster) StartQueueLoad(ctx context.Context, name string, pace time.Duration) (*QueueLoad, error) {
+func (c *Cluster) StartQueueLoad(ctx context.Context, name string, style deliveries.Style, pace time.Duration) (*QueueLoad, error) {
 	s, _ := c.Brokers[0].Queues()
 	if s == nil {
 		return nil, errors.New("broker 1 is down")
 	}
-	if _, err := s.DeclareQueue(ctx, queue.Declare{VHost: vhost, Name: name, Durable: true}); err != nil {
-		return nil, err
+	layout := style.Layout(name)
+	for _, q := range layout.Queues {
+		delete(q.Arguments, "x-queue-type") // its limit of deliveries is too low for so many faults
+		if _, err := s.DeclareQueue(ctx, queue.Declare{VHost: vhost, Name: q.Queue, Durable: true, Arguments: q.Arguments}); err != nil {
+			return nil, err
+		}
 	}
-	l := &QueueLoad{History: deliveries.New(), c: c, name: name, pace: pace, stop: make(chan struct{}), done: make(chan struct{})}
+	if b := layout.Binding; b != nil {
+		if err := s.Bind(ctx, queue.Binding{VHost: vhost, Source: b.Exchange, Target: b.Queue, Key: b.RoutingKey, Arguments: b.Arguments}, ""); err != nil {
+			return nil, err
+		}
+	}
+	l := &QueueLoad{History: deliveries.New(style), c: c, name: name, layout: layout, pace: pace, stop: make(chan struct{}), done: make(chan struct{})}
 	c.mu.Lock()
 	c.queues = append(c.queues, l)
 	c.mu.Unlock()
 	l.publishing.Go(l.publish)
+	if style == deliveries.Half {
+		l.consuming.Go(l.decide)
+	}
 	for i, prefetch := range []int{1, 5, 100} {
 		l.consuming.Go(func() { l.consume(i, prefetch) })
 	}
@@ -129,8 +143,8 @@ func (l *QueueLoad) publish() {
 			case <-l.done: // the queue is stuck
 				return
 			}
-			l.History.Sent(c.publisher, seq)
-			m := message.Message{RoutingKey: l.name, Body: history.Value(c.publisher, seq, 40+l.c.intN(400))}
+			m := message.Message{Exchange: l.layout.Exchange, RoutingKey: l.layout.Key, Body: history.Value(c.publisher, seq, 40+l.c.intN(400))}
+			m.Properties = l.History.Sent(c.publisher, seq)
 			if routed, err := s.Publish(vhost, &m, c, uint64(seq)); err != nil || !routed {
 				<-c.slots // a broker that has just started may not know the queue yet
 			}
@@ -168,27 +182,37 @@ func (l *QueueLoad) consume(index, prefetch int) {
 	}
 }
 
+// consume begins a consumer. wake tells when it may have messages.
+func (s session) consume(ctx context.Context, o queue.Consume) (c queue.Consumer, wake, cancelled chan struct{}, err error) {
+	wake, cancelled = make(chan struct{}, 1), make(chan struct{})
+	o.VHost, o.Cancelled = vhost, func(error) { close(cancelled) }
+	o.Wake = func() {
+		select {
+		case wake <- struct{}{}:
+		default:
+		}
+	}
+	c, err = s.Consume(ctx, o)
+	return c, wake, cancelled, err
+}
+
+// pause waits before a client tries again. It returns false at the end of the load.
+func (l *QueueLoad) pause() bool {
+	select {
+	case <-time.After(time.Second):
+		return true
+	case <-l.done:
+		return false
+	}
+}
+
 // consumeAt consumes with one connection. It returns false at the end of the load.
 func (l *QueueLoad) consumeAt(s session, name string, prefetch int) (more bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	wake, cancelled := make(chan struct{}, 1), make(chan struct{})
-	c, err := s.Consume(ctx, queue.Consume{
-		VHost: vhost, Queue: l.name, Tag: name, Prefetch: prefetch, Cancelled: func(error) { close(cancelled) },
-		Wake: func() {
-			select {
-			case wake <- struct{}{}:
-			default:
-			}
-		},
-	})
+	c, wake, cancelled, err := s.consume(ctx, queue.Consume{Queue: l.name, Tag: name, Prefetch: prefetch})
 	if err != nil {
-		select {
-		case <-time.After(time.Second):
-			return true
-		case <-l.done:
-			return false
-		}
+		return l.pause()
 	}
 	seen := l.History.Consumer(name, int(s.broker.ID), prefetch)
 	leave := time.After(l.c.between(0, 5*time.Minute))
@@ -206,7 +230,7 @@ func (l *QueueLoad) consumeAt(s session, name string, prefetch int) (more bool) 
 		for _, d := range list {
 			outcome := queue.Done
 			if l.c.intN(30) == 0 {
-				outcome = queue.Returned
+				outcome = queue.Nacked
 				seen.Returned(1)
 			} else {
 				seen.Acked(1)
@@ -237,14 +261,15 @@ func (l *QueueLoad) consumeAt(s session, name string, prefetch int) (more bool) 
 func (l *QueueLoad) Finish(limit time.Duration) (bad []string) {
 	close(l.stop)
 	err := l.c.wait(limit, func() error {
-		ready, held, err := l.c.left(l.name)
-		if err == nil && ready+held > 0 {
-			err = fmt.Errorf("%d messages are ready, %d are held", ready, held)
+		for _, q := range slices.Backward(l.layout.Queues) {
+			if err := l.c.settled(q.Queue); err != nil {
+				return err
+			}
 		}
-		if missing := l.History.Missing(); err == nil && missing > 0 {
-			err = fmt.Errorf("%d confirmed messages were never delivered", missing)
+		if missing := l.History.Missing(); missing > 0 {
+			return fmt.Errorf("%d confirmed messages were never delivered", missing)
 		}
-		return err
+		return nil
 	})
 	if err != nil {
 		bad = append(bad, fmt.Sprintf("stuck: queue %s, %v after all faults ended: %v", l.name, limit, err))
@@ -268,12 +293,16 @@ func (l *QueueLoad) delete() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	_, err := s.DeleteQueue(ctx, vhost, l.name, "", false, false)
-	return err
+	for _, q := range slices.Backward(l.layout.Queues) {
+		if _, err := s.DeleteQueue(ctx, vhost, q.Queue, "", false, false); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// left asks the queue's leader what it has.
-func (c *Cluster) left(name string) (ready, held int64, err error) {
+// settled returns an error unless the leader of a queue says that it has no message.
+func (c *Cluster) settled(name string) error {
 	for _, b := range c.Brokers {
 		s, _ := b.Queues()
 		n, _ := b.Node()
@@ -282,12 +311,16 @@ func (c *Cluster) left(name string) (ready, held int64, err error) {
 		}
 		t := n.Image().Queue(vhost, name)
 		for _, r := range s.Reports() {
-			if t != nil && r.Topic == t.Name {
-				return r.Ready, r.Held, nil
+			if t == nil || r.Topic != t.Name {
+				continue
 			}
+			if waiting := r.Delayed + r.Behind + r.Dead; r.Ready+r.Held+waiting > 0 {
+				return fmt.Errorf("%s: %d messages are ready, %d are held, %d wait", name, r.Ready, r.Held, waiting)
+			}
+			return nil
 		}
 	}
-	return 0, 0, errors.New("it has no leader")
+	return fmt.Errorf("%s has no leader", name)
 }
 
 // overheard is a log handler that hears when a leader gives up on a broker that lives. The checker of the queues has to know.

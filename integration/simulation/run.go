@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/balsa-broker/balsa/integration/deliveries"
 )
 
 // Plan of one simulation.
@@ -71,7 +73,12 @@ func (r *Report) run(c *Cluster, p Plan) error {
 		return err
 	}
 	load := c.StartLoad(topic, 1, p.Pace)
-	queues, err := c.StartQueueLoad(ctx, "work", p.Pace/10)
+	queues, err := c.StartQueueLoad(ctx, "work", deliveries.Plain, p.Pace/10)
+	if err != nil {
+		return err
+	}
+	style := 1 + deliveries.Style(p.Seed%uint64(deliveries.Styles-1))
+	styled, err := c.StartQueueLoad(ctx, style.String(), style, p.Pace/2)
 	if err != nil {
 		return err
 	}
@@ -95,6 +102,7 @@ func (r *Report) run(c *Cluster, p Plan) error {
 		r.Bad = append(r.Bad, fmt.Sprintf("stuck: %v (%v)", err, load.Whole()))
 	}
 	r.Bad = append(r.Bad, queues.Finish(heals)...)
+	r.Bad = append(r.Bad, styled.Finish(heals)...)
 	r.Messages, _ = queues.History.Counts()
 	if len(r.Bad) == 0 {
 		r.Bad = load.Verify(heals)

@@ -1,0 +1,50 @@
+package harness
+
+import (
+	"context"
+	"time"
+
+	"github.com/balsa-broker/balsa/amqp/client"
+	"github.com/balsa-broker/balsa/amqp/wire"
+)
+
+// decideFor publishes the decisions about a queue's half messages and answers the broker's questions, until the load has ended.
+func (l *QueueLoad) decideFor(q *loadedQueue) {
+	for l.consume.Err() == nil {
+		l.unexpected(l.decideOnce(q))
+	}
+}
+
+// decideOnce works with one connection. It asks for no confirms: the broker asks again for a decision that was lost.
+func (l *QueueLoad) decideOnce(q *loadedQueue) error {
+	answers := make(chan []byte, 10_000)
+	c, _ := l.connect(l.consume, client.Options{Name: "sender of " + q.name, Delivered: func(d *client.Delivery) {
+		if answer := q.history.Answer(d.Body); answer != nil && len(answers) < cap(answers) {
+			answers <- answer
+		}
+	}})
+	if c == nil {
+		return nil
+	}
+	defer func() {
+		bye, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+		defer cancel()
+		_ = c.Close(bye)
+	}()
+	begin, cancel := context.WithTimeout(l.consume, 20*time.Second)
+	_, err := client.Call[*wire.BasicConsumeOk](begin, c, &wire.BasicConsume{Queue: q.Questions, NoAck: true})
+	cancel()
+	for err == nil {
+		var properties []byte
+		select {
+		case properties = <-answers:
+		case properties = <-q.history.Decisions():
+		case <-c.Ended():
+			return c.Err()
+		case <-l.consume.Done():
+			return nil
+		}
+		_, err = c.Publish(q.Exchange, q.Key, false, properties, nil)
+	}
+	return err
+}

@@ -1,0 +1,62 @@
+//go:build linux
+
+package simulation
+
+import (
+	"context"
+	"time"
+
+	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/queue/message"
+)
+
+// unheard takes the confirms of decisions. The broker asks again for a decision that was lost.
+type unheard struct{}
+
+func (unheard) Confirmed([]uint64, error) {}
+
+// decide publishes the decisions about half messages and answers the broker's questions, until the load has ended.
+func (l *QueueLoad) decide() {
+	for {
+		s, ok := l.connect(l.done)
+		if !ok || !l.decideAt(s) {
+			return
+		}
+	}
+}
+
+// decideAt works with one connection. It returns false at the end of the load.
+func (l *QueueLoad) decideAt(s session) (more bool) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	c, wake, cancelled, err := s.consume(ctx, queue.Consume{Queue: l.layout.Questions, Prefetch: 100})
+	if err != nil {
+		return l.pause()
+	}
+	send := func(properties []byte) {
+		_, _ = s.Publish(vhost, &message.Message{RoutingKey: l.layout.Key, Properties: properties}, unheard{}, 0)
+	}
+	for s.answered() {
+		list := c.Take(100)
+		for _, d := range list {
+			send(l.History.Answer(d.Message.Body))
+			c.Settle(queue.Done, d.Number)
+		}
+		if len(list) > 0 {
+			continue
+		}
+		select {
+		case properties := <-l.History.Decisions():
+			send(properties)
+		case <-wake:
+		case <-s.down:
+			return true
+		case <-cancelled:
+			return true
+		case <-l.done:
+			c.Close()
+			return false
+		}
+	}
+	return true
+}
