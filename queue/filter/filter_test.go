@@ -12,7 +12,7 @@ import (
 var properties = map[string]Value{
 	"a": Text("10"), "d": Text("1.5"), "name": Text("Müller"), "region": Text("eu"), "code": Text("100%"), "vip": Text("TRUE"), "empty": Text(""),
 	"n": Int(10), "big": Int(9007199254740993), "f": Float(0.1), "yes": Bool(true), "x-priority": Int(7), "id": Text("9007199254740993"), "id2": Text("9007199254740992"),
-	"TAGS": Text("urgent"), "it's": Int(1),
+	"TAGS": Text("urgent"), "it's": Int(1), "path": Text("a_b!c"),
 }
 
 func get(name string) Value { return properties[name] }
@@ -62,6 +62,20 @@ func TestSQL(t *testing.T) {
 		{"missing IN ('a')", unknown},
 		{"missing NOT LIKE 'a'", unknown},
 		{"missing + 1 = 1", unknown},
+		{"missing + 1 IS NULL", yes},
+		{"empty IS NULL", no},
+		{"missing = 1 AND a = 10", unknown},
+		{"missing = 1 OR a = 11", unknown},
+		{"NOT (missing = 1 AND a = 11)", yes},
+		{"missing = 1 OR NOT missing = 1", unknown},
+		{"missing NOT IN (1)", unknown},
+		{"missing NOT BETWEEN 1 AND 2", unknown},
+		{"missing LIKE '%'", unknown},
+		{"missing NOT CONTAINS 'a'", unknown},
+		{"missing STARTSWITH ''", unknown},
+		// Names are case-sensitive, and words of SQL are not.
+		{"A = 10", unknown},
+		{"tags IS NULL AND TAGS is not null", yes},
 		// Booleans.
 		{"vip", yes},
 		{"NOT vip", no},
@@ -80,6 +94,11 @@ func TestSQL(t *testing.T) {
 		{"1 + 2 * 3 = 7", yes},
 		{"(1 + 2) * 3 = 9", yes},
 		{"10 - 2 - 3 = 5", yes},
+		{"12 / 2 * 3 = 18", yes},
+		{"NOT a = 10 OR a = 10", yes},
+		{"NOT a = 10 AND a = 1", no},
+		{"NOT a BETWEEN 1 AND 5 AND a = 10", yes},
+		{"a + 1 BETWEEN 5 * 2 + 1 AND 11", yes},
 		{"-a = -10", yes},
 		{"- - a = +10", yes},
 		{"2 * -3 = -6", yes},
@@ -91,7 +110,12 @@ func TestSQL(t *testing.T) {
 		{"region + 1 = 1", unknown},
 		// BETWEEN, IN, LIKE and their opposites.
 		{"a BETWEEN 10 AND 11", yes},
+		{"a BETWEEN 9 AND 10", yes},
 		{"a BETWEEN 11 AND 9", no},
+		{"d BETWEEN 1 AND 2", yes},
+		{"a NOT BETWEEN 10 AND 10", no},
+		{"a BETWEEN 1 AND missing", unknown},
+		{"region BETWEEN 1 AND 2", unknown},
 		{"a NOT BETWEEN 1 AND 9 AND d = 1.5", yes},
 		{"region BETWEEN 'a' AND 'f'", yes},
 		{"missing BETWEEN 1 AND 2", unknown},
@@ -99,6 +123,13 @@ func TestSQL(t *testing.T) {
 		{"a IN (1, 10)", yes},
 		{"a IN ('10', 3)", yes},
 		{"a IN (-10)", no},
+		{"a IN (10)", yes},
+		{"a NOT IN (10)", no},
+		{"a IN ('10.0')", no},
+		{"region IN ('us', 'eu')", yes},
+		{"region IN (1, 'eu')", yes},
+		{"region IN (1, 2)", unknown}, // as region = 1 OR region = 2
+		{"region NOT IN (1, 'us')", unknown},
 		{"d IN (1.50)", yes},
 		{"region NOT IN ('us', 'asia')", yes},
 		{"name LIKE 'M_ller'", yes},
@@ -110,10 +141,18 @@ func TestSQL(t *testing.T) {
 		{"empty LIKE '%'", yes},
 		{"code LIKE '100!%' ESCAPE '!'", yes},
 		{"region LIKE 'e!%' ESCAPE '!'", no},
+		{"path LIKE 'a!_b!!_' ESCAPE '!'", yes},
+		{"region LIKE 'e!_' ESCAPE '!'", no},
+		{"code LIKE '100\\%' ESCAPE '\\'", yes},
+		{"code LIKE '100\\%'", no}, // there is no escape character unless ESCAPE names one
+		{"region LIKE 'e.'", no},
+		{"region LIKE '___'", no},
 		{"name NOT LIKE 'A%'", yes},
 		{"n LIKE '1_'", yes},
 		{"name CONTAINS 'ül' AND name STARTSWITH 'Mü' AND name ENDSWITH 'ler'", yes},
 		{"name NOT CONTAINS 'x' AND name not startswith 'x' and name Not EndsWith 'x'", yes},
+		{"name CONTAINS 'x' OR name STARTSWITH 'ül' OR name ENDSWITH 'ül'", no},
+		{"name NOT CONTAINS 'ül' OR name NOT STARTSWITH 'M' OR name NOT ENDSWITH 'r'", no},
 		{"name = 'Mü''ller'", no},
 	} {
 		f, err := SQL(c.expression)

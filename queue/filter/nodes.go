@@ -92,7 +92,7 @@ type isNull struct{ x node }
 func (n isNull) eval(get func(string) Value) Value { return boolean(n.x.eval(get).kind == null) }
 func (n isNull) walk(f func(node))                 { n.x.walk(f) }
 
-// in is true if x is one of the texts or equals one of the numbers.
+// in is true if x is one of the texts or equals one of the numbers. It is unknown where these comparisons are, joined by OR.
 type in struct {
 	x       node
 	texts   map[string]bool
@@ -109,7 +109,11 @@ func (n in) eval(get func(string) Value) Value {
 		return boolean(true)
 	}
 	for _, other := range n.numbers {
-		if c, ok := compare(v, other); ok && c == 0 {
+		c, ok := compare(v, other)
+		if !ok {
+			return Value{} // x is no number
+		}
+		if c == 0 {
 			return boolean(true)
 		}
 	}
