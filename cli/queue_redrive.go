@@ -107,7 +107,7 @@ var leftBecause = map[string]string{
 	queue.LeftNoOrigin:  "not a dead letter of another queue; --to names a target",
 	queue.LeftNoQueue:   "the queue does not exist; --to names another one",
 	queue.LeftForbidden: "you may not write to the queue",
-	queue.LeftRefused:   "the queue is full, or the message is too large for it",
+	queue.LeftRefused:   "the queue is full, or takes no such message",
 }
 
 func printRedriven(w io.Writer, r *queue.Redriven, dry bool) {

@@ -51,7 +51,8 @@ var eventReasons = map[string]string{
 	"recovery":       "the queue was recovered",
 	"dead_letter":    "it was passed to the dead-letter exchange",
 	"key":            "for an older message with its key",
-	"asked":          "its sender was asked",
+	"decision":       "for the decision of its sender",
+	"decided":        "it was rolled back, or it is a decision that was carried out",
 	"purged":         "by a purge or a redrive",
 	"filtered":       "the queue's filter does not take it",
 	"maxlen":         "the queue was too long",
@@ -66,6 +67,9 @@ func eventText(e *queue.Event) string {
 	}
 	if e.What == "failed" {
 		parts = append(parts, fmt.Sprintf("failure %d", e.Failures))
+	}
+	if e.Question > 0 {
+		parts = append(parts, fmt.Sprintf("question %d to its sender", e.Question))
 	}
 	if e.Until > 0 {
 		parts = append(parts, "until "+millisText(e.Until))

@@ -48,7 +48,7 @@ const (
 	LeftNoOrigin  = "no_origin"      // it is no dead letter, or it died in the dead-letter queue itself
 	LeftNoQueue   = "no_queue"       // its target does not exist
 	LeftForbidden = "access_refused" // the client may not write to its target
-	LeftRefused   = "refused"        // its target is full, or the letter is too large for it
+	LeftRefused   = "refused"        // its target is full, or takes no such message: it is too large, or no half message
 )
 
 // maxLeft bounds the targets that Redriven.Left names.
@@ -255,6 +255,13 @@ func (m *mover) address(f *Found, allowed map[string]bool) (letter moving, reaso
 	case m.refusing[letter.target]:
 		return letter, LeftRefused
 	}
+	if letter.topic.Queue.Half() {
+		half, err := checkHalf(&revived)
+		if err != nil {
+			return letter, LeftRefused
+		}
+		letter.message = *half
+	}
 	letter.key = f.Key
 	if origin != "" {
 		letter.key = formerKey(img, m.o.VHost, origin, &revived)
@@ -303,11 +310,7 @@ func (m *mover) move(key meta.PartitionKey, list []moving) error {
 	heard.left.Store(int64(len(list)))
 	for i := range list {
 		l := &list[i]
-		to, n := meta.PartitionKey{Topic: l.topic.ID}, len(l.topic.Partitions)
-		if to.Partition = int32(l.offset / messagesInTurn % int64(n)); l.key != nil {
-			to.Partition = router.Partition(string(l.key), n)
-		}
-		m.s.pipeTo(to, l.key, &l.message, heard, uint64(i))
+		m.s.send([]router.Target{{Topic: l.topic, Key: string(l.key), Keyed: l.key != nil}}, &l.message, heard, uint64(i))
 	}
 	renew := time.NewTicker(claimTime / 3)
 	defer renew.Stop()

@@ -11,6 +11,7 @@ type Event struct {
 	Delivery uint32  `json:"delivery,omitempty"` // 1 is the first one
 	Failures uint32  `json:"failures,omitempty"` // so far
 	Until    int64   `json:"until,omitempty"`    // the end of a delay, in ms since 1970
+	Question int64   `json:"question,omitempty"` // about a half message: 1 is the first one
 }
 
 // move is what one entry of the log did to a message. It may have passed other places between the two.
@@ -97,11 +98,13 @@ func (m *move) arriving() Event {
 		}
 		return e
 	case ledger.StateDelayed:
-		e := Event{What: "delayed", Until: to.Due}
-		if m.cause.Kind == ledger.Defer {
-			e.Reason = "asked"
+		switch {
+		case to.Due > undecided:
+			return Event{What: "asked", Question: to.Due - undecided}
+		case to.Due == undecided:
+			return Event{What: "waiting", Reason: "decision"}
 		}
-		return e
+		return Event{What: "delayed", Until: to.Due}
 	case ledger.StateBehind:
 		return Event{What: "waiting", Reason: "key"}
 	case ledger.StateDead:
@@ -124,6 +127,9 @@ func (m *move) gone() Event {
 	case c.Kind == ledger.Admit:
 		return Event{What: "removed", Reason: "filtered"}
 	case c.Kind == ledger.Hasten && c.Discard:
+		if m.from.Due >= undecided {
+			return Event{What: "removed", Reason: "decided"} // a half message that was rolled back, or a decision
+		}
 		return Event{What: "removed", Reason: "cancelled"}
 	case c.Kind == ledger.Remove && c.Reason == ledger.ReasonPurged, c.Kind == ledger.Set && c.Setting == ledger.Start:
 		return Event{What: "removed", Reason: "purged"}

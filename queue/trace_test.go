@@ -2,6 +2,7 @@ package queue
 
 import (
 	"fmt"
+	"maps"
 	"reflect"
 	"strings"
 	"testing"
@@ -277,5 +278,54 @@ func TestTraceHasALimit(t *testing.T) {
 	}
 	if h := traced(t, s, "work", 0); h.Complete || len(h.Events) != maxEvents {
 		t.Errorf("%d events, complete: %v", len(h.Events), h.Complete)
+	}
+}
+
+// A half message whose sender is silent dies. A redrive makes it a half message again, which can be committed.
+func TestTraceOfHalfMessages(t *testing.T) {
+	s := oneBroker(t, meta.BalsaLevel)
+	declareQueues(t, s, "orders", "questions")
+	half := wire.Table{"x-forward-exchange": "", "x-forward-routing-key": "orders", "x-half-check": "questions"}
+	half["x-half-check-after"] = int32(3_600_000)
+	declared(t, s, "patient", maps.Clone(half))
+	maps.Copy(half, wire.Table{"x-half-check-after": int32(100), "x-half-check-interval": int32(100), "x-half-check-limit": int32(2)})
+	declared(t, s, "hasty", half)
+	tell := func(queue string, headers wire.Table) {
+		t.Helper()
+		if err := send(t, s, "", queue, "m", wire.Properties{Headers: headers}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	tell("hasty", wire.Table{"balsa-half-id": "a"})
+	awaitStory(t, s, "hasty", 0, "stored waiting:decision asked asked dead:unanswered settled:dead_letter")
+	tell("dead", nil)
+	wantText(t, redriven(t, s, Redrive{To: "patient"}), "map[patient:1] [{patient refused 1}] 0")
+	tell("patient", wire.Table{"balsa-half-id": "a", "balsa-half-decision": "commit"})
+	got(t, s, "orders", Done)
+	awaitStory(t, s, "patient", 0, "stored waiting:decision ready:committed forwarded")
+	tell("patient", wire.Table{"balsa-half-id": "b"})
+	tell("patient", wire.Table{"balsa-half-id": "b", "balsa-half-decision": "rollback"})
+	awaitStory(t, s, "patient", 2, "stored waiting:decision removed:decided")
+}
+
+// A message goes through its retries to the queue's own dead letters. After a redrive it has all its retries again.
+func TestTraceOfARedrive(t *testing.T) {
+	s := oneBroker(t, meta.BalsaLevel)
+	arguments := wire.Table{"x-retries": int32(1), "x-delayed-retry-min": int32(1), "x-filter-sql": "n IS NULL"}
+	if _, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "work", Durable: true, Arguments: arguments}); err != nil {
+		t.Fatal(err)
+	}
+	numbered(t, s, "work", 0, 0, "")
+	awaitStory(t, s, "work", 0, "stored removed:filtered")
+	published(t, s, "work", "", "m")
+	for round := range int64(2) {
+		got(t, s, "work", Failed)
+		got(t, s, "work", Failed)
+		awaitStory(t, s, "work", 1+round, "stored delivered failed delayed ready repeated failed dead:delivery_limit settled:dead_letter")
+		done, err := s.Redrive(t.Context(), Redrive{VHost: "/", Queue: "%DLQ%work", MayWrite: func(string) bool { return true }})
+		if err != nil || done.Targets["work"] != 1 {
+			t.Fatal(done, err)
+		}
+		awaitStory(t, s, "%DLQ%work", round, "stored removed:purged")
 	}
 }
