@@ -24,12 +24,17 @@ func getCommand() *cli.Command {
 			"  balsa get greetings                    one message, which stays in the queue\n" +
 			"  balsa get greetings --ack --count 10\n" +
 			"  balsa get orders --ack --all > orders.txt\n" +
+			"  balsa get orders --ack --follow        as a consumer: waits for messages, until you stop it\n" +
+			"  balsa get events --follow --argument x-stream-offset=first      reads a stream\n" +
 			"  balsa get orders -o json               with routing key, properties and headers\n\n" +
 			messageFormatHelp,
 		Flags: clientFlags(
 			&cli.BoolFlag{Name: "ack", Usage: "remove the messages from the queue"},
 			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Value: 1, Usage: "up to `N` messages"},
 			&cli.BoolFlag{Name: "all", Usage: "until the queue is empty"},
+			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "have the broker push messages as they come, without end or up to --count"},
+			&cli.IntFlag{Name: "prefetch", Value: 100, Usage: "with --follow: up to `N` messages are on their way"},
+			argumentFlag("with --follow: `ARGUMENT=VALUE` of the consumer, such as x-priority=5; may be given several times"),
 			messageFormatFlag(), vhostFlag(), outputFlag(),
 		),
 		Action: get,
@@ -55,11 +60,18 @@ func get(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	flushed := func(m *client.Delivery) error { return errors.Join(show(m), out.Flush()) }
+	if c.Bool("follow") {
+		return followQueue(c, args[0], flushed)
+	}
+	if c.IsSet("prefetch") || c.IsSet("argument") {
+		return usageError{"--prefetch and --argument need --follow"}
+	}
 	cl, err := connectAMQP(c, client.Options{})
 	if err != nil {
 		return err
 	}
-	n, err := getMessages(c, cl, args[0], func(m *client.Delivery) error { return errors.Join(show(m), out.Flush()) })
+	n, err := getMessages(c, cl, args[0], flushed)
 	if err = errors.Join(err, closeAfter(cl, err)); err != nil {
 		return amqpError(err)
 	}

@@ -42,6 +42,7 @@ func publishCommand() *cli.Command {
 			&cli.StringFlag{Name: "message-id", Usage: "the `ID` of the messages, by which balsa queue cancel finds them"},
 			&cli.StringFlag{Name: "half-id", Usage: "send half messages of the transaction with this `ID`"},
 			&cli.IntFlag{Name: "priority", Usage: "the messages' priority `N`, at most 255"},
+			&cli.BoolFlag{Name: "no-confirm", Usage: "ask for no confirms: the command does not learn whether the messages are stored"},
 			&cli.StringFlag{Name: "encoding", Usage: "`NAME` of the lines' encoding, such as windows-1252, or binary", DefaultText: "UTF-8 or UTF-16"},
 			&cli.IntFlag{Name: "max-line-bytes", Value: 16 << 20, Usage: "a longer line is an error"},
 			vhostFlag(), outputFlag(),
@@ -153,20 +154,33 @@ func publish(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	confirms, fate := !c.Bool("no-confirm"), "stored"
+	if !confirms {
+		fate = "sent"
+	}
 	send := func(r *kgo.Record) (uint64, error) {
 		routingKey := key
 		if r.Key != nil && c.String("queue") == "" {
 			routingKey = string(r.Key)
 		}
-		return cl.Publish(exchange, routingKey, true, properties, r.Value)
+		tag, err := cl.Publish(exchange, routingKey, true, properties, r.Value)
+		if err == nil && !confirms {
+			p.confirmed(tag, true)
+		}
+		return tag, err
 	}
-	err = cl.Confirm(c.Context)
+	if confirms {
+		err = cl.Confirm(c.Context)
+	}
 	if err == nil {
 		err = p.run(c.Context, cl, lines, c.App.Reader, send)
 	}
 	err = errors.Join(err, closeAfter(cl, err))
+	if err == nil {
+		err = p.wait(c.Context, cl, 0) // without confirms a message may have come back just before the end
+	}
 	if err != nil {
-		return fmt.Errorf("%w (%s stored)", amqpError(err), plural(int(p.stored), "message"))
+		return fmt.Errorf("%w (%s %s)", amqpError(err), plural(int(p.stored), "message"), fate)
 	}
 	if note := lines.note(); note != "" {
 		fmt.Fprintf(c.App.ErrWriter, "balsa: %s\n", note)

@@ -41,6 +41,7 @@ func queueDeclareCommand() *cli.Command {
 			&cli.StringFlag{Name: "forward-to", Usage: "take no consumers, and pass the messages on to this `QUEUE` or topic"},
 			&cli.StringFlag{Name: "forward-exchange", Usage: "pass them on to this `EXCHANGE`; --forward-to is the routing key then"},
 			&cli.StringFlag{Name: "half-check", Usage: "pass a message on only when it is committed, and ask a silent sender through this `QUEUE`"},
+			&cli.BoolFlag{Name: "transient", Usage: "not durable: it has one replica, and goes when that broker restarts"},
 			&cli.BoolFlag{Name: "auto-delete", Usage: "delete it when its last consumer has gone"},
 			outputFlag(),
 		),
@@ -50,7 +51,7 @@ func queueDeclareCommand() *cli.Command {
 				return err
 			}
 			return eachNamed(c, "QUEUE", func(name string) (string, error) {
-				body := map[string]any{"durable": true, "auto_delete": c.Bool("auto-delete"), "arguments": arguments}
+				body := map[string]any{"durable": !c.Bool("transient"), "auto_delete": c.Bool("auto-delete"), "arguments": arguments}
 				return declaredBy(manage(c, http.MethodPut, apiPath("queues", c.String("vhost"), name), body, nil))
 			})
 		},
