@@ -12,6 +12,6 @@ var Pages embed.FS
 // reached from the page that stands here.
 var Contents = []string{
 	"install", "operations", "upgrade", "configuration", "commands", "metrics",
-	"clients", "queues", "share-groups", "queue-messages", "migrating", "rocketmq", "durability", "kafka-compatibility", "guarantees", "limits", "security", "access",
+	"clients", "queues", "share-groups", "patterns", "queue-messages", "migrating", "rocketmq", "durability", "kafka-compatibility", "guarantees", "limits", "security", "access",
 	"benchmarks", "robustness", "design/README",
 }

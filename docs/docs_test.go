@@ -160,6 +160,11 @@ func TestExamplesAreThoseOfTheFiles(t *testing.T) {
 		"clients.md":      {"### Python": "python/example.py", "### Go": "go/main.go", "### Java": "java/Example.java", "### Node": "node/example.js"},
 		"share-groups.md": {"## A consumer": "go/share/main.go"},
 		"queues.md":       {"### Python": "python/queues.py", "### Go": "go/queues/main.go", "### Java": "java/Queues.java", "### Node": "node/queues.js"},
+		"patterns.md": {
+			"## Request and reply": "go/patterns/request_reply.go", "## Publish and subscribe": "go/patterns/publish_subscribe.go",
+			"## Pipeline": "go/patterns/pipeline.go", "## Router and dealer": "go/patterns/router_dealer.go", "## Work queue": "go/patterns/work_queue.go",
+			"## Retry with back-off": "go/patterns/retry.go", "## Outbox": "go/patterns/outbox.go",
+		},
 	} {
 		text, err := Pages.ReadFile(page)
 		if err != nil {

@@ -13,7 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// The examples of docs/clients.md and docs/queues.md write three records and read them, each on a cluster of its own as a user would start it.
+// The examples of docs/clients.md and docs/queues.md write three records and read them, each on a cluster of its own as a user would start it. Those
+// of docs/patterns.md check their results themselves.
 func TestExamples(t *testing.T) {
 	t.Parallel()
 	examples, err := filepath.Abs(filepath.Join("..", "examples"))
@@ -36,6 +37,11 @@ func TestExamples(t *testing.T) {
 		{"queues in go", func(*testing.T) []string {
 			return []string{"go", "-C", filepath.Join(examples, "go", "queues"), "run", "."}
 		}, "amqp://", queues},
+		{"patterns", func(*testing.T) []string {
+			return []string{"go", "-C", filepath.Join(examples, "go", "patterns"), "run", "."}
+		}, "amqp://", []string{
+			"request-reply: ok\n", "publish-subscribe: ok\n", "pipeline: ok\n", "router-dealer: ok\n", "work-queue: ok\n", "retry: ok\n", "outbox: ok\n",
+		}},
 		{"queues in python", func(t *testing.T) []string {
 			return []string{pythonWith(t, "pika"), filepath.Join(examples, "python", "queues.py")}
 		}, "amqp://", queues},
