@@ -19,6 +19,9 @@
 
 x-broker: &broker
   image: "${CLUSTER_IMAGE:-balsa:latest}"
+  environment:
+    # The ports are published on this host's loopback only, and a broker in a container cannot see that.
+    BALSA_CONSOLE_ANONYMOUS_ACCESS: everywhere
   restart: unless-stopped
   stop_grace_period: 40s
   networks: [balsa]

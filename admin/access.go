@@ -18,6 +18,7 @@ var needs = map[string]kmsg.ACLOperation{
 	"GET /metrics": kmsg.ACLOperationDescribe, "GET /metrics/kafka": kmsg.ACLOperationDescribe,
 	"GET /v1/cluster": kmsg.ACLOperationDescribe, "GET /v1/traffic": kmsg.ACLOperationDescribe, "GET /v1/metadata": kmsg.ACLOperationDescribe,
 	"GET /v1/raft": kmsg.ACLOperationDescribe, "GET /v1/access": kmsg.ACLOperationDescribe, "GET /v1/brokers/{node}": kmsg.ACLOperationDescribe,
+	"GET /v1/pulse": kmsg.ACLOperationDescribe, "GET /v1/pulse/lag": kmsg.ACLOperationDescribe,
 	"GET /v1/recovery": kmsg.ACLOperationDescribe, "GET /v1/recovery/{topic}": kmsg.ACLOperationDescribe,
 	"GET /v1/recovery/{topic}/{partition}": kmsg.ACLOperationDescribe, "GET /v1/rebuild/{topic}/{partition}/{node}": kmsg.ACLOperationDescribe,
 

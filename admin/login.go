@@ -39,18 +39,23 @@ func (s Security) identify(next http.Handler, log *slog.Logger) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
-		id, err := s.identity(r)
+		id, err := s.Identity(r)
 		if err != nil {
 			log.Debug("refusing a request", "remote", r.RemoteAddr, "path", r.URL.Path, "err", err)
-			w.Header().Set("WWW-Authenticate", `Basic realm="Balsa", charset="UTF-8"`)
-			if s.tokens() {
-				w.Header().Add("WWW-Authenticate", `Bearer realm="Balsa"`)
-			}
+			s.Challenge(w)
 			text(w, http.StatusUnauthorized, err.Error()+"\n")
 			return
 		}
 		next.ServeHTTP(w, r.WithContext(auth.WithIdentity(r.Context(), id)))
 	})
+}
+
+// Challenge tells a client how it can log in.
+func (s Security) Challenge(w http.ResponseWriter) {
+	w.Header().Set("WWW-Authenticate", `Basic realm="Balsa", charset="UTF-8"`)
+	if s.tokens() {
+		w.Header().Add("WWW-Authenticate", `Bearer realm="Balsa"`)
+	}
 }
 
 var (
@@ -63,8 +68,8 @@ func (s Security) tokens() bool {
 	return s.Login && slices.Contains(s.Guard.Mechanisms(config.HTTPName), "OAUTHBEARER")
 }
 
-// identity is who sends a request. A password or a token counts more than a certificate.
-func (s Security) identity(r *http.Request) (auth.Identity, error) {
+// Identity is who sends a request. A password or a token counts more than a certificate.
+func (s Security) Identity(r *http.Request) (auth.Identity, error) {
 	id := auth.Identity{Principal: auth.Anonymous, Host: auth.HostOf(address(r.RemoteAddr))}
 	if name, password, ok := r.BasicAuth(); ok && s.Login {
 		return s.Guard.Password(r.Context(), r.RemoteAddr, name, password)

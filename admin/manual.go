@@ -57,7 +57,7 @@ th, td { border: 1px solid #8886; padding: .2rem .5rem; text-align: left; vertic
 // so does everybody who adds .md to the path.
 func (s *Server) manual(w http.ResponseWriter, r *http.Request) {
 	name, plain := strings.CutSuffix(strings.Trim(r.PathValue("page"), "/"), ".md")
-	file, source, err := s.pageSource(name)
+	_, source, err := pageSource(name, s.o.Version)
 	if err != nil {
 		text(w, http.StatusNotFound, "The manual has no such page. Its index is "+manualRoot+"\n")
 		return
@@ -67,25 +67,35 @@ func (s *Server) manual(w http.ResponseWriter, r *http.Request) {
 		text(w, http.StatusOK, string(source))
 		return
 	}
-	body, err := renderPage(file, source)
+	title, body, err := ManualPage(name, s.o.Version)
 	if err != nil {
 		s.o.Logger.Error("rendering a page of the manual", "page", name, "error", err)
 		text(w, http.StatusInternalServerError, "cannot render this page\n")
 		return
 	}
-	title, _ := opening(source)
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'")
 	_ = pageTemplate.Execute(w, struct { // an error means that the client is gone
 		Title, Version string
 		Body           template.HTML
-	}{title, s.o.Version, template.HTML(body)})
+	}{title, s.o.Version, body})
+}
+
+// ManualPage returns a page of the manual as HTML. The name is that of pageSource.
+func ManualPage(name, version string) (title string, body template.HTML, err error) {
+	file, source, err := pageSource(name, version)
+	if err != nil {
+		return "", "", err
+	}
+	html, err := renderPage(file, source)
+	title, _ = opening(source)
+	return title, template.HTML(html), err
 }
 
 // pageSource returns a page and its file in docs/: "install", "design/segment", "design" for the README of that folder, "" for the index.
-func (s *Server) pageSource(name string) (file string, source []byte, err error) {
+func pageSource(name, version string) (file string, source []byte, err error) {
 	if name == "" {
-		source, err = s.contents()
+		source, err = contents(version)
 		return "", source, err
 	}
 	for _, file := range []string{name + ".md", path.Join(name, "README.md")} {
@@ -97,9 +107,9 @@ func (s *Server) pageSource(name string) (file string, source []byte, err error)
 }
 
 // contents makes the index: the title and the first sentence of each page.
-func (s *Server) contents() ([]byte, error) {
+func contents(version string) ([]byte, error) {
 	var b bytes.Buffer
-	fmt.Fprintf(&b, "# Manual\n\nThis is the manual of the version that runs here, %s.\n\n| page | |\n|---|---|\n", s.o.Version)
+	fmt.Fprintf(&b, "# Manual\n\nThis is the manual of the version that runs here, %s.\n\n| page | |\n|---|---|\n", version)
 	for _, name := range docs.Contents {
 		source, err := fs.ReadFile(docs.Pages, name+".md")
 		if err != nil {

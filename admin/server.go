@@ -64,6 +64,11 @@ type Options struct {
 	Log            io.WriterTo
 	// Traffic is encoded as JSON by /v1/traffic; nil: no such path.
 	Traffic func() any
+	// History answers /v1/pulse, with Counters for the present. nil: no such path.
+	History  *History
+	Counters func() Counters
+	// Console stands before all other paths of the port, and before its login: it has a login of its own. Handler does not have it. nil: no console.
+	Console func(others http.Handler) http.Handler
 	// Management returns the handler of /api/ and of /v1/queues and /v1/connections (package management), or nil while the broker is starting.
 	// Nil: no such paths.
 	Management func() http.Handler
@@ -82,7 +87,7 @@ type Server struct {
 	o       Options
 	handler http.Handler
 	http    *http.Server
-	// patterns are those of the paths, for tests.
+	// patterns are those of the paths.
 	patterns []string
 	dumping  chan struct{} // capacity 1: held while the stacks of all goroutines are written
 }
@@ -94,8 +99,12 @@ func New(o Options) *Server {
 	}
 	s := &Server{o: o, dumping: make(chan struct{}, 1)}
 	s.handler = s.routes()
+	port := o.Security.identify(s.handler, o.Logger)
+	if o.Console != nil {
+		port = o.Console(port)
+	}
 	s.http = &http.Server{
-		Handler:           o.Security.identify(s.handler, o.Logger),
+		Handler:           port,
 		ReadHeaderTimeout: readTimeout,
 		ReadTimeout:       readTimeout,
 		WriteTimeout:      writeTimeout,
@@ -109,6 +118,9 @@ func New(o Options) *Server {
 
 // Handler serves every path, for tests and for those who bring their own listener.
 func (s *Server) Handler() http.Handler { return s.handler }
+
+// Patterns lists the paths, as http.ServeMux has them.
+func (s *Server) Patterns() []string { return s.patterns }
 
 // Serve answers on l until Shutdown, and then returns nil. It closes l.
 func (s *Server) Serve(l net.Listener) error {
@@ -152,6 +164,10 @@ func (s *Server) routes() http.Handler {
 	}
 	if s.o.Traffic != nil {
 		mux.Handle("GET /v1/traffic", s.json(s.o.Traffic))
+	}
+	if s.o.History != nil {
+		mux.HandleFunc("GET /v1/pulse", s.pulse)
+		mux.HandleFunc("GET /v1/pulse/lag", s.lagCurves)
 	}
 	if s.o.Metadata != nil {
 		mux.Handle("GET /v1/metadata", s.json(s.o.Metadata))
@@ -215,7 +231,7 @@ func (s *Server) management(w http.ResponseWriter, r *http.Request) {
 func (s *Server) index(w http.ResponseWriter, _ *http.Request) {
 	text(w, http.StatusOK, "balsa "+s.o.Version+"\n\n/healthz  the process is alive\n/readyz   it serves clients, or why not\n"+
 		"/metrics  for Prometheus\n/metrics/kafka  a series per partition and group, as kafka_exporter has them\n/v1/cluster  brokers, controller, partitions as this broker sees them\n/v1/config  settings in force\n"+
-		manualRoot+"  the manual\n")
+		manualRoot+"  the manual\n/console  the console, for browsers\n")
 }
 
 // healthz is for supervisors that restart a dead process. It answers as long as the process runs, whatever the cluster does.

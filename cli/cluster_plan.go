@@ -20,7 +20,7 @@ func planFlags(own ...cli.Flag) []cli.Flag {
 	return clientFlags(append([]cli.Flag{
 		&cli.StringSliceFlag{Name: "topic", Usage: "make only this `TOPIC` even; repeat it for more"},
 		&cli.StringSliceFlag{Name: "exclude", Usage: "move nothing to or from these `BROKERS`: 3,4"},
-		&cli.IntFlag{Name: "tolerance", Value: 20, Usage: "how many `PERCENT` a broker's bytes may differ from the mean; up to 1 GiB always may"},
+		&cli.IntFlag{Name: "tolerance", Value: operations.DefaultTolerance, Usage: "how many `PERCENT` a broker's bytes may differ from the mean; up to 1 GiB always may"},
 		outputFlag(),
 	}, own...)...)
 }

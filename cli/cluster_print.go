@@ -56,19 +56,13 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 	return nil
 }
 
-// printTroubled lists partitions without a leader, then those that lack replicas; in both the users' topics come first.
 func printTroubled(c *cli.Context, r *operations.Status) error {
-	list := append([]operations.Partition{}, r.Leaderless...)
-	for _, p := range r.UnderReplicated {
-		if p.Leader >= 0 {
-			list = append(list, p)
-		}
-	}
+	list := r.Troubled()
 	if len(list) == 0 {
 		return nil
 	}
 	var rows [][]string
-	for _, p := range operations.UsersFirst(list)[:min(maxListed, len(list))] {
+	for _, p := range list[:min(maxListed, len(list))] {
 		rows = append(rows, []string{p.Topic, strconv.Itoa(int(p.Partition)), nodeText(p.Leader), joinInts(p.Replicas), joinInts(p.InSync)})
 	}
 	fmt.Fprintln(c.App.Writer)

@@ -22,7 +22,7 @@ func clusterRebalanceCommand() *cli.Command {
 			"  balsa cluster rebalance --throttle 50MB --wait     see balsa partition reassign",
 		Flags: planFlags(
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
-			&cli.IntFlag{Name: "max-moves", Value: 10, Usage: "`PARTITIONS` that are copied at the same time"},
+			&cli.IntFlag{Name: "max-moves", Value: operations.DefaultMoves, Usage: "`PARTITIONS` that are copied at the same time"},
 			&cli.StringFlag{Name: "throttle", Usage: "copy at most `BYTES` per second to and from each broker: 50MB"},
 			&cli.BoolFlag{Name: "wait", Usage: "wait until it is done"},
 		),
@@ -31,8 +31,8 @@ func clusterRebalanceCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			if n := c.Int("max-moves"); n < 1 || n > maxMoves {
-				return usageError{fmt.Sprintf("--max-moves is 1 to %d, not %d", maxMoves, n)}
+			if n := c.Int("max-moves"); n < 1 || n > operations.MaxMoves {
+				return usageError{fmt.Sprintf("--max-moves is 1 to %d, not %d", operations.MaxMoves, n)}
 			}
 			if jsonOutput(c) && !c.Bool("yes") {
 				return usageError{"with -o json nobody is asked: --yes is needed"}
@@ -47,8 +47,6 @@ func clusterRebalanceCommand() *cli.Command {
 		},
 	}
 }
-
-const maxMoves = 10_000
 
 func rebalance(ctx context.Context, c *cli.Context, adm adminClient, o *operations.PlanOptions, rate int64) error {
 	v, err := operations.ViewCluster(ctx, adm)

@@ -138,7 +138,8 @@ func printDevReady(w io.Writer, all []server.Options, dir, secured string) {
 	for _, o := range all {
 		kafka = append(kafka, clientAddress(o.Config))
 	}
-	fmt.Fprintf(w, "%s is ready: %s at %s, data in %s\n", nameAndVersion(), plural(len(all), "broker"), strings.Join(kafka, ","), dir)
+	fmt.Fprintf(w, "%s is ready: %s at %s, data in %s%s\n", nameAndVersion(), plural(len(all), "broker"), strings.Join(kafka, ","), dir,
+		consoleText(all[0].Config, all[0].Config.HTTPListen()))
 	if secured != "" {
 		printClientFiles(w, secured, all[0].Config.HTTPListen())
 	}

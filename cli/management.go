@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -21,15 +20,6 @@ import (
 
 // managementFlags are those of a command that uses the management API, before the command's own.
 func managementFlags(own ...cli.Flag) []cli.Flag { return operatorFlags(append(own, vhostFlag())...) }
-
-// apiPath joins the parts of a path below /api. Each of them may contain slashes.
-func apiPath(parts ...string) string {
-	escaped := []string{"/api"}
-	for _, p := range parts {
-		escaped = append(escaped, url.PathEscape(p))
-	}
-	return strings.Join(escaped, "/")
-}
 
 // refusal is an error that the management API answers with.
 type refusal struct {

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/queue"
 )
 
@@ -59,22 +59,16 @@ func redrive(c *cli.Context) error {
 	if c.IsSet("message-id") {
 		request["message_ids"] = c.StringSlice("message-id")
 	}
-	all := queue.Redriven{Targets: map[string]int64{}, Left: []queue.Left{}}
-	err = withOperator(c, func(o operator) error {
-		for {
-			if c.IsSet("count") {
-				request["count"] = c.Int64("count") - all.Moved
+	all := queue.Redriven{}
+	err = withOperator(c, func(o operator) (err error) {
+		all, err = operations.Redrive(c.Int64("count"), request, func(moved int64, answer *queue.Redriven) error {
+			if request["cursor"] != nil {
+				fmt.Fprintf(c.App.ErrWriter, "%s so far\n", plural(int(moved), "message"))
 			}
-			var some queue.Redriven
-			if _, err := o.manage(c.Context, http.MethodPost, apiPath("queues", c.String("vhost"), args[0], "redrive"), request, &some); err != nil {
-				return missing(err, noQueue(c, args[0]))
-			}
-			addRedriven(&all, &some)
-			if request["cursor"] = some.Cursor; some.Cursor == "" {
-				return nil
-			}
-			fmt.Fprintf(c.App.ErrWriter, "%s so far\n", plural(int(all.Moved), "message"))
-		}
+			_, err := o.manage(c.Context, http.MethodPost, apiPath("queues", c.String("vhost"), args[0], "redrive"), request, answer)
+			return missing(err, noQueue(c, args[0]))
+		})
+		return err
 	})
 	if err != nil && all.Moved == 0 {
 		return err
@@ -90,24 +84,6 @@ func redrive(c *cli.Context) error {
 		err = withCode(exitNotFound, fmt.Errorf("no such message waits in %s", args[0]))
 	}
 	return errors.Join(err, shown)
-}
-
-func addRedriven(all, some *queue.Redriven) {
-	all.Moved += some.Moved
-	all.Doubled += some.Doubled
-	for target, n := range some.Targets {
-		all.Targets[target] += n
-	}
-	for _, l := range some.Left {
-		all.Leave(l)
-	}
-}
-
-var leftBecause = map[string]string{
-	queue.LeftNoOrigin:  "not a dead letter of another queue; --to names a target",
-	queue.LeftNoQueue:   "the queue does not exist; --to names another one",
-	queue.LeftForbidden: "you may not write to the queue",
-	queue.LeftRefused:   "the queue is full, or takes no such message",
 }
 
 func printRedriven(w io.Writer, r *queue.Redriven, dry bool) {
@@ -126,7 +102,7 @@ func printRedriven(w io.Writer, r *queue.Redriven, dry bool) {
 		if l.Target != "" {
 			target = " to " + l.Target
 		}
-		fmt.Fprintf(w, "%s not moved%s: %s\n", plural(int(l.Count), "message"), target, cmp.Or(leftBecause[l.Reason], l.Reason))
+		fmt.Fprintf(w, "%s not moved%s: %s\n", plural(int(l.Count), "message"), target, operations.LeftBecause(l))
 	}
 	if r.Doubled > 0 {
 		fmt.Fprintf(w, "%s may also have gone to a consumer of the dead letters\n", plural(int(r.Doubled), "moved message"))

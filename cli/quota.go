@@ -20,13 +20,6 @@ func quotaCommand() *cli.Command {
 	}
 }
 
-// quotaEntities are the kinds of whom a quota is for, and the flags that name them.
-var quotaEntities = []struct{ kind, flag, defaults string }{
-	{"user", "user", "user-defaults"},
-	{"client-id", "client", "client-defaults"},
-	{"ip", "ip", "ip-defaults"},
-}
-
 func quotaFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "user", Usage: "for the authenticated `USER`"},
@@ -41,40 +34,23 @@ func quotaFlags() []cli.Flag {
 // quotaEntity reads quotaFlags.
 func quotaEntity(c *cli.Context) (kadm.ClientQuotaEntity, error) {
 	var e kadm.ClientQuotaEntity
-	for _, q := range quotaEntities {
-		named := c.IsSet(q.flag)
+	for _, q := range operations.QuotaEntities {
+		named := c.IsSet(q.Flag)
 		switch {
-		case named && c.String(q.flag) == "":
-			return nil, usageError{fmt.Sprintf("--%s is empty", q.flag)}
-		case named && c.Bool(q.defaults):
-			return nil, usageError{fmt.Sprintf("--%s and --%s cannot be together", q.flag, q.defaults)}
+		case named && c.String(q.Flag) == "":
+			return nil, usageError{fmt.Sprintf("--%s is empty", q.Flag)}
+		case named && c.Bool(q.Defaults):
+			return nil, usageError{fmt.Sprintf("--%s and --%s cannot be together", q.Flag, q.Defaults)}
 		case named:
-			e = append(e, kadm.ClientQuotaEntityComponent{Type: q.kind, Name: new(c.String(q.flag))})
-		case c.Bool(q.defaults):
-			e = append(e, kadm.ClientQuotaEntityComponent{Type: q.kind})
+			e = append(e, kadm.ClientQuotaEntityComponent{Type: q.Kind, Name: new(c.String(q.Flag))})
+		case c.Bool(q.Defaults):
+			e = append(e, kadm.ClientQuotaEntityComponent{Type: q.Kind})
 		}
 	}
 	if len(e) > 1 && slices.ContainsFunc(e, func(p kadm.ClientQuotaEntityComponent) bool { return p.Type == "ip" }) {
 		return nil, usageError{"a quota for an address is for all its users and clients: leave out --user and --client"}
 	}
 	return e, nil
-}
-
-func quotaText(e kadm.ClientQuotaEntity) string {
-	var parts []string
-	for _, q := range quotaEntities {
-		for _, p := range e {
-			if p.Type != q.kind {
-				continue
-			}
-			if p.Name == nil {
-				parts = append(parts, "each "+q.flag)
-			} else {
-				parts = append(parts, q.flag+" "+*p.Name)
-			}
-		}
-	}
-	return strings.Join(parts, ", ")
 }
 
 // quotaRow is one limit as JSON. A null name is the default for that kind.
@@ -120,7 +96,7 @@ func quotaListCommand() *cli.Command {
 				for _, q := range quotas {
 					for _, v := range q.Values {
 						rows = append(rows, newQuotaRow(q.Entity, v.Key, &v.Value, ""))
-						table = append(table, []string{quotaText(q.Entity), v.Key, number(v.Value)})
+						table = append(table, []string{operations.QuotaText(q.Entity), v.Key, number(v.Value)})
 					}
 				}
 				return show(c, rows, []string{"FOR", "QUOTA", "VALUE"}, table)
@@ -209,25 +185,19 @@ func changeQuotas(c *cli.Context, ops []kadm.AlterClientQuotaOp) error {
 			}
 		}
 		if len(ops) == 0 {
-			return withCode(exitNotFound, fmt.Errorf("%s has no quota", quotaText(entity)))
+			return withCode(exitNotFound, fmt.Errorf("%s has no quota", operations.QuotaText(entity)))
 		}
 		for _, o := range ops {
 			if o.Remove && !has[o.Key] {
-				return withCode(exitNotFound, fmt.Errorf("%s has no %s", quotaText(entity), o.Key))
+				return withCode(exitNotFound, fmt.Errorf("%s has no %s", operations.QuotaText(entity), o.Key))
 			}
 		}
-		alter, status := adm.AlterClientQuotas, ""
-		if c.Bool("dry-run") {
-			alter, status = adm.ValidateAlterClientQuotas, "would be "
-		}
-		answers, err := alter(ctx, []kadm.AlterClientQuotaEntry{{Entity: entity, Ops: ops}})
-		if err != nil {
+		if err := operations.AlterQuotas(ctx, adm, entity, ops, c.Bool("dry-run")); err != nil {
 			return err
 		}
-		for _, a := range answers {
-			if a.Err != nil {
-				return brokerError(quotaText(entity), a.Err, a.ErrMessage)
-			}
+		status := ""
+		if c.Bool("dry-run") {
+			status = "would be "
 		}
 		rows, table := []quotaRow{}, [][]string(nil)
 		for _, o := range ops {
@@ -237,7 +207,7 @@ func changeQuotas(c *cli.Context, ops []kadm.AlterClientQuotaOp) error {
 				value, done, text = nil, status+"removed", "-"
 			}
 			rows = append(rows, newQuotaRow(entity, o.Key, value, done))
-			table = append(table, []string{quotaText(entity), o.Key, text, done})
+			table = append(table, []string{operations.QuotaText(entity), o.Key, text, done})
 		}
 		return show(c, rows, []string{"FOR", "QUOTA", "VALUE", "STATUS"}, table)
 	})

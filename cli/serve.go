@@ -152,7 +152,7 @@ func printReady(w io.Writer, b *config.Broker, httpAddress, secured string) {
 	if secured != "" {
 		brokers += " --client-config " + filepath.Join(secured, clientProperties)
 	}
-	fmt.Fprintf(w, "%s is ready: broker %d at %s, data in %s\n", nameAndVersion(), b.NodeID(), first, b.DataDir())
+	fmt.Fprintf(w, "%s is ready: broker %d at %s, data in %s%s\n", nameAndVersion(), b.NodeID(), first, b.DataDir(), consoleText(b, httpAddress))
 	if !isTerminal(w) {
 		return
 	}
@@ -161,13 +161,26 @@ func printReady(w io.Writer, b *config.Broker, httpAddress, secured string) {
 	fmt.Fprintf(w, "  echo hello | %s produce greetings%s\n", program, brokers)
 	fmt.Fprintf(w, "  %s consume greetings%s\n", program, brokers)
 	if httpAddress != "" {
-		scheme := "http"
-		if encrypted, _ := b.HTTPSecurity(); encrypted {
-			scheme = "https"
-		}
-		fmt.Fprintf(w, "  health, metrics and status: %s://%s/\n", scheme, fromHere(httpAddress))
+		fmt.Fprintf(w, "\nOr do the same in a browser: %s\n", consoleURL(b, httpAddress))
 	}
 	fmt.Fprintln(w, "\nCtrl-C stops it.")
+}
+
+// consoleURL is where a browser on this host finds the console. Other clients find health, metrics and status there.
+func consoleURL(b *config.Broker, httpAddress string) string {
+	scheme := "http"
+	if encrypted, _ := b.HTTPSecurity(); encrypted {
+		scheme = "https"
+	}
+	return scheme + "://" + fromHere(httpAddress) + "/"
+}
+
+// consoleText ends the line that says that a broker is ready.
+func consoleText(b *config.Broker, httpAddress string) string {
+	if httpAddress == "" {
+		return ""
+	}
+	return ", console at " + consoleURL(b, httpAddress)
 }
 
 // fromHere is a listening address as a client on this host writes it: a wildcard becomes loopback.

@@ -12,6 +12,7 @@ type adminClient = operations.Client
 var (
 	brokerError = operations.BrokerError
 	groupError  = operations.GroupError
+	apiPath     = operations.APIPath
 	plural      = words.Plural
 	bytesText   = words.Bytes
 )

@@ -8,10 +8,15 @@ import "embed"
 //go:embed *.md design/*.md benchmarks/*.md
 var Pages embed.FS
 
+// OpenAPI describes the paths below /v1. A test of package console writes it.
+//
+//go:embed openapi.json
+var OpenAPI []byte
+
 // Contents names the pages in the order in which the index lists them. The pages in the folders design and benchmarks are
 // reached from the page that stands here.
 var Contents = []string{
-	"install", "operations", "upgrade", "configuration", "commands", "metrics",
+	"install", "console", "operations", "upgrade", "configuration", "commands", "metrics", "http",
 	"clients", "queues", "share-groups", "patterns", "queue-messages", "migrating", "rocketmq", "durability", "kafka-compatibility", "guarantees", "limits", "security", "access",
 	"benchmarks", "robustness", "design/README",
 }

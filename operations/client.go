@@ -18,6 +18,8 @@ import (
 type Client struct {
 	*kadm.Client
 	Kafka *kgo.Client
+	// Patience bounds the wait for an answer that a result can do without. 0: ControllerWait.
+	Patience time.Duration
 }
 
 // AnyBroker hides the type of a request from kgo, which would wait for the controller, or ask every broker for its part. Any
@@ -47,6 +49,8 @@ func (a Client) askController(ctx context.Context, req kmsg.Request) (kmsg.Respo
 }
 
 // NewClient makes a Client of a Kafka client, which the caller closes.
-func NewClient(cl *kgo.Client) Client { return Client{kadm.NewClient(cl), cl} }
+func NewClient(cl *kgo.Client) Client { return Client{Client: kadm.NewClient(cl), Kafka: cl} }
+
+func (a Client) patience() time.Duration { return cmp.Or(a.Patience, ControllerWait) }
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }

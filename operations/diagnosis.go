@@ -18,6 +18,8 @@ type Finding struct {
 	Next []string `json:"next,omitempty"`
 	// Trouble says that no other broker should be stopped now.
 	Trouble bool `json:"trouble"`
+	// Warning says that clients need a person, although the brokers are well.
+	Warning bool `json:"warning,omitempty"`
 }
 
 // Diagnose fills Diagnosis, the cause before what follows from it, and Healthy. program is how balsa is called. command makes a balsa command
@@ -36,6 +38,7 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 	d.behind()
 	d.security()
 	d.refused()
+	d.stuck()
 	r.Healthy = !slices.ContainsFunc(d.found, func(f Finding) bool { return f.Trouble })
 	if r.Healthy {
 		up := 0
@@ -44,7 +47,12 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 				up++
 			}
 		}
-		d.found = append([]Finding{{Says: fmt.Sprintf("All is well: %s up, every replica is in sync.", areText(up, "broker"))}}, d.found...)
+		well := areText(up, "broker") + " up, every replica is in sync."
+		if slices.ContainsFunc(d.found, func(f Finding) bool { return f.Warning }) {
+			d.note("The brokers are well: " + well)
+		} else {
+			d.found = append([]Finding{{Says: "All is well: " + well}}, d.found...)
+		}
 	}
 	d.underWay()
 	r.Diagnosis = d.found
@@ -148,7 +156,7 @@ func (d *diagnosis) leaderless() {
 		d.trouble(fmt.Sprintf("%s no leader, because half of their replicas or more are down: %s.", hasText(len(offline), "partition"), fewNames(offline)), next...)
 	}
 	if len(others) > 0 {
-		first := fewNames(UsersFirst(others)[:1])
+		first := fewNames(usersFirst(others)[:1])
 		next := []string{d.command("partition describe " + first)}
 		if !d.lost {
 			next = append(next, "if it stays so, see what recovery would lose: "+d.command("partition recover "+first))
@@ -209,7 +217,7 @@ func (d *diagnosis) underWay() {
 // fewNames lists a few partitions, those of internal topics last.
 func fewNames(list []Partition) string {
 	const most = 3
-	list = UsersFirst(list)
+	list = usersFirst(list)
 	var names []string
 	for _, p := range list[:min(most, len(list))] {
 		names = append(names, fmt.Sprintf("%s:%d", p.Topic, p.Partition))
@@ -220,8 +228,8 @@ func fewNames(list []Partition) string {
 	return strings.Join(names, ", ")
 }
 
-// UsersFirst is a copy of the list with the partitions of internal topics at its end.
-func UsersFirst(list []Partition) []Partition {
+// usersFirst is a copy of the list with the partitions of internal topics at its end.
+func usersFirst(list []Partition) []Partition {
 	list = slices.Clone(list)
 	slices.SortStableFunc(list, func(a, b Partition) int {
 		switch {

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -95,4 +96,13 @@ func (a Client) Call(ctx context.Context, method, host, path string, in, out any
 		return nil
 	}
 	return json.Unmarshal(answer, out)
+}
+
+// APIPath joins the parts of a path below /api. Each of them may contain slashes.
+func APIPath(parts ...string) string {
+	escaped := []string{"/api"}
+	for _, p := range parts {
+		escaped = append(escaped, url.PathEscape(p))
+	}
+	return strings.Join(escaped, "/")
 }

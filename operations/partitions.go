@@ -109,7 +109,7 @@ func PartitionStates(ctx context.Context, adm Client, topics []string) ([]Partit
 	// What some brokers cannot tell is left out: the rest is still wanted.
 	starts, _ := adm.ListStartOffsets(ctx, names...)
 	ends, _ := adm.ListEndOffsets(ctx, names...)
-	logs := logSizes(ctx, adm, set)
+	logs := LogSizes(ctx, adm, set)
 	moves, err := ListReassignments(ctx, adm)
 	if err != nil {
 		failures = append(failures, err)
@@ -125,7 +125,7 @@ func PartitionStates(ctx context.Context, adm Client, topics []string) ([]Partit
 				s.Adding, s.Removing, s.Moving = m.AddingReplicas, m.RemovingReplicas, true
 			}
 			if l, ok := logs[s.Name()]; ok {
-				s.Sizes, s.Lacks = l.sizes, l.lacks[p.Leader]
+				s.Sizes, s.Lacks = l.Sizes, l.lacks[p.Leader]
 			}
 			s.Health = s.judge()
 			states = append(states, s)
@@ -136,12 +136,12 @@ func PartitionStates(ctx context.Context, adm Client, topics []string) ([]Partit
 
 // LogSize is what the brokers tell of the logs of one partition.
 type LogSize struct {
-	sizes map[int32]int64           // by broker
+	Sizes map[int32]int64           // by broker
 	lacks map[int32]map[int32]int64 // by the broker that tells: what the replicas of others lack
 }
 
-// logSizes asks every broker for the logs of partitions, by TOPIC:PARTITION. Of those that do not answer nothing is told.
-func logSizes(ctx context.Context, adm Client, set kadm.TopicsSet) map[string]LogSize {
+// LogSizes asks every broker for the logs of partitions, by TOPIC:PARTITION. Of those that do not answer nothing is told.
+func LogSizes(ctx context.Context, adm Client, set kadm.TopicsSet) map[string]LogSize {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	for _, t := range set.Sorted() {
 		rt := kmsg.NewDescribeLogDirsRequestTopic()
@@ -163,7 +163,7 @@ func logSizes(ctx context.Context, adm Client, set kadm.TopicsSet) map[string]Lo
 						l = LogSize{map[int32]int64{}, map[int32]map[int32]int64{}}
 						out[name] = l
 					}
-					l.sizes[shard.Meta.NodeID] += p.Size
+					l.Sizes[shard.Meta.NodeID] += p.Size
 					p.UnknownTags.Each(func(tag uint32, b []byte) {
 						if tag == broker.LacksTag {
 							l.lacks[shard.Meta.NodeID] = broker.DecodeLacks(b)

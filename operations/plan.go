@@ -9,7 +9,10 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// PlanOptions are the values of planFlags.
+// DefaultTolerance is by how many percent the bytes of a broker may differ from the mean.
+const DefaultTolerance = 20
+
+// PlanOptions limit a plan.
 type PlanOptions struct {
 	Topics  []string
 	Exclude []int32
@@ -39,7 +42,7 @@ func (o *PlanOptions) Plan(v *View) (plan.Plan, error) {
 			continue
 		}
 		parts = append(parts, plan.Partition{
-			Topic: p.Topic, ID: p.Partition, Replicas: p.target(), Bytes: p.size(),
+			Topic: p.Topic, ID: p.Partition, Replicas: p.target(), Bytes: p.Size(),
 			// The controller is raising the number of its replicas.
 			Fixed: p.Leader < 0 || len(p.Adding) != len(p.Removing),
 		})
@@ -69,7 +72,7 @@ func addLoad(loads map[int32]*plan.Load, p *PartitionState) {
 			loads[id] = &plan.Load{}
 		}
 		loads[id].Replicas++
-		loads[id].Bytes += p.size()
+		loads[id].Bytes += p.Size()
 		if i == 0 {
 			loads[id].Leaders++
 		}

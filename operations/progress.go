@@ -117,10 +117,17 @@ func Reassigning(ctx context.Context, adm Client) ([]PartitionState, error) {
 // ProgressBar returns a bar such as [####------]  40%.
 func ProgressBar(done, all int64) string {
 	const width = 20
-	share := 1.0
-	if all > 0 {
-		share = float64(done) / float64(all)
-	}
+	share := share(done, all)
 	filled := int(share * width)
 	return fmt.Sprintf("[%s%s] %3d%%", strings.Repeat("#", filled), strings.Repeat("-", width-filled), int(share*100))
+}
+
+// Share is how much has been copied, from 0 to 1.
+func (p Progress) Share() float64 { return share(p.Copied, p.Copied+p.Left) }
+
+func share(done, all int64) float64 {
+	if all <= 0 {
+		return 1
+	}
+	return float64(done) / float64(all)
 }

@@ -36,3 +36,43 @@ func QuotaValue(key, s string) (float64, error) {
 	n, err := units.Size(strings.TrimSuffix(s, "/s"))
 	return float64(n), err
 }
+
+// QuotaEntities are the kinds of whom a quota is for, and the flags that name them.
+var QuotaEntities = []struct{ Kind, Flag, Defaults string }{
+	{"user", "user", "user-defaults"},
+	{"client-id", "client", "client-defaults"},
+	{"ip", "ip", "ip-defaults"},
+}
+
+// QuotaText says for whom a quota is.
+func QuotaText(e kadm.ClientQuotaEntity) string {
+	var parts []string
+	for _, q := range QuotaEntities {
+		for _, p := range e {
+			if p.Type != q.Kind {
+				continue
+			}
+			if p.Name == nil {
+				parts = append(parts, "each "+q.Flag)
+			} else {
+				parts = append(parts, q.Flag+" "+*p.Name)
+			}
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// AlterQuotas changes the quotas of an entity, or with validateOnly has the brokers check the change.
+func AlterQuotas(ctx context.Context, adm *kadm.Client, entity kadm.ClientQuotaEntity, ops []kadm.AlterClientQuotaOp, validateOnly bool) error {
+	alter := adm.AlterClientQuotas
+	if validateOnly {
+		alter = adm.ValidateAlterClientQuotas
+	}
+	answers, err := alter(ctx, []kadm.AlterClientQuotaEntry{{Entity: entity, Ops: ops}})
+	for _, a := range answers {
+		if a.Err != nil {
+			return BrokerError(QuotaText(entity), a.Err, a.ErrMessage)
+		}
+	}
+	return err
+}

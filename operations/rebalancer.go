@@ -16,6 +16,8 @@ import (
 )
 
 const (
+	// DefaultMoves and MaxMoves are values of Rebalancer.Limit.
+	DefaultMoves, MaxMoves = 10, 10_000
 	// maxOrders bounds the partitions of one request that only change the order of their replicas, or hold an election.
 	maxOrders = 500
 	stepPause = time.Second

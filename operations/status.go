@@ -63,6 +63,7 @@ func RaisedText(moving []Partition) string {
 	return fmt.Sprintf(" (%d to a higher replication factor)", n)
 }
 
+// Status is how a cluster is.
 type Status struct {
 	// Healthy says that another broker may be stopped: see --check.
 	Healthy    bool      `json:"healthy"`
@@ -80,6 +81,10 @@ type Status struct {
 	Queues          *QueueTotals     `json:"queues,omitempty"` // nil: there are none, or no broker says
 	// Access says whether rights are checked, as one broker does it; nil: no broker says.
 	Access *admin.AccessStatus `json:"access,omitempty"`
+
+	Stuck       []StuckGroup       `json:"stuck_groups,omitempty"`
+	StuckQueues []admin.StuckQueue `json:"stuck_queues,omitempty"`
+	Pulses      []*admin.Pulse     `json:"-"` // of the brokers that answered
 }
 
 // QueueTotals counts over all queues.
@@ -92,6 +97,8 @@ type QueueTotals struct {
 
 // readQueues asks for the totals of all queues. Brokers of older versions have none.
 func readQueues(ctx context.Context, adm Client) *QueueTotals {
+	ctx, cancel := context.WithTimeout(ctx, adm.patience())
+	defer cancel()
 	var all []struct {
 		Ready     *int64 `json:"messages_ready"`
 		Held      *int64 `json:"messages_unacknowledged"`
@@ -158,13 +165,23 @@ func ReadStatus(ctx context.Context, adm Client) (*Status, error) {
 		r.Controller = view.Controller
 		r.AddNodes(view.Nodes)
 	}
-	r.AddDisks(ctx, adm)
-	r.Queues = readQueues(ctx, adm)
 	r.Access = ReadAccess(ctx, adm)
 	var s admin.ClusterStatus
 	if err := adm.Get(ctx, "/v1/cluster?local=false", &s); err == nil {
 		r.Damaged = DamagedReplicas(&s)
 	}
+	var up []int32
+	for _, b := range r.Brokers {
+		if b.Up {
+			up = append(up, b.ID)
+		}
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() { r.AddDisks(ctx, adm) })
+	r.Pulses = Pulses(ctx, adm, up, "curves=true")
+	wg.Wait()
+	r.addStuck(ctx, adm)
+	r.Queues = readQueues(ctx, adm)
 	return r, nil
 }
 
@@ -289,7 +306,7 @@ func DamagedReplicas(s *admin.ClusterStatus) []DamagedReplica {
 
 // AddDisks asks each broker that is up how much room its disk has. Those that do not answer within controllerWait are left out.
 func (r *Status) AddDisks(ctx context.Context, adm Client) {
-	ctx, cancel := context.WithTimeout(ctx, ControllerWait)
+	ctx, cancel := context.WithTimeout(ctx, adm.patience())
 	defer cancel()
 	var wg sync.WaitGroup
 	for i := range r.Brokers {
@@ -312,4 +329,15 @@ func (r *Status) AddDisks(ctx context.Context, adm Client) {
 		})
 	}
 	wg.Wait()
+}
+
+// Troubled lists the partitions without a leader, and then those that lack replicas. Those of internal topics come last.
+func (r *Status) Troubled() []Partition {
+	list := slices.Clone(r.Leaderless)
+	for _, p := range r.UnderReplicated {
+		if p.Leader >= 0 {
+			list = append(list, p)
+		}
+	}
+	return usersFirst(list)
 }

@@ -177,8 +177,8 @@ func (s *PartitionState) target() []int32 {
 	return slices.DeleteFunc(slices.Clone(s.Replicas), func(id int32) bool { return slices.Contains(s.Removing, id) })
 }
 
-// size returns the size of the leader's replica, or of the largest that is known.
-func (s *PartitionState) size() int64 {
+// Size returns the size of the leader's replica, or of the largest that is known.
+func (s *PartitionState) Size() int64 {
 	if n, ok := s.Sizes[s.Leader]; ok {
 		return n
 	}

@@ -1,8 +1,6 @@
 package server
 
-import (
-	"github.com/prometheus/client_golang/prometheus"
-)
+import "github.com/prometheus/client_golang/prometheus"
 
 // processMetrics are those of the process as a whole.
 func processMetrics(o *Options, ready func() error) []prometheus.Collector {

@@ -69,6 +69,7 @@ type Server struct {
 	guard      *auth.Guard
 	management atomic.Pointer[http.Handler] // nil until the queues have started
 	http       *admin.Server
+	history    admin.History
 	httpAt     string
 	began      time.Time
 
@@ -278,9 +279,10 @@ func (s *Server) serveClients(addresses []Listener) (err error) {
 	if err != nil {
 		return err
 	}
-	node.OnForwarded(s.kafka.ServeForwarded)
+	node.OnForwarded(s.kafka.ServeBroker)
 	s.kafka.Start()
 	close(s.kafkaStarted)
+	go s.keepHistory(node)
 	return nil
 }
 

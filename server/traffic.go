@@ -35,13 +35,32 @@ const trafficTime = 2 * time.Second
 
 func (s *Server) traffic(n *cluster.Node) *Traffic {
 	t := &Traffic{Broker: n.Self(), UptimeMillis: time.Since(s.began).Milliseconds(), Topics: []broker.TopicTraffic{}, Groups: []GroupTraffic{}}
-	s.mu.Lock()
-	kafka := s.kafka
-	s.mu.Unlock()
-	if kafka != nil {
+	if kafka := s.kafkaServer(); kafka != nil {
 		t.Topics = kafka.Traffic()
 		t.Queues = s.queues.Reports()
 	}
+	groups, logOf := s.groupLogs(n)
+	for _, g := range groups {
+		row := GroupTraffic{Group: g.Group, Members: g.Members}
+		for p, offset := range g.Offsets {
+			end, exists := logOf(p)
+			if !exists {
+				continue
+			}
+			row.Committed += offset
+			if end != nil {
+				row.Lag += max(0, end.HighWatermark-offset)
+			}
+		}
+		t.Groups = append(t.Groups, row)
+	}
+	slices.SortFunc(t.Groups, func(a, b GroupTraffic) int { return cmp.Compare(a.Group, b.Group) })
+	return t
+}
+
+// groupLogs returns the groups that this broker coordinates, and asks the leaders of their partitions where the logs begin and end. logOf returns nil
+// for a partition whose leader did not answer, and false for one that does not exist.
+func (s *Server) groupLogs(n *cluster.Node) (_ []group.Committed, logOf func(group.Partition) (*cluster.Offsets, bool)) {
 	ctx, cancel := context.WithTimeout(s.ctx, trafficTime)
 	defer cancel()
 	groups := s.groups.Committed(nil)
@@ -64,20 +83,11 @@ func (s *Server) traffic(n *cluster.Node) *Traffic {
 		}
 	}
 	ends := n.Offsets(ctx, parts)
-	for _, g := range groups {
-		row := GroupTraffic{Group: g.Group, Members: g.Members}
-		for p, offset := range g.Offsets {
-			at, ok := place(p)
-			if !ok {
-				continue
-			}
-			row.Committed += offset
-			if end, ok := ends[at]; ok {
-				row.Lag += max(0, end.HighWatermark-offset)
-			}
+	return groups, func(p group.Partition) (*cluster.Offsets, bool) {
+		at, exists := place(p)
+		if log, ok := ends[at]; ok {
+			return &log, exists
 		}
-		t.Groups = append(t.Groups, row)
+		return nil, exists
 	}
-	slices.SortFunc(t.Groups, func(a, b GroupTraffic) int { return cmp.Compare(a.Group, b.Group) })
-	return t
 }

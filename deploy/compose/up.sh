@@ -43,4 +43,5 @@ if [ -n "${SECURE:-}" ]; then
   echo "Configurations of clients to copy: $(ls secure/client* | tr '\n' ' ')"
   exit
 fi
+echo "console: http://127.0.0.1:${http[0]}/"
 echo "ready: balsa cluster status --brokers $brokers"

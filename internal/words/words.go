@@ -3,8 +3,12 @@ package words
 
 import (
 	"fmt"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 )
 
 // Plural is "1 topic" or "2 topics".
@@ -42,4 +46,52 @@ func Bytes(n int64) string {
 		exp++
 	}
 	return fmt.Sprintf("%.1f %ciB", value, "KMGTP"[exp])
+}
+
+var plainWord = regexp.MustCompile(`^[A-Za-z0-9_@+:,./-][A-Za-z0-9_@%+=:,./-]*$`)
+
+func hidden(s string) bool {
+	return !utf8.ValidString(s) || strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
+}
+
+// Name returns a name that a user chose, for a sentence. A name with blanks, markup or control characters stands in quotes.
+func Name(s string) string {
+	if plainWord.MatchString(s) {
+		return s
+	}
+	return strconv.Quote(s)
+}
+
+// Shell returns s as one word of a shell. Nothing in it is expanded, and the result has no control characters.
+func Shell(s string) string {
+	switch {
+	case plainWord.MatchString(s):
+		return s
+	case !hidden(s):
+		return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+	}
+	var b strings.Builder
+	for _, c := range []byte(s) {
+		if c < ' ' || c > '~' || c == '\'' || c == '\\' || c == '!' {
+			fmt.Fprintf(&b, `\%03o`, c)
+		} else {
+			b.WriteByte(c)
+		}
+	}
+	return "$'" + b.String() + "'"
+}
+
+// Command returns a command line for a shell. complete adds the program and the flags that reach the brokers. verb is the name of the command. flags are
+// words that follow it. Operands that begin with a dash stand at the end, behind "--".
+func Command(complete func(string) string, verb string, operands []string, flags ...string) string {
+	quoted := func(list []string) (s string) {
+		for _, word := range list {
+			s += " " + Shell(word)
+		}
+		return s
+	}
+	if slices.ContainsFunc(operands, func(s string) bool { return strings.HasPrefix(s, "-") }) {
+		return complete(verb+quoted(flags)) + " --" + quoted(operands)
+	}
+	return complete(verb + quoted(operands) + quoted(flags))
 }

@@ -1,0 +1,154 @@
+package admin
+
+import (
+	"math"
+	"sync"
+	"time"
+)
+
+// HistoryStep is the time between two points of a curve.
+const HistoryStep = 10 * time.Second
+
+const (
+	historyPoints = int(time.Hour / HistoryStep)
+	// maxSeries bounds the curves of lag that a broker keeps. Each takes 3 KiB at most. Further partitions have no curve.
+	maxSeries = 10_000
+	maxStuck  = 20
+)
+
+// Counters is what a broker has counted since it started.
+type Counters struct {
+	Broker      int32
+	At          time.Time
+	Processor   time.Duration
+	Connections int
+	Topics      map[string]TopicCounters
+	Queues      []QueueCounters // of the partitions that it leads
+}
+
+// TopicCounters count the traffic of Kafka's clients.
+type TopicCounters struct{ RecordsIn, BytesIn, BytesOut int64 }
+
+// QueueCounters describe one partition of a queue.
+type QueueCounters struct {
+	Topic, VHost, Name   string
+	Partition            int32
+	Ready, Held          int64
+	Acknowledged         float64
+	Published, Delivered float64 // per second
+}
+
+// History keeps the rates of a broker and the lag of its groups for an hour. The zero value is empty. All methods may be called concurrently.
+type History struct {
+	mu           sync.Mutex // guards all fields
+	step         uint32     // counts the calls of Record
+	before, last Counters   // of the last two steps
+	curves       Curves
+	groups       map[string]*groupHistory
+	series       int // in groups
+	queues       map[GroupPartition]standstill
+	stuck        []StuckGroup
+	stuckQueues  []StuckQueue
+}
+
+// Record adds a point to every curve. The caller calls it once in each HistoryStep. Consumers that stand still for longer than stuckAfter are stuck.
+func (h *History) Record(now Counters, groups []GroupSample, stuckAfter time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.step++; h.step > 1 {
+		total, _ := rates(h.last, now)
+		add := func(c *Curve, v float64) { *c = append((*c)[max(0, len(*c)+1-historyPoints):], v) }
+		add(&h.curves.RecordsIn, total.RecordsIn)
+		add(&h.curves.BytesIn, total.BytesIn)
+		add(&h.curves.BytesOut, total.BytesOut)
+		add(&h.curves.Delivered, total.Delivered)
+	} else {
+		h.last = now
+	}
+	h.before, h.last = h.last, now
+	h.recordGroups(now.At, groups, stuckAfter)
+	h.recordQueues(now, stuckAfter)
+}
+
+// Pulse returns the rates up to now.
+func (h *History) Pulse(now Counters, curves, topics bool) *Pulse {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	p := &Pulse{Broker: now.Broker, Connections: now.Connections, Stuck: h.stuck, StuckQueues: h.stuckQueues}
+	var byTopic map[string]Rates
+	p.Rates, byTopic = rates(h.before, now)
+	if topics {
+		p.Topics = byTopic
+	}
+	if curves {
+		p.Curves = new(h.curves) // Record never changes a value, so the slices may be shared
+	}
+	return p
+}
+
+// rates compares two readings of the counters.
+func rates(before, now Counters) (total Rates, topics map[string]Rates) {
+	seconds := now.At.Sub(before.At).Seconds()
+	if before.At.IsZero() || seconds <= 0 {
+		return total, nil
+	}
+	rate := func(from, to int64) float64 {
+		if to < from { // the topic was made anew
+			from = 0
+		}
+		return math.Round(float64(to-from)/seconds*100) / 100
+	}
+	topics = map[string]Rates{}
+	for name, c := range now.Topics {
+		if was := before.Topics[name]; was != c {
+			topics[name] = Rates{RecordsIn: rate(was.RecordsIn, c.RecordsIn), BytesIn: rate(was.BytesIn, c.BytesIn), BytesOut: rate(was.BytesOut, c.BytesOut)}
+			total.Add(topics[name])
+		}
+	}
+	for _, q := range now.Queues {
+		if r := (Rates{Published: q.Published, Delivered: q.Delivered}); r != (Rates{}) {
+			total.Add(r)
+			r.Add(topics[q.Topic])
+			topics[q.Topic] = r
+		}
+	}
+	total.Cores = (now.Processor - before.Processor).Seconds() / seconds
+	return total, topics
+}
+
+// standstill says since when a position has not changed although work was waiting.
+type standstill struct {
+	position int64
+	since    time.Time // zero: no work waits
+}
+
+// observe notes the position, and returns the whole seconds for which it has stood still.
+func (s *standstill) observe(now time.Time, position int64, waiting bool) time.Duration {
+	switch {
+	case !waiting:
+		*s = standstill{}
+		return 0
+	case s.since.IsZero() || s.position != position:
+		*s = standstill{position, now}
+	}
+	return now.Sub(s.since).Round(time.Second)
+}
+
+func (h *History) recordQueues(now Counters, stuckAfter time.Duration) {
+	next := map[GroupPartition]standstill{}
+	var stuck []StuckQueue
+	named := map[string]bool{}
+	for _, q := range now.Queues {
+		if q.Held == 0 {
+			continue
+		}
+		key := GroupPartition{q.Topic, q.Partition}
+		s := h.queues[key]
+		if still := s.observe(now.At, int64(q.Acknowledged), true); still > stuckAfter && !named[q.Topic] && len(stuck) < maxStuck {
+			named[q.Topic] = true
+			stuck = append(stuck, StuckQueue{VHost: q.VHost, Queue: q.Name, Held: q.Held, Ready: q.Ready, Seconds: int64(still.Seconds())})
+		}
+		next[key] = s
+	}
+	h.queues, h.stuckQueues = next, stuck
+}

@@ -1,0 +1,185 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+)
+
+// GroupPartition names a partition that a group reads.
+type GroupPartition struct {
+	Topic     string
+	Partition int32
+}
+
+// GroupSample is where a group stands at one time.
+type GroupSample struct {
+	Group      string
+	Members    int
+	Partitions []PartitionSample
+}
+
+// PartitionSample is where a group stands in one partition.
+type PartitionSample struct {
+	GroupPartition
+	Committed int64
+	Lag       int64 // -1: the leader did not answer
+}
+
+type groupHistory struct {
+	step        uint32 // in which it was last seen
+	total       series
+	partitions  map[GroupPartition]*partitionHistory
+	lastMember  time.Time // when it last had one; zero: never
+	lagOfMember int64     // at that time
+}
+
+type partitionHistory struct {
+	step uint32
+	lag  series
+	standstill
+}
+
+// series has the steps in which a lag changed. So an idle partition takes one point. It is nil if there was no room for it.
+type series []lagPoint
+
+type lagPoint struct{ step, lag uint32 }
+
+const unknownLag = math.MaxUint32
+
+// add notes the lag of the current step, and forgets what is older than an hour.
+func (h *History) add(s *series, lag int64) {
+	if *s == nil {
+		if h.series == maxSeries {
+			return
+		}
+		h.series++
+	}
+	p := lagPoint{h.step, uint32(min(lag, unknownLag-1))}
+	if lag < 0 {
+		p.lag = unknownLag
+	}
+	points := *s
+	if len(points) > 1 && int(h.step-points[1].step) >= historyPoints-1 {
+		points = slices.Delete(points, 0, 1)
+	}
+	if len(points) == 0 || points[len(points)-1].lag != p.lag {
+		points = append(points, p)
+	}
+	*s = points
+}
+
+func (h *History) forget(s series) {
+	if s != nil {
+		h.series--
+	}
+}
+
+// curve returns a value for each step.
+func (h *History) curve(s series) Curve {
+	if s == nil {
+		return nil
+	}
+	var c Curve
+	for step := max(int(s[0].step), int(h.step)-historyPoints+1); step <= int(h.step); step++ {
+		for len(s) > 1 && int(s[1].step) <= step {
+			s = s[1:]
+		}
+		if s[0].lag == unknownLag {
+			c = append(c, -1)
+		} else {
+			c = append(c, float64(s[0].lag))
+		}
+	}
+	return c
+}
+
+// Lag returns the curves of a group. It has none if another broker coordinates the group.
+func (h *History) Lag(group string, parts []GroupPartition) *LagCurves {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	out := &LagCurves{Partitions: map[string]Curve{}}
+	g := h.groups[group]
+	if g == nil {
+		return out
+	}
+	out.Total, out.Counted = h.curve(g.total), len(g.partitions)
+	for _, p := range parts {
+		if of := g.partitions[p]; of != nil && of.lag != nil {
+			out.Partitions[fmt.Sprintf("%s:%d", p.Topic, p.Partition)] = h.curve(of.lag)
+		}
+	}
+	return out
+}
+
+func (h *History) recordGroups(now time.Time, groups []GroupSample, stuckAfter time.Duration) {
+	if h.groups == nil {
+		h.groups = map[string]*groupHistory{}
+	}
+	var stuck []StuckGroup
+	for _, sample := range groups {
+		g := h.groups[sample.Group]
+		if g == nil {
+			g = &groupHistory{partitions: map[GroupPartition]*partitionHistory{}}
+			h.groups[sample.Group] = g
+		}
+		if parts := h.recordGroup(now, g, sample, stuckAfter); len(parts) > 0 {
+			slices.SortFunc(parts, func(a, b StuckPartition) int {
+				return cmp.Or(cmp.Compare(b.Lag, a.Lag), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+			})
+			stuck = append(stuck, StuckGroup{sample.Group, sample.Members, slices.Clone(parts[:min(len(parts), maxStuck)])})
+		}
+	}
+	slices.SortFunc(stuck, func(a, b StuckGroup) int {
+		return cmp.Or(cmp.Compare(b.Partitions[0].Lag, a.Partitions[0].Lag), cmp.Compare(a.Group, b.Group))
+	})
+	h.stuck = slices.Clone(stuck[:min(len(stuck), maxStuck)])
+
+	// What was deleted, or has another coordinator now, makes room.
+	for name, g := range h.groups {
+		for key, p := range g.partitions {
+			if p.step != h.step {
+				h.forget(p.lag)
+				delete(g.partitions, key)
+			}
+		}
+		if g.step != h.step {
+			h.forget(g.total)
+			delete(h.groups, name)
+		}
+	}
+}
+
+// recordGroup adds the points of one group, and returns the partitions in which it is stuck.
+func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample, stuckAfter time.Duration) (stuck []StuckPartition) {
+	g.step = h.step
+	var total int64
+	for _, s := range sample.Partitions {
+		if total += s.Lag; s.Lag < 0 {
+			total = -1
+			break
+		}
+	}
+	h.add(&g.total, total)
+	// A group without members is only of interest if they went within the hour, and records have come since.
+	watched := sample.Members > 0 || (now.Sub(g.lastMember) < time.Hour && total > g.lagOfMember)
+	if sample.Members > 0 {
+		g.lastMember, g.lagOfMember = now, total
+	}
+	for _, s := range sample.Partitions {
+		p := g.partitions[s.GroupPartition]
+		if p == nil {
+			p = &partitionHistory{}
+			g.partitions[s.GroupPartition] = p
+		}
+		p.step = h.step
+		h.add(&p.lag, s.Lag)
+		// A lag of 1 may be the marker that ends a transaction. Many consumers never commit an offset behind it.
+		if still := p.observe(now, s.Committed, watched && s.Lag > 1); still > stuckAfter {
+			stuck = append(stuck, StuckPartition{s.Topic, s.Partition, s.Committed, s.Lag, int64(still.Seconds())})
+		}
+	}
+	return stuck
+}

@@ -1,0 +1,105 @@
+package admin
+
+import (
+	"cmp"
+	"slices"
+	"testing"
+	"time"
+)
+
+// clock feeds a history step by step.
+type clock struct {
+	History
+	now time.Time
+}
+
+func (c *clock) step(counters Counters, groups ...GroupSample) *Pulse {
+	c.now = cmp.Or(c.now, time.Unix(1, 0)).Add(HistoryStep)
+	counters.At = c.now
+	c.Record(counters, groups, time.Minute)
+	return c.Pulse(counters, true, true)
+}
+
+var orders0 = GroupPartition{"orders", 0}
+
+func billing(members int, committed, lag int64) GroupSample {
+	return GroupSample{"billing", members, []PartitionSample{{orders0, committed, lag}}}
+}
+
+func TestHistoryKeepsAnHour(t *testing.T) {
+	var c clock
+	var want Curve
+	var pulse *Pulse
+	for i := range int64(3 * historyPoints) {
+		lag := i/7%5 - 1 // it stays the same for a while, and is sometimes not known
+		want = append(want, float64(lag))
+		pulse = c.step(Counters{Topics: map[string]TopicCounters{"orders": {RecordsIn: 30 * i}}}, billing(1, i, lag))
+		got := c.Lag("billing", []GroupPartition{orders0})
+		if hour := want[max(0, len(want)-historyPoints):]; !slices.Equal(got.Partitions["orders:0"], hour) || !slices.Equal(got.Total, hour) {
+			t.Fatalf("step %d: %v, want %v", i, got, hour)
+		}
+	}
+	if n := len(c.groups["billing"].total); n > historyPoints/7+2 {
+		t.Errorf("%d points", n)
+	}
+	if pulse.RecordsIn != 3 || pulse.Topics["orders"].RecordsIn != 3 || !slices.Equal(pulse.Curves.RecordsIn, slices.Repeat(Curve{3}, historyPoints)) {
+		t.Errorf("%+v", pulse)
+	}
+}
+
+func TestHistoryHasALimitAndMakesRoom(t *testing.T) {
+	var c clock
+	wide := GroupSample{Group: "wide"}
+	for i := range int32(maxSeries + 5) {
+		wide.Partitions = append(wide.Partitions, PartitionSample{GroupPartition: GroupPartition{"t", i}})
+	}
+	var pulse *Pulse
+	for range 8 {
+		pulse = c.step(Counters{}, wide, billing(1, 5, 9))
+	}
+	if c.series != maxSeries || c.Lag("billing", nil).Total != nil || len(pulse.Stuck) != 1 {
+		t.Fatalf("%d series; stuck: %v", c.series, pulse.Stuck)
+	}
+	c.step(Counters{}, billing(1, 5, 9))
+	c.step(Counters{}, billing(1, 5, 9))
+	if c.series != 2 || len(c.Lag("billing", nil).Total) != 1 {
+		t.Errorf("%d series after a group has gone", c.series)
+	}
+}
+
+func TestWhichGroupsAreStuck(t *testing.T) {
+	for name, c := range map[string]struct {
+		at    func(step int64) GroupSample
+		stuck bool
+	}{
+		"it commits nothing":             {func(int64) GroupSample { return billing(1, 5, 9) }, true},
+		"it is slow":                     {func(i int64) GroupSample { return billing(1, i/6, 1000+i) }, false},
+		"it has read everything":         {func(int64) GroupSample { return billing(1, 5, 0) }, false},
+		"only a marker waits":            {func(int64) GroupSample { return billing(1, 5, 1) }, false},
+		"records have just come":         {func(i int64) GroupSample { return billing(1, 5, i/18*9) }, false},
+		"its partition has no leader":    {func(int64) GroupSample { return billing(1, 5, -1) }, false},
+		"nobody has used it for long":    {func(i int64) GroupSample { return billing(0, 5, 9+i) }, false},
+		"its members went, the lag rose": {func(i int64) GroupSample { return billing(int(1-min(i, 1)), 5, 9+i) }, true},
+		"its members went, nothing came": {func(i int64) GroupSample { return billing(int(1-min(i, 1)), 5, 9) }, false},
+	} {
+		var h clock
+		stuck := false
+		for i := range int64(20) {
+			stuck = len(h.step(Counters{}, c.at(i)).Stuck) > 0 || stuck
+		}
+		if stuck != c.stuck {
+			t.Errorf("%s: stuck is %v", name, stuck)
+		}
+	}
+}
+
+func TestQueueIsStuckWhileNothingIsAcknowledged(t *testing.T) {
+	var c clock
+	var got []int
+	for _, acknowledged := range []float64{1, 1, 1, 1, 1, 1, 1, 1, 2} {
+		got = append(got, len(c.step(Counters{Queues: []QueueCounters{{Topic: "jobs", Held: 3, Acknowledged: acknowledged}, {Topic: "idle", Ready: 5}}}).StuckQueues))
+	}
+	if want := []int{0, 0, 0, 0, 0, 0, 0, 1, 0}; !slices.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
+	}
+}

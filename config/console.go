@@ -1,0 +1,33 @@
+package config
+
+import (
+	"slices"
+	"time"
+)
+
+// Values of balsa.console.anonymous.access.
+const (
+	ConsoleLoopback   = "loopback"
+	ConsoleEverywhere = "everywhere"
+	ConsoleNowhere    = "nowhere"
+)
+
+// ConsoleAnonymous says from where visitors without a login may see records and change things.
+func (b *Broker) ConsoleAnonymous() string { return b.v["balsa.console.anonymous.access"] }
+
+// ConsoleHosts are further names under which browsers reach the broker.
+func (b *Broker) ConsoleHosts() []string { return SplitList(b.v["balsa.console.hosts"]) }
+
+// ConsoleSession is how long a login to the console lasts.
+func (b *Broker) ConsoleSession() time.Duration { return b.ms("balsa.console.session.ms") }
+
+// ConsumerStuckAfter is how long a consumer may make no progress before the diagnosis names it.
+func (b *Broker) ConsumerStuckAfter() time.Duration { return b.ms("balsa.consumer.stuck.ms") }
+
+// OpenListener says whether some Kafka listener serves clients that do not log in.
+func (b *Broker) OpenListener() bool {
+	return slices.ContainsFunc(listenersOf(b.v["listeners"]), func(l Listener) bool {
+		tls, sasl := b.Protocol(l.Name)
+		return !sasl && (!tls || b.TLS(l.Name).ClientAuth != "required")
+	})
+}

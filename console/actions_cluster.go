@@ -1,0 +1,197 @@
+package console
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/broker"
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+var throttleField = field{name: "throttle", label: "Throttle", help: "Bytes per second to and from each broker, such as 50MB. Empty: none."}
+
+func clusterActions() []*action {
+	const section = "operations"
+	ofBroker := []field{{name: "broker", label: "Broker", required: true, kind: fixed}}
+	ofPartitions := field{name: "partitions", label: "Partitions", help: "TOPIC:PARTITION, or TOPIC for all of its partitions.", required: true, kind: fixed}
+	return []*action{
+		{
+			name: "drain", section: section, title: "Drain a broker", verb: "Drain", fields: ofBroker,
+			prepare: onBroker(http.MethodPost, "drain", "Drain broker %d. It hands its leaderships to other brokers, and keeps its replicas.", "cluster drain"),
+		},
+		{
+			name: "undrain", section: section, title: "Undrain a broker", verb: "Undrain", fields: ofBroker,
+			prepare: onBroker(http.MethodDelete, "drain", "Let broker %d lead partitions again.", "cluster undrain"),
+		},
+		{
+			name: "decommission", section: section, title: "Decommission a broker", verb: "Decommission", danger: true, fields: ofBroker,
+			prepare: onBroker(http.MethodPost, "decommission",
+				"Move all replicas away from broker %d, and take it out of the cluster. Its data folder is not let in again.", "cluster decommission"),
+		},
+		{
+			name: "cancel-decommission", section: section, title: "Cancel a decommission", verb: "Let it stay", fields: ofBroker,
+			prepare: onBroker(http.MethodDelete, "decommission", "Let broker %d stay. Moves under way go back, and what has moved stays.", "cluster decommission", "--cancel"),
+		},
+		{
+			name: "reassign", section: section, title: "Move partitions", verb: "Move", prepare: reassign,
+			fields: []field{ofPartitions, {name: "to", label: "To the brokers", help: "The preferred leader first: 2,3,4", required: true}, throttleField},
+		},
+		{name: "cancel-reassignment", section: section, title: "Cancel a reassignment", verb: "Go back", prepare: reassign, fields: []field{ofPartitions}},
+		{name: "remove-throttle", section: section, title: "Remove the throttle", verb: "Remove", prepare: removeThrottle},
+		{
+			name: "rebalance", section: section, title: "Rebalance the cluster", verb: "Rebalance", prepare: rebalance,
+			fields: []field{
+				{name: "topic", label: "Only the topic", help: "Empty: all."},
+				{name: "exclude", label: "Leave alone", help: "Brokers: 3,4"},
+				{name: "max-moves", label: "Partitions at a time", help: "Empty: 10."},
+				throttleField,
+			},
+		},
+		{name: "stop-rebalance", section: section, title: "Stop the rebalance", verb: "Stop", prepare: stopRebalance},
+	}
+}
+
+// onBroker returns an action that is a route below /v1/brokers.
+func onBroker(method, route, says, verb string, flags ...string) func(*visit, url.Values) (*Change, error) {
+	return func(v *visit, in url.Values) (*Change, error) {
+		id, err := number(in, "broker", -1, 0, math.MaxInt32)
+		if err != nil {
+			return nil, err
+		}
+		var s cluster.BrokerState
+		path := fmt.Sprintf("/v1/brokers/%d", id)
+		if err := v.local(path, &s); err != nil {
+			return nil, err
+		}
+		c := &Change{
+			Says: fmt.Sprintf(says, id), Command: v.command(verb, []string{fmt.Sprint(id)}, flags...), back: link("operations"),
+			Columns: []string{"Broker", "State now", "Leads", "Replicas"},
+			do: func() (string, error) {
+				var after cluster.BrokerState
+				err := v.adm.Call(v.ctx, method, broker.AnyBroker, path+"/"+route, nil, &after)
+				return sentence(operations.BrokerLine(&after)), err
+			},
+		}
+		c.row(id, s.State, s.Leads, s.Replicas)
+		return c, nil
+	}
+}
+
+func rateOf(in url.Values) (int64, error) {
+	if text := strings.TrimSpace(in.Get("throttle")); text != "" {
+		return operations.ParseRate(text)
+	}
+	return 0, nil
+}
+
+// reassign moves partitions. Without brokers it cancels their moves.
+func reassign(v *visit, in url.Values) (*Change, error) {
+	which := strings.TrimSpace(in.Get("partitions"))
+	nodes, err := operations.NodeIDs("to", in.Get("to"))
+	rate, other := rateOf(in)
+	if err := cmp.Or(err, other); err != nil {
+		return nil, err
+	}
+	moves, err := operations.CompletePlan(v.ctx, v.adm, nil, []string{which}, nodes)
+	if err != nil {
+		return nil, err
+	}
+	some, flags := words.Plural(len(moves), "partition"), flagsOf(in, "to", "throttle")
+	c := &Change{Says: fmt.Sprintf("Move %s of %s to the brokers %s.", some, moves[0].Topic, words.Ints(nodes)), back: link("operations")}
+	done := "The move of " + some + " has begun."
+	if nodes == nil {
+		c.Says, done, flags = fmt.Sprintf("Cancel the move of %s of %s.", some, moves[0].Topic), "The move of "+some+" was cancelled.", []string{"--cancel"}
+	}
+	c.Command, c.Columns = v.command("partition reassign", []string{which}, flags...), []string{"Partition", "From", "To"}
+	for _, m := range moves {
+		if nodes == nil {
+			c.row(m.Name(), words.Ints(m.From), "as before")
+		} else {
+			c.row(m.Name(), words.Ints(m.From), words.Ints(m.To))
+		}
+	}
+	c.do = func() (_ string, err error) {
+		var throttle operations.Throttle
+		if rate > 0 {
+			if throttle, err = operations.ThrottleMoves(v.ctx, v.adm, moves, rate); err != nil {
+				return "", err
+			}
+		}
+		return done, throttle.CarryOut(v.ctx, v.adm, moves)
+	}
+	return c, nil
+}
+
+func removeThrottle(v *visit, _ url.Values) (*Change, error) {
+	return &Change{
+		Says: "Remove the throttle of all topics and brokers. Moves under way go on at full speed.", back: link("operations"),
+		Command: v.command("partition reassign", nil, "--remove-throttle"),
+		do: func() (string, error) {
+			_, _, err := operations.RemoveThrottle(v.ctx, v.adm)
+			return "The throttle was removed.", err
+		},
+	}, nil
+}
+
+// mayRebalance checks the right that reassignments need. The brokers check each of them too, but only after the action has answered.
+func (v *visit) mayRebalance() error {
+	guard := v.c.o.Security.Guard
+	if guard.Checks(v.id) && !guard.Check(v.id, "console rebalance", kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster, auth.ClusterName) {
+		return forbidden("a rebalance needs alter on the cluster")
+	}
+	return nil
+}
+
+func rebalance(v *visit, in url.Values) (*Change, error) {
+	limit, err := number(in, "max-moves", operations.DefaultMoves, 1, operations.MaxMoves)
+	rate, other := rateOf(in)
+	if err := cmp.Or(err, other, v.mayRebalance()); err != nil {
+		return nil, err
+	}
+	options, p, err := v.plan(in)
+	if err != nil {
+		return nil, err
+	}
+	flags := flagsOf(in, "exclude", "max-moves", "throttle")
+	for _, topic := range options.Topics {
+		flags = append(flags, "--topic", topic)
+	}
+	c := &Change{
+		Says:    "Rebalance the cluster: " + cmp.Or(operations.CostText(p.Moves), "no replica has to move") + ". In the end the preferred replicas lead.",
+		Command: v.command("cluster rebalance", nil, append(flags, "--wait")...), back: link("operations"), Columns: []string{"Partition", "From", "To", "Copies"},
+		do: func() (string, error) {
+			return "The rebalance has begun. It goes on when you close this page.", v.beginRebalance(&operations.Rebalancer{Options: options, Limit: int(limit), Rate: rate}, p)
+		},
+	}
+	for _, m := range p.Moves {
+		c.row(fmt.Sprintf("%s:%d", m.Topic, m.Partition), words.Ints(m.From), words.Ints(m.To), words.Bytes(m.Bytes))
+	}
+	return c, nil
+}
+
+func stopRebalance(v *visit, _ url.Values) (*Change, error) {
+	if err := v.mayRebalance(); err != nil {
+		return nil, err
+	}
+	if r := v.c.moves.rebalance(); r == nil || !r.Running {
+		return nil, errors.New("this broker runs no rebalance")
+	}
+	return &Change{
+		Says: "Begin no further move of the rebalance. Moves under way go on. In a shell, Ctrl-C does this, and the command shows what still moves.", back: link("operations"),
+		Command: v.command("partition reassignments", nil, "--watch"),
+		do: func() (string, error) {
+			v.c.moves.stopRebalance()
+			return "The rebalance was stopped.", nil
+		},
+	}, nil
+}

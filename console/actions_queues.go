@@ -1,0 +1,137 @@
+package console
+
+import (
+	"cmp"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"github.com/balsa-broker/balsa/broker"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/queue"
+)
+
+func queueActions() []*action {
+	return []*action{
+		{
+			name: "publish", section: "queues", title: "Publish a message", verb: "Publish", prepare: publish,
+			fields: []field{
+				vhostParam,
+				{name: "exchange", label: "Exchange", help: "Empty: the default exchange, which sends to the queue that the routing key names."},
+				{name: "key", label: "Routing key"},
+				{name: "body", label: "Body", kind: area},
+				headersField,
+				{name: "content-type", label: "Content type", help: "Such as application/json."},
+			},
+		},
+		{
+			name: "redrive", section: "queues", title: "Move dead letters back", verb: "Move back", prepare: redrive,
+			fields: []field{
+				queueParam, vhostParam,
+				{name: "count", label: "At most", help: "The oldest first. Empty: all."},
+				{name: "where", label: "Only where", help: "A condition on headers and properties, such as region = 'eu'."},
+				{name: "to", label: "To the queue", help: "Empty: each to the queue in which it died."},
+			},
+		},
+	}
+}
+
+func vhostFlags(vhost string) []string {
+	if vhost == "/" {
+		return nil
+	}
+	return []string{"--vhost", vhost}
+}
+
+func publish(v *visit, in url.Values) (*Change, error) {
+	vhost, exchange, key, body := vhostOf(in), in.Get("exchange"), in.Get("key"), in.Get("body")
+	pairs, err := pairsOf(in, "headers")
+	if err != nil {
+		return nil, err
+	}
+	c := &Change{Says: fmt.Sprintf("Publish a message of %s to ", words.Bytes(int64(len(body))))}
+	var operands []string
+	flags := append(vhostFlags(vhost), flagsOf(in, "content-type")...)
+	switch {
+	case exchange != "":
+		c.Says += fmt.Sprintf("the exchange %s with the routing key %s.", words.Name(exchange), words.Name(key))
+		c.back, operands, flags = link("queues", "vhost", vhost), []string{exchange}, append(flags, flagsOf(in, "key")...)
+	case key == "":
+		return nil, operations.Invalid("name an exchange, or a queue as the routing key")
+	default:
+		c.Says += "the queue " + words.Name(key) + "."
+		c.back, flags = link("queue", "vhost", vhost, "queue", key), append(flags, "--queue", key)
+	}
+	headers := map[string]string{}
+	for _, h := range pairs {
+		headers[h[0]], flags = h[1], append(flags, "--header", h[0]+"="+h[1])
+	}
+	path := operations.APIPath("exchanges", vhost, cmp.Or(exchange, "amq.default"), "publish")
+	request := map[string]any{
+		"routing_key": key, "payload": base64.StdEncoding.EncodeToString([]byte(body)), "payload_encoding": "base64",
+		"properties": map[string]any{"delivery_mode": 2, "headers": headers, "content_type": in.Get("content-type")},
+	}
+	c.Command = piped(body, v.command("publish", operands, flags...))
+	if !isLine(body) { // balsa publish makes a message of each line
+		c.Command = "curl --data " + words.Shell(jsonText(request)) + " " + words.Shell(v.origin()+path)
+	}
+	c.do = func() (string, error) {
+		var answer struct{ Routed bool }
+		if err := v.adm.Call(v.ctx, http.MethodPost, broker.AnyBroker, path, request, &answer); err != nil {
+			return "", missingIn(err, vhost, "exchange", exchange)
+		}
+		if !answer.Routed {
+			return "", errors.New("no queue takes a message with this routing key, so it was dropped")
+		}
+		return "The message was published.", nil
+	}
+	return c, nil
+}
+
+func redrive(v *visit, in url.Values) (*Change, error) {
+	vhost, name := vhostOf(in), in.Get("queue")
+	count, err := number(in, "count", 0, 1, math.MaxInt64)
+	if err != nil {
+		return nil, err
+	}
+	move := func(dryRun bool) (queue.Redriven, error) {
+		request := map[string]any{"where": in.Get("where"), "to": in.Get("to"), "dry_run": dryRun}
+		all, err := operations.Redrive(count, request, func(_ int64, answer *queue.Redriven) error {
+			return v.adm.Call(v.ctx, http.MethodPost, broker.AnyBroker, operations.APIPath("queues", vhost, name, "redrive"), request, answer)
+		})
+		return all, missingIn(err, vhost, "queue", name)
+	}
+	would, err := move(true)
+	if err != nil {
+		return nil, err
+	}
+	c := &Change{
+		Says:    fmt.Sprintf("Move %s out of the queue %s.", words.Plural(int(would.Moved), "dead letter"), words.Name(name)),
+		Command: v.command("queue redrive", []string{name}, append(vhostFlags(vhost), flagsOf(in, "count", "where", "to")...)...),
+		Columns: []string{"Letters", "Go"}, back: link("queue", "vhost", vhost, "queue", name),
+	}
+	for _, target := range slices.Sorted(maps.Keys(would.Targets)) {
+		c.row(would.Targets[target], "to the queue "+words.Name(target))
+	}
+	for _, left := range would.Left {
+		c.row(left.Count, "nowhere: "+operations.LeftBecause(left))
+	}
+	c.do = func() (string, error) {
+		done, err := move(false)
+		if err != nil {
+			return "", fmt.Errorf("after %s: %w", words.Plural(int(done.Moved), "letter"), err)
+		}
+		text := fmt.Sprintf("Moved back: %s.", words.Plural(int(done.Moved), "dead letter"))
+		for _, left := range done.Left[:min(len(done.Left), maxProblems)] {
+			text += fmt.Sprintf(" %d stayed: %s.", left.Count, operations.LeftBecause(left))
+		}
+		return text, nil
+	}
+	return c, nil
+}

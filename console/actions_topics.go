@@ -1,0 +1,181 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"math"
+	"net/url"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+var headersField = field{name: "headers", label: "Headers", help: "One NAME=VALUE in each line.", kind: area}
+
+func topicActions() []*action {
+	return []*action{
+		{
+			name: "create-topic", section: "topics", title: "Create a topic", verb: "Create", prepare: createTopic,
+			fields: []field{
+				{name: "topic", label: "Name", required: true},
+				{name: "partitions", label: "Partitions", help: "Empty: the broker's default."},
+				{name: "replication-factor", label: "Replication factor", help: "Empty: the broker's default."},
+			},
+		},
+		{name: "delete-topic", section: "topics", title: "Delete a topic", verb: "Delete", danger: true, prepare: deleteTopic, fields: []field{topicParam}},
+		{
+			name: "produce", section: "topics", title: "Produce a message", verb: "Produce", prepare: produce,
+			fields: []field{
+				topicParam,
+				{name: "value", label: "Value", kind: area},
+				{name: "key", label: "Key", help: "Empty: none."},
+				headersField,
+				{name: "format", label: "The value is", choices: []string{"text", "base64", "null"}, help: "null deletes the key in a compacted topic."},
+				{name: "partition", label: "Partition", help: "Empty: by the key."},
+			},
+		},
+	}
+}
+
+func createTopic(v *visit, in url.Values) (*Change, error) {
+	name := strings.TrimSpace(in.Get("topic"))
+	partitions, err := number(in, "partitions", -1, 1, math.MaxInt32)
+	replicas, other := number(in, "replication-factor", -1, 1, math.MaxInt16)
+	if err := cmp.Or(err, other); err != nil {
+		return nil, err
+	}
+	create := func(how func(context.Context, int32, int16, map[string]*string, ...string) (kadm.CreateTopicResponses, error)) (kadm.CreateTopicResponse, error) {
+		answers, err := how(v.ctx, int32(partitions), int16(replicas), nil, name)
+		if err = cmp.Or(err, answers[name].Err); err != nil {
+			err = operations.BrokerError("topic "+words.Name(name), err, answers[name].ErrMessage)
+		}
+		return answers[name], err
+	}
+	would, err := create(v.adm.ValidateCreateTopics)
+	if err != nil {
+		return nil, err
+	}
+	says := "Create the topic " + name
+	if would.NumPartitions > 0 {
+		says += fmt.Sprintf(" with %s and a replication factor of %d", words.Plural(int(would.NumPartitions), "partition"), would.ReplicationFactor)
+	}
+	return &Change{
+		Says: says + ".", Command: v.command("topic create", []string{name}, flagsOf(in, "partitions", "replication-factor")...), back: link("messages", "topic", name),
+		do: func() (string, error) {
+			_, err := create(v.adm.CreateTopics)
+			return "The topic " + name + " was created.", err
+		},
+	}, nil
+}
+
+func deleteTopic(v *visit, in url.Values) (*Change, error) {
+	name := in.Get("topic")
+	m, err := v.topicOf(name)
+	if err != nil {
+		return nil, err
+	}
+	return &Change{
+		Says:    fmt.Sprintf("Delete the topic %s with its %s and all records. This cannot be undone.", name, words.Plural(len(m.Topics[name].Partitions), "partition")),
+		Command: v.command("topic delete", []string{name}), back: link("topics"),
+		do: func() (string, error) {
+			answer, err := v.adm.DeleteTopic(v.ctx, name)
+			if err != nil {
+				return "", operations.BrokerError("topic "+name, err, answer.ErrMessage)
+			}
+			return "The topic " + name + " was deleted.", nil
+		},
+	}, nil
+}
+
+func produce(v *visit, in url.Values) (*Change, error) {
+	r := &kgo.Record{Topic: in.Get("topic"), Value: []byte(in.Get("value"))}
+	m, err := v.topicOf(r.Topic)
+	if err != nil {
+		return nil, err
+	}
+	partition, err := number(in, "partition", -1, 0, int64(len(m.Topics[r.Topic].Partitions)-1))
+	headers, other := pairsOf(in, "headers")
+	if err := cmp.Or(err, other); err != nil {
+		return nil, err
+	}
+	switch in.Get("format") {
+	case "null":
+		if len(r.Value) > 0 {
+			return nil, operations.Invalid("a value that is null has no text")
+		}
+		r.Value = nil
+	case "base64":
+		if r.Value, err = base64.StdEncoding.DecodeString(strings.Join(strings.Fields(in.Get("value")), "")); err != nil {
+			return nil, operations.Invalid("the value is not in base64: %v", err)
+		}
+	}
+	if key := in.Get("key"); key != "" {
+		r.Key = []byte(key)
+	}
+	flags := flagsOf(in, "key", "partition")
+	for _, h := range headers {
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: h[0], Value: []byte(h[1])})
+		flags = append(flags, "--header", h[0]+"="+h[1])
+	}
+	return &Change{
+		Says:    fmt.Sprintf("Write a record of %s to the topic %s.", words.Bytes(int64(len(r.Key)+len(r.Value))), r.Topic),
+		Command: v.produceCommand(r, flags), back: link("messages", "topic", r.Topic),
+		do: func() (string, error) { return v.write(r, int32(partition)) },
+	}, nil
+}
+
+// produceCommand gives the value as a line if it is one, and else as JSON.
+func (v *visit) produceCommand(r *kgo.Record, flags []string) string {
+	line := string(r.Value)
+	if !isLine(line) {
+		record := map[string]any{"value": line}
+		if r.Value == nil {
+			record["value"] = nil
+		} else if !utf8.Valid(r.Value) {
+			record = map[string]any{"value_base64": r.Value}
+		}
+		if r.Key != nil { // a record in JSON brings its own key
+			record["key"], flags = string(r.Key), flags[2:]
+		}
+		line, flags = jsonText(record), append(flags, "--input", "json")
+	}
+	return piped(line, v.command("produce", []string{r.Topic}, flags...))
+}
+
+// write produces a record. Partition -1 leaves the choice to the key.
+func (v *visit) write(r *kgo.Record, partition int32) (string, error) {
+	opts := []kgo.Opt{kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(4 * maxAreaBytes), kgo.ProducerBatchCompression(kgo.NoCompression())}
+	if partition >= 0 {
+		r.Partition, opts = partition, append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	}
+	ctx, cancel := context.WithTimeout(v.ctx, viewTime)
+	defer cancel()
+	adm, err := v.client(ctx, v.id, opts...)
+	if err != nil {
+		return "", err
+	}
+	defer adm.Close()
+	// An idempotent producer keeps trying a record that may have been written. Closing the client ends that.
+	done := make(chan error, 1)
+	adm.Kafka.Produce(ctx, r, func(_ *kgo.Record, err error) { done <- err })
+	select {
+	case err = <-done:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		return "", fmt.Errorf("no leader has confirmed the record, and it may have been written all the same (%w)", err)
+	case err != nil:
+		return "", operations.BrokerError("topic "+r.Topic, err, "")
+	}
+	return fmt.Sprintf("The record was written to partition %d at offset %d.", r.Partition, r.Offset), nil
+}

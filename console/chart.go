@@ -1,0 +1,72 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/balsa-broker/balsa/admin"
+)
+
+// A chart is drawn in a box of this size, which the style sheet stretches.
+const (
+	chartWidth  = 360
+	chartHeight = 60
+	// leastSteps is the width of a young curve: five minutes.
+	leastSteps = 30
+)
+
+// chart is a curve as paths of SVG. The present is at the right edge.
+type chart struct {
+	Line, Area string
+	Max        float64
+	Span       string // how long ago the left edge is
+}
+
+// newChart draws a curve. Values that are not known leave a gap.
+func newChart(c admin.Curve) chart {
+	steps := max(len(c)-1, leastSteps)
+	out := chart{Span: durationText((time.Duration(steps) * admin.HistoryStep).Round(time.Minute))}
+	for _, value := range c {
+		out.Max = max(out.Max, value)
+	}
+	x := func(i int) float64 { return chartWidth * float64(steps-len(c)+1+i) / float64(steps) }
+	y := func(i int) float64 { return chartHeight - 2 - (chartHeight-6)*c[i]/cmp.Or(out.Max, 1) }
+	var line, area strings.Builder
+	for from := 0; from < len(c); from++ {
+		if c[from] < 0 {
+			continue
+		}
+		to := from
+		for to+1 < len(c) && c[to+1] >= 0 {
+			to++
+		}
+		left := max(0, x(from)-1) // so that a single point shows
+		var points strings.Builder
+		fmt.Fprintf(&points, "M%.1f %.1f", left, y(from))
+		for i := from; i <= to; i++ {
+			if level := i > from && i < to && c[i-1] == c[i] && c[i] == c[i+1]; !level {
+				fmt.Fprintf(&points, "L%.1f %.1f", x(i), y(i))
+			}
+		}
+		line.WriteString(points.String())
+		fmt.Fprintf(&area, "%sV%dH%.1fZ", points.String(), chartHeight, left)
+		from = to
+	}
+	out.Line, out.Area = line.String(), area.String()
+	return out
+}
+
+// addCurve returns the sum of two curves that end at the same time.
+func addCurve(a, b admin.Curve) admin.Curve {
+	if len(a) < len(b) {
+		a, b = b, a
+	}
+	sum := slices.Clone(a)
+	for i, value := range b {
+		sum[len(a)-len(b)+i] += value
+	}
+	return sum
+}

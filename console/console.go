@@ -1,0 +1,129 @@
+// Package console is the broker's console for browsers: pages below /console, and the same data as JSON below /v1/console.
+//
+// The console is a client. It sends Kafka's requests and those of the HTTP API with the identity of its visitor, so the broker checks the same rights as
+// for any other client. A view (views.go) reads, and an action (actions.go) changes something.
+package console
+
+import (
+	"context"
+	"crypto/rand"
+	"log/slog"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/broker"
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/docs"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+const (
+	pageRoot = "/console/"
+	jsonRoot = "/v1/console/"
+	// maxVisits bounds the views and actions that run at a time. Further ones wait.
+	maxVisits = 8
+	viewTime  = 20 * time.Second
+)
+
+// Options of a Console. All fields are needed. The functions may be called concurrently.
+type Options struct {
+	Security admin.Security // of the HTTP port; it has the guard
+	Config   func() *config.Broker
+	// Node and Kafka return nil while the broker is starting. Kafka does so for as long as the broker knows no controller after a start.
+	Node  func() *cluster.Node
+	Kafka func() *broker.Server
+	// API is the HTTP API of this broker. It takes the client from the context of a request.
+	API      http.Handler
+	Stopping context.Context // ends when the broker stops
+	Version  string
+	Logger   *slog.Logger
+}
+
+// Console serves the pages. All methods may be called concurrently.
+type Console struct {
+	o        Options
+	key      []byte // of the tokens in forms
+	hostname string
+	sessions sessions
+	notices  notices
+	moves    moves
+	visits   chan struct{} // has a value for each view and action that runs
+	streams  chan struct{} // and for each open stream of events
+}
+
+// New makes a console. It starts no goroutine.
+func New(o Options) *Console {
+	c := &Console{o: o, key: []byte(rand.Text()), visits: make(chan struct{}, maxVisits), streams: make(chan struct{}, maxStreams)}
+	c.hostname, _ = os.Hostname() // without it the broker has one name less
+	return c
+}
+
+// Before returns a handler that serves the console, and leaves all other requests to others.
+func (c *Console) Before(others http.Handler) http.Handler {
+	own := c.routes()
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !isOwn(r) {
+			others.ServeHTTP(w, r)
+			return
+		}
+		h := w.Header()
+		h.Set("Content-Security-Policy",
+			"default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'")
+		h.Set("X-Content-Type-Options", "nosniff")
+		h.Set("Referrer-Policy", "same-origin")
+		h.Set("Cross-Origin-Resource-Policy", "same-origin")
+		h.Set("Cache-Control", "no-store")
+		own.ServeHTTP(w, r)
+	})
+}
+
+// isOwn says whether a request is for the console. The root and the manual are, if the client asks for HTML.
+func isOwn(r *http.Request) bool {
+	path := r.URL.Path
+	if strings.HasPrefix(path+"/", pageRoot) || strings.HasPrefix(path, jsonRoot) {
+		return true
+	}
+	manual := strings.HasPrefix(path+"/", "/docs/") && !strings.HasSuffix(path, ".md")
+	return (path == "/" || manual) && r.Method == http.MethodGet && strings.Contains(r.Header.Get("Accept"), "text/html")
+}
+
+func (c *Console) routes() http.Handler {
+	mux := http.NewServeMux()
+	for _, path := range []string{"/{$}", "/console", pageRoot + "{$}"} {
+		mux.Handle("GET "+path, http.RedirectHandler(link("overview"), http.StatusFound))
+	}
+	mux.HandleFunc("GET "+pageRoot+"static/{file}", serveStatic)
+	mux.HandleFunc("GET "+pageRoot+"login", c.loginPage)
+	mux.HandleFunc("POST "+pageRoot+"login", c.login)
+	mux.Handle("POST "+pageRoot+"logout", c.visited(c.logout))
+	mux.Handle("GET /docs", c.visited(c.manual))
+	mux.Handle("GET /docs/{page...}", c.visited(c.manual))
+	mux.Handle("GET "+jsonRoot+"value", c.visited(c.download))
+	mux.Handle("GET "+jsonRoot+"openapi.json", c.visited(serveOpenAPI))
+	for _, w := range views() {
+		mux.Handle("GET "+pageRoot+w.name, c.visited(w.servePage))
+		mux.Handle("GET "+jsonRoot+w.name, c.visited(w.serveJSON))
+		if w.slowest > 0 {
+			mux.Handle("GET "+pageRoot+"live/"+w.name, c.visited(w.serveEvents))
+		}
+	}
+	for _, a := range actions() {
+		mux.Handle("GET "+pageRoot+"do/"+a.name, c.visited(a.serveForm))
+		mux.Handle("POST "+pageRoot+"do/"+a.name, c.visited(a.servePost))
+		mux.Handle("POST "+jsonRoot+"do/"+a.name, c.visited(a.serveJSON))
+	}
+	mux.Handle("/", c.visited(func(_ http.ResponseWriter, v *visit) error {
+		return operations.Missing("the console does not have %s %s", v.r.Method, v.r.URL.Path)
+	}))
+	return http.NewCrossOriginProtection().Handler(mux)
+}
+
+func serveOpenAPI(w http.ResponseWriter, _ *visit) error {
+	w.Header().Set("Content-Type", "application/json")
+	_, _ = w.Write(docs.OpenAPI) // the client is gone: nobody to tell
+	return nil
+}

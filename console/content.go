@@ -1,0 +1,120 @@
+package console
+
+import (
+	"bytes"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"html/template"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// How much of a key, a value or a header is shown.
+const (
+	listedBytes = 300       // in a list
+	shownBytes  = 128 << 10 // of one message
+	dumpedBytes = 16 << 10  // of one message that is no text
+	maxIndent   = 32
+)
+
+// Content is a key, a value or a header, or the beginning of one.
+type Content struct {
+	// Kind is null, text, json or bytes. A value that is cut in a list counts as text, even if the whole is JSON.
+	Kind  string `json:"kind"`
+	Size  int    `json:"size"` // of the whole
+	Cut   bool   `json:"cut,omitempty"`
+	Text  string `json:"text,omitempty"`
+	Bytes []byte `json:"base64,omitempty"`
+}
+
+// contentOf copies at most limit bytes.
+func contentOf(b []byte, limit int) Content {
+	if b == nil {
+		return Content{Kind: "null"}
+	}
+	head := b[:min(len(b), limit)]
+	for i := 1; i < utf8.UTFMax && len(head) < len(b) && len(head) > 0 && !utf8.RuneStart(b[len(head)]); i++ {
+		head = head[:len(head)-1]
+	}
+	control := func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' && r != '\r' }
+	if !utf8.Valid(head) || bytes.ContainsFunc(head, control) {
+		head = b[:min(len(b), limit, dumpedBytes)]
+		return Content{Kind: "bytes", Size: len(b), Cut: len(head) < len(b), Bytes: bytes.Clone(head)}
+	}
+	c := Content{Kind: "text", Size: len(b), Cut: len(head) < len(b), Text: string(head)}
+	start := bytes.TrimSpace(head)
+	if len(start) > 0 && (start[0] == '{' || start[0] == '[') && (!c.Cut || limit > listedBytes) && json.Valid(b) {
+		c.Kind = "json"
+	}
+	return c
+}
+
+// Hex is the bytes in one line.
+func (c Content) Hex() string { return fmt.Sprintf("% x", c.Bytes) }
+
+// Dump is the bytes as hexdump -C shows them.
+func (c Content) Dump() string { return hex.Dump(c.Bytes) }
+
+// highlight indents valid JSON, or the beginning of it, and marks its keys, strings and numbers. Every piece of the input is escaped. Numbers, escapes
+// and the order of keys stay as they were written.
+func highlight(text string) template.HTML {
+	var out strings.Builder
+	depth := 0
+	newline := func() { out.WriteString("\n" + strings.Repeat("  ", min(max(depth, 0), maxIndent))) }
+	mark := func(class, piece string) {
+		out.WriteString(`<span class="` + class + `">` + template.HTMLEscapeString(piece) + `</span>`)
+	}
+	const blanks = " \t\r\n"
+	for text = strings.TrimLeft(text, blanks); text != ""; text = strings.TrimLeft(text, blanks) {
+		n := 1
+		switch text[0] {
+		case '{', '[':
+			out.WriteByte(text[0])
+			if rest := strings.TrimLeft(text[1:], blanks); rest != "" && (rest[0] == '}' || rest[0] == ']') {
+				out.WriteByte(rest[0])
+				n = len(text) - len(rest) + 1
+				break
+			}
+			depth++
+			newline()
+		case '}', ']':
+			depth--
+			newline()
+			out.WriteByte(text[0])
+		case ',':
+			out.WriteByte(',')
+			newline()
+		case ':':
+			out.WriteString(": ")
+		case '"':
+			n = stringLength(text)
+			if strings.HasPrefix(strings.TrimLeft(text[n:], blanks), ":") {
+				mark("key", text[:n])
+			} else {
+				mark("string", text[:n])
+			}
+		default:
+			if n = strings.IndexAny(text, ",]}"+blanks); n < 0 {
+				n = len(text)
+			}
+			mark("literal", text[:n])
+		}
+		text = text[n:]
+	}
+	return template.HTML(out.String())
+}
+
+// stringLength returns the length of the string of JSON at the start of text, or that of text if the string does not end.
+func stringLength(text string) int {
+	for i := 1; i < len(text); i++ {
+		switch text[i] {
+		case '\\':
+			i++
+		case '"':
+			return i + 1
+		}
+	}
+	return len(text)
+}

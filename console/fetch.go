@@ -1,0 +1,122 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// fetcher fetches records of one topic from the leaders of its partitions, within a budget.
+type fetcher struct {
+	kafka     *kgo.Client
+	topic     string
+	id        kadm.TopicID
+	committed bool         // leave out open and aborted transactions
+	budget    atomic.Int64 // bytes that may still be read
+}
+
+var errBudget = errors.New("the page has read enough")
+
+// wish asks for the batches of a partition from an offset on. Records before keepFrom are dropped.
+type wish struct {
+	partition, leader, maxBytes int32
+	offset, keepFrom            int64
+}
+
+type fetched struct {
+	records []*kgo.Record
+	next    int64 // where to go on; math.MaxInt64: the log has nothing more
+	bytes   int
+	crowded bool // the answer had no room for its first batch
+	err     error
+}
+
+// fetch sends one request to each leader, all at once. It returns a result for each wish.
+func (f *fetcher) fetch(ctx context.Context, wishes []wish) []fetched {
+	out := make([]fetched, len(wishes))
+	byLeader := map[int32]map[int32]int{} // the place of each partition in wishes
+	for i, w := range wishes {
+		if byLeader[w.leader] == nil {
+			byLeader[w.leader] = map[int32]int{}
+		}
+		byLeader[w.leader][w.partition] = i
+	}
+	var wg sync.WaitGroup
+	for leader, places := range byLeader {
+		wg.Go(func() { f.fetchFrom(ctx, leader, places, wishes, out) })
+	}
+	wg.Wait()
+	return out
+}
+
+func (f *fetcher) fetchFrom(ctx context.Context, leader int32, places map[int32]int, wishes []wish, out []fetched) {
+	req := kmsg.NewPtrFetchRequest()
+	req.MaxBytes = fetchBytes
+	isolation := kgo.ReadUncommitted()
+	if f.committed {
+		req.IsolationLevel, isolation = 1, kgo.ReadCommitted()
+	}
+	topic := kmsg.FetchRequestTopic{Topic: f.topic, TopicID: f.id}
+	for partition, i := range places {
+		p := kmsg.NewFetchRequestTopicPartition()
+		p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, wishes[i].offset, wishes[i].maxBytes
+		topic.Partitions = append(topic.Partitions, p)
+	}
+	req.Topics = append(req.Topics, topic)
+	resp, err := req.RequestWith(ctx, f.kafka.Broker(int(leader)))
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	for _, i := range places {
+		out[i].err = cmp.Or(err, errors.New("the leader did not answer for it"))
+	}
+	if err != nil {
+		return
+	}
+	var parts []kmsg.FetchResponseTopicPartition
+	for _, t := range resp.Topics {
+		parts = append(parts, t.Partitions...)
+	}
+	some := slices.ContainsFunc(parts, func(p kmsg.FetchResponseTopicPartition) bool { return len(p.RecordBatches) > 0 })
+	for _, p := range parts {
+		i, asked := places[p.Partition]
+		if !asked {
+			continue
+		}
+		got, next := kgo.ProcessFetchPartition(
+			kgo.ProcessFetchPartitionOpts{Offset: wishes[i].keepFrom, IsolationLevel: isolation, Topic: f.topic, Partition: p.Partition}, &p, f, nil)
+		f.budget.Add(-int64(len(p.RecordBatches)))
+		out[i] = fetched{records: got.Records, next: next, bytes: len(p.RecordBatches), err: got.Err}
+		switch {
+		case next > wishes[i].offset:
+			if errors.Is(got.Err, errBudget) { // the batches before it count
+				out[i].err = nil
+			}
+		case some: // only the first partition with records gets a batch that is larger than asked for
+			out[i].crowded = true
+		default:
+			out[i].next = math.MaxInt64
+		}
+	}
+}
+
+var decompressor = sync.OnceValue(func() kgo.Decompressor { return kgo.DefaultDecompressor() })
+
+// Decompress implements kgo.Decompressor. A small answer can hold gigabytes, so it stops when the budget is spent.
+func (f *fetcher) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+	if f.budget.Load() <= 0 {
+		return nil, errBudget
+	}
+	plain, err := decompressor().Decompress(src, codec)
+	f.budget.Add(-int64(len(plain)))
+	return plain, err
+}

@@ -1,0 +1,121 @@
+package console
+
+import (
+	"fmt"
+	"html/template"
+	"math"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/balsa-broker/balsa/internal/words"
+)
+
+// templateFuncs are the functions of the templates. Only highlight returns markup.
+func templateFuncs() template.FuncMap {
+	return template.FuncMap{
+		"link":     link,
+		"do":       func(action string, pairs ...any) string { return link("do/"+action, pairs...) },
+		"static":   func(file string) string { return link("static/"+file, "v", staticVersion()) },
+		"count":    known(countText),
+		"bytes":    known(func(n float64) string { return words.Bytes(int64(n)) }),
+		"rate":     known(rateText),
+		"seconds":  known(func(n float64) string { return durationText(time.Duration(math.Ceil(min(n, 1e9))) * time.Second) }),
+		"percent":  known(func(n float64) string { return fmt.Sprintf("%.0f %%", 100*n) }),
+		"positive": func(v any) bool { n, ok := valueOf(v); return ok && n > 0 },
+		"ints":     func(ids []int32) string { return strings.ReplaceAll(words.Ints(ids), ",", ", ") },
+		"plural": func(n int, noun string) string {
+			return countText(float64(n)) + strings.TrimLeft(words.Plural(n, noun), "0123456789")
+		},
+		"moment":    func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.000") },
+		"ago":       func(t time.Time) string { return durationText(time.Since(t)) },
+		"has":       slices.Contains[[]int32],
+		"add":       func(a, b int) int { return a + b },
+		"list":      func(all ...any) []any { return all },
+		"step":      splitStep,
+		"chart":     newChart,
+		"highlight": highlight,
+		"json":      jsonText,
+	}
+}
+
+// valueOf returns a number of any type, or the number that a pointer points to.
+func valueOf(v any) (n float64, ok bool) {
+	switch value := reflect.Indirect(reflect.ValueOf(v)); {
+	case !value.IsValid():
+	case value.CanInt():
+		return float64(value.Int()), true
+	case value.CanFloat():
+		return value.Float(), true
+	}
+	return 0, false
+}
+
+// known shows a dash for a number that is missing.
+func known(text func(float64) string) func(any) string {
+	return func(v any) string {
+		if n, ok := valueOf(v); ok {
+			return text(n)
+		}
+		return "–"
+	}
+}
+
+// countText is 1,234,567.
+func countText(n float64) string {
+	s := strconv.FormatFloat(n, 'f', 0, 64)
+	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
+		s = s[:i] + "," + s[i:]
+	}
+	return s
+}
+
+func rateText(n float64) string {
+	if n > 0 && n < 10 {
+		return strconv.FormatFloat(max(n, 0.1), 'f', 1, 64)
+	}
+	return countText(n)
+}
+
+// durationText has the two largest units: 3 d 4 h, 5 min 10 s.
+func durationText(d time.Duration) string {
+	units := []struct {
+		name string
+		size time.Duration
+	}{{"d", 24 * time.Hour}, {"h", time.Hour}, {"min", time.Minute}, {"s", time.Second}}
+	for i, u := range units[:3] {
+		if d < u.size {
+			continue
+		}
+		text := fmt.Sprintf("%d %s", d/u.size, u.name)
+		if rest := d % u.size / units[i+1].size; rest > 0 {
+			text += fmt.Sprintf(" %d %s", rest, units[i+1].name)
+		}
+		return text
+	}
+	return fmt.Sprintf("%d s", max(0, d/time.Second))
+}
+
+// sentence makes a sentence of the text of an error. Only a first word of letters gets a capital: anything else may be a name.
+func sentence(s string) string {
+	first, _, _ := strings.Cut(s, " ")
+	if first != "" && strings.Trim(first, "abcdefghijklmnopqrstuvwxyz") == "" {
+		s = strings.ToUpper(s[:1]) + s[1:]
+	}
+	return strings.TrimSuffix(s, ".") + "."
+}
+
+// step is what a finding says to do next: a text, a command, or both.
+type step struct{ Text, Command string }
+
+func splitStep(next string) step {
+	if strings.HasPrefix(next, "balsa ") {
+		return step{Command: next}
+	}
+	if text, command, ok := strings.Cut(next, ": balsa "); ok {
+		return step{strings.TrimSuffix(sentence(text), ".") + ":", "balsa " + command}
+	}
+	return step{Text: sentence(next)}
+}

@@ -1,0 +1,183 @@
+package console
+
+import (
+	"cmp"
+	"crypto/rand"
+	"encoding/base64"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"unicode/utf8"
+
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+// form is what the template of an action gets.
+type form struct {
+	Action, Verb string // Action is the address to which it is sent
+	Danger       bool
+	Inputs       []input
+	Editable     bool
+	Error        string
+	Change       *Change // nil: the form is to be filled in
+	// Request is the checked input. It is encoded, because browsers change line ends and bytes in the values of fields.
+	Request string
+}
+
+type input struct {
+	Name, Label, Help, Value string
+	Kind                     fieldKind
+	Choices                  []string
+	Required                 bool
+}
+
+// form returns the form of an action with the values of in.
+func (a *action) form(in url.Values) *form {
+	f := &form{Verb: a.verb, Danger: a.danger}
+	var given []any
+	for _, x := range a.fields {
+		value := in.Get(x.name)
+		switch {
+		case x.kind != fixed:
+			f.Editable = true
+		case value != "":
+			given = append(given, x.name, value)
+		case x.required:
+			x.kind, f.Editable = "", true
+		default:
+			continue
+		}
+		f.Inputs = append(f.Inputs, input{x.name, x.label, x.help, value, x.kind, x.choices, x.required})
+	}
+	f.Action = link("do/"+a.name, given...)
+	return f
+}
+
+// show shows the question for a change, or else the form with the error.
+func (a *action) show(w http.ResponseWriter, v *visit, in url.Values, c *Change, err error) {
+	f, status := a.form(in), http.StatusOK
+	if err != nil {
+		f.Error, status = sentence(err.Error()), statusOf(err)
+	} else if c != nil {
+		f.Change, f.Request = c, base64.RawURLEncoding.EncodeToString([]byte(in.Encode()))
+	}
+	v.render(w, status, &page{Template: "action", Title: a.title, Section: a.section, D: f})
+}
+
+// serveForm shows the form, filled in from the address. An action that has nothing to fill in goes straight to its question.
+func (a *action) serveForm(w http.ResponseWriter, v *visit) error {
+	if err := v.mayChange(); err != nil {
+		return err
+	}
+	var c *Change
+	var err error
+	if !a.form(v.query).Editable {
+		c, err = a.carryOut(v, v.query, false)
+	}
+	a.show(w, v, v.query, c, err)
+	return nil
+}
+
+// servePost takes a form that was filled in, or the answer to the question: confirm, or edit.
+func (a *action) servePost(w http.ResponseWriter, v *visit) error {
+	if err := v.mayChange(); err != nil {
+		return err
+	}
+	if err := v.readForm(w, maxFormBytes); err != nil {
+		return err
+	}
+	posted, in := v.r.PostForm, url.Values{}
+	for _, f := range a.fields {
+		in.Set(f.name, cmp.Or(strings.ReplaceAll(posted.Get(f.name), "\r\n", "\n"), v.query.Get(f.name)))
+	}
+	if posted.Has("request") {
+		text, err := base64.RawURLEncoding.DecodeString(posted.Get("request"))
+		if err == nil {
+			in, err = url.ParseQuery(string(text))
+		}
+		if err != nil {
+			return operations.Invalid("the form cannot be read: %v", err)
+		}
+	}
+	if posted.Has("edit") {
+		a.show(w, v, in, nil, nil)
+		return nil
+	}
+	confirmed := posted.Has("request") && posted.Has("confirm")
+	c, err := a.carryOut(v, in, confirmed)
+	if err != nil || !confirmed {
+		a.show(w, v, in, c, err)
+		return nil
+	}
+	separator := "?"
+	if strings.Contains(c.back, "?") {
+		separator = "&"
+	}
+	http.Redirect(w, v.r, c.back+separator+"done="+v.c.notices.add(v.id.Principal, c.Done), http.StatusSeeOther)
+	return nil
+}
+
+// notices are the outcomes of the last actions. The address of the next page has only a key, so no link can put a text of its own into a page.
+type notices struct {
+	mu   sync.Mutex // guards all fields
+	ring [64]notice
+	next int
+}
+
+type notice struct{ key, principal, text string }
+
+func (n *notices) add(principal, text string) (key string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	key = rand.Text()[:10]
+	n.ring[n.next], n.next = notice{key, principal, text}, (n.next+1)%len(n.ring)
+	return key
+}
+
+func (n *notices) find(key, principal string) string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, x := range n.ring {
+		if x.key == key && x.principal == principal {
+			return x.text
+		}
+	}
+	return ""
+}
+
+// pairsOf reads lines of NAME=VALUE.
+func pairsOf(in url.Values, name string) (pairs [][2]string, err error) {
+	for line := range strings.Lines(in.Get(name)) {
+		if line = strings.TrimRight(line, "\r\n"); strings.TrimSpace(line) == "" {
+			continue
+		}
+		key, value, ok := strings.Cut(line, "=")
+		if !ok || key == "" || len(pairs) == shownHeaders {
+			return nil, operations.Invalid("the %s are at most %d lines of NAME=VALUE, not %q", name, shownHeaders, line)
+		}
+		pairs = append(pairs, [2]string{key, value})
+	}
+	return pairs, nil
+}
+
+// flagsOf returns a flag and its value for each of the fields that is not empty. A field is named as its flag.
+func flagsOf(in url.Values, names ...string) (flags []string) {
+	for _, name := range names {
+		if value := in.Get(name); value != "" {
+			flags = append(flags, "--"+name, value)
+		}
+	}
+	return flags
+}
+
+// piped returns a command that gets one line as its input.
+func piped(line, command string) string {
+	return `printf '%s\n' ` + words.Shell(line) + " | " + command
+}
+
+// isLine says whether a text comes out of a command that reads lines as it went in.
+func isLine(text string) bool {
+	return text != "" && utf8.ValidString(text) && !strings.ContainsAny(text, "\r\n\x00\ufeff")
+}

@@ -1,0 +1,301 @@
+package console
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"mime"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/internal/units"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+const (
+	messagesOfPage = 50
+	listedHeaders  = 4
+	shownHeaders   = 200
+	// maxCursor bounds the partitions of a cursor, which has to fit into an address.
+	maxCursor = 600
+)
+
+var messagesParams = []field{
+	topicParam,
+	{name: "from", choices: []string{"newest", "oldest", "offset", "time"}, help: "newest reads backwards, the others read forwards."},
+	{name: "at", help: "The offset, or the time: 2024-05-01 12:00 (UTC), or 15m for 15 minutes ago."},
+	{name: "partition", help: "Without it: all."},
+	{name: "key", help: "Only records with exactly this key."},
+	{name: "committed", help: "true: without open and aborted transactions."},
+	{name: "cursor", help: "The next of the page before."},
+	{name: "tail", help: "true: the page follows the newest records."},
+}
+
+var messageParams = []field{topicParam, {name: "partition", required: true}, {name: "offset", required: true}}
+
+// Messages is a page of records.
+type Messages struct {
+	Partial
+	Topic      string    `json:"topic"`
+	Partitions int       `json:"partitions"`
+	Messages   []Message `json:"messages"`
+	Scanned    int64     `json:"scanned"` // offsets that were looked at
+	// Stopped says that the page has read as much as it may. Other partitions may have records that belong between these.
+	Stopped bool   `json:"stopped,omitempty"`
+	Next    string `json:"next,omitempty"` // the cursor of the next page; empty: there is none
+	Tail    bool   `json:"tail,omitempty"`
+}
+
+func (m *Messages) still() bool { return !m.Tail }
+
+// Message is a record.
+type Message struct {
+	Partition   int32     `json:"partition"`
+	Offset      int64     `json:"offset"`
+	Time        time.Time `json:"time"`
+	Key         Content   `json:"key"`
+	Value       Content   `json:"value"`
+	Headers     []Header  `json:"headers,omitempty"`
+	MoreHeaders int       `json:"more_headers,omitempty"` // that are left out
+}
+
+// Header is a header of a record or of a message.
+type Header struct {
+	Key   Content `json:"key"`
+	Value Content `json:"value"`
+}
+
+// messageOf copies at most limit bytes of the value. Key and headers get a sixteenth of that, or what they get in a list.
+func messageOf(r *kgo.Record, limit, headers int) Message {
+	// JSON has no years beyond 9999, and producers choose the time.
+	at := time.UnixMilli(min(max(r.Timestamp.UnixMilli(), -1), 253402300799999)).UTC()
+	small := max(listedBytes, limit/16)
+	m := Message{Partition: r.Partition, Offset: r.Offset, Time: at, Key: contentOf(r.Key, small), Value: contentOf(r.Value, limit)}
+	for _, h := range r.Headers[:min(len(r.Headers), headers)] {
+		m.Headers = append(m.Headers, Header{contentOf([]byte(h.Key), listedBytes), contentOf(h.Value, small)})
+	}
+	m.MoreHeaders = len(r.Headers) - len(m.Headers)
+	return m
+}
+
+func listed(records []*kgo.Record) []Message {
+	out := make([]Message, len(records))
+	for i, r := range records {
+		out[i] = messageOf(r, listedBytes, listedHeaders)
+	}
+	return out
+}
+
+func readMessages(v *visit) (*Messages, error) {
+	out := &Messages{Topic: v.query.Get("topic"), Tail: v.query.Get("tail") == "true"}
+	metadata, err := v.topicOf(out.Topic)
+	if err != nil {
+		return nil, err
+	}
+	topic := metadata.Topics[out.Topic]
+	out.Partitions = len(topic.Partitions)
+	m := &merger{limit: messagesOfPage, backwards: out.Tail || cmp.Or(v.query.Get("from"), "newest") == "newest"}
+	m.kafka, m.topic, m.id, m.committed = v.adm.Kafka, topic.Topic, topic.ID, v.query.Get("committed") == "true"
+	if key := []byte(v.query.Get("key")); len(key) > 0 {
+		m.match = func(r *kgo.Record) bool { return bytes.Equal(r.Key, key) }
+	}
+	cursor, err := v.addSpans(m, topic, &out.Partial)
+	if err != nil {
+		return nil, err
+	}
+	m.budget.Store(readBytes)
+	if out.Tail {
+		m.budget.Store(tailBytes)
+		var ends int64
+		for _, s := range m.spans {
+			ends += s.high
+		}
+		seen := fmt.Sprint(ends, out.Problems)
+		if seen == v.seen {
+			return nil, errUnchanged
+		}
+		v.seen = seen
+	}
+	if out.Messages, out.Stopped, err = m.read(v.ctx, &out.Partial); err != nil {
+		return nil, err
+	}
+	out.Scanned = m.scanned
+	if m.more() {
+		if out.Next = nextCursor(m, cursor); out.Next == "" {
+			out.note(errors.New("these pages have read from too many partitions: choose a partition or a time to go on"))
+		}
+	}
+	return out, nil
+}
+
+// addSpans tells the merger what is to be read of each partition. It returns the cursor of the request.
+func (v *visit) addSpans(m *merger, topic kadm.TopicDetail, problems *Partial) (map[int32]int64, error) {
+	only, err := number(v.query, "partition", -1, 0, int64(len(topic.Partitions)-1))
+	if err != nil {
+		return nil, err
+	}
+	cursor, err := parseCursor(v.query.Get("cursor"))
+	if err != nil {
+		return nil, err
+	}
+	var least int64
+	var atTime kadm.ListedOffsets
+	switch from := v.query.Get("from"); {
+	case m.backwards:
+	case from == "offset":
+		if least, err = number(url.Values{"offset": v.query["at"]}, "offset", 0, 0, math.MaxInt64); err != nil {
+			return nil, err
+		}
+	case from == "time":
+		at, err := units.Moment(strings.TrimSpace(v.query.Get("at")), time.Now())
+		if err != nil {
+			return nil, operations.Invalid("the time: %v", err)
+		}
+		atTime, _ = v.adm.ListOffsetsAfterMilli(v.ctx, max(0, at.UnixMilli()), topic.Topic)
+	}
+	// Partitions whose leaders do not answer are missing in the lists, and are named below.
+	listEnds := v.adm.ListEndOffsets
+	if m.committed {
+		listEnds = v.adm.ListCommittedOffsets
+	}
+	starts, _ := v.adm.ListStartOffsets(v.ctx, topic.Topic)
+	ends, _ := listEnds(v.ctx, topic.Topic)
+	var missing []int32
+	for _, p := range topic.Partitions.Sorted() {
+		if only >= 0 && int64(p.Partition) != only {
+			continue
+		}
+		start, end := operations.OffsetOf(starts, topic.Topic, p.Partition), operations.OffsetOf(ends, topic.Topic, p.Partition)
+		if !m.backwards && v.query.Get("from") == "time" {
+			start = operations.OffsetOf(atTime, topic.Topic, p.Partition)
+		}
+		if start == nil || end == nil || p.Leader < 0 {
+			missing = append(missing, p.Partition)
+			continue
+		}
+		low, high := max(*start, least), *end
+		if at, ok := cursor[p.Partition]; ok && m.backwards {
+			high = min(high, at)
+		} else if ok {
+			low = max(at, orZero(operations.OffsetOf(starts, topic.Topic, p.Partition)))
+		}
+		m.add(p.Partition, p.Leader, low, high)
+	}
+	if len(missing) > 0 {
+		problems.note(fmt.Errorf("no leader answers for %s, which the list leaves out; the first is %d", words.Plural(len(missing), "partition"), missing[0]))
+	}
+	return cursor, nil
+}
+
+// parseCursor reads positions by partition: 0.17_1.40.
+func parseCursor(text string) (map[int32]int64, error) {
+	cursor := map[int32]int64{}
+	for entry := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == '_' }) {
+		first, second, _ := strings.Cut(entry, ".")
+		partition, err := strconv.ParseUint(first, 10, 31)
+		offset, other := strconv.ParseUint(second, 10, 63)
+		if err != nil || other != nil {
+			return nil, operations.Invalid("the cursor is not one that a page gave")
+		}
+		cursor[int32(partition)] = int64(offset)
+	}
+	return cursor, nil
+}
+
+// nextCursor adds the positions of the merger to the cursor of the request. Of a wide topic it names only the partitions from which the pages have
+// taken something. It returns "" if these are too many.
+func nextCursor(m *merger, cursor map[int32]int64) string {
+	for _, s := range m.spans {
+		if at := m.position(s); at != s.began || len(m.spans) <= maxCursor {
+			cursor[s.partition] = at
+		}
+	}
+	if len(cursor) > maxCursor {
+		return ""
+	}
+	var entries []string
+	for _, p := range slices.Sorted(maps.Keys(cursor)) {
+		entries = append(entries, fmt.Sprintf("%d.%d", p, cursor[p]))
+	}
+	return strings.Join(entries, "_")
+}
+
+// OneMessage is a record with more of its value than a list has.
+type OneMessage struct {
+	Topic string `json:"topic"`
+	Message
+	Transactional bool   `json:"transactional,omitempty"`
+	Command       string `json:"command"` // that prints it
+}
+
+// Download is the address of the whole value.
+func (m *OneMessage) Download() string {
+	return "/v1" + link("value", "topic", m.Topic, "partition", m.Partition, "offset", m.Offset)
+}
+
+func readMessage(v *visit) (*OneMessage, error) {
+	r, err := v.record()
+	if err != nil {
+		return nil, err
+	}
+	return &OneMessage{
+		Topic: r.Topic, Message: messageOf(r, shownBytes, shownHeaders), Transactional: r.Attrs.IsTransactional(),
+		Command: v.command("consume", []string{r.Topic}, "--partition", fmt.Sprint(r.Partition), "--offset", fmt.Sprint(r.Offset), "--count", "1"),
+	}, nil
+}
+
+// record fetches the record that the parameters name.
+func (v *visit) record() (*kgo.Record, error) {
+	name := v.query.Get("topic")
+	metadata, err := v.topicOf(name)
+	if err != nil {
+		return nil, err
+	}
+	topic := metadata.Topics[name]
+	partition, err := number(v.query, "partition", 0, 0, int64(len(topic.Partitions)-1))
+	offset, other := number(v.query, "offset", 0, 0, math.MaxInt64)
+	if err := cmp.Or(err, other); err != nil {
+		return nil, err
+	}
+	where, leader := fmt.Sprintf("%s:%d", name, partition), topic.Partitions[int32(partition)].Leader
+	if leader < 0 {
+		return nil, operations.BrokerError(where, kerr.LeaderNotAvailable, "")
+	}
+	f := &fetcher{kafka: v.adm.Kafka, topic: name, id: topic.ID}
+	f.budget.Store(readBytes)
+	got := f.fetch(v.ctx, []wish{{partition: int32(partition), leader: leader, maxBytes: 1, offset: offset, keepFrom: offset}})[0]
+	switch {
+	case got.err != nil && !errors.Is(got.err, kerr.OffsetOutOfRange):
+		return nil, operations.BrokerError(where, got.err, "")
+	case len(got.records) == 0 || got.records[0].Offset != offset:
+		return nil, operations.Missing("the partition %s has no record at offset %d", where, offset)
+	}
+	return got.records[0], nil
+}
+
+// download answers with the whole value of a record, as a file. A browser never shows it as a page.
+func (c *Console) download(w http.ResponseWriter, v *visit) error {
+	value := view{params: messageParams, records: true, reader: reads((*visit).record)}
+	data, err := value.look(v)
+	if err != nil {
+		return err
+	}
+	r := data.(*kgo.Record)
+	w.Header().Set("Content-Type", "application/octet-stream")
+	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": fmt.Sprintf("%s-%d-%d.bin", r.Topic, r.Partition, r.Offset)}))
+	w.Header().Set("Content-Length", strconv.Itoa(len(r.Value)))
+	_, _ = w.Write(r.Value) // the client is gone: nobody to tell
+	return nil
+}

@@ -1,0 +1,279 @@
+package console_test
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/console"
+	"github.com/balsa-broker/balsa/docs"
+	"github.com/balsa-broker/balsa/server"
+)
+
+var update = flag.Bool("update", false, "write docs/openapi.json, and the tables of docs/http.md")
+
+// operation is one method of one path.
+type operation struct {
+	pattern, about string
+	answers        []reflect.Type // one of them; none: it is no JSON
+	query          []console.Field
+	consent        string // the header that must be "yes"
+	body           []console.Field
+}
+
+func answer[T any]() []reflect.Type { return []reflect.Type{reflect.TypeFor[T]()} }
+
+func query(names ...string) (all []console.Field) {
+	for _, name := range names {
+		all = append(all, console.Field{Name: name})
+	}
+	return all
+}
+
+// brokerOperations are the paths of package admin. It takes their answers as values of any type, so the types are named here.
+func brokerOperations() []operation {
+	all := []operation{
+		{pattern: "GET /v1/cluster", about: "Brokers, controller, partitions in trouble and local replicas, as this broker sees them.", answers: answer[admin.ClusterStatus](), query: query("local")},
+		{pattern: "GET /v1/config", about: "The settings in force, without secrets.", answers: answer[[]admin.SettingStatus]()},
+		{pattern: "GET /v1/traffic", about: "Counters of records and bytes, and the lag of the groups that this broker coordinates.", answers: answer[server.Traffic]()},
+		{pattern: "GET /v1/pulse", about: "The rates and the load of this broker, and its stuck consumers.", answers: answer[admin.Pulse](), query: query("curves", "topics")},
+		{pattern: "GET /v1/pulse/lag", about: "The lag of a group in the last hour, if this broker coordinates it.", answers: answer[admin.LagCurves](), query: query("group", "partition")},
+		{pattern: "GET /v1/metadata", about: "Brokers and topics in the metadata.", answers: answer[admin.MetadataStatus]()},
+		{pattern: "GET /v1/raft", about: "The state of Raft.", answers: answer[cluster.RaftStatus]()},
+		{
+			pattern: "GET /v1/access", about: "Whether rights are checked. With a user: whether that user may do something, and why.",
+			answers: append(answer[admin.AccessStatus](), answer[admin.Explanation]()...), query: query("user", "operation", "resource", "name", "host"),
+		},
+		{pattern: "GET /v1/log", about: "The end of the log, as text."},
+		{pattern: "GET /v1/goroutines", about: "The stacks of all goroutines, as text."},
+		{pattern: "GET /v1/brokers/{node}", about: "What a broker still leads and holds.", answers: answer[cluster.BrokerState]()},
+	}
+	for _, o := range [][2]string{
+		{"POST /v1/brokers/{node}/drain", "Drain a broker."},
+		{"DELETE /v1/brokers/{node}/drain", "Undrain a broker."},
+		{"POST /v1/brokers/{node}/decommission", "Decommission a broker."},
+		{"DELETE /v1/brokers/{node}/decommission", "Cancel a decommission."},
+	} {
+		all = append(all, operation{pattern: o[0], about: o[1], answers: answer[cluster.BrokerState](), consent: admin.BrokerHeader})
+	}
+	pair := func(path, look, do, consent string, answers []reflect.Type, q ...string) {
+		all = append(all, operation{pattern: "GET " + path, about: look, answers: answers, query: query(q...)},
+			operation{pattern: "POST " + path, about: do, answers: answers, query: query(q...), consent: consent})
+	}
+	pair("/v1/rebuild/{topic}/{partition}/{node}", "Whether a replica can be filled anew.", "Fill it anew.", admin.RebuildHeader, answer[cluster.Rebuild]())
+	pair("/v1/recovery", "What the recovery of all partitions without a majority would lose.", "Recover them.", admin.AcceptHeader, answer[[]*cluster.RecoveryPlan]())
+	pair("/v1/recovery/{topic}", "The same for one topic.", "Recover them.", admin.AcceptHeader, answer[[]*cluster.RecoveryPlan]())
+	pair("/v1/recovery/{topic}/{partition}", "The same for one partition.", "Recover it.", admin.AcceptHeader, answer[cluster.RecoveryPlan](), "node")
+	return all
+}
+
+func viewOperations() (all []operation) {
+	for _, w := range console.Views() {
+		all = append(all, operation{pattern: "GET /v1/console/" + w.Name, about: w.About, answers: []reflect.Type{w.Answer}, query: w.Fields})
+		if w.Name == "message" {
+			all = append(all, operation{pattern: "GET /v1/console/value", about: "The whole value of a record, as a file.", query: w.Fields})
+		}
+	}
+	return append(all, operation{pattern: "GET /v1/console/openapi.json", about: "This description, for programs.", answers: answer[object]()})
+}
+
+func actionOperations() (all []operation) {
+	for _, a := range console.Actions() {
+		all = append(all, operation{
+			pattern: "POST /v1/console/do/" + a.Name, about: a.About, answers: []reflect.Type{a.Answer}, consent: console.ChangeHeader, body: a.Fields,
+			query: []console.Field{{Name: "preview", Help: "true: change nothing.", Choices: []string{"false", "true"}}},
+		})
+	}
+	return all
+}
+
+func fieldSchema(f console.Field) object {
+	schema := object{"type": "string"}
+	if f.Choices != nil {
+		schema["enum"] = f.Choices
+	}
+	if f.Help != "" {
+		schema["description"] = f.Help
+	}
+	return schema
+}
+
+func (o operation) describe(s schemas) object {
+	content := func(kind string, schema object) object { return object{kind: object{"schema": schema}} }
+	parameters := []any{}
+	for _, name := range regexp.MustCompile(`\{(\w+)\}`).FindAllStringSubmatch(o.pattern, -1) {
+		parameters = append(parameters, object{"name": name[1], "in": "path", "required": true, "schema": object{"type": "string"}})
+	}
+	for _, f := range o.query {
+		parameters = append(parameters, object{"name": f.Name, "in": "query", "required": f.Required, "schema": fieldSchema(f)})
+	}
+	if o.consent != "" {
+		parameters = append(parameters, object{"name": o.consent, "in": "header", "required": true, "schema": object{"const": "yes"}})
+	}
+	good, bad := content("text/plain", object{"type": "string"}), content("text/plain", object{"type": "string"})
+	if strings.Contains(o.pattern, "/console/") {
+		good, bad = object{"application/octet-stream": object{}}, content("application/json", s.of(reflect.TypeFor[console.Refusal]()))
+	}
+	if len(o.answers) > 0 {
+		schema := s.of(o.answers[0])
+		if len(o.answers) > 1 {
+			schema = object{"anyOf": []any{schema, s.of(o.answers[1])}}
+		}
+		good = content("application/json", schema)
+	}
+	out := object{"summary": o.about, "parameters": parameters, "responses": object{
+		"200": object{"description": "The answer.", "content": good}, "default": object{"description": "Why it failed.", "content": bad},
+	}}
+	if o.body != nil {
+		properties, required := object{}, []any{}
+		for _, f := range o.body {
+			if properties[f.Name] = fieldSchema(f); f.Required {
+				required = append(required, f.Name)
+			}
+		}
+		out["requestBody"] = object{"content": content("application/json", object{"type": "object", "properties": properties, "required": required, "additionalProperties": false})}
+	}
+	return out
+}
+
+// openAPI has a line for each path and each schema, so that a change shows where it is.
+func openAPI(t *testing.T) string {
+	s, paths := schemas{}, object{}
+	for _, o := range slices.Concat(viewOperations(), actionOperations(), brokerOperations()) {
+		method, at, _ := strings.Cut(o.pattern, " ")
+		if paths[at] == nil {
+			paths[at] = object{}
+		}
+		paths[at].(object)[strings.ToLower(method)] = o.describe(s)
+	}
+	lines := func(all object) string {
+		var out []string
+		for _, name := range slices.Sorted(maps.Keys(all)) {
+			j, err := json.Marshal(all[name])
+			must(t, err)
+			out = append(out, fmt.Sprintf("  %q: %s", name, j))
+		}
+		return strings.Join(out, ",\n")
+	}
+	return `{
+"openapi": "3.1.0",
+"info": {"title": "Balsa", "version": "1", "description": "The paths below /v1 of a broker's HTTP port. The manual's page HTTP explains them."},
+"security": [{}, {"basic": []}, {"bearer": []}],
+"paths": {
+` + lines(paths) + `
+},
+"components": {"securitySchemes": {"basic": {"type": "http", "scheme": "basic"}, "bearer": {"type": "http", "scheme": "bearer"}}, "schemas": {
+` + lines(s) + "\n}}}\n"
+}
+
+func table(header string, all []operation) string {
+	text := header + "\n|---|---|---|\n"
+	for _, o := range all {
+		fields := o.query
+		if strings.Contains(o.pattern, "/do/") {
+			fields = o.body
+		}
+		var names []string
+		for _, f := range fields {
+			if f.Required {
+				names = append(names, "**"+f.Name+"**")
+			} else {
+				names = append(names, f.Name)
+			}
+		}
+		if o.consent != "" && o.consent != console.ChangeHeader {
+			names = append(names, "`"+o.consent+": yes`")
+		}
+		text += fmt.Sprintf("| `%s` | %s | %s |\n", o.pattern, strings.Join(names, ", "), o.about)
+	}
+	return text
+}
+
+// The description and the tables of the manual are made of the tables and the types of the code.
+func TestOpenAPIIsThatOfTheCode(t *testing.T) {
+	page, err := docs.Pages.ReadFile("http.md")
+	must(t, err)
+	wantPage := string(page)
+	for header, all := range map[string][]operation{
+		"| view | parameters | answer |": viewOperations(), "| action | fields | what it does |": actionOperations(), "| path | parameters and headers | answer |": brokerOperations(),
+	} {
+		old := regexp.MustCompile(regexp.QuoteMeta(header) + `\n(\|.*\n)*`)
+		if !old.MatchString(wantPage) {
+			t.Errorf("docs/http.md has no table %s", header)
+		}
+		wantPage = old.ReplaceAllLiteralString(wantPage, table(header, all))
+	}
+	if *update {
+		must(t, os.WriteFile("../docs/openapi.json", []byte(openAPI(t)), 0o644))
+		must(t, os.WriteFile("../docs/http.md", []byte(wantPage), 0o644))
+	} else if string(docs.OpenAPI) != openAPI(t) || string(page) != wantPage {
+		t.Error("docs/openapi.json or docs/http.md is out of date: go test ./console -run TestOpenAPIIsThatOfTheCode -update")
+	}
+}
+
+// Every path of a broker below /v1 is described, but for those on which brokers ask each other.
+func TestOpenAPIHasEveryPath(t *testing.T) {
+	b := start(t)
+	var want, got []string
+	for _, pattern := range b.server.HTTPPatterns() {
+		if strings.Contains(pattern, " /v1/") {
+			want = append(want, pattern)
+		}
+	}
+	for _, o := range brokerOperations() {
+		got = append(got, o.pattern)
+	}
+	slices.Sort(want)
+	if slices.Sort(got); !slices.Equal(got, want) {
+		t.Errorf("described:\n%q\nserved:\n%q", got, want)
+	}
+}
+
+// What a running broker answers fits the description that it serves, and every view has a page.
+func TestAnswersFitOpenAPI(t *testing.T) {
+	b := start(t)
+	b.fill("orders", "billing", "jobs", "text")
+	var description struct {
+		Paths map[string]map[string]struct {
+			Responses map[string]struct {
+				Content map[string]struct{ Schema object }
+			}
+		}
+		Components struct{ Schemas schemas }
+	}
+	b.get("openapi.json", &description)
+	check := func(method, path string, got reply, response string) {
+		t.Helper()
+		var value any
+		schema := description.Paths[path][method].Responses[response].Content["application/json"].Schema
+		if schema == nil || (got.status == http.StatusOK) != (response == "200") || json.Unmarshal([]byte(got.body), &value) != nil {
+			t.Errorf("%s: %d %s", path, got.status, got.body)
+		} else if err := description.Components.Schemas.check(schema, value, path); err != nil {
+			t.Error(err)
+		}
+	}
+	values := map[string]string{"topic": "orders", "group": "billing", "queue": "jobs", "partition": "0", "offset": "0"}
+	for _, o := range viewOperations() {
+		path := strings.TrimPrefix(o.pattern, "GET ")
+		if o.answers != nil {
+			check("get", path, b.send("GET", path+required(o.query, values), ""), "200")
+		}
+	}
+	for _, o := range brokerOperations() {
+		if path, isGet := strings.CutPrefix(o.pattern, "GET "); isGet && o.answers != nil && !strings.Contains(path, "{partition}") {
+			check("get", path, b.send("GET", strings.NewReplacer("{node}", "1", "{topic}", "orders").Replace(path)+"?curves=true&topics=true&group=billing", ""), "200")
+		}
+	}
+	check("post", "/v1/console/do/reset-offsets", b.try("reset-offsets", "group", "billing"), "200")
+	check("get", "/v1/console/topic", b.send("GET", "/v1/console/topic?topic=none", ""), "default")
+}

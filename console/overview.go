@@ -1,0 +1,115 @@
+package console
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+// maxTroubled bounds the partitions and replicas in trouble that the overview names.
+const maxTroubled = 20
+
+// Overview is how the cluster is.
+type Overview struct {
+	// Level is well, warning or trouble: the worst of the findings.
+	Level string `json:"level"`
+	// Diagnosis is that of balsa cluster status, the worst first.
+	Diagnosis       []operations.Finding `json:"diagnosis"`
+	Cluster         string               `json:"cluster_id"`
+	Controller      int32                `json:"controller"` // -1: none
+	Topics          int                  `json:"topics"`
+	Partitions      int                  `json:"partitions"`
+	Leaderless      int                  `json:"leaderless"`
+	UnderReplicated int                  `json:"under_replicated"`
+	Reassigning     int                  `json:"reassigning"`
+
+	Brokers  []BrokerLoad                `json:"brokers"`
+	Rates    admin.Rates                 `json:"rates"` // of the brokers that answer
+	Curves   admin.Curves                `json:"curves"`
+	Queues   *operations.QueueTotals     `json:"queues,omitempty"`
+	Troubled []operations.Partition      `json:"troubled,omitempty"`
+	Damaged  []operations.DamagedReplica `json:"damaged,omitempty"`
+	Stuck    []operations.StuckGroup     `json:"stuck_groups,omitempty"`
+}
+
+// BrokerLoad is a broker and how busy it is.
+type BrokerLoad struct {
+	operations.Broker
+	Rates       *admin.Rates `json:"rates"` // null: it does not answer
+	Connections int          `json:"connections"`
+}
+
+// DiskUsed is the share of the disk that is taken.
+func (b BrokerLoad) DiskUsed() float64 {
+	if b.FreeBytes == nil || b.DiskBytes == nil {
+		return 0
+	}
+	return math.Round(100-100*float64(*b.FreeBytes)/float64(*b.DiskBytes)) / 100
+}
+
+func readOverview(v *visit) (*Overview, error) {
+	s, err := v.status()
+	if err != nil {
+		return nil, err
+	}
+	s.Diagnose(time.Now(), "balsa", v.complete)
+	o := &Overview{
+		Level: "well", Diagnosis: s.Diagnosis, Cluster: s.Cluster, Controller: s.Controller, Topics: s.Topics, Partitions: s.Partitions,
+		Leaderless: len(s.Leaderless), UnderReplicated: len(s.UnderReplicated), Reassigning: len(s.Reassigning), Queues: s.Queues,
+		Damaged: s.Damaged[:min(len(s.Damaged), maxTroubled)], Stuck: s.Stuck[:min(len(s.Stuck), maxTroubled)],
+	}
+	slices.SortStableFunc(o.Diagnosis, func(a, b operations.Finding) int { return weight(b) - weight(a) })
+	o.Level = []string{"well", "warning", "trouble"}[weight(o.Diagnosis[0])]
+	troubled := s.Troubled()
+	o.Troubled = troubled[:min(len(troubled), maxTroubled)]
+	for _, b := range s.Brokers {
+		load := BrokerLoad{Broker: b}
+		if i := slices.IndexFunc(s.Pulses, func(p *admin.Pulse) bool { return p.Broker == b.ID }); i >= 0 {
+			load.Rates, load.Connections = &s.Pulses[i].Rates, s.Pulses[i].Connections
+			o.add(s.Pulses[i])
+		}
+		o.Brokers = append(o.Brokers, load)
+	}
+	return o, nil
+}
+
+func weight(f operations.Finding) int {
+	switch {
+	case f.Trouble:
+		return 2
+	case f.Warning:
+		return 1
+	}
+	return 0
+}
+
+func (o *Overview) add(p *admin.Pulse) {
+	o.Rates.Add(p.Rates)
+	if c, sum := p.Curves, o.Curves; c != nil {
+		o.Curves = admin.Curves{
+			RecordsIn: addCurve(sum.RecordsIn, c.RecordsIn), BytesIn: addCurve(sum.BytesIn, c.BytesIn),
+			BytesOut: addCurve(sum.BytesOut, c.BytesOut), Delivered: addCurve(sum.Delivered, c.Delivered),
+		}
+	}
+}
+
+// mayDescribe returns an error if the visitor may not describe the cluster. Such a user would see a part of it, and take that for the whole.
+func (v *visit) mayDescribe() error { return v.local("/v1/access", new(admin.AccessStatus)) }
+
+// status reads what balsa cluster status reads. A broker that serves no clients tells what it knows itself.
+func (v *visit) status() (*operations.Status, error) {
+	if err := v.mayDescribe(); err != nil {
+		return nil, err
+	}
+	if v.serves() {
+		return operations.ReadStatus(v.ctx, v.adm)
+	}
+	known := admin.ClusterStatus{Controller: -1} // it stays so before the node has started
+	if err := v.local("/v1/cluster?local=false", &known); err != nil {
+		return nil, err
+	}
+	return operations.StatusOf(&known), nil
+}

@@ -1,0 +1,108 @@
+package console
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"html"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/balsa-broker/balsa/admin"
+)
+
+func TestKindsOfContent(t *testing.T) {
+	for _, c := range []struct {
+		in    []byte
+		limit int
+		want  string
+	}{
+		{nil, 9, "null  "},
+		{[]byte{}, 9, "text  "},
+		{[]byte(` {"a":1}`), 9, `json  {"a":1} `},
+		{[]byte(`{"a":`), 9, `text {"a": `},
+		{[]byte("aäö"), 4, "text aä "}, // not in the middle of a letter
+		{[]byte("a\x00b"), 9, "bytes  61 00 62"},
+		{[]byte("\xff\xfe\xfd"), 2, "bytes  ff fe"},
+	} {
+		got := contentOf(c.in, c.limit)
+		if text := got.Kind + " " + got.Text + " " + got.Hex(); text != c.want || got.Size != len(c.in) || got.Cut != (len(c.in) > c.limit) {
+			t.Errorf("%q: %+v", c.in, got)
+		}
+	}
+}
+
+// Without its own marks, highlighted JSON is what encoding/json makes of it. Of any input it has no other markup.
+func FuzzHighlight(f *testing.F) {
+	for _, seed := range []string{`{"a":[1,2.50,{"b":null}],"<b>":"</span>\"\\","e":{ },"l":[]}`, `["cut`, `[<i>]`, `]]"\`} {
+		f.Add(seed)
+	}
+	marks := regexp.MustCompile(`<span class="(key|string|literal)">|</span>`)
+	f.Fuzz(func(t *testing.T, text string) {
+		got := marks.ReplaceAllString(string(highlight(text)), "")
+		if strings.ContainsAny(got, `<>"'`) {
+			t.Fatalf("markup in %q", got)
+		}
+		var want bytes.Buffer
+		if json.Indent(&want, []byte(strings.TrimSpace(text)), "", "  ") == nil && json.Valid([]byte(text)) && len(text) < maxIndent*2 && html.UnescapeString(got) != want.String() {
+			t.Fatalf("%s\nwant\n%s", html.UnescapeString(got), &want)
+		}
+	})
+}
+
+func TestChartLeavesGaps(t *testing.T) {
+	c := newChart(admin.Curve{0, 0, 0, 10, -1, 5})
+	if want := "M299.0 58.0L300.0 58.0L324.0 58.0L336.0 4.0M359.0 31.0L360.0 31.0"; c.Line != want || c.Max != 10 || c.Span != "5 min" {
+		t.Errorf("%+v, want %s", c, want)
+	}
+	if sum := addCurve(admin.Curve{1}, admin.Curve{2, 3}); !slices.Equal(sum, admin.Curve{2, 4}) {
+		t.Error(sum)
+	}
+}
+
+func TestSessionsExpireAndHaveALimit(t *testing.T) {
+	var s sessions
+	now, watched := time.Now(), 0
+	watch := func(string, func()) func() { watched++; return func() { watched-- } }
+	other := s.begin("User:other", now, watch)
+	var secrets []string
+	for i := range maxUserSessions + 1 {
+		secrets = append(secrets, s.begin("User:shop", now.Add(time.Duration(i+1)*time.Hour), watch))
+	}
+	if s.find(secrets[0], now) != nil || s.find(secrets[1], now) == nil || s.find(other, now.Add(-1)) == nil || watched != maxUserSessions+1 {
+		t.Errorf("the oldest session of the user has not made room; %d are watched", watched)
+	}
+	if s.find(secrets[1], now.Add(2*time.Hour)) != nil {
+		t.Error("a session lasts longer than its time")
+	}
+	if gone := s.begin("User:gone", now.Add(time.Hour), func(_ string, end func()) func() { end(); return func() {} }); s.find(gone, now) != nil {
+		t.Error("a user who was deleted during the login has a session")
+	}
+}
+
+// One update that had to wait does not slow a page down. Updates that all take long do.
+func TestPauseFollowsTheCostOfUpdates(t *testing.T) {
+	var p pace
+	var got []time.Duration
+	for _, millis := range []time.Duration{2, 2000, 40, 40, 900, 900, 900} {
+		got = append(got, p.after(millis*time.Millisecond, 30*time.Second))
+	}
+	if text := fmt.Sprint(got); text != "[1s 1s 1s 6s 6s 6s 30s]" {
+		t.Error(text)
+	}
+}
+
+func TestDrawingHasALimit(t *testing.T) {
+	q := &Queues{Queues: []QueueRow{{Name: "0", Arguments: map[string]any{"x-dead-letter-exchange": "failed"}}}}
+	for i := range maxBoxes + 2 {
+		q.Bindings = append(q.Bindings, Binding{Source: "sales", Target: fmt.Sprint(i), TargetType: "queue", Key: "a"})
+	}
+	q.Bindings = append(q.Bindings, Binding{Source: "sales", Target: "0", TargetType: "queue", Key: "b"})
+	d := q.Drawing()
+	if len(d.Boxes) != maxBoxes+2 || d.LeftOut != 2 || d.Arrows[0].Title != "sales → 0: a, b" || d.Arrows[maxBoxes].Title != "0 → failed" {
+		t.Errorf("%d boxes, %d left out, %+v", len(d.Boxes), d.LeftOut, d.Arrows)
+	}
+}

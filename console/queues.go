@@ -1,0 +1,273 @@
+package console
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/balsa-broker/balsa/admin/management"
+	"github.com/balsa-broker/balsa/amqp/wire"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+// The types of this file take their JSON from the management API, and keep its names.
+
+// Queues are the queues of a virtual host, or a part of them, and the ways that lead to them.
+type Queues struct {
+	Partial
+	Paging
+	VHost     string     `json:"vhost"`
+	VHosts    []string   `json:"vhosts"`
+	Queues    []QueueRow `json:"queues"`
+	Exchanges []Exchange `json:"exchanges"` // the first 100; those with bindings first
+	Bindings  []Binding  `json:"bindings"`  // the first 500 that lead to these queues, or to exchanges
+}
+
+// QueueRow sums a queue up. A stream has no counts.
+type QueueRow struct {
+	Name      string         `json:"name"`
+	Type      string         `json:"type"`
+	State     string         `json:"state"`
+	Topic     string         `json:"topic"`
+	Leader    string         `json:"leader"`
+	Ready     *int64         `json:"messages_ready"`
+	Held      *int64         `json:"messages_unacknowledged"`
+	Delayed   *int64         `json:"messages_delayed"`
+	Consumers *int64         `json:"consumers"`
+	Oldest    *int64         `json:"head_message_timestamp"` // seconds since 1970
+	Arguments map[string]any `json:"arguments"`
+	Policy    map[string]any `json:"effective_policy_definition"`
+	Stats     struct {
+		Published perSecond `json:"publish_details"`
+		Delivered perSecond `json:"deliver_get_details"`
+	} `json:"message_stats"`
+}
+
+type perSecond struct {
+	Rate float64 `json:"rate"`
+}
+
+// Age is how long the oldest message has waited.
+func (q QueueRow) Age() string {
+	if q.Oldest == nil {
+		return "–"
+	}
+	return durationText(time.Since(time.Unix(*q.Oldest, 0)))
+}
+
+// deadLetters returns where the queue sends its dead letters. ok is false if it drops them.
+func (q QueueRow) deadLetters() (exchange, key string, ok bool) {
+	setting := func(name string) (string, bool) {
+		if value, ok := q.Arguments["x-"+name].(string); ok {
+			return value, true
+		}
+		value, ok := q.Policy[name].(string)
+		return value, ok
+	}
+	exchange, ok = setting("dead-letter-exchange")
+	key, _ = setting("dead-letter-routing-key")
+	return exchange, key, ok
+}
+
+// Exchange is an exchange.
+type Exchange struct {
+	Name     string `json:"name"`
+	Type     string `json:"type"`
+	Bindings int    `json:"bindings"` // that begin at it
+}
+
+// Binding leads from an exchange to a queue or to another exchange.
+type Binding struct {
+	Source     string `json:"source"`
+	Target     string `json:"destination"`
+	TargetType string `json:"destination_type"`
+	Key        string `json:"routing_key"`
+}
+
+const maxBindings = 500
+
+func vhostOf(values url.Values) string { return cmp.Or(values.Get("vhost"), "/") }
+
+// missingIn replaces the management API's "Not Found" by what is missing.
+func missingIn(err error, vhost, what, name string) error {
+	if e, ok := errors.AsType[*operations.HTTPError](err); ok && e.Reason == "Not Found" {
+		return operations.Missing("there is no %s %s in the virtual host %s", what, words.Name(name), words.Name(vhost))
+	}
+	return err
+}
+
+func readQueues(v *visit) (*Queues, error) {
+	out := &Queues{VHost: vhostOf(v.query)}
+	var queues []QueueRow
+	var bindings []Binding
+	if err := v.adm.Get(v.ctx, operations.APIPath("queues", out.VHost), &queues); statusOf(err) == http.StatusNotFound {
+		return nil, operations.Missing("there is no virtual host %s", words.Name(out.VHost))
+	} else if err != nil {
+		return nil, err
+	}
+	out.note(v.adm.Get(v.ctx, operations.APIPath("bindings", out.VHost), &bindings))
+	var exchanges []Exchange // of all virtual hosts: who may see an exchange may know its host
+	var hosts []struct{ VHost string }
+	out.note(v.adm.Get(v.ctx, operations.APIPath("exchanges", out.VHost), &exchanges))
+	out.note(v.adm.Get(v.ctx, "/api/exchanges?columns=vhost", &hosts))
+	for _, h := range hosts {
+		out.VHosts = append(out.VHosts, h.VHost)
+	}
+	out.VHosts = slices.Compact(out.VHosts)
+
+	// Every topic is a stream to AMQP. Only one that is bound, if only to the default exchange, belongs on this page.
+	bound, reached := map[string]bool{}, map[string]bool{}
+	leaving := map[string]int{}
+	for _, b := range bindings {
+		leaving[b.Source]++
+		if b.TargetType == "queue" {
+			bound[b.Target] = true
+			reached[b.Target] = reached[b.Target] || v.wanted(b.Source)
+		}
+	}
+	queues = slices.DeleteFunc(queues, func(q QueueRow) bool {
+		return (q.Ready == nil && !bound[q.Name]) || (!v.wanted(q.Name) && !reached[q.Name])
+	})
+	var err error
+	if out.Queues, out.Paging, err = pageOf(v, queues, rowsOfPage); err != nil {
+		return nil, err
+	}
+	out.keep(exchanges, bindings, leaving)
+	return out, nil
+}
+
+// keep adds the bindings and exchanges that the page shows.
+func (out *Queues) keep(exchanges []Exchange, bindings []Binding, leaving map[string]int) {
+	shown := map[string]bool{}
+	for _, q := range out.Queues {
+		shown[q.Name] = true
+	}
+	bindings = slices.DeleteFunc(bindings, func(b Binding) bool { return b.Source == "" || (b.TargetType == "queue" && !shown[b.Target]) })
+	out.Bindings = append([]Binding{}, bindings[:min(len(bindings), maxBindings)]...)
+	exchanges = slices.DeleteFunc(exchanges, func(x Exchange) bool { return x.Name == "" })
+	for i := range exchanges {
+		exchanges[i].Bindings = leaving[exchanges[i].Name]
+	}
+	slices.SortStableFunc(exchanges, func(a, b Exchange) int { return min(b.Bindings, 1) - min(a.Bindings, 1) })
+	out.Exchanges = append([]Exchange{}, exchanges[:min(len(exchanges), rowsOfPage)]...)
+}
+
+// Queue is a queue with its consumers and bindings.
+type Queue struct {
+	Partial
+	QueueRow
+	VHost    string     `json:"vhost"`
+	Clients  []Consumer `json:"consumer_details"` // the first 500
+	Bindings []Binding  `json:"bindings"`
+}
+
+// Consumer is a consumer of a queue.
+type Consumer struct {
+	Tag      string `json:"consumer_tag"`
+	Prefetch int    `json:"prefetch_count"`
+	Held     int    `json:"messages_unacknowledged"`
+	Channel  struct {
+		Connection string `json:"connection_name"`
+	} `json:"channel_details"`
+}
+
+func readQueue(v *visit) (*Queue, error) {
+	out, name := &Queue{VHost: vhostOf(v.query)}, v.query.Get("queue")
+	if err := v.adm.Get(v.ctx, operations.APIPath("queues", out.VHost, name), out); err != nil {
+		return nil, missingIn(err, out.VHost, "queue", name)
+	}
+	out.note(v.adm.Get(v.ctx, operations.APIPath("queues", out.VHost, name, "bindings"), &out.Bindings))
+	out.Bindings = slices.DeleteFunc(out.Bindings, func(b Binding) bool { return b.Source == "" })
+	out.Clients, out.Bindings = out.Clients[:min(len(out.Clients), maxMembers)], out.Bindings[:min(len(out.Bindings), maxBindings)]
+	return out, nil
+}
+
+// Peek has the messages that a queue delivers next.
+type Peek struct {
+	Queue    string         `json:"queue"`
+	VHost    string         `json:"vhost"`
+	Messages []QueueMessage `json:"messages"`
+}
+
+// QueueMessage is a message in a queue.
+type QueueMessage struct {
+	Offset     int64    `json:"offset"`
+	Exchange   string   `json:"exchange"`
+	RoutingKey string   `json:"routing_key"`
+	Properties []Header `json:"properties,omitempty"`
+	Headers    []Header `json:"headers,omitempty"` // values that are no strings as JSON
+	Body       Content  `json:"body"`
+}
+
+func readPeek(v *visit) (*Peek, error) {
+	out := &Peek{Queue: v.query.Get("queue"), VHost: vhostOf(v.query), Messages: []QueueMessage{}}
+	count, err := number(v.query, "count", 10, 1, 100)
+	if err != nil {
+		return nil, err
+	}
+	var found []struct {
+		Offset           int64
+		Exchange         string
+		RoutingKey       string `json:"routing_key"`
+		Properties, Body []byte
+	}
+	if err := v.adm.Get(v.ctx, fmt.Sprintf("%s?count=%d", operations.APIPath("queues", out.VHost, out.Queue, "peek"), count), &found); err != nil {
+		return nil, missingIn(err, out.VHost, "queue", out.Queue)
+	}
+	for _, m := range found {
+		p, err := wire.ReadProperties(m.Properties)
+		if err != nil {
+			return nil, fmt.Errorf("the message at offset %d: %w", m.Offset, err)
+		}
+		limit := shownBytes / len(found)
+		out.Messages = append(out.Messages, QueueMessage{
+			Offset: m.Offset, Exchange: m.Exchange, RoutingKey: m.RoutingKey, Body: contentOf(append([]byte{}, m.Body...), limit),
+			Properties: headersOf(propertiesOf(&p), limit), Headers: headersOf(management.JSONTable(p.Headers), limit),
+		})
+	}
+	return out, nil
+}
+
+// propertiesOf returns the properties that are set, by their names in AMQP.
+func propertiesOf(p *wire.Properties) map[string]any {
+	all := map[string]any{
+		"content-type": p.ContentType, "content-encoding": p.ContentEncoding, "priority": p.Priority, "correlation-id": p.CorrelationID, "reply-to": p.ReplyTo,
+		"expiration": p.Expiration, "message-id": p.MessageID, "type": p.Type, "user-id": p.UserID, "app-id": p.AppID,
+	}
+	if !p.Timestamp.IsZero() {
+		all["timestamp"] = p.Timestamp.UTC().Format(time.DateTime)
+	}
+	maps.DeleteFunc(all, func(_ string, value any) bool { return value == "" || value == uint8(0) })
+	return all
+}
+
+func headersOf(table map[string]any, limit int) (all []Header) {
+	names := slices.Sorted(maps.Keys(table))
+	for _, name := range names[:min(len(names), shownHeaders)] {
+		text, isText := table[name].(string)
+		if !isText {
+			text = jsonText(table[name])
+		}
+		all = append(all, Header{contentOf([]byte(name), listedBytes), contentOf([]byte(text), limit)})
+	}
+	return all
+}
+
+// jsonText returns a value as one line of JSON.
+func jsonText(value any) string {
+	var b strings.Builder
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false) // the templates escape it
+	if e.Encode(value) != nil {
+		return fmt.Sprint(value) // a number that JSON does not have
+	}
+	return strings.TrimSpace(b.String())
+}

@@ -1,0 +1,124 @@
+package console
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"embed"
+	"encoding/hex"
+	"fmt"
+	"html/template"
+	"io/fs"
+	"maps"
+	"net/http"
+	"net/url"
+	"path"
+	"strings"
+	"sync"
+)
+
+//go:embed templates/*.html static
+var files embed.FS
+
+// page is what the templates get.
+type page struct {
+	Template string
+	Title    string
+	Section  string // of the navigation
+	Live     string // the address of its events; empty: it is not live
+	JSON     string // the address of its data
+	D        any    // the data
+	v        *visit
+}
+
+// Methods for the templates.
+
+func (p *page) Version() string        { return p.v.c.o.Version }
+func (p *page) Broker() int32          { return p.v.c.o.Config().NodeID() }
+func (p *page) Known() bool            { return p.v.id.Principal != "" }
+func (p *page) HasSession() bool       { return p.v.session != nil }
+func (p *page) Token() string          { return p.v.token() }
+func (p *page) Get(name string) string { return p.v.query.Get(name) }
+func (p *page) Notice() string         { return p.v.c.notices.find(p.Get("done"), p.v.id.Principal) }
+
+// User is the name of the visitor; empty for an anonymous one.
+func (p *page) User() string {
+	if p.v.anonymous() {
+		return ""
+	}
+	return strings.TrimPrefix(p.v.id.Principal, "User:")
+}
+
+// With returns the address of this page with some parameters changed.
+func (p *page) With(pairs ...any) string {
+	query := maps.Clone(p.v.query)
+	setPairs(query, pairs)
+	return pageRoot + p.Template + queryText(query)
+}
+
+// link returns the address of a page. pairs are the names and values of its parameters. Names that users chose never stand in a path, where ".." and
+// "/" have a meaning.
+func link(name string, pairs ...any) string {
+	query := url.Values{}
+	setPairs(query, pairs)
+	return pageRoot + name + queryText(query)
+}
+
+func setPairs(query url.Values, pairs []any) {
+	for i := 0; i+1 < len(pairs); i += 2 {
+		query.Set(fmt.Sprint(pairs[i]), fmt.Sprint(pairs[i+1]))
+	}
+}
+
+// queryText encodes the parameters that have a value. The notice of an action belongs to one page, and is left out.
+func queryText(query url.Values) string {
+	kept := maps.Clone(query)
+	maps.DeleteFunc(kept, func(name string, _ []string) bool { return query.Get(name) == "" || name == "done" })
+	if len(kept) == 0 {
+		return ""
+	}
+	return "?" + kept.Encode()
+}
+
+// templates has a set for each page. They are parsed when the first page is asked for, so the commands do not pay for it.
+var templates = sync.OnceValue(func() map[string]*template.Template {
+	base := template.Must(template.New("").Funcs(templateFuncs()).ParseFS(files, "templates/_*.html"))
+	names, _ := fs.Glob(files, "templates/[a-z]*.html") // the pattern is valid
+	all := map[string]*template.Template{}
+	for _, file := range names {
+		all[strings.TrimSuffix(path.Base(file), ".html")] = template.Must(template.Must(base.Clone()).ParseFS(files, file))
+	}
+	return all
+})
+
+func templateOf(name string) *template.Template { return templates()[name] }
+
+func (v *visit) render(w http.ResponseWriter, status int, p *page) {
+	p.v = v
+	var html bytes.Buffer
+	if err := templateOf(p.Template).ExecuteTemplate(&html, "layout", p); err != nil {
+		v.c.o.Logger.Error("rendering a page of the console", "page", p.Template, "err", err)
+		http.Error(w, "cannot render this page", http.StatusInternalServerError)
+		return
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	w.WriteHeader(status)
+	_, _ = html.WriteTo(w) // the client is gone: nobody to tell
+}
+
+// staticVersion changes with the static files, so browsers may keep them.
+var staticVersion = sync.OnceValue(func() string {
+	sum := sha256.New()
+	names, _ := fs.Glob(files, "static/*") // the pattern is valid, and the files are in the binary
+	for _, name := range names {
+		content, _ := files.ReadFile(name)
+		sum.Write(content)
+	}
+	return hex.EncodeToString(sum.Sum(nil)[:6])
+})
+
+func serveStatic(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Query().Get("v") == staticVersion() {
+		w.Header().Set("Cache-Control", "max-age=31536000, immutable")
+	}
+	http.ServeFileFS(w, r, files, "static/"+path.Base(r.PathValue("file")))
+}

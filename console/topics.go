@@ -1,0 +1,196 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+const rowsOfPage = 100
+
+// Topics is a part of the list of topics.
+type Topics struct {
+	Partial
+	Paging
+	Topics []TopicRow `json:"topics"`
+}
+
+// TopicRow sums a topic up. What the visitor may not see, or no broker tells, is null.
+type TopicRow struct {
+	Topic      string `json:"topic"`
+	Internal   bool   `json:"internal,omitempty"`
+	Partitions int    `json:"partitions"`
+	Replicas   int    `json:"replication_factor"`
+	// Leaderless and UnderReplicated count partitions.
+	Leaderless      int          `json:"leaderless"`
+	UnderReplicated int          `json:"under_replicated"`
+	Bytes           *int64       `json:"bytes"` // of one replica of each partition
+	Rates           *admin.Rates `json:"rates"`
+	Retention       string       `json:"retention"` // in words
+}
+
+func readTopics(v *visit) (*Topics, error) {
+	m, err := v.adm.Metadata(v.ctx)
+	if err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(m.Topics, func(name string, t kadm.TopicDetail) bool {
+		return !v.wanted(name) || (t.IsInternal && v.query.Get("internal") != "true")
+	})
+	rows := v.topicRows(m)
+	switch v.query.Get("sort") {
+	case "size":
+		slices.SortStableFunc(rows, func(a, b TopicRow) int { return cmp.Compare(orZero(b.Bytes), orZero(a.Bytes)) })
+	case "rate":
+		rate := func(t TopicRow) float64 { return orZero(t.Rates).RecordsIn + orZero(t.Rates).Published }
+		slices.SortStableFunc(rows, func(a, b TopicRow) int { return cmp.Compare(rate(b), rate(a)) })
+	}
+	out := &Topics{}
+	if out.Topics, out.Paging, err = pageOf(v, rows, rowsOfPage); err != nil {
+		return nil, err
+	}
+	v.addRetention(out.Topics, &out.Partial)
+	return out, nil
+}
+
+func orZero[T any](p *T) (value T) {
+	if p != nil {
+		value = *p
+	}
+	return value
+}
+
+// topicRows returns the topics of the metadata by name, with sizes and rates.
+func (v *visit) topicRows(m kadm.Metadata) []TopicRow {
+	if len(m.Topics) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(v.ctx, 2*patience)
+	defer cancel()
+	sizes := operations.LogSizes(ctx, v.adm, m.Topics.TopicsSet())
+	pulses := operations.Pulses(v.ctx, v.adm, m.Brokers.NodeIDs(), "topics=true")
+	var rows []TopicRow
+	for _, t := range m.Topics.Sorted() {
+		row := TopicRow{Topic: t.Topic, Internal: t.IsInternal, Partitions: len(t.Partitions), Replicas: len(t.Partitions[0].Replicas)}
+		for _, p := range t.Partitions {
+			if p.Leader < 0 {
+				row.Leaderless++
+			} else if len(p.ISR) < len(p.Replicas) {
+				row.UnderReplicated++
+			}
+			s := operations.PartitionState{Topic: t.Topic, Partition: p.Partition, Leader: p.Leader}
+			if s.Sizes = sizes[s.Name()].Sizes; s.Sizes != nil {
+				row.Bytes = new(orZero(row.Bytes) + s.Size())
+			}
+		}
+		for _, p := range pulses {
+			row.Rates = cmp.Or(row.Rates, &admin.Rates{})
+			row.Rates.Add(p.Topics[t.Topic])
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+// addRetention says of each topic how long it keeps records.
+func (v *visit) addRetention(rows []TopicRow, problems *Partial) {
+	if len(rows) == 0 {
+		return
+	}
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	for _, row := range rows {
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: row.Topic, ConfigNames: []string{"cleanup.policy", "retention.ms", "retention.bytes"},
+		})
+	}
+	resp, err := v.adm.Kafka.SeedBrokers()[0].Request(v.ctx, req)
+	if err != nil {
+		problems.note(err)
+		return
+	}
+	for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
+		values := map[string]string{}
+		for _, c := range r.Configs {
+			values[c.Name] = operations.TextOf(c.Value)
+		}
+		if i := slices.IndexFunc(rows, func(row TopicRow) bool { return row.Topic == r.ResourceName }); i >= 0 && r.ErrorCode == 0 {
+			rows[i].Retention = retentionText(values)
+		}
+	}
+}
+
+func retentionText(settings map[string]string) string {
+	var parts []string
+	policy := settings["cleanup.policy"]
+	if strings.Contains(policy, "compact") {
+		parts = append(parts, "compacted")
+	}
+	for _, name := range []string{"retention.ms", "retention.bytes"} {
+		if text := inUnits(name, settings[name]); text != "" && strings.Contains(policy, "delete") {
+			parts = append(parts, text)
+		}
+	}
+	return cmp.Or(strings.Join(parts, ", "), "for ever")
+}
+
+// Topic is a topic with a part of its partitions. Those in trouble come first.
+type Topic struct {
+	Partial
+	Paging
+	Summary    TopicRow                    `json:"summary"`
+	Records    int64                       `json:"records"` // offsets between start and end, of the partitions that answer
+	Partitions []operations.PartitionState `json:"partitions"`
+}
+
+// topicOf returns the metadata of the topic that a parameter names.
+func (v *visit) topicOf(name string) (kadm.Metadata, error) {
+	m, err := v.adm.Metadata(v.ctx, name)
+	if err == nil {
+		err = m.Topics[name].Err
+	}
+	switch {
+	case operations.NotFound(err), errors.Is(err, kerr.InvalidTopicException), err == nil && len(m.Topics[name].Partitions) == 0:
+		return m, operations.Missing("there is no topic %s", words.Name(name))
+	case err != nil:
+		return m, operations.BrokerError("topic "+words.Name(name), err, "")
+	}
+	return m, nil
+}
+
+func readTopic(v *visit) (*Topic, error) {
+	name := v.query.Get("topic")
+	m, err := v.topicOf(name)
+	if err != nil {
+		return nil, err
+	}
+	out := &Topic{}
+	rows := v.topicRows(m)
+	v.addRetention(rows, &out.Partial)
+	out.Summary = rows[0]
+	states, err := operations.PartitionStates(v.ctx, v.adm, []string{name})
+	out.note(err)
+	var troubled, well []operations.PartitionState
+	for _, s := range states {
+		if s.Start != nil && s.End != nil {
+			out.Records += *s.End - *s.Start
+		}
+		if s.Health == "ok" {
+			well = append(well, s)
+		} else {
+			troubled = append(troubled, s)
+		}
+	}
+	out.Partitions, out.Paging, err = pageOf(v, append(troubled, well...), rowsOfPage)
+	return out, err
+}

@@ -1,0 +1,195 @@
+package console
+
+import (
+	"math"
+	"net/http"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+)
+
+// view is something that the console shows. GET /v1/console/NAME answers with what read returns, and GET /console/NAME puts the same into the template
+// NAME.html.
+type view struct {
+	name    string
+	section string // of the navigation
+	title   string // the value of the first required parameter stands before it
+	about   string
+	params  []field
+	records bool // it shows what users have written
+	always  bool // it works while the broker serves no clients
+	// slowest is the longest pause between two updates of an open page. 0: the page is not live.
+	slowest time.Duration
+	reader
+}
+
+type reader struct {
+	read   func(*visit) (any, error)
+	answer reflect.Type
+}
+
+func reads[T any](f func(*visit) (*T, error)) reader {
+	return reader{func(v *visit) (any, error) { return f(v) }, reflect.TypeFor[T]()}
+}
+
+// Parameters that several views and actions have.
+var (
+	topicParam  = field{name: "topic", label: "Topic", required: true, kind: fixed}
+	groupParam  = field{name: "group", label: "Group", required: true, kind: fixed}
+	queueParam  = field{name: "queue", label: "Queue", required: true, kind: fixed}
+	vhostParam  = field{name: "vhost", label: "Virtual host", help: "Without it: /", kind: fixed}
+	filterParam = field{name: "q", help: "Only names that contain this text."}
+	pageParam   = field{name: "page", help: "The part of a long list, from 1."}
+)
+
+func views() []*view {
+	const brisk, calm = 5 * time.Second, 30 * time.Second
+	return []*view{
+		{
+			name: "overview", section: "overview", title: "Overview", about: "The diagnosis of the cluster, its brokers and its rates.",
+			always: true, slowest: brisk, reader: reads(readOverview),
+		},
+		{
+			name: "topics", section: "topics", title: "Topics", about: "Topics with size, rates and retention.", slowest: calm, reader: reads(readTopics),
+			params: []field{filterParam, pageParam, {name: "sort", choices: []string{"name", "size", "rate"}}, {name: "internal", help: "true: with internal topics."}},
+		},
+		{
+			name: "topic", section: "topics", title: "Partitions", about: "The partitions of a topic, and how far their followers are behind.",
+			slowest: calm, reader: reads(readTopic), params: []field{topicParam, pageParam},
+		},
+		{
+			name: "messages", section: "topics", title: "Messages", about: "Records of a topic, each with the beginning of its value.",
+			records: true, slowest: calm, reader: reads(readMessages), params: messagesParams,
+		},
+		{
+			name: "message", section: "topics", title: "Message", about: "One record.", records: true, reader: reads(readMessage), params: messageParams,
+		},
+		{
+			name: "settings", section: "operations", title: "Settings", about: "The settings of a topic or a broker, and where each value comes from.",
+			reader: reads(readSettings), params: []field{{name: "topic"}, {name: "broker", help: "Without topic and broker: the broker that answers."}, filterParam},
+		},
+		{
+			name: "groups", section: "groups", title: "Groups", about: "Groups with their state and lag.", slowest: calm, reader: reads(readGroups),
+			params: []field{filterParam, pageParam, {name: "sort", choices: []string{"lag", "name"}}},
+		},
+		{
+			name: "group", section: "groups", title: "Group", about: "The members of a group, and its lag in the last hour.", slowest: calm, reader: reads(readGroup),
+			params: []field{groupParam, pageParam},
+		},
+		{
+			name: "queues", section: "queues", title: "Queues", about: "The queues, exchanges and bindings of a virtual host.", slowest: calm, reader: reads(readQueues),
+			params: []field{vhostParam, filterParam, pageParam},
+		},
+		{
+			name: "queue", section: "queues", title: "Queue", about: "A queue with its consumers and bindings.", slowest: calm, reader: reads(readQueue),
+			params: []field{queueParam, vhostParam},
+		},
+		{
+			name: "peek", section: "queues", title: "Peek", about: "The messages that a queue delivers next. They stay in it.", records: true, reader: reads(readPeek),
+			params: []field{queueParam, vhostParam, {name: "count", help: "1 to 100. Without it: 10."}},
+		},
+		{
+			name: "operations", section: "operations", title: "Operations", about: "Reassignments with their progress, and the state of each broker.",
+			slowest: brisk, reader: reads(readOperations), params: []field{pageParam},
+		},
+		{
+			name: "plan", section: "operations", title: "Plan", about: "What would have to move so that the cluster is even.", reader: reads(readPlan),
+			params: []field{{name: "topic", help: "Make only this topic even."}, {name: "exclude", help: "Brokers that are left alone: 3,4"}, pageParam},
+		},
+		{name: "quotas", section: "operations", title: "Quotas", about: "The quotas of users, clients and addresses.", reader: reads(readQuotas), params: []field{pageParam}},
+		{name: "search", section: "manual", title: "Search", about: "Sections of the manual.", always: true, reader: reads(readSearch), params: []field{{name: "q", help: "Words."}}},
+	}
+}
+
+// look reads the view for a visitor.
+func (w *view) look(v *visit) (data any, err error) {
+	if err := checkFields(w.params, v.query); err != nil {
+		return nil, err
+	}
+	if w.records {
+		if err := v.mayRead(); err != nil {
+			return nil, err
+		}
+	}
+	err = v.run(viewTime, func() error {
+		if !w.always && !v.serves() {
+			return errStarting
+		}
+		data, err = w.read(v)
+		return err
+	})
+	return data, err
+}
+
+func (w *view) serveJSON(out http.ResponseWriter, v *visit) error {
+	data, err := w.look(v)
+	if err == nil {
+		writeJSON(out, http.StatusOK, data)
+	}
+	return err
+}
+
+func (w *view) servePage(out http.ResponseWriter, v *visit) error {
+	data, err := w.look(v)
+	if err == nil {
+		v.render(out, http.StatusOK, w.page(v, data))
+	}
+	return err
+}
+
+func (w *view) page(v *visit, data any) *page {
+	p := &page{Template: w.name, Title: w.title, Section: w.section, D: data, v: v, JSON: jsonRoot + w.name + queryText(v.query)}
+	if len(w.params) > 0 && w.params[0].required {
+		p.Title = v.query.Get(w.params[0].name) + " · " + p.Title
+	}
+	if v.query.Get("topic") != "" && w.name == "settings" {
+		p.Section = "topics"
+	}
+	if still, ok := data.(interface{ still() bool }); w.slowest > 0 && (!ok || !still.still()) {
+		p.Live = pageRoot + "live/" + w.name + queryText(v.query)
+	}
+	return p
+}
+
+// Partial is a part of views that show what they have although some brokers did not answer, or refused something.
+type Partial struct {
+	Problems []string `json:"problems,omitempty"`
+}
+
+const maxProblems = 5
+
+func (p *Partial) note(err error) {
+	if err == nil {
+		return
+	}
+	for line := range strings.Lines(err.Error()) { // errors.Join has a line for each
+		if line = sentence(strings.TrimSpace(line)); len(p.Problems) < maxProblems && !slices.Contains(p.Problems, line) {
+			p.Problems = append(p.Problems, line)
+		}
+	}
+}
+
+// Paging says which part of a long list a view has.
+type Paging struct {
+	Page  int `json:"page"` // from 1
+	Pages int `json:"pages"`
+	Total int `json:"total"` // entries on all pages
+}
+
+// pageOf returns the part of a list that the parameter page asks for. A number behind the last page means the last.
+func pageOf[T any](v *visit, all []T, size int) ([]T, Paging, error) {
+	n, err := number(v.query, "page", 1, 1, math.MaxInt32)
+	if err != nil {
+		return nil, Paging{}, err
+	}
+	p := Paging{Pages: max(1, (len(all)+size-1)/size), Total: len(all)}
+	p.Page = min(int(n), p.Pages)
+	return append([]T{}, all[(p.Page-1)*size:min(len(all), p.Page*size)]...), p, nil
+}
+
+// wanted says whether a name passes the filter of the page.
+func (v *visit) wanted(name string) bool {
+	filter := strings.TrimSpace(v.query.Get("q"))
+	return filter == "" || strings.Contains(strings.ToLower(name), strings.ToLower(filter))
+}

@@ -1,0 +1,171 @@
+package console
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+// visit is one request of somebody who is known: a user, or an anonymous visitor on a port without login. One goroutine uses it.
+type visit struct {
+	c       *Console
+	r       *http.Request
+	query   url.Values
+	id      auth.Identity
+	session *session // nil: the visitor has none
+
+	// While a view or an action runs:
+	ctx context.Context
+	adm operations.Client
+
+	// seen is what a live view has shown last, in a form of its choice.
+	seen string
+}
+
+// statusError is an error with its HTTP status.
+type statusError struct {
+	status int
+	text   string
+}
+
+func (e *statusError) Error() string { return e.text }
+
+func forbidden(format string, a ...any) error {
+	return &statusError{http.StatusForbidden, fmt.Sprintf(format, a...)}
+}
+
+var errStarting = &statusError{http.StatusServiceUnavailable, "this broker serves no clients yet; the overview says what it waits for"}
+
+// statusOf returns the HTTP status of an error.
+func statusOf(err error) int {
+	if e, ok := errors.AsType[*statusError](err); ok {
+		return e.status
+	}
+	if e, ok := errors.AsType[*operations.HTTPError](err); ok {
+		return e.Status
+	}
+	answered, isAnswer := errors.AsType[*kerr.Error](err)
+	switch {
+	case operations.Refused(err):
+		return http.StatusForbidden
+	case operations.NotFound(err):
+		return http.StatusNotFound
+	case errors.Is(err, operations.ErrInvalid):
+		return http.StatusBadRequest
+	case errors.Is(err, operations.ErrUnreachable), errors.Is(err, context.DeadlineExceeded), isAnswer && answered.Retriable:
+		return http.StatusServiceUnavailable
+	}
+	return http.StatusConflict
+}
+
+// visited finds out who sends a request, and shows the error that serve returns. serve has written nothing in that case.
+func (c *Console) visited(serve func(http.ResponseWriter, *visit) error) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		v := &visit{c: c, r: r, query: r.URL.Query()}
+		wantsJSON := strings.HasPrefix(r.URL.Path, jsonRoot)
+		if err := v.identify(); err != nil {
+			if wantsJSON {
+				c.o.Security.Challenge(w)
+				writeJSON(w, http.StatusUnauthorized, Refusal{err.Error()})
+			} else {
+				v.toLogin(w)
+			}
+			return
+		}
+		err := serve(w, v)
+		switch {
+		case err == nil:
+		case wantsJSON:
+			writeJSON(w, statusOf(err), Refusal{err.Error()})
+		default:
+			status := statusOf(err)
+			v.render(w, status, &page{Template: "error", Title: http.StatusText(status), D: sentence(err.Error())})
+		}
+	})
+}
+
+// Refusal is the answer to a request that failed.
+type Refusal struct {
+	Error string `json:"error"`
+}
+
+func writeJSON(w http.ResponseWriter, status int, v any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(v) // the client is gone: nobody to tell
+}
+
+// run calls f with a context and, if the broker serves clients, with a client that has the visitor's identity.
+func (v *visit) run(limit time.Duration, f func() error) error {
+	ctx, cancel := context.WithTimeout(v.r.Context(), limit)
+	defer cancel()
+	defer context.AfterFunc(v.c.o.Stopping, cancel)()
+	select {
+	case v.c.visits <- struct{}{}:
+		defer func() { <-v.c.visits }()
+	case <-ctx.Done():
+		return &statusError{http.StatusServiceUnavailable, "the console is busy with other requests"}
+	}
+	v.ctx, v.adm = ctx, operations.Client{}
+	if v.c.o.Kafka() != nil {
+		adm, err := v.client(ctx, v.id)
+		if err != nil {
+			return err
+		}
+		defer adm.Close()
+		v.adm = adm
+	}
+	return f()
+}
+
+// serves says whether the broker serves clients, so that there is a client.
+func (v *visit) serves() bool { return v.adm.Kafka != nil }
+
+// local asks the HTTP API of this broker. It works while the broker serves no clients.
+func (v *visit) local(path string, out any) error {
+	r, err := http.NewRequestWithContext(auth.WithIdentity(v.ctx, v.id), http.MethodGet, path, nil)
+	if err != nil {
+		return err
+	}
+	answer := &recorded{header: http.Header{}, status: http.StatusOK}
+	v.c.o.API.ServeHTTP(answer, r)
+	if answer.status != http.StatusOK {
+		return &statusError{answer.status, strings.TrimSpace(answer.String())}
+	}
+	return json.Unmarshal(answer.Bytes(), out)
+}
+
+// recorded keeps what a handler answers.
+type recorded struct {
+	bytes.Buffer
+	header http.Header
+	status int
+}
+
+func (r *recorded) Header() http.Header    { return r.header }
+func (r *recorded) WriteHeader(status int) { r.status = status }
+
+// number reads a parameter that is a number from least to most. It returns absent if the parameter is empty.
+func number(values url.Values, name string, absent, least, most int64) (int64, error) {
+	text := strings.TrimSpace(values.Get(name))
+	if text == "" {
+		return absent, nil
+	}
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || n < least || n > most {
+		return 0, operations.Invalid("the %s is a number from %d to %d, not %q", name, least, most, text)
+	}
+	return n, nil
+}

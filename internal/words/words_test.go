@@ -1,0 +1,38 @@
+package words
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+// A shell reads every quoted word as the text that it was.
+func TestShellReadsWhatWasQuoted(t *testing.T) {
+	bash, err := exec.LookPath("bash")
+	if err != nil {
+		t.Skip("bash is missing")
+	}
+	all := []string{"orders", "", "a b", "it's", "$(echo no)", "`echo no`", "*", "~", "a;b", "#", "=x", "line\nbreak'\\!", "\x1b[2J1", "\xff", "ü\u202e", `"\"`}
+	line := `printf '%s\0'`
+	for _, s := range all {
+		if line += " " + Shell(s); hidden(Shell(s)) {
+			t.Errorf("%q has control characters", Shell(s))
+		}
+	}
+	out, err := exec.CommandContext(t.Context(), bash, "-c", line).Output()
+	if want := strings.Join(all, "\x00") + "\x00"; err != nil || string(out) != want {
+		t.Errorf("%q, %v; want %q", out, err, want)
+	}
+}
+
+func TestOperandsWithADashAreNoFlags(t *testing.T) {
+	complete := func(s string) string { return "balsa " + s + " --brokers b" }
+	for name, want := range map[string]string{
+		"a b":       "balsa group lag 'a b' --watch --brokers b",
+		"--execute": "balsa group lag --watch --brokers b -- --execute",
+	} {
+		if got := Command(complete, "group lag", []string{name}, "--watch"); got != want {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+}

@@ -1,0 +1,120 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/internal/words"
+)
+
+// StuckGroup is a group that does not advance.
+type StuckGroup struct {
+	admin.StuckGroup
+	// Member has the first of the partitions; nil: it is not known, or the group has none.
+	Member *GroupMember `json:"member,omitempty"`
+}
+
+// maxStuckNamed bounds the groups, and the queues, that a diagnosis names.
+const maxStuckNamed = 5
+
+// Pulses asks brokers how busy they are. query is that of /v1/pulse. Brokers that do not answer in time are left out.
+func Pulses(ctx context.Context, adm Client, brokers []int32, query string) []*admin.Pulse {
+	ctx, cancel := context.WithTimeout(ctx, adm.patience())
+	defer cancel()
+	all := make([]*admin.Pulse, len(brokers))
+	var wg sync.WaitGroup
+	for i, id := range brokers {
+		wg.Go(func() {
+			var p admin.Pulse
+			if adm.Call(ctx, http.MethodGet, strconv.Itoa(int(id)), "/v1/pulse?"+query, nil, &p) == nil {
+				all[i] = &p
+			}
+		})
+	}
+	wg.Wait()
+	return slices.DeleteFunc(all, func(p *admin.Pulse) bool { return p == nil })
+}
+
+// addStuck adds the consumers that the pulses name. It leaves out partitions that no member of a stable group has: their offsets are those of a topic
+// that the group read earlier.
+func (r *Status) addStuck(ctx context.Context, adm Client) {
+	var all []admin.StuckGroup
+	var names []string
+	for _, p := range r.Pulses {
+		r.StuckQueues = append(r.StuckQueues, p.StuckQueues...)
+		for _, g := range p.Stuck {
+			all, names = append(all, g), append(names, g.Group)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, adm.patience())
+	defer cancel()
+	states, _ := DescribeGroups(ctx, adm, names...) // without a description the group is named as it is
+	for _, g := range all {
+		stuck := StuckGroup{StuckGroup: g}
+		if i := slices.IndexFunc(states, func(s *GroupState) bool { return s.Group == g.Group }); i >= 0 {
+			stuck.narrow(states[i])
+		}
+		if len(stuck.Partitions) > 0 {
+			r.Stuck = append(r.Stuck, stuck)
+		}
+	}
+	slices.SortStableFunc(r.Stuck, func(a, b StuckGroup) int { return cmp.Compare(b.Partitions[0].Lag, a.Partitions[0].Lag) })
+}
+
+// narrow keeps the partitions that members have.
+func (g *StuckGroup) narrow(s *GroupState) {
+	if g.Members = len(s.Members); s.State != "Stable" {
+		return
+	}
+	owner := func(p admin.StuckPartition) int {
+		return slices.IndexFunc(s.Members, func(m GroupMember) bool { return slices.Contains(m.Partitions[p.Topic], p.Partition) })
+	}
+	g.Partitions = slices.DeleteFunc(g.Partitions, func(p admin.StuckPartition) bool { return owner(p) < 0 })
+	if len(g.Partitions) > 0 {
+		g.Member = &s.Members[owner(g.Partitions[0])]
+	}
+}
+
+// stuck tells of consumers that make no progress. Brokers may be restarted all the same.
+func (d *diagnosis) stuck() {
+	warn := func(says string, next ...string) {
+		d.found = append(d.found, Finding{Says: says, Next: next, Warning: true})
+	}
+	for _, g := range d.r.Stuck[:min(len(d.r.Stuck), maxStuckNamed)] {
+		p := g.Partitions[0]
+		where := fmt.Sprintf("its offset in %s:%d has stood at %d for %s, and %d records wait there.", p.Topic, p.Partition, p.Committed, seconds(p.Seconds), p.Lag)
+		describe := words.Command(d.command, "group describe", []string{g.Group})
+		if g.Members == 0 {
+			warn(fmt.Sprintf("Group %s has lost its members: %s", words.Name(g.Group), where), "start its consumers", "see how far it is behind: "+describe)
+			continue
+		}
+		says := fmt.Sprintf("Group %s is stuck: %s", words.Name(g.Group), where)
+		if m := g.Member; m != nil {
+			says += fmt.Sprintf(" The client %s at %s has this partition.", words.Name(m.Client), strings.TrimPrefix(m.Host, "/"))
+		}
+		record := words.Command(d.command, "consume", []string{p.Topic},
+			"--partition", strconv.Itoa(int(p.Partition)), "--offset", strconv.FormatInt(p.Committed, 10), "--count", "1")
+		warn(says, "see which member does not go on, and restart it: "+describe, "see the record at which it stands: "+record)
+	}
+	for _, q := range d.r.StuckQueues[:min(len(d.r.StuckQueues), maxStuckNamed)] {
+		var flags []string
+		if q.VHost != "/" {
+			flags = []string{"--vhost", q.VHost}
+		}
+		warn(fmt.Sprintf("Queue %s is stuck: its consumers hold %s and have acknowledged none for %s.", words.Name(q.Queue), words.Plural(int(q.Held), "message"), seconds(q.Seconds)),
+			"see which consumer holds them, and restart it: "+words.Command(d.command, "queue describe", []string{q.Queue}, flags...))
+	}
+	if more := max(0, len(d.r.Stuck)-maxStuckNamed) + max(0, len(d.r.StuckQueues)-maxStuckNamed); more > 0 {
+		warn(fmt.Sprintf("At least %d more groups or queues are stuck.", more), d.command("group lag"), d.command("queue list"))
+	}
+}
+
+func seconds(n int64) time.Duration { return time.Duration(n) * time.Second }

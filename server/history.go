@@ -1,0 +1,80 @@
+package server
+
+import (
+	"time"
+
+	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/broker"
+	"github.com/balsa-broker/balsa/cluster"
+)
+
+// keepHistory adds a point to the broker's curves in every step, until the broker stops.
+func (s *Server) keepHistory(n *cluster.Node) {
+	tick := time.NewTicker(admin.HistoryStep)
+	defer tick.Stop()
+	for {
+		s.history.Record(s.counters(), s.groupSamples(n), n.Config().ConsumerStuckAfter())
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
+
+// kafkaServer returns the Kafka front door, or nil before clients are served.
+func (s *Server) kafkaServer() *broker.Server {
+	select {
+	case <-s.kafkaStarted:
+		return s.kafka
+	default:
+		return nil
+	}
+}
+
+// counters reads what the broker has counted since it started.
+func (s *Server) counters() admin.Counters {
+	c := admin.Counters{Broker: s.o.Config.NodeID(), At: time.Now(), Processor: processorTime(), Topics: map[string]admin.TopicCounters{}}
+	kafka := s.kafkaServer()
+	if kafka == nil {
+		return c
+	}
+	c.Connections = kafka.Connections()
+	for _, t := range kafka.Traffic() {
+		c.Topics[t.Topic] = admin.TopicCounters{RecordsIn: t.ProducedRecords, BytesIn: t.ProducedBytes, BytesOut: t.FetchedBytes}
+	}
+	img := s.image()
+	for _, r := range s.queues.Reports() {
+		if t := img.Topics[r.Topic]; t != nil && t.Queue != nil {
+			c.Queues = append(c.Queues, admin.QueueCounters{
+				Topic: r.Topic, VHost: t.Queue.VHost, Name: t.Queue.Name, Partition: r.Partition, Ready: r.Ready, Held: r.Held,
+				Acknowledged: r.Total.Acknowledged, Published: r.PerSecond.Published, Delivered: r.PerSecond.Delivered,
+			})
+		}
+	}
+	return c
+}
+
+// groupSamples compares the offsets of the groups that this broker coordinates with the ends of their partitions.
+func (s *Server) groupSamples(n *cluster.Node) []admin.GroupSample {
+	groups, logOf := s.groupLogs(n)
+	samples := make([]admin.GroupSample, 0, len(groups))
+	for _, g := range groups {
+		sample := admin.GroupSample{Group: g.Group, Members: g.Members}
+		for p, offset := range g.Offsets {
+			log, exists := logOf(p)
+			if !exists {
+				continue
+			}
+			lag := int64(-1)
+			if log != nil {
+				lag = max(0, log.HighWatermark-max(offset, log.Start))
+			}
+			sample.Partitions = append(sample.Partitions, admin.PartitionSample{
+				GroupPartition: admin.GroupPartition{Topic: p.Topic, Partition: p.ID}, Committed: offset, Lag: lag,
+			})
+		}
+		samples = append(samples, sample)
+	}
+	return samples
+}
