@@ -95,7 +95,7 @@ func (g *clockGuard) offset(now time.Time) time.Duration {
 	}
 	g.mu.Unlock()
 	slices.Sort(all)
-	return all[len(all)/2]
+	return all[(len(all)-1)/2] // of two in the middle the earlier one: the time of a queue never goes back
 }
 
 // askedAll says whether the clock of every living peer is known.
@@ -122,9 +122,9 @@ func (n *Node) answerClock() ([]byte, error) {
 
 // clockLoop measures the peers' clocks, and says when this one is not to be trusted.
 func (n *Node) clockLoop(ctx context.Context) {
-	for {
+	for early := 100 * time.Millisecond; ; early = min(2*early, n.timing.Clock) { // a broker that has just started finds its peers one by one
 		n.measureClocks(ctx)
-		wait, err := n.timing.Clock, n.clock.trusted(n.opt.Now())
+		wait, err := min(early, n.timing.Clock), n.clock.trusted(n.opt.Now())
 		switch {
 		case ctx.Err() != nil:
 			return

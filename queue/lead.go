@@ -133,7 +133,7 @@ func (l *lead) logWaiting() {
 		for rest, first := commands, true; (first || len(rest) > 0) && err == nil; first = false {
 			var took int
 			l.mu.Lock()
-			frame, took = l.ledger.AppendFrame(frame[:0], l.s.frameTime(), rest)
+			frame, took = l.ledger.AppendFrame(frame[:0], l.frameTime(), rest)
 			l.mu.Unlock()
 			rest = rest[took:]
 			r := l.log.ProposeIn(l.epoch, frame, commandTimeout).Result()

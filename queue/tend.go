@@ -53,42 +53,6 @@ const (
 	expireAtOnce = 10_000
 )
 
-// reading is what clock returned last. It counts for a millisecond: each message with a time to live asks.
-type reading struct {
-	at      time.Time
-	ms      int64
-	trusted bool
-}
-
-// jitter is how far the median may step back because the clocks of others are not measured exactly.
-const jitter = 1000 // ms
-
-// clock is the median time of the living brokers, in ms since 1970. Nothing expires while it is not trusted (rule Q16). It never steps back
-// by a little: a message would seem to be stored in the future.
-func (s *Service) clock() (ms int64, trusted bool) {
-	last := s.reading.Load()
-	if last != nil && time.Since(last.at) < time.Millisecond {
-		return last.ms, last.trusted
-	}
-	now, distrust := s.node.MedianTime()
-	next := &reading{time.Now(), now.UnixMilli(), distrust == nil}
-	if last != nil && next.ms < last.ms && last.ms-next.ms < jitter {
-		next.ms = last.ms
-	}
-	if !s.reading.CompareAndSwap(last, next) {
-		next = s.reading.Load() // another goroutine was first
-	}
-	return next.ms, next.trusted
-}
-
-// frameTime is the time of a new frame. Without a trusted clock the ledger's time stands still.
-func (s *Service) frameTime() int64 {
-	if now, trusted := s.clock(); trusted {
-		return now
-	}
-	return 0
-}
-
 // plan has the queue tended after d, or earlier if that was planned.
 func (l *lead) plan(d time.Duration) {
 	t := &l.tending
@@ -141,7 +105,7 @@ func (l *lead) tendOnce() {
 	if limits == nil {
 		return
 	}
-	now, trusted := l.s.clock()
+	now, trusted := l.clock()
 	l.wake(now, trusted)
 	if trusted {
 		l.expire(l.ctx, limits)
@@ -292,7 +256,7 @@ func (l *lead) expired(d *ledger.Delivery, m *stored) bool {
 	if deadline == math.MaxInt64 {
 		return false
 	}
-	now, trusted := l.s.clock()
+	now, trusted := l.clock()
 	return trusted && deadline <= now
 }
 
@@ -309,7 +273,7 @@ func (l *lead) expireNow(ctx context.Context) {
 // expire removes the expired messages at the head of the queue, and plans the next look.
 func (l *lead) expire(ctx context.Context, limits *limits) {
 	for l.leads() && ctx.Err() == nil {
-		now, trusted := l.s.clock()
+		now, trusted := l.clock()
 		if !trusted {
 			return
 		}

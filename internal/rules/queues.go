@@ -73,8 +73,8 @@ var ofQueues = []removal{
 		"partition", "TestRuleQ15LedgerTravelsWithTheLog",
 	},
 	{
-		q + 16, "nothing expires while the clock is not trusted", "queue/tend.go",
-		"now.UnixMilli(), distrust == nil}", "now.UnixMilli(), distrust == nil || true}",
+		q + 16, "nothing expires while the clock is not trusted", "queue/clock.go",
+		"now.UnixMilli(), distrust == nil,", "now.UnixMilli(), distrust == nil || true,",
 		"queue", "TestRuleQ16NothingExpiresByADoubtfulClock",
 	},
 	{
