@@ -2,6 +2,8 @@ package ledger
 
 import (
 	"fmt"
+	"math/rand/v2"
+	"runtime"
 	"testing"
 )
 
@@ -86,5 +88,28 @@ func BenchmarkRestore(b *testing.B) {
 		if err := l.Restore(state); err != nil {
 			b.Fatal(err)
 		}
+	}
+}
+
+// One operation admits a million delayed records whose times are in a random order.
+func BenchmarkMillionDelayed(b *testing.B) {
+	heap := func() float64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return float64(m.HeapAlloc)
+	}
+	for b.Loop() {
+		before, l, r := heap(), New(), rand.New(rand.NewPCG(1, 1))
+		l.Extend(million)
+		apply(b, l, Command{Kind: Set, Setting: Screened, Value: 1})
+		for list := make([]Admission, 2500); l.Next() < million; {
+			for i := range list {
+				list[i] = Admission{N: 1, Due: 1<<42 + r.Int64N(200_000)}
+			}
+			apply(b, l, Command{Kind: Admit, First: l.Next(), Admitted: list})
+		}
+		b.ReportMetric((heap()-before)/float64(l.Delayed()), "bytes/record")
+		runtime.KeepAlive(l)
 	}
 }

@@ -106,12 +106,21 @@ func (l *returnedList) place(r returned) {
 		l.chunks[k-1] = append(l.chunks[k-1], r)
 		return
 	}
-	c := slices.Insert(l.chunks[k], i, r)
+	c := l.chunks[k]
+	if len(c) == cap(c) {
+		c = withRoom(c)
+	}
+	c = slices.Insert(c, i, r)
 	l.chunks[k] = c
 	if len(c) > chunkSize {
-		l.chunks[k] = c[: chunkSize/2 : chunkSize/2]
-		l.chunks = slices.Insert(l.chunks, k+1, slices.Clone(c[chunkSize/2:]))
+		l.chunks[k] = withRoom(c[:chunkSize/2])
+		l.chunks = slices.Insert(l.chunks, k+1, withRoom(c[chunkSize/2:]))
 	}
+}
+
+// withRoom copies a chunk, with room for some more records. append would double it, and with it the memory of a million delayed records.
+func withRoom(c []returned) []returned {
+	return append(make([]returned, 0, len(c)+chunkSize/8), c...)
 }
 
 // first returns the first record. The list must not be empty.
