@@ -49,7 +49,7 @@ func (h *History) Check() []history.Violation {
 			switch before := h.messages[older]; {
 			case m.withheld || came < m.committed:
 				add("withheld", h.proof(name), "%v came although it was filtered out, or not committed", name)
-			case came < m.due-clockSlack:
+			case came < min(m.due-clockSlack, h.rightUntil):
 				add("early", h.proof(name), "%v came before %.3fs", name, m.due.Seconds())
 			case h.style == ByKey && before != nil && before.confirmed > 0 && (before.acked == 0 || came < before.acked):
 				add("key", append(h.proof(older), h.proof(name)...), "%v came before %v was acknowledged", name, older)

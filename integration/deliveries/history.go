@@ -19,6 +19,7 @@ package deliveries
 
 import (
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -31,6 +32,7 @@ type History struct {
 	style     Style
 	decisions chan []byte
 	started   time.Time
+	rightUntil time.Duration // the brokers' clocks were right until then
 	messages  map[id]*message
 	consumers []*Consumer
 	aliens    []delivery
@@ -82,7 +84,7 @@ type Consumer struct {
 
 // New returns an empty history that begins now.
 func New(s Style) *History {
-	return &History{style: s, decisions: make(chan []byte, 1000), started: time.Now(), messages: map[id]*message{}}
+	return &History{style: s, decisions: make(chan []byte, 1000), started: time.Now(), rightUntil: math.MaxInt64, messages: map[id]*message{}}
 }
 
 func (h *History) now() time.Duration { return max(time.Since(h.started), 1) }
@@ -175,6 +177,13 @@ func (h *History) Silent(broker int) {
 	for _, c := range h.consumers {
 		c.doubtful = c.doubtful || c.broker == broker
 	}
+}
+
+// WrongClock says that the clock of a broker is wrong from now on. Delays go by the median of the living brokers, so they may end early then.
+func (h *History) WrongClock() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.rightUntil = min(h.rightUntil, h.now())
 }
 
 // certain says whether the acknowledgement of the consumer's n-th delivery was committed.

@@ -78,6 +78,9 @@ var weights = []struct {
 	{Leave, 3, false},
 }
 
+// longestSkew is how far a clock may be wrong.
+const longestSkew = 10 * time.Minute
+
 // Fault is one fault of a schedule.
 type Fault struct {
 	At, For time.Duration // since the start; how long
@@ -354,7 +357,10 @@ func (n *Nemesis) inflict(f Fault) {
 			n.leaving.Unlock()
 		}
 	case Skew:
-		skew := time.Duration(rng.Int64N(int64(20*time.Minute))) - 10*time.Minute
+		skew := time.Duration(rng.Int64N(int64(2*longestSkew))) - longestSkew
+		for _, l := range n.c.queueLoads() {
+			l.History.WrongClock()
+		}
 		a.skew.Store(int64(skew))
 		count()
 		n.note(f, "broker %d by %v", a.ID, skew)

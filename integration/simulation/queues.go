@@ -323,6 +323,12 @@ func (c *Cluster) settled(name string) error {
 	return fmt.Errorf("%s has no leader", name)
 }
 
+func (c *Cluster) queueLoads() []*QueueLoad {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.queues
+}
+
 // overheard is a log handler that hears when a leader gives up on a broker that lives. The checker of the queues has to know.
 type overheard struct {
 	slog.Handler
@@ -336,10 +342,7 @@ func (h *overheard) Enabled(context.Context, slog.Level) bool { return true }
 func (h *overheard) Handle(ctx context.Context, r slog.Record) error {
 	r.Attrs(func(a slog.Attr) bool {
 		if a.Key == "silent" {
-			h.c.mu.Lock()
-			queues := h.c.queues
-			h.c.mu.Unlock()
-			for _, l := range queues {
+			for _, l := range h.c.queueLoads() {
 				l.History.Silent(int(a.Value.Any().(int64)))
 			}
 		}
