@@ -65,6 +65,7 @@ var sections = []struct {
 	{"bytes", "bytes written to disk per byte produced", diskBytes},
 	{"tls", "clients that encrypt beside clients that do not, at the same brokers", encrypted},
 	{"queues", "messages per second through queues, beside RabbitMQ, and idle queues", queues},
+	{"delays", "a million delayed messages in one queue, while brokers are killed", delays},
 	{"memory", "resident memory after 1 GiB and after more", memory},
 	{"restart", "what a restart reads", restart},
 	{"groups", "big groups rebalance", groups},

@@ -54,39 +54,46 @@ func queues(r *Run) error {
 }
 
 func (r *Run) measureQueues(s amqpServer, promised bool) error {
-	report := func(what, unit string, value, bound float64) {
-		if promised && bound > 0 {
-			r.least(s.name+": "+what, unit, value, bound, nil)
-		} else {
-			r.info(s.name+": "+what, unit, value, nil)
-		}
-	}
-	messages := strconv.Itoa(r.rounds(3_000_000, 500_000))
-	if !promised {
-		messages = strconv.Itoa(r.rounds(300_000, 100_000))
+	runs, messages := r.rounds(5, 1), strconv.Itoa(r.rounds(3_000_000, 500_000))
+	if !promised { // RabbitMQ takes twenty times as long
+		runs, messages = 1, strconv.Itoa(r.rounds(300_000, 100_000))
 	}
 	if _, err := r.benchQueue(s, "publish", "--messages", "100000", "--delete"); err != nil {
 		return err
 	}
-	published, err := r.benchQueue(s, "publish", "--messages", messages)
-	if err != nil {
-		return err
-	}
-	report("balsa bench publish, 100 B, with confirms", "messages/s", published.Rate, 300_000)
-	delivered, err := r.benchQueue(s, "deliver", "--messages", messages, "--delete")
-	if err != nil {
-		return err
-	}
-	report("balsa bench deliver, 100 B, with acks", "messages/s", delivered.Rate, 300_000)
-	for _, b := range []struct {
-		name, what string
-		bound      float64
-	}{{"Publish", "amqp091-go, 2,048 unconfirmed, 100 B", 50_000}, {"Deliver", "amqp091-go, deliveries with acks", 150_000}} {
-		rate, err := r.benchClient(s, b.name)
+	var rates [4][]float64
+	for range runs {
+		published, err := r.benchQueue(s, "publish", "--messages", messages)
 		if err != nil {
 			return err
 		}
-		report(b.what, "messages/s", rate, b.bound)
+		delivered, err := r.benchQueue(s, "deliver", "--messages", messages, "--delete")
+		if err != nil {
+			return err
+		}
+		rates[0], rates[1] = append(rates[0], published.Rate), append(rates[1], delivered.Rate)
+		for i, name := range []string{"Publish", "Deliver"} {
+			rate, err := r.benchClient(s, name)
+			if err != nil {
+				return err
+			}
+			rates[2+i] = append(rates[2+i], rate)
+		}
+	}
+	for i, f := range []struct {
+		what  string
+		bound float64
+	}{
+		{"balsa bench publish, 100 B, with confirms", 300_000},
+		{"balsa bench deliver, 100 B, with acks", 300_000},
+		{"amqp091-go, 2,048 unconfirmed, 100 B", 50_000},
+		{"amqp091-go, deliveries with acks", 150_000},
+	} {
+		if median := percentile(rates[i], 0.5); promised {
+			r.least(s.name+": "+f.what, "messages/s", median, f.bound, rates[i])
+		} else {
+			r.info(s.name+": "+f.what, "messages/s", median, rates[i])
+		}
 	}
 	light, err := r.benchQueue(s, "publish", "--rate", "500", "--duration", "10s", "--delete")
 	if err != nil {
