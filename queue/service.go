@@ -58,6 +58,7 @@ type Service struct {
 	filtered    atomic.Int64       // messages that the filters of queues have dropped
 	declaring   singleflight.Group // see ensure
 	blocked     blocked
+	begun       begunBatches
 	lookups     lookups
 
 	mu       sync.Mutex // guards the maps

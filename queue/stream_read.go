@@ -16,7 +16,8 @@ import (
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
-// A gateway reads a stream from the leader of each partition. Reading changes nothing, so the leader keeps nothing about it.
+// A gateway reads a stream from the leader of each partition. Reading changes nothing, so the leader keeps nothing about it that it
+// could not read again.
 //
 //	question: topic (16), partition (4), where (1), offset or time (varint ±), then nothing or a table with the arguments that filter
 //	answer:   the next offset (varint), messages as in the answer to a deliver call, their number being the offset
@@ -64,6 +65,8 @@ func (s *Service) serveStream(ctx context.Context, _ int32, question []byte) ([]
 			return nil, err
 		}
 	}
+	epoch, _ := p.Leading()
+	reader.begun = s.begun.take(streamPlace{key, epoch, offset})
 	timer := time.NewTimer(watchTime)
 	defer timer.Stop()
 	for {
@@ -85,6 +88,9 @@ func (s *Service) serveStream(ctx context.Context, _ int32, question []byte) ([]
 			return nil, ctx.Err()
 		}
 		break
+	}
+	if reader.begun != nil {
+		s.begun.keep(streamPlace{key, epoch, reader.next}, reader.begun)
 	}
 	return append(binary.AppendUvarint(nil, uint64(reader.next)), reader.out...), nil
 }
@@ -125,6 +131,7 @@ type streamReader struct {
 	next   int64
 	out    []byte
 	buf    []byte
+	begun  record.Batch // it has the offset next; nil: that is to be read
 
 	filter  *router.Filter // nil: everything comes through
 	skipped int            // bytes of batches without a message that did
@@ -136,7 +143,7 @@ const skippedBytes = 64 << 20
 func (r *streamReader) read() error {
 	end := r.p.LastStableOffset()
 	for r.next < end && len(r.out) < answerBytes && r.skipped < skippedBytes {
-		b, err := r.p.ReadBatch(r.next, end, r.buf)
+		b, err := r.batch(end)
 		if errors.Is(err, partition.ErrOffsetOutOfRange) {
 			if start := r.p.LogStart(); start > r.next {
 				r.next = start // retention was faster
@@ -175,12 +182,24 @@ func (r *streamReader) read() error {
 				return err
 			}
 			if len(r.out) >= answerBytes {
+				if r.next < b.NextOffset() {
+					r.begun = b
+				}
 				return nil
 			}
 		}
 		r.next = max(r.next, b.NextOffset())
 	}
 	return nil
+}
+
+// batch returns the batch that has the offset next.
+func (r *streamReader) batch(end int64) (record.Batch, error) {
+	if b := r.begun; b != nil {
+		r.begun = nil
+		return b, nil
+	}
+	return r.p.ReadBatch(r.next, end, r.buf)
 }
 
 func (r *streamReader) aborted(b record.Batch) (bool, error) {
