@@ -241,12 +241,13 @@ func TestRedriveLosesNothingInACrash(t *testing.T) {
 			dies.kill()
 			<-over
 			s := others[1].Service
-			for _, b := range brokers { // the claim of a dead mover would end by itself
-				b.lookups.mu.Lock()
-				clear(b.lookups.claims)
-				b.lookups.mu.Unlock()
-			}
-			redriven(t, s, Redrive{})
+			until(t, "another redrive has moved the rest", func() bool {
+				leader.lookups.mu.Lock()
+				clear(leader.lookups.claims) // that of a dead mover would end by itself
+				leader.lookups.mu.Unlock()
+				done, err := s.Redrive(t.Context(), Redrive{VHost: "/", Queue: "dead", MayWrite: func(string) bool { return true }})
+				return err == nil && done.Cursor == ""
+			})
 			awaitReady(t, s, "dead", 0)
 
 			c, wake := consume(t, others[1], meta.PartitionKey{Topic: s.node.Image().Queue("/", "work").ID}, 1000)

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"testing"
@@ -96,13 +97,21 @@ func TestNoPrioritiesBeforeTheirLevel(t *testing.T) {
 // consuming adds a consumer with arguments, which takes one message at a time.
 func consuming(t *testing.T, s *Service, queue string, arguments wire.Table) (*member, <-chan struct{}) {
 	t.Helper()
+	return consumingAs(t.Context(), t, s, Consume{Queue: queue, Arguments: arguments})
+}
+
+// consumingAs adds a consumer with a prefetch of 1.
+func consumingAs(ctx context.Context, t *testing.T, s *Service, o Consume) (*member, <-chan struct{}) {
+	t.Helper()
 	wake := make(chan struct{}, 1)
-	c, err := s.Consume(t.Context(), Consume{VHost: "/", Queue: queue, Prefetch: 1, Arguments: arguments, Wake: func() {
+	o.VHost, o.Prefetch = "/", 1
+	o.Wake = func() {
 		select {
 		case wake <- struct{}{}:
 		default:
 		}
-	}})
+	}
+	c, err := s.Consume(ctx, o)
 	if err != nil {
 		t.Fatal(err)
 	}

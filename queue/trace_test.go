@@ -51,18 +51,7 @@ func awaitStory(t *testing.T, s *Service, queue string, offset int64, want strin
 
 func tagged(t *testing.T, s *Service, queue, tag string) (*member, <-chan struct{}) {
 	t.Helper()
-	wake := make(chan struct{}, 1)
-	ctx := WithClient(t.Context(), Client{Connection: "here -> there", User: "ann"})
-	c, err := s.Consume(ctx, Consume{VHost: "/", Queue: queue, Tag: tag, Prefetch: 1, Wake: func() {
-		select {
-		case wake <- struct{}{}:
-		default:
-		}
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return c.(*member), wake
+	return consumingAs(WithClient(t.Context(), Client{Connection: "here -> there", User: "ann"}), t, s, Consume{Queue: queue, Tag: tag})
 }
 
 // Each entry that ends a delivery also assigns the message again, to the same consumer: the trace has both.
