@@ -71,6 +71,9 @@ func eventText(e *queue.Event) string {
 	if e.Question > 0 {
 		parts = append(parts, fmt.Sprintf("question %d to its sender", e.Question))
 	}
+	if e.Offset > 0 {
+		parts = append(parts, fmt.Sprintf("to offset %d", e.Offset))
+	}
 	if e.Until > 0 {
 		parts = append(parts, "until "+millisText(e.Until))
 	}

@@ -2,7 +2,6 @@ package queue
 
 import (
 	"bytes"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/ledger"
-	"github.com/balsa-broker/balsa/queue/message"
 )
 
 // Delayed messages become ready by their times, so each one may stand in another batch. To read a whole batch for each would be too slow. The
@@ -110,35 +108,14 @@ func (l *lead) gather(offsets []int64, end int64) {
 		return
 	}
 	slices.Sort(offsets)
-	c, parser, size := &copies{make(map[int64]stored, len(offsets))}, l.parser(), int64(0)
-	var buf []byte
-	for len(offsets) > 0 && size < aheadBytes && l.s.copied.Load() < aheadLimit && l.ctx.Err() == nil {
-		data, err := l.readBatch(offsets[0], end, buf)
-		if errors.Is(err, errNoMessage) {
-			offsets = offsets[1:]
-			continue
-		}
-		if err != nil {
-			break
-		}
-		before := size
-		buf = data
-		_ = record.ForEach(data, record.Limits{}, func(r *record.Record) bool {
-			for len(offsets) > 0 && offsets[0] < r.Offset {
-				offsets = offsets[1:]
-			}
-			if len(offsets) > 0 && offsets[0] == r.Offset && !data.Control() {
-				m := parser.Parse(r)
-				c.stored[r.Offset] = stored{r.Offset, r.Timestamp, m.Clone(), bytes.Clone(r.Key)}
-				size += int64(m.Size() + len(r.Key) + copyOverhead)
-			}
-			return len(offsets) > 0
-		})
-		l.s.copied.Add(size - before)
-		for len(offsets) > 0 && offsets[0] < data.NextOffset() {
-			offsets = offsets[1:]
-		}
-	}
+	c, size := &copies{make(map[int64]stored, len(offsets))}, int64(0)
+	l.eachStored(offsets, end, func(m *stored, _ *record.Record) bool {
+		m.message, m.key = m.message.Clone(), bytes.Clone(m.key)
+		c.stored[m.offset] = *m
+		n := int64(m.message.Size() + len(m.key) + copyOverhead)
+		size += n
+		return l.s.copied.Add(n) < aheadLimit && size < aheadBytes
+	})
 	a.change(func(passes []*copies) []*copies { return append(passes, c) })
 	time.AfterFunc(aheadKept, func() {
 		a.change(func(passes []*copies) []*copies {
@@ -146,9 +123,4 @@ func (l *lead) gather(offsets []int64, end int64) {
 		})
 		l.s.copied.Add(-size)
 	})
-}
-
-// parser returns a parser for the records of this queue.
-func (l *lead) parser() message.Parser {
-	return message.Parser{Queue: l.queue, Partition: l.key.Partition, KeepKafka: l.forwards}
 }

@@ -77,38 +77,52 @@ func (s *Service) CancelDelayed(ctx context.Context, vhost, queue string, partit
 	return st.removed, err
 }
 
-// cancelDelayed removes the delayed message at an offset, or if that is negative those with a message ID.
+// cancelDelayed removes the delayed message that was published at an offset, or if that is negative those with a message ID.
 func (l *lead) cancelDelayed(offset int64, id string) (removed int64, err error) {
+	l.awaitScreened(l.ctx)
+	for {
+		commands, err := l.cancellations(offset, id)
+		if err != nil || len(commands) == 0 {
+			return removed, err
+		}
+		p := &proposal{commands: commands, alone: true}
+		err = l.propose(p)
+		removed += p.removed
+		if err != nil || p.removed == int64(len(commands)) { // otherwise a copy may have replaced one meanwhile
+			return removed, err
+		}
+	}
+}
+
+// cancellations returns the commands for cancelDelayed.
+func (l *lead) cancellations(offset int64, id string) (commands []ledger.Command, err error) {
 	type delayed struct{ offset, due int64 }
 	var list []delayed
 	var end int64
 	l.view(func(book *ledger.Ledger) {
 		end = book.End()
 		book.EachDelayed(func(o, due int64) bool {
-			if offset < 0 || o == offset {
+			if o == offset {
+				list = []delayed{{o, due}}
+			} else if o > offset {
 				list = append(list, delayed{o, due})
 			}
-			return offset < 0 || o != offset
+			return o != offset
 		})
 	})
 	slices.SortFunc(list, func(a, b delayed) int { return cmp.Compare(a.offset, b.offset) }) // each batch is read once
-	var commands []ledger.Command
 	for _, d := range list {
-		if offset < 0 {
-			m, err := l.messages.read(l, d.offset, end)
-			if err != nil && !errors.Is(err, errNoMessage) {
-				return 0, err
-			}
-			if p, _ := wire.ScanProperties(m.message.Properties); err != nil || string(p[wire.MessageID]) != id {
-				continue
-			}
+		m, err := l.messages.read(l, d.offset, end)
+		if errors.Is(err, errNoMessage) {
+			continue
 		}
-		commands = append(commands, ledger.Command{Kind: ledger.Hasten, First: d.offset, Until: d.due, Discard: true})
+		if err != nil {
+			return nil, err
+		}
+		p, _ := wire.ScanProperties(m.message.Properties)
+		if d.offset == offset || m.first() == offset || (offset < 0 && string(p[wire.MessageID]) == id) {
+			commands = append(commands, ledger.Command{Kind: ledger.Hasten, First: d.offset, Until: d.due, Discard: true})
+		}
 	}
-	if len(commands) == 0 {
-		return 0, nil
-	}
-	p := &proposal{commands: commands, alone: true}
-	err = l.propose(p)
-	return p.removed, err
+	return commands, nil
 }

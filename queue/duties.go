@@ -230,6 +230,7 @@ func (s *Service) look() {
 				l.detachSilent(now)
 				l.look()
 				l.measure(now)
+				l.relocateSoon(now)
 				if l.messages.idle.Load() >= 0 {
 					s.wg.Go(l.messages.tidy)
 				}

@@ -27,6 +27,8 @@ type lead struct {
 	oldest   oldest
 	meter    meter
 
+	relocation relocation
+
 	commandMu sync.Mutex // guards waiting and logging
 	waiting   []*proposal
 	logging   bool

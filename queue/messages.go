@@ -34,7 +34,8 @@ type stored struct {
 	offset  int64
 	time    int64 // when the leader appended it, in ms since 1970
 	message message.Message
-	key     []byte // of the record
+	key     []byte  // of the record
+	origin  *origin // nil: the record is no copy
 }
 
 // errNoMessage: no message stands at the offset. It is a marker of a transaction, or was deleted.
@@ -85,7 +86,8 @@ func (m *messages) find(l *lead, offset, end int64) (*batch, error) {
 	if !data.Control() {
 		b.stored = make([]stored, 0, data.Count())
 		err = record.ForEach(data, record.Limits{}, func(r *record.Record) bool { // not compressed: the records alias data
-			b.stored = append(b.stored, stored{r.Offset, r.Timestamp, m.parser.Parse(r), r.Key})
+			s, _ := asStored(&m.parser, data, r)
+			b.stored = append(b.stored, s)
 			return true
 		})
 		if err != nil {
@@ -110,6 +112,46 @@ func (l *lead) readBatch(offset, end int64, buf []byte) (record.Batch, error) {
 		return record.Rewrite(data, record.CodecNone, 0, record.Limits{})
 	}
 	return data, err
+}
+
+// eachStored calls f with the messages at offsets, which are sorted, and with their records. Both are good until f returns. It reads each batch
+// once. It returns false if f has, or if the log cannot be read.
+func (l *lead) eachStored(offsets []int64, end int64, f func(*stored, *record.Record) bool) (complete bool) {
+	parser := l.parser()
+	var buf []byte
+	skip := func(below int64) {
+		for len(offsets) > 0 && offsets[0] < below {
+			offsets = offsets[1:]
+		}
+	}
+	for more := true; len(offsets) > 0; {
+		data, err := l.readBatch(offsets[0], end, buf)
+		if errors.Is(err, errNoMessage) {
+			offsets = offsets[1:]
+			continue
+		}
+		if err == nil && !data.Control() {
+			buf = data
+			err = record.ForEach(data, record.Limits{}, func(r *record.Record) bool {
+				skip(r.Offset)
+				if len(offsets) > 0 && offsets[0] == r.Offset {
+					m, plain := asStored(&parser, data, r)
+					more = f(&m, plain)
+				}
+				return more && len(offsets) > 0
+			})
+		}
+		if err != nil || !more || l.ctx.Err() != nil {
+			return false
+		}
+		skip(data.NextOffset())
+	}
+	return true
+}
+
+// parser returns a parser for the records of this queue.
+func (l *lead) parser() message.Parser {
+	return message.Parser{Queue: l.queue, Partition: l.key.Partition, KeepKafka: l.forwards}
 }
 
 // tidy lets the batches go if none was used since the call before: an idle queue keeps none. It may wait for the disk.

@@ -22,6 +22,8 @@ type screening struct {
 const (
 	// screenBytes bounds what is read for one Admit, so that the first messages of a long backlog come soon.
 	screenBytes = 4 << 20
+	// screenSize bounds the admissions of one step.
+	screenSize = ledger.MaxRanges / 2
 	// screenRetry is the pause after messages could not be read.
 	screenRetry = time.Second
 )
@@ -69,37 +71,52 @@ func (l *lead) screenSome() error {
 	}
 	var next, end int64
 	l.view(func(book *ledger.Ledger) { next, end = book.Next(), book.End() })
-	list, err := l.admissions(limits, next, end)
-	if len(list) == 0 {
+	var x admitting
+	err := l.admit(&x, limits, next, end)
+	if len(x.commands) == 0 {
 		return err
 	}
-	return l.propose(&proposal{commands: []ledger.Command{{Kind: ledger.Admit, First: next, Admitted: list}}})
+	return l.propose(&proposal{commands: x.commands})
 }
 
-// admissions says how the ledger has to take the messages from offset next on.
-func (l *lead) admissions(limits *limits, next, end int64) (list []ledger.Admission, err error) {
-	add := func(a ledger.Admission, n int64) {
-		if last := len(list) - 1; last >= 0 {
-			if a.N = list[last].N; a == list[last] {
-				list[last].N += uint32(n)
-				return
-			}
-		}
-		a.N = uint32(n)
-		list = append(list, a)
+// admitting gathers the commands of one step.
+type admitting struct {
+	commands []ledger.Command
+	size     int // admissions and other commands
+}
+
+// add has n records admitted alike, from an offset on. It is the offset behind those that were added before.
+func (x *admitting) add(offset, n int64, a ledger.Admission) {
+	if len(x.commands) == 0 || x.commands[len(x.commands)-1].Kind != ledger.Admit {
+		x.commands = append(x.commands, ledger.Command{Kind: ledger.Admit, First: offset})
 	}
+	c := &x.commands[len(x.commands)-1]
+	if last := len(c.Admitted) - 1; last >= 0 {
+		a.N = c.Admitted[last].N
+		if a == c.Admitted[last] {
+			c.Admitted[last].N += uint32(n)
+			return
+		}
+	}
+	a.N = uint32(n)
+	c.Admitted = append(c.Admitted, a)
+	x.size++
+}
+
+// admit says in x how the ledger has to take the messages from offset next on.
+func (l *lead) admit(x *admitting, limits *limits, next, end int64) error {
 	absent := ledger.Admission{Discard: true}
 	match := router.Matcher(limits.filter)
-	for read := 0; next < end && len(list) < ledger.MaxRanges/2 && read < screenBytes; {
+	for read := 0; next < end && x.size < screenSize && read < screenBytes; {
 		b, err := l.messages.batch(l, next, end)
 		if errors.Is(err, errNoMessage) {
-			add(absent, 1)
+			x.add(next, 1, absent)
 			next++
 			continue
 		}
 		if err != nil {
 			l.s.log.Error("New messages cannot be read", "queue", l.queue, "offset", next, "err", err)
-			return list, err
+			return err
 		}
 		for i := range b.stored {
 			m := &b.stored[i]
@@ -107,23 +124,32 @@ func (l *lead) admissions(limits *limits, next, end int64) (list []ledger.Admiss
 				continue
 			}
 			if m.offset > next {
-				add(absent, m.offset-next)
+				x.add(next, m.offset-next, absent)
 			}
-			if match == nil || match.Match(&m.message) {
-				add(limits.admission(m), 1)
-			} else {
-				add(absent, 1)
+			switch {
+			case m.origin != nil && l.replaces(m, end):
+				x.commands = append(x.commands, ledger.Command{Kind: ledger.Move, First: m.origin.offset, Until: m.origin.due, Copy: m.offset})
+				x.size++
+			case m.origin != nil:
+				x.add(m.offset, 1, absent)
+			case match == nil || match.Match(&m.message):
+				x.add(m.offset, 1, limits.admission(m))
+			default:
+				x.add(m.offset, 1, absent)
 				l.s.filtered.Add(1)
 			}
 			next = m.offset + 1
 			read += len(m.message.Body) + len(m.message.Properties)
+			if x.size >= screenSize {
+				return nil // one batch may have more records than a command takes
+			}
 		}
 		if next < b.next {
-			add(absent, b.next-next)
+			x.add(next, b.next-next, absent)
 			next = b.next
 		}
 	}
-	return list, nil
+	return nil
 }
 
 // admission says how the ledger has to take one message.

@@ -8,6 +8,8 @@ import (
 
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
@@ -157,4 +159,23 @@ func TestSingleActiveConsumer(t *testing.T) {
 	}
 	_, err := s.Consume(t.Context(), Consume{VHost: "/", Queue: "jobs", Exclusive: true, Wake: func() {}})
 	refused(t, err, wire.AccessRefused, "single active consumer")
+}
+
+// One batch has more messages with different priorities than a command of the ledger takes.
+func TestLargeBatchIsScreenedInParts(t *testing.T) {
+	s := oneBroker(t, meta.BalsaLevel)
+	declareDurable(t, s, "jobs", wire.Table{"x-max-priority": int32(1)})
+	l := leadNamed(t, s, "jobs")
+	var b record.Builder
+	const count = ledger.MaxRanges + 1
+	for i := range count {
+		b.Add(0, nil, nil, record.Header{Key: []byte("priority"), Value: []byte{'0' + byte(i%2)}})
+	}
+	if outcome := s.append(t.Context(), l.key, b.Build()); outcome != appendDone {
+		t.Fatal(outcome)
+	}
+	until(t, "all are admitted", func() (all bool) {
+		l.view(func(book *ledger.Ledger) { all = admitted(book) == count })
+		return all
+	})
 }

@@ -55,6 +55,7 @@ type Service struct {
 	deadLetters letterCounts
 	halves      halfCounts
 	forwarded   atomic.Int64       // messages that queues have passed on
+	relocated   atomic.Int64       // delayed messages that were copied to the end of their logs
 	filtered    atomic.Int64       // messages that the filters of queues have dropped
 	declaring   singleflight.Group // see ensure
 	blocked     blocked

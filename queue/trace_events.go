@@ -12,6 +12,7 @@ type Event struct {
 	Failures uint32  `json:"failures,omitempty"` // so far
 	Until    int64   `json:"until,omitempty"`    // the end of a delay, in ms since 1970
 	Question int64   `json:"question,omitempty"` // about a half message: 1 is the first one
+	Offset   int64   `json:"offset,omitempty"`   // of the copy that has replaced the message
 }
 
 // move is what one entry of the log did to a message. It may have passed other places between the two.
@@ -119,6 +120,9 @@ func (m *move) arriving() Event {
 
 // gone tells why a message is settled that no consumer has acknowledged, and that has no dead letter.
 func (m *move) gone() Event {
+	if m.cause.Kind == ledger.Move {
+		return Event{What: "copied", Offset: m.cause.Copy}
+	}
 	c, dropped := &m.cause, ledger.ReasonMaxLength // which needs no command
 	held := m.from.State == ledger.StateHeld
 	switch {

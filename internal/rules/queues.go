@@ -83,6 +83,11 @@ var ofQueues = []removal{
 		"partition", "TestRuleQ17CommandsHaveRoom",
 	},
 	{
+		q + 18, "a copy counts instead of its original", "queue/screen.go",
+		"case m.origin != nil:", "case m.origin != nil && false:",
+		"queue", "TestRuleQ18ACopyCountsInsteadOfItsOriginal",
+	},
+	{
 		q + 19, "a decision leaves the ledger after its half messages", "queue/half.go",
 		"return append(commands, done)", "return append([]ledger.Command{done}, commands...)",
 		"queue", "TestRuleQ19DecisionLeavesLast",

@@ -142,6 +142,26 @@ func (l *Ledger) apply(c *Command, follows bool) {
 		if r, ok := l.delayed.remove(c.Until, c.First); ok {
 			l.die(r, ReasonUnanswered)
 		}
+	case Move:
+		if l.screened && c.Copy == l.next && l.next < l.end {
+			l.move(c.First, c.Until)
+		}
+	}
+}
+
+// move puts the record at next in the place of a delayed one. It keeps that one's time, priority, failures and key (rule Q18).
+func (l *Ledger) move(offset, due int64) {
+	r, ok := l.delayed.remove(due, offset)
+	if !ok {
+		l.next++
+		return
+	}
+	r.offset = l.take(0).offset
+	l.delayed.insert(returned{due, r})
+	l.unsettled.remove(offset)
+	if key, head := l.keys.heads[offset]; head {
+		delete(l.keys.heads, offset)
+		l.keys.heads[r.offset] = key
 	}
 }
 

@@ -22,6 +22,7 @@ const (
 	Hasten                 // by the leader: ends the delay of a record, or removes it
 	Defer                  // by the leader: gives a delayed record another time. It needs balsa.version 8
 	GiveUp                 // by the leader: a delayed record dies, with ReasonUnanswered. It needs balsa.version 8
+	Move                   // by the leader: the record at Next takes the place of a delayed one, or is settled if there is none. It needs balsa.version 8
 )
 
 // Outcome is how a delivery ended. The first four are those of package queue.
@@ -133,10 +134,11 @@ type Command struct {
 	Setting Setting // Set
 	Value   int64   // Set
 
-	First    int64       // Admit: the offset of the first record, which must be Next. Hasten, Defer, GiveUp: the record
+	First    int64       // Admit: the offset of the first record, which must be Next. Hasten, Defer, GiveUp, Move: the delayed record
 	Admitted []Admission // Admit: at most MaxRanges
-	Until    int64       // Hasten, Defer, GiveUp: the time until which the record is delayed. With another one the command has no effect
+	Until    int64       // Hasten, Defer, GiveUp, Move: the time until which the record is delayed. With another one it is not found
 	Discard  bool        // Hasten: the record is settled, otherwise it is ready
+	Copy     int64       // Move: the offset of the copy, which must be Next
 }
 
 // Admission says what to do with one record, or several that follow each other.
@@ -174,6 +176,7 @@ var ErrCorrupt = errors.New("ledger: not understood")
 //	hasten:   8 + (1 if it is discarded), offset, until ±
 //	defer:    10, offset, until ±, due
 //	give up:  11, offset, until ±
+//	move:     12, offset, until ±, the copy's offset
 //	settle:   16 + outcome, consumer, ranges
 //	settle:   32 + outcome, consumer, due ±, ranges
 //	settle:   48 + outcome, consumer, n - 1. The n numbers behind the last one that the session has settled for this consumer
@@ -190,6 +193,7 @@ const (
 	itemDiscard = 9
 	itemDefer   = 10
 	itemGiveUp  = 11
+	itemMove    = 12
 	itemSettle  = 16
 	itemDelayed = 32
 	itemNext    = 48
@@ -337,6 +341,9 @@ func (e *encoder) append(b []byte, c *Command) []byte {
 	case Defer:
 		b = binary.AppendUvarint(append(b, itemDefer), uint64(c.First))
 		return binary.AppendUvarint(binary.AppendVarint(b, c.Until), uint64(c.Due))
+	case Move:
+		b = binary.AppendUvarint(append(b, itemMove), uint64(c.First))
+		return binary.AppendUvarint(binary.AppendVarint(b, c.Until), uint64(c.Copy))
 	case GiveUp:
 		b = binary.AppendUvarint(append(b, itemGiveUp), uint64(c.First))
 		return binary.AppendVarint(b, c.Until)
@@ -457,6 +464,9 @@ func (d *decoder) command(item byte) bool {
 	case itemDefer:
 		c.Kind, c.First = Defer, d.offset()
 		c.Until, c.Due = r.Varint(), d.offset()
+	case itemMove:
+		c.Kind, c.First = Move, d.offset()
+		c.Until, c.Copy = r.Varint(), d.offset()
 	case itemGiveUp:
 		c.Kind, c.First, c.Until = GiveUp, d.offset(), r.Varint()
 	default:

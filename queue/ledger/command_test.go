@@ -28,6 +28,7 @@ func every() []Command {
 		{Kind: Hasten, First: 100, Until: 1_700_000_000_000},
 		{Kind: Hasten, First: 101, Until: 5, Discard: true},
 		{Kind: Defer, First: 102, Until: 1 << 61, Due: 1<<61 + 1},
+		{Kind: Move, First: 3, Until: 1_700_000_000_000, Copy: 104},
 		{Kind: GiveUp, First: 103, Until: 1 << 61},
 		{Kind: Open, Session: Session{Broker: -5, Number: 1}, Seq: 1},
 	}

@@ -37,4 +37,5 @@
 // read it and logged an Admit: it gives each record a priority, a time and a key, or discards it. With ByKey the records of one key come one at a time,
 // in order, also while the first one is delayed after a failure. With Forward records go to the Worker when their time has come, which passes them on.
 // Hasten ends the delay of one record, or cancels it. Defer gives it another time, and GiveUp makes it dead: half messages wait as delayed records.
+// Move puts a copy at the end of the log in the place of a delayed record, so that Start can go on.
 package ledger

@@ -166,7 +166,9 @@ func someCommand(r *rand.Rand, n *naive, before []Command) Command {
 			c.First = delayed[r.IntN(len(delayed))]
 			c.Until = n.records[c.First].due
 		}
-		switch r.IntN(4) {
+		switch r.IntN(5) {
+		case 2:
+			c.Kind, c.Discard, c.Copy = Move, false, n.next+r.Int64N(5)/4
 		case 0:
 			c.Kind, c.Discard, c.Due = Defer, false, max(0, n.time+r.Int64N(20)-5)
 		case 1:

@@ -425,6 +425,15 @@ func (n *naive) command(c *Command, s *naiveSession) {
 		if n.screened && c.First == n.next {
 			n.admit(c.Admitted)
 		}
+	case Move:
+		if !n.screened || c.Copy != n.next || n.next == n.end {
+			return
+		}
+		if r := n.records[c.First]; r != nil && r.holder == nil && !r.behind && r.due != 0 && r.due == c.Until {
+			delete(n.records, c.First)
+			n.records[n.next] = r
+		}
+		n.next++
 	case Hasten, Defer, GiveUp:
 		if r := n.records[c.First]; r != nil && r.holder == nil && !r.behind && r.due != 0 && r.due == c.Until {
 			switch {
