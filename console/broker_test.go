@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -34,6 +35,7 @@ func must(t testing.TB, err error) {
 type testBroker struct {
 	t      *testing.T
 	server *server.Server
+	stop   func()
 	root   string // of URLs
 	http   *http.Client
 	header http.Header // of every request; Host too
@@ -59,9 +61,10 @@ func start(t *testing.T, set ...string) *testBroker {
 	o.Logger, o.Tail = server.NewLogger(c, io.Discard)
 	s, err := server.Start(t.Context(), o)
 	must(t, err)
-	t.Cleanup(func() { must(t, s.Stop()) })
+	stop := sync.OnceFunc(func() { must(t, s.Stop()) })
+	t.Cleanup(stop)
 	must(t, s.WaitReady(t.Context()))
-	b := &testBroker{t: t, server: s, root: "http://" + s.HTTPAddress(), header: http.Header{}, log: o.Tail, socket: filepath.Join(dir, server.LocalSocket)}
+	b := &testBroker{t: t, server: s, stop: stop, root: "http://" + s.HTTPAddress(), header: http.Header{}, log: o.Tail, socket: filepath.Join(dir, server.LocalSocket)}
 	b.http = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	b.kafka = b.client()
 	return b

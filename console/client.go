@@ -10,11 +10,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/broker"
@@ -41,11 +43,18 @@ var answeredHere = []kmsg.Key{
 	kmsg.ListPartitionReassignments, kmsg.AlterPartitionAssignments, kmsg.DescribeClientQuotas, kmsg.AlterClientQuotas, kmsg.ElectLeaders,
 }
 
+// versions keeps ApiVersions below version 5. From there on the request names the broker that it is meant for, and this one would refuse it.
+var versions = sync.OnceValue(func() *kversion.Versions {
+	all := kversion.Tip()
+	all.SetMaxKeyVersion(int16(kmsg.ApiVersions), 4)
+	return all
+})
+
 // client makes a Kafka client whose requests the brokers take as those of id. It opens no socket. Its requests end with ctx, and the caller closes it.
 func (v *visit) client(ctx context.Context, id auth.Identity, opts ...kgo.Opt) (operations.Client, error) {
 	r := &relay{ctx: ctx, node: v.c.o.Node(), kafka: v.c.o.Kafka(), from: broker.Relayed{Client: id, Listener: v.listener().Name}}
 	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(thisBroker), kgo.Dialer(r.dial), kgo.ClientID("balsa-console"), kgo.DisableClientMetrics(),
+		kgo.SeedBrokers(thisBroker), kgo.Dialer(r.dial), kgo.ClientID("balsa-console"), kgo.DisableClientMetrics(), kgo.MaxVersions(versions()),
 		kgo.RequestRetries(2), kgo.RetryBackoffFn(func(int) time.Duration { return 25 * time.Millisecond }), kgo.MetadataMinAge(50 * time.Millisecond),
 	}, opts...)...)
 	if err != nil {
