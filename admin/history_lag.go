@@ -18,6 +18,7 @@ type GroupPartition struct {
 type GroupSample struct {
 	Group      string
 	Members    int
+	Share      bool // it is a share group, whose start offset stands while one record is held and later ones are settled
 	Partitions []PartitionSample
 }
 
@@ -39,6 +40,7 @@ type groupHistory struct {
 type partitionHistory struct {
 	step uint32
 	lag  series
+	last int64 // the lag of the step before
 	standstill
 }
 
@@ -177,7 +179,9 @@ func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample
 		p.step = h.step
 		h.add(&p.lag, s.Lag)
 		// A lag of 1 may be the marker that ends a transaction. Many consumers never commit an offset behind it.
-		if still := p.observe(now, s.Committed, watched && s.Lag > 1); still > stuckAfter {
+		waiting := watched && s.Lag > 1 && (!sample.Share || s.Lag >= p.last)
+		p.last = s.Lag
+		if still := p.observe(now, s.Committed, waiting); still > stuckAfter {
 			stuck = append(stuck, StuckPartition{s.Topic, s.Partition, s.Committed, s.Lag, int64(still.Seconds())})
 		}
 	}

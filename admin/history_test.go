@@ -23,7 +23,7 @@ func (c *clock) step(counters Counters, groups ...GroupSample) *Pulse {
 var orders0 = GroupPartition{"orders", 0}
 
 func billing(members int, committed, lag int64) GroupSample {
-	return GroupSample{"billing", members, []PartitionSample{{orders0, committed, lag}}}
+	return GroupSample{Group: "billing", Members: members, Partitions: []PartitionSample{{orders0, committed, lag}}}
 }
 
 func TestHistoryKeepsAnHour(t *testing.T) {
@@ -68,11 +68,14 @@ func TestHistoryHasALimitAndMakesRoom(t *testing.T) {
 }
 
 func TestWhichGroupsAreStuck(t *testing.T) {
+	share := func(g GroupSample) GroupSample { g.Share = true; return g }
 	for name, c := range map[string]struct {
 		at    func(step int64) GroupSample
 		stuck bool
 	}{
 		"it commits nothing":             {func(int64) GroupSample { return billing(1, 5, 9) }, true},
+		"a share group settles nothing":  {func(i int64) GroupSample { return share(billing(1, 5, 9+i)) }, true},
+		"a share group holds one record": {func(i int64) GroupSample { return share(billing(1, 5, 9+i%3)) }, false},
 		"it is slow":                     {func(i int64) GroupSample { return billing(1, i/6, 1000+i) }, false},
 		"it has read everything":         {func(int64) GroupSample { return billing(1, 5, 0) }, false},
 		"only a marker waits":            {func(int64) GroupSample { return billing(1, 5, 1) }, false},

@@ -9,12 +9,11 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
-	"time"
 	"unicode/utf8"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/queue"
 )
 
@@ -155,7 +154,7 @@ func printFound(w io.Writer, found []foundRow) error {
 			body += "..."
 		}
 		rows = append(rows, []string{
-			strconv.Itoa(int(f.Partition)), strconv.FormatInt(f.Offset, 10), millisText(f.Time), shortText(f.State, ""), shortText(f.Key, f.KeyEncoding),
+			strconv.Itoa(int(f.Partition)), strconv.FormatInt(f.Offset, 10), operations.MillisText(f.Time), shortText(f.State, ""), shortText(f.Key, f.KeyEncoding),
 			shortText(f.messageID(), ""), strconv.Itoa(f.Size), body,
 		})
 	}
@@ -170,8 +169,6 @@ func (f *foundRow) messageID() string {
 	return f.Properties.MessageID
 }
 
-func millisText(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z") }
-
 // shortText shows the beginning of what a client wrote, without control characters.
 func shortText(s, encoding string) string {
 	if b, err := base64.StdEncoding.DecodeString(s); err == nil && encoding == "base64" {
@@ -184,11 +181,5 @@ func shortText(s, encoding string) string {
 	if utf8.RuneCountInString(s) > shownBytes {
 		s, more = fmt.Sprintf("%.*s", shownBytes, s), "..."
 	}
-	return printable(s) + more
-}
-
-// printable escapes what a terminal would not show.
-func printable(s string) string {
-	quoted := strconv.Quote(s)
-	return strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `"`)
+	return operations.Printable(s) + more
 }

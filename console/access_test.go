@@ -97,7 +97,7 @@ func TestAnonymousVisitorsSeeRecordsOnlyWhereAllowed(t *testing.T) {
 					says = c.afarIsNamed
 				}
 				for _, path := range []string{
-					messagesPath, "/console/message?topic=orders&partition=0&offset=0", "/v1/console/value?topic=orders&partition=0&offset=0", "/console/peek?queue=jobs",
+					messagesPath, "/console/message?topic=orders&partition=0&offset=0", "/v1/console/value?topic=orders&partition=0&offset=0", "/console/peek?queue=jobs", "/console/find?queue=jobs",
 				} {
 					b.expect(path, visitor.send("GET", path, ""), want, says)
 				}

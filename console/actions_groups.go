@@ -5,9 +5,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/balsa-broker/balsa/internal/units"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -38,9 +36,9 @@ func resetTarget(in url.Values) (t operations.ResetTarget, flags []string, err e
 		}
 		return t, []string{"--" + t.Flag}, nil
 	case "time":
-		moment, err := units.Moment(at, time.Now())
+		moment, err := momentOf(at)
 		if err != nil {
-			return t, nil, operations.Invalid("the time: %v", err)
+			return t, nil, err
 		}
 		t.Number, at = moment.UnixMilli(), moment.UTC().Format("2006-01-02T15:04:05.999Z")
 		in.Set("at", at) // what is confirmed later is what was shown

@@ -10,7 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/units"
 	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // templateFuncs are the functions of the templates. Only highlight returns markup.
@@ -81,17 +83,17 @@ func rateText(n float64) string {
 
 // durationText has the two largest units: 3 d 4 h, 5 min 10 s.
 func durationText(d time.Duration) string {
-	units := []struct {
+	sizes := []struct {
 		name string
 		size time.Duration
 	}{{"d", 24 * time.Hour}, {"h", time.Hour}, {"min", time.Minute}, {"s", time.Second}}
-	for i, u := range units[:3] {
+	for i, u := range sizes[:3] {
 		if d < u.size {
 			continue
 		}
 		text := fmt.Sprintf("%d %s", d/u.size, u.name)
-		if rest := d % u.size / units[i+1].size; rest > 0 {
-			text += fmt.Sprintf(" %d %s", rest, units[i+1].name)
+		if rest := d % u.size / sizes[i+1].size; rest > 0 {
+			text += fmt.Sprintf(" %d %s", rest, sizes[i+1].name)
 		}
 		return text
 	}
@@ -118,4 +120,18 @@ func splitStep(next string) step {
 		return step{strings.TrimSuffix(sentence(text), ".") + ":", "balsa " + command}
 	}
 	return step{Text: sentence(next)}
+}
+
+// timeOf returns the time of a record. Producers choose it, and JSON has no years beyond 9999.
+func timeOf(millis int64) time.Time {
+	return time.UnixMilli(min(max(millis, -1), 253402300799999)).UTC()
+}
+
+// momentOf reads a time that was typed in.
+func momentOf(text string) (time.Time, error) {
+	at, err := units.Moment(strings.TrimSpace(text), time.Now())
+	if err != nil {
+		return at, operations.Invalid("the time: %v", err)
+	}
+	return at, nil
 }

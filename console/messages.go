@@ -19,7 +19,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/balsa-broker/balsa/internal/units"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -79,10 +78,8 @@ type Header struct {
 
 // messageOf copies at most limit bytes of the value. Key and headers get a sixteenth of that, or what they get in a list.
 func messageOf(r *kgo.Record, limit, headers int) Message {
-	// JSON has no years beyond 9999, and producers choose the time.
-	at := time.UnixMilli(min(max(r.Timestamp.UnixMilli(), -1), 253402300799999)).UTC()
 	small := max(listedBytes, limit/16)
-	m := Message{Partition: r.Partition, Offset: r.Offset, Time: at, Key: contentOf(r.Key, small), Value: contentOf(r.Value, limit)}
+	m := Message{Partition: r.Partition, Offset: r.Offset, Time: timeOf(r.Timestamp.UnixMilli()), Key: contentOf(r.Key, small), Value: contentOf(r.Value, limit)}
 	for _, h := range r.Headers[:min(len(r.Headers), headers)] {
 		m.Headers = append(m.Headers, Header{contentOf([]byte(h.Key), listedBytes), contentOf(h.Value, small)})
 	}
@@ -159,9 +156,9 @@ func (v *visit) addSpans(m *merger, topic kadm.TopicDetail, problems *Partial) (
 			return nil, err
 		}
 	case from == "time":
-		at, err := units.Moment(strings.TrimSpace(v.query.Get("at")), time.Now())
+		at, err := momentOf(v.query.Get("at"))
 		if err != nil {
-			return nil, operations.Invalid("the time: %v", err)
+			return nil, err
 		}
 		atTime, _ = v.adm.ListOffsetsAfterMilli(v.ctx, max(0, at.UnixMilli()), topic.Topic)
 	}

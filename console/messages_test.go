@@ -145,7 +145,7 @@ func TestPagesKeepTextAsText(t *testing.T) {
 		for _, r := range routes {
 			path := prefix + r.Name + required(r.Fields, good)
 			got := check(path)
-			if slices.Contains([]string{"messages", "message", "groups", "group", "queues", "queue", "peek"}, r.Name) {
+			if slices.Contains([]string{"messages", "message", "groups", "group", "queues", "queue", "peek", "find"}, r.Name) {
 				b.expect(path, got, http.StatusOK, "&lt;blink&gt;")
 			}
 			for _, f := range r.Fields {

@@ -61,6 +61,11 @@ func readOverview(v *visit) (*Overview, error) {
 		Leaderless: len(s.Leaderless), UnderReplicated: len(s.UnderReplicated), Reassigning: len(s.Reassigning), Queues: s.Queues,
 		Damaged: s.Damaged[:min(len(s.Damaged), maxTroubled)], Stuck: s.Stuck[:min(len(s.Stuck), maxTroubled)],
 	}
+	for i, f := range o.Diagnosis {
+		if f.Start { // balsa cluster status prints this table by itself
+			o.Diagnosis[i].Next = slices.Insert(f.Next, 1, "see in a shell which brokers are down: "+v.complete("cluster nodes"))
+		}
+	}
 	slices.SortStableFunc(o.Diagnosis, func(a, b operations.Finding) int { return weight(b) - weight(a) })
 	o.Level = []string{"well", "warning", "trouble"}[weight(o.Diagnosis[0])]
 	troubled := s.Troubled()

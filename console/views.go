@@ -90,6 +90,10 @@ func views() []*view {
 			params: []field{queueParam, vhostParam, {name: "count", help: "1 to 100. Without it: 10."}},
 		},
 		{
+			name: "find", section: "queues", title: "Find", about: "Messages in the log of a queue, with their state and what has happened to them.",
+			records: true, reader: reads(readFind), params: findParams,
+		},
+		{
 			name: "operations", section: "operations", title: "Operations", about: "Reassignments with their progress, and the state of each broker.",
 			slowest: brisk, reader: reads(readOperations), params: []field{pageParam},
 		},

@@ -20,6 +20,8 @@ type Finding struct {
 	Trouble bool `json:"trouble"`
 	// Warning says that clients need a person, although the brokers are well.
 	Warning bool `json:"warning,omitempty"`
+	// Start says that the first step is to start brokers, which no command of ours can do.
+	Start bool `json:"-"`
 }
 
 // Diagnose fills Diagnosis, the cause before what follows from it, and Healthy. program is how balsa is called. command makes a balsa command
@@ -95,6 +97,7 @@ func (d *diagnosis) controller() {
 		}
 		d.trouble(fmt.Sprintf("The controller has no majority: %s vote, and %s down. Partitions with a leader go on. Nothing can be created, moved or recovered.",
 			brokersText(voters), isAre(down)), start, "only if too many of their disks are lost for good: "+d.program+" cluster recover --help")
+		d.found[len(d.found)-1].Start = true
 	case d.r.Controller < 0 && d.r.Cluster == "" && len(voters) == 0: // it waits for a majority, or for the others of a new cluster
 		d.trouble("This broker has started and knows no cluster yet: it looks for the others.", d.command("cluster status --watch"))
 	case d.r.Controller < 0 && len(voters) == 0: // brokers of an older version do not tell who votes
@@ -114,6 +117,7 @@ func (d *diagnosis) brokersDown() {
 			f.Says = fmt.Sprintf("Broker %d is down, for %s.", b.ID, max(0, d.now.Sub(b.Down)).Truncate(time.Second))
 		}
 		if !d.lost {
+			f.Start = true
 			f.Next = []string{"start it at " + b.Address, "if it is lost for good: " + d.command(fmt.Sprintf("cluster decommission %d", b.ID))}
 		}
 		d.found = append(d.found, f)

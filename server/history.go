@@ -1,7 +1,10 @@
 package server
 
 import (
+	"context"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/broker"
@@ -59,8 +62,10 @@ func (s *Server) counters() admin.Counters {
 func (s *Server) groupSamples(n *cluster.Node) []admin.GroupSample {
 	groups, logOf := s.groupLogs(n)
 	samples := make([]admin.GroupSample, 0, len(groups))
+	shares := s.shareSamples()
 	for _, g := range groups {
 		sample := admin.GroupSample{Group: g.Group, Members: g.Members}
+		sample.Partitions, sample.Share = shares[g.Group]
 		for p, offset := range g.Offsets {
 			log, exists := logOf(p)
 			if !exists {
@@ -75,6 +80,29 @@ func (s *Server) groupSamples(n *cluster.Node) []admin.GroupSample {
 			})
 		}
 		samples = append(samples, sample)
+	}
+	return samples
+}
+
+// shareSamples asks the leaders how far the share groups are that this broker coordinates.
+func (s *Server) shareSamples() map[string][]admin.PartitionSample {
+	ctx, cancel := context.WithTimeout(s.ctx, trafficTime)
+	defer cancel()
+	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
+	for _, g := range s.groups.ListGroups(ctx, &kmsg.ListGroupsRequest{TypesFilter: []string{"share"}}).Groups {
+		req.Groups = append(req.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.Group})
+	}
+	samples := map[string][]admin.PartitionSample{}
+	for _, g := range s.groups.DescribeShareGroupOffsets(ctx, req).Groups {
+		for _, t := range g.Topics {
+			for _, p := range t.Partitions {
+				if p.StartOffset >= 0 || p.ErrorCode != 0 {
+					samples[g.GroupID] = append(samples[g.GroupID], admin.PartitionSample{
+						GroupPartition: admin.GroupPartition{Topic: t.Topic, Partition: p.Partition}, Committed: p.StartOffset, Lag: p.Lag,
+					})
+				}
+			}
+		}
 	}
 	return samples
 }

@@ -1,0 +1,130 @@
+package console
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/queue"
+)
+
+const foundOfPage = 20
+
+var findParams = []field{
+	queueParam, vhostParam,
+	{name: "message-id"},
+	{name: "key", help: "The key of the record."},
+	{name: "where", help: "A condition of SQL on headers and properties."},
+	{name: "since", help: "A time: 2024-05-01 12:00 (UTC), or 2h for two hours ago."},
+	{name: "partition"},
+	{name: "offset"},
+	{name: "history", help: "true: with what has happened to each message."},
+	{name: "cursor", help: "The next of the page before."},
+}
+
+// Found is a page of the messages in the log of a queue.
+type Found struct {
+	Queue    string         `json:"queue"`
+	VHost    string         `json:"vhost"`
+	Messages []FoundMessage `json:"messages"`
+	Next     string         `json:"next,omitempty"` // the cursor of the next page; empty: there is none
+}
+
+// FoundMessage is a message and where it stands.
+type FoundMessage struct {
+	QueueMessage
+	Partition int32     `json:"partition"`
+	Time      time.Time `json:"time"`
+	State     string    `json:"state,omitempty"` // a stream has none
+	Events    []Event   `json:"events,omitempty"`
+	// Incomplete says that later events are missing.
+	Incomplete bool `json:"incomplete,omitempty"`
+}
+
+// Event is something that has happened to a message.
+type Event struct {
+	Time    time.Time `json:"time"`
+	What    string    `json:"what"`
+	Details string    `json:"details,omitempty"`
+}
+
+// foundAnswer is the answer of the management API.
+type foundAnswer struct {
+	Cursor   string
+	Messages []struct {
+		Partition       int32
+		Offset, Time    int64
+		Exchange, State string
+		RoutingKey      string `json:"routing_key"`
+		Properties      map[string]json.RawMessage
+		Payload         string
+		Encoding        string `json:"payload_encoding"`
+		Size            int    `json:"payload_bytes"`
+		Events          []queue.Event
+		Complete        *bool
+	}
+}
+
+func readFind(v *visit) (*Found, error) {
+	const limit = shownBytes / foundOfPage
+	out := &Found{Queue: v.query.Get("queue"), VHost: vhostOf(v.query), Messages: []FoundMessage{}}
+	query := url.Values{"count": {fmt.Sprint(foundOfPage)}, "truncate": {fmt.Sprint(limit + utf8.UTFMax)}}
+	for _, name := range []string{"message-id", "key", "where", "partition", "offset", "cursor"} {
+		query.Set(name, v.query.Get(name))
+	}
+	if since := strings.TrimSpace(v.query.Get("since")); since != "" {
+		at, err := momentOf(since)
+		if err != nil {
+			return nil, err
+		}
+		query.Set("since", fmt.Sprint(at.UnixMilli()))
+	}
+	route := "find"
+	if v.query.Get("history") == "true" {
+		route = "trace"
+	}
+	var answer foundAnswer
+	if err := v.adm.Get(v.ctx, operations.APIPath("queues", out.VHost, out.Queue, route)+queryText(query), &answer); err != nil {
+		return nil, missingIn(err, out.VHost, "queue", out.Queue)
+	}
+	out.Next = answer.Cursor
+	for _, m := range answer.Messages {
+		body := []byte(m.Payload)
+		if m.Encoding == "base64" {
+			body, _ = base64.StdEncoding.DecodeString(m.Payload) // a broker has encoded it
+		}
+		var headers map[string]json.RawMessage
+		_ = json.Unmarshal(m.Properties["headers"], &headers) // a message need not have any
+		delete(m.Properties, "headers")
+		found := FoundMessage{
+			QueueMessage: QueueMessage{
+				Offset: m.Offset, Exchange: m.Exchange, RoutingKey: m.RoutingKey, Body: contentOf(body, limit),
+				Properties: headersOf(decoded(m.Properties), limit), Headers: headersOf(decoded(headers), limit),
+			},
+			Partition: m.Partition, Time: timeOf(m.Time), State: m.State, Incomplete: m.Complete != nil && !*m.Complete,
+		}
+		found.Body.Size = m.Size
+		for _, e := range m.Events {
+			found.Events = append(found.Events, Event{timeOf(e.Time), e.What, operations.EventText(&e)})
+		}
+		out.Messages = append(out.Messages, found)
+	}
+	return out, nil
+}
+
+// decoded decodes the strings of an object. Other values stay as they were written, so large numbers keep all of their digits.
+func decoded(object map[string]json.RawMessage) map[string]any {
+	out := map[string]any{}
+	for name, raw := range object {
+		var text *string
+		if out[name] = raw; json.Unmarshal(raw, &text) == nil && text != nil {
+			out[name] = *text
+		}
+	}
+	return out
+}
