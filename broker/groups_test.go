@@ -26,6 +26,8 @@ import (
 	"github.com/balsa-broker/balsa/coordinator"
 	"github.com/balsa-broker/balsa/coordinator/group"
 	"github.com/balsa-broker/balsa/coordinator/txn"
+	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/queue/share"
 )
 
 // groupBroker is a whole single broker with its coordinators; it gives its address.
@@ -53,11 +55,13 @@ func groupServer(t *testing.T, settings map[string]string, with ...func(*Options
 		log = slog.New(slog.NewTextHandler(os.Stderr, nil))
 	}
 	txns := txn.New(txn.Options{Config: func() *config.Broker { return b }, Logger: log})
-	groups := group.New(group.Options{Config: func() *config.Broker { return b }, Logger: log, Transactions: txns})
+	queues := queue.New(queue.Options{Logger: log})
+	shares := share.New(share.Options{Logger: log, Queues: queues})
+	groups := group.New(group.Options{Config: func() *config.Broker { return b }, Logger: log, Transactions: txns, Shares: shares})
 	node, err := cluster.Start(t.Context(), cluster.Options{
 		NodeID: 1, DataDir: dir, ClusterListen: "127.0.0.1:0", GossipListen: "127.0.0.1:0", BootstrapExpect: 1, Config: b, Logger: log,
 		Listeners: []meta.Listener{{Name: "P", Host: "127.0.0.1", Port: int32(l.Addr().(*net.TCPAddr).Port)}},
-		Machine:   coordinator.Machines(groups, txns.Tenant()), Features: Features(),
+		Machine:   coordinator.Machines(groups, txns.Tenant()), Features: Features(), Shares: shares.Machine,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -65,8 +69,10 @@ func groupServer(t *testing.T, settings map[string]string, with ...func(*Options
 	groups.Attach(node)
 	txns.Tenant().Attach(node)
 	txns.Start(node)
+	queues.Start(node)
+	shares.Start(node, groups)
 	o := Options{
-		Node: node, Listeners: []Listener{{Name: "P", Listener: l}}, Config: node.Config, Logger: log, Groups: groups, Txn: txns,
+		Node: node, Listeners: []Listener{{Name: "P", Listener: l}}, Config: node.Config, Logger: log, Groups: groups, Shares: shares, Txn: txns,
 	}
 	for _, f := range with {
 		f(&o)
@@ -82,6 +88,8 @@ func groupServer(t *testing.T, settings map[string]string, with ...func(*Options
 		defer cancel()
 		err := s.Close(ctx)
 		txns.Close()
+		queues.Close()
+		defer shares.Close()
 		if err := errors.Join(err, node.Close(ctx)); err != nil {
 			t.Error(err)
 		}

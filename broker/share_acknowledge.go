@@ -13,8 +13,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/share"
 )
 
@@ -30,6 +32,7 @@ type shareCall struct {
 	r       *requestContext
 	session *shareSession
 	renews  bool // the request says that it renews locks
+	final   bool // it closes the session
 	parts   []*sharePart
 	byKey   map[meta.PartitionKey]*sharePart
 	hints   hintSet
@@ -97,13 +100,13 @@ func (c *shareCall) check(img *meta.Image, key meta.PartitionKey) error {
 	case key.Partition < 0 || int(key.Partition) >= len(t.Partitions):
 		return refusal(protocol.UnknownTopicOrPartition, "The topic has no such partition.")
 	}
-	if err := share.Readable(t); err != nil {
+	if err := share.Readable(img, c.session.key.group, t); err != nil {
 		return refusal(protocol.InvalidRequest, err.Error())
 	}
 	return nil
 }
 
-// acknowledge decides on the acknowledgements of all partitions. awaitAcks waits for their commits.
+// acknowledge decides on the acknowledgements of all partitions. finish waits for their commits.
 func (c *shareCall) acknowledge() {
 	img := c.s.image()
 	for _, p := range c.parts {
@@ -121,11 +124,15 @@ func (c *shareCall) acknowledge() {
 	}
 }
 
-func (c *shareCall) awaitAcks(ctx context.Context) {
+// finish waits for the commits of the acknowledgements, and then closes the session if this is its last request.
+func (c *shareCall) finish(ctx context.Context) {
 	for _, p := range c.parts {
 		if p.ackWait != nil {
 			p.ackErr = p.ackWait(ctx)
 		}
+	}
+	if c.final {
+		c.session.Close()
 	}
 }
 
@@ -166,6 +173,7 @@ var shareErrors = []struct {
 	code int16
 }{
 	{share.ErrNotHeld, protocol.InvalidRecordState},
+	{queue.ErrTakerEnded, protocol.InvalidRecordState},
 	{share.ErrNoRenew, protocol.InvalidRecordState},
 	{share.ErrNotOpen, protocol.NotLeaderOrFollower},
 	{share.ErrNotGranted, protocol.UnknownTopicOrPartition},
@@ -177,6 +185,9 @@ var shareErrors = []struct {
 func shareCode(err error) int16 {
 	if refused, ok := errors.AsType[*meta.Error](err); ok {
 		return refused.Code
+	}
+	if _, ok := errors.AsType[*wire.Error](err); ok { // a queue refuses the consumer
+		return protocol.InvalidRequest
 	}
 	for _, e := range shareErrors {
 		if errors.Is(err, e.err) {
@@ -235,12 +246,10 @@ func handleShareAcknowledge(s *Server, r *requestContext, kreq kmsg.Request) (km
 		}
 	}
 	c.acknowledge()
-	if req.ShareSessionEpoch == finalEpoch {
-		c.session.Close()
-	}
+	c.final = req.ShareSessionEpoch == finalEpoch
 	ctx, cancel := context.WithTimeout(r.ctx, shareCommitTime)
 	defer cancel()
-	c.awaitAcks(ctx)
+	c.finish(ctx)
 
 	resp.AcquisitionLockTimeoutMillis = c.lockMillis()
 	for _, group := range byTopic(c.parts) {

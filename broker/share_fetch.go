@@ -11,6 +11,7 @@ package broker
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -107,8 +108,8 @@ func (c *shareFetchCall) begin(req *kmsg.ShareFetchRequest, start time.Time) err
 		return err
 	}
 	if req.ShareSessionEpoch == finalEpoch {
+		c.final = true
 		c.acknowledge()
-		c.session.Close()
 		return nil
 	}
 	keys, ok := c.s.shareSessions.update(c.session, add, forget)
@@ -185,7 +186,7 @@ func (c *shareFetchCall) acquire(w *waiter) (answer bool) {
 	left := c.limits
 	for _, p := range c.wanted {
 		if p.err == nil && left.Records > 0 && left.Bytes > 0 {
-			p.delivery, p.err = c.session.Acquire(p.key, left)
+			c.acquireFrom(p, left)
 		}
 		switch d := &p.delivery; {
 		case d.Records > 0:
@@ -202,6 +203,18 @@ func (c *shareFetchCall) acquire(w *waiter) (answer bool) {
 		}
 	}
 	return answer
+}
+
+// acquireFrom tries one partition. It opens it again if the group's ledger there has just gone.
+func (c *shareFetchCall) acquireFrom(p *sharePart, limits share.Limits) {
+	if p.delivery, p.err = c.session.Acquire(p.key, limits); !errors.Is(p.err, share.ErrNotOpen) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(c.r.calm, openTime)
+	defer cancel()
+	if p.err = c.session.Open(ctx, p.key); p.err == nil {
+		p.delivery, p.err = c.session.Acquire(p.key, limits)
+	}
 }
 
 // elsewhere says that another broker is known to lead a partition.
@@ -231,7 +244,7 @@ func (c *shareFetchCall) await() {
 			p.delivery = share.Delivery{}
 		}
 	}
-	c.awaitAcks(ctx)
+	c.finish(ctx)
 }
 
 // send encodes and sends the answer:

@@ -61,6 +61,10 @@ func consumeShared(c *cli.Context, names *topicNames, from startAt, show func(*k
 	defer closeSoon(cl)
 	for last := time.Now(); ; {
 		records, err := pollMember(c, cl, group)
+		if errors.Is(err, kerr.InvalidRequest) { // the client drops the broker's words
+			return fmt.Errorf("group %s cannot read these topics. A share group reads no internal topic, and that of a queue only without a filter, "+
+				"after `balsa config set --group %[1]s balsa.queue=TOPIC` (INVALID_REQUEST)", group)
+		}
 		if err != nil {
 			return err
 		}
@@ -134,7 +138,8 @@ func beginShareGroup(c *cli.Context, group string, topics []string, from startAt
 		if err == nil {
 			err = operations.ExecuteReset(ctx, adm, group, moves)
 		}
-		if errors.Is(err, kerr.NonEmptyGroup) { // another member has begun it meanwhile
+		// Another member has begun it meanwhile. Or a topic is that of a queue, in which a group has no offsets.
+		if errors.Is(err, kerr.NonEmptyGroup) || errors.Is(err, kerr.InvalidRequest) {
 			return nil
 		}
 		return err

@@ -353,6 +353,9 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 		return &meta.Error{Code: meta.ErrInvalid.Code, Message: fmt.Sprintf("resource type %d has no configuration", resourceType)}
 	}
 	_, err := n.ctl.Propose(ctx, cmd)
+	if err == nil && resourceType == ResourceGroup {
+		n.Everywhere(ctx) // a share group's first fetch, at any broker, fixes where it begins
+	}
 	return err
 }
 

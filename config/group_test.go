@@ -74,7 +74,7 @@ func TestDescribeGroup(t *testing.T) {
 	if len(got) != len(Settings(ScopeGroup)) {
 		t.Fatal(got)
 	}
-	beat, session := got[3], got[4]
+	beat, session := got[4], got[5]
 	if session.Source != SourceGroup || session.Value != "50000" || session.ReadOnly || len(session.Synonyms) != 2 ||
 		session.Synonyms[1] != (Synonym{Name: "group.consumer.session.timeout.ms", Value: "45000", Source: SourceDefault}) {
 		t.Errorf("%+v", session)

@@ -10,6 +10,7 @@ import (
 const (
 	FilterSQL       = "balsa.filter.sql"
 	FilterTags      = "balsa.filter.tags"
+	GroupQueues     = "balsa.queue"
 	DeadLetterTopic = "errors.deadletterqueue.topic.name"
 )
 

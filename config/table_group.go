@@ -14,6 +14,7 @@ var groupSettings = []*Setting{
 
 	groupRow(FilterSQL, String, "", "A share group gets only the records whose headers meet this SQL92 condition. Empty: all.").any(),
 	groupRow(FilterTags, String, "", "A share group gets only the records whose header TAGS has one of these values, which two vertical bars separate. Empty: all.").any(),
+	groupRow(GroupQueues, List, "", "The topics of the AMQP queues from which a share group may take messages, as one of their consumers.").any(),
 	groupRow("errors.deadletterqueue.copy.record.enable", Boolean, "false", "Whether a dead letter of a share group has the key and the value of its record.").any(),
 	groupRow(DeadLetterTopic, String, "", "The topic for the records of a share group that were rejected or delivered too often. Empty: they are dropped.").any(),
 	groupRow("share.assignment.interval.ms", Int, "1000", "The pause between two assignments.", from("group.share.assignment.interval.ms")).

@@ -24,11 +24,13 @@ func describeShareGroups(ctx context.Context, adm Client, failures map[string]er
 	if len(names) == 0 {
 		return nil
 	}
-	described, _ := adm.DescribeShareGroups(ctx, names...) // brokers without share groups answer with an error
-	for name, g := range described {
-		if errors.Is(g.Err, kerr.TopicAuthorizationFailed) {
-			failures[name] = BrokerError(name, g.Err, "")
+	described, err := adm.DescribeShareGroups(ctx, names...) // brokers without share groups answer with an error
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		for _, name := range names {
+			failures[name] = BrokerError(name, err, "")
 		}
+	}
+	for name, g := range described {
 		if g.Err != nil {
 			continue
 		}

@@ -175,7 +175,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 	b := s.o.Config
 	s.txn = txn.New(txn.Options{Config: s.config, Logger: s.o.Logger, Registerer: s.registry})
 	s.queues = queue.New(queue.Options{Logger: s.o.Logger})
-	s.shares = share.New(share.Options{Logger: s.o.Logger, Store: s.queues.Store})
+	s.shares = share.New(share.Options{Logger: s.o.Logger, Queues: s.queues})
 	s.groups = group.New(group.Options{Config: s.config, Logger: s.o.Logger, Registerer: s.registry, Transactions: s.txn, Shares: s.shares})
 	tenants := []coordinator.Tenant{s.groups, s.txn.Tenant()}
 	internal := coordinator.Machines(tenants...)

@@ -116,7 +116,7 @@ func (g *ShareGroup) describe(out *kmsg.ShareGroupDescribeResponseGroup, img *me
 		d := kmsg.ShareGroupDescribeResponseGroupMember{
 			MemberID: id, RackID: m.rack, MemberEpoch: g.Epoch, ClientID: m.clientID, ClientHost: m.clientHost, SubscribedTopicNames: m.topics,
 		}
-		for _, t := range readable(img, m.topics) {
+		for _, t := range readable(img, out.GroupID, m.topics) {
 			d.Assignment.TopicPartitions = append(d.Assignment.TopicPartitions,
 				kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition{TopicID: t.ID, Topic: t.Name, Partitions: partitionsOf(t)})
 		}
@@ -257,9 +257,8 @@ func checkStart(t *meta.Topic, p int32, offset int64) error {
 		return refuse(kerr.UnknownTopicOrPartition, "There is no such topic or partition.")
 	case offset < share.BySetting:
 		return refuse(kerr.InvalidRequest, "A start offset is -1 or more.")
-	}
-	if err := share.Readable(t); err != nil {
-		return refuse(kerr.InvalidRequest, "The %v.", err)
+	case t.Internal || t.HasLedger():
+		return refuse(kerr.InvalidRequest, "The topic %s is internal or an AMQP queue: a share group has no offsets of its own there.", t.Name)
 	}
 	return nil
 }

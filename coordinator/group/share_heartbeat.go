@@ -142,7 +142,7 @@ func checkShareHeartbeat(r *kmsg.ShareGroupHeartbeatRequest, img *meta.Image) er
 	}
 	for _, name := range r.SubscribedTopicNames {
 		if t := img.Topics[name]; t != nil && r.MemberEpoch != leaveEpoch {
-			if err := share.Readable(t); err != nil {
+			if err := share.Readable(img, r.GroupID, t); err != nil {
 				return refuse(kerr.InvalidRequest, "The %v.", err)
 			}
 		}
@@ -189,7 +189,7 @@ func (s *shard) shareBeat(g *group, sg *ShareGroup, client Client, r *kmsg.Share
 	resp.HeartbeatIntervalMillis = int32(settings.HeartbeatInterval.Milliseconds())
 	if r.MemberEpoch != sg.Epoch || r.SubscribedTopicNames != nil {
 		resp.Assignment = &kmsg.ShareGroupHeartbeatResponseAssignment{}
-		for _, t := range readable(img, m.topics) {
+		for _, t := range readable(img, g.id, m.topics) {
 			resp.Assignment.TopicPartitions = append(resp.Assignment.TopicPartitions,
 				kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition{TopicID: t.ID, Partitions: partitionsOf(t)})
 		}
@@ -209,7 +209,7 @@ func (s *shard) logShare(g *group, sg *ShareGroup, img *meta.Image, records []Re
 	slices.Sort(names)
 	hash := fnv.New64a()
 	var topics []Record
-	for _, t := range readable(img, slices.Compact(names)) {
+	for _, t := range readable(img, g.id, slices.Compact(names)) {
 		hash.Write(binary.BigEndian.AppendUint32(slices.Clone(t.ID[:]), uint32(len(t.Partitions))))
 		if sg.Topics[t.ID] == nil {
 			topics = append(topics, shareTopicRecord(g.id, t.ID, newShareTopic(t)))
@@ -233,10 +233,10 @@ func newShareTopic(t *meta.Topic) *shareTopic {
 	return &shareTopic{id: newGrantID(), partitions: int32(len(t.Partitions))}
 }
 
-// readable returns those of the named topics that exist and that share groups can read.
-func readable(img *meta.Image, names []string) (topics []*meta.Topic) {
+// readable returns those of the named topics that exist and that a group can read.
+func readable(img *meta.Image, group string, names []string) (topics []*meta.Topic) {
 	for _, name := range names {
-		if t := img.Topics[name]; t != nil && share.Readable(t) == nil {
+		if t := img.Topics[name]; t != nil && share.Readable(img, group, t) == nil {
 			topics = append(topics, t)
 		}
 	}

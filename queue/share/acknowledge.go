@@ -4,8 +4,6 @@ import (
 	"context"
 	"slices"
 	"time"
-
-	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
 // Outcome is what a consumer says of a record. The numbers are those of Kafka's protocol.
@@ -28,21 +26,8 @@ type Ack struct {
 // Wait returns nil when what was decided is in the log. After an error that may or may not be so.
 type Wait func(ctx context.Context) error
 
-// Acknowledge ends deliveries, or renews their locks. The acks are in order and do not overlap. It takes all of them or none. Offsets below
-// the start offset are passed over; the session must hold all others (rule S3). Wait also waits for the dead letters of rejected records.
-func (c *Session) Acknowledge(key meta.PartitionKey, acks []Ack) (Wait, error) {
-	l, err := c.s.lead(key)
-	if err != nil {
-		return nil, err
-	}
-	set := c.s.settings(c.group)
-	if !set.Renew && slices.ContainsFunc(acks, func(a Ack) bool { return a.Outcome == Renew }) {
-		return nil, ErrNoRenew
-	}
-	b := l.book(c.group)
-	if b == nil {
-		return nil, ErrNotHeld
-	}
+func (b *book) acknowledge(c *Session, acks []Ack, set *settings) (Wait, error) {
+	l := b.l
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.ledger == nil {
@@ -59,7 +44,7 @@ func (c *Session) Acknowledge(key meta.PartitionKey, acks []Ack) (Wait, error) {
 			if s.holder != c {
 				continue // below the floor
 			}
-			b.acknowledge(s, a.Outcome, until, set)
+			b.decide(s, a.Outcome, until, set)
 			if a.Outcome == Reject && set.DeadLetterTopic != "" {
 				letters = append(letters, s)
 			}
@@ -87,7 +72,8 @@ func (b *book) holds(c *Session, first, last int64) bool {
 	return true
 }
 
-func (b *book) acknowledge(s span, outcome Outcome, until time.Time, set *settings) {
+// decide carries out what a consumer says of records that it holds.
+func (b *book) decide(s span, outcome Outcome, until time.Time, set *settings) {
 	switch outcome {
 	case Accept:
 		b.l.s.count(acceptedRecords, s.size())

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/segment"
 )
@@ -38,6 +37,32 @@ type Delivery struct {
 	Changed [2]<-chan struct{}
 
 	reader reader
+	sent   int64 // the offset behind the last batch in Batches
+}
+
+// fits says whether the limit of bytes leaves room for a batch.
+func (d *Delivery) fits(b *batch, limits Limits) bool {
+	return b.last < d.sent || d.Bytes+b.size <= limits.Bytes || (d.Bytes == 0 && limits.MinOne)
+}
+
+// add adds records behind all others, and their batch unless it is there.
+func (d *Delivery) add(b *batch, a Acquired) {
+	d.Records += a.Last - a.First + 1
+	if k := len(d.Acquired) - 1; k >= 0 && d.Acquired[k].Last+1 == a.First && d.Acquired[k].Deliveries == a.Deliveries {
+		d.Acquired[k].Last = a.Last
+	} else {
+		d.Acquired = append(d.Acquired, a)
+	}
+	if b.last < d.sent {
+		return
+	}
+	d.sent = b.last + 1
+	d.Bytes += b.size
+	if k := len(d.Batches) - 1; k >= 0 && d.Batches[k].File == b.file && d.Batches[k].Pos+int64(d.Batches[k].Len) == b.pos {
+		d.Batches[k].Len += b.size
+	} else {
+		d.Batches = append(d.Batches, segment.Range{File: b.file, Pos: b.pos, Len: b.size})
+	}
 }
 
 // Release lets the batches go. It is safe on a zero Delivery, and more than once.
@@ -52,18 +77,15 @@ var alreadyClosed = func() chan struct{} {
 	return c
 }()
 
-// Acquire locks the ready records with the lowest offsets for the session. The error is ErrNotOpen if Open has to come first.
-func (c *Session) Acquire(key meta.PartitionKey, limits Limits) (Delivery, error) {
-	b := c.book(key)
-	if b == nil {
-		return Delivery{}, ErrNotOpen
-	}
+func (b *book) acquire(c *Session, limits Limits) (Delivery, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.ledger == nil || c.isClosed() {
+		delete(b.sessions, c)
 		c.lost(b)
 		return Delivery{}, ErrNotOpen
 	}
+	b.sessions[c] = true
 	b.trim()
 	set := c.s.settings(c.group)
 	if set.err != nil {
@@ -94,9 +116,7 @@ type acquisition struct {
 	limits Limits
 	set    *settings
 	until  time.Time
-
-	sent int64 // the offset behind the last batch in Batches
-	full bool  // no more is wanted
+	full   bool // no more is wanted
 }
 
 // run goes through the records that are ready again, and then through those that were never delivered.
@@ -143,13 +163,22 @@ func (a *acquisition) run() error {
 func (a *acquisition) candidate(at int64) (span, bool) {
 	ledger := a.b.ledger
 	for i := ledger.from(at); i < len(ledger.spans); i++ {
-		if s := &ledger.spans[i]; s.ready() {
+		if s := &ledger.spans[i]; s.ready() && !a.leaves(s) {
 			want := s.cut(at, a.reader.end-1)
 			return want, want.first <= want.last
 		}
 	}
 	fresh := span{first: ledger.next, last: a.reader.end - 1, state: state{fate: open}}
 	return fresh, fresh.first <= fresh.last && ledger.unsettled < a.set.MaxLocks
+}
+
+// leaves says whether the session leaves ready records to others for now.
+func (a *acquisition) leaves(s *span) bool {
+	if s.failed != a.holder || len(a.b.sessions) == 1 || !time.Now().Before(s.until) {
+		return false
+	}
+	a.b.watch(s.until)
+	return true
 }
 
 // takeMatches takes the records that the group's filter matches, and settles the others.
@@ -187,26 +216,16 @@ func (a *acquisition) take(want span, b *batch) {
 	}
 	part, suspect := a.portion(want, b)
 	n = min(n, part)
-	newBatch := b.last >= a.sent
-	tooLarge := newBatch && a.Bytes+b.size > a.limits.Bytes && (a.Bytes > 0 || !a.limits.MinOne)
-	if n <= 0 || tooLarge || (suspect && a.Records > 0) || (newBatch && a.Records >= a.limits.Records) {
+	if n <= 0 || !a.fits(b, a.limits) || (suspect && a.Records > 0) || (b.last >= a.sent && a.Records >= a.limits.Records) {
 		a.full = true
 		return
 	}
 	a.full = suspect || n < want.size()
-	if newBatch {
-		a.send(b)
-	}
 	want.last = want.first + n - 1
 	want.deliveries = min(want.deliveries+1, maxDeliveries)
-	want.holder, want.until = a.holder, a.until
+	want.claim = claim{holder: a.holder, until: a.until}
 	a.b.write(want)
-	a.Records += n
-	if k := len(a.Acquired) - 1; k >= 0 && a.Acquired[k].Last+1 == want.first && a.Acquired[k].Deliveries == int16(want.deliveries) {
-		a.Acquired[k].Last = want.last
-	} else {
-		a.Acquired = append(a.Acquired, Acquired{want.first, want.last, int16(want.deliveries)})
-	}
+	a.add(b, Acquired{want.first, want.last, int16(want.deliveries)})
 }
 
 // portion says how many records of a batch may go together. Records that have failed often are suspect: they go without others, in ever
@@ -221,15 +240,4 @@ func (a *acquisition) portion(want span, b *batch) (n int64, suspect bool) {
 		return 1, true
 	}
 	return max((b.last-b.first+1)>>(failures-from+1), 1), true
-}
-
-// send adds a batch to the delivery.
-func (a *acquisition) send(b *batch) {
-	a.sent = b.last + 1
-	a.Bytes += b.size
-	if k := len(a.Batches) - 1; k >= 0 && a.Batches[k].File == b.file && a.Batches[k].Pos+int64(a.Batches[k].Len) == b.pos {
-		a.Batches[k].Len += b.size
-		return
-	}
-	a.Batches = append(a.Batches, segment.Range{File: b.file, Pos: b.pos, Len: b.size})
 }

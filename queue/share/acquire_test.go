@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -40,6 +41,30 @@ func TestSuspectRecordsComeInSmallerParts(t *testing.T) {
 		must(t, w.ack(c, Ack{want.First, want.Last, Release}))
 	}
 	w.stands("g", 2, 14)
+}
+
+// A record that has failed goes to another session first. If none takes it, it comes back to the same one.
+func TestOthersGetAFailedRecordFirst(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1, nil)
+	w.produce(numbers(2)...)
+	c, d := w.session("g"), w.session("g")
+	w.gets(c, upTo(2), Acquired{0, 1, 1})
+	w.gets(d, upTo(2))
+	released := time.Now()
+	must(t, w.ack(c, Ack{0, 1, Release}))
+	w.gets(d, upTo(1), Acquired{0, 0, 2})
+	for {
+		got, err := c.Acquire(w.key, upTo(2))
+		must(t, err)
+		if got.Release(); got.Records > 0 {
+			break
+		}
+		<-got.Changed[1]
+	}
+	if kept := time.Since(released); kept < othersFirst {
+		t.Errorf("it came back after %v", kept)
+	}
 }
 
 func TestLocksRunOutUnlessRenewed(t *testing.T) {

@@ -21,16 +21,27 @@ type book struct {
 	ledger   *ledger      // nil: the group has not begun to read the partition
 	checked  uint64       // the tick before the last question whose answer was carried out
 	unlogged []span
-	changed  chan struct{} // see changes
-	alarm    *time.Timer   // goes off when a lock may have run out; nil: it is not set
+	sessions map[*Session]bool // those that have fetched and are not closed
+	changed  chan struct{}     // see changes
+	alarm    *time.Timer       // goes off when a lock may have run out; nil: it is not set
 	alarmAt  time.Time
 	burying  bool // writeLetters runs
+}
+
+func (b *book) lives() bool { return b.l.leads() }
+
+func (b *book) release(c *Session) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.sessions, c)
+	b.failHeld(func(s *span) bool { return s.holder == c })
+	b.wake() // the last session need not leave records to others
 }
 
 // write changes how records stand.
 func (b *book) write(s span) {
 	b.ledger.write(s)
-	s.holder, s.until = nil, time.Time{}
+	s.claim = claim{}
 	if n := len(b.unlogged); n > 0 && b.unlogged[n-1].joins(&s) {
 		b.unlogged[n-1].last = s.last
 	} else {
@@ -75,9 +86,13 @@ func (b *book) publish() *commit {
 	return c
 }
 
+// othersFirst is how long a record is kept from the session that has failed with it, if the group has others. So one faulty consumer does not
+// use up all deliveries at once.
+const othersFirst = time.Second
+
 // fail ends deliveries that were not accepted. The records are ready again, unless that has happened too often.
 func (b *book) fail(s span, set *settings) {
-	s.holder, s.until = nil, time.Time{}
+	s.claim = claim{failed: s.holder, until: time.Now().Add(othersFirst)}
 	s.failures = min(s.failures+1, maxDeliveries)
 	b.l.s.count(returnedRecords, s.size())
 	if int(s.failures) >= set.DeliveryLimit {
@@ -94,7 +109,7 @@ func (b *book) kill(s span, why fate, set *settings) {
 		b.settle(s.first, s.last)
 		return
 	}
-	s.fate, s.holder, s.until = why, nil, time.Time{}
+	s.fate, s.claim = why, claim{}
 	b.write(s)
 }
 
@@ -126,7 +141,7 @@ func (b *book) watch(until time.Time) {
 	b.alarm, b.alarmAt = time.AfterFunc(time.Until(until), b.expire), until
 }
 
-// expire ends the locks that have run out.
+// expire ends the locks that have run out, and wakes the sessions from which records were kept.
 func (b *book) expire() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -140,6 +155,7 @@ func (b *book) expire() {
 		b.l.s.count(expiredLocks, s.size())
 		return true
 	})
+	b.wake()
 }
 
 // trim settles what lies below the log start. Records that wait for their dead letters go on waiting.

@@ -78,7 +78,8 @@ func (w *world) start(i int) {
 		"group.share.min.record.lock.duration.ms": "1000", "log.cleaner.backoff.ms": "50", "log.dirs": w.dirs[i],
 	})
 	must(w.t, err)
-	s := New(Options{Store: w.store})
+	s := New(Options{})
+	s.store = w.store
 	s.tendEvery, s.wholeEvery = 20*time.Millisecond, 1000
 	n, err := cluster.Start(w.ctx, cluster.Options{
 		NodeID: int32(i + 1), DataDir: w.dirs[i], ClusterListen: loopback.Any(w.t), GossipListen: loopback.Any(w.t), Join: slices.Clone(w.join),

@@ -68,7 +68,7 @@ func (l *lead) enter(group string) *book {
 	defer l.mu.Unlock()
 	b := l.books[group]
 	if b == nil {
-		b = &book{l: l, group: group}
+		b = &book{l: l, group: group, sessions: map[*Session]bool{}}
 		l.books[group] = b
 	}
 	b.checkers++
@@ -129,18 +129,19 @@ type Standing struct {
 
 // standing follows the coordinator first. A majority confirms the answer (safety rule 16).
 func (l *lead) standing(ctx context.Context, group string) Standing {
-	st := Standing{Start: -1, Lag: -1, Epoch: l.epoch}
-	b, err := l.check(ctx, group, l.s.tick(), false)
-	if err != nil {
-		return failedStanding(err)
+	st := Standing{Epoch: l.epoch}
+	if l.m.queue {
+		var leads bool
+		if st.Start, st.Lag, leads = l.s.queues.Backlog(l.m.key); !leads {
+			return failedStanding(ErrNotLeader)
+		}
+	} else {
+		b, err := l.check(ctx, group, l.s.tick(), false)
+		if err != nil {
+			return failedStanding(err)
+		}
+		st.Start, st.Lag = b.backlog()
 	}
-	b.mu.Lock()
-	if b.ledger != nil {
-		b.trim()
-		st.Start = b.ledger.start()
-		st.Lag = b.ledger.unsettled + max(b.end(l.s.settings(group))-b.ledger.next, 0)
-	}
-	b.mu.Unlock()
 	if err := l.latest().wait(ctx); err != nil {
 		return failedStanding(err)
 	}
@@ -148,6 +149,17 @@ func (l *lead) standing(ctx context.Context, group string) Standing {
 		return failedStanding(ErrNotLeader)
 	}
 	return st
+}
+
+// backlog returns the start offset, and how many records are not settled; -1 twice without a ledger.
+func (b *book) backlog() (start, records int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.ledger == nil {
+		return -1, -1
+	}
+	b.trim()
+	return b.ledger.start(), b.ledger.unsettled + max(b.end(b.l.s.settings(b.group))-b.ledger.next, 0)
 }
 
 func failedStanding(err error) Standing { return Standing{Start: -1, Lag: -1, Epoch: -1, Err: err} }

@@ -63,7 +63,7 @@ func newLead(m *machine) *lead {
 	l := &lead{m: m, s: m.s, log: m.log, epoch: m.epoch, books: map[string]*book{}}
 	l.ctx, l.stop = context.WithCancel(m.s.ctx)
 	for _, committed := range m.ledgers {
-		l.books[committed.group] = &book{l: l, group: committed.group, id: committed.id, ledger: committed.clone()}
+		l.books[committed.group] = &book{l: l, group: committed.group, id: committed.id, ledger: committed.clone(), sessions: map[*Session]bool{}}
 	}
 	if len(l.books) > 0 {
 		l.grown = l.s.wholeEvery // what earlier leaders have logged is not known

@@ -29,10 +29,13 @@ func (s state) dead() bool { return s.fate > open }
 type span struct {
 	first, last int64
 	state
+	claim
+}
 
-	// The lock, which only the leader knows. holder is nil without one.
-	holder *Session
-	until  time.Time
+// claim is what only the leader knows of a record. Until a time it has a holder, or else it is kept from the session that has failed last.
+type claim struct {
+	holder, failed *Session
+	until          time.Time
 }
 
 func (s *span) size() int64 { return s.last - s.first + 1 }
@@ -48,7 +51,7 @@ func (s span) cut(first, last int64) span {
 
 // joins says whether next goes on where s ends, and stands alike.
 func (s *span) joins(next *span) bool {
-	return s.last+1 == next.first && s.state == next.state && s.holder == next.holder && s.until.Equal(next.until)
+	return s.last+1 == next.first && s.state == next.state && s.claim == next.claim
 }
 
 // ledger is what one share group has done with the records of one partition. It is used by one goroutine at a time.

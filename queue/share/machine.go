@@ -12,6 +12,7 @@ type machine struct {
 	s     *Service
 	key   meta.PartitionKey
 	topic string
+	queue bool // the topic is that of an AMQP queue, in which groups have no ledgers
 
 	mu      sync.Mutex // guards the following
 	ledgers ledgers

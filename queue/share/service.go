@@ -10,6 +10,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,8 +19,10 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue"
 )
 
 // Errors beside those of package partition.
@@ -45,14 +49,15 @@ type Coordinator interface {
 // Options of a Service.
 type Options struct {
 	Logger *slog.Logger // default: none
-	// Store appends a batch of dead letters to a partition, wherever that is led, and returns when it is committed.
-	Store func(ctx context.Context, key meta.PartitionKey, batch record.Batch) error
+	// Queues has the AMQP queues that groups may read, and stores dead letters.
+	Queues *queue.Service
 }
 
 // Service is this broker's part of all share groups. Its methods may be called concurrently.
 type Service struct {
-	log   *slog.Logger
-	store func(context.Context, meta.PartitionKey, record.Batch) error
+	log    *slog.Logger
+	queues *queue.Service
+	store  func(context.Context, meta.PartitionKey, record.Batch) error // that of queues, but in tests
 
 	node        *cluster.Node // set before started is closed
 	coordinator Coordinator   // likewise
@@ -77,14 +82,14 @@ func New(o Options) *Service {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Service{log: o.Logger, store: o.Store, started: make(chan struct{}), tendEvery: tendEvery, wholeEvery: wholeEvery}
+	s := &Service{log: o.Logger, queues: o.Queues, store: o.Queues.Store, started: make(chan struct{}), tendEvery: tendEvery, wholeEvery: wholeEvery}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
 
 // Machine keeps the ledgers of a replica that is being opened. It is cluster.Options.Shares.
 func (s *Service) Machine(t *meta.Topic, p int32) partition.Shares {
-	return &machine{s: s, key: meta.PartitionKey{Topic: t.ID, Partition: p}, topic: t.Name, ledgers: ledgers{}}
+	return &machine{s: s, key: meta.PartitionKey{Topic: t.ID, Partition: p}, topic: t.Name, queue: t.HasLedger(), ledgers: ledgers{}}
 }
 
 // Start makes the service serve sessions and other brokers.
@@ -137,13 +142,19 @@ func Enabled(img *meta.Image) error {
 	return nil
 }
 
-// Readable says why no share group can read a topic, or returns nil.
-func Readable(t *meta.Topic) error {
+// Readable says why a share group cannot read a topic, or returns nil. A group takes messages away from the other consumers of an AMQP queue,
+// so its settings have to name the queue's topic.
+func Readable(img *meta.Image, group string, t *meta.Topic) error {
+	set := img.GroupConfig[group]
 	switch {
 	case t.Internal:
 		return fmt.Errorf("topic %s is internal: share groups cannot read it", t.Name)
-	case t.HasLedger():
-		return fmt.Errorf("topic %s is an AMQP queue, whose own consumers settle its messages: share groups cannot read it. Bind a plain topic to its exchange instead", t.Name)
+	case !t.HasLedger():
+		return nil
+	case !slices.Contains(config.SplitList(set[config.GroupQueues]), t.Name):
+		return fmt.Errorf("topic %s is an AMQP queue, from which the group would take messages away: its setting %s has to name the topic", t.Name, config.GroupQueues)
+	case strings.TrimSpace(set[config.FilterSQL]+set[config.FilterTags]) != "":
+		return fmt.Errorf("topic %s is an AMQP queue, whose consumers share all its messages: a group with a filter cannot read it", t.Name)
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package share
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -14,26 +15,35 @@ type Session struct {
 	group string
 	began uint64 // a tick
 
-	mu     sync.Mutex                  // guards the following; a book's lock is taken before it
-	books  map[meta.PartitionKey]*book // those that Open has found
-	closed bool
+	mu      sync.Mutex                   // guards the following; a source's lock is taken before it
+	sources map[meta.PartitionKey]source // those that Open has found
+	closed  bool
+}
+
+// source is where a session gets the records of a partition: the group's book on a plain topic, or a seat in a queue.
+type source interface {
+	lives() bool
+	acquire(c *Session, limits Limits) (Delivery, error)
+	// release fails the deliveries of all records that the session holds.
+	release(c *Session)
 }
 
 // NewSession begins a session of a consumer of a group.
 func (s *Service) NewSession(group string) *Session {
-	return &Session{s: s, group: group, began: s.tick(), books: map[meta.PartitionKey]*book{}}
+	return &Session{s: s, group: group, began: s.tick(), sources: map[meta.PartitionKey]source{}}
 }
 
 // Opened says whether Open has succeeded for a partition, and still counts.
-func (c *Session) Opened(key meta.PartitionKey) bool { return c.book(key) != nil }
+func (c *Session) Opened(key meta.PartitionKey) bool { return c.source(key) != nil }
 
-func (c *Session) book(key meta.PartitionKey) *book {
+func (c *Session) source(key meta.PartitionKey) source {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	if b := c.books[key]; b != nil && b.l.leads() {
-		return b
+	from := c.sources[key]
+	c.mu.Unlock()
+	if from == nil || !from.lives() {
+		return nil
 	}
-	return nil
+	return from
 }
 
 // Open prepares a partition for Acquire. It asks the group's coordinator, so that the session sees all changes of the group's offsets that
@@ -43,33 +53,78 @@ func (c *Session) Open(ctx context.Context, key meta.PartitionKey) error {
 	if err != nil {
 		return err
 	}
-	b, err := l.check(ctx, c.group, c.began, true)
+	var from source
+	if l.m.queue {
+		from, err = c.openSeat(ctx, l)
+	} else {
+		from, err = c.openBook(ctx, l)
+	}
 	if err != nil {
 		return err
+	}
+	c.mu.Lock()
+	unused := from
+	if !c.closed {
+		unused, c.sources[key] = c.sources[key], from
+	}
+	closed := c.closed
+	c.mu.Unlock()
+	if unused != nil && (closed || unused != from) {
+		unused.release(c)
+	}
+	return nil
+}
+
+func (c *Session) openBook(ctx context.Context, l *lead) (*book, error) {
+	b, err := l.check(ctx, c.group, c.began, true)
+	if err != nil {
+		return nil, err
 	}
 	b.mu.Lock()
 	granted := b.ledger != nil
 	b.mu.Unlock()
 	if !granted {
-		return ErrNotGranted
+		return nil, ErrNotGranted
 	}
-	if err := l.latest().wait(ctx); err != nil {
-		return err
+	return b, l.latest().wait(ctx)
+}
+
+// Acquire locks ready records for the session: on a plain topic those with the lowest offsets. The error is ErrNotOpen if Open has to come
+// first.
+func (c *Session) Acquire(key meta.PartitionKey, limits Limits) (Delivery, error) {
+	from := c.source(key)
+	if from == nil {
+		return Delivery{}, ErrNotOpen
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.closed {
-		c.books[key] = b
+	return from.acquire(c, limits)
+}
+
+// Acknowledge ends deliveries, or renews their locks. The acks are in order and do not overlap. It takes all of them or none. The session must
+// hold all records but those below the start offset of a ledger (rule S3). There Wait also waits for the dead letters of rejected records.
+func (c *Session) Acknowledge(key meta.PartitionKey, acks []Ack) (Wait, error) {
+	l, err := c.s.lead(key)
+	if err != nil {
+		return nil, err
 	}
-	return nil
+	set := c.s.settings(c.group)
+	if !set.Renew && slices.ContainsFunc(acks, func(a Ack) bool { return a.Outcome == Renew }) {
+		return nil, ErrNoRenew
+	}
+	if st, ok := c.source(key).(*seat); ok {
+		return st.acknowledge(acks, set)
+	}
+	if b := l.book(c.group); b != nil {
+		return b.acknowledge(c, acks, set)
+	}
+	return nil, ErrNotHeld
 }
 
 // lost notes that a partition has to be opened again.
 func (c *Session) lost(b *book) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.books[b.l.m.key] == b {
-		delete(c.books, b.l.m.key)
+	if c.sources[b.l.m.key] == source(b) {
+		delete(c.sources, b.l.m.key)
 	}
 }
 
@@ -79,15 +134,13 @@ func (c *Session) isClosed() bool {
 	return c.closed
 }
 
-// Close ends the session. The deliveries of all records that it holds have failed.
+// Close ends the session. The deliveries of all records that it holds have failed. The Wait of an acknowledgement has to come before.
 func (c *Session) Close() {
 	c.mu.Lock()
-	books := c.books
-	c.books, c.closed = nil, true
+	sources := c.sources
+	c.sources, c.closed = nil, true
 	c.mu.Unlock()
-	for _, b := range books {
-		b.mu.Lock()
-		b.failHeld(func(s *span) bool { return s.holder == c })
-		b.mu.Unlock()
+	for _, from := range sources {
+		from.release(c)
 	}
 }

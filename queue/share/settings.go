@@ -95,7 +95,7 @@ func (s *Service) settings(group string) *settings {
 // LockDuration is how long a consumer of a group has a record for itself.
 func (s *Service) LockDuration(group string) time.Duration { return s.settings(group).LockDuration }
 
-// CheckSetting says why a group may not get a setting that names a filter or a topic. The error is a *config.Error.
+// CheckSetting says why a group may not get a setting that names a filter or topics. The error is a *config.Error.
 func CheckSetting(name, value string, img *meta.Image, b *config.Broker) error {
 	var err error
 	switch value = strings.TrimSpace(value); name {
@@ -103,6 +103,8 @@ func CheckSetting(name, value string, img *meta.Image, b *config.Broker) error {
 		if _, err = compile(name, value); err == nil {
 			err = img.NeedsLevel(meta.ShareLevel, "Filters")
 		}
+	case config.GroupQueues:
+		err = img.NeedsLevel(meta.ShareLevel, "Share groups")
 	case config.DeadLetterTopic:
 		if value != "" {
 			_, err = letterTopic(value, img, b)

@@ -1,0 +1,115 @@
+package queues
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// sharer is a member of a share group that has the name of its queue. It takes one message at a time.
+type sharer struct {
+	t *testing.T
+	*kgo.Client
+	acks chan error
+}
+
+func share(t *testing.T, queue string) *sharer {
+	t.Helper()
+	resp, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: queue,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "balsa.queue", Value: &queue}},
+	}}}).RequestWith(t.Context(), kafka(t))
+	must(t, err)
+	must(t, kerr.ErrorForCode(resp.Resources[0].ErrorCode))
+	s := &sharer{t: t, acks: make(chan error, 100)}
+	s.Client = kafka(t, kgo.ShareGroup(queue), kgo.ConsumeTopics(queue), kgo.ShareMaxRecords(1), kgo.ShareMaxRecordsStrict(),
+		kgo.FetchMaxWait(100*time.Millisecond), kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) { s.acks <- results.Error() }))
+	return s
+}
+
+// gets checks the next message.
+func (s *sharer) gets(body string, delivery int32) *kgo.Record {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	defer cancel()
+	fetches := s.PollFetches(ctx)
+	must(s.t, fetches.Err())
+	if r := fetches.Records(); len(r) != 1 || string(r[0].Value) != body || r[0].DeliveryCount() != delivery {
+		s.t.Fatalf("%d records, the first %q in delivery %d; want %q in delivery %d", len(r), r[0].Value, r[0].DeliveryCount(), body, delivery)
+	}
+	return fetches.Records()[0]
+}
+
+// says acknowledges a message, and waits for the confirmation.
+func (s *sharer) says(r *kgo.Record, status kgo.AckStatus) {
+	s.t.Helper()
+	r.Ack(status)
+	must(s.t, next(s.t, "the answer to an acknowledgement", s.acks))
+}
+
+// A share group gets the messages of a queue by its priorities and delays, and what it settles is gone for AMQP clients.
+func TestShareGroupOnAQueue(t *testing.T) {
+	t.Parallel()
+	kafka(t)
+	c := connect(t)
+	dead := c.queue(nil)
+	q := c.queue(amqp.Table{"x-max-priority": int32(9), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead})
+	c.publish("", q,
+		amqp.Publishing{Body: []byte("tomorrow"), Priority: 9, Headers: amqp.Table{"balsa-deliver-at": time.Now().Add(24 * time.Hour).UnixMilli()}},
+		amqp.Publishing{Body: []byte("low"), Priority: 1}, amqp.Publishing{Body: []byte("high"), Priority: 7}, amqp.Publishing{Body: []byte("middle"), Priority: 4})
+	s := share(t, q)
+	s.says(s.gets("high", 1), kgo.AckRelease)
+	s.says(s.gets("high", 2), kgo.AckAccept)
+	s.says(s.gets("middle", 1), kgo.AckReject)
+	c.comes(dead, "middle")
+	s.gets("low", 1)
+	c.empty(q)
+	lag, err := kadm.NewClient(s.Client).DescribeShareGroupOffsets(t.Context(), q)
+	must(t, err)
+	if o, _ := lag[q].Offsets.Lookup(q, 0); o.StartOffset != 0 || o.Lag != 2 {
+		t.Errorf("%+v", o)
+	}
+	s.Close()
+	if d := c.comes(q, "low"); !d.Redelivered {
+		t.Error("the message is not marked as redelivered")
+	}
+	c.empty(q)
+}
+
+// A release is a failed delivery: the queue retries it, and gives it up in the end.
+func TestShareGroupGetsRetries(t *testing.T) {
+	t.Parallel()
+	kafka(t)
+	c := connect(t)
+	dead := c.queue(nil)
+	q := c.queue(amqp.Table{"x-retries": int32(1), "x-delayed-retry-min": int32(50), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead})
+	s := share(t, q)
+	c.publish("", q, bodies("bad")...)
+	s.says(s.gets("bad", 1), kgo.AckRelease)
+	s.says(s.gets("bad", 2), kgo.AckRelease)
+	c.comes(dead, "bad")
+}
+
+func TestShareGroupMustNameItsQueue(t *testing.T) {
+	t.Parallel()
+	kafka(t)
+	c := connect(t)
+	q := c.queue(nil)
+	c.publish("", q, bodies("mine")...)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	resp, err := (&kmsg.ShareGroupHeartbeatRequest{GroupID: q, MemberID: "m", SubscribedTopicNames: []string{q}}).RequestWith(ctx, kafka(t))
+	must(t, err)
+	if !errors.Is(kerr.ErrorForCode(resp.ErrorCode), kerr.InvalidRequest) || !strings.Contains(*resp.ErrorMessage, "balsa.queue") {
+		t.Errorf("%+v", resp)
+	}
+	c.take(q, "mine")
+}

@@ -1,0 +1,208 @@
+package share
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/iolock"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/queue"
+)
+
+// seat is a session's place among the consumers of an AMQP queue, in one partition. The group has no ledger there: the queue's own one assigns
+// the messages, by its priorities, delays and retries. The seat translates between offsets and the numbers of deliveries, and keeps the locks.
+type seat struct {
+	c     *Session
+	key   meta.PartitionKey
+	log   *partition.Partition
+	taker *queue.Taker
+
+	wakeMu  sync.Mutex // guards changed
+	changed chan struct{}
+
+	mu       iolock.Mutex   // guards the following. It is held while batches are read
+	waiting  []queue.Taken  // messages for which the last fetch had no room
+	locks    map[int64]lock // by offset
+	prefetch int
+	fetched  time.Time // when the session last asked for records
+	alarm    *time.Timer
+}
+
+// lock is a message that the consumer has.
+type lock struct {
+	number uint64
+	until  time.Time
+}
+
+// lookEvery is how often a seat looks at its locks.
+const lookEvery = 250 * time.Millisecond
+
+// openSeat makes the session a consumer of a queue.
+func (c *Session) openSeat(ctx context.Context, l *lead) (*seat, error) {
+	key := l.m.key
+	if grant, err := c.s.askGrant(ctx, c.group, key); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrNoCoordinator, err)
+	} else if grant.ID == 0 {
+		return nil, ErrNotGranted
+	}
+	st := &seat{c: c, key: key, log: l.log, locks: map[int64]lock{}, prefetch: 1, fetched: time.Now()}
+	var err error
+	if st.taker, err = c.s.queues.NewTaker(ctx, key, "share group "+c.group, st.wake); err != nil {
+		return nil, err
+	}
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.alarm = time.AfterFunc(lookEvery, st.expire)
+	return st, nil
+}
+
+func (st *seat) lives() bool { return st.taker.Lives() }
+
+func (st *seat) wake() {
+	st.wakeMu.Lock()
+	defer st.wakeMu.Unlock()
+	if st.changed != nil {
+		close(st.changed)
+		st.changed = nil
+	}
+}
+
+func (st *seat) changes() <-chan struct{} {
+	st.wakeMu.Lock()
+	defer st.wakeMu.Unlock()
+	if st.changed == nil {
+		st.changed = make(chan struct{})
+	}
+	return st.changed
+}
+
+// acquire sends what the ledger has assigned. That is committed already, so there is nothing to wait for.
+func (st *seat) acquire(c *Session, limits Limits) (Delivery, error) {
+	set := c.s.settings(c.group)
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.fetched = time.Now()
+	// A client asks for more before it acknowledges what it has.
+	if n := int(min(int64(len(st.locks))+limits.Records, set.MaxLocks)); n != st.prefetch {
+		st.prefetch = n
+		st.taker.Limit(n)
+	}
+	d := Delivery{Wait: func(context.Context) error { return nil }, Changed: [2]<-chan struct{}{st.changes()}}
+	if room := int(limits.Records) - len(st.waiting); room > 0 {
+		st.waiting = append(st.waiting, st.taker.Take(room)...)
+	}
+	n := min(len(st.waiting), int(limits.Records))
+	chosen := st.waiting[:n]
+	slices.SortFunc(chosen, func(a, b queue.Taken) int { return cmp.Compare(a.Offset, b.Offset) })
+	d.reader = reader{log: st.log, end: maxOffset}
+	var err error
+	for _, m := range chosen {
+		var b *batch
+		if b, err = d.reader.seek(m.Offset); err == nil && (b == nil || b.first > m.Offset) {
+			// The ledger learns of a record before the high watermark moves.
+			d.Changed[1] = alreadyClosed
+			break
+		}
+		if err != nil || !d.fits(b, limits) {
+			break
+		}
+		d.add(b, Acquired{m.Offset, m.Offset, int16(min(m.Count, maxDeliveries))})
+		st.locks[m.Offset] = lock{m.Number, st.fetched.Add(set.LockDuration)}
+	}
+	st.waiting = slices.Delete(st.waiting, 0, int(d.Records))
+	c.s.count(acquiredRecords, d.Records)
+	if d.Records > 0 {
+		return d, nil // the next call meets the error again
+	}
+	d.Release()
+	if err != nil { // the messages that wait here must not wait for ever
+		st.taker.Close()
+	}
+	return d, err
+}
+
+// queueOutcomes are what acknowledgements mean to a queue, and how they are counted.
+var queueOutcomes = map[Outcome]struct {
+	outcome queue.Outcome
+	counter counter
+}{
+	Gap: {queue.Done, acceptedRecords}, Accept: {queue.Done, acceptedRecords},
+	Release: {queue.Failed, returnedRecords}, Reject: {queue.Rejected, rejectedRecords},
+}
+
+func (st *seat) acknowledge(acks []Ack, set *settings) (Wait, error) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for _, a := range acks {
+		for offset := a.First; offset <= a.Last; offset++ {
+			if _, held := st.locks[offset]; !held {
+				return nil, ErrNotHeld
+			}
+		}
+	}
+	until := time.Now().Add(set.LockDuration)
+	for _, a := range acks {
+		var numbers []uint64
+		for offset := a.First; offset <= a.Last; offset++ {
+			if number := st.locks[offset].number; a.Outcome == Renew {
+				st.locks[offset] = lock{number, until}
+			} else {
+				numbers = append(numbers, number)
+				delete(st.locks, offset)
+			}
+		}
+		st.settle(a.Outcome, numbers)
+	}
+	return st.taker.Flush, nil
+}
+
+func (st *seat) settle(o Outcome, numbers []uint64) {
+	st.c.s.count(queueOutcomes[o].counter, int64(len(numbers)))
+	st.taker.Settle(queueOutcomes[o].outcome, numbers...)
+}
+
+// failLocks ends the locks that which chooses, and returns how many they were.
+func (st *seat) failLocks(which func(lock) bool) int {
+	var numbers []uint64
+	for offset, l := range st.locks {
+		if which(l) {
+			numbers = append(numbers, l.number)
+			delete(st.locks, offset)
+		}
+	}
+	slices.Sort(numbers)
+	st.settle(Release, numbers)
+	return len(numbers)
+}
+
+// expire ends the locks that have run out. It gives the seat up if the session has not fetched for as long as a lock lasts, so that no
+// message waits here for a consumer that has paused.
+func (st *seat) expire() {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	now, s := time.Now(), st.c.s
+	if s.ctx.Err() != nil || !st.lives() {
+		return
+	}
+	s.count(expiredLocks, int64(st.failLocks(func(l lock) bool { return !l.until.After(now) })))
+	if len(st.locks) == 0 && now.Sub(st.fetched) > s.LockDuration(st.c.group) {
+		st.taker.Close()
+		return
+	}
+	st.alarm.Reset(lookEvery)
+}
+
+func (st *seat) release(*Session) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.alarm.Stop()
+	if st.lives() {
+		st.failLocks(func(lock) bool { return true })
+	}
+	st.taker.Close()
+}
