@@ -26,7 +26,7 @@ export GOFLAGS ?= -trimpath
 # v1.2.3: tools/dist tells what is in a release and what makes it the same bytes each time.
 DIST ?= dist
 
-.PHONY: run build demo man cross dist dist-check deploy-check test verify robustness robustness-ci crash flips ledger rules race lint lint-fast fmt fuzz bench integration clients alerts kgo watermill amqp091 image up down clean help
+.PHONY: run build demo man cross dist dist-check deploy-check test verify robustness robustness-ci crash flips ledger rules race lint lint-fast fmt fuzz bench integration clients alerts kgo kgo-share watermill amqp091 image up down clean help
 
 run: build ## build and run a single broker on 127.0.0.1:9092, data in ./balsa-data
 	exec $(BALSA) serve
@@ -94,6 +94,9 @@ alerts: build ## the alert rules: promtool's checks and unit tests, and every al
 
 kgo: build ## franz-go's own test suite, with TLS, login and ACLs (KGO="-records 500000 -brokers 3")
 	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite $(KGO) kgo
+
+kgo-share: build ## its tests of share groups, with three brokers whose leaderships keep moving
+	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite -brokers 3 -moves 1s -timeout 5m -run Share $(KGO) kgo
 
 watermill: build ## watermill-kafka's own test suite
 	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite $(WATERMILL) watermill

@@ -122,7 +122,7 @@ func (w *stage) Image() *meta.Image {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	img := &meta.Image{Version: testVersions.Add(1), Topics: maps.Clone(w.topic), TopicsByID: map[meta.TopicID]*meta.Topic{}}
-	img.Features.Levels = map[string]int16{meta.FeatureGroup: 1}
+	img.Features.Levels = map[string]int16{meta.FeatureGroup: 1, meta.FeatureShare: 1, meta.FeatureBalsa: meta.BalsaLevel}
 	for _, t := range w.topic {
 		img.TopicsByID[t.ID] = t
 	}

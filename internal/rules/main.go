@@ -3,7 +3,7 @@
 //
 //	go run ./internal/rules [-rule 15] [-list]
 //
-// The rules of queues have a Q before their number, here and in docs/design/queues.md.
+// The rules of queues have a Q before their number, here and in docs/design/queues.md. Those of share groups have an S.
 //
 // The sources are not touched: go test gets the changed file by -overlay. A row holds when the tests pass with the rule
 // and fail without it; a build that fails, a test that is not there or a run that only exceeds its time proves nothing.
@@ -39,12 +39,18 @@ type removal struct {
 	pkg, run string // tests of which at least one fails without it: package, names with | between
 }
 
-// rule is the number of a rule. Those of queues begin above q.
+// rule is the number of a rule. Those of queues begin above q, and those of share groups above sh.
 type rule int
 
-const q rule = 100
+const (
+	q  rule = 100
+	sh rule = 200
+)
 
 func (r rule) String() string {
+	if r > sh {
+		return "S" + strconv.Itoa(int(r-sh))
+	}
 	if r > q {
 		return "Q" + strconv.Itoa(int(r-q))
 	}
@@ -53,14 +59,13 @@ func (r rule) String() string {
 
 // Set reads what String wrote.
 func (r *rule) Set(s string) error {
-	digits, ofQueues := strings.CutPrefix(s, "Q")
+	digits := strings.TrimLeft(s, "QS")
+	base, known := map[string]rule{"": 0, "Q": q, "S": sh}[strings.TrimSuffix(s, digits)]
 	n, err := strconv.ParseUint(digits, 10, 8)
-	if err != nil || n == 0 || rule(n) >= q {
-		return errors.New("want a number such as 15 or Q1")
+	if err != nil || !known || n == 0 || rule(n) >= q {
+		return errors.New("want a number such as 15, Q1 or S1")
 	}
-	if *r = rule(n); ofQueues {
-		*r += q
-	}
+	*r = base + rule(n)
 	return nil
 }
 

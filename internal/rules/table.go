@@ -6,7 +6,7 @@ import "slices"
 var notBuilt = map[rule]string{}
 
 // removals are in the order of the rules.
-var removals = slices.Concat(ofLogs, ofQueues)
+var removals = slices.Concat(ofLogs, ofQueues, ofShares)
 
 // ofLogs are those of docs/design/safety.md.
 var ofLogs = []removal{

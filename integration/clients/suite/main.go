@@ -29,7 +29,7 @@ import (
 type options struct {
 	brokers, replicas, records int
 	run, skip, keep            string
-	timeout                    time.Duration
+	timeout, moves             time.Duration
 	short                      bool
 	set                        []string
 }
@@ -99,6 +99,7 @@ func main() {
 	flag.StringVar(&o.skip, "skip", "", "go test -skip")
 	flag.StringVar(&o.keep, "keep", "", "folder for the brokers' logs and the suite's output; default: a temporary one, kept after a failure")
 	flag.DurationVar(&o.timeout, "timeout", 30*time.Minute, "of the whole suite")
+	flag.DurationVar(&o.moves, "moves", 0, "give all partitions another leader again and again, with this pause between")
 	flag.Func("set", "a broker setting, k=v; may be given again", func(s string) error { o.set = append(o.set, s); return nil })
 	flag.Usage = func() {
 		fmt.Fprintf(flag.CommandLine.Output(), "usage: suite [flags] %s\n", strings.Join(slices.Sorted(maps.Keys(suites)), "|"))
@@ -180,8 +181,9 @@ func run(ctx context.Context, s suite, o options) (failed bool, err error) {
 		}
 	}
 	began := time.Now()
+	moved := moveLeaders(ctx, c, o.moves)
 	t, err := runAll(ctx, s, c, o, keep)
-	if err != nil {
+	if err = errors.Join(err, moved()); err != nil {
 		return true, err
 	}
 	fmt.Printf("\n%s in %s: %d passed, %d failed, %d skipped (%d brokers, %d replicas)\n",

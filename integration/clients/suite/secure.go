@@ -28,6 +28,9 @@ var kgoRights = [][]string{
 func secure(ctx context.Context, o *harness.Options) error {
 	o.Listeners = kgoListeners
 	o.Set = append([]string{"listener.name.ssl.ssl.client.auth=required", "ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/"}, o.Set...)
+	// TestShareGroupETL expects that no record is given up, while some of its consumers release all that they get, or close with what they
+	// have fetched ahead. Now and then five of them in a row meet the same record, which is the default limit.
+	o.Set = append([]string{"group.share.delivery.count.limit=10"}, o.Set...)
 	return o.Secure(ctx, "kgo")
 }
 

@@ -1,0 +1,60 @@
+package main
+
+// ofShares are removals of the rules of share groups, in their order.
+var ofShares = []removal{
+	{
+		sh + 1, "the folder is marked before a frame is stored", "partition/logstore.go",
+		"!p.shared.Load() && slices", "p.shared.Load() && slices",
+		"partition", "TestRuleS1FolderIsMarkedBeforeAFrame",
+	},
+	{
+		sh + 1, "the folder is marked before a checkpoint is installed", "partition/fsm.go",
+		"	if len(c.shares) > 0 {", "	if len(c.shares) < 0 {",
+		"partition", "TestRuleS1SharesTravelInCheckpoints",
+	},
+	{
+		sh + 1, "a checkpoint carries the ledgers", "partition/fsm.go",
+		"		c.shares = p.o.Shares.Snapshot()", "		_ = p.o.Shares.Snapshot()",
+		"partition", "TestRuleS1SharesTravelInCheckpoints",
+	},
+	{
+		sh + 2, "records wait for the commit of their acquisition", "queue/share/acquire.go",
+		"	a.Wait = b.flush().wait", "	b.flush()\n	a.Wait = (*commit)(nil).wait",
+		"queue/share", "TestRuleS2NothingCountsBeforeItsCommit",
+	},
+	{
+		sh + 2, "an acknowledgement that changes nothing waits for the frames before it", "queue/share/acknowledge.go",
+		"	b.publish()\n	commit, ledger := l.latest(), b.ledger", "	commit, ledger := b.publish(), b.ledger",
+		"queue/share", "TestRuleS2NothingCountsBeforeItsCommit",
+	},
+	{
+		sh + 2, "the books are made anew after a frame has failed", "queue/share/lead.go",
+		"			l.end()\n			l.s.spawn(l.recover)\n", "",
+		"queue/share", "TestRuleS2BooksAreMadeAnew",
+	},
+	{
+		sh + 3, "only the holder acknowledges", "queue/share/acknowledge.go",
+		" || spans[i].holder != c {", " {",
+		"queue/share", "TestRuleS3OnlyTheHolderAcknowledges",
+	},
+	{
+		sh + 4, "a new session asks the coordinator", "queue/share/grant.go",
+		"b.checked > since && ", "fetch && ",
+		"queue/share", "TestRuleS4LedgerFollowsTheGrant",
+	},
+	{
+		sh + 5, "only frames below a round are taken out", "partition/shares.go",
+		"e.Index <= f.sharesUpTo && ", "f.sharesUpTo > 0 && ",
+		"partition", "TestRuleS5OnlyObsoleteFramesGo",
+	},
+	{
+		sh + 5, "a round drops the ledgers that it does not name", "queue/share/frame.go",
+		"return !named[id] })", "return false })",
+		"queue/share", "TestRuleS5RoundPutsAnyReplicaRight",
+	},
+	{
+		sh + 6, "a rejection waits for its letter", "queue/share/acknowledge.go",
+		"b.awaitLetters(ctx, ledger, letters)", "b.awaitLetters(ctx, ledger, letters[:0])",
+		"queue/share", "TestRuleS6RecordWaitsForItsLetter",
+	},
+}
