@@ -53,13 +53,19 @@ func (g *clockGuard) heard(node int32, answer []byte, sent time.Time) error {
 
 // trusted is nil when a majority of the living brokers, this one among them, has a clock within the limit of now, which
 // is this broker's. A peer that was not asked yet counts as one that differs.
-func (g *clockGuard) trusted(now time.Time) error {
+func (g *clockGuard) trusted(now time.Time) error { return g.agree(now, 0) }
+
+// agree is nil when a majority of the living brokers has a clock within the limit of now plus offset. now is this broker's time.
+func (g *clockGuard) agree(now time.Time, offset time.Duration) error {
 	limit := g.limit()
 	if limit <= 0 {
 		return nil
 	}
 	peers := g.alive()
-	agree, asked := 1, 0
+	agree, asked := 0, 0
+	if offset.Abs() <= limit {
+		agree++
+	}
 	g.mu.Lock()
 	for _, node := range peers {
 		s, ok := g.peers[node]
@@ -67,13 +73,13 @@ func (g *clockGuard) trusted(now time.Time) error {
 			continue
 		}
 		asked++
-		if _, sure := s.offset(now); sure <= limit {
+		if _, sure := s.offset(now.Add(offset)); sure <= limit {
 			agree++
 		}
 	}
 	g.mu.Unlock()
 	if n := len(peers) + 1; 2*agree <= n {
-		return fmt.Errorf("the clock is within %v of %d of %d other living brokers (%d were asked)", limit, agree-1, n-1, asked)
+		return fmt.Errorf("the clock is within %v of %d of %d other living brokers (%d were asked)", limit, max(agree-1, 0), n-1, asked)
 	}
 	return nil
 }
@@ -163,8 +169,10 @@ func (n *Node) Clock() (offset time.Duration, distrust error) {
 	return n.clock.offset(now), n.clock.trusted(now)
 }
 
-// MedianTime is the median of the living brokers' wall clocks, and why nothing may happen by it (nil: it may).
+// MedianTime is the median of the living brokers' wall clocks, and why nothing may happen by it (nil: it may). This broker's own clock may be
+// wrong, if a majority agrees.
 func (n *Node) MedianTime() (now time.Time, distrust error) {
 	now = n.opt.Now()
-	return now.Add(n.clock.offset(now)), n.clock.trusted(now)
+	offset := n.clock.offset(now)
+	return now.Add(offset), n.clock.agree(now, offset)
 }

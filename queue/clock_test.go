@@ -39,3 +39,14 @@ func TestLeaderThatIsCutOffTrustsNoClock(t *testing.T) {
 	until(t, "the leader is alone", func() bool { _, distrust := leader.node.MedianTime(); return leader.alone() && distrust == nil })
 	until(t, "its frames have no time", func() bool { return l.frameTime() == 0 })
 }
+
+// Two of three brokers agree. The third one goes by their time, so the delays of the queues that it leads still end.
+func TestBrokerWithAWrongClockUsesTheMedian(t *testing.T) {
+	for _, b := range testClusterWith(t, 3, func() time.Time { return time.Now().Add(time.Hour) }) {
+		until(t, "it trusts the right time", func() bool {
+			before := time.Now()
+			now, trusted := b.clock()
+			return trusted && time.UnixMilli(now).Sub(before).Abs() < time.Minute
+		})
+	}
+}

@@ -102,7 +102,8 @@ func (r *Report) run(c *Cluster, p Plan) error {
 		r.Bad = append(r.Bad, fmt.Sprintf("stuck: %v (%v)", err, load.Whole()))
 	}
 	r.Bad = append(r.Bad, queues.Finish(heals)...)
-	r.Bad = append(r.Bad, styled.Finish(heals+longestSkew)...) // a retry may wait for the time of a clock that was ahead
+	// Retries wait while clocks disagree, perhaps for the whole run. The messages of a key then come one by one.
+	r.Bad = append(r.Bad, styled.Finish(heals+longestSkew+p.Length)...)
 	r.Messages, _ = queues.History.Counts()
 	if len(r.Bad) == 0 {
 		r.Bad = load.Verify(heals)
