@@ -73,7 +73,7 @@ func checkHalf(m *message.Message) (*message.Message, error) {
 		return nil, wire.Errorf(wire.PreconditionFailed, "a queue of half messages refuses the message: %v", err)
 	}
 	counted := *m
-	counted.Delayed = m.Delayed || decision == ""
+	counted.Undecided = decision == ""
 	return &counted, nil
 }
 
@@ -96,8 +96,18 @@ func (s *Service) send(to []router.Target, m *message.Message, c Confirmer, tag 
 		} else if n > 1 {
 			key.Partition = int32(s.turn.Add(1) / messagesInTurn % uint64(n))
 		}
-		s.pipeTo(key, recordKey, m, c, tag)
+		s.pipeTo(key, recordKey, waitingIn(t.Topic, m), c, tag)
 	}
+}
+
+// waitingIn returns a message as one target takes it. Only a half queue holds a half message back: a stream takes no delayed message at all.
+func waitingIn(t *meta.Topic, m *message.Message) *message.Message {
+	if !m.Undecided || !t.Queue.Half() {
+		return m
+	}
+	waiting := *m
+	waiting.Delayed = true
+	return &waiting
 }
 
 // targets has lists for the router, so that a message needs no new one.

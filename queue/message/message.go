@@ -36,8 +36,10 @@ type Message struct {
 
 	// Letter says that the message is a dead letter: its header x-death is the broker's, and not one that a client made up.
 	Letter bool
-	// Delayed says that the message has to wait in its queue: until the time in its header balsa-deliver-at, or for a decision. Parse does not set it.
+	// Delayed says that the message has to wait in its queue, until the time in its header balsa-deliver-at. Parse does not set it.
 	Delayed bool
+	// Undecided says that the message has to wait for a decision, in those of its targets that are half queues. Parse does not set it.
+	Undecided bool
 	// BCC is the value of the header BCC, routing keys that no consumer sees. Parse sets it. AppendRecord takes it from the properties.
 	BCC any
 	// Kafka is set if a Kafka client wrote the message, and the Parser was asked to keep its headers.

@@ -1,0 +1,71 @@
+package queue
+
+import (
+	"testing"
+
+	"github.com/balsa-broker/balsa/amqp/wire"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/message"
+)
+
+var aStream = wire.Table{"x-queue-type": "stream"}
+
+func bindAll(t *testing.T, s *Service, exchange string, queues ...string) {
+	t.Helper()
+	for _, queue := range queues {
+		if err := s.Bind(t.Context(), Binding{VHost: "/", Source: exchange, Target: queue}, ""); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// storedIn returns all messages in the log of a queue or stream.
+func storedIn(t *testing.T, s *Service, queue string) []Found {
+	t.Helper()
+	found, err := s.Find(t.Context(), Search{VHost: "/", Queue: queue, Limit: scanMessages, Body: -1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return found.Found
+}
+
+// The other targets of an exchange take a half message as a plain one.
+func TestHalfMessageBesideOtherTargets(t *testing.T) {
+	s := halfQueue(t, never, never, 15)
+	declareDurable(t, s, "audit", aStream)
+	declareDurable(t, s, "plain", nil)
+	bindAll(t, s, "amq.fanout", "tx", "audit", "plain")
+	if err := send(t, s, "amq.fanout", "", "paid", wire.Properties{Headers: wire.Table{message.HeaderHalfID: "a"}}); err != nil {
+		t.Fatal(err)
+	}
+	if n := len(storedIn(t, s, "audit")); n != 1 {
+		t.Errorf("the stream has %d messages", n)
+	}
+	leadNamed(t, s, "plain").view(func(book *ledger.Ledger) {
+		if book.Setting(ledger.Screened) != 0 {
+			t.Error("the plain queue is screened")
+		}
+	})
+	lacks(t, s, "orders")
+}
+
+// Half messages count for x-max-delayed, and decisions do not.
+func TestFullHalfQueueTakesDecisions(t *testing.T) {
+	s := oneBroker(t, meta.BalsaLevel)
+	declareDurable(t, s, "orders", nil)
+	declareDurable(t, s, "tx", wire.Table{
+		meta.ForwardExchange: "", meta.ForwardKey: "orders", meta.HalfCheck: "checks", "x-half-check-after": never, "x-max-delayed": int64(1),
+	})
+	sendHalf(t, s, "a", "first")
+	leadNamed(t, s, "tx").awaitScreened(t.Context())
+	heard, p := make(outcomeTo, 1), wire.Properties{Headers: wire.Table{message.HeaderHalfID: "b"}}
+	if _, err := s.Publish("/", &message.Message{RoutingKey: "tx", Properties: p.Append(nil)}, heard, 0); err != nil {
+		t.Fatal(err)
+	}
+	if <-heard == nil {
+		t.Error("a full queue took a half message")
+	}
+	sendHalf(t, s, "a", "commit")
+	got(t, s, "orders", Done)
+}
