@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/balsa-broker/balsa/amqp/wire"
@@ -68,4 +69,33 @@ func TestFullHalfQueueTakesDecisions(t *testing.T) {
 	}
 	sendHalf(t, s, "a", "commit")
 	got(t, s, "orders", Done)
+}
+
+// While one target is full, the others do not get the message again with each attempt.
+func TestFullTargetDoublesNothing(t *testing.T) {
+	for name, arguments := range map[string]wire.Table{
+		"forwarded":   {meta.ForwardExchange: "amq.fanout"},
+		"dead letter": {"x-dead-letter-exchange": "amq.fanout", "x-dead-letter-strategy": "at-least-once", "x-message-ttl": int64(0)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := oneBroker(t, meta.BalsaLevel)
+			declareDurable(t, s, "source", arguments)
+			declareDurable(t, s, "audit", aStream)
+			declareDurable(t, s, "refusals", nil)
+			declareDurable(t, s, "full", wire.Table{
+				"x-max-length": int64(1), "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "refusals",
+			})
+			bindAll(t, s, "amq.fanout", "audit", "full")
+			published(t, s, "full", "", "old")
+			published(t, s, "source", "", "new")
+			got(t, s, "refusals", Done)
+			if list := bodies(t, s, "full", 2); !slices.Equal(list, []string{"old", "new"}) {
+				t.Error(list)
+			}
+			drained(t, s, "source")
+			if n := len(storedIn(t, s, "audit")); n != 1 {
+				t.Errorf("the stream has the message %d times", n)
+			}
+		})
+	}
 }

@@ -72,21 +72,22 @@ func (l *lead) bury(limits *limits) {
 			l.plan(letterRetry)
 			return
 		}
-		l.publishLetter(limits, &list[i], end, false)
+		l.publishLetter(limits, &letterConfirmer{l: l, delivery: list[i], end: end})
 	}
 }
 
-// publishLetter forwards one message, or publishes its dead letter. unroutable says that it could not be forwarded. Confirmed hears the outcome.
-func (l *lead) publishLetter(limits *limits, d *ledger.Delivery, end int64, unroutable bool) {
+// publishLetter forwards one message, or publishes its dead letter. It is one attempt, whose outcome confirm hears.
+func (l *lead) publishLetter(limits *limits, confirm *letterConfirmer) {
 	if l.ctx.Err() != nil {
 		return
 	}
-	confirm := &letterConfirmer{l: l, limits: limits, delivery: *d, end: end, unroutable: unroutable}
+	d := &confirm.delivery
+	confirm.limits, confirm.forwards = limits, false
 	if l.letters.bytes.Load() >= letterBytes {
 		confirm.again()
 		return
 	}
-	m, err := l.messages.read(l, d.Offset, end)
+	m, err := l.messages.read(l, d.Offset, confirm.end)
 	if errors.Is(err, errNoMessage) || (err == nil && !limits.letters) {
 		confirm.settle()
 		return
@@ -98,7 +99,7 @@ func (l *lead) publishLetter(limits *limits, d *ledger.Delivery, end int64, unro
 	}
 	confirm.size = letterSize(&m.message)
 	l.letters.bytes.Add(confirm.size)
-	if d.Reason == ledger.ReasonForward && limits.forwarding != nil && !unroutable {
+	if d.Reason == ledger.ReasonForward && limits.forwarding != nil && !confirm.unroutable {
 		confirm.forwards = true
 		if err := l.forward(limits.forwarding, &m, confirm); err != nil {
 			confirm.Confirmed(nil, err)
@@ -183,7 +184,7 @@ var errNoRoute = errors.New("queue: no queue takes the dead letter")
 // letterCounts counts the dead letters of the queues that this broker leads.
 type letterCounts struct{ stored, dropped atomic.Int64 }
 
-// letterConfirmer hears what became of one letter.
+// letterConfirmer hears what became of one letter, in all attempts. They follow one another.
 type letterConfirmer struct {
 	l        *lead
 	limits   *limits
@@ -193,6 +194,28 @@ type letterConfirmer struct {
 
 	forwards   bool // the message itself was published, not its dead letter
 	unroutable bool // it cannot be forwarded
+
+	takenBy sync.Map // the topics that have the letter, if it has several targets. They do not get it again
+}
+
+// letterCopy hears what became of a letter at one of several targets.
+type letterCopy struct {
+	all     Confirmer
+	takenBy *sync.Map
+	topic   meta.PartitionKey // with partition 0
+}
+
+func (c letterCopy) taken() bool {
+	_, ok := c.takenBy.Load(c.topic)
+	return ok
+}
+
+// Confirmed is called by the target's pipe.
+func (c letterCopy) Confirmed(tags []uint64, err error) {
+	if err == nil {
+		c.takenBy.Store(c.topic, nil)
+	}
+	c.all.Confirmed(tags, err)
 }
 
 // Confirmed settles the message. If a target has refused it, it is tried again when the queue's strategy is at-least-once. A message
@@ -203,7 +226,10 @@ func (c *letterConfirmer) Confirmed(_ []uint64, err error) {
 	case c.forwards && err == nil:
 		c.l.s.forwarded.Add(1)
 	case c.forwards:
-		c.unroutable = errors.Is(err, errNoTarget) || errors.Is(err, errTooLarge)
+		if errors.Is(err, errNoTarget) || errors.Is(err, errTooLarge) {
+			c.unroutable = true
+			c.takenBy.Clear() // its dead letter is another message
+		}
 		c.again()
 		return
 	case err == nil:
@@ -221,7 +247,7 @@ func (c *letterConfirmer) again() {
 	time.AfterFunc(letterRetry, func() {
 		c.l.s.wg.Go(func() {
 			if limits := c.l.tending.limits.Load(); limits != nil { // they may have changed
-				c.l.publishLetter(limits, &c.delivery, c.end, c.unroutable)
+				c.l.publishLetter(limits, c)
 			}
 		})
 	})

@@ -79,13 +79,23 @@ func checkHalf(m *message.Message) (*message.Message, error) {
 
 // send gives a message to the pipes of its targets.
 func (s *Service) send(to []router.Target, m *message.Message, c Confirmer, tag uint64) {
+	var letter *letterConfirmer
 	if len(to) > 1 {
+		letter, _ = c.(*letterConfirmer)
 		all := &shared{c: c, tag: [1]uint64{tag}}
 		all.left.Store(int32(len(to)))
 		c = all
 	}
 	for i := range to {
-		t := &to[i]
+		t, c := &to[i], c
+		if letter != nil {
+			copied := letterCopy{c, &letter.takenBy, meta.PartitionKey{Topic: t.Topic.ID}}
+			if copied.taken() {
+				c.Confirmed([]uint64{tag}, nil)
+				continue
+			}
+			c = copied
+		}
 		key := meta.PartitionKey{Topic: t.Topic.ID}
 		var recordKey []byte
 		if t.Keyed {
