@@ -2,6 +2,8 @@ package queue
 
 import (
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/balsa-broker/balsa/amqp/wire"
@@ -98,4 +100,22 @@ func TestFullTargetDoublesNothing(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Messages that fit into their target are not refused because their batch does not.
+func TestForwardToTopicWithSmallBatches(t *testing.T) {
+	s := oneBroker(t, meta.BalsaLevel)
+	declareDurable(t, s, "audit", aStream)
+	configure(t, s, "audit", "max.message.bytes", "2000")
+	declareDurable(t, s, "later", wire.Table{meta.ForwardExchange: "", meta.ForwardKey: "audit"})
+	list := []string{strings.Repeat("x", 2000)}
+	for i := range 500 {
+		list = append(list, strconv.Itoa(i))
+	}
+	published(t, s, "later", "", list...)
+	drained(t, s, "later")
+	if n := len(storedIn(t, s, "audit")); n != 500 {
+		t.Errorf("the stream has %d of 500 messages", n)
+	}
+	died(t, got(t, s, "%DLQ%later", Done), list[0], "later", "unroutable")
 }

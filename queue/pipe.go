@@ -9,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/message"
 )
@@ -41,10 +42,25 @@ type pipe struct {
 	sent    []chan struct{} // closed when that is stored
 	since   time.Time       // when that was sent first
 	retired bool
+	largest largestBatch
 
 	// Only run uses these.
 	producerID int64 // -1: none yet
 	sequence   int32
+}
+
+// largestBatch is max.message.bytes of a topic, and the settings from which it follows.
+type largestBatch struct {
+	bytes  int
+	topic  *meta.Topic
+	broker *config.Broker
+}
+
+func (l *largestBatch) refresh(t *meta.Topic, b *config.Broker) {
+	if t != nil && (t != l.topic || b != l.broker) {
+		settings, _ := config.ResolveTopic(t.Configs, b) // it is usable after an error, too
+		*l = largestBatch{settings.MaxMessageBytes, t, b}
+	}
 }
 
 // outgoing is a batch under construction, and who waits for it.
@@ -73,19 +89,28 @@ func (o *outgoing) reset() {
 	o.delayed = false
 }
 
-func (o *outgoing) add(key []byte, m *message.Message, c Confirmer, tag uint64) {
+// add returns false if the batch would have more than limit bytes. An empty batch takes any message.
+func (o *outgoing) add(key []byte, m *message.Message, c Confirmer, tag uint64, limit int) bool {
+	if o.count > 0 && len(o.batch)+m.Size() > pipeBatch {
+		return false
+	}
 	if len(o.batch) == 0 {
 		o.batch = append(o.batch, make([]byte, record.HeaderSize)...)
 	}
-	o.batch = message.AppendRecord(o.batch, 0, o.count, key, m)
+	batch := message.AppendRecord(o.batch, 0, o.count, key, m)
+	if o.count > 0 && len(batch) > limit {
+		return false
+	}
+	o.batch = batch
 	o.count++
 	o.delayed = o.delayed || m.Delayed
 	o.tags = append(o.tags, tag)
 	if n := len(o.runs); n > 0 && o.runs[n-1].c == c {
 		o.runs[n-1].count++
-		return
+		return true
 	}
 	o.runs = append(o.runs, run{c, 1})
+	return true
 }
 
 // confirm tells all publishers the outcome.
@@ -104,11 +129,13 @@ func (p *pipe) publish(key []byte, m *message.Message, c Confirmer, tag uint64) 
 		p.mu.Unlock()
 		return false
 	}
-	if size := len(p.next.batch); size > 0 && size+m.Size() > pipeBatch {
+	if p.next.count == 1 { // a single message needs no limit
+		p.largest.refresh(p.s.node.Image().TopicsByID[p.key.Topic], p.s.node.Config())
+	}
+	for !p.next.add(key, m, c, tag, p.largest.bytes) {
 		p.full = append(p.full, p.next)
 		p.next = p.emptyLocked()
 	}
-	p.next.add(key, m, c, tag)
 	start := !p.running
 	p.running = true
 	p.mu.Unlock()

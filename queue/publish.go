@@ -158,7 +158,7 @@ func (s *Service) pipeOf(key meta.PartitionKey) *pipe {
 	s.pipeMu.Lock()
 	defer s.pipeMu.Unlock()
 	if p = s.pipes[key]; p == nil {
-		p = &pipe{s: s, key: key, producerID: -1}
+		p = &pipe{s: s, key: key, producerID: -1, largest: largestBatch{bytes: maxMessage}}
 		s.pipes[key] = p
 	}
 	return p
