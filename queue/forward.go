@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/balsa-broker/balsa/queue/deadletter"
 	"github.com/balsa-broker/balsa/queue/message"
 	"github.com/balsa-broker/balsa/queue/router"
 )
@@ -21,7 +22,6 @@ var errNoTarget = errors.New("queue: nothing takes the forwarded message")
 func (l *lead) forward(f *forwarding, from *stored, c Confirmer) (err error) {
 	vhost, m := l.name().VHost, &message.Message{}
 	*m = from.message
-	m.Letter = false
 	var to []router.Target
 	if f.exchange == "" {
 		to = l.s.toQueue(vhost, *f.key)
@@ -37,6 +37,10 @@ func (l *lead) forward(f *forwarding, from *stored, c Confirmer) (err error) {
 			return errors.Join(errNoTarget, err)
 		}
 		to = slices.DeleteFunc(to, forwards) // the message could go round for ever
+	}
+	if m.Letter { // it stays one, so that the next queue knows its deaths, too
+		letter := deadletter.Of(m)
+		to = slices.DeleteFunc(to, func(t router.Target) bool { return t.Topic.Queue != nil && letter.Cycles(t.Topic.Queue.Name) })
 	}
 	if len(to) == 0 {
 		return errNoTarget

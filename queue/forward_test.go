@@ -119,3 +119,20 @@ func TestForwardToTopicWithSmallBatches(t *testing.T) {
 	}
 	died(t, got(t, s, "%DLQ%later", Done), list[0], "later", "unroutable")
 }
+
+// A message that only expires does not go round for ever through queues that forward.
+func TestForwardEndsCycles(t *testing.T) {
+	s := oneBroker(t, meta.BalsaLevel)
+	for from, to := range map[string]string{"a": "b", "b": "a"} {
+		declareDurable(t, s, from, wire.Table{"x-message-ttl": int64(0), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "to-" + to})
+		declareDurable(t, s, "to-"+to, wire.Table{meta.ForwardExchange: "", meta.ForwardKey: to})
+	}
+	published(t, s, "a", "", "round")
+	until(t, "the message is a dead letter", func() bool {
+		if n := s.forwarded.Load(); n > 1 {
+			t.Fatalf("it was forwarded %d times", n)
+		}
+		return s.node.Image().Queue("/", "%DLQ%to-a") != nil
+	})
+	died(t, got(t, s, "%DLQ%to-a", Done), "round", "to-a", "unroutable")
+}

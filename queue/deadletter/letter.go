@@ -77,6 +77,16 @@ func New(m *message.Message, d Death) (*Letter, error) {
 	return l, nil
 }
 
+// Of returns the letter that a stored message is. If it is none, it has no deaths.
+func Of(m *message.Message) *Letter {
+	l := &Letter{Message: *m}
+	if m.Letter {
+		p, _ := wire.ReadProperties(m.Properties) // without headers it has no deaths
+		l.deaths, _ = p.Headers[deathHeader].([]any)
+	}
+	return l
+}
+
 func setDeath(headers wire.Table, prefix, queue, reason, exchange string) {
 	headers[prefix+"queue"], headers[prefix+"reason"], headers[prefix+"exchange"] = queue, reason, exchange
 }
