@@ -136,3 +136,20 @@ func TestForwardEndsCycles(t *testing.T) {
 	})
 	died(t, got(t, s, "%DLQ%to-a", Done), "round", "to-a", "unroutable")
 }
+
+// Dead letters that their exchange does not take must not keep a committed message from its target.
+func TestLettersWithoutRouteDoNotStopForwarding(t *testing.T) {
+	s := oneBroker(t, meta.BalsaLevel)
+	declareDurable(t, s, "orders", nil)
+	declareDurable(t, s, "later", wire.Table{meta.ForwardExchange: "amq.direct", "x-dead-letter-exchange": "amq.fanout"})
+	if err := s.Bind(t.Context(), Binding{VHost: "/", Source: "amq.direct", Target: "orders", Key: "good"}, ""); err != nil {
+		t.Fatal(err)
+	}
+	bindAll(t, s, "amq.headers", "later")
+	numbered(t, s, "later", 1, lettersInHand, "")
+	if err := send(t, s, "amq.headers", "good", "paid", wire.Properties{}); err != nil {
+		t.Fatal(err)
+	}
+	got(t, s, "orders", Done)
+	awaitReady(t, s, "%DLQ%later", lettersInHand)
+}

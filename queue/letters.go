@@ -81,6 +81,9 @@ func (l *lead) publishLetter(limits *limits, confirm *letterConfirmer) {
 	if l.ctx.Err() != nil {
 		return
 	}
+	if confirm.homeless {
+		limits = limits.withOwnLetters(l.name().Name)
+	}
 	d := &confirm.delivery
 	confirm.limits, confirm.forwards = limits, false
 	if l.letters.bytes.Load() >= letterBytes {
@@ -114,6 +117,7 @@ func (l *lead) publishLetter(limits *limits, confirm *letterConfirmer) {
 			routed, err = l.s.publish(vhost, &letter.Message, letter.Cycles, confirm, d.Number)
 		}
 		if !routed {
+			confirm.homeless = limits.forwarding != nil
 			confirm.Confirmed(nil, errors.Join(err, errNoRoute))
 		}
 	}
@@ -194,6 +198,7 @@ type letterConfirmer struct {
 
 	forwards   bool // the message itself was published, not its dead letter
 	unroutable bool // it cannot be forwarded
+	homeless   bool // the queue forwards, and its dead-letter exchange does not take the letter. Enough of these would stop the forwarding
 
 	takenBy sync.Map // the topics that have the letter, if it has several targets. They do not get it again
 }

@@ -176,9 +176,16 @@ func (a arguments) forwarding(l *limits) {
 // keepLetters gives a queue without a dead-letter exchange a dead-letter queue of its own.
 func (a arguments) keepLetters(l *limits) {
 	if !l.letters {
-		l.letters, l.exact, l.ownLetters, l.key = true, true, true, new(ownName(deadPrefix, a.queue))
-		l.ledger[ledger.DeadLetters] = 1
+		*l = *l.withOwnLetters(a.queue)
 	}
+}
+
+// withOwnLetters returns the limits of a queue whose dead letters go to a queue that the broker declares.
+func (l *limits) withOwnLetters(queue string) *limits {
+	own := *l
+	own.letters, own.exact, own.ownLetters, own.exchange, own.key = true, true, true, "", new(ownName(deadPrefix, queue))
+	own.ledger[ledger.DeadLetters] = 1
+	return &own
 }
 
 // returnedLimit is the setting ReturnedLimit of a screened ledger. It leaves room for other messages beside the delayed ones. A half queue
