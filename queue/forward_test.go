@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -152,4 +153,18 @@ func TestLettersWithoutRouteDoNotStopForwarding(t *testing.T) {
 	}
 	got(t, s, "orders", Done)
 	awaitReady(t, s, "%DLQ%later", lettersInHand)
+}
+
+// Decided half messages take no memory, also while an older one waits.
+func TestDecidedHalvesAreForgotten(t *testing.T) {
+	x := &halves{byID: map[string][]*half{}}
+	for i := range int64(100) {
+		x.wait(&half{offset: i}, strconv.FormatInt(i, 10), time.Unix(i*37%100, 0))
+	}
+	for i := 1; i < 100; i++ {
+		x.decide(&half{offset: 100}, strconv.Itoa(i), message.Commit)
+	}
+	if len(x.schedule) != 1 || x.schedule[0].offset != 0 {
+		t.Errorf("%d half messages are kept", len(x.schedule))
+	}
 }

@@ -45,6 +45,7 @@ type half struct {
 	id      string    // of the transaction; empty: the message names none, so it dies
 	asked   int64     // questions that the ledger has counted
 	at      time.Time // of the next question
+	place   int       // in the schedule; -1: it is not there
 	decided bool
 }
 
@@ -152,6 +153,9 @@ func (x *halves) decide(h *half, id, decision string) (commands []ledger.Command
 		hasten.Discard = decision == message.Rollback
 		commands = append(commands, hasten)
 		waiting.decided = true
+		if waiting.place >= 0 { // otherwise a question about it is on its way
+			heap.Remove(&x.schedule, waiting.place)
+		}
 	}
 	delete(x.byID, id)
 	done := h.command(ledger.Hasten)
@@ -196,12 +200,21 @@ type schedule []*half
 
 func (s schedule) Len() int           { return len(s) }
 func (s schedule) Less(i, j int) bool { return s[i].at.Before(s[j].at) }
-func (s schedule) Swap(i, j int)      { s[i], s[j] = s[j], s[i] }
-func (s *schedule) Push(h any)        { *s = append(*s, h.(*half)) }
+
+func (s schedule) Swap(i, j int) {
+	s[i], s[j] = s[j], s[i]
+	s[i].place, s[j].place = i, j
+}
+
+func (s *schedule) Push(x any) {
+	h := x.(*half)
+	h.place, *s = len(*s), append(*s, h)
+}
 
 func (s *schedule) Pop() any {
 	last := len(*s) - 1
 	h := (*s)[last]
 	(*s)[last], *s = nil, (*s)[:last]
+	h.place = -1
 	return h
 }

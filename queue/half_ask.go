@@ -42,14 +42,11 @@ func (l *lead) ask(x *halves, c *checking, now time.Time) error {
 	var dead []ledger.Command
 	for len(x.schedule) > 0 && x.asking.count < lettersInHand && x.asking.bytes < letterBytes {
 		h := x.schedule[0]
-		if (!h.decided && h.at.After(now)) || len(dead) == examineAtOnce {
+		if h.at.After(now) || len(dead) == examineAtOnce {
 			l.plan(time.Until(h.at))
 			break
 		}
 		heap.Pop(&x.schedule)
-		if h.decided {
-			continue
-		}
 		waits, end := false, int64(0)
 		l.view(func(book *ledger.Ledger) { waits, end = book.DelayedUntil(h.offset, undecided+h.asked), book.End() })
 		switch {
