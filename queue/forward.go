@@ -54,7 +54,7 @@ func (l *lead) forward(f *forwarding, from *stored, c Confirmer) (err error) {
 		if m.StoredDelay(from.time, false) != due { // a Kafka client gave a delay, which must not begin again at the target
 			m = m.With(message.HeaderDeliverAt, due)
 		}
-		if now, _ := l.s.clock(); l.half && due > now {
+		if now, trusted := l.clock(); l.half && (due > now || !trusted) {
 			m.Delayed = true
 			if err := l.s.holdDelayed(vhost, to); err != nil {
 				return err

@@ -168,3 +168,16 @@ func TestDecidedHalvesAreForgotten(t *testing.T) {
 		t.Errorf("%d half messages are kept", len(x.schedule))
 	}
 }
+
+// A leader whose clock is ahead, and not trusted, leaves the delay of a committed message to the target.
+func TestCommittedDelayWithWrongClock(t *testing.T) {
+	s := halfQueue(t, never, never, 15)
+	if err := send(t, s, "", "tx", "later", wire.Properties{Headers: wire.Table{message.HeaderHalfID: "a", message.HeaderDelay: never}}); err != nil {
+		t.Fatal(err)
+	}
+	ahead := time.Now().Add(2 * time.Hour)
+	s.reading.Store(&reading{at: ahead, ms: ahead.UnixMilli()}) // it counts until then
+	sendHalf(t, s, "a", "commit")
+	drained(t, s, "tx")
+	lacks(t, s, "orders")
+}
