@@ -181,3 +181,14 @@ func TestCommittedDelayWithWrongClock(t *testing.T) {
 	drained(t, s, "tx")
 	lacks(t, s, "orders")
 }
+
+// A delayed message for a stream has its key again when it is moved back from the dead letters.
+func TestRedriveKeepsKeyOfDelayedMessage(t *testing.T) {
+	s := oneBroker(t, meta.BalsaLevel)
+	declareDurable(t, s, "audit", aStream)
+	bindAll(t, s, "amq.fanout", "audit")
+	key := formerKey(s.node.Image(), "/", "%DELAY%audit", &message.Message{Exchange: "amq.fanout", RoutingKey: "ann"})
+	if string(key) != "ann" {
+		t.Errorf("the key is %q", key)
+	}
+}

@@ -276,7 +276,7 @@ func formerKey(img *meta.Image, vhost, origin string, m *message.Message) []byte
 	}
 	to, _ := router.RouteLetter(img, vhost, m, nil) // without a route it has no key
 	for _, t := range to {
-		if t.Keyed && name(t.Topic) == origin {
+		if target := nameIn(vhost, t.Topic); t.Keyed && (target == origin || ownName(delayPrefix, target) == origin) {
 			return []byte(t.Key)
 		}
 	}
