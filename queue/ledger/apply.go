@@ -341,11 +341,13 @@ func (l *Ledger) remove(r Range, reason Reason) {
 			l.unsettled.remove(r.offset)
 		})
 	}
+	others := behind - first // records of the range that are not ready
 	l.ready.cut(first, behind-1, func(r record) {
+		others--
 		l.removed++
 		l.die(r, reason)
 	})
-	if reason == ReasonPurged && l.delayed.n > 0 {
+	if reason == ReasonPurged && l.delayed.n > 0 && others > 0 {
 		kept, gone := returnedList{}, []int64(nil)
 		l.delayed.each(func(r *returned) bool {
 			if first <= r.offset && r.offset < behind {

@@ -240,3 +240,18 @@ func TestAcksAreShort(t *testing.T) {
 		}
 	}
 }
+
+// A redrive removes up to a thousand single records with one command. That must not copy the delayed records for each.
+func TestRemovingReadyRecordsLeavesDelayedAlone(t *testing.T) {
+	l := New()
+	l.Extend(101_000)
+	apply(t, l, Command{Kind: Set, Setting: Screened, Value: 1}, Command{Kind: Admit, Admitted: []Admission{{N: 1000}, {N: 100_000, Due: 1 << 42}}})
+	offset := uint64(0)
+	allocations := testing.AllocsPerRun(10, func() {
+		apply(t, l, Command{Kind: Remove, Reason: ReasonPurged, Ranges: []Range{{offset, offset}}})
+		offset += 2
+	})
+	if allocations > 20 || l.Delayed() != 100_000 || l.Ready() != 1000-11 {
+		t.Errorf("%v allocations, %d delayed, %d ready", allocations, l.Delayed(), l.Ready())
+	}
+}
