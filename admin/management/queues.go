@@ -182,6 +182,12 @@ func (a *api) cancelDelayed(r *http.Request) (any, error) {
 	if err != nil || wrong != nil || query.Has("offset") == (id != "") || query.Has("offset") && offset < 0 {
 		return nil, badRequest("name a message by offset, with partition if the queue has several, or by message-id")
 	}
+	// Who reads a queue takes its messages out anyway. Who reads a stream does not.
+	if q, ok := a.Queues.Queue(part(r, "vhost"), part(r, "name")); ok && !q.Topic.HasLedger() {
+		if err := a.allowed(r, on(remove, "name")(r)...); err != nil {
+			return nil, err
+		}
+	}
 	removed, err := a.Queues.CancelDelayed(r.Context(), part(r, "vhost"), part(r, "name"), int32(partition), offset, id)
 	return object{"cancelled": removed}, err
 }
