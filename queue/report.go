@@ -19,7 +19,7 @@ type Report struct {
 	Dead      int64     `json:"dead,omitempty"`    // messages on their way to a dead-letter exchange
 	Consumers int       `json:"consumers"`         // that get messages
 	Memory    int64     `json:"-"`                 // of the ledger
-	Oldest    time.Time `json:"oldest,omitzero"`   // when the oldest message was stored; zero: the queue is empty
+	Oldest    time.Time `json:"oldest,omitzero"`   // when the oldest message was stored; beside delayed ones, when the next became ready; zero: none
 	Total     Traffic   `json:"total"`             // published since the queue was declared, the others since the leader's broker has started
 	PerSecond Traffic   `json:"per_second"`        // lately
 }
@@ -44,16 +44,33 @@ func (s *Service) Reports() []Report {
 func (l *lead) report() Report {
 	r := Report{Topic: l.queue, Partition: l.key.Partition, PerSecond: l.meter.perSecond()}
 	var start, end int64
+	var first []ledger.Range
 	l.view(func(book *ledger.Ledger) {
 		r.Ready, r.Held, r.Delayed, r.Dead, r.Consumers = book.Ready(), book.HeldCount(), book.Delayed(), book.Dead(), book.Consumers()
 		r.Behind = book.Behind()
 		start, end, r.Memory = book.Start(), book.End(), book.Memory()
 		r.Stored, r.Total = end, trafficOf(book)
+		if r.Delayed > 0 {
+			first = book.Oldest(1, end)
+		}
 	})
-	if r.Ready+r.Held+r.Delayed+r.Behind+r.Dead > 0 {
+	switch {
+	case len(first) > 0:
+		r.Oldest = l.readySince(int64(first[0].First), end)
+	case r.Delayed == 0 && r.Ready+r.Held+r.Behind+r.Dead > 0:
 		r.Oldest = l.oldest.at(l, start, end)
 	}
 	return r
+}
+
+// readySince returns when a message was stored, or when its delay ended. It returns zero if the message is gone.
+func (l *lead) readySince(offset, end int64) time.Time {
+	m, err := l.messages.read(l, offset, end)
+	limits := l.limits()
+	if err != nil || limits == nil {
+		return time.Time{}
+	}
+	return time.UnixMilli(max(m.time, limits.due(&m)))
 }
 
 // oldest remembers when the message at the ledger's start was stored. While that message stays, nothing is read again.

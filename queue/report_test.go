@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/queue/message"
 )
@@ -70,5 +71,25 @@ func TestWaiting(t *testing.T) {
 	s.pipes[meta.PartitionKey{}] = &pipe{running: true, sending: 1, full: []outgoing{{count: 10}, {count: 20}}, next: outgoing{count: 300}}
 	if n, _ := s.waiting(); n != 331 {
 		t.Errorf("%d messages wait, want 331", n)
+	}
+}
+
+// A message that is meant to wait is not old: the alert about old messages would fire for each long delay.
+func TestDelayedMessageIsNotTheOldest(t *testing.T) {
+	s := oneBroker(t, meta.BalsaLevel)
+	declareDurable(t, s, "jobs", nil)
+	if err := send(t, s, "", "jobs", "late", wire.Properties{Headers: wire.Table{"balsa-delay": never}}); err != nil {
+		t.Fatal(err)
+	}
+	lacks(t, s, "jobs")
+	l := leadNamed(t, s, "jobs")
+	if r := l.report(); !r.Oldest.IsZero() {
+		t.Errorf("the oldest message is from %v", r.Oldest)
+	}
+	first, _ := s.clock()
+	until(t, "time has passed", func() bool { now, _ := s.clock(); return now > first })
+	published(t, s, "jobs", "", "now")
+	if r := l.report(); r.Oldest.UnixMilli() <= first {
+		t.Errorf("the oldest message is from %v", r.Oldest)
 	}
 }
