@@ -203,6 +203,20 @@ func TestClockSetBackBeforeRestart(t *testing.T) {
 	}
 }
 
+// No broker remembers the earlier process, whose session has the higher number. The message that it held returns all the same.
+func TestClockSetBackBeforeRestartOfAll(t *testing.T) {
+	t.Parallel()
+	b := testCluster(t, 1)[0]
+	key := testQueue(t, b, "q")
+	c, wake := consume(t, b, key, 1)
+	publishAll(t, b, key, []byte("held"))
+	takeOne(t, c, wake)
+	b.kill()
+	b.setBack = 3_600_000
+	b.start(t, 0)
+	until(t, "the message is ready again", func() bool { r := b.Reports(); return len(r) == 1 && r[0].Ready == 1 })
+}
+
 // After a pause a gateway delivers nothing of a queue before its leader has said that the consumers still hold it (rule Q3).
 func TestFreshInEachWatch(t *testing.T) {
 	s := New(Options{})

@@ -174,6 +174,9 @@ func (l *lead) detachSilent(now time.Time) {
 			}
 			outcome := ledger.Returned // the clients may still work on their messages: no failure of theirs
 			heard, run := l.s.heard(s.Broker)
+			if run < runOf(s.Number) {
+				heard = time.Time{} // that was another process, whose clock may have been set back
+			}
 			switch {
 			case run > runOf(s.Number) || l.s.node.Ended(s.Broker):
 				outcome = ledger.Failed

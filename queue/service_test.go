@@ -26,6 +26,8 @@ type testBroker struct {
 	dir  string
 	join []string
 	now  func() time.Time // default: time.Now
+
+	setBack uint64 // ms by which its clock was set back before its start
 }
 
 // hangs bounds waits that only a fault can make longer.
@@ -42,6 +44,7 @@ func testLogger() *slog.Logger {
 func (b *testBroker) start(t testing.TB, expect int) {
 	t.Helper()
 	s := New(Options{Logger: testLogger().With("on", b.id)})
+	s.run.Store(s.run.Load() - b.setBack)
 	n, err := cluster.Start(t.Context(), cluster.Options{
 		NodeID: b.id, DataDir: b.dir, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), Join: b.join, BootstrapExpect: expect,
 		Version: "test", Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9000 + b.id}}, Logger: testLogger().With("on", b.id), Now: b.now,
