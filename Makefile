@@ -26,7 +26,7 @@ export GOFLAGS ?= -trimpath
 # v1.2.3: tools/dist tells what is in a release and what makes it the same bytes each time.
 DIST ?= dist
 
-.PHONY: run build demo man cross dist dist-check deploy-check test verify robustness robustness-ci crash flips ledger rules race lint lint-fast fmt fuzz bench integration clients alerts kgo kgo-share watermill amqp091 image up down clean help
+.PHONY: run build demo man cross dist dist-check deploy-check test verify robustness robustness-ci crash flips ledger rules race lint lint-fast fmt fuzz bench integration clients browser console-picture console-bench alerts kgo kgo-share watermill amqp091 image up down clean help
 
 run: build ## build and run a single broker on 127.0.0.1:9092, data in ./balsa-data
 	exec $(BALSA) serve
@@ -91,6 +91,16 @@ alerts: build ## the alert rules: promtool's checks and unit tests, and every al
 	$(PROMTOOL) check rules deploy/prometheus/alerts.yml
 	$(PROMTOOL) test rules deploy/prometheus/alerts_test.yml
 	cd integration/alerts && $(GO) vet ./... && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -count=1 -timeout 20m .
+
+browser: build ## the console in headless Chromium, against three brokers; pictures of the run in bin/pictures (BROWSER_TESTS="-run TestTour")
+	rm -rf $(BIN)/pictures
+	cd integration/browser && $(GO) vet ./... && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -vet=off -count=1 -timeout 20m -parallel 3 $(BROWSER_TESTS) . -pictures $(CURDIR)/$(BIN)/pictures
+
+console-picture: build ## make docs/console.png, the picture of the README, anew (six minutes)
+	cd integration/browser && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -count=1 -run TestPictureOfTheReadme . -readme $(CURDIR)/docs/console.png
+
+console-bench: build ## what the console's pages take with 3,000 partitions, 1,000 groups and a message of 10 MB, and what an open page costs (ten minutes)
+	cd integration/browser && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -run '^$$' -bench '$(or $(CONSOLE_BENCH),Console)' -benchtime 1x -timeout 40m .
 
 kgo: build ## franz-go's own test suite, with TLS, login and ACLs (KGO="-records 500000 -brokers 3")
 	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite $(KGO) kgo

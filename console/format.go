@@ -37,6 +37,7 @@ func templateFuncs() template.FuncMap {
 		"add":       func(a, b int) int { return a + b },
 		"list":      func(all ...any) []any { return all },
 		"step":      splitStep,
+		"lead":      lead,
 		"chart":     newChart,
 		"highlight": highlight,
 		"json":      jsonText,

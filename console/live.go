@@ -88,7 +88,10 @@ func (w *view) livePart(v *visit) (string, error) {
 // pace has the times that the last updates took. The shortest is closest to their processor time: the others have also waited.
 type pace struct{ took []time.Duration }
 
+const paceUpdates = 6
+
+// after returns the pause after an update. The first pauses are short, because one slow update says little.
 func (p *pace) after(took, slowest time.Duration) time.Duration {
-	p.took = append(p.took[max(0, len(p.took)-2):], took)
-	return min(max(restFactor*slices.Min(p.took), leastPause), slowest)
+	p.took = append(p.took[max(0, len(p.took)+1-paceUpdates):], took)
+	return min(max(restFactor*slices.Min(p.took), leastPause), leastPause<<len(p.took), slowest)
 }

@@ -3,6 +3,7 @@ package console
 import (
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/balsa-broker/balsa/admin"
@@ -117,4 +118,17 @@ func (v *visit) status() (*operations.Status, error) {
 		return nil, err
 	}
 	return operations.StatusOf(&known), nil
+}
+
+// DiskFull says whether a broker that is up has no room.
+func (o *Overview) DiskFull() bool {
+	return slices.ContainsFunc(o.Brokers, func(b BrokerLoad) bool { return b.Up && b.DiskFull })
+}
+
+// lead cuts the first sentence off a text, for a headline.
+func lead(text string) [2]string {
+	if first, rest, ok := strings.Cut(text, ". "); ok {
+		return [2]string{first + ".", rest}
+	}
+	return [2]string{text}
 }

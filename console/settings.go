@@ -57,7 +57,7 @@ func readSettings(v *visit) (*Settings, error) {
 	for _, c := range described[0].Configs {
 		s := Setting{
 			Name: c.Name, Value: c.Value, Meaning: inUnits(c.Name, operations.TextOf(c.Value)), Source: sourceText(c.Source, out.Topic != ""),
-			Secret: c.IsSensitive, ReadOnly: c.ReadOnly, About: operations.TextOf(c.Documentation),
+			Secret: c.IsSensitive, ReadOnly: c.ReadOnly, About: strings.ReplaceAll(operations.TextOf(c.Documentation), "`", ""),
 		}
 		switch {
 		case !v.wanted(c.Name):

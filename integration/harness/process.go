@@ -206,3 +206,16 @@ func (n *Node) TrimLog(max int64) error {
 	}
 	return os.Truncate(n.Log, 0)
 }
+
+// CPUSeconds is the user and system time of the broker's process on Linux; -1: it is not known.
+func (n *Node) CPUSeconds() float64 {
+	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.Pid()))
+	_, rest, _ := strings.Cut(string(b), ") ")
+	f := strings.Fields(rest)
+	if len(f) < 13 {
+		return -1
+	}
+	u, _ := strconv.ParseFloat(f[11], 64)
+	s, _ := strconv.ParseFloat(f[12], 64)
+	return (u + s) / 100
+}

@@ -32,19 +32,6 @@ func proc(n *harness.Node, file, key string) float64 {
 
 func rssMiB(n *harness.Node) float64 { return proc(n, "status", "VmRSS:") / 1024 }
 
-// cpuSeconds is user and system time of a broker's process.
-func cpuSeconds(n *harness.Node) float64 {
-	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.Pid()))
-	_, rest, _ := strings.Cut(string(b), ") ")
-	f := strings.Fields(rest)
-	if len(f) < 13 {
-		return -1
-	}
-	u, _ := strconv.ParseFloat(f[11], 64)
-	s, _ := strconv.ParseFloat(f[12], 64)
-	return (u + s) / 100
-}
-
 // fill produces total bytes in batches of about batch bytes, incompressible, round robin over the partitions.
 func fill(ctx context.Context, c *harness.Cluster, topic string, partitions int, total, batch int) error {
 	cl, err := c.Client(kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),

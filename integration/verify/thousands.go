@@ -17,7 +17,7 @@ import (
 // cpu is user and system time of all brokers, in seconds.
 func cpu(c *harness.Cluster) (sum float64) {
 	for _, n := range c.Nodes {
-		sum += cpuSeconds(n)
+		sum += n.CPUSeconds()
 	}
 	return sum
 }

@@ -1,0 +1,73 @@
+package browser
+
+import (
+	"bytes"
+	"flag"
+	"fmt"
+	"image"
+	"image/color"
+	"image/draw"
+	"image/png"
+	"maps"
+	"math"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+var readme = flag.String("readme", "", "the file for the picture of the README")
+
+// TestPictureOfTheReadme takes a picture of the overview after some minutes of traffic.
+func TestPictureOfTheReadme(t *testing.T) {
+	if *readme == "" {
+		t.Skip("make console-picture runs this")
+	}
+	const steps = 31 // of ten seconds: the width of a young curve
+	c := start(t, false, nil)
+	c.run("balsa topic create orders --partitions 12; balsa topic create payments --partitions 6; balsa queue declare shipping")
+	c.background("balsa consume orders --group billing --follow")
+	producer, began := c.client(kgo.ProducerBatchCompression(kgo.NoCompression())), time.Now()
+	for tick := time.Tick(time.Second); time.Since(began) < steps*10*time.Second; <-tick {
+		s := time.Since(began).Seconds()
+		for i := range int(900 + 300*math.Sin(s/33) + 120*math.Sin(s/9)) {
+			producer.Produce(t.Context(), &kgo.Record{Topic: "orders", Key: fmt.Append(nil, i), Value: make([]byte, 700)}, nil)
+		}
+		for range int(60 + 50*math.Cos(s/21)) {
+			producer.Produce(t.Context(), &kgo.Record{Topic: "payments", Value: make([]byte, 6000)}, nil)
+		}
+		c.run(`seq "$1" | balsa publish --queue shipping; balsa get shipping --ack -n "$(($1 - 1))"`, fmt.Sprint(int(40+15*math.Sin(s/15))))
+	}
+	b := newTab(t, c.console(1), look{"readme", 1200, 700, "light"})
+	b.open("/")
+	b.shows("h1", "^All is well")
+	var shot []byte
+	b.run(chromedp.CaptureScreenshot(&shot))
+	picture, err := png.Decode(bytes.NewReader(shot))
+	must(t, err)
+	var small bytes.Buffer
+	must(t, (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&small, withFewColours(picture)))
+	must(t, os.WriteFile(*readme, small.Bytes(), 0o644))
+}
+
+// withFewColours keeps the most frequent colours of a picture that are not alike. Its file is then a third as large.
+func withFewColours(picture image.Image) image.Image {
+	counts := map[color.RGBA]int{}
+	box := picture.Bounds()
+	for i := range box.Dx() * box.Dy() {
+		counts[color.RGBAModel.Convert(picture.At(i%box.Dx(), i/box.Dx())).(color.RGBA)]++
+	}
+	var palette color.Palette
+	taken := map[[3]uint8]bool{}
+	for _, c := range slices.SortedFunc(maps.Keys(counts), func(a, b color.RGBA) int { return counts[b] - counts[a] }) {
+		if cell := [3]uint8{c.R / 32, c.G / 32, c.B / 32}; len(palette) < 96 && (counts[c] > 1000 || !taken[cell]) {
+			palette, taken[cell] = append(palette, c), true
+		}
+	}
+	out := image.NewPaletted(box, palette)
+	draw.Draw(out, box, picture, box.Min, draw.Src)
+	return out
+}
