@@ -7,6 +7,8 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/queue/share"
 	"github.com/balsa-broker/balsa/segment"
 )
 
@@ -52,6 +54,15 @@ var errorCodes = []struct {
 	{record.ErrCodec, protocol.UnsupportedCompressionType},
 	{record.ErrInvalid, protocol.InvalidRecord},
 	{record.ErrShort, protocol.InvalidRecord},
+	// Where a member of a share group is to try again, these are codes at which Java's consumer does.
+	{share.ErrNotHeld, protocol.InvalidRecordState},
+	{queue.ErrTakerEnded, protocol.InvalidRecordState},
+	{share.ErrNoRenew, protocol.InvalidRecordState},
+	{share.ErrNotOpen, protocol.NotLeaderOrFollower},
+	{share.ErrNotGranted, protocol.UnknownTopicOrPartition},
+	{share.ErrNoCoordinator, protocol.OffsetNotAvailable},
+	{share.ErrNothingRecent, protocol.OffsetNotAvailable},
+	{share.ErrTooManyGroups, protocol.PolicyViolation},
 	{context.DeadlineExceeded, protocol.RequestTimedOut},
 	{context.Canceled, protocol.RequestTimedOut},
 }

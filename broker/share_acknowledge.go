@@ -16,7 +16,6 @@ import (
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
-	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/share"
 )
 
@@ -167,32 +166,13 @@ func readAcks(batches []ackBatch, renews bool) (acks []share.Ack, _ error) {
 	return acks, nil
 }
 
-// shareErrors are the codes for the errors of package share. Where a client is to try again they are codes at which Java's consumer does.
-var shareErrors = []struct {
-	err  error
-	code int16
-}{
-	{share.ErrNotHeld, protocol.InvalidRecordState},
-	{queue.ErrTakerEnded, protocol.InvalidRecordState},
-	{share.ErrNoRenew, protocol.InvalidRecordState},
-	{share.ErrNotOpen, protocol.NotLeaderOrFollower},
-	{share.ErrNotGranted, protocol.UnknownTopicOrPartition},
-	{share.ErrNoCoordinator, protocol.OffsetNotAvailable},
-	{share.ErrNothingRecent, protocol.OffsetNotAvailable},
-	{share.ErrTooManyGroups, protocol.PolicyViolation},
-}
-
+// shareCode is codeOf for what the requests of a share session meet.
 func shareCode(err error) int16 {
 	if refused, ok := errors.AsType[*meta.Error](err); ok {
 		return refused.Code
 	}
 	if _, ok := errors.AsType[*wire.Error](err); ok { // a queue refuses the consumer
 		return protocol.InvalidRequest
-	}
-	for _, e := range shareErrors {
-		if errors.Is(err, e.err) {
-			return e.code
-		}
 	}
 	return codeOf(err)
 }

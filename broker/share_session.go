@@ -15,7 +15,7 @@ import (
 // holds are ready for others at once.
 
 // maxSharePartitions bounds the partitions of a share session.
-const maxSharePartitions = 50_000
+const maxSharePartitions = 10_000
 
 type shareSession struct {
 	*share.Session

@@ -34,7 +34,7 @@ func TestNumbersAreThoseOfTheCode(t *testing.T) {
 		{"limits.md", "`__transaction_state` | 200,000 |", "maxIDs = 200_000"},
 		{"limits.md", "of a share group | 4,000 |", "maxShareTopics = 4000"},
 		{"limits.md", "share groups of a partition | 1,000 |", "maxGroups = 1000"},
-		{"limits.md", "of a share session | 50,000 |", "maxSharePartitions = 50_000"},
+		{"limits.md", "of a share session | 10,000 |", "maxSharePartitions = 10_000"},
 		{"upgrade.md", "\n| 4 | share groups. ", "SharesFormat = 4"},
 		{"limits.md", "record of 900 KiB |", "maxTxnBytes = 900 << 10"},
 		{"limits.md", "| time of one request | 10 s", "lookupTime = 10 * time.Second"},

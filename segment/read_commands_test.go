@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"sync"
 	"testing"
 
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
@@ -82,4 +83,51 @@ func TestReadsOfAGrowingLog(t *testing.T) {
 	}
 	must(t, <-done)
 	must(t, l.Close())
+}
+
+// ExpectCommands may come at any time, also while somebody reads: no range has a command, before or after a crash.
+func TestExpectCommandsWhileReading(t *testing.T) {
+	for seed := range uint64(20) {
+		fs := crashfs.New(seed)
+		o := Options{FS: fs, Dir: "/log", Logger: quiet(), Config: smallConfig}
+		l, err := Open(o)
+		must(t, err)
+		batch := func(index uint64) NewEntry {
+			return NewEntry{Index: index, Term: 1, Type: Batch, Data: makeBatch(1, 1000, nil)}
+		}
+		onlyBatches := func(l *Log) {
+			ranges, err := l.ReadOffsets(0, l.NextOffset(), 1<<20, true)
+			for _, r := range ranges {
+				if r.First != r.Last || r.First%2 == 0 {
+					t.Errorf("seed %d: a range of entries %d..%d", seed, r.First, r.Last)
+				}
+				r.Release()
+			}
+			if err != nil || len(ranges) == 0 {
+				t.Errorf("seed %d: %d ranges, %v", seed, len(ranges), err)
+			}
+		}
+		must(t, l.Append([]NewEntry{batch(1)}))
+		var reading sync.WaitGroup
+		reading.Go(func() {
+			for l.LastIndex() < 41 {
+				onlyBatches(l)
+			}
+		})
+		for i := range uint64(20) {
+			if i == seed {
+				l.ExpectCommands()
+			}
+			must(t, l.Append([]NewEntry{{Index: 2 + 2*i, Term: 1, Type: Command, Data: []byte("ack")}}))
+			must(t, l.Append([]NewEntry{batch(3 + 2*i)}))
+		}
+		reading.Wait()
+		must(t, l.Sync())
+		o.FS = fs.Crash()
+		l.Abandon()
+		l, err = Open(o)
+		must(t, err)
+		onlyBatches(l)
+		must(t, l.Close())
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -55,7 +56,16 @@ func readQuestion(b []byte) (group string, keys []meta.PartitionKey, err error) 
 	return group, keys, nil
 }
 
+// askGrant asks the group's coordinator. The error is ErrNoCoordinator and nothing else: the cause is no news about the partition.
 func (s *Service) askGrant(ctx context.Context, group string, key meta.PartitionKey) (Grant, error) {
+	grant, err := s.callCoordinator(ctx, group, key)
+	if err != nil {
+		return Grant{}, fmt.Errorf("%w: %s", ErrNoCoordinator, err.Error())
+	}
+	return grant, nil
+}
+
+func (s *Service) callCoordinator(ctx context.Context, group string, key meta.PartitionKey) (Grant, error) {
 	node, err := s.coordinator.Find(ctx, group)
 	if err != nil {
 		return Grant{}, err

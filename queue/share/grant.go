@@ -2,7 +2,6 @@ package share
 
 import (
 	"context"
-	"fmt"
 	"time"
 )
 
@@ -45,7 +44,7 @@ func (l *lead) check(ctx context.Context, group string, since uint64, fetch bool
 	defer cancel()
 	grant, err := l.s.askGrant(ctx, group, l.m.key)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrNoCoordinator, err)
+		return nil, err
 	}
 
 	b.mu.Lock()

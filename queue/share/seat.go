@@ -3,7 +3,6 @@ package share
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -45,13 +44,14 @@ const lookEvery = 250 * time.Millisecond
 // openSeat makes the session a consumer of a queue.
 func (c *Session) openSeat(ctx context.Context, l *lead) (*seat, error) {
 	key := l.m.key
-	if grant, err := c.s.askGrant(ctx, c.group, key); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrNoCoordinator, err)
-	} else if grant.ID == 0 {
+	grant, err := c.s.askGrant(ctx, c.group, key)
+	if err != nil {
+		return nil, err
+	}
+	if grant.ID == 0 {
 		return nil, ErrNotGranted
 	}
 	st := &seat{c: c, key: key, log: l.log, locks: map[int64]lock{}, prefetch: 1, fetched: time.Now()}
-	var err error
 	if st.taker, err = c.s.queues.NewTaker(ctx, key, "share group "+c.group, st.wake); err != nil {
 		return nil, err
 	}
