@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -95,7 +96,7 @@ func TestDelayedMessagesLetTheLogGo(t *testing.T) {
 		if err := l.propose(&proposal{commands: []ledger.Command{{Kind: ledger.Hasten, First: offsets[i], Until: dues[i]}}}); err != nil {
 			t.Fatal(err)
 		}
-		if d := got(t, s, "jobs", Done); d.Count != 1 || fmt.Sprint(d.Message.Body, d.Message.Properties) != fmt.Sprint(want[i].Body, want[i].Properties) {
+		if d := got(t, s, "jobs", Done); d.Count != 1 || !bytes.Equal(d.Message.Body, want[i].Body) || !bytes.Equal(d.Message.Properties, want[i].Properties) {
 			t.Errorf("%+v, want %+v", d, want[i])
 		}
 	}

@@ -28,16 +28,16 @@ import (
 
 // History of one queue. Its methods and those of its parts may be called concurrently.
 type History struct {
-	mu        sync.Mutex
-	style     Style
-	decisions chan []byte
-	started   time.Time
+	mu         sync.Mutex
+	style      Style
+	decisions  chan []byte
+	started    time.Time
 	rightUntil time.Duration // the brokers' clocks were right until then
-	messages  map[id]*message
-	consumers []*Consumer
-	aliens    []delivery
-	confirmed int
-	delivered int // messages, not deliveries
+	messages   map[id]*message
+	consumers  []*Consumer
+	aliens     []delivery
+	confirmed  int
+	delivered  int // messages, not deliveries
 }
 
 // id names a message: its publisher and its number there.
