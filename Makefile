@@ -100,7 +100,7 @@ console-picture: build ## make docs/console.png, the picture of the README, anew
 	cd integration/browser && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -count=1 -run TestPictureOfTheReadme . -readme $(CURDIR)/docs/console.png
 
 console-bench: build ## what the console's pages take with 3,000 partitions, 1,000 groups and a message of 10 MB, and what an open page costs (ten minutes)
-	cd integration/browser && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -run '^$$' -bench '$(or $(CONSOLE_BENCH),Console)' -benchtime 1x -timeout 40m .
+	cd integration/browser && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -run '^$$' -bench Console -benchtime 1x -timeout 40m . -replicas $(or $(REPLICAS),3)
 
 kgo: build ## franz-go's own test suite, with TLS, login and ACLs (KGO="-records 500000 -brokers 3")
 	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite $(KGO) kgo

@@ -75,6 +75,9 @@ func (h *History) Pulse(now Counters, curves, topics bool) *Pulse {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	p := &Pulse{Broker: now.Broker, Connections: now.Connections, Stuck: h.stuck, StuckQueues: h.stuckQueues}
+	for _, q := range now.Queues {
+		p.Backlog = p.Backlog.Plus(Backlog{q.Ready, q.Held})
+	}
 	var byTopic map[string]Rates
 	p.Rates, byTopic = rates(h.before, now)
 	if topics {

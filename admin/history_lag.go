@@ -32,6 +32,7 @@ type PartitionSample struct {
 type groupHistory struct {
 	step        uint32 // in which it was last seen
 	total       series
+	known       int64 // the lag of the partitions whose leaders answered in the last step
 	partitions  map[GroupPartition]*partitionHistory
 	lastMember  time.Time // when it last had one; zero: never
 	lagOfMember int64     // at that time
@@ -116,6 +117,19 @@ func (h *History) Lag(group string, parts []GroupPartition) *LagCurves {
 	return out
 }
 
+// Lags returns the groups that were behind at the last step, with their lag.
+func (h *History) Lags() map[string]int64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	lags := map[string]int64{}
+	for name, g := range h.groups {
+		if g.known > 0 {
+			lags[name] = g.known
+		}
+	}
+	return lags
+}
+
 func (h *History) recordGroups(now time.Time, groups []GroupSample, stuckAfter time.Duration) {
 	if h.groups == nil {
 		h.groups = map[string]*groupHistory{}
@@ -157,12 +171,13 @@ func (h *History) recordGroups(now time.Time, groups []GroupSample, stuckAfter t
 // recordGroup adds the points of one group, and returns the partitions in which it is stuck.
 func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample, stuckAfter time.Duration) (stuck []StuckPartition) {
 	g.step = h.step
-	var total int64
+	g.known = 0
 	for _, s := range sample.Partitions {
-		if total += s.Lag; s.Lag < 0 {
-			total = -1
-			break
-		}
+		g.known += max(0, s.Lag)
+	}
+	total := g.known
+	if slices.ContainsFunc(sample.Partitions, func(s PartitionSample) bool { return s.Lag < 0 }) {
+		total = -1
 	}
 	h.add(&g.total, total)
 	// A group without members is only of interest if they went within the hour, and records have come since.

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -57,7 +58,7 @@ func TestHistoryHasALimitAndMakesRoom(t *testing.T) {
 	for range 8 {
 		pulse = c.step(Counters{}, wide, billing(1, 5, 9))
 	}
-	if c.series != maxSeries || c.Lag("billing", nil).Total != nil || len(pulse.Stuck) != 1 {
+	if c.series != maxSeries || c.Lag("billing", nil).Total != nil || len(pulse.Stuck) != 1 || fmt.Sprint(c.Lags()) != "map[billing:9]" {
 		t.Fatalf("%d series; stuck: %v", c.series, pulse.Stuck)
 	}
 	c.step(Counters{}, billing(1, 5, 9))

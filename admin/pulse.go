@@ -12,13 +12,29 @@ type Pulse struct {
 	Broker int32 `json:"broker"`
 	// Rates are those of the last 10 to 20 seconds.
 	Rates
-	Connections int `json:"connections"` // to the Kafka port
+	Connections int      `json:"connections"`      // to the Kafka port
+	Backlog     *Backlog `json:"queues,omitempty"` // nil: this broker leads no queue
 	// Stuck are the groups that this broker coordinates and that do not advance: those with the most lag, maxStuck at most.
 	Stuck       []StuckGroup `json:"stuck_groups,omitempty"`
 	StuckQueues []StuckQueue `json:"stuck_queues,omitempty"`
-	// Curves and Topics are there if the request asks for them.
+	// Curves, Topics and Groups are there if the request asks for them.
 	Curves *Curves          `json:"curves,omitempty"`
 	Topics map[string]Rates `json:"topics,omitempty"` // those with traffic
+	Groups map[string]int64 `json:"groups,omitempty"` // the lag of those that had one at the last step
+}
+
+// Backlog counts the messages in queues.
+type Backlog struct {
+	Ready int64 `json:"ready"`
+	Held  int64 `json:"held"`
+}
+
+// Plus returns the sum of two backlogs. b may be nil.
+func (b *Backlog) Plus(o Backlog) *Backlog {
+	if b != nil {
+		o.Ready, o.Held = o.Ready+b.Ready, o.Held+b.Held
+	}
+	return &o
 }
 
 // Rates are counted per second.
@@ -90,7 +106,11 @@ const maxCurves = 100
 
 func (s *Server) pulse(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
-	writeCompact(w, s.o.History.Pulse(s.o.Counters(), query.Get("curves") == "true", query.Get("topics") == "true"))
+	p := s.o.History.Pulse(s.o.Counters(), query.Get("curves") == "true", query.Get("topics") == "true")
+	if query.Get("groups") == "true" {
+		p.Groups = s.o.History.Lags()
+	}
+	writeCompact(w, p)
 }
 
 func (s *Server) lagCurves(w http.ResponseWriter, r *http.Request) {

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/balsa-broker/balsa/broker"
 	"github.com/balsa-broker/balsa/internal/words"
@@ -127,11 +128,11 @@ func redrive(v *visit, in url.Values) (*Change, error) {
 		if err != nil {
 			return "", fmt.Errorf("after %s: %w", words.Plural(int(done.Moved), "letter"), err)
 		}
-		text := fmt.Sprintf("Moved back: %s.", words.Plural(int(done.Moved), "dead letter"))
+		says := []string{"Moved back: " + words.Plural(int(done.Moved), "dead letter") + "."}
 		for _, left := range done.Left[:min(len(done.Left), maxProblems)] {
-			text += fmt.Sprintf(" %d stayed: %s.", left.Count, operations.LeftBecause(left))
+			says = append(says, fmt.Sprintf("%d stayed: %s.", left.Count, operations.LeftBecause(left)))
 		}
-		return text, nil
+		return strings.Join(says, " "), nil
 	}
 	return c, nil
 }

@@ -29,6 +29,8 @@ import (
 const (
 	// patience bounds the wait for what a page can do without.
 	patience = 2 * time.Second
+	// metadataAge lets the requests of one page share the metadata. That of a large topic takes longer than all else.
+	metadataAge = 2 * time.Second
 	// silencePoll is how often a request looks whether its broker has fallen silent.
 	silencePoll = 250 * time.Millisecond
 	// thisBroker is the address at which a client begins.

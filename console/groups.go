@@ -16,18 +16,14 @@ import (
 )
 
 const (
-	// maxRanked bounds the groups that are ordered by lag. Of more groups only those of one page are described.
-	maxRanked    = 2000
 	curvesOfPage = 50
 	maxMembers   = 500
 )
 
-// Groups is a part of the list of groups.
+// Groups is a part of the list of groups. Those with the most lag come first, unless they are sorted by name.
 type Groups struct {
 	Partial
 	Paging
-	// Sort is lag, or name if that was asked for or there are too many groups.
-	Sort   string     `json:"sort"`
 	Groups []GroupRow `json:"groups"`
 }
 
@@ -40,7 +36,7 @@ type GroupRow struct {
 }
 
 func readGroups(v *visit) (*Groups, error) {
-	out := &Groups{Sort: cmp.Or(v.query.Get("sort"), "lag")}
+	out := &Groups{}
 	all, err := operations.ListGroups(v.ctx, v.adm, nil, nil)
 	out.note(err)
 	var rows []GroupRow
@@ -49,20 +45,31 @@ func readGroups(v *visit) (*Groups, error) {
 			rows = append(rows, GroupRow{ListedGroup: g})
 		}
 	}
-	if len(rows) > maxRanked {
-		out.Sort = "name"
-	}
-	if out.Sort == "lag" {
-		v.describeRows(rows, &out.Partial)
-		slices.SortStableFunc(rows, func(a, b GroupRow) int { return cmp.Compare(orZero(b.Lag), orZero(a.Lag)) })
+	byLag := v.query.Get("sort") != "name"
+	if byLag && len(rows) > rowsOfPage {
+		v.rank(rows)
 	}
 	if out.Groups, out.Paging, err = pageOf(v, rows, rowsOfPage); err != nil {
 		return nil, err
 	}
-	if out.Sort == "name" {
-		v.describeRows(out.Groups, &out.Partial)
+	v.describeRows(out.Groups, &out.Partial)
+	if byLag {
+		slices.SortStableFunc(out.Groups, func(a, b GroupRow) int { return cmp.Compare(orZero(b.Lag), orZero(a.Lag)) })
 	}
 	return out, nil
+}
+
+// rank orders groups by the lag that their coordinators have noted last. To ask for the present lag of thousands would take seconds.
+// The order stays as it is for a visitor who may not describe the cluster.
+func (v *visit) rank(rows []GroupRow) {
+	coordinators, lags := map[int32]bool{}, map[string]int64{}
+	for _, g := range rows {
+		coordinators[g.Coordinator] = true
+	}
+	for _, p := range operations.Pulses(v.ctx, v.adm, slices.Collect(maps.Keys(coordinators)), "groups=true") {
+		maps.Copy(lags, p.Groups)
+	}
+	slices.SortStableFunc(rows, func(a, b GroupRow) int { return cmp.Compare(lags[b.Group], lags[a.Group]) })
 }
 
 // describeRows adds members and lag.

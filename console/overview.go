@@ -1,6 +1,7 @@
 package console
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -30,7 +31,7 @@ type Overview struct {
 	Brokers  []BrokerLoad                `json:"brokers"`
 	Rates    admin.Rates                 `json:"rates"` // of the brokers that answer
 	Curves   admin.Curves                `json:"curves"`
-	Queues   *operations.QueueTotals     `json:"queues,omitempty"`
+	Queues   *admin.Backlog              `json:"queues,omitempty"`
 	Troubled []operations.Partition      `json:"troubled,omitempty"`
 	Damaged  []operations.DamagedReplica `json:"damaged,omitempty"`
 	Stuck    []operations.StuckGroup     `json:"stuck_groups,omitempty"`
@@ -59,7 +60,7 @@ func readOverview(v *visit) (*Overview, error) {
 	s.Diagnose(time.Now(), "balsa", v.complete)
 	o := &Overview{
 		Level: "well", Diagnosis: s.Diagnosis, Cluster: s.Cluster, Controller: s.Controller, Topics: s.Topics, Partitions: s.Partitions,
-		Leaderless: len(s.Leaderless), UnderReplicated: len(s.UnderReplicated), Reassigning: len(s.Reassigning), Queues: s.Queues,
+		Leaderless: len(s.Leaderless), UnderReplicated: len(s.UnderReplicated), Reassigning: len(s.Reassigning),
 		Damaged: s.Damaged[:min(len(s.Damaged), maxTroubled)], Stuck: s.Stuck[:min(len(s.Stuck), maxTroubled)],
 	}
 	for i, f := range o.Diagnosis {
@@ -67,6 +68,7 @@ func readOverview(v *visit) (*Overview, error) {
 			o.Diagnosis[i].Next = slices.Insert(f.Next, 1, "see in a shell which brokers are down: "+v.complete("cluster nodes"))
 		}
 	}
+	o.addSilent(s)
 	slices.SortStableFunc(o.Diagnosis, func(a, b operations.Finding) int { return weight(b) - weight(a) })
 	o.Level = []string{"well", "warning", "trouble"}[weight(o.Diagnosis[0])]
 	troubled := s.Troubled()
@@ -82,6 +84,22 @@ func readOverview(v *visit) (*Overview, error) {
 	return o, nil
 }
 
+// addSilent tells of brokers that count as up and have not answered. A frozen broker counts as up for some seconds, and all is not well meanwhile.
+func (o *Overview) addSilent(s *operations.Status) {
+	if !s.Healthy || len(s.Pulses) == 0 {
+		return
+	}
+	for _, b := range s.Brokers {
+		if b.Up && !slices.ContainsFunc(s.Pulses, func(p *admin.Pulse) bool { return p.Broker == b.ID }) {
+			o.Diagnosis = slices.DeleteFunc(o.Diagnosis, func(f operations.Finding) bool { return f.Well })
+			o.Diagnosis = append(o.Diagnosis, operations.Finding{
+				Says:    fmt.Sprintf("Broker %d has not answered the console. It is very busy, has just stopped, or has an older version.", b.ID),
+				Warning: true,
+			})
+		}
+	}
+}
+
 func weight(f operations.Finding) int {
 	switch {
 	case f.Trouble:
@@ -94,6 +112,9 @@ func weight(f operations.Finding) int {
 
 func (o *Overview) add(p *admin.Pulse) {
 	o.Rates.Add(p.Rates)
+	if p.Backlog != nil {
+		o.Queues = o.Queues.Plus(*p.Backlog)
+	}
 	if c, sum := p.Curves, o.Curves; c != nil {
 		o.Curves = admin.Curves{
 			RecordsIn: addCurve(sum.RecordsIn, c.RecordsIn), BytesIn: addCurve(sum.BytesIn, c.BytesIn),
@@ -111,7 +132,7 @@ func (v *visit) status() (*operations.Status, error) {
 		return nil, err
 	}
 	if v.serves() {
-		return operations.ReadStatus(v.ctx, v.adm)
+		return operations.ReadHealth(v.ctx, v.adm)
 	}
 	known := admin.ClusterStatus{Controller: -1} // it stays so before the node has started
 	if err := v.local("/v1/cluster?local=false", &known); err != nil {

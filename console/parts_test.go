@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func TestKindsOfContent(t *testing.T) {
@@ -104,5 +105,14 @@ func TestDrawingHasALimit(t *testing.T) {
 	d := q.Drawing()
 	if len(d.Boxes) != maxBoxes+2 || d.LeftOut != 2 || d.Arrows[0].Title != "sales → 0: a, b" || d.Arrows[maxBoxes].Title != "0 → failed" {
 		t.Errorf("%d boxes, %d left out, %+v", len(d.Boxes), d.LeftOut, d.Arrows)
+	}
+}
+
+func TestAllIsNotWellWhileABrokerIsSilent(t *testing.T) {
+	s := &operations.Status{Controller: 1, Brokers: []operations.Broker{{ID: 1, Up: true}, {ID: 2, Up: true}}, Pulses: []*admin.Pulse{{Broker: 1}}}
+	s.Diagnose(time.Now(), "balsa", func(command string) string { return command })
+	o := Overview{Diagnosis: s.Diagnosis}
+	if o.addSilent(s); len(o.Diagnosis) != 1 || !strings.HasPrefix(o.Diagnosis[0].Says, "Broker 2 has not answered") {
+		t.Errorf("%+v", o.Diagnosis)
 	}
 }

@@ -48,7 +48,13 @@ func readTopics(v *visit) (*Topics, error) {
 	maps.DeleteFunc(m.Topics, func(name string, t kadm.TopicDetail) bool {
 		return !v.wanted(name) || (t.IsInternal && v.query.Get("internal") != "true")
 	})
-	rows := v.topicRows(m)
+	var logs map[string]operations.LogSize
+	if len(m.Topics) > 0 { // none would mean all
+		ctx, cancel := context.WithTimeout(v.ctx, 2*patience)
+		defer cancel()
+		logs = operations.LogSizes(ctx, v.adm, m.Topics.TopicsSet())
+	}
+	rows := v.topicRows(m, func(s *operations.PartitionState) map[int32]int64 { return logs[s.Name()].Sizes })
 	switch v.query.Get("sort") {
 	case "size":
 		slices.SortStableFunc(rows, func(a, b TopicRow) int { return cmp.Compare(orZero(b.Bytes), orZero(a.Bytes)) })
@@ -71,14 +77,8 @@ func orZero[T any](p *T) (value T) {
 	return value
 }
 
-// topicRows returns the topics of the metadata by name, with sizes and rates.
-func (v *visit) topicRows(m kadm.Metadata) []TopicRow {
-	if len(m.Topics) == 0 {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(v.ctx, 2*patience)
-	defer cancel()
-	sizes := operations.LogSizes(ctx, v.adm, m.Topics.TopicsSet())
+// topicRows returns the topics of the metadata by name, with sizes and rates. sizes returns those of a partition's replicas.
+func (v *visit) topicRows(m kadm.Metadata, sizes func(*operations.PartitionState) map[int32]int64) []TopicRow {
 	pulses := operations.Pulses(v.ctx, v.adm, m.Brokers.NodeIDs(), "topics=true")
 	var rows []TopicRow
 	for _, t := range m.Topics.Sorted() {
@@ -90,7 +90,7 @@ func (v *visit) topicRows(m kadm.Metadata) []TopicRow {
 				row.UnderReplicated++
 			}
 			s := operations.PartitionState{Topic: t.Topic, Partition: p.Partition, Leader: p.Leader}
-			if s.Sizes = sizes[s.Name()].Sizes; s.Sizes != nil {
+			if s.Sizes = sizes(&s); len(s.Sizes) > 0 {
 				row.Bytes = new(orZero(row.Bytes) + s.Size())
 			}
 		}
@@ -175,22 +175,26 @@ func readTopic(v *visit) (*Topic, error) {
 		return nil, err
 	}
 	out := &Topic{}
-	rows := v.topicRows(m)
-	v.addRetention(rows, &out.Partial)
-	out.Summary = rows[0]
 	states, err := operations.PartitionStates(v.ctx, v.adm, []string{name})
 	out.note(err)
-	var troubled, well []operations.PartitionState
+	rows := v.topicRows(m, func(s *operations.PartitionState) map[int32]int64 {
+		if int(s.Partition) >= len(states) {
+			return nil
+		}
+		return states[s.Partition].Sizes
+	})
+	v.addRetention(rows, &out.Partial)
+	out.Summary = rows[0]
+	var troubled []operations.PartitionState
 	for _, s := range states {
 		if s.Start != nil && s.End != nil {
 			out.Records += *s.End - *s.Start
 		}
-		if s.Health == "ok" {
-			well = append(well, s)
-		} else {
+		if s.Health != "ok" {
 			troubled = append(troubled, s)
 		}
 	}
-	out.Partitions, out.Paging, err = pageOf(v, append(troubled, well...), rowsOfPage)
+	states = slices.DeleteFunc(states, func(s operations.PartitionState) bool { return s.Health != "ok" })
+	out.Partitions, out.Paging, err = pageOf(v, slices.Insert(states, 0, troubled...), rowsOfPage)
 	return out, err
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/operations"
@@ -120,7 +121,7 @@ func (v *visit) run(limit time.Duration, f func() error) error {
 	}
 	v.ctx, v.adm = ctx, operations.Client{}
 	if v.c.o.Kafka() != nil {
-		adm, err := v.client(ctx, v.id)
+		adm, err := v.client(ctx, v.id, kgo.MetadataMinAge(metadataAge))
 		if err != nil {
 			return err
 		}

@@ -78,7 +78,7 @@ func TestNumbersAreThoseOfTheCode(t *testing.T) {
 		{"console.md", "can read | 31 MiB |", "maxRelayAnswer = 31 << 20"},
 		{"console.md", "typed in | 1 MiB |", "maxAreaBytes = 1 << 20"},
 		{"console.md", "the newest 50 records", "messagesOfPage = 50"},
-		{"console.md", "by lag | 2,000 |", "maxRanked = 2000"},
+		{"console.md", "groups on a page | 100 |", "rowsOfPage = 100"},
 		{"console.md", "pages at one broker | 32 |", "maxStreams = 32"},
 		{"console.md", "32 for a user", "maxUserSessions = 32"},
 		{"console.md", "4,096 in all", "maxSessions = 4096"},

@@ -28,6 +28,7 @@ func BrokerLine(s *cluster.BrokerState) string {
 	return line
 }
 
+// WaitLine says what the i-th of the things that cannot go on waits for.
 func WaitLine(s *cluster.BrokerState, i int) string {
 	w := s.Waits[i]
 	if w.Topic == "" {

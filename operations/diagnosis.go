@@ -20,6 +20,8 @@ type Finding struct {
 	Trouble bool `json:"trouble"`
 	// Warning says that clients need a person, although the brokers are well.
 	Warning bool `json:"warning,omitempty"`
+	// Well marks the finding that says that the brokers are well.
+	Well bool `json:"-"`
 	// Start says that the first step is to start brokers, which no command of ours can do.
 	Start bool `json:"-"`
 }
@@ -51,9 +53,9 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 		}
 		well := areText(up, "broker") + " up, every replica is in sync."
 		if slices.ContainsFunc(d.found, func(f Finding) bool { return f.Warning }) {
-			d.note("The brokers are well: " + well)
+			d.found = append(d.found, Finding{Says: "The brokers are well: " + well, Well: true})
 		} else {
-			d.found = append([]Finding{{Says: "All is well: " + well}}, d.found...)
+			d.found = append([]Finding{{Says: "All is well: " + well, Well: true}}, d.found...)
 		}
 	}
 	d.underWay()

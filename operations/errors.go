@@ -29,6 +29,7 @@ func (e answeredError) Error() string { return e.text }
 
 func (e answeredError) Unwrap() error { return e.err }
 
+// TextOf returns "" for nil.
 func TextOf(s *string) string {
 	if s == nil {
 		return ""

@@ -58,6 +58,7 @@ type GroupState struct {
 	Lag         *GroupLag     `json:"offsets,omitempty"`
 }
 
+// GroupMember is a member of a group, with its partitions by topic.
 type GroupMember struct {
 	Member     string             `json:"member"`
 	Instance   string             `json:"instance,omitempty"`
@@ -70,6 +71,7 @@ type GroupMember struct {
 	Share   bool `json:"-"` // it is a member of a share group
 }
 
+// PartitionsText is "orders:0,1 payments:2", or a dash.
 func (m GroupMember) PartitionsText() string {
 	var parts []string
 	for _, t := range sortedKeys(m.Partitions) {
@@ -81,7 +83,7 @@ func (m GroupMember) PartitionsText() string {
 	return strings.Join(parts, " ")
 }
 
-// DescribeGroup is describeGroups for one group.
+// DescribeGroup is DescribeGroups for one group.
 func DescribeGroup(ctx context.Context, adm Client, group string) (*GroupState, error) {
 	states, failures := DescribeGroups(ctx, adm, group)
 	if len(states) == 0 {

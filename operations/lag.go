@@ -18,6 +18,7 @@ type GroupLag struct {
 	Partitions []PartitionLag `json:"partitions"`
 }
 
+// PartitionLag is how far a group is behind in one partition.
 type PartitionLag struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
@@ -176,7 +177,7 @@ func CommittedOffsets(ctx context.Context, adm Client, group string) ([]kadm.Off
 	return all[group], failures[group]
 }
 
-// CommittedByGroup is committedOffsets for many groups. It returns the errors by group.
+// CommittedByGroup is CommittedOffsets for many groups. It returns the errors by group.
 func CommittedByGroup(ctx context.Context, adm Client, groups ...string) (map[string][]kadm.Offset, map[string]error) {
 	all, failures := fetchCommitted(ctx, adm, groups)
 	addShareOffsets(ctx, adm, groups, all, failures)

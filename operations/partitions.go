@@ -36,8 +36,10 @@ type PartitionState struct {
 	Damaged []DamagedReplica `json:"damaged,omitempty"`
 }
 
+// Name is TOPIC:PARTITION.
 func (s *PartitionState) Name() string { return fmt.Sprintf("%s:%d", s.Topic, s.Partition) }
 
+// SizeText is the size of a replica, or a dash.
 func (s *PartitionState) SizeText(node int32) string {
 	if n, ok := s.Sizes[node]; ok {
 		return words.Bytes(n)
@@ -58,6 +60,7 @@ func (s *PartitionState) Left(node int32) (int64, bool) {
 	return max(0, leader-s.Sizes[node]), true
 }
 
+// LagText is what a replica lacks, or a dash.
 func (s *PartitionState) LagText(node int32) string {
 	if n, ok := s.Left(node); ok {
 		return words.Bytes(n)
@@ -179,6 +182,7 @@ func LogSizes(ctx context.Context, adm Client, set kadm.TopicsSet) map[string]Lo
 // Reassignments under way, by TOPIC:PARTITION.
 type Reassignments map[string]kmsg.ListPartitionReassignmentsResponseTopicPartition
 
+// ListReassignments asks for the reassignments of all topics.
 func ListReassignments(ctx context.Context, adm Client) (Reassignments, error) {
 	req := kmsg.NewPtrListPartitionReassignmentsRequest() // of all topics: kadm cannot ask for that
 	resp, err := adm.askController(ctx, req)
@@ -194,6 +198,7 @@ func ListReassignments(ctx context.Context, adm Client) (Reassignments, error) {
 	return out, nil
 }
 
+// OffsetOf returns nil if the leader has not told the offset.
 func OffsetOf(listed kadm.ListedOffsets, topic string, partition int32) *int64 {
 	if o, ok := listed.Lookup(topic, partition); ok && o.Err == nil {
 		return &o.Offset

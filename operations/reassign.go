@@ -21,6 +21,7 @@ type Move struct {
 	failure   error   // what Error tells
 }
 
+// Name is TOPIC:PARTITION.
 func (m *Move) Name() string { return fmt.Sprintf("%s:%d", m.Topic, m.Partition) }
 
 // CompletePlan adds the current brokers of each partition. Without a plan it makes one from the arguments.

@@ -15,6 +15,7 @@ import (
 // WantedTopics are --topic flags: topics, and partitions of them (none: all).
 type WantedTopics map[string][]int32
 
+// Has says whether a partition is wanted.
 func (w WantedTopics) Has(topic string, partition int32) bool {
 	if len(w) == 0 {
 		return true
@@ -25,7 +26,7 @@ func (w WantedTopics) Has(topic string, partition int32) bool {
 
 // ResetTarget is where a reset moves the offsets.
 type ResetTarget struct {
-	Flag   string      // one of resetTargets
+	Flag   string      // to-start, to-end, to-offset, to-time, shift, to-group or to-file
 	Number int64       // of to-offset and shift; milliseconds of to-time
 	Exact  OffsetTable // of to-group and to-file
 	Share  bool        // a group that does not exist is to become a share group
@@ -34,6 +35,7 @@ type ResetTarget struct {
 // OffsetTable holds offsets by topic and partition.
 type OffsetTable map[string]map[int32]kadm.Offset
 
+// TableOf orders offsets by topic and partition.
 func TableOf(offsets []kadm.Offset) OffsetTable {
 	t := OffsetTable{}
 	for _, o := range offsets {
@@ -173,6 +175,7 @@ func (v logView) offset(target ResetTarget, topic string, part int32, old int64)
 	return min(max(to, start), end)
 }
 
+// ExecuteReset commits the offsets that PlanReset has worked out.
 func ExecuteReset(ctx context.Context, adm Client, group string, moves []OffsetMove) error {
 	offsets := kadm.Offsets{}
 	for _, m := range moves {

@@ -59,6 +59,7 @@ type Described struct {
 	Configs []kmsg.DescribeConfigsResponseResourceConfig // by name
 }
 
+// Find returns a setting, or nil.
 func (d Described) Find(name string) *kmsg.DescribeConfigsResponseResourceConfig {
 	i := slices.IndexFunc(d.Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool { return c.Name == name })
 	if i < 0 {

@@ -26,6 +26,7 @@ func ReadAccess(ctx context.Context, adm Client) *admin.AccessStatus {
 	return &s
 }
 
+// State is that of stateText.
 func (b *Broker) State() string {
 	return stateText(b.Up, b.Leaving, b.Drained, b.DiskFull)
 }
@@ -119,6 +120,7 @@ func readQueues(ctx context.Context, adm Client) *QueueTotals {
 	return t
 }
 
+// Broker is a broker in a Status.
 type Broker struct {
 	ID       int32  `json:"id"`
 	Address  string `json:"address"`
@@ -138,6 +140,7 @@ type Broker struct {
 	DiskSpace
 }
 
+// Partition is a partition that a Status names.
 type Partition struct {
 	Topic     string  `json:"topic"`
 	Internal  bool    `json:"internal,omitempty"`
@@ -154,6 +157,15 @@ const AnswerTime = 30 * time.Second
 
 // ReadStatus asks the brokers how they are. The caller goes on with Diagnose.
 func ReadStatus(ctx context.Context, adm Client) (*Status, error) {
+	r, err := ReadHealth(ctx, adm)
+	if err == nil {
+		r.Queues = readQueues(ctx, adm)
+	}
+	return r, err
+}
+
+// ReadHealth is ReadStatus without the totals of queues. The diagnosis does not need them, and they take a look at every topic.
+func ReadHealth(ctx context.Context, adm Client) (*Status, error) {
 	m, err := adm.Metadata(ctx)
 	if err != nil {
 		return nil, err
@@ -181,7 +193,6 @@ func ReadStatus(ctx context.Context, adm Client) (*Status, error) {
 	r.Pulses = Pulses(ctx, adm, up, "curves=true")
 	wg.Wait()
 	r.addStuck(ctx, adm)
-	r.Queues = readQueues(ctx, adm)
 	return r, nil
 }
 
@@ -304,7 +315,7 @@ func DamagedReplicas(s *admin.ClusterStatus) []DamagedReplica {
 	return out
 }
 
-// AddDisks asks each broker that is up how much room its disk has. Those that do not answer within controllerWait are left out.
+// AddDisks asks each broker that is up how much room its disk has. Those that do not answer in time are left out.
 func (r *Status) AddDisks(ctx context.Context, adm Client) {
 	ctx, cancel := context.WithTimeout(ctx, adm.patience())
 	defer cancel()

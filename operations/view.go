@@ -15,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
+// FreeText is the free space, or a dash.
 func (d *DiskSpace) FreeText() string {
 	if d.FreeBytes == nil {
 		return "-"
@@ -42,6 +43,7 @@ type DiskSpace struct {
 	DiskBytes *int64 `json:"disk_bytes"`
 }
 
+// State is that of stateText.
 func (n *Node) State() string { return stateText(n.Up, n.Leaving, n.Drained, n.DiskFull) }
 
 // View describes the cluster. Its parts come from several requests, so they are not of one instant.

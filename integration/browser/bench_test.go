@@ -3,6 +3,7 @@ package browser
 import (
 	"bufio"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -15,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
+
+var replicas = flag.String("replicas", "3", "the replication factor of the benchmark's 3,000 partitions; a busy machine may not carry 3")
 
 // BenchmarkConsole measures the pages of a large cluster: three brokers, a topic of 3,000 partitions, 1,000 groups and a message of 10 MB.
 //
@@ -38,7 +41,7 @@ func BenchmarkConsole(b *testing.B) {
 		{"partitions", "topic?topic=wide", "3,000 in all", true},
 		{"messages", "messages?topic=wide", "Older", false},
 		{"tail", "messages?topic=wide&tail=true", "Older", true},
-		{"groups", "groups", "1,000 in all", true},
+		{"groups", "groups", `(?s)Topics\s+group-999\s.*1,000 in all`, true},
 		{"group", "group?group=group-7", "wide:21", true},
 		{"large-in-list", "messages?topic=large", "9.5 MiB", false},
 		{"large-message", "message?topic=large&partition=0&offset=0", "the beginning of 9.5 MiB", false},
@@ -73,8 +76,8 @@ func fillLarge(c *cluster) {
 	c.t.Helper()
 	const partitions, groups = 3000, 1000
 	ctx := c.t.Context()
-	c.run(`balsa topic create wide --partitions 3000 --timeout 10m; balsa topic create large --partitions 3 -c max.message.bytes=11000000
-		balsa cluster status --check --wait --timeout 10m`)
+	c.run(`balsa topic create wide --partitions 3000 -r "$1" --timeout 10m; balsa topic create large --partitions 3 -c max.message.bytes=11000000
+		balsa cluster status --check --wait --timeout 10m`, *replicas)
 	cl := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(11_000_000), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	item := `{"id":12345,"name":"tea"},`
 	records := []*kgo.Record{{Topic: "large", Value: []byte("[" + strings.Repeat(item, 10_000_000/len(item)) + "0]")}}
@@ -85,7 +88,7 @@ func fillLarge(c *cluster) {
 	for g := range int32(groups) {
 		var offsets kadm.Offsets
 		for p := range int32(3) {
-			offsets.AddOffset("wide", 3*g+p, 1, -1)
+			offsets.AddOffset("wide", 3*g+p, int64(min(1, groups-1-g)), -1) // the last group has the most lag
 		}
 		until(c.t, "a group commits", func() error { return kadm.NewClient(cl).CommitAllOffsets(ctx, fmt.Sprint("group-", g), offsets) })
 	}

@@ -30,6 +30,9 @@ func TestPictureOfTheReadme(t *testing.T) {
 	c := start(t, false, nil)
 	c.run("balsa topic create orders --partitions 12; balsa topic create payments --partitions 6; balsa queue declare shipping")
 	c.background("balsa consume orders --group billing --follow")
+	b := newTab(t, c.console(1), look{"readme", 1200, 700, "light"})
+	c.background("balsa get shipping --follow --ack")
+	c.background(`balsa publish --queue shipping < <(while seq $((40 + RANDOM % 30)); do sleep 1; done)`)
 	producer, began := c.client(kgo.ProducerBatchCompression(kgo.NoCompression())), time.Now()
 	for tick := time.Tick(time.Second); time.Since(began) < steps*10*time.Second; <-tick {
 		s := time.Since(began).Seconds()
@@ -39,9 +42,7 @@ func TestPictureOfTheReadme(t *testing.T) {
 		for range int(60 + 50*math.Cos(s/21)) {
 			producer.Produce(t.Context(), &kgo.Record{Topic: "payments", Value: make([]byte, 6000)}, nil)
 		}
-		c.run(`seq "$1" | balsa publish --queue shipping; balsa get shipping --ack -n "$(($1 - 1))"`, fmt.Sprint(int(40+15*math.Sin(s/15))))
 	}
-	b := newTab(t, c.console(1), look{"readme", 1200, 700, "light"})
 	b.open("/")
 	b.shows("h1", "^All is well")
 	var shot []byte

@@ -203,6 +203,7 @@ func (v *tour) curves() {
 	v.shows("#members", `balsa\s+/?127.0.0.1\s+orders:0,1,2`)
 	v.section("Overview")
 	v.shows(".card:has(.line[d^=M]) h3", "Records in")
+	v.shows(".facts", `Ready in queues\s+2$`)
 	v.page("overview")
 }
 

@@ -84,11 +84,12 @@ func Shell(s string) string {
 // Command returns a command line for a shell. complete adds the program and the flags that reach the brokers. verb is the name of the command. flags are
 // words that follow it. Operands that begin with a dash stand at the end, behind "--".
 func Command(complete func(string) string, verb string, operands []string, flags ...string) string {
-	quoted := func(list []string) (s string) {
+	quoted := func(list []string) string {
+		var b strings.Builder
 		for _, word := range list {
-			s += " " + Shell(word)
+			b.WriteString(" " + Shell(word))
 		}
-		return s
+		return b.String()
 	}
 	if slices.ContainsFunc(operands, func(s string) bool { return strings.HasPrefix(s, "-") }) {
 		return complete(verb+quoted(flags)) + " --" + quoted(operands)

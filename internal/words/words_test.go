@@ -13,13 +13,13 @@ func TestShellReadsWhatWasQuoted(t *testing.T) {
 		t.Skip("bash is missing")
 	}
 	all := []string{"orders", "", "a b", "it's", "$(echo no)", "`echo no`", "*", "~", "a;b", "#", "=x", "line\nbreak'\\!", "\x1b[2J1", "\xff", "ü\u202e", `"\"`}
-	line := `printf '%s\0'`
+	line := []string{`printf '%s\0'`}
 	for _, s := range all {
-		if line += " " + Shell(s); hidden(Shell(s)) {
+		if line = append(line, Shell(s)); hidden(Shell(s)) {
 			t.Errorf("%q has control characters", Shell(s))
 		}
 	}
-	out, err := exec.CommandContext(t.Context(), bash, "-c", line).Output()
+	out, err := exec.CommandContext(t.Context(), bash, "-c", strings.Join(line, " ")).Output()
 	if want := strings.Join(all, "\x00") + "\x00"; err != nil || string(out) != want {
 		t.Errorf("%q, %v; want %q", out, err, want)
 	}
