@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -135,11 +136,12 @@ func hushGoodbyes(all []server.Options) {
 // printDevReady says where the brokers are. secured is the folder with the files for clients, or empty.
 func printDevReady(w io.Writer, all []server.Options, dir, secured string) {
 	var kafka []string
+	console := "" // that of the first broker
 	for _, o := range all {
 		kafka = append(kafka, clientAddress(o.Config))
+		console = cmp.Or(console, consoleText(o.Config, o.Config.HTTPListen()))
 	}
-	fmt.Fprintf(w, "%s is ready: %s at %s, data in %s%s\n", nameAndVersion(), plural(len(all), "broker"), strings.Join(kafka, ","), dir,
-		consoleText(all[0].Config, all[0].Config.HTTPListen()))
+	fmt.Fprintf(w, "%s is ready: %s at %s, data in %s%s\n", nameAndVersion(), plural(len(all), "broker"), strings.Join(kafka, ","), dir, console)
 	if secured != "" {
 		printClientFiles(w, secured, all[0].Config.HTTPListen())
 	}
