@@ -145,7 +145,7 @@ func (w *letterWriter) writeAll(dead []span) (upTo int64, err error) {
 				break
 			}
 			refused := int64(-1)
-			err = r.records(b, s.first, s.last, func(rec *record.Record) bool {
+			err = r.records(b, s.first, s.last, func(rec *record.Record, _ bool) bool {
 				if !w.add(s.state, rec) {
 					refused = rec.Offset
 				}

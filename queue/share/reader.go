@@ -1,6 +1,7 @@
 package share
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -122,7 +123,10 @@ func (r *reader) bytes(f vfs.File, pos int64, n int) (record.Batch, error) {
 }
 
 // records calls f with the records of a batch from offset first to last, until it returns false. A marker has none.
-func (r *reader) records(b *batch, first, last int64, f func(*record.Record) bool) error {
+//
+// A compressed record may be too large to be brought into memory. From that one on the records of the batch are not whole: they have
+// nothing but their offsets.
+func (r *reader) records(b *batch, first, last int64, f func(rec *record.Record, whole bool) bool) error {
 	if b.control {
 		return nil
 	}
@@ -130,16 +134,27 @@ func (r *reader) records(b *batch, first, last int64, f func(*record.Record) boo
 	if err != nil {
 		return err
 	}
-	return record.ForEach(data, record.Limits{}, func(rec *record.Record) bool {
-		return rec.Offset < first || (rec.Offset <= last && f(rec))
+	err = record.ForEach(data, record.Limits{}, func(rec *record.Record) bool {
+		if rec.Offset < first {
+			return true
+		}
+		first = rec.Offset + 1
+		return rec.Offset <= last && f(rec, true)
+	})
+	if !errors.Is(err, record.ErrTooLarge) {
+		return err
+	}
+	return record.Scan(data, record.Limits{}, func(rec *record.Record) bool {
+		return rec.Offset < first || (rec.Offset <= last && f(&record.Record{Offset: rec.Offset}, false))
 	})
 }
 
 // matches returns the parts of want whose records the group's filter matches. more says that it has stopped at as many as can be locked.
+// A record that is not whole counts as a match: it may be one.
 func (r *reader) matches(b *batch, want span, set *settings) (found []span, more bool, err error) {
 	n := int64(0)
-	err = r.records(b, want.first, want.last, func(rec *record.Record) bool {
-		if !set.match(rec) {
+	err = r.records(b, want.first, want.last, func(rec *record.Record, whole bool) bool {
+		if whole && !set.match(rec) {
 			return true
 		}
 		if k := len(found) - 1; k >= 0 && found[k].last+1 == rec.Offset {
