@@ -79,8 +79,8 @@ var accessOf = map[int16][]rule{
 	protocol.DeleteTopics:            {{"Delete on the cluster or the topic", checkDeleteTopics}},
 	protocol.CreatePartitions:        {onTopics(opAlter)},
 	protocol.DescribeConfigs:         {onResources(opDescribeConfigs)},
-	protocol.AlterConfigs:            {onResources(opAlterConfigs), {"Alter on the cluster for settings that give rights", checkRightsSettings}},
-	protocol.IncrementalAlterConfigs: {onResources(opAlterConfigs), {"Alter on the cluster for settings that give rights", checkRightsSettings}},
+	protocol.AlterConfigs:            {onResources(opAlterConfigs), {"Alter on the cluster for settings that give rights", checkRightsSettings}, onLetterTopic},
+	protocol.IncrementalAlterConfigs: {onResources(opAlterConfigs), {"Alter on the cluster for settings that give rights", checkRightsSettings}, onLetterTopic},
 
 	protocol.DescribeACLs:         {onCluster(opDescribe)},
 	protocol.CreateACLs:           {onCluster(opAlter)},

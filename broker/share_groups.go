@@ -8,9 +8,11 @@ package broker
 import (
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/coordinator/group"
 	"github.com/balsa-broker/balsa/protocol"
 )
@@ -44,6 +46,28 @@ func handleDescribeShareOffsets(s *Server, r *requestContext, kreq kmsg.Request)
 }
 
 func onShareGroup(op kmsg.ACLOperation) rule { return onOne("GroupID", "group", aGroup, op) }
+
+// onLetterTopic guards the topic that a request names for a group's dead letters. The brokers write and create it without a client.
+var onLetterTopic = rule{"Write on a new dead-letter topic of a group, and Create if it is missing", func(q *inquiry) {
+	img := q.s.image()
+	q.each("Resources", "Resources", func(entry reflect.Value) int16 {
+		if kmsg.ConfigResourceType(entry.FieldByName("ResourceType").Int()) != kmsg.ConfigResourceTypeGroupConfig {
+			return 0
+		}
+		now := strings.TrimSpace(img.GroupConfig[entry.FieldByName("ResourceName").String()][config.DeadLetterTopic])
+		for configs, i := entry.FieldByName("Configs"), 0; i < configs.Len(); i++ {
+			value := configs.Index(i).FieldByName("Value")
+			if configs.Index(i).FieldByName("Name").String() != config.DeadLetterTopic || value.IsNil() {
+				continue
+			}
+			topic := strings.TrimSpace(value.Elem().String())
+			if topic != "" && topic != now && (!q.may(opWrite, aTopic, topic) || (img.Topics[topic] == nil && !q.mayCreate(topic))) {
+				return protocol.TopicAuthorizationFailed
+			}
+		}
+		return 0
+	})
+}}
 
 func hideShareAssignments(q *inquiry) {
 	afterwards(q, func(resp *kmsg.ShareGroupDescribeResponse) {

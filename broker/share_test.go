@@ -339,3 +339,30 @@ func TestShareGroupsWaitForTheirFeature(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A group's dead letters are written without a client. So who names their topic needs the rights to write it, and to create it.
+func TestShareDeadLetterTopicNeedsRights(t *testing.T) {
+	var r authtest.Rights
+	w := newShareStage(t, map[string]string{"errors.deadletterqueue.auto.create.topics.enable": "true"}, withRights(t, &r))
+	w.createTopic("dlq.t", map[string]*string{"errors.deadletterqueue.group.enable": new("true")})
+	const setting, own, refused = "errors.deadletterqueue.topic.name", "alterconfigs group g", protocol.TopicAuthorizationFailed
+	conn := dialRaw(t, w.addr)
+	replace := func(name string) int16 {
+		return conn.ask(&kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "g", Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: setting, Value: &name}},
+		}}}, 2).(*kmsg.AlterConfigsResponse).Resources[0].ErrorCode
+	}
+	r.Only(t, own)
+	for _, name := range []string{"dlq.t", " dlq.t ", "dlq.new"} {
+		w.is(w.set(setting, name), refused)
+		w.is(replace(name), refused)
+	}
+	r.Only(t, own, "write topic dlq.*")
+	w.is(w.set(setting, "dlq.new"), refused)
+	w.is(w.set(setting, "dlq.t"), 0)
+	r.Only(t, own)
+	w.is(replace("dlq.t"), 0) // it stays as it is
+	w.is(w.set(setting, ""), 0)
+	r.Only(t, own, "write topic dlq.new", "create topic dlq.new")
+	w.is(w.set(setting, "dlq.new"), 0)
+}
