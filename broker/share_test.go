@@ -366,3 +366,22 @@ func TestShareDeadLetterTopicNeedsRights(t *testing.T) {
 	r.Only(t, own, "write topic dlq.new", "create topic dlq.new")
 	w.is(w.set(setting, "dlq.new"), 0)
 }
+
+// A share group takes messages away from a queue. That needs the right of an AMQP consumer, also if the queue's topic has another name.
+func TestShareGroupNeedsTheRightOnAQueue(t *testing.T) {
+	var r authtest.Rights
+	w := newShareStage(t, nil, withRights(t, &r))
+	configs := map[string]*string{"balsa.queue": new(`{"durable":true,"name":"orders"}`)}
+	for name, value := range (&meta.Queue{Durable: true}).TopicConfigs() {
+		configs[name] = &value
+	}
+	w.id = w.createTopic("q", configs)
+	w.is(w.set("balsa.queue", "q"), 0)
+	m := w.stranger("a")
+	w.is(m.beat(0, "q").ErrorCode, 0)
+	r.Only(t, "read group g", "read topic q")
+	w.is(m.only(m.fetch(m.request())).ErrorCode, protocol.TopicAuthorizationFailed)
+	w.is(m.acknowledge(false, acks(0, 0, accept)), protocol.TopicAuthorizationFailed)
+	r.Only(t, "read group g", "read topic q", "read topic orders")
+	w.is(m.acknowledge(false, acks(0, 0, accept)), protocol.InvalidRecordState)
+}
