@@ -97,6 +97,8 @@ func (c *shareFetchCall) begin(req *kmsg.ShareFetchRequest, start time.Time) err
 		err = refusal(protocol.InvalidRequest, "The acquire mode is not known.")
 	case req.IsRenewAck && (req.MaxBytes != 0 || req.MinBytes != 0 || req.MaxRecords != 0 || req.MaxWaitMillis != 0):
 		err = refusal(protocol.InvalidRequest, "A ShareFetch that renews locks fetches nothing: its limits and its wait must be 0.")
+	case len(c.parts) > maxSharePartitions:
+		err = refusal(protocol.InvalidRequest, fmt.Sprintf("A ShareFetch names %d partitions at most.", maxSharePartitions))
 	case req.ShareSessionEpoch != initialEpoch:
 		c.session, err = c.s.shareSessions.use(key, req.ShareSessionEpoch)
 	case acks:

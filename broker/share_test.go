@@ -385,3 +385,17 @@ func TestShareGroupNeedsTheRightOnAQueue(t *testing.T) {
 	r.Only(t, "read group g", "read topic q", "read topic orders")
 	w.is(m.acknowledge(false, acks(0, 0, accept)), protocol.InvalidRecordState)
 }
+
+// A fetch that waits keeps all partitions that it has named, also those that it forgets at once.
+func TestShareFetchNamesFewPartitions(t *testing.T) {
+	w := newShareStage(t, nil)
+	m := w.join("a")
+	req := m.request()
+	forgotten := kmsg.ShareFetchRequestForgottenTopicsData{TopicID: w.id}
+	for p := range int32(maxSharePartitions) {
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: p + 1})
+		forgotten.Partitions = append(forgotten.Partitions, p+1)
+	}
+	req.ForgottenTopicsData = append(req.ForgottenTopicsData, forgotten)
+	w.is(m.fetch(req).ErrorCode, protocol.InvalidRequest)
+}
