@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -48,6 +49,7 @@ type world struct {
 	dirs    []string
 	join    []string
 	key     meta.PartitionKey
+	fs      vfs.FS // for the brokers that start from now on; nil: the system's
 
 	mu      sync.Mutex
 	grants  map[string]Grant
@@ -84,7 +86,7 @@ func (w *world) start(i int) {
 	n, err := cluster.Start(w.ctx, cluster.Options{
 		NodeID: int32(i + 1), DataDir: w.dirs[i], ClusterListen: loopback.Any(w.t), GossipListen: loopback.Any(w.t), Join: slices.Clone(w.join),
 		BootstrapExpect: len(w.brokers), Version: "test", Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9000 + int32(i)}},
-		Logger: slog.New(slog.DiscardHandler), Config: settings, Shares: s.Machine,
+		Logger: slog.New(slog.DiscardHandler), Config: settings, Shares: s.Machine, FS: w.fs,
 	})
 	must(w.t, err)
 	s.Start(n, localCoordinator{w, n.Self()})

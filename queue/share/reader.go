@@ -79,6 +79,8 @@ func (r *reader) read(offset int64) error {
 	r.ahead, r.aborted = slices.Clone(read.Ranges), read.Aborted
 	if n := len(r.ahead); n > 0 {
 		r.reach = r.ahead[n-1].NextOffset
+	} else if err == nil && offset < r.log.LogStart() { // segments were deleted under the read: later ones may have batches
+		return partition.ErrOffsetOutOfRange
 	}
 	return err
 }

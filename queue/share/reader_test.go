@@ -3,11 +3,16 @@ package share
 import (
 	"bytes"
 	"encoding/binary"
+	"io/fs"
+	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -67,5 +72,60 @@ func TestHugeRecordGetsItsLetter(t *testing.T) {
 	until(t, "an attempt", func() bool { return w.written() != "" || c.s.counts[failedLetters].Load() > 0 })
 	if got := w.written(); got != "0:\x00 1: 2: 3:v3" {
 		t.Fatalf("letters: %q", got)
+	}
+}
+
+// watchedFS calls read after each read of a file.
+type watchedFS struct {
+	vfs.FS
+	read func(name string)
+}
+
+type watchedFile struct {
+	vfs.File
+	read func(name string)
+}
+
+func (w watchedFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+	f, err := w.FS.OpenFile(name, flag, perm)
+	if err != nil {
+		return nil, err
+	}
+	return &watchedFile{f, w.read}, nil
+}
+
+func (f *watchedFile) ReadAt(b []byte, at int64) (int, error) {
+	defer f.read(f.Name())
+	return f.File.ReadAt(b, at)
+}
+
+// A read finds nothing if its segment and the next are deleted while it passes over a gap of compaction. The records of later segments are
+// not settled for that.
+func TestSegmentGoesUnderARead(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1, map[string]string{"cleanup.policy": "compact,delete", "segment.bytes": "1048576", "min.cleanable.dirty.ratio": "0.01"})
+	var reads atomic.Int64 // of the first segment, until it is deleted
+	w.kill(0)
+	w.fs = watchedFS{vfs.OS(), func(name string) {
+		if strings.Contains(name, "t-0-") && strings.HasSuffix(name, "00000000000000000000.log") && reads.Add(-1) == 0 {
+			log := w.leader().log
+			_, err := log.DeleteRecords(w.ctx, 2)
+			must(t, err)
+			until(t, "two segments are gone", func() bool { return !slices.Contains(log.Checkpoints(), 0) })
+		}
+	}}
+	w.start(0)
+	for _, key := range []string{"a", "a", "b"} { // a segment each
+		w.produce(strings.Repeat(key, 300<<10))
+	}
+	until(t, "the first record is compacted away", func() bool { return w.leader().log.CleanedOffset() == 2 })
+	c := w.session("g")
+	reads.Store(2) // the first one looks for the offset
+	got := w.acquire(c, upTo(1))
+	if reads.Load() > 0 {
+		t.Fatal("the segment was not deleted")
+	}
+	if got = append(got, w.acquire(c, upTo(1))...); len(got) == 0 || got[0] != (Acquired{2, 2, 1}) {
+		t.Errorf("acquired %v", got)
 	}
 }
