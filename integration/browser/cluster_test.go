@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -34,9 +35,22 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "BALSA_BIN is the binary under test, called balsa: make browser builds and names it")
 		os.Exit(1)
 	}
+	enterOwnNetwork()
 	code := m.Run()
 	closeChromium()
 	os.Exit(code)
+}
+
+// enterOwnNetwork runs this program again in a network namespace that has only loopback, if it may. Chromium gives its requests up whenever an interface
+// of the machine comes or goes, and tests with containers cause that all the time.
+func enterOwnNetwork() {
+	const inside, loopback = "BROWSER_TESTS_OWN_NETWORK", "ip link set lo up"
+	unshare, err := exec.LookPath("unshare")
+	if os.Getenv(inside) != "" || err != nil || exec.Command(unshare, "--net", "sh", "-c", loopback).Run() != nil {
+		return
+	}
+	err = syscall.Exec(unshare, append([]string{unshare, "--net", "sh", "-c", loopback + ` && exec "$@"`, "sh"}, os.Args...), append(os.Environ(), inside+"=1"))
+	fmt.Fprintln(os.Stderr, "the tests stay in the machine's network:", err)
 }
 
 func must(t testing.TB, err error) {
