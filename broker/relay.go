@@ -12,6 +12,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/protocol"
 )
 
 const (
@@ -127,6 +129,9 @@ func (c *memoryConn) Write(b []byte) (int, error) {
 	if len(c.written)+len(b) > maxRelayAnswer {
 		c.tooLarge = true
 		return 0, errAnswerTooLarge
+	}
+	if c.written == nil && len(b) >= protocol.FrameLenSize { // the frame begins with its length, and a large one comes in many pieces
+		c.written = make([]byte, 0, protocol.FrameLenSize+min(binary.BigEndian.Uint32(b), maxRelayAnswer))
 	}
 	c.written = append(c.written, b...)
 	return len(b), nil

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"html/template"
+	"io"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -15,13 +17,13 @@ import (
 const (
 	listedBytes = 300       // in a list
 	shownBytes  = 128 << 10 // of one message
-	dumpedBytes = 16 << 10  // of one message that is no text
+	dumpedBytes = 16 << 10  // of one message that is no text, or of JSON that is cut: each takes many lines
 	maxIndent   = 32
 )
 
 // Content is a key, a value or a header, or the beginning of one.
 type Content struct {
-	// Kind is null, text, json or bytes. A value that is cut in a list counts as text, even if the whole is JSON.
+	// Kind is null, text, json or bytes. Of a value that is cut only the beginning is looked at. In a list it never counts as json.
 	Kind  string `json:"kind"`
 	Size  int    `json:"size"` // of the whole
 	Cut   bool   `json:"cut,omitempty"`
@@ -45,10 +47,19 @@ func contentOf(b []byte, limit int) Content {
 	}
 	c := Content{Kind: "text", Size: len(b), Cut: len(head) < len(b), Text: string(head)}
 	start := bytes.TrimSpace(head)
-	if len(start) > 0 && (start[0] == '{' || start[0] == '[') && (!c.Cut || limit > listedBytes) && json.Valid(b) {
+	switch {
+	case len(start) == 0 || (start[0] != '{' && start[0] != '['):
+	case !c.Cut && json.Valid(head):
 		c.Kind = "json"
+	case c.Cut && limit > listedBytes && beginsJSON(head):
+		c.Kind, c.Text = "json", strings.ToValidUTF8(c.Text[:min(len(c.Text), dumpedBytes)], "")
 	}
 	return c
+}
+
+// beginsJSON says whether only the end is missing for valid JSON.
+func beginsJSON(head []byte) bool {
+	return errors.Is(json.NewDecoder(bytes.NewReader(head)).Decode(new(json.RawMessage)), io.ErrUnexpectedEOF)
 }
 
 // Hex is the bytes in one line.

@@ -25,6 +25,8 @@ func TestKindsOfContent(t *testing.T) {
 		{[]byte{}, 9, "text  "},
 		{[]byte(` {"a":1}`), 9, `json  {"a":1} `},
 		{[]byte(`{"a":`), 9, `text {"a": `},
+		{[]byte("[" + strings.Repeat("1,", 300) + "1]"), 401, "json [" + strings.Repeat("1,", 200) + " "},
+		{[]byte("[INFO]" + strings.Repeat("x", 600)), 406, "text [INFO]" + strings.Repeat("x", 400) + " "},
 		{[]byte("aäö"), 4, "text aä "}, // not in the middle of a letter
 		{[]byte("a\x00b"), 9, "bytes  61 00 62"},
 		{[]byte("\xff\xfe\xfd"), 2, "bytes  ff fe"},
