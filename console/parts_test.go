@@ -90,8 +90,8 @@ func TestSessionsExpireAndHaveALimit(t *testing.T) {
 func TestPauseFollowsTheCostOfUpdates(t *testing.T) {
 	var p pace
 	var got []time.Duration
-	for _, millis := range []time.Duration{2000, 2, 40, 40, 900, 900, 900, 900, 900, 900} {
-		got = append(got, p.after(millis*time.Millisecond, 30*time.Second))
+	for _, millis := range []int{2000, 2, 40, 40, 900, 900, 900, 900, 900, 900} {
+		got = append(got, p.after(time.Duration(millis)*time.Millisecond, 30*time.Second))
 	}
 	if text := fmt.Sprint(got); text != "[2s 1s 1s 1s 1s 1s 1s 6s 6s 30s]" {
 		t.Error(text)
