@@ -58,7 +58,7 @@ func produceOne(t *testing.T, nodes []*Node, topic *meta.Topic, part int32, valu
 	id := producers.Add(1)
 	until(t, "produced", func() bool {
 		b := record.Builder{HasProducer: true, ProducerID: id}
-		b.Add(1000, nil, []byte(value))
+		b.Add(time.Now().UnixMilli(), nil, []byte(value)) // retention would delete an old record if the test took five minutes
 		_, p := leaderOf(t, nodes, topic, part)
 		return p.Append(b.Build(), -1, 10*time.Second).Result().Err == nil
 	})
