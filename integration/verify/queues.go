@@ -192,7 +192,7 @@ func (r *Run) startRabbitMQ() (s amqpServer, stop func(), err error) {
 			"RABBITMQ_ENABLED_PLUGINS_FILE="+filepath.Join(home, "plugins"), "RABBITMQ_MNESIA_BASE="+filepath.Join(home, "db"),
 			"RABBITMQ_LOG_BASE="+filepath.Join(home, "log"), "RABBITMQ_PID_FILE="+filepath.Join(home, "pid"))
 		server := exec.Command(filepath.Join(rabbitmqBin, "rabbitmq-server"))
-		server.Env = env
+		server.Env, server.Dir = env, home // a node that is killed may leave a dump in its folder
 		if err := server.Start(); err != nil {
 			return s, stop, err
 		}
