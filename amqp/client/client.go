@@ -125,20 +125,25 @@ func Call[M any](ctx context.Context, c *Client, method any) (M, error) {
 
 func reply[M any](ctx context.Context, c *Client) (M, error) {
 	var none M
+	var m any
 	select {
-	case m := <-c.replies:
-		if answer, ok := m.(M); ok {
-			return answer, nil
-		}
-		err := fmt.Errorf("the server answers with %T, not %T", m, none)
-		c.fail(err)
-		return none, err
+	case m = <-c.replies:
 	case <-c.ended:
-		return none, c.err
+		select {
+		case m = <-c.replies: // it came just before the end
+		default:
+			return none, c.err
+		}
 	case <-ctx.Done():
 		c.fail(context.Cause(ctx)) // the answer would be taken for that of the next call
 		return none, context.Cause(ctx)
 	}
+	if answer, ok := m.(M); ok {
+		return answer, nil
+	}
+	err := fmt.Errorf("the server answers with %T, not %T", m, none)
+	c.fail(err)
+	return none, err
 }
 
 // Confirm asks for confirms: Options.Confirmed hears of all messages that are published from now on.
