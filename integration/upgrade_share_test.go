@@ -16,6 +16,8 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
+const shareTopic, shareGroup = "jobs", "workers"
+
 // Share groups wait for the feature level. Then they read a topic that the older version has written, and that version refuses the folder.
 func TestUpgradeToShareGroups(t *testing.T) {
 	t.Parallel()

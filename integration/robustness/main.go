@@ -30,7 +30,7 @@ type options struct {
 	only, skip      string
 	replay          int
 	clusters, each  int
-	suites          bool
+	suites, shares  bool
 	disk            string
 	out, dir, keep  string
 }
@@ -46,6 +46,7 @@ func main() {
 	flag.IntVar(&o.clusters, "clusters", 1, "how many clusters to attack side by side, each under a load that is as much smaller")
 	flag.IntVar(&o.each, "each", math.MaxInt, "leave out kinds of faults that were injected that often, in all runs that -out holds; end when all were")
 	flag.BoolVar(&o.suites, "suites", true, "run the suites that are Go tests too")
+	flag.BoolVar(&o.shares, "shares", true, "let a share group work beside the other loads")
 	flag.StringVar(&o.disk, "disk", "tmpfs", "brokers' disks: tmpfs or ext4 (small ones, root), plain (a folder that is never filled)")
 	flag.StringVar(&o.out, "out", "", "folder for robustness.json and robustness.md, to which this run is added; default: printed only")
 	flag.StringVar(&o.dir, "dir", os.TempDir(), "where clusters live meanwhile")
@@ -304,7 +305,7 @@ func (e *environment) rounds(begin context.Context, o options, use []*kind, firs
 
 // prepare makes a cluster in dir, its network and its disks; done removes them.
 func prepare(ctx context.Context, o options, sum *summary, dir, bin string) (e *environment, done func() error, err error) {
-	e = &environment{ctx: ctx, sum: sum, dir: dir, clusters: o.clusters, delayed: map[int]bool{}, mayExit: map[int]bool{}}
+	e = &environment{ctx: ctx, sum: sum, dir: dir, clusters: o.clusters, shares: o.shares, delayed: map[int]bool{}, mayExit: map[int]bool{}}
 	var undo []func() error
 	done = func() error {
 		var errs []error
@@ -331,7 +332,7 @@ func prepare(ctx context.Context, o options, sum *summary, dir, bin string) (e *
 	}
 	e.c, err = harness.New(harness.Options{
 		Nodes: brokers, Dir: e.dir, Net: e.net, Binary: bin, Env: env,
-		Set: []string{"log.retention.check.interval.ms=1000", "log.segment.delete.delay.ms=1000"},
+		Set: []string{"log.retention.check.interval.ms=1000", "log.segment.delete.delay.ms=1000", "offsets.topic.num.partitions=1", "group.share.delivery.count.limit=10"},
 	})
 	if err != nil {
 		return nil, nil, err

@@ -19,6 +19,7 @@ import (
 
 // environment is one cluster that lives through many rounds.
 type environment struct {
+	shares  bool // a share group works beside the other loads
 	ctx     context.Context
 	c       *harness.Cluster
 	net     *harness.Network // nil: loopback
@@ -92,6 +93,11 @@ func (e *environment) run(p plan, length time.Duration) (err error) {
 	if err != nil {
 		return violated(err, "no producer gets an id")
 	}
+	checkShares, stopShares, err := e.startShares(p.round)
+	defer stopShares()
+	if err != nil {
+		return errors.Join(err, e.load.Stop(stuckWrites))
+	}
 	small, err := e.startSmall(fmt.Sprintf("small-%d", p.round))
 	if err == nil {
 		err = e.startQueues(p.round)
@@ -129,6 +135,9 @@ func (e *environment) run(p plan, length time.Duration) (err error) {
 	}
 	if err == nil {
 		err = e.checkQueues()
+	}
+	if err == nil {
+		err = checkShares()
 	}
 	if err != nil {
 		if e.queues != nil {
