@@ -111,10 +111,10 @@ func (k *conn) serve() {
 		k.serveAMQP()
 		return
 	} else if err != nil {
-		_ = k.nc.Close()
 		if !gone(err) {
 			k.s.m.malformed.Inc()
 		}
+		_ = k.nc.Close()
 		return
 	}
 	written := make(chan struct{})
@@ -132,8 +132,8 @@ func (k *conn) serve() {
 	select {
 	case <-k.stop: // a graceful stop: what was read is answered
 	default:
-		k.cancel()
 		k.refuse(err)
+		k.cancel()
 	}
 	<-written
 	k.cancel()

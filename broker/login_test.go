@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -385,6 +386,29 @@ func TestPanicWithinALogin(t *testing.T) {
 	}
 	if got := mistakes(t, s); got != 1 {
 		t.Errorf("%v connections were closed because of what the client sent, want 1", got)
+	}
+}
+
+// closeWatcher calls a function before it closes its connection.
+type closeWatcher struct {
+	net.Conn
+	closing func()
+}
+
+func (c closeWatcher) Close() error {
+	c.closing()
+	return c.Conn.Close()
+}
+
+// A client that sees its connection end finds its mistake in the metrics.
+func TestMistakeIsCountedBeforeTheClose(t *testing.T) {
+	s, _ := startWithLogin(t, newLoginNode(t), nil)
+	ours, theirs := net.Pipe()
+	go func() { _, _ = theirs.Write([]byte("this is no request")) }()
+	counted := -1.0
+	newConn(s, closeWatcher{ours, sync.OnceFunc(func() { counted = mistakes(t, s) })}, "IN").serve()
+	if counted != 1 {
+		t.Errorf("%v mistakes were counted at the close, want 1", counted)
 	}
 }
 
