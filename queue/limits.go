@@ -49,8 +49,6 @@ const quorumDeliveryLimit = 20
 const (
 	// defaultMaxDelayed is x-max-delayed of a queue that names none.
 	defaultMaxDelayed = 1_000_000
-	// defaultReturned and highestReturned are values of a ledger's setting ReturnedLimit.
-	defaultReturned, highestReturned = 1_000_000, 16_000_000
 	// longestRetry is x-delayed-retry-max of a queue with x-retries that names none. It is the end of RocketMQ's table.
 	longestRetry = 2 * time.Hour
 )
@@ -192,9 +190,9 @@ func (l *limits) withOwnLetters(queue string) *limits {
 // always needs room for decisions.
 func (l *limits) returnedLimit() int64 {
 	if l.checking != nil {
-		return highestReturned
+		return ledger.MaxLimit
 	}
-	return max(l.maxDelayed+l.maxDelayed/10, defaultReturned)
+	return max(l.maxDelayed+l.maxDelayed/10, ledger.DefaultLimit)
 }
 
 func number(b bool) int64 {
@@ -248,7 +246,7 @@ func (l *lead) limits() *limits {
 func (l *limits) changes(book *ledger.Ledger) (commands []ledger.Command) {
 	wanted := l.ledger
 	wanted[ledger.Screened] = max(wanted[ledger.Screened], book.Setting(ledger.Screened))
-	wanted[ledger.ReturnedLimit] = defaultReturned
+	wanted[ledger.ReturnedLimit] = ledger.DefaultLimit
 	if wanted[ledger.Screened] != 0 {
 		wanted[ledger.MaxLength] = -1 // see shorten
 		wanted[ledger.ReturnedLimit] = l.returnedLimit()

@@ -15,10 +15,14 @@ var (
 
 const (
 	maxConsumers    = 100_000
-	defaultPrefetch = 2_000      // of a consumer that asks for 0
-	defaultLimit    = 1_000_000  // of records that are held, and of those that are returned
-	maxLimit        = 16_000_000 // of either
+	defaultPrefetch = 2_000 // of a consumer that asks for 0
 	noDeliveryLimit = 1<<16 - 1
+)
+
+// The settings HeldLimit and ReturnedLimit begin at DefaultLimit, and cannot exceed MaxLimit.
+const (
+	DefaultLimit = 1_000_000
+	MaxLimit     = 16_000_000
 )
 
 // Ledger is the state of one queue partition. It is used by one goroutine at a time.
@@ -80,7 +84,7 @@ type retry struct{ of, delay, limit, growth int64 }
 // New returns the ledger of a log without records.
 func New() *Ledger {
 	return &Ledger{
-		deliveryLimit: noDeliveryLimit, heldLimit: defaultLimit, returnedLimit: defaultLimit, maxLength: -1,
+		deliveryLimit: noDeliveryLimit, heldLimit: DefaultLimit, returnedLimit: DefaultLimit, maxLength: -1,
 		stored: math.MaxInt64, attached: ranked{kind: attached}, waiting: ranked{kind: waiting},
 	}
 }

@@ -24,9 +24,9 @@ func (l *Ledger) set(s Setting, value int64) {
 		}
 		l.seen = l.end
 	case HeldLimit:
-		l.heldLimit = int(min(max(value, 1), maxLimit))
+		l.heldLimit = int(min(max(value, 1), MaxLimit))
 	case ReturnedLimit:
-		l.returnedLimit = int(min(max(value, 1), maxLimit))
+		l.returnedLimit = int(min(max(value, 1), MaxLimit))
 	case MaxLength:
 		l.maxLength = max(value, -1)
 	case RetryOf:

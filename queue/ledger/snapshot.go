@@ -241,7 +241,7 @@ func (r *reader) all() {
 	l := r.l
 	l.time, l.end = int64(r.number(most)), int64(r.number(most))
 	l.next, l.seen = int64(r.number(uint64(l.end))), int64(r.number(uint64(l.end)))
-	l.deliveryLimit, l.heldLimit, l.returnedLimit = int(r.number(noDeliveryLimit)), int(r.number(maxLimit)), int(r.number(maxLimit))
+	l.deliveryLimit, l.heldLimit, l.returnedLimit = int(r.number(noDeliveryLimit)), int(r.number(MaxLimit)), int(r.number(MaxLimit))
 	r.must(l.heldLimit > 0 && l.returnedLimit > 0)
 	l.maxLength = r.Varint()
 	r.must(l.maxLength >= -1)
