@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	rabbit "github.com/rabbitmq/amqp091-go"
@@ -154,10 +155,17 @@ func (r *Run) startRabbitMQ() (s amqpServer, stop func(), err error) {
 	var running []*exec.Cmd
 	stop = func() {
 		for _, c := range running {
-			_ = c.Process.Signal(os.Interrupt)
-			_ = c.Process.Kill()
+			_ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL) // the whole group: rabbitmq-server is a script that starts the node
 			_ = c.Wait()
 		}
+	}
+	start := func(c *exec.Cmd) error {
+		c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+		err := c.Start()
+		if err == nil {
+			running = append(running, c)
+		}
+		return err
 	}
 	s.name = "RabbitMQ"
 	ports, err := freePorts(7)
@@ -166,10 +174,9 @@ func (r *Run) startRabbitMQ() (s amqpServer, stop func(), err error) {
 	}
 	epmd := ports[6]
 	daemon := exec.Command("epmd", "-address", "127.0.0.1", "-port", strconv.Itoa(epmd))
-	if err := daemon.Start(); err != nil {
+	if err := start(daemon); err != nil {
 		return s, stop, err
 	}
-	running = append(running, daemon)
 	var environments [][]string
 	for i := range 3 {
 		home := filepath.Join(r.dir, fmt.Sprintf("rabbit%d", i+1))
@@ -193,10 +200,9 @@ func (r *Run) startRabbitMQ() (s amqpServer, stop func(), err error) {
 			"RABBITMQ_LOG_BASE="+filepath.Join(home, "log"), "RABBITMQ_PID_FILE="+filepath.Join(home, "pid"))
 		server := exec.Command(filepath.Join(rabbitmqBin, "rabbitmq-server"))
 		server.Env, server.Dir = env, home // a node that is killed may leave a dump in its folder
-		if err := server.Start(); err != nil {
+		if err := start(server); err != nil {
 			return s, stop, err
 		}
-		running = append(running, server)
 		s.addresses = append(s.addresses, address)
 		environments = append(environments, env)
 	}
