@@ -180,7 +180,7 @@ func (s *Server) startAppend(c *produceCall, p *producedPart, tc *config.Topic, 
 		p.code = protocol.NotLeaderOrFollower
 		return
 	}
-	batch, err := s.checkBatch(tc, records, t.version)
+	batch, err := s.checkBatch(p.topic, tc, records, t.version)
 	if err != nil {
 		p.code, p.message = codeOf(err), err.Error()
 		if inv, ok := errors.AsType[*record.InvalidError](err); ok {
@@ -198,7 +198,7 @@ func (s *Server) startAppend(c *produceCall, p *producedPart, tc *config.Topic, 
 }
 
 // checkBatch makes the batch that is appended: the client's bytes, but for LogAppendTime and another compression type.
-func (s *Server) checkBatch(tc *config.Topic, records []byte, version int16) (record.Batch, error) {
+func (s *Server) checkBatch(topic *meta.Topic, tc *config.Topic, records []byte, version int16) (record.Batch, error) {
 	batch, err := record.Check(records)
 	if err != nil {
 		return nil, err
@@ -208,6 +208,10 @@ func (s *Server) checkBatch(tc *config.Topic, records []byte, version int16) (re
 	}
 	if at := batch.BaseOffset(); at != 0 { // the broker gives the offsets
 		return nil, fmt.Errorf("%w: the base offset of the record batch should be 0, but it is %d", record.ErrInvalid, at)
+	}
+	var limits record.Limits
+	if topic.HasLedger() {
+		limits.MaxDecompressedBytes = meta.MaxQueueBatch
 	}
 	info, err := record.Validate(batch, &record.ValidateOptions{
 		Now:           s.now().UnixMilli(),
@@ -219,6 +223,7 @@ func (s *Server) checkBatch(tc *config.Topic, records []byte, version int16) (re
 		NoZstd:        version < 7,
 
 		MaxRecordBytes: tc.MaxRecordBytes,
+		Limits:         limits,
 	})
 	if err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -60,6 +61,21 @@ func TestProduceVersions(t *testing.T) {
 }
 
 // TestProduceRefuses has a case per rule. A refused batch leaves nothing behind.
+// The leader of a queue uncompresses a batch as a whole. A batch that it could not read would stop the queue.
+func TestQueueRefusesBatchThatExpandsTooFar(t *testing.T) {
+	node, _, addr := startSolo(t, nil)
+	node.topic("plain", 1, nil)
+	node.topic("jobs", 1, map[string]string{"balsa.queue": "{}"})
+	c := dialRaw(t, addr)
+	records := batchOf(record.CodecZstd, string(make([]byte, meta.MaxQueueBatch)))
+	for topic, want := range map[string]int16{"plain": 0, "jobs": protocol.MessageTooLarge} {
+		resp := c.ask(produceRequest(topic, [16]byte{}, -1, records), 9).(*kmsg.ProduceResponse)
+		if code := resp.Topics[0].Partitions[0].ErrorCode; code != want {
+			t.Errorf("%s: %s, want %s", topic, protocol.ErrorName(code), protocol.ErrorName(want))
+		}
+	}
+}
+
 func TestProduceRefuses(t *testing.T) {
 	node, _, addr := startSolo(t, nil)
 	topic := node.topic("t", 1, map[string]string{"max.message.bytes": "2000", "max.decompressed.message.bytes": "1900"})

@@ -161,6 +161,10 @@ func (n *soloNode) create(ctx context.Context, s cluster.TopicSpec) (*meta.Topic
 	if exists {
 		return nil, &meta.Error{Code: 36, Message: "exists"}
 	}
+	var err error
+	if t.Queue, err = meta.ParseQueue(s.Name, s.Configs); err != nil {
+		return nil, err
+	}
 	for p := range max(s.Partitions, 1) {
 		t.Partitions = append(t.Partitions, meta.Partition{ID: p, Replicas: []meta.Replica{{Node: 1, ID: uint64(n.nextID)*1000 + uint64(p)}}})
 	}

@@ -29,6 +29,7 @@ const (
 type letters struct {
 	inHand atomic.Int64 // letters that were taken and are not settled
 	bytes  atomic.Int64 // of the letters that were published and not confirmed
+	warned atomic.Bool  // the log has told of a letter that is too large
 
 	mu      sync.Mutex // guards the following
 	after   uint64     // the delivery number of the last one that was taken
@@ -72,7 +73,11 @@ func (l *lead) bury(limits *limits) {
 			l.plan(letterRetry)
 			return
 		}
-		l.publishLetter(limits, &letterConfirmer{l: l, delivery: list[i], end: end})
+		confirm := &letterConfirmer{l: l, delivery: list[i], end: end, way: toExchange}
+		if list[i].Reason == ledger.ReasonForward && limits.forwarding != nil {
+			confirm.way = toTarget
+		}
+		l.publishLetter(limits, confirm)
 	}
 }
 
@@ -81,11 +86,11 @@ func (l *lead) publishLetter(limits *limits, confirm *letterConfirmer) {
 	if l.ctx.Err() != nil {
 		return
 	}
-	if confirm.homeless {
+	if confirm.way == toOwnQueue {
 		limits = limits.withOwnLetters(l.name().Name)
 	}
 	d := &confirm.delivery
-	confirm.limits, confirm.forwards = limits, false
+	confirm.limits = limits
 	if l.letters.bytes.Load() >= letterBytes {
 		confirm.again()
 		return
@@ -102,8 +107,7 @@ func (l *lead) publishLetter(limits *limits, confirm *letterConfirmer) {
 	}
 	confirm.size = letterSize(&m.message)
 	l.letters.bytes.Add(confirm.size)
-	if d.Reason == ledger.ReasonForward && limits.forwarding != nil && !confirm.unroutable {
-		confirm.forwards = true
+	if confirm.way == toTarget {
 		if err := l.forward(limits.forwarding, &m, confirm); err != nil {
 			confirm.Confirmed(nil, err)
 		}
@@ -117,7 +121,9 @@ func (l *lead) publishLetter(limits *limits, confirm *letterConfirmer) {
 			routed, err = l.s.publish(vhost, &letter.Message, letter.Cycles, confirm, d.Number)
 		}
 		if !routed {
-			confirm.homeless = limits.forwarding != nil
+			if limits.forwarding != nil { // letters that wait in large numbers would stop the forwarding
+				confirm.way = toOwnQueue
+			}
 			confirm.Confirmed(nil, errors.Join(err, errNoRoute))
 		}
 	}
@@ -188,6 +194,15 @@ var errNoRoute = errors.New("queue: no queue takes the dead letter")
 // letterCounts counts the dead letters of the queues that this broker leads.
 type letterCounts struct{ stored, dropped atomic.Int64 }
 
+// way says where the leader sends a message that the Worker holds. A queue that forwards tries the ways in this order.
+type way int
+
+const (
+	toTarget   way = iota // the message itself is forwarded
+	toExchange            // its dead letter goes to the dead-letter exchange
+	toOwnQueue            // its dead letter goes to a queue that the broker declares
+)
+
 // letterConfirmer hears what became of one letter, in all attempts. They follow one another.
 type letterConfirmer struct {
 	l        *lead
@@ -195,10 +210,7 @@ type letterConfirmer struct {
 	delivery ledger.Delivery
 	end      int64
 	size     int64 // counts in letters.bytes
-
-	forwards   bool // the message itself was published, not its dead letter
-	unroutable bool // it cannot be forwarded
-	homeless   bool // the queue forwards, and its dead-letter exchange does not take the letter. Enough of these would stop the forwarding
+	way      way   // of the present attempt
 
 	takenBy sync.Map // the topics that have the letter, if it has several targets. They do not get it again
 }
@@ -228,11 +240,11 @@ func (c letterCopy) Confirmed(tags []uint64, err error) {
 func (c *letterConfirmer) Confirmed(_ []uint64, err error) {
 	c.l.letters.bytes.Add(-c.size)
 	switch {
-	case c.forwards && err == nil:
+	case c.way == toTarget && err == nil:
 		c.l.s.forwarded.Add(1)
-	case c.forwards:
+	case c.way == toTarget:
 		if errors.Is(err, errNoTarget) || errors.Is(err, errTooLarge) {
-			c.unroutable = true
+			c.way = toExchange
 			c.takenBy.Clear() // its dead letter is another message
 		}
 		c.again()
@@ -240,6 +252,10 @@ func (c *letterConfirmer) Confirmed(_ []uint64, err error) {
 	case err == nil:
 		c.l.s.deadLetters.stored.Add(1)
 	case c.limits.exact:
+		if errors.Is(err, errTooLarge) && !c.l.letters.warned.Swap(true) {
+			c.l.s.log.Warn("A dead letter waits because it is too large: raise max.message.bytes of the dead-letter queue's topic",
+				"queue", c.l.queue, "offset", c.delivery.Offset, "bytes", c.size)
+		}
 		c.again()
 		return
 	default:

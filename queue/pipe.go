@@ -242,6 +242,9 @@ func (p *pipe) run() {
 // send returns when the batch is committed, or can never be. It tries again for as long as its queue exists: the publisher waits for a
 // leader.
 func (p *pipe) send(out *outgoing) error {
+	if len(out.batch) > meta.MaxQueueBatch {
+		return errTooLarge // no frame could carry it, and the messages behind it would wait for ever
+	}
 	defer p.s.blocked.set(p, false)
 	payload := make([]byte, 0, 21+len(out.batch))
 	flags := byte(0)

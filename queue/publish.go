@@ -20,11 +20,8 @@ func (s *Service) Publish(vhost string, m *message.Message, c Confirmer, tag uin
 
 // publish is Publish, but leaves out the queues for which without returns true. It may be nil.
 func (s *Service) publish(vhost string, m *message.Message, without func(queue string) bool, c Confirmer, tag uint64) (routed bool, err error) {
-	limit := maxMessage - recordOverhead
-	if !m.Letter {
-		limit -= deathRoom
-	}
-	if size := m.Size(); size > limit {
+	const limit = maxMessage - recordOverhead - deathRoom
+	if size := m.Size(); size > limit && !m.Letter { // only the target's max.message.bytes bounds a dead letter
 		return false, wire.Errorf(wire.PreconditionFailed, "message size %d is larger than the limit of %d", size, limit)
 	}
 	if id, ok := mailboxBroker(m.RoutingKey); ok && m.Exchange == "" {

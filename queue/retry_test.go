@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
 )
@@ -29,6 +30,28 @@ func TestRetries(t *testing.T) {
 	}
 	drained(t, s, "jobs")
 	died(t, got(t, s, "%DLQ%jobs", Done), "poison", "jobs", "delivery_limit")
+}
+
+// A Kafka client may fill max.message.bytes, and then the dead letter is larger than that. The letter waits until its queue takes it.
+func TestLetterOfTheLargestRecord(t *testing.T) {
+	s := oneBroker(t, meta.BalsaLevel)
+	declareDurable(t, s, "jobs", wire.Table{"x-retries": int32(0)})
+	large := strings.Repeat("x", maxMessage-100)
+	produce := record.Builder{}
+	produce.Add(0, nil, []byte(large))
+	if outcome := s.append(t.Context(), leadNamed(t, s, "jobs").key, produce.Build()); outcome != appendDone {
+		t.Fatal(outcome)
+	}
+	published(t, s, "jobs", "", "small")
+	got(t, s, "jobs", Nacked)
+	got(t, s, "jobs", Nacked)
+	until(t, "the dead-letter queue is declared", func() bool { return s.node.Image().Queue("/", "%DLQ%jobs") != nil })
+	died(t, got(t, s, "%DLQ%jobs", Done), "small", "jobs", "delivery_limit")
+	configure(t, s, s.node.Image().Queue("/", "%DLQ%jobs").Name, "max.message.bytes", strconv.Itoa(2*maxMessage))
+	if d := got(t, s, "%DLQ%jobs", Done); string(d.Message.Body) != large {
+		t.Errorf("the letter has %d bytes, want %d", len(d.Message.Body), len(large))
+	}
+	drained(t, s, "jobs")
 }
 
 func TestRetriesHaveRocketMQsTable(t *testing.T) {

@@ -12,6 +12,10 @@ import (
 // early.
 const maxQueueMessage = 16 << 20
 
+// MaxQueueBatch bounds a batch of a queue after decompression, whatever the settings of its topic say. The leader holds such a batch in memory, and
+// sends each of its messages to another broker in one frame.
+const MaxQueueBatch = 120 << 20
+
 // TopicConfigs returns the settings of a new topic for the queue or stream, but for the one that Config gives.
 func (q *Queue) TopicConfigs() map[string]string {
 	size := strconv.Itoa(maxQueueMessage)
