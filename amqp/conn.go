@@ -142,7 +142,7 @@ func (c *conn) read() (err error) {
 		}
 	}()
 	if err := c.handshake(); err != nil {
-		return err
+		return c.failedHandshake(err)
 	}
 	for {
 		f, err := c.next()
@@ -258,10 +258,7 @@ func (c *conn) kill() {
 // sayGoodbye sends connection.close with the code and the text of err, and reads until the client has answered it.
 func (c *conn) sayGoodbye(err error) {
 	code, text := replyOf(err)
-	if code != wire.ConnectionForced {
-		c.s.m.errors.WithLabelValues(wire.ReplyName(code)).Inc()
-	}
-	c.log.Info("closing an AMQP connection", "code", code, "reason", err)
+	c.noteClose(code, err)
 	m := &wire.ConnectionClose{ReplyCode: code, ReplyText: text}
 	if e, ok := errors.AsType[*methodError](err); ok {
 		m.ClassID, m.MethodID = e.id.Class(), e.id.Method()
@@ -270,6 +267,14 @@ func (c *conn) sayGoodbye(err error) {
 	_ = c.nc.SetDeadline(time.Now().Add(goodbyeTime))
 	c.flush()
 	c.discard()
+}
+
+// noteClose logs and counts that the broker ends the connection.
+func (c *conn) noteClose(code uint16, err error) {
+	if code != wire.ConnectionForced {
+		c.s.m.errors.WithLabelValues(wire.ReplyName(code)).Inc()
+	}
+	c.log.Info("closing an AMQP connection", "code", code, "reason", err)
 }
 
 var closeOk = wire.AppendMethod(nil, 0, &wire.ConnectionCloseOk{})

@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"context"
+	"errors"
 	"io"
 	"math"
 	"time"
@@ -43,6 +44,20 @@ func (c *conn) handshake() error {
 	c.startTicking()
 	c.log.Debug("AMQP client connected", "user", c.user, "vhost", c.vhost)
 	return nil
+}
+
+// failedHandshake returns the error with which the connection ends. Clients take connection.close within the handshake for a refusal, and do not
+// try again. So only a refused login, limit or virtual host is told. Other faults close the socket, as in RabbitMQ.
+func (c *conn) failedHandshake(err error) error {
+	code, _ := replyOf(err)
+	if code == 0 || c.opened || code == wire.AccessRefused || code == wire.NotAllowed {
+		return err
+	}
+	if e, ok := errors.AsType[*methodError](err); ok && e.id == idConnectionStartOk {
+		return err
+	}
+	c.noteClose(code, err)
+	return io.ErrUnexpectedEOF
 }
 
 // named returns the connection's context with who the client is. Traces of messages tell it.

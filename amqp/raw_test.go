@@ -3,6 +3,7 @@ package amqp
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"sync"
@@ -161,7 +162,6 @@ func TestBadHandshake(t *testing.T) {
 	}{
 		"an unknown mechanism":    {wire.CommandInvalid, []any{&wire.ConnectionStartOk{Mechanism: "NONE"}}},
 		"a malformed login":       {wire.AccessRefused, []any{&wire.ConnectionStartOk{Mechanism: "AMQPLAIN", Response: []byte("guest")}}},
-		"a method out of order":   {wire.CommandInvalid, []any{tuned}},
 		"frame-max above ours":    {wire.NotAllowed, []any{start0, &wire.ConnectionTuneOk{ChannelMax: 10, FrameMax: frameMax + 1}}},
 		"frame-max below AMQP's":  {wire.NotAllowed, []any{start0, &wire.ConnectionTuneOk{ChannelMax: 10, FrameMax: 100}}},
 		"channel-max above ours":  {wire.NotAllowed, []any{start0, &wire.ConnectionTuneOk{ChannelMax: channelMax + 1, FrameMax: frameMax}}},
@@ -204,6 +204,43 @@ func TestBadHandshake(t *testing.T) {
 			t.Errorf("got %q, %v", got, err)
 		}
 	})
+}
+
+// Clients take connection.close within the handshake for a refusal, and do not try again. Bunny also sends what its program publishes while it
+// connects again. So other faults only close the socket.
+func TestInterruptedHandshakeIsNoRefusal(t *testing.T) {
+	steps := []func(r *raw){
+		func(r *raw) {
+			r.send([]byte(wire.Preamble))
+			expectRaw[wire.ConnectionStart](r)
+		},
+		func(r *raw) {
+			r.method(0, &wire.ConnectionStartOk{Mechanism: "PLAIN", Response: []byte("\x00guest\x00guest")})
+			expectRaw[wire.ConnectionTune](r)
+		},
+		func(r *raw) { r.method(0, &wire.ConnectionTuneOk{ChannelMax: 10, FrameMax: frameMax}) },
+	}
+	for name, interrupt := range map[string]func(*Server, *raw){
+		"a publish":             func(_ *Server, r *raw) { r.send(wire.AppendPublish(nil, 1, "", "q", false)) },
+		"a method out of order": func(_ *Server, r *raw) { r.method(0, &wire.ConnectionCloseOk{}) },
+		"a malformed frame":     func(_ *Server, r *raw) { r.send([]byte{wire.FrameMethod, 0, 0, 0, 0, 0, 1, 0, 0}) },
+		"the broker stops":      func(s *Server, r *raw) { go s.Close(r.t.Context()) },
+	} {
+		for done := 1; done <= len(steps); done++ {
+			t.Run(fmt.Sprint(name, " after step ", done), func(t *testing.T) {
+				inTime(t, func(t *testing.T, s *Server, _ *memory, nc net.Conn) {
+					r := &raw{t: t, conn: nc}
+					for _, step := range steps[:done] {
+						step(r)
+					}
+					interrupt(s, r)
+					if f, err := r.next(); !errors.Is(err, io.EOF) {
+						t.Errorf("got %q, %v, want the end of the connection", f.Payload, err)
+					}
+				})
+			})
+		}
+	}
 }
 
 // inTime runs a server and one connection to it in simulated time.

@@ -12,6 +12,8 @@ $stdout.sync = true
 
 # A confirm that was lost with its connection is given up after the continuation timeout, in milliseconds.
 connection = Bunny.new(addresses: addresses, network_recovery_interval: 0.1, continuation_timeout: 3000, log_level: Logger::FATAL)
+recovered = Queue.new
+connection.after_recovery_completed { recovered << true }
 connection.start
 channel = connection.create_channel
 channel.confirm_select
@@ -58,12 +60,13 @@ consuming.ack(tags[HELD / 2 - 1], true)
 killed = true # what comes from now on is acknowledged
 puts "kill #{connection.port}"
 $stdin.gets
+recovered.pop # Bunny would send a publish before its channel is open again, which every broker refuses
 
 (FIRST...ALL).each do |n|
   begin
     exchange.publish(n.to_s, routing_key: "number")
     raise "nack" unless channel.wait_for_confirms
-  rescue StandardError # the connection is not back yet
+  rescue StandardError # no confirm came in time
     lock.synchronize { sent_again << n }
     sleep 0.05
     retry
