@@ -168,13 +168,16 @@ func (r indexRec) cursor(s *seg) cursor {
 	return cursor{s: s, pos: r.pos, index: r.index, offset: r.offset, maxTS: r.maxTS}
 }
 
-// segmentFor returns the last segment for which starts is true, with its end; nil when there is none.
+// segmentFor returns the last segment for which starts is true, and where its next entry would stand. It returns nil if there is none.
 func (l *Log) segmentFor(starts func(*seg) bool) (s *seg, end cursor) {
 	i := sort.Search(len(l.segs), func(i int) bool { return !starts(l.segs[i]) })
 	if i == 0 {
 		return nil, cursor{}
 	}
-	return l.segs[i-1], l.segs[i-1].end()
+	s = l.segs[i-1]
+	end = s.end()
+	end.pos = max(end.pos, s.headerSize) // a new file gets its header with its first entry
+	return s, end
 }
 
 // seen changes when what was found in the log may not be there any more. mu is held.

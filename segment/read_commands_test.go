@@ -85,6 +85,25 @@ func TestReadsOfAGrowingLog(t *testing.T) {
 	must(t, l.Close())
 }
 
+// A new segment's file is empty until its first entry brings the header. A reader that finds the end of the log there goes on behind the header.
+func TestEndOfAnEmptySegment(t *testing.T) {
+	l, err := Open(Options{FS: crashfs.New(1), Dir: "/log", Logger: quiet(), Config: smallConfig})
+	must(t, err)
+	must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Batch, Data: makeBatch(1, 100, nil)}}))
+	must(t, l.roll())
+	byOffset, err := l.locateOffset(1)
+	must(t, err)
+	byIndex, err := l.locateIndex(2)
+	must(t, err)
+	must(t, l.Append([]NewEntry{{Index: 2, Term: 1, Type: Batch, Data: makeBatch(1, 100, nil)}}))
+	for _, c := range []cursor{byOffset, byIndex} {
+		if to, err := l.walkTo(c, c.s.size, func(*head) bool { return true }); err != nil || to.index != 3 {
+			t.Errorf("from position %d the reader came to entry %d: %v", c.pos, to.index, err)
+		}
+	}
+	must(t, l.Close())
+}
+
 // ExpectCommands may come at any time, also while somebody reads: no range has a command, before or after a crash.
 func TestExpectCommandsWhileReading(t *testing.T) {
 	for seed := range uint64(20) {
