@@ -99,8 +99,8 @@ browser: build ## the console in headless Chromium, against three brokers; pictu
 console-picture: build ## make docs/console.png, the picture of the README, anew (six minutes)
 	cd integration/browser && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -count=1 -run TestPictureOfTheReadme . -readme $(CURDIR)/docs/console.png
 
-console-bench: build ## what the console's pages take with 3,000 partitions, 1,000 groups and a message of 10 MB, and what an open page costs (ten minutes)
-	cd integration/browser && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -run '^$$' -bench Console -benchtime 1x -timeout 40m . -replicas $(or $(REPLICAS),3)
+console-bench: build ## what the console's pages take with 3,000 partitions, 1,000 groups and a message of 10 MB, and what an open page costs (ten minutes; BENCH=Beside: beside RabbitMQ's page)
+	cd integration/browser && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -run '^$$' -bench '$(or $(BENCH),Console)' -benchtime 1x -timeout 40m . -replicas $(or $(REPLICAS),3)
 
 kgo: build ## franz-go's own test suite, with TLS, login and ACLs (KGO="-records 500000 -brokers 3")
 	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite $(KGO) kgo

@@ -7,14 +7,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	rabbit "github.com/rabbitmq/amqp091-go"
@@ -42,16 +38,16 @@ func queues(r *Run) error {
 	if err != nil {
 		return err
 	}
-	if _, err := os.Stat(rabbitmqBin); err != nil {
-		fmt.Println("     RabbitMQ is not installed (Debian: rabbitmq-server): nothing to compare with")
+	peer, err := harness.StartRabbitMQ(r.timeout(5*time.Minute), r.dir, false)
+	if errors.Is(err, harness.ErrNoRabbitMQ) {
+		fmt.Printf("     %v: nothing to compare with\n", err)
 		return nil
 	}
-	rabbit, stop, err := r.startRabbitMQ()
-	defer stop()
 	if err != nil {
 		return err
 	}
-	return r.measureQueues(rabbit, false)
+	defer peer.Close()
+	return r.measureQueues(amqpServer{"RabbitMQ", peer.AMQP}, false)
 }
 
 func (r *Run) measureQueues(s amqpServer, promised bool) error {
@@ -145,100 +141,6 @@ func (r *Run) benchClient(s amqpServer, name string) (float64, error) {
 		return 0, fmt.Errorf("%s: no figure in %s", s.name, out)
 	}
 	return strconv.ParseFloat(string(found[1]), 64)
-}
-
-// rabbitmqBin has Debian's commands without the scripts in PATH, which would change to another user.
-const rabbitmqBin = "/usr/lib/rabbitmq/bin"
-
-// startRabbitMQ forms a cluster of three RabbitMQ nodes that listen on loopback. stop ends them, also after an error.
-func (r *Run) startRabbitMQ() (s amqpServer, stop func(), err error) {
-	var running []*exec.Cmd
-	stop = func() {
-		for _, c := range running {
-			_ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL) // the whole group: rabbitmq-server is a script that starts the node
-			_ = c.Wait()
-		}
-	}
-	start := func(c *exec.Cmd) error {
-		c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-		err := c.Start()
-		if err == nil {
-			running = append(running, c)
-		}
-		return err
-	}
-	s.name = "RabbitMQ"
-	ports, err := freePorts(7)
-	if err != nil {
-		return s, stop, err
-	}
-	epmd := ports[6]
-	daemon := exec.Command("epmd", "-address", "127.0.0.1", "-port", strconv.Itoa(epmd))
-	if err := start(daemon); err != nil {
-		return s, stop, err
-	}
-	var environments [][]string
-	for i := range 3 {
-		home := filepath.Join(r.dir, fmt.Sprintf("rabbit%d", i+1))
-		if err := os.MkdirAll(home, 0o700); err != nil {
-			return s, stop, err
-		}
-		address := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[i]))
-		files := map[string]string{
-			"rabbitmq.conf":   "listeners.tcp.1 = " + address + "\nlog.console = false\n",
-			"advanced.config": "[{kernel,[{inet_dist_use_interface,{127,0,0,1}}]}].\n", "plugins": "[].\n", ".erlang.cookie": "balsaverify",
-		}
-		for name, text := range files {
-			if err := os.WriteFile(filepath.Join(home, name), []byte(text), 0o400); err != nil {
-				return s, stop, err
-			}
-		}
-		env := append(os.Environ(), "HOME="+home, "PATH="+rabbitmqBin+":"+os.Getenv("PATH"), "ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT="+strconv.Itoa(epmd),
-			fmt.Sprintf("RABBITMQ_NODENAME=verify%d@localhost", i+1), "RABBITMQ_DIST_PORT="+strconv.Itoa(ports[3+i]),
-			"RABBITMQ_CONFIG_FILE="+filepath.Join(home, "rabbitmq.conf"), "RABBITMQ_ADVANCED_CONFIG_FILE="+filepath.Join(home, "advanced.config"),
-			"RABBITMQ_ENABLED_PLUGINS_FILE="+filepath.Join(home, "plugins"), "RABBITMQ_MNESIA_BASE="+filepath.Join(home, "db"),
-			"RABBITMQ_LOG_BASE="+filepath.Join(home, "log"), "RABBITMQ_PID_FILE="+filepath.Join(home, "pid"))
-		server := exec.Command(filepath.Join(rabbitmqBin, "rabbitmq-server"))
-		server.Env, server.Dir = env, home // a node that is killed may leave a dump in its folder
-		if err := start(server); err != nil {
-			return s, stop, err
-		}
-		s.addresses = append(s.addresses, address)
-		environments = append(environments, env)
-	}
-	ctl := func(i int, args ...string) error {
-		cmd := exec.CommandContext(r.timeout(2*time.Minute), filepath.Join(rabbitmqBin, "rabbitmqctl"), args...)
-		cmd.Env = environments[i]
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("rabbitmqctl %s: %w: %s", strings.Join(args, " "), err, out)
-		}
-		return nil
-	}
-	for i := range 3 {
-		home := filepath.Join(r.dir, fmt.Sprintf("rabbit%d", i+1))
-		if err := harness.Until(r.timeout(2*time.Minute), time.Second, "RabbitMQ starts", func() error { return ctl(i, "wait", filepath.Join(home, "pid"), "--timeout", "60") }); err != nil {
-			return s, stop, err
-		}
-		if i == 0 {
-			continue
-		}
-		if err := errors.Join(ctl(i, "stop_app"), ctl(i, "join_cluster", "verify1@localhost"), ctl(i, "start_app")); err != nil {
-			return s, stop, err
-		}
-	}
-	return s, stop, nil
-}
-
-func freePorts(n int) (ports []int, err error) {
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close() // after all have a port of their own
-		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
-	}
-	return ports, nil
 }
 
 // idleQueues compares the memory of 1,000 queues that nobody uses with that of 1,000 plain topics.
