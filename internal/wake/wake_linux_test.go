@@ -24,6 +24,7 @@ func TestTimersAreExactWhileBusy(t *testing.T) {
 			t.Errorf("%s a timer may be %v late, not %v", when, got, d)
 		}
 	}
+	busy.Store(0) // an earlier run of the test has left a call
 	seen := settle(0)
 	want("without traffic", idleSlack)
 	Busy()
