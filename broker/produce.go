@@ -190,6 +190,10 @@ func (s *Server) startAppend(c *produceCall, p *producedPart, tc *config.Topic, 
 	}
 	p.size, p.records = len(batch), batch.LastOffsetDelta()+1
 	if batch.Transactional() {
+		if p.topic.HasLedger() && s.expectTxn != nil && !s.expectTxn(meta.PartitionKey{Topic: p.topic.ID, Partition: p.partition}) {
+			p.code = protocol.NotLeaderOrFollower
+			return
+		}
 		t.parts = append(t.parts, txnPart{p: p, part: part, batch: batch})
 		return
 	}

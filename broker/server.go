@@ -87,6 +87,9 @@ type Options struct {
 	Groups *group.Coordinator
 	// Shares gives share groups their records; nil: ShareFetch and ShareAcknowledge are refused.
 	Shares *share.Service
+	// ExpectTransaction is called before a partition of a queue gets records of a transaction. It returns false if this broker does not lead the queue.
+	// Nil: no queue has consumers.
+	ExpectTransaction func(meta.PartitionKey) bool
 	// Transactions is asked about the first batches of transactions; nil: Txn is, or they are refused.
 	Transactions Transactions
 	// Operator serves operators who have no access to the HTTP port (operator.go); nil: it answers 404.
@@ -124,6 +127,7 @@ type Server struct {
 	topics         atomic.Pointer[topicConfigs]
 	groups         *group.Coordinator
 	shares         *share.Service
+	expectTxn      func(meta.PartitionKey) bool
 	shareSessions  shareSessions
 	txn            *txn.Coordinator
 	ids            *txn.IDs
@@ -174,7 +178,7 @@ func New(o Options) (*Server, error) {
 	c := o.Config()
 	s := &Server{
 		node: o.Node, config: o.Config, log: loglevel.For(o.Logger, loglevel.Broker), levels: loglevel.Of(o.Logger), now: o.Now, began: o.Now(), listeners: o.Listeners,
-		groups: o.Groups, shares: o.Shares, transactions: o.Transactions, operator: o.Operator, amqp: o.AMQP, guard: o.Guard, txn: o.Txn, ids: txn.NewIDs(o.Node.ProducerIDs),
+		groups: o.Groups, shares: o.Shares, expectTxn: o.ExpectTransaction, transactions: o.Transactions, operator: o.Operator, amqp: o.AMQP, guard: o.Guard, txn: o.Txn, ids: txn.NewIDs(o.Node.ProducerIDs),
 		m:        newMetrics(),
 		sessions: newSessionCache(c.FetchSessionSlots()),
 		conns:    map[*conn]struct{}{}, perIP: map[string]int{},

@@ -52,7 +52,7 @@ func (s *Service) serveAppend(ctx context.Context, _ int32, payload []byte) ([]b
 	}
 	if data[0]&appendDelayed != 0 {
 		limits := l.limits()
-		if limits == nil || !l.takesDelayed() {
+		if limits == nil || !l.beginScreening() {
 			return []byte{byte(appendLater)}, nil
 		}
 		if data[0]&appendAgain == 0 && l.fullOfDelayed(limits) {

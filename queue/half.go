@@ -37,6 +37,10 @@ type halves struct {
 	byID     map[string][]*half
 	schedule schedule
 	asking   asking
+
+	// The next questions are those that were due at the time asOf. They wait until the records that were stored then have been read.
+	asOf   time.Time // zero: no questions wait
+	stored int64
 }
 
 // half is one record that waits in the ledger.
@@ -59,12 +63,15 @@ type halfCounts struct{ committed, rolledBack, unanswered, questions atomic.Int6
 // tendHalves carries out new decisions, and asks about half messages that have none.
 func (l *lead) tendHalves(c *checking) {
 	t := &l.tending
-	began := time.Now()
 	var err error
 	if t.halves == nil {
 		t.halves, err = l.loadHalves()
 	}
 	if err == nil {
+		if x := t.halves; x.asOf.IsZero() {
+			x.asOf = time.Now()
+			l.view(func(book *ledger.Ledger) { x.stored = book.End() })
+		}
 		l.awaitScreened(l.ctx)
 		err = l.examine(t.halves, c)
 	}
@@ -72,13 +79,21 @@ func (l *lead) tendHalves(c *checking) {
 	case err != nil:
 	case len(t.halves.unread) > 0:
 		l.plan(0)
-	default: // every decision that was stored at began is carried out (rule Q20)
-		err = l.ask(t.halves, c, began)
+	case l.unexamined(t.halves): // an open transaction holds them back. The queue is tended when the ledger takes them
+	default: // every decision that was stored at asOf is carried out (rule Q20)
+		err = l.ask(t.halves, c, t.halves.asOf)
+		t.halves.asOf = time.Time{}
 	}
 	if err != nil {
 		t.halves = nil // a command may have been logged or not: the ledger knows
 		l.plan(screenRetry)
 	}
+}
+
+// unexamined says that the ledger has yet to take records that were stored at x.asOf, or has taken them only just.
+func (l *lead) unexamined(x *halves) (some bool) {
+	l.view(func(book *ledger.Ledger) { some = x.next < min(x.stored, book.Next()+book.Unread()) })
+	return some
 }
 
 // loadHalves lists the records that wait in the ledger.

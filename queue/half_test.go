@@ -55,6 +55,18 @@ func leadNamed(t *testing.T, s *Service, queue string) (l *lead) {
 	return l
 }
 
+// tendByHand keeps the leader from tending a half queue. The test calls tendOnce instead.
+func tendByHand(t *testing.T, l *lead) {
+	t.Helper()
+	until(t, "the test tends the queue by itself", func() bool {
+		l.tending.mu.Lock()
+		defer l.tending.mu.Unlock()
+		idle := !l.tending.running && l.tending.halves != nil
+		l.tending.running = l.tending.running || idle
+		return idle
+	})
+}
+
 // drained waits until every record of a queue is settled.
 func drained(t *testing.T, s *Service, queue string) {
 	t.Helper()
@@ -207,13 +219,7 @@ func TestRuleQ19DecisionLeavesLast(t *testing.T) {
 func TestRuleQ20StoredDecisionCounts(t *testing.T) {
 	s := halfQueue(t, 1, 1, 1)
 	l := leadNamed(t, s, "tx")
-	until(t, "the test tends the queue by itself", func() bool {
-		l.tending.mu.Lock()
-		defer l.tending.mu.Unlock()
-		idle := !l.tending.running && l.tending.halves != nil
-		l.tending.running = l.tending.running || idle
-		return idle
-	})
+	tendByHand(t, l)
 	sendHalf(t, s, "a", "in time")
 	until(t, "the last question is counted", func() bool {
 		l.tendOnce()

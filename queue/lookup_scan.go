@@ -193,12 +193,12 @@ func (r *scanner) read(ctx context.Context) error {
 			r.Next = r.below
 			continue
 		}
-		aborted, err := stream.aborted(b)
+		skipped, err := aborted(stream.p, b)
 		if err != nil {
 			return err
 		}
 		whole := true
-		if !b.Control() && !aborted && (r.q.Selection.Since == 0 || b.MaxTimestamp() >= r.q.Selection.Since) {
+		if !b.Control() && !skipped && (r.q.Selection.Since == 0 || b.MaxTimestamp() >= r.q.Selection.Since) {
 			err = record.ForEach(b, record.Limits{}, func(rec *record.Record) bool {
 				whole = r.look(rec)
 				return whole

@@ -28,6 +28,7 @@ const keptBatches = 4
 type batch struct {
 	base, next int64 // it holds the offsets from base to next-1
 	stored     []stored
+	data       record.Batch // uncompressed
 }
 
 type stored struct {
@@ -82,7 +83,7 @@ func (m *messages) find(l *lead, offset, end int64) (*batch, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &batch{base: min(offset, data.BaseOffset()), next: data.NextOffset()}
+	b := &batch{base: min(offset, data.BaseOffset()), next: data.NextOffset(), data: data}
 	if !data.Control() {
 		b.stored = make([]stored, 0, data.Count())
 		err = record.ForEach(data, record.Limits{}, func(r *record.Record) bool { // not compressed: the records alias data

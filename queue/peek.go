@@ -26,9 +26,10 @@ func (s *Service) Peek(key meta.PartitionKey, limit int) (list []Peeked, led boo
 	}
 	var ranges []ledger.Range
 	var end int64
+	l.awaitScreened(l.ctx)
 	l.view(func(book *ledger.Ledger) {
 		if end = book.End(); !l.forwards {
-			ranges = book.Oldest(int64(limit), end)
+			ranges = book.Oldest(int64(limit), end-book.Unread())
 			return
 		}
 		book.EachDelayed(func(offset, _ int64) bool {

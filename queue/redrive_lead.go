@@ -107,7 +107,7 @@ func (at *site) drop(ctx context.Context, q *dropQuestion) (dropped int64, err e
 	var next int64
 	l.view(func(book *ledger.Ledger) { next = book.Next() })
 	if int64(last.First) > next {
-		if !l.takesDelayed() {
+		if !l.beginScreening() {
 			return 0, errNotLeader
 		}
 		if l.awaitScreened(ctx); ctx.Err() != nil {

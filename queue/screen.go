@@ -11,12 +11,13 @@ import (
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
-// screening reads the new messages of a queue with priorities, delayed messages, order by key or a filter, and logs how its ledger has to take them (ledger.Admit). Consumers get nothing
-// before that. Other queues never start it.
+// screening reads the new messages of a queue, and logs how its ledger has to take them (ledger.Admit). Consumers get nothing before that. Only
+// queues with priorities, delayed messages, order by key, a filter or Kafka's transactions start it.
 type screening struct {
 	mu      sync.Mutex
 	running bool
 	step    chan struct{} // closed when the next Admit is applied, or has failed; nil: nobody waits for it
+	needs   int64         // the last stable offset that the next step waits for; 0: it waits for no transaction
 }
 
 const (
@@ -43,8 +44,12 @@ func (l *lead) screen() {
 func (l *lead) screenAll() {
 	x := &l.screened
 	for {
-		err := l.screenSome()
+		from, err := l.screenSome()
+		undecided := errors.Is(err, errUndecided)
 		x.mu.Lock()
+		if x.needs = 0; undecided {
+			x.needs = from + 1
+		}
 		if x.step != nil {
 			close(x.step)
 			x.step = nil
@@ -57,26 +62,28 @@ func (l *lead) screenAll() {
 			return
 		}
 		x.mu.Unlock()
-		if err != nil && l.s.sleep(screenRetry) != nil {
+		if undecided {
+			l.awaitStable(from + 1)
+		} else if err != nil && l.s.sleep(screenRetry) != nil {
 			return
 		}
 	}
 }
 
-// screenSome reads and admits the next messages.
-func (l *lead) screenSome() error {
+// screenSome reads and admits the next messages. It returns the offset at which it began.
+func (l *lead) screenSome() (next int64, err error) {
 	limits := l.limits()
 	if limits == nil {
-		return errNotLeader // the queue is being deleted
+		return 0, errNotLeader // the queue is being deleted
 	}
-	var next, end int64
+	var end int64
 	l.view(func(book *ledger.Ledger) { next, end = book.Next(), book.End() })
 	var x admitting
-	err := l.admit(&x, limits, next, end)
+	err = l.admit(&x, limits, next, end)
 	if len(x.commands) == 0 {
-		return err
+		return next, err
 	}
-	return l.propose(&proposal{commands: x.commands})
+	return next, l.propose(&proposal{commands: x.commands})
 }
 
 // admitting gathers the commands of one step.
@@ -117,6 +124,15 @@ func (l *lead) admit(x *admitting, limits *limits, next, end int64) error {
 		if err != nil {
 			l.s.log.Error("New messages cannot be read", "queue", l.queue, "offset", next, "err", err)
 			return err
+		}
+		withdrawn, err := l.withdrawn(b.data)
+		if err != nil {
+			return err
+		}
+		if withdrawn {
+			x.add(next, b.next-next, absent)
+			next, read = b.next, read+len(b.data)
+			continue
 		}
 		for i := range b.stored {
 			m := &b.stored[i]
@@ -183,9 +199,9 @@ func (l *lead) fullOfDelayed(limits *limits) (full bool) {
 	return full
 }
 
-// takesDelayed has the ledger wait for the leader before it assigns new messages, and says whether it does. The first delayed message of a queue is
-// stored after that.
-func (l *lead) takesDelayed() bool {
+// beginScreening has the ledger wait for the leader before it assigns new messages, and says whether it does. A queue stores its first delayed
+// message after that, and its first record of a transaction.
+func (l *lead) beginScreening() bool {
 	limits := l.limits()
 	if limits == nil {
 		return false
@@ -201,7 +217,7 @@ func (l *lead) takesDelayed() bool {
 }
 
 // awaitScreened waits until the ledger has taken the messages that are stored now, or takes no more: a client that asks for what it has published
-// is to find it.
+// is to find it. It does not wait for an open transaction.
 func (l *lead) awaitScreened(ctx context.Context) {
 	x := &l.screened
 	l.screen()
@@ -214,7 +230,7 @@ func (l *lead) awaitScreened(ctx context.Context) {
 			}
 			done = book.Unread() == 0 || book.Next() >= wanted
 		})
-		if done || !x.running {
+		if done || !x.running || l.log.LastStableOffset() < x.needs {
 			x.mu.Unlock()
 			return
 		}

@@ -156,14 +156,14 @@ func (r *streamReader) read() error {
 			return err
 		}
 		r.buf = b
-		aborted, err := r.aborted(b)
+		skipped, err := aborted(r.p, b)
 		if err != nil {
 			return err
 		}
 		if r.filter != nil {
 			r.skipped += len(b)
 		}
-		if !b.Control() && !aborted {
+		if !b.Control() && !skipped {
 			err = record.ForEach(b, record.Limits{}, func(rec *record.Record) bool {
 				if rec.Offset < r.next {
 					return true
@@ -200,17 +200,4 @@ func (r *streamReader) batch(end int64) (record.Batch, error) {
 		return b, nil
 	}
 	return r.p.ReadBatch(r.next, end, r.buf)
-}
-
-func (r *streamReader) aborted(b record.Batch) (bool, error) {
-	if !b.Transactional() || b.Control() {
-		return false, nil
-	}
-	list, err := r.p.AbortedTxns(max(b.BaseOffset(), r.p.LogStart()), b.NextOffset())
-	for _, t := range list {
-		if t.ProducerID == b.ProducerID() && t.FirstOffset <= b.BaseOffset() {
-			return true, err
-		}
-	}
-	return false, err
 }

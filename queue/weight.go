@@ -34,7 +34,10 @@ func (l *lead) weigh(limits *limits) {
 		var oldest []ledger.Range
 		l.view(func(book *ledger.Ledger) {
 			next, end = book.Next(), book.End()
-			returned = book.Ready() - (end - next)
+			returned = admitted(book)
+			if book.Unread() > 0 { // they count when they are admitted: some may be delayed, filtered or aborted
+				end = next
+			}
 			oldest = book.Oldest(deliverAtOnce, end)
 		})
 		total, more := w.of(l, next, end)

@@ -274,7 +274,7 @@ func (s *Server) serveClients(addresses []Listener) (err error) {
 	sockets = s.addLocal(sockets)
 	s.kafka, err = broker.New(broker.Options{
 		Node: node, Listeners: sockets, Config: node.Config, Logger: s.o.Logger, Registry: s.registry, Groups: s.groups, Shares: s.shares, Txn: s.txn,
-		Operator: s.http.Handler(), AMQP: s.amqp.ServeConn, Guard: s.guard,
+		Operator: s.http.Handler(), AMQP: s.amqp.ServeConn, Guard: s.guard, ExpectTransaction: s.queues.ExpectTransaction,
 	})
 	if err != nil {
 		return err

@@ -97,4 +97,9 @@ var ofQueues = []removal{
 		"case len(t.halves.unread) > 0:", "case len(t.halves.unread) < 0:",
 		"queue", "TestRuleQ20StoredDecisionCounts",
 	},
+	{
+		q + 21, "a queue delivers only committed records of transactions", "queue/transactions.go",
+		"b.NextOffset() > l.log.LastStableOffset() {", "b.NextOffset() < 0 {",
+		"queue", "TestRuleQ21OnlyCommittedRecordsAreDelivered",
+	},
 }

@@ -1,0 +1,102 @@
+package queue
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/balsa-broker/balsa/amqp/wire"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/protocol/record"
+)
+
+// openTransaction writes records in a transaction, as the broker does for a Kafka client. The function that it returns ends the transaction.
+func openTransaction(t *testing.T, l *lead, producer int64, values ...string) (end func(commit bool)) {
+	t.Helper()
+	if !l.s.ExpectTransaction(l.key) {
+		t.Fatal("the queue takes no transaction")
+	}
+	b := record.Builder{Transactional: true, HasProducer: true, ProducerID: producer}
+	now, _ := l.s.clock()
+	for _, v := range values {
+		b.Add(now, nil, []byte(v))
+	}
+	if err := l.log.AppendTxn(b.Build(), -1, l.log.BeginTxnVerification(producer, 0), hangs).Result().Err; err != nil {
+		t.Fatal(err)
+	}
+	return func(commit bool) {
+		t.Helper()
+		if err := l.log.AppendMarker(t.Context(), partition.Marker{ProducerID: producer, Commit: commit}, hangs).Result().Err; err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestRuleQ21OnlyCommittedRecordsAreDelivered(t *testing.T) {
+	s := oneBroker(t, meta.BalsaLevel)
+	declareDurable(t, s, "jobs", nil)
+	l := leadNamed(t, s, "jobs")
+	published(t, s, "jobs", "", "before")
+	first := openTransaction(t, l, 7, "aborted", "aborted too")
+	second := openTransaction(t, l, 8, "committed")
+	published(t, s, "jobs", "", "behind")
+	if d := got(t, s, "jobs", Done); string(d.Message.Body) != "before" {
+		t.Errorf("got %q", d.Message.Body)
+	}
+	lacks(t, s, "jobs")
+	second(true)
+	lacks(t, s, "jobs") // the order of the log holds
+	if list, _, err := s.Peek(l.key, 10); len(list) > 0 || err != nil {
+		t.Errorf("peek shows %d messages, %v", len(list), err)
+	}
+	first(false)
+	if list := bodies(t, s, "jobs", 2); !slices.Equal(list, []string{"committed", "behind"}) {
+		t.Error(list)
+	}
+	drained(t, s, "jobs")
+}
+
+// An aborted record takes no room from other messages, and gets no dead letter.
+func TestAbortedRecordsDoNotDie(t *testing.T) {
+	for name, limit := range map[string]int64{"x-max-length": 1, "x-max-length-bytes": 5} {
+		t.Run(name, func(t *testing.T) {
+			s := oneBroker(t, meta.BalsaLevel)
+			declareDurable(t, s, "dead", nil)
+			declareDurable(t, s, "jobs", wire.Table{name: limit, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+			l := leadNamed(t, s, "jobs")
+			end := openTransaction(t, l, 7, "aborted", "aborted too")
+			published(t, s, "jobs", "", "older", "newer")
+			lacks(t, s, "jobs")
+			end(false)
+			died(t, got(t, s, "dead", Done), "older", "jobs", "maxlen")
+			if list := bodies(t, s, "jobs", 1); list[0] != "newer" {
+				t.Error(list)
+			}
+			drained(t, s, "jobs")
+			lacks(t, s, "dead")
+		})
+	}
+}
+
+// A confirmed decision counts also while an open transaction keeps the leader from reading it (rule Q20).
+func TestDecisionBehindAnOpenTransaction(t *testing.T) {
+	s := halfQueue(t, 1, 1, 1)
+	l := leadNamed(t, s, "tx")
+	tendByHand(t, l)
+	sendHalf(t, s, "a", "in time")
+	until(t, "the last question is counted", func() bool {
+		l.tendOnce()
+		return s.halves.questions.Load() == 1
+	})
+	end := openTransaction(t, l, 7, "aborted")
+	sendHalf(t, s, "a", "commit")
+	l.tendOnce()
+	end(false)
+	until(t, "the message has left", func() bool {
+		l.tendOnce()
+		return s.forwarded.Load()+s.halves.unanswered.Load() > 0
+	})
+	if s.halves.unanswered.Load() > 0 {
+		t.Error("the message has died")
+	}
+}
