@@ -13,8 +13,9 @@ import (
 const (
 	// maxStreams leaves most connections of the HTTP port to probes and scrapes.
 	maxStreams = 32
-	// restFactor sets the pause after an update, as a multiple of the time that an update takes. So an open page costs less than 1 % of a core.
-	restFactor = 150
+	// restFactor sets the pause after an update, as a multiple of the time that an update takes. With the garbage collection that
+	// follows, an update costs three to four times as much. So an open page costs less than 1 % of a core.
+	restFactor = 400
 	leastPause = time.Second
 	eventTime  = 30 * time.Second // for the browser to take an event
 )
