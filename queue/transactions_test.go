@@ -3,6 +3,7 @@ package queue
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -99,4 +100,39 @@ func TestDecisionBehindAnOpenTransaction(t *testing.T) {
 	if s.halves.unanswered.Load() > 0 {
 		t.Error("the message has died")
 	}
+}
+
+// A transaction may end under another leader than the one that stored its records.
+func TestTransactionsOverAFailover(t *testing.T) {
+	brokers := testCluster(t, 3)
+	key := testQueue(t, brokers[0], "jobs")
+	atLeader := func(f func(*partition.Partition) error) {
+		t.Helper()
+		until(t, "a leader stores it", func() bool {
+			b := leaderOf(t, brokers, key)
+			l := b.leadOf(key)
+			return l != nil && b.ExpectTransaction(key) && f(l.log) == nil
+		})
+	}
+	for i, value := range []string{"aborted", "committed"} {
+		atLeader(func(p *partition.Partition) error { // a second attempt has the same sequence number
+			b := record.Builder{Transactional: true, HasProducer: true, ProducerID: int64(7000 + i)}
+			b.Add(time.Now().UnixMilli(), nil, []byte(value))
+			return p.AppendTxn(b.Build(), -1, p.BeginTxnVerification(b.ProducerID, 0), hangs).Result().Err
+		})
+	}
+	victim := leaderOf(t, brokers, key)
+	victim.kill()
+	victim.start(t, 0)
+	s := leaderOf(t, brokers, key).Service
+	lacks(t, s, "jobs")
+	for i, commit := range []bool{false, true} {
+		atLeader(func(p *partition.Partition) error {
+			return p.AppendMarker(t.Context(), partition.Marker{ProducerID: int64(7000 + i), Commit: commit}, hangs).Result().Err
+		})
+	}
+	if d := got(t, s, "jobs", Done); string(d.Message.Body) != "committed" {
+		t.Errorf("got %q", d.Message.Body)
+	}
+	lacks(t, s, "jobs")
 }
