@@ -55,13 +55,13 @@ func leadNamed(t *testing.T, s *Service, queue string) (l *lead) {
 	return l
 }
 
-// tendByHand keeps the leader from tending a half queue. The test calls tendOnce instead.
+// tendByHand keeps the leader from tending a queue. The test calls tendOnce instead.
 func tendByHand(t *testing.T, l *lead) {
 	t.Helper()
 	until(t, "the test tends the queue by itself", func() bool {
 		l.tending.mu.Lock()
 		defer l.tending.mu.Unlock()
-		idle := !l.tending.running && l.tending.halves != nil
+		idle := !l.tending.running && (!l.half || l.tending.halves != nil)
 		l.tending.running = l.tending.running || idle
 		return idle
 	})

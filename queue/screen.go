@@ -5,6 +5,7 @@ import (
 	"errors"
 	"hash/fnv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/queue/ledger"
@@ -18,6 +19,8 @@ type screening struct {
 	running bool
 	step    chan struct{} // closed when the next Admit is applied, or has failed; nil: nobody waits for it
 	needs   int64         // the last stable offset that the next step waits for; 0: it waits for no transaction
+
+	heldBack atomic.Int64 // the messages below this offset may have waited for a transaction
 }
 
 const (
@@ -64,6 +67,7 @@ func (l *lead) screenAll() {
 		x.mu.Unlock()
 		if undecided {
 			l.awaitStable(from + 1)
+			l.view(func(book *ledger.Ledger) { x.heldBack.Store(book.End()) })
 		} else if err != nil && l.s.sleep(screenRetry) != nil {
 			return
 		}
@@ -208,7 +212,12 @@ func (l *lead) beginScreening() bool {
 	}
 	screened := false
 	l.view(func(book *ledger.Ledger) { screened = book.Setting(ledger.Screened) != 0 })
-	return screened || l.propose(&proposal{commands: []ledger.Command{
+	if screened {
+		return true
+	}
+	l.tending.setting.Lock()
+	defer l.tending.setting.Unlock()
+	return l.propose(&proposal{commands: []ledger.Command{
 		{Kind: ledger.Set, Setting: ledger.Screened, Value: 1},
 		{Kind: ledger.Set, Setting: ledger.MaxLength, Value: -1}, // see shorten
 		{Kind: ledger.Set, Setting: ledger.ReturnedLimit, Value: limits.returnedLimit()},
@@ -252,12 +261,33 @@ func (l *lead) awaitScreened(ctx context.Context) {
 // admitted counts the ready messages below Next.
 func admitted(book *ledger.Ledger) int64 { return book.Ready() - (book.End() - book.Next()) }
 
-// tooMany returns how many of the admitted messages a screened ledger has to drop.
-func (l *limits) tooMany(admitted int64) int64 {
+// countedBelow is the offset below which messages count when the oldest ones of a full queue are dropped. Unread messages do not count, because they
+// may be delayed, filtered or aborted. But a screened ledger admits no more at its ReturnedLimit. If it is mostly ready messages that fill it, its
+// backlog counts.
+func countedBelow(book *ledger.Ledger) int64 {
+	if book.Setting(ledger.Screened) != 0 && (book.Unread() > 0 || book.Delayed() > admitted(book)) {
+		return book.Next()
+	}
+	return book.End()
+}
+
+// counted is the number of ready messages below countedBelow.
+func counted(book *ledger.Ledger) int64 { return admitted(book) + countedBelow(book) - book.Next() }
+
+// knownBelow is the offset below which the ledger knows which records are ready. A screened one has to admit them first.
+func knownBelow(book *ledger.Ledger) int64 {
+	if book.Setting(ledger.Screened) != 0 {
+		return book.Next()
+	}
+	return book.End()
+}
+
+// tooMany returns how many of the counted messages a screened ledger has to drop.
+func (l *limits) tooMany(counted int64) int64 {
 	if l.maxLength < 0 || l.refuses {
 		return 0
 	}
-	return admitted - l.maxLength
+	return counted - l.maxLength
 }
 
 // shorten drops messages of a screened ledger that are too many. The setting MaxLength does it for all other ledgers: it also counts messages
@@ -266,7 +296,7 @@ func (l *lead) shorten(limits *limits) {
 	for l.leads() {
 		var gone []ledger.Range
 		l.view(func(book *ledger.Ledger) {
-			if excess := limits.tooMany(admitted(book)); excess > 0 && book.Setting(ledger.Screened) != 0 {
+			if excess := limits.tooMany(counted(book)); excess > 0 && book.Setting(ledger.Screened) != 0 {
 				gone = book.Oldest(excess, book.Next())
 			}
 		})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/queue/ledger"
 )
 
@@ -27,6 +28,8 @@ type tending struct {
 	limits atomic.Pointer[limits]
 
 	image atomic.Pointer[meta.Image] // from which limits were made
+	// setting is held while settings of the ledger are compared and logged: MaxLength must not be set after screening has begun.
+	setting iolock.Mutex
 
 	used      atomic.Int64 // when a client last asked for the queue, in ns since 1970
 	consumers atomic.Int64
@@ -126,13 +129,13 @@ type apparent struct {
 	due         int64 // of the next retry; 0: there is none
 	consumers   int64
 	unread      int64 // messages that the ledger takes when the leader has read them
-	admitted    int64 // ready messages without those that were never assigned. In a screened ledger they are all that a consumer could get
+	counted     int64 // ready messages that count for x-max-length
 	next        int64 // of the ledger
 }
 
 func glance(book *ledger.Ledger) apparent {
 	due, _ := book.NextDue()
-	return apparent{book.Ready(), book.Dead(), due, int64(book.Consumers()), book.Unread(), admitted(book), book.Next()}
+	return apparent{book.Ready(), book.Dead(), due, int64(book.Consumers()), book.Unread(), counted(book), book.Next()}
 }
 
 // glanced plans what a change of the ledger makes necessary.
@@ -155,7 +158,7 @@ func (l *lead) glanced(a apparent) {
 		l.use()
 		l.plan(0) // it may have been the last one
 	}
-	if limits := l.tending.limits.Load(); a.dead > l.letters.inHand.Load() || limits != nil && (limits.maxBytes >= 0 || limits.tooMany(a.admitted) > 0) {
+	if limits := l.tending.limits.Load(); a.dead > l.letters.inHand.Load() || limits != nil && (limits.maxBytes >= 0 || limits.tooMany(a.counted) > 0) {
 		l.plan(0)
 	}
 }
@@ -198,6 +201,8 @@ func (l *lead) keepSettings() *limits {
 	if limits == nil { // the queue is being deleted
 		return l.tending.limits.Load()
 	}
+	l.tending.setting.Lock()
+	defer l.tending.setting.Unlock()
 	var commands []ledger.Command
 	l.view(func(book *ledger.Ledger) { commands = limits.changes(book) })
 	if len(commands) == 0 || l.propose(&proposal{commands: commands}) == nil {
@@ -246,10 +251,10 @@ func (l *limits) deadline(m *stored) int64 {
 }
 
 // expired says whether a message that was assigned must not be delivered any more. What a consumer waited for when it was stored does not
-// expire.
+// expire, unless a transaction has held it back.
 func (l *lead) expired(d *ledger.Delivery, m *stored) bool {
 	limits := l.tending.limits.Load()
-	if d.Prompt || limits == nil {
+	if (d.Prompt && d.Offset >= l.screened.heldBack.Load()) || limits == nil {
 		return false
 	}
 	deadline := limits.deadline(m)
@@ -317,12 +322,8 @@ func (l *lead) doomed(ctx context.Context, limits *limits, now int64) (gone, abs
 	var end int64
 	screened := false
 	l.view(func(book *ledger.Ledger) {
-		end = book.End()
-		below := end
-		if screened = book.Setting(ledger.Screened) != 0; screened {
-			below = book.Next()
-		}
-		oldest = book.Oldest(deliverAtOnce, below)
+		end, screened = book.End(), book.Setting(ledger.Screened) != 0
+		oldest = book.Oldest(deliverAtOnce, knownBelow(book))
 	})
 	if len(oldest) > 0 {
 		if next = l.tending.first(int64(oldest[0].First), limits); next > now {

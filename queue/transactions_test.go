@@ -1,7 +1,9 @@
 package queue
 
 import (
+	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -9,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/ledger"
 )
 
 // openTransaction writes records in a transaction, as the broker does for a Kafka client. The function that it returns ends the transaction.
@@ -135,4 +138,75 @@ func TestTransactionsOverAFailover(t *testing.T) {
 		t.Errorf("got %q", d.Message.Body)
 	}
 	lacks(t, s, "jobs")
+}
+
+// A queue that refuses messages when it is full also counts those behind an open transaction.
+func TestFullBehindAnOpenTransaction(t *testing.T) {
+	s := oneBroker(t, meta.BalsaLevel)
+	declareDurable(t, s, "jobs", wire.Table{"x-max-length-bytes": int64(10), "x-overflow": "reject-publish"})
+	l := leadNamed(t, s, "jobs")
+	openTransaction(t, l, 7, "open")
+	published(t, s, "jobs", "", "ten bytes!")
+	until(t, "the queue is full", l.full)
+}
+
+// A message expires behind an open transaction, also if a consumer is there when the transaction ends.
+func TestExpiryBehindAnOpenTransaction(t *testing.T) {
+	s := oneBroker(t, meta.BalsaLevel)
+	declareDurable(t, s, "dead", nil)
+	declareDurable(t, s, "jobs", wire.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	l := leadNamed(t, s, "jobs")
+	end := openTransaction(t, l, 7, "aborted")
+	published(t, s, "jobs", "0", "stale")
+	lacks(t, s, "jobs")
+	if _, err := s.Consume(t.Context(), Consume{VHost: "/", Queue: "jobs", Prefetch: 10, Wake: func() {}, Cancelled: func(error) {}}); err != nil {
+		t.Fatal(err)
+	}
+	end(false)
+	died(t, got(t, s, "dead", Done), "stale", "jobs", "expired")
+}
+
+// A screened ledger admits no more than its ReturnedLimit. The limits of a longer queue hold all the same.
+func TestLimitsBeyondWhatIsAdmitted(t *testing.T) {
+	for _, limit := range []string{"x-max-length", "x-max-length-bytes"} {
+		t.Run(limit, func(t *testing.T) {
+			s := oneBroker(t, meta.BalsaLevel)
+			declareDurable(t, s, "dead", nil)
+			declareDurable(t, s, "jobs", wire.Table{limit: int64(4), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+			l := leadNamed(t, s, "jobs")
+			openTransaction(t, l, 7, "a")(true)
+			until(t, "the ledger has its settings", func() bool { return l.tending.image.Load() != nil })
+			if err := l.propose(&proposal{commands: []ledger.Command{{Kind: ledger.Set, Setting: ledger.ReturnedLimit, Value: 2}}}); err != nil {
+				t.Fatal(err)
+			}
+			published(t, s, "jobs", "", "b", "c", "d", "e", "f", "g", "h", "i")
+			if list := bodies(t, s, "dead", 5); !slices.Equal(list, []string{"a", "b", "c", "d", "e"}) {
+				t.Error(list)
+			}
+			awaitReady(t, s, "jobs", 4)
+		})
+	}
+}
+
+// The ledger's own MaxLength would drop records that the leader has not read. A new policy must not set it while screening begins.
+func TestPolicyWhileScreeningBegins(t *testing.T) {
+	s := oneBroker(t, meta.BalsaLevel)
+	for i := range 10 {
+		name := fmt.Sprint("jobs", i)
+		declareDurable(t, s, name, nil)
+		l := leadNamed(t, s, name)
+		tendByHand(t, l)
+		if err := s.SetPolicy(t.Context(), Policy{VHost: "/", Name: name, Pattern: name, Definition: map[string]any{"max-length": 5}}); err != nil {
+			t.Fatal(err)
+		}
+		var both sync.WaitGroup
+		both.Go(func() { l.keepSettings() })
+		both.Go(func() { s.ExpectTransaction(l.key) })
+		both.Wait()
+		l.view(func(book *ledger.Ledger) {
+			if book.Setting(ledger.Screened) == 0 || book.Setting(ledger.MaxLength) >= 0 {
+				t.Errorf("%s: Screened is %d, and MaxLength %d", name, book.Setting(ledger.Screened), book.Setting(ledger.MaxLength))
+			}
+		})
+	}
 }

@@ -30,17 +30,16 @@ func (l *lead) weigh(limits *limits) {
 		return
 	}
 	for l.leads() {
-		var next, end, returned int64
+		var next, below, end, returned int64
 		var oldest []ledger.Range
 		l.view(func(book *ledger.Ledger) {
-			next, end = book.Next(), book.End()
-			returned = admitted(book)
-			if book.Unread() > 0 { // they count when they are admitted: some may be delayed, filtered or aborted
-				end = next
-			}
-			oldest = book.Oldest(deliverAtOnce, end)
+			next, below, end, returned = book.Next(), countedBelow(book), book.End(), admitted(book)
+			oldest = book.Oldest(deliverAtOnce, knownBelow(book))
 		})
-		total, more := w.of(l, next, end)
+		if limits.refuses {
+			below = end
+		}
+		total, more := w.of(l, next, below, end)
 		if more {
 			l.plan(0)
 			return
@@ -72,8 +71,8 @@ func (l *lead) weigh(limits *limits) {
 	}
 }
 
-// of returns the size of the bodies from offset next to end. more says that some of them were not weighed yet.
-func (w *weight) of(l *lead, next, end int64) (total int64, more bool) {
+// of returns the size of the bodies from offset next to below. more says that some of them were not weighed yet. end is that of the ledger.
+func (w *weight) of(l *lead, next, below, end int64) (total int64, more bool) {
 	for len(w.batches) > 0 && w.batches[0].next <= next {
 		w.batches = w.batches[1:]
 	}
@@ -82,7 +81,7 @@ func (w *weight) of(l *lead, next, end int64) (total int64, more bool) {
 			w.batches[0].bytes = b.bytes(next)
 		}
 	}
-	for read := int64(0); w.next < end; {
+	for read := int64(0); w.next < below; {
 		if read >= weighAtOnce {
 			return 0, true
 		}
