@@ -24,7 +24,7 @@ func (l *lead) openAbandoned() {
 		return
 	}
 	l.tending.closed.CompareAndSwap(0, time.Now().UnixNano())
-	limit := l.s.closedLimit
+	limit := time.Duration(l.s.closedLimit.Load())
 	if l.s.hasEnded(closer) {
 		limit = min(limit, endedLimit)
 	}

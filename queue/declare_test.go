@@ -214,7 +214,7 @@ func TestDeclareAtOnce(t *testing.T) {
 // A broker closes a queue to delete it, and fails. The queue opens again.
 func TestRuleQ11AbandonedDeletion(t *testing.T) {
 	s, ctx := oneBroker(t, meta.BalsaLevel), t.Context()
-	s.closedLimit = 50 * time.Millisecond
+	s.closedLimit.Store(int64(50 * time.Millisecond))
 	declareQueues(t, s, "q")
 	if _, err := s.closeQueue(ctx, s.node.Image().Queue("/", "q"), false, false); err != nil {
 		t.Fatal(err)
@@ -234,7 +234,7 @@ func TestDeletionByKilledBroker(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			brokers := testCluster(t, 3)
 			for _, b := range brokers {
-				b.closedLimit = time.Hour
+				b.closedLimit.Store(int64(time.Hour))
 			}
 			key := testQueue(t, brokers[0], "q")
 			leader := leaderOf(t, brokers, key)

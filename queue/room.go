@@ -14,5 +14,5 @@ const (
 // window is how many bytes may wait for a consumer now. It shrinks while clients read nothing, and it is never 0: a client that reads gets at
 // least one message after the other.
 func (s *Service) window() int {
-	return int(min(max((s.bufferLimit-s.buffered.Load())/bufferShare, 1), windowBytes))
+	return int(min(max((s.bufferLimit.Load()-s.buffered.Load())/bufferShare, 1), windowBytes))
 }

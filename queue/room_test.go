@@ -15,7 +15,7 @@ func TestClientsThatReadNothing(t *testing.T) {
 	brokers := testCluster(t, 3)
 	busy, other := testQueue(t, brokers[0], "busy"), testQueue(t, brokers[0], "other")
 	gateway := brokers[leaderOf(t, brokers, busy).id%3]
-	gateway.bufferLimit = limit
+	gateway.bufferLimit.Store(limit)
 	silent, wakes := make([]*member, clients), make([]<-chan struct{}, clients)
 	for i := range silent {
 		silent[i], wakes[i] = consume(t, gateway, busy, prefetch)

@@ -41,8 +41,9 @@ type Service struct {
 	process uint64 // names this process, for the queues that go with it
 	owners  owners // of exclusive queues
 
-	closedLimit time.Duration // the constant of that name, but in tests
-	bufferLimit int64         // the same
+	// These are the constants of the same names. Tests change them while the service runs.
+	closedLimit atomic.Int64 // a time.Duration
+	bufferLimit atomic.Int64
 
 	buffered atomic.Int64 // bytes of the messages that wait for this broker's clients
 	copied   atomic.Int64 // bytes of the messages that were read ahead
@@ -108,7 +109,8 @@ func New(o Options) *Service {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.watched.Store(new([]*watch))
 	s.run.Store(uint64(time.Now().UnixMilli()))
-	s.closedLimit, s.bufferLimit = closedLimit, bufferLimit
+	s.closedLimit.Store(int64(closedLimit))
+	s.bufferLimit.Store(bufferLimit)
 	s.lookups.init()
 	s.process = uint64(time.Now().UnixNano())
 	return s
