@@ -215,8 +215,9 @@ func TestRuleQ19DecisionLeavesLast(t *testing.T) {
 	}
 }
 
-// The commit stands far behind in the log when the time for the last answer is over. The message does not die.
-func TestRuleQ20StoredDecisionCounts(t *testing.T) {
+// afterLastQuestion returns a half queue whose message "a" has had its last question. The test tends the queue.
+func afterLastQuestion(t *testing.T) (*Service, *lead) {
+	t.Helper()
 	s := halfQueue(t, 1, 1, 1)
 	l := leadNamed(t, s, "tx")
 	tendByHand(t, l)
@@ -225,6 +226,25 @@ func TestRuleQ20StoredDecisionCounts(t *testing.T) {
 		l.tendOnce()
 		return s.halves.questions.Load() == 1
 	})
+	return s, l
+}
+
+// leavesAlive tends a half queue until its message has left. The message must not have died.
+func leavesAlive(t *testing.T, l *lead) {
+	t.Helper()
+	s := l.s
+	until(t, "the message has left", func() bool {
+		l.tendOnce()
+		return s.forwarded.Load()+s.halves.unanswered.Load() > 0
+	})
+	if s.halves.unanswered.Load() > 0 {
+		t.Error("the message has died")
+	}
+}
+
+// The commit stands far behind in the log when the time for the last answer is over. The message does not die.
+func TestRuleQ20StoredDecisionCounts(t *testing.T) {
+	s, l := afterLastQuestion(t)
 	var heard confirms
 	other := wire.Properties{Headers: wire.Table{message.HeaderHalfID: "other", message.HeaderHalfDecision: message.Commit}}
 	for range examineAtOnce {
@@ -233,11 +253,5 @@ func TestRuleQ20StoredDecisionCounts(t *testing.T) {
 		}
 	}
 	sendHalf(t, s, "a", "commit")
-	until(t, "the message has left", func() bool {
-		l.tendOnce()
-		return s.forwarded.Load()+s.halves.unanswered.Load() > 0
-	})
-	if s.halves.unanswered.Load() > 0 {
-		t.Error("the message has died")
-	}
+	leavesAlive(t, l)
 }

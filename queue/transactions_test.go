@@ -84,25 +84,12 @@ func TestAbortedRecordsDoNotDie(t *testing.T) {
 
 // A confirmed decision counts also while an open transaction keeps the leader from reading it (rule Q20).
 func TestDecisionBehindAnOpenTransaction(t *testing.T) {
-	s := halfQueue(t, 1, 1, 1)
-	l := leadNamed(t, s, "tx")
-	tendByHand(t, l)
-	sendHalf(t, s, "a", "in time")
-	until(t, "the last question is counted", func() bool {
-		l.tendOnce()
-		return s.halves.questions.Load() == 1
-	})
+	s, l := afterLastQuestion(t)
 	end := openTransaction(t, l, 7, "aborted")
 	sendHalf(t, s, "a", "commit")
 	l.tendOnce()
 	end(false)
-	until(t, "the message has left", func() bool {
-		l.tendOnce()
-		return s.forwarded.Load()+s.halves.unanswered.Load() > 0
-	})
-	if s.halves.unanswered.Load() > 0 {
-		t.Error("the message has died")
-	}
+	leavesAlive(t, l)
 }
 
 // A transaction may end under another leader than the one that stored its records.
