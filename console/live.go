@@ -14,7 +14,7 @@ const (
 	// maxStreams leaves most connections of the HTTP port to probes and scrapes.
 	maxStreams = 32
 	// restFactor sets the pause after an update, as a multiple of the time that an update takes. With the garbage collection that
-	// follows, an update costs three to four times as much. So an open page costs less than 1 % of a core.
+	// follows, an update costs several times as much. The aim is that an open page costs less than 1 % of a core.
 	restFactor = 400
 	leastPause = time.Second
 	eventTime  = 30 * time.Second // for the browser to take an event
