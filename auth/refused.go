@@ -20,8 +20,10 @@ import (
 const (
 	// seldomInterval is how often the same line about one address is logged, because clients retry.
 	seldomInterval = time.Minute
-	// seldomReasons bounds the different lines about an address in an interval, and seldomLines those about all.
-	seldomReasons, seldomLines = 5, 1000
+	// seldomReasons bounds the different reasons that are logged for one address in an interval. Many clients can share an address.
+	seldomReasons = 20
+	// seldomLines bounds the reasons that are logged for all addresses in an interval.
+	seldomLines = 1000
 )
 
 // seldom lets each line about an address through once in an interval.
@@ -29,10 +31,11 @@ type seldom struct {
 	mu    sync.Mutex
 	since time.Time
 	lines map[[2]string]bool // host and reason
-	hosts map[string]int     // lines
+	hosts map[string]int     // the number of lines about each host
 }
 
-func (s *seldom) may(host, reason string) bool {
+// may reports whether a line may be logged. The result last is true if the line uses up a limit, so that later lines are left out.
+func (s *seldom) may(host, reason string) (may, last bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now := time.Now(); now.Sub(s.since) > seldomInterval {
@@ -40,22 +43,29 @@ func (s *seldom) may(host, reason string) bool {
 	}
 	line := [2]string{host, reason}
 	if s.lines[line] || s.hosts[host] >= seldomReasons || len(s.lines) >= seldomLines {
-		return false
+		return false, false
 	}
 	s.lines[line] = true
 	s.hosts[host]++
-	return true
+	return true, s.hosts[host] == seldomReasons || len(s.lines) == seldomLines
 }
 
-// Refused logs in words why a connection ends before its client can send requests, once a minute for each address.
+// Refused logs in words why a connection ends before its client can send requests. It logs each reason once a minute for each address.
 func (g *Guard) Refused(remote net.Addr, listener string, err error) {
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, context.Canceled) || errors.Is(err, net.ErrClosed) {
 		g.log.Debug("a client went before it had connected", "remote", remote.String(), "listener", listener)
 		return
 	}
-	if reason := inWords(g.o.Config(), listener, err); g.handshakes.may(HostOf(remote), reason) {
-		g.log.Warn("closing a connection", "remote", remote.String(), "listener", listener, "reason", reason)
+	reason := inWords(g.o.Config(), listener, err)
+	may, last := g.handshakes.may(HostOf(remote), reason)
+	if !may {
+		return
 	}
+	fields := []any{"remote", remote.String(), "listener", listener, "reason", reason}
+	if last {
+		fields = append(fields, "note", "further reasons of this minute are not logged")
+	}
+	g.log.Warn("closing a connection", fields...)
 }
 
 // alerts are what a client says of the broker's certificate, in TLS's own words, and what to do about it.

@@ -1,30 +1,62 @@
 package auth
 
 import (
+	"errors"
 	"fmt"
+	"log/slog"
+	"net"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
-// Clients that retry, and strangers who try everything, do not fill the log.
-func TestSeldom(t *testing.T) {
-	var s seldom
-	if !s.may("a", "x") || s.may("a", "x") || !s.may("a", "y") || !s.may("b", "x") {
-		t.Error("a line about an address counts once, and another does not hold it up")
-	}
-	lines := 0
-	for host := range 2 * seldomLines {
-		for reason := range 2 * seldomReasons {
-			if s.may(fmt.Sprint(host), fmt.Sprint(reason)) {
-				lines++
+// refusing returns a function that refuses a client of the host with the given number, and the log that this writes.
+func refusing(t *testing.T) (refuse func(host int, reason string), log *lines) {
+	log = &lines{}
+	g := guard(t, nil)
+	g.log = slog.New(slog.NewTextHandler(log, nil))
+	return func(host int, reason string) {
+		g.Refused(&net.TCPAddr{IP: net.IPv4(10, 0, byte(host>>8), byte(host)), Port: 40000}, "SASL_SSL", errors.New(reason))
+	}, log
+}
+
+// Many clients share one address behind a NAT, or while a person tries configurations. The log names each of their mistakes once a minute.
+func TestEveryMistakeOfAnAddressIsLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const mistakes = 15
+		refuse, log := refusing(t)
+		for range 2 {
+			for i := range 3 * mistakes {
+				refuse(1, fmt.Sprint("mistake ", i%mistakes))
+			}
+			refuse(2, "mistake 0")
+			if n := strings.Count(log.String(), "closing a connection"); n != mistakes+1 {
+				t.Fatalf("the log has %d lines, want %d:\n%s", n, mistakes+1, log)
+			}
+			log.Reset()
+			time.Sleep(seldomInterval + time.Second)
+		}
+	})
+}
+
+// Strangers who try everything do not fill the log. The log says that it leaves lines out.
+func TestRefusedConnectionsDoNotFillTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		refuse, log := refusing(t)
+		for i := range 2 * seldomReasons {
+			refuse(0, fmt.Sprint(i))
+		}
+		if s := log.String(); strings.Count(s, "closing a connection") != seldomReasons || strings.Count(s, "are not logged") != 1 {
+			t.Errorf("the log about one address:\n%s", s)
+		}
+		for host := range 2 * seldomLines {
+			for i := range 2 * seldomReasons {
+				refuse(host, fmt.Sprint(i))
 			}
 		}
-	}
-	if lines > seldomLines || s.hosts["0"] != seldomReasons {
-		t.Errorf("%d lines, %d about one address", lines, s.hosts["0"])
-	}
-	s.since = s.since.Add(-seldomInterval - time.Second)
-	if !s.may("a", "x") {
-		t.Error("after the interval the line does not come again")
-	}
+		if n := strings.Count(log.String(), "\n"); n != seldomLines {
+			t.Errorf("the log has %d lines", n)
+		}
+	})
 }
