@@ -16,6 +16,7 @@ const (
 	// restFactor sets the pause after an update, as a multiple of the time that an update takes. With the garbage collection that
 	// follows, an update costs several times as much. The aim is that an open page costs less than 1 % of a core.
 	restFactor = 400
+	// leastPause is added to every pause. It pays for the costs of an update that the measured time leaves out, such as the login and the write.
 	leastPause = time.Second
 	eventTime  = 30 * time.Second // for the browser to take an event
 )
@@ -94,5 +95,5 @@ const paceUpdates = 6
 // after returns the pause after an update. The first pauses are short, because one slow update says little.
 func (p *pace) after(took, slowest time.Duration) time.Duration {
 	p.took = append(p.took[max(0, len(p.took)+1-paceUpdates):], took)
-	return min(max(restFactor*slices.Min(p.took), leastPause), leastPause<<len(p.took), slowest)
+	return min(leastPause+restFactor*slices.Min(p.took), leastPause<<len(p.took), slowest)
 }

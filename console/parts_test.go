@@ -93,7 +93,7 @@ func TestPauseFollowsTheCostOfUpdates(t *testing.T) {
 	for _, millis := range []int{2000, 2, 40, 40, 900, 900, 900, 900, 900, 900} {
 		got = append(got, p.after(time.Duration(millis)*time.Millisecond, 30*time.Second))
 	}
-	if text := fmt.Sprint(got); text != "[2s 1s 1s 1s 1s 1s 1s 16s 16s 30s]" {
+	if text := fmt.Sprint(got); text != "[2s 1.8s 1.8s 1.8s 1.8s 1.8s 1.8s 17s 17s 30s]" {
 		t.Error(text)
 	}
 }
