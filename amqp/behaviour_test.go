@@ -124,6 +124,26 @@ func TestSettle(t *testing.T) {
 	}
 }
 
+// A client that has recover-ok may count on it that others can get the messages.
+func TestRecoverWaitsForTheQueues(t *testing.T) {
+	_, m, address := start(t)
+	ch := open(t, dial(t, address))
+	declare(t, ch, "q")
+	if err := ch.Publish("", "q", false, false, client.Publishing{}); err != nil {
+		t.Fatal(err)
+	}
+	if _, ok, err := ch.Get("q", false); !ok || err != nil {
+		t.Fatal(ok, err)
+	}
+	before := m.flushes.Load()
+	if err := ch.Recover(true); err != nil { //nolint:staticcheck // old programs use it
+		t.Fatal(err)
+	}
+	if m.flushes.Load() == before {
+		t.Error("recover-ok came before the queue had the message back")
+	}
+}
+
 // An error closes the channel or the connection. A closed channel's number can be used again.
 func TestErrors(t *testing.T) {
 	for name, c := range map[string]struct {

@@ -209,6 +209,12 @@ func (s *Server) flush(returned []*consumer) {
 	}
 }
 
+// flushReturned flushes what the channel has returned since the last call.
+func (ch *channel) flushReturned() {
+	ch.c.s.flush(ch.returned)
+	ch.returned = ch.returned[:0]
+}
+
 // beside runs a method that may have to wait for other brokers. The reader goes on with other channels meanwhile.
 func (ch *channel) beside(id wire.MethodID, run func() error) {
 	done := make(chan struct{})
@@ -271,8 +277,7 @@ func (ch *channel) handleMethod(id wire.MethodID, arguments, payload []byte) err
 	if err != nil {
 		return err
 	}
-	ch.c.s.flush(ch.returned)
-	ch.returned = ch.returned[:0]
+	ch.flushReturned()
 	switch m := m.(type) {
 	case *wire.ChannelClose:
 		ch.c.s.flush(ch.close())

@@ -295,6 +295,7 @@ func (ch *channel) recover(requeue bool, reply any) error {
 		return err
 	}
 	if reply != nil {
+		ch.flushReturned()
 		ch.c.send(ch.id, reply)
 	}
 	return nil

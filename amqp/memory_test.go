@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/queue"
@@ -26,6 +27,7 @@ type memory struct {
 	refuse  error                       // what publishes are answered with
 	onTake  func()                      // is called when a consumer has taken messages
 	onGet   func(context.Context) error // is called before Get looks for a message
+	flushes atomic.Int32
 }
 
 type memoryQueue struct {
@@ -207,7 +209,10 @@ func (k *memoryConsumer) Limit(prefetch int) {
 	k.c.Wake()
 }
 
-func (k *memoryConsumer) Flush(context.Context) error { return nil }
+func (k *memoryConsumer) Flush(context.Context) error {
+	k.m.flushes.Add(1)
+	return nil
+}
 
 func (k *memoryConsumer) Close() {
 	_ = k.Cancel(context.Background())
