@@ -64,7 +64,7 @@ func (n *Node) firstFeatures(ctx context.Context, img *meta.Image) {
 // featuresEvery is how often the brokers are asked while one of them does not know features.
 const featuresEvery = 2 * time.Second
 
-// UpdateFeatures changes the finalized levels, all or none.
+// UpdateFeatures changes the finalized levels, all or none. It returns when the living brokers know the new levels.
 func (n *Node) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, validateOnly bool) error {
 	img := n.Image()
 	cmd := meta.UpdateFeatures{Updates: updates}
@@ -72,8 +72,11 @@ func (n *Node) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate,
 		_, _, err := meta.Apply(img, img.Version+1, cmd)
 		return err
 	}
-	_, err := n.ctl.Propose(ctx, cmd)
-	return err
+	if _, err := n.ctl.Propose(ctx, cmd); err != nil {
+		return err
+	}
+	n.Everywhere(ctx)
+	return nil
 }
 
 // validateTopic checks a topic's settings, also whether every broker understands them. Before balsa.version 4 brokers take two values that

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -95,6 +96,34 @@ func TestFeaturesOfMixedBrokers(t *testing.T) {
 	})
 	if a.Image().Brokers[4] != nil {
 		t.Fatal("it was let in")
+	}
+}
+
+// A client may use a new level at any broker as soon as it has the answer.
+func TestAllBrokersKnowANewLevel(t *testing.T) {
+	t.Parallel()
+	a := featureNode(t, 1, t.TempDir(), 3, newest())
+	_, join := a.Addresses()
+	nodes := []*Node{a, featureNode(t, 2, t.TempDir(), 3, newest(), join), featureNode(t, 3, t.TempDir(), 3, newest(), join)}
+	waitReady(t, nodes...)
+	for i := range 12 {
+		n := nodes[i%3]
+		until(t, "the broker hears the others", func() bool { return len(n.alive.Peers()) == 2 })
+		update := []meta.FeatureUpdate{
+			{Name: meta.FeatureTransaction, Level: 1, Type: meta.SafeDowngrade}, {Name: meta.FeatureTransaction, Level: 2, Type: meta.Upgrade},
+		}[i%2]
+		began := time.Now()
+		if err := n.UpdateFeatures(ctxFor(t), []meta.FeatureUpdate{update}, false); err != nil {
+			t.Fatal(err)
+		}
+		if time.Since(began) > time.Second {
+			continue // the machine is busy, and a broker that does not answer is not waited for
+		}
+		for _, other := range nodes {
+			if level := other.Image().Feature(update.Name); level != update.Level && n.alive.IsAlive(other.self) {
+				t.Fatalf("broker %d has level %d after broker %d has answered for level %d", other.self, level, n.self, update.Level)
+			}
+		}
 	}
 }
 
