@@ -15,8 +15,8 @@ import (
 	"github.com/balsa-broker/balsa/integration/deliveries"
 )
 
-// QueueLoad is, for each of some queues, a publisher with confirms and two consumers with acks. Who loses a connection connects to the next
-// broker, as applications do.
+// QueueLoad runs a publisher with confirms and two consumers with acks on each of some queues. A client that loses its connection connects to
+// the next broker, as applications do.
 type QueueLoad struct {
 	c      *Cluster
 	o      QueueLoadOptions
@@ -71,7 +71,11 @@ func (c *Cluster) StartQueueLoad(ctx context.Context, o QueueLoadOptions) (*Queu
 	for i := range o.Queues {
 		name, style := fmt.Sprintf("%s-%d", o.Prefix, i), (o.FirstStyle+deliveries.Style(i))%max(o.Styles, 1)
 		q := &loadedQueue{name: name, Layout: style.Layout(name), history: deliveries.New(style)}
-		if err := l.call(ctx, "declare "+name, q.declare); err != nil {
+		err := l.call(ctx, "declare "+name, q.declare)
+		if err == nil {
+			err = c.WaitMetadata(ctx) // a declaration does not wait long for a broker that stands still
+		}
+		if err != nil {
 			l.stopPublishing()
 			l.stopConsuming()
 			return nil, err
@@ -86,6 +90,13 @@ func (c *Cluster) StartQueueLoad(ctx context.Context, o QueueLoadOptions) (*Queu
 		}
 	}
 	return l, nil
+}
+
+// WrongClock tells the histories that the clock of a broker is wrong from now on.
+func (l *QueueLoad) WrongClock() {
+	for _, q := range l.queues {
+		q.history.WrongClock()
+	}
 }
 
 func (q *loadedQueue) declare(ctx context.Context, c *client.Client) error {

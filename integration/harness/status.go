@@ -33,6 +33,31 @@ type Status struct {
 	Local           []Replica `json:"local_replicas"`
 }
 
+// WaitMetadata waits until each running broker has the newest metadata that any of them has now.
+func (c *Cluster) WaitMetadata(ctx context.Context) error {
+	var newest uint64
+	for pass := range 2 {
+		for _, n := range c.Nodes {
+			err := Until(ctx, 20*time.Millisecond, fmt.Sprintf("broker %d has the newest metadata", n.ID), func() error {
+				if !n.Running() {
+					return nil
+				}
+				s, err := n.Status(ctx)
+				if pass == 0 {
+					newest = max(newest, s.MetadataVersion)
+				} else if err == nil && s.MetadataVersion < newest {
+					err = fmt.Errorf("it has version %d of %d", s.MetadataVersion, newest)
+				}
+				return err
+			})
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // Status asks the broker's HTTP port.
 func (n *Node) Status(ctx context.Context) (Status, error) {
 	var s Status

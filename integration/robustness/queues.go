@@ -25,6 +25,9 @@ func (e *environment) startQueues(round int) (err error) {
 	if err != nil {
 		return violated(err, "no queue can be declared")
 	}
+	if time.Since(e.clockWrong) < clockMemory {
+		e.queues.WrongClock()
+	}
 	return nil
 }
 

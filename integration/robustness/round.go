@@ -34,6 +34,8 @@ type environment struct {
 	dir     string       // of the brokers' folders and logs
 
 	clusters int // side by side, this one among them
+
+	clockWrong, clockAhead time.Time // when the clock of a broker was last wrong, and last ahead
 }
 
 func (e *environment) log(format string, args ...any) { e.sum.log(e.topic, format, args...) }
