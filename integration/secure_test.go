@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -118,13 +119,17 @@ func statusSays(t *testing.T, n *harness.Node, want string) {
 	})
 }
 
-// nobodyRefused checks that no broker was taken for an insecure one.
+// nobodyRefused checks that no broker was taken for an insecure one. A handshake may fail because a broker starts slowly or stops in the middle of it.
 func nobodyRefused(t *testing.T, c *harness.Cluster) {
 	t.Helper()
+	refused := regexp.MustCompile(`Broker refused|connection from broker refused|handshake refused`)
+	interrupted := regexp.MustCompile(`does not know the address|took too long|or it has just stopped|EOF|connection reset|broken pipe|i/o timeout`)
 	for _, n := range c.Nodes {
-		for _, text := range []string{"Broker refused", "connection from broker refused", "handshake refused"} {
-			if n.Printed(text) {
-				t.Errorf("broker %d says %q", n.ID, text)
+		log, err := os.ReadFile(n.Log)
+		must(t, err)
+		for line := range strings.Lines(string(log)) {
+			if refused.MatchString(line) && !interrupted.MatchString(line) {
+				t.Errorf("broker %d says %s", n.ID, line)
 			}
 		}
 	}

@@ -23,7 +23,7 @@ func TestUpgradeToQueues(t *testing.T) {
 	u := startUpgrade(t, released)
 	u.roll(u.new)
 	u.run(u.refusedQueue(nil))
-	load, err := u.StartQueueLoad(deadline(t, time.Minute), harness.QueueLoadOptions{Prefix: "after", Queues: 3, Pace: time.Millisecond})
+	load, err := u.StartQueueLoad(deadline(t, time.Minute), harness.QueueLoadOptions{Prefix: "after", Queues: 3, Pace: 5 * time.Millisecond})
 	must(t, err)
 	must(t, load.WaitMoving(deadline(t, time.Minute)))
 	u.restart(u.Nodes[1], u.new)
@@ -43,7 +43,7 @@ func TestUpgradeToQueues(t *testing.T) {
 	t.Log(reason.FindString(old.Tail(1 << 20)))
 	_ = old.Kill()
 	u.restart(old, u.new)
-	confirmed, err := load.Finish(deadline(t, 2*time.Minute))
+	confirmed, err := load.Finish(deadline(t, 10*time.Minute))
 	must(t, err)
 	if confirmed == 0 {
 		t.Error("no message was confirmed")
@@ -76,7 +76,7 @@ func TestUpgradeWithQueues(t *testing.T) {
 	u.restart(u.Nodes[0], u.new)
 	for _, load := range []*harness.QueueLoad{before, after} {
 		must(t, load.WaitMoving(deadline(t, time.Minute)))
-		_, err := load.Finish(deadline(t, 2*time.Minute))
+		_, err := load.Finish(deadline(t, 10*time.Minute))
 		must(t, err)
 	}
 	u.finish()

@@ -115,7 +115,11 @@ func (m mistake) make(t *testing.T, s *secured) {
 	defer cancel()
 	says(t, "franz-go", m.franz, pingFranz(ctx, t, c))
 	says(t, "balsa", m.balsa, runClient(ctx, t, s.Binary(), "topic", "list", "--client-config", file))
-	says(t, "kcat", m.kcat, runClient(ctx, t, "kcat", "-F", file, "-L", "-m", "2"))
+	var kcat string
+	for seconds := 2; seconds <= 32 && !strings.Contains(kcat, m.kcat); seconds *= 4 { // on a busy machine its time can end before the handshake
+		kcat = runClient(ctx, t, "kcat", "-F", file, "-L", "-m", fmt.Sprint(seconds))
+	}
+	says(t, "kcat", m.kcat, kcat)
 	for !s.Nodes[0].Printed(m.log) {
 		select {
 		case <-ctx.Done():

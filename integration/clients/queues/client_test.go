@@ -169,6 +169,21 @@ func (c *client) comes(queue, body string) amqp.Delivery {
 	}
 }
 
+// ready waits until a queue has n ready messages. A nack has no reply, so another connection can be ahead of it.
+func (c *client) ready(queue string, n int) {
+	c.t.Helper()
+	for end := time.Now().Add(patience); ; time.Sleep(time.Millisecond) {
+		q, err := c.QueueDeclarePassive(queue, false, false, false, false, nil)
+		must(c.t, err)
+		if q.Messages == n {
+			return
+		}
+		if time.Now().After(end) {
+			c.t.Fatalf("%s has %d ready messages, want %d", queue, q.Messages, n)
+		}
+	}
+}
+
 // empty says that a queue has no message that could be delivered now.
 func (c *client) empty(queue string) {
 	c.t.Helper()

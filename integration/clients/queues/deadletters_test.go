@@ -130,12 +130,19 @@ func TestExpiry(t *testing.T) {
 	if got := c.drain(q); got != "head last" {
 		t.Errorf("delivered are %s", got)
 	}
-	const long = "1500" // from the publish to the get, on a busy machine
-	c.publish("", q, amqp.Publishing{Body: []byte("held"), Expiration: long})
-	d := c.take(q, "held")
-	expired(c, long)
-	must(t, d.Nack(false, true))
-	c.empty(q)
+	for ttl := 500 * time.Millisecond; ttl < patience; ttl *= 2 { // on a busy machine the message can expire before the get
+		expiration := fmt.Sprint(ttl.Milliseconds())
+		c.publish("", q, amqp.Publishing{Body: []byte("held"), Expiration: expiration})
+		d, ok, err := c.Get(q, false)
+		must(t, err)
+		if ok {
+			expired(c, expiration)
+			must(t, d.Nack(false, true))
+			c.empty(q)
+			return
+		}
+	}
+	t.Fatal("each message expired before it was delivered")
 }
 
 // TestQueueExpiry: x-message-ttl counts for every message; the shorter time wins.

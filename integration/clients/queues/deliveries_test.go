@@ -54,6 +54,7 @@ func TestReturnedTogether(t *testing.T) {
 		holder.take(q, "2")
 		holder.take(q, "3")
 		must(t, back(holder))
+		c.ready(q, 4)
 	}
 	c.comes(q, "1")
 	if got := c.drain(q); got != "2 3 4" {
@@ -135,9 +136,9 @@ func TestMultiple(t *testing.T) {
 	must(t, c.sync())
 	must(t, c.Ack(0, true)) // nothing is left: no error
 	must(t, c.conn.Close())
-	if got := connect(t).drain(q); got != "6" {
-		t.Errorf("left are %q, want 6", got)
-	}
+	c = connect(t)
+	c.comes(q, "6")
+	c.empty(q)
 }
 
 // TestCancel: what a consumer holds stays with its channel when the consumer is cancelled.

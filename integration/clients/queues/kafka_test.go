@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -107,8 +106,7 @@ func TestSamePartition(t *testing.T) {
 	topic := unique(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	_, err := kadm.NewClient(cl).CreateTopic(ctx, 7, 3, nil, topic)
-	must(t, err)
+	must(t, shared.cluster.CreateTopic(ctx, topic, 7, 3, nil))
 	c := connect(t)
 	c.atEnd(func(ch *amqp.Channel) error { _, err := ch.QueueDelete(topic, false, false, false); return err })
 	byKey, byHeader := c.exchange("fanout", nil), c.exchange("fanout", nil)
@@ -142,11 +140,10 @@ func TestTopicIsStream(t *testing.T) {
 	topic := unique(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	_, err := kadm.NewClient(cl).CreateTopic(ctx, 1, 3, nil, topic)
-	must(t, err)
+	must(t, shared.cluster.CreateTopic(ctx, topic, 1, 3, nil))
 	must(t, cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte("old")}).FirstErr())
 	c := connect(t)
-	_, err = c.QueueDeclare(topic, true, false, false, false, amqp.Table{"x-queue-type": "stream"})
+	_, err := c.QueueDeclare(topic, true, false, false, false, amqp.Table{"x-queue-type": "stream"})
 	must(t, err)
 	c.atEnd(func(ch *amqp.Channel) error { _, err := ch.QueueDelete(topic, false, false, false); return err })
 	got, err := c.readFrom(topic, "first")

@@ -151,8 +151,15 @@ func TestTools(t *testing.T) {
 		t.Errorf("declared %q", got)
 	}
 	run(0, "one\ntwo\nthree\n", "amqp-publish", "--routing-key="+q, "--persistent", "--line-buffered")
-	if got := run(1, "", "amqp-get", "--queue="+q); got != "one" {
-		t.Errorf("got %q", got)
+	// amqp-publish asks for no confirms, so it can end before the messages are committed.
+	for end := time.Now().Add(patience); ; {
+		got, err := try(1, "", "amqp-get", "--queue="+q)
+		if got == "one" {
+			break
+		}
+		if got != "" || time.Now().After(end) {
+			t.Fatalf("got %q, %v", got, err)
+		}
 	}
 	kill(port(addresses[:1]))
 	// It gives each message to a command.

@@ -66,11 +66,11 @@ func TestShareGroupOnAQueue(t *testing.T) {
 		amqp.Publishing{Body: []byte("tomorrow"), Priority: 9, Headers: amqp.Table{"balsa-deliver-at": time.Now().Add(24 * time.Hour).UnixMilli()}},
 		amqp.Publishing{Body: []byte("low"), Priority: 1}, amqp.Publishing{Body: []byte("high"), Priority: 7}, amqp.Publishing{Body: []byte("middle"), Priority: 4})
 	s := share(t, q)
-	s.says(s.gets("high", 1), kgo.AckRelease)
-	s.says(s.gets("high", 2), kgo.AckAccept)
+	s.says(s.gets("high", 1), kgo.AckAccept)
 	s.says(s.gets("middle", 1), kgo.AckReject)
 	c.comes(dead, "middle")
-	s.gets("low", 1)
+	s.says(s.gets("low", 1), kgo.AckRelease) // the last ready message: the client may have fetched the next one before a release
+	s.gets("low", 2)
 	c.empty(q)
 	lag, err := kadm.NewClient(s.Client).DescribeShareGroupOffsets(t.Context(), q)
 	must(t, err)

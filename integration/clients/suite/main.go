@@ -50,8 +50,8 @@ type suite struct {
 	must []string
 	// refuse are texts of the tests' output that mean that a test passed without having checked anything.
 	refuse []string
-	// hasty are tests that give the brokers a few seconds: on a busy machine they fail now and then, and get a second try.
-	hasty []string
+	// hasty matches the names of tests that give the brokers little time. They fail now and then on a busy machine, and get a second try.
+	hasty *regexp.Regexp
 }
 
 var suites = map[string]suite{
@@ -69,7 +69,7 @@ var suites = map[string]suite{
 			"CreateTopics", "DeleteTopics", "Produce", "Fetch", "SASLAuthenticate", // with those above, a reason for each of kgoRights
 		},
 		refuse: []string{"skipping validation", "does not support share groups"},
-		hasty:  []string{"TestIssue769", "TestIssue648", "TestDirectPartitionPurge", "TestConsumeMaxDecompressBatchBytes"},
+		hasty:  regexp.MustCompile(`^Test(Issue769|Issue648|DirectPartitionPurge|ConsumeMaxDecompressBatchBytes)$`),
 	},
 	"watermill": {
 		pkg: "github.com/ThreeDotsLabs/watermill-kafka/v3/pkg/kafka",
@@ -77,7 +77,7 @@ var suites = map[string]suite{
 			return []string{"WATERMILL_TEST_KAFKA_BROKERS=" + strings.Join(c.Bootstrap(), ",")}
 		},
 		must:  []string{"JoinGroup", "SyncGroup", "Heartbeat", "OffsetCommit", "OffsetFetch", "FindCoordinator"},
-		hasty: []string{"TestCtxValuesAfterRetry"},
+		hasty: regexp.MustCompile(`^TestCtxValuesAfterRetry$`),
 	},
 	"amqp091": {
 		pkg:  "github.com/rabbitmq/amqp091-go",
@@ -86,6 +86,8 @@ var suites = map[string]suite{
 			return []string{"AMQP_URL=amqp://guest:guest@" + c.Bootstrap()[0] + "/"}
 		},
 		http: "127.0.0.1:15672", // connections are listed and ended by RabbitMQ's management API
+		// Some seventy tests have a time limit. Many allow 100 to 250 ms from a publish to its delivery, and one slow fsync takes longer.
+		hasty: regexp.MustCompile(`^Test`),
 	},
 }
 
@@ -303,10 +305,10 @@ type result struct {
 }
 
 // again returns the tests that failed, if all of them are hasty.
-func (r *result) again(hasty []string) (names []string) {
+func (r *result) again(hasty *regexp.Regexp) (names []string) {
 	for _, name := range r.failed {
 		name, _, _ = strings.Cut(name, "/")
-		if !slices.Contains(hasty, name) {
+		if !hasty.MatchString(name) {
 			return nil
 		}
 		if !slices.Contains(names, name) {

@@ -10,8 +10,7 @@ FIRST, ALL, HELD = 50, 100, 10
 name, *addresses = ARGV
 $stdout.sync = true
 
-# A confirm that was lost with its connection is given up after the continuation timeout, in milliseconds.
-connection = Bunny.new(addresses: addresses, network_recovery_interval: 0.1, continuation_timeout: 3000, log_level: Logger::FATAL)
+connection = Bunny.new(addresses: addresses, network_recovery_interval: 0.1, continuation_timeout: 30_000, log_level: Logger::FATAL)
 recovered = Queue.new
 connection.after_recovery_completed { recovered << true }
 connection.start
@@ -62,6 +61,8 @@ puts "kill #{connection.port}"
 $stdin.gets
 recovered.pop # Bunny would send a publish before its channel is open again, which every broker refuses
 
+# Bunny gives up a confirm that was lost with its connection after the continuation timeout, in milliseconds. It has no setter for it.
+connection.instance_variable_set(:@continuation_timeout, 3000)
 (FIRST...ALL).each do |n|
   begin
     exchange.publish(n.to_s, routing_key: "number")
@@ -72,6 +73,7 @@ recovered.pop # Bunny would send a publish before its channel is open again, whi
     retry
   end
 end
+connection.instance_variable_set(:@continuation_timeout, 30_000)
 sleep 0.01 until lock.synchronize { seen.size == ALL }
 queue.delete
 exchange.delete
