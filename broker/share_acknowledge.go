@@ -19,8 +19,8 @@ import (
 	"github.com/balsa-broker/balsa/queue/share"
 )
 
-// shareCommitTime bounds the wait for what a request of a share session has decided.
-const shareCommitTime = 10 * time.Second
+// shareCommitTime bounds the wait for what a request of a share session has decided. The tests raise it, as they do openTime.
+var shareCommitTime = 10 * time.Second
 
 // ackBatch is what both APIs have in their requests, under different names.
 type ackBatch = kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch

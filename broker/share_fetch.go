@@ -24,10 +24,12 @@ import (
 	"github.com/balsa-broker/balsa/queue/share"
 )
 
+// openTime bounds how long a fetch takes to open its partitions. The tests raise it, because their machine may be busy.
+var openTime = 3 * time.Second
+
 const (
-	// opensAtOnce bounds the partitions that a fetch opens side by side, and openTime how long that takes in all.
+	// opensAtOnce bounds the partitions that a fetch opens side by side.
 	opensAtOnce = 16
-	openTime    = 3 * time.Second
 	// errorWait bounds how long a fetch waits for records while it has an error to tell that is not urgent. Without any wait a client would
 	// spin on a partition that stays as it is.
 	errorWait = 500 * time.Millisecond

@@ -15,6 +15,7 @@ func TestShareGroupCommands(t *testing.T) {
 		if got := strings.TrimSpace(c.must("consume jobs --format %o, --share-group " + flags)); got != want {
 			t.Errorf("%s prints %q, want %q", flags, got, want)
 		}
+		c.awaits("group describe "+strings.Fields(flags)[0], "Empty") // the command does not wait long for its member to leave
 	}
 	prints("workers --count 2", "0,1,")
 	c.must("group list --type share", "workers share share Empty")

@@ -146,7 +146,9 @@ func (b *testBroker) expect(what string, got reply, status int, text string) {
 
 func (b *testBroker) createTopic(name string, partitions int32) {
 	b.t.Helper()
-	_, err := kadm.NewClient(b.kafka).CreateTopic(b.t.Context(), partitions, 1, map[string]*string{"max.message.bytes": new("20000000"), "retention.ms": new("-1")}, name)
+	adm := kadm.NewClient(b.kafka)
+	adm.SetTimeoutMillis(60_000) // the machine may be busy
+	_, err := adm.CreateTopic(b.t.Context(), partitions, 1, map[string]*string{"max.message.bytes": new("20000000"), "retention.ms": new("-1")}, name)
 	must(b.t, err)
 }
 

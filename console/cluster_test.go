@@ -4,8 +4,6 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-
 	"github.com/balsa-broker/balsa/console"
 )
 
@@ -13,8 +11,7 @@ import (
 func TestOneConsoleReachesAllBrokers(t *testing.T) {
 	first := start(t)
 	second := start(t, "node.id", "2", "balsa.join", first.server.GossipAddress())
-	_, err := kadm.NewClient(first.kafka).CreateTopic(t.Context(), 2, 1, nil, "orders")
-	must(t, err)
+	first.createTopic("orders", 2)
 	for _, partition := range []string{"0", "1"} {
 		first.expect("produce", first.try("produce", "topic", "orders", "partition", partition), http.StatusOK, "written to partition "+partition)
 	}

@@ -227,17 +227,25 @@ func TestRedriveLosesNothingInACrash(t *testing.T) {
 			others := slices.DeleteFunc(slices.Clone(brokers), func(b *testBroker) bool { return b == leader })
 			dies := map[string]*testBroker{"mover": others[0], "leader": leader}[victim]
 
-			steps, second, over := 0, make(chan struct{}), make(chan struct{})
+			others[0].lookups.time = hangs // a slow first step does not end the request
+			steps, second, over := 0, make(chan struct{}), make(chan error, 1)
 			go func() {
-				defer close(over)
-				_, _ = others[0].Redrive(t.Context(), Redrive{VHost: "/", Queue: "dead", MayWrite: func(string) bool {
+				_, err := others[0].Redrive(t.Context(), Redrive{VHost: "/", Queue: "dead", MayWrite: func(string) bool {
 					if steps++; steps == 2 {
 						close(second)
 					}
 					return true
 				}})
+				over <- err
 			}()
-			<-second
+			select {
+			case <-second:
+			case err := <-over:
+				if steps < 2 {
+					t.Fatalf("the redrive ended before its second step: %v", err)
+				}
+				over <- err
+			}
 			dies.kill()
 			<-over
 			s := others[1].Service

@@ -43,9 +43,8 @@ func awaitStory(t *testing.T, s *Service, queue string, offset int64, want strin
 	t.Helper()
 	until(t, "the story is "+want, func() bool {
 		h = traced(t, s, queue, offset)
-		return len(h.Events) >= len(strings.Fields(want))
+		return story(h) == want // a broker that answers late is missing from the names
 	})
-	wantText(t, story(h), want)
 	return h
 }
 
@@ -201,7 +200,7 @@ func TestTraceOutlivesSegmentsLeadersAndProcesses(t *testing.T) {
 	}
 	same := func(when string, at *testBroker) {
 		t.Helper()
-		if h := traced(t, at.Service, "work", ours); !reflect.DeepEqual(h, first) {
+		if h := awaitStory(t, at.Service, "work", ours, story(first)); !reflect.DeepEqual(h, first) {
 			t.Errorf("%s: %s: %+v\nwant %+v", when, story(h), h, first)
 		}
 	}

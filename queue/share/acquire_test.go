@@ -75,8 +75,8 @@ func TestLocksRunOutUnlessRenewed(t *testing.T) {
 	c, d := w.session("g"), w.session("g")
 	w.gets(c, upTo(2), Acquired{0, 1, 1})
 	w.set("share.record.lock.duration.ms", "1000")
-	must(t, w.ack(c, Ack{1, 1, Renew})) // a renewal gives the duration that is set now
 	w.gets(c, upTo(1), Acquired{2, 2, 1})
+	must(t, w.ack(c, Ack{1, 1, Renew})) // a renewal gives the duration that is set now
 	until(t, "two locks run out", func() bool { return c.s.counts[expiredLocks].Load() == 2 })
 	w.gets(d, upTo(3), Acquired{1, 2, 2})
 	if err := w.ack(c, Ack{1, 1, Accept}); !errors.Is(err, ErrNotHeld) {
@@ -100,6 +100,7 @@ func TestLogStartPassesALedger(t *testing.T) {
 	w.refuseLetters(errors.New("no room"))
 	wait, err := c.Acknowledge(w.key, []Ack{{1, 1, Reject}, {2, 2, Release}})
 	must(t, err)
+	until(t, "an attempt has failed", func() bool { return c.s.counts[failedLetters].Load() > 0 })
 	_, err = w.leader().log.DeleteRecords(w.ctx, 7)
 	must(t, err)
 	w.gets(c, upTo(10), Acquired{7, 9, 1})

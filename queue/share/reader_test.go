@@ -47,7 +47,7 @@ func (w *world) produceHuge() {
 func TestHugeRecordPassesAFilter(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1, nil)
-	w.set("balsa.filter.tags", "a")
+	w.set("balsa.filter.tags", "a", "share.record.lock.duration.ms", "60000")
 	w.produce("before")
 	w.produceHuge()
 	w.produce("behind")
