@@ -15,12 +15,23 @@ import (
 // $BALSA_TRANSACTIONS is how long (20s).
 func TestTransactionsUnderKills(t *testing.T) {
 	t.Parallel()
+	transactUnderKills(t, false)
+}
+
+// TestTransactionsIntoAQueueUnderKills does the same with a queue. An AMQP consumer gets every committed record, and no other (rule Q21).
+func TestTransactionsIntoAQueueUnderKills(t *testing.T) {
+	t.Parallel()
+	transactUnderKills(t, true)
+}
+
+func transactUnderKills(t *testing.T, queue bool) {
+	t.Helper()
 	d, err := time.ParseDuration(os.Getenv("BALSA_TRANSACTIONS"))
 	if err != nil {
 		d = 20 * time.Second
 	}
 	c := start(t, harness.Options{Nodes: 3, Set: []string{"transaction.abort.timed.out.transaction.cleanup.interval.ms=1000"}})
-	r, err := c.RunTransactions(deadline(t, d+4*time.Minute), harness.TransactionsOptions{Duration: d, Logf: t.Logf})
+	r, err := c.RunTransactions(deadline(t, d+4*time.Minute), harness.TransactionsOptions{Duration: d, Queue: queue, Logf: t.Logf})
 	t.Logf("%+v", r)
 	must(t, err)
 	if r.Kills == 0 || r.Freezes == 0 || r.Committed < 10 || r.Aborted == 0 {

@@ -20,6 +20,7 @@ type TransactionsOptions struct {
 	Producers  int
 	Partitions int32
 	Duration   time.Duration // of the faults
+	Queue      bool          // the topic is a queue, and an AMQP consumer must get the committed records and no others
 	Logf       func(format string, args ...any)
 }
 
@@ -54,6 +55,8 @@ type transactions struct {
 	c *Cluster
 	o TransactionsOptions
 	r TransactionsResult
+
+	queue *transactionsQueue // nil: the topic is no queue
 
 	mu   sync.Mutex
 	done []map[int]*transacted // by producer: its transactions by number, from 1
@@ -97,8 +100,21 @@ func (x *transactions) fault(format string, args ...any) {
 func txnID(producer int) string { return fmt.Sprintf("transactions-%d", producer) }
 
 func (x *transactions) run(ctx context.Context) error {
-	if err := x.c.CreateTopic(ctx, txnTopic, x.o.Partitions, 3, nil); err != nil {
+	var err error
+	if x.o.Queue {
+		err = x.declareQueue(ctx)
+	} else {
+		err = x.c.CreateTopic(ctx, txnTopic, x.o.Partitions, 3, nil)
+	}
+	if err != nil {
 		return err
+	}
+	if x.queue != nil {
+		consuming, stop := context.WithCancel(ctx)
+		var consumer sync.WaitGroup
+		consumer.Go(func() { x.queue.consume(consuming) })
+		defer consumer.Wait()
+		defer stop()
 	}
 	work, stop := context.WithCancel(ctx)
 	defer stop()
@@ -115,7 +131,7 @@ func (x *transactions) run(ctx context.Context) error {
 		defer close(read)
 		seen = x.follow(reading)
 	}()
-	err := x.harm(ctx)
+	err = x.harm(ctx)
 	stop()
 	wg.Wait()
 	if err == nil {

@@ -68,6 +68,11 @@ func (x *transactions) check(ctx context.Context, seen []*kgo.Record) error {
 	if err != nil {
 		return err
 	}
+	if x.queue != nil {
+		if err := x.queue.check(ctx, final); err != nil {
+			return err
+		}
+	}
 	type number struct{ producer, n, i int }
 	times := map[number]int{}
 	at := map[int32]map[int64]history.Final{}
