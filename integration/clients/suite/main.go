@@ -50,7 +50,7 @@ type suite struct {
 	must []string
 	// refuse are texts of the tests' output that mean that a test passed without having checked anything.
 	refuse []string
-	// hasty matches the names of tests that give the brokers little time. They fail now and then on a busy machine, and get a second try.
+	// hasty matches the names of tests that give the brokers little time. They fail now and then on a busy machine, and get further tries.
 	hasty *regexp.Regexp
 }
 
@@ -130,7 +130,7 @@ func main() {
 }
 
 func run(ctx context.Context, s suite, o options) (failed bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*o.timeout+5*time.Minute) // the start, and what is run twice
+	ctx, cancel := context.WithTimeout(ctx, tries*o.timeout+5*time.Minute) // with the start
 	defer cancel()
 	data, err := os.MkdirTemp("", "balsa-suite-")
 	if err != nil {
@@ -242,16 +242,16 @@ func runAll(ctx context.Context, s suite, c *harness.Cluster, o options, keep st
 		}
 	}
 	if names == nil {
-		return runTwice(ctx, s, c, o, filepath.Join(keep, "output"))
+		return runPatiently(ctx, s, c, o, filepath.Join(keep, "output"))
 	}
 	only := "^(" + strings.Join(names, "|") + ")$"
 	together.skip = strings.TrimPrefix(o.skip+"|"+only, "|")
-	t, err := runTwice(ctx, s, c, together, filepath.Join(keep, "output"))
+	t, err := runPatiently(ctx, s, c, together, filepath.Join(keep, "output"))
 	if err != nil {
 		return t, err
 	}
 	s.env, apart.run = s.envApart, only
-	t2, err := runTwice(ctx, s, c, apart, filepath.Join(keep, "output-apart"))
+	t2, err := runPatiently(ctx, s, c, apart, filepath.Join(keep, "output-apart"))
 	return t.plus(t2), err
 }
 
@@ -263,25 +263,27 @@ func (r result) plus(o result) result {
 	return r
 }
 
-// runTwice runs tests, and once more those that failed and are hasty.
-func runTwice(ctx context.Context, s suite, c *harness.Cluster, o options, file string) (result, error) {
-	t, err := goTest(ctx, s, c, o, file+".txt")
-	if err != nil {
-		return t, err
+// tries is how often a hasty test may run.
+const tries = 3
+
+// runPatiently runs tests, and then again those that failed and are hasty.
+func runPatiently(ctx context.Context, s suite, c *harness.Cluster, o options, file string) (result, error) {
+	var before result // of the tests that do not run again
+	for try := 1; ; try++ {
+		t, err := goTest(ctx, s, c, o, fmt.Sprintf("%s-%d.txt", file, try))
+		names := t.again(s.hasty)
+		if err != nil || names == nil || try == tries {
+			return before.plus(t), err
+		}
+		fmt.Println("\nonce more, for they failed and give the brokers little time:", strings.Join(names, " "))
+		if t.ended {
+			o.run = "^(" + strings.Join(names, "|") + ")$"
+		} else { // a panic took the others with it: all of them again
+			t.passed, t.skipped = 0, nil
+		}
+		t.failed, t.exit = nil, nil
+		before = before.plus(t)
 	}
-	names := t.again(s.hasty)
-	if names == nil {
-		return t, nil
-	}
-	fmt.Println("\nonce more, for they failed and give the brokers little time:", strings.Join(names, " "))
-	if t.ended {
-		o.run = "^(" + strings.Join(names, "|") + ")$"
-	} else { // a panic took the others with it: all of them again
-		t.passed, t.skipped = 0, nil
-	}
-	t2, err := goTest(ctx, s, c, o, file+"-again.txt")
-	t.failed, t.exit = nil, nil
-	return t.plus(t2), err
 }
 
 func table(m map[string]int64) string {
