@@ -24,11 +24,21 @@ func eachLeaf(commands []*cli.Command, path []string, f func(path []string, c *c
 	}
 }
 
+// sampleLeaves is eachLeaf, but with -short it takes every tenth command. Parsing has no goroutines, and is slow under the race detector.
+func sampleLeaves(commands []*cli.Command, f func(path []string, c *cli.Command)) {
+	n := 0
+	eachLeaf(commands, nil, func(path []string, c *cli.Command) {
+		if n++; n%10 == 0 || !testing.Short() {
+			f(path, c)
+		}
+	})
+}
+
 // Every flag of every command may stand before the command, before the arguments, between them and after them, with
 // its value apart or behind "="; the command always sees the same.
 func TestFlagsAnywhere(t *testing.T) {
 	app := testApp()
-	eachLeaf(app.Commands, nil, func(path []string, command *cli.Command) {
+	sampleLeaves(app.Commands, func(path []string, command *cli.Command) {
 		t.Run(strings.Join(path, "_"), func(t *testing.T) {
 			for _, f := range command.Flags {
 				for _, name := range f.Names() {
@@ -72,7 +82,7 @@ func TestFlagsAnywhere(t *testing.T) {
 }
 
 func TestEveryCommandRefusesWhatItDoesNotKnow(t *testing.T) {
-	eachLeaf(testApp().Commands, nil, func(path []string, command *cli.Command) {
+	sampleLeaves(testApp().Commands, func(path []string, command *cli.Command) {
 		for _, words := range [][]string{{"--no-such-flag"}, {"topic", "--no-such-flag=1"}, {"-Q", "topic"}} {
 			var stderr bytes.Buffer
 			args := slices.Concat([]string{"balsa"}, path, words)
@@ -87,7 +97,7 @@ func TestEveryCommandRefusesWhatItDoesNotKnow(t *testing.T) {
 }
 
 func TestEveryCommandHasHelpWithExamples(t *testing.T) {
-	eachLeaf(testApp().Commands, nil, func(path []string, command *cli.Command) {
+	sampleLeaves(testApp().Commands, func(path []string, command *cli.Command) {
 		for _, args := range [][]string{
 			slices.Concat([]string{"balsa"}, path, []string{"--help"}),
 			slices.Concat([]string{"balsa", "help"}, path),
