@@ -21,6 +21,17 @@ func (n *Node) Change(ctx context.Context, cmds ...meta.Command) []error {
 	return errs
 }
 
+// changeEverywhere proposes commands one after the other, and waits until the living brokers know them.
+func (n *Node) changeEverywhere(ctx context.Context, cmds ...meta.Command) error {
+	for _, cmd := range cmds {
+		if _, err := n.ctl.Propose(ctx, cmd); err != nil {
+			return err
+		}
+	}
+	n.Everywhere(ctx)
+	return nil
+}
+
 // Everywhere waits until every living broker has the metadata that this one has now, for three seconds at most: a broker that does not
 // answer may be cut off.
 func (n *Node) Everywhere(ctx context.Context) {

@@ -72,11 +72,7 @@ func (n *Node) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate,
 		_, _, err := meta.Apply(img, img.Version+1, cmd)
 		return err
 	}
-	if _, err := n.ctl.Propose(ctx, cmd); err != nil {
-		return err
-	}
-	n.Everywhere(ctx)
-	return nil
+	return n.changeEverywhere(ctx, cmd)
 }
 
 // validateTopic checks a topic's settings, also whether every broker understands them. Before balsa.version 4 brokers take two values that

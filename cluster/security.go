@@ -20,7 +20,7 @@ func (n *Node) ChangeUsers(ctx context.Context, changes []meta.UserChange) error
 	if img.Users == nil {
 		cmd.Secret = rand.Text()
 	}
-	return n.changeSecurity(ctx, cmd)
+	return n.changeEverywhere(ctx, cmd)
 }
 
 // ChangeACLs removes rules, then adds others. Rules of up to aclBytes are changed all or none. It returns when they count on all living brokers.
@@ -28,7 +28,7 @@ func (n *Node) ChangeACLs(ctx context.Context, remove, add []meta.ACL) error {
 	if err := n.Image().NeedsSecurityLevel(); err != nil {
 		return err
 	}
-	return n.changeSecurity(ctx, aclCommands(remove, add, aclBytes)...)
+	return n.changeEverywhere(ctx, aclCommands(remove, add, aclBytes)...)
 }
 
 // aclCommands makes commands of at most so many bytes, and one rule.
@@ -52,15 +52,4 @@ func aclCommands(remove, add []meta.ACL, limit int) []meta.Command {
 		take(&next.Add, a)
 	}
 	return append(cmds, next)
-}
-
-// changeSecurity proposes commands one after the other.
-func (n *Node) changeSecurity(ctx context.Context, cmds ...meta.Command) error {
-	for _, cmd := range cmds {
-		if _, err := n.ctl.Propose(ctx, cmd); err != nil {
-			return err
-		}
-	}
-	n.Everywhere(ctx)
-	return nil
 }
