@@ -136,6 +136,9 @@ func TestExpiry(t *testing.T) {
 		d, ok, err := c.Get(q, false)
 		must(t, err)
 		if ok {
+			if string(d.Body) != "held" {
+				t.Fatalf("got %q, want held", d.Body)
+			}
 			expired(c, expiration)
 			must(t, d.Nack(false, true))
 			c.empty(q)

@@ -70,7 +70,9 @@ func TestShareGroupOnAQueue(t *testing.T) {
 	s.says(s.gets("middle", 1), kgo.AckReject)
 	c.comes(dead, "middle")
 	s.says(s.gets("low", 1), kgo.AckRelease) // the last ready message: the client may have fetched the next one before a release
-	s.gets("low", 2)
+	s.says(s.gets("low", 2), kgo.AckAccept)
+	c.publish("", q, bodies("held")...)
+	s.gets("held", 1)
 	c.empty(q)
 	lag, err := kadm.NewClient(s.Client).DescribeShareGroupOffsets(t.Context(), q)
 	must(t, err)
@@ -78,7 +80,7 @@ func TestShareGroupOnAQueue(t *testing.T) {
 		t.Errorf("%+v", o)
 	}
 	s.Close()
-	if d := c.comes(q, "low"); !d.Redelivered {
+	if d := c.comes(q, "held"); !d.Redelivered {
 		t.Error("the message is not marked as redelivered")
 	}
 	c.empty(q)
