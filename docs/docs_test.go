@@ -70,7 +70,7 @@ func TestNumbersAreThoseOfTheCode(t *testing.T) {
 		{"queues.md", "the messages go to others after 10 s", "silentMargin = 2 * time.Second"},
 		{"design/queues.md", "| 3 s, since it sent", "freshFor = 3 * time.Second"},
 		{"design/queues.md", "wait up to 20 ms for others", "gatherAcks = 20 * time.Millisecond"},
-		{"upgrade.md", "\n| 8 | share groups", "BalsaLevel = 8"},
+		{"upgrade.md", "\n| 9 | ", "BalsaLevel = 9"},
 		{"console.md", "a point every 10 s", "HistoryStep = 10 * time.Second"},
 		{"console.md", "at one broker | 10,000 |", "maxSeries = 10_000"},
 		{"console.md", "messages reads | 64 MiB |", "readBytes = 64 << 20"},

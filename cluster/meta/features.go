@@ -23,11 +23,16 @@ const (
 	// 4: topics with an empty cleanup.policy, or a retention.bytes below -1. 5: queues, exchanges, bindings, policies and vhosts.
 	// 6: users and ACLs. 7: queues with priorities, delayed messages, order by key, and priorities of consumers.
 	// 8: share groups, half messages, retries by a table, filters of queues, and delayed messages for plain topics.
+	// 9: see TrustLevel.
 	FeatureBalsa = "balsa.version"
 )
 
 // BalsaLevel is the balsa.version of this version of Balsa.
-const BalsaLevel = 8
+const BalsaLevel = 9
+
+// TrustLevel is the balsa.version at which every broker routes under a lease on its metadata, and understands address ranges in
+// ACLs and the RabbitMQ arguments, policy keys and exchange types that older versions refused.
+const TrustLevel = 9
 
 // MetadataLevel is the metadata.version of this version of Balsa, by Kafka's count (29 is 4.2-IV1): features, client
 // quotas and group configurations in the image.
