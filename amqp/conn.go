@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"net"
 	"os"
@@ -27,7 +28,7 @@ const (
 	idleBuffer    = 4 << 10   // what a connection reads into when little comes
 	readBuffer    = 256 << 10 // the same when much comes
 	handshakeTime = 10 * time.Second
-	goodbyeTime   = 10 * time.Second // for a client to answer connection.close
+	goodbyeTime   = 10 * time.Second // for a client to answer connection.close, or to close its socket after close-ok
 )
 
 // conn is a client's connection. Its reader runs serve and owns the fields before mu.
@@ -123,6 +124,7 @@ func (c *conn) serve() {
 		c.s.flush(returned)
 		c.sendLast(&wire.ConnectionCloseOk{})
 		c.flush()
+		c.awaitHangUp()
 	}
 	c.kill()
 	c.mu.Lock()
@@ -290,5 +292,14 @@ func (c *conn) discard() {
 			return
 		}
 		c.end += n
+	}
+}
+
+// awaitHangUp reads and discards until the client closes its socket, for goodbyeTime at most. If the broker closed first, some clients would
+// report a lost connection, and those that still write buffered frames would get a reset instead of connection.close-ok.
+func (c *conn) awaitHangUp() {
+	_ = c.nc.SetReadDeadline(time.Now().Add(goodbyeTime))
+	if !c.stopping() { // checked after the deadline was set, because stop sets its own
+		_, _ = io.Copy(io.Discard, c.nc)
 	}
 }

@@ -80,6 +80,9 @@ func (c *conn) info() (i ConnectionInfo, open bool) {
 	if c.tick == nil { // the handshake still writes what is read here
 		return i, false
 	}
+	if c.final { // closed, although the client may not have closed its socket yet
+		return i, false
+	}
 	i = ConnectionInfo{
 		Name: c.name(), User: c.user, VHost: c.vhost, ClientProperties: c.properties, Connected: c.started, ChannelMax: c.channelMax, FrameMax: c.frameMax,
 		Heartbeat: c.heartbeat, Received: c.bytesRead.Load(), Sent: c.written, Unconfirmed: c.unconfirmed, Blocked: c.blocked,

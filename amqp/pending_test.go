@@ -140,8 +140,12 @@ func TestPendingLimit(t *testing.T) {
 // What a client has sent before it goes is carried out, though a method before it waits for ever. Nothing is left of the connection.
 func TestEndWithPending(t *testing.T) {
 	for name, leave := range map[string]func(*raw){
-		"connection.close": func(r *raw) { r.method(0, &wire.ConnectionClose{}); expectRaw[wire.ConnectionCloseOk](r) },
-		"no word":          func(r *raw) { _ = r.conn.Close() },
+		"connection.close": func(r *raw) {
+			r.method(0, &wire.ConnectionClose{})
+			expectRaw[wire.ConnectionCloseOk](r)
+			_ = r.conn.Close()
+		},
+		"no word": func(r *raw) { _ = r.conn.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inTime(t, func(t *testing.T, s *Server, m *memory, nc net.Conn) {
