@@ -47,6 +47,7 @@ type History struct {
 	groups       map[string]*groupHistory
 	series       int // in groups
 	queues       map[GroupPartition]standstill
+	queueCharts  map[string]*queueHistory // by topic
 	stuck        []StuckGroup
 	stuckQueues  []StuckQueue
 }
@@ -68,6 +69,7 @@ func (h *History) Record(now Counters, groups []GroupSample, stuckAfter time.Dur
 	h.before, h.last = h.last, now
 	h.recordGroups(now.At, groups, stuckAfter)
 	h.recordQueues(now, stuckAfter)
+	h.recordQueueCharts(now.Queues)
 }
 
 // Pulse returns the rates up to now.

@@ -52,7 +52,7 @@ type lagPoint struct{ step, lag uint32 }
 
 const unknownLag = math.MaxUint32
 
-// add notes the lag of the current step, and forgets what is older than an hour.
+// add notes the lag of the current step, if there is room for the series.
 func (h *History) add(s *series, lag int64) {
 	if *s == nil {
 		if h.series == maxSeries {
@@ -60,12 +60,17 @@ func (h *History) add(s *series, lag int64) {
 		}
 		h.series++
 	}
-	p := lagPoint{h.step, uint32(min(lag, unknownLag-1))}
+	s.add(h.step, lag)
+}
+
+// add notes the value of a step, and forgets what is older than an hour. A negative value is unknown.
+func (s *series) add(step uint32, lag int64) {
+	p := lagPoint{step, uint32(min(lag, unknownLag-1))}
 	if lag < 0 {
 		p.lag = unknownLag
 	}
 	points := *s
-	if len(points) > 1 && int(h.step-points[1].step) >= historyPoints-1 {
+	if len(points) > 1 && int(step-points[1].step) >= historyPoints-1 {
 		points = slices.Delete(points, 0, 1)
 	}
 	if len(points) == 0 || points[len(points)-1].lag != p.lag {

@@ -17,10 +17,11 @@ type Pulse struct {
 	// Stuck are the groups that this broker coordinates and that do not advance: those with the most lag, maxStuck at most.
 	Stuck       []StuckGroup `json:"stuck_groups,omitempty"`
 	StuckQueues []StuckQueue `json:"stuck_queues,omitempty"`
-	// Curves, Topics and Groups are there if the request asks for them.
+	// Curves, Topics, Groups and Queue are there if the request asks for them.
 	Curves *Curves          `json:"curves,omitempty"`
 	Topics map[string]Rates `json:"topics,omitempty"` // those with traffic
 	Groups map[string]int64 `json:"groups,omitempty"` // the lag of those that had one at the last step
+	Queue  *QueueCurves     `json:"queue,omitempty"`  // nil if this broker leads no partition of the queue
 }
 
 // Backlog counts the messages in queues.
@@ -110,6 +111,7 @@ func (s *Server) pulse(w http.ResponseWriter, r *http.Request) {
 	if query.Get("groups") == "true" {
 		p.Groups = s.o.History.Lags()
 	}
+	p.Queue = s.o.History.Queue(query.Get("queue"))
 	writeCompact(w, p)
 }
 

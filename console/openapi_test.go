@@ -46,7 +46,7 @@ func brokerOperations() []operation {
 		{pattern: "GET /v1/cluster", about: "Brokers, controller, partitions in trouble and local replicas, as this broker sees them.", answers: answer[admin.ClusterStatus](), query: query("local")},
 		{pattern: "GET /v1/config", about: "The settings in force, without secrets.", answers: answer[[]admin.SettingStatus]()},
 		{pattern: "GET /v1/traffic", about: "Counters of records and bytes, and the lag of the groups that this broker coordinates.", answers: answer[server.Traffic]()},
-		{pattern: "GET /v1/pulse", about: "The rates and the load of this broker, and its stuck consumers.", answers: answer[admin.Pulse](), query: query("curves", "topics", "groups")},
+		{pattern: "GET /v1/pulse", about: "The rates and the load of this broker, and its stuck consumers.", answers: answer[admin.Pulse](), query: query("curves", "topics", "groups", "queue")},
 		{pattern: "GET /v1/pulse/lag", about: "The lag of a group in the last hour, if this broker coordinates it.", answers: answer[admin.LagCurves](), query: query("group", "partition")},
 		{pattern: "GET /v1/metadata", about: "Brokers and topics in the metadata.", answers: answer[admin.MetadataStatus]()},
 		{pattern: "GET /v1/raft", about: "The state of Raft.", answers: answer[cluster.RaftStatus]()},

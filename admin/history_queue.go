@@ -1,0 +1,79 @@
+package admin
+
+import (
+	"maps"
+	"math"
+)
+
+const (
+	// maxQueueCharts bounds the queues whose history a broker keeps. Each takes 12 KiB at most, and an idle one far less.
+	maxQueueCharts = 2000
+	// rateScale lets a series, which stores whole numbers, keep one decimal of a rate.
+	rateScale = 10
+)
+
+// QueueCurves are the length and the rates of one queue in the last hour, summed over the partitions that a broker leads.
+type QueueCurves struct {
+	Ready          Curve `json:"ready"`
+	Unacknowledged Curve `json:"unacknowledged"`
+	Published      Curve `json:"published"` // per second
+	Delivered      Curve `json:"delivered"` // per second
+}
+
+type queueHistory struct{ ready, unacknowledged, published, delivered series }
+
+// recordQueueCharts adds a point for each queue. A queue that was deleted, or has another leader now, is forgotten.
+func (h *History) recordQueueCharts(partitions []QueueCounters) {
+	sums := map[string]QueueCounters{}
+	for _, p := range partitions {
+		sum := sums[p.Topic]
+		sum.Ready += p.Ready
+		sum.Held += p.Held
+		sum.Published += p.Published
+		sum.Delivered += p.Delivered
+		sums[p.Topic] = sum
+	}
+	if h.queueCharts == nil {
+		h.queueCharts = map[string]*queueHistory{}
+	}
+	maps.DeleteFunc(h.queueCharts, func(topic string, _ *queueHistory) bool {
+		_, led := sums[topic]
+		return !led
+	})
+	for topic, sum := range sums {
+		q := h.queueCharts[topic]
+		if q == nil {
+			if len(h.queueCharts) == maxQueueCharts {
+				continue
+			}
+			q = &queueHistory{}
+			h.queueCharts[topic] = q
+		}
+		q.ready.add(h.step, sum.Ready)
+		q.unacknowledged.add(h.step, sum.Held)
+		q.published.add(h.step, int64(math.Round(sum.Published*rateScale)))
+		q.delivered.add(h.step, int64(math.Round(sum.Delivered*rateScale)))
+	}
+}
+
+// Queue returns the history of the queue that a topic stores, or nil if this broker has none.
+func (h *History) Queue(topic string) *QueueCurves {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	q := h.queueCharts[topic]
+	if q == nil {
+		return nil
+	}
+	rate := func(s series) Curve {
+		c := h.curve(s)
+		for i, value := range c {
+			if value > 0 {
+				c[i] = value / rateScale
+			}
+		}
+		return c
+	}
+	return &QueueCurves{
+		Ready: h.curve(q.ready), Unacknowledged: h.curve(q.unacknowledged), Published: rate(q.published), Delivered: rate(q.delivered),
+	}
+}
