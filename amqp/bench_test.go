@@ -57,6 +57,7 @@ func (k *endlessConsumer) Settle(_ queue.Outcome, numbers ...uint64) {
 }
 func (k *endlessConsumer) Cancel(context.Context) error { return nil }
 func (k *endlessConsumer) Limit(int)                    {}
+func (k *endlessConsumer) Reclaimed(...uint64) bool     { return false }
 func (k *endlessConsumer) Flush(context.Context) error  { return nil }
 func (k *endlessConsumer) Close()                       {}
 

@@ -27,7 +27,10 @@ type memory struct {
 	refuse  error                       // what publishes are answered with
 	onTake  func()                      // is called when a consumer has taken messages
 	onGet   func(context.Context) error // is called before Get looks for a message
+	onFlush func(context.Context) error // stands for the commit of what was settled
 	flushes atomic.Int32
+
+	reclaimed atomic.Bool // all deliveries count as reclaimed
 }
 
 type memoryQueue struct {
@@ -209,10 +212,15 @@ func (k *memoryConsumer) Limit(prefetch int) {
 	k.c.Wake()
 }
 
-func (k *memoryConsumer) Flush(context.Context) error {
+func (k *memoryConsumer) Flush(ctx context.Context) error {
 	k.m.flushes.Add(1)
+	if k.m.onFlush != nil {
+		return k.m.onFlush(ctx)
+	}
 	return nil
 }
+
+func (k *memoryConsumer) Reclaimed(...uint64) bool { return k.m.reclaimed.Load() }
 
 func (k *memoryConsumer) Close() {
 	_ = k.Cancel(context.Background())

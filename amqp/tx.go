@@ -47,7 +47,7 @@ func (ch *channel) selectTx() error {
 	return nil
 }
 
-// commit publishes the transaction's messages, and settles its deliveries when the queues have them.
+// commit publishes the transaction's messages, and settles its deliveries when the queues have them. It answers when both are stored.
 func (ch *channel) commit(id wire.MethodID) error {
 	if ch.tx == nil {
 		return preconditionFailed("channel is not transactional")
@@ -73,8 +73,8 @@ func (ch *channel) commit(id wire.MethodID) error {
 		if failed {
 			return preconditionFailed("partial tx completion")
 		}
-		for _, s := range tx.settled {
-			ch.tellQueues(s.deliveries, s.outcome, nil)
+		if err := ch.storeOutcomes(tx.settled); err != nil {
+			return err
 		}
 		c.send(ch.id, &wire.TxCommitOk{})
 		return nil

@@ -41,6 +41,9 @@ type Consumer interface {
 	Limit(prefetch int)
 	// Flush waits until all that was settled is committed, also after Close. Then everybody sees what has returned to the queue.
 	Flush(ctx context.Context) error
+	// Reclaimed reports whether the queue has requeued any of these deliveries because it lost contact with this broker. If it
+	// returns false after Settle and Flush, the outcomes are stored.
+	Reclaimed(numbers ...uint64) bool
 }
 
 // member is a consumer of a queue with a ledger.
@@ -157,7 +160,7 @@ func (s *Service) attach(ctx context.Context, c *member, keys []meta.PartitionKe
 		p.id = x.nextID
 		x.parts[p.id] = p
 		s.remember(ctx, p)
-		x.addLocked(p.attach())
+		p.attachLocked()
 		waits[i] = x.waitLocked()
 		x.sendLocked(true)
 		x.mu.Unlock()
@@ -322,6 +325,11 @@ func (c *member) Flush(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// Reclaimed is Consumer.Reclaimed.
+func (c *member) Reclaimed(numbers ...uint64) bool {
+	return slices.ContainsFunc(numbers, func(n uint64) bool { return c.parts[n>>numberBits].reclaimed(n & (1<<numberBits - 1)) })
 }
 
 // ended tells the client that the server has ended its consumer.

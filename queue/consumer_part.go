@@ -10,16 +10,17 @@ type part struct {
 	id       uint64
 	once     bool // of a basic.get
 
+	session  uint64 // the number of the session in which it was last attached
 	base     uint64 // added to the ledger's numbers, which begin anew with each session
 	received uint64 // the ledger's number of the last delivery that came
 	buffer   []Delivery
-	open     int  // deliveries that came, and whose settlement was not sent
-	arrived  int  // bytes since the leader was told to go on
-	full     bool // the leader waits to be told
-	settled  [4][]ledger.Range
-	isListed bool // in session.settling
-	accepted bool // the consumer was told that the ledger has attached it
-	cancel   bool // no new deliveries
+	open     int                                 // deliveries that came, and whose settlement was not sent
+	arrived  int                                 // bytes since the leader was told to go on
+	full     bool                                // the leader waits to be told
+	settled  [ledger.Rejected + 1][]ledger.Range // by ledger.Outcome
+	isListed bool                                // in session.settling
+	accepted bool                                // the consumer was told that the ledger has attached it
+	cancel   bool                                // no new deliveries
 	refused  error
 }
 
@@ -53,6 +54,19 @@ func (p *part) attach() ledger.Command {
 		c.Once, c.Prefetch = true, 1
 	}
 	return c
+}
+
+// attachLocked attaches the consumer in the current session, and begins one if there is none.
+func (p *part) attachLocked() {
+	p.x.addLocked(p.attach())
+	p.session = p.x.number
+}
+
+// reclaimed reports whether a delivery belongs to a session that the ledger has ended.
+func (p *part) reclaimed(number uint64) bool {
+	p.x.mu.Lock()
+	defer p.x.mu.Unlock()
+	return number <= p.base || p.session != p.x.number
 }
 
 func (p *part) prefetch() int {
@@ -100,6 +114,9 @@ func (p *part) dropLocked(n int) {
 	}
 }
 
+// storedOutcomes maps outcomes to the values that the ledger stores. member.Settle has resolved Nacked before.
+var storedOutcomes = [...]ledger.Outcome{Returned: ledger.Returned, Done: ledger.Done, Failed: ledger.Failed, Rejected: ledger.Rejected}
+
 func (p *part) settle(o Outcome, numbers []uint64) {
 	x := p.x
 	x.mu.Lock()
@@ -108,6 +125,7 @@ func (p *part) settle(o Outcome, numbers []uint64) {
 		return
 	}
 	urgent := 2*p.open >= p.prefetch() || p.once
+	stored := storedOutcomes[o]
 	for _, public := range numbers {
 		n := public & (1<<numberBits - 1)
 		if n <= p.base || n > p.base+p.received {
@@ -115,11 +133,11 @@ func (p *part) settle(o Outcome, numbers []uint64) {
 		}
 		n -= p.base
 		p.open--
-		ranges := p.settled[o]
+		ranges := p.settled[stored]
 		if last := len(ranges) - 1; last >= 0 && ranges[last].Last+1 == n {
 			ranges[last].Last = n
 		} else {
-			p.settled[o] = append(ranges, ledger.Range{First: n, Last: n})
+			p.settled[stored] = append(ranges, ledger.Range{First: n, Last: n})
 		}
 	}
 	if !p.isListed {
@@ -154,7 +172,7 @@ func (p *part) takeSettledLocked() {
 func (p *part) returnLocked() {
 	for _, d := range p.buffer {
 		n := d.Number&(1<<numberBits-1) - p.base
-		p.settled[Returned] = append(p.settled[Returned], ledger.Range{First: n, Last: n})
+		p.settled[ledger.Returned] = append(p.settled[ledger.Returned], ledger.Range{First: n, Last: n})
 		p.open--
 	}
 	p.dropLocked(len(p.buffer))
@@ -173,6 +191,6 @@ func (p *part) restartLocked() bool {
 	if p.once || p.cancel {
 		return false
 	}
-	p.x.addLocked(p.attach())
+	p.attachLocked()
 	return true
 }

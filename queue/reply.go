@@ -146,6 +146,7 @@ func (m *Mailbox) Cancel(context.Context) error {
 // Settle, Limit and Flush implement Consumer: answers are not acknowledged.
 func (m *Mailbox) Settle(Outcome, ...uint64)   {}
 func (m *Mailbox) Limit(int)                   {}
+func (m *Mailbox) Reclaimed(...uint64) bool    { return false }
 func (m *Mailbox) Flush(context.Context) error { return nil }
 
 // mailboxBroker returns the broker that a mailbox is at. ok is false if the name is none of a mailbox.

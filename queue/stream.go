@@ -293,4 +293,7 @@ func (f *follower) Limit(prefetch int) {
 // Flush implements Consumer: acks of a stream are not stored.
 func (f *follower) Flush(context.Context) error { return nil }
 
+// Reclaimed implements Consumer: a stream requeues nothing.
+func (f *follower) Reclaimed(...uint64) bool { return false }
+
 func (f *follower) Close() { f.cancel() }

@@ -42,7 +42,7 @@ func (s *Service) NewTaker(ctx context.Context, key meta.PartitionKey, tag strin
 	}
 	t := &Taker{l: l}
 	t.ctx, t.end = context.WithCancel(l.ctx)
-	t.c = &member{o: Consume{Queue: topic.Queue.Name, Tag: tag, Prefetch: 1, Wake: wake, Cancelled: func(error) { t.end() }}}
+	t.c = &member{nacked: nackedIn(topic), o: Consume{Queue: topic.Queue.Name, Tag: tag, Prefetch: 1, Wake: wake, Cancelled: func(error) { t.end() }}}
 	if err := s.attach(ctx, t.c, []meta.PartitionKey{key}, false); err != nil {
 		t.end()
 		if errors.Is(err, errDeleted) {

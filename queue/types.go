@@ -20,12 +20,12 @@ type Delivery struct {
 	Message message.Message
 }
 
-// Outcome is what a consumer says of a delivery.
+// Outcome is what a consumer says of a delivery. The zero value requeues the message, so an outcome that was never set loses nothing.
 type Outcome uint8
 
 const (
-	Done     Outcome = iota // acknowledged: never delivered again
-	Returned                // ready again, at its old place; not counted as failed (recover, a consumer that took too long)
+	Returned Outcome = iota // ready again, at its old place; not counted as failed (recover, a consumer that took too long)
+	Done                    // acknowledged: never delivered again
 	Failed                  // the same, and counts for the delivery limit (reject with requeue, connection lost)
 	Rejected                // to the dead letters, or dropped (reject and nack without requeue)
 	Nacked                  // nack with requeue: Failed in a queue with x-retries, otherwise Returned

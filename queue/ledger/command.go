@@ -25,7 +25,7 @@ const (
 	Move                   // by the leader: the record at Next takes the place of a delayed one, or is settled if there is none. It needs balsa.version 8
 )
 
-// Outcome is how a delivery ended. The first four are those of package queue.
+// Outcome is how a delivery ended. The values are stored in the log and never change.
 type Outcome uint8
 
 const (
