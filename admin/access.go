@@ -32,6 +32,8 @@ var needs = map[string]kmsg.ACLOperation{
 	"POST /v1/brokers/{node}/drain":               kmsg.ACLOperationAlter, "DELETE /v1/brokers/{node}/drain": kmsg.ACLOperationAlter,
 	"POST /v1/brokers/{node}/decommission": kmsg.ACLOperationAlter, "DELETE /v1/brokers/{node}/decommission": kmsg.ACLOperationAlter,
 
+	"GET /v1/clients": kmsg.ACLOperationDescribe, "DELETE /v1/clients/{name}": kmsg.ACLOperationAlter,
+
 	"/api/": 0, management.LocalQueues: 0, management.LocalQueues + "/": 0, management.LocalConnections: 0, management.LocalConnections + "/": 0,
 }
 

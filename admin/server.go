@@ -64,6 +64,8 @@ type Options struct {
 	Log            io.WriterTo
 	// Traffic is encoded as JSON by /v1/traffic; nil: no such path.
 	Traffic func() any
+	// Clients answers /v1/clients; nil: no such path.
+	Clients Clients
 	// History answers /v1/pulse, with Counters for the present. nil: no such path.
 	History  *History
 	Counters func() Counters
@@ -168,6 +170,10 @@ func (s *Server) routes() http.Handler {
 	if s.o.History != nil {
 		mux.HandleFunc("GET /v1/pulse", s.pulse)
 		mux.HandleFunc("GET /v1/pulse/lag", s.lagCurves)
+	}
+	if s.o.Clients != nil {
+		mux.HandleFunc("GET /v1/clients", s.listClients)
+		mux.HandleFunc("DELETE /v1/clients/{name}", s.closeClient)
 	}
 	if s.o.Metadata != nil {
 		mux.Handle("GET /v1/metadata", s.json(s.o.Metadata))

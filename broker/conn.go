@@ -43,6 +43,7 @@ type conn struct {
 	listener string
 	identity auth.Identity // it does not change while requests are read
 	session  session
+	activity activity
 	log      *slog.Logger
 
 	ctx    context.Context // ends when the client is gone, or the server gives up
@@ -117,6 +118,8 @@ func (k *conn) serve() {
 		_ = k.nc.Close()
 		return
 	}
+	k.s.clients.add(k)
+	defer k.s.clients.remove(k)
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
@@ -162,6 +165,7 @@ func gone(err error) bool {
 
 // serveAMQP hands the connection over, with what was read already.
 func (k *conn) serveAMQP() {
+	k.s.clients.remove(k)
 	nc := &readAhead{k.nc, k.br}
 	k.br = nil // so that its memory goes when it is empty
 	k.s.amqp(nc, k.listener, k.identity)
@@ -391,6 +395,7 @@ func (k *conn) readRequest() (*request, error) {
 	}
 	r.ctx, r.calm, r.clientID, r.listener = k.ctx, k.calm, r.header.ClientID, k.listener
 	r.identity = k.identity
+	k.activity.request(r, size)
 	if hd.Key == protocol.Produce {
 		r.sender = &k.sender
 		if r.produce, err = k.s.startProduce(r); err != nil {
@@ -593,7 +598,7 @@ func (k *conn) begin(r *request, flexible bool) int {
 func (k *conn) end(at, elsewhere int) {
 	size := len(k.out) - at - protocol.FrameLenSize + elsewhere
 	binary.BigEndian.PutUint32(k.out[at:], uint32(size))
-	k.s.m.bytesOut.Add(float64(size + protocol.FrameLenSize))
+	k.countSent(size + protocol.FrameLenSize)
 }
 
 // append puts a response into k.out.

@@ -412,7 +412,7 @@ func (k *conn) sendFetch(r *request, c *fetchCall) error {
 		e.endpoints(c.hints.brokers)
 	}
 	binary.BigEndian.PutUint32(e.b[at:], uint32(len(e.b)-at-protocol.FrameLenSize+elsewhere))
-	k.s.m.bytesOut.Add(float64(len(e.b) - at + elsewhere))
+	k.countSent(len(e.b) - at + elsewhere)
 	k.sendPieces(e.b, pieces)
 	return nil
 }

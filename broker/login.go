@@ -164,6 +164,7 @@ func (k *conn) readLogin() (*loginRequest, error) {
 	if l.header, l.body, err = protocol.ParseHeader(b, flexibleRequest(hd.Key, hd.Version)); err != nil {
 		return nil, err
 	}
+	k.activity.request(&l.request, len(b))
 	l.req.SetVersion(hd.Version)
 	if err := protocol.CheckRequest(l.req, l.body); err != nil {
 		return nil, err

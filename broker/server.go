@@ -111,6 +111,7 @@ type Server struct {
 	m      *metrics
 
 	traffic traffic
+	clients clientList
 
 	transactions Transactions
 	operator     http.Handler

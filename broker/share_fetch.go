@@ -295,7 +295,7 @@ func (c *shareFetchCall) send(r *request, refused error, work time.Duration) {
 	e.endpointList(c.hints.brokers)
 	e.tags()
 	binary.BigEndian.PutUint32(e.b[at:], uint32(len(e.b)-at-protocol.FrameLenSize+bytes))
-	c.s.m.bytesOut.Add(float64(len(e.b) - at + bytes))
+	k.countSent(len(e.b) - at + bytes)
 	k.sendPieces(e.b, pieces)
 }
 

@@ -101,7 +101,8 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 		Commands: []*cli.Command{
 			serveCommand(), devCommand(),
 			topicCommand(), produceCommand(), consumeCommand(),
-			queueCommand(), exchangeCommand(), vhostCommand(), publishCommand(), getCommand(), requestCommand(), definitionsCommand(), groupCommand(), txnCommand(), clusterCommand(), partitionCommand(),
+			queueCommand(), exchangeCommand(), vhostCommand(), publishCommand(), getCommand(), requestCommand(), definitionsCommand(),
+			connectionCommand(), groupCommand(), txnCommand(), clusterCommand(), partitionCommand(),
 			configCommand(), quotaCommand(), userCommand(), aclCommand(), featureCommand(), logLevelCommand(), benchCommand(), segmentCommand(),
 			certCommand(), topCommand(), healthCommand(), debugCommand(), versionCommand(), completionCommand(), completeCommand(), manCommand(),
 		},

@@ -52,6 +52,7 @@ func exitCode(err error) int {
 	var setting *server.SettingError
 	var files *server.FileLimitError
 	var coded codedError
+	var answer *operations.HTTPError
 	switch {
 	case err == nil:
 		return exitOK
@@ -63,6 +64,8 @@ func exitCode(err error) int {
 		return exitInterrupted
 	case errors.Is(err, operations.ErrUnreachable):
 		return exitUnreachable
+	case errors.As(err, &answer):
+		return codeOfStatus(answer.Status)
 	case operations.NotFound(err):
 		return exitNotFound
 	case errors.Is(err, kerr.TopicAlreadyExists):

@@ -54,6 +54,11 @@ func brokerOperations() []operation {
 			pattern: "GET /v1/access", about: "Whether rights are checked. With a user: whether that user may do something, and why.",
 			answers: append(answer[admin.AccessStatus](), answer[admin.Explanation]()...), query: query("user", "operation", "resource", "name", "host"),
 		},
+		{pattern: "GET /v1/clients", about: "The connections of Kafka and AMQP clients to this broker.", answers: answer[[]admin.Connection]()},
+		{
+			pattern: "DELETE /v1/clients/{name}", about: "Close a client's connection to this broker.", answers: answer[admin.ClosedConnection](),
+			query: query("reason"), consent: admin.BrokerHeader,
+		},
 		{pattern: "GET /v1/log", about: "The end of the log, as text."},
 		{pattern: "GET /v1/goroutines", about: "The stacks of all goroutines, as text."},
 		{pattern: "GET /v1/brokers/{node}", about: "What a broker still leads and holds.", answers: answer[cluster.BrokerState]()},

@@ -35,6 +35,7 @@ func (s *Server) startHTTP() error {
 			return n, s.groups.Committed, true
 		},
 		Guard:    s.guard,
+		Clients:  clients{s},
 		Recovery: s.recover,
 		Rebuild:  s.rebuild,
 		Broker:   s.actOnBroker,

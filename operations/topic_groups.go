@@ -1,0 +1,88 @@
+package operations
+
+import (
+	"context"
+	"errors"
+	"slices"
+)
+
+// TopicGroup is a consumer group or share group that reads a topic: it has offsets in the topic, or a member has been assigned a partition of it.
+type TopicGroup struct {
+	Group   string `json:"group"`
+	Type    string `json:"type"`
+	State   string `json:"state"`
+	Members int    `json:"members"` // that have been assigned a partition of the topic
+	Lag     *int64 `json:"lag"`     // in this topic; null if it is not known for any partition
+}
+
+// GroupsOfTopic returns the groups that read a topic, sorted by name. With an error, the list is that of the groups that could be described.
+func GroupsOfTopic(ctx context.Context, adm Client, topic string) ([]TopicGroup, error) {
+	byTopic, err := GroupsOfTopics(ctx, adm, topic)
+	return byTopic[topic], err
+}
+
+// GroupsOfTopics is GroupsOfTopic for several topics. Kafka's protocol has no such request, so it describes every group that the user may see.
+func GroupsOfTopics(ctx context.Context, adm Client, topics ...string) (map[string][]TopicGroup, error) {
+	byTopic := map[string][]TopicGroup{}
+	for _, topic := range topics {
+		byTopic[topic] = []TopicGroup{}
+	}
+	listed, err := ListGroups(ctx, adm, nil, nil)
+	problems := []error{err}
+	var names []string
+	for _, g := range listed {
+		names = append(names, g.Group)
+	}
+	states, failures := DescribeGroups(ctx, adm, slices.Compact(names)...)
+	if len(states) > 0 {
+		for name, err := range LagsOf(ctx, adm, states) {
+			failures[name] = err
+		}
+	}
+	for _, name := range sortedKeys(failures) {
+		// A group may have been deleted meanwhile, and a user may be allowed to list groups without describing them.
+		if err := failures[name]; !NotFound(err) && !Refused(err) {
+			problems = append(problems, err)
+		}
+	}
+	for _, s := range states {
+		for topic, g := range topicsOfGroup(s) {
+			if list, wanted := byTopic[topic]; wanted {
+				byTopic[topic] = append(list, *g)
+			}
+		}
+	}
+	return byTopic, errors.Join(problems...)
+}
+
+// topicsOfGroup summarises a group for each topic that it reads.
+func topicsOfGroup(s *GroupState) map[string]*TopicGroup {
+	topics := map[string]*TopicGroup{}
+	of := func(topic string) *TopicGroup {
+		if topics[topic] == nil {
+			topics[topic] = &TopicGroup{Group: s.Group, Type: s.Type, State: s.State}
+		}
+		return topics[topic]
+	}
+	for _, m := range s.Members {
+		for topic, partitions := range m.Partitions {
+			if len(partitions) > 0 {
+				of(topic).Members++
+			}
+		}
+	}
+	if s.Lag == nil {
+		return topics
+	}
+	for _, p := range s.Lag.Partitions {
+		g := of(p.Topic)
+		switch {
+		case p.Lag == nil:
+		case g.Lag == nil:
+			g.Lag = new(*p.Lag)
+		default:
+			*g.Lag += *p.Lag
+		}
+	}
+	return topics
+}

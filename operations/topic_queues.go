@@ -1,0 +1,106 @@
+package operations
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// QueueRetention describes how long the topic of a queue keeps a message. The topic's retention settings do not apply to unacknowledged messages.
+const QueueRetention = "until acknowledged"
+
+// TopicQueue names the queue or stream that a topic stores. The two names differ in a virtual host other than "/", and if Kafka does not allow the
+// queue's name, such as %DLQ%mails.
+type TopicQueue struct {
+	Name  string `json:"name"`
+	VHost string `json:"vhost"`
+	Type  string `json:"type"` // classic, quorum or stream
+}
+
+// Stream reports whether the topic was declared as a stream. A stream keeps its messages as any topic does.
+func (q TopicQueue) Stream() bool { return q.Type == "stream" }
+
+// QueueOfSettings returns the queue or stream that a topic with these settings stores, or nil for a plain topic.
+func QueueOfSettings(topic string, settings map[string]string) *TopicQueue {
+	declared := map[string]string{}
+	for _, name := range []string{meta.QueueConfig, meta.StreamConfig} {
+		if value := settings[name]; value != "" {
+			declared[name] = value
+		}
+	}
+	q, err := meta.ParseQueue(topic, declared)
+	if err != nil || q == nil {
+		return nil
+	}
+	return &TopicQueue{Name: q.Name, VHost: q.VHost, Type: q.Type()}
+}
+
+// describedAtOnce bounds the topics of one DescribeConfigs request.
+const describedAtOnce = 2000
+
+// QueuesOfTopics returns, by topic name, the queues and streams that some of the topics store. Plain topics and missing ones are not in the map.
+func QueuesOfTopics(ctx context.Context, adm Client, topics ...string) (map[string]*TopicQueue, error) {
+	queues := map[string]*TopicQueue{}
+	refused := map[string]bool{}
+	for some := range slices.Chunk(topics, describedAtOnce) {
+		req := kmsg.NewPtrDescribeConfigsRequest()
+		for _, topic := range some {
+			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
+				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{meta.QueueConfig, meta.StreamConfig},
+			})
+		}
+		resp, err := adm.Kafka.Request(ctx, AnyBroker{Request: req})
+		if err != nil {
+			return queues, err
+		}
+		for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
+			if r.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+				refused[r.ResourceName] = true
+			}
+			settings := map[string]string{}
+			for _, c := range r.Configs {
+				settings[c.Name] = TextOf(c.Value)
+			}
+			if q := QueueOfSettings(r.ResourceName, settings); q != nil {
+				queues[r.ResourceName] = q
+			}
+		}
+	}
+	if len(refused) > 0 {
+		addListedQueues(ctx, adm, refused, queues)
+	}
+	return queues, nil
+}
+
+// addListedQueues finds queues for a user who lacks DescribeConfigs. The management API needs only Describe, but it reports on every queue.
+func addListedQueues(ctx context.Context, adm Client, topics map[string]bool, queues map[string]*TopicQueue) {
+	ctx, cancel := context.WithTimeout(ctx, adm.patience())
+	defer cancel()
+	var all []struct {
+		TopicQueue
+		Topic string `json:"topic"`
+	}
+	_ = adm.Get(ctx, "/api/queues?columns=name,vhost,type,topic", &all) // Apache Kafka has neither this API nor queues
+	for _, q := range all {
+		if plain := q.Stream() && q.Name == q.Topic; topics[q.Topic] && !plain {
+			queues[q.Topic] = &q.TopicQueue
+		}
+	}
+}
+
+// TopicOfQueue returns the name of the topic that stores a queue or stream. The error is ErrNotFound if there is no such queue.
+func TopicOfQueue(ctx context.Context, adm Client, vhost, name string) (string, error) {
+	var q struct {
+		Topic string `json:"topic"`
+	}
+	err := adm.Get(ctx, APIPath("queues", vhost, name), &q)
+	if hasStatus(err, http.StatusNotFound) {
+		return "", Missing("there is no queue %s in virtual host %s", name, vhost)
+	}
+	return q.Topic, err
+}
