@@ -88,9 +88,12 @@ func (g *Guard) checkPassword(ctx context.Context, name, password string) error 
 	users := g.o.Image().Users
 	key := g.passwords.key(name, password)
 	if c, ok := g.passwords.recall(key); ok {
-		if now, _ := credential(users, name, c.mechanism); now == c.credential {
+		if users != nil && users.ByName[name][c.mechanism] == c.credential {
 			return nil
 		}
+	}
+	if users != nil && users.ByName[name][meta.PlainOnly] != (meta.Credential{}) {
+		return g.checkImported(ctx, users, name, password)
 	}
 	var others []int8 // mechanisms for which the user has no credential
 	for _, m := range []int8{meta.ScramSHA256, meta.ScramSHA512} {

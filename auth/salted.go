@@ -14,6 +14,8 @@ func MechanismName(mechanism int8) string {
 		return "SCRAM-SHA-256"
 	case meta.ScramSHA512:
 		return "SCRAM-SHA-512"
+	case meta.PlainOnly:
+		return "PLAIN"
 	}
 	return fmt.Sprintf("mechanism %d", mechanism)
 }

@@ -123,7 +123,7 @@ func deleteUsers(ctx context.Context, c *cli.Context, adm *kadm.Client, names []
 			failures = append(failures, withCode(exitNotFound, fmt.Errorf("there is no user %s; balsa user list shows those that exist", name)))
 			continue
 		}
-		for _, m := range mechanisms {
+		for _, m := range append([]int8{meta.PlainOnly}, mechanisms...) {
 			if row.has(m) {
 				deletions = append(deletions, kadm.DeleteSCRAM{User: name, Mechanism: kadm.ScramMechanism(m)})
 			}

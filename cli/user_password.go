@@ -63,7 +63,7 @@ func userPasswordCommand() *cli.Command {
 				if err != nil {
 					return err
 				}
-				if !c.IsSet("mechanism") {
+				if !c.IsSet("mechanism") && !(userRow{Mechanisms: has[name]}).has(meta.PlainOnly) { // an imported user gets both
 					chosen = chosen[:0]
 					for _, m := range mechanisms {
 						if (userRow{Mechanisms: has[name]}).has(m) {

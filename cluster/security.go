@@ -16,6 +16,11 @@ func (n *Node) ChangeUsers(ctx context.Context, changes []meta.UserChange) error
 	if err := img.NeedsSecurityLevel(); err != nil {
 		return err // an older controller could not read the command
 	}
+	for _, c := range changes {
+		if err := img.CheckUserLevel(c); err != nil {
+			return err
+		}
+	}
 	cmd := meta.SetUsers{Changes: changes}
 	if img.Users == nil {
 		cmd.Secret = rand.Text()

@@ -10,7 +10,7 @@ import (
 
 const (
 	imageMagic   = "BMI"
-	imageVersion = 5 // of a cluster that may have users. 4 is with queues, 3 with drained or decommissioned brokers; without it is 2 (with features) or 1
+	imageVersion = 6 // of a cluster with runtime parameters. 5 may have users, 4 is with queues, 3 with drained or decommissioned brokers; without it is 2 (with features) or 1
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -32,6 +32,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 //	+-----------------------------------------------------------------------------+
 //	| version 5: users, ACLs                                                      |
 //	+-----------------------------------------------------------------------------+
+//	| version 6: runtime parameters                                               |
+//	+-----------------------------------------------------------------------------+
 //	| CRC-32C, 4 bytes big endian, of everything before it                        |
 //	+-----------------------------------------------------------------------------+
 func EncodeImage(img *Image) []byte {
@@ -40,6 +42,8 @@ func EncodeImage(img *Image) []byte {
 	version := byte(1)
 	marks := img.marks()
 	switch {
+	case img.Parameters != nil:
+		version = 6
 	case img.Feature(FeatureBalsa) >= SecurityLevel: // also without users: an older broker must not take part any more
 		version = 5
 	case img.Feature(FeatureBalsa) >= QueuesLevel: // likewise
@@ -87,6 +91,9 @@ func EncodeImage(img *Image) []byte {
 	if version >= 5 {
 		w.users(img.Users)
 		w.allACLs(img.ACLs)
+	}
+	if version >= 6 {
+		w.allParameters(img.Parameters)
 	}
 	return binary.BigEndian.AppendUint32(w.b, crc32.Checksum(w.b, castagnoli))
 }
@@ -160,6 +167,9 @@ func DecodeImage(b []byte) (*Image, error) {
 	}
 	if version >= 5 {
 		img.Users, img.ACLs = r.users(), r.allACLs()
+	}
+	if version >= 6 {
+		img.Parameters = r.allParameters()
 	}
 	if (img.Feature(FeatureBalsa) >= QueuesLevel) != (version >= 4) || (img.Feature(FeatureBalsa) >= SecurityLevel) != (version >= 5) {
 		r.fail("version")

@@ -50,6 +50,7 @@ const (
 	kindSetVHost            kind = 37
 	kindSetUsers            kind = 38 // this one and the next need balsa.version 6
 	kindSetACLs             kind = 39
+	kindSetParameters       kind = 40 // needs balsa.version 9
 )
 
 const commandVersion = 1
@@ -504,6 +505,8 @@ func DecodeCommand(b []byte) (Command, error) {
 		c = SetVHost{Name: r.string(), Exists: r.bool()}
 	case kindSetUsers:
 		c = r.setUsers()
+	case kindSetParameters:
+		c = SetParameters{Changes: r.parameters()}
 	case kindSetACLs:
 		c = SetACLs{Remove: r.acls(), Add: r.acls()}
 	default:

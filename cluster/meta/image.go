@@ -216,6 +216,7 @@ type Image struct {
 	Policies       *Policies                    // nil: none
 	Users          *Users                       // nil: none
 	ACLs           *ACLs                        // nil: none
+	Parameters     *Parameters                  // nil: none
 	Retired        []Retired                    // the disks that were decommissioned, in that order; the last maxRetired
 
 	sources map[target][]QueueName // exchanges from which bindings may lead to something

@@ -20,6 +20,11 @@ const (
 	ScramSHA512 int8 = 2
 )
 
+// PlainOnly takes the place of a mechanism in the credential of a user whose password the cluster has never seen: one
+// who was imported with RabbitMQ's password hash, or who has no password. SCRAM cannot use such a credential. A user
+// has either this credential or those of SCRAM. It needs TrustLevel.
+const PlainOnly int8 = 100
+
 // Limits of SCRAM's iterations, which are Kafka's.
 const (
 	MinIterations = 4096
@@ -177,11 +182,14 @@ func (c SetUsers) apply(e *edit) (any, error) {
 		if err := u.Check(); err != nil {
 			return nil, err
 		}
+		if err := e.img.CheckUserLevel(u); err != nil {
+			return nil, err
+		}
 		user := maps.Clone(next[u.Name])
 		if u.Credential == nil {
 			delete(user, u.Mechanism)
 		} else {
-			if user == nil {
+			if _, replaced := user[PlainOnly]; user == nil || replaced || u.Mechanism == PlainOnly {
 				user = User{}
 			}
 			user[u.Mechanism] = *u.Credential
@@ -195,12 +203,21 @@ func (c SetUsers) apply(e *edit) (any, error) {
 		return nil, refuse(kerr.PolicyViolation, "the cluster has %d users, the limit is %d", len(old.ByName), HardMaxUsers)
 	}
 	e.img.Users = &Users{ByName: next, Secret: old.Secret}
+	e.img.Parameters = e.img.Parameters.without(func(key ParameterKey) bool { return key.User != "" && next[key.User] == nil })
 	return nil, nil
+}
+
+// CheckUserLevel refuses a change that an older broker would not apply.
+func (i *Image) CheckUserLevel(u UserChange) error {
+	if u.Mechanism != PlainOnly {
+		return nil
+	}
+	return i.NeedsLevel(TrustLevel, "Users with a RabbitMQ password hash or without a password")
 }
 
 // Check refuses what no cluster takes.
 func (u UserChange) Check() error {
-	if u.Mechanism != ScramSHA256 && u.Mechanism != ScramSHA512 {
+	if u.Mechanism != ScramSHA256 && u.Mechanism != ScramSHA512 && u.Mechanism != PlainOnly {
 		return refuse(kerr.UnsupportedSaslMechanism, "Unknown SCRAM mechanism.")
 	}
 	c := u.Credential
@@ -210,7 +227,7 @@ func (u UserChange) Check() error {
 	if err := CheckUserName(u.Name); err != nil {
 		return err
 	}
-	switch size := map[int8]int{ScramSHA256: 32, ScramSHA512: 64}[u.Mechanism]; {
+	switch size := map[int8]int{ScramSHA256: 32, ScramSHA512: 64, PlainOnly: 32}[u.Mechanism]; {
 	case c.Iterations < MinIterations:
 		return refuse(kerr.UnacceptableCredential, "Too few iterations: %d, the least is %d.", c.Iterations, MinIterations)
 	case c.Iterations > MaxIterations:

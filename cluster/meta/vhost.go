@@ -69,6 +69,7 @@ func (c SetVHost) apply(e *edit) (any, error) {
 		return nil, nil
 	}
 	e.emptyVHost(c.Name)
+	img.Parameters = img.Parameters.without(func(key ParameterKey) bool { return key.VHost == c.Name })
 	delete(next, c.Name)
 	img.VHosts = next
 	return nil, nil

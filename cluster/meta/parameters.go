@@ -1,0 +1,181 @@
+package meta
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+)
+
+// Limits of the runtime parameters of a cluster.
+const (
+	MaxParameters     = 200_000
+	MaxParameterBytes = 64 << 20 // of all keys and values together
+)
+
+// ParameterKey identifies a runtime parameter: a small value that RabbitMQ's management API attaches to the cluster,
+// to a virtual host or to a user. A parameter is deleted with the virtual host or the user that its key names.
+type ParameterKey struct {
+	Component   string // the kind of parameter, which defines the meaning of the value
+	VHost, User string // either may be empty
+	Name        string
+}
+
+// Parameter is a runtime parameter with its value, which is JSON.
+type Parameter struct {
+	ParameterKey
+	Value string
+}
+
+func (p Parameter) size() int {
+	return len(p.Component) + len(p.VHost) + len(p.User) + len(p.Name) + len(p.Value)
+}
+
+// Parameters are the runtime parameters of a cluster. They are immutable, and nil if there are none.
+type Parameters struct {
+	values map[ParameterKey]string
+}
+
+func newParameters(values map[ParameterKey]string) *Parameters {
+	if len(values) == 0 {
+		return nil
+	}
+	return &Parameters{values: values}
+}
+
+// Get returns the value of a parameter, or "" if it is not set.
+func (p *Parameters) Get(key ParameterKey) string {
+	if p == nil {
+		return ""
+	}
+	return p.values[key]
+}
+
+// Of lists the parameters of a component, ordered by virtual host, user and name.
+func (p *Parameters) Of(component string) []Parameter {
+	return p.list(func(key ParameterKey) bool { return key.Component == component })
+}
+
+func (p *Parameters) list(keep func(ParameterKey) bool) (list []Parameter) {
+	if p == nil {
+		return nil
+	}
+	for key, value := range p.values {
+		if keep(key) {
+			list = append(list, Parameter{key, value})
+		}
+	}
+	slices.SortFunc(list, compareParameters)
+	return list
+}
+
+// without returns the parameters that remain when some are deleted.
+func (p *Parameters) without(deleted func(ParameterKey) bool) *Parameters {
+	list := p.list(deleted)
+	if len(list) == 0 {
+		return p
+	}
+	next := maps.Clone(p.values)
+	for _, parameter := range list {
+		delete(next, parameter.ParameterKey)
+	}
+	return newParameters(next)
+}
+
+func compareParameters(a, b Parameter) int {
+	return cmp.Or(
+		strings.Compare(a.Component, b.Component), strings.Compare(a.VHost, b.VHost),
+		strings.Compare(a.User, b.User), strings.Compare(a.Name, b.Name),
+	)
+}
+
+// SetParameters sets runtime parameters, all or none. An empty value deletes a parameter. It needs TrustLevel.
+type SetParameters struct{ Changes []Parameter }
+
+func (SetParameters) kind() kind { return kindSetParameters }
+
+func (c SetParameters) encode(w *writer) { w.parameters(c.Changes) }
+
+func (c SetParameters) apply(e *edit) (any, error) {
+	img := e.img
+	if err := img.NeedsLevel(TrustLevel, "Runtime parameters"); err != nil {
+		return nil, err
+	}
+	next := map[ParameterKey]string{}
+	if img.Parameters != nil {
+		next = maps.Clone(img.Parameters.values)
+	}
+	for _, p := range c.Changes {
+		if p.Value == "" {
+			delete(next, p.ParameterKey)
+			continue
+		}
+		if err := img.checkParameter(p); err != nil {
+			return nil, err
+		}
+		next[p.ParameterKey] = p.Value
+	}
+	size := 0
+	for key, value := range next {
+		size += Parameter{key, value}.size()
+	}
+	if len(next) > MaxParameters || size > MaxParameterBytes {
+		return nil, refuse(kerr.PolicyViolation, "a cluster can have at most %d runtime parameters with %d bytes in total",
+			MaxParameters, MaxParameterBytes)
+	}
+	img.Parameters = newParameters(next)
+	return nil, nil
+}
+
+func (i *Image) checkParameter(p Parameter) error {
+	switch {
+	case p.Component == "" || max(len(p.Component), len(p.Name)) > maxStringLength || len(p.Value) > MaxArguments:
+		return refuse(kerr.InvalidRequest, "a parameter has a name of at most %d bytes and a value of at most %d bytes",
+			maxStringLength, MaxArguments)
+	case p.VHost != "" && !i.HasVHost(p.VHost):
+		return refuse(kerr.ResourceNotFound, "there is no vhost '%s'", p.VHost)
+	case p.User != "" && (i.Users == nil || i.Users.ByName[p.User] == nil):
+		return refuse(kerr.ResourceNotFound, "there is no user '%s'", p.User)
+	}
+	return nil
+}
+
+// parameters: a count, then component, virtual host, user, name and value of each.
+func (w *writer) parameters(list []Parameter) {
+	w.uvarint(uint64(len(list)))
+	for _, p := range list {
+		for _, s := range []string{p.Component, p.VHost, p.User, p.Name, p.Value} {
+			w.string(s)
+		}
+	}
+}
+
+func (r *reader) parameters() []Parameter {
+	list := make([]Parameter, r.count(5))
+	for i := range list {
+		list[i] = Parameter{ParameterKey{r.string(), r.string(), r.string(), r.string()}, r.string()}
+	}
+	return list
+}
+
+// allParameters writes the parameters of an image in the order of their keys.
+func (w *writer) allParameters(p *Parameters) {
+	w.parameters(p.list(func(ParameterKey) bool { return true }))
+}
+
+func (r *reader) allParameters() *Parameters {
+	list := r.parameters()
+	values := make(map[ParameterKey]string, len(list))
+	for i, p := range list {
+		if p.Value == "" || (i > 0 && compareParameters(list[i-1], p) >= 0) {
+			r.fail("parameters")
+		}
+		values[p.ParameterKey] = p.Value
+	}
+	if len(list) == 0 {
+		r.fail("parameters") // an image without parameters has an older version
+	}
+	return newParameters(values)
+}
