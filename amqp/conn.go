@@ -22,7 +22,7 @@ import (
 
 const (
 	channelMax = 2047
-	frameMax   = 128 << 10
+	frameMax   = wire.FrameMax
 	heartbeat  = 60 * time.Second // that clients are offered; they decide
 
 	idleBuffer    = 4 << 10   // what a connection reads into when little comes

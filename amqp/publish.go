@@ -118,11 +118,8 @@ func (ch *channel) publish(body []byte) error {
 	if err != nil {
 		return &methodError{wire.IDPublish, err}
 	}
-	if user := p[wire.UserID]; user != nil && string(user) != ch.c.user {
-		return preconditionFailed("user_id property set to '%s' but authenticated user was '%s'", user, ch.c.user)
-	}
-	if e := p[wire.Expiration]; e != nil && !isNumber(e) {
-		return preconditionFailed("invalid expiration '%s'", e)
+	if err := queue.CheckPublished(&p, ch.c.user, ch.mailbox != ""); err != nil {
+		return err
 	}
 	if string(p[wire.ReplyTo]) == queue.ReplyTo {
 		if err := ch.nameMailbox(m); err != nil {
@@ -139,9 +136,6 @@ func (ch *channel) publish(body []byte) error {
 
 // nameMailbox puts the name into a request under which its answer reaches the channel.
 func (ch *channel) nameMailbox(m *content) error {
-	if ch.mailbox == "" {
-		return preconditionFailed("fast reply consumer does not exist")
-	}
 	p, err := wire.ReadProperties(m.properties)
 	if err != nil {
 		return err
@@ -149,18 +143,6 @@ func (ch *channel) nameMailbox(m *content) error {
 	p.ReplyTo = ch.mailbox
 	m.properties = p.Append(nil)
 	return nil
-}
-
-// isNumber tells whether b is a number of milliseconds: digits, and no more than 32 bits, as in RabbitMQ.
-func isNumber(b []byte) bool {
-	n := 0
-	for _, d := range b {
-		if d < '0' || d > '9' || n > 1<<32 {
-			return false
-		}
-		n = 10*n + int(d-'0')
-	}
-	return len(b) > 0 && n < 1<<32
 }
 
 // route gives a message to the queues. It waits while too much of the connection has no answer yet, or has one that the client does not read.

@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
@@ -202,8 +203,15 @@ func (a *api) write(w http.ResponseWriter, code int, v any) {
 func read(r *http.Request, into any) error {
 	d := json.NewDecoder(r.Body)
 	d.UseNumber()
-	if err := d.Decode(into); err != nil && !errors.Is(err, io.EOF) {
-		return badRequest("not_json: " + err.Error())
+	err := d.Decode(into)
+	if err == nil || errors.Is(err, io.EOF) {
+		return nil
 	}
-	return nil
+	if _, ok := errors.AsType[*wire.Error](err); ok {
+		return err
+	}
+	if tooLarge, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return &failure{http.StatusRequestEntityTooLarge, fmt.Sprintf("the request is larger than the limit of %d bytes", tooLarge.Limit)}
+	}
+	return badRequest("not_json: " + err.Error())
 }

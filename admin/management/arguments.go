@@ -1,6 +1,7 @@
 package management
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -21,6 +22,28 @@ func (f *flag) UnmarshalJSON(b []byte) error {
 	}
 	*f = flag(v)
 	return nil
+}
+
+// decodeObject decodes a JSON object and keeps its numbers exact. Like RabbitMQ, it takes [] for an empty object: PHP and
+// Erlang encode an empty map that way.
+func decodeObject(b []byte, into any) error {
+	if list, isList := bytes.CutPrefix(b, []byte("[")); isList && string(bytes.TrimSpace(list)) == "]" {
+		return nil
+	}
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.UseNumber()
+	return d.Decode(into)
+}
+
+// fields are the arguments of a declaration, the headers of a message or the definition of a policy.
+type fields map[string]any
+
+// UnmarshalJSON implements json.Unmarshaler. It refuses fields that do not fit into an AMQP table.
+func (f *fields) UnmarshalJSON(b []byte) error {
+	if err := decodeObject(b, (*map[string]any)(f)); err != nil {
+		return err
+	}
+	return wire.CheckTable(table(*f))
 }
 
 // table turns decoded JSON into a table of AMQP: whole numbers become int64.

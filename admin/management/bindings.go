@@ -8,18 +8,19 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/queue"
 )
 
 // binding is a binding as the API and the definitions have it.
 type binding struct {
-	Source     string         `json:"source"`
-	VHost      string         `json:"vhost,omitempty"`
-	Target     string         `json:"destination"`
-	TargetType string         `json:"destination_type"` // queue or exchange
-	Key        string         `json:"routing_key"`
-	Arguments  map[string]any `json:"arguments"`
+	Source     string `json:"source"`
+	VHost      string `json:"vhost,omitempty"`
+	Target     string `json:"destination"`
+	TargetType string `json:"destination_type"` // queue or exchange
+	Key        string `json:"routing_key"`
+	Arguments  fields `json:"arguments"`
 	// Properties identifies the binding among those with the same source and target: the routing key and, if there are arguments, their hash.
 	Properties string `json:"properties_key,omitempty"`
 
@@ -70,7 +71,7 @@ func (a *api) bindings(vhost string, f func(*binding)) {
 func (b *binding) object() object {
 	return object{
 		"source": b.Source, "vhost": b.VHost, "destination": b.Target, "destination_type": b.TargetType, "routing_key": b.Key,
-		"arguments": b.Arguments, "properties_key": b.Properties,
+		"arguments": object(b.Arguments), "properties_key": b.Properties,
 	}
 }
 
@@ -182,8 +183,8 @@ func (a *api) bind(r *http.Request) (any, error) {
 		return nil, err
 	}
 	var body struct {
-		Key       string         `json:"routing_key"`
-		Arguments map[string]any `json:"arguments"`
+		Key       string `json:"routing_key"`
+		Arguments fields `json:"arguments"`
 	}
 	if err := read(r, &body); err != nil {
 		return nil, err
@@ -193,6 +194,9 @@ func (a *api) bind(r *http.Request) (any, error) {
 }
 
 func (a *api) addBinding(ctx context.Context, b *binding) error {
+	if err := wire.CheckShort("the routing key", b.Key); err != nil {
+		return err
+	}
 	return a.Queues.Bind(ctx, queue.Binding{
 		VHost: b.VHost, Source: b.Source, Target: b.Target, ToExchange: b.TargetType == "exchange", Key: b.Key, Arguments: table(b.Arguments),
 	}, "")

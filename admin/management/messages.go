@@ -20,22 +20,29 @@ import (
 
 // properties are those of a message, in JSON.
 type properties struct {
-	ContentType     string         `json:"content_type,omitempty"`
-	ContentEncoding string         `json:"content_encoding,omitempty"`
-	Headers         map[string]any `json:"headers,omitempty"`
-	DeliveryMode    uint8          `json:"delivery_mode,omitempty"`
-	Priority        uint8          `json:"priority,omitempty"`
-	CorrelationID   string         `json:"correlation_id,omitempty"`
-	ReplyTo         string         `json:"reply_to,omitempty"`
-	Expiration      string         `json:"expiration,omitempty"`
-	MessageID       string         `json:"message_id,omitempty"`
-	Timestamp       int64          `json:"timestamp,omitempty"` // seconds since 1970
-	Type            string         `json:"type,omitempty"`
-	UserID          string         `json:"user_id,omitempty"`
-	AppID           string         `json:"app_id,omitempty"`
+	ContentType     string `json:"content_type,omitempty"`
+	ContentEncoding string `json:"content_encoding,omitempty"`
+	Headers         fields `json:"headers,omitempty"`
+	DeliveryMode    uint8  `json:"delivery_mode,omitempty"`
+	Priority        uint8  `json:"priority,omitempty"`
+	CorrelationID   string `json:"correlation_id,omitempty"`
+	ReplyTo         string `json:"reply_to,omitempty"`
+	Expiration      string `json:"expiration,omitempty"`
+	MessageID       string `json:"message_id,omitempty"`
+	Timestamp       int64  `json:"timestamp,omitempty"` // seconds since 1970
+	Type            string `json:"type,omitempty"`
+	UserID          string `json:"user_id,omitempty"`
+	AppID           string `json:"app_id,omitempty"`
 }
 
-func (p *properties) wire() []byte {
+// UnmarshalJSON implements json.Unmarshaler. It accepts [] for no properties.
+func (p *properties) UnmarshalJSON(b []byte) error {
+	type plain properties
+	return decodeObject(b, (*plain)(p))
+}
+
+// encode returns the property list of a message that user publishes. It refuses what AMQP refuses.
+func (p *properties) encode(user string) ([]byte, error) {
 	w := wire.Properties{
 		ContentType: p.ContentType, ContentEncoding: p.ContentEncoding, Headers: table(p.Headers), DeliveryMode: p.DeliveryMode, Priority: p.Priority,
 		CorrelationID: p.CorrelationID, ReplyTo: p.ReplyTo, Expiration: p.Expiration, MessageID: p.MessageID, Type: p.Type, UserID: p.UserID, AppID: p.AppID,
@@ -43,7 +50,15 @@ func (p *properties) wire() []byte {
 	if p.Timestamp > 0 {
 		w.Timestamp = time.Unix(p.Timestamp, 0)
 	}
-	return w.Append(nil)
+	encoded, err := w.Encode()
+	if err != nil {
+		return nil, err
+	}
+	scanned, err := wire.ScanProperties(encoded)
+	if err != nil {
+		return nil, err
+	}
+	return encoded, queue.CheckPublished(&scanned, user, false)
 }
 
 func describeProperties(b []byte) (*properties, error) {
@@ -59,6 +74,13 @@ func describeProperties(b []byte) (*properties, error) {
 		p.Timestamp = w.Timestamp.Unix()
 	}
 	return p, nil
+}
+
+// claimedUser is the user whom the user_id of a message may name. Without authentication it is the name that the client
+// sends, as on an AMQP listener without SASL.
+func claimedUser(r *http.Request) string {
+	name, _, _ := r.BasicAuth()
+	return cmp.Or(userOf(r), name, "guest")
 }
 
 // confirm hears of one message.
@@ -77,7 +99,13 @@ func (a *api) publish(r *http.Request) (any, error) {
 		return nil, err
 	}
 	vhost, exchange, _, err := a.exchangeOf(r)
-	properties := body.Properties.wire()
+	if err != nil {
+		return nil, err
+	}
+	if err := wire.CheckShort("the routing key", body.Key); err != nil {
+		return nil, err
+	}
+	properties, err := body.Properties.encode(claimedUser(r))
 	if err == nil && exchange == "" {
 		err = a.allowedDirectly(r, vhost, body.Key, properties)
 	}

@@ -121,13 +121,13 @@ func nodeName(id int32) string { return "balsa@" + strconv.Itoa(int(id)) }
 
 // declaration is the body of a PUT of a queue or an exchange, and a part of the definitions.
 type declaration struct {
-	Name       string         `json:"name"`
-	VHost      string         `json:"vhost"`
-	Type       string         `json:"type"`
-	Durable    *flag          `json:"durable"`
-	AutoDelete flag           `json:"auto_delete"`
-	Internal   flag           `json:"internal"`
-	Arguments  map[string]any `json:"arguments"`
+	Name       string `json:"name"`
+	VHost      string `json:"vhost"`
+	Type       string `json:"type"`
+	Durable    *flag  `json:"durable"`
+	AutoDelete flag   `json:"auto_delete"`
+	Internal   flag   `json:"internal"`
+	Arguments  fields `json:"arguments"`
 }
 
 // isDurable: a queue is durable unless the client says otherwise.

@@ -59,12 +59,12 @@ func (a *api) deleteVHost(r *http.Request) (any, error) {
 
 // policy is a policy as the API and the definitions have it.
 type policy struct {
-	VHost      string         `json:"vhost,omitempty"`
-	Name       string         `json:"name"`
-	Pattern    string         `json:"pattern"`
-	ApplyTo    string         `json:"apply-to"`
-	Priority   json.Number    `json:"priority"`
-	Definition map[string]any `json:"definition"`
+	VHost      string      `json:"vhost,omitempty"`
+	Name       string      `json:"name"`
+	Pattern    string      `json:"pattern"`
+	ApplyTo    string      `json:"apply-to"`
+	Priority   json.Number `json:"priority"`
+	Definition fields      `json:"definition"`
 }
 
 func describePolicy(p *queue.Policy) object {
