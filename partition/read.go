@@ -115,7 +115,7 @@ func (p *Partition) readSettled(r ReadRequest, res ReadResult, limit int64) (Rea
 // readRanges adds the ranges to res, and for read_committed the aborted transactions of them.
 func (p *Partition) readRanges(r ReadRequest, res ReadResult, limit int64) (ReadResult, error) {
 	var err error
-	res.Ranges, err = p.log.ReadOffsets(r.Offset, limit, r.MaxBytes, r.MinOne)
+	res.Ranges, err = p.log.ReadRecords(r.Offset, limit, r.MaxBytes, r.MinOne)
 	if err != nil {
 		if errors.Is(err, segment.ErrNotFound) && r.Offset < p.LogStart() {
 			return p.offsets(), ErrOffsetOutOfRange

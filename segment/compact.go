@@ -430,6 +430,7 @@ func (w *rewriter) put(e Entry, frame []byte) error {
 
 // write adds a frame behind the last.
 func (w *rewriter) write(e Entry, frame []byte) {
+	w.l.noteEmpty(&e)
 	s := &w.info
 	rec := indexRec{pos: w.pos, index: e.Index, offset: e.BaseOffset, maxTS: s.maxTS, term: e.Term, kind: recSparse}
 	if e.Type != Batch {

@@ -49,7 +49,8 @@ type Log struct {
 	flushed     time.Time // all that was appended before is durable
 	terms       []termStart
 	runs        []run
-	noCommands  atomic.Bool // runs lack commands (Options.ManyCommands, ExpectCommands); it is never unset
+	noCommands  atomic.Bool  // runs lack commands (Options.ManyCommands, ExpectCommands); it is never unset
+	emptyEnd    atomic.Int64 // the offset after the last batch without records that was written or checked (read_empty.go)
 	configs     []configEntry
 	recent      ring
 	hints       hints

@@ -37,6 +37,7 @@ func (l *Log) publish(cfg Config, s *seg, entries []NewEntry, end int64) {
 				_ = parseGapHead(&f, appendReserved(nil, Gap, e.Index, e.Term, f.BaseOffset, e.Data))
 			}
 		}
+		l.noteEmpty(&f)
 		l.note(s, f, pos, cfg.IndexIntervalBytes)
 		pos += int64(f.Size)
 	}

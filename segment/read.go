@@ -168,9 +168,7 @@ func (l *Log) ReadIndexes(first, last uint64, maxBytes int) (Range, error) {
 func (l *Log) ReadOffsets(offset, limit int64, maxBytes int, minOne bool) ([]Range, error) {
 	var out []Range
 	release := func() {
-		for _, r := range out {
-			r.Release()
-		}
+		releaseAll(out)
 		out = nil
 	}
 	around := l.noCommands.Load()
@@ -181,7 +179,7 @@ func (l *Log) ReadOffsets(offset, limit int64, maxBytes int, minOne bool) ([]Ran
 			return err
 		}
 		if around {
-			out, err = l.readAround(c, limit, maxBytes, minOne, gen)
+			out, err = l.readAround(c, &gather{limit: limit, left: maxBytes, minOne: minOne, room: maxRanges}, gen)
 			return err
 		}
 		for left := maxBytes; len(out) < maxRanges; {

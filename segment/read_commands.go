@@ -24,6 +24,9 @@ type gather struct {
 	found  []stretch
 	inside bool // the frame before was taken
 	full   bool // no more is wanted
+
+	skipEmpty bool    // batches without records are not taken
+	skipped   stretch // the last batch that was skipped, unless a batch below limit follows it
 }
 
 // take is called with each frame and returns false when no more is wanted.
@@ -32,9 +35,19 @@ func (g *gather) take(h *head) bool {
 		g.inside = false
 		return true
 	}
-	if h.NextOffset > g.limit || h.Size > g.left && !g.minOne || !g.inside && g.room == 0 {
+	if h.NextOffset > g.limit {
 		g.full = true
 		return false
+	}
+	g.skipped = stretch{}
+	if (h.Size > g.left && !g.minOne) || (!g.inside && g.room == 0) {
+		g.full = true
+		return false
+	}
+	if g.skipEmpty && h.empty() {
+		g.inside = false
+		g.skipped = stretch{from: h.at, to: h.after()}
+		return true
 	}
 	if !g.inside {
 		g.found, g.inside = append(g.found, stretch{from: h.at}), true
@@ -45,9 +58,8 @@ func (g *gather) take(h *head) bool {
 	return true
 }
 
-// readAround is ReadOffsets from c on for a log with many commands. The caller releases what is returned, also with an error.
-func (l *Log) readAround(c cursor, limit int64, maxBytes int, minOne bool, gen uint64) (out []Range, err error) {
-	g := gather{limit: limit, left: maxBytes, minOne: minOne, room: maxRanges}
+// readAround shows g the frames from c on, and returns the batches that g takes. The caller releases them, also after an error.
+func (l *Log) readAround(c cursor, g *gather, gen uint64) (out []Range, err error) {
 	for {
 		if c, err = l.visit(c, g.take); err != nil {
 			return out, err

@@ -1,0 +1,69 @@
+package clients
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/segmentio/kafka-go"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/integration/harness"
+)
+
+var compactedBy = flag.String("compacted-by", "", "an older balsa binary that writes and compacts the log which kafka-go reads")
+
+// Compaction keeps five empty batches of the first producer. kafka-go panics if it receives two of them in a row.
+func TestSegmentioReadsACompactedTopic(t *testing.T) {
+	t.Parallel()
+	ctx := deadline(t, patience)
+	c, err := harness.New(harness.Options{Nodes: 1, Dir: t.TempDir(), Set: []string{"log.cleaner.backoff.ms=100"}})
+	must(t, err)
+	t.Cleanup(c.Close)
+	broker := c.Nodes[0]
+	broker.Binary = *compactedBy
+	must(t, c.Start(ctx))
+	const name = "compacted"
+	must(t, c.CreateTopic(ctx, name, 1, 1, map[string]*string{
+		"cleanup.policy": new("compact"), "max.compaction.lag.ms": new("100"),
+	}))
+	for _, keys := range []string{"kkkkkkkk", "kj"} {
+		producer, err := c.Client(kgo.DefaultProduceTopic(name))
+		must(t, err)
+		for _, key := range keys {
+			must(t, producer.ProduceSync(ctx, kgo.KeyStringRecord(string(key), "value")).FirstErr())
+		}
+		producer.Close()
+	}
+	eventually(t, patience, "the topic is compacted", func() (bool, string) {
+		left, err := c.ReadAll(ctx, name, 1)
+		return err == nil && len(left[0]) == 2, fmt.Sprint(len(left[0]), " records, ", err)
+	})
+	if *compactedBy == "" {
+		readCompacted(ctx, t, c, name)
+	}
+
+	// After a restart the broker only knows what is on its disk.
+	must(t, broker.Stop())
+	broker.Binary = ""
+	must(t, c.Start(ctx))
+	readCompacted(ctx, t, c, name)
+}
+
+func readCompacted(ctx context.Context, t *testing.T, c *harness.Cluster, name string) {
+	t.Helper()
+	reader := kafka.NewReader(kafka.ReaderConfig{Brokers: c.Bootstrap(), Topic: name, MaxWait: time.Second})
+	defer reader.Close()
+	var got []string
+	for range 2 {
+		m, err := reader.ReadMessage(ctx)
+		must(t, err)
+		got = append(got, fmt.Sprintf("%s at %d", m.Key, m.Offset))
+	}
+	if want := []string{"k at 8", "j at 9"}; !slices.Equal(got, want) {
+		t.Errorf("kafka-go read %q, want %q", got, want)
+	}
+}

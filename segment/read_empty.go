@@ -1,0 +1,69 @@
+package segment
+
+import "github.com/balsa-broker/balsa/protocol/record"
+
+// Compaction leaves batches without records in the log, because replicas rebuild the state of producers from them. Consumers
+// have no use for them, and some clients (segmentio/kafka-go) crash on two in a row, so ReadRecords skips them.
+//
+// Skipping requires the header of every batch, which an ordinary read does not need. The log therefore tracks the end of the
+// last empty batch that it has seen, and reads above that offset take the ordinary path. Nothing is stored for this purpose:
+// every frame is written or checked by this process before it is served (checked.go), and both call noteEmpty.
+
+// empty reports whether e is a batch without records.
+func (e *Entry) empty() bool { return e.Type == Batch && e.Size == record.HeaderSize }
+
+// noteEmpty must be called with each frame before that frame is marked as checked.
+func (l *Log) noteEmpty(e *Entry) {
+	if !e.empty() {
+		return
+	}
+	for {
+		end := l.emptyEnd.Load()
+		if end >= e.NextOffset || l.emptyEnd.CompareAndSwap(end, e.NextOffset) {
+			return
+		}
+	}
+}
+
+// ReadRecords is ReadOffsets without the batches that have no records. If only such batches are left below limit, it returns
+// the last of them, so that the reader's position still reaches limit.
+func (l *Log) ReadRecords(offset, limit int64, maxBytes int, minOne bool) ([]Range, error) {
+	if offset >= l.emptyEnd.Load() {
+		out, err := l.ReadOffsets(offset, limit, maxBytes, minOne)
+		if err != nil || offset >= l.emptyEnd.Load() {
+			return out, err
+		}
+		releaseAll(out) // an empty batch was discovered during the read
+	}
+	var out []Range
+	err := l.settled(func(gen uint64) error {
+		releaseAll(out)
+		out = nil
+		c, err := l.locateOffset(offset)
+		if err != nil || c.s == nil {
+			return err
+		}
+		g := gather{limit: limit, left: maxBytes, minOne: minOne, room: maxRanges, skipEmpty: true}
+		out, err = l.readAround(c, &g, gen)
+		if err != nil || len(out) > 0 || g.skipped.from.s == nil {
+			return err
+		}
+		r, err := l.rangeOf(g.skipped.from, g.skipped.to, gen)
+		if err != nil {
+			return err
+		}
+		out = []Range{r}
+		return l.checkRange(r.File, g.skipped.from, g.skipped.to)
+	})
+	if err != nil {
+		releaseAll(out)
+		return nil, err
+	}
+	return out, nil
+}
+
+func releaseAll(ranges []Range) {
+	for _, r := range ranges {
+		r.Release()
+	}
+}
