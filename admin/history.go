@@ -26,7 +26,7 @@ type Counters struct {
 	Queues      []QueueCounters // of the partitions that it leads
 }
 
-// TopicCounters count the traffic of Kafka's clients.
+// TopicCounters count the traffic of the clients of all protocols.
 type TopicCounters struct{ RecordsIn, BytesIn, BytesOut int64 }
 
 // QueueCounters describe one partition of a queue.

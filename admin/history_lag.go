@@ -20,6 +20,8 @@ type GroupSample struct {
 	Members    int
 	Share      bool // it is a share group, whose start offset stands while one record is held and later ones are settled
 	Partitions []PartitionSample
+	// Owners has the member that each partition is assigned to. The partitions that it lacks count as those of one member.
+	Owners map[GroupPartition]string
 }
 
 // PartitionSample is where a group stands in one partition.
@@ -43,6 +45,8 @@ type partitionHistory struct {
 	lag  series
 	last int64 // the lag of the step before
 	standstill
+	committed int64     // in the step before
+	advanced  time.Time // when the committed offset last changed; zero: not since the history began
 }
 
 // series has the steps in which a lag changed. So an idle partition takes one point. It is nil if there was no room for it.
@@ -175,6 +179,7 @@ func (h *History) recordGroups(now time.Time, groups []GroupSample, stuckAfter t
 
 // recordGroup adds the points of one group, and returns the partitions in which it is stuck.
 func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample, stuckAfter time.Duration) (stuck []StuckPartition) {
+	known := g.step != 0
 	g.step = h.step
 	g.known = 0
 	for _, s := range sample.Partitions {
@@ -190,11 +195,21 @@ func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample
 	if sample.Members > 0 {
 		g.lastMember, g.lagOfMember = now, total
 	}
+	advancing := map[string]bool{} // by member
 	for _, s := range sample.Partitions {
 		p := g.partitions[s.GroupPartition]
 		if p == nil {
-			p = &partitionHistory{}
+			p = &partitionHistory{committed: s.Committed}
 			g.partitions[s.GroupPartition] = p
+			if known { // the first commit in this partition
+				p.advanced = now
+			}
+		}
+		if p.committed != s.Committed {
+			p.committed, p.advanced = s.Committed, now
+		}
+		if !sample.Share && now.Sub(p.advanced).Round(time.Second) <= stuckAfter {
+			advancing[sample.Owners[s.GroupPartition]] = true
 		}
 		p.step = h.step
 		h.add(&p.lag, s.Lag)
@@ -205,5 +220,6 @@ func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample
 			stuck = append(stuck, StuckPartition{s.Topic, s.Partition, s.Committed, s.Lag, int64(still.Seconds())})
 		}
 	}
-	return stuck
+	// A consumer may catch up one partition at a time. While it advances in any of them, it is behind in the others, not stuck.
+	return slices.DeleteFunc(stuck, func(p StuckPartition) bool { return advancing[sample.Owners[GroupPartition{p.Topic, p.Partition}]] })
 }

@@ -107,3 +107,30 @@ func TestQueueIsStuckWhileNothingIsAcknowledged(t *testing.T) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }
+
+func TestMemberThatCommitsInAnyPartitionIsNotStuck(t *testing.T) {
+	orders1 := GroupPartition{"orders", 1}
+	for name, c := range map[string]struct {
+		owners  map[GroupPartition]string
+		stopsAt int64 // the step from which the first partition stands still, too
+		want    int   // stuck partitions after the last step
+	}{
+		"one member catches up one partition at a time": {nil, 20, 0},
+		"the same member of several has both":           {map[GroupPartition]string{orders0: "a", orders1: "a"}, 20, 0},
+		"another member has the waiting partition":      {map[GroupPartition]string{orders0: "a", orders1: "b"}, 20, 1},
+		"the member then stops altogether":              {nil, 10, 2},
+	} {
+		var h clock
+		got := 0
+		for i := range int64(20) {
+			sample := GroupSample{Group: "billing", Members: 2, Owners: c.owners, Partitions: []PartitionSample{{orders0, min(i, c.stopsAt), 50}, {orders1, 5, 90}}}
+			got = 0
+			for _, g := range h.step(Counters{}, sample).Stuck {
+				got += len(g.Partitions)
+			}
+		}
+		if got != c.want {
+			t.Errorf("%s: %d partitions are stuck, want %d", name, got, c.want)
+		}
+	}
+}

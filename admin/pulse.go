@@ -40,7 +40,7 @@ func (b *Backlog) Plus(o Backlog) *Backlog {
 
 // Rates are counted per second.
 type Rates struct {
-	RecordsIn float64 `json:"records_in"` // of Kafka's producers
+	RecordsIn float64 `json:"records_in"` // of all protocols
 	BytesIn   float64 `json:"bytes_in"`
 	BytesOut  float64 `json:"bytes_out"`
 	Published float64 `json:"published,omitempty"` // to queues
@@ -69,7 +69,7 @@ type Curves struct {
 	Delivered Curve `json:"delivered"`
 }
 
-// StuckGroup is a group with partitions in which records wait while its committed offset stands still.
+// StuckGroup is a group with partitions in which records wait, and whose member has not advanced its offset in any of its partitions.
 type StuckGroup struct {
 	Group      string           `json:"group"`
 	Members    int              `json:"members"`    // 0: they have gone, and the lag has grown since

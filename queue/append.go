@@ -59,7 +59,12 @@ func (s *Service) serveAppend(ctx context.Context, _ int32, payload []byte) ([]b
 			return []byte{byte(appendRefused)}, nil
 		}
 	}
-	return []byte{byte(s.append(ctx, key, batch))}, nil
+	messages, bytes := int(batch.Count()), len(batch)
+	outcome := s.append(ctx, key, batch)
+	if outcome == appendDone {
+		s.volumes.stored(key.Topic, messages, bytes)
+	}
+	return []byte{byte(outcome)}, nil
 }
 
 func (s *Service) append(ctx context.Context, key meta.PartitionKey, batch record.Batch) appendOutcome {

@@ -73,6 +73,8 @@ type Service struct {
 	mailboxes sync.Map // *Mailbox by name
 	replies   sync.Map // *replies by broker
 
+	volumes volumes
+
 	turn   atomic.Uint64 // counts messages without a key, which the partitions take in turn
 	pipeMu sync.RWMutex
 	pipes  map[meta.PartitionKey]*pipe

@@ -89,6 +89,7 @@ func (s *Service) serveStream(ctx context.Context, _ int32, question []byte) ([]
 		}
 		break
 	}
+	s.volumes.delivered(key.Topic, len(reader.out))
 	if reader.begun != nil {
 		s.begun.keep(streamPlace{key, epoch, reader.next}, reader.begun)
 	}

@@ -329,6 +329,7 @@ func (w *watch) deliver(b []byte, l *lead, window int) (_ []byte, more bool) {
 	start := len(b)
 	var skipped []ledger.Command
 	unreadable := false
+	delivered := 0 // bytes
 	for _, id := range full {
 		b = t.appendFull(b, id, window)
 	}
@@ -363,10 +364,12 @@ func (w *watch) deliver(b []byte, l *lead, window int) (_ []byte, more bool) {
 			break
 		} else {
 			b = appendDelivery(b, &a, &m)
+			delivered += int(m.message.Size())
 		}
 		was := t.sent[a.consumer]
 		t.sent[a.consumer] = sent{number: a.Number, bytes: was.bytes + m.message.Size()}
 	}
+	l.s.volumes.delivered(l.key.Topic, delivered)
 	if len(skipped) > 0 {
 		l.s.wg.Go(func() { _ = l.propose(&proposal{commands: skipped}) }) // the next leader would find them, too
 	}

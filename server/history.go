@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -43,7 +44,7 @@ func (s *Server) counters() admin.Counters {
 		return c
 	}
 	c.Connections = kafka.Connections()
-	for _, t := range kafka.Traffic() {
+	for _, t := range s.topicTraffic(kafka) {
 		c.Topics[t.Topic] = admin.TopicCounters{RecordsIn: t.ProducedRecords, BytesIn: t.ProducedBytes, BytesOut: t.FetchedBytes}
 	}
 	img := s.image()
@@ -78,6 +79,10 @@ func (s *Server) groupSamples(n *cluster.Node) []admin.GroupSample {
 			sample.Partitions = append(sample.Partitions, admin.PartitionSample{
 				GroupPartition: admin.GroupPartition{Topic: p.Topic, Partition: p.ID}, Committed: offset, Lag: lag,
 			})
+		}
+		behind := slices.ContainsFunc(sample.Partitions, func(p admin.PartitionSample) bool { return p.Lag > 0 })
+		if behind && g.Members > 1 && !sample.Share {
+			sample.Owners = s.partitionOwners(g.Group)
 		}
 		samples = append(samples, sample)
 	}

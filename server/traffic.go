@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -36,7 +37,7 @@ const trafficTime = 2 * time.Second
 func (s *Server) traffic(n *cluster.Node) *Traffic {
 	t := &Traffic{Broker: n.Self(), UptimeMillis: time.Since(s.began).Milliseconds(), Topics: []broker.TopicTraffic{}, Groups: []GroupTraffic{}}
 	if kafka := s.kafkaServer(); kafka != nil {
-		t.Topics = kafka.Traffic()
+		t.Topics = s.topicTraffic(kafka)
 		t.Queues = s.queues.Reports()
 	}
 	groups, logOf := s.groupLogs(n)
@@ -56,6 +57,25 @@ func (s *Server) traffic(n *cluster.Node) *Traffic {
 	}
 	slices.SortFunc(t.Groups, func(a, b GroupTraffic) int { return cmp.Compare(a.Group, b.Group) })
 	return t
+}
+
+// topicTraffic adds up the traffic of all protocols, sorted by topic.
+func (s *Server) topicTraffic(kafka *broker.Server) []broker.TopicTraffic {
+	byName := map[string]broker.TopicTraffic{}
+	for _, t := range kafka.Traffic() {
+		byName[t.Topic] = t
+	}
+	for _, v := range s.queues.Volumes() {
+		t := byName[v.Topic]
+		t.Topic = v.Topic
+		t.ProducedRecords += v.StoredMessages
+		t.ProducedBytes += v.StoredBytes
+		t.FetchedBytes += v.DeliveredBytes
+		byName[v.Topic] = t
+	}
+	list := slices.AppendSeq([]broker.TopicTraffic{}, maps.Values(byName))
+	slices.SortFunc(list, func(a, b broker.TopicTraffic) int { return cmp.Compare(a.Topic, b.Topic) })
+	return list
 }
 
 // groupLogs returns the groups that this broker coordinates, and asks the leaders of their partitions where the logs begin and end. logOf returns nil

@@ -164,8 +164,8 @@ func (a *api) deleteQueue(r *http.Request) (any, error) {
 		return nil, err
 	}
 	query := r.URL.Query()
-	_, err := a.Queues.DeleteQueue(r.Context(), part(r, "vhost"), part(r, "name"), "", query.Get("if-unused") == "true", query.Get("if-empty") == "true")
-	return noBody, err
+	messages, err := a.Queues.DeleteQueue(r.Context(), part(r, "vhost"), part(r, "name"), "", query.Get("if-unused") == "true", query.Get("if-empty") == "true")
+	return removed(r, messages), err
 }
 
 // cancelDelayed removes delayed messages: that at an offset, or those with a message ID. RabbitMQ has no such request.
@@ -193,6 +193,6 @@ func (a *api) cancelDelayed(r *http.Request) (any, error) {
 }
 
 func (a *api) purgeQueue(r *http.Request) (any, error) {
-	_, err := a.Queues.PurgeQueue(r.Context(), part(r, "vhost"), part(r, "name"), "")
-	return noBody, err
+	messages, err := a.Queues.PurgeQueue(r.Context(), part(r, "vhost"), part(r, "name"), "")
+	return removed(r, messages), err
 }

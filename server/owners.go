@@ -1,0 +1,43 @@
+package server
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/admin"
+)
+
+// partitionOwners returns the ID of the member that each partition is assigned to, in a consumer group that this broker coordinates.
+func (s *Server) partitionOwners(group string) map[admin.GroupPartition]string {
+	ctx, cancel := context.WithTimeout(s.ctx, trafficTime)
+	defer cancel()
+	owners := map[admin.GroupPartition]string{}
+	assign := func(member, topic string, partitions []int32) {
+		for _, p := range partitions {
+			owners[admin.GroupPartition{Topic: topic, Partition: p}] = member
+		}
+	}
+	for _, g := range s.groups.ConsumerGroupDescribe(ctx, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{group}}).Groups {
+		for _, m := range g.Members {
+			for _, t := range m.Assignment.TopicPartitions {
+				assign(m.MemberID, t.Topic, t.Partitions)
+			}
+		}
+	}
+	if len(owners) > 0 {
+		return owners
+	}
+	for _, g := range s.groups.DescribeGroups(ctx, &kmsg.DescribeGroupsRequest{Groups: []string{group}}).Groups {
+		for _, m := range g.Members {
+			var a kmsg.ConsumerMemberAssignment
+			if g.ProtocolType != "consumer" || a.ReadFrom(m.MemberAssignment) != nil {
+				continue
+			}
+			for _, t := range a.Topics {
+				assign(m.MemberID, t.Topic, t.Partitions)
+			}
+		}
+	}
+	return owners
+}
