@@ -1,8 +1,10 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -54,7 +56,19 @@ func DescribeACL(a meta.ACL) ACL {
 
 // Word is one of Kafka's names as the commands write it: DESCRIBE_CONFIGS is describe-configs.
 func Word(name fmt.Stringer) string {
-	return strings.ToLower(strings.ReplaceAll(name.String(), "_", "-"))
+	text := name.String()
+	if op, ok := name.(kmsg.ACLOperation); ok {
+		text = meta.OperationName(op)
+	}
+	return strings.ToLower(strings.ReplaceAll(text, "_", "-"))
+}
+
+// ParseOperation is the reverse of Word for an operation.
+func ParseOperation(word string) (kmsg.ACLOperation, error) {
+	if strings.EqualFold(strings.NewReplacer("-", "", "_", "").Replace(word), "twophasecommit") {
+		return meta.ACLOperationTwoPhaseCommit, nil
+	}
+	return kmsg.ParseACLOperation(word)
 }
 
 // Explanation says whether a user may do something, and why.
@@ -67,30 +81,53 @@ type Explanation struct {
 }
 
 // access answers with the status, and with ?user=&operation=&resource=&name= with an explanation. host is the address of the client; without it,
-// only rules for all addresses count.
+// only rules for all addresses count. A queue or an exchange can have a vhost, and writing to an exchange a routing key.
 func (s *Server) access(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	if !query.Has("user") {
 		answerJSON(w, accessStatus(s.o.Guard), nil)
 		return
 	}
-	op, err := kmsg.ParseACLOperation(query.Get("operation"))
+	op, err := ParseOperation(query.Get("operation"))
 	if err != nil || op <= kmsg.ACLOperationAll {
 		text(w, http.StatusBadRequest, "operation is one of Kafka's, such as read or alter-configs\n")
 		return
 	}
-	t, err := kmsg.ParseACLResourceType(query.Get("resource"))
-	if err != nil || t <= kmsg.ACLResourceTypeAny {
-		text(w, http.StatusBadRequest, "resource is topic, group, cluster, transactional-id, delegation-token or user\n")
+	id := auth.Identity{Principal: "User:" + query.Get("user"), Host: auth.NormalHost(query.Get("host"))}
+	d, ok := explain(s.o.Guard, id, op, query)
+	if !ok {
+		text(w, http.StatusBadRequest, "resource is topic, queue, exchange, group, cluster, transactional-id, delegation-token or user\n")
 		return
 	}
-	id := auth.Identity{Principal: "User:" + query.Get("user"), Host: auth.NormalHost(query.Get("host"))}
-	d := s.o.Guard.Explain(id, op, t, query.Get("name"))
 	out := Explanation{Allowed: d.Allowed, Reason: d.Reason, Authorizer: accessStatus(s.o.Guard).Authorizer}
 	if d.Rule != nil {
 		out.Rule = new(DescribeACL(*d.Rule))
 	}
 	answerJSON(w, out, nil)
+}
+
+// explain asks the guard about the resource of a query. Write on a queue or an exchange means publishing to it. It returns false for an
+// unknown type of resource.
+func explain(g *auth.Guard, id auth.Identity, op kmsg.ACLOperation, query url.Values) (auth.Decision, bool) {
+	vhost, name := cmp.Or(query.Get("vhost"), meta.DefaultVHost), query.Get("name")
+	publishes := op == kmsg.ACLOperationWrite
+	switch resource := query.Get("resource"); {
+	case resource == "queue" && publishes:
+		return g.ExplainPublish(id, vhost, "", name), true
+	case resource == "queue":
+		return g.Explain(id, auth.OnQueue(op, vhost, name)), true
+	case resource == "exchange" && publishes && name != auth.DefaultExchange:
+		return g.ExplainPublish(id, vhost, name, query.Get("key")), true
+	case resource == "exchange" && publishes && query.Get("key") != "":
+		return g.ExplainPublish(id, vhost, "", query.Get("key")), true
+	case resource == "exchange":
+		return g.Explain(id, auth.OnExchange(op, vhost, name)), true
+	}
+	t, err := kmsg.ParseACLResourceType(query.Get("resource"))
+	if err != nil || t <= kmsg.ACLResourceTypeAny {
+		return auth.Decision{}, false
+	}
+	return g.Explain(id, auth.Right{Operation: op, Type: t, Name: name}), true
 }
 
 func accessStatus(g *auth.Guard) AccessStatus {

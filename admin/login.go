@@ -2,6 +2,7 @@ package admin
 
 import (
 	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"log/slog"
 	"net"
@@ -46,8 +47,27 @@ func (s Security) identify(next http.Handler, log *slog.Logger) http.Handler {
 			text(w, http.StatusUnauthorized, err.Error()+"\n")
 			return
 		}
-		next.ServeHTTP(w, r.WithContext(auth.WithIdentity(r.Context(), id)))
+		r = r.WithContext(auth.WithIdentity(auth.FromHTTPPort(r.Context()), id))
+		// Every change passes the guard here. The few GET routes that return messages ask it themselves.
+		if r.Method != http.MethodGet && r.Method != http.MethodHead {
+			if err := s.Guard.AdmitHTTP(r, id, auth.Tools); err != nil {
+				refuse(w, r, err)
+				return
+			}
+		}
+		next.ServeHTTP(w, r)
 	})
+}
+
+// refuse answers a request that the guard does not admit. Clients of /api expect RabbitMQ's form of an error.
+func refuse(w http.ResponseWriter, r *http.Request, err error) {
+	if !strings.HasPrefix(r.URL.Path, "/api/") {
+		text(w, http.StatusForbidden, err.Error()+"\n")
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(http.StatusForbidden)
+	_ = json.NewEncoder(w).Encode(map[string]string{"error": "Forbidden", "reason": err.Error()}) // the client is gone: nobody to tell
 }
 
 // Challenge tells a client how it can log in.

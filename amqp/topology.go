@@ -36,7 +36,7 @@ func (ch *channel) topology(id wire.MethodID, method any) error {
 	if err != nil {
 		return err
 	}
-	ch.beside(id, func() error { return ch.change(method, name) })
+	ch.beside(id, func() error { return ch.auditedChange(id, method, name) })
 	return nil
 }
 

@@ -55,6 +55,9 @@ func (ch *channel) commit(id wire.MethodID) error {
 	tx := ch.tx
 	ch.tx = &transaction{}
 	ch.beside(id, func() error {
+		if err := ch.allowedCommit(tx); err != nil {
+			return err
+		}
 		c := ch.c
 		c.mu.Lock()
 		ch.confirms = newConfirms(ch, false)

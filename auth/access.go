@@ -2,7 +2,6 @@ package auth
 
 import (
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -18,7 +17,7 @@ type Operations uint32
 func (o Operations) Has(op kmsg.ACLOperation) bool { return o&(1<<op) != 0 }
 
 // all operations that there are, but for ALL itself.
-const all = Operations(1<<(kmsg.ACLOperationDescribeTokens+1) - 1<<kmsg.ACLOperationRead)
+const all = Operations(1<<(meta.ACLOperationTwoPhaseCommit+1) - 1<<kmsg.ACLOperationRead)
 
 // ClusterName is the name of the only resource of type Cluster.
 const ClusterName = "kafka-cluster"
@@ -60,7 +59,7 @@ func (g *Guard) State() (on, dryRun bool, users, acls int) {
 	return on, dryRun, users, acls
 }
 
-// Allowed returns what a client may do with a resource.
+// Allowed returns what the rules about a resource let a client do with it, as Kafka's "authorized operations" report it.
 func (g *Guard) Allowed(id Identity, t kmsg.ACLResourceType, name string) Operations {
 	if g.Everything(id) {
 		return all
@@ -68,111 +67,35 @@ func (g *Guard) Allowed(id Identity, t kmsg.ACLResourceType, name string) Operat
 	return g.byRules(id, t, name)
 }
 
-// Allows says whether a client may do one thing. Lists that leave out what a client may not see ask here.
+func (g *Guard) byRules(id Identity, t kmsg.ACLResourceType, name string) (allowed Operations) {
+	q := g.inquire(id)
+	for op := kmsg.ACLOperationRead; op <= meta.ACLOperationTwoPhaseCommit; op++ {
+		if q.decide(Right{Operation: op, Type: t, Name: name, contents: true}).allows() {
+			allowed |= 1 << op
+		}
+	}
+	return allowed
+}
+
+// Permits reports whether a client has a permission, and logs nothing. Lists that leave out what a client may not see ask here.
+func (g *Guard) Permits(id Identity, r Right) bool {
+	return g.Everything(id) || g.inquire(id).decide(r).allows()
+}
+
+// Allows is Permits for a resource that is named as in Kafka's protocol.
 func (g *Guard) Allows(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType, name string) bool {
-	return g.Allowed(id, t, name).Has(op)
+	return g.Permits(id, Right{Operation: op, Type: t, Name: name})
 }
 
-// byRules returns what the ACLs allow. A DENY rule that fits wins over every ALLOW rule.
-func (g *Guard) byRules(id Identity, t kmsg.ACLResourceType, name string) Operations {
-	acls := g.o.Image().ACLs
-	var v verdict
-	for s := range acls.About(t, name) {
-		v.weigh(acls.ByResource[s], id)
-	}
-	return g.decide(v)
-}
-
-func (g *Guard) decide(v verdict) Operations {
-	if !v.found && g.o.Config().AllowWithoutACL() {
-		return all
-	}
-	return v.allowed &^ v.denied
-}
-
-// everybody is the principal of rules for all users.
-const everybody = "User:*"
-
-// verdict gathers what rules say.
-type verdict struct {
-	allowed, denied Operations
-	found           bool // there is a rule about the resource, whomever it is for
-}
-
-// weigh adds the rules about one resource.
-func (v *verdict) weigh(rules []meta.ACLRule, id Identity) {
-	if len(rules) > 0 {
-		v.found = true
-		v.take(rules, id.Principal, id.Host)
-		v.take(rules, everybody, id.Host)
-	}
-}
-
-func (v *verdict) take(rules []meta.ACLRule, principal, host string) {
-	for _, r := range rulesFor(rules, principal) {
-		switch {
-		case r.Host != "*" && r.Host != host:
-		case r.Allow:
-			v.allowed |= implied(r.Operation)
-		case r.Operation == kmsg.ACLOperationAll:
-			v.denied = all
-		default:
-			v.denied |= 1 << r.Operation
+// AddsPermissions reports whether a client would gain a permission on a queue if the queue were stored in a topic of this name.
+func (g *Guard) AddsPermissions(id Identity, topic string, name meta.QueueName) bool {
+	q := g.inquire(id)
+	for op := kmsg.ACLOperationRead; op <= kmsg.ACLOperationAlterConfigs; op++ {
+		if q.decide(Right{Operation: op, Type: kmsg.ACLResourceTypeTopic, Name: topic}).allows() && !q.decide(OnQueue(op, name.VHost, name.Name)).allows() {
+			return true
 		}
 	}
-}
-
-// rulesFor returns the rules of a sorted list that name a principal.
-func rulesFor(rules []meta.ACLRule, principal string) []meta.ACLRule {
-	from, _ := slices.BinarySearchFunc(rules, principal, func(r meta.ACLRule, p string) int { return strings.Compare(r.Principal, p) })
-	to := from
-	for to < len(rules) && rules[to].Principal == principal {
-		to++
-	}
-	return rules[from:to]
-}
-
-// Decision is why a client may do something, or may not.
-type Decision struct {
-	Allowed bool
-	Rule    *meta.ACL // the rule that decides; nil: none does
-	Reason  string    // in words
-}
-
-// Explain says how a client's right is decided, also while the authorizer is off or in its dry run.
-func (g *Guard) Explain(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType, name string) Decision {
-	if g.super(id) {
-		return Decision{Allowed: true, Reason: id.Principal + " is a super user"}
-	}
-	acls := g.o.Image().ACLs
-	var allowing *meta.ACL
-	found := false
-	for s := range acls.About(t, name) {
-		rules := acls.ByResource[s]
-		found = found || len(rules) > 0
-		for _, principal := range []string{id.Principal, everybody} {
-			for _, r := range rulesFor(rules, principal) {
-				switch {
-				case r.Host != "*" && r.Host != id.Host:
-				case r.Allow && implied(r.Operation).Has(op):
-					if allowing == nil {
-						allowing = &meta.ACL{ACLResource: s, ACLRule: r}
-					}
-				case !r.Allow && (r.Operation == op || r.Operation == kmsg.ACLOperationAll):
-					return Decision{Rule: &meta.ACL{ACLResource: s, ACLRule: r}, Reason: "this rule denies it, and no other rule can allow what one denies"}
-				}
-			}
-		}
-	}
-	switch {
-	case allowing != nil:
-		return Decision{Allowed: true, Rule: allowing, Reason: "this rule allows it"}
-	case found:
-		return Decision{Reason: "there are rules about it, and none allows it"}
-	case g.o.Config().AllowWithoutACL():
-		return Decision{Allowed: true, Reason: "there is no rule about it, and allow.everyone.if.no.acl.found is true"}
-	}
-	return Decision{Reason: "there is no rule about it"}
+	return false
 }
 
 // AllowsSome says whether a client may do something with at least one resource of a type. In the dry run it tells what the rules say: who asks goes on to
@@ -182,14 +105,16 @@ func (g *Guard) AllowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResource
 }
 
 func (g *Guard) allowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType) bool {
-	if g.byRulesForSome(id, t, "").Has(op) {
+	q := g.inquire(id)
+	if q.allowsSomeWith(op, t, "") {
 		return true
 	}
+	index := g.granted.of(q.img.ACLs)
 	for _, principal := range []string{id.Principal, everybody} {
-		for _, s := range g.granted.of(g.o.Image().ACLs, principal) {
+		for _, s := range index.byPrincipal[principal] {
 			switch {
 			case s.Type != t:
-			case s.Prefixed && g.byRulesForSome(id, t, s.Name).Has(op), !s.Prefixed && g.byRules(id, t, s.Name).Has(op):
+			case s.Prefixed && q.allowsSomeWith(op, t, s.Name), !s.Prefixed && q.decide(Right{Operation: op, Type: t, Name: s.Name}).allows():
 				return true
 			}
 		}
@@ -197,32 +122,35 @@ func (g *Guard) allowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResource
 	return false
 }
 
-// byRulesForSome is byRules for a name that begins with a prefix, and that no rule names: there is always one.
-func (g *Guard) byRulesForSome(id Identity, t kmsg.ACLResourceType, prefix string) Operations {
-	acls := g.o.Image().ACLs
+// allowsSomeWith decides for a name that begins with a prefix, and that no rule names: there is always one.
+func (q inquiry) allowsSomeWith(op kmsg.ACLOperation, t kmsg.ACLResourceType, prefix string) bool {
 	var v verdict
-	for s := range acls.About(t, prefix) {
+	for s := range q.img.ACLs.About(t, prefix) {
 		if s.Prefixed || s.Name == "*" {
-			v.weigh(acls.ByResource[s], id)
+			q.weigh(&v, op, s)
 		}
 	}
-	return g.decide(v)
+	return v.allows() || (v.ground == noRules && q.open)
 }
 
-// granted knows the resources that have ALLOW rules for a principal. It is made when somebody first asks after a change of the ACLs.
+// granted indexes the ACLs by principal. The index is built when somebody first asks after a change of the ACLs.
 type granted struct {
 	mu  sync.Mutex // held while now is made, so that clients who come together do not all make it
 	now atomic.Pointer[grants]
 }
 
+// grants is the index of one version of the ACLs. It is immutable.
 type grants struct {
-	acls        *meta.ACLs
-	byPrincipal map[string][]meta.ACLResource
+	acls         *meta.ACLs
+	byPrincipal  map[string][]meta.ACLResource // the resources that have allow rules
+	writeDenials map[string][]meta.ACL         // the rules that deny Write on topics
 }
 
-func (g *granted) of(acls *meta.ACLs, principal string) []meta.ACLResource {
+var noGrants grants
+
+func (g *granted) of(acls *meta.ACLs) *grants {
 	if acls == nil {
-		return nil
+		return &noGrants
 	}
 	now := g.now.Load()
 	if now == nil || now.acls != acls {
@@ -233,17 +161,20 @@ func (g *granted) of(acls *meta.ACLs, principal string) []meta.ACLResource {
 			g.now.Store(now)
 		}
 	}
-	return now.byPrincipal[principal]
+	return now
 }
 
 func newGrants(acls *meta.ACLs) *grants {
-	g := &grants{acls: acls, byPrincipal: map[string][]meta.ACLResource{}}
+	g := &grants{acls: acls, byPrincipal: map[string][]meta.ACLResource{}, writeDenials: map[string][]meta.ACL{}}
 	for s, rules := range acls.ByResource {
 		last := ""
 		for _, r := range rules {
 			if r.Allow && r.Principal != last {
 				last = r.Principal
 				g.byPrincipal[last] = append(g.byPrincipal[last], s)
+			}
+			if !r.Allow && s.Type == kmsg.ACLResourceTypeTopic && implied(r.Operation).Has(kmsg.ACLOperationWrite) {
+				g.writeDenials[r.Principal] = append(g.writeDenials[r.Principal], meta.ACL{ACLResource: s, ACLRule: r})
 			}
 		}
 	}

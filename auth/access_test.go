@@ -95,7 +95,7 @@ func TestByRules(t *testing.T) {
 		if got := g.byRules(alice, topic, c.name).Has(op); got != c.want {
 			t.Errorf("%s: %s %s is %v", c.rules, c.op, c.name, got)
 		}
-		if d := g.Explain(alice, op, topic, c.name); d.Allowed != c.want || d.Reason == "" || d.Rule == nil && c.want {
+		if d := g.Explain(alice, Right{Operation: op, Type: topic, Name: c.name}); d.Allowed != c.want || d.Reason == "" || d.Rule == nil && c.want {
 			t.Errorf("%s: %s %s is explained by %+v", c.rules, c.op, c.name, d)
 		}
 	}
@@ -108,7 +108,7 @@ func TestWithoutRules(t *testing.T) {
 		t.Error("allow.everyone.if.no.acl.found counts where there is no rule for anybody, and only there")
 	}
 	for _, id := range []Identity{{Principal: "User:root"}, {Principal: "User:x", Operator: true}} {
-		if d := g.Explain(id, kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster, ClusterName); !d.Allowed {
+		if d := g.Explain(id, OnCluster(kmsg.ACLOperationAlter)); !d.Allowed {
 			t.Errorf("%+v: %+v", id, d)
 		}
 	}
@@ -227,7 +227,7 @@ func BenchmarkAllowed(b *testing.B) {
 	g, id := guard(b, nil, rules...), Identity{Principal: "User:user7", Host: "10.0.0.1"}
 	b.ReportAllocs()
 	for b.Loop() {
-		g.byRules(id, topic, "topic31007")
+		g.inquire(id).decide(Right{Operation: kmsg.ACLOperationRead, Type: topic, Name: "topic31007"})
 	}
 }
 

@@ -1,8 +1,10 @@
 package auth
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -24,38 +26,52 @@ const (
 	auditAPI = 200
 )
 
-// Check is Allows for what a client asks for by name: a refusal is logged. api is the name of the request, method or path. In the authorizer's dry run
-// the refusal is logged, and the client may go on.
-func (g *Guard) Check(id Identity, api string, op kmsg.ACLOperation, t kmsg.ACLResourceType, name string) bool {
-	on, dryRun := g.o.Config().Authorizer()
-	if !on || g.super(id) || g.byRules(id, t, name).Has(op) {
+// Authorize reports whether a client has all permissions that a request needs. If it does not, the first missing one is returned and
+// logged. api is the name of the request, method or path. In the authorizer's dry run refusals are logged, and the client may continue.
+func (g *Guard) Authorize(id Identity, api string, rights ...Right) (refused Right, ok bool) {
+	if !g.Checks(id) {
+		return Right{}, true
+	}
+	q := g.inquire(id)
+	for _, r := range rights {
+		if !g.enforce(id, api, r, q.decide(r)) {
+			return r, false
+		}
+	}
+	return Right{}, true
+}
+
+// enforce logs a verdict if it is a refusal, and reports whether the client may continue.
+func (g *Guard) enforce(id Identity, api string, r Right, v verdict) bool {
+	if v.allows() {
 		return true
 	}
-	g.audit.denied(g.log, refusal{principal: id.Principal, host: id.Host, api: api, op: op, t: t, name: name, dryRun: dryRun})
+	_, dryRun := g.o.Config().Authorizer()
+	name := cmp.Or(v.target, r.resourceName())
+	g.audit.denied(g.log, refusal{principal: id.Principal, host: id.Host, api: api, op: r.Operation, t: r.Type, name: name, dryRun: dryRun})
 	return dryRun
 }
 
-// Right is one thing that a client may do with a resource.
-type Right struct {
-	Operation kmsg.ACLOperation
-	Type      kmsg.ACLResourceType
-	Name      string
+// Check is Authorize for one resource that is named as in Kafka's protocol.
+func (g *Guard) Check(id Identity, api string, op kmsg.ACLOperation, t kmsg.ACLResourceType, name string) bool {
+	_, ok := g.Authorize(id, api, Right{Operation: op, Type: t, Name: name})
+	return ok
 }
 
-// CheckAny is Check for a request that any of several rights allows. The refusal that is logged names the last of them.
+// CheckAny is Authorize for a request that any of several permissions allows. The last one is about the resource that the request
+// names: a rule that denies it wins over the others, and a refusal is logged with it.
 func (g *Guard) CheckAny(id Identity, api string, rights ...Right) bool {
 	if !g.Checks(id) {
 		return true
 	}
-	for i, r := range rights {
-		if i == len(rights)-1 {
-			return g.Check(id, api, r.Operation, r.Type, r.Name)
-		}
-		if g.byRules(id, r.Type, r.Name).Has(r.Operation) {
+	q, last := g.inquire(id), rights[len(rights)-1]
+	v := q.decide(last)
+	if !v.allows() && (!v.denies() || last.Type == kmsg.ACLResourceTypeCluster) {
+		if slices.ContainsFunc(rights[:len(rights)-1], func(r Right) bool { return q.decide(r).allows() }) {
 			return true
 		}
 	}
-	return false
+	return g.enforce(id, api, last, v)
 }
 
 // Checks says whether the rights of a client count at all: there is an authorizer, and the client is no super user. It is true in the dry run.
@@ -73,7 +89,10 @@ type Rules struct {
 // Rules returns the rules in force. Whoever remembers that a client may do something asks again when they are others.
 func (g *Guard) Rules() Rules { return Rules{g.o.Image().ACLs, g.o.Config()} }
 
-// Changed logs a change of users, rights or the cluster that a client made.
+// Metadata returns the metadata on which the guard decides.
+func (g *Guard) Metadata() *meta.Image { return g.o.Image() }
+
+// Changed writes the audit line for a change that a client made.
 func (g *Guard) Changed(id Identity, api, what string) {
 	g.log.Info("security", "audit", "change", "user", id.Principal, "host", id.Host, "api", api, "what", what)
 }

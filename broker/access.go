@@ -36,8 +36,16 @@ type inquiry struct {
 	after   []func(kmsg.Response)
 }
 
-// carryOut answers a request with what the client may do and see.
+// carryOut answers a request with what the client may do and see, and writes the audit lines of its changes.
 func (s *Server) carryOut(h *apiHandler, r *requestContext, req kmsg.Request) (kmsg.Response, error) {
+	resp, err := s.authorized(h, r, req)
+	if err == nil && resp != nil {
+		s.audit(r, req, resp)
+	}
+	return resp, err
+}
+
+func (s *Server) authorized(h *apiHandler, r *requestContext, req kmsg.Request) (kmsg.Response, error) {
 	if !s.guard.Checks(r.identity) {
 		return h.handle(s, r, req)
 	}
@@ -192,8 +200,14 @@ func repeatFields(r refusedEntry, to reflect.Value) {
 		if name == "Name" && !field.IsValid() {
 			field = to.FieldByName("User") // of SCRAM credentials
 		}
-		if from.IsValid() && field.IsValid() && from.Type() == field.Type() {
+		switch {
+		case !from.IsValid() || !field.IsValid():
+		case from.Type() == field.Type():
 			field.Set(from)
+		case from.Kind() == reflect.String && field.Type() == reflect.TypeFor[*string](): // nullable only in the answer
+			field.Set(reflect.ValueOf(new(from.String())))
+		case from.Type() == reflect.TypeFor[*string]() && field.Kind() == reflect.String && !from.IsNil():
+			field.SetString(from.Elem().String())
 		}
 	}
 	for list, sources := range repeated {

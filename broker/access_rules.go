@@ -58,12 +58,10 @@ func checkMetadata(q *inquiry) {
 	afterwards(q, func(resp *kmsg.MetadataResponse) { resp.Topics = append(resp.Topics, refused...) })
 }
 
-func (q *inquiry) mayCreate(topic string) bool {
-	return q.mayAny(auth.Right{Operation: opCreate, Type: aCluster, Name: auth.ClusterName}, auth.Right{Operation: opCreate, Type: aTopic, Name: topic})
-}
+func (q *inquiry) mayCreate(topic string) bool { return q.may(opCreate, aTopic, topic) }
 
-// mayDeclare checks a topic that the request makes a queue or a stream of AMQP. Its name there may be another than the topic's. Its dead letters and what it forwards may go
-// to any queue: that needs the right that the HTTP API wants for it.
+// mayDeclare checks a topic that the request makes a queue or a stream. That needs what an AMQP declaration needs. The rules about the
+// topic's name will apply to the queue, so a client must not gain a permission by choosing that name.
 func (q *inquiry) mayDeclare(t kmsg.CreateTopicsRequestTopic) bool {
 	configs := map[string]string{}
 	for _, c := range t.Configs {
@@ -75,10 +73,14 @@ func (q *inquiry) mayDeclare(t kmsg.CreateTopicsRequestTopic) bool {
 	if err != nil || queue == nil {
 		return true // the handler refuses what is malformed
 	}
-	if name := queue.Key().Resource(); name != t.Topic && !q.mayCreate(name) {
+	g, id := q.s.guard, q.r.identity
+	if _, ok := g.Authorize(id, kmsg.NameForKey(q.req.Key()), auth.ToDeclareQueue(queue.VHost, queue.Name, queue.Arguments)...); !ok {
 		return false
 	}
-	return len(meta.Outlets(queue.Arguments)) == 0 || q.may(opAlter, aCluster, auth.ClusterName)
+	if t.Topic == queue.Key().Resource() || !g.AddsPermissions(id, t.Topic, queue.Key()) {
+		return true
+	}
+	return q.may(opAlter, aCluster, auth.ClusterName)
 }
 
 // rightsSettings are the settings with which somebody could give all rights to himself.
@@ -138,9 +140,7 @@ func checkDeleteTopics(q *inquiry) {
 	req := q.req.(*kmsg.DeleteTopicsRequest)
 	img := q.s.image()
 	var refused []kmsg.DeleteTopicsResponseTopic
-	may := func(name string) bool {
-		return q.mayAny(auth.Right{Operation: opDelete, Type: aCluster, Name: auth.ClusterName}, auth.Right{Operation: opDelete, Type: aTopic, Name: name})
-	}
+	may := func(name string) bool { return q.may(opDelete, aTopic, name) }
 	refuse := func(name *string, id meta.TopicID) bool {
 		out := kmsg.NewDeleteTopicsResponseTopic()
 		out.Topic, out.TopicID, out.ErrorCode = name, id, protocol.TopicAuthorizationFailed

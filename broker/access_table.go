@@ -156,7 +156,7 @@ func onTopics(op kmsg.ACLOperation, or ...auth.Right) rule {
 	return rule{opName(op) + " on each topic", func(q *inquiry) {
 		q.each("Topics", "Topics", func(entry reflect.Value) int16 {
 			name, known := q.topicName(entry)
-			if !known || q.mayAny(append(slices.Clone(or), auth.Right{Operation: op, Type: aTopic, Name: name})...) {
+			if !known || q.mayAny(append(slices.Clone(or), auth.OnRecords(op, name))...) {
 				return 0
 			}
 			return protocol.TopicAuthorizationFailed

@@ -236,6 +236,34 @@ func checkRefused(t *testing.T, what string, want []int16, req kmsg.Request, res
 	if len(want) > 0 && len(codes) == 0 {
 		t.Errorf("%s is not refused: %+v", what, resp)
 	}
+	// Clients find the entries of an answer by the names that they asked for. Java's fail on an entry without one.
+	for _, list := range []string{"Topics", "Groups", "Resources", "TransactionStates", "Coordinators"} {
+		entries := reflect.ValueOf(resp).Elem().FieldByName(list)
+		if !entries.IsValid() {
+			continue
+		}
+		for _, entry := range entries.Seq2() {
+			_, texts := told(entry)
+			id := entry.FieldByName("TopicID")
+			if !slices.ContainsFunc(texts, func(s string) bool { return strings.Contains(s, secret) }) && (!id.IsValid() || id.IsZero()) && namesSecret(req) {
+				t.Errorf("%s: an entry of %s does not say what it is about: %+v", what, list, entry)
+			}
+		}
+	}
+}
+
+// namesSecret reports whether a request names a resource in the fields that its version transmits.
+func namesSecret(req kmsg.Request) bool {
+	if topics := reflect.ValueOf(req).Elem().FieldByName("Topics"); topics.IsValid() && topics.Len() > 0 && topics.Index(0).Kind() == reflect.Struct {
+		sent := kmsg.RequestForKey(req.Key())
+		sent.SetVersion(req.GetVersion())
+		if err := sent.ReadFrom(req.AppendTo(nil)); err != nil {
+			panic(err)
+		}
+		_, texts := told(reflect.ValueOf(sent).Elem().FieldByName("Topics"))
+		return slices.Contains(texts, secret+"topic")
+	}
+	return true
 }
 
 // prepareSecrets makes what the stranger's requests name.

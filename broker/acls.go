@@ -81,6 +81,9 @@ func handleCreateACLs(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Res
 	for i, c := range req.Creations {
 		var acl meta.ACL
 		if acl, errs[i] = newACL(c); errs[i] == nil {
+			errs[i] = s.node.Image().NeedsLevelFor(acl)
+		}
+		if errs[i] == nil {
 			add = append(add, acl)
 		}
 	}
@@ -110,7 +113,7 @@ func newACL(c kmsg.CreateACLsRequestCreation) (meta.ACL, error) {
 	if !a.Allow && c.PermissionType != kmsg.ACLPermissionTypeDeny {
 		return a, refusal(protocol.InvalidRequest, "Invalid permissionType: an ACL is ALLOW or DENY")
 	}
-	return a, a.Check()
+	return a, a.CheckNew()
 }
 
 func handleDeleteACLs(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {

@@ -52,6 +52,9 @@ func handleCreateTopics(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.R
 			err = refuseInternal(name)
 		default:
 			spec, err = topicSpec(t, s.config())
+			if err == nil {
+				err = checkShadowing(s.image(), &spec)
+			}
 			if err == nil && !req.ValidateOnly && !quota.take(int(askedOf(t, s.config()))) {
 				err = quota.refused()
 			}

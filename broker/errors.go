@@ -17,6 +17,7 @@ var errorCodes = []struct {
 	err  error
 	code int16
 }{
+	{errDeniedTarget, protocol.TopicAuthorizationFailed},
 	{partition.ErrNotLeader, protocol.NotLeaderOrFollower},
 	{partition.ErrLeaderNotReady, protocol.NotLeaderOrFollower},
 	{partition.ErrClosed, protocol.NotLeaderOrFollower},

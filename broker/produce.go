@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/partition"
@@ -151,7 +152,7 @@ func (s *Server) startProduce(r *request) (*produceCall, error) {
 		case p.topic.Internal: // brokers write there
 			p.code = protocol.InvalidTopicException
 		default:
-			s.startAppend(c, p, s.topicConfig(img, p.topic), all[i], &t)
+			s.startAppend(r.identity, c, p, s.topicConfig(img, p.topic), all[i], &t)
 		}
 	}
 	if len(t.parts) > 0 {
@@ -170,7 +171,7 @@ func nameOf(found *meta.Topic, asked string) string {
 
 // startAppend validates one partition's records and hands them to the partition, or, when they belong to a transaction,
 // to t.
-func (s *Server) startAppend(c *produceCall, p *producedPart, tc *config.Topic, records []byte, t *txnProduce) {
+func (s *Server) startAppend(id auth.Identity, c *produceCall, p *producedPart, tc *config.Topic, records []byte, t *txnProduce) {
 	part, ok := s.node.Partition(p.topic.ID, p.partition)
 	if !ok {
 		p.code = protocol.NotLeaderOrFollower
@@ -180,7 +181,7 @@ func (s *Server) startAppend(c *produceCall, p *producedPart, tc *config.Topic, 
 		p.code = protocol.NotLeaderOrFollower
 		return
 	}
-	batch, err := s.checkBatch(p.topic, tc, records, t.version)
+	batch, err := s.checkBatch(id, p.topic, tc, records, t.version)
 	if err != nil {
 		p.code, p.message = codeOf(err), err.Error()
 		if inv, ok := errors.AsType[*record.InvalidError](err); ok {
@@ -202,7 +203,7 @@ func (s *Server) startAppend(c *produceCall, p *producedPart, tc *config.Topic, 
 }
 
 // checkBatch makes the batch that is appended: the client's bytes, but for LogAppendTime and another compression type.
-func (s *Server) checkBatch(topic *meta.Topic, tc *config.Topic, records []byte, version int16) (record.Batch, error) {
+func (s *Server) checkBatch(id auth.Identity, topic *meta.Topic, tc *config.Topic, records []byte, version int16) (record.Batch, error) {
 	batch, err := record.Check(records)
 	if err != nil {
 		return nil, err
@@ -228,8 +229,12 @@ func (s *Server) checkBatch(topic *meta.Topic, tc *config.Topic, records []byte,
 
 		MaxRecordBytes: tc.MaxRecordBytes,
 		Limits:         limits,
+		FirstHeader:    amqpHeader,
 	})
 	if err != nil {
+		return nil, err
+	}
+	if err := s.checkMessages(id, topic, tc, batch, info.HasFirstHeader); err != nil {
 		return nil, err
 	}
 	if codec, given := codecOf(tc.CompressionType); given && codec != batch.Codec() {

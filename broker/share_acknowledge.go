@@ -94,7 +94,7 @@ func (c *shareCall) check(img *meta.Image, key meta.PartitionKey) error {
 	switch {
 	case t == nil:
 		return refusal(protocol.UnknownTopicID, "There is no topic with this ID.")
-	case !c.may(aTopic, t.Name), t.HasLedger() && !c.may(aTopic, t.Queue.Key().Resource()): // a queue may have another name in AMQP
+	case !c.may(aTopic, t.Name):
 		return refusal(protocol.TopicAuthorizationFailed, "Topic authorization failed.")
 	case key.Partition < 0 || int(key.Partition) >= len(t.Partitions):
 		return refusal(protocol.UnknownTopicOrPartition, "The topic has no such partition.")

@@ -367,7 +367,7 @@ func TestShareDeadLetterTopicNeedsRights(t *testing.T) {
 	w.is(w.set(setting, "dlq.new"), 0)
 }
 
-// A share group takes messages away from a queue. That needs the right of an AMQP consumer, also if the queue's topic has another name.
+// A share group takes messages away from a queue. The rules under the queue's name apply, also if its topic has another name.
 func TestShareGroupNeedsTheRightOnAQueue(t *testing.T) {
 	var r authtest.Rights
 	w := newShareStage(t, nil, withRights(t, &r))
@@ -379,10 +379,13 @@ func TestShareGroupNeedsTheRightOnAQueue(t *testing.T) {
 	w.is(w.set("balsa.queue", "q"), 0)
 	m := w.stranger("a")
 	w.is(m.beat(0, "q").ErrorCode, 0)
-	r.Only(t, "read group g", "read topic q")
+	r.Over(w.s.image)
+	r.Only(t, "read group g", "read topic q", "deny read topic orders")
 	w.is(m.only(m.fetch(m.request())).ErrorCode, protocol.TopicAuthorizationFailed)
 	w.is(m.acknowledge(false, acks(0, 0, accept)), protocol.TopicAuthorizationFailed)
-	r.Only(t, "read group g", "read topic q", "read topic orders")
+	r.Only(t, "read group g", "describe topic q")
+	w.is(m.acknowledge(false, acks(0, 0, accept)), protocol.TopicAuthorizationFailed)
+	r.Only(t, "read group g", "read topic orders")
 	w.is(m.acknowledge(false, acks(0, 0, accept)), protocol.InvalidRecordState)
 }
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -28,19 +29,22 @@ func aclCommand() *cli.Command {
 // resourceFlags name what a rule is about.
 func resourceFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringSliceFlag{Name: "topic", Usage: "the topic `TOPIC`; may be given several times, as the next two"},
+		&cli.StringSliceFlag{Name: "topic", Usage: "the topic `TOPIC`; may be given several times, as the other names"},
+		&cli.StringSliceFlag{Name: "queue", Usage: "the queue or stream `QUEUE`"},
+		&cli.StringSliceFlag{Name: "exchange", Usage: "the exchange `EXCHANGE`; the default exchange is amq.default"},
+		&cli.StringFlag{Name: "vhost", Usage: "the virtual host `VHOST` of the queues and exchanges; alone, everything in it", DefaultText: "/"},
 		&cli.StringSliceFlag{Name: "group", Usage: "the consumer group `GROUP`"},
 		&cli.StringSliceFlag{Name: "transactional-id", Usage: "the transactional id `TRANSACTIONAL-ID`"},
 		&cli.BoolFlag{Name: "cluster", Usage: "the cluster: its brokers, users, ACLs and settings"},
-		&cli.BoolFlag{Name: "prefix", Usage: "all topics, groups and transactional ids whose names begin so"},
+		&cli.BoolFlag{Name: "prefix", Usage: "all resources whose names begin with the given names"},
 	}
 }
 
 // roleFlags stand for the operations that clients need.
 func roleFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.BoolFlag{Name: "producer", Usage: "what a producer needs: to write to, describe and create each --topic, and to use each --transactional-id"},
-		&cli.BoolFlag{Name: "consumer", Usage: "what a consumer needs: to read and describe each --topic, and to read each --group"},
+		&cli.BoolFlag{Name: "producer", Usage: "what a producer needs: to write to, describe and create each --topic, --queue or --exchange, and to use each --transactional-id"},
+		&cli.BoolFlag{Name: "consumer", Usage: "what a consumer needs: to read and describe each --topic, --queue or --exchange, and to read each --group"},
 	}
 }
 
@@ -55,12 +59,23 @@ var (
 // principal is the user of a rule as Kafka has it. User:alice is taken as well as alice.
 func principal(user string) string { return "User:" + strings.TrimPrefix(user, "User:") }
 
+// nameFlags are the resourceFlags that take names. Queues and exchanges are topics to the rules.
+var nameFlags = []struct {
+	flag    string
+	t       kmsg.ACLResourceType
+	inVHost bool
+}{
+	{"topic", kmsg.ACLResourceTypeTopic, false},
+	{"queue", kmsg.ACLResourceTypeTopic, true},
+	{"exchange", kmsg.ACLResourceTypeTopic, true},
+	{"group", kmsg.ACLResourceTypeGroup, false},
+	{"transactional-id", kmsg.ACLResourceTypeTransactionalId, false},
+}
+
 // resources reads resourceFlags.
 func resources(c *cli.Context) (out []meta.ACLResource, err error) {
-	for _, named := range []struct {
-		flag string
-		t    kmsg.ACLResourceType
-	}{{"topic", kmsg.ACLResourceTypeTopic}, {"group", kmsg.ACLResourceTypeGroup}, {"transactional-id", kmsg.ACLResourceTypeTransactionalId}} {
+	vhost := cmp.Or(c.String("vhost"), meta.DefaultVHost)
+	for _, named := range nameFlags {
 		for _, name := range c.StringSlice(named.flag) {
 			switch {
 			case name == "":
@@ -69,24 +84,48 @@ func resources(c *cli.Context) (out []meta.ACLResource, err error) {
 				return nil, usageError{"* is every name already, without --prefix"}
 			case name != "*" && strings.HasSuffix(name, "*"):
 				return nil, usageError{fmt.Sprintf("names that begin with %s are --%s %s --prefix", strings.TrimSuffix(name, "*"), named.flag, strings.TrimSuffix(name, "*"))}
+			case named.inVHost && name == "*":
+				out = append(out, wholeVHost(vhost))
+				continue
+			case named.inVHost:
+				name = meta.QueueName{VHost: vhost, Name: name}.Resource()
 			}
 			out = append(out, meta.ACLResource{Type: named.t, Name: name, Prefixed: c.Bool("prefix")})
 		}
+	}
+	if c.IsSet("vhost") && !c.IsSet("queue") && !c.IsSet("exchange") {
+		switch {
+		case c.String("vhost") == "":
+			return nil, usageError{"--vhost is empty"}
+		case c.IsSet("topic"):
+			return nil, usageError{"--vhost applies to --queue and --exchange; a --topic has no virtual host"}
+		case vhost == meta.DefaultVHost:
+			return nil, usageError{"no rule covers only the virtual host /; --queue '*' covers all queues, exchanges and topics of all virtual hosts"}
+		}
+		out = append(out, wholeVHost(vhost))
 	}
 	if c.Bool("cluster") {
 		out = append(out, meta.ACLResource{Type: kmsg.ACLResourceTypeCluster, Name: auth.ClusterName})
 	}
 	if len(out) == 0 && c.Bool("prefix") {
-		return nil, usageError{"--prefix needs --topic, --group or --transactional-id"}
+		return nil, usageError{"--prefix needs --topic, --queue, --exchange, --group or --transactional-id"}
 	}
 	return out, nil
+}
+
+// wholeVHost covers all queues and exchanges of a virtual host. Those of the default one have no prefix, so it covers all names.
+func wholeVHost(vhost string) meta.ACLResource {
+	if vhost == meta.DefaultVHost {
+		return meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: "*"}
+	}
+	return meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: meta.QueueName{VHost: vhost}.Resource(), Prefixed: true}
 }
 
 // aclOperations reads arguments such as read or describe,alter-configs.
 func aclOperations(args []string) (out []kmsg.ACLOperation, err error) {
 	for _, arg := range args {
 		for word := range strings.SplitSeq(arg, ",") {
-			op, err := kmsg.ParseACLOperation(word)
+			op, err := admin.ParseOperation(word)
 			if err != nil || op < kmsg.ACLOperationAll {
 				return nil, usageError{fmt.Sprintf("%q is no operation; there are %s", word, strings.Join(operationWords(), ", "))}
 			}
@@ -97,7 +136,7 @@ func aclOperations(args []string) (out []kmsg.ACLOperation, err error) {
 }
 
 func operationWords() (out []string) {
-	for op := kmsg.ACLOperationAll; op <= kmsg.ACLOperationDescribeTokens; op++ {
+	for op := kmsg.ACLOperationAll; op <= meta.ACLOperationTwoPhaseCommit; op++ {
 		out = append(out, admin.Word(op))
 	}
 	return out
@@ -131,7 +170,7 @@ func aclAddCommand(name string, allow bool) *cli.Command {
 	cmd := &cli.Command{
 		Name: name, ArgsUsage: "USER [OPERATION...]",
 		Flags: clientFlags(append(append(resourceFlags(), roleFlags()...),
-			&cli.StringSliceFlag{Name: "host", Usage: "only from this IP `ADDRESS`", DefaultText: "any"}, dryRunFlag(), outputFlag())...),
+			&cli.StringSliceFlag{Name: "host", Usage: "only from this IP `ADDRESS` or CIDR range", DefaultText: "any"}, dryRunFlag(), outputFlag())...),
 		Action: func(c *cli.Context) error {
 			rules, err := newRules(c, allow)
 			if err != nil {
@@ -147,6 +186,9 @@ func aclAddCommand(name string, allow bool) *cli.Command {
 			"  balsa acl allow shop --producer --topic orders\n" +
 			"  balsa acl allow billing --consumer --topic orders --group billing\n" +
 			"  balsa acl allow billing read --topic invoices- --prefix\n" +
+			"  balsa acl allow mailer read --queue mails --vhost shop\n" +
+			"  balsa acl allow shop write --exchange orders\n" +
+			"  balsa acl allow shop all --vhost shop\n" +
 			"  balsa acl allow '*' describe --topic '*'\n" +
 			"  balsa acl allow ops alter,alter-configs --cluster --host 10.0.0.7"
 	} else {
@@ -154,7 +196,7 @@ func aclAddCommand(name string, allow bool) *cli.Command {
 		cmd.Description = "A rule that denies wins over all that allow. It denies its operations only, so a user who may not read can still describe.\n\n" +
 			"Examples:\n" +
 			"  balsa acl deny billing write --topic orders\n" +
-			"  balsa acl deny '*' all --topic secret- --prefix --host 10.0.0.7"
+			"  balsa acl deny '*' all --topic secret- --prefix --host 10.0.0.0/8"
 	}
 	return cmd
 }
@@ -174,7 +216,7 @@ func newRules(c *cli.Context, allow bool) ([]meta.ACL, error) {
 	case err != nil:
 		return nil, err
 	case len(about) == 0:
-		return nil, usageError{"say what the rule is about: --topic, --group, --transactional-id or --cluster"}
+		return nil, usageError{"say what the rule is about: --topic, --queue, --exchange, --vhost, --group, --transactional-id or --cluster"}
 	case len(ops) == 0 && !c.Bool("producer") && !c.Bool("consumer"):
 		return nil, usageError{fmt.Sprintf("say what %s may do: --producer, --consumer, or operations such as read", args[0])}
 	}
@@ -194,7 +236,7 @@ func newRules(c *cli.Context, allow bool) ([]meta.ACL, error) {
 			}
 		}
 	}
-	return rules, nil
+	return rules, checkNewRules(c, args[0], rules)
 }
 
 // aclRow is a rule, and what was done with it.

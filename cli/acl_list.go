@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"strings"
 
@@ -20,7 +21,7 @@ import (
 func aclListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls", "describe"}, Usage: "list rules", ArgsUsage: "[USER]",
-		Description: "With --topic, --group or --transactional-id, all rules that count for this name: also those for * and for the beginning of the name.\n\n" +
+		Description: "With the name of a resource, all rules that apply to this name: also those for * and for a prefix of the name.\n\n" +
 			"Examples:\n" +
 			"  balsa acl list\n" +
 			"  balsa acl list billing\n" +
@@ -37,7 +38,7 @@ func aclListCommand() *cli.Command {
 			}
 			filters := filtersFor(args, about)
 			for i := range filters {
-				if !c.Bool("prefix") && filters[i].ResourceName != nil {
+				if filters[i].ResourcePatternType == kmsg.ACLResourcePatternTypeLiteral && !c.Bool("prefix") {
 					filters[i].ResourcePatternType = kmsg.ACLResourcePatternTypeMatch
 				}
 			}
@@ -136,9 +137,9 @@ func aclRemove(c *cli.Context) error {
 	case err != nil:
 		return err
 	case len(args) == 0 && len(about) == 0:
-		return usageError{"say which rules: those of a USER, or those about a --topic, --group, --transactional-id or --cluster"}
+		return usageError{"say which rules: those of a USER, or those about a --topic, --queue, --exchange, --vhost, --group, --transactional-id or --cluster"}
 	case len(about) == 0 && (c.Bool("producer") || c.Bool("consumer")):
-		return usageError{"--producer and --consumer need --topic, --group or --transactional-id"}
+		return usageError{"--producer and --consumer need --topic, --queue, --exchange, --group or --transactional-id"}
 	}
 	filters := narrowed(c, filtersFor(args, about), ops)
 	return withBoth(c, func(ctx context.Context, adm adminClient) error {
@@ -212,13 +213,18 @@ func removeRules(ctx context.Context, c *cli.Context, adm adminClient, filters [
 func aclExplainCommand() *cli.Command {
 	return &cli.Command{
 		Name: "explain", Usage: "say whether a user may do something, and which rule decides", ArgsUsage: "USER OPERATION RESOURCE",
-		Description: "The resource is the name of a topic, group:NAME, transactional-id:NAME or cluster. The answer is that of one broker's settings and of the\n" +
-			"cluster's rules, also before authorizer.class.name is set.\n\n" +
+		Description: "The resource is the name of a topic, queue:NAME, exchange:NAME, group:NAME, transactional-id:NAME or cluster. Writing to a queue or\n" +
+			"an exchange means publishing to it. The broker makes the same decision as for a client, also before authorizer.class.name is set.\n\n" +
 			"Examples:\n" +
 			"  balsa acl explain billing read orders\n" +
 			"  balsa acl explain billing read group:billing --host 10.0.0.7\n" +
+			"  balsa acl explain shop write exchange:orders --routing-key eu.new --vhost shop\n" +
 			"  balsa acl explain ops alter cluster -o json | jq .allowed",
-		Flags:  operatorFlags(&cli.StringFlag{Name: "host", Usage: "for a client at this IP `ADDRESS`; without it only rules for all addresses count"}, outputFlag()),
+		Flags: operatorFlags(
+			&cli.StringFlag{Name: "host", Usage: "for a client at this IP `ADDRESS`; without it only rules for all addresses count"},
+			&cli.StringFlag{Name: "vhost", Usage: "the virtual host `VHOST` of the queue or exchange", DefaultText: "/"},
+			&cli.StringFlag{Name: "routing-key", Usage: "the routing `KEY` of a message that is published to the exchange"},
+			outputFlag()),
 		Action: aclExplain,
 	}
 }
@@ -235,12 +241,22 @@ func aclExplain(c *cli.Context) error {
 	if len(ops) != 1 || ops[0] == kmsg.ACLOperationAll {
 		return usageError{"explain one operation at a time, such as read"}
 	}
-	resource, err := resourceOf(args[2])
-	if err != nil {
+	kind, name, err := resourceOf(args[2])
+	switch {
+	case err != nil:
 		return err
+	case c.IsSet("vhost") && kind != "queue" && kind != "exchange":
+		return usageError{"--vhost applies to queue:NAME and exchange:NAME"}
+	case c.IsSet("routing-key") && (kind != "exchange" || ops[0] != kmsg.ACLOperationWrite):
+		return usageError{"--routing-key applies to write exchange:NAME"}
 	}
-	user, op, kind := strings.TrimPrefix(args[0], "User:"), admin.Word(ops[0]), admin.Word(resource.Type)
-	query := url.Values{"user": {user}, "operation": {op}, "resource": {kind}, "name": {resource.Name}, "host": {c.String("host")}}
+	if _, err := netip.ParseAddr(c.String("host")); err != nil && c.String("host") != "" && c.String("host") != "*" {
+		return usageError{"--host is the IP address of one client, such as 127.0.0.1"}
+	}
+	user, op := strings.TrimPrefix(args[0], "User:"), admin.Word(ops[0])
+	query := url.Values{"user": {user}, "operation": {op}, "resource": {kind}, "name": {name}, "host": {c.String("host")}}
+	query.Set("vhost", c.String("vhost"))
+	query.Set("key", c.String("routing-key"))
 	var e admin.Explanation
 	if err := callOperator(c, http.MethodGet, "/v1/access?"+query.Encode(), "", &e); err != nil {
 		return err
@@ -252,8 +268,8 @@ func aclExplain(c *cli.Context) error {
 	if !e.Allowed {
 		may = "may not"
 	}
-	what := kind + " " + resource.Name
-	if resource.Type == kmsg.ACLResourceTypeCluster {
+	what := kind + " " + name
+	if kind == "cluster" {
 		what = "the cluster"
 	}
 	fmt.Fprintf(c.App.Writer, "%s %s %s %s: %s\n", user, may, op, what, e.Reason)
@@ -272,18 +288,22 @@ func aclExplain(c *cli.Context) error {
 		[][]string{{r.User, r.Permission, r.Operation, r.Resource, r.Name, r.Pattern, r.Host}})
 }
 
-// resourceOf reads orders, topic:orders, group:billing or cluster. A name of a topic has no colon.
-func resourceOf(s string) (meta.ACLResource, error) {
+// resourceOf reads orders, topic:orders, queue:mails, group:billing or cluster. A name of a topic has no colon.
+func resourceOf(s string) (kind, name string, err error) {
 	if s == "cluster" {
-		return meta.ACLResource{Type: kmsg.ACLResourceTypeCluster, Name: auth.ClusterName}, nil
+		return s, auth.ClusterName, nil
 	}
 	kind, name, given := strings.Cut(s, ":")
 	if !given {
-		return meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: s}, nil
+		return "topic", s, nil
+	}
+	if (kind == "queue" || kind == "exchange") && name != "" {
+		return kind, name, nil
 	}
 	t, err := kmsg.ParseACLResourceType(kind)
 	if err != nil || t <= kmsg.ACLResourceTypeAny || t == kmsg.ACLResourceTypeCluster || name == "" {
-		return meta.ACLResource{}, usageError{fmt.Sprintf("%q is no resource; it is the name of a topic, group:NAME, transactional-id:NAME or cluster", s)}
+		return "", "", usageError{fmt.Sprintf(
+			"%q is no resource; it is the name of a topic, queue:NAME, exchange:NAME, group:NAME, transactional-id:NAME or cluster", s)}
 	}
-	return meta.ACLResource{Type: t, Name: name}, nil
+	return admin.Word(t), name, nil
 }

@@ -53,19 +53,50 @@ func TestACLs(t *testing.T) {
 func TestWrongACLs(t *testing.T) {
 	c := commands{t, "127.0.0.1:1"} // nobody is asked
 	for line, says := range map[string]string{
-		"acl allow":                            "USER is missing",
-		"acl allow alice":                      "say what the rule is about",
-		"acl allow alice --topic t":            "say what alice may do",
-		"acl allow alice fly --topic t":        `"fly" is no operation; there are all, read`,
-		"acl allow alice read --topic t*":      "--topic t --prefix",
-		"acl allow alice read --prefix":        "--prefix needs",
-		"acl allow alice --producer --group g": "neither role needs anything",
-		"acl remove":                           "say which rules",
-		"acl remove alice --consumer":          "need --topic",
-		"acl explain alice read":               "RESOURCE",
-		"acl explain alice all t":              "one operation at a time",
-		"acl explain alice read queue:x":       "is no resource",
+		"acl allow":                                        "USER is missing",
+		"acl allow alice":                                  "say what the rule is about",
+		"acl allow alice --topic t":                        "say what alice may do",
+		"acl allow alice fly --topic t":                    `"fly" is no operation; there are all, read`,
+		"acl allow alice read --topic t*":                  "--topic t --prefix",
+		"acl allow alice read --prefix":                    "--prefix needs",
+		"acl allow alice --producer --group g":             "neither role needs anything",
+		"acl remove":                                       "say which rules",
+		"acl remove alice --consumer":                      "need --topic",
+		"acl explain alice read":                           "RESOURCE",
+		"acl explain alice all t":                          "one operation at a time",
+		"acl explain alice read table:x":                   "is no resource",
+		"acl explain alice read t --vhost v":               "--vhost applies to queue:NAME",
+		"acl allow alice read --topic t --vhost v":         "has no virtual host",
+		"acl allow alice read --vhost /":                   "--queue '*'",
+		"acl deny alice read --topic t --host localhost":   "127.0.0.1",
+		"acl deny alice read --topic t --host 10.0.0.0/33": "CIDR range",
+		"acl deny alice read --topic t --host 10.0.*.*":    "CIDR range",
+		"acl deny user:alice read --topic t":               "alice or User:alice",
+		"acl deny alice,bob read --topic t":                "one user",
+		"acl deny app-* read --topic t":                    "one user",
+		"acl deny alice read --topic a,b":                  "--topic a --topic b",
+		"acl deny alice write --group g":                   "no request needs write",
 	} {
 		c.fails(line, exitUsage, says)
 	}
+}
+
+func TestACLsForQueuesExchangesAndVirtualHosts(t *testing.T) {
+	c := commands{t, testBroker(t, nil)}
+	c.must("acl allow mailer --consumer --queue mails --vhost shop", "mailer allow read topic shop.mails literal")
+	c.must("acl allow web write --exchange orders", "web allow write topic orders literal")
+	c.must("acl allow owner all --vhost shop", "owner allow all topic shop. prefixed")
+	c.must("acl deny owner read --queue a,b --vhost shop --host 10.0.0.0/8", "owner deny read topic shop.a,b literal 10.0.0.0/8")
+	c.must("acl allow web two-phase-commit --transactional-id t", "web allow two-phase-commit transactional-id t")
+
+	c.must("acl explain mailer read queue:mails --vhost shop", "mailer may read queue mails")
+	c.must("acl explain mailer read queue:mails", "mailer may not read queue mails")
+	c.must("acl explain web write exchange:orders --routing-key k", "web may write exchange orders")
+	c.must("acl explain owner read queue:a,b --vhost shop --host 10.1.2.3", "owner may not read", "10.0.0.0/8")
+	c.must("acl explain owner read queue:a,b --vhost shop --host 11.1.2.3", "owner may read")
+	c.must("acl explain web two-phase-commit transactional-id:t", "web may two-phase-commit")
+
+	c.must("acl list --vhost shop", "owner allow all topic shop. prefixed")
+	c.must("acl remove --queue mails --vhost shop", "mailer allow read topic shop.mails literal * removed")
+	c.must("acl remove web two-phase-commit", "web allow two-phase-commit transactional-id t literal * removed")
 }

@@ -44,7 +44,7 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 	if q := r.Queues; q != nil {
 		fmt.Fprintf(w, "queues %d  ready messages %d  held %d  consumers %d\n", q.Queues, q.Ready, q.Held, q.Consumers)
 	}
-	if a := r.Access; a != nil && *a != (admin.AccessStatus{Authorizer: admin.AuthorizerOff}) {
+	if a := r.Access; a != nil && (a.Authorizer != admin.AuthorizerOff || a.Users > 0 || a.ACLs > 0) {
 		fmt.Fprintf(w, "users %d  ACLs %d  authorizer %s\n", a.Users, a.ACLs, a.Authorizer)
 	}
 	if err := printTroubled(c, r); err != nil {

@@ -42,7 +42,9 @@ func NewBroker(static map[string]string) (*Broker, error) {
 				return nil, err
 			}
 			ignored = append(ignored, e)
-			delete(static, name)
+			if !e.Kept {
+				delete(static, name)
+			}
 		}
 	}
 	b, more := settle(func() *Broker { return resolveBroker(static, nil, nil) }, func(name string) bool {
@@ -93,7 +95,9 @@ func (b *Broker) resolve(cluster, own map[string]string) (*Broker, []error) {
 		for name, v := range m {
 			if err := ValidateBroker(name, v); err != nil {
 				errs = append(errs, err)
-				continue
+				if e, ok := errors.AsType[*Error](err); !ok || !e.Kept {
+					continue
+				}
 			}
 			out[name] = v
 		}

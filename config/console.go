@@ -26,8 +26,5 @@ func (b *Broker) ConsumerStuckAfter() time.Duration { return b.ms("balsa.consume
 
 // OpenListener says whether some Kafka listener serves clients that do not log in.
 func (b *Broker) OpenListener() bool {
-	return slices.ContainsFunc(listenersOf(b.v["listeners"]), func(l Listener) bool {
-		tls, sasl := b.Protocol(l.Name)
-		return !sasl && (!tls || b.TLS(l.Name).ClientAuth != "required")
-	})
+	return slices.ContainsFunc(listenersOf(b.v["listeners"]), b.IsOpen)
 }

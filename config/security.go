@@ -165,6 +165,12 @@ func superUsers() (func(string) error, string) {
 				return errors.New("must be User:NAME, with ; between several")
 			}
 		}
+		for _, u := range splitUsers(v) {
+			// The name from a certificate has commas, but each of its parts has an equals sign.
+			if strings.Contains(u, ",") && (!strings.Contains(u, "=") || strings.Count(u, "User:") > 1) {
+				return keptError("separate several users with ; as in User:admin;User:ops. With commas they are one name that matches nobody")
+			}
+		}
 		return nil
 	}, "User:NAME;..."
 }

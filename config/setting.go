@@ -124,8 +124,15 @@ type Error struct {
 	ReadOnly bool // it cannot be changed while brokers run
 	// Older: older versions took the value. A running installation that has it goes on with the default, and is warned.
 	Older bool
-	Msg   string
+	// Kept, with Older: the running installation goes on with the value itself, because its other parts work.
+	Kept bool
+	Msg  string
 }
+
+// keptError is the reason of a check that refuses a value which older versions took, and which stays in force: see Error.Kept.
+type keptError string
+
+func (e keptError) Error() string { return string(e) }
 
 func (e *Error) Error() string { return e.Msg }
 func (e *Error) Unwrap() error { return ErrInvalid }
@@ -145,7 +152,7 @@ const maxValueBytes = 32 << 10
 
 // Check says whether value may be given to the setting.
 func (s *Setting) Check(value string) error {
-	bad := func(why string) error {
+	bad := func(why string) *Error {
 		if len(value) > 200 {
 			value = value[:200] + "..."
 		}
@@ -204,7 +211,11 @@ func (s *Setting) Check(value string) error {
 	}
 	for _, v := range vs {
 		if err := s.check(v); err != nil {
-			return bad(err.Error())
+			e := bad(err.Error())
+			if _, kept := errors.AsType[keptError](err); kept {
+				e.Older, e.Kept = true, true
+			}
+			return e
 		}
 	}
 	return nil

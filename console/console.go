@@ -9,7 +9,6 @@ import (
 	"crypto/rand"
 	"log/slog"
 	"net/http"
-	"os"
 	"strings"
 	"time"
 
@@ -47,7 +46,6 @@ type Options struct {
 type Console struct {
 	o        Options
 	key      []byte // of the tokens in forms
-	hostname string
 	sessions sessions
 	notices  notices
 	moves    moves
@@ -57,9 +55,7 @@ type Console struct {
 
 // New makes a console. It starts no goroutine.
 func New(o Options) *Console {
-	c := &Console{o: o, key: []byte(rand.Text()), visits: make(chan struct{}, maxVisits), streams: make(chan struct{}, maxStreams)}
-	c.hostname, _ = os.Hostname() // without it the broker has one name less
-	return c
+	return &Console{o: o, key: []byte(rand.Text()), visits: make(chan struct{}, maxVisits), streams: make(chan struct{}, maxStreams)}
 }
 
 // Before returns a handler that serves the console, and leaves all other requests to others.

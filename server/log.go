@@ -38,6 +38,10 @@ func NewLogger(b *config.Broker, w io.Writer) (*slog.Logger, *logtail.Tail) {
 	}
 	logger := slog.New(levels.Handler(tail.Handler(h))).With("broker", b.NodeID())
 	for _, e := range b.Ignored() {
+		if e.Kept {
+			logger.Warn("a part of a setting has no effect", "setting", e.Name, "err", e)
+			continue
+		}
 		logger.Warn("a setting is not usable any more, and its default counts", "setting", e.Name, "err", e)
 	}
 	for _, name := range b.Unused() {

@@ -112,6 +112,9 @@ func Start(ctx context.Context, o Options) (_ *Server, err error) {
 	}
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	s.guard = auth.New(auth.Options{Config: s.config, Image: s.image, Logger: o.Logger})
+	if open := s.guard.OpenAddresses(); len(open) > 0 {
+		o.Logger.Warn("anybody who reaches these addresses can read, write and delete without a login; the manual's page on security says how to require one", "addresses", open)
+	}
 	defer func() {
 		if err != nil {
 			_ = s.Stop()

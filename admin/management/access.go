@@ -1,20 +1,23 @@
 package management
 
 import (
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/auth"
-	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// Rights
+// This file translates the paths of the API into permissions. Package auth decides on them.
 //
-// A path about one queue or exchange needs the right that AMQP's method needs. The others need Describe on the cluster to read, and Alter to change.
-// Lists leave out what the client may not see. A declaration that sends messages on to another exchange needs Alter on the cluster.
+// A path about one queue or exchange needs what AMQP's method needs. The others need Describe on the cluster to read, and Alter to
+// change. Lists leave out what the client may not see.
 
 const (
 	consume  = kmsg.ACLOperationRead
@@ -31,25 +34,36 @@ type needs func(r *http.Request) []auth.Right
 func nothing(*http.Request) []auth.Right { return nil }
 
 func onCluster(op kmsg.ACLOperation) needs {
-	return func(*http.Request) []auth.Right {
-		return []auth.Right{{Operation: op, Type: kmsg.ACLResourceTypeCluster, Name: auth.ClusterName}}
+	return func(*http.Request) []auth.Right { return []auth.Right{auth.OnCluster(op)} }
+}
+
+// onTopic is a permission on a queue or a stream.
+func onTopic(op kmsg.ACLOperation, vhost, name string) auth.Right {
+	return auth.OnQueue(op, vhost, name)
+}
+
+// on is a permission on the queue or the exchange that a part of the path names.
+func on(op kmsg.ACLOperation, at string) needs {
+	return func(r *http.Request) []auth.Right {
+		if strings.HasPrefix(r.URL.Path, "/api/exchanges/") || at == "source" || (at == "target" && part(r, "kind") == "e") {
+			return []auth.Right{auth.OnExchange(op, part(r, "vhost"), part(r, at))}
+		}
+		return []auth.Right{auth.OnQueue(op, part(r, "vhost"), part(r, at))}
 	}
 }
 
-func onTopic(op kmsg.ACLOperation, vhost, name string) auth.Right {
-	return auth.Right{Operation: op, Type: kmsg.ACLResourceTypeTopic, Name: meta.QueueName{VHost: vhost, Name: name}.Resource()}
-}
-
-// on is a right on the queue or the exchange that a part of the path names.
-func on(op kmsg.ACLOperation, at string) needs {
-	return func(r *http.Request) []auth.Right { return []auth.Right{onTopic(op, part(r, "vhost"), part(r, at))} }
+// onBinding takes the ends of a binding from the path.
+func onBinding(rights func(vhost, source, target string, toExchange bool) []auth.Right) needs {
+	return func(r *http.Request) []auth.Right {
+		return rights(part(r, "vhost"), part(r, "source"), part(r, "target"), part(r, "kind") == "e")
+	}
 }
 
 func both(a, b needs) needs {
 	return func(r *http.Request) []auth.Right { return append(a(r), b(r)...) }
 }
 
-// toPublish leaves the default exchange to publish: there the message says which queue gets it.
+// toPublish leaves the default exchange to mayPublish: there the message says which queue gets it.
 func toPublish(r *http.Request) []auth.Right {
 	if exchangeName(r, "name") == "" {
 		return nil
@@ -87,7 +101,7 @@ var accessOf = func() map[string]needs {
 	}
 	const binding = " /api/bindings/{vhost}/e/{source}/{kind}/{target}"
 	all["GET"+binding], all["GET"+binding+"/{props}"] = both(on(describe, "source"), on(describe, "target")), both(on(describe, "source"), on(describe, "target"))
-	all["POST"+binding], all["DELETE"+binding+"/{props}"] = both(on(write, "target"), on(consume, "source")), both(on(write, "target"), on(consume, "source"))
+	all["POST"+binding], all["DELETE"+binding+"/{props}"] = onBinding(auth.ToBind), onBinding(auth.ToUnbind)
 	for _, path := range []string{
 		"overview", "cluster-name", "nodes", "nodes/{name}", "vhosts", "vhosts/{vhost}", "policies", "policies/{vhost}", "policies/{vhost}/{name}",
 		"connections", "connections/{name}", "vhosts/{vhost}/connections", "channels", "definitions", "definitions/{vhost}",
@@ -104,7 +118,13 @@ var accessOf = func() map[string]needs {
 // lawful carries out a request if the client has the rights for it, and leaves out of its answer what the client may not see.
 func (a *api) lawful(pattern string, f func(*http.Request) (any, error)) func(*http.Request) (any, error) {
 	rights := accessOf[pattern]
+	f = a.audited(pattern, f)
 	return func(r *http.Request) (any, error) {
+		if rights != nil && slices.ContainsFunc(rights(r), readsMessages) {
+			if err := a.Guard.AdmitHTTP(r, auth.IdentityOfRequest(r), auth.Tools); err != nil {
+				return nil, &failure{http.StatusForbidden, err.Error()}
+			}
+		}
 		if !a.Guard.Checks(auth.IdentityOfRequest(r)) {
 			return f(r)
 		}
@@ -129,13 +149,54 @@ func (a *api) lawful(pattern string, f func(*http.Request) (any, error)) func(*h
 	}
 }
 
-// allowed refuses a request without the rights that it needs.
-func (a *api) allowed(r *http.Request, rights ...auth.Right) error {
-	id := auth.IdentityOfRequest(r)
-	for _, right := range rights {
-		if !a.Guard.Check(id, r.Method+" "+r.URL.Path, right.Operation, right.Type, right.Name) {
-			return &failure{http.StatusForbidden, "access refused for user '" + strings.TrimPrefix(id.Principal, "User:") + "'"}
+// readsMessages reports whether a permission can expose messages. Brokers peek at each other's queues with ClusterAction.
+func readsMessages(r auth.Right) bool {
+	return r.Operation == consume || r.Operation == kmsg.ACLOperationClusterAction
+}
+
+// audited writes an audit line for each request that has changed something. Publishing and getting messages are traffic, not changes.
+func (a *api) audited(pattern string, f func(*http.Request) (any, error)) func(*http.Request) (any, error) {
+	if strings.HasPrefix(pattern, "GET ") || !strings.Contains(pattern, " /api/") || strings.HasSuffix(pattern, "/publish") || strings.HasSuffix(pattern, "/get") {
+		return f
+	}
+	return func(r *http.Request) (any, error) {
+		before := a.Node.Image().Version
+		result, err := f(r)
+		const most = 1000 // bytes of the path and query
+		what := strings.TrimSuffix(r.URL.Path+"?"+r.URL.RawQuery, "?")
+		what = r.Method + " " + what[:min(len(what), most)]
+		switch {
+		case err == nil:
+			a.Guard.Changed(auth.IdentityOfRequest(r), "HTTP", what)
+		case strings.Contains(pattern, "/definitions") && a.Node.Image().Version != before:
+			a.Guard.Changed(auth.IdentityOfRequest(r), "HTTP", what+" (in part)")
 		}
+		return result, err
+	}
+}
+
+// allowed refuses a request without the permissions that it needs.
+func (a *api) allowed(r *http.Request, rights ...auth.Right) error {
+	if _, ok := a.Guard.Authorize(auth.IdentityOfRequest(r), r.Method+" "+r.URL.Path, rights...); !ok {
+		return accessRefused(r)
+	}
+	return nil
+}
+
+func accessRefused(r *http.Request) error {
+	return &failure{http.StatusForbidden, "access refused for user '" + strings.TrimPrefix(auth.IdentityOfRequest(r).Principal, "User:") + "'"}
+}
+
+// mayPublish checks where a message goes, and the user that it names.
+func (a *api) mayPublish(r *http.Request, vhost string, m *message.Message) error {
+	id := auth.IdentityOfRequest(r)
+	if _, ok := new(auth.Publisher).Check(a.Guard, id, r.Method+" "+r.URL.Path, vhost, m); !ok {
+		return accessRefused(r)
+	}
+	properties, _ := wire.ScanProperties(m.Properties) // malformed properties are refused by the caller
+	if claimed := properties[wire.UserID]; len(claimed) > 0 && !a.Guard.MayClaim(id, string(claimed)) {
+		user := strings.TrimPrefix(id.Principal, "User:")
+		return badRequest(fmt.Sprintf("user_id property set to '%s' but authenticated user was '%s'", claimed, user))
 	}
 	return nil
 }
@@ -148,31 +209,33 @@ func (a *api) visible(r *http.Request, list []object) []object {
 		if vhost == "" {
 			vhost = part(r, "vhost")
 		}
-		var names []any
-		switch {
-		case o["destination"] != nil:
-			names = []any{o["source"], o["destination"]}
-		case o["queue"] != nil:
-			names, vhost = []any{field(o, "queue.name")}, field(o, "queue.vhost").(string)
-		case o["durable"] != nil:
-			names = []any{o["name"]}
+		sees := func(on func(kmsg.ACLOperation, string, string) auth.Right, name any) bool {
+			return name == "" || a.Guard.Permits(id, on(describe, vhost, name.(string))) // everybody knows the default exchange
 		}
-		return slices.ContainsFunc(names, func(name any) bool {
-			if name == "" { // everybody knows the default exchange
-				return false
-			}
-			right := onTopic(describe, vhost, name.(string))
-			return !a.Guard.Allows(id, right.Operation, right.Type, right.Name)
-		})
+		switch {
+		case o["destination_type"] == "exchange":
+			return !sees(auth.OnExchange, o["source"]) || !sees(auth.OnExchange, o["destination"])
+		case o["destination"] != nil:
+			return !sees(auth.OnExchange, o["source"]) || !sees(auth.OnQueue, o["destination"])
+		case o["queue"] != nil:
+			vhost = field(o, "queue.vhost").(string)
+			return !sees(auth.OnQueue, field(o, "queue.name"))
+		case o["internal"] != nil:
+			return !sees(auth.OnExchange, o["name"])
+		case o["durable"] != nil:
+			return !sees(auth.OnQueue, o["name"])
+		}
+		return false
 	})
 }
 
-// mayForward refuses a declaration that sends messages on to another exchange, unless the client administers the cluster.
+// mayForward checks the routes that the declaration of a queue or an exchange sets up.
 func (a *api) mayForward(r *http.Request, d *declaration) error {
-	if len(meta.Outlets(d.Arguments)) == 0 && d.Arguments["alternate-exchange"] == nil {
-		return nil
+	rights := auth.ToDeclareQueue
+	if strings.HasPrefix(r.URL.Path, "/api/exchanges/") {
+		rights = auth.ToDeclareExchange
 	}
-	return a.allowed(r, onCluster(alter)(r)...)
+	return a.allowed(r, rights(part(r, "vhost"), part(r, "name"), queue.PlainTable(table(d.Arguments)))...)
 }
 
 // userOf is the name with which the client has logged in. Without a login it is empty.

@@ -15,7 +15,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/message"
-	"github.com/balsa-broker/balsa/queue/router"
 )
 
 // properties are those of a message, in JSON.
@@ -106,8 +105,8 @@ func (a *api) publish(r *http.Request) (any, error) {
 		return nil, err
 	}
 	properties, err := body.Properties.encode(claimedUser(r))
-	if err == nil && exchange == "" {
-		err = a.allowedDirectly(r, vhost, body.Key, properties)
+	if err == nil {
+		err = a.mayPublish(r, vhost, &message.Message{Exchange: exchange, RoutingKey: body.Key, Properties: properties})
 	}
 	if err != nil {
 		return nil, err
@@ -136,20 +135,6 @@ func (a *api) publish(r *http.Request) (any, error) {
 		return nil, err
 	}
 	return object{"routed": routed}, nil
-}
-
-// allowedDirectly checks the rights on the queues to which the default exchange sends a message: by its routing key, and by its headers CC and BCC.
-func (a *api) allowedDirectly(r *http.Request, vhost, key string, properties []byte) error {
-	more, err := router.MoreKeys(properties)
-	if err != nil {
-		return badRequest(err.Error())
-	}
-	for _, name := range append(more, key) {
-		if err := a.allowed(r, onTopic(write, vhost, name)); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // Limits of one request for messages. When they have maxGetBytes, no further one is taken.

@@ -2,6 +2,7 @@
 package authtest
 
 import (
+	"cmp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -17,7 +18,11 @@ import (
 type Rights struct {
 	image   atomic.Pointer[meta.Image] // with the ACLs
 	checked atomic.Bool
+	over    atomic.Pointer[func() *meta.Image]
 }
+
+// Over makes the guard see the topics and queues of a broker's metadata. Without it, every name is a resource of its own.
+func (r *Rights) Over(metadata func() *meta.Image) { r.over.Store(&metadata) }
 
 // Guard returns a guard that decides by these rights.
 func (r *Rights) Guard(t testing.TB) *auth.Guard {
@@ -35,20 +40,24 @@ func (r *Rights) Guard(t testing.TB) *auth.Guard {
 			return open
 		},
 		Image: func() *meta.Image {
-			if img := r.image.Load(); img != nil {
-				return img
+			img := cmp.Or(r.image.Load(), none)
+			if metadata := r.over.Load(); metadata != nil {
+				both := *(*metadata)()
+				both.ACLs = img.ACLs
+				return &both
 			}
-			return none
+			return img
 		},
 	})
 }
 
 // Only gives the clients these rights and no others. Each is an operation, a type and a name, as in "write topic orders". A * at the end of a name
-// stands for all names that begin so.
+// stands for all names that begin so. With "deny " before it, the rule denies.
 func (r *Rights) Only(t testing.TB, rights ...string) {
 	t.Helper()
 	var rules []meta.ACL
 	for _, text := range rights {
+		text, denies := strings.CutPrefix(text, "deny ")
 		f := strings.Fields(text)
 		op, err := kmsg.ParseACLOperation(f[0])
 		if err != nil {
@@ -64,7 +73,7 @@ func (r *Rights) Only(t testing.TB, rights ...string) {
 		}
 		rules = append(rules, meta.ACL{
 			ACLResource: meta.ACLResource{Type: kind, Name: name, Prefixed: prefixed},
-			ACLRule:     meta.ACLRule{Principal: auth.Anonymous, Host: "*", Operation: op, Allow: true},
+			ACLRule:     meta.ACLRule{Principal: auth.Anonymous, Host: "*", Operation: op, Allow: !denies},
 		})
 	}
 	img := meta.NewImage()

@@ -25,7 +25,7 @@ type ACLResource struct {
 // ACLRule says whether somebody may do something. It is about one ACLResource.
 type ACLRule struct {
 	Principal string // User:NAME, or User:* for everybody
-	Host      string // an IP address, or *
+	Host      string // an IP address, a CIDR range, or *
 	Operation kmsg.ACLOperation
 	Allow     bool // false: it is denied, whatever other rules allow
 }
@@ -45,7 +45,7 @@ func (a ACL) String() string {
 	if a.Prefixed {
 		more = "..."
 	}
-	return fmt.Sprintf("%s %s on %s %s%s for %s from %s", permission, a.Operation, a.Type, a.Name, more, a.Principal, a.Host)
+	return fmt.Sprintf("%s %s on %s %s%s for %s from %s", permission, OperationName(a.Operation), a.Type, a.Name, more, a.Principal, a.Host)
 }
 
 // ACLs are all rules. They are immutable: a change makes new ones, which share the lists of all resources that it does not touch.
@@ -217,6 +217,9 @@ func (c SetACLs) apply(e *edit) (any, error) {
 		if err := a.Check(); err != nil {
 			return nil, err
 		}
+		if a.Operation == ACLOperationTwoPhaseCommit && e.img.Feature(FeatureBalsa) < TrustLevel {
+			return nil, refuse(kerr.InvalidRequest, "Invalid operation") // as older versions answer
+		}
 	}
 	next := &ACLs{ByResource: map[ACLResource][]ACLRule{}}
 	if old := e.img.ACLs; old != nil {
@@ -266,7 +269,7 @@ func (c SetACLs) apply(e *edit) (any, error) {
 	return nil, nil
 }
 
-// Check refuses rules that no request could meet.
+// Check refuses malformed rules. It is part of applying the metadata log, so it must never become stricter: see CheckNew.
 func (a ACL) Check() error {
 	kind, name, ok := strings.Cut(a.Principal, ":")
 	switch {
@@ -280,7 +283,7 @@ func (a ACL) Check() error {
 		return refuse(kerr.InvalidRequest, "Could not parse principal from `%.100s` (User:NAME is expected)", a.Principal)
 	case a.Host == "" || len(a.Host) > maxStringLength:
 		return refuse(kerr.InvalidRequest, "The host should be an address or *")
-	case a.Operation < kmsg.ACLOperationAll || a.Operation > kmsg.ACLOperationDescribeTokens:
+	case a.Operation < kmsg.ACLOperationAll || a.Operation > ACLOperationTwoPhaseCommit:
 		return refuse(kerr.InvalidRequest, "Invalid operation")
 	}
 	return nil

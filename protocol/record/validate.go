@@ -22,12 +22,16 @@ type ValidateOptions struct {
 	NoZstd bool
 	// Limits of the walk; MaxRecordBytes has a meaning with Compacted only: records are never held whole.
 	Limits Limits
+	// FirstHeader is a header name to look for: see Info.HasFirstHeader. Empty: none.
+	FirstHeader string
 }
 
 // Info is what a validated batch turned out to hold.
 type Info struct {
 	// MaxTimestamp of the records. A batch whose header says another is put right with SetMaxTimestamp.
 	MaxTimestamp int64
+	// HasFirstHeader says that the first header of some record has the name ValidateOptions.FirstHeader.
+	HasFirstHeader bool
 }
 
 // Fault is what is wrong with one record.
@@ -87,7 +91,7 @@ func Validate(b Batch, o *ValidateOptions) (Info, error) {
 		v.before = o.Now - o.BeforeMax.Milliseconds()
 		v.checkBefore = o.BeforeMax > 0 && v.before > 0
 	}
-	w := walker{batch: b, limits: o.Limits.orDefault(), bound: o.Compacted, varint: javaVarint}
+	w := walker{batch: b, limits: o.Limits.orDefault(), bound: o.Compacted, varint: javaVarint, sought: o.FirstHeader}
 	if b.Codec() != CodecNone {
 		w.most = int64(o.MaxRecordBytes)
 	}
@@ -97,7 +101,7 @@ func Validate(b Batch, o *ValidateOptions) (Info, error) {
 	if len(v.faults) > 0 {
 		return Info{}, &InvalidError{Err: v.err, Faults: v.faults}
 	}
-	return Info{MaxTimestamp: v.max}, nil
+	return Info{MaxTimestamp: v.max, HasFirstHeader: w.found}, nil
 }
 
 type validator struct {

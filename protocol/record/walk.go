@@ -121,6 +121,9 @@ type walker struct {
 	most   int64 // records with more bytes are invalid; 0: no limit
 	// varint is how many bytes a number may take, but for the timestamp's delta: Java reads javaVarint. What is stored may have more.
 	varint int
+	// found is set when the first header of a record has the name sought, unless that is empty.
+	sought string
+	found  bool
 
 	src     io.Reader // nil: uncompressed, all is in buf
 	buf     []byte    // window; [r:n] is unread
@@ -218,7 +221,21 @@ func (w *walker) next(rec *Record) error {
 	if !parseRecord(b, rec, w.varint) {
 		return w.malformed("fields do not add up")
 	}
+	if rec.NumHeaders > 0 {
+		w.seek(rec.headers)
+	}
 	return nil
+}
+
+// seek compares the name of the header at the start of b with the one that is sought.
+func (w *walker) seek(b []byte) {
+	if w.sought == "" {
+		return
+	}
+	length, n := uvarint(b, w.varint)
+	if n > 0 && unzigzag(length) == int64(len(w.sought)) && len(b) >= n+len(w.sought) && string(b[n:n+len(w.sought)]) == w.sought {
+		w.found = true
+	}
 }
 
 func (w *walker) malformed(what string) error {
@@ -332,6 +349,11 @@ func (w *walker) skipLarge(rec *Record, size int) error {
 	}
 	if w.headers += count; w.headers > maxHeaders {
 		return fmt.Errorf("%w: %d headers", ErrTooLarge, w.headers)
+	}
+	if count > 0 {
+		for w.n-w.r < anyVarint+len(w.sought) && w.more() {
+		}
+		w.seek(w.buf[w.r:w.n])
 	}
 	for range count {
 		if _, ok := field(false); !ok {

@@ -1,0 +1,160 @@
+package auth
+
+// A message does not stop at the name that its publisher used. Exchanges route it, and queues forward it or turn it into a dead letter.
+// The broker takes those later steps without a client, so the deny rules of every queue on the way are applied when the message enters.
+
+import (
+	"strings"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/router"
+)
+
+// restricted reports whether any rule denies the client Write on a topic. Other clients never pay for a walk.
+func (q inquiry) restricted() bool {
+	index := q.g.granted.of(q.img.ACLs)
+	return len(index.writeDenials[q.principal]) > 0 || len(index.writeDenials[everybody]) > 0
+}
+
+// beyond looks for a deny rule on what lies behind the resource of a Write permission.
+func (q inquiry) beyond(r Right, res resource) verdict {
+	isQueue := res.topic != nil && res.topic.HasLedger()
+	if (r.route == nil && !isQueue) || !q.restricted() {
+		return verdict{}
+	}
+	if r.route != nil {
+		return q.walk(r.vhost, nil, func(w *walk) { w.take(*r.route, step{anyKey: true}) })
+	}
+	return q.walk(res.queue.VHost, nil, func(w *walk) { w.arrive(step{topic: res.topic, key: res.queue.Name}) })
+}
+
+// step is the arrival of a message at a queue, with the exchange and routing key that it has there.
+type step struct {
+	topic         *meta.Topic
+	exchange, key string
+	anyKey        bool // the step stands for messages with any routing key
+}
+
+// walk follows a message, or all messages of a route, to every queue that they can reach. It is used by one goroutine at a time.
+type walk struct {
+	q          inquiry
+	vhost      string
+	properties []byte
+	found      verdict
+	pending    []step
+	visited    map[step]bool
+	targets    []router.Target
+	message    message.Message
+	// routes caches queue.Routes for q.img, across walks.
+	routes map[*meta.Topic][]queue.Route
+}
+
+// walks keeps the memory of finished walks, so that a publisher with deny rules allocates nothing per message.
+var walks = sync.Pool{New: func() any {
+	return &walk{visited: map[step]bool{}, routes: map[*meta.Topic][]queue.Route{}}
+}}
+
+// walk returns the first deny rule on the way that start begins, or the zero verdict.
+func (q inquiry) walk(vhost string, properties []byte, start func(*walk)) verdict {
+	w := walks.Get().(*walk)
+	defer walks.Put(w)
+	if w.q.img != q.img {
+		clear(w.routes)
+	}
+	w.q, w.vhost, w.properties, w.found = q, vhost, properties, verdict{}
+	start(w)
+	for i := 0; i < len(w.pending) && !w.found.denies(); i++ {
+		from := w.pending[i]
+		for _, route := range w.routes[from.topic] {
+			w.take(route, from)
+		}
+	}
+	clear(w.visited)
+	w.pending, w.properties, w.message = w.pending[:0], nil, message.Message{}
+	return w.found
+}
+
+// arrive checks one queue, and schedules its routes.
+func (w *walk) arrive(s step) {
+	if s.topic == nil || w.found.denies() {
+		return
+	}
+	res := topicResource(s.topic)
+	if v := w.q.onResource(kmsg.ACLOperationWrite, res); v.denies() {
+		w.found, w.found.target = v, res.name
+		if res.alias != "" {
+			w.found.target = res.alias
+		}
+		return
+	}
+	routes, known := w.routes[s.topic]
+	if !known {
+		routes = queue.Routes(w.q.img, s.topic)
+		w.routes[s.topic] = routes
+	}
+	if len(routes) > 0 && !w.visited[s] {
+		w.visited[s] = true
+		w.pending = append(w.pending, s)
+	}
+}
+
+// take follows one route for the message that arrived in from.
+func (w *walk) take(route queue.Route, from step) {
+	next := step{exchange: route.Exchange, key: route.Key}
+	if route.KeepsKey {
+		next.key, next.anyKey = from.key, from.anyKey
+	}
+	switch {
+	case route.Exchange == "" && !route.KeepsKey: // the header CC does not apply
+		if route.Forwards && (from.exchange != "" || from.anyKey) { // a forwarded message keeps the names that it came with
+			next = from
+		}
+		next.topic = w.q.img.Queue(w.vhost, route.Key)
+		w.arrive(next)
+	case route.Exchange == "" && next.anyKey:
+		w.anyQueue()
+	case next.anyKey:
+		w.targets = router.Reachable(w.q.img, w.vhost, route.Exchange, w.targets[:0])
+		w.arriveAtTargets(next)
+	default:
+		w.route(next)
+	}
+}
+
+// route follows the message through an exchange.
+func (w *walk) route(next step) {
+	w.message = message.Message{Exchange: next.exchange, RoutingKey: next.key, Properties: w.properties, Letter: true}
+	var err error
+	if w.targets, err = router.RouteLetter(w.q.img, w.vhost, &w.message, w.targets[:0]); err != nil {
+		// A header that the router cannot use must not hide the targets of the routing key.
+		w.message.Properties = nil
+		w.targets, _ = router.RouteLetter(w.q.img, w.vhost, &w.message, w.targets[:0]) // without headers nothing is malformed
+	}
+	w.arriveAtTargets(next)
+}
+
+func (w *walk) arriveAtTargets(next step) {
+	for _, t := range w.targets {
+		next.topic = t.Topic
+		w.arrive(next)
+	}
+}
+
+// anyQueue checks a route that can lead to every queue of the virtual host, including those that do not exist yet.
+func (w *walk) anyQueue() {
+	prefix := meta.QueueName{VHost: w.vhost}.Resource()
+	index := w.q.g.granted.of(w.q.img.ACLs)
+	for _, principal := range [...]string{w.q.principal, everybody} {
+		for _, rule := range index.writeDenials[principal] {
+			inVHost := rule.Name == "*" || strings.HasPrefix(rule.Name, prefix) || (rule.Prefixed && strings.HasPrefix(prefix, rule.Name))
+			if inVHost && hostMatches(rule.Host, w.q.host) && !w.found.denies() {
+				w.found = verdict{ground: deniedByRule, rule: rule, target: rule.Name}
+			}
+		}
+	}
+}
