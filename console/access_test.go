@@ -98,6 +98,7 @@ func TestAnonymousVisitorsSeeRecordsOnlyWhereAllowed(t *testing.T) {
 				}
 				for _, path := range []string{
 					messagesPath, "/console/message?topic=orders&partition=0&offset=0", "/v1/console/value?topic=orders&partition=0&offset=0", "/console/peek?queue=jobs", "/console/find?queue=jobs",
+					"/console/dead-letters?queue=jobs",
 				} {
 					b.expect(path, visitor.send("GET", path, ""), want, says)
 				}
@@ -185,6 +186,8 @@ func TestRightsAreThoseOfClients(t *testing.T) {
 	values := map[string]string{
 		"topic": "orders", "group": "billing", "queue": "jobs", "partition": "0", "offset": "0", "broker": "1", "partitions": "orders:0", "to": "1",
 		"name": "retention.ms", "value": "5", "quota": "producer_byte_rate",
+		"exchange": "jobs", "destination": "jobs", "binding": "a-secret", "policy": "jobs", "pattern": "literal", "definition": "max-length=1",
+		"user": "shop", "operations": "all", "connection": b.connect("bystander").Name,
 	}
 	for _, w := range console.Views() {
 		query := required(w.Fields, values)
@@ -197,6 +200,8 @@ func TestRightsAreThoseOfClients(t *testing.T) {
 	more := map[string][]string{
 		"publish": {"key", "jobs"}, "set-setting": {"name", "log.retention.ms", "value", "5"}, "unset-setting": {"topic", "orders"}, "set-topic-setting": {"value", "5"},
 		"set-quota": {"client", "c"}, "remove-quota": {"client", "c"}, "create-topic": {"topic", "more"},
+		"add-partitions": {"partitions", "3"}, "create-user": {"user", "more", "password", "p"}, "set-password": {"password", "p"}, "add-acl": {"name", "*"},
+		"remove-acl": {"permission", "allow", "operation", "describe", "resource", "topic", "name", "orders", "host", "127.0.0.1"},
 	}
 	tryAll := func(user string) {
 		for _, a := range console.Actions() {

@@ -27,6 +27,7 @@ const (
 type action struct {
 	name    string
 	section string // of the navigation
+	list    string // the page to which Cancel leads; empty: that of the section
 	title   string
 	verb    string // on the button that confirms it
 	danger  bool   // it loses data, or is hard to undo
@@ -40,6 +41,7 @@ type field struct {
 	name, label, help string
 	kind              fieldKind
 	choices           []string // if there are any, the value is one of them; without a value the first counts
+	descending        []string // of the parameter sort: the choices that start with the largest value
 	required          bool
 }
 
@@ -48,6 +50,8 @@ type fieldKind string
 const (
 	area  fieldKind = "area"  // several lines
 	fixed fieldKind = "fixed" // the page before has chosen it
+	// secret is a password. It is asked for together with the confirmation, so that no page and no address ever contains it.
+	secret fieldKind = "secret"
 )
 
 // Change is what an action would do, or has done.
@@ -76,7 +80,10 @@ func (c *Change) row(cells ...any) {
 }
 
 func actions() []*action {
-	return slices.Concat(topicActions(), groupActions(), queueActions(), clusterActions(), settingActions())
+	return slices.Concat(
+		topicActions(), partitionActions(), groupActions(), queueActions(), declareActions(), bindingActions(), policyActions(),
+		connectionActions(), userActions(), aclActions(), clusterActions(), settingActions(),
+	)
 }
 
 // checkFields checks what is required, the choices and the sizes.

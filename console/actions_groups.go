@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -19,7 +21,42 @@ func groupActions() []*action {
 			{name: "at", label: "Time, offset or shift", help: "A time is 2024-05-01 12:00 (UTC), or 2h for two hours ago. A shift of -100 reads 100 records again."},
 			{name: "topic", label: "Only", help: "TOPIC or TOPIC:PARTITION. Empty: all topics in which the group has offsets."},
 		},
+	}, {
+		name: "delete-group", section: "groups", title: "Delete a group", verb: "Delete", danger: true, prepare: deleteGroup, fields: []field{groupParam},
 	}}
+}
+
+func deleteGroup(v *visit, in url.Values) (*Change, error) {
+	group := in.Get("group")
+	state, err := operations.DescribeGroup(v.ctx, v.adm, group)
+	if err != nil {
+		return nil, err
+	}
+	if len(state.Members) > 0 {
+		return nil, operations.GroupError(words.Name(group), kerr.NonEmptyGroup, "")
+	}
+	lag, err := operations.LagOf(v.ctx, v.adm, state)
+	if lag == nil && err != nil { // with a result, only the lag of some partitions is missing
+		return nil, err
+	}
+	c := &Change{
+		Command: v.command("group delete", []string{group}), back: link("groups"), Columns: []string{"Topic", "Partition", "Committed"},
+		do: func() (string, error) {
+			answer, err := v.adm.DeleteGroup(v.ctx, group)
+			if err != nil {
+				return "", operations.GroupError(words.Name(group), err, answer.ErrMessage)
+			}
+			return "The group " + words.Name(group) + " was deleted.", nil
+		},
+	}
+	for _, p := range orZero(lag).Partitions {
+		if p.Committed != nil {
+			c.row(p.Topic, p.Partition, *p.Committed)
+		}
+	}
+	c.Says = fmt.Sprintf("Delete the group %s with its offsets in %s. A consumer that joins it later starts as in a new group.",
+		words.Name(group), words.Plural(len(c.Rows)+c.More, "partition"))
+	return c, nil
 }
 
 // resetTarget reads where the offsets go, and returns the flags that say the same.

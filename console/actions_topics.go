@@ -82,8 +82,13 @@ func deleteTopic(v *visit, in url.Values) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
+	stored, err := v.storedQueueText(name)
+	if err != nil {
+		return nil, err
+	}
 	return &Change{
-		Says:    fmt.Sprintf("Delete the topic %s with its %s and all records. This cannot be undone.", name, words.Plural(len(m.Topics[name].Partitions), "partition")),
+		Says: fmt.Sprintf("Delete the topic %s with its %s and all records.%s This cannot be undone.",
+			name, words.Plural(len(m.Topics[name].Partitions), "partition"), stored),
 		Command: v.command("topic delete", []string{name}), back: link("topics"),
 		do: func() (string, error) {
 			answer, err := v.adm.DeleteTopic(v.ctx, name)

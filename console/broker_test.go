@@ -3,12 +3,14 @@ package console_test
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/url"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -16,7 +18,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/console"
 	"github.com/balsa-broker/balsa/internal/logtail"
@@ -77,6 +81,27 @@ func (b *testBroker) client(opts ...kgo.Opt) *kgo.Client {
 	must(b.t, err)
 	b.t.Cleanup(cl.Close)
 	return cl
+}
+
+// connect opens a Kafka connection that stays idle, and returns it as the console lists it.
+func (b *testBroker) connect(clientID string) admin.Connection {
+	b.t.Helper()
+	adm := operations.NewClient(b.kafka)
+	brokers, err := adm.ListBrokers(b.t.Context())
+	must(b.t, err)
+	cl, err := kgo.NewClient(kgo.SeedBrokers(net.JoinHostPort(brokers[0].Host, fmt.Sprint(brokers[0].Port))), kgo.ClientID(clientID),
+		kgo.ConnIdleTimeout(10*time.Minute), kgo.DisableClientMetrics())
+	must(b.t, err)
+	b.t.Cleanup(cl.Close)
+	_, err = cl.SeedBrokers()[0].Request(b.t.Context(), kmsg.NewPtrApiVersionsRequest())
+	must(b.t, err)
+	all, err := operations.ListConnections(b.t.Context(), adm)
+	must(b.t, err)
+	i := slices.IndexFunc(all, func(c admin.Connection) bool { return c.Client == clientID })
+	if i < 0 {
+		b.t.Fatalf("%s is not among %+v", clientID, all)
+	}
+	return all[i]
 }
 
 // with returns another visitor, who sends headers: names and values in turn.
@@ -152,7 +177,7 @@ func (b *testBroker) createTopic(name string, partitions int32) {
 	must(b.t, err)
 }
 
-// fill makes a topic, a group and a queue behind an exchange of its name. text stands wherever a client can put one.
+// fill makes a topic, a group, and a queue with an exchange and a policy of its name. text stands wherever a client can put one.
 func (b *testBroker) fill(topic, group, queue, text string) {
 	b.t.Helper()
 	ctx := b.t.Context()
@@ -170,6 +195,7 @@ func (b *testBroker) fill(topic, group, queue, text string) {
 	}
 	call("PUT", object{"arguments": object{"note": text}}, "queues", "/", queue)
 	call("PUT", object{"type": "direct"}, "exchanges", "/", queue)
+	call("PUT", object{"pattern": "^none$", "definition": object{"max-length": 9}}, "policies", "/", queue)
 	call("POST", object{"routing_key": text}, "bindings", "/", "e", queue, "q", queue)
 	call("POST", object{"routing_key": text, "payload": text, "properties": object{"type": text, "headers": object{text: text}}}, "exchanges", "/", queue, "publish")
 }

@@ -32,8 +32,14 @@ func newChart(c admin.Curve) chart {
 	for _, value := range c {
 		out.Max = max(out.Max, value)
 	}
+	out.Line, out.Area = trace(c, steps, func(value float64) float64 { return chartHeight - 2 - (chartHeight-6)*value/cmp.Or(out.Max, 1) })
+	return out
+}
+
+// trace returns the paths of a curve's line and of the area below it, in a box that is steps wide.
+func trace(c admin.Curve, steps int, scale func(value float64) float64) (linePath, areaPath string) {
 	x := func(i int) float64 { return chartWidth * float64(steps-len(c)+1+i) / float64(steps) }
-	y := func(i int) float64 { return chartHeight - 2 - (chartHeight-6)*c[i]/cmp.Or(out.Max, 1) }
+	y := func(i int) float64 { return scale(c[i]) }
 	var line, area strings.Builder
 	for from := 0; from < len(c); from++ {
 		if c[from] < 0 {
@@ -55,8 +61,7 @@ func newChart(c admin.Curve) chart {
 		fmt.Fprintf(&area, "%sV%dH%.1fZ", points.String(), chartHeight, left)
 		from = to
 	}
-	out.Line, out.Area = line.String(), area.String()
-	return out
+	return line.String(), area.String()
 }
 
 // addCurve returns the sum of two curves that end at the same time.

@@ -43,6 +43,7 @@ const (
 var answeredHere = []kmsg.Key{
 	kmsg.ApiVersions, kmsg.Metadata, kmsg.FindCoordinator, kmsg.DescribeCluster, kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.IncrementalAlterConfigs,
 	kmsg.ListPartitionReassignments, kmsg.AlterPartitionAssignments, kmsg.DescribeClientQuotas, kmsg.AlterClientQuotas, kmsg.ElectLeaders,
+	kmsg.CreatePartitions, kmsg.DescribeACLs, kmsg.CreateACLs, kmsg.DeleteACLs, kmsg.DescribeUserSCRAMCredentials, kmsg.AlterUserSCRAMCredentials,
 }
 
 // versions keeps ApiVersions below version 5. From there on the request names the broker that it is meant for, and this one would refuse it.

@@ -95,7 +95,7 @@ func (l *layout) exchange(name string) *box {
 	if b := l.exchanges[name]; b != nil {
 		return b
 	}
-	b := &box{X: exchangeX, Class: "exchange", Name: name, Below: "exchange", Link: link("do/publish", "vhost", l.of.VHost, "exchange", name)}
+	b := &box{X: exchangeX, Class: "exchange", Name: name, Below: "exchange", Link: link("exchange", "vhost", l.of.VHost, "exchange", name)}
 	if i := slices.IndexFunc(l.of.Exchanges, func(x Exchange) bool { return x.Name == name }); i >= 0 {
 		b.Below = l.of.Exchanges[i].Type + " exchange"
 	}
@@ -109,7 +109,7 @@ func (l *layout) queue(name string) *box {
 	b := &box{X: queueX, Class: "queue", Name: name, Below: "stream", Link: link("queue", "vhost", l.of.VHost, "queue", name)}
 	if i := slices.IndexFunc(l.of.Queues, func(q QueueRow) bool { return q.Name == name }); i >= 0 && l.of.Queues[i].Ready != nil {
 		q := l.of.Queues[i]
-		b.Below = fmt.Sprintf("%s ready · %s held", countText(float64(*q.Ready)), countText(float64(orZero(q.Held))))
+		b.Below = fmt.Sprintf("%s ready · %s unacked", countText(float64(*q.Ready)), countText(float64(orZero(q.Held))))
 	}
 	return l.place(l.queues, b)
 }

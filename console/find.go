@@ -13,12 +13,17 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-const foundOfPage = 20
+const (
+	foundOfPage = 20
+	// searchedOfStep is how many messages a search in bodies fetches at a time. A page shows all matches of its last step.
+	searchedOfStep = 200
+)
 
 var findParams = []field{
 	queueParam, vhostParam,
 	{name: "message-id"},
 	{name: "key", help: "The key of the record."},
+	{name: "contains", help: "Only messages whose body contains this text, in upper or lower case."},
 	{name: "where", help: "A condition of SQL on headers and properties."},
 	{name: "since", help: "A time: 2024-05-01 12:00 (UTC), or 2h for two hours ago."},
 	{name: "partition"},
@@ -56,17 +61,54 @@ type Event struct {
 // foundAnswer is the answer of the management API.
 type foundAnswer struct {
 	Cursor   string
-	Messages []struct {
-		Partition       int32
-		Offset, Time    int64
-		Exchange, State string
-		RoutingKey      string `json:"routing_key"`
-		Properties      map[string]json.RawMessage
-		Payload         string
-		Encoding        string `json:"payload_encoding"`
-		Size            int    `json:"payload_bytes"`
-		Events          []queue.Event
-		Complete        *bool
+	Messages []foundEntry
+}
+
+type foundEntry struct {
+	Partition       int32
+	Offset, Time    int64
+	Exchange, State string
+	RoutingKey      string `json:"routing_key"`
+	Properties      map[string]json.RawMessage
+	Payload         string
+	Encoding        string `json:"payload_encoding"`
+	Size            int    `json:"payload_bytes"`
+	Events          []queue.Event
+	Complete        *bool
+}
+
+func (m *foundEntry) body() []byte {
+	if m.Encoding != "base64" {
+		return []byte(m.Payload)
+	}
+	body, _ := base64.StdEncoding.DecodeString(m.Payload) // a broker has encoded it
+	return body
+}
+
+// searchBodies repeats a query for whole bodies, and keeps the messages that match. It stops at a full page, or at the same
+// budget of bytes and time as a page of a topic's records.
+func (v *visit) searchBodies(path string, query url.Values, match func([]byte) bool) (all foundAnswer, err error) {
+	query.Del("truncate")
+	if !strings.HasSuffix(path, "/trace") { // a history is expensive, so those steps stay small
+		query.Set("count", fmt.Sprint(searchedOfStep))
+	}
+	deadline, read := time.Now().Add(readTime), 0
+	for {
+		var step foundAnswer
+		if err := v.adm.Get(v.ctx, path+queryText(query), &step); err != nil {
+			return all, err
+		}
+		for _, m := range step.Messages {
+			read += m.Size
+			if match(m.body()) {
+				all.Messages = append(all.Messages, m)
+			}
+		}
+		all.Cursor = step.Cursor
+		if all.Cursor == "" || len(all.Messages) >= foundOfPage || read >= readBytes || time.Now().After(deadline) {
+			return all, nil
+		}
+		query.Set("cursor", step.Cursor)
 	}
 }
 
@@ -89,21 +131,24 @@ func readFind(v *visit) (*Found, error) {
 		route = "trace"
 	}
 	var answer foundAnswer
-	if err := v.adm.Get(v.ctx, operations.APIPath("queues", out.VHost, out.Queue, route)+queryText(query), &answer); err != nil {
+	var err error
+	path := operations.APIPath("queues", out.VHost, out.Queue, route)
+	if match := containing(v.query.Get("contains")); match != nil {
+		answer, err = v.searchBodies(path, query, match)
+	} else {
+		err = v.adm.Get(v.ctx, path+queryText(query), &answer)
+	}
+	if err != nil {
 		return nil, missingIn(err, out.VHost, "queue", out.Queue)
 	}
 	out.Next = answer.Cursor
 	for _, m := range answer.Messages {
-		body := []byte(m.Payload)
-		if m.Encoding == "base64" {
-			body, _ = base64.StdEncoding.DecodeString(m.Payload) // a broker has encoded it
-		}
 		var headers map[string]json.RawMessage
 		_ = json.Unmarshal(m.Properties["headers"], &headers) // a message need not have any
 		delete(m.Properties, "headers")
 		found := FoundMessage{
 			QueueMessage: QueueMessage{
-				Offset: m.Offset, Exchange: m.Exchange, RoutingKey: m.RoutingKey, Body: contentOf(body, limit),
+				Offset: m.Offset, Exchange: m.Exchange, RoutingKey: m.RoutingKey, Body: contentOf(m.body(), limit),
 				Properties: headersOf(decoded(m.Properties), limit), Headers: headersOf(decoded(headers), limit),
 			},
 			Partition: m.Partition, Time: timeOf(m.Time), State: m.State, Incomplete: m.Complete != nil && !*m.Complete,

@@ -18,19 +18,17 @@ import (
 // templateFuncs are the functions of the templates. Only highlight returns markup.
 func templateFuncs() template.FuncMap {
 	return template.FuncMap{
-		"link":     link,
-		"do":       func(action string, pairs ...any) string { return link("do/"+action, pairs...) },
-		"static":   func(file string) string { return link("static/"+file, "v", staticVersion()) },
-		"count":    known(countText),
-		"bytes":    known(func(n float64) string { return words.Bytes(int64(n)) }),
-		"rate":     known(rateText),
-		"seconds":  known(func(n float64) string { return durationText(time.Duration(math.Ceil(min(n, 1e9))) * time.Second) }),
-		"percent":  known(func(n float64) string { return fmt.Sprintf("%.0f %%", 100*n) }),
-		"positive": func(v any) bool { n, ok := valueOf(v); return ok && n > 0 },
-		"ints":     func(ids []int32) string { return strings.ReplaceAll(words.Ints(ids), ",", ", ") },
-		"plural": func(n int, noun string) string {
-			return countText(float64(n)) + strings.TrimLeft(words.Plural(n, noun), "0123456789")
-		},
+		"link":      link,
+		"do":        func(action string, pairs ...any) string { return link("do/"+action, pairs...) },
+		"static":    func(file string) string { return link("static/"+file, "v", staticVersion()) },
+		"count":     known(countText),
+		"bytes":     known(func(n float64) string { return words.Bytes(int64(n)) }),
+		"rate":      known(rateText),
+		"seconds":   known(func(n float64) string { return durationText(time.Duration(math.Ceil(min(n, 1e9))) * time.Second) }),
+		"percent":   known(func(n float64) string { return fmt.Sprintf("%.0f %%", 100*n) }),
+		"positive":  func(v any) bool { n, ok := valueOf(v); return ok && n > 0 },
+		"ints":      func(ids []int32) string { return strings.ReplaceAll(words.Ints(ids), ",", ", ") },
+		"plural":    pluralText,
 		"moment":    func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.000") },
 		"ago":       func(t time.Time) string { return durationText(time.Since(t)) },
 		"has":       slices.Contains[[]int32],
@@ -39,6 +37,9 @@ func templateFuncs() template.FuncMap {
 		"step":      splitStep,
 		"lead":      lead,
 		"chart":     newChart,
+		"plot":      newPlot,
+		"arguments": listArguments,
+		"hasPrefix": strings.HasPrefix,
 		"highlight": highlight,
 		"json":      jsonText,
 	}
@@ -73,6 +74,11 @@ func countText(n float64) string {
 		s = s[:i] + "," + s[i:]
 	}
 	return s
+}
+
+// pluralText is "1 message" or "1,234 messages".
+func pluralText(n int, noun string) string {
+	return countText(float64(n)) + strings.TrimLeft(words.Plural(n, noun), "0123456789")
 }
 
 func rateText(n float64) string {

@@ -18,7 +18,9 @@ import (
 type form struct {
 	Action, Verb string // Action is the address to which it is sent
 	Danger       bool
+	Cancel       string // the address of the link Cancel
 	Inputs       []input
+	Secrets      []input // are asked for together with the confirmation
 	Editable     bool
 	Error        string
 	Change       *Change // nil: the form is to be filled in
@@ -35,11 +37,14 @@ type input struct {
 
 // form returns the form of an action with the values of in.
 func (a *action) form(in url.Values) *form {
-	f := &form{Verb: a.verb, Danger: a.danger}
+	f := &form{Verb: a.verb, Danger: a.danger, Cancel: link(cmp.Or(a.list, a.section), "vhost", in.Get("vhost"))}
 	var given []any
 	for _, x := range a.fields {
 		value := in.Get(x.name)
 		switch {
+		case x.kind == secret:
+			f.Secrets = append(f.Secrets, input{Name: x.name, Label: x.label})
+			continue
 		case x.kind != fixed:
 			f.Editable = true
 		case value != "":
@@ -55,12 +60,16 @@ func (a *action) form(in url.Values) *form {
 	return f
 }
 
-// show shows the question for a change, or else the form with the error.
+// show shows the question for a change, or else the form with the error. A question that asks for a secret is repeated after an error.
 func (a *action) show(w http.ResponseWriter, v *visit, in url.Values, c *Change, err error) {
 	f, status := a.form(in), http.StatusOK
 	if err != nil {
 		f.Error, status = sentence(err.Error()), statusOf(err)
-	} else if c != nil {
+	}
+	if c != nil && (err == nil || len(f.Secrets) > 0) {
+		for _, x := range f.Secrets {
+			in.Del(x.Name)
+		}
 		f.Change, f.Request = c, base64.RawURLEncoding.EncodeToString([]byte(in.Encode()))
 	}
 	v.render(w, status, &page{Template: "action", Title: a.title, Section: a.section, D: f})
@@ -99,6 +108,11 @@ func (a *action) servePost(w http.ResponseWriter, v *visit) error {
 		}
 		if err != nil {
 			return operations.Invalid("the form cannot be read: %v", err)
+		}
+	}
+	for _, f := range a.fields {
+		if f.kind == secret {
+			in.Set(f.name, posted.Get(f.name))
 		}
 	}
 	if posted.Has("edit") {

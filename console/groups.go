@@ -20,7 +20,7 @@ const (
 	maxMembers   = 500
 )
 
-// Groups is a part of the list of groups. Those with the most lag come first, unless they are sorted by name.
+// Groups is a part of the list of groups. Those with the most lag come first, unless another order is chosen.
 type Groups struct {
 	Partial
 	Paging
@@ -35,6 +35,13 @@ type GroupRow struct {
 	Lag     *int64   `json:"lag"`              // null: not known
 }
 
+var groupSorting = sorting[GroupRow]{
+	descending("lag", func(g GroupRow) int64 { return orZero(g.Lag) }),
+	ascending("name", func(g GroupRow) string { return g.Group }),
+	ascending("state", func(g GroupRow) string { return g.State }),
+	ascending("type", func(g GroupRow) string { return g.Type }),
+}
+
 func readGroups(v *visit) (*Groups, error) {
 	out := &Groups{}
 	all, err := operations.ListGroups(v.ctx, v.adm, nil, nil)
@@ -45,8 +52,10 @@ func readGroups(v *visit) (*Groups, error) {
 			rows = append(rows, GroupRow{ListedGroup: g})
 		}
 	}
-	byLag := v.query.Get("sort") != "name"
-	if byLag && len(rows) > rowsOfPage {
+	byLag := cmp.Or(v.query.Get("sort"), "lag") == "lag"
+	if !byLag {
+		groupSorting.apply(v, rows)
+	} else if len(rows) > rowsOfPage {
 		v.rank(rows)
 	}
 	if out.Groups, out.Paging, err = pageOf(v, rows, rowsOfPage); err != nil {
@@ -54,7 +63,7 @@ func readGroups(v *visit) (*Groups, error) {
 	}
 	v.describeRows(out.Groups, &out.Partial)
 	if byLag {
-		slices.SortStableFunc(out.Groups, func(a, b GroupRow) int { return cmp.Compare(orZero(b.Lag), orZero(a.Lag)) })
+		groupSorting.apply(v, out.Groups)
 	}
 	return out, nil
 }
@@ -69,7 +78,7 @@ func (v *visit) rank(rows []GroupRow) {
 	for _, p := range operations.Pulses(v.ctx, v.adm, slices.Collect(maps.Keys(coordinators)), "groups=true") {
 		maps.Copy(lags, p.Groups)
 	}
-	slices.SortStableFunc(rows, func(a, b GroupRow) int { return cmp.Compare(lags[b.Group], lags[a.Group]) })
+	sorting[GroupRow]{descending("lag", func(g GroupRow) int64 { return lags[g.Group] })}.apply(v, rows)
 }
 
 // describeRows adds members and lag.

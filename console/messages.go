@@ -37,6 +37,7 @@ var messagesParams = []field{
 	{name: "at", help: "The offset, or the time: 2024-05-01 12:00 (UTC), or 15m for 15 minutes ago."},
 	{name: "partition", help: "Without it: all."},
 	{name: "key", help: "Only records with exactly this key."},
+	{name: "contains", help: "Only records whose value contains this text, in upper or lower case."},
 	{name: "committed", help: "true: without open and aborted transactions."},
 	{name: "cursor", help: "The next of the page before."},
 	{name: "tail", help: "true: the page follows the newest records."},
@@ -105,8 +106,11 @@ func readMessages(v *visit) (*Messages, error) {
 	out.Partitions = len(topic.Partitions)
 	m := &merger{limit: messagesOfPage, backwards: out.Tail || cmp.Or(v.query.Get("from"), "newest") == "newest"}
 	m.kafka, m.topic, m.id, m.committed = v.adm.Kafka, topic.Topic, topic.ID, v.query.Get("committed") == "true"
-	if key := []byte(v.query.Get("key")); len(key) > 0 {
-		m.match = func(r *kgo.Record) bool { return bytes.Equal(r.Key, key) }
+	key, contains := []byte(v.query.Get("key")), containing(v.query.Get("contains"))
+	if len(key) > 0 || contains != nil {
+		m.match = func(r *kgo.Record) bool {
+			return (len(key) == 0 || bytes.Equal(r.Key, key)) && (contains == nil || contains(r.Value))
+		}
 	}
 	cursor, err := v.addSpans(m, topic, &out.Partial)
 	if err != nil {
@@ -135,6 +139,15 @@ func readMessages(v *visit) (*Messages, error) {
 		}
 	}
 	return out, nil
+}
+
+// containing returns a test of whether a value contains a text, ignoring case. It returns nil for an empty text.
+func containing(text string) func(value []byte) bool {
+	if text == "" {
+		return nil
+	}
+	lower := bytes.ToLower([]byte(text))
+	return func(value []byte) bool { return bytes.Contains(bytes.ToLower(value), lower) }
 }
 
 // addSpans tells the merger what is to be read of each partition. It returns the cursor of the request.

@@ -267,7 +267,7 @@ func TestAnswersFitOpenAPI(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	values := map[string]string{"topic": "orders", "group": "billing", "queue": "jobs", "partition": "0", "offset": "0"}
+	values := map[string]string{"topic": "orders", "group": "billing", "queue": "jobs", "exchange": "jobs", "partition": "0", "offset": "0"}
 	for _, o := range viewOperations() {
 		path := strings.TrimPrefix(o.pattern, "GET ")
 		if o.answers != nil {
@@ -276,7 +276,7 @@ func TestAnswersFitOpenAPI(t *testing.T) {
 	}
 	for _, o := range brokerOperations() {
 		if path, isGet := strings.CutPrefix(o.pattern, "GET "); isGet && o.answers != nil && !strings.Contains(path, "{partition}") {
-			check("get", path, b.send("GET", strings.NewReplacer("{node}", "1", "{topic}", "orders").Replace(path)+"?curves=true&topics=true&group=billing", ""), "200")
+			check("get", path, b.send("GET", strings.NewReplacer("{node}", "1", "{topic}", "orders").Replace(path)+"?curves=true&queue=jobs&topics=true&group=billing", ""), "200")
 		}
 	}
 	check("post", "/v1/console/do/reset-offsets", b.try("reset-offsets", "group", "billing"), "200")

@@ -66,6 +66,28 @@ func TestChartLeavesGaps(t *testing.T) {
 	}
 }
 
+func TestPlotHasRoundAxes(t *testing.T) {
+	for _, c := range []struct {
+		unit   string
+		curves []admin.Curve
+		want   string
+	}{
+		{"count", nil, "[2 1 0] [−5 min −2.5 min now] 0"},
+		{"count", []admin.Curve{{3}, {-1, 1234}}, "[2,000 1,000 0] [−5 min −2.5 min now] 1,234"},
+		{"rate", []admin.Curve{append(make(admin.Curve, 60), 4.5)}, "[6/s 3/s 0] [−10 min −5 min now] 4.5/s"},
+		{"bytes", []admin.Curve{append(make(admin.Curve, 359), 3<<20)}, "[4.0 MiB/s 2.0 MiB/s 0] [−1 h −30 min now] 3.0 MiB/s"},
+	} {
+		p := newPlot(c.unit, c.curves...)
+		if got := fmt.Sprint(p.Y, " ", p.X, " ", p.Peak); got != c.want {
+			t.Errorf("%s, want %s", got, c.want)
+		}
+	}
+	// Both lines have the scale of the axis: 2 is its middle.
+	if p := newPlot("count", admin.Curve{4}, admin.Curve{2}); p.Lines[0].Line != "M359.0 0.0L360.0 0.0" || p.Lines[1].Line != "M359.0 30.0L360.0 30.0" {
+		t.Errorf("%+v", p.Lines)
+	}
+}
+
 func TestSessionsExpireAndHaveALimit(t *testing.T) {
 	var s sessions
 	now, watched := time.Now(), 0

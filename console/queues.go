@@ -6,14 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
+	"math"
 	"net/url"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/admin/management"
 	"github.com/balsa-broker/balsa/amqp/wire"
+	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -33,19 +35,24 @@ type Queues struct {
 
 // QueueRow sums a queue up. A stream has no counts.
 type QueueRow struct {
-	Name      string         `json:"name"`
-	Type      string         `json:"type"`
-	State     string         `json:"state"`
-	Topic     string         `json:"topic"`
-	Leader    string         `json:"leader"`
-	Ready     *int64         `json:"messages_ready"`
-	Held      *int64         `json:"messages_unacknowledged"`
-	Delayed   *int64         `json:"messages_delayed"`
-	Consumers *int64         `json:"consumers"`
-	Oldest    *int64         `json:"head_message_timestamp"` // seconds since 1970
-	Arguments map[string]any `json:"arguments"`
-	Policy    map[string]any `json:"effective_policy_definition"`
-	Stats     struct {
+	Name       string         `json:"name"`
+	Type       string         `json:"type"`
+	State      string         `json:"state"`
+	Topic      string         `json:"topic"`
+	Leader     string         `json:"leader"`
+	Ready      *int64         `json:"messages_ready"`
+	Held       *int64         `json:"messages_unacknowledged"`
+	Delayed    *int64         `json:"messages_delayed"`
+	Consumers  *int64         `json:"consumers"`
+	Oldest     *int64         `json:"head_message_timestamp"` // seconds since 1970
+	Arguments  map[string]any `json:"arguments"`
+	Policy     map[string]any `json:"effective_policy_definition"`
+	PolicyName *string        `json:"policy"` // null: no policy matches the queue
+	Durable    bool           `json:"durable"`
+	Exclusive  bool           `json:"exclusive"`
+	AutoDelete bool           `json:"auto_delete"`
+	NoEffect   []string       `json:"no_effect,omitempty"` // names of arguments and of keys of the policy
+	Stats      struct {
 		Published perSecond `json:"publish_details"`
 		Delivered perSecond `json:"deliver_get_details"`
 	} `json:"message_stats"`
@@ -63,6 +70,9 @@ func (q QueueRow) Age() string {
 	return durationText(time.Since(time.Unix(*q.Oldest, 0)))
 }
 
+// PolicyText is the name of the queue's policy, or empty.
+func (q QueueRow) PolicyText() string { return orZero(q.PolicyName) }
+
 // deadLetters returns where the queue sends its dead letters. ok is false if it drops them.
 func (q QueueRow) deadLetters() (exchange, key string, ok bool) {
 	setting := func(name string) (string, bool) {
@@ -77,19 +87,15 @@ func (q QueueRow) deadLetters() (exchange, key string, ok bool) {
 	return exchange, key, ok
 }
 
-// Exchange is an exchange.
-type Exchange struct {
-	Name     string `json:"name"`
-	Type     string `json:"type"`
-	Bindings int    `json:"bindings"` // that begin at it
-}
-
-// Binding leads from an exchange to a queue or to another exchange.
-type Binding struct {
-	Source     string `json:"source"`
-	Target     string `json:"destination"`
-	TargetType string `json:"destination_type"`
-	Key        string `json:"routing_key"`
+var queueSorting = sorting[QueueRow]{
+	ascending("name", func(q QueueRow) string { return q.Name }),
+	descending("ready", func(q QueueRow) int64 { return orZero(q.Ready) }),
+	descending("unacknowledged", func(q QueueRow) int64 { return orZero(q.Held) }),
+	descending("delayed", func(q QueueRow) int64 { return orZero(q.Delayed) }),
+	descending("consumers", func(q QueueRow) int64 { return orZero(q.Consumers) }),
+	descending("published", func(q QueueRow) float64 { return q.Stats.Published.Rate }),
+	descending("delivered", func(q QueueRow) float64 { return q.Stats.Delivered.Rate }),
+	descending("oldest", func(q QueueRow) int64 { return -cmp.Or(orZero(q.Oldest), math.MaxInt64) }),
 }
 
 const maxBindings = 500
@@ -104,24 +110,25 @@ func missingIn(err error, vhost, what, name string) error {
 	return err
 }
 
+// missingVHost replaces the management API's "Not Found" where only the virtual host can be missing.
+func missingVHost(err error, vhost string) error {
+	if e, ok := errors.AsType[*operations.HTTPError](err); ok && e.Reason == "Not Found" {
+		return operations.Missing("there is no virtual host %s", words.Name(vhost))
+	}
+	return err
+}
+
 func readQueues(v *visit) (*Queues, error) {
 	out := &Queues{VHost: vhostOf(v.query)}
 	var queues []QueueRow
 	var bindings []Binding
-	if err := v.adm.Get(v.ctx, operations.APIPath("queues", out.VHost), &queues); statusOf(err) == http.StatusNotFound {
-		return nil, operations.Missing("there is no virtual host %s", words.Name(out.VHost))
-	} else if err != nil {
+	var exchanges []Exchange
+	if err := v.listIn(out.VHost, "queues", &queues); err != nil {
 		return nil, err
 	}
-	out.note(v.adm.Get(v.ctx, operations.APIPath("bindings", out.VHost), &bindings))
-	var exchanges []Exchange // of all virtual hosts: who may see an exchange may know its host
-	var hosts []struct{ VHost string }
-	out.note(v.adm.Get(v.ctx, operations.APIPath("exchanges", out.VHost), &exchanges))
-	out.note(v.adm.Get(v.ctx, "/api/exchanges?columns=vhost", &hosts))
-	for _, h := range hosts {
-		out.VHosts = append(out.VHosts, h.VHost)
-	}
-	out.VHosts = slices.Compact(out.VHosts)
+	out.note(v.listIn(out.VHost, "bindings", &bindings))
+	out.note(v.listIn(out.VHost, "exchanges", &exchanges))
+	out.VHosts = v.vhosts(&out.Partial)
 
 	// Every topic is a stream to AMQP. Only one that is bound, if only to the default exchange, belongs on this page.
 	bound, reached := map[string]bool{}, map[string]bool{}
@@ -136,6 +143,7 @@ func readQueues(v *visit) (*Queues, error) {
 	queues = slices.DeleteFunc(queues, func(q QueueRow) bool {
 		return (q.Ready == nil && !bound[q.Name]) || (!v.wanted(q.Name) && !reached[q.Name])
 	})
+	queueSorting.apply(v, queues)
 	var err error
 	if out.Queues, out.Paging, err = pageOf(v, queues, rowsOfPage); err != nil {
 		return nil, err
@@ -164,9 +172,10 @@ func (out *Queues) keep(exchanges []Exchange, bindings []Binding, leaving map[st
 type Queue struct {
 	Partial
 	QueueRow
-	VHost    string     `json:"vhost"`
-	Clients  []Consumer `json:"consumer_details"` // the first 500
-	Bindings []Binding  `json:"bindings"`
+	VHost    string            `json:"vhost"`
+	Clients  []Consumer        `json:"consumer_details"` // the first 500
+	Bindings []Binding         `json:"bindings"`
+	Curves   admin.QueueCurves `json:"curves"` // of the last hour; a stream has none
 }
 
 // Consumer is a consumer of a queue.
@@ -187,7 +196,44 @@ func readQueue(v *visit) (*Queue, error) {
 	out.note(v.adm.Get(v.ctx, operations.APIPath("queues", out.VHost, name, "bindings"), &out.Bindings))
 	out.Bindings = slices.DeleteFunc(out.Bindings, func(b Binding) bool { return b.Source == "" })
 	out.Clients, out.Bindings = out.Clients[:min(len(out.Clients), maxMembers)], out.Bindings[:min(len(out.Bindings), maxBindings)]
+	if out.Ready != nil {
+		out.note(v.addQueueCurves(out))
+	}
 	return out, nil
+}
+
+// queue reads the state of a queue or a stream.
+func (v *visit) queue(vhost, name string) (q QueueRow, err error) {
+	err = v.adm.Get(v.ctx, operations.APIPath("queues", vhost, name), &q)
+	return q, missingIn(err, vhost, "queue", name)
+}
+
+// addQueueCurves asks the leaders for the history of a queue whose present state the visitor has just been allowed to read.
+// The console asks as a broker, because the user of a queue need not have a permission on the cluster.
+func (v *visit) addQueueCurves(q *Queue) error {
+	adm, err := v.client(v.ctx, auth.Identity{Operator: true})
+	if err != nil {
+		return err
+	}
+	defer adm.Close()
+	m, err := adm.Metadata(v.ctx, q.Topic)
+	if err != nil {
+		return fmt.Errorf("the charts are missing: %w", err)
+	}
+	var leaders []int32
+	for _, p := range m.Topics[q.Topic].Partitions {
+		if p.Leader >= 0 && !slices.Contains(leaders, p.Leader) {
+			leaders = append(leaders, p.Leader)
+		}
+	}
+	for _, p := range operations.Pulses(v.ctx, adm, leaders, url.Values{"queue": {q.Topic}}.Encode()) {
+		sum, c := q.Curves, orZero(p.Queue)
+		q.Curves = admin.QueueCurves{
+			Ready: addCurve(sum.Ready, c.Ready), Unacknowledged: addCurve(sum.Unacknowledged, c.Unacknowledged),
+			Published: addCurve(sum.Published, c.Published), Delivered: addCurve(sum.Delivered, c.Delivered),
+		}
+	}
+	return nil
 }
 
 // Peek has the messages that a queue delivers next.
@@ -207,30 +253,44 @@ type QueueMessage struct {
 	Body       Content  `json:"body"`
 }
 
+// peeked is a message as the management API's peek returns it.
+type peeked struct {
+	Offset           int64
+	Exchange         string
+	RoutingKey       string `json:"routing_key"`
+	Properties, Body []byte
+
+	properties wire.Properties // decoded
+}
+
+// peek returns up to count messages that a queue delivers next.
+func (v *visit) peek(vhost, name string, count int64) (found []peeked, err error) {
+	if err := v.adm.Get(v.ctx, fmt.Sprintf("%s?count=%d", operations.APIPath("queues", vhost, name, "peek"), count), &found); err != nil {
+		return nil, missingIn(err, vhost, "queue", name)
+	}
+	for i, m := range found {
+		if found[i].properties, err = wire.ReadProperties(m.Properties); err != nil {
+			return nil, fmt.Errorf("the message at offset %d: %w", m.Offset, err)
+		}
+	}
+	return found, nil
+}
+
 func readPeek(v *visit) (*Peek, error) {
 	out := &Peek{Queue: v.query.Get("queue"), VHost: vhostOf(v.query), Messages: []QueueMessage{}}
 	count, err := number(v.query, "count", 10, 1, 100)
 	if err != nil {
 		return nil, err
 	}
-	var found []struct {
-		Offset           int64
-		Exchange         string
-		RoutingKey       string `json:"routing_key"`
-		Properties, Body []byte
-	}
-	if err := v.adm.Get(v.ctx, fmt.Sprintf("%s?count=%d", operations.APIPath("queues", out.VHost, out.Queue, "peek"), count), &found); err != nil {
-		return nil, missingIn(err, out.VHost, "queue", out.Queue)
+	found, err := v.peek(out.VHost, out.Queue, count)
+	if err != nil {
+		return nil, err
 	}
 	for _, m := range found {
-		p, err := wire.ReadProperties(m.Properties)
-		if err != nil {
-			return nil, fmt.Errorf("the message at offset %d: %w", m.Offset, err)
-		}
 		limit := shownBytes / len(found)
 		out.Messages = append(out.Messages, QueueMessage{
 			Offset: m.Offset, Exchange: m.Exchange, RoutingKey: m.RoutingKey, Body: contentOf(append([]byte{}, m.Body...), limit),
-			Properties: headersOf(propertiesOf(&p), limit), Headers: headersOf(management.JSONTable(p.Headers), limit),
+			Properties: headersOf(propertiesOf(&m.properties), limit), Headers: headersOf(management.JSONTable(m.properties.Headers), limit),
 		})
 	}
 	return out, nil

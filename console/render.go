@@ -28,6 +28,7 @@ type page struct {
 	JSON     string // the address of its data
 	D        any    // the data
 	v        *visit
+	sort     field // the parameter that sorts its list, if it has one
 }
 
 // Methods for the templates.

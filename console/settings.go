@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -31,13 +32,37 @@ type Setting struct {
 	Source   string `json:"source"`
 	Secret   bool   `json:"secret,omitempty"`
 	ReadOnly bool   `json:"read_only,omitempty"`
+	NoEffect bool   `json:"no_effect,omitempty"` // it is accepted for compatibility with Kafka, and changes nothing
 	About    string `json:"about,omitempty"`
+}
+
+// settingGroups are the settings as their page lists them.
+type settingGroups struct {
+	Changed, Defaults []Setting
+	Hidden            int
+}
+
+// Groups separates changed settings from the others. Unless all is true, it hides those without effect that nobody has set.
+func (s *Settings) Groups(all bool) (g settingGroups) {
+	for _, setting := range s.Settings {
+		switch {
+		case setting.Source != "default":
+			g.Changed = append(g.Changed, setting)
+		case setting.NoEffect && !all:
+			g.Hidden++
+		default:
+			g.Defaults = append(g.Defaults, setting)
+		}
+	}
+	return g
 }
 
 func readSettings(v *visit) (*Settings, error) {
 	out := &Settings{Topic: v.query.Get("topic"), Settings: []Setting{}}
 	target := operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeTopic, Name: out.Topic}
+	scope := config.ScopeTopic
 	if out.Topic == "" {
+		scope = config.ScopeBroker
 		id, err := number(v.query, "broker", int64(v.c.o.Config().NodeID()), 0, math.MaxInt32)
 		if err != nil {
 			return nil, err
@@ -58,6 +83,9 @@ func readSettings(v *visit) (*Settings, error) {
 		s := Setting{
 			Name: c.Name, Value: c.Value, Meaning: inUnits(c.Name, operations.TextOf(c.Value)), Source: sourceText(c.Source, out.Topic != ""),
 			Secret: c.IsSensitive, ReadOnly: c.ReadOnly, About: strings.ReplaceAll(operations.TextOf(c.Documentation), "`", ""),
+		}
+		if known := config.Lookup(scope, c.Name); known != nil {
+			s.NoEffect = known.NoEffect()
 		}
 		switch {
 		case !v.wanted(c.Name):

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -38,6 +39,17 @@ type TopicRow struct {
 	Bytes           *int64       `json:"bytes"` // of one replica of each partition
 	Rates           *admin.Rates `json:"rates"`
 	Retention       string       `json:"retention"` // in words
+	// Queue is the queue or stream that the topic stores.
+	Queue *operations.TopicQueue `json:"queue,omitempty"`
+}
+
+var topicSorting = sorting[TopicRow]{
+	ascending("name", func(t TopicRow) string { return t.Topic }),
+	descending("size", func(t TopicRow) int64 { return orZero(t.Bytes) }),
+	descending("rate", func(t TopicRow) float64 { return orZero(t.Rates).RecordsIn }),
+	descending("partitions", func(t TopicRow) int { return t.Partitions }),
+	descending("in", func(t TopicRow) float64 { return orZero(t.Rates).BytesIn }),
+	descending("out", func(t TopicRow) float64 { return orZero(t.Rates).BytesOut }),
 }
 
 func readTopics(v *visit) (*Topics, error) {
@@ -55,18 +67,13 @@ func readTopics(v *visit) (*Topics, error) {
 		logs = operations.LogSizes(ctx, v.adm, m.Topics.TopicsSet())
 	}
 	rows := v.topicRows(m, func(s *operations.PartitionState) map[int32]int64 { return logs[s.Name()].Sizes })
-	switch v.query.Get("sort") {
-	case "size":
-		slices.SortStableFunc(rows, func(a, b TopicRow) int { return cmp.Compare(orZero(b.Bytes), orZero(a.Bytes)) })
-	case "rate":
-		rate := func(t TopicRow) float64 { return orZero(t.Rates).RecordsIn + orZero(t.Rates).Published }
-		slices.SortStableFunc(rows, func(a, b TopicRow) int { return cmp.Compare(rate(b), rate(a)) })
-	}
+	topicSorting.apply(v, rows)
 	out := &Topics{}
 	if out.Topics, out.Paging, err = pageOf(v, rows, rowsOfPage); err != nil {
 		return nil, err
 	}
 	v.addRetention(out.Topics, &out.Partial)
+	v.markQueues(out.Topics, &out.Partial)
 	return out, nil
 }
 
@@ -130,6 +137,38 @@ func (v *visit) addRetention(rows []TopicRow, problems *Partial) {
 	}
 }
 
+// markQueues marks the topics that store a queue or a stream. Retention settings do not limit how long a queue keeps a message.
+func (v *visit) markQueues(rows []TopicRow, problems *Partial) {
+	var names []string
+	for _, row := range rows {
+		names = append(names, row.Topic)
+	}
+	queues, err := operations.QueuesOfTopics(v.ctx, v.adm, names...)
+	problems.note(err)
+	for i := range rows {
+		q := queues[rows[i].Topic]
+		rows[i].Queue = q
+		if q != nil && !q.Stream() {
+			rows[i].Retention = operations.QueueRetention
+		}
+	}
+}
+
+// storedQueueText returns sentences that warn of the queue that a topic stores, after a blank. It returns "" for other topics.
+func (v *visit) storedQueueText(topic string) (string, error) {
+	queues, err := operations.QueuesOfTopics(v.ctx, v.adm, topic)
+	stored := queues[topic]
+	if stored == nil || stored.Stream() {
+		return "", err
+	}
+	what := " This topic stores the queue " + words.Name(stored.Name) + inVHost(stored.VHost)
+	q, err := v.queue(stored.VHost, stored.Name)
+	if statusOf(err) == http.StatusForbidden {
+		return what + ", whose messages are lost.", nil
+	}
+	return what + ", which loses " + q.lossText() + ".", err
+}
+
 func retentionText(settings map[string]string) string {
 	var parts []string
 	policy := settings["cleanup.policy"]
@@ -184,6 +223,7 @@ func readTopic(v *visit) (*Topic, error) {
 		return states[s.Partition].Sizes
 	})
 	v.addRetention(rows, &out.Partial)
+	v.markQueues(rows, &out.Partial)
 	out.Summary = rows[0]
 	var troubled []operations.PartitionState
 	for _, s := range states {

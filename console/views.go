@@ -35,12 +35,13 @@ func reads[T any](f func(*visit) (*T, error)) reader {
 
 // Parameters that several views and actions have.
 var (
-	topicParam  = field{name: "topic", label: "Topic", required: true, kind: fixed}
-	groupParam  = field{name: "group", label: "Group", required: true, kind: fixed}
-	queueParam  = field{name: "queue", label: "Queue", required: true, kind: fixed}
-	vhostParam  = field{name: "vhost", label: "Virtual host", help: "Without it: /", kind: fixed}
-	filterParam = field{name: "q", help: "Only names that contain this text."}
-	pageParam   = field{name: "page", help: "The part of a long list, from 1."}
+	topicParam    = field{name: "topic", label: "Topic", required: true, kind: fixed}
+	groupParam    = field{name: "group", label: "Group", required: true, kind: fixed}
+	queueParam    = field{name: "queue", label: "Queue", required: true, kind: fixed}
+	exchangeParam = field{name: "exchange", label: "Exchange", required: true, kind: fixed}
+	vhostParam    = field{name: "vhost", label: "Virtual host", help: "Without it: /", kind: fixed}
+	filterParam   = field{name: "q", help: "Only names that contain this text."}
+	pageParam     = field{name: "page", help: "The part of a long list, from 1."}
 )
 
 func views() []*view {
@@ -52,11 +53,15 @@ func views() []*view {
 		},
 		{
 			name: "topics", section: "topics", title: "Topics", about: "Topics with size, rates and retention.", slowest: calm, reader: reads(readTopics),
-			params: []field{filterParam, pageParam, {name: "sort", choices: []string{"name", "size", "rate"}}, {name: "internal", help: "true: with internal topics."}},
+			params: topicSorting.params(filterParam, pageParam, field{name: "internal", help: "true: with internal topics."}),
 		},
 		{
 			name: "topic", section: "topics", title: "Partitions", about: "The partitions of a topic, and how far their followers are behind.",
 			slowest: calm, reader: reads(readTopic), params: []field{topicParam, pageParam},
+		},
+		{
+			name: "topic-groups", section: "topics", title: "Groups", about: "The groups that read a topic, with their lag in it.",
+			slowest: calm, reader: reads(readTopicGroups), params: topicGroupSorting.params(topicParam, pageParam),
 		},
 		{
 			name: "messages", section: "topics", title: "Messages", about: "Records of a topic, each with the beginning of its value.",
@@ -67,11 +72,16 @@ func views() []*view {
 		},
 		{
 			name: "settings", section: "operations", title: "Settings", about: "The settings of a topic or a broker, and where each value comes from.",
-			reader: reads(readSettings), params: []field{{name: "topic"}, {name: "broker", help: "Without topic and broker: the broker that answers."}, filterParam},
+			reader: reads(readSettings), params: []field{
+				{name: "topic"},
+				{name: "broker", help: "Without topic and broker: the broker that answers."},
+				filterParam,
+				{name: "all", help: "true: the page also shows settings without effect. The JSON always has them."},
+			},
 		},
 		{
 			name: "groups", section: "groups", title: "Groups", about: "Groups with their state and lag.", slowest: calm, reader: reads(readGroups),
-			params: []field{filterParam, pageParam, {name: "sort", choices: []string{"lag", "name"}}},
+			params: groupSorting.params(filterParam, pageParam),
 		},
 		{
 			name: "group", section: "groups", title: "Group", about: "The members of a group, and its lag in the last hour.", slowest: calm, reader: reads(readGroup),
@@ -79,10 +89,10 @@ func views() []*view {
 		},
 		{
 			name: "queues", section: "queues", title: "Queues", about: "The queues, exchanges and bindings of a virtual host.", slowest: calm, reader: reads(readQueues),
-			params: []field{vhostParam, filterParam, pageParam},
+			params: queueSorting.params(vhostParam, filterParam, pageParam),
 		},
 		{
-			name: "queue", section: "queues", title: "Queue", about: "A queue with its consumers and bindings.", slowest: calm, reader: reads(readQueue),
+			name: "queue", section: "queues", title: "Queue", about: "A queue with its consumers, its bindings, and its length and rates in the last hour.", slowest: calm, reader: reads(readQueue),
 			params: []field{queueParam, vhostParam},
 		},
 		{
@@ -92,6 +102,35 @@ func views() []*view {
 		{
 			name: "find", section: "queues", title: "Find", about: "Messages in the log of a queue, with their state and what has happened to them.",
 			records: true, reader: reads(readFind), params: findParams,
+		},
+		{
+			name: "dead-letters", section: "queues", title: "Dead letters", records: true, reader: reads(readDeadLetters),
+			about:  "The dead-lettered messages that a queue delivers next, with reason and origin.",
+			params: deadLetterSorting.params(queueParam, vhostParam, field{name: "count", help: "How many messages are examined, 1 to 1000. Without it: 100."}),
+		},
+		{
+			name: "exchanges", section: "queues", title: "Exchanges", about: "The exchanges of a virtual host.", reader: reads(readExchanges),
+			params: exchangeSorting.params(vhostParam, filterParam, pageParam),
+		},
+		{
+			name: "exchange", section: "queues", title: "Exchange", about: "An exchange with its bindings.", reader: reads(readExchange),
+			params: bindingSorting.params(exchangeParam, vhostParam, pageParam),
+		},
+		{
+			name: "policies", section: "queues", title: "Policies", about: "The policies of a virtual host.", reader: reads(readPolicies),
+			params: policySorting.params(vhostParam, filterParam, pageParam),
+		},
+		{
+			name: "connections", section: "clients", title: "Connections", about: "The connections of Kafka and AMQP clients to all brokers.",
+			slowest: calm, reader: reads(readConnections), params: connectionParams,
+		},
+		{
+			name: "users", section: "clients", title: "Users", about: "The users who log in with a password.", reader: reads(readUsers),
+			params: userSorting.params(filterParam, pageParam),
+		},
+		{
+			name: "acls", section: "clients", title: "ACLs", about: "The access control rules.", reader: reads(readACLs),
+			params: aclSorting.params(field{name: "user", help: "Only the rules that name this user."}, filterParam, pageParam),
 		},
 		{
 			name: "operations", section: "operations", title: "Operations", about: "Reassignments with their progress, and the state of each broker.",
@@ -146,6 +185,9 @@ func (w *view) page(v *visit, data any) *page {
 	p := &page{Template: w.name, Title: w.title, Section: w.section, D: data, v: v, JSON: jsonRoot + w.name + queryText(v.query)}
 	if len(w.params) > 0 && w.params[0].required {
 		p.Title = v.query.Get(w.params[0].name) + " · " + p.Title
+	}
+	if i := slices.IndexFunc(w.params, func(f field) bool { return f.name == "sort" }); i >= 0 {
+		p.sort = w.params[i]
 	}
 	if v.query.Get("topic") != "" && w.name == "settings" {
 		p.Section = "topics"

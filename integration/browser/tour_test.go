@@ -37,7 +37,10 @@ func TestTour(t *testing.T) {
 				v.page("login")
 				v.login("admin", strings.TrimSpace(c.run("cat secure/admin.password")))
 			}
-			for _, part := range []func(){v.firstMessage, v.topics, v.groups, v.queues, v.settings, v.moves, v.curves, v.brokers, v.manual, v.withoutScripts} {
+			for _, part := range []func(){
+				v.firstMessage, v.topics, v.groups, v.queues, v.settings, v.moves, v.curves,
+				v.declarations, v.usersAndACLs, v.topicAdministration, v.brokers, v.manual, v.withoutScripts,
+			} {
 				part()
 			}
 			if secured {
@@ -201,6 +204,10 @@ func (v *tour) curves() {
 	v.page("group")
 	v.section("Groups", "workers")
 	v.shows("#members", `balsa\s+/?127.0.0.1\s+orders:0,1,2`)
+	v.section("Queues", "invoices")
+	v.shows(".card:has(.line[d^=M]) h3", "^Length\nRates$")
+	v.shows("#length .plot", `^2\s+1\s+0\s+−\d+ min.*\s+−.*\s+now$`)
+	v.page("queue")
 	v.section("Overview")
 	v.shows(".card:has(.line[d^=M]) h3", "Records in")
 	v.shows(".facts", `Ready in queues\s+2$`)
@@ -215,14 +222,19 @@ func (v *tour) queues() {
 	v.c.shows("balsa queue peek failed", "late")
 	v.section("Queues")
 	v.shows(".drawing > path title", `^failures → failed\nsales → \w+: sale\S+\nsales → \w+: sale\S+\nshipping → failures$`)
-	v.arrived(v.press("#exchanges tr:nth-child(2)", "Publish"))
+	v.click("Exchanges")
+	v.sortBy("Bindings")
+	v.page("exchanges")
+	v.arrived(v.press("#exchanges tbody tr:first-child", "Publish"))
 	command := v.act("key", "sale.paid", "body", `{"order":7}`, "headers", "region=eu", "content-type", "application/json")
 	v.c.run(command)
 	v.c.shows("balsa queue peek invoices -n 5 -o json", `(?s)(application/json.*){2}`)
 	v.shows("#queues", `invoices \w+\s+running\s+2\s+0`)
 	v.page("queues")
 	v.arrived(v.press("#queues", "failed"))
-	v.page("queue")
+	v.click("Dead letters")
+	v.shows("#letters tbody", `(?s)^0\s.*expired.*\s1\s+shipping\s.*late$`)
+	v.page("dead-letters")
 	v.click("Peek")
 	v.shows("article", `(?s)x-death.*late`)
 	v.page("peek")

@@ -1,0 +1,239 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/balsa-broker/balsa/broker"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+// declareActions create and delete queues and exchanges.
+func declareActions() []*action {
+	return []*action{
+		{
+			name: "declare-queue", section: "queues", title: "Declare a queue", verb: "Declare", prepare: declareQueue,
+			fields: []field{
+				vhostParam,
+				{name: "queue", label: "Name", required: true},
+				{
+					name: "type", label: "Type", choices: []string{"default", "classic", "quorum", "stream"},
+					help: "A stream is a topic: it keeps messages after they were read.",
+				},
+				{
+					name: "durability", label: "Durability", choices: []string{"durable", "transient"},
+					help: "A transient queue has one replica, and is deleted when that broker restarts.",
+				},
+				argumentsField("x-message-ttl=60000, x-max-length=1000 or x-dead-letter-exchange=failures"),
+			},
+		},
+		{
+			name: "purge-queue", section: "queues", title: "Purge a queue", verb: "Purge", danger: true, prepare: purgeQueue,
+			fields: []field{queueParam, vhostParam},
+		},
+		{
+			name: "delete-queue", section: "queues", title: "Delete a queue", verb: "Delete", danger: true, prepare: deleteQueue,
+			fields: []field{queueParam, vhostParam},
+		},
+		{
+			name: "declare-exchange", section: "queues", list: "exchanges", title: "Declare an exchange", verb: "Declare", prepare: declareExchange,
+			fields: []field{
+				vhostParam,
+				{name: "exchange", label: "Name", required: true},
+				{
+					name: "type", label: "Type", choices: []string{"direct", "topic", "fanout", "headers", "x-consistent-hash", "x-delayed-message"},
+					help: "direct compares the routing key, topic matches it with patterns, fanout copies to every binding, and headers compares headers.",
+				},
+				{name: "internal", label: "Internal", choices: []string{"no", "yes"}, help: "Only other exchanges can send to an internal exchange."},
+				argumentsField("alternate-exchange=unrouted"),
+			},
+		},
+		{
+			name: "delete-exchange", section: "queues", list: "exchanges", title: "Delete an exchange", verb: "Delete", danger: true,
+			prepare: deleteExchange, fields: []field{exchangeParam, vhostParam},
+		},
+	}
+}
+
+// call sends a request to the management API, and ignores the body of the answer.
+func (v *visit) call(method string, body any, path ...string) error {
+	return v.adm.Call(v.ctx, method, broker.AnyBroker, operations.APIPath(path...), body, nil)
+}
+
+// inVHost names a virtual host in a sentence, unless it is the default one.
+func inVHost(vhost string) string {
+	if vhost == "/" {
+		return ""
+	}
+	return " in the virtual host " + words.Name(vhost)
+}
+
+// nameOf reads a field in which the name of a new object was typed.
+func nameOf(in url.Values, field string) (string, error) {
+	name := strings.TrimSpace(in.Get(field))
+	if name == "" {
+		return "", operations.Invalid("the field %s is empty", field)
+	}
+	return name, nil
+}
+
+// declare completes the change that declares a queue or an exchange. kind is "queue" or "exchange".
+func (v *visit) declare(c *Change, kind, vhost, name string, body map[string]any) *Change {
+	done := fmt.Sprintf("The %s %s was declared.", kind, words.Name(name))
+	if v.call(http.MethodGet, nil, kind+"s", vhost, name) == nil {
+		c.Says += " It exists already: nothing changes, and a declaration that differs is refused."
+		done = fmt.Sprintf("The %s %s exists already with this declaration.", kind, words.Name(name))
+	}
+	c.back = link(kind, "vhost", vhost, kind, name)
+	c.do = func() (string, error) {
+		return done, missingVHost(v.call(http.MethodPut, body, kind+"s", vhost, name), vhost)
+	}
+	return c
+}
+
+func declareQueue(v *visit, in url.Values) (*Change, error) {
+	vhost := vhostOf(in)
+	name, err := nameOf(in, "queue")
+	arguments, flags, other := argumentsOf(in)
+	if err := cmp.Or(err, other); err != nil {
+		return nil, err
+	}
+	what := in.Get("durability") + " queue"
+	if kind := in.Get("type"); kind != "default" {
+		if given, ok := arguments["x-queue-type"]; ok && given != kind {
+			return nil, operations.Invalid("the type is %s, but the argument x-queue-type is %v", kind, given)
+		}
+		arguments["x-queue-type"], flags = kind, append(flags, "--argument", "x-queue-type="+kind)
+		what = in.Get("durability") + " " + kind + " queue"
+	}
+	durable := in.Get("durability") == "durable"
+	if !durable {
+		flags = append(flags, "--transient")
+	}
+	c := &Change{
+		Says:    fmt.Sprintf("Declare the %s %s%s.", what, words.Name(name), inVHost(vhost)),
+		Command: v.command("queue declare", []string{name}, append(vhostFlags(vhost), flags...)...),
+	}
+	c.argumentRows(arguments, nil)
+	return v.declare(c, "queue", vhost, name, map[string]any{"durable": durable, "arguments": arguments}), nil
+}
+
+func declareExchange(v *visit, in url.Values) (*Change, error) {
+	vhost, kind, internal := vhostOf(in), in.Get("type"), in.Get("internal") == "yes"
+	name, err := nameOf(in, "exchange")
+	arguments, flags, other := argumentsOf(in)
+	if err := cmp.Or(err, other); err != nil {
+		return nil, err
+	}
+	flags = append(flagsOf(in, "type"), flags...)
+	what := kind + " exchange"
+	if internal {
+		what, flags = "internal "+what, append(flags, "--internal")
+	}
+	c := &Change{
+		Says:    fmt.Sprintf("Declare the %s %s%s.", what, words.Name(name), inVHost(vhost)),
+		Command: v.command("exchange declare", []string{name}, append(vhostFlags(vhost), flags...)...),
+	}
+	c.argumentRows(arguments, nil)
+	return v.declare(c, "exchange", vhost, name, map[string]any{"type": kind, "durable": true, "internal": internal, "arguments": arguments}), nil
+}
+
+// messagesText is "1,200 messages". The count of a queue without a leader is not known.
+func (q QueueRow) messagesText(n int64) string {
+	if q.State != "running" {
+		return "an unknown number of messages"
+	}
+	return pluralText(int(n), "message")
+}
+
+func purgeQueue(v *visit, in url.Values) (*Change, error) {
+	vhost, name := vhostOf(in), in.Get("queue")
+	q, err := v.queue(vhost, name)
+	if err != nil {
+		return nil, err
+	}
+	if q.Ready == nil {
+		return nil, operations.Invalid("%s is a stream, which cannot be purged; empty its topic %s instead", words.Name(name), q.Topic)
+	}
+	messages := q.messagesText(*q.Ready + orZero(q.Delayed))
+	says := fmt.Sprintf("Remove %s from the queue %s%s.", messages, words.Name(name), inVHost(vhost))
+	if held := orZero(q.Held); held > 0 {
+		says += " Consumers keep " + pluralText(int(held), "unacknowledged message") + "."
+	}
+	return &Change{
+		Says: says + " This cannot be undone.", Command: v.command("queue purge", []string{name}, vhostFlags(vhost)...),
+		back: link("queue", "vhost", vhost, "queue", name),
+		do: func() (string, error) {
+			var removed struct{ Messages int }
+			path := operations.APIPath("queues", vhost, name, "contents") + "?count=true"
+			err := v.adm.Call(v.ctx, http.MethodDelete, broker.AnyBroker, path, nil, &removed)
+			done := fmt.Sprintf("Removed %s from the queue %s.", pluralText(removed.Messages, "message"), words.Name(name))
+			return done, missingIn(err, vhost, "queue", name)
+		},
+	}, nil
+}
+
+// lossText says what is lost when a queue is deleted.
+func (q QueueRow) lossText() string {
+	if q.Ready == nil {
+		return "all records of its topic " + q.Topic
+	}
+	return q.messagesText(*q.Ready + orZero(q.Delayed) + orZero(q.Held))
+}
+
+// consumersText warns of the consumers of a queue that is to be deleted. It begins with a blank unless it is empty.
+func (q QueueRow) consumersText() string {
+	if orZero(q.Consumers) == 0 {
+		return ""
+	}
+	return " This cancels " + pluralText(int(*q.Consumers), "consumer") + "."
+}
+
+func deleteQueue(v *visit, in url.Values) (*Change, error) {
+	vhost, name := vhostOf(in), in.Get("queue")
+	q, err := v.queue(vhost, name)
+	if err != nil {
+		return nil, err
+	}
+	what := words.Name(name) + inVHost(vhost)
+	return &Change{
+		Says:    fmt.Sprintf("Delete the queue %s with %s.%s This cannot be undone.", what, q.lossText(), q.consumersText()),
+		Command: v.command("queue delete", []string{name}, vhostFlags(vhost)...), back: link("queues", "vhost", vhost),
+		do: func() (string, error) {
+			err := v.call(http.MethodDelete, nil, "queues", vhost, name)
+			return fmt.Sprintf("The queue %s was deleted with %s.", what, q.lossText()), missingIn(err, vhost, "queue", name)
+		},
+	}, nil
+}
+
+func deleteExchange(v *visit, in url.Values) (*Change, error) {
+	vhost, name := vhostOf(in), in.Get("exchange")
+	outgoing, err := v.bindingsAt(vhost, name, "source")
+	incoming, other := v.bindingsAt(vhost, name, "destination")
+	if err := cmp.Or(err, other); err != nil {
+		return nil, err
+	}
+	for _, b := range incoming {
+		if b.Source != name { // a binding to itself is in both lists
+			outgoing = append(outgoing, b)
+		}
+	}
+	what := words.Name(name) + inVHost(vhost) + " with " + pluralText(len(outgoing), "binding")
+	c := &Change{
+		Says:    "Delete the exchange " + what + ". Publishing to it fails from then on. Queues keep their messages.",
+		Command: v.command("exchange delete", []string{name}, vhostFlags(vhost)...), back: link("exchanges", "vhost", vhost),
+		Columns: []string{"From the exchange", "To", "Routing key"},
+		do: func() (string, error) {
+			err := v.call(http.MethodDelete, nil, "exchanges", vhost, name)
+			return "Deleted the exchange " + what + ".", missingIn(err, vhost, "exchange", name)
+		},
+	}
+	for _, b := range outgoing {
+		c.row(b.Source, b.TargetType+" "+b.Target, b.Key)
+	}
+	return c, nil
+}

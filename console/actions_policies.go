@@ -1,0 +1,106 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+func policyActions() []*action {
+	return []*action{
+		{
+			name: "set-policy", section: "queues", list: "policies", title: "Set a policy", verb: "Set", prepare: setPolicy,
+			fields: []field{
+				vhostParam,
+				{name: "policy", label: "Name", required: true, help: "A policy with this name is replaced."},
+				{name: "pattern", label: "Pattern", required: true, help: `A regular expression for names, such as ^mail\. or .* for all.`},
+				{name: "apply-to", label: "Apply to", choices: []string{"queues", "classic_queues", "quorum_queues", "streams", "exchanges", "all"}},
+				{name: "priority", label: "Priority", help: "Of the policies that match, only the one with the highest priority applies. Empty: 0."},
+				{
+					name: "definition", label: "Definition", kind: area, required: true,
+					help: "One KEY=VALUE in each line, such as max-length=1000, message-ttl=60000 or dead-letter-exchange=failures.",
+				},
+			},
+		},
+		{
+			name: "delete-policy", section: "queues", list: "policies", title: "Delete a policy", verb: "Delete", danger: true, prepare: deletePolicy,
+			fields: []field{{name: "policy", label: "Policy", required: true, kind: fixed}, vhostParam},
+		},
+	}
+}
+
+func setPolicy(v *visit, in url.Values) (*Change, error) {
+	vhost := vhostOf(in)
+	name, err := nameOf(in, "policy")
+	priority, badPriority := number(in, "priority", 0, math.MinInt32, math.MaxInt32)
+	pairs, badPairs := pairsOf(in, "definition")
+	if err := cmp.Or(err, badPriority, badPairs); err != nil {
+		return nil, err
+	}
+	p := Policy{Name: name, Pattern: in.Get("pattern"), ApplyTo: in.Get("apply-to"), Priority: int32(priority), Definition: map[string]any{}}
+	for _, pair := range pairs {
+		p.Definition[strings.TrimSpace(pair[0])] = typedValue(strings.TrimSpace(pair[1]))
+	}
+	check := meta.QueuePolicy{Pattern: p.Pattern, ApplyTo: p.ApplyTo, Definition: jsonText(p.Definition)}
+	if err := check.Check(); err != nil {
+		return nil, operations.Invalid("%v", err)
+	}
+	verb := "Create"
+	switch err := v.call(http.MethodGet, nil, "policies", vhost, name); {
+	case err == nil:
+		verb = "Replace"
+	case statusOf(err) != http.StatusNotFound:
+		return nil, err
+	}
+	flags := append(vhostFlags(vhost), flagsOf(in, "pattern", "apply-to", "priority")...)
+	c := &Change{
+		Says: fmt.Sprintf("%s the policy %s%s, for %s whose names match %s. It takes effect at once, also for messages that are already stored.",
+			verb, words.Name(name), inVHost(vhost), appliesText(p.ApplyTo), words.Name(p.Pattern)),
+		Command: v.command("policy set", append([]string{name}, strings.Split(p.Lines(), "\n")...), flags...), back: link("policies", "vhost", vhost),
+		do: func() (string, error) {
+			body := map[string]any{"pattern": p.Pattern, "apply-to": p.ApplyTo, "priority": p.Priority, "definition": p.Definition}
+			return "The policy " + words.Name(name) + " was set.", missingVHost(v.call(http.MethodPut, body, "policies", vhost, name), vhost)
+		},
+	}
+	c.argumentRows(p.Definition, nil)
+	return c, nil
+}
+
+func appliesText(applyTo string) string {
+	if applyTo == "all" {
+		return "queues, streams and exchanges"
+	}
+	return strings.ReplaceAll(applyTo, "_", " ")
+}
+
+func deletePolicy(v *visit, in url.Values) (*Change, error) {
+	vhost, name := vhostOf(in), in.Get("policy")
+	if err := v.call(http.MethodGet, nil, "policies", vhost, name); err != nil {
+		return nil, missingIn(err, vhost, "policy", name)
+	}
+	queues, err := v.queuePolicies(vhost)
+	if err != nil {
+		return nil, err
+	}
+	c := &Change{
+		Command: v.command("policy delete", []string{name}, vhostFlags(vhost)...), back: link("policies", "vhost", vhost), Columns: []string{"Queue", "Type"},
+		do: func() (string, error) {
+			return "The policy " + words.Name(name) + " was deleted.", v.call(http.MethodDelete, nil, "policies", vhost, name)
+		},
+	}
+	for _, q := range queues {
+		if q.Policy == name {
+			c.row(q.Name, q.Type)
+		}
+	}
+	c.Says = fmt.Sprintf("Delete the policy %s%s, which is in force for %s. A matching policy of lower priority then applies instead.",
+		words.Name(name), inVHost(vhost), pluralText(len(c.Rows)+c.More, "queue"))
+	return c, nil
+}

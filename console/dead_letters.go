@@ -1,0 +1,122 @@
+package console
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/balsa-broker/balsa/amqp/wire"
+)
+
+// DeadLetters are the dead-lettered messages among those that a queue delivers next.
+type DeadLetters struct {
+	Queue    string       `json:"queue"`
+	VHost    string       `json:"vhost"`
+	Examined int          `json:"examined"` // messages, of which Letters have a header x-death
+	Ready    *int64       `json:"ready"`    // messages in the queue
+	Letters  []DeadLetter `json:"dead_letters"`
+	// Target is where this queue sends its own dead letters; null if it drops them.
+	Target *DeadLetterTarget `json:"target"`
+}
+
+// DeadLetter is a message with the latest entry of its header x-death.
+type DeadLetter struct {
+	Offset     int64     `json:"offset"`
+	Time       time.Time `json:"time"` // when it was first dead-lettered from that queue for that reason
+	Reason     string    `json:"reason"`
+	Count      int64     `json:"count"`  // how often that has happened
+	Origin     string    `json:"origin"` // the queue
+	Exchange   string    `json:"exchange"`
+	RoutingKey string    `json:"routing_key"` // with which it reached that queue
+	Body       Content   `json:"body"`
+}
+
+// DeadLetterTarget is an exchange, or a queue behind the default exchange.
+type DeadLetterTarget struct {
+	Exchange string `json:"exchange,omitempty"`
+	Queue    string `json:"queue,omitempty"`
+}
+
+var deadLetterSorting = sorting[DeadLetter]{
+	ascending("offset", func(l DeadLetter) int64 { return l.Offset }),
+	descending("time", func(l DeadLetter) int64 { return l.Time.Unix() }),
+	ascending("reason", func(l DeadLetter) string { return l.Reason }),
+	ascending("origin", func(l DeadLetter) string { return l.Origin }),
+	descending("count", func(l DeadLetter) int64 { return l.Count }),
+}
+
+var deadLetterReasons = map[string]string{
+	"rejected":       "A consumer rejected it.",
+	"expired":        "Its time to live ended.",
+	"maxlen":         "The queue exceeded its length limit.",
+	"delivery_limit": "Its delivery failed too often.",
+	"unroutable":     "No queue accepted it when it was forwarded.",
+	"unanswered":     "Its sender neither committed it nor rolled it back.",
+}
+
+// Explanation is the reason as a sentence.
+func (l DeadLetter) Explanation() string { return deadLetterReasons[l.Reason] }
+
+func readDeadLetters(v *visit) (*DeadLetters, error) {
+	out := &DeadLetters{Queue: v.query.Get("queue"), VHost: vhostOf(v.query), Letters: []DeadLetter{}}
+	count, err := number(v.query, "count", 100, 1, 1000)
+	if err != nil {
+		return nil, err
+	}
+	found, err := v.peek(out.VHost, out.Queue, count)
+	if err != nil {
+		return nil, err
+	}
+	q, err := v.queue(out.VHost, out.Queue)
+	if err != nil {
+		return nil, err
+	}
+	out.Examined, out.Ready, out.Target = len(found), q.Ready, q.DeadLetterTarget()
+	for _, m := range found {
+		if letter, ok := deadLetterOf(m); ok {
+			out.Letters = append(out.Letters, letter)
+		}
+	}
+	deadLetterSorting.apply(v, out.Letters)
+	return out, nil
+}
+
+// deadLetterOf reads the header x-death. A publisher can set that header too, so its values may have any type and size.
+func deadLetterOf(m peeked) (DeadLetter, bool) {
+	deaths, _ := m.properties.Headers["x-death"].([]any)
+	if len(deaths) == 0 {
+		return DeadLetter{}, false
+	}
+	latest, ok := deaths[0].(wire.Table)
+	text := func(value any) string {
+		s, _ := value.(string)
+		return s[:min(len(s), listedBytes)]
+	}
+	l := DeadLetter{
+		Offset: m.Offset, Reason: text(latest["reason"]), Origin: text(latest["queue"]), Exchange: text(latest["exchange"]),
+		Body: contentOf(append([]byte{}, m.Body...), listedBytes),
+	}
+	l.Count, _ = latest["count"].(int64)
+	if at, isTime := latest["time"].(time.Time); isTime {
+		l.Time = timeOf(at.UnixMilli())
+	}
+	if keys, _ := latest["routing-keys"].([]any); len(keys) > 0 {
+		l.RoutingKey = text(keys[0])
+	}
+	return l, ok
+}
+
+// DeadLetterTarget returns where the queue sends its dead letters, or nil if it drops them.
+func (q QueueRow) DeadLetterTarget() *DeadLetterTarget {
+	exchange, key, ok := q.deadLetters()
+	has := func(argument string) bool { return q.Arguments[argument] != nil }
+	switch {
+	case ok && exchange != "":
+		return &DeadLetterTarget{Exchange: exchange}
+	case ok:
+		return &DeadLetterTarget{Queue: cmp.Or(key, q.Name)}
+	case slices.ContainsFunc([]string{"x-retries", "x-forward-exchange"}, has):
+		return &DeadLetterTarget{Queue: "%DLQ%" + q.Name}
+	}
+	return nil
+}

@@ -1,0 +1,125 @@
+package console
+
+import (
+	"slices"
+
+	"github.com/balsa-broker/balsa/operations"
+)
+
+// Exchanges is a part of the list of the exchanges of a virtual host.
+type Exchanges struct {
+	Partial
+	Paging
+	VHost     string     `json:"vhost"`
+	VHosts    []string   `json:"vhosts"`
+	Exchanges []Exchange `json:"exchanges"`
+}
+
+// Exchange is an exchange.
+type Exchange struct {
+	Name       string         `json:"name"`
+	Type       string         `json:"type"`
+	Bindings   int            `json:"bindings"` // that begin at it
+	Durable    bool           `json:"durable"`
+	AutoDelete bool           `json:"auto_delete"`
+	Internal   bool           `json:"internal"`
+	Arguments  map[string]any `json:"arguments"`
+	NoEffect   []string       `json:"no_effect,omitempty"` // names of arguments
+}
+
+// Binding leads from an exchange to a queue or to another exchange.
+type Binding struct {
+	Source     string         `json:"source"`
+	Target     string         `json:"destination"`
+	TargetType string         `json:"destination_type"`
+	Key        string         `json:"routing_key"`
+	Arguments  map[string]any `json:"arguments"`
+	ID         string         `json:"properties_key"` // tells apart the bindings with the same source and destination
+}
+
+var exchangeSorting = sorting[Exchange]{
+	ascending("name", func(x Exchange) string { return x.Name }),
+	ascending("type", func(x Exchange) string { return x.Type }),
+	descending("bindings", func(x Exchange) int { return x.Bindings }),
+}
+
+// listIn reads a list of the management API for a virtual host.
+func (v *visit) listIn(vhost, list string, out any) error {
+	return missingVHost(v.adm.Get(v.ctx, operations.APIPath(list, vhost), out), vhost)
+}
+
+// vhosts returns the names of the virtual hosts. It takes them from the exchanges, which needs no permission on the cluster.
+func (v *visit) vhosts(problems *Partial) (names []string) {
+	var exchanges []struct{ VHost string }
+	problems.note(v.adm.Get(v.ctx, "/api/exchanges?columns=vhost", &exchanges))
+	for _, x := range exchanges {
+		names = append(names, x.VHost)
+	}
+	return slices.Compact(names)
+}
+
+func readExchanges(v *visit) (*Exchanges, error) {
+	out := &Exchanges{VHost: vhostOf(v.query)}
+	var all []Exchange
+	if err := v.listIn(out.VHost, "exchanges", &all); err != nil {
+		return nil, err
+	}
+	out.VHosts = v.vhosts(&out.Partial)
+	var bindings []Binding
+	out.note(v.listIn(out.VHost, "bindings", &bindings))
+	leaving := map[string]int{}
+	for _, b := range bindings {
+		leaving[b.Source]++
+	}
+	all = slices.DeleteFunc(all, func(x Exchange) bool { return x.Name == "" || !v.wanted(x.Name) })
+	for i := range all {
+		all[i].Bindings = leaving[all[i].Name]
+	}
+	exchangeSorting.apply(v, all)
+	var err error
+	out.Exchanges, out.Paging, err = pageOf(v, all, rowsOfPage)
+	return out, err
+}
+
+// OneExchange is an exchange with its bindings.
+type OneExchange struct {
+	Partial
+	Paging // of Outgoing
+	Exchange
+	VHost    string    `json:"vhost"`
+	Outgoing []Binding `json:"outgoing"`
+	Incoming []Binding `json:"incoming"` // the first 500 that lead from other exchanges to this one
+}
+
+var bindingSorting = sorting[Binding]{
+	ascending("destination", func(b Binding) string { return b.Target }),
+	ascending("key", func(b Binding) string { return b.Key }),
+}
+
+// exchange reads the declaration of an exchange.
+func (v *visit) exchange(vhost, name string) (x Exchange, err error) {
+	err = v.adm.Get(v.ctx, operations.APIPath("exchanges", vhost, name), &x)
+	return x, missingIn(err, vhost, "exchange", name)
+}
+
+// bindingsAt reads the bindings of an exchange. end is "source" or "destination".
+func (v *visit) bindingsAt(vhost, exchange, end string) (all []Binding, err error) {
+	err = v.adm.Get(v.ctx, operations.APIPath("exchanges", vhost, exchange, "bindings", end), &all)
+	return all, missingIn(err, vhost, "exchange", exchange)
+}
+
+func readExchange(v *visit) (*OneExchange, error) {
+	out, name := &OneExchange{VHost: vhostOf(v.query)}, v.query.Get("exchange")
+	var err error
+	if out.Exchange, err = v.exchange(out.VHost, name); err != nil {
+		return nil, err
+	}
+	outgoing, err := v.bindingsAt(out.VHost, name, "source")
+	out.note(err)
+	incoming, err := v.bindingsAt(out.VHost, name, "destination")
+	out.note(err)
+	out.Bindings, out.Incoming = len(outgoing), incoming[:min(len(incoming), maxBindings)]
+	bindingSorting.apply(v, outgoing)
+	out.Outgoing, out.Paging, err = pageOf(v, outgoing, rowsOfPage)
+	return out, err
+}

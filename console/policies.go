@@ -1,0 +1,77 @@
+package console
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/balsa-broker/balsa/operations"
+)
+
+// Policies is a part of the list of the policies of a virtual host.
+type Policies struct {
+	Partial
+	Paging
+	VHost    string   `json:"vhost"`
+	VHosts   []string `json:"vhosts"`
+	Policies []Policy `json:"policies"`
+}
+
+// Policy gives settings to the queues or exchanges whose names match its pattern.
+type Policy struct {
+	Name       string         `json:"name"`
+	Pattern    string         `json:"pattern"`
+	ApplyTo    string         `json:"apply-to"`
+	Priority   int32          `json:"priority"`
+	Definition map[string]any `json:"definition"`
+	NoEffect   []string       `json:"no_effect,omitempty"` // keys of the definition
+	Queues     int            `json:"queues"`              // for which it is in force
+}
+
+var policySorting = sorting[Policy]{
+	ascending("name", func(p Policy) string { return p.Name }),
+	descending("priority", func(p Policy) int32 { return p.Priority }),
+	descending("queues", func(p Policy) int { return p.Queues }),
+}
+
+// Lines is the definition as the form of a policy takes it.
+func (p Policy) Lines() string {
+	var lines []string
+	for _, a := range listArguments(p.Definition, nil) {
+		text, isText := p.Definition[a.Name].(string)
+		if isText && typedValue(text) == any(text) && isLine(text) && text == strings.TrimSpace(text) {
+			a.Value = text // it needs no quotes
+		}
+		lines = append(lines, a.Name+"="+a.Value)
+	}
+	return strings.Join(lines, "\n")
+}
+
+// queuePolicy is a queue and the policy that is in force for it.
+type queuePolicy struct{ Name, Type, Policy string }
+
+func (v *visit) queuePolicies(vhost string) (all []queuePolicy, err error) {
+	err = v.adm.Get(v.ctx, operations.APIPath("queues", vhost)+"?columns=name,type,policy", &all)
+	return all, missingVHost(err, vhost)
+}
+
+func readPolicies(v *visit) (*Policies, error) {
+	out := &Policies{VHost: vhostOf(v.query)}
+	var all []Policy
+	if err := v.listIn(out.VHost, "policies", &all); err != nil {
+		return nil, err
+	}
+	out.VHosts = v.vhosts(&out.Partial)
+	queues, err := v.queuePolicies(out.VHost)
+	out.note(err)
+	counts := map[string]int{}
+	for _, q := range queues {
+		counts[q.Policy]++
+	}
+	all = slices.DeleteFunc(all, func(p Policy) bool { return !v.wanted(p.Name) })
+	for i := range all {
+		all[i].Queues = counts[all[i].Name]
+	}
+	policySorting.apply(v, all)
+	out.Policies, out.Paging, err = pageOf(v, all, rowsOfPage)
+	return out, err
+}

@@ -1,0 +1,133 @@
+package console
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+// Users is a part of the list of users who log in with a password.
+type Users struct {
+	Partial
+	Paging
+	Users []User `json:"users"`
+}
+
+// User is a user who logs in with a password.
+type User struct {
+	User       string   `json:"user"`
+	Mechanisms []string `json:"mechanisms"`
+	ACLs       int      `json:"acls"` // that name this user
+}
+
+var userSorting = sorting[User]{
+	ascending("name", func(u User) string { return u.User }),
+	descending("acls", func(u User) int { return u.ACLs }),
+}
+
+func readUsers(v *visit) (*Users, error) {
+	described, err := v.adm.DescribeUserSCRAMs(v.ctx)
+	if err != nil {
+		return nil, operations.BrokerError("users", err, "")
+	}
+	out := &Users{}
+	acls, err := v.acls()
+	out.note(err)
+	counts := map[string]int{}
+	for _, a := range acls {
+		counts[a.User]++
+	}
+	var all []User
+	for _, d := range described.Sorted() {
+		if !v.wanted(d.User) {
+			continue
+		}
+		u := User{User: d.User, ACLs: counts[d.User]}
+		for _, c := range d.CredInfos {
+			u.Mechanisms = append(u.Mechanisms, auth.MechanismName(int8(c.Mechanism)))
+		}
+		all = append(all, u)
+	}
+	userSorting.apply(v, all)
+	out.Users, out.Paging, err = pageOf(v, all, rowsOfPage)
+	return out, err
+}
+
+// ACLs is a part of the list of access control rules.
+type ACLs struct {
+	Partial
+	Paging
+	Authorizer string      `json:"authorizer"` // off, dry-run or on, at the broker that answers
+	ACLs       []admin.ACL `json:"acls"`
+}
+
+var aclSorting = sorting[admin.ACL]{
+	ascending("user", func(a admin.ACL) string { return a.User }),
+	ascending("permission", func(a admin.ACL) string { return a.Permission }),
+	ascending("operation", func(a admin.ACL) string { return a.Operation }),
+	ascending("resource", func(a admin.ACL) string { return a.Resource }),
+	ascending("name", func(a admin.ACL) string { return a.Name }),
+}
+
+func readACLs(v *visit) (*ACLs, error) {
+	all, err := v.acls()
+	if err != nil {
+		return nil, err
+	}
+	out := &ACLs{}
+	var status admin.AccessStatus
+	out.note(v.local("/v1/access", &status))
+	out.Authorizer = status.Authorizer
+	user := v.query.Get("user")
+	all = slices.DeleteFunc(all, func(a admin.ACL) bool {
+		return (user != "" && a.User != user) || (!v.wanted(a.User) && !v.wanted(a.Name))
+	})
+	aclSorting.apply(v, all)
+	out.ACLs, out.Paging, err = pageOf(v, all, rowsOfPage)
+	return out, err
+}
+
+// acls returns all rules as the pages show them, sorted by user and resource.
+func (v *visit) acls() (all []admin.ACL, err error) {
+	stored, err := v.storedACLs()
+	for _, a := range stored {
+		all = append(all, admin.DescribeACL(a))
+	}
+	slices.SortFunc(all, func(a, b admin.ACL) int {
+		return cmp.Or(cmp.Compare(a.User, b.User), cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Operation, b.Operation))
+	})
+	return all, err
+}
+
+// storedACLs asks the broker for all rules.
+func (v *visit) storedACLs() ([]meta.ACL, error) {
+	req := kmsg.NewPtrDescribeACLsRequest()
+	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
+	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	resp, err := req.RequestWith(v.ctx, v.adm.Kafka)
+	if err != nil {
+		return nil, err
+	}
+	if resp.ErrorCode == kerr.SecurityDisabled.Code { // no authorizer is set, and no rule is stored
+		return nil, nil
+	}
+	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+		return nil, operations.BrokerError("ACLs", err, operations.TextOf(resp.ErrorMessage))
+	}
+	var all []meta.ACL
+	for _, r := range resp.Resources {
+		resource := meta.ACLResource{Type: r.ResourceType, Name: r.ResourceName, Prefixed: r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed}
+		for _, a := range r.ACLs {
+			rule := meta.ACLRule{Principal: a.Principal, Host: a.Host, Operation: a.Operation, Allow: a.PermissionType == kmsg.ACLPermissionTypeAllow}
+			all = append(all, meta.ACL{ACLResource: resource, ACLRule: rule})
+		}
+	}
+	return all, nil
+}
