@@ -200,7 +200,9 @@ func (r *scanner) read(ctx context.Context) error {
 		whole := true
 		if !b.Control() && !skipped && (r.q.Selection.Since == 0 || b.MaxTimestamp() >= r.q.Selection.Since) {
 			err = record.ForEach(b, record.Limits{}, func(rec *record.Record) bool {
-				whole = r.look(rec)
+				// One batch can hold so many records that a condition takes long.
+				late := r.selector.filter != nil && r.Read > 0 && (ctx.Err() != nil || time.Since(began) >= scanTime)
+				whole = !late && r.look(rec)
 				return whole
 			})
 			if err != nil {

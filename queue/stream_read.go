@@ -27,6 +27,7 @@ const (
 	fromLast   = 2 // from the last batch
 	fromNext   = 3 // what comes from now on. The answer comes at once, and has no messages
 	fromTime   = 4 // from the first record with this timestamp in ms, or a later one
+	onlyLength = 5 // the answer is the number of offsets that the log retains, and has no messages. It needs meta.TrustLevel
 )
 
 // serveStream answers at once when there are messages, or after watchTime.
@@ -43,6 +44,12 @@ func (s *Service) serveStream(ctx context.Context, _ int32, question []byte) ([]
 	p, ok := s.node.Partition(key.Topic, key.Partition)
 	if !ok {
 		return nil, errNotLeader
+	}
+	if where == onlyLength {
+		if _, leads := p.Leading(); !leads {
+			return nil, errNotLeader
+		}
+		return binary.AppendUvarint(nil, uint64(max(p.LastStableOffset()-p.LogStart(), 0))), nil
 	}
 	offset, err := resolve(ctx, p, where, at)
 	if err != nil {
@@ -61,9 +68,11 @@ func (s *Service) serveStream(ctx context.Context, _ int32, question []byte) ([]
 		if err != nil {
 			return nil, clusterwire.ErrMalformed
 		}
-		if reader.filter, err = router.NewFilter(arguments); err != nil {
+		f, err := router.CompileFilter(arguments) // the gateway has checked its cost
+		if err != nil {
 			return nil, err
 		}
+		reader.filter = router.Matcher(f)
 	}
 	epoch, _ := p.Leading()
 	reader.begun = s.begun.take(streamPlace{key, epoch, offset})
@@ -74,10 +83,11 @@ func (s *Service) serveStream(ctx context.Context, _ int32, question []byte) ([]
 		if _, leads := p.Leading(); !leads {
 			return nil, errNotLeader
 		}
-		if err := reader.read(); err != nil {
+		reader.due = time.Now().Add(watchTime)
+		if err := reader.read(ctx); err != nil {
 			return nil, err
 		}
-		if len(reader.out) > 0 || reader.skipped >= skippedBytes {
+		if len(reader.out) > 0 || reader.skipped >= skippedBytes || reader.filteredEnough(ctx) {
 			break
 		}
 		select {
@@ -135,13 +145,14 @@ type streamReader struct {
 	begun  record.Batch // it has the offset next; nil: that is to be read
 
 	filter  *router.Filter // nil: everything comes through
+	due     time.Time      // when the filter stops, so that the answer arrives before the gateway gives up; zero: never
 	skipped int            // bytes of batches without a message that did
 }
 
 // skippedBytes is how much is read for one answer if a filter lets nothing through. The next question goes on behind it.
 const skippedBytes = 64 << 20
 
-func (r *streamReader) read() error {
+func (r *streamReader) read(ctx context.Context) error {
 	end := r.p.LastStableOffset()
 	for r.next < end && len(r.out) < answerBytes && r.skipped < skippedBytes {
 		b, err := r.batch(end)
@@ -172,7 +183,7 @@ func (r *streamReader) read() error {
 				m := stored{offset: rec.Offset, message: r.parser.Parse(rec)}
 				if r.filter != nil && !r.filter.Match(&m.message) {
 					r.next = rec.Offset + 1
-					return true
+					return !r.filteredEnough(ctx)
 				}
 				m.message.Properties = message.AddInt64(m.message.Properties, "x-stream-offset", rec.Offset)
 				r.out = appendDelivery(r.out, &assigned{Delivery: ledger.Delivery{Number: uint64(rec.Offset), Count: 1}}, &m)
@@ -182,7 +193,7 @@ func (r *streamReader) read() error {
 			if err != nil {
 				return err
 			}
-			if len(r.out) >= answerBytes {
+			if len(r.out) >= answerBytes || r.filteredEnough(ctx) {
 				if r.next < b.NextOffset() {
 					r.begun = b
 				}
@@ -192,6 +203,11 @@ func (r *streamReader) read() error {
 		r.next = max(r.next, b.NextOffset())
 	}
 	return nil
+}
+
+// filteredEnough reports whether a filter has worked on this answer for so long that the answer is due, or nobody waits for it.
+func (r *streamReader) filteredEnough(ctx context.Context) bool {
+	return r.filter != nil && (ctx.Err() != nil || (!r.due.IsZero() && time.Now().After(r.due)))
 }
 
 // batch returns the batch that has the offset next.

@@ -16,14 +16,29 @@ const maxSize = 5000
 
 // Compile compiles an expression in the syntax of RE2 that the whole of a name must match.
 func Compile(expr string) (*regexp.Regexp, error) {
-	re, err := syntax.Parse(expr, syntax.Perl)
-	if err != nil {
+	if err := check(expr); err != nil {
 		return nil, err
 	}
-	if size(re) > maxSize {
-		return nil, ErrTooLarge
-	}
 	return regexp.Compile("^(?:" + expr + ")$")
+}
+
+// CompileSearch is Compile for an expression that may match any part of a name.
+func CompileSearch(expr string) (*regexp.Regexp, error) {
+	if err := check(expr); err != nil {
+		return nil, err
+	}
+	return regexp.Compile(expr)
+}
+
+func check(expr string) error {
+	re, err := syntax.Parse(expr, syntax.Perl)
+	if err != nil {
+		return err
+	}
+	if size(re) > maxSize {
+		return ErrTooLarge
+	}
+	return nil
 }
 
 // size of an expression with its repetitions written out. Plain text costs little to match, but memory.

@@ -90,3 +90,25 @@ func (f *Filter) Properties() []string {
 	slices.Sort(names)
 	return slices.Compact(names)
 }
+
+// MaxCost bounds how often an expression may read through the properties of one message.
+const MaxCost = 500
+
+// CheckCost refuses an expression that could take long for one message. Callers ask when a client gives the expression. An expression
+// that is already stored is never checked again, so it keeps working.
+func (f *Filter) CheckCost() error {
+	cost := 0
+	f.root.walk(func(n node) {
+		switch n := n.(type) {
+		case property:
+			cost++
+		case like:
+			cost += n.passes() - 1
+		}
+	})
+	if cost > MaxCost {
+		return fmt.Errorf("the expression is too expensive: its cost is %d, and the limit is %d. Each use of a property costs 1, "+
+			"and so does each character between two %% if one of them is _. A list with IN costs 1", cost, MaxCost)
+	}
+	return nil
+}

@@ -3,7 +3,6 @@ package filter
 import (
 	"math"
 	"strings"
-	"unicode/utf8"
 )
 
 // node is a part of an expression. A condition gives a boolean, or the zero Value if it is unknown.
@@ -76,16 +75,31 @@ const (
 )
 
 func (n comparison) eval(get func(string) Value) Value {
-	c, ok := compare(n.a.eval(get), n.b.eval(get))
+	return ordered(n.a.eval(get), n.b.eval(get), n.accept).value()
+}
+
+// ordered tells whether the order of two values is one of those in accept.
+func ordered(a, b Value, accept uint8) logic {
+	c, ok := compare(a, b)
 	if !ok {
-		return Value{}
+		return unknown
 	}
-	return boolean(n.accept&(1<<(1+sign(c))) != 0)
+	return boolean(accept&(1<<(1+sign(c))) != 0).truth()
 }
 
 func sign(c int) int { return min(max(c, -1), 1) }
 
 func (n comparison) walk(f func(node)) { n.a.walk(f); n.b.walk(f) }
+
+// between evaluates x once. Two comparisons would double the work at each level of nesting.
+type between struct{ x, low, high node }
+
+func (n between) eval(get func(string) Value) Value {
+	x := n.x.eval(get)
+	return min(ordered(x, n.low.eval(get), greater|equal), ordered(x, n.high.eval(get), less|equal)).value()
+}
+
+func (n between) walk(f func(node)) { f(n); n.x.walk(f); n.low.walk(f); n.high.walk(f) }
 
 type isNull struct{ x node }
 
@@ -107,6 +121,11 @@ func (n in) eval(get func(string) Value) Value {
 	}
 	if n.texts[s] {
 		return boolean(true)
+	}
+	if v.kind == raw && len(n.numbers) > 0 { // it is parsed once, however long the list is
+		if v, ok = v.number(); !ok {
+			return Value{}
+		}
 	}
 	for _, other := range n.numbers {
 		c, ok := compare(v, other)
@@ -138,53 +157,6 @@ func (n part) eval(get func(string) Value) Value {
 }
 
 func (n part) walk(f func(node)) { n.x.walk(f) }
-
-// like compares with a pattern. Each element is a character, or one of the two below.
-type like struct {
-	x       node
-	pattern []rune
-}
-
-const (
-	anyText      rune = -1
-	anyCharacter rune = -2
-)
-
-func (n like) eval(get func(string) Value) Value {
-	s, ok := n.x.eval(get).string()
-	if !ok {
-		return Value{}
-	}
-	return boolean(matches(s, n.pattern))
-}
-
-func (n like) walk(f func(node)) { n.x.walk(f) }
-
-// matches goes back to the last anyText only, so it takes at most the product of both lengths.
-func matches(s string, pattern []rune) bool {
-	i, p := 0, 0
-	again, from := -1, 0 // behind the last anyText, and where s goes on if that takes one character more
-	for i < len(s) {
-		r, size := utf8.DecodeRuneInString(s[i:])
-		switch {
-		case p < len(pattern) && pattern[p] == anyText:
-			p++
-			again, from = p, i
-		case p < len(pattern) && (pattern[p] == r || pattern[p] == anyCharacter):
-			i, p = i+size, p+1
-		case again < 0:
-			return false
-		default:
-			_, skipped := utf8.DecodeRuneInString(s[from:])
-			from += skipped
-			i, p = from, again
-		}
-	}
-	for p < len(pattern) && pattern[p] == anyText {
-		p++
-	}
-	return p == len(pattern)
-}
 
 // arithmetic is a sum, difference, product or quotient. Integers stay integers as long as the result is one that fits.
 type arithmetic struct {

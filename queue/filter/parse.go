@@ -216,7 +216,7 @@ func (p *parser) predicate(depth int) node {
 	case p.keyword("BETWEEN"):
 		low := p.sum(depth)
 		p.must(p.keyword("AND"), "AND")
-		return negate(negated, every{comparison{x, low, greater | equal}, comparison{x, p.sum(depth), less | equal}})
+		return negate(negated, between{x, low, p.sum(depth)})
 	case p.keyword("IN"):
 		return negate(negated, p.list(x))
 	case p.keyword("LIKE"):
@@ -302,6 +302,7 @@ func (p *parser) like(x node) node {
 		}
 	}
 	n := like{x: x}
+	var elements []rune
 	escaped := false
 	for _, r := range pattern {
 		switch {
@@ -311,21 +312,22 @@ func (p *parser) like(x node) node {
 			return n
 		case escaped:
 			escaped = false
-			n.pattern = append(n.pattern, r)
+			elements = append(elements, r)
 		case r == escape && escape != 0:
 			escaped = true
 		case r == '%':
-			n.pattern = append(n.pattern, anyText)
+			elements = append(elements, anyText)
 		case r == '_':
-			n.pattern = append(n.pattern, anyCharacter)
+			elements = append(elements, anyCharacter)
 		default:
-			n.pattern = append(n.pattern, r)
+			elements = append(elements, r)
 		}
 	}
 	if escaped {
 		p.now = place
 		p.fail("the pattern ends with the escape character")
 	}
+	n.segments = segmentsOf(elements)
 	return n
 }
 

@@ -100,7 +100,11 @@ func CheckSetting(name, value string, img *meta.Image, b *config.Broker) error {
 	var err error
 	switch value = strings.TrimSpace(value); name {
 	case config.FilterTags, config.FilterSQL:
-		if _, err = compile(name, value); err == nil {
+		var f *filter.Filter
+		if f, err = compile(name, value); f != nil {
+			err = f.CheckCost()
+		}
+		if err == nil {
 			err = img.NeedsLevel(meta.ShareLevel, "Filters")
 		}
 	case config.GroupQueues:
