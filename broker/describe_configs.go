@@ -65,7 +65,7 @@ func (s *Server) describe(t kmsg.ConfigResourceType, name string) ([]config.Entr
 		if topic == nil {
 			return nil, refusal(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 		}
-		return config.DescribeTopic(topic.Configs, s.config()), nil
+		return config.DescribeTopic(s.node.Image().EffectiveConfigs(topic), s.config()), nil
 	case kmsg.ConfigResourceTypeBroker:
 		if name == "" {
 			return config.DescribeClusterDefaults(img.ClusterConfig), nil

@@ -37,7 +37,8 @@ func (n *Node) imageLoop(ctx context.Context) {
 				}
 				n.config.Store(c)
 			}
-			n.replicas.configsChanged(old, img, settings)
+			policies := old.Policies != img.Policies || old.Features.Epoch != img.Features.Epoch // they set the retention of streams
+			n.replicas.configsChanged(old, img, settings || policies)
 			n.noteUndrained(old, img)
 			if lacksTopics(old, img) {
 				deleted.add(time.Now())
@@ -142,7 +143,7 @@ func (n *Node) adopt(img *meta.Image) bool {
 
 // topicConfig resolves a topic's configuration.
 func (n *Node) topicConfig(t *meta.Topic) config.Topic {
-	c, err := config.ResolveTopic(t.Configs, n.Config())
+	c, err := config.ResolveTopic(n.Image().EffectiveConfigs(t), n.Config())
 	if err != nil {
 		n.log.Warn("Some settings of a topic are not usable", "topic", t.Name, "err", err)
 	}

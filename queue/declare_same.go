@@ -21,6 +21,9 @@ func (s *Service) equivalent(topic *meta.Topic, d Declare) error {
 		return wire.Errorf(wire.PreconditionFailed, "inequivalent arg '%s' for queue '%s' in vhost '%s': received %v but current is %v", arg, q.Name, q.VHost, received, current)
 	}
 	switch {
+	case topic.Queue == nil && received["x-queue-type"] != "stream":
+		return wire.Errorf(wire.PreconditionFailed, "'%s' in vhost '%s' is already the Kafka topic %s, so it cannot be a queue: "+
+			"choose another name, or read the topic as a stream with x-queue-type=stream", d.Name, d.VHost, topic.Name)
 	case q.Exclusive != d.Exclusive:
 		return locked(q)
 	case q.Durable != d.Durable:

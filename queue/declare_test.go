@@ -90,8 +90,7 @@ func TestDeclareQueue(t *testing.T) {
 	refused(t, declare(func(d *Declare) { d.Name = "amq.mine" }), wire.AccessRefused, "reserved prefix")
 	refused(t, declare(func(d *Declare) { d.Name = "\xff" }), wire.PreconditionFailed, "UTF-8")
 	refused(t, declare(func(d *Declare) { d.Name, d.Arguments = "other", wire.Table{"x-max-priority": int32(256)} }), wire.PreconditionFailed, "arg 'x-max-priority' for queue 'other' in vhost '/': 256 is not possible, the most is 255")
-	refused(t, declare(func(d *Declare) { d.Name, d.Arguments = "other", wire.Table{"x-unheard": int32(5)} }), wire.PreconditionFailed, "arg 'x-unheard' for queue 'other' in vhost '/': this version does not support it")
-	refused(t, declare(func(d *Declare) { d.Name, d.Arguments = "other", wire.Table{"x-message-ttl": "5000"} }), wire.PreconditionFailed, "arg 'x-message-ttl'")
+	refused(t, declare(func(d *Declare) { d.Name, d.Arguments = "other", wire.Table{"x-message-ttl": "5000"} }), wire.PreconditionFailed, "5000 is not possible, a whole number is expected, but the value is a string")
 	refused(t, declare(func(d *Declare) {
 		d.Name, d.Arguments = "other", wire.Table{"x": strings.Repeat("x", meta.MaxArguments)}
 	}), wire.PreconditionFailed, "the limit is 32768")
@@ -167,7 +166,7 @@ func TestStreams(t *testing.T) {
 	refused(t, declare("events", wire.Table{"x-max-age": "7D"}), wire.PreconditionFailed, "ask for retention.ms=604800000, but topic events has 60000")
 	refused(t, declare("events", wire.Table{"x-partitions": 3}), wire.PreconditionFailed, "asks for 3 partitions")
 	_, err := s.DeclareQueue(ctx, Declare{VHost: "/", Name: "events", Durable: true})
-	refused(t, err, wire.PreconditionFailed, "inequivalent arg 'x-queue-type' for queue 'events' in vhost '/': received none but current is the value 'stream'")
+	refused(t, err, wire.PreconditionFailed, "'events' in vhost '/' is already the Kafka topic events, so it cannot be a queue")
 
 	if err := declare("log", wire.Table{"x-max-length-bytes": int64(5 << 20), "x-stream-max-segment-size-bytes": int32(1 << 20)}); err != nil {
 		t.Fatal(err)

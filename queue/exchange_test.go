@@ -135,8 +135,8 @@ func TestSetPolicy(t *testing.T) {
 	if got := s.Policies("/"); len(got) != 1 || got[0].ApplyTo != "all" || got[0].Definition["max-length"] != int64(5) {
 		t.Errorf("%+v", got)
 	}
-	p.Definition = map[string]any{"ha-mode": "all"}
-	refused(t, s.SetPolicy(ctx, p), wire.PreconditionFailed, "ha-mode")
+	p.Definition = map[string]any{"federation-upstream": "east"}
+	refused(t, s.SetPolicy(ctx, p), wire.PreconditionFailed, "federation-upstream")
 	if err := s.DeletePolicy(ctx, "/", "short"); err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 
@@ -12,7 +13,7 @@ import (
 type Policy struct {
 	VHost, Name string
 	Pattern     string // a regular expression
-	ApplyTo     string // queues, classic_queues, quorum_queues, exchanges or all; empty: all
+	ApplyTo     string // queues, classic_queues, quorum_queues, streams, exchanges or all; empty: all
 	Priority    int32  // of several that match the highest counts
 	Definition  map[string]any
 }
@@ -27,7 +28,7 @@ func (s *Service) SetPolicy(ctx context.Context, p Policy) error {
 		p.ApplyTo = "all"
 	}
 	policy := meta.QueuePolicy{Pattern: p.Pattern, ApplyTo: p.ApplyTo, Priority: p.Priority, Definition: string(definition)}
-	if err := policy.Check(); err != nil {
+	if err := cmp.Or(policy.Check(), policy.CheckLevel(s.node.Image())); err != nil {
 		return refusal(err)
 	}
 	return s.change(ctx, meta.SetPolicy{Name: meta.QueueName{VHost: p.VHost, Name: p.Name}, Policy: policy})

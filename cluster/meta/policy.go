@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/balsa-broker/balsa/internal/pattern"
 )
 
 // MaxPolicies bounds the policies of a cluster.
@@ -17,7 +19,7 @@ const MaxPolicies = 10_000
 // QueuePolicy gives settings to the queues or exchanges of a vhost whose names match. Immutable.
 type QueuePolicy struct {
 	Pattern    string // a regular expression
-	ApplyTo    string // queues, classic_queues, quorum_queues, exchanges or all
+	ApplyTo    string // queues, classic_queues, quorum_queues, streams, exchanges or all
 	Priority   int32  // of several that match the highest counts
 	Definition string // a JSON object: names of arguments without "x-", and their values
 
@@ -29,7 +31,10 @@ type QueuePolicy struct {
 func (p *QueuePolicy) Values() map[string]any { return p.values }
 
 // Policies are the policies of a cluster. Immutable: a pointer that is the same stands for the same policies. nil: there are none.
-type Policies struct{ byName map[QueueName]*QueuePolicy }
+type Policies struct {
+	byName  map[QueueName]*QueuePolicy
+	matched matchCache
+}
 
 // Get returns a policy, or nil.
 func (p *Policies) Get(name QueueName) *QueuePolicy {
@@ -92,18 +97,21 @@ func definition(text string) (map[string]any, bool) {
 // Check says whether the policy can be set. It is asked before the policy is logged; what is logged is never judged again.
 func (p *QueuePolicy) Check() error {
 	no := func(format string, args ...any) error { return refuse(kerr.InvalidConfig, format, args...) }
-	if _, err := regexp.Compile(p.Pattern); err != nil {
+	if _, err := pattern.CompileSearch(p.Pattern); err != nil {
 		return no("the pattern of a policy is a regular expression: %v", err)
 	}
-	if !slices.Contains([]string{"queues", "classic_queues", "quorum_queues", "exchanges", "all"}, p.ApplyTo) {
-		return no("a policy applies to queues, classic_queues, quorum_queues, exchanges or all, not to %.100q", p.ApplyTo)
+	if !slices.Contains([]string{"queues", "classic_queues", "quorum_queues", "streams", "exchanges", "all"}, p.ApplyTo) {
+		return no("a policy applies to queues, classic_queues, quorum_queues, streams, exchanges or all, not to %.100q", p.ApplyTo)
 	}
 	values, ok := definition(p.Definition)
 	if !ok || len(values) == 0 {
 		return no("the definition of a policy is a JSON object such as {\"max-length\": 1000}")
 	}
 	for _, name := range slices.Sorted(maps.Keys(values)) {
-		check, known := text, name == "alternate-exchange"
+		if slices.Contains(idlePolicyKeys, name) {
+			continue
+		}
+		check, known := text, name == AlternateArgument
 		if a := arguments["x-"+name]; a.policy {
 			check, known = a.check, true
 		}
@@ -112,6 +120,20 @@ func (p *QueuePolicy) Check() error {
 		}
 		if err := check(values[name]); err != nil {
 			return no("a policy cannot set %s to %v: %v", name, fmt.Sprint(values[name]), err)
+		}
+	}
+	return nil
+}
+
+// CheckLevel refuses a policy that a broker below TrustLevel would store without applying it.
+func (p *QueuePolicy) CheckLevel(img *Image) error {
+	if p.ApplyTo == "streams" {
+		return img.NeedsLevel(TrustLevel, "policies for streams")
+	}
+	values, _ := definition(p.Definition)
+	for _, key := range []string{"consumer-timeout", "max-age", "stream-max-segment-size-bytes"} {
+		if values[key] != nil {
+			return img.NeedsLevel(TrustLevel, "policies with "+key)
 		}
 	}
 	return nil

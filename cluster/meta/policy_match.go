@@ -1,36 +1,112 @@
 package meta
 
-import "cmp"
+import (
+	"cmp"
+	"maps"
+	"strconv"
+	"strings"
+	"sync"
+)
 
-// PolicyOf returns the policy that matches a queue: its name, and its definition, which must not be changed. It returns "" and nil if there
-// is none. It tries the patterns of all policies: keep the result while the topic and Policies are the same.
+// PolicyOf returns the name and the definition of the policy that matches a queue or a declared stream, or "" and nil if there is
+// none. The definition must not be changed. No policy matches a topic that Kafka clients created.
 func (i *Image) PolicyOf(t *Topic) (name string, definition map[string]any) {
-	if t.Queue == nil || t.Queue.Stream {
+	var kind string
+	switch q := t.Queue; {
+	case q == nil, q.Stream && i.Feature(FeatureBalsa) < TrustLevel:
 		return "", nil
+	case q.Stream:
+		kind = "streams"
+	case q.Type() == "quorum":
+		kind = "quorum_queues"
+	default:
+		kind = "classic_queues"
 	}
-	return i.Policies.of(t.Queue.Key(), "queues", t.Queue.Type()+"_queues")
+	m := i.Policies.of(subject{t.Queue.Key(), "queues", kind})
+	return m.name, m.definition
 }
 
 // AlternateExchange returns the exchange that takes what another one cannot route, by the policy that matches its name; "": none.
 func (i *Image) AlternateExchange(x QueueName) string {
-	_, definition := i.Policies.of(x, "exchanges", "")
-	name, _ := definition["alternate-exchange"].(string)
+	name, _ := i.Policies.of(subject{x, "exchanges", "exchanges"}).definition[AlternateArgument].(string)
 	return name
 }
 
-// of returns the policy for a queue or an exchange: of those that match, the one of the highest priority, then the first by name.
-func (p *Policies) of(what QueueName, kind, also string) (name string, definition map[string]any) {
-	if p == nil {
-		return "", nil
+// EffectiveConfigs returns the settings of a topic with those that a policy gives to its stream. Of two retention limits the lower
+// one applies. The result must not be changed.
+func (i *Image) EffectiveConfigs(t *Topic) map[string]string {
+	if t.Queue == nil || !t.Queue.Stream {
+		return t.Configs
 	}
+	_, definition := i.PolicyOf(t)
+	asked := Queue{Arguments: map[string]any{}}
+	for key, value := range definition {
+		asked.Arguments["x-"+key] = value
+	}
+	configs := maps.Clone(t.Configs)
+	for name, value := range asked.ArgumentConfigs() {
+		own, err := strconv.ParseInt(strings.TrimSpace(configs[name]), 10, 64)
+		if limit, _ := strconv.ParseInt(value, 10, 64); err != nil || own < 0 || limit < own {
+			configs[name] = value
+		}
+	}
+	return configs
+}
+
+// subject is a queue or an exchange, with the two values of ApplyTo that include it besides "all".
+type subject struct {
+	QueueName
+	class, kind string
+}
+
+// match is the policy of a subject. The zero value means that no policy matches.
+type match struct {
+	name       string
+	definition map[string]any
+}
+
+// maxCachedMatches bounds a matchCache, which would otherwise keep the name of every temporary queue.
+const maxCachedMatches = 100_000
+
+// matchCache remembers matches, so that patterns are evaluated once for each name and never for each message.
+type matchCache struct {
+	mu    sync.RWMutex // guards known
+	known map[subject]match
+}
+
+// of returns the policy of a subject.
+func (p *Policies) of(s subject) match {
+	if p == nil {
+		return match{}
+	}
+	c := &p.matched
+	c.mu.RLock()
+	m, ok := c.known[s]
+	c.mu.RUnlock()
+	if ok {
+		return m
+	}
+	m = p.search(s)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.known == nil || len(c.known) >= maxCachedMatches {
+		c.known = map[subject]match{}
+	}
+	c.known[s] = m
+	return m
+}
+
+// search finds the matching policy with the highest priority. Of several with that priority it returns the first by name.
+func (p *Policies) search(s subject) (m match) {
 	var best *QueuePolicy
 	for n, policy := range p.byName {
-		if n.VHost != what.VHost || policy.ApplyTo != kind && policy.ApplyTo != also && policy.ApplyTo != "all" || policy.matches == nil || !policy.matches.MatchString(what.Name) {
+		applies := policy.ApplyTo == s.class || policy.ApplyTo == s.kind || policy.ApplyTo == "all"
+		if n.VHost != s.VHost || !applies || policy.matches == nil || !policy.matches.MatchString(s.Name) {
 			continue
 		}
-		if best == nil || cmp.Or(cmp.Compare(best.Priority, policy.Priority), cmp.Compare(n.Name, name)) < 0 {
-			name, best, definition = n.Name, policy, policy.values
+		if best == nil || cmp.Or(cmp.Compare(best.Priority, policy.Priority), cmp.Compare(n.Name, m.name)) < 0 {
+			best, m = policy, match{n.Name, policy.values}
 		}
 	}
-	return name, definition
+	return m
 }

@@ -40,10 +40,11 @@ func TestPolicies(t *testing.T) {
 	}
 	for _, p := range []QueuePolicy{
 		{Pattern: "(", ApplyTo: "all", Definition: `{"max-length":1}`},
-		{Pattern: "a", ApplyTo: "streams", Definition: `{"max-length":1}`},
+		{Pattern: "a", ApplyTo: "topics", Definition: `{"max-length":1}`},
 		{Pattern: "a", ApplyTo: "all", Definition: `{}`},
 		{Pattern: "a", ApplyTo: "all", Definition: `[1]`},
-		{Pattern: "a", ApplyTo: "all", Definition: `{"ha-mode":"all"}`},
+		{Pattern: "a", ApplyTo: "all", Definition: `{"federation-upstream-set":"all"}`},
+		{Pattern: "(?:a?a?a?a?){1000}", ApplyTo: "all", Definition: `{"max-length":1}`},
 		{Pattern: "a", ApplyTo: "all", Definition: `{"queue-type":"quorum"}`},
 		{Pattern: "a", ApplyTo: "all", Definition: `{"max-length":"1"}`},
 	} {

@@ -22,6 +22,10 @@ type argument struct {
 	policy bool
 	// first: the argument matters when the queue is made, or never. Another value is no other queue.
 	first bool
+	// idle: the argument is checked and stored, but has no effect.
+	idle bool
+	// lenient: an invalid value is stored and has no effect, because RabbitMQ does not check the argument.
+	lenient bool
 	// forwarding: a queue that forwards its messages may have it.
 	forwarding bool
 	// level is the balsa.version that the argument needs.
@@ -30,6 +34,9 @@ type argument struct {
 	needs, excludes string
 	check           func(v any) error
 }
+
+// ConsumerTimeout is the argument that limits how long a consumer may leave a message unacknowledged, in milliseconds.
+const ConsumerTimeout = "x-consumer-timeout"
 
 // maxMillis bounds TTLs and expiries, as in RabbitMQ: ten years.
 const maxMillis = 10 * 365 * 24 * int64(time.Hour/time.Millisecond)
@@ -42,7 +49,7 @@ const (
 	minStreamSegment   = 1 << 20
 )
 
-// arguments are those that have an effect, and four at the end that have none in today's RabbitMQ either.
+// arguments are those that Balsa or RabbitMQ checks. Any other argument is stored and has no effect, as in RabbitMQ.
 var arguments = map[string]argument{
 	"x-queue-type":                    {queue: true, stream: true, forwarding: true, check: oneOf("classic", "quorum", "stream")},
 	"x-message-ttl":                   {queue: true, policy: true, check: whole(0, maxMillis)},
@@ -74,12 +81,15 @@ var arguments = map[string]argument{
 	"x-partitions":                    {queue: true, stream: true, forwarding: true, check: whole(1, maxQueuePartitions)},
 	"x-quorum-initial-group-size":     {queue: true, first: true, check: whole(1, HardMaxReplicas)},
 	"x-initial-cluster-size":          {stream: true, first: true, check: whole(1, HardMaxReplicas)},
-	"x-max-age":                       {stream: true, check: func(v any) error { _, err := ageOf(v); return err }},
-	"x-stream-max-segment-size-bytes": {stream: true, check: whole(minStreamSegment, math.MaxInt32)},
-	"x-queue-leader-locator":          {queue: true, stream: true, policy: true, first: true, check: oneOf("client-local", "balanced", "random", "least-leaders")},
-	"x-queue-master-locator":          {queue: true, policy: true, first: true, check: oneOf("client-local", "min-masters", "random")},
-	"x-queue-mode":                    {queue: true, policy: true, first: true, check: oneOf("default", "lazy")},
-	"x-queue-version":                 {queue: true, policy: true, first: true, check: whole(1, 2)},
+	"x-max-age":                       {stream: true, policy: true, check: func(v any) error { _, err := ageOf(v); return err }},
+	"x-stream-max-segment-size-bytes": {stream: true, policy: true, check: whole(0, math.MaxInt64)},
+	ConsumerTimeout:                   {queue: true, stream: true, policy: true, first: true, lenient: true, level: TrustLevel, check: whole(1, math.MaxInt64)},
+	"x-max-in-memory-length":          {queue: true, policy: true, first: true, idle: true, check: whole(0, math.MaxInt64)},
+	"x-max-in-memory-bytes":           {queue: true, policy: true, first: true, idle: true, check: whole(0, math.MaxInt64)},
+	"x-queue-leader-locator":          {queue: true, stream: true, policy: true, first: true, idle: true, check: oneOf("client-local", "balanced", "random", "least-leaders")},
+	"x-queue-master-locator":          {queue: true, policy: true, first: true, idle: true, check: oneOf("client-local", "min-masters", "random")},
+	"x-queue-mode":                    {queue: true, policy: true, first: true, idle: true, check: oneOf("default", "lazy")},
+	"x-queue-version":                 {queue: true, policy: true, first: true, idle: true, check: whole(1, 2)},
 }
 
 // ArgumentStays says that a queue with another value of an argument is another queue.
@@ -108,8 +118,11 @@ func compiles(compile func(string) (*filter.Filter, error)) func(any) error {
 		if !ok {
 			return errors.New("a text is expected")
 		}
-		_, err := compile(s)
-		return err
+		f, err := compile(s)
+		if err != nil {
+			return err
+		}
+		return f.CheckCost()
 	}
 }
 
@@ -125,7 +138,10 @@ func oneOf(names ...string) func(any) error {
 func whole(least, most int64) func(any) error {
 	return func(v any) error {
 		n, ok := v.(int64)
+		_, isText := v.(string)
 		switch {
+		case isText:
+			return errors.New("a whole number is expected, but the value is a string")
 		case !ok:
 			return fmt.Errorf("a whole number is expected")
 		case n < least:
@@ -168,18 +184,15 @@ func (q *Queue) Check() error {
 		return invalid("x-queue-type", "a stream is durable, not exclusive and not deleted automatically")
 	}
 	for _, name := range slices.Sorted(maps.Keys(q.Arguments)) {
-		if !strings.HasPrefix(name, "x-") {
-			continue // kept and shown, without effect: so does RabbitMQ
-		}
 		a, known := arguments[name]
 		switch {
-		case !known:
-			return invalid(name, "this version does not support it")
+		case !known || a.lenient:
+			continue
 		case q.Stream && !a.stream || !q.Stream && !a.queue:
 			return invalid(name, "a %s does not have it", kind)
 		}
 		if err := a.check(q.Arguments[name]); err != nil {
-			return invalid(name, "%v is not possible, %v", q.Arguments[name], err)
+			return invalid(name, "%.100s is not possible, %v", fmt.Sprint(q.Arguments[name]), err)
 		}
 	}
 	if t := q.Arguments["x-queue-type"]; t != nil && (t == "stream") != q.Stream {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 )
 
 // Arguments of a queue that passes its messages on, and has no consumers.
@@ -47,7 +46,7 @@ func (q *Queue) checkTogether() (name string, err error) {
 			return name, fmt.Errorf("there is no %s", a.needs)
 		case a.excludes != "" && q.Arguments[a.excludes] != nil:
 			return name, fmt.Errorf("it cannot be together with %s", a.excludes)
-		case q.Forwards() && strings.HasPrefix(name, "x-") && !a.forwarding && !a.first:
+		case q.Forwards() && a.check != nil && !a.forwarding && !a.first:
 			return name, errors.New("a queue that forwards its messages does not have it")
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"maps"
+	"math"
 	"strconv"
 	"strings"
 )
@@ -37,10 +38,11 @@ func (q *Queue) ArgumentConfigs() map[string]string {
 			configs["retention.ms"] = strconv.FormatInt(age.Milliseconds(), 10)
 		}
 	}
-	for arg, name := range map[string]string{"x-max-length-bytes": "retention.bytes", "x-stream-max-segment-size-bytes": "segment.bytes"} {
-		if n, ok := q.Arguments[arg].(int64); ok {
-			configs[name] = strconv.FormatInt(n, 10)
-		}
+	if n, ok := q.Arguments["x-max-length-bytes"].(int64); ok {
+		configs["retention.bytes"] = strconv.FormatInt(n, 10)
+	}
+	if n, ok := q.Arguments["x-stream-max-segment-size-bytes"].(int64); ok { // RabbitMQ accepts sizes that no topic can have
+		configs["segment.bytes"] = strconv.FormatInt(min(max(n, minStreamSegment), math.MaxInt32), 10)
 	}
 	return configs
 }
