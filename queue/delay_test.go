@@ -87,7 +87,7 @@ func TestDelayHeaders(t *testing.T) {
 		{"x-delay", int32(3_600_000), ""}, // counts only at an exchange for it
 		{"balsa-delay", year + 1, "365 days"},
 		{"balsa-deliver-at", now + 2*year, "365 days"},
-		{"balsa-delay-level", int32(19), "from 1 to 18"},
+		{"balsa-delay-level", int32(-1), "from 1 to 18"},
 		{"balsa-delay", "soon", "whole number"},
 	} {
 		err := send(t, s, "", "jobs", c.header, wire.Properties{Headers: wire.Table{c.header: c.value}})

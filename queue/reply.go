@@ -26,7 +26,8 @@ const ReplyTo = "amq.rabbitmq.reply-to"
 
 const (
 	mailboxPrefix = ReplyTo + "."
-	// mailboxBytes is what may wait for a client before others that answer it have to wait, for mailboxPatience at most.
+	// mailboxBytes is what may always wait for a client. More may wait while the broker has room: see fullLocked. Then others that
+	// answer the client have to wait, for mailboxPatience at most.
 	mailboxBytes    = 4 << 20
 	mailboxPatience = time.Second
 	// repliesBytes is the size from which a call to another broker takes no further answer.
@@ -71,7 +72,7 @@ func (m *Mailbox) receive(ctx context.Context, x message.Message) {
 	timer := time.NewTimer(mailboxPatience)
 	defer timer.Stop()
 	m.mu.Lock()
-	for m.bytes > mailboxBytes && !m.slow && !m.over {
+	for m.fullLocked() && !m.slow && !m.over {
 		room := m.room
 		m.mu.Unlock()
 		late := false
@@ -88,17 +89,28 @@ func (m *Mailbox) receive(ctx context.Context, x message.Message) {
 			m.s.log.Warn("A client does not read the answers to its requests, and they are dropped", "mailbox", m.name)
 		}
 	}
-	keep := m.bytes <= mailboxBytes && !m.over
+	keep := !m.fullLocked() && !m.over
 	if keep {
 		m.last++
 		d := Delivery{Number: m.last, Count: 1, Message: x}
 		m.waiting = append(m.waiting, d)
-		m.bytes += d.Message.Size()
+		m.countLocked(d.Message.Size())
 	}
 	m.mu.Unlock()
 	if keep {
 		m.o.Wake()
 	}
+}
+
+// fullLocked reports whether the mailbox accepts no further answer. Mailboxes may use half of the memory that the broker has for
+// messages that wait for its clients, so a client that pauses loses nothing and consumers of queues keep the other half.
+func (m *Mailbox) fullLocked() bool {
+	return m.bytes > mailboxBytes && m.s.buffered.Load() > m.s.bufferLimit.Load()/2
+}
+
+func (m *Mailbox) countLocked(bytes int) {
+	m.bytes += bytes
+	m.s.buffered.Add(int64(bytes))
 }
 
 // Take implements Consumer.
@@ -114,7 +126,7 @@ func (m *Mailbox) Take(limit int) []Delivery {
 		m.waiting = nil
 	}
 	for i := range list {
-		m.bytes -= list[i].Message.Size()
+		m.countLocked(-list[i].Message.Size())
 	}
 	m.slow = false
 	m.makeRoomLocked()
@@ -133,6 +145,7 @@ func (m *Mailbox) Close() {
 	defer m.mu.Unlock()
 	if !m.over {
 		m.over, m.waiting = true, nil
+		m.countLocked(-m.bytes)
 		m.makeRoomLocked()
 	}
 }

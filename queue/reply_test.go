@@ -76,6 +76,7 @@ func TestMailboxIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer box.Close()
+	b.bufferLimit.Store(mailboxBytes)
 	for range 8 {
 		box.receive(t.Context(), message.Message{Body: make([]byte, 1<<20)})
 	}
@@ -85,5 +86,23 @@ func TestMailboxIsBounded(t *testing.T) {
 	box.receive(t.Context(), message.Message{Body: []byte("again")})
 	if list := box.Take(100); len(list) != 1 {
 		t.Errorf("%d answers after the client has read", len(list))
+	}
+}
+
+func TestClientThatPausesGetsAllReplies(t *testing.T) {
+	b := testCluster(t, 1)[0]
+	box, err := b.openMailbox(Consume{NoAck: true, Wake: func() {}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 200 {
+		box.receive(t.Context(), message.Message{Body: make([]byte, 100_000)})
+	}
+	if n := len(box.Take(150)); n != 150 || len(box.waiting) != 50 {
+		t.Errorf("%d of 200 replies were kept", n+len(box.waiting))
+	}
+	box.Close()
+	if n := b.buffered.Load(); n != 0 {
+		t.Errorf("%d bytes are still counted after the client has left", n)
 	}
 }

@@ -64,6 +64,7 @@ func New(m *message.Message, d Death) (*Letter, error) {
 	l.count(m, &p, d, reason)
 	p.Headers[deathHeader] = l.deaths
 	p.Expiration = ""
+	delete(p.Headers, message.HeaderLetterAt)
 
 	key := m.RoutingKey
 	delete(p.Headers, bccHeader) // only a Kafka client that makes up a message of AMQP can have put it there

@@ -32,7 +32,7 @@ func Revive(m *message.Message) (revived message.Message, queue string, err erro
 		p.Headers = wire.Table{}
 	}
 	maps.DeleteFunc(p.Headers, func(name string, _ any) bool {
-		return name == deathHeader || name == "x-delivery-count" || strings.HasPrefix(name, "x-first-death-") || strings.HasPrefix(name, "x-last-death-")
+		return name == deathHeader || name == message.HeaderLetterAt || name == "x-delivery-count" || strings.HasPrefix(name, "x-first-death-") || strings.HasPrefix(name, "x-last-death-")
 	})
 	before, _ := wire.Integer(p.Headers[RedrivenHeader])
 	p.Headers[RedrivenHeader] = before + 1

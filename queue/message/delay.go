@@ -12,13 +12,16 @@ import (
 	"github.com/balsa-broker/balsa/amqp/wire"
 )
 
-// Headers that delay a message. Their values are whole numbers, as numbers or as text.
+// Headers that delay a message. Their values are numbers, or numbers as text.
 const (
 	HeaderDeliverAt  = "balsa-deliver-at"  // when it is delivered, in ms since 1970. Queues go by this one
 	HeaderDelay      = "balsa-delay"       // ms from now on
 	HeaderDelayLevel = "balsa-delay-level" // one of RocketMQ's levels, from 1 on
 	HeaderXDelay     = "x-delay"           // ms, for exchanges of the type x-delayed-message
 )
+
+// HeaderLetterAt is HeaderDeliverAt for a dead letter that a delayed exchange has routed. Only brokers set it.
+const HeaderLetterAt = "balsa-deliver-letter-at"
 
 // MaxDelay is the longest delay of a message.
 const MaxDelay = 365 * 24 * time.Hour
@@ -62,18 +65,12 @@ func (m *Message) DeliverAt(now int64, x bool) (int64, error) {
 		default:
 			return true
 		}
-		b, _ := text.text(value)
-		n, wrong := strconv.ParseInt(string(b), 10, 64)
-		if string(name) == HeaderDelayLevel && wrong == nil && n != 0 {
-			if n < 1 || n > int64(len(levels)) {
-				err = fmt.Errorf("the header %s is a number from 1 to %d", name, len(levels))
+		var n int64
+		if value[0] != 'V' { // null means no delay
+			b, _ := text.text(value)
+			if n, err = delayValue(string(name), b); err != nil {
 				return false
 			}
-			n = levels[n-1].Milliseconds()
-		}
-		if wrong != nil {
-			err = fmt.Errorf("the header %s is a whole number, not %q", name, b)
-			return false
 		}
 		*to = n // the last one of a name counts, as for clients
 		return true
@@ -91,20 +88,79 @@ func (m *Message) DeliverAt(now int64, x bool) (int64, error) {
 	return 0, nil
 }
 
-// Delay returns m with the time of its delivery in the header balsa-deliver-at. x-delay becomes negative, as in RabbitMQ: a consumer may publish the
+// delayValue reads the value of a header that delays a message, in milliseconds. A fraction is cut off, as in RabbitMQ's plugin, and a
+// level above the highest one counts as the highest, as in RocketMQ.
+func delayValue(name string, text []byte) (int64, error) {
+	f, err := strconv.ParseFloat(string(text), 64)
+	if err != nil || math.IsNaN(f) {
+		return 0, fmt.Errorf("the header %s is a whole number, not %.100q", name, text)
+	}
+	const exact = 1 << 53 // far beyond MaxDelay
+	n := int64(min(max(f, -exact), exact))
+	switch {
+	case name != HeaderDelayLevel || n == 0:
+		return n, nil
+	case n < 0:
+		return 0, fmt.Errorf("the header %s is a number from 1 to %d", name, len(levels))
+	}
+	return levels[min(n, int64(len(levels)))-1].Milliseconds(), nil
+}
+
+// CheckDelayHeader refuses a header of a Kafka record that asks for a delay, but has a value that cannot be read.
+func CheckDelayHeader(name, value []byte) (err error) {
+	switch string(name) {
+	case HeaderDeliverAt, HeaderDelay, HeaderDelayLevel, HeaderXDelay:
+		if value != nil {
+			_, err = delayValue(string(name), value)
+		}
+	}
+	return err
+}
+
+// XDelay returns the header x-delay in milliseconds, up to MaxDelay. It returns 0 if the header is missing, negative or unreadable.
+func (m *Message) XDelay() int64 {
+	text, ok := lastHeader(m.Properties, HeaderXDelay)
+	if !ok {
+		return 0
+	}
+	n, _ := delayValue(HeaderXDelay, []byte(text))
+	return min(max(n, 0), MaxDelay.Milliseconds())
+}
+
+// Delay returns m with the time of its delivery in a header. x-delay becomes negative, as in RabbitMQ: a consumer may publish the
 // message again with the same headers, and wants no delay then.
 func (m *Message) Delay(at int64) *Message {
 	d := *m
 	d.Delayed = true
-	d.Properties = AddInt64(m.Properties, HeaderDeliverAt, at)
+	d.Properties = AddInt64(m.Properties, m.dueHeader(), at)
 	scanned, _ := wire.ScanProperties(d.Properties) // AddInt64 has made a copy
+	otherType := false
 	wire.EachField(scanned[wire.Headers], func(name, value []byte) bool {
-		if string(name) == HeaderXDelay && bytes.IndexByte([]byte("bsIlL"), value[0]) >= 0 {
+		switch {
+		case string(name) != HeaderXDelay:
+		case bytes.IndexByte([]byte("bsIlL"), value[0]) >= 0:
 			negate(value[1:])
+		default:
+			otherType = true
 		}
 		return true
 	})
+	if otherType && m.XDelay() > 0 { // a string, a fraction or an unsigned number becomes a signed integer
+		if p, err := wire.ReadProperties(d.Properties); err == nil {
+			p.Headers[HeaderXDelay] = -m.XDelay()
+			d.Properties = p.Append(nil)
+		}
+	}
 	return &d
+}
+
+// dueHeader names the header with the time of the delivery. A dead letter keeps balsa-deliver-at from the queue in which it died,
+// and must not wait for that time again.
+func (m *Message) dueHeader() string {
+	if m.Letter {
+		return HeaderLetterAt
+	}
+	return HeaderDeliverAt
 }
 
 // negate changes the sign of a number, unless it is negative.
@@ -124,14 +180,14 @@ func negate(b []byte) {
 // StoredDelay is when a stored message is to be delivered, in ms since 1970; 0: at once. time is when it was stored. own says that the queue takes
 // delays from Kafka clients, whose messages no broker has looked at.
 func (m *Message) StoredDelay(time int64, own bool) int64 {
-	if m.Letter || !MayDelay(m.Properties) {
-		return 0 // a dead letter has waited already
+	if !MayDelay(m.Properties) {
+		return 0
 	}
-	if text, ok := lastHeader(m.Properties, HeaderDeliverAt); ok {
-		at, _ := strconv.ParseInt(text, 10, 64)
+	if text, ok := lastHeader(m.Properties, m.dueHeader()); ok {
+		at, _ := delayValue(HeaderDeliverAt, []byte(text))
 		return min(at, time+MaxDelay.Milliseconds())
 	}
-	if !own {
+	if !own || m.Letter {
 		return 0
 	}
 	at, err := m.DeliverAt(time, true)

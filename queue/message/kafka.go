@@ -51,7 +51,7 @@ func kafkaProperties(r *record.Record, partition int32) []byte {
 			}
 		}
 		if string(h.Key) == headerExpiration {
-			if _, err := strconv.ParseUint(string(h.Value), 10, 32); err == nil && len(h.Value) <= maxName {
+			if ValidExpiration(h.Value) && len(h.Value) <= maxName {
 				flags |= flagExpiration
 				expiration = h.Value
 				return true

@@ -62,6 +62,21 @@ func (m *Message) Expiration() (ms int64, ok bool) {
 	return ms, err == nil && ms >= 0
 }
 
+// maxExpiration is ten years in milliseconds, as in RabbitMQ.
+const maxExpiration = 10 * 365 * 24 * 60 * 60 * 1000
+
+// ValidExpiration reports whether b is a valid value of the property expiration. It does not allocate.
+func ValidExpiration(b []byte) bool {
+	var n int64
+	for _, d := range b {
+		n = 10*n + int64(d-'0')
+		if d < '0' || d > '9' || n > maxExpiration {
+			return false
+		}
+	}
+	return len(b) > 0
+}
+
 // Priority returns the property priority; 0 if the message has none.
 func (m *Message) Priority() uint8 {
 	if len(m.Properties) < 2 || binary.BigEndian.Uint16(m.Properties)&flagPriority == 0 {

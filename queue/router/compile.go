@@ -32,6 +32,7 @@ type tables struct {
 	byKey     map[string][]binding // direct
 	patterns  *node                // topic
 	byHeaders []matcher            // headers
+	hashed    hashTable            // x-consistent-hash
 }
 
 // binding is where a binding leads, and how it makes the record's key.
@@ -56,13 +57,13 @@ const (
 const (
 	recordKeyArgument = "x-record-key"
 	matchArgument     = "x-match"
-	alternateArgument = "alternate-exchange"
+	alternateArgument = meta.AlternateArgument
 
-	DelayedTypeArgument = "x-delayed-type"
+	DelayedTypeArgument = meta.DelayedTypeArgument
 )
 
 // Delayed is the type of exchanges that delay messages. How they route is the type in their argument x-delayed-type.
-const Delayed = "x-delayed-message"
+const Delayed = meta.DelayedExchange
 
 // Kind is the type by which an exchange routes.
 func Kind(x *meta.Exchange) string {
@@ -78,7 +79,7 @@ func CheckBinding(kind string, arguments wire.Table) error {
 	if _, _, err := recordKeySource(arguments); err != nil {
 		return err
 	}
-	if _, err := CompileFilter(arguments); err != nil {
+	if _, err := NewFilter(arguments); err != nil {
 		return err
 	}
 	if kind == "headers" {
@@ -108,7 +109,7 @@ func compile(x *meta.Exchange, before any) any {
 	c := &exchange{}
 	c.alternate, _ = readArguments(x.Arguments)[alternateArgument].(string)
 	kind := Kind(x)
-	if old, ok := before.(*exchange); ok && old.main.kind == kind {
+	if old, ok := before.(*exchange); ok && old.main.kind == kind && kind != meta.HashExchange { // a hash chooses among all bindings at once
 		// With this limit the small tables and the rare large ones cost the same.
 		limit := int(math.Sqrt(float64(2 * old.main.of.Len())))
 		if added, removed, ok := x.Bindings.Changes(old.main.of, limit); ok {
@@ -127,6 +128,7 @@ func compile(x *meta.Exchange, before any) any {
 	}
 	c.main = newTables(kind, x.Bindings.Len(), x.Bindings.All())
 	c.main.of = x.Bindings
+	c.main.hashed.source, _ = hashSourceOf(readArguments(x.Arguments))
 	return c
 }
 
@@ -153,6 +155,8 @@ func newTables(kind string, count int, bindings iter.Seq[*meta.Binding]) *tables
 			leaf.bindings = append(leaf.bindings, to)
 		case "headers":
 			t.byHeaders = append(t.byHeaders, newMatcher(arguments, to))
+		case meta.HashExchange:
+			t.hashed.add(to)
 		}
 	}
 	return t
@@ -190,6 +194,8 @@ func (c *tables) match(r *run) {
 		for _, key := range r.more {
 			c.patterns.match(r, key)
 		}
+	case meta.HashExchange:
+		c.hashed.match(r)
 	case "headers":
 		headers := r.readHeaders()
 		for i := range c.byHeaders {

@@ -28,10 +28,17 @@ type Filter struct {
 	get    func(string) filter.Value
 }
 
-// NewFilter makes the filter that the arguments ask for, and returns nil if they ask for none. It is used by one goroutine at a time.
+// NewFilter makes the filter that a client's arguments ask for, and returns nil if they ask for none. It refuses an expression that is
+// too expensive. The filter is used by one goroutine at a time.
 func NewFilter(arguments wire.Table) (*Filter, error) {
 	f, err := CompileFilter(arguments)
-	return Matcher(f), err
+	if f == nil {
+		return nil, err
+	}
+	if err := f.CheckCost(); err != nil {
+		return nil, fmt.Errorf("invalid %s: %w", SQLArgument, err)
+	}
+	return Matcher(f), nil
 }
 
 // Matcher returns a Filter for a compiled expression, or nil for nil. It is used by one goroutine at a time.

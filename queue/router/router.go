@@ -5,17 +5,15 @@
 //	fanout              all bindings
 //	topic               bindings whose pattern fits the routing key (topic.go)
 //	headers             bindings whose arguments fit the headers (headers.go)
+//	x-consistent-hash   the one binding that the hash of the routing key, a header or a property chooses (hash.go)
 //
 // A binding may have a filter over the message's properties, too (filter.go). The headers CC and BCC bring more routing keys. A binding may lead to another exchange, which routes by the same keys and headers. If
 // nothing at an exchange fits, its alternate exchange gets the message. Each queue gets one copy, however many bindings fit.
 package router
 
 import (
-	"bytes"
 	"errors"
-	"fmt"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/queue/filter"
 	"github.com/balsa-broker/balsa/queue/message"
@@ -27,6 +25,10 @@ type Target struct {
 	// Key is the key of the record, if Keyed. It chooses the partition.
 	Key   string
 	Keyed bool
+	// Delays says that every route to the target leads through an exchange of the type x-delayed-message.
+	Delays bool
+	// Message is for callers that give this target another version of the message than the others. The router leaves it nil.
+	Message *message.Message
 
 	by *meta.Binding // that has chosen the key: the first of those that fit, in the order of all brokers
 }
@@ -34,7 +36,6 @@ type Target struct {
 var (
 	ErrNoExchange = errors.New("there is no such exchange")
 	ErrInternal   = errors.New("the exchange is internal")
-	ErrKeys       = errors.New("the header CC or BCC is no array of strings")
 )
 
 // Route appends the targets of a message to to, which is empty. Exchange and routing key are those of m.
@@ -46,41 +47,51 @@ func Route(img *meta.Image, vhost string, m *message.Message, to []Target) ([]Ta
 	if x.Internal {
 		return to, ErrInternal
 	}
-	return route(img, vhost, m, x, to)
+	more, err := MoreKeys(m.Properties)
+	if err != nil {
+		return to, err
+	}
+	return route(img, vhost, m, more, x, to), nil
 }
 
 // RouteLetter is Route for messages of the broker itself, such as dead letters. They may go to internal exchanges. An exchange that does not
-// exist takes nothing.
+// exist takes nothing. Routing keys in CC and BCC that a publisher would be refused are ignored, because no publisher is there to
+// correct them: a Kafka client may use a header of that name for something else.
 func RouteLetter(img *meta.Image, vhost string, m *message.Message, to []Target) ([]Target, error) {
 	x := img.Exchange(vhost, m.Exchange)
 	if x == nil {
 		return to, nil
 	}
-	return route(img, vhost, m, x, to)
+	more, _ := MoreKeys(m.Properties)
+	return route(img, vhost, m, more, x, to), nil
 }
 
-func route(img *meta.Image, vhost string, m *message.Message, x *meta.Exchange, to []Target) ([]Target, error) {
-	more, err := MoreKeys(m.Properties)
-	if err != nil {
-		return to, err
-	}
+func route(img *meta.Image, vhost string, m *message.Message, more []string, x *meta.Exchange, to []Target) []Target {
 	r := run{img: img, vhost: vhost, m: m, more: more, targets: to}
 	if m.Exchange == "" {
 		r.toQueue(m.RoutingKey)
 		for _, key := range r.more {
 			r.toQueue(key)
 		}
-		return r.targets, nil
+		return r.targets
 	}
+	r.delays = x.Type == Delayed
 	r.through(m.Exchange, x)
+	// Delayed exchanges come last, so that whatever is also reachable without them gets the message at once.
+	var postponed []string
 	for len(r.pending) > 0 {
 		name := r.pending[len(r.pending)-1]
 		r.pending = r.pending[:len(r.pending)-1]
-		if x := img.Exchange(vhost, name); x != nil {
+		if x := img.Exchange(vhost, name); x != nil && x.Type == Delayed && !r.delays {
+			postponed = append(postponed, name)
+		} else if x != nil {
 			r.through(name, x)
 		}
+		if len(r.pending) == 0 && !r.delays {
+			r.pending, r.delays = postponed, true
+		}
 	}
-	return r.targets, nil
+	return r.targets
 }
 
 // run is the routing of one message.
@@ -96,6 +107,8 @@ type run struct {
 
 	pending []string               // exchanges to go through
 	visited map[string]bool        // exchanges that were pending at some time
+	delays  bool                   // the present exchange is a delayed one, or is reached only through one
+	taken   map[*binding]bool      // the lists of bindings that were followed, by their first element, if there are several keys
 	fits    bool                   // a binding of the present exchange fits
 	gone    map[*meta.Binding]bool // bindings in the present tables that do not count any more
 }
@@ -119,6 +132,15 @@ func (r *run) through(name string, x *meta.Exchange) {
 
 // follow takes the bindings that fit.
 func (r *run) follow(bindings []binding, key string) {
+	if len(r.more) > 0 && len(bindings) > 0 { // no filter runs twice, however many keys match
+		if r.taken[&bindings[0]] {
+			return
+		}
+		if r.taken == nil {
+			r.taken = map[*binding]bool{}
+		}
+		r.taken[&bindings[0]] = true
+	}
 	for i := range bindings {
 		b := &bindings[i]
 		if r.gone != nil && r.gone[b.of] || b.filter != nil && !r.passes(b.filter) {
@@ -129,7 +151,7 @@ func (r *run) follow(bindings []binding, key string) {
 			r.toExchange(b.exchange)
 		} else if t := r.img.TopicsByID[b.topic]; t != nil {
 			text, keyed := b.recordKey(r, key)
-			r.add(Target{Topic: t, Key: text, Keyed: keyed, by: b.of})
+			r.add(Target{Topic: t, Key: text, Keyed: keyed, Delays: r.delays, by: b.of})
 		}
 	}
 }
@@ -180,43 +202,7 @@ func (r *run) add(t Target) {
 	case at < 0:
 		r.targets = append(r.targets, t)
 	case t.by != nil && t.by != r.targets[at].by && t.by.Before(r.targets[at].by):
+		t.Delays = r.targets[at].Delays
 		r.targets[at] = t
 	}
-}
-
-var ccHeader, bccHeader = []byte("\x02CC"), []byte("\x03BCC")
-
-// hasMoreKeys is false for most messages, and costs them little.
-func hasMoreKeys(properties []byte) bool {
-	return len(properties) > 2 && (bytes.Contains(properties, ccHeader) || bytes.Contains(properties, bccHeader))
-}
-
-// MoreKeys returns the routing keys that a message has beside its own: those in the headers CC and BCC.
-func MoreKeys(properties []byte) ([]string, error) {
-	if !hasMoreKeys(properties) {
-		return nil, nil
-	}
-	p, err := wire.ReadProperties(properties)
-	if err != nil {
-		return nil, err
-	}
-	var more []string
-	for _, name := range []string{"CC", "BCC"} {
-		value, ok := p.Headers[name]
-		if !ok {
-			continue
-		}
-		keys, ok := value.([]any)
-		if !ok {
-			return nil, fmt.Errorf("%w: %s", ErrKeys, name)
-		}
-		for _, key := range keys {
-			text, ok := key.(string)
-			if !ok {
-				return nil, fmt.Errorf("%w: %s", ErrKeys, name)
-			}
-			more = append(more, text)
-		}
-	}
-	return more, nil
 }

@@ -27,6 +27,9 @@ func (n *node) at(pattern string) *node {
 		case "*":
 			next = &n.star
 		case "#":
+			if n.isHash {
+				continue // #.# means the same as #
+			}
 			next = &n.hash
 		default:
 			child := n.words[word]
@@ -70,8 +73,10 @@ func (p *places) has(n *node) bool {
 	if len(p.nodes) < fewPlaces {
 		return slices.Contains(p.nodes, n)
 	}
-	if p.seen == nil {
-		p.seen = map[*node]bool{}
+	if len(p.seen) == 0 {
+		if p.seen == nil {
+			p.seen = map[*node]bool{}
+		}
 		for _, o := range p.nodes {
 			if o.isHash {
 				p.seen[o] = true
@@ -93,7 +98,8 @@ func (n *node) match(r *run, key string) {
 	for rest, more := key, key != ""; more; {
 		var word string
 		word, rest, more = strings.Cut(rest, ".")
-		next.nodes, next.seen = next.nodes[:0], nil
+		next.nodes = next.nodes[:0]
+		clear(next.seen)
 		for _, n := range now.nodes {
 			if child := n.words[word]; child != nil {
 				next.add(child)
