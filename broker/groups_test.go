@@ -56,7 +56,7 @@ func groupServer(t *testing.T, settings map[string]string, with ...func(*Options
 	}
 	txns := txn.New(txn.Options{Config: func() *config.Broker { return b }, Logger: log})
 	queues := queue.New(queue.Options{Logger: log})
-	shares := share.New(share.Options{Logger: log, Queues: queues})
+	shares := share.New(share.Options{Logger: log, Queues: queues, LetterWait: time.Minute})
 	groups := group.New(group.Options{Config: func() *config.Broker { return b }, Logger: log, Transactions: txns, Shares: shares})
 	node, err := cluster.Start(t.Context(), cluster.Options{
 		NodeID: 1, DataDir: dir, ClusterListen: "127.0.0.1:0", GossipListen: "127.0.0.1:0", BootstrapExpect: 1, Config: b, Logger: log,

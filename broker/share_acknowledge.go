@@ -2,8 +2,8 @@ package broker
 
 // ShareAcknowledge (key 79, versions 1 to 2)
 //
-// A member of a share group accepts, releases, rejects or renews records that it holds. The answer comes when that is committed, and when the
-// dead letters of rejected records are. ShareFetch takes acknowledgements in the same way.
+// A member of a share group accepts, releases, rejects or renews records that it holds. The answer comes when that is committed. It also waits
+// briefly for the dead letters of rejected records, but does not depend on them. ShareFetch takes acknowledgements in the same way.
 
 import (
 	"context"

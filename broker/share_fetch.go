@@ -6,7 +6,8 @@ package broker
 // sent from file to socket, and says which of their records the member holds. It comes when the acquisition is committed.
 //
 // Deviations from Kafka: the answer comes with the first records, whatever MinBytes says. A client that is over its quota gets its records,
-// and is throttled afterwards: they are locked for it already.
+// and is throttled afterwards: they are locked for it already. In record_limit mode, a fetch ends without records when some are ready
+// for the member at another broker.
 
 import (
 	"context"
@@ -120,6 +121,9 @@ func (c *shareFetchCall) begin(req *kmsg.ShareFetchRequest, start time.Time) err
 	if !ok {
 		return refusal(protocol.InvalidRequest, fmt.Sprintf("A share session has %d partitions at most.", maxSharePartitions))
 	}
+	if req.ShareAcquireMode == recordLimitMode {
+		c.session.Announce(key.member, keys)
+	}
 	c.acknowledge()
 	c.limits = share.Limits{
 		Records: int64(req.MaxRecords), Strict: req.ShareAcquireMode == recordLimitMode,
@@ -142,18 +146,49 @@ func (c *shareFetchCall) begin(req *kmsg.ShareFetchRequest, start time.Time) err
 func (c *shareFetchCall) poll() (work time.Duration) {
 	w := waiter{deadline: c.deadline}
 	defer w.stop()
+	var elsewhere <-chan struct{} // closed when the member could acquire a record at another broker
 	for len(c.wanted) > 0 && c.r.ctx.Err() == nil {
 		c.open()
 		began := time.Now()
 		w.reset()
 		answer := c.acquire(&w)
 		work += time.Since(began)
-		if answer || !time.Now().Before(w.deadline) || c.k.stopping() {
+		if answer || !time.Now().Before(w.deadline) || c.k.stopping() || isClosed(elsewhere) {
 			break
 		}
+		if c.limits.Strict && elsewhere == nil {
+			var stop func()
+			elsewhere, stop = c.session.ReadyElsewhere(time.Until(w.deadline))
+			defer stop()
+		}
+		w.add(elsewhere)
 		w.wait(c.r.ctx, c.k.stop)
 	}
+	if c.limits.Strict && c.visited() {
+		c.session.Visited()
+	}
 	return work
+}
+
+// visited reports whether the fetch acquired records, or found without any error that none were ready.
+func (c *shareFetchCall) visited() bool {
+	failed := false
+	for _, p := range c.wanted {
+		if p.delivery.Records > 0 {
+			return true
+		}
+		failed = failed || p.err != nil
+	}
+	return len(c.wanted) > 0 && !failed
+}
+
+func isClosed(ch <-chan struct{}) bool {
+	select {
+	case <-ch:
+		return true
+	default:
+		return false
+	}
 }
 
 // open checks the partitions, and opens those that are new to the session or have a new lead. Rights are checked each time: one may be taken

@@ -28,6 +28,8 @@ const (
 	KindReply     Kind = 51 // answers to requests of the receiver's clients, which are stored nowhere
 	KindGrant     Kind = 64 // does this share group read this partition, and from where?
 	KindShares    Kind = 65 // how does a share group stand in these partitions?
+	KindShareWant Kind = 66 // a fetch of this member of a share group waits at the sender: report when a record is ready for it
+	KindShareWake Kind = 67 // a record is ready at the sender for this member of a share group
 	KindRebuild   Kind = 44 // an operator wants a replica of a group that the receiver leads rebuilt
 	KindLookup    Kind = 60 // find messages in a partition, tell what happened to one, or let moved ones go
 )

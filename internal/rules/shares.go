@@ -53,8 +53,8 @@ var ofShares = []removal{
 		"queue/share", "TestRuleS5RoundPutsAnyReplicaRight",
 	},
 	{
-		sh + 6, "a rejection waits for its letter", "queue/share/acknowledge.go",
-		"b.awaitLetters(ctx, ledger, letters)", "b.awaitLetters(ctx, ledger, letters[:0])",
+		sh + 6, "a rejected record stays in the ledger until its letter is written", "queue/share/letters.go",
+		"		if err != nil {\n			b.mu.Lock()\n			b.stalled = true\n", "		if err != nil {\n			b.mu.Lock()\n			b.settle(dead[0].first, dead[0].last)\n			b.publish()\n",
 		"queue/share", "TestRuleS6RecordWaitsForItsLetter",
 	},
 }

@@ -52,11 +52,13 @@ func (b *book) acknowledge(c *Session, acks []Ack, set *settings) (Wait, error) 
 	}
 	b.publish()
 	commit, ledger := l.latest(), b.ledger // also what was settled a moment ago may not be committed yet
+	deadline := time.Now().Add(l.s.letterWait)
 	return func(ctx context.Context) error {
 		if err := commit.wait(ctx); err != nil {
 			return err
 		}
-		return b.awaitLetters(ctx, ledger, letters)
+		b.awaitLetters(ctx, deadline, ledger, letters)
+		return nil
 	}, nil
 }
 

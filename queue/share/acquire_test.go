@@ -107,6 +107,7 @@ func TestLogStartPassesALedger(t *testing.T) {
 	must(t, w.ack(c, Ack{3, 3, Accept}))
 	w.refuseLetters(nil)
 	must(t, wait(w.ctx))
+	until(t, "the rejected record is settled", func() bool { return w.leader().standing(w.ctx, "g").Start > 1 })
 	if got := w.written(); got != "1:" {
 		t.Errorf("letters: %q", got)
 	}

@@ -26,6 +26,7 @@ type book struct {
 	alarm    *time.Timer       // goes off when a lock may have run out; nil: it is not set
 	alarmAt  time.Time
 	burying  bool // writeLetters runs
+	stalled  bool // the latest dead letters failed or were late, so rejections do not wait for theirs
 }
 
 func (b *book) lives() bool { return b.l.leads() }

@@ -54,6 +54,11 @@ func (c *commit) wait(ctx context.Context) error {
 	case <-c.done:
 		return c.err
 	case <-ctx.Done():
+	}
+	select {
+	case <-c.done: // another partition of the request may have used up the time
+		return c.err
+	default:
 		return ctx.Err()
 	}
 }

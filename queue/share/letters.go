@@ -2,7 +2,6 @@ package share
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strconv"
 	"time"
@@ -10,7 +9,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -51,6 +49,10 @@ func (b *book) writeLetters() {
 		}
 		upTo, err := b.sendLetters(dead)
 		if err != nil {
+			b.mu.Lock()
+			b.stalled = true
+			b.wake()
+			b.mu.Unlock()
 			if b.l.leads() {
 				b.l.s.count(failedLetters, 1)
 				b.l.s.log.Warn("Dead letters of a share group are not written: its records wait", "group", b.group, "topic", b.l.m.topic,
@@ -64,6 +66,7 @@ func (b *book) writeLetters() {
 		}
 		wait = retryPause
 		b.mu.Lock()
+		b.stalled = false
 		for _, s := range dead {
 			if b.ledger == ledger && s.first <= upTo {
 				b.settle(s.first, min(s.last, upTo))
@@ -192,26 +195,31 @@ func (w *letterWriter) add(st state, rec *record.Record) bool {
 	return true
 }
 
-// awaitLetters returns when the rejected records of a ledger have their dead letters.
-func (b *book) awaitLetters(ctx context.Context, of *ledger, rejected []span) error {
-	for len(rejected) > 0 {
+// awaitLetters delays the response to a rejection until the dead letters are written, which is normally a matter of milliseconds.
+// It gives up at the deadline or when an attempt fails: the rejection is committed, and the letters follow later (rule S6).
+func (b *book) awaitLetters(ctx context.Context, deadline time.Time, of *ledger, rejected []span) {
+	if len(rejected) == 0 {
+		return
+	}
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	for {
 		b.mu.Lock()
-		replaced, changed := b.ledger != of, b.changes()
 		rejected = slices.DeleteFunc(rejected, func(s span) bool { return len(of.within(s.first, s.last)) == 0 })
-		b.mu.Unlock()
-		if len(rejected) == 0 {
-			break
+		waiting := len(rejected) > 0 && b.ledger == of
+		if waiting && !time.Now().Before(deadline) {
+			b.stalled = true
 		}
-		if replaced {
-			return ErrNotHeld
+		done, changed := !waiting || b.stalled, b.changes()
+		b.mu.Unlock()
+		if done || ctx.Err() != nil {
+			return
 		}
 		select {
 		case <-changed:
-		case <-b.l.ctx.Done():
-			return partition.ErrNotLeader
 		case <-ctx.Done():
-			return errors.Join(ErrLetterWaits, ctx.Err())
+		case <-b.l.ctx.Done():
+			return
 		}
 	}
-	return nil
 }

@@ -186,7 +186,7 @@ func TestRuleS5CompactionTakesOutFrames(t *testing.T) {
 	w.stands("late", next, 0)
 }
 
-// Rule S6: a rejection is not confirmed while its letter is not written, and the next leader writes it.
+// Rule S6: a rejected record stays in the ledger while its letter is not written, and the next leader writes it.
 func TestRuleS6RecordWaitsForItsLetter(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 3, nil)
@@ -199,11 +199,7 @@ func TestRuleS6RecordWaitsForItsLetter(t *testing.T) {
 	wait, err := c.Acknowledge(w.key, []Ack{{0, 0, Accept}, {1, 2, Reject}})
 	must(t, err)
 	until(t, "two attempts have failed", func() bool { return l.s.counts[failedLetters].Load() >= 2 })
-	short, cancel := context.WithTimeout(w.ctx, 50*time.Millisecond)
-	defer cancel()
-	if err := wait(short); !errors.Is(err, ErrLetterWaits) {
-		t.Fatalf("the rejection: %v", err)
-	}
+	must(t, wait(w.ctx))
 	w.stands("g", 1, 2)
 	w.gets(c, upTo(3))
 

@@ -6,6 +6,7 @@
 package share
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,7 +36,6 @@ var (
 	ErrTooManyGroups = fmt.Errorf("the partition has %d share groups, which is the limit", maxGroups)
 	ErrNotHeld       = errors.New("the consumer does not hold a record that it acknowledges: its lock has run out, or the partition has another leader")
 	ErrNoRenew       = errors.New("the group does not renew locks (share.renew.acknowledge.enable)")
-	ErrLetterWaits   = errors.New("the record is rejected, but its dead letter is not written yet")
 )
 
 // Coordinator is what the service needs of the group coordinator.
@@ -51,6 +51,8 @@ type Options struct {
 	Logger *slog.Logger // default: none
 	// Queues has the AMQP queues that groups may read, and stores dead letters.
 	Queues *queue.Service
+	// LetterWait bounds how long the response to a rejection waits for the dead letter. Default: one second.
+	LetterWait time.Duration
 }
 
 // Service is this broker's part of all share groups. Its methods may be called concurrently.
@@ -63,13 +65,15 @@ type Service struct {
 	coordinator Coordinator   // likewise
 	started     chan struct{}
 
+	letterWait time.Duration
 	tendEvery  time.Duration // the constant of that name, but in tests
 	wholeEvery int           // the same
 
-	ticks    atomic.Uint64
-	leads    sync.Map // keys: *lead
-	resolved atomic.Pointer[resolved]
-	counts   [counters]atomic.Int64
+	ticks     atomic.Uint64
+	leads     sync.Map // keys: *lead
+	announced sync.Map // memberKey to *Session; see Announce
+	resolved  atomic.Pointer[resolved]
+	counts    [counters]atomic.Int64
 
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc
@@ -83,6 +87,7 @@ func New(o Options) *Service {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	s := &Service{log: o.Logger, queues: o.Queues, store: o.Queues.Store, started: make(chan struct{}), tendEvery: tendEvery, wholeEvery: wholeEvery}
+	s.letterWait = cmp.Or(o.LetterWait, time.Second)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -98,6 +103,8 @@ func (s *Service) Start(n *cluster.Node, c Coordinator) {
 	close(s.started)
 	n.OnCall(wire.KindGrant, s.serveGrant)
 	n.OnCall(wire.KindShares, s.serveStandings)
+	n.OnCall(wire.KindShareWant, s.serveSession((*Session).serveWant))
+	n.OnCall(wire.KindShareWake, s.serveSession((*Session).serveWake))
 }
 
 // Close ends the service. Call it after the node has ended, which ends the waits for commits.

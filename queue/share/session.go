@@ -15,15 +15,18 @@ type Session struct {
 	group string
 	began uint64 // a tick
 
-	mu      sync.Mutex                   // guards the following; a source's lock is taken before it
-	sources map[meta.PartitionKey]source // those that Open has found
-	closed  bool
+	mu       sync.Mutex                   // guards the following; a source's lock is taken before it
+	sources  map[meta.PartitionKey]source // those that Open has found
+	closed   bool
+	rotation rotation
 }
 
 // source is where a session gets the records of a partition: the group's book on a plain topic, or a seat in a queue.
 type source interface {
 	lives() bool
 	acquire(c *Session, limits Limits) (Delivery, error)
+	// ready reports whether acquire may find a record. If not, one of the channels is closed when that may have changed.
+	ready(c *Session) (bool, [2]<-chan struct{})
 	// release fails the deliveries of all records that the session holds.
 	release(c *Session)
 }
@@ -100,7 +103,8 @@ func (c *Session) Acquire(key meta.PartitionKey, limits Limits) (Delivery, error
 }
 
 // Acknowledge ends deliveries, or renews their locks. The acks are in order and do not overlap. It takes all of them or none. The session must
-// hold all records but those below the start offset of a ledger (rule S3). There Wait also waits for the dead letters of rejected records.
+// hold all records but those below the start offset of a ledger (rule S3). Wait returns nil if the acknowledgements are committed, whether or not
+// the dead letters of rejected records could be written.
 func (c *Session) Acknowledge(key meta.PartitionKey, acks []Ack) (Wait, error) {
 	l, err := c.s.lead(key)
 	if err != nil {
@@ -139,6 +143,8 @@ func (c *Session) Close() {
 	c.mu.Lock()
 	sources := c.sources
 	c.sources, c.closed = nil, true
+	c.s.announced.CompareAndDelete(memberKey{c.group, c.rotation.member}, c)
+	c.rotation.changed()
 	c.mu.Unlock()
 	for _, from := range sources {
 		from.release(c)
