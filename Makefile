@@ -26,7 +26,7 @@ export GOFLAGS ?= -trimpath
 # v1.2.3: tools/dist tells what is in a release and what makes it the same bytes each time.
 DIST ?= dist
 
-.PHONY: run build demo man cross dist dist-check deploy-check test verify robustness robustness-ci crash flips ledger rules race lint lint-fast fmt fuzz bench integration clients browser console-picture console-bench alerts kgo kgo-share watermill amqp091 image up down clean help
+.PHONY: run build demo man cross dist dist-check deploy-check test verify robustness robustness-ci crash flips ledger rules race lint lint-fast fmt fuzz bench integration clients runtimes browser console-picture console-bench alerts kgo kgo-share watermill amqp091 image up down clean help
 
 run: build ## build and run a single broker on 127.0.0.1:9092, data in ./balsa-data
 	exec $(BALSA) serve
@@ -84,6 +84,10 @@ integration: build ## real processes, real clients, faults (kcat, iproute2 and r
 
 clients: build ## the libraries people use, each from its own package: Kafka's, and those for RabbitMQ (docs/clients.md)
 	export CGO_ENABLED=; cd integration/clients && $(GO) vet ./... && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -vet=off -count=1 -timeout 15m -parallel 4 -p 1 $(CLIENTS) . ./queues ./logins
+
+# A test skips and says so if its tools are missing, or if Maven Central or the npm registry is unreachable; -v shows that.
+runtimes: build ## the clients for Java and Node.js and their examples, with and without TLS, while brokers are killed (needs mvn and npm)
+	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -vet=off -count=1 -timeout 15m -v $(RUNTIMES) ./runtimes
 
 # Debian has promtool in the package prometheus. The faults need root for small disks, another boot id and cut links.
 alerts: build ## the alert rules: promtool's checks and unit tests, and every alert fired by its fault in a real cluster (minutes)

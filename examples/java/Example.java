@@ -1,3 +1,6 @@
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.Properties;
@@ -10,15 +13,15 @@ import org.apache.kafka.clients.producer.ProducerRecord;
  *
  * Needs org.apache.kafka:kafka-clients and a binding of slf4j on the class path:
  *   java -cp 'libs/*' Example.java 127.0.0.1:9092
+ * For a cluster with TLS and authentication, add the path of a client file:
+ *   java -cp 'libs/*' Example.java 127.0.0.1:9092 secure/client.properties
  */
 public class Example {
     static final String TOPIC = "greetings";
 
     public static void main(String[] args) throws Exception {
-        String brokers = args.length > 0 ? args[0] : "127.0.0.1:9092";
-
         // acks=all and idempotence are the defaults.
-        Properties p = common(brokers);
+        Properties p = common(args);
         p.put("key.serializer", "org.apache.kafka.common.serialization.StringSerializer");
         p.put("value.serializer", "org.apache.kafka.common.serialization.StringSerializer");
         try (var producer = new KafkaProducer<String, String>(p)) {
@@ -28,7 +31,7 @@ public class Example {
             }
         }
 
-        Properties c = common(brokers);
+        Properties c = common(args);
         c.put("key.deserializer", "org.apache.kafka.common.serialization.StringDeserializer");
         c.put("value.deserializer", "org.apache.kafka.common.serialization.StringDeserializer");
         c.put("group.id", "readers");
@@ -46,8 +49,14 @@ public class Example {
         }
     }
 
-    static Properties common(String brokers) {
+    static Properties common(String[] args) throws IOException {
+        String brokers = args.length > 0 ? args[0] : "127.0.0.1:9092";
         Properties p = new Properties();
+        if (args.length > 1) {
+            try (var file = Files.newBufferedReader(Path.of(args[1]))) {
+                p.load(file);
+            }
+        }
         p.put("bootstrap.servers", brokers);
         p.put("request.timeout.ms", "3000"); // after which a frozen broker is given up
         p.put("socket.connection.setup.timeout.ms", "2000");

@@ -1,0 +1,132 @@
+package runtimes
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/balsa-broker/balsa/integration/harness"
+)
+
+const (
+	// patience is how long a test waits for something that must happen. The machine may be busy.
+	patience = 2 * time.Minute
+
+	user     = "app"
+	password = "correct-horse-battery"
+)
+
+func TestMain(m *testing.M) {
+	code := m.Run()
+	harness.RemoveBuild()
+	os.Exit(code)
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func deadline(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// run runs a program with additional environment variables, and returns its output.
+func run(t *testing.T, env []string, args ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(deadline(t), args[0], args[1:]...)
+	cmd.Env = append(os.Environ(), env...)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+	return string(out)
+}
+
+// cluster is three brokers. A secure cluster requires TLS and authentication, and checks ACLs.
+type cluster struct {
+	*harness.Cluster
+	secure bool
+}
+
+// newCluster prepares a cluster, including its certificates, without starting it.
+func newCluster(t *testing.T, secure bool) *cluster {
+	o := harness.Options{Nodes: 3, Dir: t.TempDir(), Set: []string{"group.initial.rebalance.delay.ms=0"}}
+	if secure {
+		o.Listeners = []string{"SASL_SSL"}
+		must(t, o.Secure(deadline(t)))
+	}
+	brokers, err := harness.New(o)
+	must(t, err)
+	c := &cluster{brokers, secure}
+	t.Cleanup(func() {
+		c.Close()
+		if t.Failed() {
+			for _, n := range c.Nodes {
+				t.Logf("--- %s broker %d\n%s", c, n.ID, n.Tail(3000))
+			}
+		}
+	})
+	return c
+}
+
+func (c *cluster) String() string {
+	if c.secure {
+		return "secure"
+	}
+	return "plain"
+}
+
+func (c *cluster) addresses() string { return strings.Join(c.Bootstrap(), ",") }
+
+func (c *cluster) caFile() string { return filepath.Join(c.SecureDir(), "ca.crt") }
+
+// start starts the brokers. A secure cluster gets a user who may use topics, queues and groups, but not administer the cluster.
+func (c *cluster) start(t *testing.T) {
+	must(t, c.Start(deadline(t)))
+	if c.secure {
+		_, err := c.AsAdmin(deadline(t), password, "user", "create", user, "--password-file", "-")
+		must(t, err)
+		c.balsa(t, "acl", "allow", user, "--producer", "--consumer", "--topic", "*", "--group", "*")
+	}
+}
+
+// balsa runs a command as the administrator.
+func (c *cluster) balsa(t *testing.T, args ...string) {
+	t.Helper()
+	if c.secure {
+		_, err := c.AsAdmin(deadline(t), "", args...)
+		must(t, err)
+		return
+	}
+	run(t, nil, append(append([]string{c.Binary()}, args...), "--brokers", c.addresses())...)
+}
+
+// reader returns a franz-go client that reads a topic from its start.
+func (c *cluster) reader(t *testing.T, topic string) *kgo.Client {
+	opts := []kgo.Opt{kgo.SeedBrokers(c.Bootstrap()...), kgo.ConsumeTopics(topic), kgo.MetadataMinAge(100 * time.Millisecond)}
+	if c.secure {
+		ca, err := os.ReadFile(c.caFile())
+		must(t, err)
+		roots := x509.NewCertPool()
+		roots.AppendCertsFromPEM(ca)
+		opts = append(opts, kgo.DialTLSConfig(&tls.Config{RootCAs: roots}), kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism()))
+	}
+	cl, err := kgo.NewClient(opts...)
+	must(t, err)
+	t.Cleanup(cl.Close)
+	return cl
+}

@@ -1,0 +1,17 @@
+// Package runtimes tests the client libraries for Java and Node.js, and the programs of examples/ in those languages, against
+// clusters whose brokers are killed. The libraries come from Maven Central and npm, in the versions that java/pom.xml and
+// node/package.json pin. A test skips if its tools are missing or its registry is unreachable.
+//
+// One process per language runs all of its clients (java/Clients.java, node/clients.js). Each argument describes a client:
+//
+//	LIBRARY;NAME;plain|secure;HOST:PORT,HOST:PORT,...
+//
+// A client publishes the numbers 0, 1, 2 and so on to the topic or queue NAME, and consumes them. The consumer stays some messages
+// behind, so that a killed broker always has confirmed messages that were not consumed yet. The process prints one line per event:
+//
+//	NAME confirmed NUMBER    the broker has acknowledged the message
+//	NAME processed NUMBER    the consumer has processed the message and acknowledges it next
+//	NAME stopped             the producer has ended, after a line on standard input; the consumer now catches up
+//
+// At the end of its standard input the process closes its clients. It exits with status 0 if all of them closed cleanly.
+package runtimes
