@@ -15,6 +15,8 @@ import (
 	"syscall"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // Version and Commit are set by the linker (-X). Without that, buildVersion reads them from the binary.
@@ -47,7 +49,10 @@ func Main(args []string) int {
 
 // run is Main with its context and streams as arguments, for tests.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	app := newApp(stdin, stdout, stderr)
+	out, errOut := &escaper{w: stdout}, &escaper{w: stderr}
+	defer out.flush()
+	defer errOut.flush()
+	app := newApp(stdin, out, errOut)
 	args, err := normalise(app, args)
 	if err == nil {
 		ctx, stop := signalContext(ctx, args)
@@ -57,8 +62,8 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	if err == nil {
 		return exitOK
 	}
-	if msg := err.Error(); msg != "" {
-		fmt.Fprintf(stderr, "balsa: %s\n", msg)
+	if msg := operations.Explained(err); msg != "" {
+		fmt.Fprintf(errOut, "balsa: %s\n", msg)
 	}
 	return exitCode(err)
 }
@@ -101,7 +106,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 		Commands: []*cli.Command{
 			serveCommand(), devCommand(),
 			topicCommand(), produceCommand(), consumeCommand(),
-			queueCommand(), exchangeCommand(), vhostCommand(), publishCommand(), getCommand(), requestCommand(), definitionsCommand(),
+			queueCommand(), exchangeCommand(), vhostCommand(), policyCommand(), publishCommand(), getCommand(), requestCommand(), definitionsCommand(),
 			connectionCommand(), groupCommand(), txnCommand(), clusterCommand(), partitionCommand(),
 			configCommand(), quotaCommand(), userCommand(), aclCommand(), featureCommand(), logLevelCommand(), benchCommand(), segmentCommand(),
 			certCommand(), topCommand(), healthCommand(), debugCommand(), versionCommand(), completionCommand(), completeCommand(), manCommand(),
@@ -118,6 +123,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 		},
 	}
 	setUsageHandlers(app.Commands)
+	acceptQueueNames(app.Commands)
 	return app
 }
 

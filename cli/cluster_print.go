@@ -42,7 +42,7 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 	fmt.Fprintf(w, "\nunder-replicated %d  leaderless %d  reassigning %d%s\n", len(r.UnderReplicated), len(r.Leaderless), len(r.Reassigning),
 		operations.RaisedText(r.Reassigning))
 	if q := r.Queues; q != nil {
-		fmt.Fprintf(w, "queues %d  ready messages %d  held %d  consumers %d\n", q.Queues, q.Ready, q.Held, q.Consumers)
+		fmt.Fprintf(w, "queues %d  ready messages %d  delayed %d  held %d  consumers %d\n", q.Queues, q.Ready, q.Delayed, q.Held, q.Consumers)
 	}
 	if a := r.Access; a != nil && (a.Authorizer != admin.AuthorizerOff || a.Users > 0 || a.ACLs > 0) {
 		fmt.Fprintf(w, "users %d  ACLs %d  authorizer %s\n", a.Users, a.ACLs, a.Authorizer)

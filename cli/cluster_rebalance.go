@@ -22,6 +22,7 @@ func clusterRebalanceCommand() *cli.Command {
 			"  balsa cluster rebalance --throttle 50MB --wait     see balsa partition reassign",
 		Flags: planFlags(
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "show the plan, and move nothing"},
 			&cli.IntFlag{Name: "max-moves", Value: operations.DefaultMoves, Usage: "`PARTITIONS` that are copied at the same time"},
 			&cli.StringFlag{Name: "throttle", Usage: "copy at most `BYTES` per second to and from each broker: 50MB"},
 			&cli.BoolFlag{Name: "wait", Usage: "wait until it is done"},
@@ -34,7 +35,7 @@ func clusterRebalanceCommand() *cli.Command {
 			if n := c.Int("max-moves"); n < 1 || n > operations.MaxMoves {
 				return usageError{fmt.Sprintf("--max-moves is 1 to %d, not %d", operations.MaxMoves, n)}
 			}
-			if jsonOutput(c) && !c.Bool("yes") {
+			if jsonOutput(c) && !c.Bool("yes") && !c.Bool("dry-run") {
 				return usageError{"with -o json nobody is asked: --yes is needed"}
 			}
 			var rate int64
@@ -66,8 +67,11 @@ func rebalance(ctx context.Context, c *cli.Context, adm adminClient, o *operatio
 	} else if err := printMoves(w, p, maxListed); err != nil {
 		return err
 	}
+	if c.Bool("dry-run") {
+		return nil
+	}
 	if len(p.Moves) > 0 && !c.Bool("yes") {
-		if ok, err := confirmed(c, "Go on?"); !ok || err != nil {
+		if ok, err := confirmed(c, "Continue?"); !ok || err != nil {
 			return err
 		}
 	}

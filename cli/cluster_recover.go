@@ -29,6 +29,7 @@ func clusterRecoverCommand() *cli.Command {
 			&cli.StringFlag{Name: "data-dir", Usage: "the stopped broker's `FOLDER`"},
 			&cli.StringFlag{Name: "join", Usage: "take this broker into the cluster that went on from another one; `CLUSTER-ID` is what it has now"},
 			&cli.BoolFlag{Name: "accept-data-loss", Usage: "do it"},
+			previewFlag("accept-data-loss"),
 			outputFlag(),
 		},
 		Action: recoverCluster,

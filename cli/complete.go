@@ -27,7 +27,7 @@ func completeCommand() *cli.Command {
 		Action: func(c *cli.Context) error {
 			var out strings.Builder
 			for _, candidate := range complete(c.App.Commands, c.Args().Slice(), fromCluster(c.Context)) {
-				if !strings.ContainsAny(candidate, "\n\r\x00") { // the shells read lines
+				if oneLine(candidate) == candidate { // the shells read lines, and print them as they are
 					out.WriteString(candidate + "\n")
 				}
 			}

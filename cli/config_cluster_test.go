@@ -78,7 +78,7 @@ func TestFeatureCommands(t *testing.T) {
 	c.fails("feature upgrade nothing", exitNotFound, "there is no feature nothing")
 	c.fails("feature upgrade group.version=9 --dry-run", exitFailed, "group.version")
 
-	features := []clusterFeature{{"a", 1, 3}, {"b", 2, 2}, {"c", 0, 1}}
+	features := []clusterFeature{{Feature: "a", Level: 1, Newest: 3}, {Feature: "b", Level: 2, Newest: 2}, {Feature: "c", Level: 0, Newest: 1}}
 	for _, x := range []struct {
 		args []string
 		want []kadm.FeatureUpdate

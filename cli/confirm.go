@@ -10,6 +10,19 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
+// previewFlag is --dry-run of a command that only shows a preview unless the flag consent is given.
+func previewFlag(consent string) cli.Flag {
+	return &cli.BoolFlag{
+		Name: "dry-run", Usage: "only say what would be done (the default)",
+		Action: func(c *cli.Context, dry bool) error {
+			if dry && c.Bool(consent) {
+				return usageError{"--" + consent + " and --dry-run cannot be together"}
+			}
+			return nil
+		},
+	}
+}
+
 // confirmed asks a question that y or yes agrees to. Without an answer, as in a script, it fails and names --yes.
 func confirmed(c *cli.Context, question string) (bool, error) { return ask(c, c.App.Writer, question) }
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -17,7 +18,8 @@ func consumeCommand() *cli.Command {
 	return &cli.Command{
 		Name: "consume", Usage: "print the records of topics", ArgsUsage: "TOPIC...",
 		Description: "Prints what is there and stops; --follow waits for more. A topic may be a pattern in quotes: 'orders-*', or an expression with\n" +
-			"--regex.\n\n" +
+			"--regex. On a terminal, control characters in records are escaped; a file or a pipe gets the exact bytes. " +
+			"With --group, records that --key or --grep leave out are committed too.\n\n" +
 			"Examples:\n" +
 			"  balsa consume orders\n" +
 			"  balsa consume orders payments --follow --from end\n" +
@@ -25,6 +27,7 @@ func consumeCommand() *cli.Command {
 			"  balsa consume orders --from @2h --until @1h                   the records of that hour\n" +
 			"  balsa consume orders --from @15m --partition 0,3\n" +
 			"  balsa consume orders --key customer-7\n" +
+			"  balsa consume orders --grep '(?i)refund' --count 10           the first ten whose values match\n" +
 			"  balsa consume orders --group billing --follow                 as a member of a group: commits what was printed\n" +
 			"  balsa consume jobs --share-group workers --follow             as from a queue: each record goes to one member\n" +
 			"  balsa consume orders --from -5 --format '%p:%o %k=%v\\n'      the last five of each partition\n" +
@@ -36,13 +39,14 @@ func consumeCommand() *cli.Command {
 			&cli.StringFlag{Name: "until", Value: "end", Usage: "stop before this `OFFSET` or @TIME; with --follow it may be still to come"},
 			&cli.IntSliceFlag{Name: "partition", Aliases: []string{"p"}, Usage: "only partition `N`; may be given several times"},
 			&cli.StringFlag{Name: "key", Aliases: []string{"k"}, Usage: "only records with this `KEY`"},
+			&cli.StringFlag{Name: "grep", Usage: "only records whose value contains a match of this regular `EXPRESSION`; (?i) at its start ignores case"},
 			&cli.BoolFlag{Name: "regex", Usage: "the topics are regular expressions for whole names"},
 			&cli.Int64Flag{Name: "count", Aliases: []string{"n"}, Usage: "stop after `N` records"},
 			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "wait for new records"},
 			&cli.StringFlag{Name: "format", Value: `%v\n`, Usage: "how to print a record"},
 			&cli.StringFlag{Name: "group", Aliases: []string{"g"}, Usage: "join consumer group `GROUP`: begin at its offsets, and commit"},
 			&cli.StringFlag{Name: "group-protocol", Value: "classic", Usage: "how to join it: `PROTOCOL` classic or consumer (KIP-848)"},
-			&cli.StringFlag{Name: "share-group", Usage: "join share group `GROUP`: share the records with its other members, and accept them. A new group begins at --from"},
+			&cli.StringFlag{Name: "share-group", Usage: "join share group `GROUP`: share the records with its other members, and accept them. In a topic that the group has not read yet, it begins at --from"},
 			&cli.BoolFlag{Name: "read-committed", Usage: "leave out records of aborted or open transactions"},
 			outputFlag(),
 		),
@@ -57,6 +61,9 @@ func consumeFlags(c *cli.Context) (r consumeRange, err error) {
 		return r, err
 	}
 	if r.until, err = readPosition(c, "until"); err != nil {
+		return r, err
+	}
+	if r.selects, err = recordFilter(c); err != nil {
 		return r, err
 	}
 	switch {
@@ -90,7 +97,7 @@ func consume(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	out := bufio.NewWriterSize(c.App.Writer, 64<<10)
+	out := bufio.NewWriterSize(recordWriter(c), 64<<10)
 	show, err := recordPrinter(c, out)
 	if err != nil {
 		return err
@@ -107,7 +114,7 @@ func consume(c *cli.Context) error {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 	if c.IsSet("group") {
-		return consumeAsMember(c, names, wanted.from, opts, show, out)
+		return consumeAsMember(c, names, wanted, opts, show, out)
 	}
 	cl, err := connect(c, opts...)
 	if err != nil {
@@ -151,7 +158,6 @@ func printPlanned(c *cli.Context, cl *kgo.Client, plan *consumePlan, wanted cons
 		f.look(ctx)
 		go f.run(ctx)
 	}
-	hasKey := keyFilter(c)
 	remaining := int64(-1)
 	if c.IsSet("count") {
 		remaining = c.Int64("count")
@@ -179,7 +185,7 @@ func printPlanned(c *cli.Context, cl *kgo.Client, plan *consumePlan, wanted cons
 				return
 			}
 			part := topicPart{r.Topic, r.Partition}
-			if !plan.passed(part, r.Offset) && !r.Attrs.IsControl() && hasKey(r) {
+			if !plan.passed(part, r.Offset) && !r.Attrs.IsControl() && wanted.selects(r) {
 				writeErr = show(r)
 				remaining--
 			}
@@ -202,11 +208,20 @@ func printPlanned(c *cli.Context, cl *kgo.Client, plan *consumePlan, wanted cons
 	}
 }
 
-// keyFilter returns a function that reports whether a record has the key of --key.
-func keyFilter(c *cli.Context) func(*kgo.Record) bool {
-	if !c.IsSet("key") {
-		return func(*kgo.Record) bool { return true }
+// recordFilter returns a function that reports whether a record passes --key and --grep.
+func recordFilter(c *cli.Context) (func(*kgo.Record) bool, error) {
+	key, byKey := []byte(c.String("key")), c.IsSet("key")
+	var pattern *regexp.Regexp
+	if c.IsSet("grep") {
+		var err error
+		if pattern, err = regexp.Compile(c.String("grep")); err != nil {
+			return nil, usageError{fmt.Sprintf(`--grep: %v; \Q at its start makes it plain text`, err)}
+		}
 	}
-	key := []byte(c.String("key"))
-	return func(r *kgo.Record) bool { return r.Key != nil && bytes.Equal(r.Key, key) }
+	return func(r *kgo.Record) bool {
+		if byKey && (r.Key == nil || !bytes.Equal(r.Key, key)) {
+			return false
+		}
+		return pattern == nil || pattern.Match(r.Value)
+	}, nil
 }

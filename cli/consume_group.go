@@ -13,12 +13,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
 // consumeAsMember runs balsa consume --group. It commits records after it has printed them. Without --follow it stops when nothing is
 // left to print in the partitions of this member.
-func consumeAsMember(c *cli.Context, names *topicNames, from startAt, opts []kgo.Opt, show func(*kgo.Record) error, out *bufio.Writer) error {
+func consumeAsMember(c *cli.Context, names *topicNames, wanted consumeRange, opts []kgo.Opt, show func(*kgo.Record) error, out *bufio.Writer) error {
+	from := wanted.from
 	if c.String("group") == "" {
 		return usageError{"--group is empty: it wants the name of a group"}
 	}
@@ -34,6 +36,12 @@ func consumeAsMember(c *cli.Context, names *topicNames, from startAt, opts []kgo
 	if err != nil {
 		return err
 	}
+	if c.IsSet("from") {
+		_ = withBoth(c, func(ctx context.Context, adm adminClient) error { // only for the note: joining reports what is wrong
+			_, err := unreadTopics(ctx, c, adm, c.String("group"), topics)
+			return err
+		})
+	}
 	defer surviveSignals(c)()
 	cl, err := connect(c, append(opts, own...)...)
 	if err != nil {
@@ -43,7 +51,6 @@ func consumeAsMember(c *cli.Context, names *topicNames, from startAt, opts []kgo
 	if c.Bool("follow") {
 		go followMember(c, cl, topics, &lives)
 	}
-	hasKey := keyFilter(c)
 	remaining := int64(-1)
 	if c.IsSet("count") {
 		remaining = c.Int64("count")
@@ -61,7 +68,7 @@ func consumeAsMember(c *cli.Context, names *topicNames, from startAt, opts []kgo
 			if remaining == 0 {
 				break
 			}
-			if !r.Attrs.IsControl() && hasKey(r) {
+			if !r.Attrs.IsControl() && wanted.selects(r) {
 				if err := show(r); err != nil {
 					return quietPipe(err)
 				}
@@ -98,6 +105,28 @@ func consumeAsMember(c *cli.Context, names *topicNames, from startAt, opts []kgo
 		}
 		cl.AllowRebalance()
 	}
+}
+
+// unreadTopics returns the topics in which a group has no offsets. If --from was given, it says that the flag does not apply to the others.
+func unreadTopics(ctx context.Context, c *cli.Context, adm adminClient, group string, topics []string) (unread []string, err error) {
+	offsets, err := operations.CommittedOffsets(ctx, adm, group)
+	if err != nil && !operations.NotFound(err) {
+		return nil, err
+	}
+	table := operations.TableOf(offsets)
+	var read []string
+	for _, topic := range topics {
+		if len(table[topic]) == 0 {
+			unread = append(unread, topic)
+		} else {
+			read = append(read, topic)
+		}
+	}
+	if len(read) > 0 && c.IsSet("from") {
+		fmt.Fprintf(c.App.ErrWriter, "balsa: group %s continues at its offsets in %s, whatever --from says; balsa group reset-offsets moves them\n",
+			words.Name(group), joined(read))
+	}
+	return unread, nil
 }
 
 // pollMember returns after pollTime at the latest, so that the caller notices the end of a topic.

@@ -33,6 +33,8 @@ type consumeRange struct {
 	follow      bool      // offsets that are not there yet count
 	over        time.Time // with follow: when it ends; zero: never
 	committed   bool      // no records of aborted or open transactions
+	// selects reports whether a record is printed.
+	selects func(*kgo.Record) bool
 }
 
 // consumePlan holds the first offset of each partition and, unless it is followed for ever, the end.

@@ -2,13 +2,43 @@ package cli
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/json"
 	"fmt"
+	"io"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 )
+
+// recordWriter returns the stream for records and messages. Files and pipes get their exact bytes, and a terminal gets control characters escaped.
+func recordWriter(c *cli.Context) io.Writer {
+	if styledFormat(c) {
+		return unescaped(c.App.Writer) // recordPrinter escapes the fields instead
+	}
+	return dataWriter(c.App.Writer)
+}
+
+// styledFormat reports whether --format itself prints control characters, such as colours. Those are the user's own.
+func styledFormat(c *cli.Context) bool {
+	format, err := kgo.NewRecordFormatter(c.String("format"))
+	if err != nil || jsonOutput(c) {
+		return false
+	}
+	own := format.AppendRecord(nil, &kgo.Record{})
+	return !bytes.Equal(own, appendEscaped(nil, own))
+}
+
+func escapedRecord(r *kgo.Record) *kgo.Record {
+	escape := func(s string) string { return string(appendEscaped(nil, []byte(s))) }
+	e := *r
+	e.Topic, e.Key, e.Value, e.Headers = escape(r.Topic), appendEscaped(nil, r.Key), appendEscaped(nil, r.Value), nil
+	for _, h := range r.Headers {
+		e.Headers = append(e.Headers, kgo.RecordHeader{Key: escape(h.Key), Value: appendEscaped(nil, h.Value)})
+	}
+	return &e
+}
 
 // recordPrinter prints records by --format, or with -o json one object per line.
 func recordPrinter(c *cli.Context, out *bufio.Writer) (func(*kgo.Record) error, error) {
@@ -21,8 +51,12 @@ func recordPrinter(c *cli.Context, out *bufio.Writer) (func(*kgo.Record) error, 
 	if err != nil {
 		return nil, usageError{fmt.Sprintf("--format: %v", err)}
 	}
+	escapeFields := styledFormat(c) && isTerminal(c.App.Writer)
 	var buf []byte
 	return func(r *kgo.Record) error {
+		if escapeFields {
+			r = escapedRecord(r)
+		}
 		buf = format.AppendRecord(buf[:0], r)
 		_, err := out.Write(buf)
 		return err

@@ -25,7 +25,7 @@ func consumeShared(c *cli.Context, names *topicNames, from startAt, show func(*k
 	if group == "" {
 		return usageError{"--share-group is empty: it wants the name of a group"}
 	}
-	for _, flag := range []string{"group", "partition", "until", "key", "read-committed"} {
+	for _, flag := range []string{"group", "partition", "until", "key", "grep", "read-committed"} {
 		if c.IsSet(flag) {
 			return usageError{fmt.Sprintf("--%s and --share-group cannot be together: the group and its settings decide which records come", flag)}
 		}
@@ -116,7 +116,7 @@ func printShared(c *cli.Context, cl *kgo.Client, records []*kgo.Record, show fun
 	return cl.FlushAcks(ctx)
 }
 
-// beginShareGroup makes a share group that does not exist yet begin at --from.
+// beginShareGroup makes a share group begin at --from in the topics that it has not read yet.
 func beginShareGroup(c *cli.Context, group string, topics []string, from startAt) error {
 	flag := map[byte]string{'s': "to-start", 'e': "to-end", 't': "to-time"}[from.kind]
 	if flag == "" {
@@ -127,11 +127,19 @@ func beginShareGroup(c *cli.Context, group string, topics []string, from startAt
 		if err == nil && s.Type != operations.TypeShare {
 			return fmt.Errorf("group %s is a consumer group: read it with --group", group)
 		}
-		if !operations.NotFound(err) {
+		if err != nil && !operations.NotFound(err) {
 			return err
 		}
+		unread, err := unreadTopics(ctx, c, adm, group, topics)
+		if err != nil || len(unread) == 0 {
+			return err
+		}
+		if s != nil && len(s.Members) > 0 {
+			warnOfShareStart(c, s, unread)
+			return nil
+		}
 		wanted := operations.WantedTopics{}
-		for _, t := range topics {
+		for _, t := range unread {
 			wanted[t] = nil
 		}
 		moves, err := operations.PlanReset(ctx, adm, group, operations.ResetTarget{Flag: flag, Number: from.value, Share: true}, wanted)
@@ -142,8 +150,24 @@ func beginShareGroup(c *cli.Context, group string, topics []string, from startAt
 		if errors.Is(err, kerr.NonEmptyGroup) || errors.Is(err, kerr.InvalidRequest) {
 			return nil
 		}
+		if s != nil && operations.Refused(err) { // a member needs fewer permissions than a reset does
+			fmt.Fprintf(c.App.ErrWriter, "balsa: --from does not apply: %v\n", err)
+			return nil
+		}
 		return err
 	})
+}
+
+// warnOfShareStart says that --from cannot apply to topics which are new to an active share group.
+func warnOfShareStart(c *cli.Context, s *operations.GroupState, unread []string) {
+	// A topic that a member already reads has no offsets if it stores a queue.
+	unread = slices.DeleteFunc(unread, func(topic string) bool {
+		return slices.ContainsFunc(s.Members, func(m operations.GroupMember) bool { return len(m.Partitions[topic]) > 0 })
+	})
+	if len(unread) > 0 {
+		fmt.Fprintf(c.App.ErrWriter, "balsa: --from does not apply, because group %s has members. In %s it begins where its setting share.auto.offset.reset says, "+
+			"by default at the end. To read earlier records, stop the members and use balsa group reset-offsets\n", oneLine(s.Group), joined(unread))
+	}
 }
 
 // unsettled names a topic or partition in which the group has records left; it is "" if there is none.

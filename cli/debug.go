@@ -30,6 +30,9 @@ const (
 	maxBundleTimeout = 10 * time.Minute
 )
 
+// localHTTP is the default HTTP address of a broker.
+const localHTTP = "127.0.0.1:9644"
+
 // bundled lists the files of each broker, and the path that each comes from.
 var bundled = []struct{ file, path string }{
 	{"healthz.txt", "/healthz"},
@@ -51,13 +54,15 @@ func debugCommand() *cli.Command {
 			Description: "Of each broker: its settings (secrets are hidden), health, status, the metadata, how Raft stands, metrics, goroutines and\n" +
 				"the last lines of its log. No records and no keys; names of topics, settings of topics and addresses are in it.\n" +
 				"Of a broker that does not answer, the error. At most 16 MiB of each kind and broker before compression.\n\n" +
-				"With --brokers, of every broker of the cluster; with --http, of those that are named.\n\n" +
+				"It covers every broker of the cluster at --brokers, or with --http those that are named. If the broker on this machine accepts no " +
+				"Kafka clients, for example while it has no controller, the bundle is that of 127.0.0.1:9644.\n\n" +
 				"Examples:\n" +
+				"  balsa debug bundle -o bundle.tar.gz\n" +
 				"  balsa debug bundle --brokers broker-1:9092 -o bundle.tar.gz\n" +
 				"  balsa debug bundle --http broker-1:9644,broker-2:9644 -o bundle.tar.gz\n" +
 				"  balsa debug bundle -o - | tar tz",
 			Flags: append(accessFlags(),
-				&cli.StringSliceFlag{Name: "http", Usage: "HTTP `ADDRESS,...` of the brokers; may be given several times", DefaultText: "127.0.0.1:9644"},
+				&cli.StringSliceFlag{Name: "http", Usage: "HTTP `ADDRESS,...` of the brokers; may be given several times"},
 				&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "`FILE` to write, which must not be there; - is standard output", Required: true},
 				&cli.DurationFlag{Name: "timeout", Value: 30 * time.Second, Usage: "how long each broker may take"},
 			),
@@ -100,7 +105,7 @@ func debugBundle(c *cli.Context) error {
 		return usageError{fmt.Sprintf("%d brokers; a bundle is of at most %d", len(sources), maxBundleBrokers)}
 	}
 	name := c.String("output")
-	w := c.App.Writer
+	w := unescaped(c.App.Writer)
 	finish := func() error { return nil }
 	if name != "-" {
 		f, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
@@ -140,15 +145,19 @@ type bundleSource struct {
 
 // bundleSources are the brokers at --http, or all of the cluster at --brokers. done closes the way to them.
 func bundleSources(c *cli.Context) (sources []bundleSource, done func(), err error) {
-	if c.IsSet("brokers") && !c.IsSet("http") {
-		return clusterSources(c)
+	if !c.IsSet("http") {
+		sources, done, err = clusterSources(c)
+		if err == nil || c.IsSet("brokers") || c.Context.Err() != nil || exitCode(err) == exitUsage {
+			return sources, done, err
+		}
+		fmt.Fprintf(c.App.ErrWriter, "balsa: warning: the bundle covers only %s, because the brokers cannot be listed: %v\n", localHTTP, err)
 	}
 	var addresses []string
 	for _, list := range c.StringSlice("http") {
 		addresses = append(addresses, config.SplitList(list)...)
 	}
 	if len(addresses) == 0 {
-		addresses = []string{"127.0.0.1:9644"}
+		addresses = []string{localHTTP}
 	}
 	a, err := accessOf(c)
 	if err != nil {

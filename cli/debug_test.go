@@ -80,6 +80,11 @@ func TestDebugBundle(t *testing.T) {
 	}
 
 	c.must("debug bundle --output "+file+"3", "1 of 1 broker answered") // through the Kafka port
+	config := filepath.Join(t.TempDir(), "client.properties")
+	if err := os.WriteFile(config, []byte("bootstrap.servers="+address+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	h.must("debug bundle --client-config "+config+" --output "+file+"4", "1 of 1 broker answered") // the cluster, also without --brokers
 	c.must("health", "ready")
 	h.fails("debug bundle --http "+r.HTTPAddress()+" --output "+file, exitUsage, "is there already")
 	h.fails("debug bundle --http here --output "+file+"2", exitUsage, "not HOST:PORT")

@@ -113,7 +113,14 @@ func dev(c *cli.Context) error {
 	case <-c.Context.Done():
 		return stop()
 	}
+	var adminProblem error
+	if secured != "" {
+		adminProblem = ensureDevAdmin(c.Context, secured, all[0].Config.DataDir())
+	}
 	printDevReady(c.App.Writer, all, c.String("data-dir"), secured)
+	if adminProblem != nil && c.Context.Err() == nil {
+		fmt.Fprintf(c.App.ErrWriter, "\nbalsa: warning: %v\n", adminProblem)
+	}
 	select {
 	case <-c.Context.Done():
 		if !c.IsSet("log-level") {

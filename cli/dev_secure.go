@@ -26,7 +26,7 @@ func printClientFiles(w io.Writer, dir, http string) {
 	for _, t := range clientTemplates {
 		fmt.Fprintf(w, "  %-*s  %s\n", len(dir)+len("/client-librdkafka.conf"), filepath.Join(dir, t.name), t.about)
 	}
-	fmt.Fprintf(w, "\nThe console and the manual are at https://%s/. The password of %s is in %s.\n", http, firstUser, filepath.Join(dir, "admin.password"))
+	fmt.Fprintf(w, "\nThe console and the manual are at https://%s/. The password of %s is in %s.\n", http, firstUser, filepath.Join(dir, adminPasswordFile))
 }
 
 // free says whether nobody listens on an address.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 
 	"github.com/urfave/cli/v2"
@@ -96,20 +97,39 @@ func exchangeDeclareCommand() *cli.Command {
 func exchangeDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Aliases: []string{"rm"}, Usage: "delete exchanges with their bindings", ArgsUsage: "EXCHANGE...",
-		Description: "Examples:\n  balsa exchange delete orders --if-unused",
-		Flags: managementFlags(
+		Description: removalHelp + "\n\nExamples:\n  balsa exchange delete orders --dry-run\n  balsa exchange delete orders --if-unused",
+		Flags: managementFlags(removalFlags(
 			&cli.BoolFlag{Name: "if-unused", Usage: "only if nothing is bound to it"},
 			&cli.BoolFlag{Name: "if-exists", Usage: "an exchange that is not there is not an error"},
-			outputFlag(),
-		),
+		)...),
 		Action: func(c *cli.Context) error {
-			return eachNamed(c, "EXCHANGE", func(name string) (string, error) {
+			look := func(name string) (contents, error) { return lookAtExchange(c, name) }
+			return removal{noun: "exchange", done: "deleted", look: look, remove: func(name string) (contents, error) {
+				n, _ := look(name) // the deletion reports what is wrong
 				path := apiPath("exchanges", c.String("vhost"), name) + "?if-unused=" + strconv.FormatBool(c.Bool("if-unused"))
 				_, err := manage(c, http.MethodDelete, path, nil, nil)
-				return deletedBy(c, missing(err, noExchange(c, name)))
-			})
+				return n, missing(err, noExchange(c, name))
+			}}.run(c)
 		},
 	}
+}
+
+// lookAtExchange counts the bindings from and to an exchange.
+func lookAtExchange(c *cli.Context, name string) (contents, error) {
+	var from, to []bindingRow
+	path := apiPath("exchanges", c.String("vhost"), name, "bindings")
+	_, err := manage(c, http.MethodGet, path+"/source", nil, &from)
+	if err == nil {
+		_, err = manage(c, http.MethodGet, path+"/destination", nil, &to)
+	}
+	if err != nil {
+		return contents{}, missing(err, noExchange(c, name))
+	}
+	if c.Bool("if-unused") && len(from) > 0 {
+		err = fmt.Errorf("exchange %s would not be deleted, because it has %s", name, plural(len(from), "binding"))
+	}
+	to = slices.DeleteFunc(to, func(b bindingRow) bool { return b.Source == name }) // those are in both lists
+	return contents{Bindings: countOf(append(from, to...))}, err
 }
 
 func bindFlags() []cli.Flag {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,6 +29,9 @@ type clusterFeature struct {
 	Feature string `json:"feature"`
 	Level   int16  `json:"level"`  // 0: not used
 	Newest  int16  `json:"newest"` // the highest that all brokers support
+	// Highest is the highest level that any broker supports, and Older has the brokers that do not support it.
+	Highest int16   `json:"highest"`
+	Older   []int32 `json:"older_brokers,omitempty"`
 }
 
 // clusterFeatures asks every broker what it supports. A broker that is down is judged by the cluster when a level is raised.
@@ -37,7 +41,7 @@ func clusterFeatures(ctx context.Context, adm adminClient) ([]clusterFeature, er
 		return nil, err
 	}
 	found := map[string]*clusterFeature{}
-	supporters := map[string]int{}
+	supported := map[string]map[int32]int16{} // by feature and broker
 	for _, id := range m.Brokers.NodeIDs() {
 		req := kmsg.NewPtrApiVersionsRequest()
 		req.ClientSoftwareName, req.ClientSoftwareVersion = "balsa", "1"
@@ -50,10 +54,10 @@ func clusterFeatures(ctx context.Context, adm adminClient) ([]clusterFeature, er
 			f := found[s.Name]
 			if f == nil {
 				f = &clusterFeature{Feature: s.Name, Newest: s.MaxVersion}
-				found[s.Name] = f
+				found[s.Name], supported[s.Name] = f, map[int32]int16{}
 			}
-			f.Newest = min(f.Newest, s.MaxVersion)
-			supporters[s.Name]++
+			f.Highest = max(f.Highest, s.MaxVersion)
+			supported[s.Name][id] = s.MaxVersion
 		}
 		for _, s := range resp.FinalizedFeatures {
 			if f := found[s.Name]; f != nil {
@@ -63,12 +67,37 @@ func clusterFeatures(ctx context.Context, adm adminClient) ([]clusterFeature, er
 	}
 	var out []clusterFeature
 	for _, name := range sortedKeys(found) {
-		if supporters[name] < len(m.Brokers) {
-			found[name].Newest = 0
-		}
+		found[name].compare(m.Brokers.NodeIDs(), supported[name])
 		out = append(out, *found[name])
 	}
 	return out, nil
+}
+
+// compare sets Newest and Older from the level that each broker supports. A broker that does not know the feature supports level 0.
+func (f *clusterFeature) compare(brokers []int32, supported map[int32]int16) {
+	f.Newest = f.Highest
+	for _, id := range brokers {
+		if supported[id] < f.Highest {
+			f.Newest, f.Older = min(f.Newest, supported[id]), append(f.Older, id)
+		}
+	}
+}
+
+// printHeldBack names the brokers whose older version keeps a feature from its highest level. It reports whether there are any.
+func printHeldBack(w io.Writer, features []clusterFeature) (held bool) {
+	for _, f := range features {
+		if len(f.Older) == 0 {
+			continue
+		}
+		held = true
+		older := "broker " + joinInts(f.Older) + " runs"
+		if len(f.Older) > 1 {
+			older = "brokers " + joinInts(f.Older) + " run"
+		}
+		fmt.Fprintf(w, "%s cannot be raised to level %d yet, because %s an older version. Upgrade every broker, then run balsa feature upgrade.\n",
+			f.Feature, f.Highest, older)
+	}
+	return held
 }
 
 func featureListCommand() *cli.Command {
@@ -92,6 +121,7 @@ func featureListCommand() *cli.Command {
 				for _, f := range features {
 					rows = append(rows, []string{f.Feature, strconv.Itoa(int(f.Level)), strconv.Itoa(int(f.Newest))})
 				}
+				defer printHeldBack(c.App.ErrWriter, features)
 				return show(c, features, []string{"FEATURE", "LEVEL", "NEWEST"}, rows)
 			})
 		},
@@ -147,11 +177,23 @@ func featureUpgrade(c *cli.Context) error {
 			table = append(table, []string{u.Feature, strconv.Itoa(int(features[i].Level)), strconv.Itoa(int(u.MaxVersionLevel)), status})
 		}
 		if len(updates) == 0 && !jsonOutput(c) {
-			fmt.Fprintln(c.App.Writer, "Every feature has its newest level.")
+			printNothingRaised(c.App.Writer, features)
 			return nil
 		}
+		defer printHeldBack(c.App.ErrWriter, features)
 		return show(c, rows, []string{"FEATURE", "BEFORE", "AFTER", "STATUS"}, table)
 	})
+}
+
+// printNothingRaised says why an upgrade had nothing to do.
+func printNothingRaised(w io.Writer, features []clusterFeature) {
+	switch {
+	case printHeldBack(w, features):
+	case slices.ContainsFunc(features, func(f clusterFeature) bool { return f.Level < f.Newest }):
+		fmt.Fprintln(w, "The features have the requested levels already; balsa feature list shows newer ones.")
+	default:
+		fmt.Fprintln(w, "Every feature has its newest level.")
+	}
 }
 
 // planUpgrade works out the levels to be raised: of the features that are named, or of all.

@@ -55,7 +55,7 @@ func get(c *cli.Context) error {
 	if c.Int("count") < 1 {
 		return usageError{"--count must be at least 1"}
 	}
-	out := bufio.NewWriter(c.App.Writer)
+	out := bufio.NewWriter(recordWriter(c))
 	show, err := messagePrinter(c, out)
 	if err != nil {
 		return err

@@ -4,7 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"io"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -26,11 +30,13 @@ func groupListCommand() *cli.Command {
 		Name: "list", Aliases: []string{"ls"}, Usage: "list groups",
 		Description: "Examples:\n" +
 			"  balsa group list\n" +
+			"  balsa group list --topic orders       the groups that read a topic, with their lag in it\n" +
 			"  balsa group list --state Empty --state Dead\n" +
 			"  balsa group list --type consumer -o json",
 		Flags: clientFlags(
 			&cli.StringSliceFlag{Name: "state", Usage: "only groups in this `STATE` (Empty, Stable, PreparingRebalance, ...); may be given several times"},
 			&cli.StringSliceFlag{Name: "type", Usage: "only groups of this `TYPE`: classic, consumer or share"},
+			&cli.StringFlag{Name: "topic", Aliases: []string{"t"}, Usage: "only groups that have offsets or assigned partitions in this `TOPIC`"},
 			outputFlag(),
 		),
 		Action: func(c *cli.Context) error {
@@ -38,6 +44,9 @@ func groupListCommand() *cli.Command {
 				return err
 			}
 			return withBoth(c, func(ctx context.Context, adm adminClient) error {
+				if c.IsSet("topic") {
+					return listGroupsOfTopic(ctx, c, adm)
+				}
 				groups, err := operations.ListGroups(ctx, adm, c.StringSlice("state"), c.StringSlice("type"))
 				var rows [][]string
 				for _, g := range groups {
@@ -47,4 +56,33 @@ func groupListCommand() *cli.Command {
 			})
 		},
 	}
+}
+
+func listGroupsOfTopic(ctx context.Context, c *cli.Context, adm adminClient) error {
+	topic := c.String("topic")
+	details, err := adm.ListTopicsWithInternal(ctx, topic)
+	if err == nil {
+		err = details[topic].Err
+	}
+	if err != nil {
+		return brokerError(topic, err, "")
+	}
+	excludes := func(flag, value string) bool {
+		return c.IsSet(flag) && !slices.ContainsFunc(c.StringSlice(flag), func(wanted string) bool { return strings.EqualFold(wanted, value) })
+	}
+	groups, err := operations.GroupsOfTopic(ctx, adm, topic)
+	groups = slices.DeleteFunc(groups, func(g operations.TopicGroup) bool { return excludes("state", g.State) || excludes("type", g.Type) })
+	return errors.Join(showText(c, groups, func(w io.Writer) error { return printTopicGroups(w, topic, groups) }), err)
+}
+
+func printTopicGroups(w io.Writer, topic string, groups []operations.TopicGroup) error {
+	if len(groups) == 0 {
+		_, err := fmt.Fprintf(w, "no group reads %s\n", topic)
+		return err
+	}
+	var rows [][]string
+	for _, g := range groups {
+		rows = append(rows, []string{g.Group, g.Type, g.State, strconv.Itoa(g.Members), numberText(g.Lag)})
+	}
+	return printTable(w, []string{"GROUP", "TYPE", "STATE", "MEMBERS", "LAG"}, rows)
 }

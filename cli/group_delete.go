@@ -15,49 +15,72 @@ import (
 func groupDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Aliases: []string{"rm"}, Usage: "delete groups with their offsets", ArgsUsage: "GROUP...",
-		Description: "A group with members is refused.\n\n" +
+		Description: "A group with members is refused. " + removalHelp + "\n\n" +
 			"Examples:\n" +
 			"  balsa group delete billing --dry-run\n" +
 			"  balsa group delete billing\n" +
 			"  balsa group delete billing --if-exists      exits 0 if there is no such group",
-		Flags: clientFlags(&cli.BoolFlag{Name: "if-exists", Usage: "a group that is not there is not an error"}, dryRunFlag(), outputFlag()),
-		Action: func(c *cli.Context) error {
-			names, err := arguments(c, 1, -1, "GROUP")
-			if err != nil {
-				return err
-			}
-			return withBoth(c, func(ctx context.Context, adm adminClient) error {
-				if c.Bool("dry-run") {
-					return previewDelete(ctx, c, adm, names)
-				}
-				answers, err := adm.DeleteGroups(ctx, names...)
-				if err != nil {
-					return err
-				}
-				done, failures := []groupStatus{}, []error(nil)
-				for _, a := range answers.Sorted() {
-					switch {
-					case errors.Is(a.Err, kerr.GroupIDNotFound) && c.Bool("if-exists"):
-						done = append(done, groupStatus{a.Group, "not there"})
-					case a.Err != nil:
-						failures = append(failures, groupError(a.Group, a.Err, a.ErrMessage))
-					default:
-						done = append(done, groupStatus{a.Group, "deleted"})
-					}
-				}
-				return errors.Join(append(failures, printGroupStatuses(c, done))...)
-			})
-		},
+		Flags:  clientFlags(removalFlags(&cli.BoolFlag{Name: "if-exists", Usage: "a group that is not there is not an error"})...),
+		Action: groupDelete,
 	}
 }
 
-// previewDelete says which groups would be deleted, and which refused.
-func previewDelete(ctx context.Context, c *cli.Context, adm adminClient, names []string) error {
+func groupDelete(c *cli.Context) error {
+	names, err := arguments(c, 1, -1, "GROUP")
+	if err != nil {
+		return err
+	}
+	var plan []groupStatus
+	var refusals error
+	if err := withBoth(c, func(ctx context.Context, adm adminClient) error {
+		plan, refusals = previewDelete(ctx, c, adm, names)
+		return nil
+	}); err != nil {
+		return err
+	}
+	if c.Bool("dry-run") {
+		return errors.Join(refusals, printGroupStatuses(c, plan))
+	}
+	offsets := map[string]*int64{}
+	for _, s := range plan {
+		offsets[s.Group] = s.Offsets
+	}
+	if wouldAsk(c) {
+		var lines []string
+		for _, name := range names {
+			lines = append(lines, "group "+name+" would be deleted"+contents{Offsets: offsets[name]}.text())
+		}
+		if ok, err := askToRemove(c, lines); !ok {
+			return err
+		}
+	}
+	return withBoth(c, func(ctx context.Context, adm adminClient) error {
+		answers, err := adm.DeleteGroups(ctx, names...)
+		if err != nil {
+			return err
+		}
+		done, failures := []groupStatus{}, []error(nil)
+		for _, a := range answers.Sorted() {
+			switch {
+			case errors.Is(a.Err, kerr.GroupIDNotFound) && c.Bool("if-exists"):
+				done = append(done, groupStatus{Group: a.Group, Status: "not there"})
+			case a.Err != nil:
+				failures = append(failures, groupError(a.Group, a.Err, a.ErrMessage))
+			default:
+				done = append(done, groupStatus{a.Group, "deleted", offsets[a.Group]})
+			}
+		}
+		return errors.Join(append(failures, printGroupStatuses(c, done))...)
+	})
+}
+
+// previewDelete returns the groups that would be deleted, and an error for those that would be refused.
+func previewDelete(ctx context.Context, c *cli.Context, adm adminClient, names []string) ([]groupStatus, error) {
 	states, failed := operations.DescribeGroups(ctx, adm, names...)
 	done, failures := []groupStatus{}, []error(nil)
 	for _, name := range sortedKeys(failed) {
 		if c.Bool("if-exists") && exitCode(failed[name]) == exitNotFound {
-			done = append(done, groupStatus{name, "not there"})
+			done = append(done, groupStatus{Group: name, Status: "not there"})
 			continue
 		}
 		failures = append(failures, failed[name])
@@ -71,31 +94,37 @@ func previewDelete(ctx context.Context, c *cli.Context, adm adminClient, names [
 			failures = append(failures, err)
 			continue
 		}
-		done = append(done, groupStatus{s.Group, "would be deleted with " + plural(len(offsets), "offset")})
+		done = append(done, groupStatus{s.Group, "would be deleted with " + plural(len(offsets), "offset"), countOf(offsets)})
 	}
-	return errors.Join(append(failures, printGroupStatuses(c, done))...)
+	return done, errors.Join(failures...)
 }
 
 // groupStatus is what became of a group.
 type groupStatus struct {
-	Group  string `json:"group"`
-	Status string `json:"status"`
+	Group   string `json:"group"`
+	Status  string `json:"status"`
+	Offsets *int64 `json:"offsets,omitempty"`
 }
 
 func printGroupStatuses(c *cli.Context, all []groupStatus) error {
-	return showLines(c, all, func(s groupStatus) string { return s.Group + ": " + s.Status })
+	return showLines(c, all, func(s groupStatus) string {
+		if s.Status == "deleted" {
+			return s.Group + ": deleted" + contents{Offsets: s.Offsets}.text()
+		}
+		return s.Group + ": " + s.Status
+	})
 }
 
 func groupDeleteOffsetsCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete-offsets", Usage: "forget a group's offsets of some topics", ArgsUsage: "GROUP",
-		Description: "Topics that members of the group consume are refused.\n\n" +
+		Description: "Topics that members of the group consume are refused. " + removalHelp + "\n\n" +
 			"Examples:\n" +
 			"  balsa group delete-offsets billing --topic orders\n" +
 			"  balsa group delete-offsets billing --topic orders:3 --topic returns",
 		Flags: clientFlags(
 			&cli.StringSliceFlag{Name: "topic", Aliases: []string{"t"}, Usage: "`TOPIC[:PARTITION]`; may be given several times", Required: true},
-			dryRunFlag(),
+			yesFlag(), dryRunFlag(),
 			outputFlag(),
 		),
 		Action: func(c *cli.Context) error {
@@ -106,6 +135,12 @@ func groupDeleteOffsetsCommand() *cli.Command {
 			wanted, err := topicsWanted(c)
 			if err != nil {
 				return err
+			}
+			if wouldAsk(c) {
+				line := fmt.Sprintf("the offsets of group %s in %s would be deleted", args[0], joined(c.StringSlice("topic")))
+				if ok, err := askToRemove(c, []string{line}); !ok {
+					return err
+				}
 			}
 			return withBoth(c, func(ctx context.Context, adm adminClient) error {
 				group := args[0]

@@ -46,7 +46,8 @@ func groupDescribeCommand() *cli.Command {
 }
 
 func printGroup(w io.Writer, s *operations.GroupState) error {
-	fmt.Fprintf(w, "group %s  %s, %s  assignor %s  coordinator %d  %s\n", s.Group, s.Type, s.State, cmp.Or(s.Assignor, "-"), s.Coordinator, plural(len(s.Members), "member"))
+	fmt.Fprintf(w, "group %s  %s, %s  assignor %s  coordinator %d  %s\n",
+		oneLine(s.Group), s.Type, s.State, oneLine(cmp.Or(s.Assignor, "-")), s.Coordinator, plural(len(s.Members), "member"))
 	if len(s.Members) > 0 {
 		var rows [][]string
 		for _, m := range s.Members {

@@ -61,7 +61,7 @@ func groupExport(c *cli.Context) error {
 		if jsonOutput(c) {
 			return errors.Join(append(failures, printJSON(c.App.Writer, rows))...)
 		}
-		w := csv.NewWriter(c.App.Writer)
+		w := csv.NewWriter(dataWriter(c.App.Writer))
 		for _, r := range rows {
 			line := []string{r.Topic, strconv.Itoa(int(r.Partition)), strconv.FormatInt(r.Offset, 10)}
 			if r.Group != "" {

@@ -118,7 +118,7 @@ func showLag(ctx context.Context, c *cli.Context, adm adminClient, groups []stri
 		return printLook(c, lagReport{s.Group, s.State, len(s.Members), s.Lag})
 	}
 	if c.Bool("watch") {
-		fmt.Fprintf(c.App.Writer, "%s  %s: %s, %s\n", time.Now().Format(time.TimeOnly), s.Group, s.State, plural(len(s.Members), "member"))
+		fmt.Fprintf(c.App.Writer, "%s  %s: %s, %s\n", time.Now().Format(time.TimeOnly), oneLine(s.Group), s.State, plural(len(s.Members), "member"))
 	}
 	return printLag(c.App.Writer, s.Lag)
 }

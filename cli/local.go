@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -37,7 +38,7 @@ func withUsers(c *cli.Context, f func(ctx context.Context, adm *kadm.Client) err
 	if err != nil {
 		return err
 	}
-	cl, err := dialLocal(c, socket)
+	cl, err := dialLocal(c.Context, socket, c.Duration("timeout"))
 	if err != nil {
 		return err
 	}
@@ -69,9 +70,9 @@ func findSocket(dir string) (string, error) {
 }
 
 // dialLocal connects to a broker's socket. The client takes every broker's address for it, so the one broker gets all requests.
-func dialLocal(c *cli.Context, socket string) (*kgo.Client, error) {
+func dialLocal(ctx context.Context, socket string, timeout time.Duration) (*kgo.Client, error) {
 	a := &access{seeds: []string{socket}, conf: &clientconf.Config{}}
-	cl, err := a.dial(c.Context, c.Duration("timeout"), kgo.SeedBrokers(defaultBrokers), kgo.Dialer(func(ctx context.Context, _, _ string) (net.Conn, error) {
+	cl, err := a.dial(ctx, timeout, kgo.SeedBrokers(defaultBrokers), kgo.Dialer(func(ctx context.Context, _, _ string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
 		return server.DialLocal(ctx, socket)

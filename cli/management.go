@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strconv"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -61,7 +62,7 @@ func (o operator) manage(ctx context.Context, method, path string, body, out any
 	if response.StatusCode >= http.StatusMultipleChoices {
 		return 0, refusedBy(response.StatusCode, answer)
 	}
-	if out != nil {
+	if out != nil && response.StatusCode != http.StatusNoContent {
 		if err := json.Unmarshal(answer, out); err != nil {
 			return 0, fmt.Errorf("%s%s: %w", o.root, path, err)
 		}
@@ -137,7 +138,11 @@ func amqpArguments(c *cli.Context) (map[string]any, error) {
 func argumentsText(arguments map[string]any) string {
 	var parts []string
 	for _, name := range sortedKeys(arguments) {
-		parts = append(parts, fmt.Sprintf("%s=%v", name, arguments[name]))
+		value := arguments[name]
+		if number, ok := value.(float64); ok { // %v would print 3.6e+09
+			value = strconv.FormatFloat(number, 'f', -1, 64)
+		}
+		parts = append(parts, fmt.Sprintf("%s=%v", name, value))
 	}
 	if len(parts) == 0 {
 		return "-"

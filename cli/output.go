@@ -45,7 +45,7 @@ func showText(c *cli.Context, value any, text func(w io.Writer) error) error {
 func showLines[T any](c *cli.Context, all []T, line func(T) string) error {
 	return showText(c, all, func(w io.Writer) error {
 		for _, one := range all {
-			if _, err := fmt.Fprintln(w, line(one)); err != nil {
+			if _, err := fmt.Fprintln(w, oneLine(line(one))); err != nil {
 				return err
 			}
 		}
@@ -92,7 +92,11 @@ func printTable(w io.Writer, header []string, rows [][]string) error {
 		fmt.Fprintln(t, strings.Join(header, "\t"))
 	}
 	for _, row := range rows {
-		fmt.Fprintln(t, strings.Join(row, "\t"))
+		cells := make([]string, len(row))
+		for i, cell := range row {
+			cells[i] = oneLine(cell)
+		}
+		fmt.Fprintln(t, strings.Join(cells, "\t"))
 	}
 	if err := t.Flush(); err != nil {
 		return err

@@ -37,6 +37,7 @@ func partitionCommand() *cli.Command {
 					&cli.BoolFlag{Name: "all", Usage: "every partition of the cluster that needs it"},
 					&cli.IntFlag{Name: "node", Value: -1, Usage: "go on from the log on this `BROKER`; -1: the one that reaches furthest"},
 					&cli.BoolFlag{Name: "accept-data-loss", Usage: "do it"},
+					previewFlag("accept-data-loss"),
 					outputFlag(),
 				),
 				Action: recoverPartition,

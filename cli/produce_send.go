@@ -165,12 +165,12 @@ func (s *sender) progress(c *cli.Context) func() {
 			case <-tick.C:
 				if elapsed := time.Since(start); elapsed >= 2*time.Second {
 					n, bytes := s.acknowledged()
-					fmt.Fprintf(c.App.ErrWriter, "\r%d records, %s, %.0f records/s   ", n, bytesText(bytes), float64(n)/elapsed.Seconds())
+					fmt.Fprintf(unescaped(c.App.ErrWriter), "\r%d records, %s, %.0f records/s   ", n, bytesText(bytes), float64(n)/elapsed.Seconds())
 					shown = true
 				}
 			case <-done:
 				if shown {
-					fmt.Fprintf(c.App.ErrWriter, "\r%s\r", strings.Repeat(" ", 60))
+					fmt.Fprintf(unescaped(c.App.ErrWriter), "\r%s\r", strings.Repeat(" ", 60))
 				}
 				return
 			}

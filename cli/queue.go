@@ -40,7 +40,7 @@ type queueRow struct {
 	Arguments  map[string]any `json:"arguments"`
 	Policy     *string        `json:"policy"`
 	Ready      *int64         `json:"messages_ready,omitempty"`
-	Delayed    *int64         `json:"messages_delayed,omitempty"` // of the ready ones
+	Delayed    *int64         `json:"messages_delayed,omitempty"` // not counted as ready
 	Held       *int64         `json:"messages_unacknowledged,omitempty"`
 	Consumers  *int64         `json:"consumers,omitempty"`
 	Oldest     *int64         `json:"head_message_timestamp,omitempty"` // seconds since 1970
@@ -76,7 +76,8 @@ func ageText(seconds *int64) string {
 func queueListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list queues with their messages and consumers",
-		Description: "READY messages wait for a consumer, and DELAYED ones of them for their time. HELD ones were delivered, and are not acknowledged yet. OLDEST is the age of the oldest\n" +
+		Description: "READY messages can be delivered now. DELAYED messages wait for their time, or for an earlier message with the same key. " +
+			"HELD messages were delivered and are not acknowledged yet. OLDEST is the age of the oldest\n" +
 			"message. Topics are listed with --streams: AMQP clients read them as queues of the type stream.\n\n" +
 			"Examples:\n" +
 			"  balsa queue list\n" +
@@ -149,7 +150,7 @@ const nodePrefix = "balsa@"
 
 func printQueue(w io.Writer, q *queueRow, bindings []bindingRow) error {
 	brokers := strings.ReplaceAll(strings.Join(q.Members, ","), nodePrefix, "")
-	fmt.Fprintf(w, "%s  type %s, topic %s, %s, leader %s, replicas on %s\n", q.Name, q.Type, q.Topic, q.State,
+	fmt.Fprintf(w, "%s  type %s, topic %s, %s, leader %s, replicas on %s\n", oneLine(q.Name), q.Type, q.Topic, q.State,
 		cmp.Or(strings.TrimPrefix(q.Leader, nodePrefix), "-"), brokers)
 	for _, flag := range []struct {
 		set  bool
@@ -164,13 +165,13 @@ func printQueue(w io.Writer, q *queueRow, bindings []bindingRow) error {
 		}
 	}
 	if q.Ready != nil {
-		fmt.Fprintf(w, "messages: %s ready, %s of them delayed, %s held; consumers: %s; oldest message: %s\n", numberText(q.Ready), numberText(q.Delayed), numberText(q.Held), numberText(q.Consumers), ageText(q.Oldest))
+		fmt.Fprintf(w, "messages: %s ready, %s delayed, %s held; consumers: %s; oldest message: %s\n", numberText(q.Ready), numberText(q.Delayed), numberText(q.Held), numberText(q.Consumers), ageText(q.Oldest))
 	}
 	if len(q.Arguments) > 0 {
-		fmt.Fprintf(w, "arguments: %s\n", argumentsText(q.Arguments))
+		fmt.Fprintf(w, "arguments: %s\n", oneLine(argumentsText(q.Arguments)))
 	}
 	if q.Policy != nil {
-		fmt.Fprintf(w, "policy: %s\n", *q.Policy)
+		fmt.Fprintf(w, "policy: %s\n", oneLine(*q.Policy))
 	}
 	var rows [][]string
 	for _, b := range bindings {

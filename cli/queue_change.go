@@ -93,48 +93,6 @@ func declaredBy(status int, err error) (string, error) {
 	return "was there already", err
 }
 
-func queueDeleteCommand() *cli.Command {
-	return &cli.Command{
-		Name: "delete", Aliases: []string{"rm"}, Usage: "delete queues with their messages", ArgsUsage: "QUEUE...",
-		Description: "Examples:\n  balsa queue delete orders\n  balsa queue delete orders --if-empty --if-unused",
-		Flags: managementFlags(
-			&cli.BoolFlag{Name: "if-empty", Usage: "only if it has no messages"},
-			&cli.BoolFlag{Name: "if-unused", Usage: "only if it has no consumers"},
-			&cli.BoolFlag{Name: "if-exists", Usage: "a queue that is not there is not an error"},
-			outputFlag(),
-		),
-		Action: func(c *cli.Context) error {
-			query := "?if-empty=" + strconv.FormatBool(c.Bool("if-empty")) + "&if-unused=" + strconv.FormatBool(c.Bool("if-unused"))
-			return eachNamed(c, "QUEUE", func(name string) (string, error) {
-				_, err := manage(c, http.MethodDelete, apiPath("queues", c.String("vhost"), name)+query, nil, nil)
-				return deletedBy(c, missing(err, noQueue(c, name)))
-			})
-		},
-	}
-}
-
-// deletedBy describes the answer to a DELETE. With --if-exists what is not there counts as deleted.
-func deletedBy(c *cli.Context, err error) (string, error) {
-	if exitCode(err) == exitNotFound && c.Bool("if-exists") {
-		return "not there", nil
-	}
-	return "deleted", err
-}
-
-func queuePurgeCommand() *cli.Command {
-	return &cli.Command{
-		Name: "purge", Usage: "remove all messages that no consumer holds", ArgsUsage: "QUEUE...",
-		Description: "Examples:\n  balsa queue purge orders",
-		Flags:       managementFlags(outputFlag()),
-		Action: func(c *cli.Context) error {
-			return eachNamed(c, "QUEUE", func(name string) (string, error) {
-				_, err := manage(c, http.MethodDelete, apiPath("queues", c.String("vhost"), name, "contents"), nil, nil)
-				return "purged", missing(err, noQueue(c, name))
-			})
-		},
-	}
-}
-
 func queuePeekCommand() *cli.Command {
 	return &cli.Command{
 		Name: "peek", Usage: "print messages that wait in a queue, and leave them there", ArgsUsage: "QUEUE",
@@ -154,7 +112,7 @@ func queuePeekCommand() *cli.Command {
 			if n := c.Int("count"); n < 1 || n > 1000 {
 				return usageError{"--count is a number from 1 to 1000"}
 			}
-			out := bufio.NewWriter(c.App.Writer)
+			out := bufio.NewWriter(recordWriter(c))
 			show, err := messagePrinter(c, out)
 			if err != nil {
 				return err

@@ -92,7 +92,7 @@ func printRedriven(w io.Writer, r *queue.Redriven, dry bool) {
 		moved = "would be moved"
 	}
 	for _, target := range sortedKeys(r.Targets) {
-		fmt.Fprintf(w, "%s %s to %s\n", plural(int(r.Targets[target]), "message"), moved, target)
+		fmt.Fprintf(w, "%s %s to %s\n", plural(int(r.Targets[target]), "message"), moved, oneLine(target))
 	}
 	if r.Moved == 0 {
 		fmt.Fprintf(w, "no message %s\n", moved)
@@ -102,7 +102,7 @@ func printRedriven(w io.Writer, r *queue.Redriven, dry bool) {
 		if l.Target != "" {
 			target = " to " + l.Target
 		}
-		fmt.Fprintf(w, "%s not moved%s: %s\n", plural(int(l.Count), "message"), target, operations.LeftBecause(l))
+		fmt.Fprintf(w, "%s not moved%s: %s\n", plural(int(l.Count), "message"), oneLine(target), operations.LeftBecause(l))
 	}
 	if r.Doubled > 0 {
 		fmt.Fprintf(w, "%s may also have gone to a consumer of the dead letters\n", plural(int(r.Doubled), "moved message"))

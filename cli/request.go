@@ -52,7 +52,7 @@ func request(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	out := bufio.NewWriter(c.App.Writer)
+	out := bufio.NewWriter(recordWriter(c))
 	show, err := messagePrinter(c, out)
 	if err != nil {
 		return err

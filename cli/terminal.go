@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"io"
 	"os"
 
 	"golang.org/x/term"
@@ -8,6 +9,14 @@ import (
 
 // isTerminal says whether a person reads or writes there. Files, pipes, /dev/null and the buffers of tests are no terminals.
 func isTerminal(stream any) bool {
-	f, ok := stream.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
+	if w, ok := stream.(io.Writer); ok {
+		stream = unescaped(w)
+	}
+	switch s := stream.(type) {
+	case *os.File:
+		return term.IsTerminal(int(s.Fd()))
+	case interface{ IsTerminal() bool }: // a test's stand-in
+		return s.IsTerminal()
+	}
+	return false
 }

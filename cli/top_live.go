@@ -23,7 +23,7 @@ var topKeys = map[byte]string{'i': byIn, 'o': byOut, 'r': byRecords, 'n': byName
 
 // liveTop shows the load on a terminal until q or Ctrl-C is typed. It measures once an interval, and draws anew when a key is typed.
 func liveTop(c *cli.Context, m *loadMeter) error {
-	in, out := c.App.Reader.(*os.File), c.App.Writer.(*os.File)
+	in, out := c.App.Reader.(*os.File), unescaped(c.App.Writer).(*os.File)
 	before, err := term.MakeRaw(int(in.Fd()))
 	if err != nil {
 		return err
@@ -125,7 +125,7 @@ func (p *topPage) draw(width, height int) string {
 	if p.err != nil {
 		fmt.Fprintf(&b, "no answer: %v\n", p.err)
 	}
-	lines := strings.Split(strings.TrimRight(b.String(), "\n"), "\n")
+	lines := strings.Split(strings.TrimRight(string(appendEscaped(nil, b.Bytes())), "\n"), "\n")
 	for i, line := range lines {
 		if r := []rune(line); len(r) > width {
 			lines[i] = string(r[:width])

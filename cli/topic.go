@@ -33,7 +33,7 @@ func topicCreateCommand() *cli.Command {
 			&cli.IntFlag{Name: "replication-factor", Aliases: []string{"r"}, Value: -1, DefaultText: "the broker's", Usage: "`N` replicas of each partition"},
 			configFlag("`KEY=VALUE` of the topic's configuration; may be given several times"),
 			&cli.BoolFlag{Name: "if-not-exists", Usage: "a topic that is there already is not an error"},
-			&cli.BoolFlag{Name: "validate-only", Usage: "check the request, create nothing"},
+			&cli.BoolFlag{Name: "validate-only", Aliases: []string{"dry-run"}, Usage: "check the request, create nothing"},
 			outputFlag(),
 		),
 		Action: topicCreate,

@@ -23,7 +23,7 @@ func agreed(c *cli.Context, what string) (bool, error) {
 	if !isTerminal(c.App.Reader) {
 		return false, usageError{what + "; --yes does it, as nobody can be asked here. Nothing was changed"}
 	}
-	return ask(c, c.App.ErrWriter, what+". Go on?")
+	return askToRemove(c, []string{what})
 }
 
 // chosenTopics returns the topics that the arguments name. It asks for consent if a pattern selected them, except in a dry run. Without consent it returns
@@ -40,11 +40,15 @@ func chosenTopics(c *cli.Context, args []string, what string) (topics []string, 
 	if err != nil || c.Bool("dry-run") {
 		return topics, err
 	}
-	ok, err := agreed(c, fmt.Sprintf("%s %s: %s", plural(len(topics), "topic"), what, strings.Join(topics, " ")))
+	ok, err := agreed(c, selectedTopicsText(topics, what))
 	if !ok {
 		return nil, err
 	}
 	return topics, err
+}
+
+func selectedTopicsText(topics []string, what string) string {
+	return fmt.Sprintf("%s %s: %s", plural(len(topics), "topic"), what, strings.Join(topics, " "))
 }
 
 // warnOfTwoReplicas warns that a partition with two replicas needs both, since they elect a leader by majority. In Kafka one is enough.

@@ -23,6 +23,7 @@ func topicAlterCommand() *cli.Command {
 			&cli.StringSliceFlag{Name: "delete-config", Aliases: []string{"d"}, Usage: "return `KEY` to its default"},
 			&cli.IntFlag{Name: "partitions", Aliases: []string{"p"}, Usage: "`N` partitions in all"},
 			regexFlag(), yesFlag(),
+			&cli.BoolFlag{Name: "dry-run", Usage: "have the broker check the changes, and make none"},
 			outputFlag(),
 		),
 		Action: topicAlter,
@@ -55,9 +56,13 @@ func topicAlter(c *cli.Context) error {
 		return err
 	}
 	return withAdmin(c, func(ctx context.Context, adm *kadm.Client) error {
+		alter, grow, status := adm.AlterTopicConfigs, adm.UpdatePartitions, "altered"
+		if c.Bool("dry-run") {
+			alter, grow, status = adm.ValidateAlterTopicConfigs, adm.ValidateUpdatePartitions, "would be altered"
+		}
 		var failures []error
 		if len(changes) > 0 {
-			answers, err := adm.AlterTopicConfigs(ctx, changes, topics...)
+			answers, err := alter(ctx, changes, topics...)
 			if err != nil {
 				return err
 			}
@@ -68,7 +73,7 @@ func topicAlter(c *cli.Context) error {
 			}
 		}
 		if c.IsSet("partitions") && len(failures) == 0 {
-			answers, err := adm.UpdatePartitions(ctx, c.Int("partitions"), topics...)
+			answers, err := grow(ctx, c.Int("partitions"), topics...)
 			if err != nil {
 				return err
 			}
@@ -83,7 +88,7 @@ func topicAlter(c *cli.Context) error {
 		}
 		done := []topicStatus{}
 		for _, t := range topics {
-			done = append(done, topicStatus{t, "altered"})
+			done = append(done, topicStatus{t, status})
 		}
 		return printStatuses(c, done)
 	})

@@ -19,10 +19,13 @@ func topicDescribeCommand() *cli.Command {
 		Description: "Examples:\n" +
 			"  balsa topic describe orders\n" +
 			"  balsa topic describe orders --all-configs\n" +
+			"  balsa topic describe orders --groups        which groups read it, and their lag\n" +
+			"  balsa topic describe '%DLQ%mails'           a queue, by its own name\n" +
 			"  balsa topic describe 'orders-*'\n" +
 			"  balsa topic describe orders -o json | jq '.[0].partitions[] | select(.leader == -1)'",
 		Flags: clientFlags(
 			&cli.BoolFlag{Name: "all-configs", Aliases: []string{"a"}, Usage: "also configuration that has its default value"},
+			&cli.BoolFlag{Name: "groups", Usage: "also the groups that read the topic"},
 			regexFlag(), outputFlag(),
 		),
 		Action: func(c *cli.Context) error {
@@ -39,7 +42,7 @@ func topicDescribeCommand() *cli.Command {
 				if err != nil {
 					return err
 				}
-				return topicDescribe(ctx, c, adm.Client, topics)
+				return topicDescribe(ctx, c, adm, topics)
 			})
 		},
 	}
@@ -51,6 +54,9 @@ type topicDescription struct {
 	Internal   bool                   `json:"internal"`
 	Partitions []partitionDescription `json:"partitions"`
 	Configs    []configDescription    `json:"configs"`
+	// Queue is the queue or stream that the topic stores.
+	Queue  *operations.TopicQueue  `json:"queue,omitempty"`
+	Groups []operations.TopicGroup `json:"groups,omitzero"` // with --groups
 }
 
 type partitionDescription struct {
@@ -73,7 +79,7 @@ type configDescription struct {
 	Sensitive bool   `json:"sensitive,omitempty"`
 }
 
-func topicDescribe(ctx context.Context, c *cli.Context, adm *kadm.Client, topics []string) error {
+func topicDescribe(ctx context.Context, c *cli.Context, adm adminClient, topics []string) error {
 	details, err := adm.ListTopicsWithInternal(ctx, topics...)
 	if err != nil {
 		return err
@@ -91,13 +97,19 @@ func topicDescribe(ctx context.Context, c *cli.Context, adm *kadm.Client, topics
 	configs, configErr := adm.DescribeTopicConfigs(ctx, topics...)
 
 	descriptions, failures := []topicDescription{}, []error(nil)
+	queues := queuesOfTopics(ctx, adm, topics)
+	var groups map[string][]operations.TopicGroup
+	if c.Bool("groups") {
+		groups, err = operations.GroupsOfTopics(ctx, adm, topics...)
+		failures = append(failures, err)
+	}
 	for _, name := range topics {
 		d := details[name]
 		if d.Err != nil {
 			failures = append(failures, brokerError(name, d.Err, ""))
 			continue
 		}
-		out := topicDescription{Topic: name, ID: topicID(d.ID), Internal: d.IsInternal, Configs: []configDescription{}}
+		out := topicDescription{Topic: name, ID: topicID(d.ID), Internal: d.IsInternal, Configs: []configDescription{}, Queue: queues[name], Groups: groups[name]}
 		for _, p := range d.Partitions.Sorted() {
 			row := partitionDescription{
 				Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
@@ -141,7 +153,14 @@ func printDescriptions(c *cli.Context, descriptions []topicDescription) error {
 		if i > 0 {
 			fmt.Fprintln(w)
 		}
-		fmt.Fprintf(w, "topic %s  id %s  %s\n\n", d.Topic, d.ID, plural(len(d.Partitions), "partition"))
+		fmt.Fprintf(w, "topic %s  id %s  %s\n", d.Topic, d.ID, plural(len(d.Partitions), "partition"))
+		if d.Queue != nil {
+			fmt.Fprintln(w, "stores "+oneLine(queueNote(d.Queue)))
+		}
+		if d.Queue != nil && !d.Queue.Stream() {
+			fmt.Fprintln(w, "retention.ms and retention.bytes apply only to acknowledged messages")
+		}
+		fmt.Fprintln(w)
 		var rows [][]string
 		total := int64(0)
 		for _, p := range d.Partitions {
@@ -171,6 +190,12 @@ func printDescriptions(c *cli.Context, descriptions []topicDescription) error {
 		if len(rows) > 0 {
 			fmt.Fprintln(w)
 			if err := printTable(w, []string{"CONFIG", "VALUE", "SOURCE"}, rows); err != nil {
+				return err
+			}
+		}
+		if d.Groups != nil {
+			fmt.Fprintln(w)
+			if err := printTopicGroups(w, d.Topic, d.Groups); err != nil {
 				return err
 			}
 		}

@@ -8,12 +8,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func topicListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list topics", ArgsUsage: "[TOPIC...]",
-		Description: "SIZE is that of the leaders' logs: what the records take once.\n\n" +
+		Description: "SIZE is that of the leaders' logs: what the records take once. The last column marks the topics that store a queue or a stream.\n\n" +
 			"Examples:\n" +
 			"  balsa topic list\n" +
 			"  balsa topic list 'orders-*'\n" +
@@ -38,6 +40,8 @@ type listedTopic struct {
 	Factor     int    `json:"replication_factor"`
 	Internal   bool   `json:"internal"`
 	Bytes      *int64 `json:"bytes"` // of the leaders' logs; null: not all are known
+	// Queue is the queue or stream that the topic stores.
+	Queue *operations.TopicQueue `json:"queue,omitempty"`
 }
 
 func topicList(c *cli.Context) error {
@@ -59,6 +63,7 @@ func topicList(c *cli.Context) error {
 			return err
 		}
 		sizes := leaderSizes(ctx, adm, details)
+		queues := queuesOfTopics(ctx, adm, details.Names())
 		rows, table, failures := []listedTopic{}, [][]string{}, []error(nil)
 		for _, d := range details.Sorted() {
 			if d.Err != nil {
@@ -68,16 +73,35 @@ func topicList(c *cli.Context) error {
 			if d.IsInternal && !c.Bool("internal") && len(topics) == 0 {
 				continue
 			}
-			r := listedTopic{d.Topic, topicID(d.ID), len(d.Partitions), d.Partitions.NumReplicas(), d.IsInternal, sizes[d.Topic]}
+			r := listedTopic{d.Topic, topicID(d.ID), len(d.Partitions), d.Partitions.NumReplicas(), d.IsInternal, sizes[d.Topic], queues[d.Topic]}
 			rows = append(rows, r)
 			size := "-"
 			if r.Bytes != nil {
 				size = bytesText(*r.Bytes)
 			}
-			table = append(table, []string{r.Topic, strconv.Itoa(r.Partitions), strconv.Itoa(r.Factor), size})
+			table = append(table, []string{r.Topic, strconv.Itoa(r.Partitions), strconv.Itoa(r.Factor), size, queueNote(r.Queue)})
 		}
-		return showWith(c, rows, []string{"TOPIC", "PARTITIONS", "REPLICAS", "SIZE"}, table, errors.Join(failures...))
+		return showWith(c, rows, []string{"TOPIC", "PARTITIONS", "REPLICAS", "SIZE", ""}, table, errors.Join(failures...))
 	})
+}
+
+// queuesOfTopics returns the queues that topics store. A list or a description is shown without them if the broker does not answer soon.
+func queuesOfTopics(ctx context.Context, adm adminClient, topics []string) map[string]*operations.TopicQueue {
+	ctx, cancel := context.WithTimeout(ctx, operations.ControllerWait)
+	defer cancel()
+	queues, _ := operations.QueuesOfTopics(ctx, adm, topics...)
+	return queues
+}
+
+// queueNote marks the topic of a queue or stream. It is empty for a plain topic.
+func queueNote(q *operations.TopicQueue) string {
+	switch {
+	case q == nil:
+		return ""
+	case q.Stream():
+		return queueText(q)
+	}
+	return queueText(q) + "; retention: " + operations.QueueRetention
 }
 
 // sizePatience bounds the wait for sizes, so that a broker that is down does not delay the list.

@@ -106,7 +106,7 @@ func txnDescribeCommand() *cli.Command {
 }
 
 func printTxn(w io.Writer, d describedTxn) error {
-	_, err := fmt.Fprintf(w, "transaction %s  %s  producer %d, epoch %d  timeout %s  coordinator %d\n", d.ID, d.State, d.Producer, d.Epoch,
+	_, err := fmt.Fprintf(w, "transaction %s  %s  producer %d, epoch %d  timeout %s  coordinator %d\n", oneLine(d.ID), d.State, d.Producer, d.Epoch,
 		time.Duration(d.TimeoutMs)*time.Millisecond, d.Coordinator)
 	if d.Started != "" {
 		fmt.Fprintf(w, "started %s\n", d.Started)

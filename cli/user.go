@@ -93,13 +93,22 @@ func describeUsers(ctx context.Context, adm *kadm.Client, names ...string) (map[
 func userDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Aliases: []string{"rm"}, Usage: "delete users and close their connections", ArgsUsage: "USER...",
-		Description: "Their ACLs stay, and count again for a new user of the same name; balsa acl remove removes them.\n\n" +
+		Description: "Their ACLs stay, and count again for a new user of the same name; balsa acl remove removes them. " + removalHelp + "\n\n" +
 			"Examples:\n  balsa user delete alice\n  balsa user delete alice bob --if-exists",
-		Flags: clientFlags(&cli.BoolFlag{Name: "if-exists", Usage: "a user who is not there is not an error"}, localFlag(), dataDirFlag(), outputFlag()),
+		Flags: clientFlags(removalFlags(&cli.BoolFlag{Name: "if-exists", Usage: "a user who is not there is not an error"}, localFlag(), dataDirFlag())...),
 		Action: func(c *cli.Context) error {
 			names, err := arguments(c, 1, -1, "USER")
 			if err != nil {
 				return err
+			}
+			if wouldAsk(c) {
+				var lines []string
+				for _, name := range names {
+					lines = append(lines, "user "+name+" would be deleted, and the user's connections closed")
+				}
+				if ok, err := askToRemove(c, lines); !ok {
+					return err
+				}
 			}
 			return withUsers(c, func(ctx context.Context, adm *kadm.Client) error { return deleteUsers(ctx, c, adm, names) })
 		},
@@ -113,9 +122,13 @@ func deleteUsers(ctx context.Context, c *cli.Context, adm *kadm.Client, names []
 	}
 	var failures []error
 	var deletions []kadm.DeleteSCRAM
+	status := "deleted"
+	if c.Bool("dry-run") {
+		status = "would be deleted"
+	}
 	rows := []userRow{}
 	for _, name := range names {
-		row := userRow{User: name, Mechanisms: all[name], Status: "deleted"}
+		row := userRow{User: name, Mechanisms: all[name], Status: status}
 		switch {
 		case all[name] == nil && c.Bool("if-exists"):
 			row.Mechanisms, row.Status = []string{}, "not there"
@@ -124,7 +137,7 @@ func deleteUsers(ctx context.Context, c *cli.Context, adm *kadm.Client, names []
 			continue
 		}
 		for _, m := range append([]int8{meta.PlainOnly}, mechanisms...) {
-			if row.has(m) {
+			if row.has(m) && !c.Bool("dry-run") {
 				deletions = append(deletions, kadm.DeleteSCRAM{User: name, Mechanism: kadm.ScramMechanism(m)})
 			}
 		}

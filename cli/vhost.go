@@ -1,9 +1,9 @@
 package cli
 
 import (
-	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 )
@@ -61,26 +61,38 @@ func vhostCreateCommand() *cli.Command {
 func vhostDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Aliases: []string{"rm"}, Usage: "delete virtual hosts with all their queues and exchanges", ArgsUsage: "VHOST...",
-		Description: "It asks first; without a terminal it needs --yes.\n\nExamples:\n  balsa vhost delete app --yes",
-		Flags: operatorFlags(
-			&cli.BoolFlag{Name: "if-exists", Usage: "a virtual host that is not there is not an error"},
-			yesFlag(), outputFlag(),
-		),
+		Description: "It shows what would be deleted and asks first. In a script it needs --yes.\n\n" +
+			"Examples:\n  balsa vhost delete app --dry-run\n  balsa vhost delete app --yes",
+		Flags: operatorFlags(removalFlags(&cli.BoolFlag{Name: "if-exists", Usage: "a virtual host that is not there is not an error"})...),
 		Action: func(c *cli.Context) error {
-			names, err := arguments(c, 1, -1, "VHOST")
-			if err != nil {
-				return err
-			}
-			if !c.Bool("yes") {
-				question := fmt.Sprintf("Delete %s with all queues, messages and exchanges?", plural(len(names), "virtual host"))
-				if ok, err := ask(c, c.App.ErrWriter, question); !ok {
-					return err
-				}
-			}
-			return eachNamed(c, "VHOST", func(name string) (string, error) {
+			look := func(name string) (contents, error) { return lookAtVHost(c, name) }
+			return removal{noun: "virtual host", done: "deleted", alwaysAsks: true, look: look, remove: func(name string) (contents, error) {
+				n, _ := look(name) // the deletion reports what is wrong
 				_, err := manage(c, http.MethodDelete, apiPath("vhosts", name), nil, nil)
-				return deletedBy(c, missing(err, "there is no virtual host "+name))
-			})
+				return n, missing(err, "there is no virtual host "+name)
+			}}.run(c)
 		},
 	}
+}
+
+// lookAtVHost counts the queues of a virtual host, their messages, and the exchanges that clients have declared.
+func lookAtVHost(c *cli.Context, name string) (contents, error) {
+	queues, err := queuesOfVHost(c, name)
+	if err != nil {
+		return contents{}, err
+	}
+	var exchanges []struct{ Name string }
+	if _, err := manage(c, http.MethodGet, apiPath("exchanges", name)+"?columns=name", nil, &exchanges); err != nil {
+		return contents{}, err
+	}
+	n := contents{Queues: countOf(queues), Exchanges: new(int64), Messages: new(int64)}
+	for _, q := range queues {
+		*n.Messages += q.waiting() + orZero(q.Held)
+	}
+	for _, x := range exchanges {
+		if x.Name != "" && !strings.HasPrefix(x.Name, "amq.") {
+			*n.Exchanges++
+		}
+	}
+	return n, nil
 }

@@ -47,7 +47,7 @@ func repeated(c *cli.Context, show func(ctx context.Context) error) error {
 		switch {
 		case c.Context.Err() != nil:
 		case err == nil:
-			fmt.Fprintf(w, "%s%s\n%s", clean, time.Now().Format(time.DateTime), page.String())
+			fmt.Fprintf(unescaped(w), "%s%s\n%s", clean, time.Now().Format(time.DateTime), appendEscaped(nil, page.Bytes()))
 		case errors.As(err, &ke) && !ke.Retriable, errors.As(err, &wrong):
 			return err
 		default:

@@ -1,9 +1,11 @@
 package operations
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 )
@@ -14,10 +16,36 @@ func BrokerError(what string, err error, message string) error {
 	if !errors.As(err, &ke) {
 		return fmt.Errorf("%s: %w", what, err)
 	}
-	if message == "" || message == err.Error() {
-		message = ke.Description
+	if message == "" || message == err.Error() || message == ke.Description {
+		message = cmp.Or(causes[ke.Code], ke.Description)
+	}
+	if ke == kerr.UnknownTopicOrPartition && message == causes[ke.Code] && !strings.ContainsAny(what, ":/") {
+		message = "there is no such topic; balsa topic list shows those that exist"
 	}
 	return answeredError{fmt.Sprintf("%s: %s (%s)", what, message, ke.Message), err}
+}
+
+// causes replaces those of Kafka's error descriptions that describe the protocol rather than the user's mistake.
+var causes = map[int16]string{
+	kerr.UnknownTopicOrPartition.Code:            "there is no such topic or partition; balsa partition list shows those that exist",
+	kerr.UnknownTopicID.Code:                     "the topic was deleted",
+	kerr.InvalidTopicException.Code:              "this is not a valid topic for the request; a topic name has up to 249 ASCII letters, digits, '.', '_' and '-'",
+	kerr.LeaderNotAvailable.Code:                 "the partition has no leader now; balsa partition list --unhealthy shows why",
+	kerr.NotLeaderForPartition.Code:              "the partition's leader has changed; try again",
+	kerr.TopicAuthorizationFailed.Code:           "you lack a permission on the topic; balsa acl explain shows which rule decides",
+	kerr.GroupAuthorizationFailed.Code:           "you lack a permission on the group; balsa acl explain shows which rule decides",
+	kerr.ClusterAuthorizationFailed.Code:         "you lack a permission on the cluster; balsa acl explain shows which rule decides",
+	kerr.TransactionalIDAuthorizationFailed.Code: "you lack a permission on the transactional ID; balsa acl explain shows which rule decides",
+}
+
+// Explained returns the text of an error for a user. It rewords Kafka's errors that reached the caller without passing through BrokerError.
+func Explained(err error) string {
+	text := err.Error()
+	for code, cause := range causes {
+		ke := kerr.TypedErrorForCode(code)
+		text = strings.ReplaceAll(text, ke.Error(), cause+" ("+ke.Message+")")
+	}
+	return text
 }
 
 type answeredError struct {

@@ -91,7 +91,8 @@ type Status struct {
 // QueueTotals counts over all queues.
 type QueueTotals struct {
 	Queues    int   `json:"queues"`
-	Ready     int64 `json:"ready"`
+	Ready     int64 `json:"ready"`   // deliverable now
+	Delayed   int64 `json:"delayed"` // waiting for their time, or for an earlier message with the same key
 	Held      int64 `json:"held"`
 	Consumers int   `json:"consumers"`
 }
@@ -101,17 +102,20 @@ func readQueues(ctx context.Context, adm Client) *QueueTotals {
 	ctx, cancel := context.WithTimeout(ctx, adm.patience())
 	defer cancel()
 	var all []struct {
+		Type      string `json:"type"`
 		Ready     *int64 `json:"messages_ready"`
+		Delayed   int64  `json:"messages_delayed"`
 		Held      *int64 `json:"messages_unacknowledged"`
 		Consumers *int64 `json:"consumers"`
 	}
-	if err := adm.Get(ctx, "/api/queues?columns=messages_ready,messages_unacknowledged,consumers", &all); err != nil {
+	if err := adm.Get(ctx, "/api/queues?columns=type,messages_ready,messages_delayed,messages_unacknowledged,consumers", &all); err != nil {
 		return nil
 	}
 	t := &QueueTotals{}
 	for _, q := range all {
-		if q.Ready != nil && q.Held != nil && q.Consumers != nil { // streams have no counts
+		if q.Type != "stream" && q.Ready != nil && q.Held != nil && q.Consumers != nil {
 			t.Queues, t.Ready, t.Held, t.Consumers = t.Queues+1, t.Ready+*q.Ready, t.Held+*q.Held, t.Consumers+int(*q.Consumers)
+			t.Delayed += q.Delayed
 		}
 	}
 	if t.Queues == 0 {

@@ -1,0 +1,47 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/balsa-broker/balsa/integration/harness"
+)
+
+// The cluster has had a user before --secure was given, so the brokers do not create the first user.
+func TestDevAdminCanLogInWhenOtherUsersExist(t *testing.T) {
+	ports, err := harness.FreePorts(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	address, dir := fmt.Sprint("127.0.0.1:", ports[0]), t.TempDir()
+	secured, data, users := filepath.Join(dir, "secure"), filepath.Join(dir, "data"), filepath.Join(dir, "users")
+	local := commands{t, ""}
+	local.must("cert create " + secured + " --hosts localhost --brokers " + address)
+	if err := os.WriteFile(users, userLine("alice", "her password"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	static := map[string]string{"listeners": secureListener + "://" + address, "balsa.amqp.listen": "", "log.dirs": data, "balsa.first.users.location": users}
+	if err := secure(secured, static); err != nil {
+		t.Fatal(err)
+	}
+	runBroker(t, static)
+	listUsers := "user list --client-config " + filepath.Join(secured, clientProperties)
+	local.fails(listUsers, exitRefused, "wrong user or password")
+	if err := ensureDevAdmin(t.Context(), secured, data); err != nil {
+		t.Fatal(err)
+	}
+	local.must(listUsers, "admin", "alice")
+
+	// A password that the user has changed stays, and the command in the warning restores the other.
+	local.must("user password admin --generate --local --data-dir " + data)
+	err = ensureDevAdmin(t.Context(), secured, data)
+	_, advised, ok := strings.Cut(fmt.Sprint(err), "run:\n  balsa ")
+	if !ok {
+		t.Fatalf("the warning is %v", err)
+	}
+	local.must(advised)
+	local.must(listUsers, "admin")
+}

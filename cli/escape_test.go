@@ -1,0 +1,101 @@
+package cli
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// fakeTerminal is a stream that commands take for a terminal.
+type fakeTerminal struct{ bytes.Buffer }
+
+func (*fakeTerminal) IsTerminal() bool { return true }
+
+// atTerminal runs a command for a person who types this, and returns the screen.
+func (c commands) atTerminal(typed string, args ...string) (code int, screen string) {
+	var keyboard, out fakeTerminal
+	keyboard.WriteString(typed)
+	code = run(c.t.Context(), append(append([]string{"balsa"}, args...), "--brokers", c.addr), &keyboard, &out, &out)
+	return code, out.String()
+}
+
+func TestEscaperKeepsTextHoweverItIsSplit(t *testing.T) {
+	const text = "größe 日本\t👩‍💻\n\x1b[2J\u009b\u202e\x7f\x9b\rx\xe2\x82"
+	const want = "größe 日本\t👩‍💻\n" + `\u001b[2J\u009b\u202e\u007f\x9b\u000dx\xe2\x82`
+	for at := range len(text) {
+		var out bytes.Buffer
+		e := &escaper{w: &out}
+		io.WriteString(e, text[:at])
+		io.WriteString(e, text[at:])
+		e.flush()
+		if out.String() != want {
+			t.Errorf("split at %d: %q", at, out.String())
+		}
+	}
+}
+
+func TestClientsCannotControlTheTerminal(t *testing.T) {
+	const evil = "\x1b]0;title\a\u009b2J"
+	c := commands{t, testBroker(t, nil)}
+	conn, err := amqp.DialConfig("amqp://guest:guest@"+c.addr+"/", amqp.Config{Properties: amqp.Table{"connection_name": "n" + evil}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	ch, err := conn.Channel()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"jobs", "q" + evil} {
+		if _, err := ch.QueueDeclare(name, true, false, false, false, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := ch.QueueBind("jobs", "k"+evil+"\nforged\trow", "amq.direct", false, nil); err != nil {
+		t.Fatal(err)
+	}
+	c.must("topic create orders -p 1")
+	cl := c.client()
+	if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte(evil + "\xff")}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	offsets := kadm.Offsets{}
+	offsets.AddOffset("orders", 0, 0, -1)
+	if err := kadm.NewClient(cl).CommitAllOffsets(t.Context(), "g"+evil, offsets); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range [][]string{
+		{"queue", "list"},
+		{"queue", "list", "-o", "json"},
+		{"queue", "describe", "jobs"},
+		{"queue", "describe", "missing" + evil},
+		{"topic", "list"},
+		{"connection", "list"},
+		{"group", "list"},
+		{"group", "describe", "g" + evil},
+		{"consume", "orders"},
+	} {
+		_, screen := c.atTerminal("", args...)
+		if strings.ContainsAny(screen, "\x1b\a\u009b") || strings.Contains(screen, "\nforged") || !strings.Contains(screen, `\u001b]0;title`) {
+			t.Errorf("%q prints %q", args, screen)
+		}
+	}
+	if _, screen := c.atTerminal("", "consume", "orders", "--format", "\x1b[1m%v"); screen != "\x1b[1m"+`\u001b]0;title\u0007\u009b2J\xff` {
+		t.Errorf("with the user's own style: %q", screen)
+	}
+
+	// Programs get what the clients sent.
+	if got := c.must("consume orders"); got != evil+"\xff\n" {
+		t.Errorf("a pipe gets %q", got)
+	}
+	var queues []queueRow
+	if err := json.Unmarshal([]byte(c.must("queue list -o json")), &queues); err != nil || queues[1].Name != "q"+evil {
+		t.Errorf("%v: %+v", err, queues)
+	}
+}

@@ -1,0 +1,133 @@
+package cli
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// A queue is stored in a topic, whose name differs from the queue's in a virtual host other than "/", and when Kafka does not allow the queue's name.
+// Users know the queue's name, so every command accepts it wherever its help says TOPIC.
+
+// acceptQueueNames makes the commands replace the names of queues by those of their topics before they run.
+func acceptQueueNames(commands []*cli.Command) {
+	for _, command := range commands {
+		if command.Name == "acl" { // rules have names of their own for queues
+			continue
+		}
+		acceptQueueNames(command.Subcommands)
+		inArguments := strings.HasPrefix(strings.TrimLeft(command.ArgsUsage, "["), "TOPIC") && command.Name != "create"
+		flags := slices.DeleteFunc(slices.Clone(command.Flags), func(f cli.Flag) bool { return !strings.HasPrefix(wordFor(f), "TOPIC") })
+		if command.Action == nil || (!inArguments && len(flags) == 0) {
+			continue
+		}
+		if findFlag(command.Flags, "vhost") == nil {
+			command.Flags = append(command.Flags, &cli.StringFlag{
+				Name: "vhost", Value: meta.DefaultVHost, Usage: "TOPIC may be the name of a queue, such as %DLQ%mails; this is its virtual host `VHOST`",
+			})
+		}
+		action := command.Action
+		command.Action = func(c *cli.Context) error {
+			renamed, err := withTopicNames(c, inArguments, flags)
+			if err != nil {
+				return err
+			}
+			return action(renamed)
+		}
+	}
+}
+
+// withTopicNames returns a context in which the arguments and the flags name topics. For all other flags it refers to c.
+func withTopicNames(c *cli.Context, inArguments bool, flags []cli.Flag) (*cli.Context, error) {
+	set := flag.NewFlagSet(c.Command.Name, flag.ContinueOnError)
+	for _, f := range flags {
+		name := f.Names()[0]
+		if !c.IsSet(name) {
+			continue
+		}
+		_, repeated := f.(*cli.StringSliceFlag)
+		given := []string{c.String(name)}
+		if repeated {
+			given = c.StringSlice(name)
+		}
+		topics, err := topicsOfNames(c, given, wordFor(f))
+		if err != nil {
+			return nil, err
+		}
+		if repeated {
+			set.Var(cli.NewStringSlice(), name, "")
+			err = set.Set(name, cli.NewStringSlice(topics...).Serialize())
+		} else {
+			set.String(name, "", "")
+			err = set.Set(name, topics[0])
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	args := c.Args().Slice()
+	if inArguments {
+		var err error
+		if args, err = topicsOfNames(c, args, c.Command.ArgsUsage); err != nil {
+			return nil, err
+		}
+	}
+	renamed := cli.NewContext(c.App, set, c)
+	renamed.Command = c.Command
+	return renamed, set.Parse(append([]string{"--"}, args...))
+}
+
+var partitionSuffix = regexp.MustCompile(`:[0-9]+(,[0-9]+)*$`)
+
+// topicsOfNames replaces the names of queues. usage is the word of the help, which says whether a name may end in :PARTITION.
+func topicsOfNames(c *cli.Context, names []string, usage string) ([]string, error) {
+	topics := make([]string, len(names))
+	for i, name := range names {
+		partitions := ""
+		if strings.Contains(usage, ":PARTITION") {
+			partitions = partitionSuffix.FindString(name)
+		}
+		topic, err := topicOfName(c, strings.TrimSuffix(name, partitions))
+		if err != nil {
+			return nil, err
+		}
+		topics[i] = topic + partitions
+	}
+	return topics, nil
+}
+
+// topicOfName returns the topic of the queue with this name, or else the name. It asks the broker only if the two can differ.
+func topicOfName(c *cli.Context, name string) (string, error) {
+	vhost := c.String("vhost")
+	elsewhere := vhost != meta.DefaultVHost
+	pattern := c.Bool("regex") || strings.ContainsAny(name, "*?[")
+	ordinary := meta.ValidateName(name) == nil && !strings.HasPrefix(name, "__")
+	if name == "" || (!elsewhere && (pattern || ordinary || name == "__consumer_offsets" || name == "__transaction_state")) {
+		return name, nil
+	}
+	var q queueRow
+	_, err := manage(c, http.MethodGet, apiPath("queues", vhost, name), nil, &q)
+	r, refused := errors.AsType[*refusal](err)
+	switch {
+	case err == nil:
+		return q.Topic, nil
+	case elsewhere && pattern && exitCode(err) == exitNotFound:
+		return "", usageError{fmt.Sprintf("%q is a pattern, and --vhost needs the name of a queue", name)}
+	case elsewhere && exitCode(err) == exitNotFound && c.Bool("if-exists"):
+		// No topic has this name, because it contains a slash. The queue's usual topic name might be that of an unrelated topic.
+		return vhost + "/" + name, nil
+	case elsewhere:
+		return "", missing(err, noQueue(c, name))
+	case refused && r.status == http.StatusForbidden && meta.ValidateName(name) != nil:
+		return "", err
+	}
+	return name, nil // the command reports what is wrong with the name or with the connection
+}

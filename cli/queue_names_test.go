@@ -1,0 +1,64 @@
+package cli
+
+import "testing"
+
+func TestTopicCommandsKnowQueues(t *testing.T) {
+	c := commands{t, testBroker(t, nil)}
+	c.must("vhost create shop")
+	c.must("queue declare %DLQ%mails __own")
+	c.must("queue declare cart --vhost shop")
+	c.must("queue declare events --argument x-queue-type=stream")
+	c.must("topic create orders -p 1")
+
+	c.must("topic list", "queue %DLQ%mails; retention: until acknowledged", "shop.cart 1 1", "queue cart of virtual host shop;", "stream events orders")
+	c.must("topic list %DLQ%mails -o json", `"queue": { "name": "%DLQ%mails", "vhost": "/"`)
+	c.must("topic describe %DLQ%mails", "stores queue %DLQ%mails; retention: until acknowledged")
+	c.must("topic describe __own", "stores queue __own")
+	c.must("topic describe cart --vhost shop", "topic shop.cart")
+	c.fails("topic describe orders --vhost shop", exitNotFound, "there is no queue orders in virtual host shop")
+	c.must("topic delete orders --vhost shop --if-exists", "not there")
+
+	c.feed("produce %DLQ%mails", "hello\n")
+	c.must("consume %DLQ%mails", "hello")
+	c.must("topic alter %DLQ%mails -c retention.ms=7d", "altered")
+	c.must("config set retention.bytes=123456789 --topic %DLQ%mails -t orders")
+	c.must("config describe retention.bytes --topic %DLQ%mails", "123456789")
+	c.must("partition list %DLQ%mails", "-DLQ-mails-")
+	c.must("partition describe %DLQ%mails:0", "-DLQ-mails-")
+	c.must("partition elect-leader %DLQ%mails")
+	c.must("partition reassign %DLQ%mails:0 --to 1 --dry-run")
+	c.must("cluster plan --topic %DLQ%mails")
+	c.must("txn find-hanging %DLQ%mails")
+	c.must("topic empty %DLQ%mails --dry-run", "would be deleted")
+	c.must("group reset-offsets audit --topic %DLQ%mails:0 --to-start --execute")
+	c.must("group list -t %DLQ%mails", "audit")
+}
+
+func TestMissingTopicIsNamedAsSuch(t *testing.T) {
+	c := commands{t, testBroker(t, map[string]string{"auto.create.topics.enable": "false"})}
+	for _, line := range []string{
+		"topic describe nope", "topic list nope", "topic delete nope", "topic delete nope --dry-run", "topic empty nope --yes", "topic alter nope -p 2",
+		"consume nope", "consume nope --group g", "consume nope --share-group g", "config describe --topic nope", "partition list nope",
+		"group list --topic nope", "group reset-offsets g --topic nope --to-start",
+	} {
+		c.fails(line, exitNotFound, "there is no such topic")
+	}
+}
+
+func TestGroupsOfATopicAreListed(t *testing.T) {
+	c := commands{t, testBroker(t, nil)}
+	c.must("topic create orders payments -p 2")
+	c.must("group list --topic orders", "no group reads orders")
+	c.produce("orders", 0, 3)
+	c.produce("orders", 1, 2)
+	c.produce("payments", 0, 7)
+	c.must("group reset-offsets billing --topic orders --topic payments --to-start --execute")
+	c.must("group reset-offsets other --topic payments --to-start --execute")
+	c.must("consume orders --share-group workers")
+	const want = "GROUP TYPE STATE MEMBERS LAG billing classic Empty 0 5 workers share Empty 0 0"
+	if got := squeezed(c.must("group list --topic orders")); got != want {
+		t.Errorf("got %s", got)
+	}
+	c.must("topic describe orders --groups", want)
+	c.must("group list --topic orders --type share", "LAG workers")
+}
