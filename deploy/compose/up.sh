@@ -7,6 +7,16 @@ set -euo pipefail
 : "${COMPOSE:=docker compose}" "${BALSA:=bin/balsa}"
 kafka=("${CLUSTER_KAFKA_1:-19092}" "${CLUSTER_KAFKA_2:-19093}" "${CLUSTER_KAFKA_3:-19094}")
 http=("${CLUSTER_HTTP_1:-19644}" "${CLUSTER_HTTP_2:-19645}" "${CLUSTER_HTTP_3:-19646}")
+# Containers of a profile that an earlier run has started get the new image and settings too. A fourth broker without them would be shut out.
+running() { [ -n "$($COMPOSE --profile "$1" ps -q "$2" 2>/dev/null)" ]; }
+inherited=
+if [[ " $* " != *" scale "* ]] && running scale broker-4; then
+  set -- "$@" --profile scale
+  inherited=1
+fi
+if [[ " $* " != *" watch "* ]] && running watch prometheus; then
+  set -- "$@" --profile watch
+fi
 if [[ " $* " == *" scale "* ]]; then
   kafka+=("${CLUSTER_KAFKA_4:-19095}")
   http+=("${CLUSTER_HTTP_4:-19647}")
@@ -17,7 +27,14 @@ if [ -n "${SECURE:-}" ]; then
   . "$(dirname "$0")/secure.sh"
 fi
 
-ready() { "$BALSA" health --http "127.0.0.1:$1" --wait 90s; }
+# A fourth broker that was decommissioned keeps running and never becomes ready, so it is waited for only while it is in the cluster.
+retired() {
+  [ -n "$inherited" ] && [ "$1" = "${http[3]}" ] || return 1
+  local nodes
+  nodes=$("$BALSA" cluster nodes -o json --brokers "$brokers") && [[ $nodes != *'"id": 4,'* ]]
+}
+
+ready() { retired "$1" || "$BALSA" health --http "127.0.0.1:$1" --wait 90s; }
 
 whole() { "$BALSA" cluster status --check --wait --timeout 5m --brokers "$brokers" >/dev/null; }
 
