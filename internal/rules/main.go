@@ -7,7 +7,7 @@
 //
 // The sources are not touched: go test gets the changed file by -overlay. A row holds when the tests pass with the rule
 // and fail without it; a build that fails, a test that is not there or a run that only exceeds its time proves nothing.
-// Exit status 1 when a row does not hold.
+// Exit status 1 when a row does not hold, or when a rule is unknown or has no row.
 package main
 
 import (
@@ -76,6 +76,9 @@ func main() {
 	timeout := flag.Duration("timeout", 3*time.Minute, "of one run of tests")
 	flag.Parse()
 	root, err := moduleRoot()
+	if err == nil {
+		err = checkSelection(root, only)
+	}
 	switch {
 	case err != nil:
 	case *list:

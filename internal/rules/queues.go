@@ -18,6 +18,36 @@ var ofQueues = []removal{
 		"queue/ledger", "TestRuleQ2OnlyTheHolderSettles|TestRuleQ2AckAfterRewind",
 	},
 	{
+		q + 3, "a gateway delivers only for a limited time after the leader's answer", "queue/duties.go",
+		" && time.Since(f.sent) < freshFor", "",
+		"queue", "TestRuleQ3CutOffGatewayStopsDelivering",
+	},
+	{
+		q + 3, "an answer confirms only the queues of its own watch", "queue/duties.go",
+		"f.watch == watch && ", "",
+		"queue", "TestFreshInEachWatch",
+	},
+	{
+		q + 3, "the leader waits until a silent gateway has stopped delivering", "queue/lead.go",
+		"l.s.node.LeaderLease()+freshFor+silentMargin", "l.s.node.LeaderLease()+silentMargin",
+		"queue", "TestRuleQ3LeaderWaitsForASilentGateway",
+	},
+	{
+		q + 3, "a leader notices that its process was paused", "queue/duties.go",
+		"		p.resumed = now\n", "",
+		"queue", "TestRuleQ3PausedLeaderDistrustsItsWatches",
+	},
+	{
+		q + 3, "the session of a process that has ended is detached at once", "queue/lead.go",
+		"case run > runOf(s.Number) || l.s.node.Ended(s.Broker):", "case false:",
+		"queue", "TestRestartWithoutConsumers",
+	},
+	{
+		q + 4, "a gateway sends a command again until it is committed", "queue/session.go",
+		"			if x.s.sleep(pause.next()) != nil {\n", "			x.mu.Lock()\n			x.commitLocked(x.last)\n			x.mu.Unlock()\n			if x.s.sleep(pause.next()) != nil {\n",
+		"queue", "TestRuleQ4AckOutlivesTheLeader",
+	},
+	{
 		q + 5, "a replica stops at a command that it does not know", "queue/ledger/command.go",
 		"			d.err = fmt.Errorf(\"%w: command %d\", ErrCorrupt, item)\n			return false\n", "			return false\n",
 		"queue/ledger", "TestRuleQ5UnknownCommands",
@@ -28,9 +58,34 @@ var ofQueues = []removal{
 		"partition", "TestRuleQ6CommandsBelongToTheirEpoch",
 	},
 	{
+		q + 7, "a pipe sends its batches in order", "queue/pipe.go",
+		"		case len(p.full) > 0:\n			out =", "		case len(p.full) > 0 && p.next.count == 0:\n			out =",
+		"queue", "TestRuleQ7WaitingBatchesKeepTheirOrder",
+	},
+	{
+		q + 7, "a pipe keeps its producer when it sends a batch again", "queue/pipe.go",
+		"if p.producerID < 0 {", "if true {",
+		"queue", "TestRuleQ7RepeatedBatchIsStoredOnce",
+	},
+	{
+		q + 8, "a confirm waits for every target", "queue/publish.go",
+		"all.left.Store(int32(len(to)))", "all.left.Store(1)",
+		"queue", "TestRuleQ8ConfirmWaitsForEveryTarget",
+	},
+	{
+		q + 8, "the refusal of one target fails the publish", "queue/publish.go",
+		"		s.err.Store(&err)\n", "",
+		"queue", "TestRuleQ8OneRefusalFailsThePublish",
+	},
+	{
 		q + 9, "a binding is confirmed when all living brokers have it", "queue/vhost.go",
 		"	s.node.Everywhere(ctx)\n	return nil\n", "	return nil\n",
 		"queue", "TestRuleQ9BindIsKnownEverywhere",
+	},
+	{
+		q + 10, "a call reaches only the queue with its topic ID", "queue/duties.go",
+		"	return s.leads[key]\n", "	for _, l := range s.leads {\n		if s.leads[key] == nil && l.key.Partition == key.Partition {\n			return l\n		}\n	}\n	return s.leads[key]\n",
+		"queue", "TestRuleQ10LateCallMissesTheNewQueue",
 	},
 	{
 		q + 11, "a closed ledger takes no consumer", "queue/ledger/ledger.go",

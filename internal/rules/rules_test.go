@@ -13,10 +13,15 @@ import (
 // shows `make rules`.
 func TestTable(t *testing.T) {
 	root := filepath.Join("..", "..")
-	rules := map[rule]bool{}
+	rules, err := documented(root)
+	if err != nil {
+		t.Fatal(err)
+	}
 	for i := range removals {
 		r := &removals[i]
-		rules[r.rule] = true
+		if !slices.Contains(rules, r.rule) {
+			t.Errorf("rule %s has a removal, but no design page states it", r.rule)
+		}
 		if _, err := r.mutate(root); err != nil {
 			t.Errorf("rule %s, %s: %v", r.rule, r.what, err)
 		}
@@ -28,13 +33,22 @@ func TestTable(t *testing.T) {
 	for _, f := range further {
 		testsExist(t, root, f.rule, f.pkg, f.run)
 	}
-	for rule := rule(1); rule <= 21; rule++ {
-		if reason := notBuilt[rule]; rules[rule] == (reason != "") {
-			t.Errorf("rule %s: %d rows have it, not built: %q", rule, len(removals), reason)
-		}
-	}
 	if !slices.IsSortedFunc(removals, func(a, b removal) int { return int(a.rule - b.rule) }) {
 		t.Error("the table is not in the order of the rules")
+	}
+}
+
+func TestEveryDocumentedRuleHasARemoval(t *testing.T) {
+	if err := checkSelection(filepath.Join("..", ".."), 0); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestUnknownRuleIsAnError(t *testing.T) {
+	for _, unknown := range []rule{99, q + 99, sh + 99} {
+		if err := checkSelection(filepath.Join("..", ".."), unknown); err == nil {
+			t.Errorf("rule %s is accepted", unknown)
+		}
 	}
 }
 

@@ -2,9 +2,6 @@ package main
 
 import "slices"
 
-// notBuilt says of a rule without removals why it has none.
-var notBuilt = map[rule]string{}
-
 // removals are in the order of the rules.
 var removals = slices.Concat(ofLogs, ofQueues, ofShares)
 

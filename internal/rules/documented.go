@@ -1,0 +1,58 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+)
+
+// pages have the tables of the rules. The first cell of a row is the rule's number.
+var pages = []string{"docs/design/safety.md", "docs/design/queues.md", "docs/design/share.md"}
+
+var ruleRow = regexp.MustCompile(`(?m)^\| ([QS]?[0-9]+) \|`)
+
+// documented returns the rules that the design pages state.
+func documented(root string) ([]rule, error) {
+	var rules []rule
+	for _, page := range pages {
+		text, err := os.ReadFile(filepath.Join(root, page)) //nolint:forbidigo // sources, not data
+		if err != nil {
+			return nil, err
+		}
+		rows := ruleRow.FindAllSubmatch(text, -1)
+		if len(rows) == 0 {
+			return nil, fmt.Errorf("%s has no table of rules", page)
+		}
+		for _, row := range rows {
+			var r rule
+			if err := r.Set(string(row[1])); err != nil {
+				return nil, fmt.Errorf("%s: rule %s: %w", page, row[1], err)
+			}
+			rules = append(rules, r)
+		}
+	}
+	return rules, nil
+}
+
+// checkSelection returns an error if the selected rule is not documented, or has no removal. Zero selects all documented rules.
+func checkSelection(root string, only rule) error {
+	rules, err := documented(root)
+	if err != nil {
+		return err
+	}
+	if only != 0 {
+		if !slices.Contains(rules, only) {
+			return fmt.Errorf("there is no rule %s: `make rules LIST=1` lists the rules", only)
+		}
+		rules = []rule{only}
+	}
+	untested := slices.DeleteFunc(rules, func(r rule) bool {
+		return slices.ContainsFunc(removals, func(x removal) bool { return x.rule == r })
+	})
+	if len(untested) > 0 {
+		return fmt.Errorf("these rules have no removal in internal/rules: %v", untested)
+	}
+	return nil
+}
