@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -38,13 +40,36 @@ func story(h *History) string {
 	return strings.Join(words, " ")
 }
 
-// awaitStory waits until a story has the wanted length or more: the leader does some things by itself.
+// tracedInTime is traced, but repeats a trace in which a stall of the machine may have cost the names of consumers: one that lacks
+// names of the wanted story, and that took as long as a trace waits for names or found a broker silent.
+func tracedInTime(t *testing.T, s *Service, queue string, offset int64, want string) (h *History) {
+	t.Helper()
+	names := regexp.MustCompile(`/\S*`)
+	until(t, "a trace with the names of "+want, func() bool {
+		began, silent := time.Now(), map[int32]bool{}
+		for id := range s.node.Image().Brokers {
+			silent[id] = !s.node.Alive(id)
+		}
+		h = traced(t, s, queue, offset)
+		if told := story(h); told == want || names.ReplaceAllString(told, "") != names.ReplaceAllString(want, "") {
+			return true
+		}
+		return time.Since(began) < namesTime && !slices.ContainsFunc(h.Events, func(e Event) bool {
+			return e.Consumer != nil && (silent[e.Consumer.Broker] || !s.node.Alive(e.Consumer.Broker))
+		})
+	})
+	return h
+}
+
+// awaitStory waits until a story has the wanted length or more, because the leader does some things by itself. The first story of
+// that length must be the wanted one.
 func awaitStory(t *testing.T, s *Service, queue string, offset int64, want string) (h *History) {
 	t.Helper()
 	until(t, "the story is "+want, func() bool {
-		h = traced(t, s, queue, offset)
-		return story(h) == want // a broker that answers late is missing from the names
+		h = tracedInTime(t, s, queue, offset, want)
+		return len(h.Events) >= len(strings.Fields(want))
 	})
+	wantText(t, story(h), want)
 	return h
 }
 
@@ -200,7 +225,7 @@ func TestTraceOutlivesSegmentsLeadersAndProcesses(t *testing.T) {
 	}
 	same := func(when string, at *testBroker) {
 		t.Helper()
-		if h := awaitStory(t, at.Service, "work", ours, story(first)); !reflect.DeepEqual(h, first) {
+		if h := tracedInTime(t, at.Service, "work", ours, story(first)); !reflect.DeepEqual(h, first) {
 			t.Errorf("%s: %s: %+v\nwant %+v", when, story(h), h, first)
 		}
 	}

@@ -43,7 +43,7 @@ func TestReturnedTogether(t *testing.T) {
 	c := connect(t)
 	q := c.queue(nil)
 	c.publish("", q, bodies("1", "2", "3", "4")...)
-	for _, back := range []func(*client) error{
+	for i, back := range []func(*client) error{
 		func(c *client) error { return c.Nack(0, true, true) },
 		func(c *client) error { return c.Recover(true) },
 		func(c *client) error { return c.Close() },
@@ -53,8 +53,12 @@ func TestReturnedTogether(t *testing.T) {
 		holder.comes(q, "1")
 		holder.take(q, "2")
 		holder.take(q, "3")
-		must(t, back(holder))
-		c.ready(q, 4)
+		if i == 0 { // a nack has no reply
+			must(t, back(holder))
+			c.ready(q, 4)
+		} else {
+			c.readyAtReply(q, 4, func() error { return back(holder) })
+		}
 	}
 	c.comes(q, "1")
 	if got := c.drain(q); got != "2 3 4" {
@@ -135,10 +139,27 @@ func TestMultiple(t *testing.T) {
 	must(t, c.Ack(0, true)) // 3 and 5, but not what another channel holds
 	must(t, c.sync())
 	must(t, c.Ack(0, true)) // nothing is left: no error
-	must(t, c.conn.Close())
-	c = connect(t)
-	c.comes(q, "6")
-	c.empty(q)
+	next := connect(t)
+	next.readyAtReply(q, 1, c.conn.Close)
+	if got := next.drain(q); got != "6" {
+		t.Errorf("left are %q, want 6", got)
+	}
+}
+
+// readyAtReply checks that a queue has n ready messages as soon as giveBack has received its reply. The broker waits for the
+// commit of returned messages for one second at most, so after a reply that took that long, the messages may still be on their way.
+func (c *client) readyAtReply(queue string, n int, giveBack func() error) {
+	c.t.Helper()
+	began := time.Now()
+	must(c.t, giveBack())
+	if time.Since(began) >= time.Second {
+		c.ready(queue, n)
+	}
+	q, err := c.QueueDeclarePassive(queue, false, false, false, false, nil)
+	must(c.t, err)
+	if q.Messages != n {
+		c.t.Fatalf("%s has %d ready messages after the reply, want %d", queue, q.Messages, n)
+	}
 }
 
 // TestCancel: what a consumer holds stays with its channel when the consumer is cancelled.

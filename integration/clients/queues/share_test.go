@@ -21,7 +21,8 @@ type sharer struct {
 	acks chan error
 }
 
-func share(t *testing.T, queue string) *sharer {
+// allowShare lets the share group with the name of a queue read that queue.
+func allowShare(t *testing.T, queue string) {
 	t.Helper()
 	resp, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: queue,
@@ -29,6 +30,11 @@ func share(t *testing.T, queue string) *sharer {
 	}}}).RequestWith(t.Context(), kafka(t))
 	must(t, err)
 	must(t, kerr.ErrorForCode(resp.Resources[0].ErrorCode))
+}
+
+func share(t *testing.T, queue string) *sharer {
+	t.Helper()
+	allowShare(t, queue)
 	s := &sharer{t: t, acks: make(chan error, 100)}
 	s.Client = kafka(t, kgo.ShareGroup(queue), kgo.ConsumeTopics(queue), kgo.ShareMaxRecords(1), kgo.ShareMaxRecordsStrict(),
 		kgo.FetchMaxWait(100*time.Millisecond), kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) { s.acks <- results.Error() }))
@@ -84,6 +90,48 @@ func TestShareGroupOnAQueue(t *testing.T) {
 		t.Error("the message is not marked as redelivered")
 	}
 	c.empty(q)
+}
+
+// A released message keeps its priority, so it comes again before the others. The test sends the requests itself, because a
+// client may fetch the next message before it sends the release.
+func TestShareGroupGetsAReleasedMessageByItsPriority(t *testing.T) {
+	t.Parallel()
+	cl, c := kafka(t), connect(t)
+	q := c.queue(amqp.Table{"x-max-priority": int32(9)})
+	const low, high, middle = 0, 1, 2 // offsets
+	c.publish("", q, amqp.Publishing{Priority: 1}, amqp.Publishing{Priority: 7}, amqp.Publishing{Priority: 4})
+	c.ready(q, 3)
+	allowShare(t, q)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	joined, err := (&kmsg.ShareGroupHeartbeatRequest{GroupID: q, MemberID: "m", SubscribedTopicNames: []string{q}}).RequestWith(ctx, cl)
+	must(t, err)
+	must(t, kerr.ErrorForCode(joined.ErrorCode))
+	topics, err := kadm.NewClient(cl).ListTopics(ctx, q)
+	must(t, err)
+	leader := cl.Broker(int(topics[q].Partitions[0].Leader))
+
+	var acks []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch
+	for epoch, want := range []struct {
+		offset   int64
+		delivery int16
+		answer   kgo.AckStatus
+	}{{high, 1, kgo.AckRelease}, {high, 2, kgo.AckAccept}, {middle, 1, kgo.AckAccept}, {low, 1, kgo.AckAccept}} {
+		resp, err := (&kmsg.ShareFetchRequest{
+			GroupID: &q, MemberID: new("m"), ShareSessionEpoch: int32(epoch), MaxWaitMillis: 60_000, MaxBytes: 1 << 20, MaxRecords: 1,
+			Topics: []kmsg.ShareFetchRequestTopic{{TopicID: topics[q].ID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{AcknowledgementBatches: acks}}}},
+		}).RequestWith(ctx, leader)
+		must(t, err)
+		must(t, kerr.ErrorForCode(resp.ErrorCode))
+		p := resp.Topics[0].Partitions[0]
+		must(t, errors.Join(kerr.ErrorForCode(p.ErrorCode), kerr.ErrorForCode(p.AcknowledgeErrorCode)))
+		if got := p.AcquiredRecords; len(got) != 1 || got[0].FirstOffset != want.offset || got[0].DeliveryCount != want.delivery {
+			t.Fatalf("fetch %d acquires %+v, want offset %d in delivery %d", epoch, got, want.offset, want.delivery)
+		}
+		acks = []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
+			{FirstOffset: want.offset, LastOffset: want.offset, AcknowledgeTypes: []int8{int8(want.answer)}},
+		}
+	}
 }
 
 // A release is a failed delivery: the queue retries it, and gives it up in the end.
