@@ -19,6 +19,8 @@ type AccessStatus struct {
 	Authorizer string `json:"authorizer"`
 	Users      int    `json:"users"`
 	ACLs       int    `json:"acls"`
+	// Open lists the addresses at which other machines can use this broker without a login, separated by commas.
+	Open string `json:"open,omitempty"`
 }
 
 // Values of AccessStatus.Authorizer.
@@ -132,7 +134,7 @@ func explain(g *auth.Guard, id auth.Identity, op kmsg.ACLOperation, query url.Va
 
 func accessStatus(g *auth.Guard) AccessStatus {
 	on, dryRun, users, acls := g.State()
-	s := AccessStatus{Authorizer: AuthorizerOff, Users: users, ACLs: acls}
+	s := AccessStatus{Authorizer: AuthorizerOff, Users: users, ACLs: acls, Open: strings.Join(g.OpenAddresses(), ", ")}
 	switch {
 	case dryRun:
 		s.Authorizer = AuthorizerDryRun

@@ -24,6 +24,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/auth"
 )
 
 var aclSeed = flag.Uint64("acl-seed", 1, "the seed of TestBrokerAndExplainAgreeAndDenyWins")
@@ -246,17 +247,47 @@ func drawRules(random *rand.Rand, places []*aclResource) []drawnRule {
 	return rules
 }
 
-func (s *aclStage) explains(user, operation string, p *aclResource, asTopic bool) bool {
-	resource := "queue:" + p.name + " --vhost " + p.vhost
+// explains asks `balsa acl explain`. Starting the command takes most of the test's time, so unless byCommand is set, it only sends
+// the request that the command sends.
+func (s *aclStage) explains(user, operation string, p *aclResource, asTopic, byCommand bool) bool {
+	kind, name, flags := "queue", p.name, " --vhost "+p.vhost
 	switch {
 	case asTopic:
-		resource = "topic:" + p.topic
+		kind, name, flags = "topic", p.topic, ""
 	case p.topic == "":
-		resource = "exchange:" + p.name
+		kind = "exchange"
+	}
+	query := url.Values{"user": {user}, "operation": {operation}, "resource": {kind}, "name": {name}, "vhost": {p.vhost}, "host": {"127.0.0.1"}}
+	answer, err := s.fetch("root", http.MethodGet, "/v1/access?"+query.Encode(), nil)
+	s.check(err)
+	if byCommand {
+		answer = []byte(s.must(fmt.Sprintf("acl explain %s %s %s:%s%s --host 127.0.0.1 -o json", user, operation, kind, name, flags)))
 	}
 	var e admin.Explanation
-	s.check(json.Unmarshal([]byte(s.must(fmt.Sprintf("acl explain %s %s %s --host 127.0.0.1 -o json", user, operation, resource))), &e))
+	s.check(json.Unmarshal(answer, &e))
 	return e.Allowed
+}
+
+// add creates rules in one request.
+func (s *aclStage) add(rules []drawnRule) {
+	req := kmsg.NewPtrCreateACLsRequest()
+	for _, r := range rules {
+		operation, err := kmsg.ParseACLOperation(r.operation)
+		s.check(err)
+		effect, err := kmsg.ParseACLPermissionType(r.effect)
+		s.check(err)
+		c := kmsg.CreateACLsRequestCreation{
+			ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: r.name, ResourcePatternType: patternType(r.prefix),
+			Principal: principal(r.user), Host: r.host, Operation: operation, PermissionType: effect,
+		}
+		if r.name == "" {
+			c.ResourceType, c.ResourceName = kmsg.ACLResourceTypeCluster, auth.ClusterName
+		}
+		req.Creations = append(req.Creations, c)
+	}
+	for _, result := range s.ask("root", req).(*kmsg.CreateACLsResponse).Results {
+		s.check(kerr.ErrorForCode(result.ErrorCode))
+	}
 }
 
 // setRules replaces all ACLs, and sets allow.everyone.if.no.acl.found.
@@ -288,12 +319,13 @@ func TestBrokerAndExplainAgreeAndDenyWins(t *testing.T) {
 		for _, r := range rules {
 			lines = append(lines, r.command())
 		}
-		s.setRules(open, lines...)
+		s.setRules(open)
+		s.add(rules)
 		for i, path := range paths {
 			user := drawOne(random, "alice", "bob")
 			p := drawOne(random, slices.DeleteFunc(slices.Clone(places), func(p *aclResource) bool { return !path.fits(p) })...)
-			explained := s.explains(user, path.operation, p, path.kafka)
-			if path.describes && explained && !s.explains(user, "describe", p, path.kafka) {
+			explained := s.explains(user, path.operation, p, path.kafka, i == round%len(paths))
+			if path.describes && explained && !s.explains(user, "describe", p, path.kafka, false) {
 				continue // the page is about more than one permission
 			}
 			err := path.do(user, p)

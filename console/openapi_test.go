@@ -52,7 +52,7 @@ func brokerOperations() []operation {
 		{pattern: "GET /v1/raft", about: "The state of Raft.", answers: answer[cluster.RaftStatus]()},
 		{
 			pattern: "GET /v1/access", about: "Whether rights are checked. With a user: whether that user may do something, and why.",
-			answers: append(answer[admin.AccessStatus](), answer[admin.Explanation]()...), query: query("user", "operation", "resource", "name", "host"),
+			answers: append(answer[admin.AccessStatus](), answer[admin.Explanation]()...), query: query("user", "operation", "resource", "name", "host", "vhost", "key"),
 		},
 		{pattern: "GET /v1/clients", about: "The connections of Kafka and AMQP clients to this broker.", answers: answer[[]admin.Connection]()},
 		{

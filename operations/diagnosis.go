@@ -42,6 +42,7 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 	d.behind()
 	d.security()
 	d.refused()
+	d.open()
 	d.stuck()
 	r.Healthy = !slices.ContainsFunc(d.found, func(f Finding) bool { return f.Trouble })
 	if r.Healthy {

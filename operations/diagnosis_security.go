@@ -29,6 +29,13 @@ func (d *diagnosis) refused() {
 	}
 }
 
+// open tells that the broker which was asked serves other machines without a login.
+func (d *diagnosis) open() {
+	if a := d.r.Access; a != nil && a.Open != "" {
+		d.note("Anybody who reaches " + a.Open + " can read, write and delete without a login. The manual's page on security says how to require one.")
+	}
+}
+
 // security tells the next safe step while a cluster changes to encryption between brokers. It says nothing while a broker is down: nobody knows what
 // that one will understand.
 func (d *diagnosis) security() {

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/balsa-broker/balsa/admin"
 )
 
 // Each trouble is told with its cause first and with the next command, and --check fails for what makes it unsafe to stop a broker.
@@ -115,5 +117,13 @@ func TestDiagnosis(t *testing.T) {
 		if c.report.Healthy != c.healthy || strings.Join(says, "\n") != strings.Join(c.says, "\n") {
 			t.Errorf("%s: healthy %v\n%s", name, c.report.Healthy, strings.Join(says, "\n"))
 		}
+	}
+}
+
+func TestDiagnosisNamesOpenAddresses(t *testing.T) {
+	r := &Status{Controller: 1, Brokers: []Broker{{ID: 1, Up: true}}, Access: &admin.AccessStatus{Open: "0.0.0.0:9092"}}
+	r.Diagnose(time.Now(), "balsa", func(s string) string { return s })
+	if last := r.Diagnosis[len(r.Diagnosis)-1]; !r.Healthy || !strings.Contains(last.Says, "0.0.0.0:9092 can read, write and delete without a login") {
+		t.Errorf("%+v", r.Diagnosis)
 	}
 }
