@@ -28,6 +28,7 @@ var floors = [][]string{
 	{"cluster"}, // the replicas of this broker, and what happens to them
 	{"queue"},
 	{"coordinator", "auth"},
+	{"listener"}, // what the front doors share: sockets, limits, quotas
 	{"broker", "amqp", "admin"},
 	{"operations"}, // a client of the front doors
 	{"console"},

@@ -1,47 +1,28 @@
 package admin
 
 import (
+	"errors"
+	"fmt"
 	"net"
-	"sync"
+	"net/http"
+
+	"github.com/balsa-broker/balsa/listener"
 )
 
-// limitListener hands out at most n connections at a time; more wait in the system's queue.
-func limitListener(l net.Listener, n int) net.Listener {
-	return &limited{Listener: l, slots: make(chan struct{}, n), closed: make(chan struct{})}
-}
-
-type limited struct {
-	net.Listener
-	slots  chan struct{}
-	closed chan struct{}
-	once   sync.Once
-}
-
-func (l *limited) Accept() (net.Conn, error) {
-	select {
-	case l.slots <- struct{}{}:
-	case <-l.closed:
-		return nil, net.ErrClosed
+// Serve answers on socket until Shutdown, and then returns nil. It closes the socket.
+func (s *Server) Serve(socket net.Listener) error {
+	l := s.o.Listener
+	if l == nil {
+		l = listener.New(listener.Options{Guard: s.o.Security.Guard})
 	}
-	c, err := l.Listener.Accept()
-	if err != nil {
-		<-l.slots
-		return nil, err
+	err := l.RunHTTP(socket, listener.HTTP{Server: s.http, TLS: s.o.Security.TLS, Probe: isHealthCheck})
+	if !errors.Is(err, http.ErrServerClosed) {
+		return fmt.Errorf("http: %w", err)
 	}
-	return &limitedConn{Conn: c, free: sync.OnceFunc(func() { <-l.slots })}, nil
+	return nil
 }
 
-func (l *limited) Close() error {
-	l.once.Do(func() { close(l.closed) })
-	return l.Listener.Close()
-}
-
-type limitedConn struct {
-	net.Conn
-	free func()
-}
-
-func (c *limitedConn) Close() error {
-	defer c.free()
-	return c.Conn.Close()
+// isHealthCheck reports whether a request comes from a supervisor or load balancer. One with a body does not.
+func isHealthCheck(r *http.Request) bool {
+	return (r.URL.Path == "/healthz" || r.URL.Path == "/readyz") && r.ContentLength == 0
 }

@@ -1,11 +1,9 @@
 package admin
 
 import (
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"log/slog"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -20,14 +18,6 @@ type Security struct {
 	TLS   bool        // encrypt
 	// Login asks for a user on every path but /healthz and /readyz: a password, an OAuth token or a certificate. It needs TLS.
 	Login bool
-}
-
-// listener encrypts the connections of l if the port is to do so.
-func (s Security) listener(l net.Listener) net.Listener {
-	if !s.TLS {
-		return l
-	}
-	return tls.NewListener(l, s.Guard.ServerTLS(config.HTTPName))
 }
 
 // identify puts the client into the context of each request, and refuses those who are to log in and do not.

@@ -6,11 +6,8 @@ package admin
 import (
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/pprof"
 	"time"
@@ -20,11 +17,11 @@ import (
 
 	"github.com/balsa-broker/balsa/admin/management"
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/listener"
 )
 
 // Limits of the server. A client that exceeds one gets an error or is disconnected.
 const (
-	maxConnections    = 128
 	maxHeaderBytes    = 16 << 10
 	maxScrapes        = 4
 	maxStatusRequests = 4
@@ -80,6 +77,8 @@ type Options struct {
 	Pprof bool
 	// Security is that of the port. Handler does not know it: who brings requests by another way has said in their context who sends them.
 	Security Security
+	// Listener accepts, limits and encrypts the connections of Serve. Nil: one with the default limits.
+	Listener *listener.Server
 	Version  string
 	Logger   *slog.Logger // nil: slog.Default()
 }
@@ -114,7 +113,7 @@ func New(o Options) *Server {
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
 	}
-	s.http.SetKeepAlivesEnabled(false) // idle connections would count against maxConnections, and probes might find no room
+	s.http.SetKeepAlivesEnabled(false) // the listener applies its limits to a connection's only request
 	return s
 }
 
@@ -123,14 +122,6 @@ func (s *Server) Handler() http.Handler { return s.handler }
 
 // Patterns lists the paths, as http.ServeMux has them.
 func (s *Server) Patterns() []string { return s.patterns }
-
-// Serve answers on l until Shutdown, and then returns nil. It closes l.
-func (s *Server) Serve(l net.Listener) error {
-	if err := s.http.Serve(s.o.Security.listener(limitListener(l, maxConnections))); !errors.Is(err, http.ErrServerClosed) {
-		return fmt.Errorf("http: %w", err)
-	}
-	return nil
-}
 
 // Shutdown lets requests under way finish until ctx ends, then cuts them off.
 func (s *Server) Shutdown(ctx context.Context) error {

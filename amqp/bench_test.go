@@ -70,7 +70,7 @@ func bench(b *testing.B, guard *auth.Guard) *raw {
 	if err != nil {
 		b.Fatal(err)
 	}
-	go s.Serve(l, "AMQP")
+	listen(b, s, l)
 	nc, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		b.Fatal(err)

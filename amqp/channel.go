@@ -94,12 +94,11 @@ func (c *conn) handleConnection(f wire.Frame) error {
 	if err != nil {
 		return err
 	}
-	switch m.(type) {
+	switch m := m.(type) {
 	case *wire.ConnectionClose:
 		return errClosedByClient
-	case *wire.ConnectionUpdateSecret: // nothing depends on a login
-		c.send(0, &wire.ConnectionUpdateSecretOk{})
-		return nil
+	case *wire.ConnectionUpdateSecret:
+		return c.updateSecret(m)
 	}
 	id := methodOf(f)
 	return &methodError{id, &wire.Error{Code: wire.CommandInvalid, Text: id.String() + " may not come on channel 0 of an open connection"}}
@@ -172,16 +171,13 @@ func (ch *channel) fail(id wire.MethodID, err error) error {
 
 // close returns the channel's messages to their queues. Nothing is delivered after it. It returns the consumers, to be flushed.
 func (ch *channel) close() []*consumer {
+	ch.dropPartialInput()
 	ch.c.mu.Lock()
 	ch.closed = true
 	for ch.unwritten > 0 && !ch.c.ended { // what the client gets without acks does not return
 		ch.c.changed.Wait()
 	}
 	ch.confirms.on = false
-	if n := len(ch.content.body); n > 0 { // then the reader calls
-		ch.c.assembled -= n
-	}
-	ch.content, ch.tx = content{}, nil
 	open := ch.open
 	ch.open, ch.consumers, ch.unacked = nil, nil, unacked{}
 	ch.c.mu.Unlock()

@@ -28,17 +28,25 @@ func startWith(t testing.TB, guard *auth.Guard) (s *Server, m *memory, address s
 	if err != nil {
 		t.Fatal(err)
 	}
-	done := make(chan struct{})
-	go func() { s.Serve(l, "AMQP"); close(done) }()
+	listen(t, s, l)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		if err := s.Close(ctx); err != nil {
 			t.Error(err)
 		}
-		<-done
 	})
 	return s, m, l.Addr().String()
+}
+
+// listen serves the clients of a socket until the test ends. The listener is called AMQP.
+func listen(t testing.TB, s *Server, socket net.Listener) {
+	t.Cleanup(s.o.Listener.Listen(socket, "AMQP", s.Protocol()).Close)
+}
+
+// ServeConn serves a connection that did not come through a port.
+func (s *Server) ServeConn(nc net.Conn, listener string, id auth.Identity) {
+	s.serveConn(s.o.Listener.Adopt(nc, listener, id))
 }
 
 func dial(t testing.TB, address string) *client.Connection {

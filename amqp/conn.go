@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"net"
 	"os"
 	"runtime/debug"
 	"sync"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/listener"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
@@ -27,6 +27,7 @@ const (
 
 	idleBuffer    = 4 << 10   // what a connection reads into when little comes
 	readBuffer    = 256 << 10 // the same when much comes
+	evictionTime  = 500 * time.Millisecond
 	handshakeTime = 10 * time.Second
 	goodbyeTime   = 10 * time.Second // for a client to answer connection.close, or to close its socket after close-ok
 )
@@ -34,7 +35,7 @@ const (
 // conn is a client's connection. Its reader runs serve and owns the fields before mu.
 type conn struct {
 	s        *Server
-	nc       net.Conn
+	nc       *listener.Conn
 	listener string
 	identity auth.Identity // it does not change after the handshake
 	forget   func()        // set if the connection ends with its user
@@ -51,7 +52,8 @@ type conn struct {
 	opened     bool            // the handshake is over
 	recent     *channel        // the last one that had a frame
 	message    message.Message // what is being published: one for all, so that none takes memory
-	assembled  int             // bytes of messages of which a part is missing
+	inCharged  int             // bytes of in that are charged to the budget for partial input
+	unmetered  int             // bytes of published messages that quotas have not counted yet
 	pending    int             // bytes of frames that wait in channels
 	settling   []delivery      // scratch memory of settle
 	numbers    []uint64
@@ -65,6 +67,8 @@ type conn struct {
 	heartbeat         time.Duration
 	reads, bytesRead  atomic.Uint64
 	reading, midFrame atomic.Bool // the reader waits for the client; it has a part of a frame
+
+	session atomic.Pointer[auth.PasswordSession] // set if the login must be checked again periodically
 
 	stopped  chan struct{} // closed by stop
 	stopOnce sync.Once
@@ -80,14 +84,17 @@ type conn struct {
 	ended       bool // nothing is written any more
 	tick        *time.Timer
 	ticks       liveness
+	reauth      *time.Timer // checks the session
+	throttle    *time.Timer // set while deliveries are paused by a quota
 }
 
-func newConn(s *Server, nc net.Conn, listener string, id auth.Identity) *conn {
+func newConn(s *Server, nc *listener.Conn) *conn {
 	c := &conn{
-		s: s, nc: nc, listener: listener, identity: id, log: s.log.With("remote", nc.RemoteAddr().String()), owner: uuid.NewString(), started: time.Now(),
+		s: s, nc: nc, listener: nc.Listener, identity: nc.Identity, log: s.log.With("remote", nc.RemoteAddr().String()), owner: uuid.NewString(), started: time.Now(),
 		in: make([]byte, idleBuffer), frameMax: frameMax, stopped: make(chan struct{}), channels: map[uint16]*channel{},
 	}
 	c.changed.L = &c.mu
+	nc.Memory.OnEvict(func() { c.evict(overBudget(listener.ErrEvicted)) })
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	return c
 }
@@ -116,6 +123,7 @@ func (c *conn) serve() {
 		}
 		returned = append(returned, ch.close()...)
 	}
+	c.dropInput()
 	if code != 0 {
 		c.sayGoodbye(err)
 	}
@@ -149,6 +157,9 @@ func (c *conn) read() (err error) {
 	for {
 		f, err := c.next()
 		if err == nil {
+			if f.Kind == wire.FrameHeader || f.Kind == wire.FrameBody {
+				c.unmetered += len(f.Payload)
+			}
 			err = c.handle(f)
 		}
 		if err != nil {
@@ -175,13 +186,14 @@ func (c *conn) next() (wire.Frame, error) {
 	}
 }
 
-// fill reads more. The buffer grows while the client fills it.
+// fill reads more.
 func (c *conn) fill() error {
-	size := len(c.in)
-	if c.filled {
-		size = min(2*size, readBuffer)
+	if err := c.throttlePublisher(); err != nil {
+		return err
 	}
-	c.moveTo(size)
+	if err := c.resizeInput(c.inputSize()); err != nil {
+		return err
+	}
 	c.midFrame.Store(c.end > 0)
 	for {
 		c.reading.Store(true)
@@ -207,8 +219,10 @@ func (c *conn) fill() error {
 		if err != nil {
 			return err
 		}
-		if !resumed {
-			c.moveTo(c.end + idleBuffer) // the connection was idle
+		if !resumed { // the connection was idle
+			if err := c.resizeInput(min(len(c.in), c.end+idleBuffer)); err != nil {
+				return err
+			}
 		}
 	}
 }
@@ -232,6 +246,12 @@ func (c *conn) stop(reason error) {
 	c.mu.Unlock()
 }
 
+// evict is stop for a connection that must not linger: it is killed if it has not ended in order after evictionTime.
+func (c *conn) evict(reason error) {
+	c.stop(reason)
+	time.AfterFunc(evictionTime, c.kill)
+}
+
 // gone tells whether nobody waits for answers any more. The caller holds mu.
 func (c *conn) gone() bool { return c.ended || c.ctx.Err() != nil }
 
@@ -250,8 +270,10 @@ func (c *conn) kill() {
 	_ = c.nc.Close()
 	c.mu.Lock()
 	c.ended = true
-	if c.tick != nil {
-		c.tick.Stop()
+	for _, timer := range []*time.Timer{c.tick, c.reauth, c.throttle} {
+		if timer != nil {
+			timer.Stop()
+		}
 	}
 	c.changed.Broadcast()
 	c.mu.Unlock()
@@ -286,7 +308,7 @@ var closeOk = wire.AppendMethod(nil, 0, &wire.ConnectionCloseOk{})
 func (c *conn) discard() {
 	for !bytes.HasSuffix(c.in[c.start:c.end], closeOk) {
 		c.start = max(c.start, c.end-len(closeOk))
-		c.moveTo(readBuffer)
+		c.moveTo(idleBuffer)
 		n, err := c.nc.Read(c.in[c.end:])
 		if err != nil {
 			return

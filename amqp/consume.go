@@ -249,6 +249,7 @@ func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
 	}
 	ch.beside(id, func() error {
 		c := ch.c
+		c.awaitDeliveryQuota()
 		d, from, ready, err := c.s.q.Get(c.named(), c.vhost, name, c.owner)
 		if err != nil {
 			return err

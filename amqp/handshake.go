@@ -42,6 +42,7 @@ func (c *conn) handshake() error {
 		return c.reason
 	}
 	c.startTicking()
+	c.meterDeliveries(0) // other connections may have used up the quota
 	c.log.Debug("AMQP client connected", "user", c.user, "vhost", c.vhost)
 	return nil
 }

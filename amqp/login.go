@@ -15,9 +15,6 @@ import (
 // external is the mechanism by which the client's certificate says who it is.
 const external = "EXTERNAL"
 
-// deletedTime is how long the connection of a deleted user may take to end in order.
-const deletedTime = 500 * time.Millisecond
-
 // parsers has, for each mechanism with a password, how to read the client's response.
 var parsers = map[string]func(response []byte) (user, password string, ok bool){
 	"PLAIN": func(b []byte) (string, string, bool) { // identity, which RabbitMQ ignores, 0, user, 0, password
@@ -61,7 +58,7 @@ func (c *conn) login() error {
 		return &methodError{idConnectionStartOk, &wire.Error{Code: wire.CommandInvalid, Text: "unknown authentication mechanism '" + m.Mechanism + "'"}}
 	case m.Mechanism == external:
 		c.user = strings.TrimPrefix(c.identity.Principal, "User:")
-		return c.identity.Settle()
+		return c.nc.EndLogin()
 	}
 	user, password, ok := parsers[m.Mechanism](m.Response)
 	if !ok {
@@ -94,7 +91,7 @@ func (c *conn) askForLogin(mechanisms []string) (*wire.ConnectionStartOk, error)
 
 // checkPassword logs in a user of the cluster. A client that does not know that the broker says why a login failed is just cut off, as in RabbitMQ.
 func (c *conn) checkPassword(mechanism, user, password string) error {
-	id, err := c.s.o.Guard.Password(c.ctx, c.nc.RemoteAddr().String(), user, password)
+	session, err := c.s.o.Guard.PasswordSession(c.ctx, c.nc.RemoteAddr().String(), user, password)
 	if errors.Is(err, auth.ErrLogin) {
 		if told, _ := c.capabilities["authentication_failure_close"].(bool); !told {
 			return io.ErrUnexpectedEOF
@@ -104,15 +101,49 @@ func (c *conn) checkPassword(mechanism, user, password string) error {
 		}
 	}
 	if err == nil {
-		err = c.identity.Settle()
+		err = c.nc.EndLogin()
 	}
 	if err != nil { // the client is gone, or was too slow
 		return io.ErrUnexpectedEOF
 	}
-	c.identity = id
-	c.forget = c.s.o.Guard.EndWithUser(user, func() {
-		c.stop(forced("user '" + user + "' was deleted"))
-		time.AfterFunc(deletedTime, c.kill)
+	c.identity = session.Identity
+	c.forget = c.s.o.Guard.EndWithUser(user, func() { c.evict(forced("user '" + user + "' was deleted")) })
+	c.watchSession(session)
+	return nil
+}
+
+// watchSession enforces connections.max.reauth.ms. An AMQP client cannot authenticate again, so the broker checks after each period whether
+// the password of the session is still the user's.
+func (c *conn) watchSession(session *auth.PasswordSession) {
+	period := c.s.o.Guard.MaxReauth(c.listener)
+	if period == 0 {
+		return
+	}
+	c.session.Store(session)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.reauth = time.AfterFunc(period, func() {
+		if !c.session.Load().Valid() {
+			c.evict(forced("the session has expired, and the password of user '" + c.user + "' has changed"))
+			return
+		}
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if !c.ended {
+			c.reauth.Reset(period)
+		}
 	})
+}
+
+// updateSecret carries out connection.update-secret, by which a client keeps its connection across a change of its password.
+func (c *conn) updateSecret(m *wire.ConnectionUpdateSecret) error {
+	if c.session.Load() != nil { // otherwise nothing depends on the secret
+		session, err := c.s.o.Guard.PasswordSession(c.ctx, c.nc.RemoteAddr().String(), c.user, string(m.NewSecret))
+		if err != nil {
+			return notAllowed("New secret was refused. For details see the broker logfile.")
+		}
+		c.session.Store(session)
+	}
+	c.send(0, &wire.ConnectionUpdateSecretOk{})
 	return nil
 }

@@ -120,7 +120,7 @@ func (c *conn) write() {
 	for {
 		c.mu.Lock()
 		c.changed.Broadcast() // out is empty, and the unconfirmed bytes may be fewer
-		if c.ended || (len(c.out) == 0 && len(c.answers) == 0 && len(c.got) == 0 && len(c.awake) == 0) {
+		if c.ended || (len(c.out) == 0 && len(c.answers) == 0 && len(c.got) == 0 && (len(c.awake) == 0 || c.throttle != nil)) {
 			c.writing = false
 			if c.ended || len(c.out) == 0 {
 				putBuffer(c.out)
@@ -140,13 +140,20 @@ func (c *conn) write() {
 		clear(c.answers)
 		c.answers, c.unread = c.answers[:0], 0
 		todo.got, c.got = c.got, todo.got[:0]
-		todo.awake, c.awake = c.awake, todo.awake[:0]
+		todo.awake = todo.awake[:0]
+		if c.throttle == nil {
+			todo.awake, c.awake = c.awake, todo.awake
+		}
 		if c.final {
 			todo.got, todo.awake = todo.got[:0], todo.awake[:0]
 		}
 		c.mu.Unlock()
 
+		answers := len(b)
 		b = todo.appendDeliveries(c, b)
+		if len(b) > answers {
+			c.meterDeliveries(len(b) - answers)
+		}
 		if len(b) > 0 {
 			n, err := c.nc.Write(b)
 			c.mu.Lock()

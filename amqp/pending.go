@@ -23,7 +23,7 @@ func (ch *channel) keep(f wire.Frame) bool {
 	}
 	c.mu.Lock() // so that the method, when it ends, sees the frame
 	defer c.mu.Unlock()
-	if isClosed(ch.busy) {
+	if isClosed(ch.busy) || !c.nc.Memory.TryTake(size) {
 		return false
 	}
 	f.Payload = bytes.Clone(f.Payload)
@@ -44,6 +44,7 @@ func (ch *channel) catchUp() error {
 		f := ch.pending.list()[0]
 		ch.pending.drop(1)
 		ch.c.pending -= len(f.Payload) + messageCost
+		ch.c.nc.Memory.Release(len(f.Payload) + messageCost)
 		if err := ch.c.handle(f); err != nil { // the frame may be for the next channel of this number
 			return err
 		}

@@ -19,8 +19,6 @@ const (
 	maxUnread = 1 << 18
 	// messageCost is what a message takes beside its bytes.
 	messageCost = 128
-	// maxAssembled is how many bytes of messages of which a part is missing a connection may have, on all its channels.
-	maxAssembled = 4 * maxMessage
 	// maxTransaction is how many bytes a transaction may publish.
 	maxTransaction = 4 * maxMessage
 	// shutdownTime is for the queues to confirm what was published before the broker stops.
@@ -37,12 +35,13 @@ const (
 
 // content is a message that comes in: basic.publish, a header frame, and as many body frames as it takes.
 type content struct {
-	state         contentState
-	exchange, key string // kept after the message: the next one often has the same
-	mandatory     bool
-	properties    []byte
-	body          []byte // what is there of a body that comes in several frames
-	missing       int    // bytes
+	state             contentState
+	exchange, key     string // kept after the message: the next one often has the same
+	mandatory         bool
+	properties        []byte
+	propertiesCharged int    // bytes of the budget for partial input
+	body              []byte // what is there of a body that comes in several frames
+	missing           int    // bytes
 }
 
 // beginPublish carries out basic.publish.
@@ -77,30 +76,25 @@ func (ch *channel) handleContent(f wire.Frame) error {
 		if size > maxMessage {
 			return ch.fail(wire.IDPublish, preconditionFailed("message size %d is larger than max size %d", size, maxMessage))
 		}
-		m.properties = append(m.properties[:0], properties...)
+		if err := ch.setProperties(properties); err != nil {
+			return err
+		}
 		m.missing = int(size)
 		if m.state = wantsBody; size > 0 {
 			return nil
 		}
-		return ch.fail(wire.IDPublish, ch.publish(nil))
+		return ch.publishContent(nil)
 	case f.Kind == wire.FrameBody && m.state == wantsBody:
 		if len(f.Payload) > m.missing {
 			return &methodError{wire.IDPublish, &wire.Error{Code: wire.FrameError, Text: "the body is longer than its header says"}}
 		}
 		if m.missing -= len(f.Payload); m.missing == 0 && len(m.body) == 0 {
-			return ch.fail(wire.IDPublish, ch.publish(f.Payload))
+			return ch.publishContent(f.Payload)
 		}
-		if ch.c.assembled += len(f.Payload); ch.c.assembled > maxAssembled {
-			return &wire.Error{Code: wire.ResourceError, Text: "too many large messages come in at once"}
+		if err := ch.appendBody(f.Payload); err != nil || m.missing > 0 {
+			return err
 		}
-		m.body = append(m.body, f.Payload...)
-		if m.missing > 0 {
-			return nil
-		}
-		body := m.body
-		m.body = nil
-		ch.c.assembled -= len(body)
-		return ch.fail(wire.IDPublish, ch.publish(body))
+		return ch.publishContent(m.body)
 	case m.state == noContent:
 		return unexpectedFrame("a content frame without a method before it")
 	}
@@ -129,7 +123,7 @@ func (ch *channel) publish(body []byte) error {
 	out := &ch.c.message
 	*out = message.Message{Exchange: m.exchange, RoutingKey: m.key, Properties: m.properties, Body: body}
 	if ch.tx != nil {
-		return ch.tx.publish(out, m.mandatory)
+		return ch.tx.publish(ch.c, out, m.mandatory)
 	}
 	return ch.route(out, m.mandatory)
 }

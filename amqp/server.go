@@ -10,8 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,6 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/listener"
 )
 
 // Options of a Server.
@@ -28,12 +27,12 @@ type Options struct {
 	Queues Queues
 	// Guard says who clients are and what they may do. Nil: everybody may do everything.
 	Guard *auth.Guard
-	// MaxConnections is how many connections there may be at once (nil: no limit). More are closed at once.
-	MaxConnections func() int
-	Logger         *slog.Logger          // nil: nothing is logged
-	Registry       prometheus.Registerer // takes the metrics; nil: none are kept
-	Version        string                // of this broker, for clients
-	ClusterName    func() string         // nil: clients are told none
+	// Listener has the quotas and the memory budget that all protocols share. Nil: the server has its own, with the defaults.
+	Listener    *listener.Server
+	Logger      *slog.Logger          // nil: nothing is logged
+	Registry    prometheus.Registerer // takes the metrics; nil: none are kept
+	Version     string                // of this broker, for clients
+	ClusterName func() string         // nil: clients are told none
 }
 
 // Server serves AMQP clients. All methods are safe for concurrent use.
@@ -50,13 +49,12 @@ type Server struct {
 	open     atomic.Int64           // connections
 	blocked  atomic.Pointer[string] // why no messages are taken; nil: they are
 
-	mu        sync.Mutex // guards all below
-	conns     map[*conn]struct{}
-	listeners map[net.Listener]struct{}
-	closing   bool
+	mu      sync.Mutex // guards all below
+	conns   map[*conn]struct{}
+	closing bool
 }
 
-// New makes a server. It needs Serve or ServeConn to have clients.
+// New makes a server. It gets its clients from the ports that listen with its Protocol.
 func New(o Options) (*Server, error) {
 	if o.Queues == nil {
 		return nil, errors.New("amqp: Options.Queues is missing")
@@ -67,9 +65,12 @@ func New(o Options) (*Server, error) {
 	if o.Guard == nil {
 		o.Guard = auth.Open()
 	}
+	if o.Listener == nil {
+		o.Listener = listener.New(listener.Options{Guard: o.Guard, Logger: o.Logger})
+	}
 	s := &Server{
 		o: o, q: o.Queues, log: loglevel.For(o.Logger, loglevel.AMQP), m: newMetrics(),
-		conns: map[*conn]struct{}{}, listeners: map[net.Listener]struct{}{},
+		conns: map[*conn]struct{}{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	if o.Registry != nil {
@@ -82,76 +83,21 @@ func New(o Options) (*Server, error) {
 	return s, nil
 }
 
-// Serve accepts clients until Close, which also closes l. name is the listener's, by which the configuration knows it.
-func (s *Server) Serve(l net.Listener, name string) {
+// Protocol is how a port hands AMQP clients to the server. As the length of a Kafka request, its magic bytes would mean more than 1 GB, so
+// both protocols can share a port.
+func (s *Server) Protocol() listener.Protocol {
+	return listener.Protocol{Magic: "AMQP", Serve: s.serveConn, Refused: func(time.Duration) { s.m.refused.Inc() }}
+}
+
+// serveConn serves one client, and closes its connection before it returns.
+func (s *Server) serveConn(link *listener.Conn) {
 	s.mu.Lock()
 	if s.closing {
 		s.mu.Unlock()
-		_ = l.Close()
+		_ = link.Close()
 		return
 	}
-	s.listeners[l] = struct{}{}
-	s.serving.Add(1)
-	s.mu.Unlock()
-	defer s.serving.Done()
-	delay := time.Millisecond
-	for {
-		nc, err := l.Accept()
-		switch {
-		case err == nil:
-			delay = time.Millisecond
-			go s.enter(nc, name)
-			continue
-		case errors.Is(err, net.ErrClosed):
-			return
-		}
-		// Out of files, most likely: wait for some to be closed.
-		s.log.Error("accepting a connection failed", "err", err)
-		select {
-		case <-time.After(delay):
-			delay = min(2*delay, time.Second)
-		case <-s.ctx.Done():
-			return
-		}
-	}
-}
-
-// enter serves a new connection of a listener.
-func (s *Server) enter(nc net.Conn, listener string) {
-	ready, id, err := s.accept(nc, listener)
-	if err != nil { // the guard has logged it
-		_ = nc.Close()
-		return
-	}
-	s.ServeConn(ready, listener, id)
-}
-
-// accept asks the guard. A fault there ends one connection, and not the broker.
-func (s *Server) accept(nc net.Conn, listener string) (ready net.Conn, id auth.Identity, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			s.log.Error("panic while a client connects", "panic", p, "stack", string(debug.Stack()))
-			err = fmt.Errorf("panic: %v", p)
-		}
-	}()
-	return s.o.Guard.Accept(s.ctx, nc, listener)
-}
-
-// ServeConn serves one client, and closes its connection before it returns. The client came by the listener, and id is who it is before it logs in.
-func (s *Server) ServeConn(nc net.Conn, listener string, id auth.Identity) {
-	defer func() { _ = id.Settle() }()
-	s.mu.Lock()
-	full := s.o.MaxConnections != nil && len(s.conns) >= s.o.MaxConnections()
-	if s.closing || full {
-		s.mu.Unlock()
-		if full {
-			s.m.refused.Inc()
-			s.log.Warn("connection refused", "remote", nc.RemoteAddr(), "limit", "max.connections")
-		}
-		_ = nc.Close()
-		return
-	}
-	c := newConn(s, nc, listener, id)
+	c := newConn(s, link)
 	s.conns[c] = struct{}{}
 	s.serving.Add(1)
 	s.open.Add(1)
@@ -173,9 +119,6 @@ func (s *Server) ServeConn(nc net.Conn, listener string, id auth.Identity) {
 func (s *Server) Close(ctx context.Context) error {
 	s.mu.Lock()
 	s.closing = true
-	for l := range s.listeners {
-		_ = l.Close()
-	}
 	for c := range s.conns {
 		c.stop(forced("shutdown"))
 	}

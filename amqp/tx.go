@@ -12,7 +12,7 @@ import (
 // double messages and loses none.
 type transaction struct {
 	messages []held
-	size     int // bytes
+	size     int // bytes of the messages, which are charged to the budget for partial input
 	settled  []settled
 }
 
@@ -26,10 +26,15 @@ type settled struct {
 	outcome    queue.Outcome
 }
 
-func (tx *transaction) publish(m *message.Message, mandatory bool) error {
-	if tx.size += m.Size() + messageCost; tx.size > maxTransaction {
+func (tx *transaction) publish(c *conn, m *message.Message, mandatory bool) error {
+	size := m.Size() + messageCost
+	if tx.size+size > maxTransaction {
 		return preconditionFailed("a transaction may publish %d bytes", maxTransaction)
 	}
+	if err := c.reserve(size); err != nil {
+		return err
+	}
+	tx.size += size
 	kept := *m
 	kept.Properties, kept.Body = bytes.Clone(m.Properties), bytes.Clone(m.Body)
 	tx.messages = append(tx.messages, held{kept, mandatory})
@@ -59,6 +64,7 @@ func (ch *channel) commit(id wire.MethodID) error {
 			return err
 		}
 		c := ch.c
+		defer c.nc.Memory.Release(tx.size)
 		c.mu.Lock()
 		ch.confirms = newConfirms(ch, false)
 		c.mu.Unlock()
@@ -95,6 +101,7 @@ func (ch *channel) rollback() error {
 		ch.unacked.putBack(s.deliveries)
 	}
 	ch.c.mu.Unlock()
+	ch.c.nc.Memory.Release(ch.tx.size)
 	ch.tx = &transaction{}
 	ch.c.send(ch.id, &wire.TxRollbackOk{})
 	return nil

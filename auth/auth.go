@@ -21,17 +21,6 @@ type Identity struct {
 	Host      string
 	// Operator says that the client may do everything, whatever it is called: it came by the broker's local socket, or is a broker.
 	Operator bool
-	guest    *guest // until the login is over
-}
-
-// Settle says that the login of a client is over, or its connection. It returns the error with which the guard has closed the connection before, if it has.
-func (id *Identity) Settle() error {
-	v := id.guest
-	id.guest = nil
-	if v == nil {
-		return nil
-	}
-	return v.leave()
 }
 
 // IdentityFrom is a client that has not logged in.
@@ -76,7 +65,6 @@ type Guard struct {
 	certificates certificates
 	handshakes   seldom // those that failed
 
-	gate      gate
 	cores     cores
 	passwords *passwords
 	sessions  sessions

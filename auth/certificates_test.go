@@ -2,7 +2,6 @@ package auth
 
 import (
 	"bytes"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -21,6 +20,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/certs"
+	"github.com/balsa-broker/balsa/internal/tlsconn"
 )
 
 func authority(t testing.TB) *certs.Authority {
@@ -105,10 +105,16 @@ func connect(t testing.TB, g *Guard, client *tls.Config) (id Identity, leaf *x50
 			return
 		}
 		defer nc.Close()
-		var ready net.Conn
-		if ready, id, broker = g.Accept(context.Background(), nc, "SSL"); broker == nil {
-			_, broker = io.WriteString(ready, "welcome")
+		id = IdentityFrom(nc.RemoteAddr())
+		tc := tlsconn.Server(nc, g.ServerTLS("SSL"))
+		if broker = tc.HandshakeContext(t.Context()); broker == nil {
+			id.Principal, broker = g.CertificatePrincipal(tc.ConnectionState(), "SSL")
 		}
+		if broker != nil {
+			g.Refused(nc.RemoteAddr(), "SSL", broker)
+			return
+		}
+		_, broker = io.WriteString(tc, "welcome")
 	}()
 	tc, atClient := tls.Dial("tcp", l.Addr().String(), client)
 	if atClient == nil {

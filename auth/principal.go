@@ -17,13 +17,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/pattern"
 )
 
-// CertificatePrincipal is principalOf for connections that Accept did not make: those of HTTP.
+// CertificatePrincipal returns the user that a client's certificate names. A client without one is anonymous.
 func (g *Guard) CertificatePrincipal(state tls.ConnectionState, listener string) (string, error) {
-	return g.principalOf(state, listener)
-}
-
-// principalOf returns the user that a client's certificate names. A client without one is anonymous.
-func (g *Guard) principalOf(state tls.ConnectionState, listener string) (string, error) {
 	if len(state.PeerCertificates) == 0 {
 		return Anonymous, nil
 	}

@@ -18,6 +18,8 @@ import (
 )
 
 const (
+	// HandshakeTime limits a TLS handshake.
+	HandshakeTime = 10 * time.Second
 	// seldomInterval is how often the same line about one address is logged, because clients retry.
 	seldomInterval = time.Minute
 	// seldomReasons bounds the different reasons that are logged for one address in an interval. Many clients can share an address.
@@ -97,7 +99,7 @@ func inWords(b *config.Broker, listener string, err error) string {
 		}
 		return "the client ended the TLS handshake: " + text
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Sprintf("the TLS handshake took longer than %s", handshakeTime)
+		return fmt.Sprintf("the TLS handshake took longer than %s", HandshakeTime)
 	}
 	text := strings.TrimPrefix(err.Error(), "tls: ")
 	if text == "client didn't provide a certificate" {

@@ -40,11 +40,11 @@ func metaClient(t *testing.T) (*kgo.Client, *metaNode) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := New(Options{Node: n, Listeners: []Listener{{Name: "P", Listener: l}}, Config: func() *config.Broker { return b }})
+	s, err := New(Options{Node: n, Config: func() *config.Broker { return b }})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Start()
+	listen(t, s, l, "P")
 	cl, err := kgo.NewClient(kgo.SeedBrokers(l.Addr().String()))
 	if err != nil {
 		t.Fatal(err)

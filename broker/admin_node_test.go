@@ -38,11 +38,11 @@ func realBroker(t *testing.T) *kgo.Client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := New(Options{Node: node, Listeners: []Listener{{Name: "P", Listener: l}}, Config: node.Config, Logger: log})
+	s, err := New(Options{Node: node, Config: node.Config, Logger: log})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Start()
+	listen(t, s, l, "P")
 	cl, err := kgo.NewClient(kgo.SeedBrokers(l.Addr().String()), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordDeliveryTimeout(time.Minute))
 	if err != nil {

@@ -19,18 +19,18 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/listener"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
 const (
-	readBuffer  = 16 << 10 // of each connection, also idle ones
-	flushAt     = 64 << 10
-	keepOut     = 128 << 10        // largest response buffer that a connection keeps
-	frameTime   = 30 * time.Second // for a frame to arrive once its length did, plus a second per MiB
-	writeTime   = 30 * time.Second // for a client to take some of an answer
-	chargeAhead = 8 << 10          // bytes of a frame that must have arrived before memory for the whole is asked for
-	chargeAny   = 32 << 10         // bytes of a budget that a request takes whatever stands before it on its connection
+	readBuffer = 16 << 10 // of each connection, also idle ones
+	flushAt    = 64 << 10
+	keepOut    = 128 << 10        // largest response buffer that a connection keeps
+	frameTime  = 30 * time.Second // for a frame to arrive once its length did, plus a second per MiB
+	writeTime  = 30 * time.Second // for a client to take some of an answer
+	chargeAny  = 32 << 10         // bytes of a budget that a request takes whatever stands before it on its connection
 )
 
 // conn is one client connection: a reader goroutine that decodes frames and starts produces, and a writer goroutine
@@ -38,6 +38,7 @@ const (
 // length bounds the requests in flight.
 type conn struct {
 	s        *Server
+	link     *listener.Conn
 	socket   net.Conn // any goroutine may close it, or end a read
 	nc       net.Conn // the same, or what encrypts it: for the reader and the writer
 	listener string
@@ -88,10 +89,10 @@ type request struct {
 	unsupported bool
 }
 
-func newConn(s *Server, nc net.Conn, listener string) *conn {
+func newConn(s *Server, c *listener.Conn) *conn {
 	k := &conn{
-		s: s, socket: nc, nc: nc, listener: listener, identity: auth.IdentityFrom(nc.RemoteAddr()),
-		log:   s.log.With("remote", nc.RemoteAddr().String(), "listener", listener),
+		s: s, link: c, socket: c.Socket, nc: c.Conn, listener: c.Listener, identity: c.Identity,
+		log:   s.log.With("remote", c.RemoteAddr().String(), "listener", c.Listener),
 		queue: make(chan *request, max(1, s.config().ConnectionInflightRequests())),
 		stop:  make(chan struct{}), answered: make(chan struct{}, 1),
 	}
@@ -108,10 +109,7 @@ func (k *conn) serve() {
 			k.session.forget()
 		}
 	}()
-	if err := k.enter(); errors.Is(err, errAMQP) {
-		k.serveAMQP()
-		return
-	} else if err != nil {
+	if err := k.enter(); err != nil {
 		if !gone(err) {
 			k.s.m.malformed.Inc()
 		}
@@ -127,11 +125,6 @@ func (k *conn) serve() {
 	}()
 	err := k.read()
 	close(k.queue)
-	if errors.Is(err, errAMQP) {
-		<-written
-		k.serveAMQP()
-		return
-	}
 	select {
 	case <-k.stop: // a graceful stop: what was read is answered
 	default:
@@ -150,7 +143,7 @@ func (k *conn) refuse(err error) {
 		return
 	case errors.Is(err, protocol.ErrSpeaksTLS):
 		k.s.guard.Refused(k.nc.RemoteAddr(), k.listener, err)
-	case !errors.Is(err, auth.ErrLogin): // the guard has logged those
+	case !errors.Is(err, auth.ErrLogin) && !errors.Is(err, listener.ErrEvicted): // the guard has logged those
 		k.log.Warn("closing the connection", "err", err)
 	}
 	k.s.m.malformed.Inc()
@@ -163,42 +156,22 @@ func gone(err error) bool {
 		errors.Is(err, context.Canceled) || (errors.As(err, &ne) && !ne.Timeout())
 }
 
-// serveAMQP hands the connection over, with what was read already.
-func (k *conn) serveAMQP() {
-	k.s.clients.remove(k)
-	nc := &readAhead{k.nc, k.br}
-	k.br = nil // so that its memory goes when it is empty
-	k.s.amqp(nc, k.listener, k.identity)
-}
-
-// enter makes the connection ready for requests: it is encrypted and the client has logged in, if the listener asks for that. Nothing else runs on the
+// enter makes the connection ready for requests: the client has logged in, if the listener asks for that. Nothing else runs on the
 // connection meanwhile, so no request is carried out before the client is known. The guard has logged the errors.
 func (k *conn) enter() (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			k.log.Error("panic while a client connects", "panic", p, "stack", string(debug.Stack()))
-			_ = k.identity.Settle()
 			err = fmt.Errorf("panic: %v", p)
 		}
 	}()
-	if k.listener == LocalListener {
-		k.identity.Operator = true
-		k.br = bufio.NewReaderSize(k.nc, readBuffer)
-		return nil
-	}
-	nc, id, err := k.s.guard.Accept(k.ctx, k.nc, k.listener)
-	if err != nil {
-		return err
-	}
-	k.nc, k.br, k.identity = nc, bufio.NewReaderSize(nc, readBuffer), id
+	k.link.Memory.OnEvict(k.kill)
+	k.br = bufio.NewReaderSize(progressReader{k.link}, readBuffer)
 	if _, sasl := k.s.config().Protocol(k.listener); !sasl {
 		return nil
 	}
 	err = k.login()
-	if errors.Is(err, errAMQP) {
-		return err // the login is that of AMQP
-	}
-	if closed := id.Settle(); closed != nil {
+	if closed := k.link.EndLogin(); closed != nil {
 		err = closed
 	}
 	if err != nil && !errors.Is(err, auth.ErrLogin) && !errors.Is(err, auth.ErrMechanism) { // the guard has logged those
@@ -237,11 +210,6 @@ func (k *conn) read() (err error) {
 			err = fmt.Errorf("panic: %v", p)
 		}
 	}()
-	if k.s.amqp != nil && !k.identity.Operator && k.awaitFrame() == nil {
-		if start, _ := k.br.Peek(len(amqpStart)); string(start) == amqpStart {
-			return errAMQP
-		}
-	}
 	for {
 		if err := k.awaitFrame(); err != nil {
 			return nil
@@ -339,44 +307,18 @@ func (k *conn) readRequest() (*request, error) {
 		}
 		r.unsupported = true
 	}
-	// A length that is only claimed takes nothing from the others: some of a large frame must be here first.
-	if size > chargeAhead {
-		if _, err := k.br.Peek(chargeAhead); err != nil {
-			return nil, err
-		}
-	}
-	// What decoding takes is charged when there is something to decode: a client that sends no further would keep it from all others.
-	arriving := hd.Key != protocol.Produce && size > chargeAhead
-	if arriving {
-		if err := k.charge(k.s.arriving, int64(size)); err != nil {
-			return nil, err
-		}
-		defer k.s.arriving.Release(int64(size))
-	} else if _, last := lastWords[kmsg.Key(hd.Key)]; last && size <= chargeAny/32 && r.budget.TryAcquire(cost) {
-		r.charged = cost // read ahead, so that it is seen when the client goes meanwhile
-	} else if err := k.charge(r.budget, cost); err != nil {
+	_, lastWord := lastWords[kmsg.Key(hd.Key)]
+	frame, err := k.receive(r, size, cost, lastWord)
+	if err != nil {
 		return nil, err
-	} else {
-		r.charged = cost
 	}
+	r.charged = cost
 	defer func() {
 		if p := recover(); p != nil {
 			k.finish(r, false)
 			panic(p)
 		}
 	}()
-	frame, err := protocol.ReadFrame(k.br, size, nil)
-	if err != nil {
-		k.finish(r, false)
-		return nil, err
-	}
-	if arriving {
-		if err := k.charge(r.budget, cost); err != nil {
-			frame.Release()
-			return nil, err
-		}
-		r.charged = cost
-	}
 	r.start = time.Now()
 	r.frame = frame
 	if err := k.session.over(); err != nil { // it took time until the whole request was there
@@ -402,7 +344,7 @@ func (k *conn) readRequest() (*request, error) {
 			k.finish(r, true)
 			return nil, err
 		}
-		if !k.s.quotas.none() {
+		if !k.s.quotas.None() {
 			r.work = time.Since(r.start)
 		}
 	}
@@ -427,8 +369,7 @@ func (k *conn) charge(budget *semaphore.Weighted, n int64) error {
 		return context.Canceled
 	}
 	// The wait was ours, not the client's.
-	_ = k.nc.SetReadDeadline(time.Now().Add(frameTime + time.Duration(n>>20)*time.Second))
-	if k.stopping() { // after the deadline was set, as in awaitFrame
+	if k.allowTimeFor(int(n)) != nil {
 		budget.Release(n)
 		return context.Canceled
 	}

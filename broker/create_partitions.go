@@ -18,7 +18,7 @@ func handleCreatePartitions(s *Server, r *requestContext, kreq kmsg.Request) (km
 
 	twice := duplicates(req.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
 	answered := seen[string]{}
-	quota := s.quotas.mutations(r, req.Version >= 3)
+	quota := s.mutations(r, req.Version >= 3)
 	img := s.node.Image()
 	grown := int64(0)
 	for i := range req.Topics {
@@ -50,8 +50,8 @@ func handleCreatePartitions(s *Server, r *requestContext, kreq kmsg.Request) (km
 			err = refuseInternal(name)
 		case grown > maxPartitionsPerRequest:
 			err = refusal(protocol.PolicyViolation, fmt.Sprintf("Excessively large number of partitions per request: the limit is %d.", maxPartitionsPerRequest))
-		case !req.ValidateOnly && !quota.take(max(0, int(t.Count)-len(topic.Partitions))):
-			err = quota.refused()
+		case !req.ValidateOnly && !quota.Take(max(0, int(t.Count)-len(topic.Partitions))):
+			err = mutationRefused()
 		case ctx.Err() != nil:
 			err = ctx.Err()
 		default:

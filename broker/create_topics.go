@@ -30,7 +30,7 @@ func handleCreateTopics(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.R
 	twice := duplicates(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	tooMany := partitionsAsked(req, s.config()) > maxPartitionsPerRequest
 	answered := seen[string]{}
-	quota := s.quotas.mutations(r, req.Version >= 6)
+	quota := s.mutations(r, req.Version >= 6)
 	var specs []cluster.TopicSpec
 	var at []int // index in resp.Topics of each spec
 	for i := range req.Topics {
@@ -55,8 +55,8 @@ func handleCreateTopics(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.R
 			if err == nil {
 				err = checkShadowing(s.image(), &spec)
 			}
-			if err == nil && !req.ValidateOnly && !quota.take(int(askedOf(t, s.config()))) {
-				err = quota.refused()
+			if err == nil && !req.ValidateOnly && !quota.Take(int(askedOf(t, s.config()))) {
+				err = mutationRefused()
 			}
 		}
 		if err != nil {

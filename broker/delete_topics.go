@@ -39,7 +39,7 @@ func handleDeleteTopics(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.R
 		}
 		return "id " + string(t.TopicID[:])
 	})
-	quota := s.quotas.mutations(r, req.Version >= 5)
+	quota := s.mutations(r, req.Version >= 5)
 	var ids []meta.TopicID
 	var at []int // index in resp.Topics of each id
 	for i := range asked {
@@ -73,8 +73,8 @@ func handleDeleteTopics(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.R
 			err = refuseInternal(t.Name)
 		case meant[t.ID] > 1:
 			err = refusal(protocol.InvalidRequest, "The provided topic name maps to an ID that was already supplied.")
-		case !quota.take(len(t.Partitions)):
-			err = quota.refused()
+		case !quota.Take(len(t.Partitions)):
+			err = mutationRefused()
 		default:
 			rt.Topic, rt.TopicID = &t.Name, t.ID
 			ids, at = append(ids, t.ID), append(at, len(resp.Topics))

@@ -85,17 +85,17 @@ func (k *conn) answerFetch(r *request) error {
 
 // limit bounds the fetch by the client's quota.
 func (c *fetchCall) limit(r *requestContext) {
-	if c.s.quotas.none() {
+	if c.s.quotas.None() {
 		return
 	}
-	c.maxBytes = c.s.quotas.fetchBytes(r, c.maxBytes)
+	c.maxBytes = c.s.quotas.FetchBytes(r.quotaClient(), c.maxBytes)
 	c.req.minBytes = min(c.req.minBytes, int32(c.maxBytes))
 }
 
 // charge counts what is about to be sent. A client that is over its quota is told to wait, and gets nothing, as in Kafka:
 // no new session either, since clients take none from an empty answer, and ask for another.
 func (c *fetchCall) charge(r *request, took time.Duration) {
-	if c.s.quotas.none() {
+	if c.s.quotas.None() {
 		return
 	}
 	bytes := 0
@@ -103,7 +103,7 @@ func (c *fetchCall) charge(r *request, took time.Duration) {
 		bytes += c.results[i].read.Bytes
 	}
 	var send bool
-	if send, r.throttle = c.s.quotas.recordFetch(&r.requestContext, bytes); !send {
+	if send, r.throttle = c.s.quotas.RecordFetch(r.quotaClient(), bytes); !send {
 		c.releaseRanges()
 		c.results = nil
 		if c.full && c.session != nil {

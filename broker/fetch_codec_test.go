@@ -156,7 +156,7 @@ func TestFetchResponseAgainstKmsg(t *testing.T) {
 	defer file.Close()
 
 	server, client := tcpPair(t)
-	k := newConn(s, server, "IN")
+	k := adopt(s, server)
 	defer k.kill()
 	rack := "r1"
 	for _, size := range []int{100, 10_000, 1 << 20} {
@@ -284,7 +284,7 @@ func TestShortFile(t *testing.T) {
 	defer file.Close()
 	for _, n := range []int{2000, 1 << 20} {
 		server, client := tcpPair(t)
-		k := newConn(s, server, "IN")
+		k := adopt(s, server)
 		go k.sendPieces([]byte("header"), []piece{{upTo: 6, ranges: []segment.Range{{File: file, Len: n}}}})
 		got, _ := io.ReadAll(client)
 		if len(got) > 6+1000 {

@@ -54,11 +54,11 @@ func realBrokers(t *testing.T, racks []string, settings map[string]string) ([]*c
 		}
 		_, gossip := node.Addresses()
 		join, seeds, nodes = append(join, gossip), append(seeds, l.Addr().String()), append(nodes, node)
-		s, err := New(Options{Node: node, Listeners: []Listener{{Name: "P", Listener: l}}, Config: node.Config, Logger: log})
+		s, err := New(Options{Node: node, Config: node.Config, Logger: log})
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.Start()
+		listen(t, s, l, "P")
 		t.Cleanup(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()

@@ -72,7 +72,7 @@ func groupServer(t *testing.T, settings map[string]string, with ...func(*Options
 	queues.Start(node)
 	shares.Start(node, groups)
 	o := Options{
-		Node: node, Listeners: []Listener{{Name: "P", Listener: l}}, Config: node.Config, Logger: log, Groups: groups, Shares: shares, Txn: txns,
+		Node: node, Config: node.Config, Logger: log, Groups: groups, Shares: shares, Txn: txns,
 	}
 	for _, f := range with {
 		f(&o)
@@ -82,7 +82,7 @@ func groupServer(t *testing.T, settings map[string]string, with ...func(*Options
 		t.Fatal(err)
 	}
 	node.OnForwarded(s.ServeForwarded)
-	s.Start()
+	listen(t, s, l, "P")
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()

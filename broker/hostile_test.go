@@ -102,7 +102,7 @@ func TestStalledFramesHoldNobodyUp(t *testing.T) {
 	_, addr := startServer(t, newMetaNode(1), nil)
 	b := binary.BigEndian.AppendUint32(nil, 4<<20)
 	b = append(b, 0, 14, 0, 0, 0, 0, 0, 1, 0xff, 0xff) // SyncGroup
-	b = append(b, make([]byte, 2*chargeAhead)...)
+	b = append(b, make([]byte, 2*readBuffer)...)
 	for range 8 {
 		if _, err := dialRaw(t, addr).Write(b); err != nil {
 			t.Fatal(err)
@@ -125,7 +125,7 @@ func TestConnectionLimits(t *testing.T) {
 	}
 	dialRaw(t, addr).closed()
 	_ = open[0].Close()
-	for s.Connections() == 3 { // until the server noticed
+	for s.listener.Connections() == 3 { // until the server noticed
 		runtime.Gosched()
 	}
 	dialRaw(t, addr).ask(apiVersionsRequest(), 0)

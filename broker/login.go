@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/listener"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
@@ -25,9 +26,6 @@ import (
 //
 // If a session has an end (connections.max.reauth.ms, or that of a token), the client logs in again before that (KIP-368), as the same user and with the
 // same mechanism. Elsewhere a second handshake is answered with ILLEGAL_SASL_STATE.
-
-// loginBudget bounds the bytes of all requests of logins that do not fit a connection's buffer, such as those with long tokens.
-const loginBudget = 4 << 20
 
 // session is what a connection keeps of its login. Its zero value is that of a listener without SASL.
 type session struct {
@@ -50,16 +48,9 @@ func (s *session) over() error {
 
 var errSessionOver = errors.New("the login has expired, and the client did not log in again")
 
-// login lets the client log in. It returns errAMQP for a client of AMQP, which has a login of its own.
+// login lets the client log in.
 func (k *conn) login() error {
-	return k.within(auth.LoginTime, func(ctx context.Context) error {
-		start, err := k.br.Peek(protocol.FrameLenSize)
-		if err != nil {
-			return err
-		}
-		if k.s.amqp != nil && string(start) == amqpStart {
-			return errAMQP
-		}
+	return k.within(listener.LoginTime, func(ctx context.Context) error {
 		for {
 			l, err := k.readLogin()
 			if err != nil {
@@ -101,7 +92,7 @@ func (k *conn) loginAgain() (again bool, err error) {
 	case <-k.s.ctx.Done():
 		return false, context.Canceled
 	}
-	return true, k.within(auth.LoginTime, func(ctx context.Context) error {
+	return true, k.within(listener.LoginTime, func(ctx context.Context) error {
 		l, err := k.readLogin()
 		if err != nil {
 			return err
@@ -120,12 +111,12 @@ func (k *conn) within(limit time.Duration, f func(context.Context) error) error 
 	}
 	err := f(ctx)
 	switch {
-	case err == nil || errors.Is(err, errAMQP):
-		return err
+	case err == nil:
+		return nil
 	case k.stopping():
 		return net.ErrClosed
 	case errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded):
-		return auth.ErrSlowLogin
+		return listener.ErrSlowLogin
 	}
 	return err
 }
@@ -175,8 +166,7 @@ func (k *conn) readLogin() (*loginRequest, error) {
 	return l, nil
 }
 
-// readLoginFrame reads a frame of at least that many bytes. Only one that is larger than the connection's buffer takes memory before it is there, and all
-// of them together take loginBudget at most.
+// readLoginFrame reads a frame of at least that many bytes.
 func (k *conn) readLoginFrame(least int) ([]byte, error) {
 	head, err := k.br.Peek(protocol.FrameLenSize)
 	if err != nil {
@@ -191,11 +181,8 @@ func (k *conn) readLoginFrame(least int) ([]byte, error) {
 	}
 	_, _ = k.br.Discard(protocol.FrameLenSize)
 	if size > readBuffer {
-		if !k.s.logins.TryAcquire(int64(size)) {
-			return nil, errors.New("too many large logins at once")
-		}
-		defer k.s.logins.Release(int64(size))
-		frame, err := protocol.ReadFrame(k.br, size, nil)
+		frame, taken, err := k.readLarge(size)
+		k.link.Memory.Release(taken)
 		if err != nil {
 			return nil, err
 		}

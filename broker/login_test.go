@@ -406,7 +406,7 @@ func TestMistakeIsCountedBeforeTheClose(t *testing.T) {
 	ours, theirs := net.Pipe()
 	go func() { _, _ = theirs.Write([]byte("this is no request")) }()
 	counted := -1.0
-	newConn(s, closeWatcher{ours, sync.OnceFunc(func() { counted = mistakes(t, s) })}, "IN").serve()
+	adopt(s, closeWatcher{ours, sync.OnceFunc(func() { counted = mistakes(t, s) })}).serve()
 	if counted != 1 {
 		t.Errorf("%v mistakes were counted at the close, want 1", counted)
 	}
@@ -420,7 +420,7 @@ func TestLookingAtThePortIsNoMistake(t *testing.T) {
 	if err := ping(t, addr, mechanisms("alice", "right")[0]); err != nil {
 		t.Error(err)
 	}
-	for s.Connections() > 0 {
+	for s.listener.Connections() > 0 {
 		time.Sleep(time.Millisecond)
 	}
 	if got := mistakes(t, s); got != 0 {
@@ -450,7 +450,7 @@ func TestRequestOfADeletedUser(t *testing.T) {
 	cancel()
 	s.guard.Follow(once, func() <-chan struct{} { return nil })
 	c.closed()
-	for s.Connections() > 0 {
+	for s.listener.Connections() > 0 {
 		time.Sleep(time.Millisecond)
 	}
 	if _, handled := s.m.perAPI.Load(protocol.Produce); handled {

@@ -82,7 +82,7 @@ func (m *metrics) register(r prometheus.Registerer, s *Server) error {
 	}, func() float64 { return float64(s.shareSessions.count()) })
 	meters := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: "balsa", Subsystem: "kafka", Name: "quota_meters", Help: "Clients that are measured against quotas.",
-	}, func() float64 { return float64(s.quotas.len()) })
+	}, func() float64 { return float64(s.quotas.Len()) })
 	for _, c := range []prometheus.Collector{
 		m.requests, m.errs, m.latency, m.bytesIn, m.bytesOut, m.refused, m.malformed, m.producedBytes, m.producedBatches,
 		m.fetchedBytes, m.followerReads, m.throttles, m.throttleSeconds, connections, limit, sessions, shareSessions, meters,

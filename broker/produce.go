@@ -305,7 +305,7 @@ func (k *conn) answerProduce(r *request) (reuse bool, err error) {
 			}
 		}
 	}
-	r.throttle = k.s.quotas.record(meta.QuotaProducerRate, &r.requestContext, float64(r.charged))
+	r.throttle = k.s.quotas.Record(meta.QuotaProducerRate, r.quotaClient(), float64(r.charged))
 	k.s.m.throttled(throttleProduce, r.throttle)
 	throttle := k.throttled(r, r.work)
 	k.mute(throttle)

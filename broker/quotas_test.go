@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"net"
 	"slices"
 	"sync"
 	"testing"
@@ -14,11 +13,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"pgregory.net/rapid"
 
-	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
@@ -81,190 +77,6 @@ func entity(user, client string) meta.QuotaEntity {
 		return meta.QuotaName{Kind: meta.Named, Name: s}
 	}
 	return meta.QuotaEntity{User: name(user), ClientID: name(client)}
-}
-
-// quotasOf are quotas over a set that does not change.
-func quotasOf(clock *handClock, set map[meta.QuotaEntity]map[string]float64) *quotas {
-	img := &meta.Image{}
-	if set != nil {
-		img.ClientQuotas = &meta.Quotas{Values: set}
-	}
-	conf := config.Default()
-	return newQuotas(func() *meta.Image { return img }, func() *config.Broker { return conf }, clock.Now)
-}
-
-func client(user, id string) *requestContext {
-	return &requestContext{identity: auth.Identity{Principal: "User:" + user}, clientID: id}
-}
-
-// Kafka's order of precedence: take the best away, and the next one counts.
-func TestQuotaPrecedence(t *testing.T) {
-	order := []struct{ user, client string }{{"u", "c"}, {"u", "*"}, {"u", ""}, {"*", "c"}, {"*", "*"}, {"*", ""}, {"", "c"}, {"", "*"}}
-	shared := []meterKey{ // by whom: every client of u, every user of c, each for itself
-		{user: "uu", client: "cc"},
-		{user: "uu", client: "cc"},
-		{user: "uu"},
-		{user: "uu", client: "cc"},
-		{user: "uu", client: "cc"},
-		{user: "uu"},
-		{client: "cc"},
-		{client: "cc"},
-	}
-	set := map[meta.QuotaEntity]map[string]float64{}
-	for i, o := range order {
-		set[entity(o.user, o.client)] = map[string]float64{meta.QuotaProducerRate: float64(i + 1)}
-	}
-	q := quotasOf(newHandClock(), set)
-	for i, o := range order {
-		limit, key, ok := q.limit(meta.QuotaProducerRate, "u", "c")
-		key.quota = ""
-		if !ok || limit != float64(i+1) || key != shared[i] {
-			t.Errorf("%d: %v %+v %v", i, limit, key, ok)
-		}
-		// One that has other keys only does not count, nor a 0, which older versions stored.
-		set[entity(o.user, o.client)] = map[string]float64{meta.QuotaConsumerRate: 1, meta.QuotaProducerRate: 0}
-	}
-	if _, _, ok := q.limit(meta.QuotaProducerRate, "u", "c"); ok {
-		t.Error("there is no quota left")
-	}
-	// Two clients of a default have one each.
-	set[entity("", "*")] = map[string]float64{meta.QuotaProducerRate: 1}
-	_, a, _ := q.limit(meta.QuotaProducerRate, "u", "a")
-	_, b, _ := q.limit(meta.QuotaProducerRate, "u", "b")
-	if a == b {
-		t.Error("two clients share a default")
-	}
-}
-
-// The window is Kafka's: eleven samples of a second, a new client is measured over ten whole ones.
-func TestQuotaWindow(t *testing.T) {
-	clock := newHandClock()
-	q := quotasOf(clock, map[meta.QuotaEntity]map[string]float64{entity("u", ""): {meta.QuotaProducerRate: 100}})
-	record := func(n float64) time.Duration { return q.record(meta.QuotaProducerRate, client("u", "any"), n) }
-	if d := record(1000); d != 0 { // 100/s over ten seconds
-		t.Error(d)
-	}
-	if d := record(500); d != 5*time.Second { // 150/s: half over, of ten seconds
-		t.Error(d)
-	}
-	clock.advance(10 * time.Second)
-	if d := record(0); d != 5*time.Second {
-		t.Error(d)
-	}
-	clock.advance(time.Second) // the first sample is eleven seconds old
-	if d := record(0); d != 0 {
-		t.Error(d)
-	}
-	if d := q.record(meta.QuotaProducerRate, client("other", "any"), 1e9); d != 0 {
-		t.Error("a user without a quota is throttled for", d)
-	}
-	if d := quotasOf(clock, map[meta.QuotaEntity]map[string]float64{entity("u", ""): {meta.QuotaProducerRate: 0}}).
-		record(meta.QuotaProducerRate, client("u", ""), 1e9); d != 0 {
-		t.Error("a quota of 0, which only older versions took, holds the client up for", d)
-	}
-}
-
-// Whoever waits for as long as it is told gets at most twice its quota in the long run: as in Kafka, every window forgives a
-// burst of ten seconds' worth.
-func TestQuotaInTheLongRun(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		limit := rapid.Float64Range(1, 1e6).Draw(t, "limit")
-		clock := newHandClock()
-		q := quotasOf(clock, map[meta.QuotaEntity]map[string]float64{entity("", "c"): {meta.QuotaProducerRate: limit}})
-		begin := clock.Now()
-		sum, largest := 0.0, 0.0
-		for range rapid.IntRange(1, 200).Draw(t, "requests") {
-			n := limit * rapid.Float64Range(0, 30).Draw(t, "seconds' worth")
-			sum, largest = sum+n, max(largest, n)
-			clock.advance(q.record(meta.QuotaProducerRate, client("u", "c"), n))
-			if got := clock.Now().Sub(begin).Seconds(); sum > 2*limit*(got+11)+2*largest {
-				t.Fatalf("%.0f in %.1f s at %.0f/s", sum, got, limit)
-			}
-		}
-		if q.len() != 1 {
-			t.Fatal(q.len())
-		}
-	})
-}
-
-func TestFetchQuota(t *testing.T) {
-	clock := newHandClock()
-	q := quotasOf(clock, map[meta.QuotaEntity]map[string]float64{entity("u", ""): {meta.QuotaConsumerRate: 100}})
-	r := client("u", "c")
-	if got := q.fetchBytes(r, 1<<20); got != 1000 {
-		t.Error(got)
-	}
-	if send, d := q.recordFetch(r, 900); !send || d != 0 {
-		t.Error(send, d)
-	}
-	if got := q.fetchBytes(r, 1<<20); got != 100 {
-		t.Errorf("%d bytes beside 900", got)
-	}
-	for range 3 { // what is not sent does not count
-		if send, d := q.recordFetch(r, 200); send || d != time.Second {
-			t.Error(send, d)
-		}
-	}
-	if send, d := q.recordFetch(r, 100); !send || d != 0 {
-		t.Error(send, d)
-	}
-	clock.advance(11 * time.Second)
-	// One batch that is larger than the whole quota gets through, and is paid for.
-	if send, d := q.recordFetch(r, 5000); !send || d != 40*time.Second {
-		t.Error(send, d)
-	}
-	if send, _ := q.recordFetch(r, 1); send {
-		t.Error("more at once")
-	}
-}
-
-func TestMutationQuota(t *testing.T) {
-	clock := newHandClock()
-	q := quotasOf(clock, map[meta.QuotaEntity]map[string]float64{entity("u", ""): {meta.QuotaMutationRate: 2}})
-	r := client("u", "c")
-	c := q.mutations(r, true) // a bucket of 2/s over 11 s
-	if !c.take(20) || !c.take(12) || c.take(1) || c.throttle() != 5*time.Second {
-		t.Error(c.m.tokens, c.throttle())
-	}
-	clock.advance(4 * time.Second)
-	if c := q.mutations(r, true); c.take(1) || c.throttle() != time.Second {
-		t.Error(c.m.tokens)
-	}
-	clock.advance(time.Second)
-	if c := q.mutations(r, true); !c.take(1) || c.throttle() != 0 {
-		t.Error(c.m.tokens)
-	}
-	// An old client gets everything, and waits.
-	if c := q.mutations(r, false); !c.take(9) || c.throttle() != 5*time.Second {
-		t.Error(c.m.tokens, c.throttle())
-	}
-	if c := q.mutations(&requestContext{forwarded: true}, true); !c.take(1000) || c.throttle() != 0 {
-		t.Error("brokers have no quota")
-	}
-}
-
-// The bookkeeping is bounded, and those that are busy stay as long as there is room.
-func TestMetersAreBounded(t *testing.T) {
-	clock := newHandClock()
-	q := quotasOf(clock, map[meta.QuotaEntity]map[string]float64{entity("", "*"): {meta.QuotaProducerRate: 1}})
-	for i := range maxMeters {
-		q.record(meta.QuotaProducerRate, client("u", fmt.Sprint("idle", i)), 1)
-	}
-	clock.advance(20 * time.Second)
-	q.record(meta.QuotaProducerRate, client("u", "idle0"), 1000)
-	q.record(meta.QuotaProducerRate, client("u", "one more"), 1)
-	if q.len() != 2 {
-		t.Error(q.len())
-	}
-	if d := q.record(meta.QuotaProducerRate, client("u", "idle0"), 0); d == 0 {
-		t.Error("a busy client was forgotten")
-	}
-	for i := range maxMeters + 10 {
-		q.record(meta.QuotaProducerRate, client("u", fmt.Sprint("busy", i)), 1000)
-	}
-	if q.len() > maxMeters {
-		t.Error(q.len())
-	}
 }
 
 // quotaServer serves a soloNode with a clock that is moved by hand.
@@ -502,18 +314,8 @@ func TestConnectionQuota(t *testing.T) {
 	for range 10 {
 		dialRaw(t, addr).ask(apiVersionsRequest(), 3)
 	}
-	// The eleventh within a window: held for a while, then closed.
-	nc, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer nc.Close()
-	eventually(t, func() error {
-		if s.held.Load() != 1 {
-			return fmt.Errorf("%d held", s.held.Load())
-		}
-		return nil
-	})
+	// The eleventh within a window is held for a while, and then closed.
+	over := dialRaw(t, addr)
 	eventually(t, func() error {
 		if clock.waiting() == 0 {
 			return fmt.Errorf("not waiting")
@@ -521,16 +323,11 @@ func TestConnectionQuota(t *testing.T) {
 		return nil
 	})
 	clock.advance(11 * time.Second)
-	if _, err := io.ReadAll(nc); err != nil {
-		t.Fatal(err)
-	}
+	over.closed()
 	dialRaw(t, addr).ask(apiVersionsRequest(), 3)
-	eventually(t, func() error {
-		if s.held.Load() != 0 {
-			return fmt.Errorf("%d held", s.held.Load())
-		}
-		return nil
-	})
+	if got := throttles(t, s, throttleConnection); got != 1 {
+		t.Errorf("%v connections were throttled, want 1", got)
+	}
 }
 
 func TestTopicsUnderAMutationQuota(t *testing.T) {
@@ -572,28 +369,5 @@ func TestTopicsUnderAMutationQuota(t *testing.T) {
 	}
 	if got := call[*kmsg.CreatePartitionsResponse](t, s, grow, 2); got.Topics[0].ErrorCode != 0 {
 		t.Errorf("%+v", got)
-	}
-}
-
-// Without quotas a request is not measured: no allocation, some nanoseconds.
-func BenchmarkNoQuotas(b *testing.B) {
-	q := quotasOf(newHandClock(), nil)
-	r := client("u", "c")
-	b.ReportAllocs()
-	for b.Loop() {
-		if q.record(meta.QuotaProducerRate, r, 100) != 0 {
-			b.Fatal("throttled")
-		}
-	}
-}
-
-func BenchmarkQuota(b *testing.B) {
-	q := quotasOf(newHandClock(), map[meta.QuotaEntity]map[string]float64{entity("", "*"): {meta.QuotaProducerRate: 1e18}})
-	r := client("u", "c")
-	b.ReportAllocs()
-	for b.Loop() {
-		if q.record(meta.QuotaProducerRate, r, 1) != 0 {
-			b.Fatal("throttled")
-		}
 	}
 }

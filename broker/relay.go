@@ -99,10 +99,10 @@ func (s *Server) answerRelayed(ctx context.Context, from Relayed, frame []byte) 
 	}()
 
 	nc := &memoryConn{remote: &net.TCPAddr{IP: net.ParseIP(from.Client.Host)}}
-	k := newConn(s, nc, from.Listener)
+	k := newConn(s, s.listener.Adopt(nc, from.Listener, from.Client))
 	defer k.cancel()
 	defer context.AfterFunc(ctx, k.cancel)()
-	k.identity, k.br = from.Client, bufio.NewReaderSize(bytes.NewReader(frame), readBuffer)
+	k.br = bufio.NewReaderSize(bytes.NewReader(frame), readBuffer)
 	r, err := k.readRequest()
 	if err != nil {
 		return nil, err

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -23,6 +22,8 @@ import (
 	"github.com/balsa-broker/balsa/coordinator/group"
 	"github.com/balsa-broker/balsa/coordinator/txn"
 	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/listener"
+	"github.com/balsa-broker/balsa/listener/quota"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/queue/share"
 )
@@ -60,20 +61,14 @@ type Node interface {
 
 var _ Node = (*cluster.Node)(nil)
 
-// LocalListener is the name of the listener whose clients may do everything, without a login: the system decides who may open its socket. No name in the
-// configuration has a colon. Clients have to take every address for this socket.
-const LocalListener = ":local"
-
-// Listener is an open socket and the name under which meta.Broker.Listeners has its advertised address.
-type Listener struct {
-	Name string
-	net.Listener
-}
+// LocalListener is the name of the listener for the local socket. Its clients must use that socket for every address in the metadata.
+const LocalListener = listener.Local
 
 // Options of a Server.
 type Options struct {
-	Node      Node
-	Listeners []Listener
+	Node Node
+	// Listener has the quotas and the memory budget that all protocols share. Nil: the server has its own.
+	Listener *listener.Server
 	// Config is the broker's configuration in force; it may change (nil: the defaults).
 	Config func() *config.Broker
 	Logger *slog.Logger
@@ -94,8 +89,6 @@ type Options struct {
 	Transactions Transactions
 	// Operator serves operators who have no access to the HTTP port (operator.go); nil: it answers 404.
 	Operator http.Handler
-	// AMQP serves the connections that begin with "AMQP", and closes them. Nil: they are closed as malformed.
-	AMQP func(nc net.Conn, listener string, id auth.Identity)
 	// Guard says who clients are and what they may do. Nil: everybody may do everything.
 	Guard *auth.Guard
 }
@@ -115,15 +108,12 @@ type Server struct {
 
 	transactions Transactions
 	operator     http.Handler
-	amqp         func(net.Conn, string, auth.Identity)
 	guard        *auth.Guard
 
-	listeners []Listener
+	listener *listener.Server
 	// Bytes of requests read and not yet answered. A Produce may wait for its majority for long, and holds up none of the others.
 	budget, others *semaphore.Weighted
-	arriving       *semaphore.Weighted // bytes of large frames, other than Produce, that are not here as a whole
-	budgetMax      int64               // of each
-	logins         *semaphore.Weighted // bytes of large requests whose clients have not logged in
+	budgetMax      int64 // of each
 	sessions       *sessionCache
 	topics         atomic.Pointer[topicConfigs]
 	groups         *group.Coordinator
@@ -132,24 +122,20 @@ type Server struct {
 	shareSessions  shareSessions
 	txn            *txn.Coordinator
 	ids            *txn.IDs
-	quotas         *quotas
+	quotas         *quota.Quotas
 	leaderless     leaderless
-	held           atomic.Int32 // connections that are over their address's quota
 	after          func(time.Duration) <-chan time.Time
 
 	ctx    context.Context // ends when Close gives up waiting
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	closed chan struct{} // when Close begins
-	once   sync.Once
 
 	mu      sync.Mutex
 	conns   map[*conn]struct{}
-	perIP   map[string]int
 	closing bool
 }
 
-// New makes a server; Start makes it accept.
+// New makes a server. It gets its clients from the ports that listen with its Protocol.
 func New(o Options) (*Server, error) {
 	if o.Node == nil {
 		return nil, errors.New("broker: Options.Node is missing")
@@ -176,20 +162,21 @@ func New(o Options) (*Server, error) {
 	if o.Groups == nil {
 		o.Groups = group.New(group.Options{})
 	}
+	if o.Listener == nil {
+		o.Listener = listener.New(listener.Options{Config: o.Config, Image: o.Node.Image, Guard: o.Guard, Logger: o.Logger, Now: o.Now, After: o.After})
+	}
 	c := o.Config()
 	s := &Server{
-		node: o.Node, config: o.Config, log: loglevel.For(o.Logger, loglevel.Broker), levels: loglevel.Of(o.Logger), now: o.Now, began: o.Now(), listeners: o.Listeners,
-		groups: o.Groups, shares: o.Shares, expectTxn: o.ExpectTransaction, transactions: o.Transactions, operator: o.Operator, amqp: o.AMQP, guard: o.Guard, txn: o.Txn, ids: txn.NewIDs(o.Node.ProducerIDs),
+		node: o.Node, config: o.Config, log: loglevel.For(o.Logger, loglevel.Broker), levels: loglevel.Of(o.Logger), now: o.Now, began: o.Now(), listener: o.Listener,
+		groups: o.Groups, shares: o.Shares, expectTxn: o.ExpectTransaction, transactions: o.Transactions, operator: o.Operator, guard: o.Guard, txn: o.Txn, ids: txn.NewIDs(o.Node.ProducerIDs),
 		m:        newMetrics(),
 		sessions: newSessionCache(c.FetchSessionSlots()),
-		conns:    map[*conn]struct{}{}, perIP: map[string]int{},
-		quotas: newQuotas(o.Node.Image, o.Config, o.Now), after: o.After, closed: make(chan struct{}),
+		conns:    map[*conn]struct{}{},
+		quotas:   o.Listener.Quotas(), after: o.After,
 	}
-	s.quotas.log = s.log
 	// One request of the largest size must fit.
 	s.budgetMax = max(c.QueuedMaxBytes(), int64(c.SocketRequestMaxBytes()))
-	s.budget, s.others, s.arriving = semaphore.NewWeighted(s.budgetMax), semaphore.NewWeighted(s.budgetMax), semaphore.NewWeighted(s.budgetMax)
-	s.logins = semaphore.NewWeighted(loginBudget)
+	s.budget, s.others = semaphore.NewWeighted(s.budgetMax), semaphore.NewWeighted(s.budgetMax)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	if o.Registry != nil {
 		if err := s.m.register(o.Registry, s); err != nil {
@@ -202,98 +189,50 @@ func New(o Options) (*Server, error) {
 // running is how long the server has been there, in nanoseconds: unlike the clock of the wall it is never set.
 func (s *Server) running() int64 { return int64(s.now().Sub(s.began)) }
 
-// Start accepts connections until Close.
-func (s *Server) Start() {
-	for _, l := range s.listeners {
-		s.wg.Add(1)
-		go s.accept(l)
+// Protocol is how a port hands Kafka clients to the server.
+func (s *Server) Protocol() listener.Protocol {
+	return listener.Protocol{
+		Serve: s.serveConn,
+		Refused: func(throttle time.Duration) {
+			s.m.refused.Inc()
+			s.m.throttled(throttleConnection, throttle)
+		},
+		Failed: func(err error) {
+			if !gone(err) {
+				s.m.malformed.Inc()
+			}
+		},
 	}
 }
 
-func (s *Server) accept(l Listener) {
-	defer s.wg.Done()
-	delay := time.Millisecond
-	for {
-		nc, err := l.Accept()
-		if err != nil {
-			if errors.Is(err, net.ErrClosed) {
-				return
-			}
-			// Out of files, most likely: wait for some to be closed.
-			s.log.Error("accepting a connection failed", "listener", l.Name, "err", err)
-			select {
-			case <-time.After(delay):
-				delay = min(2*delay, time.Second)
-				continue
-			case <-s.ctx.Done():
-				return
-			}
-		}
-		delay = time.Millisecond
-		s.admit(nc, l.Name)
-	}
-}
-
-// admit starts serving nc if the limits on connections allow it.
-func (s *Server) admit(nc net.Conn, listener string) {
-	ip, _, err := net.SplitHostPort(nc.RemoteAddr().String())
-	if err != nil {
-		ip = nc.RemoteAddr().String()
-	}
-	c := s.config()
+// serveConn serves one client, and closes its connection before it returns.
+func (s *Server) serveConn(c *listener.Conn) {
 	s.mu.Lock()
-	reason := ""
-	switch {
-	case s.closing:
-		reason = "closing"
-	case listener == LocalListener: // administrators can always log in
-	case len(s.conns) >= c.MaxConnections():
-		reason = "max.connections"
-	case s.perIP[ip] >= c.MaxConnectionsFrom(ip):
-		reason = "max.connections.per.ip"
-	}
-	if reason != "" {
+	if s.closing {
 		s.mu.Unlock()
-		s.m.refused.Inc()
-		s.log.Warn("connection refused", "remote", nc.RemoteAddr(), "limit", reason)
-		_ = nc.Close()
+		_ = c.Close()
 		return
 	}
-	if throttle := s.quotas.connection(ip); throttle > 0 && listener != LocalListener {
-		s.hold(nc, throttle)
-		s.mu.Unlock()
-		return
-	}
-	k := newConn(s, nc, listener)
+	k := newConn(s, c)
 	s.conns[k] = struct{}{}
-	s.perIP[ip]++
 	s.wg.Add(1)
 	s.mu.Unlock()
-	go func() {
-		defer s.wg.Done()
-		k.serve()
-		s.mu.Lock()
-		delete(s.conns, k)
-		if s.perIP[ip]--; s.perIP[ip] == 0 {
-			delete(s.perIP, ip)
-		}
-		s.mu.Unlock()
-	}()
+	defer s.wg.Done()
+	k.serve()
+	s.mu.Lock()
+	delete(s.conns, k)
+	s.mu.Unlock()
 }
 
-// Close stops accepting and reading, answers what was read until ctx ends, then cuts the connections. All goroutines
+// Close stops reading, answers what was read until ctx ends, then cuts the connections. All goroutines
 // of the server are gone when it returns.
 func (s *Server) Close(ctx context.Context) error {
-	s.once.Do(func() { close(s.closed) })
 	s.mu.Lock()
 	s.closing = true
 	for k := range s.conns {
 		k.stopReading()
 	}
 	s.mu.Unlock()
-	for _, l := range s.listeners {
-		_ = l.Close()
-	}
 	done := make(chan struct{})
 	go func() { s.wg.Wait(); close(done) }()
 	var err error

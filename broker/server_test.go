@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
+	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/protocol"
 )
@@ -45,7 +46,7 @@ func startServer(t testing.TB, node Node, settings map[string]string, with ...fu
 		logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
 	o := Options{
-		Node: node, Listeners: []Listener{{Name: "IN", Listener: l}}, Config: func() *config.Broker { return conf },
+		Node: node, Config: func() *config.Broker { return conf },
 		Logger: logger, Registry: prometheus.NewRegistry(),
 	}
 	for _, f := range with {
@@ -55,7 +56,7 @@ func startServer(t testing.TB, node Node, settings map[string]string, with ...fu
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Start()
+	listen(t, s, l, "IN")
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -65,8 +66,21 @@ func startServer(t testing.TB, node Node, settings map[string]string, with ...fu
 		if !s.budget.TryAcquire(s.budgetMax) {
 			t.Error("requests left memory charged")
 		}
+		if n := s.listener.PartialInputBytes(); n != 0 {
+			t.Errorf("partial requests left %d bytes charged", n)
+		}
 	})
 	return s, l.Addr().String()
+}
+
+// listen serves the clients of a socket until the test ends.
+func listen(t testing.TB, s *Server, socket net.Listener, name string) {
+	t.Cleanup(s.listener.Listen(socket, name, s.Protocol()).Close)
+}
+
+// adopt returns a connection of the listener "IN" that is not served yet.
+func adopt(s *Server, nc net.Conn) *conn {
+	return newConn(s, s.listener.Adopt(nc, "IN", auth.IdentityFrom(nc.RemoteAddr())))
 }
 
 // rawConn speaks frames.

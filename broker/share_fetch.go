@@ -132,8 +132,8 @@ func (c *shareFetchCall) begin(req *kmsg.ShareFetchRequest, start time.Time) err
 	if c.limits.Records <= 0 || c.limits.Bytes <= 0 {
 		return nil
 	}
-	if !c.s.quotas.none() {
-		c.limits.Bytes = c.s.quotas.fetchBytes(c.r, c.limits.Bytes)
+	if !c.s.quotas.None() {
+		c.limits.Bytes = c.s.quotas.FetchBytes(c.r.quotaClient(), c.limits.Bytes)
 	}
 	c.deadline = start.Add(min(time.Duration(max(req.MaxWaitMillis, 0))*time.Millisecond, maxFetchWait))
 	for _, key := range keys {
@@ -302,7 +302,7 @@ func (c *shareFetchCall) send(r *request, refused error, work time.Duration) {
 	for _, p := range told {
 		bytes += p.delivery.Bytes
 	}
-	r.throttle = c.s.quotas.record(meta.QuotaConsumerRate, c.r, float64(bytes))
+	r.throttle = c.s.quotas.Record(meta.QuotaConsumerRate, c.r.quotaClient(), float64(bytes))
 	c.s.m.throttled(throttleFetch, r.throttle)
 	throttle := k.throttled(r, work)
 	k.mute(throttle)

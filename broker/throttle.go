@@ -1,12 +1,12 @@
 package broker
 
 import (
-	"net"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/listener/quota"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
@@ -28,14 +28,14 @@ const waitShare = time.Millisecond
 // its handler found and of this.
 func (k *conn) throttled(r *request, work time.Duration) time.Duration {
 	q := k.s.quotas
-	if q.none() {
+	if q.None() {
 		return 0
 	}
 	if waits[kmsg.Key(r.header.Key)] {
 		work = min(work, waitShare)
 	}
-	_, size := q.config().QuotaWindows()
-	byWork := min(q.record(meta.QuotaRequestPercent, &r.requestContext, work.Seconds()*100), size) // as Kafka: one sample at most
+	_, size := k.s.config().QuotaWindows()
+	byWork := min(q.Record(meta.QuotaRequestPercent, r.quotaClient(), work.Seconds()*100), size) // as Kafka: one sample at most
 	k.s.m.throttled(throttleRequest, byWork)
 	if byWork > 0 && r.produce == nil { // of many that were read already each adds its own
 		k.muted.Store(max(k.muted.Load(), k.s.running()) + int64(byWork))
@@ -83,38 +83,27 @@ func throttleMillis(d time.Duration) int32 {
 	return int32((d + time.Millisecond - 1) / time.Millisecond)
 }
 
-// maxHeld bounds the connections that are held because their address has opened too many.
-const maxHeld = 1000
-
-// hold keeps a connection that is over its address's quota open and unserved for a time, so that the client does not
-// come again at once, and closes it.
-func (s *Server) hold(nc net.Conn, d time.Duration) {
-	s.m.throttled(throttleConnection, d)
-	s.m.refused.Inc()
-	if s.held.Add(1) > maxHeld {
-		s.held.Add(-1)
-		_ = nc.Close()
-		return
-	}
-	s.wg.Go(func() {
-		defer s.held.Add(-1)
-		defer func() { _ = nc.Close() }()
-		select {
-		case <-s.after(d):
-		case <-s.ctx.Done():
-		case <-s.closed:
-		}
-	})
+// quotaClient is who the quotas of a request apply to.
+func (r *requestContext) quotaClient() quota.Client {
+	return quota.Client{Principal: r.identity.Principal, ID: r.clientID}
 }
 
-// refused is the error of an operation that the quota of mutations forbids now.
-func (c *mutationQuota) refused() error {
+// mutations returns the quota of a request that creates or deletes partitions. A forwarded request was counted by the first broker.
+func (s *Server) mutations(r *requestContext, strict bool) *quota.Mutations {
+	if r.forwarded {
+		return new(quota.Mutations)
+	}
+	return s.quotas.Mutations(r.quotaClient(), strict)
+}
+
+// mutationRefused is the error of an operation that the quota of mutations forbids now.
+func mutationRefused() error {
 	return refusal(protocol.ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
 }
 
 // mutated notes for how long the client of a request that changes topics is throttled.
-func (s *Server) mutated(r *requestContext, c *mutationQuota) {
-	if d := c.throttle(); d > 0 {
+func (s *Server) mutated(r *requestContext, c *quota.Mutations) {
+	if d := c.Throttle(); d > 0 {
 		r.throttle = max(r.throttle, d)
 		s.m.throttled(throttleMutation, d)
 	}

@@ -236,6 +236,11 @@ func (b *Broker) QueuedMaxBytes() int64 {
 	return max(b.v.long("queued.max.request.bytes"), int64(b.socketRequestMaxBytes))
 }
 
+// PartialInputMaxBytes is the memory for input that clients have partly sent. It has room for one request of the largest size.
+func (b *Broker) PartialInputMaxBytes() int64 {
+	return max(b.v.long("balsa.partial.input.max.bytes"), int64(b.socketRequestMaxBytes))
+}
+
 func (b *Broker) ConnectionInflightRequests() int {
 	return int(b.v.long("balsa.connection.max.inflight.requests"))
 }

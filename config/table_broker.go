@@ -124,14 +124,17 @@ var brokerSettings = []*Setting{
 
 	// Connections and requests.
 	brokerRow("connections.max.idle.ms", Long, ReadOnly, "600000", "Idle connections are closed after this time; -1: never.").with(orForever()).tookBefore("0"),
-	brokerRow("max.connections", Int, ClusterWide, "10000", "Client connections of a broker.").
+	brokerRow("max.connections", Int, ClusterWide, "10000", "Connections of Kafka and AMQP clients to a broker, counted together. HTTP requests are counted separately against the same limit.").
 		differs(maxInt, "A limit on everything.").with(atLeast(1)).tookBefore("0"),
 	brokerRow("max.connections.per.ip", Int, ClusterWide, maxInt, "Client connections of a broker from one address; 0 only beside max.connections.per.ip.overrides.").with(atLeast(0)),
 	brokerRow("max.connections.per.ip.overrides", String, ClusterWide, "", "Other limits than max.connections.per.ip for some addresses, `127.0.0.1:200,...`.").with(addresses()),
 	brokerRow("queued.max.requests", Int, ReadOnly, "500", "Requests that wait for a thread, in Kafka.").
 		kept("Kept and described; requests are bounded by their bytes (queued.max.request.bytes) and per connection.").with(atLeast(1)),
-	brokerRow("queued.max.request.bytes", Long, ReadOnly, "268435456", "Bytes of requests that are read from all connections and not yet answered: so many of Produce, so many of all others, and so many of large ones that are arriving. More wait unread.").
+	brokerRow("queued.max.request.bytes", Long, ReadOnly, "268435456", "Bytes of complete Kafka requests that are not answered yet. Produce requests have this much, and all others as much again. Further requests wait unread.").
 		differs("-1", "A limit on everything.").with(atLeast(1)),
+	brokerRow("balsa.partial.input.max.bytes", Long, ReadOnly, "134217728",
+		"Memory for what clients of all protocols have partly sent: requests, messages, HTTP bodies and open AMQP transactions. When it is used up, "+
+			"the broker closes the connections that hold the most without making progress. It is raised to fit the largest request or message.").with(atLeast(1 << 20)),
 	brokerRow("balsa.connection.max.inflight.requests", Int, ReadOnly, "100", "Requests of one connection that are read and not yet answered.").with(between(1, 10000)),
 	brokerRow("socket.request.max.bytes", Int, ReadOnly, "104857600", "The largest request.").with(atLeast(1)),
 	brokerRow("fetch.max.bytes", Int, ReadOnly, "57671680", "The most that a fetch answers, whatever the client asks for (but for one larger batch).").with(atLeast(1024)),

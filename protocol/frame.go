@@ -28,8 +28,18 @@ const (
 
 var framePools [maxClass - minClass + 1]sync.Pool
 
+func classOf(n int) int { return max(bits.Len(uint(max(n, 1)-1)), minClass) }
+
+// FrameCapacity is the memory that a frame of n bytes takes.
+func FrameCapacity(n int) int {
+	if class := classOf(n); class <= maxClass {
+		return 1 << class
+	}
+	return n
+}
+
 func newFrame(n int) *Frame {
-	class := max(bits.Len(uint(max(n, 1)-1)), minClass)
+	class := classOf(n)
 	if class > maxClass {
 		return &Frame{B: make([]byte, n), class: -1}
 	}
@@ -47,8 +57,8 @@ func (f *Frame) Release() {
 	}
 }
 
-// growStep is how much of a large frame is allocated ahead of the bytes that really arrived.
-const growStep = 2 << 20
+// GrowStep is how much of a large frame is allocated ahead of the bytes that really arrived.
+const GrowStep = 2 << 20
 
 // ErrSpeaksTLS says that a client begins a TLS handshake where a frame should begin.
 var ErrSpeaksTLS = fmt.Errorf("%w: the client speaks TLS to a listener without it", ErrMalformed)
@@ -72,22 +82,31 @@ func ReadFrameSize(r io.Reader, limit int) (int, error) {
 	return int(n), nil
 }
 
-// ReadFrame reads a frame of n bytes, the first of which, head, were read already. Memory follows what arrives, not
-// what the length claims.
-func ReadFrame(r io.Reader, n int, head []byte) (*Frame, error) {
-	f := newFrame(min(n, growStep))
-	for got := copy(f.B, head); ; {
-		m, err := io.ReadFull(r, f.B[got:])
-		if got += m; err != nil {
+// ReadFrame reads a frame of n bytes. Memory follows what arrives, not what the length claims.
+func ReadFrame(r io.Reader, n int) (*Frame, error) {
+	return ReadFrameInSteps(r, n, GrowStep, func(int) error { return nil })
+}
+
+// ReadFrameInSteps reads a frame of n bytes into a buffer that starts with first bytes, and grows fourfold whenever it is full. It calls reserve
+// with the capacity of each buffer before allocating it, and gives up if that fails.
+func ReadFrameInSteps(r io.Reader, n, first int, reserve func(capacity int) error) (*Frame, error) {
+	var f *Frame
+	for size, got := min(n, first), 0; ; size, got = min(n, 4*size), size {
+		if err := reserve(FrameCapacity(size)); err != nil {
+			return nil, err
+		}
+		grown := newFrame(size)
+		if f != nil {
+			copy(grown.B, f.B)
+			f.Release()
+		}
+		f = grown
+		if _, err := io.ReadFull(r, f.B[got:]); err != nil {
 			f.Release()
 			return nil, err
 		}
-		if got == n {
+		if size == n {
 			return f, nil
 		}
-		grown := newFrame(min(n, 4*len(f.B)))
-		copy(grown.B, f.B)
-		f.Release()
-		f = grown
 	}
 }

@@ -59,7 +59,7 @@ func TestGoldenFrames(t *testing.T) {
 		if err != nil {
 			t.Fatal(g.name, err)
 		}
-		f, err := ReadFrame(r, n, nil)
+		f, err := ReadFrame(r, n)
 		if err != nil {
 			t.Fatal(g.name, err)
 		}
@@ -138,7 +138,7 @@ func TestFrameLimits(t *testing.T) {
 func TestFrameMemory(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	if _, err := ReadFrame(bytes.NewReader(make([]byte, 1000)), 100<<20, nil); !errors.Is(err, io.ErrUnexpectedEOF) {
+	if _, err := ReadFrame(bytes.NewReader(make([]byte, 1000)), 100<<20); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Fatal(err)
 	}
 	runtime.ReadMemStats(&after)
@@ -146,12 +146,12 @@ func TestFrameMemory(t *testing.T) {
 		t.Errorf("%d bytes for a claim", n)
 	}
 	// And what arrives is what is read, over every growth.
-	for _, n := range []int{8, 4096, 4097, growStep, growStep + 1, 3 * growStep, 20 * growStep} {
+	for _, n := range []int{8, 4096, 4097, GrowStep, GrowStep + 1, 3 * GrowStep, 20 * GrowStep} {
 		want := make([]byte, n)
 		for i := range want {
 			want[i] = byte(i * 7)
 		}
-		f, err := ReadFrame(bytes.NewReader(want[5:]), n, want[:5])
+		f, err := ReadFrame(bytes.NewReader(want), n)
 		if err != nil || !bytes.Equal(f.B, want) {
 			t.Fatalf("%d: %v", n, err)
 		}
@@ -166,7 +166,7 @@ func TestFrameMemoryIsReused(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	for range frames {
-		f, err := ReadFrame(bytes.NewReader(data), size, nil)
+		f, err := ReadFrame(bytes.NewReader(data), size)
 		if err != nil {
 			t.Fatal(err)
 		}

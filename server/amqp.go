@@ -2,12 +2,19 @@ package server
 
 import (
 	"context"
+	"net"
 	"sync"
 
 	"github.com/balsa-broker/balsa/amqp"
 	"github.com/balsa-broker/balsa/broker"
 	"github.com/balsa-broker/balsa/cluster"
 )
+
+// namedSocket is an open socket, and the name of its listener in the configuration.
+type namedSocket struct {
+	net.Listener
+	name string
+}
 
 // tryAMQP opens and closes the ports for AMQP clients if somebody asked for them.
 func (s *Server) tryAMQP() error {
@@ -23,7 +30,7 @@ func (s *Server) tryAMQP() error {
 
 // listenAMQP opens the ports for AMQP clients. The default port may belong to a RabbitMQ on this machine: if nobody asked for it the broker goes on
 // without it.
-func (s *Server) listenAMQP() (sockets []broker.Listener, err error) {
+func (s *Server) listenAMQP() (sockets []namedSocket, err error) {
 	list, asked := s.o.Config.AMQPListeners()
 	for _, l := range list {
 		socket, err := listen("amqp-listen", l.Address)
@@ -34,24 +41,24 @@ func (s *Server) listenAMQP() (sockets []broker.Listener, err error) {
 		if err != nil {
 			return sockets, err
 		}
-		sockets = append(sockets, broker.Listener{Name: l.Name, Listener: socket})
+		sockets = append(sockets, namedSocket{socket, l.Name})
 	}
 	return sockets, nil
 }
 
-// serveAMQP makes the AMQP server and lets it listen. The Kafka listeners also give it connections.
+// serveAMQP makes the AMQP server and opens its own ports. The caller holds mu.
 func (s *Server) serveAMQP(node *cluster.Node) (err error) {
 	s.amqp, err = amqp.New(amqp.Options{
 		Queues: s.queues, Guard: s.guard, Logger: s.o.Logger, Registry: s.registry, Version: s.o.Version,
-		MaxConnections: func() int { return node.Config().MaxConnections() },
-		ClusterName:    func() string { return node.Image().ClusterID },
+		Listener:    s.listener,
+		ClusterName: func() string { return node.Image().ClusterID },
 	})
 	if err != nil {
 		return err
 	}
 	sockets, err := s.listenAMQP()
 	for _, l := range sockets {
-		go s.amqp.Serve(l.Listener, l.Name)
+		s.ports = append(s.ports, s.listener.Listen(l.Listener, l.name, s.amqp.Protocol()))
 	}
 	return err
 }

@@ -19,7 +19,7 @@ func (s *Server) startHTTP() error {
 	encrypted, login := s.o.Config.HTTPSecurity()
 	security := admin.Security{Guard: s.guard, TLS: encrypted, Login: login}
 	s.http = admin.New(admin.Options{
-		Security: security, Console: s.newConsole(security).Before, History: &s.history, Counters: s.counters,
+		Security: security, Listener: s.listener, Console: s.newConsole(security).Before, History: &s.history, Counters: s.counters,
 		Ready: s.offered, Registry: s.registry, Pprof: s.o.Pprof, Version: s.o.Version, Logger: loglevel.For(s.o.Logger, loglevel.HTTP), Log: s.o.Tail,
 		Config:   func() any { return admin.Settings(s.config()) },
 		Status:   s.whenStarted(func(n *cluster.Node) any { return admin.Status(n, admin.MinISR(n.Config)) }),

@@ -8,8 +8,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/balsa-broker/balsa/broker"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/listener"
 )
 
 // LocalSocket is the name of the socket in a broker's data folder. It speaks Kafka's protocol. Whoever may open it may do everything, without a login.
@@ -81,14 +81,14 @@ func inShort(dir string, f func(dir string) error) error {
 	return f(short)
 }
 
-// addLocal adds the local socket to the listeners. Without it the broker still works.
-func (s *Server) addLocal(sockets []broker.Listener) []broker.Listener {
-	l, err := listenLocal(s.o.Config.DataDir())
+// serveLocal opens the local socket. The broker also works without it. The caller holds mu.
+func (s *Server) serveLocal() {
+	socket, err := listenLocal(s.o.Config.DataDir())
 	if err != nil {
 		s.o.Logger.Warn("there is no local socket, so commands with --local do not reach this broker", "err", err)
-		return sockets
+		return
 	}
-	return append(sockets, broker.Listener{Name: broker.LocalListener, Listener: l})
+	s.ports = append(s.ports, s.listener.Listen(socket, listener.Local, s.kafka.Protocol()))
 }
 
 // closeDataDir keeps other accounts of the machine out of the data folder, which has the keys of users, if the configuration asks for any protection.

@@ -29,6 +29,7 @@ import (
 	"github.com/balsa-broker/balsa/coordinator/txn"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/logtail"
+	"github.com/balsa-broker/balsa/listener"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/share"
@@ -67,6 +68,7 @@ type Server struct {
 	queues     *queue.Service
 	shares     *share.Service
 	guard      *auth.Guard
+	listener   *listener.Server
 	management atomic.Pointer[http.Handler] // nil until the queues have started
 	http       *admin.Server
 	history    admin.History
@@ -82,6 +84,7 @@ type Server struct {
 	mu    sync.Mutex // guards the front doors while they are started and stopped
 	kafka *broker.Server
 	amqp  *amqp.Server
+	ports []*listener.Port
 }
 
 // Start starts a broker and returns before it is ready. HTTP comes first, so that the broker can be watched while it starts. Then comes the
@@ -115,6 +118,7 @@ func Start(ctx context.Context, o Options) (_ *Server, err error) {
 	if open := s.guard.OpenAddresses(); len(open) > 0 {
 		o.Logger.Warn("anybody who reaches these addresses can read, write and delete without a login; the manual's page on security says how to require one", "addresses", open)
 	}
+	s.listener = listener.New(listener.Options{Config: s.config, Image: s.image, Guard: s.guard, Logger: loglevel.For(o.Logger, loglevel.Broker)})
 	defer func() {
 		if err != nil {
 			_ = s.Stop()
@@ -256,7 +260,7 @@ func (s *Server) serveClients(addresses []Listener) (err error) {
 	if s.ctx.Err() != nil {
 		return nil
 	}
-	var sockets []broker.Listener
+	var sockets []namedSocket
 	defer func() {
 		if err != nil {
 			for _, l := range sockets {
@@ -269,21 +273,23 @@ func (s *Server) serveClients(addresses []Listener) (err error) {
 		if err != nil {
 			return err
 		}
-		sockets = append(sockets, broker.Listener{Name: l.Name, Listener: socket})
+		sockets = append(sockets, namedSocket{socket, l.Name})
 	}
 	if err := s.serveAMQP(node); err != nil {
 		return err
 	}
-	sockets = s.addLocal(sockets)
 	s.kafka, err = broker.New(broker.Options{
-		Node: node, Listeners: sockets, Config: node.Config, Logger: s.o.Logger, Registry: s.registry, Groups: s.groups, Shares: s.shares, Txn: s.txn,
-		Operator: s.http.Handler(), AMQP: s.amqp.ServeConn, Guard: s.guard, ExpectTransaction: s.queues.ExpectTransaction,
+		Node: node, Listener: s.listener, Config: node.Config, Logger: s.o.Logger, Registry: s.registry, Groups: s.groups, Shares: s.shares, Txn: s.txn,
+		Operator: s.http.Handler(), Guard: s.guard, ExpectTransaction: s.queues.ExpectTransaction,
 	})
 	if err != nil {
 		return err
 	}
 	node.OnForwarded(s.kafka.ServeBroker)
-	s.kafka.Start()
+	for _, l := range sockets {
+		s.ports = append(s.ports, s.listener.Listen(l.Listener, l.name, s.kafka.Protocol(), s.amqp.Protocol()))
+	}
+	s.serveLocal()
 	close(s.kafkaStarted)
 	go s.keepHistory(node)
 	return nil
@@ -362,7 +368,7 @@ func (s *Server) Stop() error {
 	s.stopping.Store(true)
 	s.cancel()
 	s.mu.Lock()
-	kafka, amqp := s.kafka, s.amqp
+	kafka, amqp, ports := s.kafka, s.amqp, s.ports
 	s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
@@ -370,6 +376,11 @@ func (s *Server) Stop() error {
 	var errs []error
 	if kafka != nil {
 		node.HandOver(ctx)
+	}
+	for _, p := range ports {
+		p.Close()
+	}
+	if kafka != nil {
 		drain, cancel := context.WithTimeout(ctx, drainTimeout)
 		closeClients(drain, kafka, amqp)
 		cancel()

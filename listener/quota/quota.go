@@ -1,4 +1,5 @@
-package broker
+// Package quota measures clients of all protocols against the client quotas in the metadata.
+package quota
 
 import (
 	"log/slog"
@@ -11,13 +12,13 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// quotas measures clients against the quotas of the metadata. A quota is this broker's alone, as in Kafka: a client that
+// Quotas measures clients against the quotas of the metadata. A quota is this broker's alone, as in Kafka: a client that
 // talks to three brokers has it three times. What is over is answered with a throttle time, and the connection is not
 // read for that long (KIP-219).
 //
 // Without any quota nothing is measured: a request costs a comparison with nil. With quotas there is a meter for each
 // user and client that one applies to, maxMeters at most.
-type quotas struct {
+type Quotas struct {
 	image  func() *meta.Image
 	config func() *config.Broker
 	now    func() time.Time
@@ -35,16 +36,23 @@ const maxMeters = 20_000
 // client id by its users; a default is everybody's own.
 type meterKey struct{ quota, user, client string }
 
-func newQuotas(image func() *meta.Image, config func() *config.Broker, now func() time.Time) *quotas {
-	return &quotas{image: image, config: config, now: now, meters: map[meterKey]*meter{}}
+// New returns quotas that follow the metadata. log may be nil.
+func New(image func() *meta.Image, config func() *config.Broker, now func() time.Time, log *slog.Logger) *Quotas {
+	return &Quotas{image: image, config: config, now: now, log: log, meters: map[meterKey]*meter{}}
 }
 
-// none says that no client has a quota.
-func (q *quotas) none() bool { return q.image().ClientQuotas == nil }
+// Client is who a quota applies to.
+type Client struct {
+	Principal string // User:NAME
+	ID        string // Kafka's client.id, or the connection_name of an AMQP client
+}
+
+// None says that no client has a quota.
+func (q *Quotas) None() bool { return q.image().ClientQuotas == nil }
 
 // limit finds the quota that applies, in Kafka's order: user and client id (each by name before the default, the user
 // counting more), user, client id.
-func (q *quotas) limit(quota, user, client string) (limit float64, key meterKey, ok bool) {
+func (q *Quotas) limit(quota, user, client string) (limit float64, key meterKey, ok bool) {
 	set := q.image().ClientQuotas
 	if set == nil {
 		return 0, key, false
@@ -79,7 +87,7 @@ func (q *quotas) limit(quota, user, client string) (limit float64, key meterKey,
 }
 
 // of is an entity's quota; 0: it has none. Older versions took quotas of 0, which stalled their clients: they count as none.
-func (q *quotas) of(set *meta.Quotas, e meta.QuotaEntity, quota string) float64 {
+func (q *Quotas) of(set *meta.Quotas, e meta.QuotaEntity, quota string) float64 {
 	limit, ok := set.Values[e][quota]
 	if ok && limit <= 0 && q.log != nil {
 		q.told.Do(func() { q.log.Warn("client quotas of 0 are ignored, they must be greater", "quota", quota) })
@@ -90,12 +98,12 @@ func (q *quotas) of(set *meta.Quotas, e meta.QuotaEntity, quota string) float64 
 // quotaUser is the name of a principal that quotas know.
 func quotaUser(principal string) string { return strings.TrimPrefix(principal, "User:") }
 
-// record counts an amount for a client, and says for how long it is over its quota.
-func (q *quotas) record(quota string, r *requestContext, amount float64) time.Duration {
-	if q.none() {
+// Record counts an amount for a client, and says for how long it is over its quota.
+func (q *Quotas) Record(quota string, r Client, amount float64) time.Duration {
+	if q.None() {
 		return 0
 	}
-	limit, key, ok := q.limit(quota, quotaUser(r.identity.Principal), r.clientID)
+	limit, key, ok := q.limit(quota, quotaUser(r.Principal), r.ID)
 	if !ok {
 		return 0
 	}
@@ -104,14 +112,14 @@ func (q *quotas) record(quota string, r *requestContext, amount float64) time.Du
 	return q.meter(key, now, num, size).record(now, amount, limit, num, size)
 }
 
-// recordFetch is record for the bytes of a fetch, which are counted only when they are sent: send is false when the client
+// RecordFetch is record for the bytes of a fetch, which are counted only when they are sent: send is false when the client
 // has to ask again. Of a client that got nothing lately the first fetch is always sent, so that a batch larger than the
 // whole quota gets through.
-func (q *quotas) recordFetch(r *requestContext, bytes int) (send bool, throttle time.Duration) {
-	if q.none() {
+func (q *Quotas) RecordFetch(r Client, bytes int) (send bool, throttle time.Duration) {
+	if q.None() {
 		return true, 0
 	}
-	limit, key, ok := q.limit(meta.QuotaConsumerRate, quotaUser(r.identity.Principal), r.clientID)
+	limit, key, ok := q.limit(meta.QuotaConsumerRate, quotaUser(r.Principal), r.ID)
 	if !ok {
 		return true, 0
 	}
@@ -129,12 +137,12 @@ func (q *quotas) recordFetch(r *requestContext, bytes int) (send bool, throttle 
 	return true, throttle
 }
 
-// fetchBytes is the most that one fetch may bring: a larger one would be over the quota, with what others of the same quota have had.
-func (q *quotas) fetchBytes(r *requestContext, asked int) int {
-	if q.none() {
+// FetchBytes is the most that one fetch may bring: a larger one would be over the quota, with what others of the same quota have had.
+func (q *Quotas) FetchBytes(r Client, asked int) int {
+	if q.None() {
 		return asked
 	}
-	limit, key, ok := q.limit(meta.QuotaConsumerRate, quotaUser(r.identity.Principal), r.clientID)
+	limit, key, ok := q.limit(meta.QuotaConsumerRate, quotaUser(r.Principal), r.ID)
 	if !ok {
 		return asked
 	}
@@ -147,9 +155,14 @@ func (q *quotas) fetchBytes(r *requestContext, asked int) int {
 	return int(min(float64(asked), max(left, 1))) // a first batch comes however large it is
 }
 
-// connection counts a new connection from an address, and says how long it is over its quota. One that is over does not
+// Connection counts a new connection from an address, and says how long it is over its quota. One that is over does not
 // count.
-func (q *quotas) connection(ip string) time.Duration {
+func (q *Quotas) Connection(ip string) time.Duration { return q.connection(ip, "") }
+
+// HTTPConnection is Connection for the HTTP port. It has its own meter, so that monitoring does not use up the quota of applications.
+func (q *Quotas) HTTPConnection(ip string) time.Duration { return q.connection(ip, "http") }
+
+func (q *Quotas) connection(ip, port string) time.Duration {
 	set := q.image().ClientQuotas
 	if set == nil {
 		return 0
@@ -163,7 +176,7 @@ func (q *quotas) connection(ip string) time.Duration {
 	}
 	num, size := q.config().QuotaWindows()
 	now := q.now()
-	m := q.meter(meterKey{quota: meta.QuotaConnectionRate, client: ip}, now, num, size)
+	m := q.meter(meterKey{quota: meta.QuotaConnectionRate, user: port, client: ip}, now, num, size)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	throttle := m.recordLocked(now, 1, limit, num, size)
@@ -173,7 +186,7 @@ func (q *quotas) connection(ip string) time.Duration {
 	return throttle
 }
 
-func (q *quotas) meter(key meterKey, now time.Time, num int, size time.Duration) *meter {
+func (q *Quotas) meter(key meterKey, now time.Time, num int, size time.Duration) *meter {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	m := q.meters[key]
@@ -188,7 +201,7 @@ func (q *quotas) meter(key meterKey, now time.Time, num int, size time.Duration)
 }
 
 // evict makes room for a meter.
-func (q *quotas) evict(now time.Time, num int, size time.Duration) {
+func (q *Quotas) evict(now time.Time, num int, size time.Duration) {
 	for k, m := range q.meters {
 		m.mu.Lock()
 		idle := m.total(now, num, size) == 0 && !m.bucketBusy()
@@ -205,7 +218,8 @@ func (q *quotas) evict(now time.Time, num int, size time.Duration) {
 	}
 }
 
-func (q *quotas) len() int {
+// Len is the number of meters.
+func (q *Quotas) Len() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.meters)
@@ -276,8 +290,8 @@ const maxThrottle = 10 * time.Minute
 
 func (m *meter) bucketBusy() bool { return !m.filled.IsZero() && m.tokens < 0 }
 
-// mutationQuota is what a request may change of topics and partitions (KIP-599).
-type mutationQuota struct {
+// Mutations is what a request may change of topics and partitions (KIP-599). The zero value has no limit.
+type Mutations struct {
 	m      *meter // nil: no quota
 	limit  float64
 	burst  float64
@@ -286,14 +300,14 @@ type mutationQuota struct {
 	over   bool
 }
 
-// mutations is the quota of a request that creates or deletes partitions. Clients before KIP-599 do not know the error:
+// Mutations is the quota of a request that creates or deletes partitions. Clients before KIP-599 do not know the error:
 // strict false.
-func (q *quotas) mutations(r *requestContext, strict bool) *mutationQuota {
-	c := &mutationQuota{strict: strict}
-	if q.none() || r.forwarded {
+func (q *Quotas) Mutations(r Client, strict bool) *Mutations {
+	c := &Mutations{strict: strict}
+	if q.None() {
 		return c
 	}
-	limit, key, ok := q.limit(meta.QuotaMutationRate, quotaUser(r.identity.Principal), r.clientID)
+	limit, key, ok := q.limit(meta.QuotaMutationRate, quotaUser(r.Principal), r.ID)
 	if !ok {
 		return c
 	}
@@ -303,8 +317,8 @@ func (q *quotas) mutations(r *requestContext, strict bool) *mutationQuota {
 	return c
 }
 
-// take takes n tokens; false: refused. The last that fits may overdraw the bucket, as in Kafka.
-func (c *mutationQuota) take(n int) bool {
+// Take takes n tokens; false: refused. The last that fits may overdraw the bucket, as in Kafka.
+func (c *Mutations) Take(n int) bool {
 	if c.m == nil {
 		return true
 	}
@@ -319,7 +333,7 @@ func (c *mutationQuota) take(n int) bool {
 	return true
 }
 
-func (c *mutationQuota) refill() {
+func (c *Mutations) refill() {
 	if c.m.filled.IsZero() {
 		c.m.tokens = c.burst
 	} else if d := c.now.Sub(c.m.filled); d > 0 {
@@ -329,9 +343,9 @@ func (c *mutationQuota) refill() {
 	c.m.filled = c.now
 }
 
-// throttle is how long the client shall wait: until the bucket is no longer overdrawn. A strict request waits only when
+// Throttle is how long the client shall wait: until the bucket is no longer overdrawn. A strict request waits only when
 // something of it was refused.
-func (c *mutationQuota) throttle() time.Duration {
+func (c *Mutations) Throttle() time.Duration {
 	if c.m == nil || c.strict && !c.over {
 		return 0
 	}

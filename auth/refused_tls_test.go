@@ -1,11 +1,8 @@
 package auth
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509/pkix"
-	"io"
-	"net"
 	"strings"
 	"testing"
 	"time"
@@ -62,19 +59,5 @@ func TestAcceptExplains(t *testing.T) {
 				t.Errorf("%d lines about two failures in a minute", n)
 			}
 		})
-	}
-}
-
-// A client without TLS is closed at once, whatever it speaks.
-func TestPlainTextOnAnEncryptedListener(t *testing.T) {
-	dir, ca := t.TempDir(), authority(t)
-	g, log := encrypted(t, map[string]string{"ssl.keystore.location": write(t, dir, "store.pem", issue(t, ca, "broker-1", time.Hour))})
-	client, broker := net.Pipe()
-	go func() { _, _ = io.WriteString(client, "\x00\x00\x00\x20\x00\x12\x00\x03") }()
-	if _, _, err := g.Accept(context.Background(), broker, "SSL"); err == nil {
-		t.Fatal("a client without TLS was let in")
-	}
-	if !strings.Contains(log.String(), "the client speaks plain text to SSL") {
-		t.Error(log)
 	}
 }

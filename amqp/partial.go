@@ -1,0 +1,135 @@
+package amqp
+
+import (
+	"errors"
+
+	"github.com/balsa-broker/balsa/amqp/wire"
+	"github.com/balsa-broker/balsa/listener"
+)
+
+// This file charges what a client has partly sent to the listener's memory budget: a frame in the read buffer, the properties and the body of a
+// message, and the messages of a transaction. A message that fits one frame and has properties of the usual size is never charged.
+
+const (
+	// readAheadAll is the memory that all connections share for reading ahead. It is not charged, because it only makes connections faster.
+	readAheadAll = 32 << 20
+	// freeProperties is the capacity of a channel's buffer for properties that is not charged, and keepProperties the largest that is reused.
+	freeProperties = 512
+	keepProperties = 8 << 10
+)
+
+// reserve takes memory from the budget, and may wait for it. An error ends the connection.
+func (c *conn) reserve(bytes int) error {
+	err := c.nc.Memory.Take(c.ctx, bytes)
+	if errors.Is(err, listener.ErrOverBudget) || errors.Is(err, listener.ErrEvicted) {
+		return overBudget(err)
+	}
+	return err
+}
+
+func overBudget(err error) error { return &wire.Error{Code: wire.ResourceError, Text: err.Error()} }
+
+// recharge changes the amount that is reserved for something, and stores it in charged.
+func (c *conn) recharge(charged *int, to int) error {
+	if to <= *charged {
+		c.nc.Memory.Release(*charged - to)
+	} else if err := c.reserve(to - *charged); err != nil {
+		return err
+	}
+	*charged = to
+	return nil
+}
+
+// readAhead is one connection's share of readAheadAll.
+func (s *Server) readAhead() int {
+	size := readBuffer
+	for size > idleBuffer && int64(size)*s.open.Load() > readAheadAll {
+		size /= 2
+	}
+	return size
+}
+
+// inputSize is the size of the buffer for the next read. The buffer grows while the client fills it. Beyond the connection's share it grows only
+// for a frame that does not fit.
+func (c *conn) inputSize() int {
+	size, share, unhandled := len(c.in), c.s.readAhead(), c.end-c.start
+	switch {
+	case unhandled == size:
+		return 2 * size
+	case size < share && c.filled:
+		return min(2*size, share)
+	case size > share && unhandled < share && (!c.filled || unhandled == 0):
+		return share
+	}
+	return size
+}
+
+// resizeInput moves the unhandled bytes to the start of a buffer of this size.
+func (c *conn) resizeInput(size int) error {
+	if err := c.recharge(&c.inCharged, max(0, size-c.s.readAhead())); err != nil {
+		return err
+	}
+	c.moveTo(size)
+	return nil
+}
+
+// dropInput frees the read buffer and the frames that wait in channels, when the connection no longer carries out anything.
+func (c *conn) dropInput() {
+	c.start = max(c.start, c.end-len(closeOk))
+	c.moveTo(idleBuffer)
+	c.message.Properties, c.message.Body = nil, nil
+	c.mu.Lock()
+	for _, ch := range c.channels {
+		ch.pending = fifo[wire.Frame]{}
+	}
+	c.mu.Unlock()
+	c.nc.Memory.Close()
+}
+
+// setProperties keeps the properties of the incoming message.
+func (ch *channel) setProperties(properties []byte) error {
+	m := &ch.content
+	m.properties = append(m.properties[:0], properties...)
+	if cap(m.properties) <= freeProperties && m.propertiesCharged == 0 {
+		return nil
+	}
+	return ch.c.recharge(&m.propertiesCharged, max(0, cap(m.properties)-freeProperties))
+}
+
+// appendBody adds a frame to the body of the incoming message. m.missing no longer includes it. Memory follows what arrives, not the announced size.
+func (ch *channel) appendBody(part []byte) error {
+	m := &ch.content
+	if size := len(m.body) + len(part); size > cap(m.body) {
+		capacity := min(2*size, size+m.missing)
+		if err := ch.c.reserve(capacity - cap(m.body)); err != nil {
+			return err
+		}
+		m.body = append(make([]byte, 0, capacity), m.body...)
+	}
+	m.body = append(m.body, part...)
+	return nil
+}
+
+// publishContent publishes the message that is now complete, and frees its memory.
+func (ch *channel) publishContent(body []byte) error {
+	c, m := ch.c, &ch.content
+	c.nc.Memory.Release(cap(m.body)) // the queues or the transaction account for it from here on
+	m.body = nil
+	err := ch.publish(body)
+	c.message.Properties, c.message.Body = nil, nil
+	if cap(m.properties) > keepProperties {
+		c.nc.Memory.Release(m.propertiesCharged)
+		m.properties, m.propertiesCharged = nil, 0
+	}
+	return ch.fail(wire.IDPublish, err)
+}
+
+// dropPartialInput discards the incoming message and the transaction of a channel that closes.
+func (ch *channel) dropPartialInput() {
+	ch.c.nc.Memory.Release(cap(ch.content.body) + ch.content.propertiesCharged)
+	ch.content = content{}
+	if ch.tx != nil {
+		ch.c.nc.Memory.Release(ch.tx.size)
+		ch.tx = nil
+	}
+}

@@ -1,0 +1,41 @@
+package auth
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// PasswordSession is the result of a password login in a protocol whose clients cannot authenticate again, such as AMQP. Where a Kafka client
+// would repeat its login, the broker asks the session whether the password would still be accepted. The session does not keep the password.
+type PasswordSession struct {
+	Identity    Identity
+	g           *Guard
+	name        string
+	credentials meta.User // at the time of the login
+}
+
+// PasswordSession is Password, and also returns a session.
+func (g *Guard) PasswordSession(ctx context.Context, host, name, password string) (*PasswordSession, error) {
+	before := g.credentialsOf(name) // first, so that a change during the login ends the session
+	id, err := g.Password(ctx, host, name, password)
+	if err != nil {
+		return nil, err
+	}
+	return &PasswordSession{Identity: id, g: g, name: name, credentials: before}, nil
+}
+
+// Valid reports whether the user's credentials are still those that the login was checked against.
+func (s *PasswordSession) Valid() bool { return maps.Equal(s.credentials, s.g.credentialsOf(s.name)) }
+
+// MaxReauth is how long a login on a listener lasts. It is 0 if there is no limit.
+func (g *Guard) MaxReauth(listener string) time.Duration { return g.o.Config().MaxReauth(listener) }
+
+func (g *Guard) credentialsOf(name string) meta.User {
+	if users := g.o.Image().Users; users != nil {
+		return users.ByName[name]
+	}
+	return nil
+}

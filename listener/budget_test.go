@@ -1,0 +1,157 @@
+package listener
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+const mib = 1 << 20
+
+func budgetOf(limit int64) *budget { return newBudget(func() int64 { return limit }) }
+
+// holder is an account that remembers its eviction.
+type holder struct {
+	*Account
+	evicted atomic.Bool
+}
+
+func hold(t *testing.T, b *budget, bytes int) *holder {
+	t.Helper()
+	h := &holder{Account: b.open(func() {})}
+	h.OnEvict(func() { h.evicted.Store(true) })
+	if err := h.Take(t.Context(), bytes); err != nil {
+		t.Fatal(err)
+	}
+	return h
+}
+
+func TestStalledInputIsEvictedForOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := budgetOf(64 * mib)
+		small := hold(t, b, 100<<10) // an ordinary open transaction
+		var stalled []*holder
+		for range 64 {
+			stalled = append(stalled, hold(t, b, mib))
+		}
+		stalled = append(stalled, hold(t, b, 60*mib)) // in the overflow
+		began := time.Now()
+		other := hold(t, b, 0)
+		for range 16 {
+			if err := other.Take(t.Context(), mib); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if waited := time.Since(began); waited >= time.Second {
+			t.Errorf("a client waited %v", waited)
+		}
+		synctest.Wait()
+		largest := stalled[len(stalled)-1]
+		if !largest.evicted.Load() || small.evicted.Load() || b.evictions.Load() != 1 {
+			t.Errorf("evicted: the largest %v, the smallest %v, %d in all", largest.evicted.Load(), small.evicted.Load(), b.evictions.Load())
+		}
+		if err := largest.Take(t.Context(), mib); !errors.Is(err, ErrEvicted) {
+			t.Errorf("after the eviction: %v", err)
+		}
+	})
+}
+
+func TestNothingIsEvictedWhileThereIsRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := budgetOf(64 * mib)
+		slow := hold(t, b, 60*mib)
+		time.Sleep(time.Hour)
+		hold(t, b, 3*mib)
+		if slow.evicted.Load() {
+			t.Error("a slow client was evicted")
+		}
+		if err := slow.Take(t.Context(), 5*mib); !errors.Is(err, ErrOverBudget) {
+			t.Errorf("one connection takes more than the whole budget: %v", err)
+		}
+	})
+}
+
+// Many clients that send steadily, and together need far more than the budget, all finish. The memory stays below twice the limit.
+func TestOverloadOnlySlowsClientsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := budgetOf(8 * mib)
+		var clients sync.WaitGroup
+		for range 100 {
+			a := hold(t, b, 0)
+			clients.Go(func() {
+				for range 8 {
+					if err := a.Take(t.Context(), mib/8); err != nil {
+						t.Error(err)
+						return
+					}
+					if used := b.inUse(); used > 16*mib {
+						t.Errorf("%d bytes are in use", used)
+					}
+					time.Sleep(20 * time.Millisecond)
+				}
+				a.Release(mib)
+			})
+		}
+		clients.Wait()
+		if b.inUse() != 0 || len(b.holders) != 0 || b.overflow != nil {
+			t.Errorf("%d bytes of %d accounts are left", b.inUse(), len(b.holders))
+		}
+	})
+}
+
+// Neither a trickle of bytes nor other, complete messages count as progress.
+func TestFeignedProgressDoesNotKeepMemory(t *testing.T) {
+	for name, feign := range map[string]func(context.Context, *Account){
+		"a trickle": func(_ context.Context, a *Account) { a.Received(100) },
+		"complete messages": func(ctx context.Context, a *Account) {
+			if a.Take(ctx, mib/2) == nil {
+				a.Release(mib / 2)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := budgetOf(4 * mib)
+				ctx, cancel := context.WithCancel(t.Context())
+				var feigning sync.WaitGroup
+				defer feigning.Wait()
+				defer cancel()
+				for range 2 {
+					a := hold(t, b, 3*mib)
+					feigning.Go(func() {
+						for ctx.Err() == nil {
+							feign(ctx, a.Account)
+							time.Sleep(10 * time.Millisecond)
+						}
+					})
+				}
+				began := time.Now()
+				hold(t, b, 2*mib)
+				if waited := time.Since(began); waited >= time.Second {
+					t.Errorf("a client waited %v", waited)
+				}
+			})
+		})
+	}
+}
+
+// Input that the broker itself keeps waiting is not evicted, and a wait for it ends with its context.
+func TestPausedInputIsKept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := budgetOf(2 * mib)
+		for range 2 {
+			hold(t, b, 2*mib).Pause(true)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		before := b.inUse()
+		if err := hold(t, b, 0).Take(ctx, mib); !errors.Is(err, context.DeadlineExceeded) || b.inUse() != before || b.evictions.Load() != 0 {
+			t.Errorf("%v, with %d bytes in use and %d evictions", err, b.inUse(), b.evictions.Load())
+		}
+		hold(t, b, allowance) // a small message never waits
+	})
+}

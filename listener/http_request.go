@@ -1,0 +1,127 @@
+package listener
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"sync"
+)
+
+// bodyFactor is the memory that is charged for each byte of a request body. Handlers keep the bytes in a growing buffer, and then decode them.
+const bodyFactor = 3
+
+// limit applies the connection limits and the memory budget to every request except health checks.
+func (p *httpPort) limit(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if p.front.Probe(r) {
+			next.ServeHTTP(w, r)
+			return
+		}
+		c := r.Context().Value(connKey{}).(*httpConn)
+		exceeded := p.requests.add(c.Identity.Host, p.s.o.Config())
+		if exceeded == "" {
+			defer p.requests.remove(c.Identity.Host)
+			if p.s.quotas.HTTPConnection(c.Identity.Host) > 0 {
+				exceeded = "connection_creation_rate"
+			}
+		}
+		if exceeded != "" {
+			w.Header().Set("Retry-After", "1")
+			http.Error(w, "too many connections: the limit is "+exceeded, http.StatusTooManyRequests)
+			return
+		}
+		request := &httpRequest{ReadCloser: r.Body, ctx: r.Context(), conn: c}
+		defer request.end()
+		if request.takeSlot() != nil {
+			panic(http.ErrAbortHandler) // the connection is closed
+		}
+		if r.Body != http.NoBody {
+			r = r.WithContext(r.Context()) // a copy, because net/http inspects the body of its own request
+			r.Body = request
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// httpRequest tracks the slot and the memory of a request, and wraps its body. The request gives up its slot while it waits for the client, so
+// slow uploads do not keep other requests waiting.
+type httpRequest struct {
+	io.ReadCloser
+	ctx  context.Context
+	conn *httpConn
+
+	mu      sync.Mutex // guards all below. A handler may leave a goroutine behind that still reads the body.
+	hasSlot bool
+	taken   int // bytes of the connection's account
+	ended   bool
+}
+
+func (r *httpRequest) Read(b []byte) (int, error) {
+	r.freeSlot()
+	n, err := r.ReadCloser.Read(b)
+	if failed := r.charge(bodyFactor*n, err != nil); failed != nil {
+		n, err = 0, failed
+	}
+	if failed := r.takeSlot(); failed != nil {
+		return 0, failed
+	}
+	return n, err
+}
+
+// charge takes memory for a part of the body. After the last part, the time that the handler needs does not count against the client.
+func (r *httpRequest) charge(n int, last bool) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.ended {
+		return http.ErrBodyReadAfterClose
+	}
+	if err := r.conn.Memory.Take(r.ctx, n); err != nil {
+		return err
+	}
+	r.taken += n
+	if last {
+		r.conn.Memory.Pause(true)
+	}
+	return nil
+}
+
+func (r *httpRequest) takeSlot() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.ended {
+		return http.ErrBodyReadAfterClose
+	}
+	select {
+	case r.conn.port.slots <- struct{}{}:
+		r.setWorking(true)
+		return nil
+	case <-r.ctx.Done():
+		return r.ctx.Err()
+	}
+}
+
+func (r *httpRequest) freeSlot() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.hasSlot {
+		r.setWorking(false)
+		<-r.conn.port.slots
+	}
+}
+
+// setWorking records whether the request has a slot. The caller holds r.mu.
+func (r *httpRequest) setWorking(working bool) {
+	r.hasSlot = working
+	r.conn.port.mu.Lock()
+	defer r.conn.port.mu.Unlock()
+	r.conn.working = working
+}
+
+// end releases everything when the handler has returned.
+func (r *httpRequest) end() {
+	r.mu.Lock()
+	r.ended = true
+	r.conn.Memory.Release(r.taken)
+	r.mu.Unlock()
+	r.freeSlot()
+}

@@ -1,0 +1,49 @@
+package listener
+
+import (
+	"sync"
+
+	"github.com/balsa-broker/balsa/config"
+)
+
+// tally counts open connections, in total and by client address. The zero value is empty.
+type tally struct {
+	mu     sync.Mutex // guards all below
+	total  int
+	byHost map[string]int
+}
+
+// add counts a connection, unless that would exceed a limit. It then returns the name of the setting.
+func (t *tally) add(host string, c *config.Broker) (exceeded string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case t.total >= c.MaxConnections():
+		return "max.connections"
+	case t.byHost[host] >= c.MaxConnectionsFrom(host):
+		return "max.connections.per.ip"
+	}
+	if t.byHost == nil {
+		t.byHost = map[string]int{}
+	}
+	t.total++
+	t.byHost[host]++
+	return ""
+}
+
+// remove undoes a successful add.
+func (t *tally) remove(host string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.total--
+	t.byHost[host]--
+	if t.byHost[host] == 0 {
+		delete(t.byHost, host)
+	}
+}
+
+func (t *tally) count() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.total
+}
