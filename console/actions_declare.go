@@ -2,12 +2,15 @@ package console
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"strings"
 
 	"github.com/balsa-broker/balsa/broker"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -45,7 +48,7 @@ func declareActions() []*action {
 				vhostParam,
 				{name: "exchange", label: "Name", required: true},
 				{
-					name: "type", label: "Type", choices: []string{"direct", "topic", "fanout", "headers", "x-consistent-hash", "x-delayed-message"},
+					name: "type", label: "Type", choices: []string{"direct", "topic", "fanout", "headers", meta.HashExchange, meta.DelayedExchange},
 					help: "direct compares the routing key, topic matches it with patterns, fanout copies to every binding, and headers compares headers.",
 				},
 				{name: "internal", label: "Internal", choices: []string{"no", "yes"}, help: "Only other exchanges can send to an internal exchange."},
@@ -118,8 +121,21 @@ func declareQueue(v *visit, in url.Values) (*Change, error) {
 		Says:    fmt.Sprintf("Declare the %s %s%s.", what, words.Name(name), inVHost(vhost)),
 		Command: v.command("queue declare", []string{name}, append(vhostFlags(vhost), flags...)...),
 	}
-	c.argumentRows(arguments, nil)
+	c.argumentRows(arguments, queueNoEffect(name, arguments))
 	return v.declare(c, "queue", vhost, name, map[string]any{"durable": durable, "arguments": arguments}), nil
+}
+
+// queueNoEffect names the arguments that would have no effect on a new queue. A misspelt name is one of them.
+func queueNoEffect(name string, arguments map[string]any) []string {
+	q := &meta.Queue{Name: name, Stream: arguments["x-queue-type"] == "stream", Arguments: maps.Clone(arguments)}
+	for key, value := range arguments {
+		if number, isNumber := value.(json.Number); isNumber {
+			if whole, err := number.Int64(); err == nil {
+				q.Arguments[key] = whole
+			}
+		}
+	}
+	return new(meta.Image).NoEffect(&meta.Topic{Queue: q})
 }
 
 func declareExchange(v *visit, in url.Values) (*Change, error) {
@@ -138,7 +154,7 @@ func declareExchange(v *visit, in url.Values) (*Change, error) {
 		Says:    fmt.Sprintf("Declare the %s %s%s.", what, words.Name(name), inVHost(vhost)),
 		Command: v.command("exchange declare", []string{name}, append(vhostFlags(vhost), flags...)...),
 	}
-	c.argumentRows(arguments, nil)
+	c.argumentRows(arguments, meta.ExchangeNoEffect(kind, arguments))
 	return v.declare(c, "exchange", vhost, name, map[string]any{"type": kind, "durable": true, "internal": internal, "arguments": arguments}), nil
 }
 

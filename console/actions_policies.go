@@ -48,8 +48,8 @@ func setPolicy(v *visit, in url.Values) (*Change, error) {
 	for _, pair := range pairs {
 		p.Definition[strings.TrimSpace(pair[0])] = typedValue(strings.TrimSpace(pair[1]))
 	}
-	check := meta.QueuePolicy{Pattern: p.Pattern, ApplyTo: p.ApplyTo, Definition: jsonText(p.Definition)}
-	if err := check.Check(); err != nil {
+	stored := meta.QueuePolicy{Pattern: p.Pattern, ApplyTo: p.ApplyTo, Priority: p.Priority, Definition: jsonText(p.Definition)}
+	if err := stored.Check(); err != nil {
 		return nil, operations.Invalid("%v", err)
 	}
 	verb := "Create"
@@ -59,17 +59,38 @@ func setPolicy(v *visit, in url.Values) (*Change, error) {
 	case statusOf(err) != http.StatusNotFound:
 		return nil, err
 	}
+	queues, err := v.queuePolicies(vhost)
+	if err != nil {
+		return nil, err
+	}
 	flags := append(vhostFlags(vhost), flagsOf(in, "pattern", "apply-to", "priority")...)
 	c := &Change{
-		Says: fmt.Sprintf("%s the policy %s%s, for %s whose names match %s. It takes effect at once, also for messages that are already stored.",
-			verb, words.Name(name), inVHost(vhost), appliesText(p.ApplyTo), words.Name(p.Pattern)),
+		Columns: []string{"Queue", "Type", "Its policy until now"},
 		Command: v.command("policy set", append([]string{name}, strings.Split(p.Lines(), "\n")...), flags...), back: link("policies", "vhost", vhost),
 		do: func() (string, error) {
 			body := map[string]any{"pattern": p.Pattern, "apply-to": p.ApplyTo, "priority": p.Priority, "definition": p.Definition}
 			return "The policy " + words.Name(name) + " was set.", missingVHost(v.call(http.MethodPut, body, "policies", vhost, name), vhost)
 		},
 	}
-	c.argumentRows(p.Definition, nil)
+	preview := v.c.o.Node().Image().WithPolicy(meta.QueueName{VHost: vhost, Name: name}, stored)
+	for _, q := range queues {
+		if t := preview.Queue(vhost, q.Name); t != nil {
+			if policy, _ := preview.PolicyOf(t); policy == name {
+				c.row(q.Name, q.Type, cmp.Or(q.Policy, "–"))
+			}
+		}
+		if err := v.ctx.Err(); err != nil {
+			return nil, err
+		}
+	}
+	c.Says = fmt.Sprintf("%s the policy %s%s, for %s whose names match %s: %s.",
+		verb, words.Name(name), inVHost(vhost), appliesText(p.ApplyTo), words.Name(p.Pattern), strings.ReplaceAll(p.Lines(), "\n", ", "))
+	if p.ApplyTo != "exchanges" {
+		c.Says += " It takes effect at once for " + pluralText(len(c.Rows)+c.More, "existing queue") + "."
+	}
+	if idle := p.NoEffect(); len(idle) > 0 {
+		c.Says += " These keys have no effect: " + strings.Join(idle, ", ") + "."
+	}
 	return c, nil
 }
 

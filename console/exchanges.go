@@ -3,6 +3,7 @@ package console
 import (
 	"slices"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -24,8 +25,10 @@ type Exchange struct {
 	AutoDelete bool           `json:"auto_delete"`
 	Internal   bool           `json:"internal"`
 	Arguments  map[string]any `json:"arguments"`
-	NoEffect   []string       `json:"no_effect,omitempty"` // names of arguments
 }
+
+// NoEffect names the arguments that Balsa stores but does not act on.
+func (x Exchange) NoEffect() []string { return meta.ExchangeNoEffect(x.Type, x.Arguments) }
 
 // Binding leads from an exchange to a queue or to another exchange.
 type Binding struct {

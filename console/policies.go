@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -23,8 +24,7 @@ type Policy struct {
 	ApplyTo    string         `json:"apply-to"`
 	Priority   int32          `json:"priority"`
 	Definition map[string]any `json:"definition"`
-	NoEffect   []string       `json:"no_effect,omitempty"` // keys of the definition
-	Queues     int            `json:"queues"`              // for which it is in force
+	Queues     int            `json:"queues"` // for which it is in force
 }
 
 var policySorting = sorting[Policy]{
@@ -32,6 +32,9 @@ var policySorting = sorting[Policy]{
 	descending("priority", func(p Policy) int32 { return p.Priority }),
 	descending("queues", func(p Policy) int { return p.Queues }),
 }
+
+// NoEffect names the keys of the definition that Balsa stores but does not act on.
+func (p Policy) NoEffect() []string { return meta.PolicyNoEffect(p.Definition) }
 
 // Lines is the definition as the form of a policy takes it.
 func (p Policy) Lines() string {

@@ -51,7 +51,6 @@ type QueueRow struct {
 	Durable    bool           `json:"durable"`
 	Exclusive  bool           `json:"exclusive"`
 	AutoDelete bool           `json:"auto_delete"`
-	NoEffect   []string       `json:"no_effect,omitempty"` // names of arguments and of keys of the policy
 	Stats      struct {
 		Published perSecond `json:"publish_details"`
 		Delivered perSecond `json:"deliver_get_details"`
@@ -176,6 +175,8 @@ type Queue struct {
 	Clients  []Consumer        `json:"consumer_details"` // the first 500
 	Bindings []Binding         `json:"bindings"`
 	Curves   admin.QueueCurves `json:"curves"` // of the last hour; a stream has none
+	// NoEffect names the arguments and the keys of the policy that Balsa stores but does not act on.
+	NoEffect []string `json:"no_effect,omitempty"`
 }
 
 // Consumer is a consumer of a queue.
@@ -196,6 +197,10 @@ func readQueue(v *visit) (*Queue, error) {
 	out.note(v.adm.Get(v.ctx, operations.APIPath("queues", out.VHost, name, "bindings"), &out.Bindings))
 	out.Bindings = slices.DeleteFunc(out.Bindings, func(b Binding) bool { return b.Source == "" })
 	out.Clients, out.Bindings = out.Clients[:min(len(out.Clients), maxMembers)], out.Bindings[:min(len(out.Bindings), maxBindings)]
+	img := v.c.o.Node().Image()
+	if t := img.Queue(out.VHost, name); t != nil {
+		out.NoEffect = img.NoEffect(t)
+	}
 	if out.Ready != nil {
 		out.note(v.addQueueCurves(out))
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -172,7 +173,28 @@ func TestPolicySurvivesItsOwnForm(t *testing.T) {
 		t.Errorf("%+v: %q", p, p.Lines())
 	}
 	b.act("set-policy?preview=true", "Replace the policy", "policy", "limits", "pattern", "^jo", "definition", definition)
+	b.act("set-policy?preview=true", "for 0 existing queues", "policy", "lower", "pattern", ".*", "priority", "2", "definition", definition)
+	b.act("set-policy?preview=true", `"rows":[["jobs","classic","limits"]]`, "policy", "higher", "pattern", ".*", "priority", "4", "definition", definition)
 	b.expect("a wrong pattern", b.try("set-policy", "policy", "p", "pattern", "(", "definition", definition), http.StatusBadRequest, "regular expression")
 	b.act("delete-policy", "in force for 1 queue", "policy", "limits")
 	b.await("/v1/console/queue?queue=jobs", `"policy":null`)
+}
+
+func TestWhatHasNoEffectIsMarked(t *testing.T) {
+	b := start(t)
+	b.act("declare-queue", `[["x-max-count","5 (no effect)"],["x-message-ttl","9"]]`, "queue", "jobs", "arguments", "x-max-count=5\nx-message-ttl=9")
+	b.act("declare-exchange", `"1 (no effect)"`, "exchange", "sales", "arguments", "region=1\nalternate-exchange=rest")
+	b.act("set-policy", "no effect: ha-mode.", "policy", "old", "pattern", "jobs", "definition", "ha-mode=all\nmax-length=5")
+	marked := regexp.MustCompile(`<bdi>([\w-]+)</bdi>(?:=|</code></dt><dd><code>)<bdi>[^<]*</bdi></code> <span[^>]*>no effect`)
+	for page, want := range map[string]string{
+		"queue?queue=jobs": "[x-max-count ha-mode]", "exchanges": "[region]", "exchange?exchange=sales": "[region]", "policies": "[ha-mode]",
+	} {
+		var names []string
+		for _, found := range marked.FindAllStringSubmatch(b.send("GET", "/console/"+page, "").body, -1) {
+			names = append(names, found[1])
+		}
+		if fmt.Sprint(names) != want {
+			t.Errorf("%s marks %v, want %s", page, names, want)
+		}
+	}
 }

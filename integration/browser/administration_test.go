@@ -74,7 +74,7 @@ func (v *tour) policies() {
 	v.section("Queues", "Policies", "Set a policy")
 	v.act("policy", "limits", "pattern", "^task", "definition", "message-ttl=600000\ndead-letter-exchange=failures")
 	v.click("Change")
-	v.act("priority", "4")
+	v.c.shows(v.act("priority", "4"), "limits: replaced") // the command that was shown sets the same policy
 	v.c.shows("balsa queue describe tasks", "policy: limits")
 	v.shows("#policies tbody", `(?s)^limits\s+\^task\s+queues.*message-ttl=600000\s+4\s+1\s`)
 	v.page("policies")
