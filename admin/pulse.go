@@ -12,7 +12,7 @@ type Pulse struct {
 	Broker int32 `json:"broker"`
 	// Rates are those of the last 10 to 20 seconds.
 	Rates
-	Connections int      `json:"connections"`      // to the Kafka port
+	Connections int      `json:"connections"`      // of the clients of all protocols
 	Backlog     *Backlog `json:"queues,omitempty"` // nil: this broker leads no queue
 	// Stuck are the groups that this broker coordinates and that do not advance: those with the most lag, maxStuck at most.
 	Stuck       []StuckGroup `json:"stuck_groups,omitempty"`

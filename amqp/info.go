@@ -101,3 +101,10 @@ func (c *conn) info() (i ConnectionInfo, open bool) {
 	slices.SortFunc(i.Channels, func(a, b ChannelInfo) int { return cmp.Compare(a.Number, b.Number) })
 	return i, true
 }
+
+// ConnectionCount returns the number of open connections, without the cost of describing them.
+func (s *Server) ConnectionCount() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.conns)
+}

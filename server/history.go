@@ -44,6 +44,9 @@ func (s *Server) counters() admin.Counters {
 		return c
 	}
 	c.Connections = kafka.Connections()
+	if amqp := s.amqpClients(); amqp != nil {
+		c.Connections += amqp.ConnectionCount()
+	}
 	for _, t := range s.topicTraffic(kafka) {
 		c.Topics[t.Topic] = admin.TopicCounters{RecordsIn: t.ProducedRecords, BytesIn: t.ProducedBytes, BytesOut: t.FetchedBytes}
 	}
