@@ -114,7 +114,7 @@ func TestQueueCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	code, _, stderr := c.run("definitions import " + file)
-	if code != exitFailed || !strings.Contains(stderr, "1 user skipped") || !strings.Contains(stderr, "parameters shovel mine") {
+	if code != exitFailed || !strings.Contains(stderr, "users me: the file has no password") || !strings.Contains(stderr, "parameters shovel mine") {
 		t.Errorf("%d %s", code, stderr)
 	}
 

@@ -107,10 +107,15 @@ var accessOf = func() map[string]needs {
 		"connections", "connections/{name}", "vhosts/{vhost}/connections", "channels", "definitions", "definitions/{vhost}",
 		"health/checks/alarms", "health/checks/local-alarms", "health/checks/virtual-hosts", "health/checks/node-is-quorum-critical",
 		"health/checks/port-listener/{port}", "health/checks/protocol-listener/{protocol}", "healthchecks/node", "healthchecks/node/{name}",
-		"aliveness-test/{vhost}", "users", "users/guest", "permissions",
-		"parameters", "global-parameters", "operator-policies", "topic-permissions", "vhost-limits", "feature-flags", "extensions",
+		"aliveness-test/{vhost}",
 	} {
 		all["GET /api/"+path] = onCluster(describe)
+	}
+	for pattern := range new(api).clusterRoutes() {
+		all[pattern] = onCluster(alter)
+		if strings.HasPrefix(pattern, "GET ") {
+			all[pattern] = onCluster(describe)
+		}
 	}
 	return all
 }()

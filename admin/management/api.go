@@ -13,11 +13,13 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/queue"
 )
 
@@ -27,13 +29,15 @@ const (
 	timeout     = 60 * time.Second // of a request: a change waits for all living brokers
 )
 
-// Options of the API. All fields but Guard and Logger are needed.
+// Options of the API. All fields but Listeners, Guard and Logger are needed.
 type Options struct {
 	Node   *cluster.Node
 	Queues *queue.Service
 	// Connections lists the AMQP clients of this broker. Close asks one of them to go; it returns false if there is no such client.
 	Connections func() []Connection
 	Close       func(name, reason string) bool
+	// Listeners lists the ports of this broker that the metadata does not have: those for AMQP alone, and for HTTP.
+	Listeners func() []Listener
 	// Ask sends a request to the HTTP API of another broker.
 	Ask     func(ctx context.Context, node int32, method, path string) (body []byte, status int, err error)
 	Version string
@@ -45,6 +49,8 @@ type Options struct {
 type api struct {
 	Options
 	slots chan struct{}
+	// changingACLs is held from reading users and ACLs to storing a change that was derived from them.
+	changingACLs sync.Mutex
 }
 
 // object describes a thing under RabbitMQ's names.
@@ -57,6 +63,9 @@ func New(o Options) http.Handler {
 	}
 	if o.Guard == nil {
 		o.Guard = auth.Open()
+	}
+	if o.Listeners == nil {
+		o.Listeners = func() []Listener { return nil }
 	}
 	a := &api{Options: o, slots: make(chan struct{}, maxRequests)}
 	mux := http.NewServeMux()
@@ -113,6 +122,9 @@ const (
 	noBody  status = http.StatusNoContent
 )
 
+// createdAt is the answer 201 with this Location header.
+type createdAt string
+
 // put is the answer to a PUT.
 func put(isNew bool) status {
 	if isNew {
@@ -148,6 +160,10 @@ func (a *api) handler(f func(*http.Request) (any, error)) http.Handler {
 			a.refuse(w, r, err)
 			return
 		}
+		if location, ok := result.(createdAt); ok {
+			w.Header().Set("Location", string(location))
+			result = created
+		}
 		if s, ok := result.(status); ok {
 			w.WriteHeader(int(s))
 			return
@@ -164,6 +180,8 @@ func (a *api) refuse(w http.ResponseWriter, r *http.Request, err error) {
 		code = http.StatusBadRequest
 	} else if f, ok := errors.AsType[*failure](err); ok {
 		code = f.status
+	} else if _, ok := errors.AsType[*meta.Error](err); ok {
+		code = http.StatusBadRequest
 	} else if q, ok := errors.AsType[*wire.Error](err); ok {
 		switch q.Code {
 		case wire.NotFound:
@@ -178,6 +196,9 @@ func (a *api) refuse(w http.ResponseWriter, r *http.Request, err error) {
 	answer := object{"error": names[code], "reason": reason}
 	if names[code] == "" {
 		answer["error"] = http.StatusText(code)
+	}
+	if code == http.StatusServiceUnavailable && strings.HasPrefix(r.URL.Path, "/api/health") {
+		answer["status"] = "failed"
 	}
 	if partly {
 		answer["not_taken"] = left.what

@@ -30,6 +30,12 @@ func start(t *testing.T) *httptest.Server {
 
 func startWith(t *testing.T, guard *auth.Guard) *httptest.Server {
 	t.Helper()
+	server, _ := startNode(t, guard)
+	return server
+}
+
+func startNode(t *testing.T, guard *auth.Guard) (*httptest.Server, *cluster.Node) {
+	t.Helper()
 	queues := queue.New(queue.Options{})
 	n, err := cluster.Start(t.Context(), cluster.Options{
 		NodeID: 1, DataDir: t.TempDir(), ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), BootstrapExpect: 1, Version: "test",
@@ -53,6 +59,7 @@ func startWith(t *testing.T, guard *auth.Guard) *httptest.Server {
 	}}
 	server := httptest.NewServer(New(Options{
 		Node: n, Queues: queues, Version: "test", Guard: guard,
+		Listeners:   func() []Listener { return []Listener{{"amqp", "127.0.0.1", 5672}} },
 		Connections: func() []Connection { return clients },
 		Close: func(name, _ string) bool {
 			found := len(clients) > 0 && clients[0].Name == name
@@ -65,7 +72,7 @@ func startWith(t *testing.T, guard *auth.Guard) *httptest.Server {
 		},
 	}))
 	t.Cleanup(server.Close)
-	return server
+	return server, n
 }
 
 // contains says whether got has all that want has: the fields of an object, and the things of a list in their order.
@@ -275,7 +282,8 @@ func TestDefinitions(t *testing.T) {
 	}
 	status, body := request(t, server, `POST /api/definitions {"parameters": [{"component": "shovel", "name": "mine"}], "queues": [{"name": "new", "vhost": "/"}, {"name": "bad", "vhost": "none"}], "more": 1}`)
 	if status != http.StatusBadRequest || !contains(decoded(body), map[string]any{"not_taken": []any{
-		"more: Balsa does not have this", "parameters shovel mine: Balsa does not have this", "queues bad: declare queue 'bad' in vhost 'none': there is no vhost 'none'",
+		"more: Balsa does not have this", "parameters shovel mine: Balsa does not have the plugin that provides the component 'shovel'",
+		"queues bad in vhost none: declare queue 'bad' in vhost 'none': there is no vhost 'none'",
 	}}) {
 		t.Errorf("%d %s", status, body)
 	}

@@ -112,8 +112,8 @@ func (a *api) reports(ctx context.Context) reportsByTopic {
 
 // standing is how a whole queue stands.
 type standing struct {
-	ready, held int64
-	delayed     int64 // of ready: messages whose time has not come, or that wait for an older one with the same key
+	ready, held int64 // ready messages can be delivered now
+	delayed     int64 // messages whose time has not come, or that wait for an older one with the same key
 	consumers   int
 	oldest      time.Time
 
@@ -123,7 +123,7 @@ type standing struct {
 // of joins the reports of a queue's partitions. Each consumer is attached to all of them.
 func (r reportsByTopic) of(t *meta.Topic) (s standing) {
 	for _, p := range r[t.Name] {
-		s.ready, s.held, s.consumers = s.ready+p.Ready+p.Delayed+p.Behind, s.held+p.Held+p.Dead, max(s.consumers, p.Consumers)
+		s.ready, s.held, s.consumers = s.ready+p.Ready, s.held+p.Held+p.Dead, max(s.consumers, p.Consumers)
 		s.delayed += p.Delayed + p.Behind
 		if s.oldest.IsZero() || !p.Oldest.IsZero() && p.Oldest.Before(s.oldest) {
 			s.oldest = p.Oldest
@@ -132,6 +132,24 @@ func (r reportsByTopic) of(t *meta.Topic) (s standing) {
 		s.perSecond.Add(p.PerSecond)
 	}
 	return s
+}
+
+// add adds the counts of another queue.
+func (s *standing) add(o standing) {
+	s.ready += o.ready
+	s.held += o.held
+	s.delayed += o.delayed
+	s.consumers += o.consumers
+	s.total.Add(o.total)
+	s.perSecond.Add(o.perSecond)
+}
+
+// counts are the numbers of messages under RabbitMQ's names. It has no messages_delayed.
+func (s *standing) counts() object {
+	return object{
+		"messages": s.ready + s.delayed + s.held, "messages_ready": s.ready, "messages_delayed": s.delayed,
+		"messages_unacknowledged": s.held,
+	}
 }
 
 // messageStats are the counts and rates that RabbitMQ has under this name.

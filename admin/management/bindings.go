@@ -190,7 +190,12 @@ func (a *api) bind(r *http.Request) (any, error) {
 		return nil, err
 	}
 	b.Key, b.Arguments = body.Key, body.Arguments
-	return created, a.addBinding(r.Context(), b)
+	if err := a.addBinding(r.Context(), b); err != nil {
+		return nil, err
+	}
+	// The location is relative to the request's path. Tools take the binding's ID from it.
+	key := propertiesKey(b.Key, string(wire.AppendTable(nil, table(b.Arguments))))
+	return createdAt(url.PathEscape(b.Target) + "/" + url.QueryEscape(key)), nil
 }
 
 func (a *api) addBinding(ctx context.Context, b *binding) error {

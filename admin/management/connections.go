@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 )
 
 // toObject turns a struct into what page understands.
@@ -27,7 +28,7 @@ func (a *api) listConnections(r *http.Request) (any, error) {
 	}
 	list := []object{}
 	for _, c := range a.connections(r.Context()) {
-		if vhost == "" || c.VHost == vhost {
+		if user := part(r, "user"); (vhost == "" || c.VHost == vhost) && (user == "" || c.User == user) {
 			o, err := toObject(c)
 			if err != nil {
 				return nil, err
@@ -55,39 +56,66 @@ func (a *api) getConnection(r *http.Request) (any, error) {
 	return c, nil
 }
 
-// closeConnection has the client's broker ask it to go.
 func (a *api) closeConnection(r *http.Request) (any, error) {
 	c, err := a.connectionOf(r)
 	if err != nil {
 		return nil, err
 	}
+	return noBody, a.disconnect(r, c)
+}
+
+func (a *api) closeConnectionsOfUser(r *http.Request) (any, error) {
+	for _, c := range a.connections(r.Context()) {
+		if c.User != part(r, "user") {
+			continue
+		}
+		if err := a.disconnect(r, &c); err != nil {
+			return nil, err
+		}
+	}
+	return noBody, nil
+}
+
+// closeReason is what a client is told. Another broker passes it on in the query.
+func closeReason(r *http.Request) string {
+	return fmt.Sprintf("%.200s", cmp.Or(r.Header.Get("X-Reason"), r.URL.Query().Get("reason"), "Closed via management plugin"))
+}
+
+// disconnect has the client's broker close a connection. It is no error if the connection has ended meanwhile.
+func (a *api) disconnect(r *http.Request, c *Connection) error {
 	if c.Node == nodeName(a.Node.Self()) {
-		return a.closeOwnConnection(r)
+		a.Close(c.Name, closeReason(r))
+		return nil
 	}
 	for _, b := range a.brokers() {
 		if nodeName(b.ID) != c.Node {
 			continue
 		}
-		_, code, err := a.Ask(r.Context(), b.ID, http.MethodDelete, LocalConnections+"/"+url.PathEscape(c.Name))
+		path := LocalConnections + "/" + url.PathEscape(c.Name) + "?reason=" + url.QueryEscape(closeReason(r))
+		_, code, err := a.Ask(r.Context(), b.ID, http.MethodDelete, path)
 		if err == nil && code != http.StatusNoContent && code != http.StatusNotFound {
 			err = fmt.Errorf("broker %d answers with status %d", b.ID, code)
 		}
-		return noBody, err
+		return err
 	}
-	return nil, errNotFound
+	return nil
 }
 
 // closeOwnConnection closes a connection with this broker.
 func (a *api) closeOwnConnection(r *http.Request) (any, error) {
-	if !a.Close(part(r, "name"), cmp.Or(r.Header.Get("X-Reason"), "Closed via management plugin")) {
+	if !a.Close(part(r, "name"), closeReason(r)) {
 		return nil, errNotFound
 	}
 	return noBody, nil
 }
 
-func (a *api) listChannels(r *http.Request) (any, error) {
+// channels lists the channels of the connections for which keep returns true.
+func (a *api) channels(ctx context.Context, keep func(*Connection) bool) ([]object, error) {
 	list := []object{}
-	for _, c := range a.connections(r.Context()) {
+	for _, c := range a.connections(ctx) {
+		if !keep(&c) {
+			continue
+		}
 		for _, ch := range c.ChannelDetails {
 			o, err := toObject(ch)
 			if err != nil {
@@ -99,6 +127,32 @@ func (a *api) listChannels(r *http.Request) (any, error) {
 		}
 	}
 	return list, nil
+}
+
+func (a *api) listChannels(r *http.Request) (any, error) {
+	vhost, err := a.vhostOf(r)
+	if err != nil {
+		return nil, err
+	}
+	return a.channels(r.Context(), func(c *Connection) bool { return vhost == "" || c.VHost == vhost })
+}
+
+// channelsOfConnection answers /connections/NAME/channels. The last part is a wildcard of the route, because a literal
+// there would be ambiguous with /connections/username/USER.
+func (a *api) channelsOfConnection(r *http.Request) (any, error) {
+	if _, err := a.connectionOf(r); err != nil || part(r, "channels") != "channels" {
+		return nil, errNotFound
+	}
+	return a.channels(r.Context(), func(c *Connection) bool { return c.Name == part(r, "name") })
+}
+
+func (a *api) getChannel(r *http.Request) (any, error) {
+	name := part(r, "name")
+	list, err := a.channels(r.Context(), func(c *Connection) bool { return strings.HasPrefix(name, c.Name) })
+	if i := slices.IndexFunc(list, func(o object) bool { return o["name"] == name }); i >= 0 {
+		return list[i], nil
+	}
+	return nil, cmp.Or[error](err, errNotFound)
 }
 
 // consumers lists the consumers of a virtual host; "": of all.

@@ -4,22 +4,28 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/balsa-broker/balsa/amqp/wire"
+	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
 // exportDefinitions returns RabbitMQ's file of definitions: what clients have declared, in all virtual hosts or in one. Exclusive queues
-// belong to a connection, and are not part of it.
+// belong to a connection, and are not part of it. Users are exported without their passwords.
 func (a *api) exportDefinitions(r *http.Request) (any, error) {
 	only, err := a.vhostOf(r)
 	if err != nil {
 		return nil, err
 	}
 	img := a.Node.Image()
-	vhosts, queues, exchanges := []object{}, []object{}, []object{}
+	vhosts, parameters, queues, exchanges := []object{}, []object{}, []object{}, []object{}
 	for _, vhost := range img.VHostNames() {
 		if only != "" && vhost != only {
 			continue
 		}
-		vhosts = append(vhosts, object{"name": vhost})
+		vhosts = append(vhosts, vhostDefinition(img, vhost))
+		if values := vhostLimits.values(img, vhost); len(values) > 0 {
+			parameters = append(parameters, object{"component": meta.VHostLimit, "vhost": vhost, "name": "limits", "value": values})
+		}
 		for _, name := range img.ExchangeNames(vhost) {
 			if name != "" && !strings.HasPrefix(name, "amq.") {
 				exchanges = append(exchanges, describeExchange(vhost, name, img.Exchange(vhost, name)))
@@ -40,19 +46,23 @@ func (a *api) exportDefinitions(r *http.Request) (any, error) {
 	}
 	policies := a.policies(only)
 	all := object{
-		"rabbit_version": rabbitVersion, "rabbitmq_version": rabbitVersion, "product_name": "Balsa", "product_version": a.Version,
+		"rabbit_version": wire.RabbitMQVersion, "rabbitmq_version": wire.RabbitMQVersion, "product_name": "Balsa", "product_version": a.Version,
 		"queues": queues, "exchanges": exchanges, "bindings": bindings, "policies": policies,
-		"users": []object{}, "permissions": []object{}, "topic_permissions": []object{}, "parameters": []object{}, "global_parameters": []object{},
+		"parameters": parameters,
 	}
 	if only == "" {
-		all["vhosts"] = vhosts
+		users := a.users()
+		for _, u := range users {
+			delete(u, "password_hash")
+		}
+		all["rabbitmq_definition_format"], all["vhosts"], all["global_parameters"] = "cluster", vhosts, globalParameters(img)
+		all["users"], all["permissions"], all["topic_permissions"] = users, permissions(img, "", ""), []object{}
 		return all, nil
 	}
-	for _, o := range slices.Concat(queues, exchanges, bindings, policies) {
+	for _, o := range slices.Concat(queues, exchanges, bindings, policies, parameters) {
 		delete(o, "vhost")
 	}
-	for _, name := range []string{"users", "permissions", "topic_permissions", "global_parameters"} {
-		delete(all, name)
-	}
+	all["rabbitmq_definition_format"], all["original_vhost_name"] = "single_virtual_host", only
+	all["metadata"] = vhostDefinition(img, only)["metadata"]
 	return all, nil
 }

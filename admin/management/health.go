@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
+	"time"
 )
 
 // unwell is the answer of a health check that fails: status 503, and the reason.
@@ -17,6 +19,14 @@ func (a *api) checkAlarms(*http.Request) (any, error) {
 		if a.Node.DiskFull(b.ID) {
 			return nil, unwell("the disk of " + nodeName(b.ID) + " is full")
 		}
+	}
+	return well, nil
+}
+
+// checkLocalAlarms fails while the disk of this broker is full.
+func (a *api) checkLocalAlarms(*http.Request) (any, error) {
+	if a.Node.DiskFull(a.Node.Self()) {
+		return nil, unwell("the disk of " + nodeName(a.Node.Self()) + " is full")
 	}
 	return well, nil
 }
@@ -64,19 +74,44 @@ func (a *api) checkPort(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, badRequest("the port is a number")
 	}
-	if b := a.Node.Image().Brokers[a.Node.Self()]; b != nil {
-		for _, l := range b.Listeners {
-			if int(l.Port) == port {
-				return object{"status": "ok", "port": port}, nil
-			}
-		}
+	if !slices.ContainsFunc(a.ownListeners(), func(l Listener) bool { return l.Port == port }) {
+		return nil, unwell("No active listener")
 	}
-	return nil, unwell("No active listener")
+	return object{"status": "ok", "port": port}, nil
 }
 
+func (a *api) ownListeners() []Listener {
+	if b := a.Node.Image().Brokers[a.Node.Self()]; b != nil {
+		return a.listenersOf(b)
+	}
+	return nil
+}
+
+// checkProtocol fails if this broker does not serve a protocol. The names of the encrypted variants ask for TLS.
 func (a *api) checkProtocol(r *http.Request) (any, error) {
-	if p := part(r, "protocol"); !slices.Contains([]string{"amqp", "amqp091", "http", "kafka"}, p) {
+	name := strings.ToLower(part(r, "protocol"))
+	if slices.Contains([]string{"amqp", "amqp091", "amqp0-9-1", "http", "kafka"}, name) {
+		return well, nil
+	}
+	if name == "amqps" {
+		name = "amqp/ssl"
+	}
+	if !slices.ContainsFunc(a.ownListeners(), func(l Listener) bool { return l.Protocol == name }) {
 		return nil, unwell("No active listener")
+	}
+	return well, nil
+}
+
+// checkCertificates fails if the certificate of a listener expires within the time that the path gives.
+func (a *api) checkCertificates(r *http.Request) (any, error) {
+	days := map[string]int{"days": 1, "weeks": 7, "months": 30, "years": 365}[part(r, "unit")]
+	within, err := strconv.ParseUint(part(r, "within"), 10, 16)
+	if err != nil || days == 0 {
+		return nil, badRequest("the time is a number of days, weeks, months or years")
+	}
+	listener, expiry := a.Guard.FirstExpiry()
+	if listener != "" && expiry.Before(time.Now().AddDate(0, 0, int(within)*days)) {
+		return nil, unwell("the certificate of listener " + listener + " expires at " + expiry.UTC().Format(time.RFC3339))
 	}
 	return well, nil
 }

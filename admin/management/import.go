@@ -2,8 +2,8 @@ package management
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
@@ -21,16 +22,31 @@ func (n *notTaken) Error() string {
 	return fmt.Sprintf("%d definitions were not taken: %s", len(n.what), strings.Join(n.what, "; "))
 }
 
-// skipped are the parts of a file of definitions that mean nothing here: where it comes from, and who may do what. Balsa has no logins.
-var skipped = []string{
-	"rabbit_version", "rabbitmq_version", "product_name", "product_version", "users", "permissions", "topic_permissions", "original_vhost_name",
-	"explanation", "metadata", "description", "default_queue_type",
+// DefinitionLists are the lists of a file of definitions. Each comes after those that it depends on.
+var DefinitionLists = []string{
+	"vhosts", "users", "permissions", "topic_permissions", "global_parameters", "parameters", "policies", "exchanges", "queues", "bindings",
 }
+
+// origin are the fields of a file of definitions that only say where it comes from.
+var origin = []string{
+	"rabbit_version", "rabbitmq_version", "product_name", "product_version", "rabbitmq_definition_format", "original_cluster_name",
+	"original_vhost_name", "explanation",
+}
+
+// vhostFields are the fields in which the export of one virtual host describes that host.
+var vhostFields = []string{"metadata", "description", "tags", "default_queue_type", "limits"}
 
 // importAtOnce is how many queues, exchanges or bindings are declared at the same time.
 const importAtOnce = 16
 
-// importDefinitions declares everything that a file of definitions has. What cannot be taken does not stop the rest.
+// ImportReport is the answer to an import with the parameter report=true.
+type ImportReport struct {
+	NotTaken []string `json:"not_taken"` // one for each entry that failed
+	Skipped  []string `json:"skipped"`   // one for each entry that was left out on purpose
+	Notes    []string `json:"notes"`     // about entries that apply differently than in RabbitMQ
+}
+
+// importDefinitions declares everything that a file of definitions has. An entry that fails does not stop the others.
 func (a *api) importDefinitions(r *http.Request) (any, error) {
 	vhost, err := a.vhostOf(r)
 	if err != nil {
@@ -40,97 +56,261 @@ func (a *api) importDefinitions(r *http.Request) (any, error) {
 	if err := read(r, &parts); err != nil {
 		return nil, err
 	}
-	i := &importer{a: a, ctx: r.Context(), vhost: cmp.Or(vhost, meta.DefaultVHost), parts: parts}
-	each(i, "vhosts", func(v *struct{ Name string }) (string, error) {
-		return v.Name, a.Queues.CreateVHost(i.ctx, v.Name)
-	})
-	each(i, "policies", func(p *policy) (string, error) {
+	if len(parts) == 0 {
+		return nil, badRequest("the request has no definitions")
+	}
+	i := &importer{a: a, r: r, vhost: vhost, parts: parts}
+	if err := i.ownVHost(); err != nil {
+		return nil, err
+	}
+	each(i, "vhosts", importAtOnce, func(v *virtualHost) error { return a.setVHost(r, v) })
+	each(i, "users", 1, i.user)
+	each(i, "permissions", 1, i.permission) // in the order of the file, because two of them can conflict
+	each(i, "topic_permissions", 1, (*topicPermission).check)
+	each(i, "global_parameters", importAtOnce, i.globalParameter)
+	each(i, "parameters", importAtOnce, i.parameter)
+	each(i, "policies", importAtOnce, func(p *policy) error {
 		p.VHost = cmp.Or(p.VHost, i.vhost)
-		return p.Name, a.setPolicy(i.ctx, p)
+		return a.setPolicy(r.Context(), p)
 	})
-	each(i, "exchanges", func(d *declaration) (string, error) {
-		d.VHost = cmp.Or(d.VHost, i.vhost)
-		return d.Name, a.declareExchange(i.ctx, d)
-	})
-	each(i, "queues", func(d *declaration) (string, error) {
-		d.VHost = cmp.Or(d.VHost, i.vhost)
-		return d.Name, a.declareQueue(i.ctx, d)
-	})
-	each(i, "bindings", func(b *binding) (string, error) {
-		b.VHost = cmp.Or(b.VHost, i.vhost)
-		return fmt.Sprintf("%s -> %s (%s)", b.Source, b.Target, b.Key), a.addBinding(i.ctx, b)
-	})
-	each(i, "parameters", func(p *struct{ Component, Name string }) (string, error) {
-		return p.Component + " " + p.Name, errUnknownPart
-	})
-	each(i, "global_parameters", func(p *struct{ Name string }) (string, error) {
-		if p.Name == "internal_cluster_id" || p.Name == "cluster_name" { // of the cluster that the file comes from
-			return p.Name, nil
-		}
-		return p.Name, errUnknownPart
-	})
+	each(i, "exchanges", importAtOnce, i.exchange)
+	each(i, "queues", importAtOnce, i.queue)
+	each(i, "bindings", importAtOnce, i.binding)
 	for _, name := range slices.Sorted(maps.Keys(i.parts)) {
-		if !slices.Contains(skipped, name) {
-			i.refuse(name, "", errUnknownPart)
+		if !slices.Contains(origin, name) {
+			i.add(&i.report.NotTaken, name+": Balsa does not have this")
 		}
 	}
-	if len(i.refused) > 0 {
-		slices.Sort(i.refused)
-		return nil, &notTaken{i.refused}
+	slices.Sort(i.report.NotTaken)
+	switch {
+	case r.URL.Query().Get("report") == "true":
+		return &i.report, nil
+	case len(i.report.NotTaken) > 0:
+		return nil, &notTaken{i.report.NotTaken}
 	}
 	return noBody, nil
 }
 
-var errUnknownPart = badRequest("Balsa does not have this")
-
 // importer is one import of definitions.
 type importer struct {
 	a     *api
-	ctx   context.Context
-	vhost string                     // of things that do not name theirs
-	parts map[string]json.RawMessage // still to be taken
+	r     *http.Request
+	vhost string                     // of entries that do not name theirs
+	parts map[string]json.RawMessage // still to be imported
 
-	mu      sync.Mutex
-	refused []string
+	mu     sync.Mutex // guards report
+	report ImportReport
 }
 
-// each takes a part of the file, which is a list. take declares one thing and returns its name.
-func each[T any](i *importer, part string, take func(*T) (name string, err error)) {
-	raw := i.parts[part]
-	delete(i.parts, part)
-	if raw == nil {
-		return
+func (i *importer) add(to *[]string, line string) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	*to = append(*to, line)
+}
+
+// ownVHost chooses the virtual host of the entries that name none: the one in the path, or else the one that the file
+// was exported from. It applies what the file says about that host.
+func (i *importer) ownVHost() error {
+	var original string
+	_ = json.Unmarshal(i.parts["original_vhost_name"], &original) // most files do not have it
+	i.vhost = cmp.Or(i.vhost, original, meta.DefaultVHost)
+	described := map[string]json.RawMessage{}
+	for _, name := range vhostFields {
+		if value, ok := i.parts[name]; ok {
+			described[name] = value
+			delete(i.parts, name)
+		}
 	}
-	var list []*T
-	d := json.NewDecoder(strings.NewReader(string(raw)))
-	d.UseNumber()
-	if err := d.Decode(&list); err != nil {
-		i.refuse(part, "", err)
+	if len(described) == 0 && i.a.Node.Image().HasVHost(i.vhost) {
+		return nil
+	}
+	b, err := json.Marshal(described)
+	if err != nil {
+		return err
+	}
+	v := virtualHost{Name: i.vhost}
+	if err = decodeObject(b, &v); err == nil {
+		err = i.a.setVHost(i.r, &v)
+	}
+	if err != nil {
+		i.add(&i.report.NotTaken, "vhosts "+i.vhost+": "+err.Error())
+	}
+	return nil
+}
+
+// skip is the result of an entry that is left out on purpose.
+type skip string
+
+func (s skip) Error() string { return string(s) }
+
+// each imports a list of the file. Every entry is decoded by itself, so that a malformed one fails alone.
+func each[T any](i *importer, list string, atOnce int, take func(*T) error) {
+	raw := i.parts[list]
+	delete(i.parts, list)
+	var entries []json.RawMessage
+	if raw != nil && json.Unmarshal(raw, &entries) != nil {
+		i.add(&i.report.NotTaken, list+": it is not a list")
 		return
 	}
 	var wg sync.WaitGroup
-	slots := make(chan struct{}, importAtOnce)
-	for _, one := range list {
-		if one == nil {
-			continue
-		}
+	slots := make(chan struct{}, atOnce)
+	for _, entry := range entries {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			if name, err := take(one); err != nil {
-				i.refuse(part, name, err)
+			var one T
+			err := cmp.Or(i.r.Context().Err(), decodeObject(entry, &one))
+			if err == nil {
+				err = take(&one)
 			}
+			if err == nil {
+				return
+			}
+			to := &i.report.NotTaken
+			if _, skipped := errors.AsType[skip](err); skipped {
+				to = &i.report.Skipped
+			}
+			i.add(to, list+" "+EntryName(entry)+": "+err.Error())
 		})
 	}
 	wg.Wait()
 }
 
-func (i *importer) refuse(part, name string, err error) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	what := part
-	if name != "" {
-		what += " " + name
+// EntryName names an entry of a file of definitions in messages, whatever else is wrong with it.
+func EntryName(entry json.RawMessage) string {
+	var e struct {
+		Name, Component, User, Exchange, VHost, Source, Destination string
+		Key                                                         string `json:"routing_key"`
 	}
-	i.refused = append(i.refused, what+": "+err.Error())
+	_ = json.Unmarshal(entry, &e) // the fields that can be read are enough
+	name := strings.TrimSpace(e.Component + " " + e.Name + e.User + " " + e.Exchange)
+	if e.Source != "" || e.Destination != "" {
+		name = fmt.Sprintf("%s -> %s (%s)", e.Source, e.Destination, e.Key)
+	}
+	if name == "" {
+		return fmt.Sprintf("%.100s", strings.Join(strings.Fields(string(entry)), " "))
+	}
+	if e.VHost != "" && e.VHost != meta.DefaultVHost {
+		name += " in vhost " + e.VHost
+	}
+	return fmt.Sprintf("%.1000s", name)
+}
+
+// user creates a user. One who exists keeps the password and the tags, so an import cannot lock out an administrator.
+func (i *importer) user(u *user) error {
+	if credentialsOf(i.a.Node.Image(), u.Name) != nil {
+		return nil
+	}
+	if u.isDefaultGuest() {
+		return skip("the password is guest, which RabbitMQ accepts only from localhost and Balsa would accept from anywhere")
+	}
+	if err := i.a.setUser(i.r, u); err != nil {
+		return err
+	}
+	if !auth.HasPassword(credentialsOf(i.a.Node.Image(), u.Name)) {
+		i.add(&i.report.Notes, "users "+u.Name+": the file has no password for this user; `balsa user password` sets one")
+	}
+	return nil
+}
+
+func (u *user) isDefaultGuest() bool {
+	switch {
+	case u.Name != "guest":
+		return false
+	case u.Password != nil && *u.Password != "":
+		return *u.Password == "guest"
+	case u.Hash == nil:
+		return false
+	}
+	c, err := auth.ImportedCredential(*u.Hash, u.Algorithm)
+	return err == nil && auth.ImportedPasswordIs(c, "guest")
+}
+
+func (i *importer) permission(p *permission) error {
+	if p.User == "guest" && credentialsOf(i.a.Node.Image(), p.User) == nil {
+		return skip("there is no user guest")
+	}
+	p.VHost = cmp.Or(p.VHost, i.vhost)
+	notes, err := i.a.setPermission(i.r, p)
+	for _, note := range notes {
+		i.add(&i.report.Notes, fmt.Sprintf("permissions %s in vhost %s: %s", p.User, p.VHost, note))
+	}
+	return err
+}
+
+func (i *importer) globalParameter(p *globalParameter) error {
+	var list []any
+	switch {
+	case p.Name == clusterIDParameter, p.Name == clusterNameParameter, p.Name == "imported_definition_hash_value":
+		return nil // they describe the cluster that the file comes from
+	case p.Name == "cluster_tags" && json.Unmarshal(p.Value, &list) == nil && len(list) == 0:
+		return nil // every RabbitMQ 4 exports it
+	}
+	return i.a.setGlobalParameter(i.r.Context(), p)
+}
+
+// componentParameter is an entry of the list "parameters".
+type componentParameter struct {
+	Component string          `json:"component"`
+	VHost     string          `json:"vhost"`
+	Name      string          `json:"name"`
+	Value     json.RawMessage `json:"value"`
+}
+
+func (i *importer) parameter(p *componentParameter) error {
+	if p.Component != meta.VHostLimit {
+		return errNoPlugin(p.Component)
+	}
+	var values fields
+	if err := json.Unmarshal(p.Value, &values); err != nil {
+		return err
+	}
+	list, err := vhostLimits.parameters(cmp.Or(p.VHost, i.vhost), values)
+	if err != nil {
+		return err
+	}
+	return i.a.setParameters(i.r.Context(), list...)
+}
+
+var errNoName = badRequest("it has no name")
+
+func (i *importer) exchange(d *declaration) error {
+	if d.Name == "" && d.Type == "" {
+		return errNoName
+	}
+	if d.Name == "" {
+		return nil // the default exchange
+	}
+	d.VHost = cmp.Or(d.VHost, i.vhost)
+	return i.a.declareExchange(i.r.Context(), d)
+}
+
+func (i *importer) queue(d *declaration) error {
+	if d.Name == "" {
+		return errNoName
+	}
+	d.VHost = cmp.Or(d.VHost, i.vhost)
+	// A queue keeps the type that the file gives it, also if the default of its virtual host is another one.
+	img := i.a.Node.Image()
+	usual := cmp.Or(img.VHostSettings(d.VHost).DefaultQueueType, "classic")
+	if d.Type != "" && d.Type != usual && d.Arguments["x-queue-type"] == nil {
+		if d.Arguments == nil {
+			d.Arguments = fields{}
+		}
+		d.Arguments["x-queue-type"] = d.Type
+	}
+	return i.a.declareQueue(i.r.Context(), d)
+}
+
+func (i *importer) binding(b *binding) error {
+	switch {
+	case b.TargetType != "" && b.TargetType != "queue" && b.TargetType != "exchange":
+		return badRequest("destination_type must be queue or exchange")
+	case b.Target == "":
+		return badRequest("it has no destination")
+	case b.Source == "" && b.Key == b.Target && b.TargetType != "exchange":
+		return nil // every queue has this binding
+	}
+	b.VHost = cmp.Or(b.VHost, i.vhost)
+	return i.a.addBinding(i.r.Context(), b)
 }

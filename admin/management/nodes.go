@@ -1,16 +1,15 @@
 package management
 
 import (
+	"context"
+	"encoding/json"
 	"net/http"
 	"runtime"
 	"slices"
 
+	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/queue"
 )
-
-// rabbitVersion is the version of RabbitMQ whose API this is. Clients decide by it what they may ask for.
-const rabbitVersion = "3.13.0"
 
 var exchangeTypes = []object{
 	{"name": "direct", "description": "messages whose routing key is that of the binding", "enabled": true},
@@ -22,14 +21,10 @@ var exchangeTypes = []object{
 func (a *api) overview(r *http.Request) (any, error) {
 	img := a.Node.Image()
 	reports, connections := a.reports(r.Context()), a.connections(r.Context())
-	var ready, held int64
-	var consumers, channels, exchanges int
-	var total, perSecond queue.Traffic
+	var all standing
+	var channels, exchanges int
 	for _, t := range img.Queues {
-		s := reports.of(t)
-		ready, held, consumers = ready+s.ready, held+s.held, consumers+s.consumers
-		total.Add(s.total)
-		perSecond.Add(s.perSecond)
+		all.add(reports.of(t))
 	}
 	for _, c := range connections {
 		channels += c.Channels
@@ -38,11 +33,12 @@ func (a *api) overview(r *http.Request) (any, error) {
 		exchanges += len(img.ExchangeNames(vhost))
 	}
 	return object{
-		"management_version": rabbitVersion, "rabbitmq_version": rabbitVersion, "product_name": "Balsa", "product_version": a.Version,
-		"cluster_name": img.ClusterID, "node": nodeName(a.Node.Self()), "exchange_types": exchangeTypes, "rates_mode": "basic",
-		"statistics_db_event_queue": 0, "message_stats": messageStats(total, perSecond), "churn_rates": object{}, "listeners": a.listeners(), "contexts": []object{},
-		"queue_totals":  object{"messages": ready + held, "messages_ready": ready, "messages_unacknowledged": held},
-		"object_totals": object{"queues": a.countQueues(), "exchanges": exchanges, "connections": len(connections), "channels": channels, "consumers": consumers},
+		"management_version": wire.RabbitMQVersion, "rabbitmq_version": wire.RabbitMQVersion, "product_name": "Balsa", "product_version": a.Version,
+		"disable_stats": false, "enable_queue_totals": false, "is_op_policy_updating_enabled": true,
+		"cluster_name": img.ClusterName(), "node": nodeName(a.Node.Self()), "exchange_types": exchangeTypes, "rates_mode": "basic",
+		"statistics_db_event_queue": 0, "message_stats": messageStats(all.total, all.perSecond), "churn_rates": object{}, "listeners": a.listeners(), "contexts": []object{},
+		"queue_totals":  all.counts(),
+		"object_totals": object{"queues": a.countQueues(), "exchanges": exchanges, "connections": len(connections), "channels": channels, "consumers": all.consumers},
 	}, nil
 }
 
@@ -56,14 +52,33 @@ func (a *api) countQueues() (n int) {
 	return n
 }
 
-// listeners are the addresses at which AMQP clients are served. Those of the Kafka listeners take them, too.
+// Listener is a port on which a broker serves a protocol.
+type Listener struct {
+	Protocol string // as RabbitMQ names it: amqp, amqp/ssl, http or https; also kafka
+	Host     string
+	Port     int
+}
+
+// listenersOf lists the ports of a broker. Every Kafka listener also serves AMQP. The ports for AMQP alone and for HTTP
+// are known only to the broker itself.
+func (a *api) listenersOf(b *meta.Broker) (list []Listener) {
+	for _, l := range b.Listeners {
+		list = append(list, Listener{"amqp", l.Host, int(l.Port)}, Listener{"kafka", l.Host, int(l.Port)})
+		if encrypted, _ := a.Node.Config().Protocol(l.Name); encrypted {
+			list[len(list)-2].Protocol = "amqp/ssl"
+		}
+	}
+	if b.ID == a.Node.Self() {
+		list = append(list, a.Listeners()...)
+	}
+	return list
+}
+
 func (a *api) listeners() []object {
 	list := []object{}
 	for _, b := range a.brokers() {
-		for _, l := range b.Listeners {
-			for _, protocol := range []string{"amqp", "kafka"} {
-				list = append(list, object{"node": nodeName(b.ID), "protocol": protocol, "ip_address": l.Host, "port": l.Port})
-			}
+		for _, l := range a.listenersOf(b) {
+			list = append(list, object{"node": nodeName(b.ID), "protocol": l.Protocol, "ip_address": l.Host, "port": l.Port})
 		}
 	}
 	return list
@@ -77,9 +92,7 @@ func (a *api) brokers() (list []*meta.Broker) {
 	return list
 }
 
-func (a *api) clusterName(*http.Request) (any, error) {
-	return object{"name": a.Node.Image().ClusterID}, nil
-}
+func (a *api) isRunning(id int32) bool { return id == a.Node.Self() || a.Node.Alive(id) }
 
 func (a *api) listNodes(*http.Request) (any, error) {
 	list := []object{}
@@ -91,7 +104,7 @@ func (a *api) listNodes(*http.Request) (any, error) {
 
 func (a *api) describeNode(b *meta.Broker) object {
 	o := object{
-		"name": nodeName(b.ID), "type": "disc", "running": b.ID == a.Node.Self() || a.Node.Alive(b.ID), "being_drained": b.Drained || b.Leaving,
+		"name": nodeName(b.ID), "type": "disc", "running": a.isRunning(b.ID), "being_drained": b.Drained || b.Leaving,
 		"disk_free_alarm": a.Node.DiskFull(b.ID), "mem_alarm": false, "partitions": []string{}, "rates_mode": "basic", "version": b.Version,
 		"exchange_types": exchangeTypes,
 	}
@@ -103,11 +116,46 @@ func (a *api) describeNode(b *meta.Broker) object {
 	return o
 }
 
-func (a *api) getNode(r *http.Request) (any, error) {
+// brokerOf returns the broker that the path names.
+func (a *api) brokerOf(r *http.Request) (*meta.Broker, error) {
 	for _, b := range a.brokers() {
 		if nodeName(b.ID) == part(r, "name") {
-			return a.describeNode(b), nil
+			return b, nil
 		}
 	}
 	return nil, errNotFound
+}
+
+func (a *api) getNode(r *http.Request) (any, error) {
+	b, err := a.brokerOf(r)
+	if err != nil {
+		return nil, err
+	}
+	return a.describeNode(b), nil
+}
+
+// getNodeMemory answers with the memory of a broker, which is null if the broker does not tell.
+func (a *api) getNodeMemory(r *http.Request) (any, error) {
+	b, err := a.brokerOf(r)
+	if err != nil {
+		return nil, err
+	}
+	if b.ID == a.Node.Self() {
+		var m runtime.MemStats
+		runtime.ReadMemStats(&m)
+		used := m.Sys - m.HeapReleased
+		return object{"memory": object{
+			"strategy": "allocated", "allocated_unused": used - m.HeapAlloc,
+			"total": object{"erlang": m.HeapAlloc, "allocated": used, "rss": used},
+		}}, nil
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), askTimeout)
+	defer cancel()
+	if a.isRunning(b.ID) {
+		body, code, err := a.Ask(ctx, b.ID, http.MethodGet, "/api/nodes/"+nodeName(b.ID)+"/memory")
+		if err == nil && code == http.StatusOK {
+			return json.RawMessage(body), nil
+		}
+	}
+	return object{"memory": nil}, nil
 }

@@ -2,9 +2,11 @@ package management
 
 import (
 	"context"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/queue"
@@ -44,7 +46,7 @@ func (a *api) listQueues(r *http.Request) (any, error) {
 	list := []object{}
 	for _, t := range a.Node.Image().Topics {
 		if !t.Internal && (vhost == "" || declared(t).VHost == vhost) {
-			list = append(list, a.describeQueue(t, reports))
+			list = append(list, withSamples(r, a.describeQueue(t, reports)))
 		}
 	}
 	sortBy(list, "vhost", "name")
@@ -68,7 +70,7 @@ func (a *api) getQueue(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := a.describeQueue(t, a.reports(r.Context()))
+	o := withSamples(r, a.describeQueue(t, a.reports(r.Context())))
 	o["consumer_details"] = slices.DeleteFunc(a.consumers(r.Context(), part(r, "vhost")), func(k object) bool { return field(k, "queue.name") != o["name"] })
 	return o, nil
 }
@@ -83,7 +85,7 @@ func (a *api) describeQueue(t *meta.Topic, reports reportsByTopic) object {
 	var members, online []string
 	for _, replica := range t.Partitions[0].Replicas {
 		members = append(members, nodeName(replica.Node))
-		if replica.Node == a.Node.Self() || a.Node.Alive(replica.Node) {
+		if a.isRunning(replica.Node) {
 			online = append(online, nodeName(replica.Node))
 		}
 	}
@@ -99,11 +101,29 @@ func (a *api) describeQueue(t *meta.Topic, reports reportsByTopic) object {
 		return o
 	}
 	s := reports.of(t)
-	o["messages_ready"], o["messages_unacknowledged"], o["messages"], o["consumers"] = s.ready, s.held, s.ready+s.held, s.consumers
+	maps.Copy(o, s.counts())
+	o["consumers"] = s.consumers
+	if limit := queue.DeliveryLimit(a.Node.Image(), t); limit >= 0 {
+		o["delivery_limit"] = limit
+	} else if q.Type() == "quorum" {
+		o["delivery_limit"] = "unlimited"
+	}
 	o["message_stats"], o["head_message_timestamp"] = messageStats(s.total, s.perSecond), nil
-	o["messages_delayed"] = s.delayed
 	if !s.oldest.IsZero() {
 		o["head_message_timestamp"] = s.oldest.Unix()
+	}
+	return o
+}
+
+// withSamples adds the samples of a queue's length that a client asks for with lengths_age. Only the present one is known.
+func withSamples(r *http.Request, o object) object {
+	if !r.URL.Query().Has("lengths_age") {
+		return o
+	}
+	for _, name := range []string{"messages", "messages_ready", "messages_unacknowledged"} {
+		if n, counted := o[name]; counted {
+			o[name+"_details"] = object{"avg": n, "samples": []object{{"sample": n, "timestamp": time.Now().UnixMilli()}}}
+		}
 	}
 	return o
 }

@@ -72,7 +72,7 @@ func (a *api) routes(add func(pattern string, f func(*http.Request) (any, error)
 		"POST /api/definitions/{vhost}": a.importDefinitions,
 
 		"GET /api/health/checks/alarms":                       a.checkAlarms,
-		"GET /api/health/checks/local-alarms":                 a.checkAlarms,
+		"GET /api/health/checks/local-alarms":                 a.checkLocalAlarms,
 		"GET /api/health/checks/virtual-hosts":                a.checkReady,
 		"GET /api/health/checks/node-is-quorum-critical":      a.checkCritical,
 		"GET /api/health/checks/port-listener/{port}":         a.checkPort,
@@ -81,25 +81,79 @@ func (a *api) routes(add func(pattern string, f func(*http.Request) (any, error)
 		"GET /api/healthchecks/node/{name}":                   a.checkReady,
 		"GET /api/aliveness-test/{vhost}":                     a.checkAlive,
 
-		// Users and rights are those of Kafka's clients. Here clients see the user that RabbitMQ has from the start.
-		"GET /api/whoami":      a.whoami,
-		"GET /api/users":       func(*http.Request) (any, error) { return []object{guest}, nil },
-		"GET /api/users/guest": func(*http.Request) (any, error) { return guest, nil },
-		"GET /api/permissions": a.listPermissions,
+		"GET /api/whoami": a.whoami,
 	} {
 		add(pattern, f)
 	}
-	for _, path := range []string{"parameters", "global-parameters", "operator-policies", "topic-permissions", "vhost-limits", "feature-flags", "extensions"} {
-		add("GET /api/"+path, func(*http.Request) (any, error) { return []object{}, nil })
+	for pattern, f := range a.clusterRoutes() {
+		add(pattern, f)
 	}
 }
 
+// clusterRoutes are the paths that need Describe on the cluster for GET, and Alter on the cluster for all other methods.
+func (a *api) clusterRoutes() map[string]func(*http.Request) (any, error) {
+	all := map[string]func(*http.Request) (any, error){
+		"PUT /api/cluster-name":        a.putClusterName,
+		"GET /api/nodes/{name}/memory": a.getNodeMemory,
+
+		"POST /api/vhosts/{vhost}/deletion/protection":   a.protectVHost,
+		"DELETE /api/vhosts/{vhost}/deletion/protection": a.protectVHost,
+
+		"GET /api/connections/username/{user}":    a.listConnections,
+		"DELETE /api/connections/username/{user}": a.closeConnectionsOfUser,
+		"GET /api/connections/{name}/{channels}":  a.channelsOfConnection,
+		"GET /api/vhosts/{vhost}/channels":        a.listChannels,
+		"GET /api/channels/{name}":                a.getChannel,
+
+		"GET /api/users":                     a.listUsers,
+		"GET /api/users/without-permissions": a.listUsersWithoutPermissions,
+		"POST /api/users/bulk-delete":        a.deleteUsers,
+		"GET /api/users/{user}":              a.getUser,
+		"PUT /api/users/{user}":              a.putUser,
+		"DELETE /api/users/{user}":           a.deleteUser,
+
+		"GET /api/permissions":                      a.listPermissions,
+		"GET /api/users/{user}/permissions":         a.listPermissions,
+		"GET /api/vhosts/{vhost}/permissions":       a.listPermissions,
+		"GET /api/permissions/{vhost}/{user}":       a.getPermission,
+		"PUT /api/permissions/{vhost}/{user}":       a.putPermission,
+		"DELETE /api/permissions/{vhost}/{user}":    a.deletePermission,
+		"PUT /api/topic-permissions/{vhost}/{user}": a.putTopicPermission,
+
+		"GET /api/vhost-limits":                   a.listLimits(vhostLimits),
+		"GET /api/vhost-limits/{vhost}":           a.listLimits(vhostLimits),
+		"PUT /api/vhost-limits/{vhost}/{name}":    a.changeLimit(vhostLimits),
+		"DELETE /api/vhost-limits/{vhost}/{name}": a.changeLimit(vhostLimits),
+		"GET /api/user-limits":                    a.listLimits(userLimits),
+		"GET /api/user-limits/{user}":             a.listLimits(userLimits),
+		"PUT /api/user-limits/{user}/{name}":      a.changeLimit(userLimits),
+		"DELETE /api/user-limits/{user}/{name}":   a.changeLimit(userLimits),
+
+		"GET /api/global-parameters":                     a.listGlobalParameters,
+		"GET /api/global-parameters/{name}":              a.getGlobalParameter,
+		"PUT /api/global-parameters/{name}":              a.putGlobalParameter,
+		"DELETE /api/global-parameters/{name}":           a.deleteGlobalParameter,
+		"PUT /api/parameters/{component}/{vhost}/{name}": a.putComponentParameter,
+
+		"GET /api/feature-flags":               listFeatureFlags,
+		"PUT /api/feature-flags/{name}/enable": enableFeatureFlag,
+		"GET /api/deprecated-features":         listDeprecatedFeatures,
+		"GET /api/deprecated-features/used":    a.listDeprecatedFeaturesUsed,
+
+		"GET /api/health/checks/is-in-service":                          a.checkReady,
+		"GET /api/health/checks/ready-to-serve-clients":                 a.checkReady,
+		"GET /api/health/checks/certificate-expiration/{within}/{unit}": a.checkCertificates,
+	}
+	// Monitoring tools ask for these lists. Balsa has nothing of their kind, so they are empty.
+	for _, path := range []string{
+		"extensions", "parameters", "parameters/{component}", "parameters/{component}/{vhost}", "federation-links",
+		"federation-links/{vhost}", "shovels", "shovels/{vhost}", "topic-permissions", "users/{user}/topic-permissions",
+		"vhosts/{vhost}/topic-permissions", "operator-policies",
+	} {
+		all["GET /api/"+path] = func(*http.Request) (any, error) { return []object{}, nil }
+	}
+	return all
+}
+
+// guest is whom /api/whoami names where nobody logs in: there every client may do everything.
 var guest = object{"name": "guest", "tags": []string{"administrator"}}
-
-func (a *api) listPermissions(*http.Request) (any, error) {
-	list := []object{}
-	for _, vhost := range a.Node.Image().VHostNames() {
-		list = append(list, object{"user": "guest", "vhost": vhost, "configure": ".*", "write": ".*", "read": ".*"})
-	}
-	return list, nil
-}

@@ -2,13 +2,125 @@ package management
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
+	"maps"
 	"net/http"
-	"strconv"
 
-	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/cluster/meta"
 )
+
+// vhostProperties are the properties of a virtual host in a request. What is left out stays as it is.
+type vhostProperties struct {
+	Description      *string `json:"description"`
+	Tags             *tags   `json:"tags"`
+	DefaultQueueType *string `json:"default_queue_type"`
+	Protected        *flag   `json:"protected_from_deletion"`
+}
+
+func (p *vhostProperties) applyTo(s *meta.VHostSettings) {
+	if p.Description != nil {
+		s.Description = *p.Description
+	}
+	if p.Tags != nil {
+		s.Tags = *p.Tags
+	}
+	if p.DefaultQueueType != nil {
+		s.DefaultQueueType = *p.DefaultQueueType
+	}
+	if p.Protected != nil {
+		s.Protected = bool(*p.Protected)
+	}
+}
+
+// virtualHost is a virtual host as a PUT and the definitions have it. The definitions put the properties into metadata.
+type virtualHost struct {
+	vhostProperties
+	Name     string          `json:"name"`
+	Metadata json.RawMessage `json:"metadata"`
+	Limits   fields          `json:"limits"`
+	Tracing  flag            `json:"tracing"`
+}
+
+// settings returns the properties that the virtual host has after the request.
+func (v *virtualHost) settings(img *meta.Image) (meta.VHostSettings, error) {
+	s := img.VHostSettings(v.Name)
+	var nested vhostProperties
+	if v.Metadata != nil {
+		if err := decodeObject(v.Metadata, &nested); err != nil {
+			return s, badRequest("metadata: " + err.Error())
+		}
+	}
+	v.applyTo(&s)
+	nested.applyTo(&s)
+	switch s.DefaultQueueType {
+	case "quorum", "stream":
+	case "", "classic", "undefined":
+		s.DefaultQueueType = ""
+	default:
+		return s, badRequest("default_queue_type must be classic, quorum or stream")
+	}
+	if v.Tracing {
+		return s, badRequest("Balsa does not have tracing for a virtual host; `balsa queue trace` follows the messages of a queue")
+	}
+	return s, nil
+}
+
+func settingsParameter(vhost string, s meta.VHostSettings) meta.Parameter {
+	return parameter(meta.ParameterKey{Component: meta.VHostMetadata, VHost: vhost}, s)
+}
+
+// setVHost creates a virtual host or changes its properties.
+func (a *api) setVHost(r *http.Request, v *virtualHost) error {
+	img := a.Node.Image()
+	settings, err := v.settings(img)
+	if err != nil {
+		return err
+	}
+	parameters, err := vhostLimits.parameters(v.Name, v.Limits)
+	if err != nil {
+		return err
+	}
+	if err := a.Queues.CreateVHost(r.Context(), v.Name); err != nil {
+		return err
+	}
+	if err := a.isolateVHost(r, v.Name); err != nil {
+		return err
+	}
+	return a.setParameters(r.Context(), append(parameters, settingsParameter(v.Name, settings))...)
+}
+
+// vhostDefinition describes a virtual host without its state.
+func vhostDefinition(img *meta.Image, name string) object {
+	s := img.VHostSettings(name)
+	metadata := object{
+		"description": s.Description, "tags": append([]string{}, s.Tags...), "default_queue_type": cmp.Or(s.DefaultQueueType, "classic"),
+		"protected_from_deletion": s.Protected,
+	}
+	o := maps.Clone(metadata)
+	o["name"], o["metadata"] = name, metadata
+	return o
+}
+
+func (a *api) describeVHost(name string, reports reportsByTopic) object {
+	img := a.Node.Image()
+	var all standing
+	for _, t := range img.Queues {
+		if t.Queue.VHost == name {
+			all.add(reports.of(t))
+		}
+	}
+	states := object{}
+	for _, b := range a.brokers() {
+		states[nodeName(b.ID)] = "nodedown"
+		if a.isRunning(b.ID) {
+			states[nodeName(b.ID)] = "running"
+		}
+	}
+	o := vhostDefinition(img, name)
+	o["tracing"], o["cluster_state"], o["message_stats"] = false, states, messageStats(all.total, all.perSecond)
+	maps.Copy(o, all.counts())
+	return o
+}
 
 func (a *api) listVHosts(r *http.Request) (any, error) {
 	list := []object{}
@@ -17,20 +129,6 @@ func (a *api) listVHosts(r *http.Request) (any, error) {
 		list = append(list, a.describeVHost(name, reports))
 	}
 	return list, nil
-}
-
-func (a *api) describeVHost(name string, reports reportsByTopic) object {
-	var ready, held int64
-	for _, t := range a.Node.Image().Queues {
-		if t.Queue.VHost == name {
-			r := reports.of(t)
-			ready, held = ready+r.ready, held+r.held
-		}
-	}
-	return object{
-		"name": name, "tracing": false, "description": "", "tags": []string{},
-		"messages_ready": ready, "messages_unacknowledged": held, "messages": ready + held,
-	}
 }
 
 func (a *api) getVHost(r *http.Request) (any, error) {
@@ -42,92 +140,33 @@ func (a *api) getVHost(r *http.Request) (any, error) {
 }
 
 func (a *api) putVHost(r *http.Request) (any, error) {
-	_, missing := a.vhostOf(r)
-	if err := a.Queues.CreateVHost(r.Context(), part(r, "vhost")); err != nil {
+	var v virtualHost
+	if err := read(r, &v); err != nil {
 		return nil, err
 	}
-	return put(missing != nil), nil
+	v.Name = part(r, "vhost")
+	_, missing := a.vhostOf(r)
+	return put(missing != nil), a.setVHost(r, &v)
 }
 
 func (a *api) deleteVHost(r *http.Request) (any, error) {
 	name, err := a.vhostOf(r)
-	if err == nil {
-		err = a.Queues.DeleteVHost(r.Context(), name)
-	}
-	return noBody, err
-}
-
-// policy is a policy as the API and the definitions have it.
-type policy struct {
-	VHost      string      `json:"vhost,omitempty"`
-	Name       string      `json:"name"`
-	Pattern    string      `json:"pattern"`
-	ApplyTo    string      `json:"apply-to"`
-	Priority   json.Number `json:"priority"`
-	Definition fields      `json:"definition"`
-}
-
-func describePolicy(p *queue.Policy) object {
-	return object{"vhost": p.VHost, "name": p.Name, "pattern": p.Pattern, "apply-to": p.ApplyTo, "priority": p.Priority, "definition": p.Definition}
-}
-
-// policies lists the policies of a virtual host; "": of all.
-func (a *api) policies(vhost string) []object {
-	list := []object{}
-	for _, v := range a.Queues.VHosts() {
-		if vhost != "" && v != vhost {
-			continue
-		}
-		for _, p := range a.Queues.Policies(v) {
-			list = append(list, describePolicy(&p))
-		}
-	}
-	return list
-}
-
-func (a *api) listPolicies(r *http.Request) (any, error) {
-	vhost, err := a.vhostOf(r)
 	if err != nil {
 		return nil, err
 	}
-	return a.policies(vhost), nil
+	if a.Node.Image().VHostSettings(name).Protected {
+		return nil, &failure{http.StatusPreconditionFailed, "virtual host '" + name + "' is protected from deletion"}
+	}
+	return noBody, a.deleteVHostWithPermissions(r, name)
 }
 
-func (a *api) getPolicy(r *http.Request) (any, error) {
-	for _, p := range a.Queues.Policies(part(r, "vhost")) {
-		if p.Name == part(r, "name") {
-			return describePolicy(&p), nil
-		}
-	}
-	return nil, errNotFound
-}
-
-func (a *api) putPolicy(r *http.Request) (any, error) {
-	var p policy
-	if err := read(r, &p); err != nil {
-		return nil, err
-	}
-	if _, err := a.vhostOf(r); err != nil {
-		return nil, err
-	}
-	_, missing := a.getPolicy(r)
-	p.VHost, p.Name = part(r, "vhost"), part(r, "name")
-	if err := a.setPolicy(r.Context(), &p); err != nil {
-		return nil, err
-	}
-	return put(missing != nil), nil
-}
-
-func (a *api) setPolicy(ctx context.Context, p *policy) error {
-	priority, err := strconv.ParseInt(cmp.Or(p.Priority.String(), "0"), 10, 32)
+// protectVHost protects a virtual host from deletion with POST, and lifts the protection with DELETE.
+func (a *api) protectVHost(r *http.Request) (any, error) {
+	name, err := a.vhostOf(r)
 	if err != nil {
-		return badRequest("the priority is a whole number")
+		return nil, err
 	}
-	return a.Queues.SetPolicy(ctx, queue.Policy{
-		VHost: p.VHost, Name: p.Name, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Priority: int32(priority), Definition: p.Definition,
-	})
-}
-
-func (a *api) deletePolicy(r *http.Request) (any, error) {
-	return noBody, a.Queues.DeletePolicy(r.Context(), part(r, "vhost"), part(r, "name"))
+	s := a.Node.Image().VHostSettings(name)
+	s.Protected = r.Method == http.MethodPost
+	return noBody, a.setParameters(r.Context(), settingsParameter(name, s))
 }

@@ -1,0 +1,68 @@
+package management
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestEachEntryOfAnImportSucceedsOrIsNamed(t *testing.T) {
+	server := start(t)
+	_, answer := expect(t, server, `POST /api/definitions {
+		"queues": [{"name": "a", "arguments": []}, {"name": "b", "durable": "perhaps"}, {"durable": true}, null, {"name": "c"}],
+		"bindings": [{"source": "amq.direct", "destination": "a", "destination_type": "topic"}],
+		"exchanges": {"name": "x"}}`, 400, ``)
+	for _, named := range []string{"queues b: ", `queues {\"durable\": true}: it has no name`, "queues null: ", "bindings amq.direct", "exchanges: it is not a list"} {
+		if !strings.Contains(answer, named) {
+			t.Errorf("%s does not have %q", answer, named)
+		}
+	}
+	expect(t, server, `GET /api/queues`, 200, `[{"name": "a"}, {"name": "c"}]`)
+	expect(t, server, `POST /api/definitions {}`, 400, ``)
+	expect(t, server, `POST /api/definitions {"error": "not_authorized", "reason": "Login failed"}`, 400, ``)
+}
+
+func TestExportOfRabbitMQ4IsImportedWithItsUsers(t *testing.T) {
+	server, n := startNode(t, nil)
+	j := newJudge(t, n)
+	expect(t, server, `PUT /api/users/admin {"password": "mine", "tags": "administrator"}`, 201, ``)
+	const file = `{"rabbit_version": "4.2.0", "rabbitmq_definition_format": "cluster", "original_cluster_name": "old", "explanation": "",
+		"users": [
+			{"name": "guest", "password_hash": "` + hashOfGuest + `", "tags": ["administrator"], "limits": {}},
+			{"name": "admin", "password_hash": "` + hashOfTest12 + `", "tags": []},
+			{"name": "shop", "password_hash": "` + hashOfTest12 + `", "hashing_algorithm": "rabbit_password_hashing_sha256", "limits": {"max-channels": 9}}],
+		"vhosts": [{"name": "app", "limits": [], "metadata": {"description": "billing", "tags": ["prod"], "default_queue_type": "undefined"}}],
+		"permissions": [
+			{"user": "guest", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"},
+			{"user": "shop", "vhost": "app", "configure": "^$", "write": "log.*", "read": "^$"}],
+		"topic_permissions": [{"user": "shop", "vhost": "app", "exchange": "", "write": ".*", "read": ".*"}],
+		"parameters": [{"component": "vhost-limits", "vhost": "app", "name": "limits", "value": {"max-queues": 5}}],
+		"global_parameters": [{"name": "cluster_tags", "value": []}, {"name": "cluster_name", "value": "old"}],
+		"queues": [{"name": "q", "vhost": "app", "type": "quorum", "durable": true, "arguments": {}}]}`
+	expect(t, server, `POST /api/definitions?report=true `+file, 200, `{"not_taken": null, "skipped": [
+		"users guest: the password is guest, which RabbitMQ accepts only from localhost and Balsa would accept from anywhere",
+		"permissions guest: there is no user guest"],
+		"notes": ["permissions shop in vhost app: the write pattern 'log.*' applies as '^log.*'"]}`)
+	expect(t, server, `POST /api/definitions `+file, 204, ``)
+	if !j.logsIn("shop", "test12") || !j.logsIn("admin", "mine") || j.logsIn("guest", "guest") {
+		t.Error("shop must have the imported password, admin the former one, and guest none")
+	}
+	j.permits("shop write app logs", "shop !read app logs", "admin alter", "guest !read / q")
+	_, exported := expect(t, server, `GET /api/definitions`, 200, `{
+		"users": [{"name": "admin"}, {"name": "shop", "limits": {"max-channels": 9}}], "permissions": [{"write": "log.*"}],
+		"vhosts": [{"name": "/"}, {"metadata": {"description": "billing", "tags": ["prod"]}}], "queues": [{"type": "quorum"}],
+		"parameters": [{"value": {"max-queues": 5}}]}`)
+	if strings.Contains(exported, "password_hash\"") || strings.Contains(exported, `"old"`) {
+		t.Errorf("exported: %s", exported)
+	}
+	expect(t, server, `POST /api/definitions `+exported, 204, ``)
+}
+
+func TestExportOfOneVHostIsImportedIntoThatVHost(t *testing.T) {
+	server := start(t)
+	const file = ` {"original_vhost_name": "billing", "metadata": {"description": "money"}, "limits": [], "queues": [{"name": "invoices"}]}`
+	expect(t, server, `POST /api/definitions`+file, 204, ``)
+	expect(t, server, `PUT /api/vhosts/copy`, 201, ``)
+	expect(t, server, `POST /api/definitions/copy`+file, 204, ``)
+	expect(t, server, `GET /api/queues`, 200, `[{"vhost": "billing"}, {"vhost": "copy"}]`)
+	expect(t, server, `GET /api/definitions/copy`, 200, `{"original_vhost_name": "copy", "metadata": {"description": "money"}}`)
+}

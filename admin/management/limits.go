@@ -1,0 +1,114 @@
+package management
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// limitKind describes the limits of virtual hosts, or those of users.
+type limitKind struct {
+	component string
+	owner     string // "vhost" or "user": the part of the path, and the field of an answer
+	names     []string
+}
+
+var (
+	vhostLimits = limitKind{meta.VHostLimit, "vhost", []string{meta.MaxConnectionsLimit, meta.MaxQueuesLimit}}
+	userLimits  = limitKind{meta.UserLimit, "user", []string{meta.MaxConnectionsLimit, meta.MaxChannelsLimit}}
+)
+
+func (k limitKind) key(owner, name string) meta.ParameterKey {
+	if k.owner == "user" {
+		return meta.ParameterKey{Component: k.component, User: owner, Name: name}
+	}
+	return meta.ParameterKey{Component: k.component, VHost: owner, Name: name}
+}
+
+// values returns the limits that a virtual host or a user has.
+func (k limitKind) values(img *meta.Image, owner string) object {
+	values := object{}
+	for _, name := range k.names {
+		if n := parameterValue[*int64](img, k.key(owner, name)); n != nil {
+			values[name] = *n
+		}
+	}
+	return values
+}
+
+// parameters checks limits and encodes them. A negative value removes a limit.
+func (k limitKind) parameters(owner string, values fields) (list []meta.Parameter, err error) {
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if !slices.Contains(k.names, name) {
+			return nil, badRequest(fmt.Sprintf("a %s has the limits %s, and not %.100q", k.owner, strings.Join(k.names, " and "), name))
+		}
+		n, err := strconv.ParseInt(fmt.Sprint(values[name]), 10, 32)
+		if err != nil {
+			return nil, badRequest(fmt.Sprintf("the limit %s must be a whole number of at most %d", name, math.MaxInt32))
+		}
+		p := meta.Parameter{ParameterKey: k.key(owner, name)}
+		if n >= 0 {
+			p.Value = strconv.FormatInt(n, 10)
+		}
+		list = append(list, p)
+	}
+	return list, nil
+}
+
+// list describes the limits of one owner, or of all if only is empty.
+func (k limitKind) list(img *meta.Image, only string) []object {
+	list, last := []object{}, ""
+	for _, p := range img.Parameters.Of(k.component) {
+		if owner := p.VHost + p.User; owner != last && (only == "" || owner == only) {
+			list, last = append(list, object{k.owner: owner, "value": k.values(img, owner)}), owner
+		}
+	}
+	return list
+}
+
+// ownerOf returns the virtual host or user in the path, or "" if it has none. It fails if the owner does not exist.
+func (a *api) ownerOf(r *http.Request) (string, error) {
+	if name := part(r, "user"); name != "" {
+		_, err := a.getUser(r)
+		return name, err
+	}
+	return a.vhostOf(r)
+}
+
+func (a *api) listLimits(k limitKind) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) {
+		owner, err := a.ownerOf(r)
+		if err != nil {
+			return nil, err
+		}
+		return k.list(a.Node.Image(), owner), nil
+	}
+}
+
+// changeLimit handles PUT and DELETE of one limit.
+func (a *api) changeLimit(k limitKind) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) {
+		owner, err := a.ownerOf(r)
+		if err != nil {
+			return nil, err
+		}
+		body := fields{"value": -1}
+		if r.Method == http.MethodPut {
+			body = nil
+			if err := read(r, &body); err != nil {
+				return nil, err
+			}
+		}
+		list, err := k.parameters(owner, fields{part(r, "name"): body["value"]})
+		if err != nil {
+			return nil, err
+		}
+		return noBody, a.setParameters(r.Context(), list...)
+	}
+}

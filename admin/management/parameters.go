@@ -1,0 +1,139 @@
+package management
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// parameter encodes a runtime parameter. An empty list or object deletes it.
+func parameter(key meta.ParameterKey, value any) meta.Parameter {
+	b, _ := json.Marshal(value) // the values are plain data
+	if s := string(b); s != "null" && s != "[]" && s != "{}" {
+		return meta.Parameter{ParameterKey: key, Value: s}
+	}
+	return meta.Parameter{ParameterKey: key}
+}
+
+// parameterValue decodes a runtime parameter. It returns the zero value if the parameter is not set.
+func parameterValue[T any](img *meta.Image, key meta.ParameterKey) (value T) {
+	if stored := img.Parameters.Get(key); stored != "" {
+		_ = json.Unmarshal([]byte(stored), &value) // this package has encoded it
+	}
+	return value
+}
+
+// setParameters stores the parameters that differ from what the cluster has.
+func (a *api) setParameters(ctx context.Context, list ...meta.Parameter) error {
+	stored := a.Node.Image().Parameters
+	list = slices.DeleteFunc(list, func(p meta.Parameter) bool { return stored.Get(p.ParameterKey) == p.Value })
+	const atOnce = 200 // of the largest parameters, this many fit into one command
+	for some := range slices.Chunk(list, atOnce) {
+		if err := a.Node.SetParameters(ctx, some...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// globalParameter is a named value of the cluster. Apart from cluster_name, global parameters are only stored for tools.
+type globalParameter struct {
+	Name  string          `json:"name"`
+	Value json.RawMessage `json:"value"`
+}
+
+// Global parameters that identify a cluster. They always exist.
+const (
+	clusterNameParameter = "cluster_name"
+	clusterIDParameter   = "internal_cluster_id"
+)
+
+func globalKey(name string) meta.ParameterKey {
+	return meta.ParameterKey{Component: meta.GlobalParameter, Name: name}
+}
+
+func globalParameters(img *meta.Image) []object {
+	values := object{clusterNameParameter: img.ClusterName(), clusterIDParameter: img.ClusterID}
+	for _, p := range img.Parameters.Of(meta.GlobalParameter) {
+		values[p.Name] = json.RawMessage(p.Value)
+	}
+	var list []object
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		list = append(list, object{"name": name, "value": values[name]})
+	}
+	return list
+}
+
+func (a *api) listGlobalParameters(*http.Request) (any, error) {
+	return globalParameters(a.Node.Image()), nil
+}
+
+func (a *api) getGlobalParameter(r *http.Request) (any, error) {
+	for _, p := range globalParameters(a.Node.Image()) {
+		if p["name"] == part(r, "name") {
+			return p, nil
+		}
+	}
+	return nil, errNotFound
+}
+
+func (a *api) putGlobalParameter(r *http.Request) (any, error) {
+	var p globalParameter
+	if err := read(r, &p); err != nil {
+		return nil, err
+	}
+	p.Name = part(r, "name")
+	_, missing := a.getGlobalParameter(r)
+	return put(missing != nil), a.setGlobalParameter(r.Context(), &p)
+}
+
+func (a *api) setGlobalParameter(ctx context.Context, p *globalParameter) error {
+	var text string
+	switch {
+	case p.Name == "" || p.Value == nil:
+		return badRequest("key_missing: a global parameter has a name and a value")
+	case p.Name == clusterIDParameter:
+		return badRequest("the ID of a cluster cannot be changed")
+	case p.Name == clusterNameParameter && (json.Unmarshal(p.Value, &text) != nil || text == "" || len(text) > meta.MaxQueueName):
+		return badRequest("the name of a cluster is a string of 1 to 255 bytes")
+	}
+	value, err := json.Marshal(p.Value) // without white space
+	if err != nil {
+		return err
+	}
+	return a.setParameters(ctx, meta.Parameter{ParameterKey: globalKey(p.Name), Value: string(value)})
+}
+
+func (a *api) deleteGlobalParameter(r *http.Request) (any, error) {
+	if _, err := a.getGlobalParameter(r); err != nil {
+		return nil, err
+	}
+	return noBody, a.setParameters(r.Context(), meta.Parameter{ParameterKey: globalKey(part(r, "name"))})
+}
+
+func (a *api) clusterName(*http.Request) (any, error) {
+	return object{"name": a.Node.Image().ClusterName()}, nil
+}
+
+func (a *api) putClusterName(r *http.Request) (any, error) {
+	var body struct {
+		Name json.RawMessage `json:"name"`
+	}
+	if err := read(r, &body); err != nil {
+		return nil, err
+	}
+	return noBody, a.setGlobalParameter(r.Context(), &globalParameter{clusterNameParameter, body.Name})
+}
+
+// errNoPlugin refuses the parameters of a component such as shovel or federation-upstream.
+func errNoPlugin(component string) error {
+	return badRequest("Balsa does not have the plugin that provides the component '" + component + "'")
+}
+
+func (a *api) putComponentParameter(r *http.Request) (any, error) {
+	return nil, errNoPlugin(part(r, "component"))
+}

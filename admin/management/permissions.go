@@ -1,0 +1,220 @@
+package management
+
+import (
+	"net/http"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// permission is a user's permission in a virtual host, as the API and the definitions have it.
+type permission struct {
+	User      string  `json:"user"`
+	VHost     string  `json:"vhost"`
+	Configure *string `json:"configure"`
+	Write     *string `json:"write"`
+	Read      *string `json:"read"`
+}
+
+// permissions describes the ACLs as permissions. vhost and user select some of them unless they are empty.
+func permissions(img *meta.Image, vhost, user string) []object {
+	found := map[meta.ParameterKey][]grant{}
+	for _, p := range img.Parameters.Of(permissionsComponent) {
+		if parameterValue[permissionRecord](img, p.ParameterKey).Given != nil {
+			found[p.ParameterKey] = nil // a permission that grants nothing has no rules
+		}
+	}
+	for name, grants := range grantsByUser(img) {
+		for _, g := range grants {
+			key := permissionKey(g.vhost, name)
+			found[key] = append(found[key], g)
+		}
+	}
+	list := []object{}
+	for key, grants := range found {
+		if (vhost == "" || key.VHost == vhost) && (user == "" || key.Name == user) {
+			p := patternsOf(img, key, grants)
+			list = append(list, object{"user": key.Name, "vhost": key.VHost, "configure": p.Configure, "write": p.Write, "read": p.Read})
+		}
+	}
+	sortBy(list, "user", "vhost")
+	return list
+}
+
+// patternsOf returns the patterns of a permission: as they were given, unless the ACLs have been changed since.
+func patternsOf(img *meta.Image, key meta.ParameterKey, grants []grant) patterns {
+	given := parameterValue[permissionRecord](img, key).Given
+	pattern := func(op kmsg.ACLOperation) string {
+		var selectors []selector
+		for _, g := range grants {
+			if g.allows(op) {
+				selectors = append(selectors, g.selector)
+			}
+		}
+		actual := patternOf(selectors)
+		if given != nil {
+			_, text := given.of(op)
+			if meant, _, err := selectorsOf(text); err == nil && patternOf(meant) == actual {
+				return text
+			}
+		}
+		return actual
+	}
+	return patterns{pattern(kmsg.ACLOperationCreate), pattern(kmsg.ACLOperationWrite), pattern(kmsg.ACLOperationRead)}
+}
+
+func (a *api) listPermissions(r *http.Request) (any, error) {
+	vhost, err := a.vhostOf(r)
+	if err != nil {
+		return nil, err
+	}
+	img, user := a.Node.Image(), part(r, "user")
+	list := permissions(img, vhost, user)
+	if user != "" && len(list) == 0 && credentialsOf(img, user) == nil {
+		return nil, errNotFound
+	}
+	return list, nil
+}
+
+func (a *api) getPermission(r *http.Request) (any, error) {
+	list := permissions(a.Node.Image(), part(r, "vhost"), part(r, "user"))
+	if len(list) == 0 {
+		return nil, errNotFound
+	}
+	return list[0], nil
+}
+
+func (a *api) putPermission(r *http.Request) (any, error) {
+	var p permission
+	if err := read(r, &p); err != nil {
+		return nil, err
+	}
+	p.VHost, p.User = part(r, "vhost"), part(r, "user")
+	_, missing := a.getPermission(r)
+	_, err := a.setPermission(r, &p)
+	return put(missing != nil), err
+}
+
+// setPermission replaces a permission. notes name the patterns that grant less than they do in RabbitMQ.
+func (a *api) setPermission(r *http.Request, p *permission) (notes []string, err error) {
+	if p.Configure == nil || p.Write == nil || p.Read == nil {
+		return nil, badRequest("key_missing: a permission has the patterns configure, write and read")
+	}
+	if err := meta.CheckUserName(p.User); err != nil {
+		return nil, err
+	}
+	return a.changePermission(r, p.VHost, p.User, &patterns{*p.Configure, *p.Write, *p.Read})
+}
+
+func (a *api) deletePermission(r *http.Request) (any, error) {
+	if _, err := a.getPermission(r); err != nil {
+		return nil, err
+	}
+	_, err := a.changePermission(r, part(r, "vhost"), part(r, "user"), nil)
+	return noBody, err
+}
+
+// changePermission replaces the ACLs of a user in a virtual host. Without patterns it removes them.
+func (a *api) changePermission(r *http.Request, vhost, user string, given *patterns) (notes []string, err error) {
+	a.changingACLs.Lock()
+	defer a.changingACLs.Unlock()
+	img := a.Node.Image()
+	if !img.HasVHost(vhost) {
+		return nil, badRequest("there is no vhost '" + vhost + "'")
+	}
+	var rules []meta.ACL
+	if given != nil {
+		if rules, notes, err = given.rules(img, vhost, user); err != nil {
+			return nil, err
+		}
+	}
+	c := newACLChange(img)
+	grants := c.replace(grantsByUser(img)[user], vhost, user, given, rules)
+	for _, other := range img.VHostNames() {
+		if err := c.isolate(grants, other, user); err != nil && given != nil { // revoking always works
+			return nil, err
+		}
+	}
+	return notes, a.commit(r, c)
+}
+
+// isolateVHost keeps the permissions of other virtual hosts from applying to a new one.
+func (a *api) isolateVHost(r *http.Request, vhost string) error {
+	a.changingACLs.Lock()
+	defer a.changingACLs.Unlock()
+	c := newACLChange(a.Node.Image())
+	for user, grants := range grantsByUser(c.img) {
+		_ = c.isolate(grants, vhost, user) // rules that already name the new prefix stay as they are
+	}
+	return a.commit(r, c)
+}
+
+// deleteVHostWithPermissions deletes a virtual host, and then the ACLs that this API has created for it.
+func (a *api) deleteVHostWithPermissions(r *http.Request, vhost string) error {
+	a.changingACLs.Lock()
+	defer a.changingACLs.Unlock()
+	c := newACLChange(a.Node.Image())
+	grants := grantsByUser(c.img)
+	for _, p := range c.img.Parameters.Of(permissionsComponent) {
+		if p.VHost != vhost {
+			continue
+		}
+		if c.record(vhost, p.Name).Given != nil {
+			c.replace(grants[p.Name], vhost, p.Name, nil, nil)
+		}
+		c.setFences(vhost, p.Name, nil)
+	}
+	clear(c.records) // they are deleted with the virtual host
+	if err := a.Queues.DeleteVHost(r.Context(), vhost); err != nil {
+		return err
+	}
+	return a.commit(r, c)
+}
+
+// revokeAll removes every allow rule of a user, and the fences. The caller holds changingACLs.
+func (a *api) revokeAll(r *http.Request, user string) error {
+	c := newACLChange(a.Node.Image())
+	for _, p := range c.img.Parameters.Of(permissionsComponent) {
+		if p.Name == user {
+			c.setFences(p.VHost, user, nil)
+			c.records[p.ParameterKey] = permissionRecord{}
+		}
+	}
+	if acls := c.img.ACLs; acls != nil {
+		for resource, rules := range acls.ByResource {
+			for _, rule := range rules {
+				if rule.Allow && rule.Principal == "User:"+user {
+					c.remove = append(c.remove, meta.ACL{ACLResource: resource, ACLRule: rule})
+				}
+			}
+		}
+	}
+	return a.commit(r, c)
+}
+
+// topicPermission restricts the routing keys that a user may publish and bind with on a topic exchange.
+type topicPermission struct {
+	Exchange string `json:"exchange"`
+	Write    string `json:"write"`
+	Read     string `json:"read"`
+}
+
+// check accepts only a topic permission that restricts nothing, because an ACL cannot name routing keys.
+func (p *topicPermission) check() error {
+	for _, pattern := range []string{p.Write, p.Read} {
+		if selectors, _, _ := selectorsOf(pattern); !slices.Contains(selectors, everything) {
+			return badRequest("the routing key pattern '" + pattern + "' cannot be expressed as ACLs: they apply to an exchange as a whole")
+		}
+	}
+	return nil
+}
+
+func (a *api) putTopicPermission(r *http.Request) (any, error) {
+	var p topicPermission
+	if err := read(r, &p); err != nil {
+		return nil, err
+	}
+	return noBody, p.check()
+}

@@ -1,0 +1,101 @@
+package management
+
+import (
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/balsa-broker/balsa/amqp/wire"
+)
+
+// NServiceBus checks the version and the feature flags, and lifts the delivery limit of its queues with a policy.
+func TestStartOfNServiceBus(t *testing.T) {
+	server := start(t)
+	expect(t, server, `GET /api/overview`, 200, `{"disable_stats": false, "rabbitmq_version": "`+wire.RabbitMQVersion+`"}`)
+	expect(t, server, `GET /api/feature-flags?name=stream_queue`, 200, `[{"state": "enabled"}]`)
+	expect(t, server, `PUT /api/queues/%2F/sales {"arguments": {"x-queue-type": "quorum"}}`, 201, ``)
+	expect(t, server, `GET /api/queues/%2F/sales`, 200, `{"delivery_limit": 20}`)
+	expect(t, server, `PUT /api/policies/%2F/nsb {"pattern": "sales", "apply-to": "quorum_queues", "definition": {"delivery-limit": -1}}`, 201, ``)
+	expect(t, server, `GET /api/queues/%2F/sales`, 200, `{"delivery_limit": "unlimited"}`)
+}
+
+func TestLocationOfANewBindingNamesIt(t *testing.T) {
+	server := start(t)
+	expect(t, server, `PUT /api/queues/%2F/a%2Fb`, 201, ``)
+	const path = "/api/bindings/%2F/e/amq.topic/q/"
+	for _, binding := range []string{`{"routing_key": "k"}`, `{"routing_key": ""}`, `{"routing_key": "x y/#", "arguments": {"n": 1.5, "t": {"a": [1]}}}`} {
+		header, _ := expect(t, server, "POST "+path+"a%2Fb "+binding, 201, ``)
+		expect(t, server, "GET "+path+header.Get("Location"), 200, binding)
+	}
+}
+
+func TestPathsOfMonitoringTools(t *testing.T) {
+	server := start(t)
+	expect(t, server, `GET /api/nodes/balsa@1/memory`, 200, `{"memory": {"total": {}}}`)
+	expect(t, server, `GET /api/nodes/balsa@2/memory`, 404, ``)
+	expect(t, server, `GET /api/federation-links`, 200, `[]`)
+	expect(t, server, `GET /api/health/checks/port-listener/5672`, 200, `{"status": "ok"}`)
+	expect(t, server, `GET /api/health/checks/protocol-listener/amqps`, 503, `{"status": "failed"}`)
+	expect(t, server, `GET /api/health/checks/certificate-expiration/1/months`, 200, `{"status": "ok"}`)
+	expect(t, server, `GET /api/health/checks/certificate-expiration/1/eons`, 400, ``)
+	const connection = "127.0.0.1:4000%20-%3E%20127.0.0.1:5672"
+	expect(t, server, `GET /api/channels/`+connection+`%20(1)`, 200, `{"number": 1}`)
+	expect(t, server, `GET /api/connections/`+connection+`/channels`, 200, `[{"number": 1}]`)
+	expect(t, server, `DELETE /api/connections/username/other`, 204, ``)
+	expect(t, server, `GET /api/connections/username/guest`, 200, `[{"user": "guest"}]`)
+	expect(t, server, `DELETE /api/connections/username/guest`, 204, ``)
+	expect(t, server, `GET /api/connections`, 200, `[]`)
+}
+
+func TestVHostKeepsItsProperties(t *testing.T) {
+	server := start(t)
+	expect(t, server, `PUT /api/vhosts/app {"description": "billing", "tags": "prod,eu", "default_queue_type": "quorum"}`, 201, ``)
+	expect(t, server, `PUT /api/vhosts/app`, 204, ``)
+	expect(t, server, `GET /api/vhosts/app`, 200, `{"description": "billing", "tags": ["prod", "eu"], "default_queue_type": "quorum"}`)
+	expect(t, server, `PUT /api/vhosts/other {"default_queue_type": "fast"}`, 400, ``)
+	expect(t, server, `PUT /api/vhosts/other {"tracing": true}`, 400, ``)
+	expect(t, server, `GET /api/vhosts/other`, 404, ``)
+	expect(t, server, `POST /api/vhosts/app/deletion/protection`, 204, ``)
+	expect(t, server, `DELETE /api/vhosts/app`, 412, ``)
+	expect(t, server, `DELETE /api/vhosts/app/deletion/protection`, 204, ``)
+	expect(t, server, `DELETE /api/vhosts/app`, 204, ``)
+}
+
+func TestGlobalParametersAndTheNameOfTheCluster(t *testing.T) {
+	server := start(t)
+	expect(t, server, `PUT /api/global-parameters/team {"value": {"on_call": ["ann"]}}`, 201, ``)
+	expect(t, server, `PUT /api/cluster-name {"name": "prod"}`, 204, ``)
+	expect(t, server, `PUT /api/cluster-name {"name": 5}`, 400, ``)
+	expect(t, server, `PUT /api/global-parameters/large {"value": "`+strings.Repeat("x", 40_000)+`"}`, 400, ``)
+	expect(t, server, `GET /api/global-parameters`, 200, `[{"value": "prod"}, {"name": "internal_cluster_id"}, {"value": {"on_call": ["ann"]}}]`)
+	expect(t, server, `GET /api/overview`, 200, `{"cluster_name": "prod"}`)
+	expect(t, server, `DELETE /api/global-parameters/team`, 204, ``)
+	expect(t, server, `GET /api/global-parameters/team`, 404, ``)
+}
+
+func TestDelayedMessagesAreNotReady(t *testing.T) {
+	server := start(t)
+	expect(t, server, `PUT /api/queues/%2F/q {"arguments": {"x-delayed": true}}`, 201, ``)
+	for _, properties := range []string{`{"headers": {"x-delay": 3600000}}`, `{}`} {
+		expect(t, server, `POST /api/exchanges/%2F/amq.default/publish {"routing_key": "q", "payload": "x", "properties": `+properties+`}`, 200, ``)
+	}
+	const counts = `{"messages": 2, "messages_ready": 1, "messages_delayed": 1}`
+	eventually(t, server, `GET /api/queues/%2F/q`, counts)
+	expect(t, server, `GET /api/vhosts/%2F`, 200, counts)
+	expect(t, server, `GET /api/overview`, 200, `{"queue_totals": `+counts+`}`)
+}
+
+// eventually repeats a request until its answer contains want.
+func eventually(t *testing.T, server *httptest.Server, text, want string) {
+	t.Helper()
+	for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
+		_, body := request(t, server, text)
+		if contains(decoded(body), decoded([]byte(want))) {
+			return
+		}
+		if time.Now().After(end) {
+			t.Fatalf("%s\n got %s\nwant %s", text, body, want)
+		}
+	}
+}

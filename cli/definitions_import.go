@@ -1,0 +1,158 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/admin/management"
+)
+
+// Limits of one request of an import. Few entries keep it short, and the Kafka port accepts requests of up to 512 KiB.
+const (
+	importAtOnce = 200
+	importBytes  = 448 << 10
+)
+
+// definitionsImport sends a file of definitions in pieces, and collects what became of each entry.
+type definitionsImport struct {
+	operator operator
+	vhost    string // of the entries that name none; empty: the default one
+
+	Taken map[string]int `json:"taken"` // entries by list
+	management.ImportReport
+}
+
+func importDefinitions(c *cli.Context, parts map[string]json.RawMessage) error {
+	i := &definitionsImport{
+		vhost: c.String("vhost"), Taken: map[string]int{},
+		ImportReport: management.ImportReport{NotTaken: []string{}, Skipped: []string{}, Notes: []string{}},
+	}
+	err := withOperator(c, func(o operator) error {
+		i.operator = o
+		return i.run(c.Context, parts)
+	})
+	if err != nil {
+		return missing(err, fmt.Sprintf("there is no virtual host %s; balsa vhost create makes it", i.vhost))
+	}
+	for _, line := range i.Skipped {
+		fmt.Fprintln(c.App.ErrWriter, "balsa: skipped "+line)
+	}
+	for _, line := range i.Notes {
+		fmt.Fprintln(c.App.ErrWriter, "balsa: "+line)
+	}
+	if jsonOutput(c) {
+		err = printJSON(c.App.Writer, i)
+	} else {
+		_, err = fmt.Fprintln(c.App.Writer, i.summary())
+	}
+	if len(i.NotTaken) > 0 {
+		err = errors.Join(err, withCode(exitFailed, fmt.Errorf("not taken:\n  %s", strings.Join(i.NotTaken, "\n  "))))
+	}
+	return err
+}
+
+func (i *definitionsImport) summary() string {
+	var counts []string
+	for _, list := range []string{"vhosts", "policies", "exchanges", "queues", "bindings"} {
+		counts = append(counts, fmt.Sprintf("%d %s", i.Taken[list], list))
+	}
+	for _, list := range []string{"users", "permissions", "parameters"} {
+		if i.Taken[list] > 0 {
+			counts = append(counts, fmt.Sprintf("%d %s", i.Taken[list], list))
+		}
+	}
+	return "declared or there already: " + strings.Join(counts, ", ")
+}
+
+func (i *definitionsImport) run(ctx context.Context, parts map[string]json.RawMessage) error {
+	var original string
+	_ = json.Unmarshal(parts["original_vhost_name"], &original) // only the export of one virtual host has it
+	if i.vhost == "" && original != "" {
+		if _, err := i.operator.manage(ctx, http.MethodPut, apiPath("vhosts", original), nil, nil); err != nil {
+			return err
+		}
+		i.vhost = original
+		i.Notes = append(i.Notes, "the file is an export of virtual host "+original+" and is imported there; --vhost chooses another one")
+	}
+	rest := maps.Clone(parts)
+	maps.DeleteFunc(rest, func(name string, _ json.RawMessage) bool { return slices.Contains(management.DefinitionLists, name) })
+	for _, name := range sortedKeys(rest) {
+		if encodedSize(rest[name]) > importBytes {
+			i.NotTaken = append(i.NotTaken, fmt.Sprintf("%s: it is larger than the limit of %d bytes", name, importBytes))
+		} else if _, err := i.send(ctx, name, rest[name]); err != nil {
+			return err
+		}
+	}
+	for _, list := range management.DefinitionLists {
+		if err := i.sendList(ctx, list, parts[list]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// encodedSize is what a value takes in a request, where it has no white space, and escapes for some characters.
+func encodedSize(value json.RawMessage) int {
+	b, _ := json.Marshal(value) // it was decoded before
+	return len(b) + 1
+}
+
+func (i *definitionsImport) sendList(ctx context.Context, list string, raw json.RawMessage) error {
+	var entries []json.RawMessage
+	if raw != nil && json.Unmarshal(raw, &entries) != nil {
+		i.NotTaken = append(i.NotTaken, list+": it is not a list")
+	}
+	for len(entries) > 0 {
+		n := 0
+		for size := 0; n < min(len(entries), importAtOnce); n++ {
+			size += encodedSize(entries[n])
+			if size > importBytes {
+				break
+			}
+		}
+		if n == 0 {
+			i.NotTaken = append(i.NotTaken, fmt.Sprintf("%s %s: it is larger than the limit of %d bytes", list, management.EntryName(entries[0]), importBytes))
+			entries = entries[1:]
+			continue
+		}
+		left, err := i.send(ctx, list, entries[:n])
+		if err != nil {
+			return err
+		}
+		if left == ignoredByOlderBroker {
+			i.Skipped = append(i.Skipped, fmt.Sprintf("%d %s: the broker's version does not import them", n, list))
+			left = n
+		}
+		i.Taken[list] += n - left
+		entries = entries[n:]
+	}
+	return nil
+}
+
+// ignoredByOlderBroker is what send returns if the broker has passed over all entries without a word.
+const ignoredByOlderBroker = -1
+
+// send imports one part of the file, and returns how many of its entries were not imported.
+func (i *definitionsImport) send(ctx context.Context, name string, value any) (left int, err error) {
+	var report management.ImportReport
+	status, err := i.operator.manage(ctx, http.MethodPost, definitionsPath(i.vhost)+"?report=true", map[string]any{name: value}, &report)
+	// An older broker sends no report. It answers with 204, or with an error that lists the entries.
+	if r, refused := errors.AsType[*refusal](err); refused && len(r.NotTaken) > 0 {
+		report.NotTaken, err = r.NotTaken, nil
+	}
+	if status == http.StatusNoContent && slices.Contains([]string{"users", "permissions", "topic_permissions"}, name) {
+		return ignoredByOlderBroker, nil
+	}
+	i.NotTaken = append(i.NotTaken, report.NotTaken...)
+	i.Skipped = append(i.Skipped, report.Skipped...)
+	i.Notes = append(i.Notes, report.Notes...)
+	return len(report.NotTaken) + len(report.Skipped), err
+}
