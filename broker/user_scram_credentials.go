@@ -63,6 +63,7 @@ func handleAlterUserScramCredentials(s *Server, r *requestContext, kreq kmsg.Req
 	req := kreq.(*kmsg.AlterUserSCRAMCredentialsRequest)
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
 	changes := userChanges(req)
+	deletePlainOnly(s.node.Image().Users, changes)
 	valid, errs := s.checkUserChanges(changes)
 	err := s.changeUsers(r, valid)
 	for _, c := range once(changes, func(c meta.UserChange) string { return c.Name }) {
@@ -91,6 +92,19 @@ func userChanges(req *kmsg.AlterUserSCRAMCredentialsRequest) []meta.UserChange {
 		changes = append(changes, meta.UserChange{Name: keep(u.Name), Mechanism: u.Mechanism, Credential: &c})
 	}
 	return changes
+}
+
+// deletePlainOnly lets the deletion of a SCRAM credential delete a user who has a meta.PlainOnly one instead. Kafka's
+// clients refuse to send a mechanism that they do not know.
+func deletePlainOnly(users *meta.Users, changes []meta.UserChange) {
+	if users == nil {
+		return
+	}
+	for i, c := range changes {
+		if _, plainOnly := users.ByName[c.Name][meta.PlainOnly]; plainOnly && c.Credential == nil && c.Check() == nil {
+			changes[i].Mechanism = meta.PlainOnly
+		}
+	}
 }
 
 // checkUserChanges returns the changes of users that are valid, and an error for each of the other users.

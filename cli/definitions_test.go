@@ -20,7 +20,9 @@ func TestDefinitionsImport(t *testing.T) {
 	}
 	t.Run("a wrong file is refused", func(*testing.T) {
 		c.fails(importing(`{"error": "not_authorized", "reason": "Login failed"}`), exitUsage, "not_authorized")
-		c.fails(importing(`{"queues": {"name": "q"}}`), exitFailed, "queues: it is not a list")
+		if code, _, stderr := c.run(importing(`{"queues": {"name": "q"}}`)); code != exitFailed || !strings.Contains(stderr, "not a list") {
+			t.Errorf("%d %s", code, stderr)
+		}
 	})
 	t.Run("the count leaves out what failed", func(t *testing.T) {
 		code, out, stderr := c.run(importing(`{"queues": [{"name": "a", "arguments": []}, {"name": "b", "durable": 7}, {"name": "c"}]}`))

@@ -47,6 +47,9 @@ func (v *visit) mechanismsOf(user string) (mechanisms []kadm.ScramMechanism, err
 		return nil, operations.BrokerError("user "+words.Name(user), d.Err, d.ErrMessage)
 	}
 	for _, c := range described[user].CredInfos {
+		if int8(c.Mechanism) == meta.PlainOnly { // an imported user: any SCRAM mechanism replaces or deletes the credential
+			c.Mechanism = kadm.ScramSha256
+		}
 		mechanisms = append(mechanisms, c.Mechanism)
 	}
 	return mechanisms, nil
