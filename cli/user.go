@@ -136,8 +136,9 @@ func deleteUsers(ctx context.Context, c *cli.Context, adm *kadm.Client, names []
 			failures = append(failures, withCode(exitNotFound, fmt.Errorf("there is no user %s; balsa user list shows those that exist", name)))
 			continue
 		}
-		for _, m := range append([]int8{meta.PlainOnly}, mechanisms...) {
-			if row.has(m) && !c.Bool("dry-run") {
+		for _, m := range mechanisms {
+			imported := m == meta.ScramSHA256 && row.has(meta.PlainOnly) // the broker deletes that credential in its place
+			if (row.has(m) || imported) && !c.Bool("dry-run") {
 				deletions = append(deletions, kadm.DeleteSCRAM{User: name, Mechanism: kadm.ScramMechanism(m)})
 			}
 		}
