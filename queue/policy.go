@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"strings"
 
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -16,6 +17,15 @@ type Policy struct {
 	ApplyTo     string // queues, classic_queues, quorum_queues, streams, exchanges or all; empty: all
 	Priority    int32  // of several that match the highest counts
 	Definition  map[string]any
+	Operator    bool // an operator policy bounds what arguments and ordinary policies set
+}
+
+// policyKey is the name under which the metadata has a policy.
+func policyKey(vhost, name string, operator bool) meta.QueueName {
+	if operator {
+		name = meta.OperatorPrefix + name
+	}
+	return meta.QueueName{VHost: vhost, Name: name}
 }
 
 // SetPolicy makes or replaces a policy.
@@ -31,26 +41,46 @@ func (s *Service) SetPolicy(ctx context.Context, p Policy) error {
 	if err := cmp.Or(policy.Check(), policy.CheckLevel(s.node.Image())); err != nil {
 		return refusal(err)
 	}
-	return s.change(ctx, meta.SetPolicy{Name: meta.QueueName{VHost: p.VHost, Name: p.Name}, Policy: policy})
+	if p.Name == "" || strings.HasPrefix(p.Name, meta.OperatorPrefix) {
+		return wire.Errorf(wire.PreconditionFailed, "%q is not a valid name for a policy", p.Name)
+	}
+	if p.Operator {
+		if err := policy.CheckOperator(s.node.Image()); err != nil {
+			return refusal(err)
+		}
+	}
+	return s.change(ctx, meta.SetPolicy{Name: policyKey(p.VHost, p.Name, p.Operator), Policy: policy})
 }
 
 // DeletePolicy deletes a policy.
 func (s *Service) DeletePolicy(ctx context.Context, vhost, name string) error {
-	key := meta.QueueName{VHost: vhost, Name: name}
+	return s.deletePolicy(ctx, vhost, name, false)
+}
+
+// DeleteOperatorPolicy deletes an operator policy.
+func (s *Service) DeleteOperatorPolicy(ctx context.Context, vhost, name string) error {
+	return s.deletePolicy(ctx, vhost, name, true)
+}
+
+func (s *Service) deletePolicy(ctx context.Context, vhost, name string, operator bool) error {
+	key := policyKey(vhost, name, operator)
 	if s.node.Image().Policies.Get(key) == nil {
 		return wire.Errorf(wire.NotFound, "no policy '%s' in vhost '%s'", name, vhost)
 	}
 	return s.change(ctx, meta.SetPolicy{Name: key})
 }
 
-// Policies lists the policies of a vhost in the order of their names.
+// Policies lists the policies and operator policies of a vhost in the order of their names.
 func (s *Service) Policies(vhost string) []Policy {
 	all := s.node.Image().Policies
 	var list []Policy
 	for _, name := range all.Names() {
 		if name.VHost == vhost {
 			p := all.Get(name)
-			list = append(list, Policy{VHost: vhost, Name: name.Name, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Priority: p.Priority, Definition: p.Values()})
+			own, operator := strings.CutPrefix(name.Name, meta.OperatorPrefix)
+			list = append(list, Policy{
+				VHost: vhost, Name: own, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Priority: p.Priority, Definition: p.Values(), Operator: operator,
+			})
 		}
 	}
 	return list

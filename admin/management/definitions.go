@@ -44,7 +44,11 @@ func (a *api) exportDefinitions(r *http.Request) (any, error) {
 	for _, b := range bindings {
 		delete(b, "properties_key")
 	}
-	policies := a.policies(only)
+	policies := a.policies(only, false)
+	for _, p := range a.policies(only, true) {
+		value := object{"pattern": p["pattern"], "apply-to": p["apply-to"], "priority": p["priority"], "definition": p["definition"]}
+		parameters = append(parameters, object{"component": operatorPolicyComponent, "vhost": p["vhost"], "name": p["name"], "value": value})
+	}
 	all := object{
 		"rabbit_version": wire.RabbitMQVersion, "rabbitmq_version": wire.RabbitMQVersion, "product_name": "Balsa", "product_version": a.Version,
 		"queues": queues, "exchanges": exchanges, "bindings": bindings, "policies": policies,

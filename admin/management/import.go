@@ -258,6 +258,14 @@ type componentParameter struct {
 }
 
 func (i *importer) parameter(p *componentParameter) error {
+	if p.Component == operatorPolicyComponent {
+		var bounds policy
+		if err := decodeObject(p.Value, &bounds); err != nil {
+			return err
+		}
+		bounds.VHost, bounds.Name, bounds.operator = cmp.Or(p.VHost, i.vhost), p.Name, true
+		return i.a.setPolicy(i.r.Context(), &bounds)
+	}
 	if p.Component != meta.VHostLimit {
 		return errNoPlugin(p.Component)
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"github.com/balsa-broker/balsa/queue"
 )
@@ -18,21 +19,31 @@ type policy struct {
 	ApplyTo    string      `json:"apply-to"`
 	Priority   json.Number `json:"priority"`
 	Definition fields      `json:"definition"`
+
+	operator bool
 }
+
+// operatorPolicyComponent is the component of the parameters as which the definitions have operator policies.
+const operatorPolicyComponent = "operator_policy"
+
+// isOperator reports whether a request is about operator policies. They have the same form as ordinary ones.
+func isOperator(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, "/api/operator-policies") }
 
 func describePolicy(p *queue.Policy) object {
 	return object{"vhost": p.VHost, "name": p.Name, "pattern": p.Pattern, "apply-to": p.ApplyTo, "priority": p.Priority, "definition": p.Definition}
 }
 
 // policies lists the policies of a virtual host; "": of all.
-func (a *api) policies(vhost string) []object {
+func (a *api) policies(vhost string, operator bool) []object {
 	list := []object{}
 	for _, v := range a.Queues.VHosts() {
 		if vhost != "" && v != vhost {
 			continue
 		}
 		for _, p := range a.Queues.Policies(v) {
-			list = append(list, describePolicy(&p))
+			if p.Operator == operator {
+				list = append(list, describePolicy(&p))
+			}
 		}
 	}
 	return list
@@ -43,12 +54,12 @@ func (a *api) listPolicies(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.policies(vhost), nil
+	return a.policies(vhost, isOperator(r)), nil
 }
 
 func (a *api) getPolicy(r *http.Request) (any, error) {
 	for _, p := range a.Queues.Policies(part(r, "vhost")) {
-		if p.Name == part(r, "name") {
+		if p.Name == part(r, "name") && p.Operator == isOperator(r) {
 			return describePolicy(&p), nil
 		}
 	}
@@ -64,7 +75,7 @@ func (a *api) putPolicy(r *http.Request) (any, error) {
 		return nil, err
 	}
 	_, missing := a.getPolicy(r)
-	p.VHost, p.Name = part(r, "vhost"), part(r, "name")
+	p.VHost, p.Name, p.operator = part(r, "vhost"), part(r, "name"), isOperator(r)
 	if err := a.setPolicy(r.Context(), &p); err != nil {
 		return nil, err
 	}
@@ -78,9 +89,13 @@ func (a *api) setPolicy(ctx context.Context, p *policy) error {
 	}
 	return a.Queues.SetPolicy(ctx, queue.Policy{
 		VHost: p.VHost, Name: p.Name, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Priority: int32(priority), Definition: p.Definition,
+		Operator: p.operator,
 	})
 }
 
 func (a *api) deletePolicy(r *http.Request) (any, error) {
+	if isOperator(r) {
+		return noBody, a.Queues.DeleteOperatorPolicy(r.Context(), part(r, "vhost"), part(r, "name"))
+	}
 	return noBody, a.Queues.DeletePolicy(r.Context(), part(r, "vhost"), part(r, "name"))
 }

@@ -94,8 +94,15 @@ func (a *api) describeQueue(t *meta.Topic, reports reportsByTopic) object {
 		o["node"], o["leader"], o["state"] = nodeName(l.Node), nodeName(l.Node), "running"
 	}
 	o["policy"], o["effective_policy_definition"] = nil, object{}
-	if name, definition := a.Node.Image().PolicyOf(t); name != "" {
-		o["policy"], o["effective_policy_definition"] = name, definition
+	name, definition := a.Node.Image().PolicyOf(t)
+	if name != "" {
+		o["policy"] = name
+	}
+	if definition != nil {
+		o["effective_policy_definition"] = definition
+	}
+	if operator := a.Node.Image().OperatorPolicyOf(t); operator != "" {
+		o["operator_policy"] = operator
 	}
 	if !t.HasLedger() {
 		return o

@@ -129,6 +129,12 @@ func (a *api) clusterRoutes() map[string]func(*http.Request) (any, error) {
 		"PUT /api/user-limits/{user}/{name}":      a.changeLimit(userLimits),
 		"DELETE /api/user-limits/{user}/{name}":   a.changeLimit(userLimits),
 
+		"GET /api/operator-policies":                   a.listPolicies,
+		"GET /api/operator-policies/{vhost}":           a.listPolicies,
+		"GET /api/operator-policies/{vhost}/{name}":    a.getPolicy,
+		"PUT /api/operator-policies/{vhost}/{name}":    a.putPolicy,
+		"DELETE /api/operator-policies/{vhost}/{name}": a.deletePolicy,
+
 		"GET /api/global-parameters":                     a.listGlobalParameters,
 		"GET /api/global-parameters/{name}":              a.getGlobalParameter,
 		"PUT /api/global-parameters/{name}":              a.putGlobalParameter,
@@ -144,11 +150,14 @@ func (a *api) clusterRoutes() map[string]func(*http.Request) (any, error) {
 		"GET /api/health/checks/ready-to-serve-clients":                 a.checkReady,
 		"GET /api/health/checks/certificate-expiration/{within}/{unit}": a.checkCertificates,
 	}
+	for _, path := range []string{"parameters/{component}/{vhost}/{name}", "topic-permissions/{vhost}/{user}"} {
+		all["GET /api/"+path] = func(*http.Request) (any, error) { return nil, errNotFound }
+	}
 	// Monitoring tools ask for these lists. Balsa has nothing of their kind, so they are empty.
 	for _, path := range []string{
 		"extensions", "parameters", "parameters/{component}", "parameters/{component}/{vhost}", "federation-links",
 		"federation-links/{vhost}", "shovels", "shovels/{vhost}", "topic-permissions", "users/{user}/topic-permissions",
-		"vhosts/{vhost}/topic-permissions", "operator-policies",
+		"vhosts/{vhost}/topic-permissions",
 	} {
 		all["GET /api/"+path] = func(*http.Request) (any, error) { return []object{}, nil }
 	}

@@ -20,6 +20,27 @@ func TestStartOfNServiceBus(t *testing.T) {
 	expect(t, server, `GET /api/queues/%2F/sales`, 200, `{"delivery_limit": "unlimited"}`)
 }
 
+func TestOperatorPolicyBoundsTheOrdinaryOne(t *testing.T) {
+	server := start(t)
+	expect(t, server, `PUT /api/queues/%2F/q`, 201, ``)
+	expect(t, server, `PUT /api/policies/%2F/p {"pattern": "^q", "definition": {"max-length": 9, "message-ttl": 60000, "delivery-limit": -1}}`, 201, ``)
+	const bounds = `{"max-length": 2, "message-ttl": 90000, "delivery-limit": 7}`
+	expect(t, server, `PUT /api/operator-policies/%2F/p {"pattern": ".*", "definition": `+bounds+`}`, 201, ``)
+	expect(t, server, `PUT /api/operator-policies/%2F/x {"pattern": ".*", "definition": {"dead-letter-exchange": "x"}}`, 400, ``)
+	expect(t, server, `GET /api/policies`, 200, `[{"name": "p", "pattern": "^q"}]`)
+	expect(t, server, `GET /api/queues/%2F/q`, 200, `{"policy": "p", "operator_policy": "p", "delivery_limit": 7,
+		"effective_policy_definition": {"max-length": 2, "message-ttl": 60000}}`)
+	for range 4 {
+		expect(t, server, `POST /api/exchanges/%2F/amq.default/publish {"routing_key": "q", "payload": "x"}`, 200, ``)
+	}
+	eventually(t, server, `GET /api/queues/%2F/q`, `{"messages": 2, "message_stats": {"publish": 4}}`)
+	_, exported := expect(t, server, `GET /api/definitions`, 200, `{"parameters": [{"component": "operator_policy"}]}`)
+	expect(t, server, `DELETE /api/operator-policies/%2F/p`, 204, ``)
+	expect(t, server, `GET /api/queues/%2F/q`, 200, `{"effective_policy_definition": {"max-length": 9}}`)
+	expect(t, server, `POST /api/definitions `+exported, 204, ``)
+	expect(t, server, `GET /api/operator-policies/%2F`, 200, `[{"name": "p", "definition": `+bounds+`}]`)
+}
+
 func TestLocationOfANewBindingNamesIt(t *testing.T) {
 	server := start(t)
 	expect(t, server, `PUT /api/queues/%2F/a%2Fb`, 201, ``)

@@ -9,12 +9,18 @@ import (
 )
 
 // PolicyOf returns the name and the definition of the policy that matches a queue or a declared stream, or "" and nil if there is
-// none. The definition must not be changed. No policy matches a topic that Kafka clients created.
+// none. The definition includes the bounds of an operator policy, and must not be changed. No policy matches a topic that Kafka
+// clients created.
 func (i *Image) PolicyOf(t *Topic) (name string, definition map[string]any) {
+	m := i.matchOf(t)
+	return m.name, m.definition
+}
+
+func (i *Image) matchOf(t *Topic) match {
 	var kind string
 	switch q := t.Queue; {
 	case q == nil, q.Stream && i.Feature(FeatureBalsa) < TrustLevel:
-		return "", nil
+		return match{}
 	case q.Stream:
 		kind = "streams"
 	case q.Type() == "quorum":
@@ -22,8 +28,7 @@ func (i *Image) PolicyOf(t *Topic) (name string, definition map[string]any) {
 	default:
 		kind = "classic_queues"
 	}
-	m := i.Policies.of(subject{t.Queue.Key(), "queues", kind})
-	return m.name, m.definition
+	return i.Policies.of(subject{t.Queue.Key(), "queues", kind})
 }
 
 // AlternateExchange returns the exchange that takes what another one cannot route, by the policy that matches its name; "": none.
@@ -62,6 +67,7 @@ type subject struct {
 // match is the policy of a subject. The zero value means that no policy matches.
 type match struct {
 	name       string
+	operator   string // the name of the operator policy
 	definition map[string]any
 }
 
@@ -86,7 +92,7 @@ func (p *Policies) of(s subject) match {
 	if ok {
 		return m
 	}
-	m = p.search(s)
+	m = p.search(s, false).bounded(p.search(s, true))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.known == nil || len(c.known) >= maxCachedMatches {
@@ -96,16 +102,18 @@ func (p *Policies) of(s subject) match {
 	return m
 }
 
-// search finds the matching policy with the highest priority. Of several with that priority it returns the first by name.
-func (p *Policies) search(s subject) (m match) {
+// search finds the matching policy, or operator policy, with the highest priority. Of several with that priority it returns the first
+// by name.
+func (p *Policies) search(s subject, operator bool) (m match) {
 	var best *QueuePolicy
 	for n, policy := range p.byName {
 		applies := policy.ApplyTo == s.class || policy.ApplyTo == s.kind || policy.ApplyTo == "all"
+		applies = applies && strings.HasPrefix(n.Name, OperatorPrefix) == operator
 		if n.VHost != s.VHost || !applies || policy.matches == nil || !policy.matches.MatchString(s.Name) {
 			continue
 		}
 		if best == nil || cmp.Or(cmp.Compare(best.Priority, policy.Priority), cmp.Compare(n.Name, m.name)) < 0 {
-			best, m = policy, match{n.Name, policy.values}
+			best, m = policy, match{name: n.Name, definition: policy.values}
 		}
 	}
 	return m
