@@ -64,7 +64,7 @@ var (
 	descCleanDue   = describe("compaction_due", "Logs that are to be compacted, those under way among them.")
 	descDirtiest   = describe("compaction_max_dirty_ratio", "The largest part of a compacted topic's log here that could be compacted and is not.")
 
-	descConnected    = describe("transport_connected_brokers", "Other brokers to which this one has live connections.")
+	descConnected    = describe("transport_connected_brokers", "Other brokers to which this one has live, direct connections.")
 	descSent         = describe("transport_sent_bytes_total", "Bytes sent to other brokers, by class of connection: control, data, snapshot.", "class")
 	descReceived     = describe("transport_received_bytes_total", "Bytes received from other brokers, by class of connection.", "class")
 	descBroken       = describe("transport_connections_lost_total", "Connections to other brokers that broke.")

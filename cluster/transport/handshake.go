@@ -15,13 +15,14 @@ import (
 //	 4  4 "Blsa"
 //	 8  1 lowest protocol version spoken    answer: the version chosen
 //	 9  1 highest protocol version spoken   answer: 0 welcome, 1 refused
-//	10  1 class: 1 control, 2 data, 3 snapshot
+//	10  1 class: 1 control, 2 data, 3 snapshot, 4 relay
 //	11  1 zero
 //	12  4 node id
 //	16  8 incarnation of the node's data dir
 //	24  8 session: random, of the process
 //	32  4 node id that the dialler wants to reach
 //	36    cluster ID, software version, reason of a refusal: each 2 bytes of length and the text
+//	    4 class relay only: node id of the broker to which the connection is to be passed on
 //	      (later versions may append; what is not understood is skipped)
 type hello struct {
 	low, high          uint8
@@ -31,6 +32,7 @@ type hello struct {
 	session            uint64
 	want               int32
 	cluster, ver, text string
+	relayTo            int32
 }
 
 type connClass uint8
@@ -39,6 +41,7 @@ const (
 	classControl connClass = iota + 1
 	classData
 	classSnapshot
+	classRelay
 )
 
 func (c connClass) String() string {
@@ -47,6 +50,8 @@ func (c connClass) String() string {
 		return "control"
 	case classData:
 		return "data"
+	case classRelay:
+		return "relay"
 	default:
 		return "snapshot"
 	}
@@ -76,6 +81,9 @@ func appendHello(b []byte, h hello) []byte {
 		b = binary.BigEndian.AppendUint16(b, uint16(len(s)))
 		b = append(b, s...)
 	}
+	if h.class == classRelay {
+		b = binary.BigEndian.AppendUint32(b, uint32(h.relayTo))
+	}
 	binary.BigEndian.PutUint32(b[start:], uint32(len(b)-start-4))
 	return b
 }
@@ -97,6 +105,9 @@ func parseHello(b []byte) (h hello, err error) {
 		}
 		n := int(binary.BigEndian.Uint16(b))
 		*s, b = string(b[2:2+n]), b[2+n:]
+	}
+	if h.class == classRelay && len(b) >= 4 {
+		h.relayTo = int32(binary.BigEndian.Uint32(b))
 	}
 	return h, nil
 }
@@ -125,10 +136,11 @@ func (m *Mux) hello(class connClass, want int32) hello {
 }
 
 // greet is the dialler's side. It returns the other side's hello.
-func (m *Mux) greet(nc net.Conn, class connClass, want int32) (hello, error) {
+func (m *Mux) greet(nc net.Conn, own hello) (hello, error) {
+	want := own.want
 	_ = nc.SetDeadline(time.Now().Add(m.o.HandshakeTimeout))
 	defer func() { _ = nc.SetDeadline(time.Time{}) }()
-	_, err := nc.Write(appendHello(nil, m.hello(class, want)))
+	_, err := nc.Write(appendHello(nil, own))
 	h := hello{}
 	if err == nil {
 		h, err = readHello(nc)
@@ -154,8 +166,9 @@ func (m *Mux) greet(nc net.Conn, class connClass, want int32) (hello, error) {
 	return h, nil
 }
 
-// welcome is the other side's. The connection that it returns is encrypted if the dialler wants that.
-func (m *Mux) welcome(nc net.Conn) (net.Conn, hello, error) {
+// welcome is the other side's. The connection that it returns is encrypted if the dialler wants that. onward is called before the verdict if the dialler
+// asks for a relay.
+func (m *Mux) welcome(nc net.Conn, onward func(node int32) error) (net.Conn, hello, error) {
 	_ = nc.SetDeadline(time.Now().Add(m.o.HandshakeTimeout))
 	defer func() { _ = nc.SetDeadline(time.Time{}) }()
 	nc, r, err := m.secureFrom(nc)
@@ -174,7 +187,7 @@ func (m *Mux) welcome(nc net.Conn) (net.Conn, hello, error) {
 	case h.low > protocolHigh || h.high < protocolLow:
 		err = fmt.Errorf("%w: broker %d speaks protocol versions %d to %d, broker %d speaks %d to %d",
 			ErrRefused, h.node, h.low, h.high, m.o.Node, protocolLow, protocolHigh)
-	case h.class < classControl || h.class > classSnapshot:
+	case h.class < classControl || h.class > classRelay:
 		err = fmt.Errorf("%w: unknown class of connection %d", ErrRefused, h.class)
 	default:
 		if err = m.acceptable(h); err == nil && h.want != m.o.Node {
@@ -182,6 +195,9 @@ func (m *Mux) welcome(nc net.Conn) (net.Conn, hello, error) {
 		}
 		if err == nil {
 			err = m.knownTwice(h)
+		}
+		if err == nil && h.class == classRelay && h.relayTo != m.o.Node {
+			err = onward(h.relayTo)
 		}
 	}
 	answer := m.hello(h.class, h.node)

@@ -216,7 +216,14 @@ func (m *Mux) handle(nc net.Conn) {
 	noDelay(nc)
 	socket := nc
 	stop := context.AfterFunc(m.ctx, func() { _ = socket.Close() })
-	nc, h, err := m.welcome(nc)
+	var target net.Conn // of a connection that this broker relays
+	nc, h, err := m.welcome(nc, func(node int32) (err error) {
+		target, err = m.dialTarget(node)
+		return err
+	})
+	if target != nil {
+		defer func() { _ = target.Close() }()
+	}
 	if !stop() && err == nil {
 		err = ErrClosed
 	}
@@ -227,10 +234,17 @@ func (m *Mux) handle(nc net.Conn) {
 		return
 	}
 	if err != nil {
-		if m.ctx.Err() == nil {
+		if m.ctx.Err() == nil && !errors.Is(err, errNoRelay) {
 			m.refuse(socket.RemoteAddr(), h, err)
 		}
 		part(socket)
+		return
+	}
+	if h.class == classRelay {
+		if target != nil {
+			m.splice(nc, target)
+		}
+		_ = nc.Close()
 		return
 	}
 	c := m.newConn(nc, h.class, false, h)

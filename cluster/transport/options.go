@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"slices"
 	"time"
 )
 
@@ -34,6 +35,8 @@ type Options struct {
 	Dial    func(ctx context.Context, addr string) (net.Conn, error) // nil: net.Dialer
 	OnPeer  func(PeerEvent)                                          // must not block
 	Logger  *slog.Logger                                             // nil: none
+	// Relay reports whether a broker that cannot be reached directly may be reached through another one. Nil: never.
+	Relay func(node int32) bool
 
 	// ServerTLS and ClientTLS return how connections from and to other brokers are encrypted. They are asked for each connection, because certificates
 	// change. Both name the authorities that sign the brokers' certificates, and ServerTLS requires a certificate of the other side. Without ServerTLS
@@ -150,6 +153,10 @@ func dialTCP(each time.Duration) func(ctx context.Context, addr string) (net.Con
 				return nc, nil
 			}
 			failed = append(failed, err)
+		}
+		// A refusal at one address does not show that the broker is stopped while another address is silent.
+		if silent := slices.DeleteFunc(slices.Clone(failed), NotListening); len(silent) > 0 {
+			failed = silent
 		}
 		return nil, errors.Join(failed...)
 	}

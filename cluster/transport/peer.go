@@ -37,6 +37,7 @@ type pendingNotify struct {
 // link is the pair of connections. It is lost as one.
 type link struct {
 	control, data *conn
+	via           int32         // the broker that relays both, or direct
 	down          chan struct{} // closed when either is lost
 	once          sync.Once
 	err           error // readable once down is closed
@@ -157,7 +158,12 @@ func (p *peer) run() {
 		if err == nil {
 			since := time.Now()
 			p.publish(l)
-			log.Info("connected to broker", "address", l.control.nc.RemoteAddr().String(), "version", l.control.peer.ver)
+			if l.via == direct {
+				log.Info("connected to broker", "address", l.control.nc.RemoteAddr().String(), "version", l.control.peer.ver)
+			} else {
+				log.Warn("cannot reach broker directly: connected through another broker", "relay", l.via)
+				p.m.wg.Go(func() { p.leaveRelay(l) })
+			}
 			reported = PeerEvent{Node: p.node, Up: true}
 			p.m.o.OnPeer(reported)
 			select {
@@ -195,8 +201,8 @@ func (p *peer) run() {
 				}
 				log.Log(p.m.ctx, level, "cannot reach broker", "error", err)
 			}
-			refused, ended := processGone(err), errors.Is(err, syscall.ECONNREFUSED)
-			if reported.Node != p.node || reported.Up || (refused && !reported.Refused) || (ended && !reported.Ended) {
+			refused, ended := processGone(err), NotListening(err)
+			if reported.Node != p.node || reported.Up || (refused && !reported.Refused) || ended != reported.Ended {
 				reported = PeerEvent{Node: p.node, Refused: refused, Ended: ended, Err: err}
 				p.m.o.OnPeer(reported)
 			}
@@ -255,13 +261,13 @@ func (p *peer) failed(err error) (news bool) {
 	return news
 }
 
-// dial makes both connections and starts their goroutines.
-func (p *peer) dial() (*link, error) {
-	control, err := p.m.dialConn(p.m.ctx, p.node, classControl)
+// dialLink makes both connections and starts their goroutines.
+func (p *peer) dialLink(via int32) (*link, error) {
+	control, err := p.m.dialConn(p.m.ctx, via, p.node, classControl)
 	if err != nil {
 		return nil, err
 	}
-	data, err := p.m.dialConn(p.m.ctx, p.node, classData)
+	data, err := p.m.dialConn(p.m.ctx, via, p.node, classData)
 	if err == nil && data.peer.session != control.peer.session {
 		data.fail(errRestarted)
 		err = errRestarted
@@ -271,7 +277,7 @@ func (p *peer) dial() (*link, error) {
 		return nil, err
 	}
 	data.control = control
-	l := &link{control: control, data: data, down: make(chan struct{})}
+	l := &link{control: control, data: data, via: via, down: make(chan struct{})}
 	for _, c := range []*conn{control, data} {
 		p.m.wg.Go(func() {
 			c.write()
@@ -304,35 +310,60 @@ func cause(c *conn, err error) error {
 	return err
 }
 
-// dialConn makes one connection and shakes hands on it.
-func (m *Mux) dialConn(ctx context.Context, node int32, class connClass) (*conn, error) {
-	addr, ok := m.o.Resolve(node)
-	if !ok {
-		return nil, fmt.Errorf("%w of broker %d is known", errNoAddress, node)
-	}
-	dctx, cancel := context.WithTimeout(ctx, m.o.DialTimeout)
-	nc, err := m.o.Dial(dctx, addr)
-	cancel()
+// dialConn makes one connection of a link or a snapshot.
+func (m *Mux) dialConn(ctx context.Context, via, node int32, class connClass) (*conn, error) {
+	nc, h, err := m.connect(ctx, via, m.hello(class, node))
 	if err != nil {
 		return nil, err
 	}
-	noDelay(nc)
+	return m.newConn(nc, class, true, h), nil
+}
+
+// connect makes a connection to the broker that own wants, directly or through the broker via, and shakes hands on it.
+func (m *Mux) connect(ctx context.Context, via int32, own hello) (nc net.Conn, h hello, err error) {
+	var addr string
+	if via == direct {
+		nc, addr, err = m.dialSocket(ctx, own.want)
+	} else {
+		addr, _ = m.o.Resolve(own.want) // the certificate must be for this host
+		nc, err = m.tunnel(ctx, via, own.want)
+	}
+	if err != nil {
+		return nil, h, err
+	}
 	// The handshake ends with the Mux, too.
 	socket := nc
 	stop := context.AfterFunc(ctx, func() { _ = socket.Close() })
-	h := hello{}
 	if nc, err = m.secureTo(nc, addr); err == nil {
-		h, err = m.greet(nc, class, node)
+		h, err = m.greet(nc, own)
 	}
 	if !stop() && err == nil {
 		err = ErrClosed
 	}
 	if err != nil {
 		_ = socket.Close()
-		return nil, err
+		return nil, h, err
 	}
-	return m.newConn(nc, class, true, h), nil
+	return nc, h, nil
 }
+
+// dialSocket connects to a broker's cluster port.
+func (m *Mux) dialSocket(ctx context.Context, node int32) (nc net.Conn, addr string, err error) {
+	addr, ok := m.o.Resolve(node)
+	if !ok {
+		return nil, "", fmt.Errorf("%w of broker %d is known", errNoAddress, node)
+	}
+	ctx, cancel := context.WithTimeout(ctx, m.o.DialTimeout)
+	defer cancel()
+	if nc, err = m.o.Dial(ctx, addr); err != nil {
+		return nil, "", dialError{err}
+	}
+	noDelay(nc)
+	return nc, addr, nil
+}
+
+// NotListening reports whether a request failed because the broker's host refused the connection: the broker's process is not running.
+func NotListening(err error) bool { return errors.Is(err, errConnRefused) }
 
 func noDelay(nc net.Conn) {
 	if t, ok := nc.(*net.TCPConn); ok {

@@ -33,7 +33,7 @@ func (e *Endpoint) InstallSnapshot(_ raft.ServerID, a raft.ServerAddress, q *raf
 	if err != nil {
 		return err
 	}
-	c, err := e.m.dialConn(e.ctx, t.peer.node, classSnapshot)
+	c, err := e.m.dialConn(e.ctx, l.via, t.peer.node, classSnapshot)
 	if err != nil {
 		return fmt.Errorf("install snapshot: %w", err)
 	}

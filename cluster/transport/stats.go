@@ -10,7 +10,7 @@ type counts struct {
 
 // Stats of a Mux. Counters are since the start.
 type Stats struct {
-	Connected int // brokers with a live pair of connections that this side made
+	Connected int // brokers with a live pair of direct connections that this side made
 	// Sent and Received are bytes by class of connection: "control" (heartbeats, votes, calls), "data" (entries),
 	// "snapshot". Handshakes are not counted.
 	Sent, Received map[string]uint64
@@ -34,7 +34,7 @@ func (m *Mux) Stats() Stats {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	for _, p := range m.peers {
-		if p.connected() != nil {
+		if l := p.connected(); l != nil && l.via == direct {
 			s.Connected++
 		}
 	}
