@@ -59,6 +59,9 @@ func (n *Node) retire(ctx context.Context, b *meta.Broker) {
 			return
 		}
 	}
+	deleting, cancel := context.WithTimeout(ctx, 2*time.Second)
+	n.DeleteTopics(deleting, n.Image().TemporaryOn(b.ID)) // if one remains, the retirement is refused and tried again
+	cancel()
 	if err := n.propose(ctx, 2*time.Second, meta.RetireBroker{ID: b.ID, Incarnation: b.Incarnation}); err != nil {
 		if ctx.Err() == nil {
 			n.log.Debug("Retiring a broker", "node", b.ID, "err", err)

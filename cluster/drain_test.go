@@ -48,9 +48,8 @@ func TestDrain(t *testing.T) {
 		t.Error("the only replica must go on leading", l, ok)
 	}
 	want = append(want, produce(t, nodes, topic, 0, 10)...)
-	_, errs := nodes[1].CreateTopics(ctxFor(t), []TopicSpec{{Name: "wide", Partitions: 1, ReplicationFactor: 3}}, false)
-	if !errors.Is(errs[0], meta.ErrInvalidFactor) || !strings.Contains(errs[0].Error(), "1 are drained") {
-		t.Error(errs[0])
+	if on := replicaNodes(nodes[1], create(t, nodes[1], "wide", 1, 3), 0); len(on) != 3 || on[0] == 2 {
+		t.Error("a topic that needs the drained broker must have it as a follower:", on)
 	}
 	narrow := create(t, nodes[1], "narrow", 4, 2)
 	for p := range narrow.Partitions {

@@ -65,7 +65,7 @@ func (n *Node) evenMoves(img *meta.Image) (next []meta.SetReplicas, left int, un
 			for k, r := range p.Replicas {
 				nodes[k] = r.Node
 			}
-			parts = append(parts, plan.Partition{Topic: name, ID: p.ID, Replicas: nodes, Fixed: !led || p.Reassign != nil || p.Recovery != nil})
+			parts = append(parts, plan.Partition{Topic: name, ID: p.ID, Replicas: nodes, Fixed: !led || t.Temporary() || p.Reassign != nil || p.Recovery != nil})
 		}
 	}
 	p := plan.Make(brokers, parts, plan.Options{SlackBytes: math.MaxInt64 / 4})

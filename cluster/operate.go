@@ -28,6 +28,8 @@ type BrokerState struct {
 	Moving     int    `json:"moving,omitempty"` // of Replicas: on their way out
 	Voter      bool   `json:"controller_voter"`
 	Controller bool   `json:"controller"`
+	// Temporary counts the exclusive and non-durable queues on the broker. They cannot move, so Leads and Replicas leave them out.
+	Temporary int `json:"temporary_queues,omitempty"`
 	// Waits says what does not go on, and why; Waiting counts all of it, the first maxWaits are named.
 	Waiting int            `json:"waiting"`
 	Waits   []meta.Waiting `json:"waits,omitempty"`
@@ -143,8 +145,11 @@ func (n *Node) BrokerState(node int32) (*BrokerState, error) {
 		}
 	}
 	ev := meta.Evacuate(img, node, n.placeable(img), func(int32) bool { return false })
-	s.Replicas, s.Moving = ev.Replicas, len(ev.Moving)
+	s.Replicas, s.Moving, s.Temporary = ev.Replicas, len(ev.Moving), len(img.TemporaryOn(node))
 	n.eachLed(img, node, func(t *meta.Topic, p *meta.Partition) {
+		if t.Temporary() {
+			return
+		}
 		s.Leads++
 		if img.Draining(node) && !n.canHandOver(img, t, p, node) {
 			wait(meta.Waiting{Topic: t.Name, Partition: p.ID, Reason: "no other replica is in sync on a broker that is alive and not drained"})

@@ -166,7 +166,7 @@ func (c CreateTopic) apply(e *edit) (any, error) {
 		return nil, err
 	}
 	for _, nodes := range c.Partitions {
-		if err := img.checkNodes(nodes); err != nil {
+		if err := img.checkNewNodes(nodes); err != nil {
 			return nil, err
 		}
 	}
@@ -236,7 +236,7 @@ func (c CreatePartitions) apply(e *edit) (any, error) {
 		return nil, err
 	}
 	for _, nodes := range c.Partitions {
-		if err := e.img.checkNodes(nodes); err != nil {
+		if err := e.img.checkNewNodes(nodes); err != nil {
 			return nil, err
 		}
 	}

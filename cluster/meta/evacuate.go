@@ -32,6 +32,9 @@ func Evacuate(img *Image, node int32, alive, lost func(int32) bool) Evacuation {
 	loads, _ := img.loads(alive)
 	for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
 		t := img.Topics[name]
+		if t.Temporary() { // it is deleted when the broker is retired
+			continue
+		}
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			if !slices.Contains(p.Members(), node) {

@@ -35,6 +35,8 @@ type TopicSpec struct {
 	ReplicationFactor int16
 	Assignment        map[int32][]int32
 	Configs           map[string]string
+	// Temporary says that the topic is a temporary queue, whose assignment may name a drained broker.
+	Temporary bool
 }
 
 // ValidateCreate checks a request and decides on which brokers its replicas go, preferred leader first. alive says who
@@ -83,7 +85,7 @@ func ValidateCreate(img *Image, spec TopicSpec, alive func(int32) bool, policy P
 		}
 		parts[i] = slices.Clone(nodes)
 	}
-	return parts, img.checkAssignment(parts, len(parts[0]), alive)
+	return parts, img.checkAssignment(parts, len(parts[0]), alive, spec.Temporary)
 }
 
 // ValidateReassign checks a request for another replica set of a partition, preferred leader first (nil: back to that from
@@ -97,6 +99,9 @@ func ValidateReassign(img *Image, topic string, part int32, nodes []int32, facto
 	p := &t.Partitions[part]
 	if p.Recovery != nil {
 		return nil, refuse(kerr.InvalidReplicaAssignment, "%s-%d is being recovered after a loss of power", t.Name, p.ID)
+	}
+	if t.Temporary() && nodes != nil && !slices.Equal(nodes, []int32{t.Queue.Broker}) {
+		return nil, refuse(kerr.InvalidReplicaAssignment, "queue '%s' is exclusive or not durable, so it stays on broker %d", t.Queue.Name, t.Queue.Broker)
 	}
 	c := SetReplicas{Topic: t.ID, Partition: part, Epoch: p.Epoch, Nodes: nodes}
 	if nodes == nil {
@@ -158,13 +163,17 @@ func ValidateGrow(img *Image, topic string, count int32, assignment [][]int32, a
 	for i, nodes := range assignment {
 		parts[i] = slices.Clone(nodes)
 	}
-	return parts, img.checkAssignment(parts, factor, alive)
+	return parts, img.checkAssignment(parts, factor, alive, false)
 }
 
 // checkAssignment checks replicas that were chosen by hand.
-func (i *Image) checkAssignment(parts [][]int32, factor int, alive func(int32) bool) error {
+func (i *Image) checkAssignment(parts [][]int32, factor int, alive func(int32) bool, temporary bool) error {
 	for p, nodes := range parts {
-		if err := i.checkNodes(nodes); err != nil {
+		var mayBeDrained []int32
+		if temporary {
+			mayBeDrained = nodes
+		}
+		if err := i.checkNodes(nodes, mayBeDrained...); err != nil {
 			return err
 		}
 		if len(nodes) != factor {
@@ -188,19 +197,23 @@ type load struct {
 	id       int32
 	rack     string
 	alive    bool
+	drained  bool
 	replicas int
 	leaders  int
 }
 
 // Place chooses the brokers of count new partitions. Every partition is spread over as many racks as there are, then
 // replicas and leaders (a partition's first replica) go where there are fewest, existing ones counted. Brokers that are
-// not alive are taken only for want of others, never for a majority of a partition; those that are drained not at all.
-// Deterministic.
+// not alive are taken only for want of others, never for a majority of a partition; those that are drained only if the others are too few, and those
+// that are being decommissioned not at all. Deterministic.
 func Place(img *Image, count, factor int, alive func(int32) bool) ([][]int32, error) {
 	if factor <= 0 || factor > HardMaxReplicas {
 		return nil, refuse(kerr.InvalidReplicationFactor, "Replication factor must be between 1 and %d.", HardMaxReplicas)
 	}
 	loads, living := img.loads(alive)
+	if (len(loads) < factor || living <= factor/2) && img.PlacesOnDrained() {
+		loads, living = img.loadsOf(alive, func(b *Broker) bool { return !b.Leaving })
+	}
 	if drained := len(img.Brokers) - len(loads); len(loads) < factor && drained > 0 {
 		return nil, refuse(kerr.InvalidReplicationFactor,
 			"The target replication factor of %d cannot be reached because only %d broker(s) are registered and not drained; %d are drained.", factor, len(loads), drained)
@@ -218,12 +231,16 @@ func Place(img *Image, count, factor int, alive func(int32) bool) ([][]int32, er
 
 // loads counts what every registered broker carries that is not drained, by id.
 func (i *Image) loads(alive func(int32) bool) (loads []load, living int) {
+	return i.loadsOf(alive, func(b *Broker) bool { return !b.draining() })
+}
+
+func (i *Image) loadsOf(alive func(int32) bool, usable func(*Broker) bool) (loads []load, living int) {
 	at := make(map[int32]int, len(i.Brokers))
 	for _, id := range slices.Sorted(maps.Keys(i.Brokers)) {
-		if i.Draining(id) {
+		if !usable(i.Brokers[id]) {
 			continue
 		}
-		l := load{id: id, rack: i.Brokers[id].Rack, alive: alive(id)}
+		l := load{id: id, rack: i.Brokers[id].Rack, alive: alive(id), drained: i.Draining(id)}
 		if l.alive {
 			living++
 		}
@@ -268,7 +285,10 @@ func placeOne(loads []load, nodes []int32, racks map[string]int, factor int) []i
 			if len(nodes) == 0 {
 				cost = [4]int{0, l.leaders, l.replicas, 0}
 			}
-			if !l.alive {
+			switch {
+			case !l.alive:
+				cost[0] = 2
+			case l.drained:
 				cost[0] = 1
 			}
 			if best < 0 || slices.Compare(cost[:], bestCost[:]) < 0 {
