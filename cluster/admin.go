@@ -26,6 +26,7 @@ type TopicSpec struct {
 	ReplicationFactor int16
 	Assignment        map[int32][]int32
 	Configs           map[string]string
+	Temporary         bool // a temporary queue: its Assignment may name a drained broker
 }
 
 // CreateTopics and the other administrative requests are decided here on the newest image and proposed to the
@@ -84,6 +85,7 @@ func (d *newTopicsDraft) add(ctx context.Context, s TopicSpec) (meta.Command, *m
 	}
 	spec := meta.TopicSpec{
 		Name: s.Name, Partitions: s.Partitions, ReplicationFactor: s.ReplicationFactor, Assignment: s.Assignment, Configs: s.Configs,
+		Temporary: s.Temporary,
 	}
 	img := d.Image()
 	nodes, err := meta.ValidateCreate(img, spec, d.n.placeable(img), d.n.policy(img))
@@ -354,7 +356,7 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 	}
 	_, err := n.ctl.Propose(ctx, cmd)
 	if err == nil && resourceType == ResourceGroup {
-		n.Everywhere(ctx) // a share group's first fetch, at any broker, fixes where it begins
+		err = n.Everywhere(ctx) // a share group's first fetch, at any broker, fixes where it begins
 	}
 	return err
 }

@@ -3,16 +3,12 @@ package cluster
 import (
 	"context"
 	"encoding/binary"
-	"sync"
+	"fmt"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
 )
-
-// everywhereLimit bounds the wait for brokers that do not answer.
-const everywhereLimit = 3 * time.Second
 
 // Change has commands applied to the metadata that do not depend on each other's order. It returns an error for each when this broker's image
 // includes them.
@@ -21,47 +17,110 @@ func (n *Node) Change(ctx context.Context, cmds ...meta.Command) []error {
 	return errs
 }
 
-// changeEverywhere proposes commands one after the other, and waits until the living brokers know them.
+// changeEverywhere proposes commands one after the other, and waits until they are in effect on every broker.
 func (n *Node) changeEverywhere(ctx context.Context, cmds ...meta.Command) error {
 	for _, cmd := range cmds {
 		if _, err := n.ctl.Propose(ctx, cmd); err != nil {
 			return err
 		}
 	}
-	n.Everywhere(ctx)
+	return n.Everywhere(ctx)
+}
+
+// OnChange sets a function that puts the newest image into effect. A broker calls it before it reports that it has a change. It must return when
+// its context ends, and may be called concurrently.
+func (n *Node) OnChange(f func(context.Context)) { n.onChange.Store(&f) }
+
+func (n *Node) applyChange(ctx context.Context) {
+	if f := n.onChange.Load(); f != nil {
+		ctx, cancel := context.WithTimeout(ctx, n.timing.MetadataLease/2)
+		defer cancel()
+		(*f)(ctx)
+	}
+}
+
+// Everywhere waits until no broker can serve a request by older metadata than this one has now: each broker has that metadata, is not running,
+// or has lost its metadata lease (rule Q9). After an error the metadata may still take effect later.
+func (n *Node) Everywhere(ctx context.Context) error {
+	img := n.Image()
+	if n.holders.isComplete(img.Version) {
+		return nil
+	}
+	n.applyChange(ctx)
+	if !usesLeases(img) {
+		n.tellLivingBrokers(ctx, img)
+		return nil
+	}
+	if err := n.outlastLeases(ctx, img); err != nil {
+		return fmt.Errorf("the change is stored, but may not be in effect on all brokers yet: %w", err)
+	}
+	n.holders.complete(img.Version)
 	return nil
 }
 
-// Everywhere waits until every living broker has the metadata that this one has now, for three seconds at most: a broker that does not
-// answer may be cut off.
-func (n *Node) Everywhere(ctx context.Context) {
-	question := binary.AppendUvarint(nil, n.Image().Version)
-	ctx, cancel := context.WithTimeout(ctx, everywhereLimit)
-	defer cancel()
-	var wg sync.WaitGroup
+// tellLivingBrokers is Everywhere for a cluster without leases. It cannot know whether a broker that does not answer still serves clients.
+func (n *Node) tellLivingBrokers(ctx context.Context, img *meta.Image) {
+	questions := map[int32][]byte{}
 	for _, node := range n.alive.Peers() {
-		wg.Go(func() {
-			if _, err := n.call(ctx, node, wire.KindVersion, question); err != nil {
-				n.log.Debug("Waiting for a broker's metadata", "node", node, "err", err)
-			}
-		})
+		questions[node] = binary.AppendUvarint(nil, img.Version)
 	}
-	wg.Wait()
+	n.askEach(ctx, n.timing.MetadataLease, wire.KindVersion, questions, func(int32, []byte) {})
 }
 
-// answerVersion answers when this broker's metadata has reached a version.
-func (n *Node) answerVersion(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
-	r := wire.Reader{Rest: payload}
-	version := r.Uvarint()
-	if r.Bad {
-		return nil, wire.ErrMalformed
-	}
-	select {
-	case <-n.started:
-	case <-n.ctx.Done():
-		return nil, transport.ErrClosed
-	}
-	ctx, cancel := context.WithTimeout(ctx, everywhereLimit)
+// outlastLeases waits for all brokers to apply an image. It stops waiting for silent ones one lease after a majority of the voters has applied it,
+// because no lease can be renewed without the image from then on.
+func (n *Node) outlastLeases(ctx context.Context, img *meta.Image) error {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	return nil, n.ctl.WaitVersion(ctx, version)
+	waiting, voters := n.holders.candidates(img), n.newQuorum()
+	delete(waiting, n.self)
+	answers := make(chan versionAnswer, len(waiting))
+	for id := range waiting {
+		go n.tellVersion(ctx, id, img.Version, answers)
+	}
+	var known time.Time // since when a majority has the image
+	for len(waiting) > 0 {
+		var expired <-chan time.Time
+		if voters.majority() {
+			if known.IsZero() {
+				known = time.Now()
+				n.holders.majorityHas(img, n.timing.MetadataLease)
+			}
+			// The margin covers clocks that run at different rates.
+			expired = time.After(time.Until(n.holders.lastRenewal(img, waiting, known).Add(n.timing.MetadataLease * 21 / 20)))
+		}
+		isolated, changed := n.Isolated()
+		if isolated {
+			return ErrIsolated
+		}
+		select {
+		case a := <-answers:
+			delete(waiting, a.node)
+			voters.add(a)
+		case <-expired:
+			return nil
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-n.ctx.Done():
+			return ErrIsolated
+		}
+	}
+	return nil
+}
+
+// tellVersion asks a broker until it has applied a version or is found not to be running, and then sends the answer.
+func (n *Node) tellVersion(ctx context.Context, node int32, version uint64, answers chan<- versionAnswer) {
+	for {
+		attempt, cancel := context.WithTimeout(ctx, n.timing.MetadataLease)
+		a := n.askVersion(attempt, node, version)
+		cancel()
+		if a.err == nil || a.stopped {
+			answers <- a
+			return
+		}
+		if !sleep(ctx, n.timing.LeaseRenewal/10) {
+			return
+		}
+	}
 }

@@ -53,19 +53,13 @@ func (g *clockGuard) heard(node int32, answer []byte, sent time.Time) error {
 
 // trusted is nil when a majority of the living brokers, this one among them, has a clock within the limit of now, which
 // is this broker's. A peer that was not asked yet counts as one that differs.
-func (g *clockGuard) trusted(now time.Time) error { return g.agree(now, 0) }
-
-// agree is nil when a majority of the living brokers has a clock within the limit of now plus offset. now is this broker's time.
-func (g *clockGuard) agree(now time.Time, offset time.Duration) error {
+func (g *clockGuard) trusted(now time.Time) error {
 	limit := g.limit()
 	if limit <= 0 {
 		return nil
 	}
 	peers := g.alive()
-	agree, asked := 0, 0
-	if offset.Abs() <= limit {
-		agree++
-	}
+	agree, asked := 1, 0
 	g.mu.Lock()
 	for _, node := range peers {
 		s, ok := g.peers[node]
@@ -73,19 +67,19 @@ func (g *clockGuard) agree(now time.Time, offset time.Duration) error {
 			continue
 		}
 		asked++
-		if _, sure := s.offset(now.Add(offset)); sure <= limit {
+		if _, sure := s.offset(now); sure <= limit {
 			agree++
 		}
 	}
 	g.mu.Unlock()
 	if n := len(peers) + 1; 2*agree <= n {
-		return fmt.Errorf("the clock is within %v of %d of %d other living brokers (%d were asked)", limit, max(agree-1, 0), n-1, asked)
+		return fmt.Errorf("the clock is within %v of %d of %d other living brokers (%d were asked)", limit, agree-1, n-1, asked)
 	}
 	return nil
 }
 
 // offset is the median of the living peers' clocks minus this one's, 0 without peers. Of each difference only what is sure counts: otherwise the
-// median would jump with each measurement on a busy machine, and with it the time by which messages expire.
+// median would jump with each measurement on a busy machine.
 func (g *clockGuard) offset(now time.Time) time.Duration {
 	peers := g.alive()
 	all := []time.Duration{0}
@@ -101,7 +95,7 @@ func (g *clockGuard) offset(now time.Time) time.Duration {
 	}
 	g.mu.Unlock()
 	slices.Sort(all)
-	return all[(len(all)-1)/2] // of two in the middle the earlier one: the time of a queue never goes back
+	return all[(len(all)-1)/2] // of two in the middle the earlier one
 }
 
 // askedAll says whether the clock of every living peer is known.
@@ -134,8 +128,8 @@ func (n *Node) clockLoop(ctx context.Context) {
 		switch {
 		case ctx.Err() != nil:
 			return
-		case !n.clock.askedAll():
-			wait = min(wait, 100*time.Millisecond) // messages of queues do not expire before
+		case !n.clock.askedAll() || n.median.estimate.Load() == nil:
+			wait = min(wait, 100*time.Millisecond) // queues store nothing before
 		case n.clock.changed(err):
 			if err != nil {
 				n.log.Error("Retention by time is suspended: this broker's clock is far from the others'",
@@ -155,24 +149,19 @@ func (n *Node) measureClocks(ctx context.Context) {
 	for _, node := range n.alive.Peers() {
 		questions[node] = n.disk.ping()
 	}
-	sent := time.Now()
+	sent, round := time.Now(), map[int32]clockRange{}
 	n.askEach(ctx, n.timing.Silence, wire.KindPing, questions, func(node int32, answer []byte) {
 		if err := n.clock.heard(node, answer, sent); err != nil {
 			n.log.Warn("Asking for a clock", "node", node, "err", err)
+			return
 		}
+		round[node] = n.median.reading(time.UnixMicro(int64(binary.BigEndian.Uint64(answer))), sent, time.Now())
 	})
+	n.updateMedian(round)
 }
 
 // Clock is the median of the living brokers' wall clocks minus this one's, and why nothing is deleted by age (nil: it is).
 func (n *Node) Clock() (offset time.Duration, distrust error) {
 	now := n.opt.Now()
 	return n.clock.offset(now), n.clock.trusted(now)
-}
-
-// MedianTime is the median of the living brokers' wall clocks, and why nothing may happen by it (nil: it may). This broker's own clock may be
-// wrong, if a majority agrees.
-func (n *Node) MedianTime() (now time.Time, distrust error) {
-	now = n.opt.Now()
-	offset := n.clock.offset(now)
-	return now.Add(offset), n.clock.agree(now, offset)
 }

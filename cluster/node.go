@@ -61,12 +61,16 @@ type Node struct {
 	disk      *diskGuard
 	opens     *openSync
 	clock     *clockGuard
+	median    medianClock
 	settled   chan *replica // see retainSoon
 	repair    repair
 	scrub     scrub
 	cleaner   cleaner
 	throttles throttleState
 	kafka     atomic.Pointer[ServeForwarded]
+	lease     metadataLease
+	holders   leaseHolders
+	onChange  atomic.Pointer[func(context.Context)]
 
 	syncTimes prometheus.Histogram // of the logs' syncs
 	won, lost atomic.Uint64        // leaderships of partitions, in this run
@@ -113,6 +117,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		started: make(chan struct{}), again: make(chan struct{}, 1), linked: make(chan struct{}, 1), settled: make(chan *replica, 64),
 		drain: drainState{wake: make(chan struct{}, 1), undrained: make(map[int32]time.Time)},
 	}
+	n.lease.origin, n.median.origin = time.Now(), time.Now()
 	n.syncTimes = newSyncTimes()
 	n.syncer.OnSync = func(d time.Duration) { n.syncTimes.Observe(d.Seconds()) }
 	n.repair.under, n.repair.others = make(map[meta.PartitionKey]rebuilding), make(map[int32]damageList)
@@ -161,7 +166,8 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	close(n.started)
 	for _, loop := range []func(context.Context){
 		n.bootstrapLoop, n.imageLoop, n.registerLoop, n.dutiesLoop, n.pingLoop, n.leadersLoop, n.membersLoop, n.rebalanceLoop, n.evenLoop,
-		n.drainLoop, n.retentionLoop, n.diskLoop, n.overruleLoop, n.repairLoop, n.scrubLoop, n.cleanerLoop, n.recoveryLoop, n.clockLoop, n.failover.Run,
+		n.drainLoop, n.retentionLoop, n.diskLoop, n.overruleLoop, n.repairLoop, n.scrubLoop, n.cleanerLoop, n.recoveryLoop, n.clockLoop,
+		n.leaseLoop, n.failover.Run,
 	} {
 		n.wg.Go(func() { loop(n.ctx) })
 	}
@@ -194,7 +200,7 @@ func (n *Node) listen() error {
 	n.alive = gossip.NewLiveness(n.self, n.timing.Silence, n.knownMembers, n.onAlive)
 	to := transport.Options{
 		Node: n.self, Incarnation: n.identity.Incarnation, ClusterID: n.clusterID, Version: n.opt.Version, Listener: l,
-		Resolve: n.resolve, Dial: n.opt.Dial, OnPeer: n.onPeer, Logger: n.log,
+		Resolve: n.resolve, Dial: n.opt.Dial, OnPeer: n.onPeer, Relay: n.mayRelay, Logger: n.log,
 		Heartbeat: n.timing.Gather, Repeat: n.timing.Repeat, PingInterval: n.timing.ConnPing, SilenceTimeout: n.timing.ConnSilence,
 	}
 	secureTransport(&to, &n.opt)

@@ -14,6 +14,9 @@ func (n *Node) Ready() error {
 	if err := n.Joined(); err != nil {
 		return err
 	}
+	if isolated, _ := n.Isolated(); isolated {
+		return ErrIsolated
+	}
 	if total, opening, _ := n.replicas.state(); opening > 0 {
 		return fmt.Errorf("%d of %d replicas are being opened", opening, total)
 	}

@@ -10,7 +10,7 @@ import (
 // aclBytes bounds the ACLs of one command. Large commands need fewer syncs, and one fits into meta.MaxCommand.
 const aclBytes = meta.MaxCommand / 2
 
-// ChangeUsers changes credentials, all or none. It returns when the living brokers know them: a user may log in anywhere, and one who is gone nowhere.
+// ChangeUsers changes credentials, all or none. It returns when they are in effect on every broker: a user may log in anywhere, and one who is gone nowhere.
 func (n *Node) ChangeUsers(ctx context.Context, changes []meta.UserChange) error {
 	img := n.Image()
 	if err := img.NeedsSecurityLevel(); err != nil {
@@ -28,7 +28,7 @@ func (n *Node) ChangeUsers(ctx context.Context, changes []meta.UserChange) error
 	return n.changeEverywhere(ctx, cmd)
 }
 
-// ChangeACLs removes rules, then adds others. Rules of up to aclBytes are changed all or none. It returns when they count on all living brokers.
+// ChangeACLs removes rules, then adds others. Rules of up to aclBytes are changed all or none. It returns when they are in effect on every broker.
 func (n *Node) ChangeACLs(ctx context.Context, remove, add []meta.ACL) error {
 	if err := n.Image().NeedsSecurityLevel(); err != nil {
 		return err

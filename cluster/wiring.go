@@ -7,6 +7,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
 )
@@ -82,6 +83,11 @@ func (n *Node) resolve(node int32) (string, bool) {
 		return h.Cluster, true
 	}
 	return "", false
+}
+
+// mayRelay reports whether a relay is worth trying. Older brokers do not relay.
+func (n *Node) mayRelay(node int32) bool {
+	return n.isStarted() && n.Image().Feature(meta.FeatureBalsa) >= meta.TrustLevel && n.Alive(node)
 }
 
 // onPeer is called when a connection to another broker is made or lost. It must not block.

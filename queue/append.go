@@ -46,6 +46,9 @@ func (s *Service) serveAppend(ctx context.Context, _ int32, payload []byte) ([]b
 		return nil, err
 	}
 	l := s.leadOf(key)
+	if l != nil && !l.acceptsAppends() {
+		return []byte{byte(appendLater)}, nil
+	}
 	if data[0]&appendAgain == 0 && l != nil && l.full() {
 		l.buryRefused(batch)
 		return []byte{byte(appendRefused)}, nil
@@ -77,8 +80,11 @@ func (s *Service) append(ctx context.Context, key meta.PartitionKey, batch recor
 		return appendTooLarge
 	}
 	if settings.LogAppendTime {
-		now, _ := s.clock() // messages expire by the same clock
-		batch.SetLogAppendTime(now)
+		now, err := s.startTime(ctx) // messages expire by the same clock
+		if err != nil {
+			return appendLater
+		}
+		batch.SetLogAppendTime(now.UnixMilli())
 	}
 	timeout := appendTimeout
 	if d, ok := ctx.Deadline(); ok {

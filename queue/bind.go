@@ -16,7 +16,7 @@ type Binding struct {
 	Arguments             wire.Table
 }
 
-// Bind makes a binding, which may exist already. It returns when every living broker routes by it (rule Q9). owner is the client's
+// Bind makes a binding, which may exist already. It returns when every broker routes by it (rule Q9). owner is the client's
 // connection: others may not bind its exclusive queues.
 func (s *Service) Bind(ctx context.Context, b Binding, owner string) error {
 	img := s.node.Image()
@@ -42,8 +42,7 @@ func (s *Service) Bind(ctx context.Context, b Binding, owner string) error {
 		return err
 	}
 	if x.Bindings.Has(&binding) { // programs bind again at each start
-		s.node.Everywhere(ctx)
-		return nil
+		return refusal(s.node.Everywhere(ctx))
 	}
 	return s.change(ctx, meta.Bind{Source: meta.QueueName{VHost: b.VHost, Name: b.Source}, Binding: binding})
 }

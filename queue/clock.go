@@ -1,55 +1,50 @@
 package queue
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
-// reading is what clock returned last. It counts for a millisecond: each message with a time to live asks.
-type reading struct {
-	at      time.Time
-	ms      int64
-	trusted bool
-	alone   bool
-}
-
-// jitter is how far the median may step back because the clocks of others are not measured exactly.
+// jitter is how far the cluster's time may step back because the clocks of other brokers are not measured exactly.
 const jitter = 1000 // ms
 
-// clock is the median time of the living brokers, in ms since 1970. Nothing expires while it is not trusted (rule Q16). It never steps back
-// by a little: a message would seem to be stored in the future.
+// clock is the cluster's time in ms since 1970, for ending delays and times to live. None ends while it is not trusted (rule Q16). It never steps
+// back by a little: a message would seem to be stored in the future.
 func (s *Service) clock() (ms int64, trusted bool) {
-	last := s.reading.Load()
-	if last != nil && time.Since(last.at) < time.Millisecond {
-		return last.ms, last.trusted
+	now := s.node.MedianTime()
+	ms = now.Earliest.UnixMilli()
+	if last := s.lastTime.Load(); ms <= last && last-ms < jitter {
+		return last, now.Trusted
 	}
-	now, distrust := s.node.MedianTime()
-	next := &reading{time.Now(), now.UnixMilli(), distrust == nil, s.alone()}
-	if last != nil && next.ms < last.ms && last.ms-next.ms < jitter {
-		next.ms = last.ms
+	if now.Known {
+		s.lastTime.Store(ms)
 	}
-	if !s.reading.CompareAndSwap(last, next) {
-		next = s.reading.Load() // another goroutine was first
-	}
-	return next.ms, next.trusted
+	return ms, now.Trusted
 }
 
-// alone says that this broker hears no other one.
-func (s *Service) alone() bool {
-	for id := range s.node.Image().Brokers {
-		if id != s.self && s.node.Alive(id) {
-			return false
+// startTime is the cluster's time in ms since 1970, for beginning a delay or a time to live. It is never early, and waits until a broker that has
+// just started has compared its clock with the others.
+func (s *Service) startTime(ctx context.Context) (time.Time, error) {
+	for pause := (backoff{}); ; {
+		if now := s.node.MedianTime(); now.Known {
+			return now.Latest, nil
+		}
+		if isolated, _ := s.node.Isolated(); isolated {
+			return time.Time{}, errIsolated
+		}
+		if err := ctx.Err(); err != nil {
+			return time.Time{}, err
+		}
+		if err := s.sleep(pause.next()); err != nil {
+			return time.Time{}, err
 		}
 	}
-	return true
 }
 
-// clock is the time by which a leader decides. A leader that is cut off does not trust it: the median is its own clock then, and its
-// commands may still be committed when the other replicas are back.
+// clock is the time by which a leader decides. A leader without the metadata lease decides nothing by it, because a policy may have changed.
 func (l *lead) clock() (ms int64, trusted bool) {
 	ms, trusted = l.s.clock()
-	if trusted && l.s.reading.Load().alone {
-		t := l.s.node.Image().TopicsByID[l.key.Topic]
-		trusted = t != nil && len(t.Partitions[l.key.Partition].Replicas) == 1
-	}
-	return ms, trusted
+	return ms, trusted && l.s.node.Leased()
 }
 
 // frameTime is the time of a new frame. Without a trusted clock the ledger's time stands still.

@@ -24,20 +24,19 @@ func TestOneClockAheadEndsNoDelay(t *testing.T) {
 	lacks(t, s, "q")
 }
 
-// A leader that hears no other broker has only its own clock. A frame with that time could be committed when the others are back.
-func TestLeaderThatIsCutOffTrustsNoClock(t *testing.T) {
-	brokers := testCluster(t, 3)
-	key := testQueue(t, brokers[0], "q")
-	leader := leaderOf(t, brokers, key)
-	l := leader.leadOf(key)
-	until(t, "the clock is trusted", func() bool { return l.frameTime() > 0 })
-	for _, b := range brokers {
-		if b != leader {
-			b.kill()
-		}
+// A leader with a wrong clock keeps the cluster's time when it no longer hears the other brokers. A frame with its own time could be committed when
+// they are back.
+func TestLeaderThatIsCutOffKeepsTheClustersTime(t *testing.T) {
+	brokers := testClusterWith(t, 3, func() time.Time { return time.Now().Add(time.Hour) })
+	wrong := brokers[2]
+	right := func() bool { return time.Until(wrong.node.MedianTime().Latest).Abs() < time.Minute }
+	until(t, "the clocks are compared", right)
+	brokers[0].kill()
+	brokers[1].kill()
+	until(t, "it is alone", func() bool { return !wrong.node.Alive(1) && !wrong.node.Alive(2) })
+	if now, _ := wrong.clock(); !right() || time.Until(time.UnixMilli(now)).Abs() > time.Minute {
+		t.Errorf("its time is %v", time.UnixMilli(now))
 	}
-	until(t, "the leader is alone", func() bool { _, distrust := leader.node.MedianTime(); return leader.alone() && distrust == nil })
-	until(t, "its frames have no time", func() bool { return l.frameTime() == 0 })
 }
 
 // Two of three brokers agree. The third one goes by their time, so the delays of the queues that it leads still end.

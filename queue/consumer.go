@@ -48,11 +48,12 @@ type Consumer interface {
 
 // member is a consumer of a queue with a ledger.
 type member struct {
-	o        Consume
-	priority int32
-	nacked   Outcome      // what Nacked means in this queue
-	limit    atomic.Int64 // the last that Limit was told, and 1 more; 0: o.Prefetch counts
-	parts    []*part      // one for each partition; immutable
+	o          Consume
+	priority   int32
+	autoDelete bool         // the queue is deleted with its last consumer
+	nacked     Outcome      // what Nacked means in this queue
+	limit      atomic.Int64 // the last that Limit was told, and 1 more; 0: o.Prefetch counts
+	parts      []*part      // one for each partition; immutable
 
 	mu      sync.Mutex // guards the following
 	turn    int
@@ -85,7 +86,7 @@ func (s *Service) Consume(ctx context.Context, o Consume) (Consumer, error) {
 	if err := consumable(t, o.Arguments); err != nil {
 		return nil, err
 	}
-	c := &member{o: o, nacked: nackedIn(t)}
+	c := &member{o: o, nacked: nackedIn(t), autoDelete: t.Queue.AutoDelete}
 	if c.priority, err = s.priorityOf(&o); err != nil {
 		return nil, err
 	}
@@ -271,6 +272,7 @@ func (c *member) Cancel(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
+	c.awaitAutoDelete(ctx)
 	return nil
 }
 
@@ -323,6 +325,13 @@ func (c *member) Flush(ctx context.Context) error {
 		if err := p.x.flush(ctx); err != nil {
 			return err
 		}
+	}
+	c.mu.Lock()
+	closed := c.over
+	c.mu.Unlock()
+	if closed && c.autoDelete {
+		c.awaitAutoDelete(context.WithoutCancel(ctx)) // it has a limit of its own, because the deletion takes several commits
+		return ctx.Err()
 	}
 	return nil
 }

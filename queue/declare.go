@@ -129,8 +129,12 @@ func (s *Service) create(ctx context.Context, q *meta.Queue) error {
 	s.belongs(q, &spec)
 	name, value := q.Config()
 	spec.Configs[name] = value
-	_, errs := s.node.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
-	return errs[0]
+	topics, errs := s.node.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
+	if errs[0] != nil {
+		return errs[0]
+	}
+	s.track(topics[0])
+	return s.node.Everywhere(ctx) // the default exchange routes to it
 }
 
 // declared answers a declaration of a queue that exists.
@@ -168,7 +172,7 @@ func (s *Service) existing(ctx context.Context, d Declare) (info Info, exists bo
 	for {
 		changed := s.node.Changed()
 		topic := s.node.Image().Queue(d.VHost, d.Name)
-		if topic == nil || s.orphaned(s.node.Image(), topic) {
+		if topic == nil || s.orphaned(s.node.Image(), topic) || s.ownerStopped(topic) {
 			return Info{}, false, nil
 		}
 		info, err = s.declared(ctx, topic, d)
@@ -176,6 +180,8 @@ func (s *Service) existing(ctx context.Context, d Declare) (info Info, exists bo
 			continue // it was deleted meanwhile, and perhaps made anew
 		}
 		switch {
+		case err == nil: // another client's declaration may not be complete yet
+			return info, true, refusal(s.node.Everywhere(ctx))
 		case !errors.Is(err, errGoing):
 			return info, true, err
 		case d.Passive:

@@ -34,17 +34,19 @@ func (s *Service) deleteTopic(ctx context.Context, topic *meta.Topic, ifUnused, 
 	}
 	limited, cancel := context.WithTimeout(ctx, deletionLimit)
 	defer cancel()
+	s.untrack(topic)
 	err = s.node.DeleteTopics(limited, []meta.TopicID{topic.ID})[0]
 	if errors.Is(err, meta.ErrUnknownTopicID) {
 		return 0, nil // another client was first
 	}
 	if err != nil && topic.HasLedger() {
+		s.track(topic)
 		again, done := context.WithTimeout(context.WithoutCancel(ctx), deletionLimit) // later its leader does it
 		err = errors.Join(err, s.reopen(again, topic))
 		done()
 	}
 	if err == nil {
-		s.node.Everywhere(ctx)
+		err = s.node.Everywhere(ctx)
 	}
 	return messages, refusal(err)
 }

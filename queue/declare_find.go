@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/balsa-broker/balsa/amqp/wire"
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
@@ -28,6 +29,9 @@ func noExchange(vhost, name string) *wire.Error {
 func refusal(err error) error {
 	if _, ok := errors.AsType[*wire.Error](err); ok || err == nil {
 		return err
+	}
+	if errors.Is(err, cluster.ErrIsolated) {
+		return errIsolated
 	}
 	if errors.Is(err, meta.ErrNotFound) {
 		return wire.Errorf(wire.NotFound, "%v", err)

@@ -27,6 +27,57 @@ type owners struct {
 	mu     sync.Mutex
 	open   map[string]bool
 	closed map[string]time.Time
+	queues map[meta.TopicID]string // the owners of the exclusive queues that this broker has not deleted itself
+	lost   func(owner string)      // see OnOwnerLost
+}
+
+// OnOwnerLost sets a function that is called for a connection whose exclusive queue was deleted by another broker, usually because this one was
+// paused or cut off. The connection must be closed: its client would wait for messages for ever.
+func (s *Service) OnOwnerLost(f func(owner string)) {
+	s.owners.mu.Lock()
+	defer s.owners.mu.Unlock()
+	s.owners.lost = f
+}
+
+// track begins to watch an exclusive queue of this process, which the image must have had already. It ignores other topics.
+func (s *Service) track(t *meta.Topic) {
+	if !t.Temporary() || !t.Queue.Exclusive || t.Queue.Broker != s.self || t.Queue.Run != s.process {
+		return
+	}
+	s.owners.mu.Lock()
+	defer s.owners.mu.Unlock()
+	if s.owners.queues == nil {
+		s.owners.queues = map[meta.TopicID]string{}
+	}
+	s.owners.queues[t.ID] = t.Queue.Owner
+}
+
+// untrack is called before this broker deletes a queue.
+func (s *Service) untrack(t *meta.Topic) {
+	s.owners.mu.Lock()
+	defer s.owners.mu.Unlock()
+	delete(s.owners.queues, t.ID)
+}
+
+// reportLostOwners reports the connections whose exclusive queues are gone.
+func (s *Service) reportLostOwners() {
+	o := &s.owners
+	var lost []string
+	o.mu.Lock()
+	topics, report := s.node.Image().TopicsByID, o.lost // read under the lock, so it is as new as all that is tracked
+	for id, owner := range o.queues {
+		if topics[id] != nil {
+			continue
+		}
+		delete(o.queues, id)
+		if o.open[owner] && report != nil {
+			lost = append(lost, owner)
+		}
+	}
+	o.mu.Unlock()
+	for _, owner := range lost {
+		report(owner)
+	}
 }
 
 // add notes that a connection is to have an exclusive queue.
@@ -76,10 +127,11 @@ func (s *Service) belongs(q *meta.Queue, spec *cluster.TopicSpec) {
 		s.owners.add(q.Owner)
 	}
 	spec.Configs["flush.policy"] = "replicated" // it goes with the process: nothing has to be durable
-	if s.node.Image().Draining(s.self) {
+	if img := s.node.Image(); img.Draining(s.self) && !img.PlacesOnDrained() {
 		spec.ReplicationFactor = 1
 		return
 	}
+	spec.Temporary = true
 	spec.Assignment = make(map[int32][]int32, spec.Partitions)
 	for p := range spec.Partitions {
 		spec.Assignment[p] = []int32{s.self}
@@ -91,12 +143,18 @@ func (s *Service) belongs(q *meta.Queue, spec *cluster.TopicSpec) {
 func (s *Service) orphaned(img *meta.Image, t *meta.Topic) bool {
 	q := t.Queue
 	switch {
-	case q == nil || q.Run == 0:
+	case !t.Temporary():
 		return false
 	case q.Broker != s.self:
 		return !img.Unfenced(q.Broker)
 	}
 	return q.Run != s.process || q.Exclusive && s.owners.gone(q.Owner)
+}
+
+// ownerStopped reports whether a topic is a temporary queue of another broker whose process has ended. Such a queue counts as deleted, although it
+// stays in the metadata until the controller has fenced that broker.
+func (s *Service) ownerStopped(t *meta.Topic) bool {
+	return t.Temporary() && t.Queue.Broker != s.self && s.node.Ended(t.Queue.Broker)
 }
 
 // ConnectionClosed deletes the exclusive queues of a connection. It waits until they are gone, but not for long.
@@ -107,7 +165,7 @@ func (s *Service) ConnectionClosed(owner string) {
 	ctx, cancel := context.WithTimeout(s.ctx, closeWait)
 	defer cancel()
 	s.deleteOrphans(ctx, func(q *meta.Queue) bool { return q.Exclusive && q.Owner == owner })
-	s.node.Everywhere(ctx) // the client may connect to another broker, and declare them again
+	_ = s.node.Everywhere(ctx) // the client may connect to another broker, and declare them again
 }
 
 // lookForOrphans deletes queues whose broker or connection has gone.
@@ -115,6 +173,7 @@ func (s *Service) lookForOrphans() {
 	var seen *meta.Image
 	led := false
 	for s.sleep(orphansEvery) == nil {
+		s.reportLostOwners()
 		img, leads := s.node.Image(), s.node.Controller() == s.self
 		if img == seen && leads == led && !s.owners.forget() {
 			continue
@@ -132,7 +191,7 @@ func (s *Service) deleteOrphans(ctx context.Context, some func(*meta.Queue) bool
 	img := s.node.Image()
 	var ids []meta.TopicID
 	for _, t := range img.Queues {
-		if t.Queue.Run != 0 && some(t.Queue) && s.orphaned(img, t) {
+		if t.Temporary() && some(t.Queue) && s.orphaned(img, t) {
 			ids = append(ids, t.ID)
 		}
 	}

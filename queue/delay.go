@@ -22,8 +22,15 @@ func (s *Service) delayed(vhost string, m *message.Message, to []router.Target) 
 	counts := x != nil && x.Type == router.Delayed || slices.ContainsFunc(to, func(t router.Target) bool {
 		return t.Topic.Queue != nil && (t.Topic.Queue.Arguments["x-delayed"] == true || forwards(t))
 	})
-	now, _ := s.clock()
-	at, err := m.DeliverAt(now, counts)
+	start, err := s.startTime(s.ctx)
+	if err != nil {
+		return nil, err
+	}
+	at, err := m.DeliverAt(start.UnixMilli()+1, counts) // rounded up
+	if at == 0 && err == nil {
+		now, _ := s.clock() // a time of delivery has passed only if it has by the earliest estimate
+		at, err = m.DeliverAt(now, counts)
+	}
 	if err != nil {
 		return nil, wire.Errorf(wire.PreconditionFailed, "%v", err)
 	}

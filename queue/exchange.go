@@ -24,11 +24,11 @@ var exchangeTypes = []string{"direct", "fanout", "topic", "headers"}
 
 const alternateExchange = "alternate-exchange"
 
-// DeclareExchange makes an exchange, or checks that the one of this name is the same. It returns when every living broker knows it.
+// DeclareExchange makes an exchange, or checks that the one of this name is the same. It returns when every broker knows it.
 func (s *Service) DeclareExchange(ctx context.Context, x Exchange) error {
 	img := s.node.Image()
 	if old := img.Exchange(x.VHost, x.Name); old != nil && (x.Name != "" || x.Passive) {
-		return sameExchange(old, &x)
+		return s.redeclared(ctx, old, &x)
 	}
 	switch {
 	case x.Passive:
@@ -64,7 +64,7 @@ func (s *Service) DeclareExchange(ctx context.Context, x Exchange) error {
 	for errors.Is(err, meta.ErrExists) { // another client was first; this broker may not know yet
 		changed := s.node.Changed()
 		if old := s.node.Image().Exchange(x.VHost, x.Name); old != nil {
-			return sameExchange(old, &x)
+			return s.redeclared(ctx, old, &x)
 		}
 		select {
 		case <-changed:
@@ -73,6 +73,14 @@ func (s *Service) DeclareExchange(ctx context.Context, x Exchange) error {
 		}
 	}
 	return refusal(err)
+}
+
+// redeclared answers the declaration of an exchange that exists. The declaration that made it may not be complete yet.
+func (s *Service) redeclared(ctx context.Context, old *meta.Exchange, x *Exchange) error {
+	if err := sameExchange(old, x); err != nil {
+		return err
+	}
+	return refusal(s.node.Everywhere(ctx))
 }
 
 var errDefaultExchange = wire.Errorf(wire.AccessRefused, "operation not permitted on the default exchange")

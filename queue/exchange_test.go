@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -183,14 +182,14 @@ func TestRuleQ9BindIsKnownEverywhere(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), hangs)
 	defer cancel()
 	for i := range 20 {
-		key, began := fmt.Sprint("key ", i), time.Now()
+		key := fmt.Sprint("key ", i)
 		if err := brokers[i%3].Bind(ctx, Binding{VHost: "/", Source: "amq.direct", Target: "q", Key: key}, ""); err != nil {
 			t.Fatal(err)
 		}
-		if time.Since(began) > 2*time.Second {
-			continue // the machine is busy: a broker that does not answer is not waited for
-		}
 		for _, b := range brokers {
+			if err := b.AwaitLease(ctx); err != nil {
+				t.Fatal(err)
+			}
 			if !slices.ContainsFunc(b.Bindings("/"), func(b Binding) bool { return b.Key == key }) {
 				t.Fatalf("broker %d does not know the binding after bind-ok", b.id)
 			}

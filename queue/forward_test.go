@@ -169,14 +169,14 @@ func TestDecidedHalvesAreForgotten(t *testing.T) {
 	}
 }
 
-// A leader whose clock is ahead, and not trusted, leaves the delay of a committed message to the target.
+// A leader that cannot trust the clocks leaves the delay of a committed message to the target.
 func TestCommittedDelayWithWrongClock(t *testing.T) {
-	s := halfQueue(t, never, never, 15)
+	brokers := testClusterWith(t, 2, func() time.Time { return time.Now().Add(2 * time.Hour) })
+	tx := declareHalfQueue(t, brokers[0].Service, never, never, 15).node.Image().Queue("/", "tx")
+	s := leaderOf(t, brokers, meta.PartitionKey{Topic: tx.ID}).Service
 	if err := send(t, s, "", "tx", "later", wire.Properties{Headers: wire.Table{message.HeaderHalfID: "a", message.HeaderDelay: never}}); err != nil {
 		t.Fatal(err)
 	}
-	ahead := time.Now().Add(2 * time.Hour)
-	s.reading.Store(&reading{at: ahead, ms: ahead.UnixMilli()}) // it counts until then
 	sendHalf(t, s, "a", "commit")
 	drained(t, s, "tx")
 	lacks(t, s, "orders")

@@ -22,7 +22,11 @@ func declareDurable(t *testing.T, s *Service, name string, arguments wire.Table)
 // halfQueue declares the half queue "tx", its target "orders" and its check queue "checks".
 func halfQueue(t *testing.T, after, interval, limit int64) *Service {
 	t.Helper()
-	s := oneBroker(t, meta.BalsaLevel)
+	return declareHalfQueue(t, oneBroker(t, meta.BalsaLevel), after, interval, limit)
+}
+
+func declareHalfQueue(t *testing.T, s *Service, after, interval, limit int64) *Service {
+	t.Helper()
 	declareDurable(t, s, "orders", nil)
 	declareDurable(t, s, "checks", nil)
 	declareDurable(t, s, "tx", wire.Table{

@@ -91,7 +91,7 @@ func (l *lead) publishLetter(limits *limits, confirm *letterConfirmer) {
 	}
 	d := &confirm.delivery
 	confirm.limits = limits
-	if l.letters.bytes.Load() >= letterBytes {
+	if l.letters.bytes.Load() >= letterBytes || !l.s.node.Leased() {
 		confirm.again()
 		return
 	}

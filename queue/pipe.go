@@ -29,8 +29,10 @@ const (
 // comes meanwhile makes up the next batch. So messages keep their order, a retry after a failover stores nothing twice (rule Q7), and many
 // small messages share an entry of the log.
 type pipe struct {
-	s   *Service
-	key meta.PartitionKey
+	s         *Service
+	key       meta.PartitionKey
+	queue     *meta.Queue // as it was declared; nil for a plain topic
+	temporary bool
 
 	mu      sync.Mutex // guards the following
 	full    []outgoing // batches that wait to be sent
@@ -225,7 +227,11 @@ func (p *pipe) run() {
 		}
 		p.sending, p.since, p.sent = out.count, time.Now(), out.sent
 		p.mu.Unlock()
-		out.confirm(p.send(&out))
+		if err := p.send(&out); errors.Is(err, errDeleted) {
+			p.reroute(&out)
+		} else {
+			out.confirm(err)
+		}
 		out.reset()
 		p.mu.Lock()
 		for _, done := range p.sent {
@@ -274,7 +280,7 @@ func (p *pipe) send(out *outgoing) error {
 			flags |= appendAgain
 		}
 		if errors.Is(err, errDeleted) {
-			return nil // a queue that is deleted no longer counts
+			return err
 		}
 		if err == nil && len(answer) == 1 {
 			switch appendOutcome(answer[0]) {
@@ -285,6 +291,9 @@ func (p *pipe) send(out *outgoing) error {
 				p.producerID = -1 // no other batch is on its way, and this one is not in the log
 				continue
 			case appendFull:
+				if p.temporary { // it has no other replica, and would block the publishers of all queues on its exchanges
+					return errQueueFull
+				}
 				p.s.blocked.set(p, true)
 			case appendRefused:
 				return errQueueFull

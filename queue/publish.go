@@ -14,7 +14,11 @@ import (
 
 // Publish sends a message to the queues and streams that its exchange chooses. routed is false if there is none; then c hears nothing. The
 // error is a *wire.Error if the message can go nowhere. The message is copied. What one goroutine publishes keeps its order in each queue.
+// It waits while the broker has no metadata lease.
 func (s *Service) Publish(vhost string, m *message.Message, c Confirmer, tag uint64) (routed bool, err error) {
+	if err := s.AwaitLease(s.ctx); err != nil {
+		return false, err
+	}
 	return s.publish(vhost, m, nil, c, tag)
 }
 
@@ -46,9 +50,9 @@ func (s *Service) publish(vhost string, m *message.Message, without func(queue s
 	if err != nil {
 		return false, unroutable(err, vhost, m.Exchange)
 	}
-	if without != nil {
-		to = slices.DeleteFunc(to, func(t router.Target) bool { return t.Topic.Queue != nil && without(t.Topic.Queue.Name) })
-	}
+	to = slices.DeleteFunc(to, func(t router.Target) bool {
+		return s.ownerStopped(t.Topic) || (without != nil && t.Topic.Queue != nil && without(t.Topic.Queue.Name))
+	})
 	if !m.Letter && len(to) > 0 && message.MayDelay(m.Properties) {
 		if m, err = s.delayed(vhost, m, to); err != nil {
 			return false, err
@@ -156,6 +160,9 @@ func (s *Service) pipeOf(key meta.PartitionKey) *pipe {
 	defer s.pipeMu.Unlock()
 	if p = s.pipes[key]; p == nil {
 		p = &pipe{s: s, key: key, producerID: -1, largest: largestBatch{bytes: maxMessage}}
+		if t := s.node.Image().TopicsByID[key.Topic]; t != nil {
+			p.queue, p.temporary = t.Queue, t.Temporary()
+		}
 		s.pipes[key] = p
 	}
 	return p

@@ -29,17 +29,19 @@ type Options struct {
 
 // Service is this broker's part of all queues. Its methods may be called concurrently.
 type Service struct {
-	log     *slog.Logger
-	node    *cluster.Node // set by Start, before serving
-	serving atomic.Bool
-	reading atomic.Pointer[reading] // of clock
-	self    int32
-	ctx     context.Context // ends with Close
-	cancel  context.CancelFunc
-	wg      waits
+	log      *slog.Logger
+	node     *cluster.Node // set by Start, before serving
+	serving  atomic.Bool
+	lastTime atomic.Int64 // what clock returned last
+	self     int32
+	ctx      context.Context // ends with Close
+	cancel   context.CancelFunc
+	wg       waits
 
 	process uint64 // names this process, for the queues that go with it
 	owners  owners // of exclusive queues
+
+	policiesApplied atomic.Pointer[meta.Image] // see applyPolicies
 
 	// These are the constants of the same names. Tests change them while the service runs.
 	closedLimit atomic.Int64 // a time.Duration
@@ -132,6 +134,7 @@ func (s *Service) Start(n *cluster.Node) {
 	n.OnCall(clusterwire.KindStream, s.serveStream)
 	n.OnCall(clusterwire.KindReply, s.serveReply)
 	n.OnCall(clusterwire.KindLookup, s.serveLookup)
+	n.OnChange(s.applyPolicies)
 	s.wg.Go(s.beat)
 	s.wg.Go(s.look)
 	s.wg.Go(s.followTopics)
@@ -190,7 +193,7 @@ func (b *backoff) next() time.Duration {
 func (s *Service) askLeader(key meta.PartitionKey, k clusterwire.Kind, payload []byte, timeout time.Duration) ([]byte, error) {
 	l, ok := s.node.Leader(key.Topic, key.Partition)
 	if !ok {
-		if s.node.Image().TopicsByID[key.Topic] == nil {
+		if t := s.node.Image().TopicsByID[key.Topic]; t == nil || s.ownerStopped(t) {
 			return nil, errDeleted
 		}
 		return nil, errNoLeader

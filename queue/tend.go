@@ -78,6 +78,14 @@ func (l *lead) planIn(ms int64) {
 	l.plan(time.Duration(min(max(ms, 0), time.Hour.Milliseconds())) * time.Millisecond)
 }
 
+// planAt is plan for a time of the cluster's clock, in ms since 1970.
+func (l *lead) planAt(ms int64) {
+	if l.s.serving.Load() {
+		now, _ := l.s.clock()
+		l.planIn(ms - now)
+	}
+}
+
 // tend does all that is due. Calls that come meanwhile have it done once more.
 func (l *lead) tend() {
 	t := &l.tending
@@ -102,6 +110,10 @@ func (l *lead) tend() {
 
 func (l *lead) tendOnce() {
 	if !l.leads() {
+		return
+	}
+	if !l.s.node.Leased() { // a policy may have changed
+		l.plan(clockRetry)
 		return
 	}
 	limits := l.keepSettings()
@@ -149,7 +161,7 @@ func (l *lead) glanced(a apparent) {
 		l.plan(headWait)
 	}
 	if a.due > 0 {
-		l.planIn(min(a.due, l.messages.ahead.nextPass(a.due)) - time.Now().UnixMilli())
+		l.planAt(min(a.due, l.messages.ahead.nextPass(a.due)))
 	}
 	if l.half && a.next > l.tending.examined.Load() {
 		l.plan(0)
@@ -189,10 +201,12 @@ func (l *lead) look() {
 
 // keepSettings logs settings of the ledger that are not as the queue's arguments and policy say.
 func (l *lead) keepSettings() *limits {
-	img := l.s.node.Image()
-	if l.tending.image.Load() == img {
+	if l.tending.image.Load() == l.s.node.Image() {
 		return l.tending.limits.Load()
 	}
+	l.tending.setting.Lock()
+	defer l.tending.setting.Unlock()
+	img := l.s.node.Image() // read under the lock, so that older settings never replace newer ones
 	if old := l.tending.image.Load(); old != nil && old.Policies == img.Policies && old.TopicsByID[l.key.Topic] == img.TopicsByID[l.key.Topic] {
 		l.tending.image.Store(img)
 		return l.tending.limits.Load()
@@ -201,14 +215,13 @@ func (l *lead) keepSettings() *limits {
 	if limits == nil { // the queue is being deleted
 		return l.tending.limits.Load()
 	}
-	l.tending.setting.Lock()
-	defer l.tending.setting.Unlock()
 	var commands []ledger.Command
 	l.view(func(book *ledger.Ledger) { commands = limits.changes(book) })
-	if len(commands) == 0 || l.propose(&proposal{commands: commands}) == nil {
+	logged := len(commands) == 0 || l.propose(&proposal{commands: commands}) == nil
+	l.tending.limits.Store(limits)
+	if logged {
 		l.tending.image.Store(img)
 	}
-	l.tending.limits.Store(limits)
 	return limits
 }
 
@@ -269,7 +282,7 @@ func (l *lead) expired(d *ledger.Delivery, m *stored) bool {
 func (l *lead) expireNow(ctx context.Context) {
 	limits, ready := l.tending.limits.Load(), int64(0)
 	l.view(func(book *ledger.Ledger) { ready = book.Ready() })
-	if limits != nil && ready > 0 {
+	if limits != nil && ready > 0 && l.s.node.Leased() {
 		l.shorten(limits)
 		l.expire(ctx, limits)
 	}

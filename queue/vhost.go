@@ -32,7 +32,7 @@ func (s *Service) CheckVHost(name string) error {
 	return nil
 }
 
-// change changes the metadata, and returns when every living broker knows (rule Q9).
+// change changes the metadata, and returns when the change is in effect on every broker (rule Q9).
 func (s *Service) change(ctx context.Context, c meta.Command) error {
 	return refusal(s.propose(ctx, c))
 }
@@ -45,6 +45,5 @@ func (s *Service) propose(ctx context.Context, c meta.Command) error {
 	if err := s.node.Change(ctx, c)[0]; err != nil {
 		return err
 	}
-	s.node.Everywhere(ctx)
-	return nil
+	return s.node.Everywhere(ctx)
 }

@@ -53,6 +53,10 @@ type Settings struct {
 	// FenceAfter is how long a broker is silent before the controller marks it fenced; Duties is the controller's step.
 	FenceAfter, Duties time.Duration
 
+	// MetadataLease is how long a broker may route and authorize after it has compared its metadata with the others', and LeaseRenewal how
+	// often it compares. After Isolation without a lease it sends its clients away. All brokers must have the same MetadataLease.
+	MetadataLease, LeaseRenewal, Isolation time.Duration
+
 	// Even is the step of evening brokers out by itself.
 	Even time.Duration
 
@@ -117,6 +121,9 @@ func (t Settings) WithDefaults() Settings {
 	def(&t.AntiEntropy, 3*time.Second)
 	def(&t.FenceAfter, 2*time.Second)
 	def(&t.Duties, 500*time.Millisecond)
+	def(&t.MetadataLease, 3*time.Second)
+	def(&t.LeaseRenewal, 500*time.Millisecond)
+	def(&t.Isolation, 5*time.Second)
 	def(&t.Even, 5*time.Second)
 	def(&t.Members, 500*time.Millisecond)
 	def(&t.Repair, 500*time.Millisecond)

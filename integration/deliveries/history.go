@@ -179,8 +179,8 @@ func (h *History) Silent(broker int) {
 	}
 }
 
-// WrongClock says that the clock of a broker is wrong from now on. Delays go by the median of the living brokers, so they may end early then.
-func (h *History) WrongClock() {
+// WrongClocks says that the clocks of two brokers are wrong at the same time. Delays go by the median, so they may end early from now on.
+func (h *History) WrongClocks() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.rightUntil = min(h.rightUntil, h.now())

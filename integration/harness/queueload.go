@@ -73,7 +73,7 @@ func (c *Cluster) StartQueueLoad(ctx context.Context, o QueueLoadOptions) (*Queu
 		q := &loadedQueue{name: name, Layout: style.Layout(name), history: deliveries.New(style)}
 		err := l.call(ctx, "declare "+name, q.declare)
 		if err == nil {
-			err = c.WaitMetadata(ctx) // a declaration does not wait long for a broker that stands still
+			err = c.WaitMetadata(ctx) // a cluster below balsa.version 9 does not wait long for a broker that stands still
 		}
 		if err != nil {
 			l.stopPublishing()
@@ -90,13 +90,6 @@ func (c *Cluster) StartQueueLoad(ctx context.Context, o QueueLoadOptions) (*Queu
 		}
 	}
 	return l, nil
-}
-
-// WrongClock tells the histories that the clock of a broker is wrong from now on.
-func (l *QueueLoad) WrongClock() {
-	for _, q := range l.queues {
-		q.history.WrongClock()
-	}
 }
 
 func (q *loadedQueue) declare(ctx context.Context, c *client.Client) error {

@@ -215,26 +215,22 @@ func failSync(e *environment, s step, n *harness.Node) (func() error, string, er
 // maxJump is far above the topics' retention.ms: a leader whose clock is off deletes nothing (safety rule 19).
 const maxJump = 60 * 24 * time.Hour
 
-// clockMemory is longer than a broker keeps its measurement of another broker's clock.
-const clockMemory = 20 * time.Second
-
-// jump sets the clock of a broker wrong. It does not put a second clock ahead while the brokers may remember the first one. Their median would
-// be ahead then. The time of a queue never goes back, so its retries would wait for longer than a round.
+// jump sets the clock of a broker wrong. Only one clock is wrong at a time: the time of queues is the median.
 func jump(e *environment, s step, n *harness.Node) (func() error, string, error) {
+	if e.clockWrong {
+		return noUndo, "", errNothing
+	}
 	rng := s.rng()
 	by := between(rng, time.Second, maxJump)
-	if rng.IntN(2) == 0 || time.Since(e.clockAhead) < clockMemory {
+	if rng.IntN(2) == 0 {
 		by = -by
 	}
-	note := func() {
-		if e.clockWrong = time.Now(); by > 0 {
-			e.clockAhead = e.clockWrong
-		}
+	e.clockWrong = true
+	undo := func() error {
+		e.clockWrong = false
+		return n.SetFaults(harness.Faults{})
 	}
-	note()
-	e.queues.WrongClock()
-	return func() error { note(); return n.SetFaults(harness.Faults{}) },
-		fmt.Sprintf("of %d by %v", n.ID, by.Round(time.Second)), n.SetFaults(harness.Faults{ClockOffset: by})
+	return undo, fmt.Sprintf("of %d by %v", n.ID, by.Round(time.Second)), n.SetFaults(harness.Faults{ClockOffset: by})
 }
 
 func wipe(_ *environment, _ step, n *harness.Node) (func() error, string, error) {

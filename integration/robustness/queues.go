@@ -25,9 +25,6 @@ func (e *environment) startQueues(round int) (err error) {
 	if err != nil {
 		return violated(err, "no queue can be declared")
 	}
-	if time.Since(e.clockWrong) < clockMemory {
-		e.queues.WrongClock()
-	}
 	return nil
 }
 
@@ -37,6 +34,16 @@ func (e *environment) checkQueues() error {
 	e.sum.update(func() { e.sum.Messages += confirmed })
 	if err != nil {
 		return violated(err, "clients of the queues saw what they should not")
+	}
+	return nil
+}
+
+// checkRouting ends the subscribers that changed bindings during the faults.
+func (e *environment) checkRouting(l *harness.RoutingLoad) error {
+	confirmed, err := l.Finish()
+	e.sum.update(func() { e.sum.Messages += confirmed })
+	if err != nil {
+		return violated(err, "a message was not routed by the bindings that were confirmed before it")
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ type environment struct {
 
 	clusters int // side by side, this one among them
 
-	clockWrong, clockAhead time.Time // when the clock of a broker was last wrong, and last ahead
+	clockWrong bool // the clock of a broker is wrong
 }
 
 func (e *environment) log(format string, args ...any) { e.sum.log(e.topic, format, args...) }
@@ -104,6 +104,7 @@ func (e *environment) run(p plan, length time.Duration) (err error) {
 	if err == nil {
 		err = e.startQueues(p.round)
 	}
+	routing := e.c.StartRoutingLoad(fmt.Sprintf("subscriber-%d", p.round), time.Duration(e.clusters)*200*time.Millisecond)
 	if err == nil {
 		err = e.moving()
 	}
@@ -115,6 +116,9 @@ func (e *environment) run(p plan, length time.Duration) (err error) {
 	}
 	if err == nil {
 		err = e.heal()
+	}
+	if checked := e.checkRouting(routing); err == nil {
+		err = checked
 	}
 	if err == nil {
 		if err = e.moving(); err != nil {

@@ -61,6 +61,7 @@ func New(o Options) (*Cluster, error) {
 		o: o, logger: o.Logger, net: NewNetwork(o.Latency), expect: o.Brokers, began: time.Now(),
 		rng: rand.New(rand.NewPCG(o.Seed, 1)),
 	}
+	c.net.machinesStay = o.Seed%2 == 1
 	var err error
 	if c.o.config, err = config.NewBroker(map[string]string{
 		"balsa.flush.policy": o.Policy, "log.segment.bytes": "1048576", "log.roll.ms": "240000", "offsets.topic.num.partitions": "1",

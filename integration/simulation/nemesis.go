@@ -358,8 +358,10 @@ func (n *Nemesis) inflict(f Fault) {
 		}
 	case Skew:
 		skew := time.Duration(rng.Int64N(int64(2*longestSkew))) - longestSkew
-		for _, l := range n.c.queueLoads() {
-			l.History.WrongClock()
+		if slices.ContainsFunc(c.Brokers, func(b *Broker) bool { return b != a && b.skew.Load() != 0 }) {
+			for _, l := range c.queueLoads() {
+				l.History.WrongClocks()
+			}
 		}
 		a.skew.Store(int64(skew))
 		count()

@@ -23,6 +23,10 @@ type Network struct {
 	conns map[*conn]struct{}
 	moved sync.Cond // a link healed, or a host came: who dials looks again
 	base  time.Duration
+
+	// machinesStay says that the machine of a killed process refuses connections. Otherwise its address vanishes, like a container's.
+	machinesStay bool
+	refusing     map[string]bool // by IP
 }
 
 // direction is one way of a link.
@@ -35,6 +39,7 @@ type direction struct {
 func NewNetwork(latency time.Duration) *Network {
 	n := &Network{
 		hosts: map[string]*Host{}, links: map[[2]string]*direction{}, conns: map[*conn]struct{}{}, base: latency,
+		refusing: map[string]bool{},
 	}
 	n.moved.L = &n.mu
 	return n
@@ -77,6 +82,7 @@ func (h *Host) Kill(power bool) {
 	h.dead = true
 	if n.hosts[h.ip] == h {
 		delete(n.hosts, h.ip)
+		n.refusing[h.ip] = n.machinesStay && !power
 	}
 	for _, l := range h.listeners {
 		l.closeLocked()
@@ -235,7 +241,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		n.mu.Unlock()
 	})
 	defer stop()
-	for n.hosts[ip] == nil || n.blocked(h.ip, ip) || n.blocked(ip, h.ip) {
+	for (n.hosts[ip] == nil && !n.refusing[ip]) || n.blocked(h.ip, ip) || n.blocked(ip, h.ip) {
 		if h.dead {
 			return nil, net.ErrClosed
 		}

@@ -75,9 +75,9 @@ type session struct {
 }
 
 // connect chooses a broker. It returns false at the end of the load.
-func (l *QueueLoad) connect(end <-chan struct{}) (session, bool) {
+func (c *Cluster) connect(end <-chan struct{}) (session, bool) {
 	for {
-		b := l.c.Brokers[l.c.intN(len(l.c.Brokers))]
+		b := c.Brokers[c.intN(len(c.Brokers))]
 		if s, down := b.Queues(); s != nil {
 			return session{s, b, down}, true
 		}
@@ -127,7 +127,7 @@ func (c *confirms) Confirmed(tags []uint64, err error) {
 // publish publishes until the load is stopped, and until all is confirmed or its broker is gone.
 func (l *QueueLoad) publish() {
 	for {
-		s, ok := l.connect(l.stop)
+		s, ok := l.c.connect(l.stop)
 		if !ok {
 			return
 		}
@@ -172,7 +172,7 @@ func (l *QueueLoad) publish() {
 
 func (l *QueueLoad) consume(index, prefetch int) {
 	for run := 0; ; run++ {
-		s, ok := l.connect(l.done)
+		s, ok := l.c.connect(l.done)
 		if !ok {
 			return
 		}
@@ -287,18 +287,20 @@ func (l *QueueLoad) Finish(limit time.Duration) (bad []string) {
 }
 
 func (l *QueueLoad) delete() error {
-	s, ok := l.connect(nil)
-	if !ok {
-		return errors.New("no broker runs")
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
 	for _, q := range slices.Backward(l.layout.Queues) {
-		if _, err := s.DeleteQueue(ctx, vhost, q.Queue, "", false, false); err != nil {
+		if err := l.c.deleteQueue(q.Queue); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (c *Cluster) deleteQueue(name string) error {
+	s, _ := c.connect(nil)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	_, err := s.DeleteQueue(ctx, vhost, name, "", false, false)
+	return err
 }
 
 // settled returns an error unless the leader of a queue says that it has no message.

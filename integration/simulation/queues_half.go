@@ -18,7 +18,7 @@ func (unheard) Confirmed([]uint64, error) {}
 // decide publishes the decisions about half messages and answers the broker's questions, until the load has ended.
 func (l *QueueLoad) decide() {
 	for {
-		s, ok := l.connect(l.done)
+		s, ok := l.c.connect(l.done)
 		if !ok || !l.decideAt(s) {
 			return
 		}

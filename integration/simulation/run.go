@@ -40,6 +40,7 @@ type Report struct {
 	Acked      int   // records
 	Operations int   // of the history
 	Messages   int   // confirmed by a queue
+	Changes    int64 // checks of a changed binding, policy or ACL at one broker
 	Commits    int64 // of offsets
 	Fetches    int   // of committed offsets
 	Terms      int   // sum of the partitions' last terms: how often somebody stood
@@ -82,6 +83,10 @@ func (r *Report) run(c *Cluster, p Plan) error {
 	if err != nil {
 		return err
 	}
+	routing, err := c.StartRoutingLoad(ctx, p.Pace/2)
+	if err != nil {
+		return err
+	}
 	var churn sync.WaitGroup
 	stop := make(chan struct{})
 	churn.Go(func() { c.churn(stop) })
@@ -98,6 +103,8 @@ func (r *Report) run(c *Cluster, p Plan) error {
 	if err := c.Heal(); err != nil {
 		r.Bad = append(r.Bad, "stuck: "+err.Error())
 	}
+	stale, checks := routing.Finish(heals)
+	r.Bad, r.Changes = append(r.Bad, stale...), checks
 	if err := load.Finish(heals); err != nil {
 		r.Bad = append(r.Bad, fmt.Sprintf("stuck: %v (%v)", err, load.Whole()))
 	}
@@ -127,8 +134,8 @@ func (r *Report) run(c *Cluster, p Plan) error {
 // String sums the report up; the schedule's log is there when something was wrong.
 func (r Report) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "seed %d, %d brokers, %s: %v simulated, %d records acknowledged, %d operations, %d messages confirmed, %d offsets committed, %d fetched, %d terms, faults:", r.Seed, r.Brokers, r.Policy,
-		r.Simulated.Round(time.Second), r.Acked, r.Operations, r.Messages, r.Commits, r.Fetches, r.Terms)
+	fmt.Fprintf(&b, "seed %d, %d brokers, %s: %v simulated, %d records acknowledged, %d operations, %d messages confirmed, %d changes checked, %d offsets committed, %d fetched, %d terms, faults:", r.Seed, r.Brokers, r.Policy,
+		r.Simulated.Round(time.Second), r.Acked, r.Operations, r.Messages, r.Changes, r.Commits, r.Fetches, r.Terms)
 	for _, k := range slices.Sorted(maps.Keys(r.Faults)) {
 		fmt.Fprintf(&b, " %s %d,", k, r.Faults[k])
 	}

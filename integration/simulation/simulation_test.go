@@ -3,6 +3,7 @@
 package simulation
 
 import (
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"math/rand/v2"
@@ -136,12 +137,12 @@ func simulate(t *testing.T, p Plan) (r Report) {
 	return r
 }
 
-// sound is simulate without a violation.
-func sound(t *testing.T, p Plan) Report {
+// sound is simulate without a violation. replay has the variables with which the calling test runs this plan again.
+func sound(t *testing.T, p Plan, replay ...string) Report {
 	t.Helper()
 	r := simulate(t, p)
 	if len(r.Bad) > 0 {
-		t.Errorf("replay this schedule: BALSA_SEED=%d", p.Seed)
+		t.Errorf("replay this schedule: %s go test -count=5 -run '^%s$' ./integration/simulation", strings.Join(replay, " "), t.Name())
 	}
 	return r
 }
@@ -149,8 +150,8 @@ func sound(t *testing.T, p Plan) Report {
 // Without faults everything is acknowledged and read.
 func TestCalm(t *testing.T) {
 	r := sound(t, Plan{Options: Options{Seed: 1, Brokers: 3, Policy: "fsync"}, Length: time.Minute, MeanGap: time.Hour, Partitions: 4, Pace: time.Second})
-	if r.Acked < 100 || r.Commits < 8 || r.Fetches < 4 {
-		t.Fatalf("%d records acknowledged, %d offsets committed, %d fetched", r.Acked, r.Commits, r.Fetches)
+	if r.Acked < 100 || r.Commits < 8 || r.Fetches < 4 || r.Changes < 100 {
+		t.Fatalf("%d records acknowledged, %d offsets committed, %d fetched, %d changes checked", r.Acked, r.Commits, r.Fetches, r.Changes)
 	}
 }
 
@@ -182,6 +183,7 @@ func (lyingFile) Sync() error { return nil }
 
 // TestSimulation runs random schedules. By default few and short ones, always the same; BALSA_SIM_HOURS=n runs at least
 // n simulated hours under new seeds, BALSA_SEED=s the one schedule of that seed, both the schedules of s, s+1 and so on.
+// BALSA_SIM_LENGTH=3m selects the short schedule of BALSA_SEED, as the default run has it.
 func TestSimulation(t *testing.T) {
 	seed, errSeed := strconv.ParseUint(os.Getenv("BALSA_SEED"), 10, 64)
 	if hours, err := strconv.ParseFloat(os.Getenv("BALSA_SIM_HOURS"), 64); err == nil {
@@ -193,7 +195,11 @@ func TestSimulation(t *testing.T) {
 		return
 	}
 	if errSeed == nil {
-		sound(t, campaign(seed))
+		p := campaign(seed)
+		if length, err := time.ParseDuration(os.Getenv("BALSA_SIM_LENGTH")); err == nil {
+			p = planOf(seed, length)
+		}
+		sound(t, p)
 		return
 	}
 	length := 10 * time.Minute
@@ -201,7 +207,7 @@ func TestSimulation(t *testing.T) {
 		length = 3 * time.Minute
 	}
 	for seed := range uint64(3) {
-		sound(t, planOf(seed, length))
+		sound(t, planOf(seed, length), fmt.Sprint("BALSA_SEED=", seed), fmt.Sprint("BALSA_SIM_LENGTH=", length))
 	}
 }
 
@@ -266,7 +272,7 @@ func long(t *testing.T, hours float64, seed func() uint64) {
 		// One processor is twice as fast as two, which meet in other orders.
 		runtime.GOMAXPROCS(1 + rand.IntN(8)/7)
 		p := campaign(seed())
-		r := sound(t, p)
+		r := sound(t, p, fmt.Sprint("BALSA_SEED=", p.Seed))
 		total.Simulated += r.Simulated
 		if p.Length > time.Hour {
 			quiet += r.Simulated

@@ -29,6 +29,7 @@ func Slower(x int) timing.Settings {
 		Scan: d(500 * time.Millisecond), ISRAnnounce: d(time.Second), AntiEntropy: d(3 * time.Second),
 		FenceAfter: d(2 * time.Second), Duties: d(500 * time.Millisecond), Members: d(500 * time.Millisecond),
 		Repair: d(500 * time.Millisecond), Recovery: d(500 * time.Millisecond),
+		MetadataLease: d(3 * time.Second), LeaseRenewal: d(time.Second), Isolation: d(5 * time.Second),
 		Clock: d(10 * time.Second), Disk: d(time.Second),
 	}
 }

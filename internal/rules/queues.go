@@ -78,9 +78,24 @@ var ofQueues = []removal{
 		"queue", "TestRuleQ8OneRefusalFailsThePublish",
 	},
 	{
-		q + 9, "a binding is confirmed when all living brokers have it", "queue/vhost.go",
-		"	s.node.Everywhere(ctx)\n	return nil\n", "	return nil\n",
+		q + 9, "a binding is confirmed when it is in effect on all brokers", "queue/vhost.go",
+		"	return s.node.Everywhere(ctx)\n", "	return nil\n",
 		"queue", "TestRuleQ9BindIsKnownEverywhere",
+	},
+	{
+		q + 9, "a broker routes only under a lease", "cluster/lease.go",
+		"	return n.lease.valid() || (", "	return n.registered.Load() || (",
+		"integration/simulation", "TestRuleQ9NoBrokerRoutesByStaleMetadata",
+	},
+	{
+		q + 9, "a change waits until the lease of a silent broker has ended", "cluster/change.go",
+		"n.timing.MetadataLease * 21 / 20", "n.timing.MetadataLease / 20",
+		"integration/simulation", "TestRuleQ9NoBrokerRoutesByStaleMetadata",
+	},
+	{
+		q + 9, "refused connections do not restore a lease that has lapsed", "cluster/lease.go",
+		"(!accounted || !n.lease.valid())", "!accounted",
+		"integration/simulation", "TestRuleQ9LapsedLeaseNeedsAMajority",
 	},
 	{
 		q + 10, "a call reaches only the queue with its topic ID", "queue/duties.go",
@@ -128,9 +143,14 @@ var ofQueues = []removal{
 		"partition", "TestRuleQ15LedgerTravelsWithTheLog",
 	},
 	{
-		q + 16, "nothing expires while the clock is not trusted", "queue/clock.go",
-		"now.UnixMilli(), distrust == nil,", "now.UnixMilli(), distrust == nil || true,",
-		"queue", "TestRuleQ16NothingExpiresByADoubtfulClock",
+		q + 16, "a delay ends by the earliest time that the clocks allow", "queue/clock.go",
+		"ms = now.Earliest.UnixMilli()", "ms = now.Latest.UnixMilli()",
+		"queue", "TestOneClockAheadEndsNoDelay",
+	},
+	{
+		q + 16, "a round of measurements without a majority does not change the time", "cluster/median_time.go",
+		"	case previous != nil && (!certain || !median.within(limit)):\n", "	case previous != nil && !certain && false:\n",
+		"cluster", "TestRuleQ16MedianOfClocks",
 	},
 	{
 		q + 17, "commands have places beside the batches in flight", "partition/append.go",

@@ -1,0 +1,167 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// ErrIsolated means that this broker has been without a metadata lease for so long that its clients should use another broker.
+var ErrIsolated = errors.New("this broker cannot verify that its metadata is current: it does not reach a majority of the controller's voters, " +
+	"or it lags behind them")
+
+// metadataLease is this broker's permission to route messages and to authorize requests by its own copy of the metadata. While the lease is
+// valid, the image includes every change for which Everywhere has returned on any broker. docs/design/lease.md has the argument.
+type metadataLease struct {
+	origin time.Time    // of the monotonic clock
+	until  atomic.Int64 // a time.Duration since origin
+
+	mu       sync.Mutex // guards isolated and changed
+	isolated bool
+	changed  chan struct{} // closed when the lease is renewed or the broker becomes isolated; nil while nobody waits
+}
+
+func (l *metadataLease) valid() bool { return int64(time.Since(l.origin)) < l.until.Load() }
+
+// extend never shortens the lease: renewals overlap, and may finish in any order.
+func (l *metadataLease) extend(until time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.until.Store(max(l.until.Load(), int64(until.Sub(l.origin))))
+	if l.valid() {
+		l.isolated = false
+		l.notifyLocked()
+	}
+}
+
+// isolate returns true if the broker was not isolated before.
+func (l *metadataLease) isolate() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.isolated || l.valid() {
+		return false
+	}
+	l.isolated = true
+	l.notifyLocked()
+	return true
+}
+
+func (l *metadataLease) notifyLocked() {
+	if l.changed != nil {
+		close(l.changed)
+		l.changed = nil
+	}
+}
+
+// Isolated reports whether the broker is isolated (see ErrIsolated). The channel is closed when the answer may have changed.
+func (n *Node) Isolated() (isolated bool, changed <-chan struct{}) {
+	l := &n.lease
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.changed == nil {
+		l.changed = make(chan struct{})
+	}
+	return l.isolated, l.changed
+}
+
+// usesLeases reports whether all brokers take part in leases. Older brokers neither renew one nor wait for its end.
+func usesLeases(img *meta.Image) bool { return img.Feature(meta.FeatureBalsa) >= meta.TrustLevel }
+
+// Leased reports whether this broker holds the metadata lease. If it does, an image that is read afterwards includes every change that was
+// complete before the call. It takes no lock.
+func (n *Node) Leased() bool {
+	return n.lease.valid() || (n.registered.Load() && !usesLeases(n.Image()))
+}
+
+// AwaitLease waits until Leased is true. It returns ErrIsolated after a few seconds without a lease, and from then on immediately.
+func (n *Node) AwaitLease(ctx context.Context) error {
+	if n.Leased() {
+		return nil
+	}
+	for {
+		isolated, changed := n.Isolated()
+		switch {
+		case n.Leased():
+			return nil
+		case isolated, !n.registered.Load():
+			return ErrIsolated
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-n.ctx.Done():
+			return ErrIsolated
+		}
+	}
+}
+
+// leaseLoop renews the lease. It counts the time without one in its own steps, so a process that was paused does not conclude that it is isolated.
+func (n *Node) leaseLoop(ctx context.Context) {
+	var without time.Duration
+	for {
+		step := n.timing.LeaseRenewal
+		switch registered := n.registered.Load(); {
+		case n.Leased():
+			without = 0
+		case without < n.timing.Isolation:
+			step /= 10 // clients are waiting
+			if registered {
+				without += step
+			}
+		case n.lease.isolate():
+			n.log.Error("This broker is isolated: it closes its AMQP connections and is not ready", "err", ErrIsolated)
+		}
+		if n.registered.Load() && usesLeases(n.Image()) {
+			n.wg.Go(func() { n.renewLease(ctx) }) // an attempt that waits for a dead connection must not delay the next one
+		}
+		if !sleep(ctx, step) {
+			return
+		}
+	}
+}
+
+// renewLease asks all brokers for the versions of their metadata, and extends the lease when this broker has caught up with enough of them.
+func (n *Node) renewLease(ctx context.Context) {
+	until := time.Now().Add(n.timing.MetadataLease)
+	ctx, cancel := context.WithDeadline(ctx, until)
+	defer cancel()
+	img, voters := n.Image(), n.newQuorum()
+	answers, pending := make(chan versionAnswer, len(img.Brokers)), 0
+	for id := range img.Brokers {
+		if id == n.self {
+			continue
+		}
+		pending++
+		go func() {
+			a := n.askVersion(ctx, id, 0)
+			if a.err == nil {
+				a.err = n.ctl.WaitVersion(ctx, a.version)
+			}
+			answers <- a
+		}()
+	}
+	accounted, oldest := true, img.Version // every other broker has answered or is not running; the lowest version among the votes
+	for ; pending > 0 && !voters.majority(); pending-- {
+		a := <-answers
+		accounted = accounted && (a.err == nil || a.stopped)
+		if voters.add(a) {
+			oldest = min(oldest, a.version)
+		}
+	}
+	// Without a majority, a broker that has stopped may have completed a change before. This broker knows of it only if its lease never lapsed.
+	if !voters.majority() && (!accounted || !n.lease.valid()) {
+		return
+	}
+	if voters.majority() && oldest == img.Version {
+		n.holders.majorityHas(img, n.timing.MetadataLease)
+	}
+	// Changes do not wait for a broker that is fenced or removed.
+	if b := n.Image().Brokers[n.self]; b != nil && !b.Fenced && b.Incarnation == n.identity.Incarnation {
+		n.lease.extend(until)
+	}
+}

@@ -1,0 +1,94 @@
+package cluster
+
+import (
+	"sync"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// leaseHolders knows which other brokers may hold a metadata lease. A broker cannot renew its lease once a majority of the voters knows that it is
+// fenced or removed. So a broker that stays down delays changes only until its last lease has ended.
+type leaseHolders struct {
+	mu        sync.Mutex // guards all fields
+	version   uint64     // of the newest image that a majority is known to have
+	brokers   map[int32]leaseHolder
+	completed uint64 // the newest version for which Everywhere has returned
+}
+
+// leaseHolder is a broker's registration, and the time since which a majority is known to have it.
+type leaseHolder struct {
+	broker *meta.Broker // nil: it was removed
+	since  time.Time
+}
+
+// majorityHas records that a majority of the voters has applied an image.
+func (h *leaseHolders) majorityHas(img *meta.Image, lease time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if img.Version < h.version {
+		return
+	}
+	if h.brokers == nil {
+		h.brokers = map[int32]leaseHolder{}
+	}
+	h.version = img.Version
+	now := time.Now()
+	for id, known := range h.brokers {
+		switch {
+		case img.Brokers[id] != known.broker:
+			h.brokers[id] = leaseHolder{img.Brokers[id], now}
+		case known.broker == nil && now.Sub(known.since) > lease:
+			delete(h.brokers, id)
+		}
+	}
+	for id, b := range img.Brokers {
+		if _, known := h.brokers[id]; !known {
+			h.brokers[id] = leaseHolder{b, now}
+		}
+	}
+}
+
+// candidates returns the brokers of an image, and those that were removed so recently that they may still hold a lease.
+func (h *leaseHolders) candidates(img *meta.Image) map[int32]bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	ids := make(map[int32]bool, len(img.Brokers))
+	for id := range img.Brokers {
+		ids[id] = true
+	}
+	for id := range h.brokers {
+		ids[id] = true
+	}
+	return ids
+}
+
+// lastRenewal returns the latest time at which one of some brokers can have begun a renewal without learning of an image. A majority has had
+// that image since the time known.
+func (h *leaseHolders) lastRenewal(img *meta.Image, ids map[int32]bool, known time.Time) (last time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for id := range ids {
+		b := img.Brokers[id]
+		holder, ok := h.brokers[id]
+		if !ok || holder.broker != b || (b != nil && !b.Fenced) {
+			return known
+		}
+		if holder.since.After(last) {
+			last = holder.since
+		}
+	}
+	return last
+}
+
+func (h *leaseHolders) complete(version uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.completed = max(h.completed, version)
+}
+
+func (h *leaseHolders) isComplete(version uint64) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return version <= h.completed
+}

@@ -1,0 +1,101 @@
+package cluster
+
+import (
+	"context"
+	"encoding/binary"
+	"slices"
+
+	"github.com/balsa-broker/balsa/cluster/transport"
+	"github.com/balsa-broker/balsa/cluster/wire"
+)
+
+// One call serves both sides of the metadata lease. A broker that renews its lease asks for version 0, and one that has made a change asks for the
+// version of that change. The answer comes when the metadata has reached the version.
+//
+//	question: version uvarint
+//	answer:   version uvarint | voters: the names of the controller's voters, as the answering broker knows them
+//
+// A broker that has not registered since its start names no voters: its image may be older than what it answered before. Brokers below
+// balsa.version 9 answer nothing.
+
+// versionAnswer is the result of one such call.
+type versionAnswer struct {
+	node    int32
+	version uint64
+	voters  string
+	err     error
+	stopped bool // nothing listens at the broker's address, so its process is not running
+}
+
+func (n *Node) askVersion(ctx context.Context, node int32, version uint64) versionAnswer {
+	b, err := n.call(ctx, node, wire.KindVersion, binary.AppendUvarint(nil, version))
+	a := versionAnswer{node: node, err: err, stopped: transport.NotListening(err)}
+	if err == nil && len(b) > 0 {
+		r := wire.Reader{Rest: b}
+		a.version = r.Uvarint()
+		a.voters = string(r.Rest)
+		if r.Bad {
+			a.err = wire.ErrMalformed
+		}
+	}
+	return a
+}
+
+func (n *Node) answerVersion(ctx context.Context, from int32, payload []byte) ([]byte, error) {
+	r := wire.Reader{Rest: payload}
+	version := r.Uvarint()
+	if r.Bad {
+		return nil, wire.ErrMalformed
+	}
+	select {
+	case <-n.started:
+	case <-n.ctx.Done():
+		return nil, transport.ErrClosed
+	}
+	n.ended.Delete(from) // so no broker takes the owner of a new temporary queue for stopped
+	if version > 0 {
+		ctx, cancel := context.WithTimeout(ctx, n.timing.MetadataLease)
+		defer cancel()
+		if err := n.ctl.WaitVersion(ctx, version); err != nil {
+			return nil, err
+		}
+		n.applyChange(ctx)
+	}
+	voters := n.newQuorum().names // read before the image, which is then at least as new as the registration
+	return append(binary.AppendUvarint(nil, n.Image().Version), voters...), nil
+}
+
+// quorum counts the answers of the controller's voters. Only a voter that knows the same voters counts. Two majorities that are counted in this
+// way have a broker in common, also while voters are replaced.
+type quorum struct {
+	names  string // empty if this broker has not registered since its start
+	voters []int32
+	votes  int
+}
+
+// newQuorum begins a count with this broker's own vote.
+func (n *Node) newQuorum() *quorum {
+	q := &quorum{}
+	if !n.registered.Load() {
+		return q
+	}
+	for _, m := range n.ctl.Members() {
+		if m.Voter {
+			q.names += string(m.ServerID()) + " "
+			q.voters = append(q.voters, m.Node)
+		}
+	}
+	q.add(versionAnswer{node: n.self, voters: q.names})
+	return q
+}
+
+// add counts a broker's answer, and reports whether it is a vote. Each broker may be added once.
+func (q *quorum) add(a versionAnswer) bool {
+	if a.err != nil || a.voters != q.names || !slices.Contains(q.voters, a.node) {
+		return false
+	}
+	q.votes++
+	return true
+}
+
+func (q *quorum) majority() bool { return 2*q.votes > len(q.voters) }

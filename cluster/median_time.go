@@ -1,0 +1,116 @@
+package cluster
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+// medianClock is the time by which queues delay and expire messages (rule Q16): the median of all brokers' wall clocks. It is estimated from one
+// round of measurements at a time, and runs on the monotonic clock in between. So neither a step of this broker's wall clock nor the loss of its
+// peers changes it, and measurements from different moments never form a majority.
+type medianClock struct {
+	origin   time.Time // of the monotonic clock
+	estimate atomic.Pointer[clockRange]
+}
+
+// clockRange bounds what a wall clock showed at medianClock.origin, as the time since 1970.
+type clockRange struct{ earliest, latest time.Duration }
+
+func (r clockRange) overlaps(o clockRange, tolerance time.Duration) bool {
+	return r.earliest <= o.latest+tolerance && o.earliest <= r.latest+tolerance
+}
+
+// within reports whether the range is no wider than limit. A limit of zero allows every range.
+func (r clockRange) within(limit time.Duration) bool {
+	return limit <= 0 || r.latest-r.earliest <= limit
+}
+
+// reading converts a wall clock that was read at some moment between two times of this broker.
+func (c *medianClock) reading(wall, from, to time.Time) clockRange {
+	t := time.Duration(wall.UnixNano())
+	return clockRange{t - to.Sub(c.origin), t - from.Sub(c.origin)}
+}
+
+// update takes one round of measurements, of which the first is this broker's own clock. The cluster has so many brokers.
+func (c *medianClock) update(clocks []clockRange, brokers int, limit time.Duration) {
+	previous, own := c.estimate.Load(), clocks[0]
+	median, certain := medianRange(clocks, brokers, limit)
+	switch {
+	case previous != nil && (!certain || !median.within(limit)):
+		return // this round cannot tell which clocks are right
+	case !slices.ContainsFunc(clocks, func(r clockRange) bool { return !r.overlaps(own, 0) }):
+		median = own // no clock differs measurably, and the own one is known best
+	case previous != nil:
+		clamp := func(t time.Duration) time.Duration { return min(max(t, median.earliest), median.latest) }
+		median = clockRange{clamp(previous.earliest), clamp(previous.latest)}
+	}
+	c.estimate.Store(&median)
+}
+
+// medianRange bounds the median of all brokers' clocks, whatever the clocks show that were not measured. If too many are missing for that, or if no
+// majority agrees within limit, it returns the range of all measured clocks and false.
+func medianRange(clocks []clockRange, brokers int, limit time.Duration) (median clockRange, certain bool) {
+	var earliest, latest []time.Duration
+	for _, r := range clocks {
+		earliest, latest = append(earliest, r.earliest), append(latest, r.latest)
+	}
+	slices.Sort(earliest)
+	slices.Sort(latest)
+	all := clockRange{earliest[0], latest[len(latest)-1]}
+	low, high := (brokers-1)/2-(brokers-len(clocks)), brokers/2
+	if low < 0 || high >= len(clocks) {
+		return all, false
+	}
+	median = clockRange{earliest[low], latest[high]}
+	agree := 0
+	for _, r := range clocks {
+		if limit <= 0 || r.overlaps(median, limit) {
+			agree++
+		}
+	}
+	if 2*agree <= len(clocks) {
+		return all, false
+	}
+	return median, true
+}
+
+// TimeRange is the cluster's time: the median of the brokers' wall clocks lies between Earliest and Latest. A time that starts a delay or a time to
+// live is taken from Latest, and a time that ends one from Earliest, so that nothing happens early.
+type TimeRange struct {
+	Earliest, Latest time.Time
+	// Known is false after a start, until a majority of the clocks has been measured. The times are then those of this broker's clock.
+	Known bool
+	// Trusted says that the time is known, and that the range is within balsa.clock.max.offset.ms.
+	Trusted bool
+}
+
+// MedianTime returns the cluster's time. It takes no lock.
+func (n *Node) MedianTime() TimeRange {
+	e := n.median.estimate.Load()
+	if e == nil {
+		now := n.opt.Now()
+		return TimeRange{Earliest: now, Latest: now}
+	}
+	since := time.Since(n.median.origin)
+	return TimeRange{
+		Earliest: time.Unix(0, int64(e.earliest+since)), Latest: time.Unix(0, int64(e.latest+since)),
+		Known: true, Trusted: e.within(n.Config().ClockMaxOffset()),
+	}
+}
+
+// updateMedian estimates the cluster's time from the clocks of the peers that answered one round of pings.
+func (n *Node) updateMedian(peers map[int32]clockRange) {
+	from := time.Now()
+	wall := n.opt.Now()
+	clocks := []clockRange{n.median.reading(wall, from, time.Now())}
+	img, voters := n.Image(), len(n.Voters())
+	for id, r := range peers {
+		if img.Brokers[id] != nil {
+			clocks = append(clocks, r)
+		}
+	}
+	if n.registered.Load() && voters > 0 && len(clocks) > voters/2 {
+		n.median.update(clocks, max(len(img.Brokers), voters, len(clocks)), n.Config().ClockMaxOffset())
+	}
+}

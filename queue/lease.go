@@ -1,0 +1,64 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/balsa-broker/balsa/amqp/wire"
+	"github.com/balsa-broker/balsa/cluster"
+)
+
+// errIsolated ends the connection of a client, which then connects to another broker.
+var errIsolated = wire.Errorf(wire.ConnectionForced, "%v", cluster.ErrIsolated)
+
+// AwaitLease waits until this broker's metadata is known to include every completed change (rule Q9). If the broker is isolated, it returns a
+// *wire.Error that closes the connection.
+func (s *Service) AwaitLease(ctx context.Context) error {
+	err := s.node.AwaitLease(ctx)
+	if errors.Is(err, cluster.ErrIsolated) {
+		return errIsolated
+	}
+	return err
+}
+
+// applyPolicies has the queues that this broker leads log the settings that the newest policies give them. A change of a policy waits for this, so
+// that it applies to the records of Kafka producers too when its request returns.
+func (s *Service) applyPolicies(ctx context.Context) {
+	img := s.node.Image()
+	if applied := s.policiesApplied.Load(); applied != nil && applied.Policies == img.Policies {
+		return
+	}
+	s.mu.Lock()
+	leads := slices.Collect(maps.Values(s.leads))
+	s.mu.Unlock()
+	done := make(chan struct{})
+	s.wg.Go(func() {
+		defer close(done)
+		var all sync.WaitGroup
+		for _, l := range leads {
+			all.Go(func() { l.keepSettings() })
+		}
+		all.Wait()
+		s.policiesApplied.Store(img)
+	})
+	select {
+	case <-done:
+	case <-ctx.Done():
+	case <-s.ctx.Done():
+	}
+}
+
+// acceptsAppends reports whether the ledger has the settings of every completed change of a policy. Otherwise a limit that was removed could drop
+// a message.
+func (l *lead) acceptsAppends() bool {
+	if !l.s.node.Leased() {
+		return false
+	}
+	img := l.s.node.Image()
+	l.keepSettings()
+	logged := l.tending.image.Load()
+	return logged != nil && logged.Version >= img.Version
+}
