@@ -129,12 +129,8 @@ func (w *walk) take(route queue.Route, from step) {
 // route follows the message through an exchange.
 func (w *walk) route(next step) {
 	w.message = message.Message{Exchange: next.exchange, RoutingKey: next.key, Properties: w.properties, Letter: true}
-	var err error
-	if w.targets, err = router.RouteLetter(w.q.img, w.vhost, &w.message, w.targets[:0]); err != nil {
-		// A header that the router cannot use must not hide the targets of the routing key.
-		w.message.Properties = nil
-		w.targets, _ = router.RouteLetter(w.q.img, w.vhost, &w.message, w.targets[:0]) // without headers nothing is malformed
-	}
+	// The router ignores malformed headers of a dead letter, as it will when the message really is one.
+	w.targets, _ = router.RouteLetter(w.q.img, w.vhost, &w.message, w.targets[:0])
 	w.arriveAtTargets(next)
 }
 
