@@ -55,7 +55,8 @@ var brokerSettings = []*Setting{
 	brokerRow("balsa.http.listen", String, ReadOnly, "127.0.0.1:9644", "Address for health, metrics and status; empty: none.").any(),
 	brokerRow("balsa.http.pprof.enable", Boolean, ReadOnly, "false", "Serve Go's profiles under /debug/pprof/ on the HTTP address.").any(),
 	brokerRow("balsa.console.anonymous.access", String, ReadOnly, "loopback",
-		"From where visitors of the console who have not logged in may see records and change things: loopback (only if a Kafka listener asks for no login either), everywhere or nowhere.").
+		"From where visitors of the console who have not logged in may see records and change things: loopback (only if a Kafka listener asks for no login either), everywhere or nowhere. "+
+			"It also applies to /api and /v1, where loopback admits every client that could use Kafka or AMQP without a login.").
 		with(oneOf(ConsoleLoopback, ConsoleEverywhere, ConsoleNowhere)),
 	brokerRow("balsa.console.hosts", List, ReadOnly, "",
 		"Further host names under which browsers reach the console, such as that of a proxy. Under other names than the broker's own it changes nothing.").any(),
