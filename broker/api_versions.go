@@ -22,7 +22,7 @@ import (
 // From version 5 on (KIP-1242) a client says which cluster and broker it believes to reach. One that is elsewhere, as addresses were given
 // to others, is told to begin with its bootstrap servers again.
 
-func handleAPIVersions(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+func handleAPIVersions(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
 	req := kreq.(*kmsg.ApiVersionsRequest)
 	resp := apiVersions()
 	resp.Version = req.Version
@@ -30,7 +30,8 @@ func handleAPIVersions(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Re
 		resp.ErrorCode, resp.ApiKeys = protocol.InvalidRequest, nil
 		return resp, nil
 	}
-	if code := s.misrouted(req); code != 0 {
+	// A client of the local socket uses it for every broker, on purpose.
+	if code := s.misrouted(req); code != 0 && r.listener != LocalListener {
 		resp.ErrorCode, resp.ApiKeys = code, nil
 		return resp, nil
 	}
