@@ -10,6 +10,7 @@
 # Two profiles add to that (make up PROFILES="scale watch"):
 #   scale   a fourth broker, 127.0.0.1:19095; `balsa cluster rebalance` gives it its share
 #   watch   Prometheus on 127.0.0.1:9090 and Grafana on 127.0.0.1:3000, with the alerts and dashboards of deploy/
+# While their containers run, `make up` keeps including them.
 #
 # `make up SECURE=1` starts the same brokers with encryption, login and rights, and writes configurations for clients into secure/: see
 # deploy/compose/secure.yml.

@@ -13,6 +13,7 @@ func TestTopicCommandsKnowQueues(t *testing.T) {
 	c.must("topic list", "queue %DLQ%mails; retention: until acknowledged", "shop.cart 1 1", "queue cart of virtual host shop;", "stream events orders")
 	c.must("topic list %DLQ%mails -o json", `"queue": { "name": "%DLQ%mails", "vhost": "/"`)
 	c.must("topic describe %DLQ%mails", "stores queue %DLQ%mails; retention: until acknowledged")
+	c.must("top --interval 100ms", "%DLQ%mails 0", "cart (shop) 0")
 	c.must("topic describe __own", "stores queue __own")
 	c.must("topic describe cart --vhost shop", "topic shop.cart")
 	c.fails("topic describe orders --vhost shop", exitNotFound, "there is no queue orders in virtual host shop")

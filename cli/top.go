@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -14,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/broker"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/server"
 )
@@ -69,6 +71,7 @@ type loadMeter struct {
 	adm      adminClient
 	interval time.Duration
 	last     trafficSample
+	queues   map[string]*operations.TopicQueue // by topic, of the last look
 }
 
 // once measures over one interval.
@@ -124,6 +127,7 @@ func (m *loadMeter) look(ctx context.Context) (*clusterLoad, error) {
 	}
 	l := loadBetween(m.last, sample)
 	m.last = sample
+	m.nameQueues(ctx, l.Queues)
 	for _, b := range r.Brokers {
 		i := slices.IndexFunc(l.Brokers, func(o brokerLoad) bool { return o.ID == b.ID })
 		if i < 0 {
@@ -134,6 +138,33 @@ func (m *loadMeter) look(ctx context.Context) (*clusterLoad, error) {
 	}
 	slices.SortFunc(l.Brokers, func(a, b brokerLoad) int { return int(a.ID - b.ID) })
 	return l, nil
+}
+
+// nameQueues adds the queues' own names. It asks only about those that are new since the last look.
+func (m *loadMeter) nameQueues(ctx context.Context, queues []queueLoad) {
+	var unknown []string
+	for _, q := range queues {
+		if _, asked := m.queues[q.Queue]; !asked {
+			unknown = append(unknown, q.Queue)
+		}
+	}
+	names := queuesOfTopics(ctx, m.adm, unknown)
+	for i := range queues {
+		q := &queues[i]
+		names[q.Queue] = cmp.Or(names[q.Queue], m.queues[q.Queue])
+		if own := names[q.Queue]; own != nil {
+			q.Name, q.VHost = own.Name, own.VHost
+		}
+	}
+	m.queues = names
+}
+
+// label is the queue's own name, followed by its virtual host unless that is the default one.
+func (q *queueLoad) label() string {
+	if q.Name != "" && q.VHost != meta.DefaultVHost {
+		return q.Name + " (" + q.VHost + ")"
+	}
+	return cmp.Or(q.Name, q.Queue)
 }
 
 // printLoad prints a table of brokers, one of topics, one of groups and, if there are any, one of queues. They take at most height lines; 0 is
@@ -164,7 +195,7 @@ func printLoad(w io.Writer, l *clusterLoad, height int) error {
 		add(2, g.Group, strconv.Itoa(g.Members), countText(g.Committed), strconv.FormatInt(g.Lag, 10))
 	}
 	for _, q := range l.Queues {
-		add(3, q.Queue, countText(q.Published), countText(q.Settled), strconv.FormatInt(q.Ready, 10), strconv.FormatInt(q.Held, 10), strconv.Itoa(q.Consumers))
+		add(3, q.label(), countText(q.Published), countText(q.Settled), strconv.FormatInt(q.Ready, 10), strconv.FormatInt(q.Held, 10), strconv.Itoa(q.Consumers))
 	}
 	if len(l.Queues) == 0 {
 		tables = tables[:3]

@@ -52,7 +52,9 @@ type groupLoad struct {
 }
 
 type queueLoad struct {
-	Queue     string  `json:"queue"`
+	Queue     string  `json:"queue"`          // the name of its topic
+	Name      string  `json:"name,omitempty"` // the queue's own name, if it is known
+	VHost     string  `json:"vhost,omitempty"`
 	Published float64 `json:"published_messages_per_second"`
 	Settled   float64 `json:"settled_messages_per_second"` // acknowledged, expired, or otherwise gone
 	Ready     int64   `json:"ready"`
