@@ -1,6 +1,10 @@
 package cli
 
-import "testing"
+import (
+	"strings"
+	"testing"
+	"time"
+)
 
 func TestTopicCommandsKnowQueues(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
@@ -62,4 +66,22 @@ func TestGroupsOfATopicAreListed(t *testing.T) {
 	}
 	c.must("topic describe orders --groups", want)
 	c.must("group list --topic orders --type share", "LAG workers")
+}
+
+func TestDelayedMessagesAreNotReady(t *testing.T) {
+	c := commands{t, testBroker(t, nil)}
+	c.must("queue declare jobs")
+	c.feed("publish --queue jobs", "now\n")
+	c.feed("publish --queue jobs --delay 1h", "later\nlater\n")
+	// The leader finds the delays after it has stored the messages.
+	for deadline := time.Now().Add(time.Minute); !strings.Contains(squeezed(c.must("queue list")), "jobs classic 1 2 0"); {
+		if time.Now().After(deadline) {
+			t.Fatal(c.must("queue list"))
+		}
+	}
+	c.must("queue describe jobs", "messages: 1 ready, 2 delayed, 0 held")
+	c.must("cluster status", "queues 1 ready messages 1 delayed 2 held 0")
+	c.must("vhost list", "/ 1 0")
+	c.must("queue purge jobs --dry-run", "would be purged (3 messages)")
+	c.must("queue purge jobs", "jobs: purged (3 messages)")
 }
