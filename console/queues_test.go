@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/console"
@@ -196,5 +197,34 @@ func TestWhatHasNoEffectIsMarked(t *testing.T) {
 		if fmt.Sprint(names) != want {
 			t.Errorf("%s marks %v, want %s", page, names, want)
 		}
+	}
+}
+
+func TestReadyIsDeliverableNowAndRatesIncludeAMQP(t *testing.T) {
+	b := start(t)
+	b.act("declare-queue", "was declared", "queue", "jobs", "arguments", "x-delayed=true")
+	var before console.Overview
+	b.get("overview", &before)
+	conn, err := amqp.Dial("amqp://" + before.Brokers[0].Address)
+	must(t, err)
+	defer conn.Close()
+	ch, err := conn.Channel()
+	must(t, err)
+	for _, headers := range []amqp.Table{nil, {"balsa-delay": int32(3_600_000)}} {
+		must(t, ch.PublishWithContext(t.Context(), "", "jobs", false, false, amqp.Publishing{Headers: headers, Body: make([]byte, 10_000)}))
+	}
+	b.await("/v1/console/queue?queue=jobs", `"messages_ready":1,"messages_unacknowledged":0,"messages_delayed":1`)
+	b.act("purge-queue?preview=true", "Remove 2 messages", "queue", "jobs")
+	var overview console.Overview
+	var topics console.Topics
+	var clients console.Connections
+	b.get("overview", &overview)
+	b.get("topics", &topics)
+	b.get("connections?protocol=amqp", &clients)
+	if overview.Queues.Ready != 1 || clients.Total != 1 {
+		t.Errorf("%+v, %+v", overview, clients)
+	}
+	if overview.Rates.BytesIn == 0 || topics.Topics[0].Rates.BytesIn == 0 || topics.Topics[0].Rates.RecordsIn == 0 {
+		t.Errorf("%+v, %+v", overview.Rates, topics.Topics[0].Rates)
 	}
 }
