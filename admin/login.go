@@ -30,12 +30,22 @@ func (s Security) identify(next http.Handler, log *slog.Logger) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
+		monitoring := r.URL.Path == "/metrics" // it must keep working on an isolated broker
+		if s.Login && !monitoring {
+			_ = s.Guard.AwaitLease(r.Context()) // checked again below, when the user is known
+		}
 		id, err := s.Identity(r)
 		if err != nil {
 			log.Debug("refusing a request", "remote", r.RemoteAddr, "path", r.URL.Path, "err", err)
 			s.Challenge(w)
 			text(w, http.StatusUnauthorized, err.Error()+"\n")
 			return
+		}
+		if !monitoring {
+			if err := s.Guard.AwaitLeaseFor(r.Context(), id); err != nil {
+				text(w, http.StatusServiceUnavailable, err.Error()+"\n")
+				return
+			}
 		}
 		r = r.WithContext(auth.WithIdentity(auth.FromHTTPPort(r.Context()), id))
 		// Every change passes the guard here. The few GET routes that return messages ask it themselves.

@@ -204,7 +204,7 @@ func (c *conn) fill() error {
 			c.bytesRead.Add(uint64(n))
 			c.end += n
 			c.filled = c.end == len(c.in)
-			return nil
+			return c.awaitLease()
 		}
 		if errors.Is(err, os.ErrDeadlineExceeded) && c.opened {
 			_ = c.nc.SetReadDeadline(time.Time{})

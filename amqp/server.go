@@ -25,6 +25,8 @@ import (
 // Options of a Server.
 type Options struct {
 	Queues Queues
+	// Cluster says when the broker may serve clients. Nil: always.
+	Cluster Cluster
 	// Guard says who clients are and what they may do. Nil: everybody may do everything.
 	Guard *auth.Guard
 	// Listener has the quotas and the memory budget that all protocols share. Nil: the server has its own, with the defaults.
@@ -80,6 +82,10 @@ func New(o Options) (*Server, error) {
 	}
 	s.watching.Go(s.watchBlocked)
 	s.watching.Go(s.watchRights)
+	if o.Cluster != nil {
+		o.Cluster.OnOwnerLost(s.closeOwner)
+		s.watching.Go(s.watchIsolation)
+	}
 	return s, nil
 }
 

@@ -2,6 +2,7 @@
 package auth
 
 import (
+	"context"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -53,6 +54,8 @@ type Options struct {
 	Config func() *config.Broker // in force now
 	Image  func() *meta.Image    // the newest metadata
 	Logger *slog.Logger          // nil: nothing is logged
+	// AwaitLease waits until Image includes every completed change. Nil: it always does.
+	AwaitLease func(context.Context) error
 }
 
 // Guard is what the front doors of a broker ask. All methods are safe for concurrent use.

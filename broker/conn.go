@@ -321,6 +321,10 @@ func (k *conn) readRequest() (*request, error) {
 	}()
 	r.start = time.Now()
 	r.frame = frame
+	if err := k.s.guard.AwaitLeaseFor(k.ctx, k.identity); err != nil {
+		k.finish(r, true)
+		return nil, net.ErrClosed // the node has logged why, and the client asks another broker
+	}
 	if err := k.session.over(); err != nil { // it took time until the whole request was there
 		k.finish(r, true)
 		return nil, err

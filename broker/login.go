@@ -228,6 +228,7 @@ func (k *conn) replied(l *loginRequest) error {
 
 // authenticate runs the login from the handshake on. The client is known when it returns nil.
 func (k *conn) authenticate(ctx context.Context, l *loginRequest, req *kmsg.SASLHandshakeRequest) error {
+	_ = k.s.guard.AwaitLease(ctx) // each request is checked again, when the user is known
 	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
 	resp.SupportedMechanisms = k.s.guard.Mechanisms(k.listener)
 	if k.session.mechanism != "" {

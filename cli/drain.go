@@ -30,8 +30,9 @@ func clusterDrainCommand() *cli.Command {
 	return &cli.Command{
 		Name: "drain", Usage: "take the leaderships from a broker, before its machine is worked on", ArgsUsage: "BROKER",
 		Description: "Every partition that the broker leads is handed to another in-sync replica, also later when it leads one again; one that\n" +
-			"nobody else can lead stays. It gets no new replicas, and no vote of the controller group where another broker can have\n" +
-			"it. It goes on holding the replicas it has. The mark stays, also over restarts, until balsa cluster undrain.\n\n" +
+			"nobody else can lead stays. It gets new replicas, or a vote in the controller group, only if the other brokers are\n" +
+			"too few. It keeps its replicas, its clients and their temporary queues; --wait says how many clients remain. The mark\n" +
+			"stays, also over restarts, until balsa cluster undrain.\n\n" +
 			"Examples:\n" +
 			"  balsa cluster drain 3 --wait                   returns when broker 3 leads nothing\n" +
 			"  balsa cluster drain 3 --brokers broker-1:9092",
@@ -82,9 +83,9 @@ func brokerAction(c *cli.Context, method, what string) error {
 	if err != nil || node < 0 {
 		return usageError{fmt.Sprintf("%q is not the id of a broker", args[0])}
 	}
-	return withOperator(c, func(o operator) error {
+	var s cluster.BrokerState
+	err = withOperator(c, func(o operator) error {
 		path := fmt.Sprintf("/v1/brokers/%d", node)
-		var s cluster.BrokerState
 		if err := o.call(c.Context, method, path+"/"+what, admin.BrokerHeader, &s); err != nil {
 			return err
 		}
@@ -96,6 +97,10 @@ func brokerAction(c *cli.Context, method, what string) error {
 		}
 		return asAsked(method, what, &s)
 	})
+	if err == nil && c.Bool("wait") { // after the command's own connections are closed
+		printRemainingClients(c, &s)
+	}
+	return err
 }
 
 // asAsked returns an error if a broker did not end in the state that was asked for. Another operator may have cancelled a decommission, and

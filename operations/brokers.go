@@ -19,6 +19,9 @@ func BrokerLine(s *cluster.BrokerState) string {
 			line += ", votes in the controller group"
 		}
 	}
+	if s.Temporary > 0 {
+		line += fmt.Sprintf(", keeps %s until it stops", words.Plural(s.Temporary, "temporary queue"))
+	}
 	if !s.Alive {
 		line += ", is not alive"
 	}

@@ -44,7 +44,7 @@ func (o *PlanOptions) Plan(v *View) (plan.Plan, error) {
 		parts = append(parts, plan.Partition{
 			Topic: p.Topic, ID: p.Partition, Replicas: p.target(), Bytes: p.Size(),
 			// The controller is raising the number of its replicas.
-			Fixed: p.Leader < 0 || len(p.Adding) != len(p.Removing),
+			Fixed: p.Leader < 0 || len(p.Adding) != len(p.Removing) || v.temporary[p.Topic],
 		})
 	}
 	for _, t := range o.Topics {

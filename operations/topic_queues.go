@@ -20,6 +20,8 @@ type TopicQueue struct {
 	Name  string `json:"name"`
 	VHost string `json:"vhost"`
 	Type  string `json:"type"` // classic, quorum or stream
+	// Temporary says that the queue is exclusive or not durable. Its only replica stays on the broker that declared it.
+	Temporary bool `json:"temporary,omitempty"`
 }
 
 // Stream reports whether the topic was declared as a stream. A stream keeps its messages as any topic does.
@@ -37,7 +39,7 @@ func QueueOfSettings(topic string, settings map[string]string) *TopicQueue {
 	if err != nil || q == nil {
 		return nil
 	}
-	return &TopicQueue{Name: q.Name, VHost: q.VHost, Type: q.Type()}
+	return &TopicQueue{Name: q.Name, VHost: q.VHost, Type: q.Type(), Temporary: q.Run != 0}
 }
 
 // describedAtOnce bounds the topics of one DescribeConfigs request.

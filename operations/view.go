@@ -52,6 +52,7 @@ type View struct {
 	Controller int32
 	Nodes      []Node // all that are registered, by id
 	Partitions []PartitionState
+	temporary  map[string]bool // the topics of temporary queues
 }
 
 // ViewNodes asks for the registered brokers and their marks.
@@ -118,7 +119,23 @@ func ViewCluster(ctx context.Context, adm Client) (*View, error) {
 		}
 	}
 	v.count(logs)
-	return v, nil
+	return v, v.findTemporary(ctx, adm)
+}
+
+// findTemporary finds the temporary queues among the topics with a single replica. They cannot move to another broker.
+func (v *View) findTemporary(ctx context.Context, adm Client) error {
+	var single []string
+	for _, p := range v.Partitions {
+		if len(v.Nodes) > 1 && p.Partition == 0 && len(p.Replicas) == 1 {
+			single = append(single, p.Topic)
+		}
+	}
+	queues, err := QueuesOfTopics(ctx, adm, single...)
+	v.temporary = map[string]bool{}
+	for topic, q := range queues {
+		v.temporary[topic] = q.Temporary
+	}
+	return err
 }
 
 // down counts the brokers that are not up and not being decommissioned.

@@ -24,6 +24,15 @@ func (s *Service) AwaitLease(ctx context.Context) error {
 	return err
 }
 
+// Isolated returns the error that closes the connections of an isolated broker, or nil. The channel is closed when the answer may have changed.
+func (s *Service) Isolated() (changed <-chan struct{}, reason error) {
+	isolated, changed := s.node.Isolated()
+	if isolated {
+		return changed, errIsolated
+	}
+	return changed, nil
+}
+
 // applyPolicies has the queues that this broker leads log the settings that the newest policies give them. A change of a policy waits for this, so
 // that it applies to the records of Kafka producers too when its request returns.
 func (s *Service) applyPolicies(ctx context.Context) {

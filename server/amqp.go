@@ -49,7 +49,7 @@ func (s *Server) listenAMQP() (sockets []namedSocket, err error) {
 // serveAMQP makes the AMQP server and opens its own ports. The caller holds mu.
 func (s *Server) serveAMQP(node *cluster.Node) (err error) {
 	s.amqp, err = amqp.New(amqp.Options{
-		Queues: s.queues, Guard: s.guard, Logger: s.o.Logger, Registry: s.registry, Version: s.o.Version,
+		Queues: s.queues, Cluster: s.queues, Guard: s.guard, Logger: s.o.Logger, Registry: s.registry, Version: s.o.Version,
 		Listener:    s.listener,
 		ClusterName: func() string { return node.Image().ClusterID },
 	})

@@ -114,7 +114,7 @@ func Start(ctx context.Context, o Options) (_ *Server, err error) {
 		o.Logger.Warn("other accounts of this machine may read the data folder, which has the keys of users", "err", err)
 	}
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	s.guard = auth.New(auth.Options{Config: s.config, Image: s.image, Logger: o.Logger})
+	s.guard = auth.New(auth.Options{Config: s.config, Image: s.image, AwaitLease: s.awaitLease, Logger: o.Logger})
 	if open := s.guard.OpenAddresses(); len(open) > 0 {
 		o.Logger.Warn("anybody who reaches these addresses can read, write and delete without a login; the manual's page on security says how to require one", "addresses", open)
 	}
@@ -235,6 +235,16 @@ func (s *Server) image() *meta.Image {
 		return n.Image()
 	}
 	return noMetadata
+}
+
+// awaitLease waits until the broker's metadata is current. Only HTTP is served before that has been so once, and it shows how the start proceeds.
+func (s *Server) awaitLease(ctx context.Context) error {
+	select {
+	case <-s.kafkaStarted:
+		return s.node.Load().AwaitLease(ctx)
+	default:
+		return nil
+	}
 }
 
 var noMetadata = meta.NewImage()
