@@ -29,9 +29,10 @@ type channel struct {
 	// The connection's lock guards the rest.
 	closed    bool // by either side. Until the client has answered channel.close nothing else of it is heard
 	confirms  *confirms
-	answering bool                   // is in output.answers
-	lastTag   uint64                 // of the last delivery
-	unacked   unacked                // deliveries that the client has
+	answering bool    // is in output.answers
+	lastTag   uint64  // of the last delivery
+	unacked   unacked // deliveries that the client has
+	overdue   overdueTimer
 	unwritten int                    // deliveries that need no ack and are being written
 	delivered int                    // how many of them are those of consumers
 	limit     int                    // of delivered, by basic.qos with global; 0: none
@@ -178,6 +179,7 @@ func (ch *channel) close() []*consumer {
 		ch.c.changed.Wait()
 	}
 	ch.confirms.on = false
+	ch.overdue.stop()
 	open := ch.open
 	ch.open, ch.consumers, ch.unacked = nil, nil, unacked{}
 	ch.c.mu.Unlock()

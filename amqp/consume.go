@@ -2,10 +2,12 @@ package amqp
 
 import (
 	"slices"
+	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/balsa-broker/balsa/amqp/wire"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/queue"
 )
 
@@ -21,6 +23,9 @@ type consumer struct {
 	// counts says that the client is told how often a message has failed. As in RabbitMQ that is so for queues that were declared as quorum
 	// queues: some clients cannot read the header.
 	counts bool
+
+	ownTimeout time.Duration // the argument x-consumer-timeout of basic.consume; 0: the queue's timeout applies
+	timeout    time.Duration // how long the client may leave a delivery unacknowledged
 
 	prefetch int  // what basic.qos said before the consumer began; 0: no limit
 	limit    int  // what the queue knows of it and of the channel's limit
@@ -120,7 +125,8 @@ func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
 		if err != nil {
 			return err
 		}
-		k.counts = c.countsFailures(name)
+		k.counts, k.ownTimeout = c.countsFailures(name), queue.TimeoutOf(m.Arguments[meta.ConsumerTimeout])
+		k.refreshTimeout()
 		if m, ok := k.queue.(*queue.Mailbox); ok {
 			ch.mailbox = m.Name()
 		}
@@ -258,7 +264,8 @@ func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
 			c.send(ch.id, &wire.BasicGetEmpty{})
 			return nil
 		}
-		k := &consumer{ch: ch, queue: from, noAck: m.NoAck, get: true, over: true, counts: c.countsFailures(name)}
+		k := &consumer{ch: ch, queue: from, name: name, noAck: m.NoAck, get: true, over: true, counts: c.countsFailures(name)}
+		k.refreshTimeout()
 		c.mu.Lock()
 		ch.open[k] = struct{}{}
 		c.got = append(c.got, got{k, *d, uint32(ready)})

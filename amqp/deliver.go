@@ -110,8 +110,11 @@ func (r *writerRound) number(k *consumer, ds []queue.Delivery) (first uint64) {
 	if k.noAck {
 		r.unasked = append(r.unasked, unasked{k, len(ds)})
 		ch.unwritten += len(ds)
-	} else if !k.get {
-		ch.delivered += len(ds)
+	} else {
+		ch.checkOverdueBy(now + k.timeout)
+		if !k.get {
+			ch.delivered += len(ds)
+		}
 	}
 	ch.c.s.m.delivered.Add(float64(len(ds)))
 	return first

@@ -171,7 +171,7 @@ func (c *conn) onTick() {
 		return
 	}
 	c.tick.Reset(c.interval())
-	c.takeBackOverdue()
+	c.applyTimeouts()
 	if reads := c.reads.Load(); reads != c.ticks.reads || !c.reading.Load() {
 		c.ticks.reads, c.ticks.silent = reads, 0
 	} else if c.ticks.silent++; c.ticks.silent == 1 && !c.final {

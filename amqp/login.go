@@ -15,6 +15,9 @@ import (
 // external is the mechanism by which the client's certificate says who it is.
 const external = "EXTERNAL"
 
+// anonymous is the mechanism without credentials, for listeners that require none. The client gets RabbitMQ's user name for it.
+const anonymous, anonymousUser = "ANONYMOUS", "guest"
+
 // parsers has, for each mechanism with a password, how to read the client's response.
 var parsers = map[string]func(response []byte) (user, password string, ok bool){
 	"PLAIN": func(b []byte) (string, string, bool) { // identity, which RabbitMQ ignores, 0, user, 0, password
@@ -41,6 +44,9 @@ func (c *conn) mechanisms() []string {
 	if p := c.identity.Principal; p != "" && p != auth.Anonymous {
 		list = append(list, external)
 	}
+	if _, sasl := c.s.o.Guard.Protocol(c.listener); !sasl {
+		list = append(list, anonymous)
+	}
 	return list
 }
 
@@ -56,6 +62,9 @@ func (c *conn) login() error {
 	switch {
 	case !slices.Contains(offered, m.Mechanism):
 		return &methodError{idConnectionStartOk, &wire.Error{Code: wire.CommandInvalid, Text: "unknown authentication mechanism '" + m.Mechanism + "'"}}
+	case m.Mechanism == anonymous:
+		c.user = anonymousUser
+		return nil
 	case m.Mechanism == external:
 		c.user = strings.TrimPrefix(c.identity.Principal, "User:")
 		return c.nc.EndLogin()
@@ -78,6 +87,7 @@ func (c *conn) askForLogin(mechanisms []string) (*wire.ConnectionStartOk, error)
 		"capabilities": wire.Table{
 			"publisher_confirms": true, "exchange_exchange_bindings": true, "basic.nack": true, "consumer_cancel_notify": true,
 			"connection.blocked": true, "authentication_failure_close": true, "per_consumer_qos": true,
+			"consumer_priorities": true, "direct_reply_to": true,
 		},
 	}
 	if c.s.o.ClusterName != nil {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/queue"
@@ -30,7 +31,9 @@ type memory struct {
 	onFlush func(context.Context) error // stands for the commit of what was settled
 	flushes atomic.Int32
 
-	reclaimed atomic.Bool // all deliveries count as reclaimed
+	timeouts  sync.Map     // consumer timeouts by queue
+	largest   atomic.Int64 // raises the size limit of messages
+	reclaimed atomic.Bool  // all deliveries count as reclaimed
 }
 
 type memoryQueue struct {
@@ -252,6 +255,20 @@ func (m *memory) BlockedChanged() <-chan struct{} {
 	defer m.mu.Unlock()
 	return m.changed
 }
+
+// consumerTimeout applies to the queues for which a test has set no other.
+const consumerTimeout = 30 * time.Minute
+
+func (m *memory) ConsumerTimeout(_, name string) time.Duration {
+	if timeout, ok := m.timeouts.Load(name); ok {
+		return timeout.(time.Duration)
+	}
+	return consumerTimeout
+}
+
+func (m *memory) MaxMessageBytes() int { return max(maxMessage, int(m.largest.Load())) }
+
+func (m *memory) CleanName(_, name string) string { return name }
 
 func (m *memory) Queue(string, string) (queue.Declared, bool) {
 	return queue.Declared{Type: "quorum"}, true

@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -8,47 +9,111 @@ import (
 )
 
 const (
-	// consumerTimeout is how long a client may keep a delivery without settling it.
-	consumerTimeout = 30 * time.Minute
 	// takenBack is the number of a delivery that its queue has taken back.
 	takenBack = math.MaxUint64
+	// overduePause is the least time between two checks of a channel, each of which reads all of its unacknowledged deliveries.
+	overduePause = 100 * time.Millisecond
 )
 
-// takeBackOverdue returns deliveries to their queues that the client has for too long, and cancels their consumers. The client may still settle
-// them; then nothing happens. The caller holds the lock.
-func (c *conn) takeBackOverdue() {
-	now := time.Since(c.started)
-	overdue := map[*consumer][]uint64{}
-	for _, ch := range c.channels {
-		list := ch.unacked.list()
-		for i := range list {
-			d := &list[i]
-			if now < d.at+consumerTimeout {
-				break
-			}
-			if d.consumer != nil && d.number != takenBack {
-				overdue[d.consumer] = append(overdue[d.consumer], d.number)
-				d.number = takenBack
-			}
+// overdueTimer ends when the next delivery of a channel can exceed its consumer timeout. The connection's lock guards it.
+type overdueTimer struct {
+	timer *time.Timer
+	at    time.Duration // since the connection began; 0: the timer does not run
+}
+
+func (o *overdueTimer) stop() {
+	if o.timer != nil {
+		o.timer.Stop()
+	}
+	o.at = 0
+}
+
+// checkOverdueBy has the channel's deliveries checked at a time, or earlier. The caller holds the lock.
+func (ch *channel) checkOverdueBy(at time.Duration) {
+	o := &ch.overdue
+	if o.at != 0 && o.at <= at {
+		return
+	}
+	o.stop()
+	o.at = at
+	o.timer = time.AfterFunc(at-time.Since(ch.c.started), func() {
+		ch.c.mu.Lock()
+		defer ch.c.mu.Unlock()
+		if !ch.closed && !ch.c.ended {
+			ch.refreshTimeouts()
+			ch.takeBackOverdue()
 		}
+	})
+}
+
+// refreshTimeout reads the consumer timeout anew, and reports whether it has changed.
+func (k *consumer) refreshTimeout() bool {
+	c, old := k.ch.c, k.timeout
+	k.timeout = cmp.Or(k.ownTimeout, c.s.q.ConsumerTimeout(c.vhost, k.name))
+	return k.timeout != old
+}
+
+// refreshTimeouts does so for the consumers that have deliveries, or may get some. The caller holds the lock.
+func (ch *channel) refreshTimeouts() (changed bool) {
+	for k := range ch.open {
+		changed = (!k.noAck && k.refreshTimeout()) || changed
+	}
+	return changed
+}
+
+// applyTimeouts applies changes of policies and settings to the consumer timeouts of all channels. The caller holds the lock.
+func (c *conn) applyTimeouts() {
+	for _, ch := range c.channels {
+		if ch.refreshTimeouts() {
+			ch.takeBackOverdue()
+		}
+	}
+}
+
+// takeBackOverdue requeues the deliveries that have exceeded their consumer timeout, cancels their consumers, and plans the next check.
+// The client may still settle these deliveries, which then has no effect. The caller holds the lock.
+func (ch *channel) takeBackOverdue() {
+	ch.overdue.stop()
+	now, next := time.Since(ch.c.started), queue.NoTimeout
+	overdue := map[*consumer][]uint64{}
+	list := ch.unacked.list()
+	for i := range list {
+		d := &list[i]
+		switch {
+		case d.consumer == nil || d.number == takenBack:
+		case now < d.at+d.consumer.timeout:
+			next = min(next, d.at+d.consumer.timeout)
+		default:
+			overdue[d.consumer] = append(overdue[d.consumer], d.number)
+			d.number = takenBack
+		}
+	}
+	if next < queue.NoTimeout {
+		ch.checkOverdueBy(max(next, now+overduePause))
 	}
 	for k, numbers := range overdue {
-		c.log.Warn("a client has not settled its messages in time", "channel", k.ch.id, "consumer", k.tag, "messages", len(numbers), "limit", consumerTimeout)
-		c.s.m.overdue.Add(float64(len(numbers)))
-		cancel := k.ch.consumers[k.tag] == k
-		if cancel {
-			k.active, k.over = false, true
-			k.ch.tellCancelled(k)
-		}
-		go func() {
-			k.queue.Settle(queue.Returned, numbers...)
-			if !cancel {
-				return
-			}
-			_ = k.queue.Cancel(c.ctx)
-			if wants, _ := c.capabilities["consumer_cancel_notify"].(bool); !wants { // it would wait for messages for ever
-				c.stop(preconditionFailed("delivery acknowledgement on channel %d timed out. Timeout value used: %d ms", k.ch.id, consumerTimeout.Milliseconds()))
-			}
-		}()
+		k.timedOut(numbers)
 	}
+}
+
+// timedOut requeues deliveries and cancels the consumer. The caller holds the lock.
+func (k *consumer) timedOut(numbers []uint64) {
+	c, timeout := k.ch.c, k.timeout
+	c.log.Warn("a client has not settled its messages in time", "channel", k.ch.id, "consumer", k.tag, "messages", len(numbers), "limit", timeout)
+	c.s.m.overdue.Add(float64(len(numbers)))
+	cancel := k.ch.consumers[k.tag] == k
+	if cancel {
+		k.active, k.over = false, true
+		k.ch.tellCancelled(k)
+	}
+	go func() {
+		k.queue.Settle(queue.Returned, numbers...)
+		if !cancel {
+			return
+		}
+		_ = k.queue.Cancel(c.ctx)
+		if wants, _ := c.capabilities["consumer_cancel_notify"].(bool); !wants { // it would wait for messages for ever
+			c.stop(preconditionFailed("delivery acknowledgement on channel %d timed out. Timeout value used: %d ms", k.ch.id, timeout.Milliseconds()))
+		}
+	}()
 }

@@ -9,6 +9,7 @@ import (
 )
 
 const (
+	// maxMessage is the default and the minimum of balsa.amqp.message.max.bytes.
 	maxMessage = 16 << 20
 	// maxUnconfirmed is how many bytes of a connection's messages may be without an answer of the queues. Then the client is read no further.
 	// All connections together have maxUnconfirmedAll, but each may have leastUnconfirmed.
@@ -74,7 +75,9 @@ func (ch *channel) handleContent(f wire.Frame) error {
 			return err
 		}
 		if size > maxMessage {
-			return ch.fail(wire.IDPublish, preconditionFailed("message size %d is larger than max size %d", size, maxMessage))
+			if limit := ch.c.s.q.MaxMessageBytes(); size > uint64(limit) {
+				return ch.fail(wire.IDPublish, preconditionFailed("message size %d is larger than max size %d (balsa.amqp.message.max.bytes)", size, limit))
+			}
 		}
 		if err := ch.setProperties(properties); err != nil {
 			return err

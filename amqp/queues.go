@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"context"
+	"time"
 
 	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/message"
@@ -13,9 +14,12 @@ type Queues interface {
 	Publish(vhost string, m *message.Message, c queue.Confirmer, tag uint64) (routed bool, err error)
 	Consume(ctx context.Context, c queue.Consume) (queue.Consumer, error)
 	Get(ctx context.Context, vhost, name, owner string) (d *queue.Delivery, c queue.Consumer, ready int64, err error)
+	MaxMessageBytes() int
+	ConsumerTimeout(vhost, name string) time.Duration
 	Blocked() (reason string, blocked bool)
 	BlockedChanged() <-chan struct{}
 
+	CleanName(vhost, name string) string
 	Queue(vhost, name string) (queue.Declared, bool)
 	DeclareQueue(ctx context.Context, d queue.Declare) (queue.Info, error)
 	DeleteQueue(ctx context.Context, vhost, name, owner string, ifUnused, ifEmpty bool) (messages int64, err error)

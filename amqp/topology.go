@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"cmp"
 	"math"
 
 	"github.com/balsa-broker/balsa/amqp/wire"
@@ -9,6 +10,7 @@ import (
 
 // topology carries out the methods of the classes exchange and queue. The brokers must agree on most of them, so they run beside the reader.
 func (ch *channel) topology(id wire.MethodID, method any) error {
+	ch.cleanNames(method)
 	// An empty name of a queue stands for the last one that the channel declared.
 	var name string
 	var err error
@@ -38,6 +40,34 @@ func (ch *channel) topology(id wire.MethodID, method any) error {
 	}
 	ch.beside(id, func() error { return ch.auditedChange(id, method, name) })
 	return nil
+}
+
+// cleanNames removes line breaks from the names in a method, as RabbitMQ does, because names are often read from files. A name that
+// consists only of line breaks stays: an empty name would have another meaning.
+func (ch *channel) cleanNames(method any) {
+	clean := func(names ...*string) {
+		for _, name := range names {
+			*name = cmp.Or(ch.c.s.q.CleanName(ch.c.vhost, *name), *name)
+		}
+	}
+	switch m := method.(type) {
+	case *wire.QueueDeclare:
+		clean(&m.Queue)
+	case *wire.QueueDelete:
+		clean(&m.Queue)
+	case *wire.QueueBind:
+		clean(&m.Queue, &m.Exchange)
+	case *wire.QueueUnbind:
+		clean(&m.Queue, &m.Exchange)
+	case *wire.ExchangeDeclare:
+		clean(&m.Exchange)
+	case *wire.ExchangeDelete:
+		clean(&m.Exchange)
+	case *wire.ExchangeBind:
+		clean(&m.Source, &m.Destination)
+	case *wire.ExchangeUnbind:
+		clean(&m.Source, &m.Destination)
+	}
 }
 
 // change asks the queues for a change of the topology, and answers the client.

@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"bytes"
+	"time"
 
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/queue"
@@ -99,6 +100,9 @@ func (ch *channel) rollback() error {
 	ch.c.mu.Lock()
 	for _, s := range ch.tx.settled {
 		ch.unacked.putBack(s.deliveries)
+	}
+	if len(ch.tx.settled) > 0 { // their consumer timeouts apply again
+		ch.checkOverdueBy(time.Since(ch.c.started) + overduePause)
 	}
 	ch.c.mu.Unlock()
 	ch.c.nc.Memory.Release(ch.tx.size)

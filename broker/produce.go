@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue"
 )
 
 // Produce, versions 3-13 (0-2 are advertised, see protocol.Range).
@@ -235,6 +236,9 @@ func (s *Server) checkBatch(id auth.Identity, topic *meta.Topic, tc *config.Topi
 		return nil, err
 	}
 	if err := s.checkMessages(id, topic, tc, batch, info.HasFirstHeader); err != nil {
+		return nil, err
+	}
+	if err := queue.CheckDelays(topic, batch); err != nil {
 		return nil, err
 	}
 	if codec, given := codecOf(tc.CompressionType); given && codec != batch.Codec() {

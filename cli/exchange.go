@@ -9,6 +9,8 @@ import (
 	"strconv"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
 func exchangeCommand() *cli.Command {
@@ -46,7 +48,8 @@ func exchangeListCommand() *cli.Command {
 			}
 			var rows [][]string
 			for _, x := range all {
-				rows = append(rows, []string{cmp.Or(x.Name, "(default)"), x.Type, argumentsText(x.Arguments)})
+				text := withNoEffect(argumentsText(x.Arguments), meta.ExchangeNoEffect(x.Type, x.Arguments))
+				rows = append(rows, []string{cmp.Or(x.Name, "(default)"), x.Type, text})
 			}
 			return show(c, all, []string{"EXCHANGE", "TYPE", "ARGUMENTS"}, rows)
 		},
@@ -74,7 +77,7 @@ func exchangeDeclareCommand() *cli.Command {
 			"  balsa exchange declare orders --type topic\n" +
 			"  balsa exchange declare orders --type topic --argument alternate-exchange=unrouted",
 		Flags: managementFlags(
-			&cli.StringFlag{Name: "type", Aliases: []string{"t"}, Value: "direct", Usage: "direct, topic, fanout or headers"},
+			&cli.StringFlag{Name: "type", Aliases: []string{"t"}, Value: "direct", Usage: "direct, topic, fanout, headers, x-consistent-hash or x-delayed-message"},
 			argumentFlag("`ARGUMENT=VALUE` of the exchange; may be given several times"),
 			&cli.BoolFlag{Name: "auto-delete", Usage: "delete it when its last binding has gone"},
 			&cli.BoolFlag{Name: "internal", Usage: "only other exchanges may send to it"},

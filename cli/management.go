@@ -134,6 +134,14 @@ func amqpArguments(c *cli.Context) (map[string]any, error) {
 	return arguments, err
 }
 
+// withNoEffect adds the names of the arguments that have no effect to the result of argumentsText.
+func withNoEffect(text string, names []string) string {
+	if len(names) == 0 {
+		return text
+	}
+	return text + " (no effect: " + strings.Join(names, ", ") + ")"
+}
+
 // argumentsText shows arguments in one line.
 func argumentsText(arguments map[string]any) string {
 	var parts []string

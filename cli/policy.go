@@ -62,7 +62,8 @@ func policyListCommand() *cli.Command {
 			for i := range all {
 				p := &all[i]
 				p.Queues = queuesWithPolicy(queues, p.Name)
-				rows = append(rows, []string{p.Name, p.Pattern, p.ApplyTo, strconv.Itoa(p.Priority), strconv.Itoa(len(p.Queues)), argumentsText(p.Definition)})
+				text := withNoEffect(argumentsText(p.Definition), meta.PolicyNoEffect(p.Definition))
+				rows = append(rows, []string{p.Name, p.Pattern, p.ApplyTo, strconv.Itoa(p.Priority), strconv.Itoa(len(p.Queues)), text})
 			}
 			return show(c, all, []string{"POLICY", "PATTERN", "APPLIES TO", "PRIORITY", "QUEUES", "DEFINITION"}, rows)
 		},

@@ -39,6 +39,7 @@ type queueRow struct {
 	Exclusive  bool           `json:"exclusive"`
 	Arguments  map[string]any `json:"arguments"`
 	Policy     *string        `json:"policy"`
+	NoEffect   []string       `json:"no_effect,omitempty"` // arguments and keys of the policy
 	Ready      *int64         `json:"messages_ready,omitempty"`
 	Delayed    *int64         `json:"messages_delayed,omitempty"` // not counted as ready
 	Held       *int64         `json:"messages_unacknowledged,omitempty"`
@@ -172,6 +173,9 @@ func printQueue(w io.Writer, q *queueRow, bindings []bindingRow) error {
 	}
 	if q.Policy != nil {
 		fmt.Fprintf(w, "policy: %s\n", oneLine(*q.Policy))
+	}
+	if len(q.NoEffect) > 0 {
+		fmt.Fprintf(w, "no effect: %s\n", oneLine(strings.Join(q.NoEffect, ", ")))
 	}
 	var rows [][]string
 	for _, b := range bindings {

@@ -154,7 +154,7 @@ func (a *api) handler(f func(*http.Request) (any, error)) http.Handler {
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 		result, err := f(r)
 		if list, ok := result.([]object); ok && err == nil {
-			result, err = page(list, r.URL.Query())
+			result, err = page(ctx, list, r.URL.Query())
 		}
 		if err != nil {
 			a.refuse(w, r, err)

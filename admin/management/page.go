@@ -2,27 +2,32 @@ package management
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/balsa-broker/balsa/internal/pattern"
 )
 
 // page applies what a client may say of every list: name (with use_regex), sort, sort_reverse, columns, page and page_size.
-func page(list []object, query url.Values) (any, error) {
+func page(ctx context.Context, list []object, query url.Values) (any, error) {
 	total := len(list)
 	if name := query.Get("name"); name != "" {
 		matches := func(s string) bool { return strings.Contains(s, name) }
 		if query.Get("use_regex") == "true" {
-			pattern, err := regexp.Compile(name)
+			re, err := pattern.CompileSearch(name)
 			if err != nil {
 				return nil, badRequest(fmt.Sprintf("the name is no regular expression: %v", err))
 			}
-			matches = pattern.MatchString
+			matches = re.MatchString
 		}
-		list = slices.DeleteFunc(list, func(o object) bool { return !matches(fmt.Sprint(o["name"])) })
+		list = slices.DeleteFunc(list, func(o object) bool { return ctx.Err() != nil || !matches(fmt.Sprint(o["name"])) })
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
 	}
 	if by := query.Get("sort"); by != "" {
 		slices.SortStableFunc(list, func(a, b object) int { return compare(field(a, by), field(b, by)) })

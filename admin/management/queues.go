@@ -46,7 +46,7 @@ func (a *api) listQueues(r *http.Request) (any, error) {
 	list := []object{}
 	for _, t := range a.Node.Image().Topics {
 		if !t.Internal && (vhost == "" || declared(t).VHost == vhost) {
-			list = append(list, withSamples(r, a.describeQueue(t, reports)))
+			list = append(list, withSamples(r, a.describeQueue(r.Context(), t, reports)))
 		}
 	}
 	sortBy(list, "vhost", "name")
@@ -70,13 +70,13 @@ func (a *api) getQueue(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := withSamples(r, a.describeQueue(t, a.reports(r.Context())))
+	o := withSamples(r, a.describeQueue(r.Context(), t, a.reports(r.Context())))
 	o["consumer_details"] = slices.DeleteFunc(a.consumers(r.Context(), part(r, "vhost")), func(k object) bool { return field(k, "queue.name") != o["name"] })
 	return o, nil
 }
 
-// describeQueue describes a queue or a stream. Streams have no reports: what is read from them stays.
-func (a *api) describeQueue(t *meta.Topic, reports reportsByTopic) object {
+// describeQueue describes a queue or a stream. A declared stream has only a total count, because reading removes nothing from it.
+func (a *api) describeQueue(ctx context.Context, t *meta.Topic, reports reportsByTopic) object {
 	q := declared(t)
 	o := object{
 		"name": q.Name, "vhost": q.VHost, "type": q.Type(), "durable": q.Durable, "auto_delete": q.AutoDelete, "exclusive": q.Exclusive,
@@ -104,7 +104,13 @@ func (a *api) describeQueue(t *meta.Topic, reports reportsByTopic) object {
 	if operator := a.Node.Image().OperatorPolicyOf(t); operator != "" {
 		o["operator_policy"] = operator
 	}
+	if names := a.Node.Image().NoEffect(t); len(names) > 0 {
+		o["no_effect"] = names
+	}
 	if !t.HasLedger() {
+		if t.Queue != nil && o["state"] == "running" {
+			o["messages"] = a.Queues.StreamLength(ctx, t)
+		}
 		return o
 	}
 	s := reports.of(t)

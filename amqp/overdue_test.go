@@ -1,0 +1,46 @@
+package amqp
+
+import (
+	"net"
+	"testing"
+	"time"
+
+	"github.com/balsa-broker/balsa/amqp/wire"
+)
+
+// Consumers of one channel have timeouts of their own, which end on time and follow changes of a policy.
+func TestConsumerTimeoutsAreExact(t *testing.T) {
+	inTime(t, func(t *testing.T, _ *Server, m *memory, nc net.Conn) {
+		names := []string{"raised", "lowered", "own", "short"}
+		for _, name := range names {
+			m.queues[name] = &memoryQueue{ready: []memoryMessage{{message: messageOf(nil)}}}
+		}
+		m.timeouts.Store("short", 1500*time.Millisecond)
+		r := connect(t, nc, 0)
+		began := time.Now()
+		for _, name := range names {
+			consume := &wire.BasicConsume{Queue: name, ConsumerTag: name}
+			if name == "own" {
+				consume.Arguments = wire.Table{"x-consumer-timeout": int32(7000)}
+			}
+			r.method(1, consume)
+			expectRaw[wire.BasicConsumeOk](r)
+			expectRaw[wire.BasicDeliver](r)
+			if _, err := r.next(); err != nil { // the content header
+				t.Fatal(err)
+			}
+		}
+		cancelled := func(tag string, after time.Duration) {
+			t.Helper()
+			if c := expectRaw[wire.BasicCancel](r); c.ConsumerTag != tag || time.Since(began) != after {
+				t.Errorf("%s was cancelled after %v, want %s after %v", c.ConsumerTag, time.Since(began), tag, after)
+			}
+		}
+		cancelled("short", 1500*time.Millisecond)
+		cancelled("own", 7*time.Second)
+		m.timeouts.Store("lowered", 100*time.Second)
+		m.timeouts.Store("raised", consumerTimeout+time.Second)
+		cancelled("lowered", 100*time.Second)
+		cancelled("raised", consumerTimeout+time.Second)
+	})
+}

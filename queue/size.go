@@ -1,0 +1,37 @@
+package queue
+
+import (
+	"github.com/balsa-broker/balsa/amqp/wire"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/queue/message"
+)
+
+// headerRoom is the room that a queue has beyond the largest message. A record repeats the headers as text, and a dead letter repeats
+// the routing keys of CC in x-death.
+const headerRoom = 1 << 20
+
+// MaxMessageBytes returns the setting balsa.amqp.message.max.bytes.
+func (s *Service) MaxMessageBytes() int { return s.node.Config().AMQPMaxMessageBytes() }
+
+// checkSize refuses a message that is too large to be published. Only its target limits the size of a dead letter.
+func (s *Service) checkSize(m *message.Message) error {
+	const reserve = recordOverhead + deathRoom
+	size := m.Size()
+	if size <= maxMessage-reserve || m.Letter { // the setting is never below maxMessage
+		return nil
+	}
+	if limit := s.MaxMessageBytes() - reserve; size > limit {
+		return wire.Errorf(wire.PreconditionFailed, "message size %d is larger than the limit of %d (balsa.amqp.message.max.bytes)", size, limit)
+	}
+	return nil
+}
+
+// fits reports whether a topic accepts a batch of a gateway. limit is the topic's max.message.bytes. A queue or stream that still has
+// the value with which it was declared follows balsa.amqp.message.max.bytes, so raising that setting applies to existing queues.
+func (s *Service) fits(id meta.TopicID, size, limit int) bool {
+	if size <= limit {
+		return true
+	}
+	t := s.node.Image().TopicsByID[id]
+	return t != nil && t.Queue != nil && limit == maxMessage && size <= s.MaxMessageBytes()+headerRoom
+}
