@@ -65,7 +65,7 @@ func (s *Server) CloseConnection(name, reason string) bool {
 	defer s.mu.Unlock()
 	for c := range s.conns {
 		if c.name() == name {
-			c.stop(forced(reason))
+			c.stop(&wire.Error{Code: wire.ConnectionForced, Text: reason}) // RabbitMQ sends an operator's reason as it is
 			return true
 		}
 	}
@@ -80,7 +80,7 @@ func (c *conn) info() (i ConnectionInfo, open bool) {
 	if c.tick == nil { // the handshake still writes what is read here
 		return i, false
 	}
-	if c.final { // closed, although the client may not have closed its socket yet
+	if c.final || c.stopping() { // closed, although the client may not have closed its socket yet
 		return i, false
 	}
 	i = ConnectionInfo{

@@ -51,12 +51,13 @@ func (s *Server) serveAMQP(node *cluster.Node) (err error) {
 	s.amqp, err = amqp.New(amqp.Options{
 		Queues: s.queues, Cluster: s.queues, Guard: s.guard, Logger: s.o.Logger, Registry: s.registry, Version: s.o.Version,
 		Listener:    s.listener,
-		ClusterName: func() string { return node.Image().ClusterID },
+		ClusterName: func() string { return node.Image().ClusterName() },
 	})
 	if err != nil {
 		return err
 	}
 	sockets, err := s.listenAMQP()
+	s.amqpSockets = sockets
 	for _, l := range sockets {
 		s.ports = append(s.ports, s.listener.Listen(l.Listener, l.name, s.amqp.Protocol()))
 	}

@@ -24,7 +24,7 @@ import (
 func (s *Server) serveManagement(node *cluster.Node) {
 	h := management.New(management.Options{
 		Node: node, Queues: s.queues, Version: s.o.Version, Guard: s.guard, Logger: s.o.Logger,
-		Connections: s.amqpConnections,
+		Connections: s.amqpConnections, Listeners: s.otherListeners,
 		Close: func(name, reason string) bool {
 			clients := s.amqpClients()
 			return clients != nil && clients.CloseConnection(name, reason)
@@ -34,6 +34,29 @@ func (s *Server) serveManagement(node *cluster.Node) {
 		},
 	})
 	s.management.Store(&h)
+}
+
+// otherListeners lists the ports for AMQP alone and for HTTP, as the management API describes them.
+func (s *Server) otherListeners() (list []management.Listener) {
+	add := func(plain, secure string, encrypted bool, address string) {
+		l := management.Listener{Protocol: plain}
+		if encrypted {
+			l.Protocol = secure
+		}
+		l.Host, l.Port = hostPort(address)
+		list = append(list, l)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, socket := range s.amqpSockets {
+		encrypted, _ := s.o.Config.Protocol(socket.name)
+		add("amqp", "amqp/ssl", encrypted, socket.Addr().String())
+	}
+	if s.httpAt != "" {
+		encrypted, _ := s.o.Config.HTTPSecurity()
+		add("http", "https", encrypted, s.httpAt)
+	}
+	return list
 }
 
 // amqpClients returns the AMQP server, or nil before clients are served.

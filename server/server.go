@@ -85,6 +85,8 @@ type Server struct {
 	kafka *broker.Server
 	amqp  *amqp.Server
 	ports []*listener.Port
+	// amqpSockets are those of the ports that serve AMQP alone.
+	amqpSockets []namedSocket
 }
 
 // Start starts a broker and returns before it is ready. HTTP comes first, so that the broker can be watched while it starts. Then comes the

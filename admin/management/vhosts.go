@@ -9,6 +9,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
+// noDefaultType is RabbitMQ's default_queue_type for a virtual host that has none of its own.
+const noDefaultType = "undefined"
+
 // vhostProperties are the properties of a virtual host in a request. What is left out stays as it is.
 type vhostProperties struct {
 	Description      *string `json:"description"`
@@ -53,8 +56,8 @@ func (v *virtualHost) settings(img *meta.Image) (meta.VHostSettings, error) {
 	v.applyTo(&s)
 	nested.applyTo(&s)
 	switch s.DefaultQueueType {
-	case "quorum", "stream":
-	case "", "classic", "undefined":
+	case "classic", "quorum", "stream":
+	case "", noDefaultType:
 		s.DefaultQueueType = ""
 	default:
 		return s, badRequest("default_queue_type must be classic, quorum or stream")
@@ -93,7 +96,7 @@ func (a *api) setVHost(r *http.Request, v *virtualHost) error {
 func vhostDefinition(img *meta.Image, name string) object {
 	s := img.VHostSettings(name)
 	metadata := object{
-		"description": s.Description, "tags": append([]string{}, s.Tags...), "default_queue_type": cmp.Or(s.DefaultQueueType, "classic"),
+		"description": s.Description, "tags": append([]string{}, s.Tags...), "default_queue_type": cmp.Or(s.DefaultQueueType, noDefaultType),
 		"protected_from_deletion": s.Protected,
 	}
 	o := maps.Clone(metadata)

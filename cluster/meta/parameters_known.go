@@ -24,7 +24,7 @@ const (
 type VHostSettings struct {
 	Description      string   `json:"description,omitempty"`
 	Tags             []string `json:"tags,omitempty"`
-	DefaultQueueType string   `json:"default_queue_type,omitempty"` // quorum or stream; empty: classic
+	DefaultQueueType string   `json:"default_queue_type,omitempty"` // classic, quorum or stream; empty: the brokers' default
 	Protected        bool     `json:"protected_from_deletion,omitempty"`
 }
 
