@@ -16,7 +16,7 @@ var OpenAPI []byte
 // Contents names the pages in the order in which the index lists them. The pages in the folders design and benchmarks are
 // reached from the page that stands here.
 var Contents = []string{
-	"install", "console", "operations", "upgrade", "configuration", "commands", "metrics", "http",
+	"install", "console", "operations", "upgrade", "configuration", "commands", "metrics", "http", "management-api",
 	"clients", "queues", "share-groups", "patterns", "queue-messages", "migrating", "rocketmq", "durability", "kafka-compatibility", "guarantees", "limits", "security", "access",
 	"benchmarks", "robustness", "design/README",
 }
