@@ -26,7 +26,7 @@ export GOFLAGS ?= -trimpath
 # v1.2.3: tools/dist tells what is in a release and what makes it the same bytes each time.
 DIST ?= dist
 
-.PHONY: run build demo man cross dist dist-check deploy-check test verify robustness robustness-ci crash flips ledger rules race lint lint-fast fmt fuzz bench integration clients runtimes browser console-picture console-bench alerts kgo kgo-share watermill amqp091 image up down clean help
+.PHONY: run build demo man cross dist dist-check deploy-check test verify robustness robustness-ci crash flips ledger rules race lint lint-fast fmt fuzz bench integration clients runtimes browser console-picture console-bench alerts kgo kgo-share watermill amqp091 watermill-amqp rabbit-hole image up down clean help
 
 run: build ## build and run a single broker on 127.0.0.1:9092, data in ./balsa-data
 	exec $(BALSA) serve
@@ -117,6 +117,12 @@ watermill: build ## watermill-kafka's own test suite
 
 amqp091: build ## amqp091-go's own test suite, with its integration tests (port 15672 must be free)
 	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite $(AMQP091) amqp091
+
+watermill-amqp: build ## watermill-amqp's own test suite (WATERMILL=-short: with fewer messages)
+	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite $(WATERMILL) watermill-amqp
+
+rabbit-hole: build ## rabbit-hole's own test suite, for RabbitMQ's management API (ports 5672 and 15672 must be free)
+	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite $(RABBIT_HOLE) rabbit-hole
 
 verify: build ## measure the promised figures against real processes; fails on a miss, writes docs/benchmarks/
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags verify ./integration/verify -out docs/benchmarks $(VERIFY)

@@ -1,6 +1,6 @@
-// Command suite runs the test suite of a client library, as its authors publish it, against brokers of its own: franz-go's kgo and watermill-kafka, which speak
-// Kafka, and amqp091-go, which speaks AMQP. It exits with 1 when a test failed or when the requests that prove that the suite exercised what it should did not
-// arrive, with 2 when it could not run.
+// Command suite runs the test suite of a client library, as its authors publish it, against brokers of its own: franz-go's kgo and watermill-kafka,
+// which speak Kafka, amqp091-go and watermill-amqp, which speak AMQP, and rabbit-hole, which uses RabbitMQ's management API. It exits with 1 when a
+// test failed or when the requests that prove that the suite exercised what it should did not arrive, with 2 when it could not run.
 package main
 
 import (
@@ -38,7 +38,9 @@ type options struct {
 type suite struct {
 	pkg  string
 	tags string // for go test
-	env  func(c *harness.Cluster, o options) []string
+	// module is the directory of the module that requires pkg; "": the current one.
+	module string
+	env    func(c *harness.Cluster, o options) []string
 	// secured suites run against brokers that encrypt, ask for a login and check rights (secure.go).
 	secured bool
 	// apart are tests that cannot run with env: they run with envApart.
@@ -46,18 +48,32 @@ type suite struct {
 	envApart func(c *harness.Cluster, o options) []string
 	// http is where the tests look for the first broker's HTTP port; "": they do not.
 	http string
+	// amqp is where the tests look for the first broker's AMQP port; "": they do not.
+	amqp string
+	// set are settings of the brokers, and prepare creates what the tests expect to exist.
+	set     []string
+	prepare func(ctx context.Context, c *harness.Cluster) error
+	// specs is set for a suite that uses Ginkgo (ginkgo.go).
+	specs *ginkgoSuite
 	// must are the APIs whose requests have to arrive; mustNot those that a suite which ran as meant does not send.
 	must []string
 	// refuse are texts of the tests' output that mean that a test passed without having checked anything.
 	refuse []string
 	// hasty matches the names of tests that give the brokers little time. They fail now and then on a busy machine, and get further tries.
 	hasty *regexp.Regexp
+	// timedOut matches what a hasty test prints when its time limit has passed. A test that fails in another way gets no
+	// further try. Nil: every failure of a hasty test counts as a timeout.
+	timedOut *regexp.Regexp
 }
+
+// pinnedModule has the suites that their authors run with amqp091-go 1.10, a version that many programs still use. With 1.17
+// two specs of rabbit-hole fail by chance, because that client can close a NotifyClose channel before it sends the error.
+const pinnedModule = "suite/pinned"
 
 var suites = map[string]suite{
 	"kgo": {
 		pkg: "github.com/twmb/franz-go/pkg/kgo",
-		env: kgoSecured, secured: true,
+		env: kgoSecured, secured: true, prepare: allowKgo,
 		// It has a dialer of its own, which kgo does not take together with TLS.
 		apart: []string{"TestIssue769"}, envApart: kgoPlain,
 		// The suite takes its KIP-848 parts as skipped when the broker does not have it, and the client goes back to the
@@ -86,9 +102,22 @@ var suites = map[string]suite{
 			return []string{"AMQP_URL=amqp://guest:guest@" + c.Bootstrap()[0] + "/"}
 		},
 		http: "127.0.0.1:15672", // connections are listed and ended by RabbitMQ's management API
-		// Some seventy tests have a time limit. Many allow 100 to 250 ms from a publish to its delivery, and one slow fsync takes longer.
-		hasty: regexp.MustCompile(`^Test`),
+		// These allow 100 to 250 ms for a delivery, a confirm or a return, and one slow fsync takes longer.
+		hasty: regexp.MustCompile(`^Test(` + strings.Join([]string{
+			"CorruptedMessageIssue7", "IntegrationCancel", "IntegrationChannelClosing", "IntegrationConfirm", "IntegrationConsumeCancel",
+			"IntegrationConsumeCancelWithContext", "IntegrationConsumeFlow", "IntegrationExchangeToExchangeBindAndUnbind",
+			"IntegrationPublishConsume", "IntegrationPublishConsumeUnsignedInts", "IntegrationQueuePurge", "IntegrationQueueUnbind",
+			"IntegrationReturn", "PublishEmptyBody", "PublishEmptyBodyWithHeadersIssue67", "QuickPublishConsumeBigBody",
+		}, "|") + `)$`),
+		timedOut: regexp.MustCompile(`Timeout (on|waiting)|timeout waiting|close: timeout|with(in)? 200ms`),
 	},
+	"watermill-amqp": {
+		pkg: "github.com/ThreeDotsLabs/watermill-amqp/v3/pkg/amqp", module: pinnedModule,
+		env: func(c *harness.Cluster, _ options) []string {
+			return []string{"WATERMILL_TEST_AMQP_URI=amqp://guest:guest@" + c.Bootstrap()[0] + "/"}
+		},
+	},
+	"rabbit-hole": rabbitHole,
 }
 
 func main() {
@@ -150,7 +179,7 @@ func run(ctx context.Context, s suite, o options) (failed bool, err error) {
 	} else if err := os.MkdirAll(keep, 0o755); err != nil {
 		return true, err
 	}
-	cluster := harness.Options{Nodes: o.brokers, Dir: data, Set: o.set}
+	cluster := harness.Options{Nodes: o.brokers, Dir: data, Set: slices.Concat(s.set, o.set)}
 	if s.secured {
 		if err := secure(ctx, &cluster); err != nil {
 			return true, err
@@ -160,12 +189,17 @@ func run(ctx context.Context, s suite, o options) (failed bool, err error) {
 	if err != nil {
 		return true, err
 	}
-	if s.http != "" {
-		free, err := net.Listen("tcp", s.http) // otherwise the tests would speak to whoever has it
+	for _, address := range []string{s.http, s.amqp} {
+		if address == "" {
+			continue
+		}
+		free, err := net.Listen("tcp", address) // otherwise the tests would speak to whoever has it
 		if err != nil {
 			return true, err
 		}
 		_ = free.Close()
+	}
+	if s.http != "" {
 		c.Nodes[0].HTTPAddr = s.http
 	}
 	for _, n := range c.Nodes {
@@ -177,8 +211,8 @@ func run(ctx context.Context, s suite, o options) (failed bool, err error) {
 	if err := c.Start(start); err != nil {
 		return true, err
 	}
-	if s.secured {
-		if err := allowKgo(start, c); err != nil {
+	if s.prepare != nil {
+		if err := s.prepare(start, c); err != nil {
 			return true, err
 		}
 	}
@@ -271,11 +305,11 @@ func runPatiently(ctx context.Context, s suite, c *harness.Cluster, o options, f
 	var before result // of the tests that do not run again
 	for try := 1; ; try++ {
 		t, err := goTest(ctx, s, c, o, fmt.Sprintf("%s-%d.txt", file, try))
-		names := t.again(s.hasty)
+		names := t.again(s.hasty, s.timedOut)
 		if err != nil || names == nil || try == tries {
 			return before.plus(t), err
 		}
-		fmt.Println("\nonce more, for they failed and give the brokers little time:", strings.Join(names, " "))
+		fmt.Println("\nonce more, for they timed out and give the brokers little time:", strings.Join(names, " "))
 		if t.ended {
 			o.run = "^(" + strings.Join(names, "|") + ")$"
 		} else { // a panic took the others with it: all of them again
@@ -302,15 +336,16 @@ type result struct {
 	passed          int
 	failed, skipped []string
 	refused         []string
-	ended           bool // all tests ran: none took the others with it
+	printed         map[string]string // by failed test
+	ended           bool              // all tests ran: none took the others with it
 	exit            error
 }
 
-// again returns the tests that failed, if all of them are hasty.
-func (r *result) again(hasty *regexp.Regexp) (names []string) {
-	for _, name := range r.failed {
-		name, _, _ = strings.Cut(name, "/")
-		if !hasty.MatchString(name) {
+// again returns the tests that failed, if all of them are hasty and have timed out.
+func (r *result) again(hasty, timedOut *regexp.Regexp) (names []string) {
+	for _, failed := range r.failed {
+		name, _, _ := strings.Cut(failed, "/")
+		if hasty == nil || !hasty.MatchString(name) || (timedOut != nil && !timedOut.MatchString(r.printed[failed])) {
 			return nil
 		}
 		if !slices.Contains(names, name) {
@@ -322,7 +357,7 @@ func (r *result) again(hasty *regexp.Regexp) (names []string) {
 
 // goTest runs the suite and prints what its failed tests printed; all of the output goes to a file too.
 func goTest(ctx context.Context, s suite, c *harness.Cluster, o options, file string) (result, error) {
-	var r result
+	r := result{printed: map[string]string{}}
 	args := []string{"test", "-json", "-count=1", "-timeout", o.timeout.String()}
 	if s.tags != "" {
 		args = append(args, "-tags", s.tags)
@@ -336,7 +371,14 @@ func goTest(ctx context.Context, s suite, c *harness.Cluster, o options, file st
 	if o.skip != "" {
 		args = append(args, "-skip", o.skip)
 	}
-	cmd := exec.CommandContext(ctx, "go", append(args, s.pkg)...)
+	args = append(args, s.pkg)
+	report := strings.TrimSuffix(file, ".txt") + ".json"
+	if s.specs != nil {
+		report, _ = filepath.Abs(report) // the tests run in their own directory
+		args = append(args, s.specs.flags(report)...)
+	}
+	cmd := exec.CommandContext(ctx, "go", args...)
+	cmd.Dir = s.module
 	cmd.Env = append(os.Environ(), s.env(c, o)...)
 	// An interrupt or the end of the time: go test hands it on to the tests.
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
@@ -358,6 +400,9 @@ func goTest(ctx context.Context, s suite, c *harness.Cluster, o options, file st
 		return r, errors.Join(err, cmd.Wait())
 	}
 	r.exit = cmd.Wait()
+	if s.specs != nil {
+		return s.specs.read(report, r)
+	}
 	return r, nil
 }
 
@@ -412,6 +457,7 @@ func (r *result) read(out io.Reader, all io.Writer, refuse []string) error {
 				r.passed++
 			case "fail":
 				r.failed = append(r.failed, e.Test)
+				r.printed[e.Test] = printed[e.Test]
 				fmt.Print(printed[e.Test])
 			case "skip":
 				r.skipped = append(r.skipped, e.Test+reason(printed[e.Test]))

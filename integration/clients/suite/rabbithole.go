@@ -1,0 +1,65 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+
+	"github.com/balsa-broker/balsa/integration/harness"
+)
+
+// rabbitHole is the suite of the Go client for RabbitMQ's management API. Its addresses are fixed. The AMQP port asks for a
+// login and checks ACLs, so the users and permissions that the API has created must work. The HTTP port has no login,
+// because that would need TLS.
+var rabbitHole = suite{
+	pkg: "github.com/michaelklishin/rabbit-hole/v3", module: pinnedModule,
+	env:  func(*harness.Cluster, options) []string { return nil },
+	http: "127.0.0.1:15672",
+	amqp: "127.0.0.1:5672",
+	set: []string{
+		"balsa.amqp.listen=SASL_PLAINTEXT://127.0.0.1:5672", "sasl.enabled.mechanisms=PLAIN",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
+	},
+	prepare: prepareRabbitHole,
+	specs: &ginkgoSuite{omitted: []omission{
+		{`/api/parameters/federation-upstream.* when (there are upstreams|the upstream exists|the upstream definition is bad)`, noFederation},
+		{`PUT /api/parameters/federation-upstream.* creates the upstream`, noFederation},
+		{`GET /api/federation-links/\{vhost\} when there are links`, noFederation},
+		{`PUT /api/parameters/\{component\}|when there are runtime parameters`, noFederation},
+		{`PUT /parameters/shovel/|GET /shovels/`, "Balsa does not have the shovel plugin"},
+		{`topic-permissions`, "an ACL applies to an exchange as a whole, so a pattern for routing keys is refused"},
+	}},
+}
+
+const noFederation = "Balsa does not have the federation plugin"
+
+// prepareRabbitHole does what the suite's own script bin/ci/before_build.sh does with rabbitmqctl.
+func prepareRabbitHole(ctx context.Context, c *harness.Cluster) error {
+	const everything = `{"configure": ".*", "write": ".*", "read": ".*"}`
+	for _, put := range [][2]string{
+		{"users/guest", `{"password": "guest", "tags": "administrator"}`},
+		{"users/policymaker", `{"password": "policymaker", "tags": "policymaker"}`},
+		{"vhosts/rabbit%2Fhole", `{}`},
+		{"permissions/%2F/guest", everything},
+		{"permissions/%2F/policymaker", everything},
+		{"permissions/rabbit%2Fhole/guest", everything},
+		{"cluster-name", `{"name": "rabbitmq@localhost"}`},
+	} {
+		r, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+c.Nodes[0].HTTPAddr+"/api/"+put[0], strings.NewReader(put[1]))
+		if err != nil {
+			return err
+		}
+		response, err := http.DefaultClient.Do(r)
+		if err != nil {
+			return err
+		}
+		answer, _ := io.ReadAll(response.Body)
+		_ = response.Body.Close()
+		if response.StatusCode >= http.StatusMultipleChoices {
+			return fmt.Errorf("PUT /api/%s: %s: %s", put[0], response.Status, answer)
+		}
+	}
+	return nil
+}
