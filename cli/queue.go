@@ -40,6 +40,7 @@ type queueRow struct {
 	Arguments  map[string]any `json:"arguments"`
 	Policy     *string        `json:"policy"`
 	NoEffect   []string       `json:"no_effect,omitempty"` // arguments and keys of the policy
+	Total      *int64         `json:"messages,omitempty"`
 	Ready      *int64         `json:"messages_ready,omitempty"`
 	Delayed    *int64         `json:"messages_delayed,omitempty"` // not counted as ready
 	Held       *int64         `json:"messages_unacknowledged,omitempty"`

@@ -36,8 +36,8 @@ func queueDeleteCommand() *cli.Command {
 
 func lookBeforeDeletion(c *cli.Context, name string) (contents, error) {
 	q, err := readQueue(c, name)
-	if err != nil || q.Ready == nil { // a stream has no counts
-		return contents{}, err
+	if err != nil || q.Ready == nil { // a stream has only a total
+		return contents{Messages: q.Total}, err
 	}
 	n := contents{Messages: new(q.waiting() + orZero(q.Held)), Consumers: q.Consumers}
 	switch {

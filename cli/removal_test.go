@@ -57,6 +57,12 @@ func TestRemovalsAskAtATerminalAndSayHowMuchTheyRemoved(t *testing.T) {
 	if code, screen := c.atTerminal("", "queue", "delete", "c", "--yes"); code != 0 || screen != "c: deleted (0 messages)\n" {
 		t.Errorf("with --yes: exit code %d\n%s", code, screen)
 	}
+	c.must("queue declare log --argument x-queue-type=stream")
+	c.feed("publish --queue log", "m\n")
+	c.must("queue delete log --dry-run", "log: would be deleted (1 message)")
+	if out := c.must("queue delete log", "log: deleted"); strings.Contains(out, "0 messages") {
+		t.Errorf("a stream with a message: %s", out)
+	}
 	c.must("queue delete c --if-exists", "c: not there")
 	c.fails("queue purge c", exitNotFound, "there is no queue c")
 }

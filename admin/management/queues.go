@@ -193,11 +193,15 @@ func (a *api) declareQueue(ctx context.Context, d *declaration) error {
 }
 
 func (a *api) deleteQueue(r *http.Request) (any, error) {
-	if _, err := a.queueOf(r); err != nil {
+	t, err := a.queueOf(r)
+	if err != nil {
 		return nil, err
 	}
 	query := r.URL.Query()
 	messages, err := a.Queues.DeleteQueue(r.Context(), part(r, "vhost"), part(r, "name"), "", query.Get("if-unused") == "true", query.Get("if-empty") == "true")
+	if !t.HasLedger() { // the deletion does not count the records of a stream
+		return noBody, err
+	}
 	return removed(r, messages), err
 }
 
