@@ -10,6 +10,7 @@ import (
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/message"
 )
 
 // appendOutcome is the answer to an append.
@@ -22,13 +23,27 @@ const (
 	appendTooLarge               // never
 	appendFull                   // the leader's disk is full: send it again when there is room
 	appendRefused                // the queue is full: overflow=reject-publish, or x-max-delayed
+	appendSplit                  // nothing was stored: send the first messages by themselves. Their number follows as a varint
 )
 
 // Flags of an append.
 const (
-	appendAgain   = 1 // the batch may be stored already
-	appendDelayed = 2 // it has delayed messages
+	appendAgain      = 1 // the batch may be stored already
+	appendDelayed    = 2 // it has delayed messages
+	appendUrgent     = 4 // it has messages with a priority above normalPriority
+	appendSplittable = 8 // the sender understands appendSplit
 )
+
+// appendFlags returns the flags that a batch needs because of one of its messages. An older leader ignores those that it does not know.
+func appendFlags(m *message.Message) (flags byte) {
+	if m.Delayed {
+		flags |= appendDelayed
+	}
+	if m.Priority() > normalPriority {
+		flags |= appendUrgent
+	}
+	return flags
+}
 
 // serveAppend appends a pipe's batch to a partition that this broker leads.
 //
@@ -49,9 +64,24 @@ func (s *Service) serveAppend(ctx context.Context, _ int32, payload []byte) ([]b
 	if l != nil && !l.acceptsAppends() {
 		return []byte{byte(appendLater)}, nil
 	}
-	if data[0]&appendAgain == 0 && l != nil && l.full() {
+	var refused bool
+	if limits := l.limits(); data[0]&(appendAgain|appendSplittable) == appendSplittable && limits.exactLimit() {
+		l.admission.Lock()
+		defer l.admission.Unlock()
+		fits, count := l.room(limits, batch)
+		if count < batch.Count() {
+			return binary.AppendUvarint([]byte{byte(appendSplit)}, uint64(count)), nil
+		}
+		refused = !fits
+	} else {
+		refused = data[0]&appendAgain == 0 && l != nil && l.full()
+	}
+	if refused {
 		l.buryRefused(batch)
 		return []byte{byte(appendRefused)}, nil
+	}
+	if data[0]&appendUrgent != 0 && l.limits().twoPriorities() && s.node.Image().Feature(meta.FeatureBalsa) >= meta.TrustLevel && !l.beginScreening() {
+		return []byte{byte(appendLater)}, nil
 	}
 	if data[0]&appendDelayed != 0 {
 		limits := l.limits()
@@ -76,7 +106,7 @@ func (s *Service) append(ctx context.Context, key meta.PartitionKey, batch recor
 		return appendLater
 	}
 	settings := part.Config()
-	if len(batch) > settings.MaxMessageBytes {
+	if !s.fits(key.Topic, len(batch), settings.MaxMessageBytes) {
 		return appendTooLarge
 	}
 	if settings.LogAppendTime {

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/balsa-broker/balsa/amqp/wire"
@@ -29,7 +30,7 @@ func (s *Service) Bind(ctx context.Context, b Binding, owner string) error {
 	case b.ToExchange && img.Exchange(b.VHost, b.Target) == nil:
 		return noExchange(b.VHost, b.Target)
 	}
-	if err := router.CheckBinding(router.Kind(x), b.Arguments); err != nil {
+	if err := cmp.Or(router.CheckKey(router.Kind(x), b.Key), router.CheckBinding(router.Kind(x), b.Arguments)); err != nil {
 		return wire.Errorf(wire.PreconditionFailed, "%v", err)
 	}
 	if router.Filters(b.Arguments) {

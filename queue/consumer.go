@@ -18,7 +18,7 @@ type Consume struct {
 	VHost, Queue string
 	Tag          string // the consumer's name, for lists
 	Owner        string // the connection, which may consume from its own exclusive queues
-	Prefetch     int    // how many messages it may hold; 0: no limit, which counts as 2,000
+	Prefetch     int    // how many messages it may hold; 0: no limit, which counts as 2,000 in a quorum queue
 	NoAck        bool
 	Exclusive    bool
 	Arguments    wire.Table
@@ -53,6 +53,8 @@ type member struct {
 	autoDelete bool         // the queue is deleted with its last consumer
 	nacked     Outcome      // what Nacked means in this queue
 	limit      atomic.Int64 // the last that Limit was told, and 1 more; 0: o.Prefetch counts
+	grows      bool         // without a prefetch it may hold any number of messages, as in RabbitMQ's classic queues
+	extra      atomic.Int64 // what it may then hold beyond unlimited
 	parts      []*part      // one for each partition; immutable
 
 	mu      sync.Mutex // guards the following
@@ -87,6 +89,7 @@ func (s *Service) Consume(ctx context.Context, o Consume) (Consumer, error) {
 		return nil, err
 	}
 	c := &member{o: o, nacked: nackedIn(t), autoDelete: t.Queue.AutoDelete}
+	c.grows = !o.NoAck && t.Queue.Type() == "classic"
 	if c.priority, err = s.priorityOf(&o); err != nil {
 		return nil, err
 	}
@@ -208,8 +211,28 @@ func (c *member) Take(limit int) (list []Delivery) {
 		c.turn = (c.turn + 1) % len(c.parts)
 	}
 	c.taken += len(list)
+	c.followLocked()
 	c.starved = limited && slices.ContainsFunc(c.parts, (*part).waits)
 	return list
+}
+
+// followLocked keeps the prefetch of a consumer without a limit ahead of what its client has. The ledger is not given an unlimited
+// prefetch, because it would assign the whole backlog to a client that may never read it.
+func (c *member) followLocked() {
+	extra, taken := c.extra.Load(), int64(c.taken)
+	if !c.grows || c.asked() > 0 || (taken < extra+unlimited/2 && taken > extra-unlimited) {
+		return
+	}
+	c.extra.Store(taken)
+	c.tellPrefetch()
+}
+
+// asked returns the prefetch that the client has asked for; 0: no limit.
+func (c *member) asked() int {
+	if changed := c.limit.Load(); changed > 0 {
+		return int(changed) - 1
+	}
+	return c.o.Prefetch
 }
 
 func (c *member) Settle(o Outcome, numbers ...uint64) {
@@ -306,7 +329,18 @@ func (c *member) leave() {
 
 // Limit is Consumer.Limit.
 func (c *member) Limit(prefetch int) {
+	c.mu.Lock()
+	if c.grows {
+		c.extra.Store(int64(c.taken))
+	}
 	c.limit.Store(int64(prefetch) + 1)
+	c.mu.Unlock()
+	c.tellPrefetch()
+	c.released(0)
+}
+
+// tellPrefetch tells the ledgers how many messages the consumer may hold now.
+func (c *member) tellPrefetch() {
 	for _, p := range c.parts {
 		x := p.x
 		x.mu.Lock()
@@ -316,7 +350,6 @@ func (c *member) Limit(prefetch int) {
 		}
 		x.mu.Unlock()
 	}
-	c.released(0)
 }
 
 // Flush is Consumer.Flush.

@@ -70,14 +70,10 @@ func (p *part) reclaimed(number uint64) bool {
 }
 
 func (p *part) prefetch() int {
-	n := p.consumer.o.Prefetch
-	if changed := p.consumer.limit.Load(); changed > 0 {
-		n = int(changed) - 1
-	}
-	if n > 0 && !p.consumer.o.NoAck {
+	if n := p.consumer.asked(); n > 0 && !p.consumer.o.NoAck {
 		return min(n, maxPrefetch)
 	}
-	return unlimited
+	return unlimited + int(p.consumer.extra.Load())
 }
 
 // waits says whether deliveries wait for the client.

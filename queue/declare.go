@@ -22,6 +22,8 @@ type Declare struct {
 	Passive, Durable, Exclusive, AutoDelete bool
 	Arguments                               wire.Table
 	Owner                                   string // identifies the client's connection: an exclusive queue belongs to it
+
+	byBroker bool // the broker needs the queue for dead letters or delayed messages, so no default queue type applies
 }
 
 // Info tells a client what it declared.
@@ -39,6 +41,10 @@ const silence = 5 * time.Second
 // DeclareQueue makes a queue or a stream, or checks that the one of this name is the same. It returns when the queue has a leader that all
 // living brokers know.
 func (s *Service) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
+	if d.Name == ReplyTo && d.Owner != "" { // some clients declare whatever they consume from. It creates nothing
+		return Info{Name: d.Name, Consumers: 1}, nil
+	}
+	d = s.withDefaultType(d)
 	if d.Passive && strings.HasPrefix(d.Name, ReplyTo) {
 		there, err := s.mailboxExists(ctx, d.Name)
 		if err == nil && !there && d.Name != ReplyTo {
@@ -104,6 +110,9 @@ func (d *Declare) queue() (*meta.Queue, error) {
 	if !utf8.ValidString(d.Name) || len(d.Name) > meta.MaxQueueName {
 		return nil, wire.Errorf(wire.PreconditionFailed, "the name of a queue is UTF-8 of up to %d bytes", meta.MaxQueueName)
 	}
+	if HasLineBreak(d.Name) && !d.byBroker {
+		return nil, lineBreakInName("queue", d.Name)
+	}
 	if size := len(wire.AppendTable(nil, d.Arguments)); size > meta.MaxArguments {
 		return nil, wire.Errorf(wire.PreconditionFailed, "the arguments of queue '%s' have %d bytes, the limit is %d", d.Name, size, meta.MaxArguments)
 	}
@@ -149,6 +158,7 @@ func (s *Service) declared(ctx context.Context, topic *meta.Topic, d Declare) (I
 		}
 	}
 	if !topic.HasLedger() {
+		info.Messages = s.StreamLength(ctx, topic)
 		return info, nil
 	}
 	going := false

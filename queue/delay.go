@@ -14,33 +14,82 @@ import (
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
-// delayed returns the message for its targets with the time of its delivery, if it has headers that delay it. The header x-delay counts for an
-// exchange of the type x-delayed-message, and for a queue with the argument x-delayed or one that forwards. It may change to.
-func (s *Service) delayed(vhost string, m *message.Message, to []router.Target) (*message.Message, error) {
-	img := s.node.Image()
-	x := img.Exchange(vhost, m.Exchange)
-	counts := x != nil && x.Type == router.Delayed || slices.ContainsFunc(to, func(t router.Target) bool {
-		return t.Topic.Queue != nil && (t.Topic.Queue.Arguments["x-delayed"] == true || forwards(t))
-	})
+// delayed prepares the targets of a message that may have headers which delay it. Each target that must hold the message back gets a
+// version with the time of its delivery, and a stream is replaced by the queue in which the message waits for it.
+func (s *Service) delayed(vhost string, m *message.Message, to []router.Target) error {
+	if m.Letter {
+		s.delayLetter(vhost, m, to)
+		return nil
+	}
+	versions := map[bool]*message.Message{} // by whether x-delay applies; nil: no delay
+	for i := range to {
+		x := to[i].Delays || takesDelays(to[i].Topic)
+		version, known := versions[x]
+		if !known {
+			at, err := s.deliverAt(m, x)
+			if err != nil {
+				return err
+			}
+			if at > 0 {
+				version = m.Delay(at)
+			}
+			versions[x] = version
+		}
+		if version == nil {
+			continue
+		}
+		if err := s.node.Image().NeedsLevel(meta.PrioritiesLevel, "delayed messages"); err != nil {
+			return refusal(err)
+		}
+		to[i].Message = version
+		if err := s.holdDelayed(vhost, to[i:i+1]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// delayLetter is delayed for a dead letter, which only x-delay at a delayed exchange holds back. A letter that cannot be delayed is
+// delivered at once, because the alternative is to lose it.
+func (s *Service) delayLetter(vhost string, m *message.Message, to []router.Target) {
+	delay := m.XDelay()
+	applies := delay > 0 && slices.ContainsFunc(to, func(t router.Target) bool { return t.Delays })
+	if !applies || s.node.Image().Feature(meta.FeatureBalsa) < meta.TrustLevel {
+		return
+	}
+	now, _ := s.clock()
+	if start, err := s.startTime(s.ctx); err == nil {
+		now = start.UnixMilli() + 1 // rounded up
+	}
+	version := m.Delay(now + delay)
+	for i := range to {
+		if !to[i].Delays {
+			continue
+		}
+		held := []router.Target{to[i]}
+		if err := s.holdDelayed(vhost, held); err != nil {
+			s.log.Warn("A dead letter is delivered without its delay", "stream", to[i].Topic.Name, "err", err)
+			continue
+		}
+		to[i].Topic, to[i].Message = held[0].Topic, version
+	}
+}
+
+// deliverAt returns when a message is to be delivered, or 0 for at once. x says that x-delay applies.
+func (s *Service) deliverAt(m *message.Message, x bool) (int64, error) {
 	start, err := s.startTime(s.ctx)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
-	at, err := m.DeliverAt(start.UnixMilli()+1, counts) // rounded up
+	at, err := m.DeliverAt(start.UnixMilli()+1, x) // rounded up
 	if at == 0 && err == nil {
 		now, _ := s.clock() // a time of delivery has passed only if it has by the earliest estimate
-		at, err = m.DeliverAt(now, counts)
+		at, err = m.DeliverAt(now, x)
 	}
 	if err != nil {
-		return nil, wire.Errorf(wire.PreconditionFailed, "%v", err)
+		return 0, wire.Errorf(wire.PreconditionFailed, "%v", err)
 	}
-	if at == 0 {
-		return m, nil
-	}
-	if err := img.NeedsLevel(meta.PrioritiesLevel, "delayed messages"); err != nil {
-		return nil, refusal(err)
-	}
-	return m.Delay(at), s.holdDelayed(vhost, to)
+	return at, nil
 }
 
 // holdDelayed replaces each stream or topic among the targets of a delayed message by the queue in which the message waits for it.

@@ -20,9 +20,9 @@ type Exchange struct {
 	Arguments                              wire.Table
 }
 
-var exchangeTypes = []string{"direct", "fanout", "topic", "headers"}
+var exchangeTypes = []string{"direct", "fanout", "topic", "headers", meta.HashExchange}
 
-const alternateExchange = "alternate-exchange"
+const alternateExchange = meta.AlternateArgument
 
 // DeclareExchange makes an exchange, or checks that the one of this name is the same. It returns when every broker knows it.
 func (s *Service) DeclareExchange(ctx context.Context, x Exchange) error {
@@ -39,23 +39,19 @@ func (s *Service) DeclareExchange(ctx context.Context, x Exchange) error {
 		return wire.Errorf(wire.AccessRefused, "exchange name '%s' contains reserved prefix 'amq.*'", x.Name)
 	case !utf8.ValidString(x.Name) || len(x.Name) > meta.MaxQueueName:
 		return wire.Errorf(wire.PreconditionFailed, "the name of an exchange is UTF-8 of up to %d bytes", meta.MaxQueueName)
-	case x.Type == router.Delayed:
-		if kind, _ := x.Arguments[router.DelayedTypeArgument].(string); !slices.Contains(exchangeTypes, kind) {
-			return wire.Errorf(wire.PreconditionFailed, "exchange '%s' of type %s needs the argument %s: one of %s", x.Name, x.Type, router.DelayedTypeArgument, strings.Join(exchangeTypes, ", "))
-		}
-		if err := img.NeedsLevel(meta.PrioritiesLevel, "exchanges of type "+x.Type); err != nil {
-			return refusal(err)
-		}
-	case !slices.Contains(exchangeTypes, x.Type):
-		return wire.Errorf(wire.PreconditionFailed, "unknown exchange type '%s': this version has %s, %s", x.Type, strings.Join(exchangeTypes, ", "), router.Delayed)
+	case HasLineBreak(x.Name):
+		return lineBreakInName("exchange", x.Name)
+	}
+	if err := x.checkType(img); err != nil {
+		return err
 	}
 	arguments, err := encodeArguments(x.Arguments)
 	if err != nil {
 		return err
 	}
-	for name, value := range x.Arguments {
-		if _, isText := value.(string); name == alternateExchange && !isText || strings.HasPrefix(name, "x-") && (name != router.DelayedTypeArgument || x.Type != router.Delayed) {
-			return wire.Errorf(wire.PreconditionFailed, "invalid arg '%s' for exchange '%s' in vhost '%s'", name, x.Name, x.VHost)
+	if value, given := x.Arguments[alternateExchange]; given {
+		if _, isText := value.(string); !isText {
+			return wire.Errorf(wire.PreconditionFailed, "invalid arg '%s' for exchange '%s' in vhost '%s'", alternateExchange, x.Name, x.VHost)
 		}
 	}
 	err = s.propose(ctx, meta.SetExchange{Name: meta.QueueName{VHost: x.VHost, Name: x.Name}, Exchange: meta.Exchange{
@@ -81,6 +77,30 @@ func (s *Service) redeclared(ctx context.Context, old *meta.Exchange, x *Exchang
 		return err
 	}
 	return refusal(s.node.Everywhere(ctx))
+}
+
+// checkType refuses a type that the cluster cannot route by, and arguments that do not suit the type.
+func (x *Exchange) checkType(img *meta.Image) error {
+	kind, all := x.Type, strings.Join(exchangeTypes, ", ")
+	if x.Type == router.Delayed {
+		kind, _ = x.Arguments[router.DelayedTypeArgument].(string)
+		if !slices.Contains(exchangeTypes, kind) {
+			return wire.Errorf(wire.PreconditionFailed, "exchange '%s' of type %s needs the argument %s: one of %s", x.Name, x.Type, router.DelayedTypeArgument, all)
+		}
+		if err := img.NeedsLevel(meta.PrioritiesLevel, "exchanges of type "+x.Type); err != nil {
+			return refusal(err)
+		}
+	}
+	if !slices.Contains(exchangeTypes, kind) {
+		return wire.Errorf(wire.PreconditionFailed, "unknown exchange type '%s': this version has %s, %s", x.Type, all, router.Delayed)
+	}
+	if kind != meta.HashExchange {
+		return nil
+	}
+	if err := router.CheckHashArguments(x.Arguments); err != nil {
+		return wire.Errorf(wire.PreconditionFailed, "exchange '%s' in vhost '%s': %v", x.Name, x.VHost, err)
+	}
+	return refusal(img.NeedsLevel(meta.TrustLevel, "exchanges of type "+kind))
 }
 
 var errDefaultExchange = wire.Errorf(wire.AccessRefused, "operation not permitted on the default exchange")

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/queue/ledger"
 )
@@ -28,6 +29,8 @@ type lead struct {
 	meter    meter
 
 	relocation relocation
+
+	admission iolock.Mutex // see room
 
 	commandMu sync.Mutex // guards waiting and logging
 	waiting   []*proposal

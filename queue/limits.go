@@ -15,6 +15,8 @@ type limits struct {
 	ttl     int64                  // ms; -1: messages have no time to live but their own
 	expires int64                  // ms; -1: a queue that nobody uses stays
 
+	quorum bool // the queue was declared as a quorum queue
+
 	refuses    bool  // a full queue refuses new messages: overflow=reject-publish. Otherwise it drops the oldest
 	refusedDie bool  // and makes dead letters of them: overflow=reject-publish-dlx
 	maxLength  int64 // of a queue that refuses; -1: none. For one that drops, this is a setting of the ledger
@@ -92,7 +94,8 @@ func (a arguments) limits() *limits {
 		l.ledger[ledger.DeadLetters] = 1
 	}
 	l.ledger[ledger.DeliveryLimit] = a.least("delivery-limit")
-	if a.own["x-delivery-limit"] == nil && a.policy["delivery-limit"] == nil && a.is("queue-type", "quorum") {
+	l.quorum = a.is("queue-type", "quorum")
+	if a.own["x-delivery-limit"] == nil && a.policy["delivery-limit"] == nil && l.quorum {
 		l.ledger[ledger.DeliveryLimit] = quorumDeliveryLimit
 	}
 	l.refusedDie = a.is("overflow", "reject-publish-dlx")

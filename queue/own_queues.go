@@ -37,7 +37,7 @@ func (s *Service) ensure(vhost, name string, arguments wire.Table) (*meta.Topic,
 	_, err, _ := s.declaring.Do(vhost+"\x00"+name, func() (any, error) {
 		ctx, cancel := context.WithTimeout(s.ctx, 2*silence)
 		defer cancel()
-		return s.DeclareQueue(ctx, Declare{VHost: vhost, Name: name, Durable: true, Arguments: arguments})
+		return s.DeclareQueue(ctx, Declare{VHost: vhost, Name: name, Durable: true, Arguments: arguments, byBroker: true})
 	})
 	if t := s.node.Image().Queue(vhost, name); t != nil {
 		return t, nil

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// maxMessage bounds a message with its properties. A queue's topic takes batches of this size.
+	// maxMessage bounds a message with its properties, unless balsa.amqp.message.max.bytes is raised. It is max.message.bytes of a new queue.
 	maxMessage = 16 << 20
 	// pipeBatch bounds the records of one batch, unless a single one is larger. It is below Kafka's default for max.message.bytes.
 	pipeBatch = 512 << 10
@@ -73,7 +73,7 @@ type outgoing struct {
 	runs  []run
 	sent  []chan struct{} // closed when the batch is stored
 
-	delayed bool // it has a delayed message
+	flags byte // appendDelayed and appendUrgent
 }
 
 // run is the part of a batch that one publisher sent without others in between.
@@ -88,7 +88,7 @@ func (o *outgoing) reset() {
 	}
 	clear(o.runs)
 	o.batch, o.count, o.tags, o.runs, o.sent = o.batch[:0], 0, o.tags[:0], o.runs[:0], nil
-	o.delayed = false
+	o.flags = 0
 }
 
 // add returns false if the batch would have more than limit bytes. An empty batch takes any message.
@@ -105,7 +105,7 @@ func (o *outgoing) add(key []byte, m *message.Message, c Confirmer, tag uint64, 
 	}
 	o.batch = batch
 	o.count++
-	o.delayed = o.delayed || m.Delayed
+	o.flags |= appendFlags(m)
 	o.tags = append(o.tags, tag)
 	if n := len(o.runs); n > 0 && o.runs[n-1].c == c {
 		o.runs[n-1].count++
@@ -227,11 +227,7 @@ func (p *pipe) run() {
 		}
 		p.sending, p.since, p.sent = out.count, time.Now(), out.sent
 		p.mu.Unlock()
-		if err := p.send(&out); errors.Is(err, errDeleted) {
-			p.reroute(&out)
-		} else {
-			out.confirm(err)
-		}
+		p.deliver(&out)
 		out.reset()
 		p.mu.Lock()
 		for _, done := range p.sent {
@@ -253,10 +249,7 @@ func (p *pipe) send(out *outgoing) error {
 	}
 	defer p.s.blocked.set(p, false)
 	payload := make([]byte, 0, 21+len(out.batch))
-	flags := byte(0)
-	if out.delayed {
-		flags = appendDelayed
-	}
+	flags := out.flags | appendSplittable
 	var pause backoff
 	for {
 		if err := p.s.ctx.Err(); err != nil {
@@ -282,8 +275,10 @@ func (p *pipe) send(out *outgoing) error {
 		if errors.Is(err, errDeleted) {
 			return err
 		}
-		if err == nil && len(answer) == 1 {
+		if err == nil && len(answer) > 0 {
 			switch appendOutcome(answer[0]) {
+			case appendSplit:
+				return readSplit(answer[1:])
 			case appendDone:
 				p.sequence = int32((int64(p.sequence) + int64(out.count)) & 0x7fffffff)
 				return nil

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"sync"
@@ -24,9 +25,8 @@ func (s *Service) Publish(vhost string, m *message.Message, c Confirmer, tag uin
 
 // publish is Publish, but leaves out the queues for which without returns true. It may be nil.
 func (s *Service) publish(vhost string, m *message.Message, without func(queue string) bool, c Confirmer, tag uint64) (routed bool, err error) {
-	const limit = maxMessage - recordOverhead - deathRoom
-	if size := m.Size(); size > limit && !m.Letter { // only the target's max.message.bytes bounds a dead letter
-		return false, wire.Errorf(wire.PreconditionFailed, "message size %d is larger than the limit of %d", size, limit)
+	if err := s.checkSize(m); err != nil {
+		return false, err
 	}
 	if id, ok := mailboxBroker(m.RoutingKey); ok && m.Exchange == "" {
 		known := s.node.Image().Brokers[id] != nil
@@ -53,8 +53,8 @@ func (s *Service) publish(vhost string, m *message.Message, without func(queue s
 	to = slices.DeleteFunc(to, func(t router.Target) bool {
 		return s.ownerStopped(t.Topic) || (without != nil && t.Topic.Queue != nil && without(t.Topic.Queue.Name))
 	})
-	if !m.Letter && len(to) > 0 && message.MayDelay(m.Properties) {
-		if m, err = s.delayed(vhost, m, to); err != nil {
+	if len(to) > 0 && message.MayDelay(m.Properties) {
+		if err = s.delayed(vhost, m, to); err != nil {
 			return false, err
 		}
 	}
@@ -107,7 +107,7 @@ func (s *Service) send(to []router.Target, m *message.Message, c Confirmer, tag 
 		} else if n > 1 {
 			key.Partition = int32(s.turn.Add(1) / messagesInTurn % uint64(n))
 		}
-		s.pipeTo(key, recordKey, waitingIn(t.Topic, m), c, tag)
+		s.pipeTo(key, recordKey, waitingIn(t.Topic, cmp.Or(t.Message, m)), c, tag)
 	}
 }
 

@@ -32,7 +32,7 @@ func (p *pipe) reroute(out *outgoing) {
 			c.Confirmed([]uint64{tag}, nil)
 			return true
 		}
-		m.Delayed = out.delayed
+		m.Delayed = out.flags&appendDelayed != 0
 		p.s.send(to, &m, c, tag)
 		return true
 	})

@@ -118,7 +118,7 @@ func (x *admitting) add(offset, n int64, a ledger.Admission) {
 func (l *lead) admit(x *admitting, limits *limits, next, end int64) error {
 	absent := ledger.Admission{Discard: true}
 	match := router.Matcher(limits.filter)
-	for read := 0; next < end && x.size < screenSize && read < screenBytes; {
+	for read := 0; next < end && x.size < screenSize && read < screenBytes && l.ctx.Err() == nil; {
 		b, err := l.messages.batch(l, next, end)
 		if errors.Is(err, errNoMessage) {
 			x.add(next, 1, absent)
@@ -160,7 +160,7 @@ func (l *lead) admit(x *admitting, limits *limits, next, end int64) error {
 			}
 			next = m.offset + 1
 			read += len(m.message.Body) + len(m.message.Properties)
-			if x.size >= screenSize {
+			if x.size >= screenSize || (match != nil && l.ctx.Err() != nil) {
 				return nil // one batch may have more records than a command takes
 			}
 		}
@@ -179,12 +179,22 @@ func (l *limits) admission(m *stored) (a ledger.Admission) {
 	}
 	if l.maxPriority > 0 {
 		a.Priority = uint8(min(int64(m.message.Priority()), l.maxPriority))
+	} else if l.twoPriorities() && m.message.Priority() > normalPriority {
+		a.Priority = 1
 	}
 	a.Due = l.due(m)
 	if l.ledger[ledger.ByKey] != 0 && len(m.key) > 0 {
 		a.Key = keyNumber(m.key)
 	}
 	return a
+}
+
+// normalPriority is the highest priority that a quorum queue without x-max-priority treats as normal, as in RabbitMQ 4.2.
+const normalPriority = 4
+
+// twoPriorities reports whether the queue delivers messages above normalPriority first. It is screened from the first such message on.
+func (l *limits) twoPriorities() bool {
+	return l != nil && l.quorum && l.maxPriority < 0 && l.forwarding == nil
 }
 
 // keyNumber is the same for a key for ever: ledgers keep it.

@@ -39,8 +39,9 @@ type tending struct {
 	halves   *halves      // of tendOnce; nil: they have to be read from the ledger
 	examined atomic.Int64 // halves.next
 
-	weight weight       // of tendOnce
-	bytes  atomic.Int64 // the weight, as it was found last
+	weighing iolock.Mutex // guards weight
+	weight   weight
+	bytes    atomic.Int64 // the weight, as it was found last
 }
 
 // head is a message at the head of the queue, and when it expires.

@@ -14,7 +14,7 @@ const (
 )
 
 // weight is the size of the bodies of the messages that were never assigned, by batch. Only queues that limit it have one
-// (x-max-length-bytes), and only tendOnce uses it.
+// (x-max-length-bytes), and tending.weighing guards it.
 type weight struct {
 	next    int64 // the batches before were weighed
 	batches []weighed
@@ -24,6 +24,8 @@ type weighed struct{ next, bytes int64 }
 
 // weigh finds out how heavy the ready messages are, and removes the oldest ones while they are too heavy.
 func (l *lead) weigh(limits *limits) {
+	l.tending.weighing.Lock()
+	defer l.tending.weighing.Unlock()
 	w := &l.tending.weight
 	if limits.maxBytes < 0 {
 		*w = weight{}
