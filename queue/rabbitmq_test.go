@@ -107,7 +107,7 @@ func TestDelayedExchangeAppliesOnEveryRoute(t *testing.T) {
 		send(t, s, "", "due", "level", wire.Properties{Headers: wire.Table{"balsa-delay-level": int32(19)}}),
 		send(t, s, "later", "", "null", delay(nil)),
 	)
-	punctual(t, s, "now", "bound")
+	got(t, s, "now", Done) // it is not behind the delayed exchange
 	punctual(t, s, "due", "null")
 	got(t, s, "work", Rejected)
 	until(t, "four messages are delayed", func() bool { return s.leadOf(keyOf(s, "due")).report().Delayed == 4 })
