@@ -126,9 +126,9 @@ func (c *conn) openChannel(f wire.Frame) error {
 	}
 	ch := &channel{c: c, id: f.Channel, consumers: map[string]*consumer{}, open: map[*consumer]struct{}{}}
 	ch.confirms = newConfirms(ch, false)
-	c.mu.Lock()
-	c.channels[f.Channel] = ch
-	c.mu.Unlock()
+	if err := c.addChannel(ch); err != nil {
+		return &methodError{id, err}
+	}
 	c.send(f.Channel, &wire.ChannelOpenOk{})
 	return nil
 }

@@ -19,8 +19,13 @@ func start(t testing.TB) (s *Server, m *memory, address string) {
 
 // startWith is start with a guard. The listener is called AMQP.
 func startWith(t testing.TB, guard *auth.Guard) (s *Server, m *memory, address string) {
+	return startServer(t, Options{Guard: guard})
+}
+
+func startServer(t testing.TB, o Options) (s *Server, m *memory, address string) {
 	m = newMemory()
-	s, err := New(Options{Queues: m, Version: "test", Guard: guard})
+	o.Queues, o.Version = m, "test"
+	s, err := New(o)
 	if err != nil {
 		t.Fatal(err)
 	}

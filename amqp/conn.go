@@ -70,6 +70,8 @@ type conn struct {
 
 	session atomic.Pointer[auth.PasswordSession] // set if the login must be checked again periodically
 
+	admitted bool // the connection counts for the limits of its user and virtual host; guarded by Server.mu
+
 	stopped  chan struct{} // closed by stop
 	stopOnce sync.Once
 	reason   error // why stop was called; written before stopped is closed

@@ -35,6 +35,9 @@ func (c *conn) handshake() error {
 		return &methodError{idConnectionOpen, err}
 	}
 	c.vhost = open.VirtualHost
+	if err := c.admit(); err != nil {
+		return &methodError{idConnectionOpen, err}
+	}
 	c.send(0, &wire.ConnectionOpenOk{})
 	c.opened = true
 	_ = c.nc.SetReadDeadline(time.Time{})

@@ -83,7 +83,7 @@ func (c *conn) login() error {
 func (c *conn) askForLogin(mechanisms []string) (*wire.ConnectionStartOk, error) {
 	// Clients know by product and version what basic.qos and others mean here. Celery, for one, raises its prefetch only with the name RabbitMQ.
 	properties := wire.Table{
-		"product": "RabbitMQ", "version": "4.3.0", "platform": "Balsa " + c.s.o.Version, "information": "Balsa behaves as this version of RabbitMQ",
+		"product": "RabbitMQ", "version": wire.RabbitMQVersion, "platform": "Balsa " + c.s.o.Version, "information": "Balsa behaves as this version of RabbitMQ",
 		"capabilities": wire.Table{
 			"publisher_confirms": true, "exchange_exchange_bindings": true, "basic.nack": true, "consumer_cancel_notify": true,
 			"connection.blocked": true, "authentication_failure_close": true, "per_consumer_qos": true,

@@ -18,6 +18,7 @@ import (
 
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/listener"
 )
@@ -35,6 +36,8 @@ type Options struct {
 	Registry    prometheus.Registerer // takes the metrics; nil: none are kept
 	Version     string                // of this broker, for clients
 	ClusterName func() string         // nil: clients are told none
+	// Image returns the metadata, which has the limits of users and virtual hosts. Nil: there are no limits.
+	Image func() *meta.Image
 }
 
 // Server serves AMQP clients. All methods are safe for concurrent use.
@@ -63,6 +66,10 @@ func New(o Options) (*Server, error) {
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.Image == nil {
+		empty := meta.NewImage()
+		o.Image = func() *meta.Image { return empty }
 	}
 	if o.Guard == nil {
 		o.Guard = auth.Open()

@@ -51,6 +51,7 @@ func (s *Server) serveAMQP(node *cluster.Node) (err error) {
 	s.amqp, err = amqp.New(amqp.Options{
 		Queues: s.queues, Cluster: s.queues, Guard: s.guard, Logger: s.o.Logger, Registry: s.registry, Version: s.o.Version,
 		Listener:    s.listener,
+		Image:       node.Image,
 		ClusterName: func() string { return node.Image().ClusterName() },
 	})
 	if err != nil {
