@@ -178,7 +178,7 @@ func newIssuer(t *testing.T) (keys []byte, sign func(user string) string) {
 		t.Fatal(err)
 	}
 	return keys, func(user string) string {
-		signed, err := signer.Sign(fmt.Appendf(nil, `{"sub": %q, "exp": %d}`, user, time.Now().Add(time.Hour).Unix()))
+		signed, err := signer.Sign(fmt.Appendf(nil, `{"sub": %q, "iss": "us", "aud": "balsa", "exp": %d}`, user, time.Now().Add(time.Hour).Unix()))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -198,6 +198,7 @@ func TestTokens(t *testing.T) {
 		t.Fatal(err)
 	}
 	settings := map[string]string{"balsa.http.security": "login", "ssl.client.auth": "requested", "listener.name.http.sasl.oauthbearer.jwks.endpoint.url": "file://" + file}
+	settings["sasl.oauthbearer.expected.issuer"], settings["sasl.oauthbearer.expected.audience"] = "us", "balsa"
 	none := newSecuredPort(t, settings)
 	settings["listener.name.http.sasl.enabled.mechanisms"] = "SCRAM-SHA-256,OAUTHBEARER"
 	p := newSecuredPort(t, settings)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 
@@ -150,77 +151,92 @@ func (s *certificates) refuse(log *slog.Logger, listener string, err error) {
 	}
 }
 
-// named is a file with the setting that names it.
-type named struct {
-	setting, file string
-	content       []byte
+// listenerFile is one of a listener's files, with the setting that names it.
+type listenerFile struct {
+	*KeyFile
+	setting string
 }
 
-// filesOf are the files of a listener: certificates, key, truststore. The file of the truststore may be empty.
-func filesOf(t config.TLS) [3]*named {
-	trust := &named{setting: "ssl.truststore.location", file: t.Truststore}
-	if t.Keystore != "" {
-		store := &named{setting: "ssl.keystore.location", file: t.Keystore}
-		return [3]*named{store, store, trust}
+// readListenerFile reads the file that a setting names. It tries the passwords of the settings passwordSettings on it.
+func readListenerFile(b *config.Broker, listener, setting, file string, passwordSettings ...string) (listenerFile, error) {
+	f := listenerFile{setting: b.SettingFor(listener, setting)}
+	var err error
+	if f.KeyFile, err = ReadKeyFile(file); err != nil {
+		return f, f.blame(err)
 	}
-	return [3]*named{{setting: "balsa.ssl.certificate.location", file: t.Certificate}, {setting: "balsa.ssl.key.location", file: t.Key}, trust}
+	f.PasswordSetting = strings.Join(passwordSettings, " or ")
+	for _, name := range passwordSettings {
+		f.Passwords = append(f.Passwords, b.Password(listener, name))
+	}
+	return f, nil
+}
+
+// blame names the file's setting in an error about that file.
+func (f listenerFile) blame(err error) error {
+	if fe, ok := errors.AsType[*FileError](err); ok && (f.KeyFile == nil || fe.File == f.Name) {
+		fe.Setting = f.setting
+	}
+	return err
+}
+
+// readKeystore reads the files with a listener's certificates and its key.
+func readKeystore(b *config.Broker, listener string) (certs, key listenerFile, err error) {
+	t := b.TLS(listener)
+	passwords := []string{"ssl.key.password", "ssl.keystore.password"}
+	if t.Keystore != "" {
+		certs, err = readListenerFile(b, listener, "ssl.keystore.location", t.Keystore, passwords...)
+		return certs, certs, err
+	}
+	if certs, err = readListenerFile(b, listener, "balsa.ssl.certificate.location", t.Certificate, passwords...); err == nil {
+		key, err = readListenerFile(b, listener, "balsa.ssl.key.location", t.Key, passwords...)
+	}
+	return certs, key, err
+}
+
+// readTruststore returns the CA certificates of a listener. There are none if it has no trust store.
+func readTruststore(b *config.Broker, listener string) ([]*x509.Certificate, error) {
+	file := b.TLS(listener).Truststore
+	if file == "" {
+		return nil, nil
+	}
+	trust, err := readListenerFile(b, listener, "ssl.truststore.location", file, "ssl.truststore.password")
+	if err != nil {
+		return nil, err
+	}
+	list, err := trust.Certificates()
+	return list, trust.blame(err)
 }
 
 // readCredentials reads the files of a listener. It returns old if nothing has changed.
 func readCredentials(b *config.Broker, listener string, old *credentials) (*credentials, error) {
-	t := b.TLS(listener)
-	files := filesOf(t)
-	c, err := credentialsIn(t, files, old)
-	if fe, ok := errors.AsType[*FileError](err); ok {
-		for _, f := range files {
-			if f.file == fe.File {
-				fe.Setting = b.SettingFor(listener, f.setting)
-				break
-			}
-		}
+	certs, key, err := readKeystore(b, listener)
+	if err != nil {
+		return nil, err
 	}
-	if err != nil || c == old {
-		return c, err
+	c := &credentials{from: b.TLS(listener)}
+	if c.authorities, err = readTruststore(b, listener); err != nil {
+		return nil, err
+	}
+	hash := sha256.New()
+	fmt.Fprintf(hash, "%x %x", certs.Content, key.Content)
+	for _, a := range c.authorities {
+		fmt.Fprintf(hash, " %x", a.Raw)
+	}
+	hash.Sum(c.digest[:0])
+	if old != nil && old.from == c.from && old.digest == c.digest {
+		return old, nil
+	}
+	if c.pair, err = KeyPair(certs.KeyFile, key.KeyFile); err != nil {
+		return nil, certs.blame(key.blame(err))
+	}
+	if leaf := c.pair.Leaf; time.Now().After(leaf.NotAfter) {
+		return nil, certs.blame(certs.problem(nil, "the certificate of %s expired on %s", NameOf(leaf), date(leaf.NotAfter)))
 	}
 	if c.principals, err = principalRules(b.PrincipalRules(listener)); err != nil {
 		return nil, &FileError{Setting: b.SettingFor(listener, "ssl.principal.mapping.rules"), File: b.PrincipalRules(listener), Problem: err.Error()}
 	}
 	c.configure(listener)
 	return c, nil
-}
-
-func credentialsIn(t config.TLS, files [3]*named, old *credentials) (*credentials, error) {
-	c := &credentials{from: t}
-	hash := sha256.New()
-	for _, f := range files {
-		if f.file == "" {
-			continue
-		}
-		if f.content == nil {
-			var err error
-			if f.content, err = readPEM(f.file); err != nil {
-				return nil, err
-			}
-		}
-		fmt.Fprintf(hash, "%d ", len(f.content))
-		hash.Write(f.content)
-	}
-	hash.Sum(c.digest[:0])
-	if old != nil && old.from == c.from && old.digest == c.digest {
-		return old, nil
-	}
-	certs, key, trust := files[0], files[1], files[2]
-	var err error
-	if c.pair, err = keyPair(certs.file, certs.content, key.file, key.content); err != nil {
-		return nil, err
-	}
-	if leaf := c.pair.Leaf; time.Now().After(leaf.NotAfter) {
-		return nil, &FileError{File: certs.file, Problem: fmt.Sprintf("the certificate of %s expired on %s", NameOf(leaf), date(leaf.NotAfter))}
-	}
-	if trust.file != "" {
-		c.authorities, err = certificatesIn(trust.file, trust.content)
-	}
-	return c, err
 }
 
 // configure makes the configurations for connections in both directions.

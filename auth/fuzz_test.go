@@ -16,7 +16,7 @@ func FuzzLogin(f *testing.F) {
 	u.set("alice", 2, "a password that is not in the corpus")
 	g := u.guard(nil, map[string]string{
 		"connection.failed.authentication.delay.ms": "0", "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
-		"sasl.oauthbearer.jwks.endpoint.url": "file:///does/not/exist",
+		"sasl.oauthbearer.jwks.endpoint.url": "file:///does/not/exist", "sasl.oauthbearer.expected.issuer": "us", "sasl.oauthbearer.expected.audience": "balsa",
 	})
 	f.Fuzz(func(t *testing.T, mechanism string, first, second []byte) {
 		l, err := g.NewLogin(&net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}, "IN", mechanism)

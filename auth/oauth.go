@@ -2,6 +2,7 @@ package auth
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -34,7 +35,7 @@ func (t *tokens) checker(o config.OAuth) *oidc.IDTokenVerifier {
 	}
 	v := oidc.NewVerifier(o.Issuer, newIssuerKeys(o, newFetcher()), &oidc.Config{
 		SkipClientIDCheck: true, SkipIssuerCheck: o.Issuer == "", SupportedSigningAlgs: algorithms,
-		Now: func() time.Time { return time.Now().Add(-o.Skew) },
+		SkipExpiryCheck: true, // checkTimes applies the configured clock skew in both directions
 	})
 	if t.bySetting == nil {
 		t.bySetting = map[config.OAuth]*oidc.IDTokenVerifier{}
@@ -67,8 +68,14 @@ func (g *Guard) checkToken(ctx context.Context, o config.OAuth, token string) (n
 	if o.Keys == "" {
 		return "", until, errors.New("sasl.oauthbearer.jwks.endpoint.url is not set, so no token can be checked")
 	}
+	if setting := o.Missing(); setting != "" { // OAUTHBEARER was enabled after the start
+		return "", until, fmt.Errorf("%s is not set, so no token is accepted", setting)
+	}
 	t, err := g.tokens.checker(o).Verify(ctx, token)
 	if err != nil {
+		return "", until, err
+	}
+	if err := checkTimes(t, o.Skew); err != nil {
 		return "", until, err
 	}
 	claims := map[string]any{}
@@ -83,6 +90,34 @@ func (g *Guard) checkToken(ctx context.Context, o config.OAuth, token string) (n
 		return name, until, fmt.Errorf("the token is for %s, not for %s", strings.Join(t.Audience, ", "), o.Audience)
 	}
 	return name, t.Expiry.Add(o.Skew), nil
+}
+
+// checkTimes refuses a token that has expired or is not valid yet, if the difference is more than the clock skew.
+func checkTimes(t *oidc.IDToken, skew time.Duration) error {
+	var claims struct {
+		NotBefore json.Number `json:"nbf"`
+	}
+	if err := t.Claims(&claims); err != nil {
+		return err
+	}
+	now := time.Now()
+	if t.Expiry.IsZero() {
+		return errors.New("the token has no expiration time (exp)")
+	}
+	if now.After(t.Expiry.Add(skew)) {
+		return fmt.Errorf("the token expired on %s", date(t.Expiry))
+	}
+	if claims.NotBefore == "" {
+		return nil
+	}
+	from, err := claims.NotBefore.Float64()
+	if err != nil {
+		return fmt.Errorf("the claim nbf: %w", err)
+	}
+	if from > float64(now.Add(skew).Unix()) {
+		return fmt.Errorf("the token is not valid yet: its claim nbf is %.0f s ahead of this broker's clock", from-float64(now.Unix()))
+	}
+	return nil
 }
 
 // oauth reads the only message of OAUTHBEARER (RFC 7628).

@@ -2,15 +2,17 @@ package auth
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/coreos/go-oidc/v3/oidc"
+	"github.com/go-jose/go-jose/v4"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/balsa-broker/balsa/config"
 )
@@ -23,17 +25,19 @@ const (
 	refreshPatience = time.Second
 )
 
-// issuerKeys are the public keys that sign tokens. They are fetched when a token has an unknown key, and all of them anew after a while, so that keys that
-// the issuer has withdrawn are forgotten.
+// issuerKeys are the public keys that sign tokens. They are fetched when they are older than the refresh interval, and when a token has an unknown
+// key. A successful fetch replaces all of them, so a key that the issuer has withdrawn stops working. After a failed fetch the old ones stay.
 type issuerKeys struct {
-	o      config.OAuth
-	client *http.Client
+	o        config.OAuth
+	client   *http.Client
+	fetching singleflight.Group
+	current  atomic.Pointer[keySnapshot] // nil until a fetch has succeeded
+}
 
-	mu     sync.Mutex // guards all below
-	now    *oidc.RemoteKeySet
-	old    *oidc.RemoteKeySet // counts until now has been fetched
-	worked bool               // now has been fetched
-	since  time.Time
+// keySnapshot is the result of one fetch.
+type keySnapshot struct {
+	keys    []jose.JSONWebKey
+	fetched time.Time
 }
 
 func newIssuerKeys(o config.OAuth, f http.RoundTripper) *issuerKeys {
@@ -43,40 +47,93 @@ func newIssuerKeys(o config.OAuth, f http.RoundTripper) *issuerKeys {
 	}}
 }
 
+var errUnknownKey = errors.New("none of the issuer's keys has signed the token")
+
 // VerifySignature returns the content of a token if its signature is right.
 func (k *issuerKeys) VerifySignature(ctx context.Context, token string) ([]byte, error) {
-	now, old := k.sets()
-	patience, cancel := ctx, context.CancelFunc(func() {})
-	if old != nil {
-		patience, cancel = context.WithTimeout(ctx, refreshPatience) // the keys are fetched all the same
+	var allowed []jose.SignatureAlgorithm
+	for _, name := range algorithms {
+		allowed = append(allowed, jose.SignatureAlgorithm(name))
 	}
-	defer cancel()
-	content, err := now.VerifySignature(patience, token)
-	if err == nil {
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		if k.now == now {
-			k.worked, k.old = true, nil
-		}
+	signed, err := jose.ParseSignedCompact(token, allowed)
+	if err != nil {
+		return nil, err
+	}
+	if known := k.current.Load(); known != nil && time.Since(known.fetched) > k.o.Refresh {
+		patience, cancel := context.WithTimeout(ctx, refreshPatience)
+		_ = k.refresh(patience) // while the issuer cannot be reached, the old keys apply
+		cancel()
+	}
+	if content, err := k.verify(signed); err == nil {
 		return content, nil
 	}
-	_, unreachable := errors.AsType[*url.Error](err)
-	if old != nil && (unreachable || errors.Is(err, context.DeadlineExceeded)) {
-		return old.VerifySignature(ctx, token)
+	if err := k.refresh(ctx); err != nil {
+		return nil, fmt.Errorf("%w, and fetching the keys failed: %w", errUnknownKey, err)
 	}
-	return nil, err
+	return k.verify(signed)
 }
 
-func (k *issuerKeys) sets() (now, old *oidc.RemoteKeySet) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.now == nil || time.Since(k.since) > k.o.Refresh {
-		if k.worked {
-			k.old = k.now
-		}
-		k.now, k.worked, k.since = oidc.NewRemoteKeySet(oidc.ClientContext(context.Background(), k.client), k.o.Keys), false, time.Now()
+func (k *issuerKeys) verify(signed *jose.JSONWebSignature) ([]byte, error) {
+	known := k.current.Load()
+	if known == nil {
+		return nil, errUnknownKey
 	}
-	return k.now, k.old
+	id := signed.Signatures[0].Header.KeyID
+	for i := range known.keys {
+		if key := &known.keys[i]; id == "" || key.KeyID == id {
+			if content, err := signed.Verify(key); err == nil {
+				return content, nil
+			}
+		}
+	}
+	return nil, errUnknownKey
+}
+
+// refresh fetches the keys, or joins a fetch that is under way. The fetch continues if ctx ends.
+func (k *issuerKeys) refresh(ctx context.Context) error {
+	result := k.fetching.DoChan("", func() (any, error) {
+		keys, err := k.fetch(context.WithoutCancel(ctx))
+		if err == nil {
+			k.current.Store(&keySnapshot{keys, time.Now()})
+		}
+		return nil, err
+	})
+	select {
+	case r := <-result:
+		return r.Err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// fetch gets the key set. It leaves out keys of types that it does not know, as RFC 7517 asks.
+func (k *issuerKeys) fetch(ctx context.Context) ([]jose.JSONWebKey, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, k.o.Keys, nil)
+	if err != nil {
+		return nil, err
+	}
+	response, err := k.client.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = response.Body.Close() }()
+	var set struct {
+		Keys []json.RawMessage `json:"keys"`
+	}
+	if err := json.NewDecoder(response.Body).Decode(&set); err != nil {
+		return nil, fmt.Errorf("this is not a JSON Web Key Set: %w", err)
+	}
+	if set.Keys == nil {
+		return nil, errors.New(`this is not a JSON Web Key Set: it has no member "keys"`)
+	}
+	var keys []jose.JSONWebKey
+	for _, encoded := range set.Keys {
+		var key jose.JSONWebKey
+		if key.UnmarshalJSON(encoded) == nil {
+			keys = append(keys, key)
+		}
+	}
+	return keys, nil
 }
 
 // fetcher gets keys from https and file URLs.

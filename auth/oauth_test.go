@@ -178,8 +178,10 @@ func TestIssuersKeysChange(t *testing.T) {
 		check(first, true)
 		published, problem = published[1:], nil
 		time.Sleep(fetchPause)
+		for range 3 { // also while the next fetch has to wait
+			check(first, false)
+		}
 		check(second, true)
-		check(first, false)
 	})
 }
 
@@ -208,4 +210,36 @@ func TestIssuerThatHangs(t *testing.T) {
 			time.Sleep(2 * time.Hour)
 		}
 	})
+}
+
+// The clock skew applies to exp and nbf alike. Without an audience or issuer to compare, no token is accepted unless a setting allows that.
+func TestTokenClaimsAreChecked(t *testing.T) {
+	us := newIssuer(t, "1")
+	file := filepath.Join(t.TempDir(), "keys")
+	if err := os.WriteFile(file, keySet(us), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	g, now := Open(), time.Now().Unix()
+	lax := config.OAuth{Keys: "file://" + file, Refresh: time.Hour, Skew: 10 * time.Minute, PrincipalClaim: "sub", AnyAudience: true, AnyIssuer: true}
+	needsAudience, needsIssuer, exact := lax, lax, lax
+	needsAudience.AnyAudience, needsIssuer.AnyIssuer, exact.Skew = false, false, 0
+	for _, c := range []struct {
+		o        config.OAuth
+		nbf, exp int64 // seconds from now
+		want     string
+	}{
+		{lax, 0, 3600, ""},
+		{lax, 500, 3600, ""},
+		{lax, -3600, -100, ""},
+		{lax, 900, 3600, "not valid yet"},
+		{lax, -3600, -700, "expired"},
+		{exact, 250, 3600, "not valid yet"},
+		{needsAudience, 0, 3600, "sasl.oauthbearer.expected.audience"},
+		{needsIssuer, 0, 3600, "sasl.oauthbearer.expected.issuer"},
+	} {
+		_, _, err := g.checkToken(t.Context(), c.o, us.sign(map[string]any{"sub": "alice", "nbf": now + c.nbf, "exp": now + c.exp}))
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
 }

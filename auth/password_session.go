@@ -30,8 +30,10 @@ func (g *Guard) PasswordSession(ctx context.Context, host, name, password string
 // Valid reports whether the user's credentials are still those that the login was checked against.
 func (s *PasswordSession) Valid() bool { return maps.Equal(s.credentials, s.g.credentialsOf(s.name)) }
 
-// MaxReauth is how long a login on a listener lasts. It is 0 if there is no limit.
-func (g *Guard) MaxReauth(listener string) time.Duration { return g.o.Config().MaxReauth(listener) }
+// MaxReauth is how long a password login on a listener lasts. It is 0 if there is no limit.
+func (g *Guard) MaxReauth(listener string) time.Duration {
+	return g.o.Config().MaxReauth(listener, plain)
+}
 
 func (g *Guard) credentialsOf(name string) meta.User {
 	if users := g.o.Image().Users; users != nil {

@@ -81,7 +81,7 @@ func (l *Login) Identity() (id Identity, until time.Time, ok bool) {
 func (l *Login) Mechanism() string { return l.mechanism }
 
 func (l *Login) succeed(id Identity, until time.Time) {
-	if most := l.g.o.Config().MaxReauth(l.listener); most > 0 {
+	if most := l.g.o.Config().MaxReauth(l.listener, l.mechanism); most > 0 {
 		if end := time.Now().Add(most); until.IsZero() || end.Before(until) {
 			until = end
 		}

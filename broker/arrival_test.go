@@ -19,14 +19,14 @@ func TestPartialRequestsHoldNobodyUp(t *testing.T) {
 	metadata := kmsg.NewPtrMetadataRequest()
 	metadata.Topics = []kmsg.MetadataRequestTopic{{Topic: new(strings.Repeat("x", 8000))}}
 	small := frameOf(metadata, 4, 1) // charged 64 times its size when it is complete
-	for range 10 {
+	for range 50 {
 		for _, frame := range [][]byte{large, small} {
 			c := dialRaw(t, addr)
 			go func() { _, _ = c.Write(frame[:len(frame)-1]) }()
 		}
 	}
 	eventually(t, func() error {
-		if s.listener.PartialInputBytes() < 1<<20 {
+		if s.listener.PartialInputBytes() < 16<<20 {
 			return errors.New("the budget is not used")
 		}
 		return nil
@@ -35,7 +35,7 @@ func TestPartialRequestsHoldNobodyUp(t *testing.T) {
 	_ = c.SetDeadline(time.Now().Add(frameTime - 5*time.Second)) // before the partial requests time out
 	c.ask(metadata, 4)
 	c.produce(topic, 0, strings.Repeat("x", 900_000))
-	if n := s.listener.PartialInputBytes(); n > 4<<20 {
+	if n := s.listener.PartialInputBytes(); n > 2*s.config().PartialInputMaxBytes() {
 		t.Errorf("%d bytes are charged", n)
 	}
 }

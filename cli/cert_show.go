@@ -82,7 +82,7 @@ func showCertificates(c *cli.Context, at string) error {
 		if chain, err = auth.ReadAuthorities(at); err != nil {
 			return withCode(exitFailed, err)
 		}
-		if _, err := auth.ReadKeyPair(at, at); err != nil && !errors.Is(err, auth.ErrNoKey) {
+		if _, err := auth.ReadKeyPair(at, at); err != nil && !errors.Is(err, auth.ErrNoKey) && !errors.Is(err, auth.ErrNeedsPassword) {
 			problems = append(problems, strings.TrimPrefix(err.Error(), at+": "))
 		}
 		problems = append(problems, problemsOf(chain, "", roots, roots != nil)...)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"net"
 
@@ -17,7 +18,7 @@ func configCommand() *cli.Command {
 			configListCommand(), configDescribeCommand(), configSetCommand(), configUnsetCommand(),
 			{
 				Name: "check", Usage: "check a broker's file, environment and flags; starts nothing",
-				Description: "Exits 0 if they are sound, and 2 with the mistake if not.\n\n" +
+				Description: "It also reads the keys, certificates and other files that the settings name.\nExits 0 if everything is valid, and otherwise 2 with a list of the mistakes.\n\n" +
 					"Examples:\n" +
 					"  balsa config check --config-file balsa.yaml\n" +
 					"  balsa config check --set num.partitions=3 --kafka-listen 0.0.0.0:9092 --kafka-advertise broker-1:9092",
@@ -30,8 +31,15 @@ func configCommand() *cli.Command {
 					if err != nil {
 						return err
 					}
-					if ignored := s.Config.Ignored(); len(ignored) > 0 {
-						return usageError{ignored[0].Error()}
+					mistakes, unread := server.CheckFiles(s.Config)
+					for _, ignored := range s.Config.Ignored() {
+						mistakes = append(mistakes, ignored)
+					}
+					if len(mistakes) > 0 {
+						return usageError{errors.Join(mistakes...).Error()}
+					}
+					for _, err := range unread {
+						fmt.Fprintln(c.App.ErrWriter, "not checked:", err)
 					}
 					for _, name := range s.Config.Unused() {
 						fmt.Fprintf(c.App.ErrWriter, "%s is one of Kafka's settings that have no effect in Balsa\n", name)

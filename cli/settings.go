@@ -33,7 +33,7 @@ var settingFlags = []struct{ flag, setting, usage string }{
 // configFlags are where configuration comes from.
 func configFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringFlag{Name: "config-file", Usage: "YAML `FILE` of settings", EnvVars: []string{"BALSA_CONFIG_FILE"}},
+		&cli.StringFlag{Name: "config-file", Usage: "`FILE` of settings, in YAML or as Java properties", EnvVars: []string{"BALSA_CONFIG_FILE"}},
 		&cli.StringSliceFlag{Name: "set", Usage: "`NAME=VALUE` of a setting; may be given several times"},
 	}
 }

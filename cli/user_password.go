@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cli/clientconf"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/text"
 )
 
 // passwordFlags say which password a user gets. --password-file is not that of the person who runs the command: --client-config has that one.
@@ -207,6 +208,9 @@ func passwordIn(c *cli.Context) (string, error) {
 	b, err := io.ReadAll(io.LimitReader(interruptible(c.Context, c.App.Reader), maxPassword))
 	if err != nil {
 		return "", err
+	}
+	if b, err = text.Document(b); err != nil {
+		return "", asUsage("--password-file -", err)
 	}
 	password := strings.TrimSpace(string(b))
 	if password == "" || strings.ContainsAny(password, "\r\n") {

@@ -52,8 +52,12 @@ func NewBroker(static map[string]string) (*Broker, error) {
 		delete(static, name)
 		return there
 	})
-	if left := b.conflicts(); len(left) > 0 {
-		return nil, left[0].Error
+	var mistakes []error
+	for _, c := range b.conflicts() {
+		mistakes = append(mistakes, c.Error)
+	}
+	if len(mistakes) > 0 {
+		return nil, joinMistakes(mistakes)
 	}
 	b.ignored = append(ignored, more...)
 	return b, nil
@@ -236,9 +240,10 @@ func (b *Broker) QueuedMaxBytes() int64 {
 	return max(b.v.long("queued.max.request.bytes"), int64(b.socketRequestMaxBytes))
 }
 
-// PartialInputMaxBytes is the memory for input that clients have partly sent. It has room for one request of the largest size.
+// PartialInputMaxBytes is the memory for input that clients have partly sent. It has room for one request or message of the largest size.
 func (b *Broker) PartialInputMaxBytes() int64 {
-	return max(b.v.long("balsa.partial.input.max.bytes"), int64(b.socketRequestMaxBytes))
+	const frames = 1 << 20 // what an AMQP connection holds beside the body of a message
+	return max(b.v.long("balsa.partial.input.max.bytes"), int64(b.socketRequestMaxBytes), int64(b.AMQPMaxMessageBytes())+frames)
 }
 
 func (b *Broker) ConnectionInflightRequests() int {

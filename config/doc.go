@@ -18,7 +18,7 @@ func Markdown() []byte {
 	p("Every setting of topics, groups and brokers, with its default. Settings have the names, types and defaults of Apache Kafka wherever Kafka has")
 	p("them. Only `flush.policy` and `balsa.*` are Balsa's own.\n")
 	p("A broker reads its settings from these places. A later one wins:\n")
-	p("1. `--config-file balsa.yaml`, with lines like `log.retention.ms: 86400000`")
+	p("1. `--config-file balsa.yaml`, with lines like `log.retention.ms: 86400000`, or a properties file like Kafka's `server.properties`")
 	p("2. the environment: `BALSA_LOG_RETENTION_MS=86400000`")
 	p("3. `--set log.retention.ms=86400000`, and flags like `--node-id`")
 	p("4. changes while the brokers run: `balsa config set log.retention.ms=86400000`. The column *changes* says which settings allow that\n")

@@ -51,11 +51,11 @@ func TestKnowsKafkasNames(t *testing.T) {
 }
 
 func TestDescribesWhatHasNoEffect(t *testing.T) {
-	b, err := NewBroker(map[string]string{"num.io.threads": "3", "ssl.keystore.password": "secret"})
+	b, err := NewBroker(map[string]string{"num.io.threads": "3", "ssl.keystore.key": "secret"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := strings.Join(b.Unused(), " "); got != "num.io.threads ssl.keystore.password" {
+	if got := strings.Join(b.Unused(), " "); got != "num.io.threads ssl.keystore.key" {
 		t.Error(got)
 	}
 	for _, e := range DescribeBroker(b) {

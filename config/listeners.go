@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -58,7 +59,14 @@ func (b *Broker) Protocol(listener string) (tls, sasl bool) {
 
 // ProtocolName is the security protocol of a listener: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
 func (b *Broker) ProtocolName(listener string) string {
-	for _, e := range SplitList(b.v["listener.security.protocol.map"]) {
+	return cmp.Or(b.declaredProtocol(listener), securityProtocols[0])
+}
+
+const protocolMapName = "listener.security.protocol.map"
+
+// declaredProtocol is the protocol that the map or the listener's own name gives it. It is empty if neither does.
+func (b *Broker) declaredProtocol(listener string) string {
+	for _, e := range SplitList(b.v[protocolMapName]) {
 		if name, protocol, _ := strings.Cut(e, ":"); strings.EqualFold(name, listener) {
 			return strings.ToUpper(protocol)
 		}
@@ -66,5 +74,21 @@ func (b *Broker) ProtocolName(listener string) string {
 	if name := strings.ToUpper(listener); slices.Contains(securityProtocols, name) {
 		return name
 	}
-	return securityProtocols[0]
+	return ""
+}
+
+// lacksProtocol reports whether a listener is PLAINTEXT only by default, although the configuration has a protocol map or a key store. That is
+// most likely a mistake. The default AMQP port, which is on loopback and which nobody asked for, is an exception unless it has its own key store.
+func (b *Broker) lacksProtocol(listener string) bool {
+	if b.declaredProtocol(listener) != "" {
+		return false
+	}
+	_, asked := b.AMQPListeners()
+	implicit := listener == AMQPName && !asked
+	for _, setting := range []string{"ssl.keystore.location", "balsa.ssl.certificate.location"} {
+		if file, own := b.of(listener, setting); file != "" && (own || !implicit) {
+			return true
+		}
+	}
+	return !implicit && b.source[protocolMapName] != SourceDefault
 }

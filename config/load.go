@@ -15,14 +15,12 @@ var reserved = []string{"BALSA_BROKERS", "BALSA_CLIENT_CONFIG", "BALSA_CONFIG_FI
 // (BALSA_SERVICE_HOST, BALSA_PORT_9092_TCP, ...). They are not settings.
 var serviceLink = regexp.MustCompile(`^BALSA_([A-Z0-9_]+_)?(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT|PORT_[0-9]+_(TCP|UDP|SCTP)(_[A-Z]+)?)$`)
 
-// Load merges the static configuration: the YAML file, then the environment (BALSA_NUM_PARTITIONS=3 is num.partitions;
+// Load merges the static configuration: the file, then the environment (BALSA_NUM_PARTITIONS=3 is num.partitions;
 // BALSA_JOIN is balsa.join), then name=value pairs of the command line; the later wins. A name that is not in the table
-// is an error that names the nearest. NewBroker checks the values' combination.
+// is an error that names the nearest. The error lists all mistakes, one on each line. NewBroker checks the values' combination.
 func Load(file []byte, env, sets []string) (map[string]string, error) {
 	out := map[string]string{}
-	if err := loadYAML(file, out); err != nil {
-		return nil, err
-	}
+	mistakes := loadFile(file, out)
 	for _, kv := range env {
 		key, value, ok := strings.Cut(kv, "=")
 		if !ok || !strings.HasPrefix(key, "BALSA_") || slices.Contains(reserved, key) || serviceLink.MatchString(key) {
@@ -33,17 +31,21 @@ func Load(file []byte, env, sets []string) (map[string]string, error) {
 			name = "balsa." + name
 		}
 		if err := put(out, name, value); err != nil {
-			return nil, fmt.Errorf("environment variable %s: %w", key, err)
+			mistakes = append(mistakes, fmt.Errorf("environment variable %s: %w", key, err))
 		}
 	}
 	for _, kv := range sets {
 		name, value, ok := strings.Cut(kv, "=")
 		if !ok {
-			return nil, fmt.Errorf("--set %s: %w: want name=value", kv, ErrInvalid)
+			mistakes = append(mistakes, fmt.Errorf("--set %s: %w: want name=value", kv, ErrInvalid))
+			continue
 		}
 		if err := put(out, strings.TrimSpace(name), value); err != nil {
-			return nil, fmt.Errorf("--set: %w", err)
+			mistakes = append(mistakes, fmt.Errorf("--set: %w", err))
 		}
+	}
+	if len(mistakes) > 0 {
+		return nil, joinMistakes(mistakes)
 	}
 	return out, nil
 }

@@ -66,6 +66,23 @@ func (b *Broker) of(listener, name string) (value string, own bool) {
 	return b.v[name], false
 }
 
+// ofMechanism is a setting's value for one SASL mechanism of a listener.
+func (b *Broker) ofMechanism(listener, mechanism, name string) string {
+	if v, own := b.of(listener, strings.ToLower(mechanism)+"."+name); own {
+		return v
+	}
+	v, _ := b.of(listener, name)
+	return v
+}
+
+// Password returns the password of one of a listener's files. Dynamic values do not apply, because the metadata holds only a placeholder.
+func (b *Broker) Password(listener, name string) string {
+	if v, own := b.static[listenerPrefix+strings.ToLower(listener)+"."+name]; own {
+		return v
+	}
+	return b.static[name]
+}
+
 // OAuth says which tokens a listener takes. Equal values mean the same.
 type OAuth struct {
 	Keys           string // URL
@@ -73,27 +90,61 @@ type OAuth struct {
 	Issuer         string // empty: any
 	Audience       string // a list; empty: any
 	PrincipalClaim string
+	// AnyIssuer and AnyAudience allow Issuer and Audience to be empty.
+	AnyIssuer, AnyAudience bool
+}
+
+// Missing names a setting without which tokens that were issued for something else would be accepted. It is empty if none is missing.
+func (o OAuth) Missing() string {
+	switch {
+	case o.Audience == "" && !o.AnyAudience:
+		return "sasl.oauthbearer.expected.audience"
+	case o.Issuer == "" && !o.AnyIssuer:
+		return "sasl.oauthbearer.expected.issuer"
+	}
+	return ""
+}
+
+// OAuthListeners are the names of the listeners that accept OAuth tokens, including HTTPName.
+func (b *Broker) OAuthListeners() []string {
+	var names []string
+	amqp, _ := b.AMQPListeners()
+	for _, l := range slices.Concat(listenersOf(b.v["listeners"]), amqp) {
+		if _, sasl := b.Protocol(l.Name); sasl {
+			names = append(names, l.Name)
+		}
+	}
+	if _, login := b.HTTPSecurity(); login {
+		names = append(names, HTTPName)
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return !slices.Contains(b.Mechanisms(name), "OAUTHBEARER") })
 }
 
 // OAuth returns what a listener wants of tokens.
 func (b *Broker) OAuth(listener string) OAuth {
-	of := func(name string) string { v, _ := b.of(listener, "sasl.oauthbearer."+name); return v }
+	of := func(name string) string { return b.ofMechanism(listener, "OAUTHBEARER", "sasl.oauthbearer."+name) }
 	number := func(name string) int64 { return values{name: of(name)}.long(name) }
 	return OAuth{
 		Keys: of("jwks.endpoint.url"), Refresh: max(millis(number("jwks.endpoint.refresh.ms")), time.Second), Skew: time.Duration(max(number("clock.skew.seconds"), 0)) * time.Second,
 		Issuer: of("expected.issuer"), Audience: of("expected.audience"), PrincipalClaim: of("sub.claim.name"),
+		AnyIssuer: of("allow.unverified.issuer") == "true", AnyAudience: of("allow.unverified.audience") == "true",
 	}
 }
 
 // Mechanisms are the SASL mechanisms of a listener, in upper case.
 func (b *Broker) Mechanisms(listener string) []string {
-	v, _ := b.of(listener, "sasl.enabled.mechanisms")
-	return SplitList(strings.ToUpper(v))
+	v, own := b.of(listener, "sasl.enabled.mechanisms")
+	list := SplitList(strings.ToUpper(v))
+	// A configuration from Kafka may set OAuth up for each of its listeners, and knows nothing of the HTTP port.
+	if listener == HTTPName && !own && len(list) > 1 && b.OAuth(listener).Keys == "" {
+		list = slices.DeleteFunc(list, func(m string) bool { return m == "OAUTHBEARER" })
+	}
+	return list
 }
 
 // MaxReauth is how long a login lasts; 0: for ever.
-func (b *Broker) MaxReauth(listener string) time.Duration {
-	v, _ := b.of(listener, "connections.max.reauth.ms")
+func (b *Broker) MaxReauth(listener, mechanism string) time.Duration {
+	v := b.ofMechanism(listener, mechanism, "connections.max.reauth.ms")
 	return max(millis(values{"": v}.long("")), 0)
 }
 
@@ -186,7 +237,7 @@ func authorizerClass() (func(string) error, string) {
 
 // Settings whose value would promise a protection that a listener does not have.
 var (
-	refusedForTLS = []string{"ssl.keystore.key", "ssl.keystore.certificate.chain", "ssl.truststore.certificates", "ssl.key.password", "ssl.keystore.password", "ssl.truststore.password"}
+	refusedForTLS = []string{"ssl.keystore.key", "ssl.keystore.certificate.chain", "ssl.truststore.certificates"}
 	mechanisms    = []string{"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"}
 )
 
@@ -199,6 +250,10 @@ func (b *Broker) checkSecurity() *Error {
 	amqp, _ := b.AMQPListeners()
 	for _, l := range slices.Concat(listenersOf(b.v["listeners"]), amqp) {
 		known = append(known, strings.ToLower(l.Name))
+		if b.lacksProtocol(l.Name) {
+			return bad(protocolMapName, "the listener %[1]s has no security protocol, so it would serve clients without encryption and "+
+				"authentication. Add %[1]s:SASL_SSL to this setting, or %[1]s:PLAINTEXT if that is intended", l.Name)
+		}
 		tls, sasl := b.Protocol(l.Name)
 		if tls {
 			if e := b.checkTLS(l.Name, bad); e != nil {
@@ -242,12 +297,12 @@ func (b *Broker) checkSecurity() *Error {
 func (b *Broker) checkTLS(listener string, bad func(name, format string, args ...any) *Error) *Error {
 	for _, name := range refusedForTLS {
 		if v, _ := b.of(listener, name); v != "" {
-			return bad(name, "keys and passwords do not belong into settings; ssl.keystore.location names a file. %s", inPEM)
+			return bad(name, "the broker reads keys and certificates only from files; set ssl.keystore.location and ssl.truststore.location")
 		}
 	}
 	for _, name := range []string{"ssl.keystore.type", "ssl.truststore.type"} {
-		if v, _ := b.of(listener, name); !strings.EqualFold(v, "PEM") {
-			return bad(name, "%s is not supported. %s", v, inPEM)
+		if v, _ := b.of(listener, name); !slices.Contains([]string{"PEM", "PKCS12", "JKS"}, strings.ToUpper(v)) { // Java also reads PKCS#12 as JKS
+			return bad(name, "%s is not supported; the file must be PEM or PKCS12", v)
 		}
 	}
 	t := b.TLS(listener)
@@ -268,10 +323,12 @@ func (b *Broker) checkTLS(listener string, bad func(name, format string, args ..
 }
 
 func (b *Broker) checkSASL(listener string, bad func(name, format string, args ...any) *Error) *Error {
-	if v, _ := b.of(listener, "sasl.jaas.config"); v != "" {
+	list := b.Mechanisms(listener)
+	shared, _ := b.of(listener, "sasl.jaas.config")
+	definesUsers := func(m string) bool { return strings.Contains(b.ofMechanism(listener, m, "sasl.jaas.config"), "user_") }
+	if shared != "" || slices.ContainsFunc(list, definesUsers) { // a mechanism's entry that only names its login module is harmless
 		return bad("sasl.jaas.config", "passwords do not belong into settings; `balsa user create` makes users")
 	}
-	list := b.Mechanisms(listener)
 	for _, m := range list {
 		switch {
 		case m == "GSSAPI":
@@ -282,6 +339,10 @@ func (b *Broker) checkSASL(listener string, bad func(name, format string, args .
 			return bad("sasl.enabled.mechanisms", "OAUTHBEARER needs sasl.oauthbearer.jwks.endpoint.url: unsigned tokens are not taken")
 		case m == "OAUTHBEARER" && !strings.HasPrefix(b.OAuth(listener).Keys, "https://") && !strings.HasPrefix(b.OAuth(listener).Keys, "file:///"):
 			return bad("sasl.oauthbearer.jwks.endpoint.url", "%q must be an https or file URL: whoever changes the keys on their way could log in as anybody", b.OAuth(listener).Keys)
+		case m == "OAUTHBEARER" && b.OAuth(listener).Missing() != "":
+			missing := b.OAuth(listener).Missing()
+			return bad(missing, "OAUTHBEARER on the listener %s needs this setting, or tokens that were issued for other services would be accepted. "+
+				"To accept them nevertheless, set %s=true", listener, strings.Replace(missing, "expected", "allow.unverified", 1))
 		}
 	}
 	if len(list) == 0 {

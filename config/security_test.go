@@ -12,6 +12,8 @@ import (
 func TestCheckSecurity(t *testing.T) {
 	tls := map[string]string{"listeners": "SSL://127.0.0.1:1", "ssl.keystore.location": "k.pem"}
 	sasl := map[string]string{"listeners": "SASL_PLAINTEXT://127.0.0.1:1"}
+	oauth := map[string]string{"listeners": "SASL_PLAINTEXT://a:1", "sasl.enabled.mechanisms": "OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url": "https://a/keys"}
+	const own = "listener.name.sasl_plaintext.oauthbearer."
 	require := map[string]string{"balsa.cluster.security": "require", "balsa.ssl.certificate.location": "c", "balsa.ssl.key.location": "k"}
 	for _, c := range []struct {
 		base, more map[string]string
@@ -20,9 +22,29 @@ func TestCheckSecurity(t *testing.T) {
 		{nil, map[string]string{"ssl.keystore.type": "JKS", "ssl.keystore.password": "x", "sasl.enabled.mechanisms": "GSSAPI", "ssl.client.auth": "sometimes", "connections.max.reauth.ms": "-1"}, ""},
 		{tls, nil, ""},
 		{tls, map[string]string{"ssl.keystore.location": ""}, "balsa cert create"},
-		{tls, map[string]string{"ssl.keystore.type": "jks"}, "openssl pkcs12 -nodes"},
-		{tls, map[string]string{"listener.name.ssl.ssl.keystore.type": "PKCS12"}, "PEM files"},
-		{tls, map[string]string{"ssl.key.password": "x"}, "do not belong into settings"},
+		{tls, map[string]string{"ssl.keystore.type": "pkcs11"}, "PEM or PKCS12"},
+		{tls, map[string]string{"listener.name.ssl.ssl.keystore.type": "PKCS12"}, ""},
+		{tls, map[string]string{"ssl.key.password": "x"}, ""},
+		{tls, map[string]string{"ssl.keystore.key": "x"}, "only from files"},
+		{tls, map[string]string{"listeners": "EXTERNAL://a:1"}, "EXTERNAL has no security protocol"},
+		{tls, map[string]string{"listeners": "EXTERNAL://a:1,PLAINTEXT://a:2", "listener.security.protocol.map": "external:PLAINTEXT"}, ""},
+		{tls, map[string]string{"balsa.amqp.listen": "0.0.0.0:5672"}, "AMQP has no security protocol"},
+		{tls, map[string]string{"balsa.amqp.listen": "PLAINTEXT://0.0.0.0:5672"}, ""},
+		{nil, map[string]string{"listeners": "INTERNAL://a:1,EXTERNAL://a:2", "balsa.amqp.listen": "a:3"}, ""},
+		{nil, map[string]string{"listeners": "EXTERNAL://a:1", "listener.security.protocol.map": "EXTERNL:SASL_PLAINTEXT"}, "EXTERNAL has no security protocol"},
+		{nil, map[string]string{"listeners": "OUT://a:1", "listener.name.out.ssl.keystore.location": "k.pem"}, "OUT has no security protocol"},
+		{nil, map[string]string{"listener.name.amqp.ssl.keystore.location": "k.pem"}, "AMQP has no security protocol"},
+		{tls, map[string]string{"balsa.http.security": "login", "sasl.enabled.mechanisms": "PLAIN,OAUTHBEARER"}, ""},
+		{tls, map[string]string{"balsa.http.security": "login", "listener.name.http.sasl.enabled.mechanisms": "PLAIN,OAUTHBEARER"}, "jwks.endpoint.url"},
+		{oauth, nil, "sasl.oauthbearer.allow.unverified.audience=true"},
+		{oauth, map[string]string{"sasl.oauthbearer.expected.audience": "a"}, "sasl.oauthbearer.allow.unverified.issuer=true"},
+		{oauth, map[string]string{"sasl.oauthbearer.allow.unverified.audience": "TRUE", "sasl.oauthbearer.allow.unverified.issuer": "true"}, ""},
+		{oauth, map[string]string{
+			own + "sasl.oauthbearer.expected.audience": "a", own + "sasl.oauthbearer.expected.issuer": "i",
+			own + "sasl.jaas.config": "OAuthBearerLoginModule required;", own + "sasl.server.callback.handler.class": "Validator",
+		}, ""},
+		{sasl, map[string]string{"listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config": `Module required user_a="b";`}, "balsa user create"},
+		{sasl, map[string]string{"listener.name.sasl_plaintext.plain.sasl.oauthbearer.expected.issuer": "i"}, "Unknown"},
 		{tls, map[string]string{"ssl.client.auth": "required"}, "truststore"},
 		{tls, map[string]string{"ssl.client.auth": "Required", "ssl.truststore.location": "ca.pem"}, ""},
 		{tls, map[string]string{"ssl.enabled.protocols": "TLSv1.1"}, "TLSv1.1 is not supported"},
@@ -31,7 +53,7 @@ func TestCheckSecurity(t *testing.T) {
 		{sasl, map[string]string{"sasl.enabled.mechanisms": "GSSAPI"}, "no Kerberos"},
 		{sasl, map[string]string{"sasl.enabled.mechanisms": "OAUTHBEARER"}, "jwks.endpoint.url"},
 		{sasl, map[string]string{"sasl.jaas.config": "x"}, "balsa user create"},
-		{nil, map[string]string{"balsa.amqp.listen": "127.0.0.1:1,AMQPS://127.0.0.1:2", "listener.security.protocol.map": "AMQPS:SASL_SSL"}, "AMQPS is encrypted"},
+		{nil, map[string]string{"balsa.amqp.listen": "PLAINTEXT://127.0.0.1:1,AMQPS://127.0.0.1:2", "listener.security.protocol.map": "AMQPS:SASL_SSL"}, "AMQPS is encrypted"},
 		{require, nil, "truststore"},
 		{require, map[string]string{"ssl.truststore.location": "ca"}, "balsa.gossip.keys.location"},
 		{require, map[string]string{"ssl.truststore.location": "ca", "balsa.gossip.keys.location": "g"}, ""},
@@ -79,8 +101,8 @@ func TestSettingsOfOneListener(t *testing.T) {
 	if tls, sasl := b.Protocol("inside"); tls || !sasl {
 		t.Error(tls, sasl)
 	}
-	if b.MaxReauth("Inside") != 7*time.Second || b.OAuth("Inside").Skew != 5*time.Second || b.OAuth("X").Skew != 30*time.Second {
-		t.Error(b.MaxReauth("Inside"), b.OAuth("Inside"))
+	if b.MaxReauth("Inside", "PLAIN") != 7*time.Second || b.OAuth("Inside").Skew != 5*time.Second || b.OAuth("X").Skew != 30*time.Second {
+		t.Error(b.MaxReauth("Inside", "PLAIN"), b.OAuth("Inside"))
 	}
 	if b.TLS("Inside").ClientAuth != "requested" || b.TLS("X").ClientAuth != "none" {
 		t.Error(b.TLS("Inside"))

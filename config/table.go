@@ -117,13 +117,35 @@ func brokerSetting(name string) *Setting {
 	if !ok || name != strings.ToLower(name) {
 		return nil
 	}
-	s := brokerByName[setting]
-	if s == nil || !s.prefixed {
+	mechanism, bare := forMechanism(setting)
+	s := brokerByName[bare]
+	if s == nil || !s.allowedFor(mechanism) {
 		return nil
 	}
 	own := *s
 	own.Name, own.Null, own.Default = listenerPrefix+listener+"."+setting, true, ""
 	return &own
+}
+
+// forMechanism splits the name of a listener's setting that applies to one SASL mechanism, as in listener.name.NAME.oauthbearer.SETTING. The
+// mechanism is empty if the name has none.
+func forMechanism(setting string) (mechanism, bare string) {
+	if first, rest, _ := strings.Cut(setting, "."); slices.Contains(mechanisms, strings.ToUpper(first)) {
+		return first, rest
+	}
+	return "", setting
+}
+
+// allowedFor reports whether the setting may be given for one listener and, unless mechanism is empty, for one of its mechanisms.
+func (s *Setting) allowedFor(mechanism string) bool {
+	switch sasl := strings.HasPrefix(s.Name, "sasl."); {
+	case mechanism == "":
+		return s.prefixed || (s.unused && (sasl || strings.HasPrefix(s.Name, "ssl.")))
+	case strings.HasPrefix(s.Name, "sasl.oauthbearer."):
+		return mechanism == "oauthbearer"
+	default:
+		return s.Name == "connections.max.reauth.ms" || (s.unused && sasl)
+	}
 }
 
 // Known gives the error for a name that is not in the table, or nil.

@@ -3,8 +3,12 @@ package config
 // standardAuthorizer is the only class that authorizer.class.name can name.
 const standardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
-// inPEM is the advice for settings of Java's key stores.
-const inPEM = "Balsa reads PEM files: `keytool -importkeystore -deststoretype PKCS12`, then `openssl pkcs12 -nodes`, makes one of a Java key store"
+// passwordRow is the password of a listener's file. Secrets are never stored in the metadata, so only the static value applies.
+func passwordRow(name, doc string) *Setting {
+	s := nullRow(name, Password, PerBroker, doc+" Only the value from the configuration file, the environment or the command line applies.")
+	s.Sensitive = true
+	return s.any().perListener()
+}
 
 // perListener marks a setting that can be set for one listener, as listener.name.NAME.SETTING. NAME is in lower case.
 func (s *Setting) perListener() *Setting {
@@ -15,12 +19,15 @@ func (s *Setting) perListener() *Setting {
 // securitySettings are those of encryption, login and rights. docs/security.md explains them together. Balsa took Kafka's settings among them before
 // they had an effect, with any value. So a value is judged only where a listener uses it (checkSecurity).
 var securitySettings = []*Setting{
-	nullRow("ssl.keystore.location", String, PerBroker, "A PEM file with a private key and the certificate chain for it.").any().perListener(),
+	nullRow("ssl.keystore.location", String, PerBroker, "A PEM or PKCS#12 file with a private key and its certificate chain.").any().perListener(),
 	nullRow("balsa.ssl.certificate.location", String, PerBroker, "Instead of a keystore: the certificate chain, as certificate managers write it.").any().perListener(),
 	nullRow("balsa.ssl.key.location", String, PerBroker, "The private key that belongs to balsa.ssl.certificate.location.").any().perListener(),
-	brokerRow("ssl.keystore.type", String, PerBroker, "PEM", "The format of the keystore.").differs("JKS", "There is no Java here.").any().perListener(),
-	nullRow("ssl.truststore.location", String, PerBroker, "A PEM file with the certificates of the authorities that sign the certificates of clients and of other brokers.").any().perListener(),
-	brokerRow("ssl.truststore.type", String, PerBroker, "PEM", "The format of the truststore.").differs("JKS", "There is no Java here.").any().perListener(),
+	brokerRow("ssl.keystore.type", String, PerBroker, "PEM", "PEM, PKCS12 or JKS. The format is detected from the file, which must be PEM or PKCS#12.").differs("JKS", "There is no Java here.").any().perListener(),
+	nullRow("ssl.truststore.location", String, PerBroker, "A PEM, DER or PKCS#12 file with the CA certificates that sign the certificates of clients and of other brokers.").any().perListener(),
+	brokerRow("ssl.truststore.type", String, PerBroker, "PEM", "As ssl.keystore.type, for the trust store.").differs("JKS", "There is no Java here.").any().perListener(),
+	passwordRow("ssl.key.password", "The password of an encrypted private key."),
+	passwordRow("ssl.keystore.password", "The password of a PKCS#12 key store."),
+	passwordRow("ssl.truststore.password", "The password of a PKCS#12 trust store."),
 	brokerRow("ssl.client.auth", String, PerBroker, "none",
 		"Whether clients show a certificate: none, requested, required. For SASL_SSL only the value with the listener's prefix counts.").
 		any().perListener(),
@@ -34,10 +41,12 @@ var securitySettings = []*Setting{
 	nullRow("sasl.oauthbearer.jwks.endpoint.url", String, ReadOnly, "Where the keys that sign OAuth tokens are: an https or file URL. OAUTHBEARER requires it.").any().perListener(),
 	brokerRow("sasl.oauthbearer.jwks.endpoint.refresh.ms", Long, ReadOnly, "3600000", "How often those keys are fetched anew.").any().perListener(),
 	brokerRow("sasl.oauthbearer.clock.skew.seconds", Int, ReadOnly, "30", "How far the clock of the token's issuer may be off.").any().perListener(),
-	brokerRow("sasl.oauthbearer.expected.audience", List, ReadOnly, "", "A token must name one of these audiences; empty: any.").any().perListener(),
-	nullRow("sasl.oauthbearer.expected.issuer", String, ReadOnly, "A token must come from this issuer; not set: from any.").any().perListener(),
+	brokerRow("sasl.oauthbearer.expected.audience", List, ReadOnly, "", "A token must name one of these audiences. OAUTHBEARER requires it.").any().perListener(),
+	nullRow("sasl.oauthbearer.expected.issuer", String, ReadOnly, "A token must come from this issuer. OAUTHBEARER requires it.").any().perListener(),
+	brokerRow("sasl.oauthbearer.allow.unverified.audience", Boolean, ReadOnly, "false", "Accept tokens for any audience if no audience is expected.").any().perListener(),
+	brokerRow("sasl.oauthbearer.allow.unverified.issuer", Boolean, ReadOnly, "false", "Accept tokens from any issuer if no issuer is expected.").any().perListener(),
 	brokerRow("sasl.oauthbearer.sub.claim.name", String, ReadOnly, "sub", "The claim of a token that names the user.").any().perListener(),
-	brokerRow("connections.max.reauth.ms", Long, ReadOnly, "0", "A client has to log in again after this time; 0: never.").any().perListener(),
+	brokerRow("connections.max.reauth.ms", Long, ReadOnly, "0", "A Kafka client has to log in again after this time, and an AMQP connection ends if its password has changed; 0: never.").any().perListener(),
 	brokerRow("connection.failed.authentication.delay.ms", Int, ReadOnly, "100", "How long the answer to a failed login takes, 10 s at most.").any(),
 
 	brokerRow("authorizer.class.name", String, ReadOnly, "", "Who checks what users may do; empty: nobody, and every client may do everything.").

@@ -15,23 +15,20 @@ var unusedSecurity = []theme{
 		unusedRow("sasl.mechanism.controller.protocol", String, ReadOnly, "GSSAPI"),
 		unusedRow("sasl.mechanism.inter.broker.protocol", String, PerBroker, "GSSAPI"),
 	}},
-	{"Kafka's TLS as Java knows it. Balsa has Go's, with PEM files.", []*Setting{
+	{"Kafka's TLS as Java knows it. Balsa has Go's.", []*Setting{
 		unusedRow("ssl.allow.dn.changes", Boolean, ReadOnly, "false"),
 		unusedRow("ssl.allow.san.changes", Boolean, ReadOnly, "false"),
 		unusedRow("ssl.cipher.suites", List, PerBroker, ""),
 		unusedRow("ssl.endpoint.identification.algorithm", String, PerBroker, "https"),
 		unsetRow("ssl.engine.factory.class", Class, PerBroker),
-		unsetRow("ssl.key.password", Password, PerBroker).perListener(),
 		unusedRow("ssl.keymanager.algorithm", String, PerBroker, "SunX509"),
 		unsetRow("ssl.keystore.certificate.chain", Password, PerBroker).perListener(),
 		unsetRow("ssl.keystore.key", Password, PerBroker).perListener(),
-		unsetRow("ssl.keystore.password", Password, PerBroker).perListener(),
 		unusedRow("ssl.protocol", String, PerBroker, "TLSv1.3"),
 		unsetRow("ssl.provider", String, PerBroker),
 		unsetRow("ssl.secure.random.implementation", String, PerBroker),
 		unusedRow("ssl.trustmanager.algorithm", String, PerBroker, "PKIX"),
 		unsetRow("ssl.truststore.certificates", Password, PerBroker).perListener(),
-		unsetRow("ssl.truststore.password", Password, PerBroker).perListener(),
 	}},
 	{"Kafka's SASL as Java knows it, and Kerberos. Users are in the metadata: `balsa user`.", []*Setting{
 		unsetRow("sasl.client.callback.handler.class", Class, ReadOnly),
@@ -55,8 +52,6 @@ var unusedSecurity = []theme{
 		unsetRow("sasl.server.callback.handler.class", Class, ReadOnly),
 	}},
 	{"The parts of Kafka's OAuth that clients and Java classes need. A broker checks tokens by the settings sasl.oauthbearer.* above.", []*Setting{
-		unusedRow("sasl.oauthbearer.allow.unverified.audience", Boolean, ReadOnly, "false"),
-		unusedRow("sasl.oauthbearer.allow.unverified.issuer", Boolean, ReadOnly, "false"),
 		unusedRow("sasl.oauthbearer.assertion.algorithm", String, ReadOnly, "RS256"),
 		unsetRow("sasl.oauthbearer.assertion.claim.aud", String, ReadOnly),
 		unusedRow("sasl.oauthbearer.assertion.claim.exp.seconds", Int, ReadOnly, "300"),

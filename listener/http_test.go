@@ -111,19 +111,20 @@ func TestConnectionLimitsApplyToHTTPExceptProbes(t *testing.T) {
 
 func TestHTTPBodiesShareTheBudget(t *testing.T) {
 	s := newServer(map[string]string{"balsa.partial.input.max.bytes": "2097152", "socket.request.max.bytes": "2097152"}, 0)
+	limit := s.o.Config().PartialInputMaxBytes() // raised to fit an AMQP message
 	address := runHTTP(t, s, false, new(atomic.Int32))
 	post := func(length, sent int) string {
 		return fmt.Sprintf("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", length, strings.Repeat("x", sent))
 	}
 	for range 6 {
 		nc := dial(t, address)
-		go func() { _, _ = io.WriteString(nc, post(mib, mib/2)) }()
+		go func() { _, _ = io.WriteString(nc, post(8*mib, 4*mib)) }()
 	}
 	eventually(t, "a stalled upload is evicted", func() bool { return s.budget.evictions.Load() > 0 })
 	if got := ask(t, dial(t, address), post(mib/4+1, mib/4)); got != "HTTP/1.1 200 OK" {
 		t.Errorf("a complete upload: %q", got)
 	}
-	if used := s.PartialInputBytes(); used > 4*mib {
+	if used := s.PartialInputBytes(); used > 2*limit {
 		t.Errorf("%d bytes are in use", used)
 	}
 }

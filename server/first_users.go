@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
 const (
@@ -71,28 +72,33 @@ func (s *Server) createUsersOf(ctx context.Context, node *cluster.Node, file str
 	}
 }
 
-func (s *Server) readFirstUsers(ctx context.Context, node *cluster.Node, file string) error {
-	fail := func(err error) error {
-		return &SettingError{Flag: "set", Value: "balsa.first.users.location=" + file, Problem: err.Error()}
-	}
+func firstUsersError(file string, err error) error {
+	return &SettingError{Flag: "set", Value: "balsa.first.users.location=" + file, Problem: err.Error()}
+}
+
+func readUsers(file string) ([]meta.UserChange, error) {
 	f, err := os.Open(file)
 	if err != nil {
-		return fail(errors.Unwrap(err))
+		return nil, errors.Unwrap(err)
 	}
 	defer func() { _ = f.Close() }()
 	b, err := io.ReadAll(io.LimitReader(f, firstUsersSize+1))
-	if err == nil && len(b) > firstUsersSize {
-		err = fmt.Errorf("the file is larger than %d bytes", firstUsersSize)
+	if err != nil {
+		return nil, err
+	}
+	if len(b) > firstUsersSize {
+		return nil, fmt.Errorf("the file is larger than %d bytes", firstUsersSize)
+	}
+	return auth.ParseUsers(b)
+}
+
+func (s *Server) readFirstUsers(ctx context.Context, node *cluster.Node, file string) error {
+	users, err := readUsers(file)
+	if err == nil {
+		err = node.ChangeUsers(ctx, users)
 	}
 	if err != nil {
-		return fail(err)
-	}
-	users, err := auth.ParseUsers(b)
-	if err != nil {
-		return fail(err)
-	}
-	if err := node.ChangeUsers(ctx, users); err != nil {
-		return fail(err)
+		return firstUsersError(file, err)
 	}
 	s.o.Logger.Info("created the first users", "file", file, "credentials", len(users))
 	return nil

@@ -28,11 +28,9 @@ type Config struct {
 	Certificate, Key PEM
 	AnyHost          bool // the broker's certificate may be for another host
 
-	folder   string // relative paths may count from here
-	store    string // format of ssl.keystore.location
-	trust    string // format of ssl.truststore.location
-	module   string // of sasl.jaas.config
-	password string // of the private key
+	folder                                            string // relative paths may count from here
+	module                                            string // of sasl.jaas.config
+	keyPassword, keystorePassword, truststorePassword string
 }
 
 // PEM is a text of certificates and keys, or the file that has it.
@@ -93,12 +91,24 @@ func parse(file []byte) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkFormat(file, p.Keys()); err != nil {
+		return nil, err
+	}
 	c := &Config{}
+	_, hasProtocol := p.Get("security.protocol")
+	var mistakes []error
 	for _, name := range p.Keys() {
 		value, _ := p.Get(name)
-		if err := c.set(name, strings.TrimSpace(value)); err != nil {
-			return nil, fmt.Errorf("%s: %w", name, err)
+		err := c.set(name, strings.TrimSpace(value))
+		if err == nil && settings[name] == nil {
+			err = checkSpelling(name, value, hasProtocol)
 		}
+		if err != nil {
+			mistakes = append(mistakes, fmt.Errorf("%s: %w", name, err))
+		}
+	}
+	if len(mistakes) > 0 {
+		return nil, errors.Join(mistakes...)
 	}
 	return c, c.check()
 }

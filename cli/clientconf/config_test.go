@@ -27,6 +27,7 @@ acks=all
 		{"a certificate for another host", "security.protocol=SSL\nssl.endpoint.identification.algorithm=\nssl.keystore.location=k.pem", " SSL     k.pem true"},
 		{"saved by Windows", "\uFEFFsecurity.protocol=SSL\r\n\r\n# note\r\nssl.ca.location= ca.pem \r\n", " SSL    ca.pem  false"},
 		{"UTF-16", utf16("security.protocol=SSL\nssl.ca.location=ca.pem\n"), " SSL    ca.pem  false"},
+		{"Kafka Connect", "security.protocol=SSL\nproducer.security.protocol=SSL\n", " SSL      false"},
 		{"nothing about security", "bootstrap.servers=a:1\ngroup.id=g\n", "a:1       false"},
 		{"empty", "", "       false"},
 	} {
@@ -53,6 +54,13 @@ func utf16(s string) string {
 func TestParseRefuses(t *testing.T) {
 	const scram = "security.protocol=SASL_SSL\nsasl.jaas.config="
 	for file, want := range map[string]string{
+		"KafkaClient {\n  org.x.ScramLoginModule required\n  username=\"a\";\n};": "this is a JAAS file",
+		`{"bootstrap.servers": "a:1", "security.protocol": "SSL"}`:                "this is JSON",
+		"ssl.ca.pem=-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----": "PEM text outside of any setting",
+		"SECURITY.PROTOCOL=SSL":                                      "write the setting as security.protocol",
+		"export KAFKA_SASL_USERNAME=a":                               "write the setting as sasl.username",
+		"spring.kafka.security.protocol=SSL":                         "write the setting as security.protocol",
+		"sasl.mechanism=SCRAM\nssl.ca.locaton=x":                     "\nssl.ca.locaton: there is no such setting",
 		"ssl.truststore.locaton=x":                                   "did you mean ssl.truststore.location?",
 		"sasl.mechanims=PLAIN":                                       "did you mean sasl.mechanisms?",
 		"security.protocoll=SSL":                                     "did you mean security.protocol?",
@@ -86,9 +94,9 @@ func TestKeyStoresOfJava(t *testing.T) {
 		t.Fatal(err)
 	}
 	for settings, want := range map[string]string{
-		"ssl.truststore.location=store.jks":                          "this is no PEM file. balsa reads PEM files: `keytool -list -rfc",
-		"ssl.truststore.location=store.jks\nssl.truststore.type=jks": "this is JKS. balsa reads PEM files: `keytool -list -rfc",
-		"ssl.keystore.location=store.jks\nssl.keystore.type=PKCS12":  "this is PKCS12. balsa reads PEM files: `keytool -importkeystore",
+		"ssl.truststore.location=store.jks":                          "store.jks: this is a Java key store (JKS)",
+		"ssl.truststore.location=store.jks\nssl.truststore.type=jks": "store.jks: this is a Java key store (JKS)",
+		"ssl.keystore.location=store.jks\nssl.keystore.type=PKCS12":  "store.jks: this is a Java key store (JKS)",
 		"ssl.ca.location=missing.pem":                                "ssl.ca.location: open " + filepath.Join(dir, "missing.pem"),
 		"ssl.certificate.location=c.pem":                             "the key that belongs to it is missing: ssl.key.location",
 	} {

@@ -39,8 +39,6 @@ var settings = map[string]func(c *Config, name, value string) error{
 	"ssl.ca.location":             func(c *Config, n, v string) error { c.CA = PEM{Setting: n, Path: v}; return nil },
 	"ssl.truststore.certificates": func(c *Config, n, v string) error { c.CA = PEM{Setting: n, Text: v}; return nil },
 	"ssl.ca.pem":                  func(c *Config, n, v string) error { c.CA = PEM{Setting: n, Text: v}; return nil },
-	"ssl.truststore.type":         func(c *Config, _, v string) error { c.trust = strings.ToUpper(v); return nil },
-	"ssl.keystore.type":           func(c *Config, _, v string) error { c.store = strings.ToUpper(v); return nil },
 	"ssl.keystore.location": func(c *Config, n, v string) error {
 		c.Certificate, c.Key = PEM{Setting: n, Path: v}, PEM{Setting: n, Path: v}
 		return nil
@@ -51,7 +49,9 @@ var settings = map[string]func(c *Config, name, value string) error{
 	"ssl.key.location":               func(c *Config, n, v string) error { c.Key = PEM{Setting: n, Path: v}; return nil },
 	"ssl.keystore.key":               func(c *Config, n, v string) error { c.Key = PEM{Setting: n, Text: v}; return nil },
 	"ssl.key.pem":                    func(c *Config, n, v string) error { c.Key = PEM{Setting: n, Text: v}; return nil },
-	"ssl.key.password":               func(c *Config, _, v string) error { c.password = v; return nil },
+	"ssl.key.password":               func(c *Config, _, v string) error { c.keyPassword = v; return nil },
+	"ssl.keystore.password":          func(c *Config, _, v string) error { c.keystorePassword = v; return nil },
+	"ssl.truststore.password":        func(c *Config, _, v string) error { c.truststorePassword = v; return nil },
 	"ssl.endpoint.identification.algorithm": func(c *Config, _, v string) error {
 		c.AnyHost = v == "" || strings.EqualFold(v, "none")
 		if !c.AnyHost && !strings.EqualFold(v, "https") {
@@ -76,8 +76,8 @@ var rdkafkaTexts = map[string]bool{
 var withoutEffect = strings.Fields(`
 	security.providers
 	ssl.ca.certificate.stores ssl.cipher.suites ssl.crl.location ssl.curves.list ssl.enabled.protocols ssl.engine.factory.class ssl.engine.id ssl.engine.location
-	ssl.keymanager.algorithm ssl.keystore.password ssl.protocol ssl.provider ssl.providers ssl.secure.random.implementation ssl.sigalgs.list
-	ssl.trustmanager.algorithm ssl.truststore.password
+	ssl.keymanager.algorithm ssl.keystore.type ssl.protocol ssl.provider ssl.providers ssl.secure.random.implementation ssl.sigalgs.list
+	ssl.trustmanager.algorithm ssl.truststore.type
 	sasl.client.callback.handler.class sasl.login.callback.handler.class sasl.login.class sasl.login.connect.timeout.ms sasl.login.read.timeout.ms
 	sasl.login.refresh.buffer.seconds sasl.login.refresh.min.period.seconds sasl.login.refresh.window.factor sasl.login.refresh.window.jitter
 	sasl.login.retry.backoff.max.ms sasl.login.retry.backoff.ms

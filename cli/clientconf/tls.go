@@ -1,21 +1,14 @@
 package clientconf
 
 import (
-	"bytes"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-)
 
-// Advice for Java's key stores.
-const (
-	trustInPEM = "balsa reads PEM files: `keytool -list -rfc -keystore FILE > ca.pem` makes one of a trust store"
-	storeInPEM = "balsa reads PEM files: `keytool -importkeystore -srckeystore FILE -destkeystore new.p12 -deststoretype PKCS12`, then " +
-		"`openssl pkcs12 -in new.p12 -nodes -out client.pem`, makes one of a key store"
+	"github.com/balsa-broker/balsa/auth"
 )
 
 // TLS reads the files and returns how to encrypt a connection to a host, or nil if connections are not encrypted.
@@ -25,13 +18,9 @@ func (c *Config) TLS() (*tls.Config, error) {
 	}
 	t := &tls.Config{MinVersion: tls.VersionTLS12}
 	if c.CA.Given() {
-		text, err := c.read(&c.CA, c.trust, trustInPEM)
-		if err != nil {
+		var err error
+		if t.RootCAs, err = c.authorities(); err != nil {
 			return nil, err
-		}
-		t.RootCAs = x509.NewCertPool()
-		if !t.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("%s has no certificate in it; it must be that of the authority, such as the ca.crt of balsa cert create", c.CA.Where())
 		}
 	}
 	if c.Certificate.Given() {
@@ -39,7 +28,7 @@ func (c *Config) TLS() (*tls.Config, error) {
 		if err != nil {
 			return nil, err
 		}
-		t.Certificates = []tls.Certificate{pair}
+		t.Certificates = []tls.Certificate{*pair}
 	}
 	if c.AnyHost {
 		t.InsecureSkipVerify = true // the next function checks all but the name
@@ -55,48 +44,70 @@ func (c *Config) TLS() (*tls.Config, error) {
 	return t, nil
 }
 
-// pair is the client's certificate with its key.
-func (c *Config) pair() (tls.Certificate, error) {
-	if !c.Key.Given() {
-		return tls.Certificate{}, fmt.Errorf("%s: the key that belongs to it is missing: ssl.key.location", c.Certificate.Where())
-	}
-	certificate, err := c.read(&c.Certificate, c.store, storeInPEM)
+// authorities returns the CA certificates that the client trusts.
+func (c *Config) authorities() (*x509.CertPool, error) {
+	file, err := c.read(&c.CA, "ssl.truststore.password", c.truststorePassword)
 	if err != nil {
-		return tls.Certificate{}, err
+		return nil, err
 	}
-	key, err := c.read(&c.Key, c.store, storeInPEM)
+	pool := x509.NewCertPool()
+	if pool.AppendCertsFromPEM(file.Content) { // it skips what Go cannot parse, which a system's bundle may contain
+		return pool, nil
+	}
+	list, err := file.Certificates()
 	if err != nil {
-		return tls.Certificate{}, err
+		return nil, c.CA.blame(err)
 	}
-	if bytes.Contains(key, []byte("ENCRYPTED")) {
-		return tls.Certificate{}, fmt.Errorf("%s: the key is encrypted; `openssl pkey -in FILE -out FILE` writes it without a password", c.Key.Where())
+	for _, one := range list {
+		pool.AddCert(one)
 	}
-	pair, err := tls.X509KeyPair(certificate, key)
-	if err != nil {
-		return pair, fmt.Errorf("%s: %w", c.Certificate.Where(), err)
-	}
-	return pair, nil
+	return pool, nil
 }
 
-// read returns a text of certificates or keys. format is what the file says of itself, in Java's words.
-func (c *Config) read(p *PEM, format, advice string) ([]byte, error) {
+// pair is the client's certificate with its key.
+func (c *Config) pair() (*tls.Certificate, error) {
+	if !c.Key.Given() {
+		return nil, fmt.Errorf("%s: the key that belongs to it is missing: ssl.key.location", c.Certificate.Where())
+	}
+	const setting = "ssl.key.password or ssl.keystore.password"
+	certificate, err := c.read(&c.Certificate, setting, c.keyPassword, c.keystorePassword)
+	if err != nil {
+		return nil, err
+	}
+	key, err := c.read(&c.Key, setting, c.keyPassword, c.keystorePassword)
+	if err != nil {
+		return nil, err
+	}
+	pair, err := auth.KeyPair(certificate, key)
+	if e, ok := errors.AsType[*auth.FileError](err); ok && e.File == key.Name {
+		return nil, c.Key.blame(err)
+	}
+	return pair, c.Certificate.blame(err)
+}
+
+// read returns certificates or a key, from a file or from the setting itself.
+func (c *Config) read(p *PEM, passwordSetting string, passwords ...string) (*auth.KeyFile, error) {
+	file := &auth.KeyFile{Name: p.Setting, Content: []byte(p.Text), Passwords: passwords, PasswordSetting: passwordSetting}
 	if p.Path == "" {
-		return []byte(p.Text), nil
+		return file, nil
 	}
 	if !filepath.IsAbs(p.Path) && c.folder != "" {
 		if _, err := os.Stat(p.Path); errors.Is(err, os.ErrNotExist) { // Java takes the working directory, people take the file's
 			p.Path = filepath.Join(c.folder, p.Path)
 		}
 	}
-	b, err := readFile(p.Path)
-	if err != nil {
+	var err error
+	file.Name = p.Path
+	if file.Content, err = readFile(p.Path); err != nil {
 		return nil, fmt.Errorf("%s: %w", p.Setting, err)
 	}
-	if block, _ := pem.Decode(b); block == nil {
-		if format == "" {
-			format = "no PEM file"
-		}
-		return nil, fmt.Errorf("%s: this is %s. %s", p.Where(), format, advice)
+	return file, nil
+}
+
+// blame names the setting in an error about its content.
+func (p PEM) blame(err error) error {
+	if e, ok := errors.AsType[*auth.FileError](err); ok {
+		e.File = p.Where()
 	}
-	return b, nil
+	return err
 }

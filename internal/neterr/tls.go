@@ -67,6 +67,10 @@ func faultOf(err error) (Fault, string) {
 		return UnknownAuthority, fmt.Sprintf("nobody trusted has signed the certificate of %s; its authority is %s", subject(e.Cert), nameOf(e.Cert.Issuer.String()))
 	}
 	if e, ok := errors.AsType[x509.HostnameError](err); ok {
+		if c := e.Certificate; len(c.DNSNames)+len(c.IPAddresses) == 0 && c.Subject.CommonName != "" {
+			return OtherFault, fmt.Sprintf("the certificate %s has no subject alternative name (SAN), and the common name (CN) does not count as a host; "+
+				"it must be replaced by one with the SAN %s", c.Subject, e.Host)
+		}
 		return WrongHost, fmt.Sprintf("the certificate is not for %s, but for %s", e.Host, strings.Join(hosts(e.Certificate), ", "))
 	}
 	if e, ok := errors.AsType[x509.CertificateInvalidError](err); ok && e.Reason == x509.Expired {

@@ -65,6 +65,7 @@ func secure(t *testing.T, brokers int, set ...string) *secured {
 	must(t, os.WriteFile(jwks, keys, 0o600))
 	o.Set = append([]string{
 		"sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,PLAIN,OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url=file://" + jwks,
+		"sasl.oauthbearer.expected.issuer=test", "sasl.oauthbearer.expected.audience=balsa",
 		"listener.name.ssl.ssl.client.auth=required", "listener.name.sasl_ssl.ssl.client.auth=requested",
 		"listener.name.steady.connections.max.reauth.ms=0",
 	}, set...)
@@ -104,7 +105,7 @@ func (s *secured) token() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return jwt.Signed(signer).Claims(jwt.Claims{Subject: tokenUser, Expiry: jwt.NewNumericDate(time.Now().Add(time.Hour))}).Serialize()
+	return jwt.Signed(signer).Claims(jwt.Claims{Subject: tokenUser, Issuer: "test", Audience: jwt.Audience{"balsa"}, Expiry: jwt.NewNumericDate(time.Now().Add(time.Hour))}).Serialize()
 }
 
 // steady is like SASL_SSL, but its sessions do not end. kcat with librdkafka before 2.2 cannot log in again, and ends when all its connections do.

@@ -1,0 +1,38 @@
+package auth
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/balsa-broker/balsa/config"
+)
+
+// CheckFiles reads the keys and certificates of all listeners, and the OAuth key sets that are files. It returns each problem once.
+func CheckFiles(b *config.Broker) (problems []error) {
+	add := func(err error) {
+		if err != nil && !slices.ContainsFunc(problems, func(other error) bool { return other.Error() == err.Error() }) {
+			problems = append(problems, err)
+		}
+	}
+	for _, listener := range b.EncryptedListeners() {
+		_, err := readCredentials(b, listener, nil)
+		add(err)
+		// The first problem hides the others, so each store is also read by itself.
+		_, err = readTruststore(b, listener)
+		add(err)
+		if certs, key, err := readKeystore(b, listener); err == nil {
+			_, err = KeyPair(certs.KeyFile, key.KeyFile)
+			add(certs.blame(key.blame(err)))
+		}
+	}
+	for _, listener := range b.OAuthListeners() {
+		if o := b.OAuth(listener); strings.HasPrefix(o.Keys, "file:") {
+			if _, err := newIssuerKeys(o, newFetcher()).fetch(context.Background()); err != nil {
+				add(fmt.Errorf("sasl.oauthbearer.jwks.endpoint.url=%s: %w", o.Keys, err))
+			}
+		}
+	}
+	return problems
+}
