@@ -163,3 +163,48 @@ func TestShareGroupMustNameItsQueue(t *testing.T) {
 	}
 	c.take(q, "mine")
 }
+
+// A member that fetches from one broker at a time does not wait at an idle broker while a queue has a message for it. The idle
+// broker is allowed to wait for longer than the test does.
+func TestShareFetchDoesNotWaitWhileAQueueHasMessages(t *testing.T) {
+	t.Parallel()
+	cl, c := kafka(t), connect(t)
+	q, idle := c.queue(nil), unique(t)
+	allowShare(t, q)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	must(t, shared.cluster.CreateTopic(ctx, idle, 3, 3, nil))
+	c.atEnd(func(ch *amqp.Channel) error { _, err := ch.QueueDelete(idle, false, false, false); return err })
+	joined, err := (&kmsg.ShareGroupHeartbeatRequest{GroupID: q, MemberID: "m", SubscribedTopicNames: []string{q, idle}}).RequestWith(ctx, cl)
+	must(t, err)
+	must(t, kerr.ErrorForCode(joined.ErrorCode))
+	topics, err := kadm.NewClient(cl).ListTopics(ctx, q, idle)
+	must(t, err)
+	busy, elsewhere := topics[q].Partitions[0], topics[idle].Partitions[0]
+	for _, p := range topics[idle].Partitions {
+		if p.Leader != busy.Leader {
+			elsewhere = p
+		}
+	}
+
+	epochs := map[int32]int32{}
+	fetch := func(p kadm.PartitionDetail, waitMillis int32) (acquired int) {
+		t.Helper()
+		const recordLimit = 1
+		resp, err := (&kmsg.ShareFetchRequest{
+			GroupID: &q, MemberID: new("m"), ShareSessionEpoch: epochs[p.Leader], ShareAcquireMode: recordLimit,
+			MaxWaitMillis: waitMillis, MaxBytes: 1 << 20, MaxRecords: 1,
+			Topics: []kmsg.ShareFetchRequestTopic{{TopicID: topics[p.Topic].ID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{Partition: p.Partition}}}},
+		}).RequestWith(ctx, cl.Broker(int(p.Leader)))
+		must(t, err)
+		must(t, kerr.ErrorForCode(resp.ErrorCode))
+		epochs[p.Leader]++
+		must(t, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
+		return len(resp.Topics[0].Partitions[0].AcquiredRecords)
+	}
+	fetch(busy, 0) // the member becomes a consumer of the queue
+	c.publish("", q, bodies("job")...)
+	if fetch(elsewhere, 300_000) != 0 || fetch(busy, 300_000) != 1 {
+		t.Fatal("the message is not delivered by the leader of its queue")
+	}
+}
