@@ -65,6 +65,9 @@ func (s *Service) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 	if err != nil {
 		return Info{}, err
 	}
+	if err := checkQueueLimit(s.node.Image(), &d); err != nil {
+		return Info{}, err
+	}
 	for began := time.Now(); ; {
 		changed := s.node.Changed()
 		err := s.create(ctx, q)

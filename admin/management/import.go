@@ -300,7 +300,7 @@ func (i *importer) queue(d *declaration) error {
 	d.VHost = cmp.Or(d.VHost, i.vhost)
 	// A queue keeps the type that the file gives it, also if the default of its virtual host is another one.
 	img := i.a.Node.Image()
-	usual := cmp.Or(img.VHostSettings(d.VHost).DefaultQueueType, "classic")
+	usual := cmp.Or(img.VHostSettings(d.VHost).DefaultQueueType, i.a.Node.Config().AMQPDefaultQueueType())
 	if d.Type != "" && d.Type != usual && d.Arguments["x-queue-type"] == nil {
 		if d.Arguments == nil {
 			d.Arguments = fields{}

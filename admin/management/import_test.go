@@ -1,6 +1,8 @@
 package management
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -65,4 +67,19 @@ func TestExportOfOneVHostIsImportedIntoThatVHost(t *testing.T) {
 	expect(t, server, `POST /api/definitions/copy`+file, 204, ``)
 	expect(t, server, `GET /api/queues`, 200, `[{"vhost": "billing"}, {"vhost": "copy"}]`)
 	expect(t, server, `GET /api/definitions/copy`, 200, `{"original_vhost_name": "copy", "metadata": {"description": "money"}}`)
+}
+
+func TestFileThatRabbitMQ42ExportedIsImportedWhole(t *testing.T) {
+	server, n := startNode(t, nil)
+	file, err := os.ReadFile(filepath.Join("testdata", "rabbitmq-4.2.json")) // by GET /api/definitions
+	if err != nil {
+		t.Fatal(err)
+	}
+	expect(t, server, `POST /api/definitions `+string(file), 204, ``)
+	j := newJudge(t, n)
+	if !j.logsIn("ann", "sëcret") || j.logsIn("cert", "") || j.logsIn("guest", "guest") {
+		t.Error("only ann must be able to log in")
+	}
+	j.permits("ann create shop jobs", "ann !create shop cl", "ann read shop jobs2", "ann !write / plain", "ann describe")
+	expect(t, server, `GET /api/queues/shop/jobs`, 200, `{"type": "quorum", "effective_policy_definition": {"max-length": 100, "message-ttl": 1000}}`)
 }

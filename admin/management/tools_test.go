@@ -83,6 +83,22 @@ func TestVHostKeepsItsProperties(t *testing.T) {
 	expect(t, server, `DELETE /api/vhosts/app`, 204, ``)
 }
 
+func TestQueueLimitOfAVHost(t *testing.T) {
+	server := start(t)
+	expect(t, server, `PUT /api/vhosts/app`, 201, ``)
+	expect(t, server, `PUT /api/vhost-limits/app/max-queues {"value": 1}`, 204, ``)
+	expect(t, server, `PUT /api/vhost-limits/app/max-queues {"value": "many"}`, 400, ``)
+	expect(t, server, `PUT /api/vhost-limits/app/max-bytes {"value": 1}`, 400, ``)
+	expect(t, server, `PUT /api/user-limits/nobody/max-channels {"value": 1}`, 404, ``)
+	expect(t, server, `GET /api/vhost-limits`, 200, `[{"vhost": "app", "value": {"max-queues": 1}}]`)
+	expect(t, server, `PUT /api/queues/%2F/elsewhere`, 201, ``)
+	expect(t, server, `PUT /api/queues/app/first`, 201, ``)
+	expect(t, server, `PUT /api/queues/app/first`, 204, ``)
+	expect(t, server, `PUT /api/queues/app/second`, 400, `{"reason": "cannot declare queue 'second': queue limit in vhost 'app' (1) is reached"}`)
+	expect(t, server, `DELETE /api/vhost-limits/app/max-queues`, 204, ``)
+	expect(t, server, `PUT /api/queues/app/second`, 201, ``)
+}
+
 func TestGlobalParametersAndTheNameOfTheCluster(t *testing.T) {
 	server := start(t)
 	expect(t, server, `PUT /api/global-parameters/team {"value": {"on_call": ["ann"]}}`, 201, ``)
