@@ -37,20 +37,34 @@ func TestLetterOfTheLargestRecord(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	declareDurable(t, s, "jobs", wire.Table{"x-retries": int32(0)})
 	large := strings.Repeat("x", maxMessage-100)
-	produce := record.Builder{}
-	produce.Add(0, nil, []byte(large))
-	if outcome := s.append(t.Context(), leadNamed(t, s, "jobs").key, produce.Build()); outcome != appendDone {
-		t.Fatal(outcome)
+	failLarge := func() {
+		produce := record.Builder{}
+		produce.Add(0, nil, []byte(large))
+		if outcome := s.append(t.Context(), leadNamed(t, s, "jobs").key, produce.Build()); outcome != appendDone {
+			t.Fatal(outcome)
+		}
+		got(t, s, "jobs", Nacked)
 	}
+	arrives := func(body string) {
+		t.Helper()
+		if d := got(t, s, "%DLQ%jobs", Done); string(d.Message.Body) != body {
+			t.Fatalf("the letter has %d bytes, want %d", len(d.Message.Body), len(body))
+		}
+	}
+	failLarge()
+	until(t, "the dead-letter queue is declared", func() bool { return s.node.Image().Queue("/", "%DLQ%jobs") != nil })
+	arrives(large) // a queue with the default limit has room for the headers of a dead letter
+
+	// Under a limit that an operator has set, the letter waits without holding up others.
+	topic := s.node.Image().Queue("/", "%DLQ%jobs").Name
+	configure(t, s, topic, "max.message.bytes", strconv.Itoa(maxMessage-1))
+	until(t, "the limit applies", func() bool { return leadNamed(t, s, "%DLQ%jobs").log.Config().MaxMessageBytes < maxMessage })
+	failLarge()
 	published(t, s, "jobs", "", "small")
 	got(t, s, "jobs", Nacked)
-	got(t, s, "jobs", Nacked)
-	until(t, "the dead-letter queue is declared", func() bool { return s.node.Image().Queue("/", "%DLQ%jobs") != nil })
-	died(t, got(t, s, "%DLQ%jobs", Done), "small", "jobs", "delivery_limit")
-	configure(t, s, s.node.Image().Queue("/", "%DLQ%jobs").Name, "max.message.bytes", strconv.Itoa(2*maxMessage))
-	if d := got(t, s, "%DLQ%jobs", Done); string(d.Message.Body) != large {
-		t.Errorf("the letter has %d bytes, want %d", len(d.Message.Body), len(large))
-	}
+	arrives("small")
+	configure(t, s, topic, "max.message.bytes", strconv.Itoa(2*maxMessage))
+	arrives(large)
 	drained(t, s, "jobs")
 }
 

@@ -280,7 +280,7 @@ func TestRejectPublish(t *testing.T) {
 		for range len(refused) {
 			got(t, s, name, Done)
 		}
-		until(t, "there is room", func() bool { return publish("next") == nil })
+		until(t, "there is room", func() bool { return publish("3") == nil })
 		until(t, "the refused ones are forgotten", func() bool {
 			d, c, _, err := s.Get(t.Context(), "/", "dead", "")
 			if d != nil {

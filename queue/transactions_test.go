@@ -133,7 +133,7 @@ func TestFullBehindAnOpenTransaction(t *testing.T) {
 	declareDurable(t, s, "jobs", wire.Table{"x-max-length-bytes": int64(10), "x-overflow": "reject-publish"})
 	l := leadNamed(t, s, "jobs")
 	openTransaction(t, l, 7, "open")
-	published(t, s, "jobs", "", "ten bytes!")
+	published(t, s, "jobs", "", "6 more")
 	until(t, "the queue is full", l.full)
 }
 
