@@ -13,8 +13,16 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// pack writes the files below dir to an archive.
+// pack writes the files below dir to an archive. It deletes the local sockets that killed brokers have left, which tar cannot store.
 func pack(archive, dir string) error {
+	if err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.Type() == fs.ModeSocket {
+			return os.Remove(path)
+		}
+		return err
+	}); err != nil {
+		return err
+	}
 	f, err := os.Create(archive)
 	if err != nil {
 		return err

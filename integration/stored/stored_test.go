@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,6 +19,9 @@ import (
 
 // nodes is how many brokers wrote an archive.
 const nodes = 3
+
+// beforeQueues are the releases that had neither queues nor users.
+var beforeQueues = []string{"2ca8832", "319b9a6", "49aa284"}
 
 var (
 	binary  = flag.String("binary", "", "the binary of a release: TestMake stores its data folders in testdata")
@@ -41,8 +45,14 @@ func TestStoredFolders(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			defer cancel()
-			if err := verify(ctx, open(ctx, t, dir)); err != nil {
+			brokers := open(ctx, t, dir)
+			if err := verify(ctx, brokers); err != nil {
 				t.Error(err)
+			}
+			if release, _, _ := strings.Cut(filepath.Base(archive), "-"); !slices.Contains(beforeQueues, release) {
+				if err := verifyQueues(ctx, brokers[0]); err != nil {
+					t.Error(err)
+				}
 			}
 		})
 	}
@@ -109,7 +119,7 @@ func TestMake(t *testing.T) {
 		for _, n := range c.Nodes {
 			brokers = append(brokers, n.KafkaAddr)
 		}
-		if err := fill(t.Context(), brokers); err != nil {
+		if err := errors.Join(fillQueues(t.Context(), brokers[0], c.Nodes[0].HTTPAddr), fill(t.Context(), brokers)); err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range c.Nodes {
