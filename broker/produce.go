@@ -251,7 +251,15 @@ func (s *Server) checkBatch(id auth.Identity, topic *meta.Topic, tc *config.Topi
 		}
 	}
 	if tc.LogAppendTime {
-		batch.SetLogAppendTime(s.now().UnixMilli())
+		now := s.now()
+		if topic.HasLedger() && s.queueTime != nil {
+			median := s.queueTime()
+			if !median.Known {
+				return nil, partition.ErrNotLeader // the producer tries again
+			}
+			now = median.Latest
+		}
+		batch.SetLogAppendTime(now.UnixMilli())
 	} else {
 		batch.SetMaxTimestamp(info.MaxTimestamp)
 	}

@@ -5,11 +5,13 @@ import (
 	"encoding/binary"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -302,6 +304,27 @@ func TestProduceIsPipelined(t *testing.T) {
 		if string(r.Value) != fmt.Sprint(i) {
 			t.Fatalf("record %d is %s", i, r.Value)
 		}
+	}
+}
+
+// The clock of a queue's leader may be wrong. Its records get the cluster's time, and none is stored before that is known.
+func TestQueueRecordsGetTheClustersTime(t *testing.T) {
+	var known atomic.Bool
+	median := time.Now().Add(time.Hour)
+	node, _, addr := startSolo(t, nil, func(o *Options) {
+		o.QueueTime = func() cluster.TimeRange { return cluster.TimeRange{Latest: median, Known: known.Load()} }
+	})
+	topic := node.topic("jobs", 1, map[string]string{"balsa.queue": "{}", "message.timestamp.type": "LogAppendTime"})
+	c := dialRaw(t, addr)
+	produce := func() kmsg.ProduceResponseTopicPartition {
+		return c.ask(produceRequest("jobs", topic.ID, -1, batchOf(0, "a")), 9).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+	}
+	if p := produce(); p.ErrorCode != protocol.NotLeaderOrFollower {
+		t.Errorf("before the time is known: %s", protocol.ErrorName(p.ErrorCode))
+	}
+	known.Store(true)
+	if p := produce(); p.ErrorCode != 0 || p.LogAppendTime != median.UnixMilli() {
+		t.Errorf("%s, stamped with %d, want %d", protocol.ErrorName(p.ErrorCode), p.LogAppendTime, median.UnixMilli())
 	}
 }
 

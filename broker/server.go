@@ -85,6 +85,8 @@ type Options struct {
 	// ExpectTransaction is called before a partition of a queue gets records of a transaction. It returns false if this broker does not lead the queue.
 	// Nil: no queue has consumers.
 	ExpectTransaction func(meta.PartitionKey) bool
+	// QueueTime is the time by which the messages of queues expire, and with which their records are stamped. Nil: this broker's clock.
+	QueueTime func() cluster.TimeRange
 	// Transactions is asked about the first batches of transactions; nil: Txn is, or they are refused.
 	Transactions Transactions
 	// Operator serves operators who have no access to the HTTP port (operator.go); nil: it answers 404.
@@ -119,6 +121,7 @@ type Server struct {
 	groups         *group.Coordinator
 	shares         *share.Service
 	expectTxn      func(meta.PartitionKey) bool
+	queueTime      func() cluster.TimeRange
 	shareSessions  shareSessions
 	txn            *txn.Coordinator
 	ids            *txn.IDs
@@ -168,7 +171,8 @@ func New(o Options) (*Server, error) {
 	c := o.Config()
 	s := &Server{
 		node: o.Node, config: o.Config, log: loglevel.For(o.Logger, loglevel.Broker), levels: loglevel.Of(o.Logger), now: o.Now, began: o.Now(), listener: o.Listener,
-		groups: o.Groups, shares: o.Shares, expectTxn: o.ExpectTransaction, transactions: o.Transactions, operator: o.Operator, guard: o.Guard, txn: o.Txn, ids: txn.NewIDs(o.Node.ProducerIDs),
+		groups: o.Groups, shares: o.Shares, expectTxn: o.ExpectTransaction, queueTime: o.QueueTime,
+		transactions: o.Transactions, operator: o.Operator, guard: o.Guard, txn: o.Txn, ids: txn.NewIDs(o.Node.ProducerIDs),
 		m:        newMetrics(),
 		sessions: newSessionCache(c.FetchSessionSlots()),
 		conns:    map[*conn]struct{}{},

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -31,8 +32,8 @@ type TopicSpec struct {
 
 // CreateTopics and the other administrative requests are decided here on the newest image and proposed to the
 // controller, wherever it is. Each returns one error per item (nil: done); a *meta.Error carries the Kafka error code
-// and a message. CreateTopics returns when every partition has a leader that all live brokers know, as far as they can be
-// reached, or with ctx's error for those that have none yet (they exist all the same).
+// and a message. CreateTopics returns when the topics exist on every broker (Everywhere) and each partition has a leader that all live
+// brokers know, as far as they can be reached, or with ctx's error for those that have none yet (they exist all the same).
 func (n *Node) CreateTopics(ctx context.Context, specs []TopicSpec, validateOnly bool) ([]*meta.Topic, []error) {
 	topics := make([]*meta.Topic, len(specs))
 	errs := make([]error, len(specs))
@@ -58,8 +59,12 @@ func (n *Node) CreateTopics(ctx context.Context, specs []TopicSpec, validateOnly
 			errs[i] = fmt.Errorf("cluster: the controller answered %T", results[i])
 		}
 	}
+	if len(created) == 0 {
+		return topics, errs
+	}
+	incomplete := n.Everywhere(ctx) // AMQP's default exchange routes to every topic by its name
 	for i, err := range n.waitLed(ctx, created) {
-		errs[at[i]] = err
+		errs[at[i]] = cmp.Or(err, incomplete)
 	}
 	return topics, errs
 }

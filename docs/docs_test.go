@@ -89,6 +89,8 @@ func TestNumbersAreThoseOfTheCode(t *testing.T) {
 		{"design/console.md", "rests 400 times", "restFactor = 400"},
 		{"upgrade.md", "\n| 2 | transactions, compaction, the journal |", "FormatVersion = 2"},
 		{"upgrade.md", "\n| 3 | queues. ", "QueuesFormat = 3"},
+		{"design/timing.md", "| lease, its renewal | 3 s", "def(&t.MetadataLease, 3*time.Second)"},
+		{"design/timing.md", "| isolation | 5 s", "def(&t.Isolation, 5*time.Second)"},
 		{"design/timing.md", "| silence | 1.5 s", "def(&t.Silence, 1500*time.Millisecond)"},
 		{"design/timing.md", "| ping between brokers | 250 ms", "def(&t.Ping, 250*time.Millisecond)"},
 		{"design/timing.md", "| ping and silence of a connection | 1 s, 3 s", "def(&t.ConnSilence, 3*time.Second)"},

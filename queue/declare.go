@@ -142,11 +142,10 @@ func (s *Service) create(ctx context.Context, q *meta.Queue) error {
 	name, value := q.Config()
 	spec.Configs[name] = value
 	topics, errs := s.node.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
-	if errs[0] != nil {
-		return errs[0]
+	if errs[0] == nil {
+		s.track(topics[0])
 	}
-	s.track(topics[0])
-	return s.node.Everywhere(ctx) // the default exchange routes to it
+	return errs[0]
 }
 
 // declared answers a declaration of a queue that exists.

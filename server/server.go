@@ -292,7 +292,7 @@ func (s *Server) serveClients(addresses []Listener) (err error) {
 	}
 	s.kafka, err = broker.New(broker.Options{
 		Node: node, Listener: s.listener, Config: node.Config, Logger: s.o.Logger, Registry: s.registry, Groups: s.groups, Shares: s.shares, Txn: s.txn,
-		Operator: s.http.Handler(), Guard: s.guard, ExpectTransaction: s.queues.ExpectTransaction,
+		Operator: s.http.Handler(), Guard: s.guard, ExpectTransaction: s.queues.ExpectTransaction, QueueTime: node.MedianTime,
 	})
 	if err != nil {
 		return err
