@@ -175,6 +175,8 @@ type Queue struct {
 	Clients  []Consumer        `json:"consumer_details"` // the first 500
 	Bindings []Binding         `json:"bindings"`
 	Curves   admin.QueueCurves `json:"curves"` // of the last hour; a stream has none
+	// OperatorPolicy names the operator policy whose limits are part of the effective definition.
+	OperatorPolicy string `json:"operator_policy,omitempty"`
 	// NoEffect names the arguments and the keys of the policy that Balsa stores but does not act on.
 	NoEffect []string `json:"no_effect,omitempty"`
 }
