@@ -141,7 +141,7 @@ var brokerSettings = []*Setting{
 		differs("-1", "A limit on everything.").with(atLeast(1)),
 	brokerRow("balsa.partial.input.max.bytes", Long, ReadOnly, "134217728",
 		"Memory for what clients of all protocols have partly sent: requests, messages, HTTP bodies and open AMQP transactions. When it is used up, "+
-			"the broker closes the connections that hold the most without making progress. It is raised to fit the largest request or message.").with(atLeast(1 << 20)),
+			"the broker closes the connections with the oldest unfinished input. It is raised to fit the largest request or message.").with(atLeast(1 << 20)),
 	brokerRow("balsa.connection.max.inflight.requests", Int, ReadOnly, "100", "Requests of one connection that are read and not yet answered.").with(between(1, 10000)),
 	brokerRow("socket.request.max.bytes", Int, ReadOnly, "104857600", "The largest request.").with(atLeast(1)),
 	brokerRow("fetch.max.bytes", Int, ReadOnly, "57671680", "The most that a fetch answers, whatever the client asks for (but for one larger batch).").with(atLeast(1024)),

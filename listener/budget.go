@@ -2,6 +2,7 @@ package listener
 
 import (
 	"cmp"
+	"container/list"
 	"context"
 	"errors"
 	"slices"
@@ -20,6 +21,8 @@ const (
 	progressShare = 16
 	// A connection that makes progress is evicted only if it holds hogFactor times more than a waiting one needs, and hogFactor MiB at least.
 	hogFactor = 4
+	// alertTime is how long the budget stays on alert after a connection has held memory without finishing its input.
+	alertTime = 10 * time.Second
 	// arbitrationInterval is how often the budget looks for connections to evict while some are waiting.
 	arbitrationInterval = 50 * time.Millisecond
 )
@@ -35,17 +38,21 @@ var (
 //
 // When the pool is full, one connection at a time may continue outside of it, in the overflow. Otherwise well-behaved connections could all
 // wait for each other with half a message each. The memory in use is therefore at most twice the limit.
+//
+// Waiting is right for an overload, because the input ahead will finish. Once a connection has proved otherwise, the budget is on alert for a
+// while: newer input then evicts the oldest at once, since finding each further stalled connection would cost everybody another wait.
 type budget struct {
 	setting   func() int64
 	evictions atomic.Int64
 
-	mu       sync.Mutex            // guards all below, and the fields of accounts that say so
-	limit    int64                 // the setting when memory was last requested
-	pooled   int64                 // bytes charged to all accounts except the overflow
-	holders  map[*Account]struct{} // accounts with a charge
-	overflow *Account
-	waiters  []*waiter   // those that need least come first
-	timer    *time.Timer // runs arbitrate; nil while nobody waits
+	mu         sync.Mutex // guards all below, and the fields of accounts that say so
+	limit      int64      // the setting when memory was last requested
+	pooled     int64      // bytes charged to all accounts except the overflow
+	holders    list.List  // of *Account: those with a charge, the oldest input first
+	alertUntil time.Time
+	overflow   *Account
+	waiters    []*waiter   // those that need least come first
+	timer      *time.Timer // runs arbitrate; nil while nobody waits
 }
 
 // waiter is a call of Take that found no room.
@@ -65,8 +72,9 @@ type Account struct {
 
 	// b.mu guards the rest.
 	charged    int64
-	gained     int64     // growth of the input since progressed
-	progressed time.Time // when the input last made progress
+	place      *list.Element // in holders
+	gained     int64         // growth of the input since progressed
+	progressed time.Time     // when the input last made progress
 	waiter     *waiter
 	paused     bool // the broker keeps the input waiting, not the client
 	closed     bool
@@ -74,7 +82,7 @@ type Account struct {
 }
 
 func newBudget(setting func() int64) *budget {
-	return &budget{setting: setting, holders: map[*Account]struct{}{}}
+	return &budget{setting: setting}
 }
 
 func (b *budget) open(report func()) *Account { return &Account{b: b, report: report} }
@@ -122,8 +130,9 @@ func (a *Account) request() (*waiter, error) {
 	case a.closed:
 		return nil, ErrEvicted
 	case needs > b.limit:
+		b.alertUntil = time.Now().Add(alertTime)
 		return nil, ErrOverBudget
-	case a == b.overflow || b.fits(a, b.limit):
+	case a == b.overflow || b.makeRoom(a):
 		b.charge(a, needs)
 		return nil, nil
 	}
@@ -239,10 +248,10 @@ func (b *budget) charge(a *Account, to int64) {
 	case change == 0:
 		return
 	case a.charged == 0:
-		b.holders[a] = struct{}{}
+		a.place = b.holders.PushBack(a)
 		a.gained = 0
 	case to == 0:
-		delete(b.holders, a)
+		b.holders.Remove(a.place)
 	}
 	a.charged = to
 	a.gain(change)
@@ -303,7 +312,49 @@ func (b *budget) close(a *Account) {
 	b.charge(a, 0)
 }
 
-// arbitrate evicts connections, the largest first, as long as that serves a waiter. It runs periodically while there are waiters.
+// evict frees the memory of an account, and ends its connection.
+func (b *budget) evict(a *Account) {
+	b.close(a)
+	b.evictions.Add(1)
+	end := a.evict
+	go func() { // the front end's locks come before the budget's
+		a.report()
+		end()
+	}()
+}
+
+// worthEvicting spares accounts below half the average: evicting a small open transaction would harm a client and free next to nothing.
+func (b *budget) worthEvicting(a *Account) bool {
+	return a == b.overflow || 2*a.charged*int64(b.holders.Len()) >= b.pooled
+}
+
+// makeRoom reports whether the pool has room for an account. On alert, it first evicts older input if that is necessary.
+func (b *budget) makeRoom(a *Account) bool {
+	if b.fits(a, b.limit) {
+		return true
+	}
+	now := time.Now()
+	if now.After(b.alertUntil) {
+		return false
+	}
+	for place := b.holders.Front(); place != nil && place.Value != a; {
+		older := place.Value.(*Account)
+		place = place.Next()
+		if older == b.overflow || older.paused || !b.worthEvicting(older) {
+			continue
+		}
+		if older.stalled(now) {
+			b.alertUntil = now.Add(alertTime)
+		}
+		b.evict(older)
+		if b.fits(a, b.limit) {
+			return true
+		}
+	}
+	return false
+}
+
+// arbitrate evicts connections as long as that serves a waiter. It runs periodically while there are waiters.
 func (b *budget) arbitrate() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -315,14 +366,14 @@ func (b *budget) arbitrate() {
 		next := b.waiters[0]
 		hog := now.Sub(next.since) >= patience && a.charged >= hogFactor*max(next.needs, 1<<20)
 		if a.stalled(now) || hog {
-			b.close(a)
-			b.evictions.Add(1)
-			end := a.evict
-			go func() { // the front end's locks come before the budget's
-				a.report()
-				end()
-			}()
+			b.alertUntil = now.Add(alertTime)
+			b.evict(a)
 			b.grant()
+		}
+	}
+	for _, w := range slices.Clone(b.waiters) {
+		if w.account.waiter == w && b.makeRoom(w.account) {
+			b.admit(w.account)
 		}
 	}
 	b.timer = nil
@@ -331,15 +382,13 @@ func (b *budget) arbitrate() {
 	}
 }
 
-// candidates returns the accounts that may be evicted, the largest first. Those below half the average are spared: evicting a small open
-// transaction would harm a client and free next to nothing.
+// candidates returns the accounts that are worth evicting, the oldest input first.
 func (b *budget) candidates() []*Account {
-	var list []*Account
-	for a := range b.holders {
-		if a == b.overflow || 2*a.charged*int64(len(b.holders)) >= b.pooled {
-			list = append(list, a)
+	var accounts []*Account
+	for place := b.holders.Front(); place != nil; place = place.Next() {
+		if a := place.Value.(*Account); b.worthEvicting(a) {
+			accounts = append(accounts, a)
 		}
 	}
-	slices.SortFunc(list, func(x, y *Account) int { return cmp.Compare(y.charged, x.charged) })
-	return list
+	return accounts
 }

@@ -1,6 +1,7 @@
 package listener
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -50,11 +51,11 @@ func TestStalledInputIsEvictedForOthers(t *testing.T) {
 			t.Errorf("a client waited %v", waited)
 		}
 		synctest.Wait()
-		largest := stalled[len(stalled)-1]
-		if !largest.evicted.Load() || small.evicted.Load() || b.evictions.Load() != 1 {
-			t.Errorf("evicted: the largest %v, the smallest %v, %d in all", largest.evicted.Load(), small.evicted.Load(), b.evictions.Load())
+		oldest := stalled[0]
+		if !oldest.evicted.Load() || small.evicted.Load() || b.evictions.Load() > 18 {
+			t.Errorf("evicted: the oldest %v, the small one %v, %d in all", oldest.evicted.Load(), small.evicted.Load(), b.evictions.Load())
 		}
-		if err := largest.Take(t.Context(), mib); !errors.Is(err, ErrEvicted) {
+		if err := oldest.Take(t.Context(), mib); !errors.Is(err, ErrEvicted) {
 			t.Errorf("after the eviction: %v", err)
 		}
 	})
@@ -97,10 +98,55 @@ func TestOverloadOnlySlowsClientsDown(t *testing.T) {
 			})
 		}
 		clients.Wait()
-		if b.inUse() != 0 || len(b.holders) != 0 || b.overflow != nil {
-			t.Errorf("%d bytes of %d accounts are left", b.inUse(), len(b.holders))
+		if b.inUse() != 0 || b.holders.Len() != 0 || b.overflow != nil {
+			t.Errorf("%d bytes of %d accounts are left", b.inUse(), b.holders.Len())
 		}
 	})
+}
+
+// Clients that send quickly, stop before the end and then reconnect delay nobody by a second, whether they are few and large or many and small.
+func TestRepeatedPartialInputDelaysNobody(t *testing.T) {
+	for _, load := range []struct{ clients, size int }{{10, 100 * mib}, {100, 12 * mib}, {400, mib / 2}} {
+		synctest.Test(t, func(t *testing.T) {
+			b := budgetOf(64 * mib)
+			ctx, cancel := context.WithCancel(t.Context())
+			send := func(ctx context.Context, a *Account, size int) (err error) {
+				for sent := 0; sent < size && err == nil; sent += mib / 8 {
+					err = cmp.Or(ctx.Err(), a.Take(ctx, mib/8))
+					time.Sleep(5 * time.Millisecond)
+				}
+				return err
+			}
+			var clients sync.WaitGroup
+			defer clients.Wait()
+			defer cancel()
+			for i := range load.clients {
+				clients.Go(func() {
+					time.Sleep(time.Duration(i) * time.Second / time.Duration(load.clients))
+					for ctx.Err() == nil {
+						connected, disconnect := context.WithCancel(ctx)
+						a := b.open(func() {})
+						a.OnEvict(disconnect)
+						if send(connected, a, load.size) == nil {
+							<-connected.Done()
+						}
+						disconnect()
+						a.Close()
+						time.Sleep(time.Second)
+					}
+				})
+			}
+			other := hold(t, b, 0)
+			for range 100 {
+				began := time.Now()
+				if err := send(ctx, other.Account, mib); err != nil || time.Since(began) >= time.Second {
+					t.Fatalf("beside %+v, a message took %v: %v", load, time.Since(began), err)
+				}
+				other.Release(mib)
+				time.Sleep(200 * time.Millisecond)
+			}
+		})
+	}
 }
 
 // Neither a trickle of bytes nor other, complete messages count as progress.

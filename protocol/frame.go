@@ -87,11 +87,19 @@ func ReadFrame(r io.Reader, n int) (*Frame, error) {
 	return ReadFrameInSteps(r, n, GrowStep, func(int) error { return nil })
 }
 
-// ReadFrameInSteps reads a frame of n bytes into a buffer that starts with first bytes, and grows fourfold whenever it is full. It calls reserve
+// growth is the factor by which a full buffer grows. Large buffers take larger steps, because each step copies them.
+func growth(size int) int {
+	if size < GrowStep {
+		return 2
+	}
+	return 4
+}
+
+// ReadFrameInSteps reads a frame of n bytes into a buffer that starts with first bytes, and grows whenever it is full. It calls reserve
 // with the capacity of each buffer before allocating it, and gives up if that fails.
 func ReadFrameInSteps(r io.Reader, n, first int, reserve func(capacity int) error) (*Frame, error) {
 	var f *Frame
-	for size, got := min(n, first), 0; ; size, got = min(n, 4*size), size {
+	for size, got := min(n, first), 0; ; size, got = min(n, growth(size)*size), size {
 		if err := reserve(FrameCapacity(size)); err != nil {
 			return nil, err
 		}
