@@ -26,8 +26,8 @@ func (c commands) atTerminal(typed string, args ...string) (code int, screen str
 }
 
 func TestEscaperKeepsTextHoweverItIsSplit(t *testing.T) {
-	const text = "größe 日本\t👩‍💻\n\x1b[2J\u009b\u202e\x7f\x9b\rx\xe2\x82"
-	const want = "größe 日本\t👩‍💻\n" + `\u001b[2J\u009b\u202e\u007f\x9b\u000dx\xe2\x82`
+	const text = "größe 日本\t👩\u200d💻\n\x1b[2J\u009b\u202e\x7f\x9b\rx\xe2\x82"
+	const want = "größe 日本\t👩\u200d💻\n" + `\u001b[2J\u009b\u202e\u007f\x9b\u000dx\xe2\x82`
 	for at := range len(text) {
 		var out bytes.Buffer
 		e := &escaper{w: &out}
