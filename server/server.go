@@ -145,6 +145,7 @@ func Start(ctx context.Context, o Options) (_ *Server, err error) {
 	s.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	s.registry.MustRegister(processMetrics(&s.o, s.offered)...)
 	s.registry.MustRegister(s.guard.Collectors()...)
+	s.registry.MustRegister(s.listener.Collectors()...)
 	if err := s.startHTTP(); err != nil {
 		return nil, err
 	}
