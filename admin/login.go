@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"log/slog"
@@ -31,8 +32,9 @@ func (s Security) identify(next http.Handler, log *slog.Logger) http.Handler {
 			return
 		}
 		monitoring := r.URL.Path == "/metrics" // it must keep working on an isolated broker
+		var unleased error
 		if s.Login && !monitoring {
-			_ = s.Guard.AwaitLease(r.Context()) // checked again below, when the user is known
+			unleased = s.Guard.AwaitLease(r.Context()) // before the password is checked
 		}
 		id, err := s.Identity(r)
 		if err != nil {
@@ -41,8 +43,8 @@ func (s Security) identify(next http.Handler, log *slog.Logger) http.Handler {
 			text(w, http.StatusUnauthorized, err.Error()+"\n")
 			return
 		}
-		if !monitoring {
-			if err := s.Guard.AwaitLeaseFor(r.Context(), id); err != nil {
+		if !monitoring && s.Guard.NeedsLease(id) {
+			if err := cmp.Or(unleased, s.Guard.AwaitLease(r.Context())); err != nil {
 				text(w, http.StatusServiceUnavailable, err.Error()+"\n")
 				return
 			}

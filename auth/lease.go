@@ -3,7 +3,6 @@ package auth
 import "context"
 
 // AwaitLease waits until the broker's users and ACLs are known to include every completed change. It returns an error if the broker is isolated.
-// A login calls it first and continues after an error, because only then is it known whether the client is a super user.
 func (g *Guard) AwaitLease(ctx context.Context) error {
 	if g.o.AwaitLease == nil {
 		return nil
@@ -11,10 +10,14 @@ func (g *Guard) AwaitLease(ctx context.Context) error {
 	return g.o.AwaitLease(ctx)
 }
 
-// AwaitLeaseFor is AwaitLease before a request of a client, if users or ACLs decide what that client may do. Super users are exempt, so that an
-// operator can examine an isolated broker.
+// NeedsLease reports whether users or ACLs decide what a client may do. Super users are exempt, so that an operator can examine an isolated broker.
+func (g *Guard) NeedsLease(id Identity) bool {
+	return !g.super(id) && (id.Principal != Anonymous || !g.Everything(id))
+}
+
+// AwaitLeaseFor is AwaitLease for a client that needs the lease. It is called before each request.
 func (g *Guard) AwaitLeaseFor(ctx context.Context, id Identity) error {
-	if g.super(id) || (id.Principal == Anonymous && g.Everything(id)) {
+	if !g.NeedsLease(id) {
 		return nil
 	}
 	return g.AwaitLease(ctx)

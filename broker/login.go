@@ -33,6 +33,7 @@ type session struct {
 	until     time.Time   // zero: it has no end
 	forget    func()      // nil: the session does not end with a user
 	deleted   atomic.Bool // the user is gone, and the session with it
+	unleased  bool        // a step of the present login ran without the metadata lease
 }
 
 // over returns an error if the session has ended. What the client has sent is not carried out any more.
@@ -228,7 +229,7 @@ func (k *conn) replied(l *loginRequest) error {
 
 // authenticate runs the login from the handshake on. The client is known when it returns nil.
 func (k *conn) authenticate(ctx context.Context, l *loginRequest, req *kmsg.SASLHandshakeRequest) error {
-	_ = k.s.guard.AwaitLease(ctx) // each request is checked again, when the user is known
+	k.session.unleased = false
 	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
 	resp.SupportedMechanisms = k.s.guard.Mechanisms(k.listener)
 	if k.session.mechanism != "" {
@@ -299,8 +300,8 @@ func (k *conn) step(ctx context.Context, login *auth.Login) error {
 func (k *conn) answerStep(ctx context.Context, l *loginRequest, login *auth.Login, req *kmsg.SASLAuthenticateRequest) error {
 	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
 	var err error
-	if resp.SASLAuthBytes, err = login.Step(ctx, req.SASLAuthBytes); err == nil {
-		err = k.sameUser(login)
+	if resp.SASLAuthBytes, err = k.stepLogin(ctx, login, req.SASLAuthBytes); errors.Is(err, net.ErrClosed) {
+		return err
 	}
 	if err != nil {
 		resp.ErrorCode, resp.SASLAuthBytes = protocol.SaslAuthenticationFailed, nil
@@ -314,6 +315,22 @@ func (k *conn) answerStep(ctx context.Context, l *loginRequest, login *auth.Logi
 	return k.reply(l, resp, l.header.Version)
 }
 
+// stepLogin passes one message to the mechanism. An isolated broker may have outdated passwords, so it admits only super users. It closes other
+// connections without an answer: clients then try another broker, whereas a failed authentication is final for them.
+func (k *conn) stepLogin(ctx context.Context, login *auth.Login, message []byte) ([]byte, error) {
+	if k.s.guard.AwaitLease(ctx) != nil {
+		k.session.unleased = true
+	}
+	answer, err := login.Step(ctx, message)
+	if id, _, done := login.Identity(); k.session.unleased && (err != nil || (done && k.s.guard.NeedsLease(id))) {
+		return nil, net.ErrClosed
+	}
+	if err != nil {
+		return nil, err
+	}
+	return answer, k.sameUser(login)
+}
+
 // bareStep reads and answers a message of the mechanism without Kafka's headers. The answer to a failed login is that the connection is closed.
 func (k *conn) bareStep(ctx context.Context, login *auth.Login) error {
 	message, err := k.readLoginFrame(0)
@@ -322,10 +339,7 @@ func (k *conn) bareStep(ctx context.Context, login *auth.Login) error {
 	}
 	l := &loginRequest{request: request{start: time.Now()}}
 	l.header.Key = protocol.SaslAuthenticate
-	answer, err := login.Step(ctx, message)
-	if err == nil {
-		err = k.sameUser(login)
-	}
+	answer, err := k.stepLogin(ctx, login, message)
 	if err != nil {
 		return err
 	}

@@ -68,8 +68,16 @@ func (n *Node) Isolated() (isolated bool, changed <-chan struct{}) {
 	return l.isolated, l.changed
 }
 
-// usesLeases reports whether all brokers take part in leases. Older brokers neither renew one nor wait for its end.
-func usesLeases(img *meta.Image) bool { return img.Feature(meta.FeatureBalsa) >= meta.TrustLevel }
+// usesLeases reports whether all brokers take part in leases and relays. Older brokers neither renew a lease nor wait for its end. This does not wait
+// for the feature level to be raised: a broker that is cut off meanwhile would never learn that it needs a lease.
+func usesLeases(img *meta.Image) bool {
+	for _, b := range img.Brokers {
+		if b.Features[meta.FeatureBalsa].Max < meta.TrustLevel {
+			return img.Feature(meta.FeatureBalsa) >= meta.TrustLevel // a founding broker registers again with its features
+		}
+	}
+	return len(img.Brokers) > 0
+}
 
 // Leased reports whether this broker holds the metadata lease. If it does, an image that is read afterwards includes every change that was
 // complete before the call. It takes no lock.

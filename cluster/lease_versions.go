@@ -15,8 +15,8 @@ import (
 //	question: version uvarint
 //	answer:   version uvarint | voters: the names of the controller's voters, as the answering broker knows them
 //
-// A broker that has not registered since its start names no voters: its image may be older than what it answered before. Brokers below
-// balsa.version 9 answer nothing.
+// A broker that has not registered since its start names no voters: its image may be older than what it answered before. Brokers that do
+// not support balsa.version 9 answer nothing.
 
 // versionAnswer is the result of one such call.
 type versionAnswer struct {
@@ -41,7 +41,7 @@ func (n *Node) askVersion(ctx context.Context, node int32, version uint64) versi
 	return a
 }
 
-func (n *Node) answerVersion(ctx context.Context, from int32, payload []byte) ([]byte, error) {
+func (n *Node) answerVersion(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
 	r := wire.Reader{Rest: payload}
 	version := r.Uvarint()
 	if r.Bad {
@@ -52,7 +52,6 @@ func (n *Node) answerVersion(ctx context.Context, from int32, payload []byte) ([
 	case <-n.ctx.Done():
 		return nil, transport.ErrClosed
 	}
-	n.ended.Delete(from) // so no broker takes the owner of a new temporary queue for stopped
 	if version > 0 {
 		ctx, cancel := context.WithTimeout(ctx, n.timing.MetadataLease)
 		defer cancel()

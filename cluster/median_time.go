@@ -12,7 +12,15 @@ import (
 type medianClock struct {
 	origin   time.Time // of the monotonic clock
 	estimate atomic.Pointer[clockRange]
+	doubts   int // rounds that gave no first estimate; only update uses it
 }
+
+const (
+	// firstEstimateRounds is how many rounds a broker that has just started waits for the missing clocks while the measured ones disagree.
+	firstEstimateRounds = 30
+	// disagreement is the difference between clocks from which on that is worth it.
+	disagreement = time.Second
+)
 
 // clockRange bounds what a wall clock showed at medianClock.origin, as the time since 1970.
 type clockRange struct{ earliest, latest time.Duration }
@@ -41,6 +49,9 @@ func (c *medianClock) update(clocks []clockRange, brokers int, limit time.Durati
 		return // this round cannot tell which clocks are right
 	case !slices.ContainsFunc(clocks, func(r clockRange) bool { return !r.overlaps(own, 0) }):
 		median = own // no clock differs measurably, and the own one is known best
+	case previous == nil && len(clocks) < brokers && !median.within(disagreement) && c.doubts < firstEstimateRounds:
+		c.doubts++
+		return
 	case previous != nil:
 		clamp := func(t time.Duration) time.Duration { return min(max(t, median.earliest), median.latest) }
 		median = clockRange{clamp(previous.earliest), clamp(previous.latest)}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
@@ -19,7 +20,7 @@ func TestRuleQ16MedianOfClocks(t *testing.T) {
 		{"the own clock is wrong", 3, []round{{hour, 0, 0}}, 0, 0},
 		{"the own clock is wrong, and the others fall silent", 3, []round{{hour, 0, 0}, {hour}}, 0, 0},
 		{"one is wrong, and another falls silent", 3, []round{{0, -off, 0}, {0, -off}}, 0, 0},
-		{"one is wrong, and another is silent from the start", 3, []round{{0, -off}}, -off, 0},
+		{"one is wrong, and another is silent from the start", 3, slices.Repeat([]round{{0, -off}}, firstEstimateRounds+1), -off, 0},
 		{"the silent one answers", 3, []round{{0, -off}, {0, -off, 0}}, 0, 0},
 		{"two jump one after the other", 3, []round{{0, 0, 0}, {0, hour, 0}, {hour, 0}, {hour, 0, 0}}, 0, 0},
 		{"no two agree", 3, []round{{0, 0, 0}, {0, hour, 2 * hour}}, 0, 0},
@@ -45,6 +46,15 @@ func TestSlowMeasurementsDoNotMoveTheMedian(t *testing.T) {
 	var clock medianClock
 	clock.update([]clockRange{{}, {-time.Second, time.Millisecond}, {-time.Millisecond, 90 * time.Millisecond}}, 3, time.Minute)
 	if got := *clock.estimate.Load(); got != (clockRange{}) {
+		t.Errorf("%+v", got)
+	}
+}
+
+// A broker that has just started finds its peers one by one. If the first one disagrees, no time may be stored before the second has answered.
+func TestFirstEstimateWaitsForTheDecidingClock(t *testing.T) {
+	var clock medianClock
+	clock.update([]clockRange{{}, {time.Hour, time.Hour}}, 3, time.Minute)
+	if got := clock.estimate.Load(); got != nil {
 		t.Errorf("%+v", got)
 	}
 }

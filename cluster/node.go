@@ -85,7 +85,7 @@ type Node struct {
 	started       chan struct{} // closed when all of the above is set: handlers and callbacks wait for it
 	again         chan struct{} // another reconciliation is due
 	links         sync.Map      // broker -> when the connection to it was last lost or made
-	ended         sync.Map      // has the brokers whose process has ended: see Ended
+	ended         sync.Map      // broker whose process has ended -> the *meta.Image of that moment: see Ended
 	linked        chan struct{} // that has changed
 	drain         drainState
 
@@ -201,7 +201,8 @@ func (n *Node) listen() error {
 	to := transport.Options{
 		Node: n.self, Incarnation: n.identity.Incarnation, ClusterID: n.clusterID, Version: n.opt.Version, Listener: l,
 		Resolve: n.resolve, Dial: n.opt.Dial, OnPeer: n.onPeer, Relay: n.mayRelay, Logger: n.log,
-		Heartbeat: n.timing.Gather, Repeat: n.timing.Repeat, PingInterval: n.timing.ConnPing, SilenceTimeout: n.timing.ConnSilence,
+		VitalKinds: []wire.Kind{wire.KindVersion, wire.KindPing},
+		Heartbeat:  n.timing.Gather, Repeat: n.timing.Repeat, PingInterval: n.timing.ConnPing, SilenceTimeout: n.timing.ConnSilence,
 	}
 	secureTransport(&to, &n.opt)
 	n.mux, err = transport.New(to)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
 )
@@ -35,6 +36,13 @@ func (n *Node) Call(ctx context.Context, node int32, k wire.Kind, payload []byte
 func (n *Node) Ended(id int32) bool {
 	_, ended := n.ended.Load(id)
 	return ended
+}
+
+// EndedAfter reports whether a broker's process was found to have ended after a topic was created. A topic that is newer may belong to the broker's
+// next process, of which this broker has not heard yet.
+func (n *Node) EndedAfter(id int32, topic meta.TopicID) bool {
+	img, ended := n.ended.Load(id)
+	return ended && img.(*meta.Image).TopicsByID[topic] != nil
 }
 
 // Changed is closed when newer metadata than Image gave before this call may be there: take the channel first, then the image.

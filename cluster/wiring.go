@@ -7,7 +7,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/leaders"
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
 )
@@ -87,7 +86,7 @@ func (n *Node) resolve(node int32) (string, bool) {
 
 // mayRelay reports whether a relay is worth trying. Older brokers do not relay.
 func (n *Node) mayRelay(node int32) bool {
-	return n.isStarted() && n.Image().Feature(meta.FeatureBalsa) >= meta.TrustLevel && n.Alive(node)
+	return n.isStarted() && usesLeases(n.Image()) && n.Alive(node)
 }
 
 // onPeer is called when a connection to another broker is made or lost. It must not block.
@@ -103,7 +102,7 @@ func (n *Node) onPeer(e transport.PeerEvent) {
 	default:
 	}
 	if e.Ended {
-		n.ended.Store(e.Node, true)
+		n.ended.Store(e.Node, n.Image())
 	} else {
 		n.ended.Delete(e.Node)
 	}

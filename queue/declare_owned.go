@@ -154,7 +154,7 @@ func (s *Service) orphaned(img *meta.Image, t *meta.Topic) bool {
 // ownerStopped reports whether a topic is a temporary queue of another broker whose process has ended. Such a queue counts as deleted, although it
 // stays in the metadata until the controller has fenced that broker.
 func (s *Service) ownerStopped(t *meta.Topic) bool {
-	return t.Temporary() && t.Queue.Broker != s.self && s.node.Ended(t.Queue.Broker)
+	return t.Temporary() && t.Queue.Broker != s.self && s.node.EndedAfter(t.Queue.Broker, t.ID)
 }
 
 // ConnectionClosed deletes the exclusive queues of a connection. It waits until they are gone, but not for long.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/queue/ledger"
 )
 
 // errIsolated ends the connection of a client, which then connects to another broker.
@@ -70,4 +71,20 @@ func (l *lead) acceptsAppends() bool {
 	l.keepSettings()
 	logged := l.tending.image.Load()
 	return logged != nil && logged.Version >= img.Version
+}
+
+// stillApply reports whether limits are those of every completed change of a policy. It is asked after the messages are chosen that a limit removes,
+// and before their removal is logged, so a limit removes no message that was confirmed after the limit was deleted.
+func (l *lead) stillApply(limits *limits) bool {
+	if l.s.node.Leased() && l.keepSettings() == limits {
+		return true
+	}
+	l.plan(clockRetry)
+	return false
+}
+
+// dropExcess logs the removal of messages that are over the length limit, and reports whether there were any and that succeeded.
+func (l *lead) dropExcess(limits *limits, gone []ledger.Range) bool {
+	return len(gone) > 0 && l.stillApply(limits) &&
+		l.propose(&proposal{commands: []ledger.Command{{Kind: ledger.Remove, Reason: ledger.ReasonMaxLength, Ranges: gone}}}) == nil
 }

@@ -44,7 +44,7 @@ func (l *lead) shorten(limits *limits) {
 				gone = book.Oldest(excess, book.Next())
 			}
 		})
-		if len(gone) == 0 || l.propose(&proposal{commands: []ledger.Command{{Kind: ledger.Remove, Reason: ledger.ReasonMaxLength, Ranges: gone}}}) != nil {
+		if !l.dropExcess(limits, gone) {
 			return
 		}
 	}

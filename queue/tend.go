@@ -281,9 +281,9 @@ func (l *lead) expired(d *ledger.Delivery, m *stored) bool {
 
 // expireNow removes what has expired before somebody counts the messages, or takes one.
 func (l *lead) expireNow(ctx context.Context) {
-	limits, ready := l.tending.limits.Load(), int64(0)
+	limits, ready := l.keepSettings(), int64(0)
 	l.view(func(book *ledger.Ledger) { ready = book.Ready() })
-	if limits != nil && ready > 0 && l.s.node.Leased() {
+	if limits != nil && ready > 0 {
 		l.shorten(limits)
 		l.expire(ctx, limits)
 	}
@@ -307,7 +307,7 @@ func (l *lead) expire(ctx context.Context, limits *limits) {
 		if next > now && next < math.MaxInt64 {
 			l.planIn(next - now)
 		}
-		if len(commands) == 0 || l.propose(&proposal{commands: commands}) != nil {
+		if len(commands) == 0 || !l.stillApply(limits) || l.propose(&proposal{commands: commands}) != nil {
 			return
 		}
 	}

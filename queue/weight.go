@@ -67,7 +67,7 @@ func (l *lead) weigh(limits *limits) {
 			excess -= bytes
 			return excess > 0
 		})
-		if len(gone) == 0 || l.propose(&proposal{commands: []ledger.Command{{Kind: ledger.Remove, Reason: ledger.ReasonMaxLength, Ranges: gone}}}) != nil {
+		if !l.dropExcess(limits, gone) {
 			return
 		}
 	}

@@ -30,8 +30,8 @@ const (
 // BalsaLevel is the balsa.version of this version of Balsa.
 const BalsaLevel = 9
 
-// TrustLevel is the balsa.version at which every broker routes under a lease on its metadata, and understands address ranges in
-// ACLs and the RabbitMQ arguments, policy keys and exchange types that older versions refused.
+// TrustLevel is the balsa.version at which every broker understands address ranges in ACLs, replicas on drained brokers, and the RabbitMQ
+// arguments, policy keys and exchange types that older versions refused. Brokers that support it route under a metadata lease.
 const TrustLevel = 9
 
 // MetadataLevel is the metadata.version of this version of Balsa, by Kafka's count (29 is 4.2-IV1): features, client

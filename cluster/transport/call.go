@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -128,8 +129,12 @@ func (m *Mux) serveCall(c *conn, h header, body []byte) error {
 		c.refuse(h, err)
 		return nil
 	}
+	slots := m.calls
+	if slices.Contains(m.o.VitalKinds, h.kind) {
+		slots = m.vitalCalls
+	}
 	select {
-	case m.calls <- struct{}{}:
+	case slots <- struct{}{}:
 	default:
 		c.refuse(h, fmt.Errorf("%w: broker %d has %d calls under way", ErrOverloaded, m.o.Node, m.o.MaxConcurrentCall))
 		return nil
@@ -137,7 +142,7 @@ func (m *Mux) serveCall(c *conn, h header, body []byte) error {
 	millis := binary.BigEndian.Uint32(body)
 	payload := append([]byte(nil), body[callSize:]...)
 	m.wg.Go(func() {
-		defer func() { <-m.calls }()
+		defer func() { <-slots }()
 		ctx := c.ctx // the call ends with its connection
 		if millis > 0 {
 			var cancel context.CancelFunc

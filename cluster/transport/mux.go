@@ -33,12 +33,13 @@ type Mux struct {
 	accepted  int                    // connections, from accept to their end
 	strangers map[net.Conn]time.Time // those of them whose handshake is not over, and since when they are there
 
-	insecure struct{ from, to refusals.List } // connections that were refused
-	crowd    refusals.List                    // hosts whose connections made room for others
-	received atomic.Int64                     // bytes of entries that wait for Raft
-	calls    chan struct{}
-	counts   counts
-	beats    workers
+	insecure   struct{ from, to refusals.List } // connections that were refused
+	crowd      refusals.List                    // hosts whose connections made room for others
+	received   atomic.Int64                     // bytes of entries that wait for Raft
+	calls      chan struct{}
+	vitalCalls chan struct{} // see Options.VitalKinds
+	counts     counts
+	beats      workers
 }
 
 // Handler answers one kind of call. payload belongs to it; the result belongs to the Mux afterwards.
@@ -51,7 +52,8 @@ func New(o Options) (*Mux, error) {
 	}
 	m := &Mux{
 		o: o, log: o.Logger, session: rand.Uint64(), peers: map[int32]*peer{}, endpoints: map[uint64]*Endpoint{},
-		handlers: map[uint8]Handler{}, inbound: map[*conn]struct{}{}, strangers: map[net.Conn]time.Time{}, calls: make(chan struct{}, o.MaxConcurrentCall),
+		handlers: map[uint8]Handler{}, inbound: map[*conn]struct{}{}, strangers: map[net.Conn]time.Time{},
+		calls: make(chan struct{}, o.MaxConcurrentCall), vitalCalls: make(chan struct{}, o.MaxConcurrentCall),
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.beats.start(m, 32)

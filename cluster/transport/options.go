@@ -37,6 +37,8 @@ type Options struct {
 	Logger  *slog.Logger                                             // nil: none
 	// Relay reports whether a broker that cannot be reached directly may be reached through another one. Nil: never.
 	Relay func(node int32) bool
+	// VitalKinds are calls that have a limit of MaxConcurrentCall to themselves, so that the load of clients cannot crowd them out.
+	VitalKinds []uint8
 
 	// ServerTLS and ClientTLS return how connections from and to other brokers are encrypted. They are asked for each connection, because certificates
 	// change. Both name the authorities that sign the brokers' certificates, and ServerTLS requires a certificate of the other side. Without ServerTLS

@@ -61,3 +61,20 @@ func TestCallsPassThroughARelay(t *testing.T) {
 		})
 	}
 }
+
+// Long polls take every slot for calls. The calls that keep a broker's lease must still be answered.
+func TestVitalCallsAreNotCrowdedOut(t *testing.T) {
+	const poll, vital = 7, 8
+	n := newNetwork(t)
+	a, b := n.mux(1, nil), n.mux(2, func(o *Options) { o.MaxConcurrentCall, o.VitalKinds = 1, []uint8{vital} })
+	b.Handle(vital, echo)
+	b.Handle(poll, func(ctx context.Context, _ int32, _ []byte) ([]byte, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	})
+	go func() { _, _ = a.Call(t.Context(), 2, poll, nil) }()
+	eventually(t, "the slot is taken", func() bool { return b.Stats().Calls == 1 })
+	if _, err := a.Call(t.Context(), 2, vital, nil); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,33 @@
+package cluster
+
+import (
+	"testing"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// A broker that is cut off while the feature level is raised never sees the new level, so leases begin when all brokers support them.
+func TestLeasesBeginWhenAllBrokersSupportThem(t *testing.T) {
+	supporting := func(level int16) *meta.Broker {
+		return &meta.Broker{Features: map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: level}}}
+	}
+	img := meta.NewImage()
+	img.Features.Levels = map[string]int16{meta.FeatureBalsa: meta.TrustLevel - 1}
+	img.Brokers = map[int32]*meta.Broker{1: supporting(meta.TrustLevel), 2: supporting(meta.TrustLevel - 1)}
+	if usesLeases(img) {
+		t.Error("leases are used beside an older broker")
+	}
+	img.Brokers[2] = supporting(meta.TrustLevel)
+	if !usesLeases(img) {
+		t.Error("leases are not used although all brokers support them")
+	}
+}
+
+func TestEndOfAProcessSaysNothingOfLaterTopics(t *testing.T) {
+	old, later := meta.TopicID{1}, meta.TopicID{2}
+	n := &Node{}
+	n.ended.Store(int32(2), &meta.Image{TopicsByID: map[meta.TopicID]*meta.Topic{old: {}}})
+	if !n.EndedAfter(2, old) || n.EndedAfter(2, later) || n.EndedAfter(3, old) {
+		t.Error("only the topics from before the end of broker 2 count")
+	}
+}
