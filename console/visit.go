@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/listener"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -113,12 +114,10 @@ func (v *visit) run(limit time.Duration, f func() error) error {
 	ctx, cancel := context.WithTimeout(v.r.Context(), limit)
 	defer cancel()
 	defer context.AfterFunc(v.c.o.Stopping, cancel)()
-	select {
-	case v.c.visits <- struct{}{}:
-		defer func() { <-v.c.visits }()
-	case <-ctx.Done():
+	if listener.Acquire(ctx, v.c.visits) != nil {
 		return &statusError{http.StatusServiceUnavailable, "the console is busy with other requests"}
 	}
+	defer func() { <-v.c.visits }()
 	v.ctx, v.adm = ctx, operations.Client{}
 	if v.c.o.Kafka() != nil {
 		adm, err := v.client(ctx, v.id, kgo.MetadataMinAge(metadataAge))

@@ -35,12 +35,35 @@ func (p *httpPort) limit(next http.Handler) http.Handler {
 		if request.takeSlot() != nil {
 			panic(http.ErrAbortHandler) // the connection is closed
 		}
+		r = r.WithContext(context.WithValue(r.Context(), requestKey{}, request)) // a copy: net/http inspects the body of its own request
 		if r.Body != http.NoBody {
-			r = r.WithContext(r.Context()) // a copy, because net/http inspects the body of its own request
 			r.Body = request
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+type requestKey struct{}
+
+// Acquire adds an element to a handler's own semaphore, or returns the error of ctx. If ctx belongs to a request of the HTTP port, the request
+// gives up its handler slot while it waits. Handlers must not wait for a semaphore in any other way: its holders need a handler slot after each
+// read of their body, and would never get one if the waiting requests held them all.
+func Acquire(ctx context.Context, semaphore chan<- struct{}) error {
+	select {
+	case semaphore <- struct{}{}:
+		return nil
+	default:
+	}
+	if request, ok := ctx.Value(requestKey{}).(*httpRequest); ok {
+		request.freeSlot()
+		defer func() { _ = request.takeSlot() }() // it fails only if the request has ended, which the handler learns from its context
+	}
+	select {
+	case semaphore <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // httpRequest tracks the slot and the memory of a request, and wraps its body. The request gives up its slot while it waits for the client, so
@@ -90,6 +113,9 @@ func (r *httpRequest) takeSlot() error {
 	defer r.mu.Unlock()
 	if r.ended {
 		return http.ErrBodyReadAfterClose
+	}
+	if r.hasSlot { // another goroutine of the handler has taken it
+		return nil
 	}
 	select {
 	case r.conn.port.slots <- struct{}{}:

@@ -20,6 +20,7 @@ import (
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/listener"
 	"github.com/balsa-broker/balsa/queue"
 )
 
@@ -83,12 +84,10 @@ func New(o Options) http.Handler {
 func (a *api) limited(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/api/") {
-			select {
-			case a.slots <- struct{}{}:
-				defer func() { <-a.slots }()
-			case <-r.Context().Done():
+			if listener.Acquire(r.Context(), a.slots) != nil {
 				return
 			}
+			defer func() { <-a.slots }()
 		}
 		next.ServeHTTP(w, r)
 	})
