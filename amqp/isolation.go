@@ -18,6 +18,8 @@ func (c *conn) awaitLease() error {
 	if c.s.o.Cluster == nil {
 		return nil
 	}
+	c.nc.Memory.Pause(true)
+	defer c.nc.Memory.Pause(false)
 	return c.s.o.Cluster.AwaitLease(c.ctx)
 }
 

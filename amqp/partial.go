@@ -107,6 +107,7 @@ func (ch *channel) appendBody(part []byte) error {
 		m.body = append(make([]byte, 0, capacity), m.body...)
 	}
 	m.body = append(m.body, part...)
+	ch.c.nc.Memory.Received(len(part))
 	return nil
 }
 
@@ -114,6 +115,7 @@ func (ch *channel) appendBody(part []byte) error {
 func (ch *channel) publishContent(body []byte) error {
 	c, m := ch.c, &ch.content
 	c.nc.Memory.Release(cap(m.body)) // the queues or the transaction account for it from here on
+	c.nc.Memory.Consumed(len(m.body))
 	m.body = nil
 	err := ch.publish(body)
 	c.message.Properties, c.message.Body = nil, nil
@@ -127,9 +129,10 @@ func (ch *channel) publishContent(body []byte) error {
 // dropPartialInput discards the incoming message and the transaction of a channel that closes.
 func (ch *channel) dropPartialInput() {
 	ch.c.nc.Memory.Release(cap(ch.content.body) + ch.content.propertiesCharged)
+	ch.c.nc.Memory.Consumed(len(ch.content.body))
 	ch.content = content{}
 	if ch.tx != nil {
-		ch.c.nc.Memory.Release(ch.tx.size)
+		ch.tx.release(ch.c)
 		ch.tx = nil
 	}
 }

@@ -156,7 +156,15 @@ func (ch *channel) route(m *message.Message, mandatory bool) error {
 			c.mu.Unlock()
 			return c.reason
 		}
-		c.changed.Wait()
+		// A reader that waits for the queues cannot read the partial input of other channels, which is not the client's fault. Unread confirms
+		// are, and a commit runs beside the reader.
+		if ch.tx == nil && c.unread <= maxUnread {
+			c.nc.Memory.Pause(true)
+			c.changed.Wait()
+			c.nc.Memory.Pause(false)
+		} else {
+			c.changed.Wait()
+		}
 	}
 	c.unconfirmed += size
 	confirms := ch.confirms

@@ -35,11 +35,18 @@ func (tx *transaction) publish(c *conn, m *message.Message, mandatory bool) erro
 	if err := c.reserve(size); err != nil {
 		return err
 	}
+	c.nc.Memory.Received(size)
 	tx.size += size
 	kept := *m
 	kept.Properties, kept.Body = bytes.Clone(m.Properties), bytes.Clone(m.Body)
 	tx.messages = append(tx.messages, held{kept, mandatory})
 	return nil
+}
+
+// release returns the memory of the messages to the budget for partial input.
+func (tx *transaction) release(c *conn) {
+	c.nc.Memory.Release(tx.size)
+	c.nc.Memory.Consumed(tx.size)
 }
 
 func (ch *channel) selectTx() error {
@@ -61,11 +68,11 @@ func (ch *channel) commit(id wire.MethodID) error {
 	tx := ch.tx
 	ch.tx = &transaction{}
 	ch.beside(id, func() error {
+		c := ch.c
+		defer tx.release(c)
 		if err := ch.allowedCommit(tx); err != nil {
 			return err
 		}
-		c := ch.c
-		defer c.nc.Memory.Release(tx.size)
 		c.mu.Lock()
 		ch.confirms = newConfirms(ch, false)
 		c.mu.Unlock()
@@ -105,7 +112,7 @@ func (ch *channel) rollback() error {
 		ch.checkOverdueBy(time.Since(ch.c.started) + overduePause)
 	}
 	ch.c.mu.Unlock()
-	ch.c.nc.Memory.Release(ch.tx.size)
+	ch.tx.release(ch.c)
 	ch.tx = &transaction{}
 	ch.c.send(ch.id, &wire.TxRollbackOk{})
 	return nil

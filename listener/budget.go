@@ -43,6 +43,7 @@ var (
 // while: newer input then evicts the oldest at once, since finding each further stalled connection would cost everybody another wait.
 type budget struct {
 	setting   func() int64
+	started   time.Time // the origin of clock
 	evictions atomic.Int64
 
 	mu         sync.Mutex // guards all below, and the fields of accounts that say so
@@ -63,26 +64,29 @@ type waiter struct {
 	done    chan struct{} // closed when the waiter is removed from the list
 }
 
-// Account is one connection's share of the budget. One goroutine at a time may call Take and TryTake; the other methods are safe for concurrent
-// use.
+// Account is one connection's share of the budget. One goroutine at a time may call Take, TryTake and Pause; the other methods are safe for
+// concurrent use.
 type Account struct {
 	b      *budget
 	report func()       // logs an eviction
 	held   atomic.Int64 // bytes that were taken and not released, including the allowance
 
+	// The progress of the input is recorded without a lock (progress.go). Times are those of budget.clock.
+	arrived    atomic.Int64 // bytes received since progressed, less those consumed
+	progressed atomic.Int64 // when the input last made progress
+	pausedAt   atomic.Int64 // when the broker began to keep the input waiting; 0 if it does not
+
 	// b.mu guards the rest.
-	charged    int64
-	place      *list.Element // in holders
-	gained     int64         // growth of the input since progressed
-	progressed time.Time     // when the input last made progress
-	waiter     *waiter
-	paused     bool // the broker keeps the input waiting, not the client
-	closed     bool
-	evict      func()
+	charged int64
+	place   *list.Element // in holders
+	gained  int64         // growth of the charge since it last counted as progress
+	waiter  *waiter
+	closed  bool
+	evict   func()
 }
 
 func newBudget(setting func() int64) *budget {
-	return &budget{setting: setting}
+	return &budget{setting: setting, started: time.Now()}
 }
 
 func (b *budget) open(report func()) *Account { return &Account{b: b, report: report} }
@@ -195,23 +199,6 @@ func (a *Account) Release(n int) {
 	b.grant()
 }
 
-// Received reports that n more bytes have arrived in memory that was taken before. It counts as progress.
-func (a *Account) Received(n int) {
-	if a.held.Load() > allowance {
-		a.b.mu.Lock()
-		defer a.b.mu.Unlock()
-		a.gain(int64(n))
-	}
-}
-
-// Pause reports whether the broker itself keeps the input waiting. That time does not count against the client.
-func (a *Account) Pause(paused bool) {
-	a.b.mu.Lock()
-	defer a.b.mu.Unlock()
-	a.paused = paused
-	a.progressed = time.Now()
-}
-
 // Close releases everything. Later calls of Take beyond the allowance fail.
 func (a *Account) Close() {
 	a.b.mu.Lock()
@@ -224,19 +211,6 @@ func (a *Account) Close() {
 func (a *Account) due() int64 { return max(0, a.held.Load()-allowance) }
 
 // The caller of the following methods holds b.mu.
-
-// gain notes that the input has grown or shrunk. A client cannot feign progress by sending other, complete messages, because releasing them
-// cancels their gain.
-func (a *Account) gain(n int64) {
-	a.gained += n
-	if n > 0 && a.gained >= a.charged/progressShare {
-		a.gained, a.progressed = 0, time.Now()
-	}
-}
-
-func (a *Account) stalled(now time.Time) bool {
-	return a.waiter == nil && !a.paused && now.Sub(a.progressed) >= patience
-}
 
 // fits reports whether the pool stays within limit if the account is charged for what it holds.
 func (b *budget) fits(a *Account, limit int64) bool { return b.pooled+a.due()-a.charged <= limit }
@@ -287,7 +261,7 @@ func (b *budget) admit(a *Account) {
 	if a == b.overflow && a.charged == 0 { // it has released its memory while it waited
 		b.overflow = nil
 	}
-	a.progressed = time.Now()
+	a.progressed.Store(b.clock())
 }
 
 // dismiss removes an account from the waiters, if it is one.
@@ -340,10 +314,10 @@ func (b *budget) makeRoom(a *Account) bool {
 	for place := b.holders.Front(); place != nil && place.Value != a; {
 		older := place.Value.(*Account)
 		place = place.Next()
-		if older == b.overflow || older.paused || !b.worthEvicting(older) {
+		if older == b.overflow || older.paused() || !b.worthEvicting(older) {
 			continue
 		}
-		if older.stalled(now) {
+		if older.stalled() {
 			b.alertUntil = now.Add(alertTime)
 		}
 		b.evict(older)
@@ -365,7 +339,7 @@ func (b *budget) arbitrate() {
 		}
 		next := b.waiters[0]
 		hog := now.Sub(next.since) >= patience && a.charged >= hogFactor*max(next.needs, 1<<20)
-		if a.stalled(now) || hog {
+		if a.stalled() || hog {
 			b.alertUntil = now.Add(alertTime)
 			b.evict(a)
 			b.grant()

@@ -1,0 +1,66 @@
+package listener
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// Received and Pause are called for each read from a socket, so they must not need the lock that all connections share.
+func TestReportingProgressTakesNoLock(t *testing.T) {
+	b := budgetOf(64 * mib)
+	a := hold(t, b, mib)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		a.Received(1)
+		a.Received(mib / 2)
+		a.Consumed(mib / 2)
+		a.Pause(true)
+		a.Pause(false)
+	}()
+	select {
+	case <-done:
+	case <-time.After(10 * time.Second):
+		t.Error("the calls wait for the budget's lock")
+	}
+}
+
+func TestPauseStopsTheClockWithoutResettingIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := hold(t, budgetOf(64*mib), mib)
+		time.Sleep(patience / 2)
+		a.Pause(true)
+		time.Sleep(time.Hour)
+		a.Pause(false)
+		if a.stalled() {
+			t.Error("the pause counts against the client")
+		}
+		time.Sleep(patience / 2)
+		if !a.stalled() {
+			t.Error("the pause counts as progress")
+		}
+	})
+}
+
+func TestLargeMessageDoesNotHideTheProgressOfTheNext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := hold(t, budgetOf(64*mib), 128<<10) // a read buffer, which stays
+		for message := range 2 {
+			if err := a.Take(t.Context(), 16*mib); err != nil {
+				t.Fatal(err)
+			}
+			for range 16 {
+				time.Sleep(patience / 4)
+				a.Received(mib)
+				if a.stalled() {
+					t.Fatalf("message %d counts as stalled", message)
+				}
+			}
+			a.Release(16 * mib)
+			a.Consumed(16 * mib)
+		}
+	})
+}
