@@ -3,7 +3,7 @@ package config
 import (
 	"errors"
 	"maps"
-	"regexp"
+	"regexp/syntax"
 	"slices"
 	"strings"
 )
@@ -30,7 +30,7 @@ func clientMatch() (func(string) error, string) {
 		if !ok || !slices.Contains(clientTraits, strings.TrimSpace(trait)) {
 			return errors.New("must be NAME=REGEX with a name of " + strings.Join(clientTraits, ", "))
 		}
-		_, err := regexp.Compile(strings.TrimSpace(pattern))
+		_, err := syntax.Parse(strings.TrimSpace(pattern), syntax.Perl) // it is never matched, and compiling could take much memory
 		return err
 	}, "[" + strings.Join(clientTraits, ", ") + "]=REGEX,..."
 }

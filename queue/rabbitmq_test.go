@@ -290,10 +290,10 @@ func TestLargerMessagesCanBeAllowedForExistingQueues(t *testing.T) {
 	brokers := testCluster(t, 2)
 	s := brokers[0].Service
 	declared(t, s, "films", wire.Table{})
-	film := strings.Repeat("x", 20<<20)
+	film := strings.Repeat("x", 33<<20)
 	refused(t, send(t, s, "", "films", film, wire.Properties{}), wire.PreconditionFailed, "balsa.amqp.message.max.bytes")
-	setForCluster(t, s, "balsa.amqp.message.max.bytes", fmt.Sprint(21<<20))
-	until(t, "the other broker has the setting", func() bool { return brokers[1].MaxMessageBytes() == 21<<20 })
+	setForCluster(t, s, "balsa.amqp.message.max.bytes", fmt.Sprint(34<<20))
+	until(t, "the other broker has the setting", func() bool { return brokers[1].MaxMessageBytes() == 34<<20 })
 	published(t, s, "films", "", film)
 	got(t, s, "films", Rejected)
 	if d := got(t, brokers[1].Service, "dead", Done); string(d.Message.Body) != film {

@@ -10,8 +10,14 @@ import (
 // the routing keys of CC in x-death.
 const headerRoom = 1 << 20
 
-// MaxMessageBytes returns the setting balsa.amqp.message.max.bytes.
-func (s *Service) MaxMessageBytes() int { return s.node.Config().AMQPMaxMessageBytes() }
+// MaxMessageBytes returns the setting balsa.amqp.message.max.bytes. It has no effect below TrustLevel, because older brokers refuse
+// the large calls that carry such messages.
+func (s *Service) MaxMessageBytes() int {
+	if s.node.Image().Feature(meta.FeatureBalsa) < meta.TrustLevel {
+		return maxMessage
+	}
+	return s.node.Config().AMQPMaxMessageBytes()
+}
 
 // checkSize refuses a message that is too large to be published. Only its target limits the size of a dead letter.
 func (s *Service) checkSize(m *message.Message) error {

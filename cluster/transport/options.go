@@ -72,7 +72,7 @@ type Options struct {
 	MaxInFlightBytes  int64 // of unanswered entries per peer; default 64 MiB
 	MaxFollowerBytes  int64 // of unanswered entries per follower replica, which takes twice that at most; default 16 MiB
 	MaxReceivedBytes  int64 // of received entries that wait for Raft, all groups; more are refused; default 256 MiB
-	MaxCallBytes      int   // of a call's request or response; default 32 MiB
+	MaxCallBytes      int   // of a call's request or response; default 127 MiB, because a call carries a whole message of a queue
 	MaxConcurrentCall int   // calls from other brokers under way; more are refused; default 1024
 	MaxConns          int   // connections from other brokers; default 1024
 	Window            int   // AppendEntries in flight per follower; default 128
@@ -115,7 +115,7 @@ func (o *Options) setDefaults() error {
 	def(&o.MaxInFlightBytes, 64<<20)
 	def(&o.MaxFollowerBytes, 16<<20)
 	def(&o.MaxReceivedBytes, 256<<20)
-	def(&o.MaxCallBytes, 32<<20)
+	def(&o.MaxCallBytes, 127<<20)
 	def(&o.MaxConcurrentCall, 1024)
 	def(&o.MaxConns, 1024)
 	def(&o.Window, 128)
