@@ -52,7 +52,7 @@ func (p *Publisher) decide(g *Guard, id Identity, vhost string, m *message.Messa
 		if v = q.decide(entrance); !v.allows() {
 			return entrance, v
 		}
-		now.restricted = q.restricted()
+		now.restricted = q.restricted(vhost)
 		*p = now
 	}
 	if m.Exchange == "" {
@@ -81,13 +81,13 @@ func directly(vhost, name string) Right {
 }
 
 // ChecksRecords reports whether the content of a client's records decides where they may go: the topic is a queue that passes messages
-// on, and a rule denies the client Write somewhere. Each record then has to pass CheckRecord.
+// on, and a rule denies the client Write in its virtual host. Each record then has to pass CheckRecord.
 func (g *Guard) ChecksRecords(id Identity, t *meta.Topic) bool {
 	if !t.HasLedger() || !g.Checks(id) {
 		return false
 	}
 	q := g.inquire(id)
-	return q.restricted() && len(queue.Routes(q.img, t)) > 0
+	return q.restricted(t.Queue.VHost) && len(queue.Routes(q.img, t)) > 0
 }
 
 // CheckRecord decides whether a client may write a message straight into the topic of a queue, given where the queue can send it next.

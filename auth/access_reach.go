@@ -15,22 +15,31 @@ import (
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
-// restricted reports whether any rule denies the client Write on a topic. Other clients never pay for a walk.
-func (q inquiry) restricted() bool {
+// hasWriteDenials reports whether any rule denies the client Write on a topic.
+func (q inquiry) hasWriteDenials() bool {
 	index := q.g.granted.of(q.img.ACLs)
 	return len(index.writeDenials[q.principal]) > 0 || len(index.writeDenials[everybody]) > 0
 }
 
+// restricted reports whether a rule denies the client Write on an existing queue or topic of a virtual host. The messages of other
+// clients never pay for a walk.
+func (q inquiry) restricted(vhost string) bool {
+	if !q.hasWriteDenials() {
+		return false
+	}
+	d := q.g.denied.of(q.img, q.g.granted.of(q.img.ACLs))
+	return d.restricted[principalInVHost{q.principal, vhost}] || d.restricted[principalInVHost{everybody, vhost}]
+}
+
 // beyond looks for a deny rule on what lies behind the resource of a Write permission.
 func (q inquiry) beyond(r Right, res resource) verdict {
-	isQueue := res.topic != nil && res.topic.HasLedger()
-	if (r.route == nil && !isQueue) || !q.restricted() {
-		return verdict{}
-	}
-	if r.route != nil {
+	switch {
+	case r.route != nil && q.hasWriteDenials():
 		return q.walk(r.vhost, nil, func(w *walk) { w.take(*r.route, step{anyKey: true}) })
+	case res.topic != nil && res.topic.HasLedger() && q.restricted(res.queue.VHost):
+		return q.walk(res.queue.VHost, nil, func(w *walk) { w.arrive(step{topic: res.topic, key: res.queue.Name}) })
 	}
-	return q.walk(res.queue.VHost, nil, func(w *walk) { w.arrive(step{topic: res.topic, key: res.queue.Name}) })
+	return verdict{}
 }
 
 // step is the arrival of a message at a queue, with the exchange and routing key that it has there.
@@ -141,13 +150,16 @@ func (w *walk) arriveAtTargets(next step) {
 	}
 }
 
-// anyQueue checks a route that can lead to every queue of the virtual host, including those that do not exist yet.
+// anyQueue checks a route that can lead to every queue of the virtual host, including those that do not exist yet. A rule
+// for the names of another virtual host counts only if it matches something that exists in this one.
 func (w *walk) anyQueue() {
 	prefix := meta.QueueName{VHost: w.vhost}.Resource()
 	index := w.q.g.granted.of(w.q.img.ACLs)
+	existing := w.q.g.denied.of(w.q.img, index)
 	for _, principal := range [...]string{w.q.principal, everybody} {
 		for _, rule := range index.writeDenials[principal] {
-			inVHost := rule.Name == "*" || strings.HasPrefix(rule.Name, prefix) || (rule.Prefixed && strings.HasPrefix(prefix, rule.Name))
+			coversVHost := rule.Name == "*" || (rule.Prefixed && strings.HasPrefix(prefix, rule.Name))
+			inVHost := coversVHost || w.q.img.OwnerOf(rule.Name).VHost == w.vhost || existing.vhosts[rule.ACLResource][w.vhost]
 			if inVHost && hostMatches(rule.Host, w.q.host) && !w.found.denies() {
 				w.found = verdict{ground: deniedByRule, rule: rule, target: rule.Name}
 			}

@@ -63,6 +63,7 @@ type Guard struct {
 	o       Options
 	log     *slog.Logger
 	granted granted
+	denied  denialCache
 	audit   audit
 
 	certificates certificates

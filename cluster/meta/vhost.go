@@ -3,6 +3,7 @@ package meta
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 )
@@ -24,6 +25,16 @@ func (i *Image) HasVHost(name string) bool {
 	}
 	_, ok := i.VHosts[name]
 	return ok
+}
+
+// OwnerOf is the inverse of QueueName.Resource. The virtual host with the longest name that fits owns a resource name.
+func (i *Image) OwnerOf(resource string) QueueName {
+	for dot := strings.LastIndexByte(resource, '.'); dot > 0; dot = strings.LastIndexByte(resource[:dot], '.') {
+		if vhost := resource[:dot]; vhost != DefaultVHost && i.HasVHost(vhost) {
+			return QueueName{vhost, resource[dot+1:]}
+		}
+	}
+	return QueueName{DefaultVHost, resource}
 }
 
 // VHostNames lists the vhosts in order.

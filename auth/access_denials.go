@@ -1,0 +1,101 @@
+package auth
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/queue"
+)
+
+// denialCache holds the denials of one version of the metadata. They are computed when a client with deny rules first asks.
+type denialCache struct {
+	mu  sync.Mutex // held while now is computed, so that concurrent clients compute it once
+	now atomic.Pointer[denials]
+}
+
+// denials records which of the rules that deny Write match an existing queue or topic of each virtual host. The name in a rule
+// does not tell: "shop." also matches the queue "shop.x" of "/", and every plain topic is a stream in "/". It is immutable.
+type denials struct {
+	img *meta.Image
+	// vhosts has an entry for the resource of each such rule, with the virtual hosts in which it matches something.
+	vhosts map[meta.ACLResource]map[string]bool
+	// restricted contains the principals that have a matching rule in a virtual host.
+	restricted map[principalInVHost]bool
+}
+
+type principalInVHost struct{ principal, vhost string }
+
+func (c *denialCache) of(img *meta.Image, index *grants) *denials {
+	now := c.now.Load()
+	if now == nil || now.img != img {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if now = c.now.Load(); now == nil || now.img != img {
+			now = newDenials(img, index)
+			c.now.Store(now)
+		}
+	}
+	return now
+}
+
+func newDenials(img *meta.Image, index *grants) *denials {
+	d := &denials{img: img, vhosts: map[meta.ACLResource]map[string]bool{}, restricted: map[principalInVHost]bool{}}
+	for _, rules := range index.writeDenials {
+		for _, rule := range rules {
+			if d.vhosts[rule.ACLResource] == nil {
+				d.vhosts[rule.ACLResource] = map[string]bool{}
+			}
+		}
+	}
+	for _, t := range img.Topics {
+		d.addTopic(t)
+	}
+	for principal, rules := range index.writeDenials {
+		for _, rule := range rules {
+			for vhost := range d.vhosts[rule.ACLResource] {
+				d.restricted[principalInVHost{principal, vhost}] = true
+			}
+		}
+	}
+	return d
+}
+
+// addTopic adds a topic to each virtual host in which Image.Queue finds it, under all names that inquiry.onResource checks.
+func (d *denials) addTopic(t *meta.Topic) {
+	res := topicResource(t)
+	if t.Queue == nil {
+		d.addNames(meta.DefaultVHost, res)
+		for i := range len(t.Name) {
+			if t.Name[i] == '.' && d.img.HasVHost(t.Name[:i]) {
+				d.addNames(t.Name[:i], res)
+			}
+		}
+		return
+	}
+	vhost := t.Queue.VHost
+	d.addNames(vhost, res)
+	for range maxOrigins {
+		name, derived := queue.Origin(d.img, res.queue.VHost, res.queue.Name)
+		if !derived {
+			break
+		}
+		res = queueResource(d.img, meta.QueueName{VHost: vhost, Name: name})
+		d.addNames(vhost, res)
+	}
+}
+
+func (d *denials) addNames(vhost string, res resource) {
+	for _, name := range [...]string{res.name, res.alias} {
+		if name == "" {
+			continue
+		}
+		for s := range d.img.ACLs.About(kmsg.ACLResourceTypeTopic, name) {
+			if vhosts := d.vhosts[s]; vhosts != nil {
+				vhosts[vhost] = true
+			}
+		}
+	}
+}
