@@ -101,12 +101,8 @@ func locate(img *meta.Image, r meta.ACLResource) (vhost string, s selector) {
 	if r.Name == "*" && !r.Prefixed {
 		return meta.DefaultVHost, everything
 	}
-	for i := strings.LastIndexByte(r.Name, '.'); i > 0; i = strings.LastIndexByte(r.Name[:i], '.') {
-		if vhost := r.Name[:i]; vhost != meta.DefaultVHost && img.HasVHost(vhost) {
-			return vhost, selector{r.Name[i+1:], r.Prefixed}
-		}
-	}
-	return meta.DefaultVHost, selector{r.Name, r.Prefixed}
+	name := img.OwnerOf(r.Name)
+	return name.VHost, selector{name.Name, r.Prefixed}
 }
 
 // grant is an allow rule that is part of a permission.
@@ -190,7 +186,8 @@ func fence(vhost, user string, op kmsg.ACLOperation) meta.ACL {
 }
 
 // isolate sets the fences that keep a user's permissions for other virtual hosts out of this one. A fence would also
-// deny what the user was granted here, so it is an error if the user needs both. The other fences are set regardless.
+// deny what the user was granted here, which is returned as a conflict. The fence is set regardless, so a caller that
+// commits the change despite the conflict leaves the user with less access, never with more.
 func (c *aclChange) isolate(grants []grant, vhost, user string) (conflict error) {
 	if vhost == meta.DefaultVHost {
 		return nil
@@ -198,26 +195,30 @@ func (c *aclChange) isolate(grants []grant, vhost, user string) (conflict error)
 	prefix := resourceOf(vhost, everything).Name
 	var needed []kmsg.ACLOperation
 	for _, op := range permissionOperations {
-		var from string // the virtual host whose permission reaches into this one
-		var some, all bool
+		var from string   // the virtual host whose permission reaches into this one
+		var inside string // a resource behind the fence that the user was granted
+		var all bool
 		for _, g := range grants {
 			switch {
 			case !g.allows(op):
 			case strings.HasPrefix(g.Name, prefix):
-				some, all = true, all || (g.Prefixed && g.Name == prefix)
+				inside = max(inside, g.Name) // the same one in any order of the grants
+				all = all || (g.Prefixed && g.Name == prefix)
 			case (g.Name == "*" && !g.Prefixed) || (g.Prefixed && strings.HasPrefix(prefix, g.Name)):
 				if c.record(g.vhost, user).Given != nil { // a rule from `balsa acl` means what it says
 					from = g.vhost
 				}
 			}
 		}
-		switch name, _ := (&patterns{}).of(op); {
-		case from == "" || all:
-		case some:
-			conflict = badRequest(fmt.Sprintf("the %s patterns of user '%s' cannot be expressed as ACLs: the one in virtual host '%s' "+
-				"also covers virtual host '%s', so the one there must match all names or none", name, user, from, vhost))
-		default:
-			needed = append(needed, op)
+		if from == "" || all {
+			continue
+		}
+		needed = append(needed, op)
+		if inside != "" {
+			name, _ := (&patterns{}).of(op)
+			conflict = badRequest(fmt.Sprintf("the %s permissions of user '%s' cannot be expressed as ACLs: the one in virtual host '%s' "+
+				"also covers virtual host '%s', and a deny rule for that would override the user's rule for '%s'; "+
+				"do without that rule, or narrow the permission in '%s'", name, user, from, vhost, inside, from))
 		}
 	}
 	if len(needed) == len(permissionOperations) {

@@ -1,6 +1,7 @@
 package management
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 
@@ -133,22 +134,28 @@ func (a *api) changePermission(r *http.Request, vhost, user string, given *patte
 	c := newACLChange(img)
 	grants := c.replace(grantsByUser(img)[user], vhost, user, given, rules)
 	for _, other := range img.VHostNames() {
-		if err := c.isolate(grants, other, user); err != nil && given != nil { // revoking always works
+		// A revocation is refused only for a conflict in its own virtual host. Elsewhere the fence wins.
+		if err := c.isolate(grants, other, user); err != nil && (given != nil || other == vhost) {
 			return nil, err
 		}
 	}
-	return notes, a.commit(r, c)
+	if err := a.commit(r, c); err != nil {
+		return nil, err
+	}
+	return notes, a.isolateUser(r, user)
 }
 
-// isolateVHost keeps the permissions of other virtual hosts from applying to a new one.
-func (a *api) isolateVHost(r *http.Request, vhost string) error {
+// createVHost creates a virtual host, which may exist already, and sets its fences.
+func (a *api) createVHost(r *http.Request, vhost string) error {
+	if img := a.Node.Image(); !img.HasVHost(vhost) {
+		if err := checkIsolation(img, vhost); err != nil {
+			return err
+		}
+	}
+	err := a.Queues.CreateVHost(r.Context(), vhost)
 	a.changingACLs.Lock()
 	defer a.changingACLs.Unlock()
-	c := newACLChange(a.Node.Image())
-	for user, grants := range grantsByUser(c.img) {
-		_ = c.isolate(grants, vhost, user) // rules that already name the new prefix stay as they are
-	}
-	return a.commit(r, c)
+	return cmp.Or(err, a.isolateVHost(r, vhost)) // the virtual host can exist after an error, too
 }
 
 // deleteVHostWithPermissions deletes a virtual host, and then the ACLs that this API has created for it.
@@ -170,7 +177,10 @@ func (a *api) deleteVHostWithPermissions(r *http.Request, vhost string) error {
 	if err := a.Queues.DeleteVHost(r.Context(), vhost); err != nil {
 		return err
 	}
-	return a.commit(r, c)
+	if err := a.commit(r, c); err != nil {
+		return err
+	}
+	return a.isolateVHost(r, vhost) // another broker may have created it again
 }
 
 // revokeAll removes every allow rule of a user, and the fences. The caller holds changingACLs.
@@ -191,7 +201,10 @@ func (a *api) revokeAll(r *http.Request, user string) error {
 			}
 		}
 	}
-	return a.commit(r, c)
+	if err := a.commit(r, c); err != nil {
+		return err
+	}
+	return a.isolateUser(r, user)
 }
 
 // topicPermission restricts the routing keys that a user may publish and bind with on a topic exchange.

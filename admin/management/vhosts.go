@@ -83,10 +83,7 @@ func (a *api) setVHost(r *http.Request, v *virtualHost) error {
 	if err != nil {
 		return err
 	}
-	if err := a.Queues.CreateVHost(r.Context(), v.Name); err != nil {
-		return err
-	}
-	if err := a.isolateVHost(r, v.Name); err != nil {
+	if err := a.createVHost(r, v.Name); err != nil {
 		return err
 	}
 	return a.setParameters(r.Context(), append(parameters, settingsParameter(v.Name, settings))...)
