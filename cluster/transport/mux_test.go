@@ -172,7 +172,7 @@ func TestCalls(t *testing.T) {
 	if _, err = a.Call(short(t), 5, 7, nil); !errors.Is(err, ErrUnreachable) {
 		t.Fatal(err)
 	}
-	if _, err = a.Call(short(t), 2, 7, make([]byte, 33<<20)); !errors.Is(err, ErrTooLarge) {
+	if _, err = a.Call(short(t), 2, 7, make([]byte, a.o.MaxCallBytes+1)); !errors.Is(err, ErrTooLarge) {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
