@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -93,15 +94,20 @@ func TestOtherMessagesAreNoProgressOfAStalledOne(t *testing.T) {
 				other = wire.AppendMethod(other, 1, &wire.TxRollback{})
 			}
 			var running sync.WaitGroup
-			defer running.Wait()
-			defer r.conn.Close()
-			running.Go(func() { _, _ = io.Copy(io.Discard, r.conn) })
-			running.Go(func() { r.sendAt(2_000_000, slices.Repeat(other, 30)) })
+			var ended atomic.Bool
+			running.Go(func() {
+				_, _ = io.Copy(io.Discard, r.conn)
+				ended.Store(true)
+			})
+			running.Go(func() {
+				r.sendAt(2_000_000, slices.Repeat(other, 60))
+				if !ended.Load() {
+					l.t.Errorf("in a transaction: %v: the stalled connection is still open", inTransaction)
+				}
+				_ = r.conn.Close()
+			})
 			l.crowd()
-			time.Sleep(time.Second)
-			if open := len(l.s.Connections()); open > 12 {
-				l.t.Errorf("in a transaction: %v: the stalled connection is still open", inTransaction)
-			}
+			running.Wait()
 		})
 	}
 }
