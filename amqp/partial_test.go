@@ -1,11 +1,12 @@
 package amqp
 
 import (
+	"context"
 	"errors"
 	"io"
+	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,6 +14,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/balsa-broker/balsa/amqp/wire"
+	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/auth/authtest"
 )
 
@@ -94,20 +96,23 @@ func TestOtherMessagesAreNoProgressOfAStalledOne(t *testing.T) {
 				other = wire.AppendMethod(other, 1, &wire.TxRollback{})
 			}
 			var running sync.WaitGroup
-			var ended atomic.Bool
-			running.Go(func() {
-				_, _ = io.Copy(io.Discard, r.conn)
-				ended.Store(true)
-			})
-			running.Go(func() {
-				r.sendAt(2_000_000, slices.Repeat(other, 60))
-				if !ended.Load() {
-					l.t.Errorf("in a transaction: %v: the stalled connection is still open", inTransaction)
+			defer running.Wait()
+			defer r.conn.Close()
+			running.Go(func() { _, _ = io.Copy(io.Discard, r.conn) })
+			running.Go(func() { r.sendAt(2_000_000, slices.Repeat(other, 30)) })
+
+			// The first two fill the pool and the overflow, but leave room for the other messages. The third needs the stalled one's memory.
+			ctx, cancel := context.WithTimeout(l.t.Context(), 2*time.Second)
+			defer cancel()
+			for _, size := range []int{12 << 20, 13 << 20, 7 << 19} {
+				nc, _ := net.Pipe()
+				memory := l.s.o.Listener.Adopt(nc, "AMQP", auth.Identity{}).Memory
+				defer memory.Close()
+				memory.Pause(true)
+				if err := memory.Take(ctx, size); err != nil {
+					l.t.Errorf("in a transaction: %v: no room for %d bytes: %v", inTransaction, size, err)
 				}
-				_ = r.conn.Close()
-			})
-			l.crowd()
-			running.Wait()
+			}
 		})
 	}
 }
