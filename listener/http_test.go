@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 )
@@ -23,12 +24,21 @@ func runHTTP(t *testing.T, s *Server, encrypted bool, entered *atomic.Int32) (ad
 		}
 	})}
 	server.SetKeepAlivesEnabled(false)
+	var conns sync.WaitGroup // net/http keeps a connection with an unread body for a while, even after Close
+	server.ConnState = func(_ net.Conn, state http.ConnState) {
+		switch state {
+		case http.StateNew:
+			conns.Add(1)
+		case http.StateClosed:
+			conns.Done()
+		}
+	}
 	socket, done := must(net.Listen("tcp", "127.0.0.1:0")), make(chan struct{})
 	go func() {
 		defer close(done)
 		_ = s.RunHTTP(socket, HTTP{Server: server, TLS: encrypted, Probe: func(r *http.Request) bool { return r.URL.Path == "/healthz" }})
 	}()
-	t.Cleanup(func() { _ = server.Close(); <-done })
+	t.Cleanup(func() { _ = server.Close(); <-done; conns.Wait() })
 	return socket.Addr().String()
 }
 
