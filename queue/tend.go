@@ -28,6 +28,8 @@ type tending struct {
 	limits atomic.Pointer[limits]
 
 	image atomic.Pointer[meta.Image] // from which limits were made
+	// tended is the metadata at the last tendOnce. It can be older than image, because requests also bring the limits up to date.
+	tended atomic.Pointer[meta.Image]
 	// setting is held while settings of the ledger are compared and logged: MaxLength must not be set after screening has begun.
 	setting iolock.Mutex
 
@@ -117,6 +119,7 @@ func (l *lead) tendOnce() {
 		l.plan(clockRetry)
 		return
 	}
+	l.tending.tended.Store(l.s.node.Image())
 	limits := l.keepSettings()
 	if limits == nil {
 		return
@@ -195,7 +198,8 @@ func (l *lead) beginSettings() {
 
 // look has the queue tended if the metadata has changed, if its first message may have, or if somebody deletes it, who may fail.
 func (l *lead) look() {
-	if l.tending.seen.Load() || l.tending.closed.Load() > 0 || l.tending.image.Load() != l.s.node.Image() {
+	t, img := &l.tending, l.s.node.Image()
+	if t.seen.Load() || t.closed.Load() > 0 || t.image.Load() != img || t.tended.Load() != img {
 		l.plan(0)
 	}
 }
