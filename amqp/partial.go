@@ -101,6 +101,7 @@ func (ch *channel) appendBody(part []byte) error {
 	m := &ch.content
 	if size := len(m.body) + len(part); size > cap(m.body) {
 		capacity := min(2*size, size+m.missing)
+		ch.c.nc.Memory.Expect(size + m.missing)
 		if err := ch.c.reserve(capacity - cap(m.body)); err != nil {
 			return err
 		}

@@ -76,6 +76,7 @@ func (k *conn) chargeArrived(budget *semaphore.Weighted, cost int64) error {
 // error. While the budget has plenty of room, a frame of the usual size is allocated at once. Otherwise its memory follows what arrives.
 func (k *conn) readLarge(size int) (frame *protocol.Frame, taken int, err error) {
 	memory := k.link.Memory
+	memory.Expect(size)
 	first := min(size, protocol.GrowStep)
 	if memory.TryTake(protocol.FrameCapacity(first)) {
 		taken = protocol.FrameCapacity(first)

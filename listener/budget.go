@@ -19,7 +19,7 @@ const (
 	patience = 400 * time.Millisecond
 	// progressShare defines progress: the input has grown by this fraction (1/16) of the memory that it holds.
 	progressShare = 16
-	// A connection that makes progress is evicted only if it holds hogFactor times more than a waiting one needs, and hogFactor MiB at least.
+	// A connection that makes progress is evicted only if it holds hogFactor times more than a waiting one needs or expects, and hogFactor MiB at least.
 	hogFactor = 4
 	// alertTime is how long the budget stays on alert after a connection has held memory without finishing its input.
 	alertTime = 10 * time.Second
@@ -75,6 +75,8 @@ type Account struct {
 	arrived    atomic.Int64 // bytes received since progressed, less those consumed
 	progressed atomic.Int64 // when the input last made progress
 	pausedAt   atomic.Int64 // when the broker began to keep the input waiting; 0 if it does not
+
+	expected atomic.Int64 // see Expect
 
 	// b.mu guards the rest.
 	charged int64
@@ -338,7 +340,7 @@ func (b *budget) arbitrate() {
 			break
 		}
 		next := b.waiters[0]
-		hog := now.Sub(next.since) >= patience && a.charged >= hogFactor*max(next.needs, 1<<20)
+		hog := now.Sub(next.since) >= patience && a.charged >= hogFactor*max(next.needs, next.account.expected.Load(), 1<<20)
 		if a.stalled() || hog {
 			b.alertUntil = now.Add(alertTime)
 			b.evict(a)

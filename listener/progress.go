@@ -8,6 +8,10 @@ import "time"
 // clock returns monotonic nanoseconds. It never returns 0.
 func (b *budget) clock() int64 { return int64(time.Since(b.started)) + 1 }
 
+// Expect tells the announced size of the input that is arriving. It reserves nothing. A connection that waits for memory does not have others evicted
+// for input that is about as large as its own will be.
+func (a *Account) Expect(size int) { a.expected.Store(int64(size)) }
+
 // Received reports that n more bytes have arrived in memory that was taken before. It counts as progress.
 func (a *Account) Received(n int) {
 	if held := a.held.Load(); held > allowance && a.arrived.Add(int64(n)) >= held/progressShare {

@@ -1,6 +1,7 @@
 package listener
 
 import (
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -63,4 +64,43 @@ func TestLargeMessageDoesNotHideTheProgressOfTheNext(t *testing.T) {
 			a.Consumed(16 * mib)
 		}
 	})
+}
+
+// Publishers begin one after the other, and their messages together exceed the budget. Each newcomer waits behind messages that are nearly complete,
+// but no larger than its own will be.
+func TestStaggeredSendersOfLargeMessagesAreNotEvicted(t *testing.T) {
+	const size, frame = 16 * mib, mib / 8
+	for _, messages := range []int{1, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			b := budgetOf(128 * mib)
+			var senders sync.WaitGroup
+			for range 20 {
+				a := b.open(func() {})
+				a.OnEvict(func() {})
+				senders.Go(func() {
+					defer a.Close()
+					for range messages {
+						a.Expect(size)
+						for got, capacity := frame, 0; got <= size; got += frame {
+							if grown := min(2*got, size); got > capacity {
+								if a.Take(t.Context(), grown-capacity) != nil {
+									return
+								}
+								capacity = grown
+							}
+							a.Received(frame)
+							time.Sleep(25 * time.Millisecond)
+						}
+						a.Release(size)
+						a.Consumed(size)
+					}
+				})
+				time.Sleep(160 * time.Millisecond)
+			}
+			senders.Wait()
+			if n := b.evictions.Load(); n != 0 {
+				t.Errorf("with %d messages each, %d of 20 senders were evicted", messages, n)
+			}
+		})
+	}
 }

@@ -3,6 +3,7 @@ package operations
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 )
 
@@ -35,9 +36,7 @@ func GroupsOfTopics(ctx context.Context, adm Client, topics ...string) (map[stri
 	}
 	states, failures := DescribeGroups(ctx, adm, slices.Compact(names)...)
 	if len(states) > 0 {
-		for name, err := range LagsOf(ctx, adm, states) {
-			failures[name] = err
-		}
+		maps.Copy(failures, LagsOf(ctx, adm, states))
 	}
 	for _, name := range sortedKeys(failures) {
 		// A group may have been deleted meanwhile, and a user may be allowed to list groups without describing them.

@@ -161,7 +161,7 @@ func (l *lead) admit(x *admitting, limits *limits, next, end int64) error {
 			next = m.offset + 1
 			read += len(m.message.Body) + len(m.message.Properties)
 			if x.size >= screenSize || (match != nil && l.ctx.Err() != nil) {
-				return nil // one batch may have more records than a command takes
+				return nil //nolint:nilerr // one batch may have more records than a command takes, and the caller notices the end of the leadership
 			}
 		}
 		if next < b.next {

@@ -364,7 +364,7 @@ func (w *watch) deliver(b []byte, l *lead, window int) (_ []byte, more bool) {
 			break
 		} else {
 			b = appendDelivery(b, &a, &m)
-			delivered += int(m.message.Size())
+			delivered += m.message.Size()
 		}
 		was := t.sent[a.consumer]
 		t.sent[a.consumer] = sent{number: a.Number, bytes: was.bytes + m.message.Size()}
