@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -9,6 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -47,6 +50,9 @@ func acceptQueueNames(commands []*cli.Command) {
 
 // withTopicNames returns a context in which the arguments and the flags name topics. For all other flags it refers to c.
 func withTopicNames(c *cli.Context, inArguments bool, flags []cli.Flag) (*cli.Context, error) {
+	if c.Bool("regex") && c.String("vhost") != meta.DefaultVHost {
+		return nil, usageError{"--regex and --vhost cannot be combined: --regex matches the names of topics, and --vhost needs the name of a queue"}
+	}
 	set := flag.NewFlagSet(c.Command.Name, flag.ContinueOnError)
 	for _, f := range flags {
 		name := f.Names()[0]
@@ -115,8 +121,16 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 	}
 	var q queueRow
 	_, err := manage(c, http.MethodGet, apiPath("queues", vhost, name), nil, &q)
+	if err == nil && q.VHost != vhost {
+		// This is the plain topic VHOST.NAME. An older broker returns it even if the virtual host does not exist.
+		if _, absent := manage(c, http.MethodGet, apiPath("vhosts", vhost), nil, nil); exitCode(absent) == exitNotFound {
+			err = absent
+		}
+	}
 	r, refused := errors.AsType[*refusal](err)
 	switch {
+	case err == nil && !elsewhere && q.Topic != name && meta.ValidateName(name) == nil:
+		return topicIfExists(c, name, q.Topic)
 	case err == nil:
 		return q.Topic, nil
 	case elsewhere && pattern && exitCode(err) == exitNotFound:
@@ -130,4 +144,25 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 		return "", err
 	}
 	return name, nil // the command reports what is wrong with the name or with the connection
+}
+
+// topicIfExists returns name if a topic has that name, and otherwise fallback.
+func topicIfExists(c *cli.Context, name, fallback string) (string, error) {
+	if c.String("http") != "" { // the Kafka port may be out of reach; the list of queues includes plain topics
+		var all []queueRow
+		_, err := manage(c, http.MethodGet, apiPath("queues", meta.DefaultVHost)+"?columns=topic", nil, &all)
+		if slices.ContainsFunc(all, func(q queueRow) bool { return q.Topic == name }) {
+			return name, nil
+		}
+		return fallback, err
+	}
+	topic := name
+	err := withAdmin(c, func(ctx context.Context, adm *kadm.Client) error {
+		details, err := adm.ListTopicsWithInternal(ctx, name)
+		if errors.Is(details[name].Err, kerr.UnknownTopicOrPartition) {
+			topic = fallback
+		}
+		return err
+	})
+	return topic, err
 }

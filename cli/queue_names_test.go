@@ -39,6 +39,25 @@ func TestTopicCommandsKnowQueues(t *testing.T) {
 	c.must("group list -t %DLQ%mails", "audit")
 }
 
+func TestQueueNameNeverSelectsAnUnrelatedTopic(t *testing.T) {
+	c := commands{t, testBroker(t, nil)}
+	c.must("topic create shop.orders shop-orders -p 1")
+	for _, command := range []string{"topic delete", "topic empty", "topic describe", "queue delete"} {
+		c.fails(command+" orders --vhost shop", exitNotFound, "there is no queue orders in virtual host shop")
+	}
+	c.must("topic delete orders --vhost shop --if-exists", "not there")
+
+	c.must("vhost create shop")
+	c.fails("topic delete orders --vhost shop --regex --yes", exitUsage, "cannot be combined")
+	c.must("topic describe orders --vhost shop", "topic shop.orders")
+	c.must("topic list", "shop.orders", "shop-orders")
+
+	c.must("queue declare __jobs")
+	c.must("topic create __jobs -p 1")
+	c.must("topic delete __jobs", "__jobs: deleted")
+	c.must("topic describe __jobs", "stores queue __jobs")
+}
+
 func TestMissingTopicIsNamedAsSuch(t *testing.T) {
 	c := commands{t, testBroker(t, map[string]string{"auto.create.topics.enable": "false"})}
 	for _, line := range []string{

@@ -21,8 +21,11 @@ func (a *api) vhostOf(r *http.Request) (string, error) {
 	return name, nil
 }
 
-// queueOf returns what the path names.
+// queueOf returns what the path names. The topic shop.orders is the stream orders only if the virtual host shop exists.
 func (a *api) queueOf(r *http.Request) (*meta.Topic, error) {
+	if _, err := a.vhostOf(r); err != nil {
+		return nil, err
+	}
 	if t := a.Node.Image().Queue(part(r, "vhost"), part(r, "name")); t != nil {
 		return t, nil
 	}
@@ -218,6 +221,9 @@ func (a *api) cancelDelayed(r *http.Request) (any, error) {
 	}
 	if err != nil || wrong != nil || query.Has("offset") == (id != "") || query.Has("offset") && offset < 0 {
 		return nil, badRequest("name a message by offset, with partition if the queue has several, or by message-id")
+	}
+	if _, err := a.vhostOf(r); err != nil {
+		return nil, err
 	}
 	// Who reads a queue takes its messages out anyway. Who reads a stream does not.
 	if q, ok := a.Queues.Queue(part(r, "vhost"), part(r, "name")); ok && !q.Topic.HasLedger() {
