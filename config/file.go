@@ -54,6 +54,11 @@ func loadFile(file []byte, out map[string]string) []error {
 	if slices.ContainsFunc(entries, func(e fileEntry) bool { return brokerSetting(e.name) == nil && rabbitMQName.MatchString(e.name) }) {
 		return []error{errRabbitMQFile}
 	}
+	if at := slices.IndexFunc(entries, fileEntry.isBrokenPEM); isProperties && at >= 0 {
+		// The other mistakes are not listed, because the lines of a private key would appear in them as unknown settings.
+		return []error{fmt.Errorf("configuration file, line %d: %w: PEM text is incomplete or outside of any setting; "+
+			`in a value, every line of PEM text but the last must end with \`, entries[at].line, ErrInvalid)}
+	}
 	var mistakes []error
 	for _, e := range entries {
 		if err := e.putInto(out); err != nil {
@@ -67,6 +72,12 @@ func loadFile(file []byte, out map[string]string) []error {
 		dropControllerListeners(out)
 	}
 	return mistakes
+}
+
+// isBrokenPEM reports whether the entry is a boundary line of PEM text, or has a value that ends in the middle of PEM text.
+func (e fileEntry) isBrokenPEM() bool {
+	const begin, end = "-----BEGIN", "-----END"
+	return strings.Contains(e.name, begin) || strings.Contains(e.name, end) || strings.Count(e.value, begin) > strings.Count(e.value, end)
 }
 
 func (e fileEntry) putInto(out map[string]string) error {

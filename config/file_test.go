@@ -54,3 +54,22 @@ func TestAllMistakesOfAFileAreListed(t *testing.T) {
 		}
 	}
 }
+
+func TestLinesOfAPrivateKeyAreNeverQuoted(t *testing.T) {
+	const begin, body, end = "-----BEGIN PRIVATE KEY-----", "c2VjcmV0", "-----END PRIVATE KEY-----"
+	const setting = "node.id=1\nssl.keystore.key="
+	for _, pem := range []string{
+		begin + "\n" + body + "\n" + end,
+		begin + "\\\n" + body + "\n" + body + "==\n" + end,
+		begin + "\n" + body,
+		"\n" + begin + "\n" + body + "\n" + end,
+	} {
+		_, err := Load([]byte(setting+pem), nil, nil)
+		if err == nil || !strings.Contains(err.Error(), "PEM text") || strings.Contains(err.Error(), body) {
+			t.Errorf("%q: %v", pem, err)
+		}
+	}
+	if mistakes := loadFile([]byte(setting+begin+"\\\n"+body+"\\\n"+end), map[string]string{}); len(mistakes) > 0 {
+		t.Errorf("with backslashes: %v", mistakes)
+	}
+}
