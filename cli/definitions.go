@@ -93,7 +93,9 @@ func readDefinitions(c *cli.Context, file string) (map[string]json.RawMessage, e
 		return nil, usageError{fmt.Sprintf("%s is no file of definitions: %v", file, placed(b, err))}
 	}
 	if !slices.ContainsFunc(management.DefinitionLists, func(list string) bool { return parts[list] != nil }) {
-		return nil, usageError{fmt.Sprintf("%s is no file of definitions: it has no queues, exchanges, users or other such lists; it begins with %.100q", file, b)}
+		keys := sortedKeys(parts) // the values may be passwords
+		return nil, usageError{fmt.Sprintf("%s is no file of definitions: it has no queues, exchanges, users or other such lists; its keys include %.40q",
+			file, keys[:min(len(keys), 10)])}
 	}
 	return parts, nil
 }

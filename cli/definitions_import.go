@@ -85,9 +85,11 @@ func (i *definitionsImport) run(ctx context.Context, parts map[string]json.RawMe
 	rest := maps.Clone(parts)
 	maps.DeleteFunc(rest, func(name string, _ json.RawMessage) bool { return slices.Contains(management.DefinitionLists, name) })
 	for _, name := range sortedKeys(rest) {
-		if encodedSize(rest[name]) > importBytes {
+		if !management.IsDefinitionField(name) && !hasEntries(rest[name]) {
+			i.Skipped = append(i.Skipped, fmt.Sprintf("%.100s: this field is unknown and has no definitions", name))
+		} else if encodedSize(rest[name]) > importBytes {
 			i.NotTaken = append(i.NotTaken, fmt.Sprintf("%s: it is larger than the limit of %d bytes", name, importBytes))
-		} else if _, err := i.send(ctx, name, rest[name]); err != nil {
+		} else if _, err := i.send(ctx, name, 0, rest[name]); err != nil {
 			return err
 		}
 	}
@@ -97,6 +99,12 @@ func (i *definitionsImport) run(ctx context.Context, parts map[string]json.RawMe
 		}
 	}
 	return nil
+}
+
+// hasEntries reports whether a value is a list that is not empty.
+func hasEntries(value json.RawMessage) bool {
+	var entries []json.RawMessage
+	return json.Unmarshal(value, &entries) == nil && len(entries) > 0
 }
 
 // encodedSize is what a value takes in a request, where it has no white space, and escapes for some characters.
@@ -110,8 +118,8 @@ func (i *definitionsImport) sendList(ctx context.Context, list string, raw json.
 	if raw != nil && json.Unmarshal(raw, &entries) != nil {
 		i.NotTaken = append(i.NotTaken, list+": it is not a list")
 	}
-	for len(entries) > 0 {
-		n := 0
+	for total := len(entries); len(entries) > 0; {
+		first, n := total-len(entries), 0
 		for size := 0; n < min(len(entries), importAtOnce); n++ {
 			size += encodedSize(entries[n])
 			if size > importBytes {
@@ -119,11 +127,11 @@ func (i *definitionsImport) sendList(ctx context.Context, list string, raw json.
 			}
 		}
 		if n == 0 {
-			i.NotTaken = append(i.NotTaken, fmt.Sprintf("%s %s: it is larger than the limit of %d bytes", list, management.EntryName(entries[0]), importBytes))
+			i.NotTaken = append(i.NotTaken, fmt.Sprintf("%s: it is larger than the limit of %d bytes", management.EntryName(list, first, entries[0]), importBytes))
 			entries = entries[1:]
 			continue
 		}
-		left, err := i.send(ctx, list, entries[:n])
+		left, err := i.send(ctx, list, first, entries[:n])
 		if err != nil {
 			return err
 		}
@@ -140,10 +148,11 @@ func (i *definitionsImport) sendList(ctx context.Context, list string, raw json.
 // ignoredByOlderBroker is what send returns if the broker has passed over all entries without a word.
 const ignoredByOlderBroker = -1
 
-// send imports one part of the file, and returns how many of its entries were not imported.
-func (i *definitionsImport) send(ctx context.Context, name string, value any) (left int, err error) {
+// send imports one part of the file, and returns how many of its entries were not imported. first is the index of its first entry.
+func (i *definitionsImport) send(ctx context.Context, name string, first int, value any) (left int, err error) {
 	var report management.ImportReport
-	status, err := i.operator.manage(ctx, http.MethodPost, definitionsPath(i.vhost)+"?report=true", map[string]any{name: value}, &report)
+	path := fmt.Sprintf("%s?report=true&first-index=%d", definitionsPath(i.vhost), first)
+	status, err := i.operator.manage(ctx, http.MethodPost, path, map[string]any{name: value}, &report)
 	// An older broker sends no report. It answers with 204, or with an error that lists the entries.
 	if r, refused := errors.AsType[*refusal](err); refused && len(r.NotTaken) > 0 {
 		report.NotTaken, err = r.NotTaken, nil

@@ -19,8 +19,28 @@ func TestDefinitionsImport(t *testing.T) {
 		return "definitions import " + file
 	}
 	t.Run("a wrong file is refused", func(*testing.T) {
-		c.fails(importing(`{"error": "not_authorized", "reason": "Login failed"}`), exitUsage, "not_authorized")
+		c.fails(importing(`{"error": "not_authorized", "reason": "Login failed"}`), exitUsage, `its keys include ["error" "reason"]`)
 		if code, _, stderr := c.run(importing(`{"queues": {"name": "q"}}`)); code != exitFailed || !strings.Contains(stderr, "not a list") {
+			t.Errorf("%d %s", code, stderr)
+		}
+	})
+	t.Run("errors do not quote passwords", func(t *testing.T) {
+		for file, want := range map[string]string{
+			`{"password": "hunter2"}`:              `["password"]`,
+			`{"users": [{"password": "hunter2"}]}`: "users[0]: ",
+			`{"exchanges": [` + strings.Repeat(`{"type": "direct"},`, importAtOnce+1) + `{"password": "hunter2"}]}`: fmt.Sprintf("exchanges[%d]: ", importAtOnce+1),
+		} {
+			if code, out, stderr := c.run(importing(file)); code == 0 || !strings.Contains(stderr, want) || strings.Contains(out+stderr, "hunter2") {
+				t.Errorf("want %s: %d %s%s", want, code, out, stderr)
+			}
+		}
+	})
+	t.Run("an unknown field fails only if it has entries", func(t *testing.T) {
+		code, out, stderr := c.run(importing(`{"_comment": "x", "more": [], "rabbit_version": "4.2.0", "queues": [{"name": "a"}]}`))
+		if code != 0 || !strings.Contains(out, "1 queues") || !strings.Contains(stderr, "skipped _comment") || strings.Contains(stderr, "rabbit_version") {
+			t.Errorf("%d %s%s", code, out, stderr)
+		}
+		if code, _, stderr := c.run(importing(`{"qeues": [{"name": "a"}], "queues": []}`)); code != exitFailed || !strings.Contains(stderr, "qeues") {
 			t.Errorf("%d %s", code, stderr)
 		}
 	})

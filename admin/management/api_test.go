@@ -36,11 +36,16 @@ func startWith(t *testing.T, guard *auth.Guard) *httptest.Server {
 
 func startNode(t *testing.T, guard *auth.Guard) (*httptest.Server, *cluster.Node) {
 	t.Helper()
+	return startAtLevel(t, guard, meta.BalsaLevel)
+}
+
+func startAtLevel(t *testing.T, guard *auth.Guard, level int16) (*httptest.Server, *cluster.Node) {
+	t.Helper()
 	queues := queue.New(queue.Options{})
 	n, err := cluster.Start(t.Context(), cluster.Options{
 		NodeID: 1, DataDir: t.TempDir(), ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), BootstrapExpect: 1, Version: "test",
 		Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9092}},
-		Features:  map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.BalsaLevel}},
+		Features:  map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: level}},
 		Machine:   func(t *meta.Topic, p int32) partition.StateMachine { return queues.Machine(t, p) },
 	})
 	if err != nil {

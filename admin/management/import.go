@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -36,6 +37,14 @@ var origin = []string{
 // vhostFields are the fields in which the export of one virtual host describes that host.
 var vhostFields = []string{"metadata", "description", "tags", "default_queue_type", "limits"}
 
+// IsDefinitionField reports whether an import knows this top-level field of a file of definitions.
+func IsDefinitionField(name string) bool {
+	return slices.Contains(DefinitionLists, name) || slices.Contains(origin, name) || slices.Contains(vhostFields, name)
+}
+
+// needsUpgrade is the reason for leaving out the parts of a file that the cluster cannot store at its feature level.
+var needsUpgrade = skip(fmt.Sprintf("this needs balsa.version %d; run `balsa feature upgrade` and import the file again", meta.TrustLevel))
+
 // importAtOnce is how many queues, exchanges or bindings are declared at the same time.
 const importAtOnce = 16
 
@@ -59,11 +68,20 @@ func (a *api) importDefinitions(r *http.Request) (any, error) {
 	if len(parts) == 0 {
 		return nil, badRequest("the request has no definitions")
 	}
-	i := &importer{a: a, r: r, vhost: vhost, parts: parts}
+	first, err := strconv.ParseUint(cmp.Or(r.URL.Query().Get("first-index"), "0"), 10, 30)
+	if err != nil {
+		return nil, badRequest("first-index must be a whole number from 0 to 1073741823")
+	}
+	i := &importer{a: a, r: r, vhost: vhost, parts: parts, first: int(first)}
 	if err := i.ownVHost(); err != nil {
 		return nil, err
 	}
-	each(i, "vhosts", importAtOnce, func(v *virtualHost) error { return a.setVHost(r, v) })
+	each(i, "vhosts", importAtOnce, i.virtualHost)
+	if a.Node.Image().Feature(meta.FeatureBalsa) < meta.TrustLevel {
+		for _, list := range []string{"users", "permissions", "topic_permissions"} {
+			each(i, list, 1, func(*json.RawMessage) error { return needsUpgrade })
+		}
+	}
 	each(i, "users", 1, i.user)
 	each(i, "permissions", 1, i.permission) // in the order of the file, because two of them can conflict
 	each(i, "topic_permissions", 1, (*topicPermission).check)
@@ -97,6 +115,7 @@ type importer struct {
 	r     *http.Request
 	vhost string                     // of entries that do not name theirs
 	parts map[string]json.RawMessage // still to be imported
+	first int                        // the index in the file of each list's first entry, if the request is a piece of a file
 
 	mu     sync.Mutex // guards report
 	report ImportReport
@@ -130,7 +149,7 @@ func (i *importer) ownVHost() error {
 	}
 	v := virtualHost{Name: i.vhost}
 	if err = decodeObject(b, &v); err == nil {
-		err = i.a.setVHost(i.r, &v)
+		err = i.virtualHost(&v)
 	}
 	if err != nil {
 		i.add(&i.report.NotTaken, "vhosts "+i.vhost+": "+err.Error())
@@ -154,7 +173,7 @@ func each[T any](i *importer, list string, atOnce int, take func(*T) error) {
 	}
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, atOnce)
-	for _, entry := range entries {
+	for n, entry := range entries {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
@@ -170,14 +189,15 @@ func each[T any](i *importer, list string, atOnce int, take func(*T) error) {
 			if _, skipped := errors.AsType[skip](err); skipped {
 				to = &i.report.Skipped
 			}
-			i.add(to, list+" "+EntryName(entry)+": "+err.Error())
+			i.add(to, EntryName(list, i.first+n, entry)+": "+err.Error())
 		})
 	}
 	wg.Wait()
 }
 
-// EntryName names an entry of a file of definitions in messages, whatever else is wrong with it.
-func EntryName(entry json.RawMessage) string {
+// EntryName names an entry of a file of definitions in messages, whatever else is wrong with it. An entry without a name is
+// identified by its index in the list, because its text may contain a password.
+func EntryName(list string, index int, entry json.RawMessage) string {
 	var e struct {
 		Name, Component, User, Exchange, VHost, Source, Destination string
 		Key                                                         string `json:"routing_key"`
@@ -188,12 +208,26 @@ func EntryName(entry json.RawMessage) string {
 		name = fmt.Sprintf("%s -> %s (%s)", e.Source, e.Destination, e.Key)
 	}
 	if name == "" {
-		return fmt.Sprintf("%.100s", strings.Join(strings.Fields(string(entry)), " "))
+		return fmt.Sprintf("%s[%d]", list, index)
 	}
 	if e.VHost != "" && e.VHost != meta.DefaultVHost {
 		name += " in vhost " + e.VHost
 	}
-	return fmt.Sprintf("%.1000s", name)
+	return fmt.Sprintf("%s %.1000s", list, name)
+}
+
+func (i *importer) virtualHost(v *virtualHost) error {
+	skipped, err := i.a.setVHost(i.r, v)
+	if err != nil {
+		return err
+	}
+	if skipped {
+		i.add(&i.report.Notes, "vhosts "+v.Name+": its properties and limits are skipped: "+needsUpgrade.Error())
+	}
+	if v.Tracing {
+		i.add(&i.report.Notes, "vhosts "+v.Name+": tracing has no effect; `balsa queue trace` follows the messages of a queue")
+	}
+	return nil
 }
 
 // user creates a user. One who exists keeps the password and the tags, so an import cannot lock out an administrator.

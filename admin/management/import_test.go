@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
 func TestEachEntryOfAnImportSucceedsOrIsNamed(t *testing.T) {
@@ -13,7 +15,7 @@ func TestEachEntryOfAnImportSucceedsOrIsNamed(t *testing.T) {
 		"queues": [{"name": "a", "arguments": []}, {"name": "b", "durable": "perhaps"}, {"durable": true}, null, {"name": "c"}],
 		"bindings": [{"source": "amq.direct", "destination": "a", "destination_type": "topic"}],
 		"exchanges": {"name": "x"}}`, 400, ``)
-	for _, named := range []string{"queues b: ", `queues {\"durable\": true}: it has no name`, "queues null: ", "bindings amq.direct", "exchanges: it is not a list"} {
+	for _, named := range []string{"queues b: ", "queues[2]: it has no name", "queues[3]: ", "bindings amq.direct", "exchanges: it is not a list"} {
 		if !strings.Contains(answer, named) {
 			t.Errorf("%s does not have %q", answer, named)
 		}
@@ -82,4 +84,23 @@ func TestFileThatRabbitMQ42ExportedIsImportedWhole(t *testing.T) {
 	}
 	j.permits("ann create shop jobs", "ann !create shop cl", "ann read shop jobs2", "ann !write / plain", "ann describe")
 	expect(t, server, `GET /api/queues/shop/jobs`, 200, `{"type": "quorum", "effective_policy_definition": {"max-length": 100, "message-ttl": 1000}}`)
+}
+
+func TestWhatNeedsAFeatureUpgradeIsSkipped(t *testing.T) {
+	server, _ := startAtLevel(t, nil, meta.TrustLevel-1)
+	expect(t, server, `PUT /api/vhosts/app {"description": "x", "tracing": true}`, 201, ``)
+	expect(t, server, `GET /api/vhosts/app`, 200, `{"description": ""}`)
+	const file = ` {"vhosts": [{"name": "plain"}, {"name": "shop", "metadata": {"description": "x"}, "limits": {"max-queues": 5}}],
+		"users": [{"name": "ann", "password": "secret"}],
+		"permissions": [{"user": "ann", "vhost": "shop", "configure": ".*", "write": ".*", "read": ".*"}],
+		"topic_permissions": [{"user": "ann", "vhost": "shop", "write": "^a", "read": "^a"}],
+		"queues": [{"name": "q", "vhost": "shop"}]}`
+	const why = ": this needs balsa.version 9; run `balsa feature upgrade` and import the file again"
+	expect(t, server, `POST /api/definitions?report=true`+file, 200, `{"not_taken": null,
+		"skipped": ["users ann`+why+`", "permissions ann in vhost shop`+why+`", "topic_permissions ann in vhost shop`+why+`"],
+		"notes": ["vhosts shop: its properties and limits are skipped`+why+`"]}`)
+	expect(t, server, `POST /api/definitions`+file, 204, ``)
+	expect(t, server, `POST /api/definitions {"original_vhost_name": "one", "description": "x", "queues": [{"name": "q"}]}`, 204, ``)
+	expect(t, server, `GET /api/queues`, 200, `[{"vhost": "one"}, {"vhost": "shop"}]`)
+	expect(t, server, `GET /api/users`, 200, `[]`)
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"maps"
 	"net/http"
+	"slices"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
@@ -41,7 +42,7 @@ type virtualHost struct {
 	Name     string          `json:"name"`
 	Metadata json.RawMessage `json:"metadata"`
 	Limits   fields          `json:"limits"`
-	Tracing  flag            `json:"tracing"`
+	Tracing  flag            `json:"tracing"` // accepted, and without effect
 }
 
 // settings returns the properties that the virtual host has after the request.
@@ -62,9 +63,6 @@ func (v *virtualHost) settings(img *meta.Image) (meta.VHostSettings, error) {
 	default:
 		return s, badRequest("default_queue_type must be classic, quorum or stream")
 	}
-	if v.Tracing {
-		return s, badRequest("Balsa does not have tracing for a virtual host; `balsa queue trace` follows the messages of a queue")
-	}
 	return s, nil
 }
 
@@ -72,21 +70,26 @@ func settingsParameter(vhost string, s meta.VHostSettings) meta.Parameter {
 	return parameter(meta.ParameterKey{Component: meta.VHostMetadata, VHost: vhost}, s)
 }
 
-// setVHost creates a virtual host or changes its properties.
-func (a *api) setVHost(r *http.Request, v *virtualHost) error {
+// setVHost creates a virtual host or changes its properties. Below meta.TrustLevel the cluster cannot store properties and
+// limits, so they are left out, and skipped reports whether v has any.
+func (a *api) setVHost(r *http.Request, v *virtualHost) (skipped bool, err error) {
 	img := a.Node.Image()
 	settings, err := v.settings(img)
 	if err != nil {
-		return err
+		return false, err
 	}
 	parameters, err := vhostLimits.parameters(v.Name, v.Limits)
 	if err != nil {
-		return err
+		return false, err
 	}
 	if err := a.createVHost(r, v.Name); err != nil {
-		return err
+		return false, err
 	}
-	return a.setParameters(r.Context(), append(parameters, settingsParameter(v.Name, settings))...)
+	parameters = append(parameters, settingsParameter(v.Name, settings))
+	if img.Feature(meta.FeatureBalsa) < meta.TrustLevel {
+		return slices.ContainsFunc(parameters, func(p meta.Parameter) bool { return p.Value != "" }), nil
+	}
+	return false, a.setParameters(r.Context(), parameters...)
 }
 
 // vhostDefinition describes a virtual host without its state.
@@ -146,7 +149,8 @@ func (a *api) putVHost(r *http.Request) (any, error) {
 	}
 	v.Name = part(r, "vhost")
 	_, missing := a.vhostOf(r)
-	return put(missing != nil), a.setVHost(r, &v)
+	_, err := a.setVHost(r, &v)
+	return put(missing != nil), err
 }
 
 func (a *api) deleteVHost(r *http.Request) (any, error) {
