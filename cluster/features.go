@@ -67,12 +67,55 @@ const featuresEvery = 2 * time.Second
 // UpdateFeatures changes the finalized levels, all or none. It returns when the living brokers know the new levels.
 func (n *Node) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, validateOnly bool) error {
 	img := n.Image()
+	if err := checkStreamPolicies(img, updates); err != nil {
+		return err
+	}
 	cmd := meta.UpdateFeatures{Updates: updates}
 	if validateOnly || img.Features.Epoch == 0 {
 		_, _, err := meta.Apply(img, img.Version+1, cmd)
 		return err
 	}
 	return n.changeEverywhere(ctx, cmd)
+}
+
+// checkStreamPolicies refuses to raise balsa.version to meta.TrustLevel while that would change the settings of a stream. Policies apply
+// to streams from that level on, so a policy that was written for queues would delete their messages.
+func checkStreamPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
+	reaches := func(u meta.FeatureUpdate) bool { return u.Name == meta.FeatureBalsa && u.Level >= meta.TrustLevel }
+	if img.Feature(meta.FeatureBalsa) >= meta.TrustLevel || !slices.ContainsFunc(updates, reaches) {
+		return nil
+	}
+	upgraded := *img
+	upgraded.Features.Levels = map[string]int16{meta.FeatureBalsa: meta.TrustLevel}
+	streams := map[string][]string{} // by the description of their policy
+	for name, t := range img.Queues {
+		if !maps.Equal(img.EffectiveConfigs(t), upgraded.EffectiveConfigs(t)) {
+			policy, _ := upgraded.PolicyOf(t)
+			policy = fmt.Sprintf("policy %q in vhost %q", policy, name.VHost)
+			streams[policy] = append(streams[policy], strconv.Quote(name.Name))
+		}
+	}
+	if len(streams) == 0 {
+		return nil
+	}
+	var policies []string
+	for policy, names := range streams {
+		policies = append(policies, fmt.Sprintf("%s (streams %s)", policy, firstFew(names)))
+	}
+	return &meta.Error{Code: meta.ErrFeatureUpdate.Code, Message: fmt.Sprintf(
+		"From balsa.version %d on, policies also apply to streams, and messages could be deleted by %s. "+
+			"Narrow or delete each such policy, upgrade, and then set it again if it should apply to the streams.",
+		meta.TrustLevel, firstFew(policies))}
+}
+
+// firstFew sorts the items, and lists the first of them for an error message.
+func firstFew(items []string) string {
+	const shown = 3
+	slices.Sort(items)
+	if len(items) <= shown {
+		return strings.Join(items, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(items[:shown], ", "), len(items)-shown)
 }
 
 // validateTopic checks a topic's settings, also whether every broker understands them. Before balsa.version 4 brokers take two values that

@@ -193,3 +193,54 @@ func TestSettingsThatOlderBrokersMisread(t *testing.T) {
 		}
 	}
 }
+
+func TestUpgradeDoesNotChangeTheRetentionOfStreams(t *testing.T) {
+	dir := t.TempDir()
+	n := featureNode(t, 1, dir, 1, map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.TrustLevel - 1}})
+	waitReady(t, n)
+	change := func(cmd meta.Command) {
+		t.Helper()
+		if err := n.changeEverywhere(ctxFor(t), cmd); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, limit := range map[string]int64{"a": 2000, "b": 2000, "c": 2000, "d": 2000, "already-small": 10} {
+		q := &meta.Queue{VHost: "/", Name: name, Durable: true, Stream: true, Arguments: map[string]any{"x-max-length-bytes": limit}}
+		spec := TopicSpec{Name: name, Partitions: 1, ReplicationFactor: 1, Configs: q.TopicConfigs()}
+		key, value := q.Config()
+		spec.Configs[key] = value
+		if _, errs := n.CreateTopics(ctxFor(t), []TopicSpec{spec}, false); errs[0] != nil {
+			t.Fatal(errs[0])
+		}
+	}
+	policy := meta.SetPolicy{
+		Name:   meta.QueueName{VHost: "/", Name: "cap"},
+		Policy: meta.QueuePolicy{Pattern: ".*", ApplyTo: "all", Definition: `{"max-length-bytes":1000}`},
+	}
+	change(policy)
+	if err := n.Close(ctxFor(t)); err != nil {
+		t.Fatal(err)
+	}
+	n = featureNode(t, 1, dir, 1, map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.TrustLevel}})
+	waitReady(t, n)
+	until(t, "registered with the new level", func() bool { return n.Image().Brokers[1].Features[meta.FeatureBalsa].Max == meta.TrustLevel })
+
+	upgrade := []meta.FeatureUpdate{{Name: meta.FeatureBalsa, Level: meta.TrustLevel, Type: meta.Upgrade}}
+	for _, validateOnly := range []bool{true, false} {
+		err := n.UpdateFeatures(ctxFor(t), upgrade, validateOnly)
+		if !errors.Is(err, meta.ErrFeatureUpdate) || !strings.Contains(err.Error(), `policy "cap" in vhost "/" (streams "a", "b", "c" and 1 more)`) {
+			t.Fatalf("validate only %v: %v", validateOnly, err)
+		}
+	}
+	if level := n.Image().Feature(meta.FeatureBalsa); level != meta.TrustLevel-1 {
+		t.Fatalf("the level is %d", level)
+	}
+	narrowed := policy
+	narrowed.Policy.Pattern = "small"
+	for _, p := range []meta.SetPolicy{narrowed, policy} { // once the level is reached, the policy is no obstacle
+		change(p)
+		if err := n.UpdateFeatures(ctxFor(t), upgrade, false); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
