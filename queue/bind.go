@@ -30,6 +30,11 @@ func (s *Service) Bind(ctx context.Context, b Binding, owner string) error {
 	case b.ToExchange && img.Exchange(b.VHost, b.Target) == nil:
 		return noExchange(b.VHost, b.Target)
 	}
+	// Programs bind again at each start. A stored binding is not checked again, because the rules may have become stricter.
+	binding, targetErr := s.binding(b, owner)
+	if targetErr == nil && x.Bindings.Has(&binding) {
+		return refusal(s.node.Everywhere(ctx))
+	}
 	if err := cmp.Or(router.CheckKey(router.Kind(x), b.Key), router.CheckBinding(router.Kind(x), b.Arguments)); err != nil {
 		return wire.Errorf(wire.PreconditionFailed, "%v", err)
 	}
@@ -38,12 +43,8 @@ func (s *Service) Bind(ctx context.Context, b Binding, owner string) error {
 			return err
 		}
 	}
-	binding, err := s.binding(b, owner)
-	if err != nil {
-		return err
-	}
-	if x.Bindings.Has(&binding) { // programs bind again at each start
-		return refusal(s.node.Everywhere(ctx))
+	if targetErr != nil {
+		return targetErr
 	}
 	return s.change(ctx, meta.Bind{Source: meta.QueueName{VHost: b.VHost, Name: b.Source}, Binding: binding})
 }
