@@ -24,6 +24,7 @@ const (
 	appendFull                   // the leader's disk is full: send it again when there is room
 	appendRefused                // the queue is full: overflow=reject-publish, or x-max-delayed
 	appendSplit                  // nothing was stored: send the first messages by themselves. Their number follows as a varint
+	appendNotYet                 // this attempt stored nothing: send the same batch again, without adding appendAgain
 )
 
 // Flags of an append.
@@ -31,8 +32,16 @@ const (
 	appendAgain      = 1 // the batch may be stored already
 	appendDelayed    = 2 // it has delayed messages
 	appendUrgent     = 4 // it has messages with a priority above normalPriority
-	appendSplittable = 8 // the sender understands appendSplit
+	appendSplittable = 8 // the sender understands appendSplit and appendNotYet
 )
+
+// answer encodes an outcome for a sender whose append has these flags.
+func (o appendOutcome) answer(flags byte) []byte {
+	if o == appendNotYet && flags&appendSplittable == 0 {
+		o = appendLater
+	}
+	return []byte{byte(o)}
+}
 
 // appendFlags returns the flags that a batch needs because of one of its messages. An older leader ignores those that it does not know.
 func appendFlags(m *message.Message) (flags byte) {
@@ -62,7 +71,7 @@ func (s *Service) serveAppend(ctx context.Context, _ int32, payload []byte) ([]b
 	}
 	l := s.leadOf(key)
 	if l != nil && !l.acceptsAppends() {
-		return []byte{byte(appendLater)}, nil
+		return appendNotYet.answer(data[0]), nil
 	}
 	var refused bool
 	if limits := l.limits(); data[0]&(appendAgain|appendSplittable) == appendSplittable && limits.exactLimit() {
@@ -70,7 +79,7 @@ func (s *Service) serveAppend(ctx context.Context, _ int32, payload []byte) ([]b
 		defer l.admission.Unlock()
 		fits, count := l.room(limits, batch)
 		if count < batch.Count() {
-			return binary.AppendUvarint([]byte{byte(appendSplit)}, uint64(count)), nil
+			return splitAnswer(count), nil
 		}
 		refused = !fits
 	} else {
@@ -80,16 +89,23 @@ func (s *Service) serveAppend(ctx context.Context, _ int32, payload []byte) ([]b
 		l.buryRefused(batch)
 		return []byte{byte(appendRefused)}, nil
 	}
-	if data[0]&appendUrgent != 0 && l.limits().twoPriorities() && s.node.Image().Feature(meta.FeatureBalsa) >= meta.TrustLevel && !l.beginScreening() {
-		return []byte{byte(appendLater)}, nil
+	if data[0]&appendUrgent != 0 && l.limits().twoPriorities(s.node.Image()) && !l.beginScreening() {
+		return appendNotYet.answer(data[0]), nil
 	}
 	if data[0]&appendDelayed != 0 {
 		limits := l.limits()
 		if limits == nil || !l.beginScreening() {
-			return []byte{byte(appendLater)}, nil
+			return appendNotYet.answer(data[0]), nil
 		}
 		if data[0]&appendAgain == 0 && l.fullOfDelayed(limits) {
-			return []byte{byte(appendRefused)}, nil
+			// Dead letters are exempt from x-max-delayed, because no publisher could send them again.
+			letters, count := l.leadingLetters(batch)
+			if count < batch.Count() && data[0]&appendSplittable != 0 {
+				return splitAnswer(count), nil
+			}
+			if count < batch.Count() || !letters {
+				return []byte{byte(appendRefused)}, nil
+			}
 		}
 	}
 	messages, bytes := int(batch.Count()), len(batch)
@@ -97,13 +113,13 @@ func (s *Service) serveAppend(ctx context.Context, _ int32, payload []byte) ([]b
 	if outcome == appendDone {
 		s.volumes.stored(key.Topic, messages, bytes)
 	}
-	return []byte{byte(outcome)}, nil
+	return outcome.answer(data[0]), nil
 }
 
 func (s *Service) append(ctx context.Context, key meta.PartitionKey, batch record.Batch) appendOutcome {
 	part, ok := s.node.Partition(key.Topic, key.Partition)
 	if !ok {
-		return appendLater
+		return appendNotYet
 	}
 	settings := part.Config()
 	if !s.fits(key.Topic, len(batch), settings.MaxMessageBytes) {
@@ -112,7 +128,7 @@ func (s *Service) append(ctx context.Context, key meta.PartitionKey, batch recor
 	if settings.LogAppendTime {
 		now, err := s.startTime(ctx) // messages expire by the same clock
 		if err != nil {
-			return appendLater
+			return appendNotYet
 		}
 		batch.SetLogAppendTime(now.UnixMilli())
 	}

@@ -42,3 +42,18 @@ func (l *lead) room(limits *limits, b record.Batch) (fits bool, count int32) {
 	})
 	return fits, count
 }
+
+// leadingLetters tells whether the first message of a batch is a dead letter, and for how many messages in a row the same holds.
+func (l *lead) leadingLetters(b record.Batch) (letters bool, count int32) {
+	parser := l.parser()
+	_ = record.ForEach(b, record.Limits{}, func(r *record.Record) bool { // the batch was checked
+		letter := parser.Parse(r).Letter
+		if count > 0 && letter != letters {
+			return false
+		}
+		letters = letter
+		count++
+		return true
+	})
+	return letters, count
+}

@@ -269,7 +269,8 @@ func (p *pipe) send(out *outgoing) error {
 		payload = append(appendKey(payload[:0], p.key), flags)
 		payload = append(payload, out.batch...)
 		answer, err := p.s.askLeader(p.key, clusterwire.KindAppend, payload, appendTimeout)
-		if !errors.Is(err, errNoLeader) {
+		notYet := err == nil && len(answer) > 0 && appendOutcome(answer[0]) == appendNotYet
+		if !notYet && !errors.Is(err, errNoLeader) {
 			flags |= appendAgain
 		}
 		if errors.Is(err, errDeleted) {
@@ -294,7 +295,7 @@ func (p *pipe) send(out *outgoing) error {
 				return errQueueFull
 			case appendTooLarge:
 				return errTooLarge
-			case appendLater:
+			case appendLater, appendNotYet:
 			}
 		}
 		_ = p.s.sleep(pause.next())

@@ -1,7 +1,8 @@
 package queue
 
 // A leader stores or refuses a batch as a whole. A classic queue that refuses messages when it is full must not exceed its limit, so
-// its leader asks the pipe to split a batch of which only some messages fit (see overflow.go).
+// its leader asks the pipe to split a batch of which only some messages fit (see overflow.go). A queue that has reached
+// x-max-delayed does the same to separate dead letters from the messages that it refuses.
 
 import (
 	"encoding/binary"
@@ -14,6 +15,10 @@ import (
 type splitError struct{ count int32 }
 
 func (splitError) Error() string { return "queue: the batch has to be split" }
+
+func splitAnswer(count int32) []byte {
+	return binary.AppendUvarint([]byte{byte(appendSplit)}, uint64(count))
+}
 
 func readSplit(answer []byte) error {
 	count, _ := binary.Uvarint(answer)

@@ -182,6 +182,9 @@ func TestDefaultQueueType(t *testing.T) {
 		ParameterKey: meta.ParameterKey{Component: meta.VHostMetadata, VHost: "/"}, Value: `{"default_queue_type":"quorum"}`,
 	}))
 	expect(Declare{Name: "new", Durable: true}, "quorum")
+	_, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "log", Durable: true})
+	refused(t, err, wire.PreconditionFailed, "inequivalent arg 'x-queue-type'") // as in RabbitMQ
+	expect(Declare{Name: "log", Durable: true, Arguments: aStream}, "stream")
 	expect(Declare{Name: "named", Durable: true, Arguments: wire.Table{"x-queue-type": "classic"}}, "classic")
 	expect(Declare{Name: "transient"}, "classic")
 	expect(Declare{Name: "temporary", Durable: true, AutoDelete: true}, "classic")

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/router"
 )
@@ -153,7 +154,7 @@ func (l *lead) admit(x *admitting, limits *limits, next, end int64) error {
 			case m.origin != nil:
 				x.add(m.offset, 1, absent)
 			case match == nil || match.Match(&m.message):
-				x.add(m.offset, 1, limits.admission(m))
+				x.add(m.offset, 1, limits.admission(m, l.s.node.Image()))
 			default:
 				x.add(m.offset, 1, absent)
 				l.s.filtered.Add(1)
@@ -173,13 +174,13 @@ func (l *lead) admit(x *admitting, limits *limits, next, end int64) error {
 }
 
 // admission says how the ledger has to take one message.
-func (l *limits) admission(m *stored) (a ledger.Admission) {
+func (l *limits) admission(m *stored, img *meta.Image) (a ledger.Admission) {
 	if l.checking != nil {
 		return ledger.Admission{Due: undecided}
 	}
 	if l.maxPriority > 0 {
 		a.Priority = uint8(min(int64(m.message.Priority()), l.maxPriority))
-	} else if l.twoPriorities() && m.message.Priority() > normalPriority {
+	} else if l.twoPriorities(img) && m.message.Priority() > normalPriority {
 		a.Priority = 1
 	}
 	a.Due = l.due(m)
@@ -193,8 +194,9 @@ func (l *limits) admission(m *stored) (a ledger.Admission) {
 const normalPriority = 4
 
 // twoPriorities reports whether the queue delivers messages above normalPriority first. It is screened from the first such message on.
-func (l *limits) twoPriorities() bool {
-	return l != nil && l.quorum && l.maxPriority < 0 && l.forwarding == nil
+// Below TrustLevel it does not, because the next leader may be an older broker that ignores these priorities.
+func (l *limits) twoPriorities(img *meta.Image) bool {
+	return l != nil && l.quorum && l.maxPriority < 0 && l.forwarding == nil && img.Feature(meta.FeatureBalsa) >= meta.TrustLevel
 }
 
 // keyNumber is the same for a key for ever: ledgers keep it.

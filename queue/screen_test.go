@@ -179,3 +179,13 @@ func TestLargeBatchIsScreenedInParts(t *testing.T) {
 		return all
 	})
 }
+
+// An older leader would ignore the priorities, so the order would depend on which broker leads.
+func TestScreenedQuorumQueueHasNoPrioritiesBeforeTheirLevel(t *testing.T) {
+	s := oneBroker(t, meta.TrustLevel-1)
+	declared(t, s, "jobs", wire.Table{"x-queue-type": "quorum", "x-delayed": true})
+	prioritized(t, s, "jobs", 1, 9)
+	if list := bodies(t, s, "jobs", 2); !slices.Equal(list, []string{"1.0", "9.1"}) {
+		t.Error(list)
+	}
+}

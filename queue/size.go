@@ -10,6 +10,9 @@ import (
 // the routing keys of CC in x-death.
 const headerRoom = 1 << 20
 
+// maxMessageSetting is the highest value of balsa.amqp.message.max.bytes.
+const maxMessageSetting = 96 << 20
+
 // MaxMessageBytes returns the setting balsa.amqp.message.max.bytes. It has no effect below TrustLevel, because older brokers refuse
 // the large calls that carry such messages.
 func (s *Service) MaxMessageBytes() int {
@@ -33,11 +36,16 @@ func (s *Service) checkSize(m *message.Message) error {
 }
 
 // fits reports whether a topic accepts a batch of a gateway. limit is the topic's max.message.bytes. A queue or stream that still has
-// the value with which it was declared follows balsa.amqp.message.max.bytes, so raising that setting applies to existing queues.
+// the value with which it was declared accepts whatever balsa.amqp.message.max.bytes can allow. The current value of that setting
+// applies only to publishers (see checkSize): a message that was stored under a higher value must still be dead-lettered or forwarded.
 func (s *Service) fits(id meta.TopicID, size, limit int) bool {
 	if size <= limit {
 		return true
 	}
-	t := s.node.Image().TopicsByID[id]
-	return t != nil && t.Queue != nil && limit == maxMessage && size <= s.MaxMessageBytes()+headerRoom
+	img, largest := s.node.Image(), maxMessage
+	if img.Feature(meta.FeatureBalsa) >= meta.TrustLevel {
+		largest = maxMessageSetting
+	}
+	t := img.TopicsByID[id]
+	return t != nil && t.Queue != nil && limit == maxMessage && size <= largest+headerRoom
 }
