@@ -16,6 +16,10 @@ import (
 // maxHeld limits the connections that are kept waiting because their address is over its connection rate.
 const maxHeld = 1000
 
+// firstRead is how much a port reads at once while it detects the protocol. It covers a whole TLS ClientHello or HTTP request that was sent to the
+// wrong port: closing a socket with unread bytes would send a reset, from which clients cannot diagnose their mistake.
+const firstRead = 4 << 10
+
 // Protocol is a front end, as a port sees it.
 type Protocol struct {
 	// Magic is the prefix by which a port recognizes the protocol's connections. The first protocol of a port does not need one.
@@ -189,26 +193,26 @@ func (p *Port) prepare(c *Conn) (_ *Protocol, err error) {
 	return p.detect(c)
 }
 
-// detect reads just enough of the connection to tell which protocol it speaks. The limit for the wait is that of an idle connection.
+// detect reads the start of the connection to tell which protocol it speaks. The limit for the wait is that of an idle connection.
 func (p *Port) detect(c *Conn) (*Protocol, error) {
 	if idle := p.s.o.Config().ConnectionsMaxIdle(); idle >= 0 {
 		_ = c.SetReadDeadline(time.Now().Add(idle))
 		defer func() { _ = c.SetReadDeadline(time.Time{}) }()
 	}
 	for {
-		missing := 0
+		undecided := false
 		for i := 1; i < len(p.protocols); i++ {
 			switch magic, start := p.protocols[i].Magic, string(c.ahead); {
 			case strings.HasPrefix(start, magic):
 				return &p.protocols[i], nil
 			case strings.HasPrefix(magic, start):
-				missing = max(missing, len(magic)-len(start))
+				undecided = true
 			}
 		}
-		if missing == 0 {
+		if !undecided {
 			return &p.protocols[0], nil
 		}
-		more := make([]byte, missing)
+		more := make([]byte, firstRead)
 		n, err := c.Conn.Read(more)
 		if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
 			return nil, net.ErrClosed // being idle is not an error of the client

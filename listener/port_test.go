@@ -183,3 +183,17 @@ func TestCloseEndsConnectionsWithoutAProtocol(t *testing.T) {
 	}
 	eventually(t, "its place is free", func() bool { return s.Connections() == 0 })
 }
+
+// A front end reads once and closes the connection, because the client speaks another protocol. The client must see the end of the stream, not a reset.
+func TestRefusedClientGetsNoReset(t *testing.T) {
+	refuse := Protocol{Serve: func(c *Conn) {
+		_, _ = c.Read(make([]byte, 16<<10))
+		_ = c.Close()
+	}}
+	nc := must(net.Dial("tcp", open(t, newServer(nil, 0), "PLAINTEXT", refuse, echo("amqp", "AMQP"))))
+	defer nc.Close()
+	must(nc.Write(make([]byte, 2000)))
+	if _, err := nc.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+		t.Errorf("%v, want the end of the stream", err)
+	}
+}
