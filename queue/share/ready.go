@@ -39,6 +39,7 @@ type rotation struct {
 
 	// As the session at an idle broker:
 	waiting   chan struct{}       // of the fetch that waits; nil if there is none
+	ending    chan struct{}       // of the last fetch that a report has ended, or is about to end
 	redirects map[int32]redirects // by the broker that had records
 
 	// As the session that may have records:
@@ -158,7 +159,7 @@ func (c *Session) serveWant(from int32, millis uint64) {
 func (c *Session) serveWake(from int32, visits uint64) {
 	r := &c.rotation
 	waiting := r.waiting
-	if waiting == nil {
+	if waiting == nil || waiting == r.ending { // several reports may arrive for one fetch, which counts once
 		return
 	}
 	used := r.redirects[from]
@@ -170,7 +171,7 @@ func (c *Session) serveWake(from int32, visits uint64) {
 		return
 	}
 	used.count++
-	r.redirects[from] = used
+	r.redirects[from], r.ending = used, waiting
 	var delay time.Duration
 	if extra >= 0 {
 		delay = time.Millisecond << extra

@@ -69,3 +69,14 @@ func TestClientThatIgnoresReadyRecordsDoesNotSpin(t *testing.T) {
 		return !known
 	})
 }
+
+func TestFetchCountsOnceHoweverManyReportsArrive(t *testing.T) {
+	c := &Session{rotation: rotation{waiting: make(chan struct{}), redirects: map[int32]redirects{}}}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.serveWake(2, 0)
+	c.serveWake(2, 0)
+	if n := c.rotation.redirects[2].count; n != 1 {
+		t.Errorf("the fetch counts %d times", n)
+	}
+}
