@@ -360,8 +360,9 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 		return &meta.Error{Code: meta.ErrInvalid.Code, Message: fmt.Sprintf("resource type %d has no configuration", resourceType)}
 	}
 	_, err := n.ctl.Propose(ctx, cmd)
-	if err == nil && resourceType == ResourceGroup {
-		err = n.Everywhere(ctx) // a share group's first fetch, at any broker, fixes where it begins
+	if err == nil && (resourceType == ResourceGroup || resourceType == ResourceBroker) {
+		// A share group's first fetch, at any broker, fixes where it begins, and settings such as super.users decide about access.
+		err = n.Everywhere(ctx)
 	}
 	return err
 }

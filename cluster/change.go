@@ -32,6 +32,7 @@ func (n *Node) changeEverywhere(ctx context.Context, cmds ...meta.Command) error
 func (n *Node) OnChange(f func(context.Context)) { n.onChange.Store(&f) }
 
 func (n *Node) applyChange(ctx context.Context) {
+	n.followSettings()
 	if f := n.onChange.Load(); f != nil {
 		ctx, cancel := context.WithTimeout(ctx, n.timing.MetadataLease/2)
 		defer cancel()

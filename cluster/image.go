@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"maps"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
@@ -29,16 +28,8 @@ func (n *Node) imageLoop(ctx context.Context) {
 			if old == nil {
 				old = meta.NewImage()
 			}
-			settings := !maps.Equal(old.ClusterConfig, img.ClusterConfig) || !maps.Equal(old.BrokerConfig[n.self], img.BrokerConfig[n.self])
-			if settings {
-				c, err := n.opt.Config.With(img.ClusterConfig, img.BrokerConfig[n.self])
-				if err != nil {
-					n.log.Warn("Some dynamic settings are not usable", "err", err)
-				}
-				n.config.Store(c)
-			}
-			policies := old.Policies != img.Policies || old.Features.Epoch != img.Features.Epoch // they set the retention of streams
-			n.replicas.configsChanged(old, img, settings || policies)
+			n.followSettings()
+			n.replicas.configsChanged(old, img, n.settingsDiffer(old, img))
 			n.noteUndrained(old, img)
 			if lacksTopics(old, img) {
 				deleted.add(time.Now())

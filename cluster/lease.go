@@ -170,6 +170,7 @@ func (n *Node) renewLease(ctx context.Context) {
 	}
 	// Changes do not wait for a broker that is fenced or removed.
 	if b := n.Image().Brokers[n.self]; b != nil && !b.Fenced && b.Incarnation == n.identity.Incarnation {
+		n.followSettings()
 		n.lease.extend(until)
 	}
 }

@@ -43,8 +43,9 @@ type Node struct {
 	identity datadir.Identity // but for the cluster id, see below
 	folder   *datadir.Held
 
-	cluster atomic.Pointer[string] // the cluster id, once known
-	config  atomic.Pointer[config.Broker]
+	cluster  atomic.Pointer[string] // the cluster id, once known
+	config   atomic.Pointer[config.Broker]
+	settings followedSettings
 
 	mux       *transport.Mux
 	votes     *votes.Store

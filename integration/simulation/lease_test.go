@@ -321,6 +321,21 @@ func TestPolicyAppliesWhenItsRequestReturns(t *testing.T) {
 	})
 }
 
+func TestBrokerSettingAppliesWhenItsRequestReturns(t *testing.T) {
+	inScene(t, 3, func(s scene) {
+		controller, _, _ := s.roles()
+		for _, open := range []bool{true, false} {
+			set := map[string]*string{"allow.everyone.if.no.acl.found": new(fmt.Sprint(open))}
+			s.must(nodeOf(controller).AlterConfigs(s.t.Context(), cluster.ResourceBroker, "", set, false))
+			for _, b := range s.Brokers {
+				if nodeOf(b).Config().AllowWithoutACL() != open {
+					s.t.Errorf("broker %d does not have the value %v yet", b.ID, open)
+				}
+			}
+		}
+	})
+}
+
 // A client declares an auto-delete exchange and queue, consumes and ends its consumer, in a loop. No earlier deletion may undo a declaration.
 func TestAutoDeletionIsCompleteWhenTheConsumerHasEnded(t *testing.T) {
 	inScene(t, 3, func(s scene) {

@@ -1,0 +1,41 @@
+package cluster
+
+import (
+	"maps"
+	"sync"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// followedSettings is the image from which the broker's dynamic settings were last taken.
+type followedSettings struct {
+	mu  sync.Mutex // guards img, and orders the writes of Node.config
+	img *meta.Image
+}
+
+// settingsDiffer reports whether two images give this broker different dynamic settings.
+func (n *Node) settingsDiffer(a, b *meta.Image) bool {
+	return !maps.Equal(a.ClusterConfig, b.ClusterConfig) || !maps.Equal(a.BrokerConfig[n.self], b.BrokerConfig[n.self])
+}
+
+// followSettings puts the dynamic settings of the newest image into effect. Some of them decide about access, so the metadata lease covers them.
+func (n *Node) followSettings() {
+	f := &n.settings
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	img := n.Image()
+	if img == f.img || img.ClusterID == "" || img.ClusterID != n.clusterID() {
+		return
+	}
+	if f.img == nil {
+		f.img = meta.NewImage()
+	}
+	if n.settingsDiffer(f.img, img) {
+		c, err := n.opt.Config.With(img.ClusterConfig, img.BrokerConfig[n.self])
+		if err != nil {
+			n.log.Warn("Some dynamic settings are not usable", "err", err)
+		}
+		n.config.Store(c)
+	}
+	f.img = img
+}
