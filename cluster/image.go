@@ -29,7 +29,8 @@ func (n *Node) imageLoop(ctx context.Context) {
 				old = meta.NewImage()
 			}
 			n.followSettings()
-			n.replicas.configsChanged(old, img, n.settingsDiffer(old, img))
+			policies := old.Policies != img.Policies || old.Features.Epoch != img.Features.Epoch // they set the retention of streams
+			n.replicas.configsChanged(old, img, policies || n.settingsDiffer(old, img))
 			n.noteUndrained(old, img)
 			if lacksTopics(old, img) {
 				deleted.add(time.Now())
