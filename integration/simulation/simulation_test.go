@@ -3,6 +3,7 @@
 package simulation
 
 import (
+	"flag"
 	"fmt"
 	"io/fs"
 	"log/slog"
@@ -20,6 +21,16 @@ import (
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
+
+// TestMain runs the short tests, which are those of the race detector, on one processor. With several, the detector's own runtime has aborted with
+// "ThreadSanitizer: CHECK failed" in a bubble full of timers. It still finds races, because it follows the order of synchronization.
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if testing.Short() {
+		runtime.GOMAXPROCS(1)
+	}
+	m.Run()
+}
 
 // wholeOnly leaves a test out under -short, which is how the race detector runs: it is slow here, and TestSimulation brings it to the
 // same code.
