@@ -29,7 +29,7 @@ var floors = [][]string{
 	{"queue"},
 	{"coordinator", "auth"},
 	{"listener"}, // what the front doors share: sockets, limits, quotas
-	{"broker", "amqp", "admin"},
+	{"kafka", "amqp", "admin"},
 	{"operations"}, // a client of the front doors
 	{"console"},
 	{"server"},
@@ -42,7 +42,7 @@ func floorOf(tree string) int {
 	return slices.IndexFunc(floors, func(f []string) bool { return slices.Contains(f, tree) })
 }
 
-// tree is the name in floors that a package of this module belongs to: "cluster/meta" for itself, "broker" for all below broker, ""
+// tree is the name in floors that a package of this module belongs to: "cluster/meta" for itself, "kafka" for all below kafka, ""
 // for main. Of a package that is on no floor it is the top folder.
 func tree(path string) string {
 	path = strings.TrimPrefix(strings.TrimPrefix(path, module), "/")
@@ -119,19 +119,19 @@ func TestFloorsRefuse(t *testing.T) {
 		from, imported string
 		refused        bool
 	}{
-		{"broker", module + "/admin", true},
-		{"admin", module + "/broker", true},
+		{"kafka", module + "/admin", true},
+		{"admin", module + "/kafka", true},
 		{"segment", module + "/partition", true},
 		{"config", module + "/protocol/record", true},
-		{"cluster", module + "/broker", true},
-		{"broker", module + "/cli", true},
-		{"cli", module + "/broker", false},
+		{"cluster", module + "/kafka", true},
+		{"kafka", module + "/cli", true},
+		{"cli", module + "/kafka", false},
 		{"cluster", module + "/partition", false},
 		{"cluster", module + "/cluster/failover", false},
 		{"cluster/failover", module + "/cluster", true},
 		{"cluster/gossip", module + "/cluster/leaders", true},
 		{"cluster/votes", module + "/cluster/meta", true},
-		{"broker", module + "/coordinator/group", false},
+		{"kafka", module + "/coordinator/group", false},
 		{"segment", module + "/internal/vfs", false},
 		{"segment", "github.com/hashicorp/raft", false},
 	} {

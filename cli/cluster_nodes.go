@@ -10,7 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/admin"
-	"github.com/balsa-broker/balsa/broker"
+	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -61,7 +61,7 @@ func readNodes(ctx context.Context, c *cli.Context) (nodes []operations.Node, er
 	for _, b := range s.Brokers {
 		nodes = append(nodes, operations.Node{
 			ID: b.ID, Address: operations.KafkaAddress(&b), Rack: b.Rack, Up: b.Alive, Leads: b.Leads, Replicas: b.Replicas,
-			NodeInfo: broker.NodeInfo{Version: b.Version, Drained: b.Drained, Leaving: b.Leaving, Voter: b.Voter, DiskFull: b.DiskFull},
+			NodeInfo: kafka.NodeInfo{Version: b.Version, Drained: b.Drained, Leaving: b.Leaving, Voter: b.Voter, DiskFull: b.DiskFull},
 		})
 	}
 	return nodes, nil

@@ -12,7 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/broker"
+	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -20,7 +20,7 @@ import (
 // are on their way to, and the file is one that partition reassign reads.
 func TestPlanOfView(t *testing.T) {
 	node := func(id int32, up, drained, leaving bool) operations.Node {
-		return operations.Node{ID: id, Up: up, NodeInfo: broker.NodeInfo{Drained: drained, Leaving: leaving}}
+		return operations.Node{ID: id, Up: up, NodeInfo: kafka.NodeInfo{Drained: drained, Leaving: leaving}}
 	}
 	v := &operations.View{
 		Nodes: []operations.Node{node(1, true, false, false), node(2, true, false, false), node(3, true, true, false), node(4, true, false, true), node(5, false, false, false)},
@@ -67,8 +67,8 @@ func TestPrintNodes(t *testing.T) {
 	size := int64(2048)
 	var out bytes.Buffer
 	err := printNodes(&out, []operations.Node{
-		{ID: 1, Address: "a:9092", Rack: "r1", Up: true, NodeInfo: broker.NodeInfo{Version: "1.2", Drained: true}, Leads: 3, Replicas: 4, Bytes: &size},
-		{ID: 2, Address: "b:9092", NodeInfo: broker.NodeInfo{Down: now.Add(-90 * time.Second)}},
+		{ID: 1, Address: "a:9092", Rack: "r1", Up: true, NodeInfo: kafka.NodeInfo{Version: "1.2", Drained: true}, Leads: 3, Replicas: 4, Bytes: &size},
+		{ID: 2, Address: "b:9092", NodeInfo: kafka.NodeInfo{Down: now.Add(-90 * time.Second)}},
 	}, now)
 	want := "BROKER ADDRESS RACK VERSION STATE LEADS REPLICAS BYTES FREE 1 a:9092 r1 1.2 up, drained 3 4 2.0 KiB - 2 b:9092 - - down, for 1m30s 0 0 - -"
 	if got := squeezed(out.String()); err != nil || got != want {

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/broker"
+	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -71,9 +71,9 @@ func callOperator(c *cli.Context, method, path, consent string, out any) error {
 	return withOperator(c, func(o operator) error { return o.call(c.Context, method, path, consent, out) })
 }
 
-func kafkaOperator(cl *kgo.Client) operator { return brokerOperator(cl, broker.AnyBroker) }
+func kafkaOperator(cl *kgo.Client) operator { return brokerOperator(cl, kafka.AnyBroker) }
 
-// brokerOperator asks the broker with an id, or broker.AnyBroker.
+// brokerOperator asks the broker with an id, or kafka.AnyBroker.
 func brokerOperator(cl *kgo.Client, id string) operator {
 	return operator{&http.Client{Transport: operations.Transport{Kafka: cl}, CheckRedirect: stay}, "http://" + id, nil}
 }

@@ -14,13 +14,13 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/broker"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/server"
 )
 
-type topicTraffic = broker.TopicTraffic
+type topicTraffic = kafka.TopicTraffic
 
 func countsOf(t topicTraffic) rates {
 	return rates{float64(t.ProducedRecords), float64(t.ProducedBytes), float64(t.FetchedBytes)}

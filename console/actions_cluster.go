@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/auth"
-	"github.com/balsa-broker/balsa/broker"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -78,7 +78,7 @@ func onBroker(method, route, says, verb string, flags ...string) func(*visit, ur
 			Columns: []string{"Broker", "State now", "Leads", "Replicas"},
 			do: func() (string, error) {
 				var after cluster.BrokerState
-				err := v.adm.Call(v.ctx, method, broker.AnyBroker, path+"/"+route, nil, &after)
+				err := v.adm.Call(v.ctx, method, kafka.AnyBroker, path+"/"+route, nil, &after)
 				return sentence(operations.BrokerLine(&after)), err
 			},
 		}

@@ -9,9 +9,9 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/balsa-broker/balsa/broker"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -64,7 +64,7 @@ func declareActions() []*action {
 
 // call sends a request to the management API, and ignores the body of the answer.
 func (v *visit) call(method string, body any, path ...string) error {
-	return v.adm.Call(v.ctx, method, broker.AnyBroker, operations.APIPath(path...), body, nil)
+	return v.adm.Call(v.ctx, method, kafka.AnyBroker, operations.APIPath(path...), body, nil)
 }
 
 // inVHost names a virtual host in a sentence, unless it is the default one.
@@ -186,7 +186,7 @@ func purgeQueue(v *visit, in url.Values) (*Change, error) {
 		do: func() (string, error) {
 			var removed struct{ Messages int }
 			path := operations.APIPath("queues", vhost, name, "contents") + "?count=true"
-			err := v.adm.Call(v.ctx, http.MethodDelete, broker.AnyBroker, path, nil, &removed)
+			err := v.adm.Call(v.ctx, http.MethodDelete, kafka.AnyBroker, path, nil, &removed)
 			done := fmt.Sprintf("Removed %s from the queue %s.", pluralText(removed.Messages, "message"), words.Name(name))
 			return done, missingIn(err, vhost, "queue", name)
 		},

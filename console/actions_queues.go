@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/balsa-broker/balsa/broker"
 	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/queue"
 )
@@ -84,7 +84,7 @@ func publish(v *visit, in url.Values) (*Change, error) {
 	}
 	c.do = func() (string, error) {
 		var answer struct{ Routed bool }
-		if err := v.adm.Call(v.ctx, http.MethodPost, broker.AnyBroker, path, request, &answer); err != nil {
+		if err := v.adm.Call(v.ctx, http.MethodPost, kafka.AnyBroker, path, request, &answer); err != nil {
 			return "", missingIn(err, vhost, "exchange", exchange)
 		}
 		if !answer.Routed {
@@ -104,7 +104,7 @@ func redrive(v *visit, in url.Values) (*Change, error) {
 	move := func(dryRun bool) (queue.Redriven, error) {
 		request := map[string]any{"where": in.Get("where"), "to": in.Get("to"), "dry_run": dryRun}
 		all, err := operations.Redrive(count, request, func(_ int64, answer *queue.Redriven) error {
-			return v.adm.Call(v.ctx, http.MethodPost, broker.AnyBroker, operations.APIPath("queues", vhost, name, "redrive"), request, answer)
+			return v.adm.Call(v.ctx, http.MethodPost, kafka.AnyBroker, operations.APIPath("queues", vhost, name, "redrive"), request, answer)
 		})
 		return all, missingIn(err, vhost, "queue", name)
 	}

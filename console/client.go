@@ -19,10 +19,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/balsa-broker/balsa/auth"
-	"github.com/balsa-broker/balsa/broker"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -55,7 +55,7 @@ var versions = sync.OnceValue(func() *kversion.Versions {
 
 // client makes a Kafka client whose requests the brokers take as those of id. It opens no socket. Its requests end with ctx, and the caller closes it.
 func (v *visit) client(ctx context.Context, id auth.Identity, opts ...kgo.Opt) (operations.Client, error) {
-	r := &relay{ctx: ctx, node: v.c.o.Node(), kafka: v.c.o.Kafka(), from: broker.Relayed{Client: id, Listener: v.listener().Name}}
+	r := &relay{ctx: ctx, node: v.c.o.Node(), kafka: v.c.o.Kafka(), from: kafka.Relayed{Client: id, Listener: v.listener().Name}}
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(thisBroker), kgo.Dialer(r.dial), kgo.ClientID("balsa-console"), kgo.DisableClientMetrics(), kgo.MaxVersions(versions()),
 		kgo.RequestRetries(2), kgo.RetryBackoffFn(func(int) time.Duration { return 25 * time.Millisecond }), kgo.MetadataMinAge(50 * time.Millisecond),
@@ -121,12 +121,12 @@ func (v *visit) command(verb string, operands []string, flags ...string) string 
 	return words.Command(v.complete, verb, operands, flags...)
 }
 
-// relay carries the frames of one client to the brokers (broker/relay.go).
+// relay carries the frames of one client to the brokers (kafka/relay.go).
 type relay struct {
 	ctx   context.Context
 	node  *cluster.Node
-	kafka *broker.Server
-	from  broker.Relayed
+	kafka *kafka.Server
+	from  kafka.Relayed
 }
 
 // dial returns one end of a pipe. A goroutine serves the other end until the client closes its own.

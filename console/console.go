@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/admin"
-	"github.com/balsa-broker/balsa/broker"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/docs"
+	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -34,7 +34,7 @@ type Options struct {
 	Config   func() *config.Broker
 	// Node and Kafka return nil while the broker is starting. Kafka does so for as long as the broker knows no controller after a start.
 	Node  func() *cluster.Node
-	Kafka func() *broker.Server
+	Kafka func() *kafka.Server
 	// API is the HTTP API of this broker. It takes the client from the context of a request.
 	API      http.Handler
 	Stopping context.Context // ends when the broker stops

@@ -17,11 +17,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/admin"
-	"github.com/balsa-broker/balsa/broker"
+	"github.com/balsa-broker/balsa/kafka"
 )
 
-// Transport carries HTTP requests inside Kafka's protocol (broker/operator.go). The host of a request is
-// broker.AnyBroker or the id of a broker.
+// Transport carries HTTP requests inside Kafka's protocol (kafka/operator.go). The host of a request is
+// kafka.AnyBroker or the id of a broker.
 type Transport struct{ Kafka *kgo.Client }
 
 var ErrNoOperator = errors.New("the broker does not know this request: it is of an older version, or not Balsa. --http names a broker's HTTP address")
@@ -33,14 +33,14 @@ func (t Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(broker.OperatorTag, message.Bytes())
+	req.UnknownTags.Set(kafka.OperatorTag, message.Bytes())
 	resp, err := t.Kafka.Request(r.Context(), AnyBroker{Request: req, Within: OperatorTimeout})
 	if err != nil {
 		return nil, err
 	}
 	var answer []byte
 	resp.(*kmsg.DescribeClusterResponse).UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == broker.OperatorTag {
+		if tag == kafka.OperatorTag {
 			answer = value
 		}
 	})
@@ -63,10 +63,10 @@ func (e *HTTPError) Error() string { return e.Reason }
 
 // Get asks the HTTP API of any broker, and decodes the JSON of its answer into out.
 func (a Client) Get(ctx context.Context, path string, out any) error {
-	return a.Call(ctx, http.MethodGet, broker.AnyBroker, path, nil, out)
+	return a.Call(ctx, http.MethodGet, kafka.AnyBroker, path, nil, out)
 }
 
-// Call sends a request to the HTTP API of a broker: that with an id, or broker.AnyBroker. in and out are JSON, and may be nil.
+// Call sends a request to the HTTP API of a broker: that with an id, or kafka.AnyBroker. in and out are JSON, and may be nil.
 func (a Client) Call(ctx context.Context, method, host, path string, in, out any) error {
 	var body bytes.Buffer
 	if in != nil {

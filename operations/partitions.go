@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/broker"
 	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/kafka"
 )
 
 // PartitionState is what the brokers tell of one partition.
@@ -168,8 +168,8 @@ func LogSizes(ctx context.Context, adm Client, set kadm.TopicsSet) map[string]Lo
 					}
 					l.Sizes[shard.Meta.NodeID] += p.Size
 					p.UnknownTags.Each(func(tag uint32, b []byte) {
-						if tag == broker.LacksTag {
-							l.lacks[shard.Meta.NodeID] = broker.DecodeLacks(b)
+						if tag == kafka.LacksTag {
+							l.lacks[shard.Meta.NodeID] = kafka.DecodeLacks(b)
 						}
 					})
 				}

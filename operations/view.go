@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/broker"
 	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/kafka"
 )
 
 // FreeText is the free space, or a dash.
@@ -29,7 +29,7 @@ type Node struct {
 	Address string `json:"address"`
 	Rack    string `json:"rack,omitempty"`
 	Up      bool   `json:"up"`
-	broker.NodeInfo
+	kafka.NodeInfo
 	Leads    int `json:"leads"`
 	Replicas int `json:"replicas"`
 	// Bytes is the size of its replicas. Null: it did not answer.
@@ -59,7 +59,7 @@ type View struct {
 func ViewNodes(ctx context.Context, adm Client) (*View, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
-	req.UnknownTags.Set(broker.NodeTag, nil)
+	req.UnknownTags.Set(kafka.NodeTag, nil)
 	answer, err := adm.askController(ctx, req)
 	resp, _ := answer.(*kmsg.DescribeClusterResponse)
 	if err == nil {
@@ -75,7 +75,7 @@ func ViewNodes(ctx context.Context, adm Client) (*View, error) {
 			n.Rack = *b.Rack
 		}
 		b.UnknownTags.Each(func(tag uint32, value []byte) {
-			if tag == broker.NodeTag {
+			if tag == kafka.NodeTag {
 				_ = json.Unmarshal(value, &n.NodeInfo) // a broker of another version may tell other fields
 			}
 		})

@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	"github.com/balsa-broker/balsa/amqp"
-	"github.com/balsa-broker/balsa/broker"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/kafka"
 )
 
 // namedSocket is an open socket, and the name of its listener in the configuration.
@@ -66,7 +66,7 @@ func (s *Server) serveAMQP(node *cluster.Node) (err error) {
 }
 
 // closeClients ends the connections of all clients, within the time of ctx.
-func closeClients(ctx context.Context, kafka *broker.Server, amqp *amqp.Server) {
+func closeClients(ctx context.Context, kafka *kafka.Server, amqp *amqp.Server) {
 	var both sync.WaitGroup
 	both.Go(func() { _ = kafka.Close(ctx) }) // clients ask another broker again for what was cut off
 	both.Go(func() { _ = amqp.Close(ctx) })

@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/broker"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/kafka"
 )
 
 // Brokers that are upgraded one by one start with the setting before the cluster can have users. They must serve their clients all the same.
@@ -34,13 +34,13 @@ func TestFirstUsersWithinAnUpgrade(t *testing.T) {
 		}
 		return node
 	}
-	older := broker.Features()
+	older := kafka.Features()
 	older[meta.FeatureBalsa] = meta.FeatureRange{Max: meta.SecurityLevel - 1}
 	if err := start(older).Close(ctx); err != nil {
 		t.Fatal(err)
 	}
 
-	node := start(broker.Features())
+	node := start(kafka.Features())
 	c, err := config.NewBroker(map[string]string{"balsa.first.users.location": userFile(t, "admin", "right")})
 	if err != nil {
 		t.Fatal(err)

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/admin"
-	"github.com/balsa-broker/balsa/broker"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/kafka"
 )
 
 // keepHistory adds a point to the broker's curves in every step, until the broker stops.
@@ -27,7 +27,7 @@ func (s *Server) keepHistory(n *cluster.Node) {
 }
 
 // kafkaServer returns the Kafka front door, or nil before clients are served.
-func (s *Server) kafkaServer() *broker.Server {
+func (s *Server) kafkaServer() *kafka.Server {
 	select {
 	case <-s.kafkaStarted:
 		return s.kafka
@@ -39,15 +39,15 @@ func (s *Server) kafkaServer() *broker.Server {
 // counters reads what the broker has counted since it started.
 func (s *Server) counters() admin.Counters {
 	c := admin.Counters{Broker: s.o.Config.NodeID(), At: time.Now(), Processor: processorTime(), Topics: map[string]admin.TopicCounters{}}
-	kafka := s.kafkaServer()
-	if kafka == nil {
+	front := s.kafkaServer()
+	if front == nil {
 		return c
 	}
 	c.Connections = kafka.Connections()
 	if amqp := s.amqpClients(); amqp != nil {
 		c.Connections += amqp.ConnectionCount()
 	}
-	for _, t := range s.topicTraffic(kafka) {
+	for _, t := range s.topicTraffic(front) {
 		c.Topics[t.Topic] = admin.TopicCounters{RecordsIn: t.ProducedRecords, BytesIn: t.ProducedBytes, BytesOut: t.FetchedBytes}
 	}
 	img := s.image()

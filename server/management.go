@@ -16,8 +16,8 @@ import (
 
 	"github.com/balsa-broker/balsa/admin/management"
 	"github.com/balsa-broker/balsa/amqp"
-	"github.com/balsa-broker/balsa/broker"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/kafka"
 )
 
 // serveManagement makes the management API answer, once there are queues.
@@ -114,14 +114,14 @@ func askBroker(ctx context.Context, node *cluster.Node, id int32, method, path s
 		return nil, 0, err
 	}
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(broker.OperatorTag, message.Bytes())
+	req.UnknownTags.Set(kafka.OperatorTag, message.Bytes())
 	resp, err := node.Forward(ctx, id, req)
 	if err != nil {
 		return nil, 0, err
 	}
 	var answer []byte
 	resp.(*kmsg.DescribeClusterResponse).UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == broker.OperatorTag {
+		if tag == kafka.OperatorTag {
 			answer = value
 		}
 	})

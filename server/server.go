@@ -20,7 +20,6 @@ import (
 	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/amqp"
 	"github.com/balsa-broker/balsa/auth"
-	"github.com/balsa-broker/balsa/broker"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
@@ -29,6 +28,7 @@ import (
 	"github.com/balsa-broker/balsa/coordinator/txn"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/logtail"
+	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/listener"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/queue"
@@ -82,7 +82,7 @@ type Server struct {
 	failed       chan error // gets the error that ends the broker by itself
 
 	mu    sync.Mutex // guards the front doors while they are started and stopped
-	kafka *broker.Server
+	kafka *kafka.Server
 	amqp  *amqp.Server
 	ports []*listener.Port
 	// amqpSockets are those of the ports that serve AMQP alone.
@@ -194,7 +194,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 		ClusterListen: b.ClusterListen(), ClusterAdvertise: s.addresses.Cluster,
 		GossipListen: b.GossipListen(), GossipAdvertise: s.addresses.Gossip,
 		Join: b.Join(), BootstrapExpect: b.BootstrapExpect(), Rack: b.Rack(), Version: s.o.Version, Listeners: advertised,
-		Features:  broker.Features(),
+		Features:  kafka.Features(),
 		ServerTLS: func() *tls.Config { return s.guard.ServerTLS(config.ClusterName) },
 		ClientTLS: func() *tls.Config { return s.guard.ClientTLS(config.ClusterName) },
 		Config:    b, Logger: loglevel.For(s.o.Logger, loglevel.Cluster), Registerer: s.registry, OnFailure: s.fail,
@@ -291,7 +291,7 @@ func (s *Server) serveClients(addresses []Listener) (err error) {
 	if err := s.serveAMQP(node); err != nil {
 		return err
 	}
-	s.kafka, err = broker.New(broker.Options{
+	s.kafka, err = kafka.New(kafka.Options{
 		Node: node, Listener: s.listener, Config: node.Config, Logger: s.o.Logger, Registry: s.registry, Groups: s.groups, Shares: s.shares, Txn: s.txn,
 		Operator: s.http.Handler(), Guard: s.guard, ExpectTransaction: s.queues.ExpectTransaction, QueueTime: node.MedianTime,
 	})

@@ -7,20 +7,20 @@ import (
 	"slices"
 	"time"
 
-	"github.com/balsa-broker/balsa/broker"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/coordinator/group"
+	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/queue"
 )
 
 // Traffic is what passed through one broker since it started, and the groups that it coordinates. Who wants rates asks twice.
 type Traffic struct {
-	Broker       int32                 `json:"broker"`
-	UptimeMillis int64                 `json:"uptime_ms"` // falls when the broker is restarted, and the counters with it
-	Topics       []broker.TopicTraffic `json:"topics"`
-	Groups       []GroupTraffic        `json:"groups"`
-	Queues       []queue.Report        `json:"queues,omitempty"` // that this broker leads
+	Broker       int32                `json:"broker"`
+	UptimeMillis int64                `json:"uptime_ms"` // falls when the broker is restarted, and the counters with it
+	Topics       []kafka.TopicTraffic `json:"topics"`
+	Groups       []GroupTraffic       `json:"groups"`
+	Queues       []queue.Report       `json:"queues,omitempty"` // that this broker leads
 }
 
 // GroupTraffic is how far a consumer group is, over all of its partitions.
@@ -35,7 +35,7 @@ type GroupTraffic struct {
 const trafficTime = 2 * time.Second
 
 func (s *Server) traffic(n *cluster.Node) *Traffic {
-	t := &Traffic{Broker: n.Self(), UptimeMillis: time.Since(s.began).Milliseconds(), Topics: []broker.TopicTraffic{}, Groups: []GroupTraffic{}}
+	t := &Traffic{Broker: n.Self(), UptimeMillis: time.Since(s.began).Milliseconds(), Topics: []kafka.TopicTraffic{}, Groups: []GroupTraffic{}}
 	if kafka := s.kafkaServer(); kafka != nil {
 		t.Topics = s.topicTraffic(kafka)
 		t.Queues = s.queues.Reports()
@@ -60,8 +60,8 @@ func (s *Server) traffic(n *cluster.Node) *Traffic {
 }
 
 // topicTraffic adds up the traffic of all protocols, sorted by topic.
-func (s *Server) topicTraffic(kafka *broker.Server) []broker.TopicTraffic {
-	byName := map[string]broker.TopicTraffic{}
+func (s *Server) topicTraffic(kafka *kafka.Server) []kafka.TopicTraffic {
+	byName := map[string]kafka.TopicTraffic{}
 	for _, t := range kafka.Traffic() {
 		byName[t.Topic] = t
 	}
@@ -73,8 +73,8 @@ func (s *Server) topicTraffic(kafka *broker.Server) []broker.TopicTraffic {
 		t.FetchedBytes += v.DeliveredBytes
 		byName[v.Topic] = t
 	}
-	list := slices.AppendSeq([]broker.TopicTraffic{}, maps.Values(byName))
-	slices.SortFunc(list, func(a, b broker.TopicTraffic) int { return cmp.Compare(a.Topic, b.Topic) })
+	list := slices.AppendSeq([]kafka.TopicTraffic{}, maps.Values(byName))
+	slices.SortFunc(list, func(a, b kafka.TopicTraffic) int { return cmp.Compare(a.Topic, b.Topic) })
 	return list
 }
 

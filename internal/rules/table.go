@@ -618,9 +618,9 @@ var ofLogs = []removal{
 		"partition", "TestRule15UnknownProducerBeginsInOrder",
 	},
 	{
-		15, "batches that are refused before they reach the partition count as sent", "broker/produce.go",
+		15, "batches that are refused before they reach the partition count as sent", "kafka/produce.go",
 		"			c.sender.Arrived(p.topic.ID, p.partition, all[i])\n", "",
-		"broker", "TestProduceOfAnUnknownProducer",
+		"kafka", "TestProduceOfAnUnknownProducer",
 	},
 	{
 		15, "a batch that was verified before its transaction's marker stays out", "partition/txn.go",

@@ -1,0 +1,256 @@
+package kafka
+
+// Rights of Kafka's requests
+//
+// Every API has a row in the table accessOf (access_table.go): the rules that a request must pass before its handler sees it. A rule refuses the
+// request as a whole, or takes out of it what the client may not name, and completes the answer. So handlers know nothing of rights. Some do
+// look for themselves: Produce, Fetch, ShareFetch and ShareAcknowledge, which have no row of that kind, and what lists topics in pages.
+//
+// Requests of other brokers and of super users are not checked, and nothing is while there is no authorizer.
+
+import (
+	"reflect"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+// rule is one of the checks of an API.
+type rule struct {
+	needs string // the right, for the manual
+	check func(q *inquiry)
+}
+
+// inquiry is a request while its rights are checked.
+type inquiry struct {
+	s   *Server
+	r   *requestContext
+	req kmsg.Request
+	// done says that nothing is left for the handler. The answer is refusal, or an empty one, completed by after.
+	done    bool
+	refusal kmsg.Response
+	after   []func(kmsg.Response)
+}
+
+// carryOut answers a request with what the client may do and see, and writes the audit lines of its changes.
+func (s *Server) carryOut(h *apiHandler, r *requestContext, req kmsg.Request) (kmsg.Response, error) {
+	resp, err := s.authorized(h, r, req)
+	if err == nil && resp != nil {
+		s.audit(r, req, resp)
+	}
+	return resp, err
+}
+
+func (s *Server) authorized(h *apiHandler, r *requestContext, req kmsg.Request) (kmsg.Response, error) {
+	if !s.guard.Checks(r.identity) {
+		return h.handle(s, r, req)
+	}
+	q := &inquiry{s: s, r: r, req: req}
+	for _, rule := range accessOf[h.key] {
+		if rule.check(q); q.done {
+			break
+		}
+	}
+	resp := q.refusal
+	if resp == nil && q.done {
+		resp = req.ResponseKind()
+	}
+	if resp == nil {
+		var err error
+		if resp, err = h.handle(s, r, req); err != nil || resp == nil {
+			return resp, err
+		}
+	}
+	for _, f := range q.after {
+		f(resp)
+	}
+	return resp, nil
+}
+
+// may says whether the client has a right. If not, the refusal is logged.
+func (q *inquiry) may(op kmsg.ACLOperation, t kmsg.ACLResourceType, name string) bool {
+	return q.s.guard.Check(q.r.identity, kmsg.NameForKey(q.req.Key()), op, t, name)
+}
+
+// mayAny is may for what any of several rights allows.
+func (q *inquiry) mayAny(rights ...auth.Right) bool {
+	return q.s.guard.CheckAny(q.r.identity, kmsg.NameForKey(q.req.Key()), rights...)
+}
+
+// sees is may for lists, which leave out what the client may not see. Nothing is logged.
+func (q *inquiry) sees(t kmsg.ACLResourceType, name string) bool {
+	return q.s.guard.Allows(q.r.identity, kmsg.ACLOperationDescribe, t, name)
+}
+
+// refuse answers the whole request with an error.
+func (q *inquiry) refuse(code int16) {
+	q.s.m.failed(code)
+	q.done, q.after, q.refusal = true, nil, refusalOf(q.req, code)
+}
+
+// each takes the entries out of a list of the request that the client may not name, as code says (0: it may). The answer has them in the list
+// into, with their code. The handler is not called for an empty list, which may mean "all".
+func (q *inquiry) each(list, into string, code func(entry reflect.Value) int16) {
+	all := reflect.ValueOf(q.req).Elem().FieldByName(list)
+	kept, refused := q.split(all, code)
+	if len(refused) == 0 {
+		return
+	}
+	all.Set(kept)
+	q.done = kept.Len() == 0
+	q.after = append(q.after, func(resp kmsg.Response) {
+		repeat(refused, reflect.ValueOf(resp).Elem().FieldByName(into))
+	})
+}
+
+type refusedEntry struct {
+	entry reflect.Value
+	code  int16
+}
+
+func (q *inquiry) split(all reflect.Value, code func(reflect.Value) int16) (kept reflect.Value, refused []refusedEntry) {
+	kept = reflect.MakeSlice(all.Type(), 0, all.Len())
+	for i := range all.Len() {
+		if c := code(all.Index(i)); c == 0 {
+			kept = reflect.Append(kept, all.Index(i))
+		} else {
+			q.s.m.failed(c)
+			refused = append(refused, refusedEntry{all.Index(i), c})
+		}
+	}
+	return kept, refused
+}
+
+// topicName returns the topic's name from an entry that has the name or, in newer versions, its ID. It returns false if no topic has the ID.
+func (q *inquiry) topicName(entry reflect.Value) (name string, known bool) {
+	if id := entry.FieldByName("TopicID"); id.IsValid() {
+		if id := meta.TopicID(id.Interface().([16]byte)); id != (meta.TopicID{}) {
+			if t := q.s.image().TopicsByID[id]; t != nil {
+				return t.Name, true
+			}
+			return "", false
+		}
+	}
+	return entry.FieldByName("Topic").String(), true
+}
+
+// refusalOf is the answer to a request that is refused as a whole: the code stands wherever the answer has room for one, and the answer repeats
+// what the request names.
+func refusalOf(req kmsg.Request, code int16) kmsg.Response {
+	resp := req.ResponseKind()
+	from, to := reflect.ValueOf(req).Elem(), reflect.ValueOf(resp).Elem()
+	setCode(to, code)
+	for list, sources := range repeated {
+		if target := to.FieldByName(list); target.IsValid() && target.Kind() == reflect.Slice {
+			for _, name := range sources {
+				repeatAll(from.FieldByName(name), target, code)
+			}
+		}
+	}
+	return resp
+}
+
+// repeated are the lists of answers that repeat lists of requests, by the names that kmsg gives them.
+var repeated = map[string][]string{
+	"Topics": {"Topics"}, "Partitions": {"Partitions"}, "Members": {"Members"}, "Groups": {"Groups"}, "Resources": {"Resources"}, "Markers": {"Markers"},
+	"Transactions": {"Transactions"}, "Entries": {"Entries"}, "Entity": {"Entity"}, "Coordinators": {"CoordinatorKeys"},
+	"Results": {"Creations", "Filters", "Users", "Deletions", "Upsertions"},
+}
+
+// identifying are the fields by which a client finds the entry of an answer. Others of the same name mean something else in an answer.
+var identifying = []string{"Topic", "TopicID", "Partition", "Group", "GroupID", "MemberID", "InstanceID", "ProducerID", "ResourceType", "ResourceName", "TransactionalID", "Type", "Name"}
+
+func repeatAll(from, to reflect.Value, code int16) {
+	if !from.IsValid() || from.Kind() != reflect.Slice {
+		return
+	}
+	entries := make([]refusedEntry, from.Len())
+	for i := range entries {
+		entries[i] = refusedEntry{from.Index(i), code}
+	}
+	repeat(entries, to)
+}
+
+// repeat appends refused entries of a request to a list of the answer.
+func repeat(refused []refusedEntry, to reflect.Value) {
+	for _, r := range refused {
+		entry := reflect.New(to.Type().Elem())
+		if d, ok := reflect.TypeAssert[interface{ Default() }](entry); ok {
+			d.Default()
+		}
+		if entry := entry.Elem(); entry.Kind() == reflect.Struct {
+			setCode(entry, r.code)
+			if r.entry.Kind() == reflect.Struct {
+				repeatFields(r, entry)
+			} else {
+				repeatScalar(r.entry, entry)
+			}
+		}
+		to.Set(reflect.Append(to, entry.Elem()))
+	}
+}
+
+func repeatFields(r refusedEntry, to reflect.Value) {
+	for _, name := range identifying {
+		from, field := r.entry.FieldByName(name), to.FieldByName(name)
+		if name == "Name" && !field.IsValid() {
+			field = to.FieldByName("User") // of SCRAM credentials
+		}
+		switch {
+		case !from.IsValid() || !field.IsValid():
+		case from.Type() == field.Type():
+			field.Set(from)
+		case from.Kind() == reflect.String && field.Type() == reflect.TypeFor[*string](): // nullable only in the answer
+			field.Set(reflect.ValueOf(new(from.String())))
+		case from.Type() == reflect.TypeFor[*string]() && field.Kind() == reflect.String && !from.IsNil():
+			field.SetString(from.Elem().String())
+		}
+	}
+	for list, sources := range repeated {
+		if target := to.FieldByName(list); target.IsValid() && target.Kind() == reflect.Slice {
+			repeatAll(r.entry.FieldByName(sources[0]), target, r.code)
+		}
+	}
+}
+
+// repeatScalar puts a name or a number of the request into the field of the answer's entry that is there for it.
+func repeatScalar(from, to reflect.Value) {
+	for i := range to.NumField() {
+		if f := to.Type().Field(i); f.Type == from.Type() && f.Name != "ErrorCode" {
+			to.Field(i).Set(from)
+			return
+		}
+	}
+}
+
+// setCode fills in an error, and takes back the numbers that mean something without one.
+func setCode(to reflect.Value, code int16) {
+	if f := to.FieldByName("ErrorCode"); f.IsValid() {
+		f.SetInt(int64(code))
+	}
+	if f := to.FieldByName("ErrorMessage"); f.IsValid() && f.Type() == reflect.TypeFor[*string]() {
+		f.Set(reflect.ValueOf(new(kerr.TypedErrorForCode(code).Description)))
+	}
+	for _, name := range []string{"Offset", "LowWatermark", "NodeID", "Port"} {
+		if f := to.FieldByName(name); f.IsValid() && f.CanInt() {
+			f.SetInt(-1)
+		}
+	}
+}
+
+// authorizationFailed is the code of a refusal by the type of the resource.
+func authorizationFailed(t kmsg.ACLResourceType) int16 {
+	switch t {
+	case kmsg.ACLResourceTypeTopic:
+		return protocol.TopicAuthorizationFailed
+	case kmsg.ACLResourceTypeGroup:
+		return protocol.GroupAuthorizationFailed
+	case kmsg.ACLResourceTypeTransactionalId:
+		return protocol.TransactionalIDAuthorizationFailed
+	}
+	return protocol.ClusterAuthorizationFailed
+}

@@ -1,0 +1,104 @@
+package kafka
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+// change describes the audit lines of an API. list is the field of the answer that has an entry for each changed resource. Without
+// one, the request as a whole is the change.
+type change struct{ did, list string }
+
+// changes are the APIs that leave audit lines. The handlers of ACLs and users write their own, which say more.
+var changes = map[int16]change{
+	protocol.CreateTopics:            {"created topic", "Topics"},
+	protocol.DeleteTopics:            {"deleted topic", "Topics"},
+	protocol.DeleteRecords:           {"deleted records of topic", "Topics"},
+	protocol.CreatePartitions:        {"added partitions to topic", "Topics"},
+	protocol.AlterConfigs:            {"replaced the settings of", "Resources"},
+	protocol.IncrementalAlterConfigs: {"changed the settings of", "Resources"},
+	protocol.DeleteGroups:            {"deleted group", "Groups"},
+	protocol.OffsetDelete:            {"deleted the offsets in topic", "Topics"},
+	protocol.AlterShareOffsets:       {"changed the offsets in topic", "Topics"},
+	protocol.DeleteShareOffsets:      {"deleted the offsets in topic", "Topics"},
+	protocol.AlterClientQuotas:       {"changed the quotas of", "Entries"},
+	protocol.AlterReassignments:      {"reassigned partitions of topic", "Topics"},
+	protocol.ElectLeaders:            {"elected leaders of topic", "Topics"},
+	protocol.WriteTxnMarkers:         {"ended the transaction of producer", "Markers"},
+	protocol.UpdateFeatures:          {"changed feature levels", ""},
+	protocol.UnregisterBroker:        {"unregistered broker", ""},
+}
+
+// namesInLine bounds the resources in one audit line.
+const namesInLine = 50
+
+// audit logs what a request has changed, according to its answer. Values of settings are not logged, because some are secrets.
+func (s *Server) audit(r *requestContext, req kmsg.Request, resp kmsg.Response) {
+	c, audited := changes[req.Key()]
+	if !audited {
+		return
+	}
+	request, answer := reflect.ValueOf(req).Elem(), reflect.ValueOf(resp).Elem()
+	if dry := request.FieldByName("ValidateOnly"); (dry.IsValid() && dry.Bool()) || !succeeded(answer) {
+		return
+	}
+	api, subject := kmsg.NameForKey(req.Key()), describeEntry(request)
+	if c.list == "" {
+		s.guard.Changed(r.identity, api, strings.TrimSpace(c.did+" "+subject))
+		return
+	}
+	if subject != "" {
+		subject = " for group " + subject
+	}
+	var names []string
+	for _, entry := range answer.FieldByName(c.list).Seq2() {
+		if succeeded(entry) {
+			names = append(names, describeEntry(entry))
+		}
+	}
+	for some := range slices.Chunk(names, namesInLine) {
+		s.guard.Changed(r.identity, api, c.did+" "+strings.Join(some, ", ")+subject)
+	}
+}
+
+// succeeded reports whether a part of an answer has no error, and at least one of the topics or partitions in it has none either.
+func succeeded(v reflect.Value) bool {
+	if code := v.FieldByName("ErrorCode"); code.IsValid() && code.Int() != 0 {
+		return false
+	}
+	for _, name := range []string{"Topics", "Partitions"} {
+		if list := v.FieldByName(name); list.IsValid() && list.Kind() == reflect.Slice && list.Len() > 0 {
+			for _, entry := range list.Seq2() {
+				if succeeded(entry) {
+					return true
+				}
+			}
+			return false
+		}
+	}
+	return true
+}
+
+// describeEntry joins the fields that identify what a request or an entry of an answer is about.
+func describeEntry(v reflect.Value) string {
+	var words []string
+	for _, name := range []string{"ResourceType", "ResourceName", "Topic", "Group", "GroupID", "BrokerID", "ProducerID", "Entity", "FeatureUpdates", "Feature", "MaxVersionLevel", "Type", "Name"} {
+		field := reflect.Indirect(v.FieldByName(name))
+		switch {
+		case !field.IsValid():
+		case field.Kind() == reflect.Slice:
+			for _, entry := range field.Seq2() {
+				words = append(words, describeEntry(entry))
+			}
+		default:
+			words = append(words, fmt.Sprintf("%.300s", fmt.Sprint(field.Interface())))
+		}
+	}
+	return strings.TrimSpace(strings.Join(words, " "))
+}

@@ -1,0 +1,66 @@
+package kafka
+
+// Kafka clients share topics with AMQP clients. These checks keep them from doing there what AMQP would refuse.
+
+import (
+	"errors"
+	"fmt"
+
+	amqp "github.com/balsa-broker/balsa/amqp/wire"
+	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/message"
+)
+
+// amqpHeader is the first header of a record that stores an AMQP message, with its routing key and properties.
+const amqpHeader = "amqp"
+
+// leastInspected is the size up to which a compressed record is always inspected, whatever max.message.bytes says.
+const leastInspected = 17 << 20
+
+// checkMessages inspects the records of a batch as AMQP consumers will see them, if that matters for this client. A record must not
+// claim the user_id of somebody else, nor carry a routing key that leads its dead letter to a queue that the client is denied.
+func (s *Server) checkMessages(id auth.Identity, t *meta.Topic, tc *config.Topic, batch record.Batch, hasAMQPHeader bool) error {
+	claims, routes := hasAMQPHeader && !s.guard.MayCopy(id), s.guard.ChecksRecords(id, t)
+	if !claims && !routes {
+		return nil
+	}
+	var parser message.Parser
+	if t.Queue != nil {
+		parser.Queue = t.Queue.Name
+	}
+	var refused error
+	err := record.ForEach(batch, record.Limits{MaxRecordBytes: max(tc.MaxMessageBytes, leastInspected)}, func(r *record.Record) bool {
+		m := parser.Parse(r)
+		properties, _ := amqp.ScanProperties(m.Properties) // Parse returns well-formed properties
+		if user := properties[amqp.UserID]; claims && len(user) > 0 && !s.guard.MayClaim(id, string(user)) {
+			refused = fmt.Errorf("%w: the header amqp sets user_id to %q, but the client is %s; remove the header, or use a super user",
+				record.ErrInvalid, user, id.Principal)
+		} else if routes && !s.guard.CheckRecord(id, "Produce", t, &m) {
+			refused = errDeniedTarget
+		}
+		return refused == nil
+	})
+	if err != nil {
+		return err
+	}
+	return refused
+}
+
+var errDeniedTarget = errors.New("the queue can pass the record on to a topic that the client is denied")
+
+// checkShadowing refuses a queue or stream that takes the AMQP name of an existing topic. It would receive that topic's messages.
+func checkShadowing(img *meta.Image, spec *cluster.TopicSpec) error {
+	q, _ := meta.ParseQueue(spec.Name, spec.Configs) // a malformed setting is refused when the topic is created
+	if q == nil {
+		return nil
+	}
+	if t := img.Queue(q.VHost, q.Name); t != nil && t.Queue == nil && t.Name != spec.Name {
+		return refusal(protocol.InvalidConfig, fmt.Sprintf("The queue name '%s' is taken: AMQP clients use it for the topic %s.", q.Name, t.Name))
+	}
+	return nil
+}

@@ -1,0 +1,184 @@
+package kafka
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+// Short names of operations and resources, for the table.
+const (
+	opRead            = kmsg.ACLOperationRead
+	opWrite           = kmsg.ACLOperationWrite
+	opCreate          = kmsg.ACLOperationCreate
+	opDelete          = kmsg.ACLOperationDelete
+	opAlter           = kmsg.ACLOperationAlter
+	opDescribe        = kmsg.ACLOperationDescribe
+	opClusterAction   = kmsg.ACLOperationClusterAction
+	opDescribeConfigs = kmsg.ACLOperationDescribeConfigs
+	opAlterConfigs    = kmsg.ACLOperationAlterConfigs
+	opIdempotentWrite = kmsg.ACLOperationIdempotentWrite
+
+	aTopic   = kmsg.ACLResourceTypeTopic
+	aGroup   = kmsg.ACLResourceTypeGroup
+	aCluster = kmsg.ACLResourceTypeCluster
+	aTxn     = kmsg.ACLResourceTypeTransactionalId
+)
+
+// accessOf are the rights that each API needs, as Apache Kafka has them. The manual's page docs/access.md is made of it.
+var accessOf = map[int16][]rule{
+	protocol.Produce:                 {inHandler("Write on each topic; Write on the transactional id, if there is one")},
+	protocol.Fetch:                   {inHandler("Read on each topic")},
+	protocol.ListOffsets:             {onTopics(opDescribe)},
+	protocol.Metadata:                {{"Describe on each topic; Create on the cluster or the topic, to create it", checkMetadata}},
+	protocol.ApiVersions:             {},
+	protocol.SaslHandshake:           {},
+	protocol.SaslAuthenticate:        {},
+	protocol.DeleteRecords:           {onTopics(opDelete)},
+	protocol.InitProducerID:          {{"Write on the transactional id; without one, Write on any topic or IdempotentWrite on the cluster", checkInitProducerID}},
+	protocol.WriteTxnMarkers:         {onCluster(opAlter, opClusterAction)},
+	protocol.DescribeProducers:       {onTopics(opRead)},
+	protocol.OffsetForLeaderEpoch:    {onTopics(opDescribe, auth.Right{Operation: opClusterAction, Type: aCluster, Name: auth.ClusterName})},
+	protocol.DescribeTopicPartitions: {onTopics(opDescribe)}, // without topics in the request the handler leaves out what the client may not see
+
+	protocol.AddPartitionsToTxn:   {{"Write on the transactional id and each topic", checkAddPartitions}},
+	protocol.AddOffsetsToTxn:      {onTxn(opWrite), onGroup(opRead)},
+	protocol.EndTxn:               {onTxn(opWrite)},
+	protocol.DescribeTransactions: {onNamed("TransactionalIDs", "TransactionStates", aTxn, opDescribe), {"Describe on each topic shown", hideTopicsOfTransactions}},
+	protocol.ListTransactions:     {{"Describe on each transactional id shown", hideTransactions}},
+
+	protocol.OffsetCommit:           {onGroup(opRead), onTopics(opRead)},
+	protocol.OffsetFetch:            {{"Describe on the group and each topic", checkOffsetFetch}},
+	protocol.OffsetDelete:           {onGroup(opDelete), onTopics(opRead)},
+	protocol.TxnOffsetCommit:        {onTxn(opWrite), onGroup(opRead), onTopics(opRead)},
+	protocol.FindCoordinator:        {{"Describe on the group or the transactional id", checkFindCoordinator}},
+	protocol.JoinGroup:              {onGroup(opRead)},
+	protocol.Heartbeat:              {onGroup(opRead)},
+	protocol.LeaveGroup:             {onGroup(opRead)},
+	protocol.SyncGroup:              {onGroup(opRead)},
+	protocol.DescribeGroups:         {onNamed("Groups", "Groups", aGroup, opDescribe)},
+	protocol.ListGroups:             {{"Describe on the cluster, or on each group shown", hideGroups}},
+	protocol.DeleteGroups:           {onNamed("Groups", "Groups", aGroup, opDelete)},
+	protocol.ConsumerGroupHeartbeat: {onGroup(opRead), {"Describe on each topic", checkSubscription}},
+	protocol.ConsumerGroupDescribe:  {onNamed("Groups", "Groups", aGroup, opDescribe), {"Describe on each topic assigned", hideAssignments}},
+
+	protocol.ShareGroupHeartbeat:  {onShareGroup(opRead), {"Describe on each topic", checkSubscription}},
+	protocol.ShareGroupDescribe:   {onNamed("GroupIDs", "Groups", aGroup, opDescribe), {"Describe on each topic assigned", hideShareAssignments}},
+	protocol.ShareFetch:           {inHandler("Read on the group; Read on each topic")},
+	protocol.ShareAcknowledge:     {inHandler("Read on the group; Read on each topic")},
+	protocol.DescribeShareOffsets: {{"Describe on the group and each topic", checkShareOffsets}},
+	protocol.AlterShareOffsets:    {onShareGroup(opRead), onTopics(opRead)},
+	protocol.DeleteShareOffsets:   {onShareGroup(opDelete), onTopics(opRead)},
+
+	protocol.CreateTopics:            {{"Create on the cluster or the topic; DescribeConfigs on the topic, to see its settings", checkCreateTopics}},
+	protocol.DeleteTopics:            {{"Delete on the cluster or the topic", checkDeleteTopics}},
+	protocol.CreatePartitions:        {onTopics(opAlter)},
+	protocol.DescribeConfigs:         {onResources(opDescribeConfigs)},
+	protocol.AlterConfigs:            {onResources(opAlterConfigs), {"Alter on the cluster for settings that give rights", checkRightsSettings}, onLetterTopic},
+	protocol.IncrementalAlterConfigs: {onResources(opAlterConfigs), {"Alter on the cluster for settings that give rights", checkRightsSettings}, onLetterTopic},
+
+	protocol.DescribeACLs:         {onCluster(opDescribe)},
+	protocol.CreateACLs:           {onCluster(opAlter)},
+	protocol.DeleteACLs:           {onCluster(opAlter)},
+	protocol.DescribeUserSCRAM:    {onCluster(opDescribe)},
+	protocol.AlterUserSCRAM:       {onCluster(opAlter)},
+	protocol.DescribeClientQuotas: {onCluster(opDescribeConfigs)},
+	protocol.AlterClientQuotas:    {onCluster(opAlterConfigs)},
+	protocol.DescribeQuorum:       {onCluster(opDescribe)},
+	protocol.UnregisterBroker:     {onCluster(opAlter)},
+	protocol.UpdateFeatures:       {onCluster(opAlter)},
+	protocol.DescribeCluster:      {inHandler("none; Describe on the cluster, for what Kafka's protocol does not tell of brokers")},
+	protocol.DescribeLogDirs:      {onCluster(opDescribe)},
+	protocol.AlterReassignments:   {onCluster(opAlter)},
+	protocol.ListReassignments:    {onCluster(opDescribe)},
+	protocol.ElectLeaders:         {onCluster(opAlter)},
+	protocol.ListConfigResources:  {onCluster(opDescribeConfigs)},
+}
+
+// inHandler is the row of an API that looks for itself.
+func inHandler(needs string) rule { return rule{needs, func(*inquiry) {}} }
+
+// opName is an operation as the manual has it: DescribeConfigs.
+func opName(op kmsg.ACLOperation) string {
+	var b strings.Builder
+	for word := range strings.SplitSeq(op.String(), "_") {
+		b.WriteString(word[:1] + strings.ToLower(word[1:]))
+	}
+	return b.String()
+}
+
+// onCluster wants one of several rights on the cluster.
+func onCluster(ops ...kmsg.ACLOperation) rule {
+	var rights []auth.Right
+	var names []string
+	for _, op := range ops {
+		rights, names = append(rights, auth.Right{Operation: op, Type: aCluster, Name: auth.ClusterName}), append(names, opName(op))
+	}
+	return rule{strings.Join(names, " or ") + " on the cluster", func(q *inquiry) {
+		if !q.mayAny(rights...) {
+			q.refuse(protocol.ClusterAuthorizationFailed)
+		}
+	}}
+}
+
+// onOne wants a right on the one resource that a field of the request names.
+func onOne(field, what string, t kmsg.ACLResourceType, op kmsg.ACLOperation) rule {
+	return rule{opName(op) + " on the " + what, func(q *inquiry) {
+		if !q.may(op, t, reflect.ValueOf(q.req).Elem().FieldByName(field).String()) {
+			q.refuse(authorizationFailed(t))
+		}
+	}}
+}
+
+func onGroup(op kmsg.ACLOperation) rule { return onOne("Group", "group", aGroup, op) }
+func onTxn(op kmsg.ACLOperation) rule   { return onOne("TransactionalID", "transactional id", aTxn, op) }
+
+// onNamed wants a right on each resource of a list of names.
+func onNamed(list, into string, t kmsg.ACLResourceType, op kmsg.ACLOperation) rule {
+	what := map[kmsg.ACLResourceType]string{aGroup: "group", aTxn: "transactional id"}[t]
+	return rule{opName(op) + " on each " + what, func(q *inquiry) {
+		q.each(list, into, func(name reflect.Value) int16 {
+			if q.may(op, t, name.String()) {
+				return 0
+			}
+			return authorizationFailed(t)
+		})
+	}}
+}
+
+// onTopics wants a right on each topic, or one of the others. Whether a topic exists does not matter, unless the request has only its ID.
+func onTopics(op kmsg.ACLOperation, or ...auth.Right) rule {
+	return rule{opName(op) + " on each topic", func(q *inquiry) {
+		q.each("Topics", "Topics", func(entry reflect.Value) int16 {
+			name, known := q.topicName(entry)
+			if !known || q.mayAny(append(slices.Clone(or), auth.OnRecords(op, name))...) {
+				return 0
+			}
+			return protocol.TopicAuthorizationFailed
+		})
+	}}
+}
+
+// onResources wants a right on each resource whose settings are asked for. Those that are no topics and no groups belong to the cluster.
+func onResources(op kmsg.ACLOperation) rule {
+	return rule{opName(op) + " on the topic, the group or, for other settings, the cluster", func(q *inquiry) {
+		q.each("Resources", "Resources", func(entry reflect.Value) int16 {
+			t, name := aCluster, auth.ClusterName
+			switch kmsg.ConfigResourceType(entry.FieldByName("ResourceType").Int()) {
+			case kmsg.ConfigResourceTypeTopic:
+				t, name = aTopic, entry.FieldByName("ResourceName").String()
+			case kmsg.ConfigResourceTypeGroupConfig:
+				t, name = aGroup, entry.FieldByName("ResourceName").String()
+			}
+			if q.may(op, t, name) {
+				return 0
+			}
+			return authorizationFailed(t)
+		})
+	}}
+}

@@ -1,0 +1,225 @@
+package kafka
+
+// DescribeAcls (key 29), CreateAcls (key 30) and DeleteAcls (key 31), versions 1 to 3
+//
+// Any broker answers for the cluster. Without an authorizer, Kafka answers all three with SECURITY_DISABLED. Balsa does so as long as there is no ACL,
+// so that MirrorMaker and consoles go on, but takes new ones: they can be complete before an authorizer is switched on.
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+const noAuthorizer = "No Authorizer is configured on the broker"
+
+// withoutACLs returns the refusal of a broker that has neither an authorizer nor ACLs.
+func (s *Server) withoutACLs() error {
+	if on, _ := s.config().Authorizer(); on || s.node.Image().ACLs != nil {
+		return nil
+	}
+	return refusal(protocol.SecurityDisabled, noAuthorizer)
+}
+
+func handleDescribeACLs(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.DescribeACLsRequest)
+	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
+	f, err := newACLFilter(kmsg.DeleteACLsRequestFilter{
+		ResourceType: req.ResourceType, ResourceName: req.ResourceName, ResourcePatternType: req.ResourcePatternType,
+		Principal: req.Principal, Host: req.Host, Operation: req.Operation, PermissionType: req.PermissionType,
+	})
+	if disabled := s.withoutACLs(); disabled != nil {
+		err = disabled
+	}
+	if err != nil {
+		resp.ErrorCode, resp.ErrorMessage = adminError(err)
+		return resp, nil
+	}
+	acls := s.node.Image().ACLs
+	for _, resource := range f.resources(acls) {
+		out := kmsg.NewDescribeACLsResponseResource()
+		out.ResourceType, out.ResourceName, out.ResourcePatternType = resource.Type, resource.Name, patternOf(resource)
+		for _, rule := range acls.ByResource[resource] {
+			if f.fits(rule) {
+				a := kmsg.NewDescribeACLsResponseResourceACL()
+				a.Principal, a.Host, a.Operation, a.PermissionType = rule.Principal, rule.Host, rule.Operation, permissionOf(rule)
+				out.ACLs = append(out.ACLs, a)
+			}
+		}
+		if len(out.ACLs) > 0 {
+			resp.Resources = append(resp.Resources, out)
+		}
+	}
+	return resp, nil
+}
+
+func patternOf(r meta.ACLResource) kmsg.ACLResourcePatternType {
+	if r.Prefixed {
+		return kmsg.ACLResourcePatternTypePrefixed
+	}
+	return kmsg.ACLResourcePatternTypeLiteral
+}
+
+func permissionOf(r meta.ACLRule) kmsg.ACLPermissionType {
+	if r.Allow {
+		return kmsg.ACLPermissionTypeAllow
+	}
+	return kmsg.ACLPermissionTypeDeny
+}
+
+// handleCreateACLs adds the rules that are valid, together. The others get their errors.
+func handleCreateACLs(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.CreateACLsRequest)
+	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
+	var add []meta.ACL
+	errs := make([]error, len(req.Creations))
+	for i, c := range req.Creations {
+		var acl meta.ACL
+		if acl, errs[i] = newACL(c); errs[i] == nil {
+			errs[i] = s.node.Image().NeedsLevelFor(acl)
+		}
+		if errs[i] == nil {
+			add = append(add, acl)
+		}
+	}
+	err := s.changeACLs(r, "CreateAcls", nil, add)
+	for i := range errs {
+		if errs[i] == nil {
+			errs[i] = err
+		}
+		result := kmsg.NewCreateACLsResponseResult()
+		result.ErrorCode, result.ErrorMessage = adminError(errs[i])
+		resp.Results = append(resp.Results, result)
+	}
+	return resp, nil
+}
+
+// newACL copies a rule out of the request.
+func newACL(c kmsg.CreateACLsRequestCreation) (meta.ACL, error) {
+	a := meta.ACL{
+		ACLResource: meta.ACLResource{Type: c.ResourceType, Name: keep(c.ResourceName), Prefixed: c.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed},
+		ACLRule: meta.ACLRule{
+			Principal: keep(c.Principal), Host: keep(auth.NormalHost(c.Host)), Operation: c.Operation, Allow: c.PermissionType == kmsg.ACLPermissionTypeAllow,
+		},
+	}
+	if !a.Prefixed && c.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral {
+		return a, refusal(protocol.InvalidRequest, "Invalid patternType: an ACL is LITERAL or PREFIXED")
+	}
+	if !a.Allow && c.PermissionType != kmsg.ACLPermissionTypeDeny {
+		return a, refusal(protocol.InvalidRequest, "Invalid permissionType: an ACL is ALLOW or DENY")
+	}
+	return a, a.CheckNew()
+}
+
+func handleDeleteACLs(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.DeleteACLsRequest)
+	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
+	disabled := s.withoutACLs()
+	d := deletion{acls: s.node.Image().ACLs, claimed: map[meta.ACL]bool{}}
+	found := make([][]meta.ACL, len(req.Filters))
+	errs := make([]error, len(req.Filters))
+	for i := range req.Filters {
+		if errs[i] = disabled; disabled == nil {
+			found[i], errs[i] = d.match(req.Filters[i])
+		}
+	}
+	var err error
+	if len(d.all) > 0 {
+		err = s.changeACLs(r, "DeleteAcls", d.all, nil)
+	}
+	for i := range errs {
+		if errs[i] == nil {
+			errs[i] = err
+		}
+		result := kmsg.NewDeleteACLsResponseResult()
+		if result.ErrorCode, result.ErrorMessage = adminError(errs[i]); errs[i] == nil {
+			for _, a := range found[i] {
+				result.MatchingACLs = append(result.MatchingACLs, matchingACL(a))
+			}
+		}
+		resp.Results = append(resp.Results, result)
+	}
+	return resp, nil
+}
+
+func matchingACL(a meta.ACL) kmsg.DeleteACLsResponseResultMatchingACL {
+	m := kmsg.NewDeleteACLsResponseResultMatchingACL()
+	m.ResourceType, m.ResourceName, m.ResourcePatternType = a.Type, a.Name, patternOf(a.ACLResource)
+	m.Principal, m.Host, m.Operation, m.PermissionType = a.Principal, a.Host, a.Operation, permissionOf(a.ACLRule)
+	return m
+}
+
+// deletion gathers what the filters of one request find. A rule belongs to the first filter that finds it, so the answer is never larger than all rules.
+type deletion struct {
+	acls    *meta.ACLs
+	claimed map[meta.ACL]bool
+	all     []meta.ACL
+	walks   int // filters without a name, which look at every rule
+}
+
+// maxWalks bounds the filters without a name in one request.
+const maxWalks = 100
+
+func (d *deletion) match(filter kmsg.DeleteACLsRequestFilter) ([]meta.ACL, error) {
+	f, err := newACLFilter(filter)
+	if err != nil {
+		return nil, err
+	}
+	if f.name == nil {
+		if d.walks++; d.walks > maxWalks {
+			return nil, refusal(protocol.InvalidRequest, "A request deletes with at most 100 filters that name no resource. Send the others in a request of their own.")
+		}
+	}
+	first := len(d.all)
+	for _, resource := range f.resources(d.acls) {
+		for _, rule := range d.acls.ByResource[resource] {
+			if a := (meta.ACL{ACLResource: resource, ACLRule: rule}); f.fits(rule) && !d.claimed[a] {
+				d.claimed[a] = true
+				d.all = append(d.all, a)
+			}
+		}
+	}
+	return d.all[first:], nil
+}
+
+// changeACLs changes rules for a client, and logs each.
+func (s *Server) changeACLs(r *requestContext, api string, remove, add []meta.ACL) error {
+	if len(remove)+len(add) == 0 {
+		return nil
+	}
+	ctx, cancel := r.adminTimeout(0)
+	defer cancel()
+	if err := s.node.ChangeACLs(ctx, remove, add); err != nil {
+		return s.withoutLevel(err)
+	}
+	s.logACLs(r, api, "removed", remove)
+	s.logACLs(r, api, "added", add)
+	return nil
+}
+
+// aclsInLine is how many rules stand in one line of the log: a hundred thousand lines would take longer than the change.
+const aclsInLine = 50
+
+func (s *Server) logACLs(r *requestContext, api, done string, rules []meta.ACL) {
+	for some := range slices.Chunk(rules, aclsInLine) {
+		var texts []string
+		for _, a := range some {
+			texts = append(texts, a.String())
+		}
+		s.guard.Changed(r.identity, api, done+" "+strings.Join(texts, "; "))
+	}
+}
+
+// withoutLevel gives the refusal of an older cluster the code of a broker without an authorizer, if there is none: clients that go on after it did so
+// before the brokers were upgraded. The text names the command that helps.
+func (s *Server) withoutLevel(err error) error {
+	if disabled := s.withoutACLs(); disabled != nil && s.node.Image().NeedsSecurityLevel() != nil {
+		return refusal(protocol.SecurityDisabled, disabled.Error()+". "+err.Error())
+	}
+	return err
+}

@@ -1,0 +1,47 @@
+package kafka
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/coordinator"
+	"github.com/balsa-broker/balsa/coordinator/txn"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+// offsetsTopic is where the groups' offsets are.
+const offsetsTopic = "__consumer_offsets"
+
+// AddOffsetsToTxn, versions 0-4: adds the partition of __consumer_offsets that has the group's offsets; it makes the topic
+// if need be, for clients that look for the group's coordinator only afterwards.
+
+func handleAddOffsetsToTxn(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.AddOffsetsToTxnRequest)
+	resp := req.ResponseKind().(*kmsg.AddOffsetsToTxnResponse)
+	part, ok := s.offsetsPartition(req.Group)
+	if !ok && req.Group != "" && s.txn != nil {
+		_, _ = s.groups.Find(r.ctx, req.Group) // whether it has a leader does not matter yet
+		part, ok = s.offsetsPartition(req.Group)
+	}
+	switch {
+	case req.TransactionalID == "":
+		resp.ErrorCode = protocol.InvalidRequest
+	case req.Group == "":
+		resp.ErrorCode = protocol.InvalidGroupID
+	case s.txn == nil || !ok:
+		resp.ErrorCode = protocol.CoordinatorNotAvailable
+	default:
+		who := txn.Identity{ID: req.ProducerID, Epoch: req.ProducerEpoch}
+		resp.ErrorCode = fencedCode(s.txn.Add(r.ctx, req.TransactionalID, who, []txn.TopicPartition{part}, 0), req.Version >= 2)
+	}
+	s.m.failed(resp.ErrorCode)
+	return resp, nil
+}
+
+// offsetsPartition is where a group's offsets are; ok false while the topic is not there.
+func (s *Server) offsetsPartition(group string) (p txn.TopicPartition, ok bool) {
+	t := s.image().Topics[offsetsTopic]
+	if t == nil || len(t.Partitions) == 0 {
+		return p, false
+	}
+	return txn.TopicPartition{Topic: offsetsTopic, Partition: coordinator.PartitionOf(group, int32(len(t.Partitions)))}, true
+}

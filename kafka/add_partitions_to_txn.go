@@ -1,0 +1,60 @@
+package kafka
+
+import (
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/coordinator/txn"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+// AddPartitionsToTxn, versions 0-5. Clients send versions 0 to 3, with one transaction. Brokers send the others (KIP-890), with many
+// transactions, to add to or only to verify.
+
+func handleAddPartitionsToTxn(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.AddPartitionsToTxnRequest)
+	resp := req.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
+	if req.Version >= 4 {
+		if resp.ErrorCode = protocol.CoordinatorNotAvailable; s.txn != nil {
+			resp.ErrorCode = 0
+			resp.Transactions = make([]kmsg.AddPartitionsToTxnResponseTransaction, len(req.Transactions))
+			var wg sync.WaitGroup
+			slots := make(chan struct{}, 64)
+			for i := range req.Transactions {
+				slots <- struct{}{}
+				wg.Go(func() {
+					defer func() { <-slots }()
+					resp.Transactions[i] = s.txn.AddTransaction(r.ctx, &req.Transactions[i])
+				})
+			}
+			wg.Wait()
+		}
+		s.m.failed(resp.ErrorCode)
+		return resp, nil
+	}
+	var parts []txn.TopicPartition
+	for i := range req.Topics {
+		for _, p := range req.Topics[i].Partitions {
+			parts = append(parts, txn.TopicPartition{Topic: req.Topics[i].Topic, Partition: p})
+		}
+	}
+	var codes map[txn.TopicPartition]int16
+	if s.txn != nil {
+		codes = s.txn.AddEach(r.ctx, req.TransactionalID, txn.Identity{ID: req.ProducerID, Epoch: req.ProducerEpoch}, parts, 0)
+	}
+	for i := range req.Topics {
+		rt := kmsg.NewAddPartitionsToTxnResponseTopic()
+		rt.Topic = req.Topics[i].Topic
+		for _, p := range req.Topics[i].Partitions {
+			code := protocol.CoordinatorNotAvailable
+			if s.txn != nil {
+				code = fencedCode(codes[txn.TopicPartition{Topic: rt.Topic, Partition: p}], req.Version >= 2)
+			}
+			s.m.failed(code)
+			rt.Partitions = append(rt.Partitions, kmsg.AddPartitionsToTxnResponseTopicPartition{Partition: p, ErrorCode: code})
+		}
+		resp.Topics = append(resp.Topics, rt)
+	}
+	return resp, nil
+}

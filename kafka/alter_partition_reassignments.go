@@ -1,0 +1,49 @@
+package kafka
+
+// AlterPartitionReassignments (key 45, versions 0 and 1; KIP-455)
+//
+// The decision is taken when this is answered; see ListPartitionReassignments for what is under way.
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+func handleAlterPartitionReassignments(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.AlterPartitionAssignmentsRequest)
+	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
+	ctx, cancel := r.adminTimeout(req.TimeoutMillis)
+	defer cancel()
+	type key struct {
+		topic string
+		id    int32
+	}
+	answered := seen[key]{}
+	mayChange := req.Version < 1 || req.AllowReplicationFactorChange
+	for i := range req.Topics {
+		t := &req.Topics[i]
+		rt := kmsg.NewAlterPartitionAssignmentsResponseTopic()
+		rt.Topic = keep(t.Topic)
+		for _, p := range t.Partitions {
+			rp := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
+			rp.Partition = p.Partition
+			k := key{rt.Topic, p.Partition}
+			var err error
+			switch {
+			case answered.again(k):
+				err = refusal(protocol.InvalidRequest, "Duplicate partition.")
+			case ctx.Err() != nil:
+				err = ctx.Err()
+			default:
+				err = s.node.Reassign(ctx, cluster.Reassignment{Topic: rt.Topic, Partition: p.Partition, Nodes: p.Replicas}, mayChange)
+			}
+			rp.ErrorCode, rp.ErrorMessage = adminError(err)
+			s.m.failed(rp.ErrorCode)
+			rt.Partitions = append(rt.Partitions, rp)
+		}
+		resp.Topics = append(resp.Topics, rt)
+	}
+	return resp, nil
+}

@@ -1,0 +1,208 @@
+package kafka
+
+// DescribeClientQuotas (key 48, versions 0 to 1) and AlterClientQuotas (key 49, versions 0 to 1)
+//
+// Entities: user, client-id, both, or ip, each by name or as the default (null). Any broker answers for the cluster. Each
+// entry of an alteration is carried out by itself. How quotas are enforced: quotas.go.
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+// The types of an entity's components.
+const (
+	entityUser     = "user"
+	entityClientID = "client-id"
+	entityIP       = "ip"
+)
+
+func component(e *meta.QuotaEntity, kind string) *meta.QuotaName {
+	switch kind {
+	case entityUser:
+		return &e.User
+	case entityClientID:
+		return &e.ClientID
+	case entityIP:
+		return &e.IP
+	}
+	return nil
+}
+
+var entityTypes = []string{entityUser, entityClientID, entityIP}
+
+func handleDescribeClientQuotas(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.DescribeClientQuotasRequest)
+	resp := req.ResponseKind().(*kmsg.DescribeClientQuotasResponse)
+	filter, err := newQuotaFilter(req)
+	if err != nil {
+		resp.ErrorCode, resp.ErrorMessage = adminError(err)
+		return resp, nil
+	}
+	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
+	quotas := s.node.Image().ClientQuotas
+	if quotas == nil {
+		return resp, nil
+	}
+	for _, e := range slices.SortedFunc(maps.Keys(quotas.Values), meta.CompareQuotaEntities) {
+		if !filter.matches(e) {
+			continue
+		}
+		entry := kmsg.NewDescribeClientQuotasResponseEntry()
+		for _, t := range entityTypes {
+			n := component(&e, t)
+			if n.Kind == meta.Absent {
+				continue
+			}
+			c := kmsg.NewDescribeClientQuotasResponseEntryEntity()
+			c.Type = t
+			if n.Kind == meta.Named {
+				c.Name = &n.Name
+			}
+			entry.Entity = append(entry.Entity, c)
+		}
+		values := quotas.Values[e]
+		for _, k := range slices.Sorted(maps.Keys(values)) {
+			v := kmsg.NewDescribeClientQuotasResponseEntryValue()
+			v.Key, v.Value = k, values[k]
+			entry.Values = append(entry.Values, v)
+		}
+		resp.Entries = append(resp.Entries, entry)
+	}
+	return resp, nil
+}
+
+// quotaFilter of a DescribeClientQuotas: what is asked of each component.
+type quotaFilter struct {
+	want   map[string]kmsg.DescribeClientQuotasRequestComponent
+	strict bool // components that are not named must be absent
+}
+
+func newQuotaFilter(req *kmsg.DescribeClientQuotasRequest) (quotaFilter, error) {
+	f := quotaFilter{want: map[string]kmsg.DescribeClientQuotasRequestComponent{}, strict: req.Strict}
+	no := func(format string, args ...any) (quotaFilter, error) {
+		return f, refusal(protocol.InvalidRequest, fmt.Sprintf(format, args...))
+	}
+	for _, c := range req.Components {
+		switch {
+		case c.EntityType == "":
+			return no("Unexpected empty filter component entity type")
+		case !slices.Contains(entityTypes, c.EntityType):
+			return f, refusal(protocol.UnsupportedVersion, fmt.Sprintf("Custom entity type '%.100s' not supported", c.EntityType))
+		}
+		if _, twice := f.want[c.EntityType]; twice {
+			return no("Duplicate filter component entity type '%s'", c.EntityType)
+		}
+		switch c.MatchType {
+		case kmsg.QuotasMatchTypeExact:
+			if c.Match == nil {
+				return no("Request specified MATCH_TYPE_EXACT, but set match string to null.")
+			}
+		case kmsg.QuotasMatchTypeDefault, kmsg.QuotasMatchTypeAny:
+			if c.Match != nil {
+				return no("Request specified a match type that takes no match string, but set one.")
+			}
+		default:
+			return no("Unknown match type %d", c.MatchType)
+		}
+		f.want[c.EntityType] = c
+	}
+	if _, ip := f.want[entityIP]; ip && len(f.want) > 1 {
+		return no("Invalid entity filter component combination, IP filter component should not be used with user or clientId filter component.")
+	}
+	return f, nil
+}
+
+func (f quotaFilter) matches(e meta.QuotaEntity) bool {
+	for _, t := range entityTypes {
+		n := component(&e, t)
+		c, asked := f.want[t]
+		switch {
+		case !asked:
+			if f.strict && n.Kind != meta.Absent {
+				return false
+			}
+		case n.Kind == meta.Absent,
+			c.MatchType == kmsg.QuotasMatchTypeDefault && n.Kind != meta.DefaultName,
+			c.MatchType == kmsg.QuotasMatchTypeExact && (n.Kind != meta.Named || n.Name != *c.Match):
+			return false
+		}
+	}
+	return true
+}
+
+func handleAlterClientQuotas(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.AlterClientQuotasRequest)
+	resp := req.ResponseKind().(*kmsg.AlterClientQuotasResponse)
+	ctx, cancel := r.adminTimeout(0)
+	defer cancel()
+	var changes []meta.SetClientQuotas
+	var at []int // index in resp.Entries of each change
+	named := map[meta.QuotaEntity]bool{}
+	for i := range req.Entries {
+		c, err := quotaChange(&req.Entries[i])
+		if err == nil && named[c.Entity] {
+			err = refusal(protocol.InvalidRequest, "An entity is named twice.")
+		}
+		out := kmsg.NewAlterClientQuotasResponseEntry()
+		for _, e := range req.Entries[i].Entity {
+			k := kmsg.NewAlterClientQuotasResponseEntryEntity()
+			k.Type = keep(e.Type)
+			if e.Name != nil {
+				k.Name = new(keep(*e.Name))
+			}
+			out.Entity = append(out.Entity, k)
+		}
+		if err == nil {
+			named[c.Entity] = true
+			changes, at = append(changes, c), append(at, i)
+		}
+		out.ErrorCode, out.ErrorMessage = adminError(err)
+		resp.Entries = append(resp.Entries, out)
+	}
+	for i, err := range s.node.AlterClientQuotas(ctx, changes, req.ValidateOnly) {
+		resp.Entries[at[i]].ErrorCode, resp.Entries[at[i]].ErrorMessage = adminError(err)
+	}
+	return resp, nil
+}
+
+// quotaChange copies an alteration out of the request; the metadata judges the rest.
+func quotaChange(entry *kmsg.AlterClientQuotasRequestEntry) (meta.SetClientQuotas, error) {
+	c := meta.SetClientQuotas{Set: map[string]*float64{}}
+	for _, e := range entry.Entity {
+		n := component(&c.Entity, e.Type)
+		switch {
+		case n == nil:
+			return c, refusal(protocol.InvalidRequest, fmt.Sprintf("Unhandled client quota entity type: %.100s", e.Type))
+		case n.Kind != meta.Absent:
+			return c, refusal(protocol.InvalidRequest, "Client quota entity type "+strings.Clone(e.Type)+" was given twice")
+		case e.Name == nil:
+			n.Kind = meta.DefaultName
+		default:
+			*n = meta.QuotaName{Kind: meta.Named, Name: keep(*e.Name)}
+		}
+	}
+	for i := range entry.Ops {
+		op := &entry.Ops[i]
+		key := keep(op.Key)
+		if _, twice := c.Set[key]; twice {
+			return c, refusal(protocol.InvalidRequest, fmt.Sprintf("Duplicate quota key %.100s", key))
+		}
+		c.Set[key] = nil
+		if op.Remove {
+			continue
+		}
+		if !(op.Value > 0) { // a quota of 0 would stall the client for ever
+			return c, refusal(protocol.InvalidRequest, fmt.Sprintf("Quota %.100s must be greater than 0", key))
+		}
+		c.Set[key] = new(op.Value)
+	}
+	return c, nil
+}

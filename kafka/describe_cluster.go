@@ -1,0 +1,106 @@
+package kafka
+
+// DescribeCluster (key 60, versions 0 to 2)
+//
+// Addresses are those of the listener that the client came by. Controllers are brokers, and there is no listener of their
+// own: endpoint type 2 is refused.
+//
+// Two tagged fields are Balsa's own. A client that puts NodeTag into the request gets one with each broker. OperatorTag
+// carries an operator's request (operator.go).
+
+import (
+	"encoding/json"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+// NodeTag is the number of a tagged field that is empty in a request, and a NodeInfo in JSON with each broker of the answer.
+// Clients that do not know the field do not ask for it.
+const NodeTag = 64_400
+
+// NodeInfo is what Kafka's protocol does not tell of a broker.
+type NodeInfo struct {
+	Version string `json:"version"`
+	Drained bool   `json:"drained,omitempty"`
+	Leaving bool   `json:"decommissioning,omitempty"`
+	// Voter says that the broker votes for the controller.
+	Voter bool `json:"controller_voter,omitempty"`
+	// DiskFull says that the broker takes no records, for want of disk space.
+	DiskFull bool `json:"disk_full,omitempty"`
+	// Down is when the asked broker lost this one. It is zero if the broker is alive, or if nobody saw it go.
+	Down time.Time `json:"down_since,omitzero"`
+	cluster.Security
+}
+
+func (s *Server) nodeInfo(b *meta.Broker) []byte {
+	info := NodeInfo{
+		Version: b.Version, Drained: b.Drained, Leaving: b.Leaving, DiskFull: s.node.DiskFull(b.ID),
+		Voter: slices.Contains(s.node.Voters(), b.ID), Security: s.node.Security(b.ID),
+	}
+	if at, ok := s.node.DownSince(b.ID); ok {
+		info.Down = at.UTC().Truncate(time.Millisecond)
+	}
+	j, err := json.Marshal(info)
+	if err != nil {
+		panic(err) // a struct of a string and a time
+	}
+	return j
+}
+
+func handleDescribeCluster(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.DescribeClusterRequest)
+	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
+	resp.ControllerID = -1
+	resp.ClusterAuthorizedOperations = math.MinInt32
+	resp.EndpointType = req.EndpointType
+	if req.Version >= 1 && req.EndpointType != 1 {
+		code, msg := protocol.UnsupportedEndpointType, "Unsupported endpoint type"
+		if req.EndpointType == 2 {
+			code, msg = protocol.MismatchedEndpointType, "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER"
+		}
+		resp.ErrorCode, resp.ErrorMessage = code, &msg
+		return resp, nil
+	}
+	if message := tagValue(&req.UnknownTags, OperatorTag); message != nil {
+		client, err := clientOf(r, req)
+		if err != nil {
+			return nil, err
+		}
+		resp.UnknownTags.Set(OperatorTag, s.operate(r, client, message))
+	}
+	wantsInfo := tagValue(&req.UnknownTags, NodeTag) != nil && s.guard.Allows(r.identity, opDescribe, aCluster, auth.ClusterName)
+	img := s.node.Image()
+	resp.ClusterID, resp.ControllerID = img.ClusterID, s.node.Controller()
+	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
+		b := img.Brokers[id]
+		fenced := b.Fenced || !s.node.Alive(id) && id != s.node.Self()
+		if fenced && !req.IncludeFencedBrokers {
+			continue
+		}
+		rb := kmsg.NewDescribeClusterResponseBroker()
+		rb.NodeID, rb.IsFenced = id, fenced
+		if b.Rack != "" {
+			rb.Rack = &b.Rack
+		}
+		if wantsInfo {
+			rb.UnknownTags.Set(NodeTag, s.nodeInfo(b))
+		}
+		for _, l := range b.Listeners {
+			if l.Name == r.listener {
+				rb.Host, rb.Port = l.Host, l.Port
+				resp.Brokers = append(resp.Brokers, rb)
+				break
+			}
+		}
+	}
+	return resp, nil
+}

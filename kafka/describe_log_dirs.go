@@ -1,0 +1,110 @@
+package kafka
+
+// DescribeLogDirs (key 35, versions 1 to 5)
+//
+// One directory, with every replica that is open on this broker, or those of the partitions asked for. OffsetLag is how
+// far the log's end is below the high watermark: 0 in a sound replica.
+//
+// From version 2 on a partition that is led here has a tagged field of Balsa's own, LacksTag: what each other replica lacks. Clients
+// pass over tags that they do not know.
+
+import (
+	"encoding/binary"
+	"path/filepath"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/vfs"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+// LacksTag is the tag of a partition in DescribeLogDirs under which its leader tells what the other replicas lack: far from the
+// numbers that Kafka gives.
+//
+//	any number of: broker int32, bytes of the leader's log that its replica does not have int64
+const LacksTag = 0x42414c53 // "BALS"
+
+func encodeLacks(lacks []partition.Lack) []byte {
+	var b []byte
+	for _, l := range lacks {
+		b = binary.BigEndian.AppendUint32(b, uint32(l.Replica.Node))
+		b = binary.BigEndian.AppendUint64(b, uint64(l.Bytes))
+	}
+	return b
+}
+
+// DecodeLacks reads what LacksTag holds: bytes by broker. What is malformed is nothing.
+func DecodeLacks(b []byte) map[int32]int64 {
+	if len(b) == 0 || len(b)%12 != 0 {
+		return nil
+	}
+	out := make(map[int32]int64, len(b)/12)
+	for ; len(b) > 0; b = b[12:] {
+		out[int32(binary.BigEndian.Uint32(b))] = int64(binary.BigEndian.Uint64(b[4:]))
+	}
+	return out
+}
+
+func handleDescribeLogDirs(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.DescribeLogDirsRequest)
+	resp := req.ResponseKind().(*kmsg.DescribeLogDirsResponse)
+	dir := kmsg.NewDescribeLogDirsResponseDir()
+	dir.Dir = s.config().DataDir()
+	if abs, err := filepath.Abs(dir.Dir); err == nil {
+		dir.Dir = abs
+	}
+	if free, total, err := vfs.OS().Free(dir.Dir); err != nil {
+		s.log.Warn("cannot tell how full the disk is", "dir", dir.Dir, "error", err)
+		dir.ErrorCode = protocol.KafkaStorageError
+	} else {
+		dir.TotalBytes, dir.UsableBytes = int64(total), int64(free)
+	}
+	img := s.node.Image()
+	if req.Topics == nil {
+		for _, t := range img.Topics {
+			dir.Topics = s.addReplicas(dir.Topics, t, nil)
+		}
+	} else {
+		named := seen[string]{}
+		for _, a := range req.Topics {
+			if t := img.Topics[a.Topic]; t != nil && !named.again(t.Name) {
+				wanted := make(map[int32]bool, len(a.Partitions))
+				for _, p := range a.Partitions {
+					wanted[p] = true
+				}
+				dir.Topics = s.addReplicas(dir.Topics, t, wanted)
+			}
+		}
+	}
+	resp.Dirs = append(resp.Dirs, dir)
+	return resp, nil
+}
+
+// addReplicas appends the topic's replicas that are open here; wanted nil: all.
+func (s *Server) addReplicas(to []kmsg.DescribeLogDirsResponseDirTopic, t *meta.Topic, wanted map[int32]bool) []kmsg.DescribeLogDirsResponseDirTopic {
+	rt := kmsg.NewDescribeLogDirsResponseDirTopic()
+	rt.Topic = t.Name
+	for i := range t.Partitions {
+		id := t.Partitions[i].ID
+		if wanted != nil && !wanted[id] {
+			continue
+		}
+		p, ok := s.node.Partition(t.ID, id)
+		if !ok {
+			continue
+		}
+		st := p.Status()
+		rp := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
+		rp.Partition, rp.Size, rp.OffsetLag = id, st.Size, max(0, st.HighWatermark-st.LogEnd)
+		if lacks, err := p.Lacks(); err == nil && len(lacks) > 0 {
+			rp.UnknownTags.Set(LacksTag, encodeLacks(lacks))
+		}
+		rt.Partitions = append(rt.Partitions, rp)
+	}
+	if len(rt.Partitions) == 0 {
+		return to
+	}
+	return append(to, rt)
+}

@@ -1,0 +1,60 @@
+package kafka
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+// DescribeProducers, version 0 (KIP-664): the producers that a partition knows, and where their open transactions begin.
+// Every replica answers, as in Kafka: its tools ask a broker for all that it has. A partition that is named twice: INVALID_REQUEST.
+
+func handleDescribeProducers(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.DescribeProducersRequest)
+	resp := req.ResponseKind().(*kmsg.DescribeProducersResponse)
+	img := s.image()
+	type key struct {
+		topic  string
+		number int32
+	}
+	asked := seen[key]{}
+	resp.Topics = make([]kmsg.DescribeProducersResponseTopic, len(req.Topics))
+	for i := range req.Topics {
+		rt, out := &req.Topics[i], &resp.Topics[i]
+		out.Topic = rt.Topic
+		out.Partitions = make([]kmsg.DescribeProducersResponseTopicPartition, len(rt.Partitions))
+		t := img.Topics[rt.Topic]
+		for j, number := range rt.Partitions {
+			op := &out.Partitions[j]
+			*op = kmsg.DescribeProducersResponseTopicPartition{Partition: number}
+			switch {
+			case !knownPartition(t, number):
+				op.ErrorCode = protocol.UnknownTopicOrPartition
+			case asked.again(key{rt.Topic, number}):
+				op.ErrorCode = protocol.InvalidRequest
+			}
+			if op.ErrorCode != 0 {
+				s.m.failed(op.ErrorCode)
+				continue
+			}
+			err := partition.ErrNotLeader // no replica of it is here
+			if p, ok := s.node.Partition(t.ID, number); ok {
+				states, serr := p.Producers()
+				err = serr
+				for _, st := range states {
+					op.ActiveProducers = append(op.ActiveProducers, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
+						ProducerID: st.ID, ProducerEpoch: int32(st.Epoch), LastSequence: st.LastSequence, LastTimestamp: st.LastTimestamp,
+						CoordinatorEpoch: st.CoordinatorEpoch, CurrentTxnStartOffset: st.TxnStart,
+					})
+				}
+			}
+			if err != nil {
+				message := err.Error()
+				op.ErrorCode, op.ErrorMessage = codeOf(err), &message
+			}
+			s.m.failed(op.ErrorCode)
+		}
+	}
+	return resp, nil
+}

@@ -1,0 +1,189 @@
+package kafka
+
+// ElectLeaders (key 43, versions 0 to 2; KIP-183, KIP-460)
+//
+// A preferred election is asked of the broker that leads the partition, and answered when the preferred replica leads. There
+// are no unclean elections: a partition without a leader is brought back by `balsa partition recover`, which says what it loses.
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+const uncleanElection = 1
+
+// leaderSettles is how long an election waits for a partition whose leadership has just moved: not every broker knows at once who
+// leads now. One that has no leader then has lost its majority.
+const leaderSettles = 2 * time.Second
+
+// election is one partition of a request.
+type election struct {
+	topic string
+	id    int32
+	err   error
+	again bool // err may pass in a moment
+}
+
+func handleElectLeaders(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.ElectLeadersRequest)
+	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
+	if req.ElectionType != 0 && req.ElectionType != uncleanElection {
+		resp.ErrorCode = protocol.InvalidRequest
+		return resp, nil
+	}
+	ctx, cancel := r.adminTimeout(req.TimeoutMillis)
+	defer cancel()
+	img := s.node.Image()
+	var all []*election
+	if req.Topics == nil {
+		for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
+			for i := range img.Topics[name].Partitions {
+				all = append(all, &election{topic: name, id: int32(i)})
+			}
+		}
+	}
+	asked := seen[election]{}
+	for i := range req.Topics {
+		for _, id := range req.Topics[i].Partitions {
+			e := election{topic: keep(req.Topics[i].Topic), id: id}
+			if !asked.again(e) {
+				all = append(all, &e)
+			}
+		}
+	}
+	s.elect(ctx, img, all, req.ElectionType, !r.forwarded)
+	if !r.forwarded {
+		s.electAgain(ctx, all, req.ElectionType)
+	}
+	for _, e := range all {
+		code, message := adminError(e.err)
+		if req.Topics == nil && code == protocol.ElectionNotNeeded {
+			continue
+		}
+		s.m.failed(code)
+		if n := len(resp.Topics); n == 0 || resp.Topics[n-1].Topic != e.topic {
+			t := kmsg.NewElectLeadersResponseTopic()
+			t.Topic = e.topic
+			resp.Topics = append(resp.Topics, t)
+		}
+		t := &resp.Topics[len(resp.Topics)-1]
+		p := kmsg.NewElectLeadersResponseTopicPartition()
+		p.Partition, p.ErrorCode, p.ErrorMessage = e.id, code, message
+		t.Partitions = append(t.Partitions, p)
+	}
+	return resp, nil
+}
+
+// elect holds the elections of partitions that are led here, and asks the other leaders for theirs if it may.
+func (s *Server) elect(ctx context.Context, img *meta.Image, all []*election, kind int8, forward bool) {
+	elsewhere := map[int32][]*election{}
+	for _, e := range all {
+		e.err, e.again = nil, false
+		t := img.Topics[e.topic]
+		if t == nil || e.id < 0 || int(e.id) >= len(t.Partitions) {
+			e.err = refusal(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
+			continue
+		}
+		l, ok := s.node.Leader(t.ID, e.id)
+		switch {
+		case ctx.Err() != nil:
+			e.err = ctx.Err()
+		case !ok && kind == uncleanElection:
+			e.err = refusal(protocol.EligibleLeadersNotAvailable, "There is no leader, and none is elected uncleanly: see balsa partition recover.")
+		case !ok && forward:
+			e.err, e.again = refusal(protocol.PreferredLeaderNotAvailable, "The partition has no leader."), true
+		case !ok:
+			e.err = refusal(protocol.NotLeaderOrFollower, "The leadership has moved.")
+		case kind == uncleanElection || l.Node == t.Partitions[e.id].Replicas[0].Node:
+			e.err = refusal(protocol.ElectionNotNeeded, "Leader election not needed for topic partition.")
+		case l.Node == s.node.Self():
+			e.err = s.node.ElectPreferred(ctx, t, e.id)
+			code, _ := adminError(e.err)
+			e.again = code == protocol.NotLeaderOrFollower
+		case forward:
+			elsewhere[l.Node] = append(elsewhere[l.Node], e)
+		default:
+			e.err = refusal(protocol.NotLeaderOrFollower, "The leadership has moved.")
+		}
+	}
+	var wg sync.WaitGroup
+	for node, some := range elsewhere {
+		wg.Go(func() { s.askToElect(ctx, node, some) })
+	}
+	wg.Wait()
+}
+
+// electAgain repeats, for leaderSettles at most, the elections that had no leader to be asked.
+func (s *Server) electAgain(ctx context.Context, all []*election, kind int8) {
+	over := time.After(leaderSettles)
+	for {
+		all = slices.DeleteFunc(slices.Clone(all), func(e *election) bool { return !e.again })
+		if len(all) == 0 {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-over:
+			return
+		case <-time.After(20 * time.Millisecond):
+			s.elect(ctx, s.node.Image(), all, kind, true)
+		}
+	}
+}
+
+// askToElect has another broker hold elections of partitions that it leads.
+func (s *Server) askToElect(ctx context.Context, node int32, some []*election) {
+	req := kmsg.NewPtrElectLeadersRequest()
+	req.Version = protocol.Versions[protocol.ElectLeaders].Max
+	if d, ok := ctx.Deadline(); ok {
+		req.TimeoutMillis = int32(max(d.Sub(s.now()).Milliseconds(), 1))
+	}
+	type key struct {
+		topic string
+		id    int32
+	}
+	byKey := map[key]*election{}
+	for _, e := range some {
+		byKey[key{e.topic, e.id}] = e
+		e.err = refusal(protocol.UnknownServerError, "The leader did not answer for this partition.")
+		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != e.topic {
+			t := kmsg.NewElectLeadersRequestTopic()
+			t.Topic = e.topic
+			req.Topics = append(req.Topics, t)
+		}
+		t := &req.Topics[len(req.Topics)-1]
+		t.Partitions = append(t.Partitions, e.id)
+	}
+	kresp, err := s.node.Forward(ctx, node, req)
+	if err != nil {
+		for _, e := range some {
+			e.err = err
+		}
+		return
+	}
+	for _, t := range kresp.(*kmsg.ElectLeadersResponse).Topics {
+		for _, p := range t.Partitions {
+			e := byKey[key{t.Topic, p.Partition}]
+			switch {
+			case e == nil:
+			case p.ErrorCode == 0:
+				e.err = nil
+			default:
+				message := ""
+				if p.ErrorMessage != nil {
+					message = *p.ErrorMessage
+				}
+				e.err, e.again = refusal(p.ErrorCode, message), p.ErrorCode == protocol.NotLeaderOrFollower
+			}
+		}
+	}
+}

@@ -1,0 +1,587 @@
+package kafka
+
+import (
+	"context"
+	"encoding/binary"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/segment"
+)
+
+// Fetch, versions 4-18.
+//
+// Consumers that name their rack read from a follower in it, if replica.selector.class says so (fetch_follower.go). Deviation
+// from Kafka: otherwise only a leader answers, whatever version and replica id the client gives.
+//
+// The answer's fields are encoded by hand; the records are stretches of segment files, sent from file to socket.
+
+// maxFetchWait bounds how long a fetch waits, whatever its client says: what is behind it on the connection waits too, and while the
+// reader holds that back it does not notice that the client went.
+const maxFetchWait = 5 * time.Minute
+
+// fetchResult is the outcome for one partition.
+type fetchResult struct {
+	part    *fetchPart
+	session *sessionPart // nil without a session
+	read    partition.ReadResult
+	code    int16
+	missing bool // code says that there is no such topic or partition, or that the client may not read it
+	leader  cluster.Leader
+	hasHint bool
+	prefer  int32  // the broker to read from instead; -1: this one
+	copied  []byte // the records of a small answer
+}
+
+// fetchCall is one fetch under way.
+type fetchCall struct {
+	s        *Server
+	k        *conn
+	req      *fetchRequest
+	version  int16
+	deadline time.Time
+	maxBytes int
+	results  []fetchResult
+	hints    hintSet
+	session  *fetchSession
+	full     bool // answer every partition, news or not
+	racks    bool // the client may read from followers
+	checked  bool // the client's rights count
+	code     int16
+	waited   time.Duration
+	throttle time.Duration
+}
+
+func (k *conn) answerFetch(r *request) error {
+	req, err := decodeFetch(r.body, r.header.Version)
+	if err != nil {
+		return err
+	}
+	k.finish(r, true) // nothing aliases the frame: a long poll does not hold it
+	c := &fetchCall{
+		s: k.s, k: k, req: req, version: r.header.Version, full: true,
+		deadline: r.start.Add(min(time.Duration(max(req.maxWaitMillis, 0))*time.Millisecond, maxFetchWait)),
+		maxBytes: int(min(max(req.maxBytes, 0), int32(k.s.config().FetchMaxBytes()))),
+		hints:    hintSet{s: k.s, listener: r.listener, on: r.header.Version >= 16},
+	}
+	c.racks = c.version >= 11 && req.rack != "" && k.s.config().ReadFromFollowers()
+	defer c.close()
+	c.limit(&r.requestContext)
+	began := time.Now()
+	c.openSession()
+	if c.code == 0 {
+		c.poll(r.ctx)
+	}
+	c.charge(r, time.Since(began))
+	return k.sendFetch(r, c)
+}
+
+// limit bounds the fetch by the client's quota.
+func (c *fetchCall) limit(r *requestContext) {
+	if c.s.quotas.None() {
+		return
+	}
+	c.maxBytes = c.s.quotas.FetchBytes(r.quotaClient(), c.maxBytes)
+	c.req.minBytes = min(c.req.minBytes, int32(c.maxBytes))
+}
+
+// charge counts what is about to be sent. A client that is over its quota is told to wait, and gets nothing, as in Kafka:
+// no new session either, since clients take none from an empty answer, and ask for another.
+func (c *fetchCall) charge(r *request, took time.Duration) {
+	if c.s.quotas.None() {
+		return
+	}
+	bytes := 0
+	for i := range c.results {
+		bytes += c.results[i].read.Bytes
+	}
+	var send bool
+	if send, r.throttle = c.s.quotas.RecordFetch(r.quotaClient(), bytes); !send {
+		c.releaseRanges()
+		c.results = nil
+		if c.full && c.session != nil {
+			c.s.sessions.remove(c.session.id)
+		}
+	}
+	c.s.m.throttled(throttleFetch, r.throttle)
+	c.throttle = c.k.throttled(r, took-c.waited)
+	c.k.mute(c.throttle)
+}
+
+func (c *fetchCall) close() {
+	c.releaseRanges()
+	if c.session != nil {
+		c.s.sessions.release(c.session)
+	}
+}
+
+// openSession finds the partitions of the fetch.
+func (c *fetchCall) openSession() {
+	f := c.req
+	byID := c.version >= 13
+	switch f.sessionEpoch {
+	case finalEpoch, initialEpoch:
+		if f.sessionID != 0 {
+			c.s.sessions.remove(f.sessionID)
+		}
+		if f.sessionEpoch == initialEpoch {
+			c.session = c.s.sessions.create(f.parts, byID, c.s.now())
+		}
+	default:
+		c.full = false
+		if c.session, c.code = c.s.sessions.use(f, byID, c.s.now()); c.code != 0 {
+			c.s.m.failed(c.code)
+			return
+		}
+	}
+	if c.session == nil {
+		c.results = make([]fetchResult, len(f.parts))
+		for i := range f.parts {
+			c.results[i].part = &f.parts[i]
+		}
+		return
+	}
+	c.results = make([]fetchResult, 0, c.session.order.Len())
+	for e := c.session.order.Front(); e != nil; e = e.Next() {
+		sp := e.Value.(*sessionPart)
+		c.results = append(c.results, fetchResult{part: &sp.fetchPart, session: sp})
+	}
+}
+
+// poll reads until there is enough to answer or time is up.
+func (c *fetchCall) poll(ctx context.Context) {
+	w := waiter{deadline: c.deadline}
+	defer w.stop()
+	for look := 0; ; look++ {
+		looked := time.Now()
+		w.reset()
+		bytes, answer := c.readAll(&w)
+		if answer || bytes >= int(c.req.minBytes) || len(c.results) == 0 {
+			return
+		}
+		if !time.Now().Before(c.deadline) || ctx.Err() != nil || c.k.stopping() {
+			return
+		}
+		c.releaseRanges() // nothing stays pinned while waiting
+		began := time.Now()
+		if look > 0 { // woken for too little, which every append may do
+			w.rest(ctx, c.k.stop, min(restFactor*began.Sub(looked), maxRest))
+		}
+		w.wait(ctx, c.k.stop)
+		c.waited += time.Since(began)
+		if ctx.Err() != nil {
+			return
+		}
+	}
+}
+
+func (c *fetchCall) releaseRanges() {
+	for i := range c.results {
+		c.results[i].read.Release()
+		c.results[i].read = partition.ReadResult{}
+	}
+}
+
+// readAll reads every partition once, in order, until the bytes of the answer are used up. answer says that there is
+// something to tell beside records, or that there are more records than the answer may hold: whole batches seldom fill it
+// to the byte, and waiting for min_bytes would not. What is not there is told with the rest, and at once only when there is
+// no rest: a client that still asks for a deleted topic would spin.
+func (c *fetchCall) readAll(w *waiter) (bytes int, answer bool) {
+	img := c.s.image()
+	c.checked = c.s.guard.Checks(c.k.identity) // each time: a right may be taken away while the client waits
+	more := false
+	for i := range c.results {
+		r := &c.results[i]
+		r.code, r.missing, r.hasHint, r.prefer = 0, false, false, -1
+		c.readOne(img, r, w, bytes)
+		bytes += r.read.Bytes
+		more = more || r.read.More
+		if r.code != 0 && !r.missing || r.read.Diverging || r.prefer >= 0 {
+			answer = true
+		}
+	}
+	return bytes, answer || more && bytes > 0 || len(w.chans) == 0
+}
+
+func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, w *waiter, used int) {
+	p := r.part
+	var t *meta.Topic
+	missing := protocol.UnknownTopicOrPartition
+	if c.version >= 13 {
+		t, missing = img.TopicsByID[p.id], protocol.UnknownTopicID
+	} else {
+		t = img.Topics[p.name]
+	}
+	if c.checked && (t != nil || c.version < 13) && !c.s.guard.Check(c.k.identity, "Fetch", opRead, aTopic, nameOf(t, p.name)) {
+		r.code, r.missing = protocol.TopicAuthorizationFailed, true
+		return
+	}
+	switch {
+	case t == nil:
+		r.code, r.missing = missing, true
+		return
+	case p.partition < 0 || int(p.partition) >= len(t.Partitions):
+		r.code, r.missing = protocol.UnknownTopicOrPartition, true
+		return
+	}
+	local, ok := c.s.node.Partition(t.ID, p.partition)
+	if c.racks && c.elsewhere(img, t, r, local, w, used) {
+		return
+	}
+	if !ok {
+		r.code = protocol.NotLeaderOrFollower
+		r.leader, r.hasHint = c.hints.add(t.ID, p.partition)
+		return
+	}
+	w.add(local.Changed()) // before Read: a change between the two is seen
+	read, err := local.Read(c.readRequest(p, used))
+	c.took(t, r, local, read, err)
+}
+
+// readRequest asks a partition for what of the answer's bytes is left.
+func (c *fetchCall) readRequest(p *fetchPart, used int) partition.ReadRequest {
+	return partition.ReadRequest{
+		Offset: p.offset, CurrentEpoch: p.currentEpoch, LastFetchedEpoch: p.lastFetchedEpoch,
+		MaxBytes: max(min(int(p.maxBytes), c.maxBytes-used), 0), MinOne: used == 0 && p.maxBytes >= 0,
+		ReadCommitted: c.req.readCommitted,
+	}
+}
+
+// took makes the partition's result of what reading it gave.
+func (c *fetchCall) took(t *meta.Topic, r *fetchResult, local *partition.Partition, read partition.ReadResult, err error) {
+	p := r.part
+	if err == nil && c.version < 10 && hasZstd(read.Ranges) {
+		read.Release()
+		read = partition.ReadResult{}
+		err = record.ErrCodec
+	}
+	r.read = read
+	if err == nil {
+		return
+	}
+	r.read.Release()
+	r.read = partition.ReadResult{}
+	if r.code = codeOf(err); r.code == protocol.RequestTimedOut {
+		// No majority confirmed the leader: for readers it is none. Java's consumer throws for a timeout here.
+		r.code = protocol.NotLeaderOrFollower
+	}
+	switch r.code {
+	case protocol.NotLeaderOrFollower, protocol.FencedLeaderEpoch:
+		r.leader, r.hasHint = c.hints.add(t.ID, p.partition)
+	case protocol.OffsetOutOfRange: // told, so that the client can choose another
+		r.read.HighWatermark, r.read.LogStartOffset = local.HighWatermark(), local.LogStart()
+		r.read.LastStableOffset = local.LastStableOffset()
+	case protocol.KafkaStorageError, protocol.UnknownServerError:
+		c.s.log.Error("a partition cannot be read", "topic", t.Name, "partition", p.partition, "offset", p.offset, "err", err)
+	}
+}
+
+// hasZstd says whether a batch of the ranges is compressed with zstd; only asked for clients from before zstd.
+func hasZstd(ranges []segment.Range) bool {
+	var h [record.HeaderSize]byte
+	for _, r := range ranges {
+		for pos, end := r.Pos, r.Pos+int64(r.Len); pos+record.HeaderSize <= end; {
+			if _, err := r.File.ReadAt(h[:], pos); err != nil {
+				return false // the read for the answer will meet it
+			}
+			b := record.Batch(h[:])
+			if b.Codec() == record.CodecZstd {
+				return true
+			}
+			if b.Length() < record.HeaderSize-record.Overhead {
+				return false
+			}
+			pos += int64(b.Size())
+		}
+	}
+	return false
+}
+
+// news says whether an incremental answer names the partition, and notes what it tells.
+func (r *fetchResult) news() bool {
+	sp := r.session
+	hw, start := r.read.HighWatermark, r.read.LogStartOffset
+	if r.code != 0 {
+		sp.highWatermark = -1 // tell it again once it is well
+		return true
+	}
+	changed := r.read.Bytes > 0 || r.read.Diverging || r.prefer >= 0 || hw != sp.highWatermark || start != sp.logStart
+	sp.highWatermark, sp.logStart = hw, start
+	return changed
+}
+
+// sendFetch encodes and sends the answer:
+//
+//	throttle ms int32 · error int16, session id int32 (v7) · topics: name or id (v13)
+//	  partitions: index int32, error int16, high watermark, last stable offset int64, log start int64 (v5),
+//	    aborted transactions (nullable array: producer id, first offset int64), preferred read replica int32 (v11), records,
+//	    tags: 0 diverging epoch, 1 current leader (v12)
+//	tags: 0 node endpoints (v16)
+func (k *conn) sendFetch(r *request, c *fetchCall) error {
+	flex := flexibleRequest(protocol.Fetch, c.version)
+	told := make([]*fetchResult, 0, len(c.results))
+	for i := range c.results {
+		res := &c.results[i]
+		if res.session == nil || res.news() || c.full {
+			told = append(told, res)
+		}
+		if res.session != nil && res.read.Bytes > 0 {
+			c.session.order.MoveToBack(res.session.elem)
+		}
+	}
+	total := 0
+	for _, res := range told {
+		total += res.read.Bytes
+	}
+	copied := total <= copyBelow
+	if copied {
+		bp := copyBuffers.Get().(*[]byte)
+		defer copyBuffers.Put(bp)
+		k.copyRecords(told, (*bp)[:0])
+	}
+	sessionID := int32(0)
+	if c.session != nil && c.s.sessions.alive(c.session) {
+		sessionID = c.session.id
+	}
+	if c.session != nil {
+		// Partitions of one topic stand together; sessions shuffle them.
+		slices.SortStableFunc(told, func(a, b *fetchResult) int {
+			if d := slices.Compare(a.part.id[:], b.part.id[:]); d != 0 {
+				return d
+			}
+			return strings.Compare(a.part.name, b.part.name)
+		})
+	}
+
+	e := encoder{b: k.out, flex: flex}
+	k.out = nil
+	at := len(e.b)
+	e.i32(0)
+	e.i32(r.header.CorrelationID)
+	e.tags()
+	e.i32(throttleMillis(c.throttle))
+	if c.version >= 7 {
+		e.i16(c.code)
+		e.i32(sessionID)
+	}
+	topics := 0
+	for i, res := range told {
+		if i == 0 || !sameTopic(told[i-1], res) {
+			topics++
+		}
+	}
+	var pieces []piece
+	elsewhere := 0
+	e.array(topics)
+	for i := 0; i < len(told); {
+		j := i + 1
+		for j < len(told) && sameTopic(told[i], told[j]) {
+			j++
+		}
+		if c.version >= 13 {
+			e.b = append(e.b, told[i].part.id[:]...)
+		} else {
+			e.string(told[i].part.name)
+		}
+		e.array(j - i)
+		for ; i < j; i++ {
+			res := told[i]
+			k.s.m.failed(res.code)
+			e.partition(c, res)
+			e.bytesLen(res.read.Bytes)
+			if copied {
+				e.b = append(e.b, res.copied...)
+				k.s.countFetched(res.part, len(res.copied))
+			} else if res.read.Bytes > 0 {
+				k.s.countFetched(res.part, res.read.Bytes)
+				pieces = append(pieces, piece{upTo: len(e.b), ranges: res.read.Ranges})
+				elsewhere += res.read.Bytes
+			}
+			e.partitionTags(res)
+		}
+		e.tags()
+	}
+	if flex {
+		e.endpoints(c.hints.brokers)
+	}
+	binary.BigEndian.PutUint32(e.b[at:], uint32(len(e.b)-at-protocol.FrameLenSize+elsewhere))
+	k.countSent(len(e.b) - at + elsewhere)
+	k.sendPieces(e.b, pieces)
+	return nil
+}
+
+// copyRecords reads the records of a small answer into buf, before anything of it is sent: what cannot be read is the
+// error of its partition.
+func (k *conn) copyRecords(told []*fetchResult, buf []byte) {
+	for _, res := range told {
+		from := len(buf)
+		for _, r := range res.read.Ranges {
+			n := len(buf)
+			buf = buf[:n+r.Len]
+			if err := readFull(r.File, buf[n:], r.Pos); err != nil {
+				k.log.Error("a range of a segment cannot be read", "file", r.File.Name(), "pos", r.Pos, "len", r.Len, "err", err)
+				buf = buf[:from]
+				res.read.Release()
+				res.read = partition.ReadResult{}
+				res.code = protocol.KafkaStorageError
+				if res.session != nil {
+					res.session.highWatermark = -1
+				}
+				break
+			}
+		}
+		res.copied = buf[from:]
+	}
+}
+
+func sameTopic(a, b *fetchResult) bool {
+	return a.part.id == b.part.id && a.part.name == b.part.name
+}
+
+// partition appends the fields before the records.
+func (e *encoder) partition(c *fetchCall, r *fetchResult) {
+	hw, lso, start := r.read.HighWatermark, r.read.LastStableOffset, r.read.LogStartOffset
+	if r.code != 0 && r.code != protocol.OffsetOutOfRange {
+		hw, lso, start = -1, -1, -1
+	}
+	e.i32(r.part.partition)
+	e.i16(r.code)
+	e.i64(hw)
+	e.i64(lso)
+	if c.version >= 5 {
+		e.i64(start)
+	}
+	if c.req.readCommitted {
+		e.array(len(r.read.Aborted))
+		for _, a := range r.read.Aborted {
+			e.i64(a.ProducerID)
+			e.i64(a.FirstOffset)
+			e.tags()
+		}
+	} else {
+		e.nullArray()
+	}
+	if c.version >= 11 {
+		e.i32(r.prefer)
+	}
+}
+
+func (e *encoder) partitionTags(r *fetchResult) {
+	if !e.flex {
+		return
+	}
+	n := 0
+	if r.read.Diverging {
+		n++
+	}
+	if r.hasHint {
+		n++
+	}
+	e.uvarint(n)
+	if r.read.Diverging {
+		e.uvarint(0)
+		e.uvarint(4 + 8 + 1)
+		e.i32(r.read.DivergingEpoch)
+		e.i64(r.read.DivergingEnd)
+		e.tags()
+	}
+	if r.hasHint {
+		e.uvarint(1)
+		e.uvarint(4 + 4 + 1)
+		e.i32(r.leader.Node)
+		e.i32(r.leader.Epoch)
+		e.tags()
+	}
+}
+
+// endpoints appends the top-level tags.
+func (e *encoder) endpoints(brokers []endpoint) {
+	if len(brokers) == 0 {
+		e.uvarint(0)
+		return
+	}
+	in := encoder{flex: true}
+	in.endpointList(brokers)
+	e.uvarint(1)
+	e.uvarint(0)
+	e.uvarint(len(in.b))
+	e.b = append(e.b, in.b...)
+}
+
+// waiter waits for one of several partitions to change. No goroutines: a select for few, reflect.Select for many.
+type waiter struct {
+	deadline time.Time
+	timer    *time.Timer
+	chans    []<-chan struct{}
+}
+
+const fewChans = 8
+
+// A fetch that waits for many bytes of many partitions would look at all of them after each append to one. It rests for
+// restFactor times as long as a look took, maxRest at most.
+const (
+	restFactor = 9
+	maxRest    = 20 * time.Millisecond
+)
+
+// rest returns after d, at the deadline, or when ctx or stop end.
+func (w *waiter) rest(ctx context.Context, stop <-chan struct{}, d time.Duration) {
+	t := time.NewTimer(min(d, time.Until(w.deadline)))
+	defer t.Stop()
+	select {
+	case <-t.C:
+	case <-ctx.Done():
+	case <-stop:
+	}
+}
+
+func (w *waiter) reset() { w.chans = w.chans[:0] }
+
+func (w *waiter) add(ch <-chan struct{}) { w.chans = append(w.chans, ch) }
+
+func (w *waiter) stop() {
+	if w.timer != nil {
+		w.timer.Stop()
+	}
+}
+
+// wait returns when a partition changed, at the deadline, or when ctx or stop end.
+func (w *waiter) wait(ctx context.Context, stop <-chan struct{}) {
+	if w.timer == nil {
+		w.timer = time.NewTimer(time.Until(w.deadline))
+	}
+	if len(w.chans) <= fewChans {
+		var c [fewChans]<-chan struct{} // nil channels are never ready
+		copy(c[:], w.chans)
+		select {
+		case <-c[0]:
+		case <-c[1]:
+		case <-c[2]:
+		case <-c[3]:
+		case <-c[4]:
+		case <-c[5]:
+		case <-c[6]:
+		case <-c[7]:
+		case <-w.timer.C:
+		case <-ctx.Done():
+		case <-stop:
+		}
+		return
+	}
+	cases := make([]reflect.SelectCase, 0, len(w.chans)+3)
+	for _, c := range w.chans {
+		cases = append(cases, reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(c)})
+	}
+	cases = append(cases,
+		reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(w.timer.C)},
+		reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(ctx.Done())},
+		reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(stop)})
+	reflect.Select(cases)
+}

@@ -1,0 +1,195 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/timing"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+// realBrokers are whole brokers in one process, one per rack, and a client of them. No leader changes when the machine stands still.
+func realBrokers(t *testing.T, racks []string, settings map[string]string) ([]*cluster.Node, *kgo.Client) {
+	t.Helper()
+	log := slog.New(slog.DiscardHandler)
+	var nodes []*cluster.Node
+	var seeds, join []string
+	for i, rack := range racks {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		set := map[string]string{"log.dirs": filepath.Join(t.TempDir(), "data")}
+		maps.Copy(set, settings)
+		c, err := config.NewBroker(set)
+		if err != nil {
+			t.Fatal(err)
+		}
+		node, err := cluster.Start(t.Context(), cluster.Options{
+			NodeID: int32(i + 1), DataDir: set["log.dirs"], ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), Join: slices.Clone(join),
+			BootstrapExpect: len(racks), Config: c, Logger: log, Features: Features(), Rack: rack,
+			Listeners: []meta.Listener{{Name: "P", Host: "127.0.0.1", Port: int32(l.Addr().(*net.TCPAddr).Port)}},
+			Timing: timing.Settings{
+				Heartbeat: time.Minute, Election: time.Minute, Lease: time.Minute, Silence: time.Minute, ConnSilence: time.Minute, FenceAfter: time.Minute,
+			},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, gossip := node.Addresses()
+		join, seeds, nodes = append(join, gossip), append(seeds, l.Addr().String()), append(nodes, node)
+		s, err := New(Options{Node: node, Config: node.Config, Logger: log})
+		if err != nil {
+			t.Fatal(err)
+		}
+		listen(t, s, l, "P")
+		t.Cleanup(func() {
+			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+			defer cancel()
+			node.Kill()
+			if err := s.Close(ctx); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	cl, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.RecordDeliveryTimeout(time.Minute), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(cl.Close)
+	for _, n := range nodes {
+		eventually(t, n.Ready)
+	}
+	return nodes, cl
+}
+
+// What a leader and a follower answer to a client with a rack, and to one without.
+func TestFetchFromFollower(t *testing.T) {
+	nodes, cl := realBrokers(t, []string{"a", "b", "c"}, map[string]string{"replica.selector.class": config.RackAwareSelector})
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	adm := adminOf(cl)
+	if _, err := adm.CreateTopic(ctx, 1, 3, nil, "t"); err != nil {
+		t.Fatal(err)
+	}
+	for i := range 10 {
+		if err := cl.ProduceSync(ctx, &kgo.Record{Topic: "t", Value: fmt.Append(nil, i)}).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	topics, err := adm.ListTopics(ctx, "t")
+	if err != nil {
+		t.Fatal(err)
+	}
+	td := topics["t"]
+	leader, epoch := td.Partitions[0].Leader, td.Partitions[0].LeaderEpoch
+	follower := leader%3 + 1
+	racks := map[int32]string{1: "a", 2: "b", 3: "c"}
+	client := cl
+	var session, sessionEpoch int32 = 0, -1
+	fetch := func(node int32, rack string, offset int64, epoch int32) kmsg.FetchResponseTopicPartition {
+		t.Helper()
+		req := kmsg.NewPtrFetchRequest()
+		req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.Rack = 100, 1, 1<<20, rack
+		req.SessionID, req.SessionEpoch = session, sessionEpoch
+		rt := kmsg.NewFetchRequestTopic()
+		rt.Topic, rt.TopicID = "t", td.ID
+		rp := kmsg.NewFetchRequestTopicPartition()
+		rp.FetchOffset, rp.CurrentLeaderEpoch, rp.PartitionMaxBytes = offset, epoch, 1<<20
+		rt.Partitions = append(rt.Partitions, rp)
+		req.Topics = append(req.Topics, rt)
+		r, err := client.Broker(int(node)).Request(ctx, req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp := r.(*kmsg.FetchResponse)
+		session = resp.SessionID
+		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+			t.Fatalf("%+v", resp)
+		}
+		return resp.Topics[0].Partitions[0]
+	}
+	is := func(what string, p kmsg.FetchResponseTopicPartition, code int16, prefer int32, records bool) {
+		t.Helper()
+		if p.ErrorCode != code || p.PreferredReadReplica != prefer || len(p.RecordBatches) > 0 != records {
+			t.Errorf("%s: error %d, preferred replica %d, %d bytes of records, high watermark %d", what, p.ErrorCode, p.PreferredReadReplica, len(p.RecordBatches), p.HighWatermark)
+		}
+	}
+	// The follower hears of the last commit within the commit timeout; the leader, a moment later, that both have everything.
+	eventually(t, func() error {
+		if p, ok := nodes[follower-1].Partition(meta.TopicID(td.ID), 0); !ok || p.HighWatermark() != 10 {
+			return errors.New("the follower does not know all to be committed")
+		}
+		if !slices.Contains(nodes[follower-1].InSync(meta.TopicID(td.ID), 0), follower) { // told once a second
+			return errors.New("the follower has not heard that it is in sync")
+		}
+		p, ok := nodes[leader-1].Partition(meta.TopicID(td.ID), 0)
+		if !ok {
+			return errors.New("the leader has no replica")
+		}
+		if _, readers := p.Readers(10, epoch); len(readers) != 2 || len(nodes[leader-1].Status().Alive) != 3 {
+			return fmt.Errorf("the leader knows of %d followers with everything, and of brokers %v", len(readers), nodes[leader-1].Status().Alive)
+		}
+		return nil
+	})
+	is("a leader, no rack", fetch(leader, "", 0, epoch), 0, -1, true)
+	is("a leader, its own rack", fetch(leader, racks[leader], 0, epoch), 0, -1, true)
+	is("a leader, a rack without brokers", fetch(leader, "x", 0, epoch), 0, -1, true)
+	p := fetch(leader, racks[follower], 3, epoch)
+	is("a leader, the follower's rack", p, 0, follower, false)
+	if p.HighWatermark != 10 || p.LastStableOffset != 10 {
+		t.Errorf("%+v", p)
+	}
+	is("a leader, a client that is back at once", fetch(leader, racks[follower], 3, epoch), 0, -1, true)
+	is("a leader, out of range", fetch(leader, racks[follower], 11, epoch), protocol.OffsetOutOfRange, -1, false)
+
+	p = fetch(follower, racks[follower], 3, epoch)
+	is("a follower", p, 0, -1, true)
+	if p.HighWatermark != 10 || p.LastStableOffset != 10 || p.LogStartOffset != 0 {
+		t.Errorf("%+v", p)
+	}
+	is("a follower, at the end", fetch(follower, racks[follower], 10, epoch), 0, -1, false)
+	is("a follower, behind the end", fetch(follower, racks[follower], 12, epoch), protocol.OffsetNotAvailable, -1, false)
+	is("a follower, an old epoch", fetch(follower, racks[follower], 3, epoch-1), protocol.FencedLeaderEpoch, -1, false)
+	is("a follower, a new epoch", fetch(follower, racks[follower], 3, epoch+1), protocol.UnknownLeaderEpoch, -1, false)
+	is("a follower, no rack", fetch(follower, "", 3, epoch), protocol.NotLeaderOrFollower, -1, false)
+	is("a follower, a client that does not know epochs", fetch(follower, racks[follower], 3, -1), 0, -1, true)
+	if _, err := adm.DeleteRecords(ctx, kadm.OffsetsList{{Topic: "t", Partition: 0, At: 5}}.Offsets()); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, func() error {
+		if p, ok := nodes[follower-1].Partition(meta.TopicID(td.ID), 0); !ok || p.LogStart() != 5 {
+			return errors.New("the follower has not applied the log start")
+		}
+		return nil
+	})
+	is("a follower, below the start", fetch(follower, racks[follower], 4, epoch), protocol.OffsetOutOfRange, -1, false)
+	is("a follower, at the start", fetch(follower, racks[follower], 5, epoch), 0, -1, true)
+
+	// In a session the leader's word is told also when nothing else is new.
+	other := (leader+1)%3 + 1
+	if client, err = kgo.NewClient(cl.Opts()...); err != nil { // whom the leader has not sent away yet
+		t.Fatal(err)
+	}
+	defer client.Close()
+	session, sessionEpoch = 0, 0
+	is("a session, its own rack", fetch(leader, racks[leader], 10, epoch), 0, -1, false)
+	sessionEpoch = 1
+	is("a session, the other's rack", fetch(leader, racks[other], 10, epoch), 0, other, false)
+}

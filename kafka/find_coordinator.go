@@ -1,0 +1,100 @@
+package kafka
+
+// FindCoordinator (key 10, versions 0 to 6)
+//
+// Which broker coordinates a group (type 0) or a transactional id (type 1); from version 4 of several keys at once. The first
+// call creates the internal topic. While the partition of the key has no leader that is alive the answer waits for half a second,
+// and is then COORDINATOR_NOT_AVAILABLE. There is no share coordinator (type 2, version 6), which only Kafka's brokers ask for:
+// INVALID_REQUEST. Share groups have coordinators of type 0.
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/coordinator"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+// Types of keys.
+const (
+	coordinatorOfGroup = 0
+	coordinatorOfTxn   = 1
+)
+
+// coordinatorPatience bounds the wait for a coordinator. Another one is there in less, as a rule; a client that is sent away comes
+// again when its own pause is over, and asks the next broker, which may be the one that died: after two of those in a row some
+// clients give their group up.
+const coordinatorPatience = 500 * time.Millisecond
+
+func handleFindCoordinator(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.FindCoordinatorRequest)
+	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
+	wait, cancel := context.WithTimeout(r.calm, coordinatorPatience) // for all keys together
+	defer cancel()
+	if req.Version < 4 {
+		c := s.findCoordinator(r, wait, req.CoordinatorType, req.CoordinatorKey)
+		resp.ErrorCode, resp.ErrorMessage, resp.NodeID, resp.Host, resp.Port = c.ErrorCode, c.ErrorMessage, c.NodeID, c.Host, c.Port
+		return resp, nil
+	}
+	for _, key := range req.CoordinatorKeys {
+		resp.Coordinators = append(resp.Coordinators, s.findCoordinator(r, wait, req.CoordinatorType, key))
+	}
+	return resp, nil
+}
+
+// findCoordinator answers for one key, and waits for a coordinator until wait ends.
+func (s *Server) findCoordinator(r *requestContext, wait context.Context, kind int8, key string) kmsg.FindCoordinatorResponseCoordinator {
+	for pause := 5 * time.Millisecond; ; pause += pause / 4 {
+		out := s.lookForCoordinator(r, kind, key)
+		if out.ErrorCode == protocol.CoordinatorNotAvailable {
+			select {
+			case <-time.After(pause):
+				continue
+			case <-wait.Done():
+			}
+		}
+		s.m.failed(out.ErrorCode)
+		return out
+	}
+}
+
+func (s *Server) lookForCoordinator(r *requestContext, kind int8, key string) kmsg.FindCoordinatorResponseCoordinator {
+	out := kmsg.NewFindCoordinatorResponseCoordinator()
+	out.Key, out.NodeID, out.Port = key, -1, -1
+	refuse := func(code int16, message string) kmsg.FindCoordinatorResponseCoordinator {
+		out.ErrorCode, out.ErrorMessage = code, &message
+		return out
+	}
+	find := map[int8]func(context.Context, string) (int32, error){
+		coordinatorOfGroup: s.groups.Find,
+		coordinatorOfTxn:   s.findTxn,
+	}[kind]
+	if find == nil {
+		return refuse(protocol.InvalidRequest, fmt.Sprintf("There are no coordinators of type %d.", kind))
+	}
+	node, err := find(r.ctx, key)
+	if err != nil {
+		return refuse(coordinator.Code(err), "The coordinator is not available.")
+	}
+	img := s.image()
+	b := img.Brokers[node]
+	if b == nil || !s.alive(img, node) {
+		return refuse(protocol.CoordinatorNotAvailable, "The coordinator is not available.")
+	}
+	e, ok := endpointOf(b, r.listener)
+	if !ok {
+		return refuse(protocol.CoordinatorNotAvailable, "The coordinator does not listen where this client came by.")
+	}
+	out.NodeID, out.Host, out.Port = e.id, e.host, e.port
+	return out
+}
+
+func (s *Server) findTxn(ctx context.Context, id string) (int32, error) {
+	if s.txn == nil {
+		return -1, coordinator.ErrNotAvailable
+	}
+	return s.txn.Find(ctx, id)
+}

@@ -1,0 +1,64 @@
+package kafka
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/coordinator/txn"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+// InitProducerId, versions 0-5. With a transactional id it is the coordinator's decision. An idempotent producer that
+// names its id and epoch gets the next epoch, or a new id after the last; Kafka gives a new id.
+
+// producerIDTime bounds the wait for a block of ids.
+const producerIDTime = 10 * time.Second
+
+func handleInitProducerID(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.InitProducerIDRequest)
+	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
+	resp.ProducerID, resp.ProducerEpoch = -1, -1
+	known := txn.None
+	if req.Version >= 3 {
+		known = txn.Identity{ID: req.ProducerID, Epoch: req.ProducerEpoch}
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, producerIDTime)
+	defer cancel()
+	switch {
+	case req.TransactionalID != nil && *req.TransactionalID == "":
+		resp.ErrorCode = protocol.InvalidRequest
+	case req.TransactionalID != nil && s.txn == nil:
+		resp.ErrorCode = protocol.CoordinatorNotAvailable
+	case req.TransactionalID != nil:
+		var who txn.Identity
+		who, resp.ErrorCode = s.txn.InitProducerID(ctx, *req.TransactionalID, req.TransactionTimeoutMillis, known)
+		resp.ProducerID, resp.ProducerEpoch = who.ID, who.Epoch
+		resp.ErrorCode = fencedCode(resp.ErrorCode, req.Version >= 4)
+	case known.ID >= 0 && known.Epoch < 0:
+		resp.ErrorCode = protocol.InvalidRequest
+	case known.ID >= 0 && known.Epoch < math.MaxInt16-1:
+		resp.ProducerID, resp.ProducerEpoch = known.ID, known.Epoch+1
+	default:
+		id, err := s.ids.Take(ctx)
+		if err != nil {
+			// As Kafka: clients come again. After COORDINATOR_NOT_AVAILABLE Java's look for the coordinator of a null id.
+			resp.ErrorCode = protocol.CoordinatorLoadInProgress
+			s.log.Warn("no producer ids from the controller", "err", err)
+			break
+		}
+		resp.ProducerID, resp.ProducerEpoch = id, 0
+	}
+	s.m.failed(resp.ErrorCode)
+	return resp, nil
+}
+
+// fencedCode is PRODUCER_FENCED for clients that know it, and what it was called before for the others.
+func fencedCode(code int16, known bool) int16 {
+	if code == protocol.ProducerFenced && !known {
+		return protocol.InvalidProducerEpoch
+	}
+	return code
+}

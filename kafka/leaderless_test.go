@@ -1,0 +1,70 @@
+package kafka
+
+import (
+	"sync/atomic"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+// electing is a cluster whose partition has no leader until it was asked for it a number of times.
+type electing struct {
+	*metaNode
+	asked, until atomic.Int32
+}
+
+func (n *electing) Leader(meta.TopicID, int32) (cluster.Leader, bool) {
+	if n.asked.Add(1) <= n.until.Load() {
+		return cluster.Leader{Node: -1, Epoch: -1}, false
+	}
+	return cluster.Leader{Node: 3, Epoch: 7}, true
+}
+
+// Clients never read that a partition has no leader while one is elected: librdkafka would keep that for minutes.
+func TestMetadataWaitsForAnElection(t *testing.T) {
+	n := &electing{metaNode: newMetaNode(1, 2, 3)}
+	topic := &meta.Topic{Name: "t", ID: meta.TopicID{1}, Partitions: []meta.Partition{{Replicas: []meta.Replica{{Node: 1}, {Node: 2}, {Node: 3}}}}}
+	n.img.Topics, n.img.TopicsByID = map[string]*meta.Topic{"t": topic}, map[meta.TopicID]*meta.Topic{topic.ID: topic}
+	_, addr := startServer(t, n, nil)
+	c := dialRaw(t, addr)
+	ask := map[string]func() (code int16, leader, epoch int32){
+		"Metadata": func() (int16, int32, int32) {
+			p := c.ask(kmsg.NewPtrMetadataRequest(), 12).(*kmsg.MetadataResponse).Topics[0].Partitions[0]
+			return p.ErrorCode, p.Leader, p.LeaderEpoch
+		},
+		"DescribeTopicPartitions": func() (int16, int32, int32) {
+			p := c.ask(kmsg.NewPtrDescribeTopicPartitionsRequest(), 0).(*kmsg.DescribeTopicPartitionsResponse).Topics[0].Partitions[0]
+			return p.ErrorCode, p.LeaderID, p.LeaderEpoch
+		},
+	}
+	for name, ask := range ask {
+		n.asked.Store(0)
+		n.until.Store(3)
+		if code, leader, epoch := ask(); code != 0 || leader != 3 || epoch != 7 {
+			t.Errorf("%s: %s, leader %d in epoch %d", name, protocol.ErrorName(code), leader, epoch)
+		}
+	}
+	// One that does not come is waited for once.
+	n.asked.Store(0)
+	n.until.Store(1 << 30)
+	for range 2 {
+		if code, leader, _ := ask["Metadata"](); code != protocol.LeaderNotAvailable || leader != -1 {
+			t.Errorf("%s, leader %d", protocol.ErrorName(code), leader)
+		}
+	}
+	before := n.asked.Load()
+	if ask["Metadata"](); n.asked.Load() != before+2 { // whether there is one again, and for the answer
+		t.Errorf("the leader was looked up %d times", n.asked.Load()-before)
+	}
+	n.until.Store(0)
+	ask["Metadata"]()
+	n.asked.Store(0)
+	n.until.Store(3)
+	if code, leader, _ := ask["Metadata"](); code != 0 || leader != 3 {
+		t.Errorf("lost again: %s, leader %d", protocol.ErrorName(code), leader)
+	}
+}

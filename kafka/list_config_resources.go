@@ -1,0 +1,56 @@
+package kafka
+
+// ListConfigResources (key 74, versions 0 to 1)
+//
+// Version 0 lists client metrics; version 1 the types that are asked for, all of them when none is. Groups
+// are those that have settings of their own, as in Kafka. An unknown type: UNSUPPORTED_VERSION.
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+func handleListConfigResources(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.ListConfigResourcesRequest)
+	resp := req.ResponseKind().(*kmsg.ListConfigResourcesResponse)
+	img := s.node.Image()
+	groups, subscriptions := img.ConfiguredGroups()
+	if req.Version == 0 {
+		req.ResourceTypes = []int8{int8(kmsg.ConfigResourceTypeClientMetrics)}
+	}
+	known := []kmsg.ConfigResourceType{
+		kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger,
+		kmsg.ConfigResourceTypeClientMetrics, kmsg.ConfigResourceTypeGroupConfig,
+	}
+	for _, t := range req.ResourceTypes {
+		if !slices.Contains(known, kmsg.ConfigResourceType(t)) {
+			resp.ErrorCode = protocol.UnsupportedVersion
+			return resp, nil
+		}
+	}
+	add := func(t kmsg.ConfigResourceType, names []string) {
+		if len(req.ResourceTypes) > 0 && !slices.Contains(req.ResourceTypes, int8(t)) {
+			return
+		}
+		for _, name := range names {
+			c := kmsg.NewListConfigResourcesResponseConfigResource()
+			c.Name, c.Type = name, int8(t)
+			resp.ConfigResources = append(resp.ConfigResources, c)
+		}
+	}
+	var brokers []string
+	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
+		brokers = append(brokers, strconv.Itoa(int(id)))
+	}
+	add(kmsg.ConfigResourceTypeTopic, slices.Sorted(maps.Keys(img.Topics)))
+	add(kmsg.ConfigResourceTypeBroker, brokers)
+	add(kmsg.ConfigResourceTypeBrokerLogger, brokers)
+	add(kmsg.ConfigResourceTypeClientMetrics, subscriptions)
+	add(kmsg.ConfigResourceTypeGroupConfig, groups)
+	return resp, nil
+}

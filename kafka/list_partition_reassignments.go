@@ -1,0 +1,55 @@
+package kafka
+
+// ListPartitionReassignments (key 46, version 0; KIP-455)
+//
+// From the metadata that this broker follows.
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+func handleListPartitionReassignments(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.ListPartitionReassignmentsRequest)
+	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
+	img := s.node.Image()
+	add := func(t *meta.Topic, wanted func(int32) bool) {
+		rt := kmsg.NewListPartitionReassignmentsResponseTopic()
+		rt.Topic = t.Name
+		for i := range t.Partitions {
+			p := &t.Partitions[i]
+			if p.Reassign == nil || !wanted(p.ID) {
+				continue
+			}
+			rp := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
+			rp.Partition, rp.Replicas = p.ID, p.Members()
+			rp.AddingReplicas, rp.RemovingReplicas = p.AddingNodes(), p.RemovingNodes()
+			rt.Partitions = append(rt.Partitions, rp)
+		}
+		if len(rt.Partitions) > 0 {
+			resp.Topics = append(resp.Topics, rt)
+		}
+	}
+	if req.Topics == nil {
+		for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
+			add(img.Topics[name], func(int32) bool { return true })
+		}
+		return resp, nil
+	}
+	named := seen[string]{}
+	for i := range req.Topics {
+		a := &req.Topics[i]
+		if t := img.Topics[a.Topic]; t != nil && !named.again(t.Name) {
+			wanted := make(map[int32]bool, len(a.Partitions))
+			for _, p := range a.Partitions {
+				wanted[p] = true
+			}
+			add(t, func(p int32) bool { return wanted[p] })
+		}
+	}
+	return resp, nil
+}

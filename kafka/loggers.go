@@ -1,0 +1,85 @@
+package kafka
+
+// Loggers (resource type BROKER_LOGGER of DescribeConfigs and IncrementalAlterConfigs)
+//
+// The loggers of the broker that is asked, by the parts of Balsa (internal/loglevel), with the levels in force. A level holds until
+// the broker stops. As in Kafka, other brokers' loggers are refused (clients turn to the right one), AlterConfigs does not know them, and
+// deleting a level lets the logger follow the root again.
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+func (s *Server) describeLoggers() []config.Entry {
+	if s.levels == nil {
+		return nil
+	}
+	var out []config.Entry
+	for _, name := range loglevel.Names() {
+		out = append(out, config.Entry{
+			Name: name, Value: s.levels.Get(name), Type: config.String, Source: config.SourceLogger,
+			Doc: "The least level that this part of the broker logs: " + strings.Join(loglevel.LevelNames(), ", ") + ".",
+		})
+	}
+	return out
+}
+
+// alterLoggers checks all operations before it carries out the first.
+func (s *Server) alterLoggers(broker string, ops []kmsg.IncrementalAlterConfigsRequestResourceConfig, validateOnly bool) error {
+	if err := s.isSelf(broker); err != nil {
+		return err
+	}
+	for i := range ops {
+		if err := s.checkLogger(&ops[i]); err != nil {
+			return err
+		}
+	}
+	if validateOnly {
+		return nil
+	}
+	for _, op := range ops {
+		if op.Op == kmsg.IncrementalAlterConfigOpSet {
+			s.levels.Set(op.Name, *op.Value)
+		} else {
+			s.levels.Reset(op.Name)
+		}
+		s.log.Info("a log level was changed", "logger", keep(op.Name), "level", s.levels.Get(op.Name))
+	}
+	return nil
+}
+
+func (s *Server) checkLogger(op *kmsg.IncrementalAlterConfigsRequestResourceConfig) error {
+	switch op.Op {
+	case kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpDelete:
+	case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:
+		return refusal(protocol.InvalidRequest, fmt.Sprintf("%s operation is not allowed for the BROKER_LOGGER resource", op.Op))
+	default:
+		return refusal(protocol.InvalidRequest, fmt.Sprintf("Unknown operation type %d is not allowed for the BROKER_LOGGER resource", op.Op))
+	}
+	if s.levels == nil || s.levels.Get(op.Name) == "" {
+		return refusal(protocol.InvalidConfig, fmt.Sprintf("Logger %.100s does not exist! There are %s.", op.Name, strings.Join(loglevel.Names(), ", ")))
+	}
+	if op.Op == kmsg.IncrementalAlterConfigOpDelete {
+		if op.Name == loglevel.Root {
+			return refusal(protocol.InvalidRequest, "Removing the log level of the root logger is not allowed")
+		}
+		return nil
+	}
+	if op.Value == nil || !slices.Contains(loglevel.LevelNames(), *op.Value) {
+		value := "null"
+		if op.Value != nil {
+			value = *op.Value
+		}
+		return refusal(protocol.InvalidConfig, fmt.Sprintf("Cannot set the log level of %s to %.100s as it is not a supported log level. Valid log levels are %s",
+			op.Name, value, strings.Join(loglevel.LevelNames(), ", ")))
+	}
+	return nil
+}

@@ -1,0 +1,268 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+// Metadata, versions 0-13.
+//
+// Addresses are those of the listener by which the client came. Topics that are not there are created if the broker
+// (auto.create.topics.enable) and the client allow it; Kafka answers LEADER_NOT_AVAILABLE meanwhile, here the answer
+// waits a moment for the leaders and then mostly has them.
+
+const (
+	// autoCreateTime is how long an answer waits for topics that it creates.
+	autoCreateTime = 5 * time.Second
+	// maxAutoCreate bounds the topics that one request creates.
+	maxAutoCreate = 100
+)
+
+// image is the newest metadata; empty before there is any.
+func (s *Server) image() *meta.Image {
+	if img := s.node.Image(); img != nil {
+		return img
+	}
+	return &meta.Image{}
+}
+
+// alive says whether clients are to turn to a broker. Not to one that has just fallen silent: whoever gave up on it
+// would wait for it once more, instead of asking the others until there is another leader.
+func (s *Server) alive(img *meta.Image, id int32) bool {
+	if id == s.node.Self() {
+		return true
+	}
+	return img.Brokers[id] != nil && s.node.Alive(id) && !s.node.Silent(id)
+}
+
+// shown are the brokers that clients are told of, by id: those alive. A broker that hears fewer than half of all is rather cut off itself
+// and names them all: clients take their list from each answer, and would never again ask those that still serve.
+func (s *Server) shown(img *meta.Image) []int32 {
+	all := slices.Sorted(maps.Keys(img.Brokers))
+	heard := slices.DeleteFunc(slices.Clone(all), func(id int32) bool { return !s.alive(img, id) })
+	if 2*len(heard) < len(all) {
+		return all
+	}
+	return heard
+}
+
+func handleMetadata(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.MetadataRequest)
+	resp := req.ResponseKind().(*kmsg.MetadataResponse)
+	resp.AuthorizedOperations = math.MinInt32
+	// Version 0 asks for all topics by an empty array, later ones by null.
+	all := req.Topics == nil || req.Version == 0 && len(req.Topics) == 0
+	created := map[string]int16{}
+	if !all && s.config().AutoCreateTopics() && (req.AllowAutoTopicCreation || req.Version < 4) {
+		created = s.autoCreate(r.ctx, req)
+	}
+
+	type topic struct {
+		name string
+		id   meta.TopicID
+	}
+	req.Topics = once(req.Topics, func(t kmsg.MetadataRequestTopic) topic {
+		if t.TopicID != (meta.TopicID{}) || t.Topic == nil {
+			return topic{id: t.TopicID}
+		}
+		return topic{name: *t.Topic}
+	})
+	s.withLeaders(r.calm, func() []partitionKey {
+		img := s.image()
+		resp.ControllerID = s.node.Controller()
+		if img.ClusterID != "" {
+			resp.ClusterID = &img.ClusterID
+		}
+		resp.Brokers, resp.Topics = nil, nil
+		for _, id := range s.shown(img) {
+			if e, ok := endpointOf(img.Brokers[id], r.listener); ok {
+				resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: id, Host: e.host, Port: e.port, Rack: e.rack})
+			}
+		}
+		a := metadataAnswer{s: s, img: img, listener: r.listener, version: req.Version, created: created}
+		if all {
+			resp.Topics = make([]kmsg.MetadataResponseTopic, 0, len(img.Topics))
+			for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
+				resp.Topics = append(resp.Topics, a.topic(img.Topics[name]))
+			}
+		}
+		for i := range req.Topics {
+			resp.Topics = append(resp.Topics, a.asked(&req.Topics[i]))
+		}
+		return a.electing
+	})
+	for i := range resp.Topics {
+		t := &resp.Topics[i]
+		s.m.failed(t.ErrorCode)
+		for j := range t.Partitions {
+			s.m.failed(t.Partitions[j].ErrorCode)
+		}
+	}
+	return resp, nil
+}
+
+// metadataAnswer is what all topics of an answer share.
+type metadataAnswer struct {
+	s        *Server
+	img      *meta.Image
+	listener string
+	version  int16
+	created  map[string]int16 // codes of the topics that were to be created for the request
+	electing []partitionKey   // partitions that are about to have a leader
+}
+
+// asked answers one topic of a request. It goes by the ID if there is one: Java sends an empty name beside it, others null.
+func (a *metadataAnswer) asked(rt *kmsg.MetadataRequestTopic) kmsg.MetadataResponseTopic {
+	out := kmsg.NewMetadataResponseTopic()
+	out.AuthorizedOperations = math.MinInt32
+	byID := rt.TopicID != (meta.TopicID{})
+	if a.version < 12 && (byID || rt.Topic == nil) { // the answer's name may not be null
+		out.Topic, out.TopicID, out.ErrorCode = new(""), rt.TopicID, protocol.InvalidRequest
+		if rt.Topic != nil {
+			out.Topic = rt.Topic
+		}
+		return out
+	}
+	if byID || rt.Topic == nil {
+		if t := a.img.TopicsByID[rt.TopicID]; t != nil {
+			return a.topic(t)
+		}
+		out.TopicID, out.ErrorCode = rt.TopicID, protocol.UnknownTopicID
+		return out
+	}
+	name := *rt.Topic
+	if t := a.img.Topics[name]; t != nil {
+		return a.topic(t)
+	}
+	out.Topic = &name
+	switch code, tried := a.created[name]; {
+	case tried:
+		out.ErrorCode = code
+	case meta.ValidateName(name) != nil:
+		out.ErrorCode = protocol.InvalidTopicException
+	default:
+		out.ErrorCode = protocol.UnknownTopicOrPartition
+	}
+	return out
+}
+
+// autoCreate creates the topics that are missing and gives the code to answer for those that still are.
+func (s *Server) autoCreate(ctx context.Context, req *kmsg.MetadataRequest) map[string]int16 {
+	img := s.image()
+	var specs []cluster.TopicSpec
+	codes := map[string]int16{}
+	for i := range req.Topics {
+		name := req.Topics[i].Topic
+		if name == nil || req.Topics[i].TopicID != (meta.TopicID{}) || img.Topics[*name] != nil || internalTopics[*name] || meta.ValidateName(*name) != nil {
+			continue
+		}
+		if _, twice := codes[*name]; twice {
+			continue
+		}
+		codes[*name] = protocol.LeaderNotAvailable // retriable
+		if len(specs) < maxAutoCreate {
+			specs = append(specs, cluster.TopicSpec{Name: *name, Partitions: -1, ReplicationFactor: -1})
+		}
+	}
+	if len(specs) == 0 {
+		return codes
+	}
+	ctx, cancel := context.WithTimeout(ctx, autoCreateTime)
+	defer cancel()
+	_, errs := s.node.CreateTopics(ctx, specs, false)
+	for i, err := range errs {
+		var refused *meta.Error
+		switch {
+		case err == nil:
+			s.log.Info("created a topic that a client asked for", "topic", specs[i].Name)
+		case errors.As(err, &refused) && refused.Code != protocol.TopicAlreadyExists && refused.Code != protocol.RequestTimedOut:
+			codes[specs[i].Name] = refused.Code
+			s.log.Warn("creating a topic that a client asked for was refused", "topic", specs[i].Name, "err", err)
+		case !errors.As(err, &refused):
+			s.log.Warn("creating a topic that a client asked for did not end well", "topic", specs[i].Name, "err", err)
+		}
+	}
+	return codes
+}
+
+// leadership of a partition as clients are told: what Metadata and DescribeTopicPartitions share.
+type leadership struct {
+	code          int16
+	leader, epoch int32
+	replicas      []int32
+	isr, offline  []int32
+	electing      bool // there is no leader, and a majority that elects one
+}
+
+// shownReplicas are the brokers that clients are told to hold a partition. What a cancelled reassignment leaves behind goes within a second
+// and is not among them: tools write down what they read as the assignment to go back to.
+func shownReplicas(p *meta.Partition, leader int32) []int32 {
+	all := p.Members()
+	if left := all[len(p.Replicas):]; p.Reassign == nil && !slices.Contains(left, leader) {
+		return all[:len(p.Replicas)]
+	}
+	return all
+}
+
+func (s *Server) leadership(img *meta.Image, t *meta.Topic, p *meta.Partition, listener string) leadership {
+	l := leadership{leader: -1, epoch: -1, replicas: make([]int32, 0, len(p.Replicas)), isr: []int32{}, offline: []int32{}}
+	inSync := s.node.InSync(t.ID, p.ID)
+	who, known := s.node.Leader(t.ID, p.ID)
+	if known {
+		l.epoch = who.Epoch
+		if s.alive(img, who.Node) {
+			l.leader = who.Node
+		}
+	}
+	for _, node := range shownReplicas(p, l.leader) {
+		l.replicas = append(l.replicas, node)
+		switch {
+		case !s.alive(img, node):
+			l.offline = append(l.offline, node)
+		case len(inSync) == 0 || slices.Contains(inSync, node) || node == l.leader:
+			l.isr = append(l.isr, node)
+		}
+	}
+	switch {
+	case l.leader < 0:
+		l.code, l.electing = protocol.LeaderNotAvailable, 2*len(l.offline) < len(l.replicas)
+	case img.Brokers[l.leader] == nil:
+		l.code, l.leader = protocol.LeaderNotAvailable, -1
+	default:
+		if _, ok := endpointOf(img.Brokers[l.leader], listener); !ok {
+			l.code, l.leader = protocol.ListenerNotFound, -1
+		}
+	}
+	return l
+}
+
+func (a *metadataAnswer) topic(t *meta.Topic) kmsg.MetadataResponseTopic {
+	out := kmsg.NewMetadataResponseTopic()
+	out.Topic, out.TopicID, out.IsInternal = &t.Name, t.ID, t.Internal
+	out.AuthorizedOperations = math.MinInt32
+	out.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
+	for i := range t.Partitions {
+		l := a.s.leadership(a.img, t, &t.Partitions[i], a.listener)
+		if l.electing {
+			a.electing = append(a.electing, partitionKey{t.ID, t.Partitions[i].ID})
+		}
+		if l.code == protocol.ListenerNotFound && a.version < 6 {
+			l.code = protocol.LeaderNotAvailable
+		}
+		out.Partitions[i] = kmsg.MetadataResponseTopicPartition{
+			ErrorCode: l.code, Partition: t.Partitions[i].ID, Leader: l.leader, LeaderEpoch: l.epoch,
+			Replicas: l.replicas, ISR: l.isr, OfflineReplicas: l.offline,
+		}
+	}
+	return out
+}

@@ -1,0 +1,146 @@
+package kafka
+
+// Requests on behalf of a client
+//
+// The console is a Kafka client inside the broker. It acts for a user who has logged in over HTTP, and has no password for Kafka's port. So it hands
+// the frames of its requests to Relay, with the user's identity. They take the way of every other request from the frame on: limits, rights, handler.
+//
+// A request for another broker travels in tagged fields of DescribeCluster, on the connection between the brokers. Only that connection takes
+// these fields: a client cannot name an identity.
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+const (
+	// relayTag is the number of the field with the frame, in the request and in the answer. relayedTag is that of the field with a Relayed.
+	relayTag   = 64_410
+	relayedTag = 64_411
+	// maxRelayAnswer bounds an answer. Calls between brokers take 32 MiB.
+	maxRelayAnswer = 31 << 20
+)
+
+// Relayed says for whom a request is relayed.
+type Relayed struct {
+	Client   auth.Identity
+	Listener string // whose addresses the answer names
+}
+
+// Relay has a broker answer a frame of Kafka's protocol as if the client had sent it, and returns the frame of the answer. Both begin with their length.
+func (s *Server) Relay(ctx context.Context, node int32, from Relayed, frame []byte) ([]byte, error) {
+	if node == s.node.Self() {
+		return s.answerRelayed(ctx, from, frame)
+	}
+	who, err := json.Marshal(from)
+	if err != nil {
+		return nil, err
+	}
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.UnknownTags.Set(relayTag, frame)
+	req.UnknownTags.Set(relayedTag, who)
+	resp, err := s.node.Forward(ctx, node, req)
+	if err != nil {
+		return nil, err
+	}
+	answer := tagValue(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, relayTag)
+	if answer == nil {
+		return nil, fmt.Errorf("broker %d has an older version, which takes no requests of the console", node)
+	}
+	return answer, nil
+}
+
+// ServeBroker answers what another broker sends (cluster.Node.OnForwarded): requests that it relays for a client, and its own.
+func (s *Server) ServeBroker(ctx context.Context, from int32, req kmsg.Request) (kmsg.Response, error) {
+	carrier, ok := req.(*kmsg.DescribeClusterRequest)
+	if !ok || tagValue(&carrier.UnknownTags, relayedTag) == nil {
+		return s.ServeForwarded(ctx, from, req)
+	}
+	var client Relayed
+	if err := json.Unmarshal(tagValue(&carrier.UnknownTags, relayedTag), &client); err != nil {
+		return nil, err
+	}
+	answer, err := s.answerRelayed(ctx, client, tagValue(&carrier.UnknownTags, relayTag))
+	if err != nil {
+		return nil, err
+	}
+	resp := carrier.ResponseKind().(*kmsg.DescribeClusterResponse)
+	resp.UnknownTags.Set(relayTag, answer)
+	return resp, nil
+}
+
+// answerRelayed serves a connection that lives in memory, for one request.
+func (s *Server) answerRelayed(ctx context.Context, from Relayed, frame []byte) (answer []byte, err error) {
+	s.mu.Lock()
+	if s.closing {
+		s.mu.Unlock()
+		return nil, errors.New("the broker is stopping")
+	}
+	s.wg.Add(1)
+	s.mu.Unlock()
+	defer s.wg.Done()
+	defer func() {
+		if p := recover(); p != nil {
+			s.log.Error("panic while reading a relayed request", "panic", p)
+			err = fmt.Errorf("broker: panic: %v", p)
+		}
+	}()
+
+	nc := &memoryConn{remote: &net.TCPAddr{IP: net.ParseIP(from.Client.Host)}}
+	k := newConn(s, s.listener.Adopt(nc, from.Listener, from.Client))
+	defer k.cancel()
+	defer context.AfterFunc(ctx, k.cancel)()
+	k.br = bufio.NewReaderSize(bytes.NewReader(frame), readBuffer)
+	r, err := k.readRequest()
+	if err != nil {
+		return nil, err
+	}
+	k.answer(r)
+	k.flush()
+	switch {
+	case nc.tooLarge:
+		return nil, fmt.Errorf("the answer has more than %d MiB", maxRelayAnswer>>20)
+	case k.broken || len(nc.written) == 0:
+		return nil, errors.Join(errors.New("the request was not answered"), ctx.Err())
+	}
+	return nc.written, nil
+}
+
+// memoryConn keeps what is written to it. Nothing can be read from it.
+type memoryConn struct {
+	remote   net.Addr
+	written  []byte
+	tooLarge bool
+}
+
+func (c *memoryConn) Write(b []byte) (int, error) {
+	if len(c.written)+len(b) > maxRelayAnswer {
+		c.tooLarge = true
+		return 0, errAnswerTooLarge
+	}
+	if c.written == nil && len(b) >= protocol.FrameLenSize { // the frame begins with its length, and a large one comes in many pieces
+		c.written = make([]byte, 0, protocol.FrameLenSize+min(binary.BigEndian.Uint32(b), maxRelayAnswer))
+	}
+	c.written = append(c.written, b...)
+	return len(b), nil
+}
+
+func (*memoryConn) Read([]byte) (int, error)         { return 0, net.ErrClosed }
+func (*memoryConn) Close() error                     { return nil }
+func (*memoryConn) LocalAddr() net.Addr              { return &net.TCPAddr{} }
+func (c *memoryConn) RemoteAddr() net.Addr           { return c.remote }
+func (*memoryConn) SetDeadline(time.Time) error      { return nil }
+func (*memoryConn) SetReadDeadline(time.Time) error  { return nil }
+func (*memoryConn) SetWriteDeadline(time.Time) error { return nil }

@@ -1,0 +1,289 @@
+// Package kafka is the Kafka front door: connections, and one file per API.
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/coordinator/group"
+	"github.com/balsa-broker/balsa/coordinator/txn"
+	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/listener"
+	"github.com/balsa-broker/balsa/listener/quota"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/queue/share"
+)
+
+// Node is what a broker needs of the cluster; *cluster.Node is it, and a single-broker one in tests.
+type Node interface {
+	Self() int32
+	Image() *meta.Image
+	Controller() int32
+	Alive(id int32) bool
+	Silent(id int32) bool
+	DownSince(id int32) (at time.Time, known bool)
+	DiskFull(id int32) bool
+	Security(id int32) cluster.Security
+	Voters() []int32
+	Partition(t meta.TopicID, p int32) (*partition.Partition, bool)
+	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
+	InSync(t meta.TopicID, p int32) []int32
+
+	CreateTopics(ctx context.Context, specs []cluster.TopicSpec, validateOnly bool) ([]*meta.Topic, []error)
+	DeleteTopics(ctx context.Context, ids []meta.TopicID) []error
+	CreatePartitions(ctx context.Context, topic string, count int32, assignment [][]int32, validateOnly bool) error
+	AlterConfigs(ctx context.Context, resourceType int8, resource string, set map[string]*string, replaceAll bool) error
+	UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, validateOnly bool) error
+	AlterClientQuotas(ctx context.Context, changes []meta.SetClientQuotas, validateOnly bool) []error
+	ChangeUsers(ctx context.Context, changes []meta.UserChange) error
+	ChangeACLs(ctx context.Context, remove, add []meta.ACL) error
+	ProducerIDs(ctx context.Context) (first int64, count int, err error)
+	Reassign(ctx context.Context, r cluster.Reassignment, factorMayChange bool) error
+	ElectPreferred(ctx context.Context, t *meta.Topic, p int32) error
+	Forward(ctx context.Context, node int32, req kmsg.Request) (kmsg.Response, error)
+	Quorum(ctx context.Context) cluster.Quorum
+	Decommission(ctx context.Context, node int32, cancel bool) error
+}
+
+var _ Node = (*cluster.Node)(nil)
+
+// LocalListener is the name of the listener for the local socket. Its clients must use that socket for every address in the metadata.
+const LocalListener = listener.Local
+
+// Options of a Server.
+type Options struct {
+	Node Node
+	// Listener has the quotas and the memory budget that all protocols share. Nil: the server has its own.
+	Listener *listener.Server
+	// Config is the broker's configuration in force; it may change (nil: the defaults).
+	Config func() *config.Broker
+	Logger *slog.Logger
+	// Txn coordinates transactions; nil: COORDINATOR_NOT_AVAILABLE.
+	Txn *txn.Coordinator
+	// Registry takes the metrics; nil: none are kept.
+	Registry prometheus.Registerer
+	Now      func() time.Time
+	After    func(time.Duration) <-chan time.Time // how throttled connections wait; nil: time.After
+	// Groups coordinates consumer groups; nil: no coordinator is available.
+	Groups *group.Coordinator
+	// Shares gives share groups their records; nil: ShareFetch and ShareAcknowledge are refused.
+	Shares *share.Service
+	// ExpectTransaction is called before a partition of a queue gets records of a transaction. It returns false if this broker does not lead the queue.
+	// Nil: no queue has consumers.
+	ExpectTransaction func(meta.PartitionKey) bool
+	// QueueTime is the time by which the messages of queues expire, and with which their records are stamped. Nil: this broker's clock.
+	QueueTime func() cluster.TimeRange
+	// Transactions is asked about the first batches of transactions; nil: Txn is, or they are refused.
+	Transactions Transactions
+	// Operator serves operators who have no access to the HTTP port (operator.go); nil: it answers 404.
+	Operator http.Handler
+	// Guard says who clients are and what they may do. Nil: everybody may do everything.
+	Guard *auth.Guard
+}
+
+// Server serves Kafka clients.
+type Server struct {
+	node   Node
+	config func() *config.Broker
+	log    *slog.Logger
+	levels *loglevel.Levels // nil: they cannot be changed
+	now    func() time.Time
+	began  time.Time
+	m      *metrics
+
+	traffic traffic
+	clients clientList
+
+	transactions Transactions
+	operator     http.Handler
+	guard        *auth.Guard
+
+	listener *listener.Server
+	// Bytes of requests read and not yet answered. A Produce may wait for its majority for long, and holds up none of the others.
+	budget, others *semaphore.Weighted
+	budgetMax      int64 // of each
+	sessions       *sessionCache
+	topics         atomic.Pointer[topicConfigs]
+	groups         *group.Coordinator
+	shares         *share.Service
+	expectTxn      func(meta.PartitionKey) bool
+	queueTime      func() cluster.TimeRange
+	shareSessions  shareSessions
+	txn            *txn.Coordinator
+	ids            *txn.IDs
+	quotas         *quota.Quotas
+	leaderless     leaderless
+	after          func(time.Duration) <-chan time.Time
+
+	ctx    context.Context // ends when Close gives up waiting
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+
+	mu      sync.Mutex
+	conns   map[*conn]struct{}
+	closing bool
+}
+
+// New makes a server. It gets its clients from the ports that listen with its Protocol.
+func New(o Options) (*Server, error) {
+	if o.Node == nil {
+		return nil, errors.New("broker: Options.Node is missing")
+	}
+	if o.Config == nil {
+		d := config.Default()
+		o.Config = func() *config.Broker { return d }
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.Now == nil {
+		o.Now = time.Now
+	}
+	if o.Transactions == nil && o.Txn != nil {
+		o.Transactions = o.Txn
+	}
+	if o.After == nil {
+		o.After = time.After
+	}
+	if o.Guard == nil {
+		o.Guard = auth.Open()
+	}
+	if o.Groups == nil {
+		o.Groups = group.New(group.Options{})
+	}
+	if o.Listener == nil {
+		o.Listener = listener.New(listener.Options{Config: o.Config, Image: o.Node.Image, Guard: o.Guard, Logger: o.Logger, Now: o.Now, After: o.After})
+	}
+	c := o.Config()
+	s := &Server{
+		node: o.Node, config: o.Config, log: loglevel.For(o.Logger, loglevel.Broker), levels: loglevel.Of(o.Logger), now: o.Now, began: o.Now(), listener: o.Listener,
+		groups: o.Groups, shares: o.Shares, expectTxn: o.ExpectTransaction, queueTime: o.QueueTime,
+		transactions: o.Transactions, operator: o.Operator, guard: o.Guard, txn: o.Txn, ids: txn.NewIDs(o.Node.ProducerIDs),
+		m:        newMetrics(),
+		sessions: newSessionCache(c.FetchSessionSlots()),
+		conns:    map[*conn]struct{}{},
+		quotas:   o.Listener.Quotas(), after: o.After,
+	}
+	// One request of the largest size must fit.
+	s.budgetMax = max(c.QueuedMaxBytes(), int64(c.SocketRequestMaxBytes()))
+	s.budget, s.others = semaphore.NewWeighted(s.budgetMax), semaphore.NewWeighted(s.budgetMax)
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	if o.Registry != nil {
+		if err := s.m.register(o.Registry, s); err != nil {
+			return nil, fmt.Errorf("broker: registering metrics: %w", err)
+		}
+	}
+	return s, nil
+}
+
+// running is how long the server has been there, in nanoseconds: unlike the clock of the wall it is never set.
+func (s *Server) running() int64 { return int64(s.now().Sub(s.began)) }
+
+// Protocol is how a port hands Kafka clients to the server.
+func (s *Server) Protocol() listener.Protocol {
+	return listener.Protocol{
+		Serve: s.serveConn,
+		Refused: func(throttle time.Duration) {
+			s.m.refused.Inc()
+			s.m.throttled(throttleConnection, throttle)
+		},
+		Failed: func(err error) {
+			if !gone(err) {
+				s.m.malformed.Inc()
+			}
+		},
+	}
+}
+
+// serveConn serves one client, and closes its connection before it returns.
+func (s *Server) serveConn(c *listener.Conn) {
+	s.mu.Lock()
+	if s.closing {
+		s.mu.Unlock()
+		_ = c.Close()
+		return
+	}
+	k := newConn(s, c)
+	s.conns[k] = struct{}{}
+	s.wg.Add(1)
+	s.mu.Unlock()
+	defer s.wg.Done()
+	k.serve()
+	s.mu.Lock()
+	delete(s.conns, k)
+	s.mu.Unlock()
+}
+
+// Close stops reading, answers what was read until ctx ends, then cuts the connections. All goroutines
+// of the server are gone when it returns.
+func (s *Server) Close(ctx context.Context) error {
+	s.mu.Lock()
+	s.closing = true
+	for k := range s.conns {
+		k.stopReading()
+	}
+	s.mu.Unlock()
+	done := make(chan struct{})
+	go func() { s.wg.Wait(); close(done) }()
+	var err error
+	select {
+	case <-done:
+	case <-ctx.Done():
+		err = fmt.Errorf("broker: requests were cut off: %w", ctx.Err())
+	}
+	s.cancel()
+	s.mu.Lock()
+	for k := range s.conns {
+		k.kill()
+	}
+	s.mu.Unlock()
+	<-done
+	return err
+}
+
+// Connections is the number of open client connections.
+func (s *Server) Connections() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.conns)
+}
+
+// topicConfigs are the resolved configurations of one image's topics.
+type topicConfigs struct {
+	image  *meta.Image
+	broker *config.Broker
+	m      sync.Map // meta.TopicID -> *config.Topic
+}
+
+// topicConfig resolves a topic's configuration, once per version of the metadata.
+func (s *Server) topicConfig(img *meta.Image, t *meta.Topic) *config.Topic {
+	b := s.config()
+	c := s.topics.Load()
+	if c == nil || c.image != img || c.broker != b {
+		c = &topicConfigs{image: img, broker: b}
+		s.topics.Store(c)
+	}
+	if v, ok := c.m.Load(t.ID); ok {
+		return v.(*config.Topic)
+	}
+	tc, err := config.ResolveTopic(t.Configs, b)
+	if err != nil {
+		s.log.Warn("topic has settings that this version does not know", "topic", t.Name, "err", err)
+	}
+	c.m.Store(t.ID, &tc)
+	return &tc
+}

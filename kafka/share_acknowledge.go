@@ -1,0 +1,263 @@
+package kafka
+
+// ShareAcknowledge (key 79, versions 1 to 2)
+//
+// A member of a share group accepts, releases, rejects or renews records that it holds. The answer comes when that is committed. It also waits
+// briefly for the dead letters of rejected records, but does not depend on them. ShareFetch takes acknowledgements in the same way.
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/amqp/wire"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/queue/share"
+)
+
+// shareCommitTime bounds the wait for what a request of a share session has decided. The tests raise it, as they do openTime.
+var shareCommitTime = 10 * time.Second
+
+// ackBatch is what both APIs have in their requests, under different names.
+type ackBatch = kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch
+
+// shareCall is what a ShareFetch and a ShareAcknowledge have in common while they are under way.
+type shareCall struct {
+	s       *Server
+	r       *requestContext
+	session *shareSession
+	renews  bool // the request says that it renews locks
+	final   bool // it closes the session
+	parts   []*sharePart
+	byKey   map[meta.PartitionKey]*sharePart
+	hints   hintSet
+}
+
+// sharePart is the outcome for one partition.
+type sharePart struct {
+	key  meta.PartitionKey
+	told bool // the answer has it, also without news
+
+	acks    []ackBatch
+	ackWait share.Wait
+	ackErr  error
+
+	delivery share.Delivery
+	err      error
+}
+
+func newShareCall(s *Server, r *requestContext, renews bool) shareCall {
+	return shareCall{s: s, r: r, renews: renews, byKey: map[meta.PartitionKey]*sharePart{}, hints: hintSet{s: s, listener: r.listener, on: true}}
+}
+
+// admit checks who asks.
+func (c *shareCall) admit(group, member *string) (shareMember, error) {
+	if group == nil || *group == "" {
+		return shareMember{}, refusal(protocol.InvalidRequest, "The group id is empty.")
+	}
+	if !c.may(aGroup, *group) {
+		return shareMember{}, refusal(protocol.GroupAuthorizationFailed, "Group authorization failed.")
+	}
+	if member == nil || *member == "" {
+		return shareMember{}, refusal(protocol.InvalidRequest, "The member id is empty.")
+	}
+	if c.s.shares == nil {
+		return shareMember{}, refusal(protocol.UnsupportedVersion, "This broker serves no share groups.")
+	}
+	if err := share.Enabled(c.s.image()); err != nil {
+		return shareMember{}, refusal(protocol.UnsupportedVersion, err.Error())
+	}
+	return shareMember{strings.Clone(*group), strings.Clone(*member)}, nil
+}
+
+// may says whether the client may read a group or a topic.
+func (c *shareCall) may(t kmsg.ACLResourceType, name string) bool {
+	return !c.s.guard.Checks(c.r.identity) || c.s.guard.Check(c.r.identity, kmsg.NameForKey(c.r.header.Key), opRead, t, name)
+}
+
+func (c *shareCall) part(key meta.PartitionKey) *sharePart {
+	p := c.byKey[key]
+	if p == nil {
+		p = &sharePart{key: key}
+		c.byKey[key], c.parts = p, append(c.parts, p)
+	}
+	return p
+}
+
+// check says why the client cannot use a partition.
+func (c *shareCall) check(img *meta.Image, key meta.PartitionKey) error {
+	t := img.TopicsByID[key.Topic]
+	switch {
+	case t == nil:
+		return refusal(protocol.UnknownTopicID, "There is no topic with this ID.")
+	case !c.may(aTopic, t.Name):
+		return refusal(protocol.TopicAuthorizationFailed, "Topic authorization failed.")
+	case key.Partition < 0 || int(key.Partition) >= len(t.Partitions):
+		return refusal(protocol.UnknownTopicOrPartition, "The topic has no such partition.")
+	}
+	if err := share.Readable(img, c.session.key.group, t); err != nil {
+		return refusal(protocol.InvalidRequest, err.Error())
+	}
+	return nil
+}
+
+// acknowledge decides on the acknowledgements of all partitions. finish waits for their commits.
+func (c *shareCall) acknowledge() {
+	img := c.s.image()
+	for _, p := range c.parts {
+		if len(p.acks) == 0 {
+			continue
+		}
+		var acks []share.Ack
+		if p.ackErr = c.check(img, p.key); p.ackErr == nil {
+			acks, p.ackErr = readAcks(p.acks, c.renews)
+		}
+		if p.ackErr == nil {
+			p.ackWait, p.ackErr = c.session.Acknowledge(p.key, acks)
+		}
+		p.acks = nil
+	}
+}
+
+// finish waits for the commits of the acknowledgements, and then closes the session if this is its last request.
+func (c *shareCall) finish(ctx context.Context) {
+	for _, p := range c.parts {
+		if p.ackWait != nil {
+			p.ackErr = p.ackWait(ctx)
+		}
+	}
+	if c.final {
+		c.session.Close()
+	}
+}
+
+// readAcks checks the batches of one partition. A batch has one type for all its offsets, or one for each.
+func readAcks(batches []ackBatch, renews bool) (acks []share.Ack, _ error) {
+	highest := share.Reject
+	if renews {
+		highest = share.Renew
+	}
+	before := int64(-1)
+	for _, b := range batches {
+		n := int64(len(b.AcknowledgeTypes))
+		if b.FirstOffset <= before || b.LastOffset < b.FirstOffset || n == 0 || (n > 1 && n-1 != b.LastOffset-b.FirstOffset) {
+			return nil, refusal(protocol.InvalidRequest, "Acknowledgement batches must be in order, and have one type, or one for each offset.")
+		}
+		before = b.LastOffset
+		for i, t := range b.AcknowledgeTypes {
+			a := share.Ack{First: b.FirstOffset + int64(i), Last: b.FirstOffset + int64(i), Outcome: share.Outcome(t)}
+			if a.Outcome < share.Gap || a.Outcome > highest {
+				return nil, refusal(protocol.InvalidRequest, "An acknowledge type is not known, or it is Renew and the request does not say so.")
+			}
+			if n == 1 {
+				a.Last = b.LastOffset
+			}
+			if k := len(acks) - 1; k >= 0 && acks[k].Last+1 == a.First && acks[k].Outcome == a.Outcome {
+				acks[k].Last = a.Last
+			} else {
+				acks = append(acks, a)
+			}
+		}
+	}
+	return acks, nil
+}
+
+// shareCode is codeOf for what the requests of a share session meet.
+func shareCode(err error) int16 {
+	if refused, ok := errors.AsType[*meta.Error](err); ok {
+		return refused.Code
+	}
+	if _, ok := errors.AsType[*wire.Error](err); ok { // a queue refuses the consumer
+		return protocol.InvalidRequest
+	}
+	return codeOf(err)
+}
+
+// explain counts an error, and returns it as the answer has it.
+func (c *shareCall) explain(err error) (code int16, message *string) {
+	if err == nil {
+		return 0, nil
+	}
+	code, message = shareCode(err), new(err.Error())
+	if refused, ok := errors.AsType[*meta.Error](err); ok {
+		message = &refused.Message
+	}
+	c.s.m.failed(code)
+	return code, message
+}
+
+// leader returns the leader of a partition if one of the codes says that this broker is not; else -1 twice.
+func (c *shareCall) leader(key meta.PartitionKey, code, other int16) (node, epoch int32) {
+	if code == protocol.NotLeaderOrFollower || other == protocol.NotLeaderOrFollower {
+		if l, ok := c.hints.add(key.Topic, key.Partition); ok && l.Node != c.s.node.Self() {
+			return l.Node, l.Epoch
+		}
+	}
+	return -1, -1
+}
+
+func (c *shareCall) lockMillis() int32 {
+	return int32(c.s.shares.LockDuration(c.session.key.group).Milliseconds())
+}
+
+func handleShareAcknowledge(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.ShareAcknowledgeRequest)
+	resp := req.ResponseKind().(*kmsg.ShareAcknowledgeResponse)
+	c := newShareCall(s, r, req.IsRenewAck)
+	key, err := c.admit(req.GroupID, req.MemberID)
+	if err == nil && req.ShareSessionEpoch == initialEpoch {
+		err = refusal(protocol.InvalidShareSessionEpoch, "Only a ShareFetch opens a share session.")
+	}
+	if err == nil {
+		c.session, err = s.shareSessions.use(key, req.ShareSessionEpoch)
+	}
+	if err != nil {
+		resp.ErrorCode, resp.ErrorMessage = c.explain(err)
+		return resp, nil
+	}
+	for _, t := range req.Topics {
+		for _, rp := range t.Partitions {
+			p := c.part(meta.PartitionKey{Topic: t.TopicID, Partition: rp.Partition})
+			p.acks = append(p.acks, rp.AcknowledgementBatches...)
+		}
+	}
+	c.acknowledge()
+	c.final = req.ShareSessionEpoch == finalEpoch
+	ctx, cancel := context.WithTimeout(r.ctx, shareCommitTime)
+	defer cancel()
+	c.finish(ctx)
+
+	resp.AcquisitionLockTimeoutMillis = c.lockMillis()
+	for _, group := range byTopic(c.parts) {
+		t := kmsg.ShareAcknowledgeResponseTopic{TopicID: group[0].key.Topic}
+		for _, p := range group {
+			out := kmsg.ShareAcknowledgeResponseTopicPartition{Partition: p.key.Partition}
+			out.ErrorCode, out.ErrorMessage = c.explain(p.ackErr)
+			out.CurrentLeader.LeaderID, out.CurrentLeader.LeaderEpoch = c.leader(p.key, out.ErrorCode, 0)
+			t.Partitions = append(t.Partitions, out)
+		}
+		resp.Topics = append(resp.Topics, t)
+	}
+	for _, e := range c.hints.brokers {
+		resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareAcknowledgeResponseNodeEndpoint{NodeID: e.id, Host: e.host, Port: e.port, Rack: e.rack})
+	}
+	return resp, nil
+}
+
+// byTopic groups partitions by their topics.
+func byTopic(parts []*sharePart) (groups [][]*sharePart) {
+	at := map[meta.TopicID]int{}
+	for _, p := range parts {
+		i, ok := at[p.key.Topic]
+		if !ok {
+			i, groups = len(groups), append(groups, nil)
+			at[p.key.Topic] = i
+		}
+		groups[i] = append(groups[i], p)
+	}
+	return groups
+}

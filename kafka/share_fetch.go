@@ -1,0 +1,369 @@
+package kafka
+
+// ShareFetch (key 78, versions 1 to 2)
+//
+// A member of a share group acknowledges records, and acquires more from the partitions of its share session. The answer has whole batches,
+// sent from file to socket, and says which of their records the member holds. It comes when the acquisition is committed.
+//
+// Deviations from Kafka: the answer comes with the first records, whatever MinBytes says. A client that is over its quota gets its records,
+// and is throttled afterwards: they are locked for it already. In record_limit mode, a fetch ends without records when some are ready
+// for the member at another broker.
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/queue/share"
+)
+
+// openTime bounds how long a fetch takes to open its partitions. The tests raise it, because their machine may be busy.
+var openTime = 3 * time.Second
+
+const (
+	// opensAtOnce bounds the partitions that a fetch opens side by side.
+	opensAtOnce = 16
+	// errorWait bounds how long a fetch waits for records while it has an error to tell that is not urgent. Without any wait a client would
+	// spin on a partition that stays as it is.
+	errorWait = 500 * time.Millisecond
+	// recordLimitMode is the ShareAcquireMode in which MaxRecords counts also in the middle of a batch (KIP-1206).
+	recordLimitMode = 1
+)
+
+// shareFetchCall is one ShareFetch under way.
+type shareFetchCall struct {
+	shareCall
+	k        *conn
+	wanted   []*sharePart // those to acquire from, in order
+	limits   share.Limits
+	deadline time.Time
+}
+
+func (k *conn) answerShareFetch(r *request) error {
+	req := &kmsg.ShareFetchRequest{Version: r.header.Version}
+	if err := protocol.CheckRequest(req, r.body); err != nil {
+		return err
+	}
+	if err := req.ReadFrom(r.body); err != nil {
+		return fmt.Errorf("%w: %w", protocol.ErrMalformed, err)
+	}
+	c := &shareFetchCall{shareCall: newShareCall(k.s, &r.requestContext, req.IsRenewAck), k: k}
+	defer func() {
+		for _, p := range c.parts {
+			p.delivery.Release()
+		}
+	}()
+	began := time.Now()
+	err := c.begin(req, r.start)
+	k.finish(r, true) // a long poll does not hold the frame
+	work := time.Since(began)
+	if err == nil {
+		work += c.poll()
+		c.await()
+	}
+	c.send(r, err, work)
+	return nil
+}
+
+// begin finds the session and its partitions, and decides on the acknowledgements.
+func (c *shareFetchCall) begin(req *kmsg.ShareFetchRequest, start time.Time) error {
+	key, err := c.admit(req.GroupID, req.MemberID)
+	if err != nil {
+		return err
+	}
+	var add, forget []meta.PartitionKey
+	acks := false
+	for _, t := range req.Topics {
+		for _, rp := range t.Partitions {
+			p := c.part(meta.PartitionKey{Topic: t.TopicID, Partition: rp.Partition})
+			p.told, add = true, append(add, p.key)
+			for _, b := range rp.AcknowledgementBatches {
+				p.acks, acks = append(p.acks, ackBatch(b)), true
+			}
+		}
+	}
+	for _, t := range req.ForgottenTopicsData {
+		for _, p := range t.Partitions {
+			forget = append(forget, meta.PartitionKey{Topic: t.TopicID, Partition: p})
+		}
+	}
+	switch {
+	case req.ShareAcquireMode < 0 || req.ShareAcquireMode > recordLimitMode:
+		err = refusal(protocol.InvalidRequest, "The acquire mode is not known.")
+	case req.IsRenewAck && (req.MaxBytes != 0 || req.MinBytes != 0 || req.MaxRecords != 0 || req.MaxWaitMillis != 0):
+		err = refusal(protocol.InvalidRequest, "A ShareFetch that renews locks fetches nothing: its limits and its wait must be 0.")
+	case len(c.parts) > maxSharePartitions:
+		err = refusal(protocol.InvalidRequest, fmt.Sprintf("A ShareFetch names %d partitions at most.", maxSharePartitions))
+	case req.ShareSessionEpoch != initialEpoch:
+		c.session, err = c.s.shareSessions.use(key, req.ShareSessionEpoch)
+	case acks:
+		err = refusal(protocol.InvalidRequest, "A request that opens a share session acknowledges nothing.")
+	default:
+		c.session, err = c.s.shareSessions.open(c.k, key)
+	}
+	if err != nil {
+		return err
+	}
+	if req.ShareSessionEpoch == finalEpoch {
+		c.final = true
+		c.acknowledge()
+		return nil
+	}
+	keys, ok := c.s.shareSessions.update(c.session, add, forget)
+	if !ok {
+		return refusal(protocol.InvalidRequest, fmt.Sprintf("A share session has %d partitions at most.", maxSharePartitions))
+	}
+	if req.ShareAcquireMode == recordLimitMode {
+		c.session.Announce(key.member, keys)
+	}
+	c.acknowledge()
+	c.limits = share.Limits{
+		Records: int64(req.MaxRecords), Strict: req.ShareAcquireMode == recordLimitMode,
+		Bytes: min(int(req.MaxBytes), c.s.config().FetchMaxBytes()), MinOne: true,
+	}
+	if c.limits.Records <= 0 || c.limits.Bytes <= 0 {
+		return nil
+	}
+	if !c.s.quotas.None() {
+		c.limits.Bytes = c.s.quotas.FetchBytes(c.r.quotaClient(), c.limits.Bytes)
+	}
+	c.deadline = start.Add(min(time.Duration(max(req.MaxWaitMillis, 0))*time.Millisecond, maxFetchWait))
+	for _, key := range keys {
+		c.wanted = append(c.wanted, c.part(key))
+	}
+	return nil
+}
+
+// poll acquires records, and waits for some until the deadline. It returns for how long it has worked.
+func (c *shareFetchCall) poll() (work time.Duration) {
+	w := waiter{deadline: c.deadline}
+	defer w.stop()
+	var elsewhere <-chan struct{} // closed when the member could acquire a record at another broker
+	for len(c.wanted) > 0 && c.r.ctx.Err() == nil {
+		c.open()
+		began := time.Now()
+		w.reset()
+		answer := c.acquire(&w)
+		work += time.Since(began)
+		if answer || !time.Now().Before(w.deadline) || c.k.stopping() || isClosed(elsewhere) {
+			break
+		}
+		if c.limits.Strict && elsewhere == nil {
+			var stop func()
+			elsewhere, stop = c.session.ReadyElsewhere(time.Until(w.deadline))
+			defer stop()
+		}
+		w.add(elsewhere)
+		w.wait(c.r.ctx, c.k.stop)
+	}
+	if c.limits.Strict && c.visited() {
+		c.session.Visited()
+	}
+	return work
+}
+
+// visited reports whether the fetch acquired records, or found without any error that none were ready.
+func (c *shareFetchCall) visited() bool {
+	failed := false
+	for _, p := range c.wanted {
+		if p.delivery.Records > 0 {
+			return true
+		}
+		failed = failed || p.err != nil
+	}
+	return len(c.wanted) > 0 && !failed
+}
+
+func isClosed(ch <-chan struct{}) bool {
+	select {
+	case <-ch:
+		return true
+	default:
+		return false
+	}
+}
+
+// open checks the partitions, and opens those that are new to the session or have a new lead. Rights are checked each time: one may be taken
+// away while the client waits.
+func (c *shareFetchCall) open() {
+	img := c.s.image()
+	var closed []*sharePart
+	for _, p := range c.wanted {
+		if p.err == nil {
+			p.err = c.check(img, p.key)
+		}
+		if p.err == nil && !c.session.Opened(p.key) {
+			closed = append(closed, p)
+		}
+	}
+	if len(closed) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(c.r.calm, openTime)
+	defer cancel()
+	var g errgroup.Group
+	g.SetLimit(opensAtOnce)
+	for _, p := range closed {
+		g.Go(func() error {
+			p.err = c.session.Open(ctx, p.key)
+			return nil
+		})
+	}
+	_ = g.Wait() // the errors are with their partitions
+}
+
+// acquire tries each partition once, until the limits are reached. It returns true if there is something to tell at once.
+func (c *shareFetchCall) acquire(w *waiter) (answer bool) {
+	left := c.limits
+	for _, p := range c.wanted {
+		if p.err == nil && left.Records > 0 && left.Bytes > 0 {
+			c.acquireFrom(p, left)
+		}
+		switch d := &p.delivery; {
+		case d.Records > 0:
+			answer, left.MinOne = true, false
+			left.Records -= d.Records
+			left.Bytes -= d.Bytes
+		case p.err == nil:
+			w.add(d.Changed[0])
+			w.add(d.Changed[1])
+		case shareCode(p.err) == protocol.NotLeaderOrFollower && c.elsewhere(p.key):
+			answer = true
+		default:
+			w.shorten(errorWait)
+		}
+	}
+	return answer
+}
+
+// acquireFrom tries one partition. It opens it again if the group's ledger there has just gone.
+func (c *shareFetchCall) acquireFrom(p *sharePart, limits share.Limits) {
+	if p.delivery, p.err = c.session.Acquire(p.key, limits); !errors.Is(p.err, share.ErrNotOpen) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(c.r.calm, openTime)
+	defer cancel()
+	if p.err = c.session.Open(ctx, p.key); p.err == nil {
+		p.delivery, p.err = c.session.Acquire(p.key, limits)
+	}
+}
+
+// elsewhere says that another broker is known to lead a partition.
+func (c *shareFetchCall) elsewhere(key meta.PartitionKey) bool {
+	l, ok := c.s.node.Leader(key.Topic, key.Partition)
+	return ok && l.Node != c.s.node.Self()
+}
+
+// shorten brings the deadline forward to d from now, unless it is earlier.
+func (w *waiter) shorten(d time.Duration) {
+	if time.Until(w.deadline) > d {
+		w.stop()
+		w.deadline, w.timer = time.Now().Add(d), nil
+	}
+}
+
+// await waits for the commits. Records whose acquisition is not committed are not sent.
+func (c *shareFetchCall) await() {
+	ctx, cancel := context.WithTimeout(c.r.ctx, shareCommitTime)
+	defer cancel()
+	for _, p := range c.wanted {
+		if p.delivery.Records == 0 {
+			continue
+		}
+		if p.err = p.delivery.Wait(ctx); p.err != nil {
+			p.delivery.Release()
+			p.delivery = share.Delivery{}
+		}
+	}
+	c.finish(ctx)
+}
+
+// send encodes and sends the answer:
+//
+//	throttle ms int32, error int16, message, lock ms int32, topics: id
+//	  partitions: index int32, error int16, message, the same two for the acknowledgements, leader: id, epoch int32,
+//	    records, acquired: first, last int64, deliveries int16
+//	endpoints: id int32, host, port int32, rack
+func (c *shareFetchCall) send(r *request, refused error, work time.Duration) {
+	k, bytes, lock := c.k, 0, int32(0)
+	var told []*sharePart
+	if refused == nil {
+		told = slices.DeleteFunc(slices.Clone(c.parts), func(p *sharePart) bool { return !p.told && p.err == nil && p.delivery.Records == 0 })
+		lock = c.lockMillis()
+	}
+	for _, p := range told {
+		bytes += p.delivery.Bytes
+	}
+	r.throttle = c.s.quotas.Record(meta.QuotaConsumerRate, c.r.quotaClient(), float64(bytes))
+	c.s.m.throttled(throttleFetch, r.throttle)
+	throttle := k.throttled(r, work)
+	k.mute(throttle)
+
+	e := encoder{b: k.out, flex: true}
+	k.out = nil
+	at := len(e.b)
+	e.i32(0)
+	e.i32(r.header.CorrelationID)
+	e.tags()
+	e.i32(throttleMillis(throttle))
+	c.appendError(&e, refused)
+	e.i32(lock)
+	var pieces []piece
+	topics := byTopic(told)
+	e.array(len(topics))
+	for _, parts := range topics {
+		e.b = append(e.b, parts[0].key.Topic[:]...)
+		e.array(len(parts))
+		for _, p := range parts {
+			pieces = c.appendPartition(&e, p, pieces)
+		}
+		e.tags()
+	}
+	e.endpointList(c.hints.brokers)
+	e.tags()
+	binary.BigEndian.PutUint32(e.b[at:], uint32(len(e.b)-at-protocol.FrameLenSize+bytes))
+	k.countSent(len(e.b) - at + bytes)
+	k.sendPieces(e.b, pieces)
+}
+
+func (c *shareFetchCall) appendError(e *encoder, err error) int16 {
+	code, message := c.explain(err)
+	e.i16(code)
+	e.nullableString(message)
+	return code
+}
+
+func (c *shareFetchCall) appendPartition(e *encoder, p *sharePart, pieces []piece) []piece {
+	if shareCode(p.err) == protocol.RequestTimedOut { // Java's consumer throws for that
+		p.err = share.ErrNotLeader
+	}
+	e.i32(p.key.Partition)
+	code := c.appendError(e, p.err)
+	node, epoch := c.leader(p.key, code, c.appendError(e, p.ackErr))
+	e.i32(node)
+	e.i32(epoch)
+	e.tags()
+	d := &p.delivery
+	e.bytesLen(d.Bytes)
+	if d.Bytes > 0 {
+		pieces = append(pieces, piece{upTo: len(e.b), ranges: d.Batches})
+		c.s.countFetched(&fetchPart{fetchKey: fetchKey{id: p.key.Topic}}, d.Bytes)
+	}
+	e.array(len(d.Acquired))
+	for _, a := range d.Acquired {
+		e.i64(a.First)
+		e.i64(a.Last)
+		e.i16(a.Deliveries)
+		e.tags()
+	}
+	e.tags()
+	return pieces
+}

@@ -1,0 +1,119 @@
+package kafka
+
+// ShareGroupHeartbeat (key 76, version 1), ShareGroupDescribe (key 77, version 1), DescribeShareGroupOffsets (key 90, versions 0 to 1),
+// AlterShareGroupOffsets (key 91, version 0), DeleteShareGroupOffsets (key 92, version 0)
+//
+// The group coordinator answers them. Deviation from Kafka: each member gets all partitions of its topics.
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/coordinator/group"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+// shareAPIs are those of share groups (KIP-932).
+var shareAPIs = []apiHandler{
+	{key: protocol.ShareGroupHeartbeat, handle: handleShareGroupHeartbeat},
+	{key: protocol.ShareGroupDescribe, handle: withOperations(handleShareGroupDescribe)},
+	{key: protocol.ShareFetch, maxBytes: 1 << 20}, // answered by hand, see share_fetch.go
+	{key: protocol.ShareAcknowledge, handle: handleShareAcknowledge, maxBytes: 1 << 20},
+	{key: protocol.DescribeShareOffsets, handle: handleDescribeShareOffsets},
+	{key: protocol.AlterShareOffsets, handle: byGroups((*group.Coordinator).AlterShareGroupOffsets)},
+	{key: protocol.DeleteShareOffsets, handle: byGroups((*group.Coordinator).DeleteShareGroupOffsets)},
+}
+
+func handleShareGroupHeartbeat(s *Server, r *requestContext, req kmsg.Request) (kmsg.Response, error) {
+	client := group.Client{ID: r.clientID, Host: "/" + r.identity.Host}
+	return s.groups.ShareGroupHeartbeat(r.ctx, client, req.(*kmsg.ShareGroupHeartbeatRequest)), nil
+}
+
+func handleShareGroupDescribe(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.ShareGroupDescribeRequest)
+	req.GroupIDs = once(req.GroupIDs, itself)
+	return s.groups.ShareGroupDescribe(r.ctx, req), nil
+}
+
+func handleDescribeShareOffsets(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.DescribeShareGroupOffsetsRequest)
+	req.Groups = once(req.Groups, func(g kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID })
+	return s.groups.DescribeShareGroupOffsets(r.ctx, req), nil
+}
+
+func onShareGroup(op kmsg.ACLOperation) rule { return onOne("GroupID", "group", aGroup, op) }
+
+// onLetterTopic guards the topic that a request names for a group's dead letters. The brokers write and create it without a client.
+var onLetterTopic = rule{"Write on a new dead-letter topic of a group, and Create if it is missing", func(q *inquiry) {
+	img := q.s.image()
+	q.each("Resources", "Resources", func(entry reflect.Value) int16 {
+		if kmsg.ConfigResourceType(entry.FieldByName("ResourceType").Int()) != kmsg.ConfigResourceTypeGroupConfig {
+			return 0
+		}
+		now := strings.TrimSpace(img.GroupConfig[entry.FieldByName("ResourceName").String()][config.DeadLetterTopic])
+		for configs, i := entry.FieldByName("Configs"), 0; i < configs.Len(); i++ {
+			value := configs.Index(i).FieldByName("Value")
+			if configs.Index(i).FieldByName("Name").String() != config.DeadLetterTopic || value.IsNil() {
+				continue
+			}
+			topic := strings.TrimSpace(value.Elem().String())
+			if topic != "" && topic != now && (!q.may(opWrite, aTopic, topic) || (img.Topics[topic] == nil && !q.mayCreate(topic))) {
+				return protocol.TopicAuthorizationFailed
+			}
+		}
+		return 0
+	})
+}}
+
+func hideShareAssignments(q *inquiry) {
+	afterwards(q, func(resp *kmsg.ShareGroupDescribeResponse) {
+		hidden := func(t kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition) bool {
+			return !q.sees(aTopic, t.Topic)
+		}
+		for i := range resp.Groups {
+			g := &resp.Groups[i]
+			if slices.ContainsFunc(g.Members, func(m kmsg.ShareGroupDescribeResponseGroupMember) bool {
+				return slices.ContainsFunc(m.Assignment.TopicPartitions, hidden)
+			}) {
+				g.ErrorCode, g.ErrorMessage, g.Members = protocol.TopicAuthorizationFailed, new(hiddenTopics), nil
+			}
+		}
+	})
+}
+
+// checkShareOffsets refuses the topics that a client names and may not describe. If it names none, it is not told of those.
+func checkShareOffsets(q *inquiry) {
+	q.each("Groups", "Groups", func(g reflect.Value) int16 {
+		if q.may(opDescribe, aGroup, g.FieldByName("GroupID").String()) {
+			return 0
+		}
+		return protocol.GroupAuthorizationFailed
+	})
+	named := map[string]bool{}
+	for _, g := range slices.Backward(q.req.(*kmsg.DescribeShareGroupOffsetsRequest).Groups) { // the first entry of a group counts
+		named[g.GroupID] = g.Topics != nil
+	}
+	afterwards(q, func(resp *kmsg.DescribeShareGroupOffsetsResponse) {
+		for i := range resp.Groups {
+			g := &resp.Groups[i]
+			if !named[g.GroupID] {
+				g.Topics = slices.DeleteFunc(g.Topics, func(t kmsg.DescribeShareGroupOffsetsResponseGroupTopic) bool { return !q.sees(aTopic, t.Topic) })
+				continue
+			}
+			for j := range g.Topics {
+				if t := &g.Topics[j]; !q.may(opDescribe, aTopic, t.Topic) {
+					t.TopicID = [16]byte{}
+					for k, p := range t.Partitions {
+						t.Partitions[k] = kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition{
+							Partition: p.Partition, StartOffset: -1, LeaderEpoch: -1, Lag: -1, ErrorCode: protocol.TopicAuthorizationFailed,
+						}
+					}
+				}
+			}
+		}
+	})
+}

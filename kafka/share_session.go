@@ -1,0 +1,122 @@
+package kafka
+
+import (
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/queue/share"
+)
+
+// A share session is what a broker keeps of one member of a share group: its partitions, and the epoch of its next request. Epoch 0 opens
+// a session, and -1 closes it. It also ends with the connection that opened it, and when its member opens another. Then the records that it
+// holds are ready for others at once.
+
+// maxSharePartitions bounds the partitions of a share session.
+const maxSharePartitions = 10_000
+
+type shareSession struct {
+	*share.Session
+	key   shareMember
+	owner *conn
+
+	// Guarded by the mu of shareSessions.
+	epoch      int32
+	partitions []meta.PartitionKey // never changed in place
+	turn       int                 // counts fetches: each begins with another partition
+}
+
+type shareMember struct{ group, member string }
+
+// shareSessions are those of a broker. Its methods may be called concurrently.
+type shareSessions struct {
+	mu  sync.Mutex
+	all map[shareMember]*shareSession
+}
+
+func (t *shareSessions) count() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.all)
+}
+
+// open begins a session, and ends the member's earlier one.
+func (t *shareSessions) open(k *conn, key shareMember) (*shareSession, error) {
+	t.mu.Lock()
+	old := t.all[key]
+	if old == nil && len(t.all) >= k.s.config().ShareSessions() {
+		t.mu.Unlock()
+		return nil, refusal(protocol.ShareSessionLimitReached, "The broker has as many share sessions as group.share.max.share.sessions allows.")
+	}
+	if t.all == nil {
+		t.all = map[shareMember]*shareSession{}
+	}
+	session := &shareSession{Session: k.s.shares.NewSession(key.group), key: key, owner: k, epoch: 1}
+	t.all[key] = session
+	t.mu.Unlock()
+	k.sharing = true
+	if old != nil {
+		old.Close()
+	}
+	return session, nil
+}
+
+// use finds the session of a request, and counts the request. After the final epoch the caller has to close the session.
+func (t *shareSessions) use(key shareMember, epoch int32) (*shareSession, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	session := t.all[key]
+	switch {
+	case session == nil:
+		return nil, refusal(protocol.ShareSessionNotFound, "The member has no share session with this broker.")
+	case epoch == finalEpoch:
+		delete(t.all, key)
+	case epoch != session.epoch:
+		return nil, refusal(protocol.InvalidShareSessionEpoch, "The share session expects another epoch.")
+	default:
+		session.epoch = epoch%math.MaxInt32 + 1
+	}
+	return session, nil
+}
+
+// update changes the partitions of a session, and returns them in the order for this fetch. It returns false if they would be too many.
+func (t *shareSessions) update(session *shareSession, add, forget []meta.PartitionKey) ([]meta.PartitionKey, bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(add)+len(forget) > 0 {
+		seen := make(map[meta.PartitionKey]bool, len(session.partitions)+len(add))
+		for _, key := range forget {
+			seen[key] = true
+		}
+		next := slices.DeleteFunc(slices.Concat(session.partitions, add), func(key meta.PartitionKey) bool {
+			twice := seen[key]
+			seen[key] = true
+			return twice
+		})
+		if len(next) > maxSharePartitions {
+			return nil, false
+		}
+		session.partitions = next
+	}
+	session.turn++
+	first := session.turn % max(len(session.partitions), 1)
+	return slices.Concat(session.partitions[first:], session.partitions[:first]), true
+}
+
+// closeOf ends the sessions that a connection has opened.
+func (t *shareSessions) closeOf(k *conn) {
+	var ended []*shareSession
+	t.mu.Lock()
+	for key, session := range t.all {
+		if session.owner == k {
+			ended = append(ended, session)
+			delete(t.all, key)
+		}
+	}
+	t.mu.Unlock()
+	for _, session := range ended {
+		session.Close()
+	}
+}

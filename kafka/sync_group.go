@@ -1,0 +1,20 @@
+package kafka
+
+// SyncGroup (key 14, versions 0 to 5)
+//
+// The leader of a generation brings the assignments, the others wait for theirs, as in JoinGroup.
+
+import (
+	"bytes"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+func handleSyncGroup(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.SyncGroupRequest)
+	for i := range req.GroupAssignment {
+		req.GroupAssignment[i].MemberAssignment = bytes.Clone(req.GroupAssignment[i].MemberAssignment)
+	}
+	r.leaveFrame()
+	return s.groups.SyncGroup(r.calm, req), nil
+}

@@ -1,0 +1,51 @@
+package kafka
+
+// UpdateFeatures (key 57, versions 0 to 2)
+//
+// As Kafka 4 does, all updates are made or none: the first that is refused is the error of the whole request, at the top
+// of the answer. Versions 0 and 1 name each feature when all went well, version 2 none. Any broker answers. Any level
+// that every registered broker supports can be gone back to (metadata.version has only one).
+
+import (
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol"
+)
+
+func handleUpdateFeatures(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
+	req := kreq.(*kmsg.UpdateFeaturesRequest)
+	resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
+	ctx, cancel := r.adminTimeout(req.TimeoutMillis)
+	defer cancel()
+	updates := make([]meta.FeatureUpdate, len(req.FeatureUpdates))
+	for i := range req.FeatureUpdates {
+		u := &req.FeatureUpdates[i]
+		updates[i] = meta.FeatureUpdate{Name: keep(u.Feature), Level: u.MaxVersionLevel, Type: u.UpgradeType}
+		if req.Version == 0 {
+			updates[i].Type = meta.Upgrade
+			if u.AllowDowngrade {
+				updates[i].Type = meta.SafeDowngrade
+			}
+		}
+	}
+	twice := duplicates(updates, func(u meta.FeatureUpdate) string { return u.Name })
+	err := refusal(protocol.InvalidRequest, "A feature is named twice.")
+	if len(twice) == 0 {
+		err = s.node.UpdateFeatures(ctx, updates, req.ValidateOnly)
+	}
+	resp.ErrorCode, resp.ErrorMessage = adminError(err)
+	if errors.Is(err, meta.ErrInvalidUpdate) {
+		resp.ErrorMessage = new("The update failed for all features since the following feature had an error: " + err.Error())
+	}
+	if err == nil && req.Version < 2 {
+		for _, u := range updates {
+			f := kmsg.NewUpdateFeaturesResponseResult()
+			f.Feature = u.Name
+			resp.Results = append(resp.Results, f)
+		}
+	}
+	return resp, nil
+}
