@@ -16,7 +16,7 @@ const module = "github.com/balsa-broker/balsa"
 // their own. A package imports only packages of lower floors, or of its own name. The three front doors of one floor never import
 // each other.
 var floors = [][]string{
-	{"config", "protocol", "internal", "docs", "amqp/wire", "queue/filter"}, // these import no other package of ours
+	{"config", "protocol", "internal", "docs", "queue/filter"}, // these import no other package of ours
 	{"segment"},
 	{"partition"},
 	{"cluster/meta", "cluster/plan", "cluster/transport", "cluster/votes", "cluster/wire"},

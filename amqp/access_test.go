@@ -8,8 +8,8 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/auth/authtest"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // needs are the rights of a method, each with what is refused without it.

@@ -10,7 +10,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // Confirms come in any order of the queues' answers, each message once, and a refused one as a nack.

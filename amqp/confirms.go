@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // confirms knows which messages of a channel have no answer from the queues yet, and what the client is still to be told. The tags count from

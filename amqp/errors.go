@@ -8,7 +8,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // Numbers of methods that are named in errors, or looked for by number.

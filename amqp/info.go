@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // ConnectionInfo describes a client's connection.

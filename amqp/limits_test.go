@@ -7,11 +7,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/listener"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // limited is a server in simulated time, with the queue q. Its settings and metadata are the test's.

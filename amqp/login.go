@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/auth"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // external is the mechanism by which the client's certificate says who it is.

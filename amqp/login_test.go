@@ -10,10 +10,10 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // withUser makes a guard that knows the user alice, whose password is right. delete removes her.

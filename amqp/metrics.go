@@ -3,7 +3,7 @@ package amqp
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // metrics of the AMQP server. No label comes from a client.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // Consumers of one channel have timeouts of their own, which end on time and follow changes of a policy.

@@ -3,8 +3,8 @@ package amqp
 import (
 	"errors"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/listener"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // This file charges what a client has partly sent to the listener's memory budget: a frame in the read buffer, the properties and the body of a

@@ -13,9 +13,9 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/auth/authtest"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // sendAt writes at a steady rate until all is written or the connection has ended.

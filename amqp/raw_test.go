@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/auth"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // raw is a client that sends what it likes. One goroutine uses it.

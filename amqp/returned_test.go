@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // A client that has received close-ok or recover-ok may rely on its unacknowledged messages being back in their queues.

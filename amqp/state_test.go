@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // Whatever the order of the answers: the client hears of each message once, and no ack with multiple covers a nack or a message without an

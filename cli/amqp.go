@@ -12,7 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/amqp/client"
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // Commands that publish or take messages speak AMQP with a broker, on the address that Kafka clients use.

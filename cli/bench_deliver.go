@@ -13,8 +13,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/amqp/client"
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/internal/histogram"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 func benchDeliverCommand() *cli.Command {

@@ -13,9 +13,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/amqp/client"
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/internal/histogram"
 	"github.com/balsa-broker/balsa/internal/openloop"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // queueBenchFlags are the flags of the two commands that load queues, before the command's own.

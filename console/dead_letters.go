@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // DeadLetters are the dead-lettered messages among those that a queue delivers next.

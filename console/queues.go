@@ -14,10 +14,10 @@ import (
 
 	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/admin/management"
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // The types of this file take their JSON from the management API, and keep its names.

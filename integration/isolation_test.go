@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/amqp/client"
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/integration/harness"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 func expectForcedClose(t *testing.T, c *client.Client) {

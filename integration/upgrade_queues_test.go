@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/amqp/client"
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/integration/deliveries"
 	"github.com/balsa-broker/balsa/integration/harness"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // Brokers of the first release are upgraded one at a time, under load. A client that declares a queue is told which command makes that possible.

@@ -5,8 +5,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // NoTimeout is the consumer timeout that never ends. The current time can be added to it.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // PlainTable turns AMQP's values into those of meta.Queue.Arguments: integers of any width into int64, the rest into text.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // DeleteQueue deletes a queue and the messages in it, and returns how many there were. What does not exist counts as deleted. A stream and

@@ -6,9 +6,9 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // equivalent refuses a declaration that differs from the queue or stream which exists, in RabbitMQ's words.

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"maps"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // withDefaultType adds the default queue type of the virtual host or the cluster to a declaration that names no type. As in RabbitMQ,

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // Get takes one message (basic.get). d is nil if none is ready; otherwise c settles it. ready counts the messages that remain.

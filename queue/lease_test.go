@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // The leader began its work with the limits of a policy that is deleted meanwhile. Messages that were confirmed after the deletion must stay.

@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/partition"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // People look for messages and move dead letters through any broker. That broker asks the leaders of the partitions, one short step after another. The

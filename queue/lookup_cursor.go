@@ -7,9 +7,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/fields"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // cursor has for each partition of a topic the offsets that a search has still to look at. Their ends are fixed when the search begins, so it ends

@@ -3,7 +3,7 @@ package queue
 import (
 	"strings"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // HasLineBreak reports whether a name contains a carriage return or a line feed. No new queue or exchange gets such a name.

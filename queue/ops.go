@@ -8,9 +8,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fields"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/ledger"
 )
 

@@ -3,8 +3,8 @@ package queue
 import (
 	"testing"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 func TestOnlyDoneAcknowledges(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // The broker declares two kinds of queues by itself, when they get their first message. Their names are RocketMQ's style: a prefix, and the

@@ -1,7 +1,7 @@
 package queue
 
 import (
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // Kafka's DeleteRecords purges a queue up to an offset. What a consumer holds stays until it is settled.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 

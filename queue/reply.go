@@ -14,9 +14,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fields"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
 )

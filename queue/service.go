@@ -15,11 +15,11 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/partition"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // Options of a Service.

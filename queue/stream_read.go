@@ -6,10 +6,10 @@ import (
 	"errors"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fields"
 	"github.com/balsa-broker/balsa/partition"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"

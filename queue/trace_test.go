@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // traced returns the history of the message at an offset; nil if the log does not have it.

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // A rate is that of the last rateTime, and changes no earlier.

@@ -3,8 +3,8 @@ package queue
 import (
 	"context"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // CreateVHost makes a virtual host. It may exist already.

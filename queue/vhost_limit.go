@@ -1,8 +1,8 @@
 package queue
 
 import (
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // checkQueueLimit refuses a new queue in a virtual host that has as many as its limit max-queues allows. Declarations that

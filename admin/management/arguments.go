@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // flag is a boolean. Some clients send it as text.

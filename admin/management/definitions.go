@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // exportDefinitions returns RabbitMQ's file of definitions: what clients have declared, in all virtual hosts or in one. Exclusive queues

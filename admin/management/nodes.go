@@ -7,8 +7,8 @@ import (
 	"runtime"
 	"slices"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 var exchangeTypes = []object{

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // NServiceBus checks the version and the feature flags, and lifts the delivery limit of its queues with a policy.

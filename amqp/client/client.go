@@ -8,7 +8,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // server is a small AMQP server with one queue, which every message reaches. One goroutine runs it.

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // content is a message that arrives in several frames: its method, its header, its body.

@@ -4,7 +4,7 @@ import (
 	"io"
 	"testing"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // The server closes the socket right behind close-ok. A caller that looks only after both has its answer.

@@ -1,8 +1,8 @@
 package deliveries
 
 import (
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/integration/history"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // With the style Half the history is also the database of the sender. The sender ends a transaction when its half message is confirmed. It

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // Style is a way to use a queue. It decides the arguments of the queue, the properties of its messages, and what Check expects of them.

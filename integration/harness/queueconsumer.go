@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/amqp/client"
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/integration/deliveries"
 	"github.com/balsa-broker/balsa/integration/history"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 func value(publisher, seq, size int) []byte { return history.Value(publisher, seq, size) }

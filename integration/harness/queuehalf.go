@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/amqp/client"
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // decideFor publishes the decisions about a queue's half messages and answers the broker's questions, until the load has ended.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/amqp/client"
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/integration/deliveries"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // QueueLoad runs a publisher with confirms and two consumers with acks on each of some queues. A client that loses its connection connects to

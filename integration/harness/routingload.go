@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/amqp/client"
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // RoutingLoad checks that a confirm means "routed by every binding whose bind-ok came before", whatever faults are in force. Subscribers declare

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/balsa-broker/balsa/amqp/client"
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/integration/history"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // transactionsQueue is the AMQP consumer of a run whose transactions go into a queue.

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/amqp/client"
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/integration/harness"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // Headers that delay a message. Their values are numbers, or numbers as text.

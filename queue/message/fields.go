@@ -3,7 +3,7 @@ package message
 import (
 	"strconv"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // Fields reads the properties of messages that filters ask for, as text. It is used by one goroutine at a time.

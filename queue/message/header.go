@@ -3,7 +3,7 @@ package message
 import (
 	"encoding/binary"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // AddHeader returns properties with one more header. value is encoded with its type, as in a field table. A header of the same name that stands

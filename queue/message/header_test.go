@@ -4,7 +4,7 @@ import (
 	"maps"
 	"testing"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 func TestAddHeader(t *testing.T) {

@@ -24,7 +24,7 @@ import (
 	"encoding/binary"
 	"strconv"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // Message is one AMQP message. Its slices belong to whoever made it.

@@ -6,7 +6,7 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // hiddenHeader has routing keys that no consumer may see. They count again if the message becomes a dead letter.

@@ -1,6 +1,6 @@
 package message
 
-import "github.com/balsa-broker/balsa/amqp/wire"
+import wire "github.com/balsa-broker/balsa/protocol/amqp"
 
 // HeaderText returns the header of a name as text, as AppendRecord writes it for Kafka clients. It returns false if the message does not have
 // it, or has several values there.

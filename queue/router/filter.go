@@ -3,7 +3,7 @@ package router
 import (
 	"fmt"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/filter"
 	"github.com/balsa-broker/balsa/queue/message"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // matcher is a binding of a headers exchange: which headers a message must have.

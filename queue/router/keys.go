@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/balsa-broker/balsa/amqp/wire"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
 // maxKeyWords bounds the words of all routing keys in CC and BCC, because a topic exchange does some work for each word.

@@ -1,4 +1,4 @@
-package wire
+package amqp
 
 // Reply codes of AMQP 0-9-1.
 const (

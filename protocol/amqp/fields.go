@@ -1,4 +1,4 @@
-package wire
+package amqp
 
 // EachField calls f for each field of a table, in order, until f returns false. The table begins with its size and was checked: by
 // ScanProperties or ReadTable. A value begins with the letter of its type. Nothing is copied.

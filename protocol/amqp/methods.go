@@ -1,4 +1,4 @@
-package wire
+package amqp
 
 // One struct per method, with its fields in the order of the protocol. The type of a field says how it is coded:
 //

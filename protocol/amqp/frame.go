@@ -1,7 +1,7 @@
-// Package wire codes AMQP 0-9-1: frames, methods, field tables and the properties of messages. It does no I/O.
+// Package amqp codes AMQP 0-9-1: frames, methods, field tables and the properties of messages. It does no I/O.
 //
 // Each Append function appends to a slice, each Read function reads from the beginning of one. Errors of Read functions are *Error.
-package wire
+package amqp
 
 import (
 	"encoding/binary"
