@@ -58,6 +58,7 @@ deploy-check: build ## docker-compose.yml, and the manifests for Kubernetes: aga
 
 test: ## run the tests: no Docker, no root, no wall-clock thresholds
 	$(GO) test -timeout 30m ./...
+	$(GO) -C tools test ./rules
 
 # Every point, where `make test` takes a sample.
 crash: ## power cuts, kills, torn sectors, failing and lying syncs at every sync point (minutes)
@@ -73,7 +74,7 @@ ledger: ## random faults and random commands against the ledger of queues, TIMES
 	BALSA_LEDGER=$(or $(TIMES),50) $(GO) test -count=1 -timeout 60m -run 'Naive|Faults' ./queue/ledger
 
 rules: ## take each safety rule out of the code, one after the other: a test must fail (half an hour; RULE=15 or Q1: only that one; LIST=1: print the tests of each rule)
-	$(GO) run ./internal/rules $(if $(RULE),-rule $(RULE)) $(if $(LIST),-list)
+	$(GO) -C tools run ./rules $(if $(RULE),-rule $(RULE)) $(if $(LIST),-list)
 
 # The longest packages first.
 race: ## the same tests, some of them shorter, under the race detector (needs a C compiler)
@@ -145,6 +146,7 @@ fuzz: ## fuzz every decoder, FUZZTIME each
 # golangci-lint runs gofumpt, go vet and staticcheck too, and loads the sources once for all of them.
 lint: ## gofumpt, go vet, staticcheck and some more
 	GOGC=400 $(TOOL) github.com/golangci/golangci-lint/v2/cmd/golangci-lint run --allow-parallel-runners --build-tags integration,verify,robustness ./...
+	cd tools && $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint run --allow-parallel-runners ./rules
 
 lint-fast: ## gofumpt and go vet only
 	@unformatted=$$($(TOOL) mvdan.cc/gofumpt -l $$(git ls-files '*.go')); \

@@ -1,7 +1,7 @@
 // Command rules proves that the safety rules of docs/design/safety.md are tested: it takes each rule, or part of one,
 // out of the code by replacing a piece of the source, and runs the tests that are to fail without it.
 //
-//	go run ./internal/rules [-rule 15] [-list]
+//	go -C tools run ./rules [-rule 15] [-list]
 //
 // The rules of queues have a Q before their number, here and in docs/design/queues.md. Those of share groups have an S.
 //
@@ -92,9 +92,10 @@ func main() {
 	}
 }
 
+// moduleRoot returns the root of the repository, which is the parent of the tools module.
 func moduleRoot() (string, error) {
 	out, err := exec.CommandContext(context.Background(), "go", "env", "GOMOD").Output()
-	return filepath.Dir(strings.TrimSpace(string(out))), err
+	return filepath.Dir(filepath.Dir(strings.TrimSpace(string(out)))), err
 }
 
 func prove(ctx context.Context, root string, only rule, timeout time.Duration) error {

@@ -52,7 +52,7 @@ func checkSelection(root string, only rule) error {
 		return slices.ContainsFunc(removals, func(x removal) bool { return x.rule == r })
 	})
 	if len(untested) > 0 {
-		return fmt.Errorf("these rules have no removal in internal/rules: %v", untested)
+		return fmt.Errorf("these rules have no removal in tools/rules: %v", untested)
 	}
 	return nil
 }
