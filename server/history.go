@@ -43,7 +43,7 @@ func (s *Server) counters() admin.Counters {
 	if front == nil {
 		return c
 	}
-	c.Connections = kafka.Connections()
+	c.Connections = front.Connections()
 	if amqp := s.amqpClients(); amqp != nil {
 		c.Connections += amqp.ConnectionCount()
 	}

@@ -60,9 +60,9 @@ func (s *Server) traffic(n *cluster.Node) *Traffic {
 }
 
 // topicTraffic adds up the traffic of all protocols, sorted by topic.
-func (s *Server) topicTraffic(kafka *kafka.Server) []kafka.TopicTraffic {
+func (s *Server) topicTraffic(front *kafka.Server) []kafka.TopicTraffic {
 	byName := map[string]kafka.TopicTraffic{}
-	for _, t := range kafka.Traffic() {
+	for _, t := range front.Traffic() {
 		byName[t.Topic] = t
 	}
 	for _, v := range s.queues.Volumes() {
