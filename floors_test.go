@@ -16,7 +16,7 @@ const module = "github.com/balsa-broker/balsa"
 // their own. A package imports only packages of lower floors, or of its own name. The three front doors of one floor never import
 // each other.
 var floors = [][]string{
-	{"config", "protocol", "internal", "docs", "queue/filter"}, // these import no other package of ours
+	{"config", "protocol", "internal", "docs"}, // these import no other package of ours
 	{"segment"},
 	{"partition"},
 	{"cluster/meta", "cluster/plan", "cluster/transport", "cluster/votes", "cluster/wire"},
@@ -131,6 +131,7 @@ func TestFloorsRefuse(t *testing.T) {
 		{"cluster/failover", module + "/cluster", true},
 		{"cluster/gossip", module + "/cluster/leaders", true},
 		{"cluster/votes", module + "/cluster/meta", true},
+		{"cluster/meta", module + "/queue/router", true},
 		{"kafka", module + "/coordinator/group", false},
 		{"segment", module + "/internal/vfs", false},
 		{"segment", "github.com/hashicorp/raft", false},

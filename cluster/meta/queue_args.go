@@ -12,7 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/balsa-broker/balsa/queue/filter"
+	"github.com/balsa-broker/balsa/internal/filter"
 )
 
 // argument is one `x-` argument that a queue, a stream or both may be declared with.

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/filter"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/queue/filter"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 

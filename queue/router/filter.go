@@ -3,8 +3,8 @@ package router
 import (
 	"fmt"
 
+	"github.com/balsa-broker/balsa/internal/filter"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/queue/filter"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 

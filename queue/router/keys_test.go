@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/balsa-broker/balsa/internal/filter"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/queue/filter"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 

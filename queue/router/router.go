@@ -15,7 +15,7 @@ import (
 	"errors"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/queue/filter"
+	"github.com/balsa-broker/balsa/internal/filter"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
