@@ -83,7 +83,7 @@ race: ## the same tests, some of them shorter, under the race detector (needs a 
 integration: build ## real processes, real clients, faults (kcat, iproute2 and root widen it)
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -tags integration,robustness -count=1 -timeout 30m -parallel 3 $$($(GO) list -tags integration,robustness ./integration/... | grep -v '/simulation$$\|/stored$$')
 
-clients: build ## the libraries people use, each from its own package: Kafka's, and those for RabbitMQ (docs/clients.md)
+clients: build ## the libraries people use, each from its own package: Kafka's, and those for RabbitMQ (docs/ecosystem.md)
 	export CGO_ENABLED=; cd integration/clients && $(GO) vet ./... && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -vet=off -count=1 -timeout 15m -parallel 4 -p 1 $(CLIENTS) . ./queues ./logins
 
 # A test skips and says so if its tools are missing, or if Maven Central or the npm registry is unreachable; -v shows that.
@@ -128,7 +128,7 @@ rabbit-hole: build ## rabbit-hole's own test suite, for RabbitMQ's management AP
 verify: build ## measure the promised figures against real processes; fails on a miss, writes docs/benchmarks/
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags verify ./integration/verify -out docs/benchmarks $(VERIFY)
 
-robustness: ## an hour of faults against real processes, and the suites of safety.md; fails on a violation (docs/robustness.md)
+robustness: ## an hour of faults against real processes, and the suites of safety.md; fails on a violation (docs/design/robustness.md)
 	$(GO) run -tags robustness ./integration/robustness $(ROBUSTNESS)
 
 robustness-ci: ## the same in ten minutes

@@ -1,25 +1,31 @@
 package admin
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/balsa-broker/balsa/docs"
 )
 
-// The manual has the table of rights.
+// The table in the manual gives the right permission for every path.
 func TestPageOfRights(t *testing.T) {
-	var rows []string
+	var configPaths []string
 	for pattern, op := range needs {
-		if op != 0 {
-			method, path, _ := strings.Cut(pattern, " ")
-			rows = append(rows, fmt.Sprintf("| `%s` %s | %s |\n", path, method, strings.ReplaceAll(Word(op), "-", " ")))
+		path, isGet := strings.CutPrefix(pattern, "GET ")
+		switch {
+		case op == 0, isGet && op == kmsg.ACLOperationDescribe, !isGet && op == kmsg.ACLOperationAlter:
+		case isGet && op == kmsg.ACLOperationDescribeConfigs:
+			configPaths = append(configPaths, path)
+		default:
+			t.Errorf("%s needs %v, which no row of the table in docs/access.md covers", pattern, op)
 		}
 	}
-	slices.Sort(rows)
-	want := "| path | right on the cluster |\n|---|---|\n" + strings.Join(rows, "")
+	slices.Sort(configPaths)
+	want := "| GET `" + strings.Join(configPaths, "`, `") + "` | DescribeConfigs |\n" +
+		"| any other GET | Describe |\n| any other method | Alter |\n"
 	page, err := docs.Pages.ReadFile("access.md")
 	if err != nil {
 		t.Fatal(err)

@@ -57,7 +57,7 @@ th, td { border: 1px solid #8886; padding: .2rem .5rem; text-align: left; vertic
 // so does everybody who adds .md to the path.
 func (s *Server) manual(w http.ResponseWriter, r *http.Request) {
 	name, plain := strings.CutSuffix(strings.Trim(r.PathValue("page"), "/"), ".md")
-	_, source, err := pageSource(name, s.o.Version)
+	_, source, err := pageSource(name)
 	if err != nil {
 		text(w, http.StatusNotFound, "The manual has no such page. Its index is "+manualRoot+"\n")
 		return
@@ -67,7 +67,7 @@ func (s *Server) manual(w http.ResponseWriter, r *http.Request) {
 		text(w, http.StatusOK, string(source))
 		return
 	}
-	title, body, err := ManualPage(name, s.o.Version)
+	title, body, err := ManualPage(name)
 	if err != nil {
 		s.o.Logger.Error("rendering a page of the manual", "page", name, "error", err)
 		text(w, http.StatusInternalServerError, "cannot render this page\n")
@@ -82,22 +82,17 @@ func (s *Server) manual(w http.ResponseWriter, r *http.Request) {
 }
 
 // ManualPage returns a page of the manual as HTML. The name is that of pageSource.
-func ManualPage(name, version string) (title string, body template.HTML, err error) {
-	file, source, err := pageSource(name, version)
+func ManualPage(name string) (title string, body template.HTML, err error) {
+	file, source, err := pageSource(name)
 	if err != nil {
 		return "", "", err
 	}
 	html, err := renderPage(file, source)
-	title, _ = opening(source)
-	return title, template.HTML(html), err
+	return pageTitle(source), template.HTML(html), err
 }
 
 // pageSource returns a page and its file in docs/: "install", "design/segment", "design" for the README of that folder, "" for the index.
-func pageSource(name, version string) (file string, source []byte, err error) {
-	if name == "" {
-		source, err = contents(version)
-		return "", source, err
-	}
+func pageSource(name string) (file string, source []byte, err error) {
 	for _, file := range []string{name + ".md", path.Join(name, "README.md")} {
 		if source, err = fs.ReadFile(docs.Pages, file); err == nil {
 			return file, source, nil
@@ -106,30 +101,13 @@ func pageSource(name, version string) (file string, source []byte, err error) {
 	return "", nil, err
 }
 
-// contents makes the index: the title and the first sentence of each page.
-func contents(version string) ([]byte, error) {
-	var b bytes.Buffer
-	fmt.Fprintf(&b, "# Manual\n\nThis is the manual of the version that runs here, %s.\n\n| page | |\n|---|---|\n", version)
-	for _, name := range docs.Contents {
-		source, err := fs.ReadFile(docs.Pages, name+".md")
-		if err != nil {
-			return nil, err
-		}
-		title, sentence := opening(source)
-		fmt.Fprintf(&b, "| [%s](%s/%s.md) | %s |\n", title, manualRoot, name, sentence)
-	}
-	return b.Bytes(), nil
-}
-
 var linkMarkup = regexp.MustCompile(`\[([^\]]*)\]\([^)]*\)`)
 
-// opening returns the title of a page and the first sentence below it, without its links.
-func opening(source []byte) (title, sentence string) {
+// pageTitle returns the first top-level heading of a page.
+func pageTitle(source []byte) string {
 	_, rest, _ := strings.Cut("\n"+string(source), "\n# ")
-	title, rest, _ = strings.Cut(rest, "\n")
-	paragraph, _, _ := strings.Cut(strings.TrimSpace(rest), "\n\n")
-	sentence, _, _ = strings.Cut(strings.ReplaceAll(paragraph, "\n", " "), ". ")
-	return title, linkMarkup.ReplaceAllString(strings.TrimSuffix(strings.TrimSuffix(sentence, ":"), "."), "$1") + "."
+	title, _, _ := strings.Cut(rest, "\n")
+	return title
 }
 
 // renderPage makes HTML of a page, whose links are relative to its file in docs/.

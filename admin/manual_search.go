@@ -46,7 +46,7 @@ var sections = sync.OnceValue(func() (all []ManualSection) {
 
 // sectionsOf cuts a page at its headings.
 func sectionsOf(file string, source []byte) (all []ManualSection) {
-	title, _ := opening(source)
+	title := pageTitle(source)
 	ids := anchors{}
 	plain := strings.NewReplacer("`", "", "**", "", "|", " ", "---", "")
 	for _, part := range headingStart.Split("\n"+string(source), -1)[1:] {

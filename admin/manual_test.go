@@ -74,7 +74,7 @@ func TestManual(t *testing.T) {
 	}
 	for page, html := range pages {
 		if page != manualRoot && strings.Count(page, "/") == 2 && !strings.Contains(pages[manualRoot], `href="`+page+`"`) {
-			t.Errorf("%s is not in the index: add it to docs.Contents", page)
+			t.Errorf("%s is not in the index: add it to docs/README.md", page)
 		}
 		seen := map[string]bool{}
 		for _, m := range ids.FindAllStringSubmatch(html, -1) {
@@ -131,8 +131,8 @@ func TestRunbooksOfAlerts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := get(New(Options{}), manualRoot+"/operations", "text/html").Body.String()
-	links := regexp.MustCompile(`runbook_url: .*/docs/operations#(\w+)`).FindAllStringSubmatch(string(rules), -1)
+	page := get(New(Options{}), manualRoot+"/alerts", "text/html").Body.String()
+	links := regexp.MustCompile(`runbook_url: .*/docs/alerts#(\w+)`).FindAllStringSubmatch(string(rules), -1)
 	if n := strings.Count(string(rules), "- alert: "); len(links) != n {
 		t.Errorf("%d alerts, %d links to the manual", n, len(links))
 	}

@@ -13,7 +13,7 @@ import (
 type manualPage struct{ Body template.HTML }
 
 func (c *Console) manual(w http.ResponseWriter, v *visit) error {
-	title, body, err := admin.ManualPage(strings.Trim(v.r.PathValue("page"), "/"), c.o.Version)
+	title, body, err := admin.ManualPage(strings.Trim(v.r.PathValue("page"), "/"))
 	if err != nil {
 		return operations.Missing("the manual has no such page")
 	}

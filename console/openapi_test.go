@@ -210,7 +210,7 @@ func TestOpenAPIIsThatOfTheCode(t *testing.T) {
 	must(t, err)
 	wantPage := string(page)
 	for header, all := range map[string][]operation{
-		"| view | parameters | answer |": viewOperations(), "| action | fields | what it does |": actionOperations(), "| path | parameters and headers | answer |": brokerOperations(),
+		"| View | Parameters | Response |": viewOperations(), "| Action | Fields | Effect |": actionOperations(), "| Path | Parameters and headers | Response |": brokerOperations(),
 	} {
 		old := regexp.MustCompile(regexp.QuoteMeta(header) + `\n(\|.*\n)*`)
 		if !old.MatchString(wantPage) {

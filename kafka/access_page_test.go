@@ -25,7 +25,7 @@ func TestPageOfRights(t *testing.T) {
 		rows = append(rows, fmt.Sprintf("| %s (%d) | %s |\n", kmsg.NameForKey(key), key, strings.Join(needs, "; ")))
 	}
 	slices.Sort(rows)
-	want := "| request | rights |\n|---|---|\n" + strings.Join(rows, "")
+	want := "| Request | Permissions |\n|---|---|\n" + strings.Join(rows, "")
 	page, err := docs.Pages.ReadFile("access.md")
 	if err != nil {
 		t.Fatal(err)

@@ -17,7 +17,7 @@ tests:
             exp_annotations:
               summary: 'Broker a:9644 does not answer Prometheus'
               description: 'Its process has ended, its machine is gone, or nothing reaches its HTTP port.'
-              runbook_url: 'http://up:9644/docs/operations#balsabrokerdown'
+              runbook_url: 'http://up:9644/docs/alerts#balsabrokerdown'
   - name: BalsaBrokerMissing fires
     interval: 1m
     input_series:
@@ -33,7 +33,7 @@ tests:
             exp_annotations:
               summary: '1 registered brokers are gone'
               description: 'The others do not hear from them. Their partitions go on with one replica less.'
-              runbook_url: 'http://up:9644/docs/operations#balsabrokermissing'
+              runbook_url: 'http://up:9644/docs/alerts#balsabrokermissing'
   - name: BalsaBrokerNotReady fires
     interval: 1m
     input_series:
@@ -47,7 +47,7 @@ tests:
             exp_annotations:
               summary: 'Broker a:9644 runs and does not serve'
               description: 'Its /readyz says why: no controller, not registered, replicas being opened.'
-              runbook_url: 'http://a:9644/docs/operations#balsabrokernotready'
+              runbook_url: 'http://a:9644/docs/alerts#balsabrokernotready'
   - name: BalsaNoController fires
     interval: 1m
     input_series:
@@ -63,7 +63,7 @@ tests:
             exp_annotations:
               summary: 'No broker is the controller'
               description: 'Topics, settings and memberships cannot be changed; partitions that have leaders go on.'
-              runbook_url: 'http://up:9644/docs/operations#balsanocontroller'
+              runbook_url: 'http://up:9644/docs/alerts#balsanocontroller'
   - name: BalsaNoController stays silent
     interval: 1m
     input_series:
@@ -88,7 +88,7 @@ tests:
             exp_annotations:
               summary: '7 partitions can elect no leader'
               description: 'Half of their replicas or more are on brokers that are gone. They can be neither written nor read.'
-              runbook_url: 'http://up:9644/docs/operations#balsaofflinepartitions'
+              runbook_url: 'http://up:9644/docs/alerts#balsaofflinepartitions'
   - name: BalsaLeaderlessPartitions fires
     interval: 1m
     input_series:
@@ -103,7 +103,7 @@ tests:
             exp_annotations:
               summary: '7 partitions have no leader'
               description: 'They can be neither written nor read.'
-              runbook_url: 'http://up:9644/docs/operations#balsaleaderlesspartitions'
+              runbook_url: 'http://up:9644/docs/alerts#balsaleaderlesspartitions'
   - name: BalsaUnderMinISR fires
     interval: 1m
     input_series:
@@ -118,7 +118,7 @@ tests:
             exp_annotations:
               summary: '7 partitions have fewer in-sync replicas than min.insync.replicas'
               description: 'Produce with acks=all is refused there.'
-              runbook_url: 'http://up:9644/docs/operations#balsaunderminisr'
+              runbook_url: 'http://up:9644/docs/alerts#balsaunderminisr'
   - name: BalsaUnderReplicated fires
     interval: 1m
     input_series:
@@ -133,7 +133,7 @@ tests:
             exp_annotations:
               summary: '7 partitions are under-replicated'
               description: 'Replicas are gone, or do not catch up: the next failure may stop a partition.'
-              runbook_url: 'http://up:9644/docs/operations#balsaunderreplicated'
+              runbook_url: 'http://up:9644/docs/alerts#balsaunderreplicated'
   - name: BalsaReplicasDamaged fires
     interval: 1m
     input_series:
@@ -148,7 +148,7 @@ tests:
             exp_annotations:
               summary: '2 replicas on a:9644 are damaged and not rebuilt'
               description: 'Damage is repaired from the other replicas by itself, within a minute for small ones. Something stands against it.'
-              runbook_url: 'http://a:9644/docs/operations#balsareplicasdamaged'
+              runbook_url: 'http://a:9644/docs/alerts#balsareplicasdamaged'
   - name: BalsaReplicasFailed fires
     interval: 1m
     input_series:
@@ -162,7 +162,7 @@ tests:
             exp_annotations:
               summary: '2 replicas on a:9644 do not open'
               description: 'They are tried again every few seconds; the log and /v1/cluster say why.'
-              runbook_url: 'http://a:9644/docs/operations#balsareplicasfailed'
+              runbook_url: 'http://a:9644/docs/alerts#balsareplicasfailed'
   - name: BalsaReplicasNeedRecovery fires
     interval: 1m
     input_series:
@@ -176,7 +176,7 @@ tests:
             exp_annotations:
               summary: '2 replicas on a:9644 rest after a loss of power'
               description: 'They wait to hear from all replicas of their partitions before one of them may go on.'
-              runbook_url: 'http://a:9644/docs/operations#balsareplicasneedrecovery'
+              runbook_url: 'http://a:9644/docs/alerts#balsareplicasneedrecovery'
   - name: BalsaDataLoss fires
     interval: 1m
     input_series:
@@ -191,7 +191,7 @@ tests:
             exp_annotations:
               summary: 'A partition went on without records that may have been acknowledged'
               description: 'balsa partition list --http and /v1/cluster (data_losses) name it and the offsets.'
-              runbook_url: 'http://up:9644/docs/operations#balsadataloss'
+              runbook_url: 'http://up:9644/docs/alerts#balsadataloss'
   - name: BalsaDataLoss stays silent
     interval: 1m
     input_series:
@@ -222,7 +222,7 @@ tests:
             exp_annotations:
               summary: 'Broker a:9644 refuses to be written to: its data disk is full'
               description: 'Free space is below balsa.disk.min.free.bytes. Reads go on.'
-              runbook_url: 'http://a:9644/docs/operations#balsadiskfull'
+              runbook_url: 'http://a:9644/docs/alerts#balsadiskfull'
   - name: BalsaDiskNearlyFull fires
     interval: 1m
     input_series:
@@ -238,7 +238,7 @@ tests:
             exp_annotations:
               summary: 'The data disk of a:9644 is nearly full'
               description: 'Less than a tenth of the disk is left before produce is refused.'
-              runbook_url: 'http://a:9644/docs/operations#balsadisknearlyfull'
+              runbook_url: 'http://a:9644/docs/alerts#balsadisknearlyfull'
   - name: BalsaDiskFillsUp fires
     interval: 1m
     input_series:
@@ -255,7 +255,7 @@ tests:
             exp_annotations:
               summary: 'The data disk of a:9644 is full in a day'
               description: 'At the rate of the last six hours.'
-              runbook_url: 'http://a:9644/docs/operations#balsadiskfillsup'
+              runbook_url: 'http://a:9644/docs/alerts#balsadiskfillsup'
   - name: BalsaDiskFillsUp stays silent
     interval: 1m
     input_series:
@@ -281,7 +281,7 @@ tests:
             exp_annotations:
               summary: 'Syncs take 217.2ms on a:9644'
               description: 'The 99th percentile of fdatasync. Every acknowledgement waits for one on a majority.'
-              runbook_url: 'http://a:9644/docs/operations#balsaslowsync'
+              runbook_url: 'http://a:9644/docs/alerts#balsaslowsync'
   - name: BalsaSyncFailed fires
     interval: 1m
     input_series:
@@ -295,7 +295,7 @@ tests:
             exp_annotations:
               summary: 'A sync failed on a:9644'
               description: 'The disk did not keep what was written. The replica has stopped and believes nothing of that file.'
-              runbook_url: 'http://a:9644/docs/operations#balsasyncfailed'
+              runbook_url: 'http://a:9644/docs/alerts#balsasyncfailed'
   - name: BalsaSlowProduce fires
     interval: 1m
     input_series:
@@ -313,7 +313,7 @@ tests:
             exp_annotations:
               summary: 'Produce takes 4.057s on a:9644'
               description: 'The 99th percentile, from the request read to the answer written.'
-              runbook_url: 'http://a:9644/docs/operations#balsaslowproduce'
+              runbook_url: 'http://a:9644/docs/alerts#balsaslowproduce'
   - name: BalsaSlowProduce stays silent
     interval: 1m
     input_series:
@@ -339,7 +339,7 @@ tests:
             exp_annotations:
               summary: 'Partitions change their leaders again and again'
               description: 'A broker that comes and goes, a network that drops, or a disk or machine that stands still for seconds.'
-              runbook_url: 'http://up:9644/docs/operations#balsamanyelections'
+              runbook_url: 'http://up:9644/docs/alerts#balsamanyelections'
   - name: BalsaManyElections stays silent
     interval: 1m
     input_series:
@@ -363,7 +363,7 @@ tests:
             exp_annotations:
               summary: 'Broker a:9644 cannot connect to brokers that are alive'
               description: 'Gossip reaches them, the cluster port does not: a firewall, or a wrong balsa.cluster.advertise.'
-              runbook_url: 'http://a:9644/docs/operations#balsalinkdown'
+              runbook_url: 'http://a:9644/docs/alerts#balsalinkdown'
   - name: BalsaClockOff fires
     interval: 1m
     input_series:
@@ -377,7 +377,7 @@ tests:
             exp_annotations:
               summary: 'The clock of a:9644 is far from the others'''
               description: 'Nothing is deleted by age there; the disk fills.'
-              runbook_url: 'http://a:9644/docs/operations#balsaclockoff'
+              runbook_url: 'http://a:9644/docs/alerts#balsaclockoff'
   - name: BalsaReassignmentStuck fires
     interval: 1m
     input_series:
@@ -392,7 +392,7 @@ tests:
             exp_annotations:
               summary: '2 partitions have been moving for six hours'
               description: 'A move that makes no progress, or very much data.'
-              runbook_url: 'http://up:9644/docs/operations#balsareassignmentstuck'
+              runbook_url: 'http://up:9644/docs/alerts#balsareassignmentstuck'
   - name: BalsaCompactionFails fires
     interval: 1m
     input_series:
@@ -406,7 +406,7 @@ tests:
             exp_annotations:
               summary: 'Compaction fails on a:9644'
               description: 'Compacted topics grow with their history, __consumer_offsets among them.'
-              runbook_url: 'http://a:9644/docs/operations#balsacompactionfails'
+              runbook_url: 'http://a:9644/docs/alerts#balsacompactionfails'
   - name: BalsaTransactionsStuck fires
     interval: 1m
     input_series:
@@ -420,7 +420,7 @@ tests:
             exp_annotations:
               summary: 'Markers of ended transactions on a:9644 are not written'
               description: 'Consumers with read_committed wait behind them. A partition of the transaction has no leader.'
-              runbook_url: 'http://a:9644/docs/operations#balsatransactionsstuck'
+              runbook_url: 'http://a:9644/docs/alerts#balsatransactionsstuck'
   - name: BalsaConnectionsRefused fires
     interval: 1m
     input_series:
@@ -434,7 +434,7 @@ tests:
             exp_annotations:
               summary: 'Broker a:9644 refuses connections of clients'
               description: 'max.connections or max.connections.per.ip is reached.'
-              runbook_url: 'http://a:9644/docs/operations#balsaconnectionsrefused'
+              runbook_url: 'http://a:9644/docs/alerts#balsaconnectionsrefused'
   - name: BalsaFewFiles fires
     interval: 1m
     input_series:
@@ -449,7 +449,7 @@ tests:
             exp_annotations:
               summary: 'Broker a:9644 has four fifths of the files open that it may'
               description: 'A partition that is to be opened above the limit fails.'
-              runbook_url: 'http://a:9644/docs/operations#balsafewfiles'
+              runbook_url: 'http://a:9644/docs/alerts#balsafewfiles'
   - name: BalsaFewFiles stays silent
     interval: 1m
     input_series:
@@ -473,7 +473,7 @@ tests:
             exp_annotations:
               summary: 'The keystore of listener SSL on a:9644 ends in 13 days'
               description: 'After that clients cannot connect, and a broker that restarts does not start.'
-              runbook_url: 'http://a:9644/docs/operations#balsacertificateends'
+              runbook_url: 'http://a:9644/docs/alerts#balsacertificateends'
   - name: BalsaGroupLag fires
     interval: 1m
     input_series:
@@ -489,7 +489,7 @@ tests:
             exp_annotations:
               summary: 'Group g is 12050 records behind in t'
               description: 'And does not catch up.'
-              runbook_url: 'http://up:9644/docs/operations#balsagrouplag'
+              runbook_url: 'http://up:9644/docs/alerts#balsagrouplag'
   - name: BalsaGroupLag stays silent
     interval: 1m
     input_series:
@@ -512,7 +512,7 @@ tests:
             exp_annotations:
               summary: 'Messages wait for 40 s to be stored in a queue'
               description: 'Their publishers get no confirm. The queue has no leader, or the disk is full.'
-              runbook_url: 'http://up:9644/docs/operations#balsapublisherswait'
+              runbook_url: 'http://up:9644/docs/alerts#balsapublisherswait'
   - name: BalsaQueueBacklog fires
     interval: 1m
     input_series:
@@ -528,7 +528,7 @@ tests:
             exp_annotations:
               summary: '110000 messages wait in queues for a consumer'
               description: 'And they do not become fewer.'
-              runbook_url: 'http://up:9644/docs/operations#balsaqueuebacklog'
+              runbook_url: 'http://up:9644/docs/alerts#balsaqueuebacklog'
   - name: BalsaQueueBacklog is silent while consumers catch up
     interval: 1m
     input_series:
@@ -549,7 +549,7 @@ tests:
             exp_annotations:
               summary: '7 dead letters find no queue that takes them'
               description: 'They stay in their old queue, and are tried again every second.'
-              runbook_url: 'http://up:9644/docs/operations#balsadeadletterswait'
+              runbook_url: 'http://up:9644/docs/alerts#balsadeadletterswait'
   - name: BalsaDeadLettersDropped fires
     interval: 1m
     input_series:
@@ -565,5 +565,5 @@ tests:
             exp_annotations:
               summary: 'Dead letters were dropped'
               description: 'The dead-letter exchange of their queue does not exist, or passes them to no queue.'
-              runbook_url: 'http://up:9644/docs/operations#balsadeadlettersdropped'
+              runbook_url: 'http://up:9644/docs/alerts#balsadeadlettersdropped'
       - {eval_time: 50m, alertname: BalsaDeadLettersDropped, exp_alerts: []}

@@ -17,7 +17,7 @@ func TestEveryAlertIsProvedAndExplained(t *testing.T) {
 		must(t, err)
 		return string(b)
 	}
-	faults, units, guide := read("faults_test.go"), read(root, "deploy", "prometheus", "alerts_test.yml"), read(root, "docs", "operations.md")
+	faults, units, guide := read("faults_test.go"), read(root, "deploy", "prometheus", "alerts_test.yml"), read(root, "docs", "alerts.md")
 	known := map[string]bool{}
 	for _, r := range mustRules() {
 		known[r.Alert] = true
@@ -27,17 +27,17 @@ func TestEveryAlertIsProvedAndExplained(t *testing.T) {
 		if !strings.Contains(units, "name: "+r.Alert+" fires\n") {
 			t.Errorf("%s: no unit test in alerts_test.yml", r.Alert)
 		}
-		if !strings.Contains(guide, "### "+r.Alert+"\n") {
-			t.Errorf("%s: docs/operations.md does not say what to do", r.Alert)
+		if !strings.Contains(guide, "\n## "+r.Alert+"\n") {
+			t.Errorf("%s: docs/alerts.md does not say what to do", r.Alert)
 		}
-		if url := r.Annotations["runbook_url"]; !strings.HasSuffix(strings.TrimSuffix(url, "{{ end }}"), "/docs/operations#"+strings.ToLower(r.Alert)) {
+		if url := r.Annotations["runbook_url"]; !strings.HasSuffix(strings.TrimSuffix(url, "{{ end }}"), "/docs/alerts#"+strings.ToLower(r.Alert)) {
 			t.Errorf("%s: its runbook is %q", r.Alert, url)
 		}
 		if s := r.Labels["severity"]; s != "critical" && s != "warning" {
 			t.Errorf("%s: severity %q", r.Alert, s)
 		}
 	}
-	for _, m := range regexp.MustCompile(`(?m)^### (Balsa\w+)$|name: (Balsa\w+) fires$`).FindAllStringSubmatch(guide+units, -1) {
+	for _, m := range regexp.MustCompile(`(?m)^## (Balsa\w+)$|name: (Balsa\w+) fires$`).FindAllStringSubmatch(guide+units, -1) {
 		if name := m[1] + m[2]; !known[name] {
 			t.Errorf("there is no alert %s", name)
 		}

@@ -1,7 +1,7 @@
 //go:build robustness
 
 // Command robustness attacks what Balsa promises: the suites of docs/design/safety.md that run as Go tests, then a
-// cluster of real processes under load and faults, whose whole history is checked. docs/robustness.md says how to read
+// cluster of real processes under load and faults, whose whole history is checked. docs/design/robustness.md says how to read
 // it. It exits with 1 when a promise was broken, with 2 when it could not run.
 package main
 

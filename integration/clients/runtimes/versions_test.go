@@ -13,7 +13,7 @@ func TestManualNamesThePinnedVersions(t *testing.T) {
 		must(t, err)
 		return string(text)
 	}
-	page, pins := read("../../../docs/clients.md"), read("java/pom.xml")+read("node/package.json")
+	page, pins := read("../../../docs/ecosystem.md"), read("java/pom.xml")+read("node/package.json")
 	for library, title := range map[string]string{
 		"kafka-clients": "Apache Kafka's Java client", "amqp-client": "RabbitMQ's Java client", "spring-rabbit": "Spring AMQP",
 		"kafkajs": "kafkajs", "amqplib": "amqplib",
@@ -23,7 +23,7 @@ func TestManualNamesThePinnedVersions(t *testing.T) {
 			t.Fatalf("%s has no pinned version", library)
 		}
 		if row := "| " + title + " | " + pin[1] + " |"; !strings.Contains(page, row) {
-			t.Errorf("docs/clients.md lacks the row %q", row)
+			t.Errorf("docs/ecosystem.md lacks the row %q", row)
 		}
 	}
 }
