@@ -89,7 +89,7 @@ func TestLogin(t *testing.T) {
 		c.fails("topic list --ca-file "+ca.file+" --user alice", exitUsage, "the password of alice is missing; --password-file names a file that has it")
 		c.fails("topic list --ca-file "+ca.file+" --password-file "+password, exitUsage, "whose password is it? --user says so")
 		c.fails("topic list --ca-file "+ca.file+" --user bob --password-file "+password, exitRefused, "while bob logs in: wrong user or password")
-		c.fails("topic list --user alice --password-file "+password, exitRefused, "nobody trusted has signed the certificate of 127.0.0.1; its authority is CN=our-authority; --ca-file")
+		c.fails("topic list --user alice --password-file "+password, exitRefused, "no trusted CA has signed the certificate of 127.0.0.1; its issuer is CN=our-authority; --ca-file")
 		c.fails("topic list --ca-file "+ca.file, exitRefused, "it probably asks for a login; --user logs in")
 		c.fails("topic list", exitRefused, "this port is probably encrypted; --ca-file names the authority to trust")
 	})
@@ -115,7 +115,7 @@ func TestFaultsOfTLS(t *testing.T) {
 		at   commands
 		want string
 	}{
-		{"wrong authority", otherBroker(t, kfake.TLS(serverTLS(t, theirs.sign("127.0.0.1", in(time.Hour))))), "its authority is CN=their-authority. It is not in --ca-file " + ours.file},
+		{"wrong authority", otherBroker(t, kfake.TLS(serverTLS(t, theirs.sign("127.0.0.1", in(time.Hour))))), "its issuer is CN=their-authority. It is not in --ca-file " + ours.file},
 		{"wrong host", otherBroker(t, kfake.TLS(serverTLS(t, ours.sign("broker-1", in(time.Hour))))), "the certificate is not for 127.0.0.1, but for broker-1; --brokers can name one of these"},
 		{"expired", otherBroker(t, kfake.TLS(serverTLS(t, ours.sign("127.0.0.1", in(-time.Minute))))), "the certificate of 127.0.0.1 expired on "},
 		{"not valid yet", otherBroker(t, kfake.TLS(serverTLS(t, ours.sign("127.0.0.1", in(2*time.Hour))))), "this machine's clock shows"},
@@ -138,7 +138,7 @@ func TestClientCertificate(t *testing.T) {
 		return writeFile(t, "security.protocol=SSL\nssl.truststore.location="+ca.file+"\nssl.keystore.location="+pair)
 	}
 	c.must("topic list --client-config "+with(ca.sign("alice", time.Now().Add(time.Hour))), "orders")
-	c.fails("topic list --ca-file "+ca.file, exitRefused, "the other side wants to see a certificate; ssl.keystore.location in the file of --client-config names one")
+	c.fails("topic list --ca-file "+ca.file, exitRefused, "the other side requires a client certificate; ssl.keystore.location in the file of --client-config names one")
 	c.fails("topic list --client-config "+with(ca.sign("alice", time.Now().Add(-time.Minute))), exitRefused, " expired on ")
 	c.fails("topic list --client-config "+with(testAuthority(t, "x").sign("alice", time.Now().Add(time.Hour))), exitRefused, "does not trust the authority that signed ssl.keystore.location")
 }

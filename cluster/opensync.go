@@ -24,7 +24,7 @@ type openSync struct {
 	opening atomic.Int32 // replicas being opened
 
 	once  sync.Once
-	whole *vfs.Whole // nil: it cannot be synced as a whole
+	whole *vfs.Volume // nil: it cannot be synced as a whole
 	all   shared
 	names shared
 }
@@ -38,7 +38,7 @@ const (
 
 // begin returns the file system for one replica; end says that it is open.
 func (s *openSync) begin() (fsys vfs.FS, end func()) {
-	s.once.Do(func() { s.whole = vfs.OpenWhole(s.fs, s.dir) }) // before anything is written: it tells of what fails from here on
+	s.once.Do(func() { s.whole = vfs.OpenVolume(s.fs, s.dir) }) // before anything is written: it tells of what fails from here on
 	s.opening.Add(1)
 	o := &openFS{FS: s.fs, s: s}
 	o.gather.Store(true)
@@ -49,13 +49,13 @@ func (s *openSync) begin() (fsys vfs.FS, end func()) {
 }
 
 // stage prepares the making of a replica's folder. It is to be called between begin and end.
-func (s *openSync) stage(dir string) *staging.Folder {
+func (s *openSync) stage(dir string) *staging.Dir {
 	return staging.New(s.fs, dir, staging.Options{
 		SyncAll: func() (bool, error) {
 			if err := s.syncAll(); err != nil {
 				return false, nil //nolint:nilerr // it may be another's file: each syncs its own
 			}
-			return s.whole.Tells(), nil
+			return s.whole.ReportsErrors(), nil
 		},
 		SyncParent: s.syncNames,
 	})

@@ -21,7 +21,7 @@ var _ partition.Heartbeats = (*transport.Endpoint)(nil)
 func (n *Node) openPartition(r *replica, t *meta.Topic, bootstrap []partition.Replica, cfg func() config.Topic) (*partition.Partition, error) {
 	fsys, opened := n.opens.begin()
 	defer opened()
-	var made *staging.Folder
+	var made *staging.Dir
 	if n.isNew(r) {
 		made = n.opens.stage(r.dir)
 		if err := made.Discard(); err != nil { // what an attempt before has left

@@ -80,7 +80,7 @@ func (s *Syncer) UseJournal(j *Journal, from int) {
 // syncAppend is Sync of bytes which the active segment of l was just given: file or journal, whichever is faster. Only a whole
 // append is journaled: a part may be taken back (see Log.undo).
 func (s *Syncer) syncAppend(l *Log, pos int64, data [][]byte, size int, whole bool) error {
-	if vfs.Late(l.file) {
+	if vfs.DeferSync(l.file) {
 		return nil
 	}
 	defer wake.Busy() // behind the wait, which may have moved the goroutine to another thread

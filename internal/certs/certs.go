@@ -1,4 +1,5 @@
-// Package certs makes authorities and the certificates that they sign. Keys are P-256: a handshake with RSA takes twice the time.
+// Package certs creates certificate authorities and issues certificates. Keys are P-256, because a handshake with RSA
+// takes twice as long.
 package certs
 
 import (
@@ -15,13 +16,13 @@ import (
 	"time"
 )
 
-// Authority signs certificates.
+// Authority is a certificate authority (CA).
 type Authority struct {
 	Certificate *x509.Certificate
 	key         *ecdsa.PrivateKey
 }
 
-// NewAuthority makes an authority that signs itself.
+// NewAuthority creates a self-signed CA.
 func NewAuthority(name string, from, until time.Time) (*Authority, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -39,7 +40,7 @@ func NewAuthority(name string, from, until time.Time) (*Authority, error) {
 	return &Authority{c, key}, err
 }
 
-// ReadAuthority reads what PEM returned.
+// ReadAuthority parses the certificate and key that PEM returned.
 func ReadAuthority(certificate, key []byte) (*Authority, error) {
 	certBlock, _ := pem.Decode(certificate)
 	keyBlock, _ := pem.Decode(key)
@@ -61,13 +62,13 @@ func ReadAuthority(certificate, key []byte) (*Authority, error) {
 	return &Authority{c, signer}, nil
 }
 
-// PEM returns the authority's certificate, which everybody may have, and its key, which is secret.
+// PEM returns the CA's public certificate and its secret key.
 func (a *Authority) PEM() (certificate, key []byte) {
 	return encode("CERTIFICATE", a.Certificate.Raw), encodeKey(a.key)
 }
 
-// Issue makes a key and a certificate for it, and returns both in one PEM file. Hosts are names and IP addresses. The certificate is good for servers and
-// clients. One without hosts is for a client alone.
+// Issue creates a key and a certificate and returns both in one PEM file. hosts are DNS names and IP addresses. The
+// certificate is valid for client authentication and, if there are hosts, for server authentication.
 func (a *Authority) Issue(subject pkix.Name, hosts []string, from, until time.Time) ([]byte, error) {
 	if until.After(a.Certificate.NotAfter) {
 		return nil, fmt.Errorf("the authority %s ends on %s, before the certificate would", a.Certificate.Subject.CommonName, a.Certificate.NotAfter.Format(time.DateOnly))
@@ -100,7 +101,7 @@ func (a *Authority) Issue(subject pkix.Name, hosts []string, from, until time.Ti
 func encodeKey(key *ecdsa.PrivateKey) []byte {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
-		panic(err) // it was made here, or read from this format
+		panic(err) // the key was generated here or parsed from this format
 	}
 	return encode("PRIVATE KEY", der)
 }

@@ -1,4 +1,4 @@
-// Package edits compares words, to find the one that somebody meant.
+// Package edits computes edit distances, for "did you mean" suggestions.
 package edits
 
 // Distance returns the Levenshtein distance of two words.

@@ -1,16 +1,16 @@
-// Package fields reads the fields of messages between brokers and of files. Fixed numbers are big endian.
+// Package fields decodes the fields of inter-broker messages and of files. Fixed-width integers are big-endian.
 package fields
 
 import "encoding/binary"
 
-// Reader takes fields off the head of Rest. If bytes are missing, it sets Bad, drops Rest and returns zeros from then on. It copies
-// nothing: slices that it returns alias Rest.
+// Reader consumes fields from the front of Rest. If the input is too short, it sets Bad, discards Rest and returns zero
+// values from then on. The slices that it returns alias Rest.
 type Reader struct {
 	Rest []byte
 	Bad  bool
 }
 
-// Fail makes the reader bad.
+// Fail marks the input as malformed.
 func (r *Reader) Fail() { r.Rest, r.Bad = nil, true }
 
 // Bytes returns the next n bytes, or nil if there are fewer.
@@ -26,7 +26,7 @@ func (r *Reader) Bytes(n int) []byte {
 
 var zeros [8]byte
 
-// fixed returns the next n bytes, 8 at most, or zeros. The caller must not write to them.
+// fixed returns the next n bytes (at most 8), or zeros on failure. The caller must not modify them.
 func (r *Reader) fixed(n int) []byte {
 	if b := r.Bytes(n); b != nil {
 		return b
@@ -40,7 +40,7 @@ func (r *Reader) Uint32() uint32 { return binary.BigEndian.Uint32(r.fixed(4)) }
 func (r *Reader) Uint64() uint64 { return binary.BigEndian.Uint64(r.fixed(8)) }
 func (r *Reader) Int64() int64   { return int64(r.Uint64()) }
 
-// Uvarint reads a number of variable length.
+// Uvarint reads an unsigned varint.
 func (r *Reader) Uvarint() uint64 {
 	v, n := binary.Uvarint(r.Rest)
 	if n <= 0 {
@@ -51,14 +51,14 @@ func (r *Reader) Uvarint() uint64 {
 	return v
 }
 
-// Varint reads a signed number of variable length.
+// Varint reads a zigzag-encoded varint.
 func (r *Reader) Varint() int64 {
 	u := r.Uvarint()
 	return int64(u>>1) ^ -int64(u&1)
 }
 
-// Count returns n if Rest can hold n elements of at least size bytes each. Otherwise it fails and returns 0, so that a wrong number
-// cannot make its caller allocate much.
+// Count returns n if Rest can hold n elements of at least size bytes each. Otherwise it fails and returns 0, so that a
+// corrupt count cannot cause a large allocation.
 func (r *Reader) Count(n uint64, size int) int {
 	if n > uint64(len(r.Rest)/size) {
 		r.Fail()

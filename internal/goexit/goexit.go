@@ -1,8 +1,8 @@
-// Package goexit contains runtime.Goexit. A log store ends the goroutine that asks for a damaged entry, because hashicorp/raft would panic over an
-// error. That is right for Raft's own goroutines, but not for one that has more to do.
+// Package goexit protects a goroutine from runtime.Goexit. A log store exits the goroutine that reads a corrupt entry,
+// because hashicorp/raft would panic on an error. That suits Raft's own goroutines, but other callers must survive it.
 package goexit
 
-// Contain calls f on a goroutine of its own and waits for its end. It returns false if runtime.Goexit ended f early.
+// Contain runs f on a new goroutine and waits for it. It returns false if f ended through runtime.Goexit.
 func Contain(f func()) bool {
 	returned := false
 	done := make(chan struct{})

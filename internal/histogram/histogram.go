@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// A value v (nanoseconds) below 64 has a bucket of its own. Above, a bucket is named by the position of v's highest
-// bit and the six bits behind it:
+// Each value v (in nanoseconds) below 64 has its own bucket. The bucket of a larger value is determined by the position
+// of its highest bit and the next six bits:
 //
 //	bucket = (exponent << 6) | mantissa      exponent = bits.Len64(v) - 6, mantissa = (v >> (exponent-1)) & 63
 const (
@@ -93,8 +93,8 @@ func (h *Histogram) Mean() time.Duration {
 	return h.sum / time.Duration(h.total)
 }
 
-// Quantile returns a value that at least the fraction q of the recorded durations do not exceed, at most 1/64 too
-// large; 0 when nothing was recorded.
+// Quantile returns the q-quantile of the recorded durations, overestimated by at most 1/64. It returns 0 for an empty
+// histogram.
 func (h *Histogram) Quantile(q float64) time.Duration {
 	if h.total == 0 {
 		return 0
@@ -113,13 +113,13 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	return h.max
 }
 
-// Bin is one bucket that is not empty: Count durations of at most UpTo.
+// Bin is a non-empty bucket: Count durations of at most UpTo.
 type Bin struct {
 	UpTo  time.Duration `json:"up_to_ns"`
 	Count uint64        `json:"count"`
 }
 
-// Bins is the whole distribution, ascending.
+// Bins returns the distribution in ascending order.
 func (h *Histogram) Bins() []Bin {
 	var out []Bin
 	for b, n := range h.counts {

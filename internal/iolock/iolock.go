@@ -1,15 +1,15 @@
-// Package iolock has a lock for who works on files while holding it.
+// Package iolock provides a mutex that may be held during file I/O.
 package iolock
 
 import "sync"
 
-// Mutex is a fair mutual exclusion lock that may be held for as long as a disk takes. Unlike a wait for a sync.Mutex, a
-// wait for this one is a wait to testing/synctest, whose clock would else stand still while the holder waits for a slow
-// disk. The zero value is an unlocked Mutex; it is not copied after its first use.
+// Mutex is a fair lock that may be held across slow disk operations. testing/synctest treats a goroutine that waits for
+// it as durably blocked; with a sync.Mutex the fake clock would stop while the holder waits for a simulated disk. The
+// zero value is unlocked. A Mutex must not be copied after first use.
 type Mutex struct {
 	mu      sync.Mutex
 	held    bool
-	waiting []chan struct{} // first come, first served; closed when the lock is handed over
+	waiting []chan struct{} // FIFO; a channel is closed to hand over the lock
 }
 
 // Lock waits for the lock.
@@ -26,7 +26,7 @@ func (m *Mutex) Lock() {
 	<-turn
 }
 
-// Unlock gives the lock to the one that waits longest. It panics when nobody holds it.
+// Unlock hands the lock to the longest waiter. It panics if the lock is not held.
 func (m *Mutex) Unlock() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

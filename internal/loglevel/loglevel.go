@@ -1,5 +1,5 @@
-// Package loglevel gives the parts of a broker loggers whose levels can be changed while it runs. Each part follows the root's
-// level until it has one of its own. A message below the level costs an atomic load.
+// Package loglevel gives each component of a broker a logger whose level can be changed at run time. A component
+// follows the root level until its own is set. A suppressed message costs one atomic load.
 package loglevel
 
 import (
@@ -12,7 +12,7 @@ import (
 
 // Names of the loggers.
 const (
-	Root       = "root" // what belongs to no other
+	Root       = "root" // everything that has no other logger
 	AMQP       = "amqp"
 	Broker     = "broker"
 	Cluster    = "cluster"
@@ -21,7 +21,7 @@ const (
 	Group      = "group"
 	HTTP       = "http"
 	Partition  = "partition"
-	Raft       = "raft" // the library's own messages, of partitions and the controller
+	Raft       = "raft" // messages of hashicorp/raft, for partitions and the controller
 	Storage    = "storage"
 	Txn        = "txn"
 )
@@ -38,7 +38,8 @@ type namedLevel struct {
 	level slog.Level
 }
 
-// levels are Kafka's, from the least. TRACE shows all: Raft's messages about single partitions are far below DEBUG.
+// levels are Kafka's log levels in ascending order. TRACE is far below DEBUG so that it includes Raft's per-partition
+// messages.
 var levels = []namedLevel{{"TRACE", -20}, {"DEBUG", slog.LevelDebug}, {"INFO", slog.LevelInfo}, {"WARN", slog.LevelWarn}, {"ERROR", slog.LevelError}, {"FATAL", slog.LevelError + 4}}
 
 // LevelNames lists the levels, sorted by name.
@@ -61,7 +62,7 @@ func NameOf(l slog.Level) string {
 	return levels[0].name
 }
 
-// Levels are those of one broker's loggers. All methods may be called concurrently.
+// Levels holds the log levels of one broker. It is safe for concurrent use.
 type Levels struct {
 	mu    sync.Mutex // serialises changes
 	parts map[string]*part
@@ -72,7 +73,7 @@ type part struct {
 	own     bool // guarded by Levels.mu
 }
 
-// New makes the levels of a broker whose root logger begins with a level.
+// New returns levels that all start at root.
 func New(root slog.Level) *Levels {
 	l := &Levels{parts: map[string]*part{}}
 	for _, name := range Names() {
@@ -82,7 +83,7 @@ func New(root slog.Level) *Levels {
 	return l
 }
 
-// Get is the name of the level in force; "" for an unknown logger.
+// Get returns the name of a logger's effective level, or "" for an unknown logger.
 func (l *Levels) Get(logger string) string {
 	p := l.parts[logger]
 	if p == nil {
@@ -91,7 +92,7 @@ func (l *Levels) Get(logger string) string {
 	return NameOf(slog.Level(p.inForce.Load()))
 }
 
-// Set gives a logger a level of its own, by its name. False: one of the two is unknown.
+// Set sets a logger's level by name. It returns false if the logger or the level is unknown.
 func (l *Levels) Set(logger, level string) bool {
 	i := slices.IndexFunc(levels, func(known namedLevel) bool { return known.name == level })
 	if i < 0 {
@@ -100,7 +101,7 @@ func (l *Levels) Set(logger, level string) bool {
 	return l.change(logger, true, int64(levels[i].level))
 }
 
-// Reset lets a logger follow the root again. False: it is the root, or unknown.
+// Reset makes a logger follow the root level again. It returns false for the root logger and for an unknown one.
 func (l *Levels) Reset(logger string) bool {
 	return logger != Root && l.change(logger, false, l.parts[Root].inForce.Load())
 }
@@ -124,10 +125,11 @@ func (l *Levels) change(logger string, own bool, level int64) bool {
 	return true
 }
 
-// Handler is the root logger's. What passes the level goes to h, whatever level h has.
+// Handler returns the root logger's handler. It passes enabled messages to h, regardless of h's own level.
 func (l *Levels) Handler(h slog.Handler) slog.Handler { return handler{h, l, l.parts[Root]} }
 
-// For is the logger of a part, with the attributes that the logger has. A logger without Levels is returned as it is.
+// For returns the named component's logger, with the attributes of logger. If logger does not use Levels, it is
+// returned unchanged.
 func For(logger *slog.Logger, name string) *slog.Logger {
 	if logger == nil {
 		return nil
@@ -140,7 +142,7 @@ func For(logger *slog.Logger, name string) *slog.Logger {
 	return slog.New(h)
 }
 
-// Of are the levels that decide about a logger; nil when they cannot be changed.
+// Of returns the Levels that control logger, or nil if its level is fixed.
 func Of(logger *slog.Logger) *Levels {
 	if h, ok := logger.Handler().(handler); ok {
 		return h.levels

@@ -1,5 +1,5 @@
-// Package logtail keeps the last lines of a log in memory and counts its messages by level: what a broker shows of its log
-// to those who cannot reach the file.
+// Package logtail keeps the most recent log lines in memory and counts warnings and errors, so that a broker can show
+// its log to users who cannot read the file.
 package logtail
 
 import (
@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 )
 
-// Tail is a writer beside the log's own, and a wrapper of its handler. The zero value keeps 256 KiB. All methods may be called
-// concurrently.
+// Tail is an additional writer for the log, and wraps the log's handler to count messages. The zero value is ready to
+// use, and it is safe for concurrent use.
 type Tail struct {
-	MaxBytes int // of the lines that are kept; 0: 256 KiB
+	MaxBytes int // limit on the retained lines; default 256 KiB
 
 	mu    sync.Mutex
 	lines [][]byte // oldest first
@@ -27,7 +27,7 @@ const (
 	maxLine      = 8 << 10
 )
 
-// Write keeps one line, or what a handler writes for one message. It takes no error: a log must not fail for it.
+// Write stores one log message. It never returns an error, so that it cannot make logging fail.
 func (t *Tail) Write(line []byte) (int, error) {
 	kept := append([]byte(nil), line[:min(len(line), maxLine)]...)
 	if len(kept) < len(line) {
@@ -52,7 +52,7 @@ func (t *Tail) Write(line []byte) (int, error) {
 // WriteTo writes the kept lines, oldest first.
 func (t *Tail) WriteTo(w io.Writer) (n int64, err error) {
 	t.mu.Lock()
-	lines := append([][]byte(nil), t.lines...) // a line never changes
+	lines := append([][]byte(nil), t.lines...) // stored lines are immutable
 	t.mu.Unlock()
 	for _, l := range lines {
 		k, err := w.Write(l)

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// Any is a free port on an address that only this test uses, where the system has more than one for itself. The brokers of a cluster dial one
-// of theirs that was killed again and again: what listens on its port next must not be a broker of another test.
+// Any returns a listen address with port 0 on a loopback IP that is unique to this test, on systems that have more than
+// one. Brokers keep dialing a killed peer, and must not reach another test's broker that has reused the port.
 func Any(t testing.TB) string {
 	if runtime.GOOS != "linux" {
 		return "127.0.0.1:0"

@@ -1,4 +1,4 @@
-// Package neterr makes errors of the network short enough for one line, and says in words what is wrong with TLS.
+// Package neterr shortens network errors to one line and explains TLS failures.
 package neterr
 
 import (
@@ -6,7 +6,8 @@ import (
 	"net"
 )
 
-// Cause returns the part of a network error that the operating system reported, an error of TLS in words, and any other error as it is.
+// Cause returns the operating system's part of a network error, or a *TLSError for a TLS failure. It returns other
+// errors unchanged.
 func Cause(err error) error {
 	if e, ok := ofTLS(err); ok {
 		return e

@@ -22,8 +22,8 @@ func TestCause(t *testing.T) {
 		{tls.RecordHeaderError{Msg: "first record does not look like a TLS handshake"}, "the other side does not speak TLS"},
 		{x509.HostnameError{Host: "b", Certificate: &x509.Certificate{DNSNames: []string{"a", "c"}}}, "the certificate is not for b, but for a, c"},
 		{x509.HostnameError{Host: "b", Certificate: &x509.Certificate{}}, "the certificate is not for b, but for no host"},
-		{&net.OpError{Op: "remote error", Err: errors.New("tls: unknown certificate authority")}, "the other side does not know the authority of the certificate shown"},
-		{&net.OpError{Op: "remote error", Err: errors.New("tls: internal error")}, "the other side ends TLS: internal error"},
+		{&net.OpError{Op: "remote error", Err: errors.New("tls: unknown certificate authority")}, "the other side does not trust the certificate's CA"},
+		{&net.OpError{Op: "remote error", Err: errors.New("tls: internal error")}, "the other side aborted TLS: internal error"},
 	} {
 		if got := Cause(c.err); got.Error() != c.want || Cause(got).Error() != c.want {
 			t.Errorf("%v: %q, want %q", c.err, got, c.want)

@@ -1,6 +1,7 @@
 package neterr
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -10,21 +11,21 @@ import (
 	"time"
 )
 
-// Fault is what is wrong with a TLS connection.
+// Fault classifies a TLS failure.
 type Fault int
 
-// The faults that somebody can do something about.
+// The failures that a user can fix.
 const (
 	OtherFault         Fault = iota
-	UnknownAuthority         // of the other side's certificate
-	WrongHost                // the other side's certificate is for other hosts
-	OutOfDate                // the other side's certificate has expired, or is not valid yet
-	NoTLS                    // the other side speaks something else
-	CertificateWanted        // the other side wants to see a certificate
-	CertificateRefused       // the other side does not take ours
+	UnknownAuthority         // the peer's certificate is signed by an untrusted CA
+	WrongHost                // the peer's certificate is for other hosts
+	OutOfDate                // the peer's certificate has expired or is not valid yet
+	NoTLS                    // the peer does not speak TLS
+	CertificateWanted        // the peer requires a client certificate
+	CertificateRefused       // the peer rejected our certificate
 )
 
-// TLSError says in words why TLS failed.
+// TLSError is a TLS failure with a readable explanation.
 type TLSError struct {
 	Fault Fault
 	text  string
@@ -34,22 +35,22 @@ type TLSError struct {
 func (e *TLSError) Error() string { return e.text }
 func (e *TLSError) Unwrap() error { return e.err }
 
-// alerts of the other side, by Go's words for them, which are not exported otherwise.
+// alerts explains the peer's TLS alerts. The keys are Go's error texts, because the alert values are not exported.
 var alerts = map[string]struct {
 	fault Fault
 	text  string
 }{
-	"certificate required":          {CertificateWanted, "the other side wants to see a certificate"},
-	"bad certificate":               {CertificateRefused, "the other side does not take the certificate shown, or wants to see one"},
-	"unsupported certificate":       {CertificateRefused, "the other side does not take this kind of certificate"},
-	"revoked certificate":           {CertificateRefused, "the other side says that the certificate shown is revoked"},
-	"expired certificate":           {CertificateRefused, "the other side says that the certificate shown has expired"},
-	"unknown certificate":           {CertificateRefused, "the other side does not take the certificate shown"},
-	"unknown certificate authority": {CertificateRefused, "the other side does not know the authority of the certificate shown"},
+	"certificate required":          {CertificateWanted, "the other side requires a client certificate"},
+	"bad certificate":               {CertificateRefused, "the other side rejected the certificate, or requires one"},
+	"unsupported certificate":       {CertificateRefused, "the other side does not accept this kind of certificate"},
+	"revoked certificate":           {CertificateRefused, "the other side says that the certificate is revoked"},
+	"expired certificate":           {CertificateRefused, "the other side says that the certificate has expired"},
+	"unknown certificate":           {CertificateRefused, "the other side rejected the certificate"},
+	"unknown certificate authority": {CertificateRefused, "the other side does not trust the certificate's CA"},
 	"protocol version not supported": {
-		OtherFault, "the other side takes no version of TLS that this side has",
+		OtherFault, "the other side supports none of our TLS versions",
 	},
-	"handshake failure": {OtherFault, "the two sides have no way of encryption in common, or the other side wants to see a certificate"},
+	"handshake failure": {OtherFault, "the two sides have no cipher suite in common, or the other side requires a client certificate"},
 }
 
 func ofTLS(err error) (*TLSError, bool) {
@@ -64,7 +65,8 @@ func ofTLS(err error) (*TLSError, bool) {
 
 func faultOf(err error) (Fault, string) {
 	if e, ok := errors.AsType[x509.UnknownAuthorityError](err); ok && e.Cert != nil {
-		return UnknownAuthority, fmt.Sprintf("nobody trusted has signed the certificate of %s; its authority is %s", subject(e.Cert), nameOf(e.Cert.Issuer.String()))
+		return UnknownAuthority, fmt.Sprintf("no trusted CA has signed the certificate of %s; its issuer is %s",
+			subject(e.Cert), cmp.Or(e.Cert.Issuer.String(), "unnamed"))
 	}
 	if e, ok := errors.AsType[x509.HostnameError](err); ok {
 		if c := e.Certificate; len(c.DNSNames)+len(c.IPAddresses) == 0 && c.Subject.CommonName != "" {
@@ -87,7 +89,7 @@ func faultOf(err error) (Fault, string) {
 		if known, ok := alerts[alert]; ok {
 			return known.fault, known.text
 		}
-		return OtherFault, "the other side ends TLS: " + alert
+		return OtherFault, "the other side aborted TLS: " + alert
 	}
 	return OtherFault, ""
 }
@@ -101,14 +103,7 @@ func subject(c *x509.Certificate) string {
 	return strings.Join(hosts(c), ", ")
 }
 
-func nameOf(name string) string {
-	if name == "" {
-		return "nameless"
-	}
-	return name
-}
-
-// hosts are those that a certificate is for, at most a few.
+// hosts lists the first few hosts that a certificate is valid for.
 func hosts(c *x509.Certificate) []string {
 	const most = 10
 	out := append([]string(nil), c.DNSNames...)

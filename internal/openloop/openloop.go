@@ -1,9 +1,11 @@
-// Package openloop does work at a fixed rate. Work that is late is not dropped, and it knows when it was due.
+// Package openloop generates load at a fixed rate. Late work is not dropped, and each call receives its scheduled time.
 package openloop
 
 import (
 	"context"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // Each calls f for i = 0, 1, 2 and so on, perSecond times a second, until f returns false or ctx ends. The first call is due at
@@ -17,10 +19,8 @@ func Each(ctx context.Context, start time.Time, perSecond float64, pause time.Du
 			now = time.Now()
 		}
 		for now.Before(due) {
-			select {
-			case <-ctx.Done():
+			if retry.Sleep(ctx, max(due.Sub(now), pause)) != nil {
 				return
-			case <-time.After(max(due.Sub(now), pause)):
 			}
 			now = time.Now()
 		}

@@ -7,14 +7,14 @@ import (
 	"regexp/syntax"
 )
 
-// ErrTooLarge: an expression with its repetitions written out is longer than it may be.
+// ErrTooLarge reports an expression that exceeds the size limit once its repetitions are expanded.
 var ErrTooLarge = errors.New("the expression is too large")
 
-// maxSize of an expression. Matching takes time by it for each byte: a few hundred bytes of nested repetitions
-// can stand for millions.
+// maxSize limits the expanded size of an expression. Matching time per input byte grows with that size, and a few
+// hundred bytes of nested repetitions can expand to millions.
 const maxSize = 5000
 
-// Compile compiles an expression in the syntax of RE2 that the whole of a name must match.
+// Compile compiles an RE2 expression that must match a whole name.
 func Compile(expr string) (*regexp.Regexp, error) {
 	if err := check(expr); err != nil {
 		return nil, err
@@ -41,7 +41,8 @@ func check(expr string) error {
 	return nil
 }
 
-// size of an expression with its repetitions written out. Plain text costs little to match, but memory.
+// size estimates the size of an expression with its repetitions expanded. Literals are cheap to match but use memory,
+// so they count a little.
 func size(re *syntax.Regexp) int {
 	n := 1 + len(re.Rune)/16
 	for _, sub := range re.Sub {

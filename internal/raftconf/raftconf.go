@@ -1,5 +1,5 @@
-// Package raftconf reads a Raft group's configuration that came from a disk or a wire. Raft itself panics on bytes that
-// are none, and the whole broker would go down for one group (safety rule 7).
+// Package raftconf safely decodes a Raft configuration read from disk or from the network. hashicorp/raft panics on
+// malformed bytes, which would take down the whole broker because of one group (safety rule 7).
 package raftconf
 
 import (
@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Decode is raft.DecodeConfiguration with an error for bytes that are no configuration. It decodes by itself first, from
-// the bytes and not from a stream, as raft does: a length that is claimed must be there before memory is taken for it.
+// Decode is like raft.DecodeConfiguration but returns an error for malformed input. It first decodes from the byte
+// slice, because Raft's stream decoder allocates memory for a claimed length before checking that the bytes exist.
 func Decode(b []byte) (c raft.Configuration, err error) {
 	defer func() {
 		if r := recover(); r != nil {

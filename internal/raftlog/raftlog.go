@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// New makes an hclog.Logger that writes to l. What the library calls info is its inner life (elections, probes), which
-// is not news to an operator: it becomes debug. Warnings and errors stay what they are.
+// New returns an hclog.Logger that writes to l. The libraries' info messages (elections, probes) do not concern
+// operators and are logged at debug level. Warnings and errors keep their level.
 func New(l *slog.Logger) hclog.Logger {
 	if l == nil {
 		l = slog.Default()
@@ -38,8 +38,8 @@ func levelOf(level hclog.Level) slog.Level {
 	}
 }
 
-// perPeer are Raft's messages about one peer of one group. A broker that goes away would be told by each of thousands of
-// groups, again and again; transport and cluster tell it once. They are for debugging.
+// perPeer lists Raft's messages about one peer of one group, which are logged at debug level. Otherwise thousands of
+// groups would repeatedly report one lost broker, which packages transport and cluster report once.
 var perPeer = []string{
 	"failed to contact", // but not "failed to contact quorum of nodes, stepping down"
 	"failed to heartbeat to", "failed to appendEntries to", "failed to pipeline appendEntries", "failed to make requestVote RPC",
@@ -65,7 +65,7 @@ func (l *logger) Log(level hclog.Level, msg string, args ...any) {
 	if !l.slog.Enabled(context.Background(), lv) {
 		return
 	}
-	// hclog has lazily formatted values, which slog knows nothing of.
+	// slog does not understand hclog's lazily formatted values.
 	attrs := make([]any, len(args))
 	for i, a := range args {
 		if f, ok := a.(hclog.Format); ok && len(f) > 0 {
@@ -127,7 +127,8 @@ func (l *logger) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
 
 func (l *logger) StandardWriter(*hclog.StandardLoggerOptions) io.Writer { return writer{l} }
 
-// writer takes lines of the standard logger, as Serf and memberlist write them: "2026/01/02 15:04:05 [WARN] memberlist: ...".
+// writer parses the lines that Serf and memberlist write to a standard logger: "2026/01/02 15:04:05 [WARN] memberlist:
+// ...".
 type writer struct{ l *logger }
 
 func (w writer) Write(p []byte) (int, error) {

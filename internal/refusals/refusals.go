@@ -1,5 +1,5 @@
-// Package refusals remembers for a while who was refused and why. A peer that is refused comes again every second: the log gets a line a minute, and
-// the status of the cluster shows the latest reason.
+// Package refusals tracks recently rejected peers and the reasons. A rejected peer retries every second, so it is
+// logged only once a minute, and the cluster status shows the latest reason.
 package refusals
 
 import (
@@ -9,13 +9,13 @@ import (
 )
 
 const (
-	// MaxPeers bounds how many are remembered.
+	// MaxPeers limits the number of tracked peers.
 	MaxPeers = 100
 	logged   = time.Minute
 	shown    = 30 * time.Second
 )
 
-// List is ready to use. Its methods may be called concurrently.
+// List tracks rejected peers. The zero value is ready to use, and it is safe for concurrent use.
 type List struct {
 	mu sync.Mutex
 	m  map[string]refusal
@@ -26,7 +26,8 @@ type refusal struct {
 	last, news time.Time
 }
 
-// Add notes that who was refused. news is true if that should be logged: if the reason is another than before, or a minute old.
+// Add records that a peer was rejected. It reports whether to log the rejection: the reason has changed, or was last
+// logged over a minute ago.
 func (l *List) Add(who, why string) (news bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -49,7 +50,7 @@ func (l *List) Add(who, why string) (news bool) {
 	return news
 }
 
-// Recent returns who was refused in the last 30 seconds, and why.
+// Recent maps the peers rejected in the last 30 seconds to the reason.
 func (l *List) Recent() map[string]string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -1,7 +1,7 @@
-// Package text decodes files as people save them: with a byte-order mark, in UTF-16, in a code page.
+// Package text decodes text files as editors save them: with a byte-order mark (BOM), in UTF-16 or in a code page.
 //
-// Everything comes out as UTF-8 without a mark. Text in a code page that nobody named is an error with its line, since the same bytes
-// mean other letters in every code page.
+// The output is always UTF-8 without a BOM. Text in a code page that the caller did not name is an error, because the
+// same bytes mean different characters in each code page.
 package text
 
 import (
@@ -17,14 +17,14 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// Binary is the name for input whose bytes stay as they are.
+// Binary is the encoding name that disables decoding.
 const Binary = "binary"
 
-// NotUTF8 is the first place that is not UTF-8.
+// NotUTF8 is the error for the first byte that is not valid UTF-8.
 type NotUTF8 struct {
-	Line   int    // from 1
-	Byte   byte   // that cannot stand there
-	Before string // the text before it on that line, at most some words
+	Line   int    // starting at 1
+	Byte   byte   // the invalid byte
+	Before string // a few words that precede it on the line
 }
 
 func (e *NotUTF8) Error() string {
@@ -58,7 +58,7 @@ func Check(b []byte) error {
 
 // Document decodes a whole file of text: UTF-8 with or without a byte-order mark, or UTF-16.
 func Document(b []byte) ([]byte, error) {
-	if e := marked(b); e != nil {
+	if e := detect(b); e != nil {
 		return e.NewDecoder().Bytes(b)
 	}
 	if err := Check(b); err != nil {
@@ -75,12 +75,12 @@ var (
 	utf16    = []struct {
 		order unicode.Endianness
 		mark  []byte
-		zero  int // the place of an ASCII letter's zero byte
+		zero  int // index of the zero byte in an ASCII character
 	}{{unicode.LittleEndian, []byte("\xFF\xFE"), 1}, {unicode.BigEndian, []byte("\xFE\xFF"), 0}}
 )
 
-// marked returns the encoding that the beginning of a text tells, nil for UTF-8 without a mark and for what is no text.
-func marked(b []byte) encoding.Encoding {
+// detect returns the encoding indicated by the start of b. It returns nil for UTF-8 without a BOM and for binary data.
+func detect(b []byte) encoding.Encoding {
 	if bytes.HasPrefix(b, utf8Mark) {
 		return unicode.UTF8BOM
 	}
@@ -100,7 +100,8 @@ func marked(b []byte) encoding.Encoding {
 	return nil
 }
 
-// ascii16 says whether b begins like ASCII text in UTF-16: the first eight letters have a zero byte at the same place.
+// ascii16 reports whether b starts like ASCII text in UTF-16: the first eight characters have a zero byte in the same
+// position.
 func ascii16(b []byte, zero int) bool {
 	const letters = 8
 	if len(b) < 2*letters {
@@ -114,21 +115,21 @@ func ascii16(b []byte, zero int) bool {
 	return true
 }
 
-// binary says whether b has control characters that no text has.
+// binary reports whether b has control characters that do not occur in text.
 func binary(b []byte) bool {
 	return bytes.ContainsFunc(b, func(r rune) bool {
 		return r < ' ' && r != '\t' && r != '\n' && r != '\r' && r != '\f' && r != '\v' && r != 0x1B || r == 0x7F
 	})
 }
 
-// beginning is how much of a stream tells its encoding, at most.
-const beginning = 64 << 10
+// sniffBytes is the most that is read from a stream to detect its encoding.
+const sniffBytes = 64 << 10
 
-// NewReader decodes a stream. With the name of an encoding, such as windows-1252, it is read in that one, and with Binary as it is. With ""
-// the beginning of the stream tells whether it is UTF-8 or UTF-16. Text in another code page there is a *NotUTF8. Bytes that are no text,
-// and what comes behind the beginning, stay as they are.
+// NewReader decodes a stream in the named encoding, such as windows-1252. Binary disables decoding. If name is empty,
+// UTF-8 or UTF-16 is detected from the start of the stream, and text in a code page there is a *NotUTF8 error. Binary
+// data, and invalid bytes later in the stream, pass through unchanged.
 //
-// NewReader waits for the first bytes, not for more.
+// NewReader blocks only until the first bytes arrive.
 func NewReader(in io.Reader, name string) (io.Reader, error) {
 	if name == Binary {
 		return in, nil
@@ -140,12 +141,12 @@ func NewReader(in io.Reader, name string) (io.Reader, error) {
 			return nil, err
 		}
 	}
-	first, in, err := begin(in)
+	first, in, err := peek(in)
 	if err != nil {
 		return nil, err
 	}
-	if told := marked(first); told != nil {
-		return transform.NewReader(in, told.NewDecoder()), nil
+	if detected := detect(first); detected != nil {
+		return transform.NewReader(in, detected.NewDecoder()), nil
 	}
 	switch {
 	case named == unicode.UTF8:
@@ -153,26 +154,26 @@ func NewReader(in io.Reader, name string) (io.Reader, error) {
 	case named != nil:
 		return transform.NewReader(in, named.NewDecoder()), nil
 	}
-	if err := Check(whole(first)); err != nil && !binary(first) {
+	if err := Check(trimPartialRune(first)); err != nil && !binary(first) {
 		return nil, err
 	}
 	return in, nil
 }
 
-// Named returns an encoding by its name on the web. Binary is none of them.
+// Named returns the encoding with the given WHATWG name. It does not accept Binary.
 func Named(name string) (encoding.Encoding, error) {
 	e, err := htmlindex.Get(name)
 	if err != nil {
-		return nil, fmt.Errorf("the encoding %q is not known; utf-8, utf-16le, windows-1252, iso-8859-2, shift_jis and the others of the web are, and %s", name, Binary)
+		return nil, fmt.Errorf("the encoding %q is not known; use %s, utf-8, utf-16le, windows-1252, iso-8859-2, shift_jis or another web encoding", name, Binary)
 	}
 	return e, nil
 }
 
-// begin reads the first bytes of a stream, and returns them with the whole stream.
-func begin(in io.Reader) ([]byte, io.Reader, error) {
-	first := make([]byte, beginning)
+// peek returns the first bytes of a stream, and a reader for the whole stream including them.
+func peek(in io.Reader) ([]byte, io.Reader, error) {
+	first := make([]byte, sniffBytes)
 	n, err := 0, error(nil)
-	for err == nil && (n == 0 || n < len(utf8Mark) && bytes.HasPrefix(utf8Mark, first[:n]) || n == 1 && first[0] >= 0xFE) { // perhaps half a mark
+	for err == nil && (n == 0 || n < len(utf8Mark) && bytes.HasPrefix(utf8Mark, first[:n]) || n == 1 && first[0] >= 0xFE) { // possibly half a BOM
 		var more int
 		more, err = in.Read(first[n:])
 		n += more
@@ -187,8 +188,8 @@ func begin(in io.Reader) ([]byte, io.Reader, error) {
 	return first, io.MultiReader(bytes.NewReader(first), in), nil
 }
 
-// whole cuts off the beginning of a letter whose other bytes are still to come.
-func whole(b []byte) []byte {
+// trimPartialRune removes an incomplete character from the end of b.
+func trimPartialRune(b []byte) []byte {
 	for i := len(b) - 1; i >= 0 && i >= len(b)-utf8.UTFMax; i-- {
 		if utf8.RuneStart(b[i]) {
 			if !utf8.FullRune(b[i:]) {

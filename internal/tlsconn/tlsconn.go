@@ -1,7 +1,8 @@
-// Package tlsconn makes TLS connections that need few system calls, and that close at once.
+// Package tlsconn provides TLS connections that need few system calls and close promptly.
 //
-// crypto/tls writes each record of 16 KiB by itself. A Conn gathers the records of one Write and sends them together. There is no kernel TLS in Go
-// (golang/go#44506), so sendfile is not possible. Reading ahead would save another 5 % of the processor, and cost each connection a buffer.
+// crypto/tls writes each 16 KiB record separately. A Conn coalesces the records of one Write. Go has no kernel TLS
+// (golang/go#44506), so sendfile is not possible. Reading ahead would save another 5 % of CPU time, but would cost a
+// buffer per connection.
 package tlsconn
 
 import (
@@ -14,42 +15,45 @@ import (
 )
 
 const (
-	// recordBytes is what the largest record carries, and recordSpace what it takes on the wire.
+	// recordBytes is the largest payload of a TLS record, and recordSpace is that record's size on the wire.
 	recordBytes = 16 << 10
 	recordSpace = recordBytes + 64
 	recordAlert = 0x15
 	// gatherRecords is how many records are sent together.
 	gatherRecords = 16
-	// closeTime bounds the wait for a client that reads nothing to take the last record. crypto/tls waits for 5 s.
+	// closeTime limits how long Close waits to send close_notify to a client that is not reading. crypto/tls would wait
+	// 5 s.
 	closeTime = 50 * time.Millisecond
 )
 
-// Conn is a TLS connection. Its methods may be called concurrently, as those of every net.Conn. Whoever must not wait closes the connection below.
+// Conn is a TLS connection. Like every net.Conn, it is safe for concurrent use. A caller that must not block closes the
+// underlying connection instead of the Conn.
 type Conn struct {
 	*tls.Conn
 	below *gatherer
 }
 
-// Server returns the server's side of a connection. The handshake is still to come.
+// Server returns the server side of a connection, without performing the handshake.
 func Server(nc net.Conn, c *tls.Config) *Conn {
 	g := &gatherer{Conn: nc}
 	return &Conn{tls.Server(g, c), g}
 }
 
-// Client returns the client's side of a connection. The handshake is still to come.
+// Client returns the client side of a connection, without performing the handshake.
 func Client(nc net.Conn, c *tls.Config) *Conn {
 	g := &gatherer{Conn: nc}
 	return &Conn{tls.Client(g, c), g}
 }
 
-// HandshakeContext does the handshake. If the other side refused it with an alert, the error says which.
+// HandshakeContext performs the handshake. If the peer aborted it with an alert, the error names the alert.
 func (c *Conn) HandshakeContext(ctx context.Context) error {
 	err := c.Conn.HandshakeContext(ctx)
 	if err == nil {
 		c.below.ready.Store(true)
 		return nil
 	}
-	// OpenSSL sends an alert that is not encrypted where crypto/tls expects one that is, and says "bad record MAC".
+	// OpenSSL sends an unencrypted alert where crypto/tls expects an encrypted one, which crypto/tls reports as "bad
+	// record MAC".
 	if end := c.below.end; end[0] == recordAlert && end[1] == 3 && end[3] == 0 && end[4] == 2 {
 		return &net.OpError{Op: "remote error", Net: "tcp", Err: tls.AlertError(end[6])}
 	}
@@ -61,7 +65,7 @@ func (c *Conn) Write(b []byte) (int, error) {
 	if len(b) <= recordBytes {
 		return c.Conn.Write(b)
 	}
-	if err := c.Handshake(); err != nil { // its records do not wait for those of b
+	if err := c.Handshake(); err != nil { // handshake records must not be buffered with those of b
 		return 0, err
 	}
 	c.below.begin()
@@ -72,23 +76,26 @@ func (c *Conn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Close tells the other side that nothing more comes, if it takes that at once, and closes the connection.
+// Close sends close_notify, if that is possible within closeTime, and closes the connection.
 func (c *Conn) Close() error {
 	c.below.closing.Store(true)
 	return c.Conn.Close()
 }
 
-// gatherer is the connection below TLS.
+// gatherer wraps the underlying connection and coalesces the writes of crypto/tls.
 type gatherer struct {
 	net.Conn
 	closing atomic.Bool
-	ready   atomic.Bool // the handshake is over
-	end     [7]byte     // of what the other side has sent in the handshake: an alert that is not encrypted takes as much. Whoever does the handshake has it.
+	ready   atomic.Bool // the handshake has finished
+	// end holds the last bytes received during the handshake, enough for an unencrypted alert. Only the goroutine that
+	// performs the handshake uses it.
+	end [7]byte
 
-	mu      sync.Mutex // guards all below, and is held while they are written. Read of a TLS connection writes, too.
-	writes  int        // calls of Conn.Write that want to gather
-	records *[]byte    // that wait; nil: none
-	failed  error      // of the first write that failed: a part of a record may be on its way, so nothing can follow
+	// mu guards the fields below and is held while writing. A Read of a TLS connection can write, too.
+	mu      sync.Mutex
+	writes  int     // Conn.Write calls in progress that coalesce records
+	records *[]byte // buffered records, or nil
+	failed  error   // first write error; a record may be partly sent, so nothing may follow
 }
 
 var buffers = sync.Pool{New: func() any { b := make([]byte, 0, gatherRecords*recordSpace); return &b }}
@@ -99,7 +106,7 @@ func (g *gatherer) begin() {
 	g.mu.Unlock()
 }
 
-// send sends what was gathered.
+// send ends a coalesced write and flushes the buffered records.
 func (g *gatherer) send() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -132,7 +139,7 @@ func (g *gatherer) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Write takes one record.
+// Write buffers or sends one record.
 func (g *gatherer) Write(b []byte) (int, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -153,7 +160,7 @@ func (g *gatherer) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// SetWriteDeadline shortens the time that crypto/tls gives to the last record.
+// SetWriteDeadline shortens the deadline that crypto/tls sets for close_notify.
 func (g *gatherer) SetWriteDeadline(t time.Time) error {
 	if last := time.Now().Add(closeTime); g.closing.Load() && t.After(last) {
 		t = last

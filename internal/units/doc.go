@@ -1,4 +1,4 @@
-// Package units reads sizes, durations and points in time as people write them on a command line.
+// Package units parses sizes, durations and timestamps as people write them on a command line.
 //
-// What it does not understand is an error that shows the text and an example; it never guesses between two meanings.
+// Invalid or ambiguous input is an error that quotes the input and gives an example.
 package units

@@ -30,8 +30,8 @@ var durationUnits = map[string]time.Duration{
 	"w": week, "week": week, "weeks": week,
 }
 
-// Duration reads what time.ParseDuration reads, and days and weeks: 90s, 1h30m, 7d, 2 weeks. A day has 24 hours. A number needs a unit,
-// except 0.
+// Duration parses the syntax of time.ParseDuration plus days and weeks: 90s, 1h30m, 7d, 2 weeks. A day is 24 hours.
+// Every number except 0 needs a unit.
 func Duration(s string) (time.Duration, error) {
 	text := strings.TrimSpace(s)
 	negative := strings.HasPrefix(text, "-")
@@ -49,7 +49,7 @@ func Duration(s string) (time.Duration, error) {
 	var exact time.Duration
 	for _, part := range durationPart.FindAllStringSubmatch(text, -1) {
 		unit, known := durationUnits[strings.ToLower(part[2])]
-		if !known || part[2] == "M" { // a month has no length, and a minute is m
+		if !known || part[2] == "M" { // M could mean months, which have no fixed length
 			return 0, fmt.Errorf("%q is not a duration: the units are ms, s, m (minutes), h, d and w", s)
 		}
 		n, err := strconv.ParseFloat(part[1], 64)

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A Unix time is read by its size: seconds reach these limits in the year 5138, milliseconds and microseconds likewise.
+// The unit of a Unix timestamp is inferred from its magnitude. Each limit corresponds to the year 5138.
 const (
 	maxUnixSeconds = 100_000_000_000
 	maxUnixMillis  = 1000 * maxUnixSeconds
@@ -18,7 +18,7 @@ const (
 var (
 	unixPattern = regexp.MustCompile(`^[0-9]+(\.[0-9]+)?$`)
 
-	// layouts of a time with a zone, and of one without, which is in UTC.
+	// layouts are the accepted time formats. A time without a zone is in UTC.
 	layouts = []string{
 		"2006-01-02T15:04:05Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04Z07:00", "2006-01-02T15:04Z0700",
 		"2006-01-02T15:04:05", "2006-01-02T15:04", "2006-01-02T15", "2006-01-02",

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// syncDir: NTFS journals its directory entries; there is no call to wait for them.
+// syncDir does nothing: NTFS journals directory entries and has no call to wait for them.
 func syncDir(string) error { return nil }
 
 func diskFree(name string) (free, total uint64, err error) {

@@ -2,5 +2,5 @@
 
 package vfs
 
-// NoReuse is a hint that this system does not take.
+// NoReuse does nothing on this system.
 func NoReuse(File) {}

@@ -46,7 +46,7 @@ func (o *osFile) Size() (int64, error) {
 	return fi.Size(), nil
 }
 
-// extend is the fallback of allocate: the size grows, no block is reserved.
+// extend is the fallback for allocate: it increases the file size without reserving blocks.
 func extend(f *os.File, off, n int64) error {
 	fi, err := f.Stat()
 	if err != nil {

@@ -10,13 +10,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dataSync is fdatasync: bytes and size, without the times.
+// dataSync calls fdatasync, which syncs the data and size but not the timestamps.
 func dataSync(f *os.File) error {
 	return control(f, "fdatasync", unix.Fdatasync)
 }
 
-// allocate reserves blocks and extends the size over them, so that a later fdatasync has no size to write and a
-// later write cannot fail for want of space. A file system without fallocate only gets the size.
+// allocate reserves blocks and extends the file over them, so that a later fdatasync need not update the size and a
+// later write cannot run out of space. If the file system lacks fallocate, only the size changes.
 func allocate(f *os.File, off, n int64) error {
 	err := control(f, "fallocate", func(fd int) error { return unix.Fallocate(fd, 0, off, n) })
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOSYS) {
@@ -40,10 +40,7 @@ const iovMax = 1024
 func writev(f *os.File, bufs [][]byte, off int64) (int64, error) {
 	var done int64
 	for len(bufs) > 0 {
-		part := bufs
-		if len(part) > iovMax {
-			part = part[:iovMax]
-		}
+		part := bufs[:min(len(bufs), iovMax)]
 		var n int
 		err := control(f, "pwritev", func(fd int) (err error) {
 			n, err = unix.Pwritev(fd, part, off+done)
@@ -65,7 +62,7 @@ func writev(f *os.File, bufs [][]byte, off int64) (int64, error) {
 	return done, nil
 }
 
-// control runs call on the file's descriptor, again when a signal interrupts it.
+// control runs call on the file's descriptor and retries on EINTR.
 func control(f *os.File, op string, call func(fd int) error) error {
 	rc, err := f.SyscallConn()
 	if err != nil {
@@ -88,8 +85,8 @@ func control(f *os.File, op string, call func(fd int) error) error {
 	return nil
 }
 
-// freeStep is how much of a removed file is freed at once: a file system with a journal frees a file in one transaction,
-// and every sync on the disk waits for it (ext4: 150 ms for 850 MiB).
+// freeStep is how much of a removed file is freed at a time. A journaling file system frees a file in one transaction,
+// which blocks every sync on the disk (150 ms for 850 MiB on ext4).
 const freeStep = 16 << 20
 
 // removeAll is os.RemoveAll that frees large files in steps.
@@ -106,8 +103,9 @@ func removeAll(name string) error {
 	return os.RemoveAll(name)
 }
 
-// removeSlowly takes a file's name away and then frees it from its end, unless it has other names. It is cut between pages: the system clears
-// the rest of one that is cut, and that may be on its way to a consumer (sendfile).
+// removeSlowly unlinks a file and then truncates it in steps, unless it has other hard links. It truncates at page
+// boundaries, because the kernel zeroes the tail of a partly truncated page, which sendfile may still be sending to a
+// consumer.
 func removeSlowly(name string) {
 	f, err := os.OpenFile(name, os.O_WRONLY, 0)
 	if err != nil {
@@ -123,7 +121,7 @@ func removeSlowly(name string) {
 	}
 }
 
-// dataEnd asks the file system for its extents with data. It moves the file's position, which nothing here uses.
+// dataEnd finds the end of the file's last data extent. It moves the file position, which this package never uses.
 func dataEnd(f *os.File, off, size int64) int64 {
 	end := off
 	err := control(f, "lseek", func(fd int) error {
@@ -139,7 +137,7 @@ func dataEnd(f *os.File, off, size int64) int64 {
 				return err
 			}
 		}
-		return unix.EINVAL // too many holes to be ours
+		return unix.EINVAL // too fragmented to be a file that we wrote
 	})
 	if err != nil {
 		return size

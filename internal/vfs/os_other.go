@@ -2,14 +2,17 @@
 
 package vfs
 
-import "os"
+import (
+	"bytes"
+	"os"
+)
 
 func dataSync(f *os.File) error { return f.Sync() }
 
 func allocate(f *os.File, off, n int64) error { return extend(f, off, n) }
 
 func writev(f *os.File, bufs [][]byte, off int64) (int64, error) {
-	n, err := f.WriteAt(join(bufs), off)
+	n, err := f.WriteAt(bytes.Join(bufs, nil), off)
 	return int64(n), err
 }
 

@@ -8,14 +8,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Whole is a file system as a whole, for one commit where many files and folders were made. Calls must not overlap.
-type Whole struct {
-	f     *os.File // open all the time: the system tells it of each write that failed since the sync before. The collector closes it
-	tells bool
+// Volume syncs an entire file system, which is cheaper than syncing many new files and directories one by one. It is
+// not safe for concurrent use.
+type Volume struct {
+	// f stays open, because syncfs reports the write errors since the previous sync on the same descriptor. The garbage
+	// collector closes it.
+	f             *os.File
+	reportsErrors bool
 }
 
-// OpenWhole returns the file system that holds a folder, or nil where it cannot be synced as a whole.
-func OpenWhole(fsys FS, name string) *Whole {
+// OpenVolume returns the file system that contains a directory, or nil if it cannot be synced as a whole.
+func OpenVolume(fsys FS, name string) *Volume {
 	if _, real := fsys.(osFS); !real {
 		return nil
 	}
@@ -23,18 +26,19 @@ func OpenWhole(fsys FS, name string) *Whole {
 	if err != nil {
 		return nil
 	}
-	return &Whole{f, tellsErrors(f)}
+	return &Volume{f, syncfsReportsErrors(f)}
 }
 
-// Sync has the file system write all that it was given. Unless Tells, it may succeed though a file could not be written.
-func (w *Whole) Sync() error { return control(w.f, "syncfs", unix.Syncfs) }
+// Sync flushes the whole file system. Unless ReportsErrors is true, it may succeed although a write has failed.
+func (w *Volume) Sync() error { return control(w.f, "syncfs", unix.Syncfs) }
 
-// Tells says whether Sync fails when any write since OpenWhole, or the Sync before, has failed: then a file needs no sync of its own.
-func (w *Whole) Tells() bool { return w.tells }
+// ReportsErrors reports whether Sync fails if any write has failed since OpenVolume or the previous Sync. If so, files
+// need no sync of their own.
+func (w *Volume) ReportsErrors() bool { return w.reportsErrors }
 
-// tellsErrors knows the systems that keep errors for syncfs: Linux 5.8 and later, with file systems on a disk of their own. Others
-// (overlayfs, those of a network) are asked for each file.
-func tellsErrors(f *os.File) bool {
+// syncfsReportsErrors recognizes the systems whose syncfs reports write errors: Linux 5.8 and later with a local file
+// system. On others, such as overlayfs and network file systems, each file must be synced.
+func syncfsReportsErrors(f *os.File) bool {
 	var u unix.Utsname
 	var st unix.Statfs_t
 	if unix.Uname(&u) != nil || control(f, "fstatfs", func(fd int) error { return unix.Fstatfs(fd, &st) }) != nil {

@@ -4,14 +4,14 @@ package vfs
 
 import "errors"
 
-// Whole is a file system as a whole. There is none here.
-type Whole struct{}
+// Volume syncs an entire file system. Only Linux supports that.
+type Volume struct{}
 
-// OpenWhole returns nil: a file system cannot be synced as a whole here.
-func OpenWhole(FS, string) *Whole { return nil }
+// OpenVolume returns nil on this system.
+func OpenVolume(FS, string) *Volume { return nil }
 
 // Sync fails.
-func (*Whole) Sync() error { return errors.ErrUnsupported }
+func (*Volume) Sync() error { return errors.ErrUnsupported }
 
-// Tells is false.
-func (*Whole) Tells() bool { return false }
+// ReportsErrors returns false.
+func (*Volume) ReportsErrors() bool { return false }

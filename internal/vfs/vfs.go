@@ -1,5 +1,5 @@
-// Package vfs is the one seam through which Balsa touches files: the real file system, and in tests a double
-// that crashes (vfs/crashfs).
+// Package vfs is the interface through which Balsa accesses files. Tests replace the real file system with package
+// crashfs.
 package vfs
 
 import (
@@ -8,25 +8,26 @@ import (
 	"os"
 )
 
-// FS is a file system. Names are paths of the host. A created, renamed or removed name is durable only after
-// SyncDir of its folder.
+// FS is a file system. Names are host paths. Creating, renaming or removing a file is durable only after SyncDir of its
+// directory.
 type FS interface {
 	// OpenFile opens name as os.OpenFile does.
 	OpenFile(name string, flag int, perm fs.FileMode) (File, error)
 	Remove(name string) error
-	// RemoveAll removes a folder and all in it, large files little by little: who still reads one may find that it ends.
+	// RemoveAll removes a directory tree. It truncates large files in steps, so a reader that still has one open may
+	// see EOF.
 	RemoveAll(name string) error
 	Rename(oldName, newName string) error
 	MkdirAll(name string, perm fs.FileMode) error
 	ReadDir(name string) ([]fs.DirEntry, error)
 	Stat(name string) (fs.FileInfo, error)
-	// SyncDir makes the entries of a folder durable.
+	// SyncDir makes a directory's entries durable.
 	SyncDir(name string) error
-	// Free returns the bytes free for this user and in all on the file system that holds name.
+	// Free returns the available and total bytes of the file system that contains name.
 	Free(name string) (free, total uint64, err error)
 }
 
-// File is an open file. Reads and writes at offsets may overlap.
+// File is an open file. ReadAt and WriteAt may be called concurrently.
 type File interface {
 	io.ReaderAt
 	io.WriterAt
@@ -38,6 +39,6 @@ type File interface {
 	Sync() error
 	// Allocate reserves disk blocks for [off, off+n) and extends the size over them (zeros).
 	Allocate(off, n int64) error
-	// OS returns the file for sendfile, or nil for one that is not of the operating system.
+	// OS returns the underlying file for sendfile, or nil for a simulated file.
 	OS() *os.File
 }

@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -8,9 +9,9 @@ import (
 	"path/filepath"
 )
 
-// WriteBuffers writes bufs one after the other at off with one call of the system where it has one (pwritev), else
-// joined into one WriteAt: never several writes of which a crash could keep the later one only by our own doing.
-// bufs and its slices' headers are consumed; the bytes are not changed.
+// WriteBuffers writes bufs consecutively at off, using pwritev where available and otherwise one WriteAt of the joined
+// buffers. It does not issue a write per buffer, of which a crash could keep only the later ones. It modifies the slice
+// headers in bufs, but not the bytes.
 func WriteBuffers(f File, bufs [][]byte, off int64) (int64, error) {
 	if len(bufs) == 1 {
 		n, err := f.WriteAt(bufs[0], off)
@@ -19,13 +20,13 @@ func WriteBuffers(f File, bufs [][]byte, off int64) (int64, error) {
 	if o := f.OS(); o != nil {
 		return writev(o, bufs, off)
 	}
-	n, err := f.WriteAt(join(bufs), off)
+	n, err := f.WriteAt(bytes.Join(bufs, nil), off)
 	return int64(n), err
 }
 
-// DataEnd returns a position at or after off from which on f, of the given size, holds only zeros, as far as the
-// system can tell without reading (preallocated space that was never written); else size. What was read since it was
-// written may count as data.
+// DataEnd returns a position at or after off beyond which f holds only preallocated space that was never written. size
+// is the size of f, and is returned if the system cannot tell without reading. Unwritten pages that have been read may
+// count as data.
 func DataEnd(f File, off, size int64) int64 {
 	if o := f.OS(); o != nil && off < size {
 		return dataEnd(o, off, size)
@@ -33,23 +34,11 @@ func DataEnd(f File, off, size int64) int64 {
 	return max(size, off)
 }
 
-func join(bufs [][]byte) []byte {
-	n := 0
-	for _, b := range bufs {
-		n += len(b)
-	}
-	all := make([]byte, 0, n)
-	for _, b := range bufs {
-		all = append(all, b...)
-	}
-	return all
-}
-
-// WriteFile replaces name by data so that after a crash it is either the old file or the new one, and makes it
-// durable: a temporary file is synced, renamed over name, and dir (its folder) synced.
+// WriteFile atomically and durably replaces name with data: it syncs a temporary file, renames it over name and syncs
+// dir, the file's directory.
 func WriteFile(fsys FS, dir, name string, data []byte) error {
 	tmp := name + ".tmp"
-	f, err := fsys.OpenFile(tmp, createFlags, 0o644)
+	f, err := fsys.OpenFile(tmp, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err != nil {
 		return err
 	}
@@ -69,7 +58,7 @@ func WriteFile(fsys FS, dir, name string, data []byte) error {
 	return err
 }
 
-// MakeDir makes a folder and those above it. They are durable on return.
+// MakeDir durably creates a directory and its parents.
 func MakeDir(fsys FS, dir string) error {
 	_, err := fsys.Stat(dir)
 	if err == nil || !errors.Is(err, fs.ErrNotExist) {
@@ -86,7 +75,7 @@ func MakeDir(fsys FS, dir string) error {
 	return fsys.SyncDir(filepath.Dir(dir))
 }
 
-// Remove removes a file that may be gone already. It is durable when its folder is synced.
+// Remove removes a file if it exists. The removal is durable once the directory is synced.
 func Remove(fsys FS, name string) error {
 	if err := fsys.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -96,7 +85,7 @@ func Remove(fsys FS, name string) error {
 
 // ReadFile reads a whole file of at most max bytes.
 func ReadFile(fsys FS, name string, max int64) ([]byte, error) {
-	f, err := fsys.OpenFile(name, readFlags, 0)
+	f, err := fsys.OpenFile(name, os.O_RDONLY, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +95,7 @@ func ReadFile(fsys FS, name string, max int64) ([]byte, error) {
 		return nil, err
 	}
 	if n > max {
-		return nil, &tooLarge{name, n, max}
+		return nil, fmt.Errorf("read %s: %d bytes, more than the limit of %d", name, n, max)
 	}
 	b := make([]byte, n)
 	if n > 0 {
@@ -115,18 +104,4 @@ func ReadFile(fsys FS, name string, max int64) ([]byte, error) {
 		}
 	}
 	return b, nil
-}
-
-const (
-	createFlags = os.O_RDWR | os.O_CREATE | os.O_TRUNC
-	readFlags   = os.O_RDONLY
-)
-
-type tooLarge struct {
-	name      string
-	size, max int64
-}
-
-func (e *tooLarge) Error() string {
-	return fmt.Sprintf("read %s: %d bytes, more than the limit of %d", e.name, e.size, e.max)
 }

@@ -1,9 +1,9 @@
-// Package wake knows whether somebody waits for this process, and decides how exact its timers are: exact while records come, and
-// gathered while nothing does.
+// Package wake adjusts the timer slack of the process: timers are precise while records arrive, and are coalesced while
+// the broker is idle.
 //
-// Raft has some timers for each partition, a thousand a second for a thousand partitions, and being woken for each was half of what an
-// idle cluster cost. But Go's scheduler sleeps for microseconds in places, and these sleeps grow as well: under load they were the
-// tail of the acknowledgements. Only Linux can gather timers.
+// Raft's timers fire about a thousand times per second for a thousand partitions, and those wake-ups were half of the
+// CPU cost of an idle cluster. But a large slack also stretches the Go scheduler's microsecond sleeps, which raises
+// tail latency under load. Only Linux supports timer slack.
 package wake
 
 import (
@@ -13,35 +13,35 @@ import (
 )
 
 const (
-	// idleSlack is how late a timer may be on a broker that does nothing else. Connections and disks wake it at once, as ever.
+	// idleSlack is how late a timer may fire on an idle broker. Network and disk events still wake it immediately.
 	idleSlack = 10 * time.Millisecond
-	// busySlack is what Linux gives every process.
+	// busySlack is the Linux default.
 	busySlack = 50 * time.Microsecond
-	// step is how often threads are told to gather their timers, and how long nothing must come before.
+	// step is how long the broker must be idle before timers are coalesced, and how often that is checked.
 	step = 100 * time.Millisecond
-	// many calls of Busy reach all threads that work; after so many a share of them does.
+	// The first many calls of Busy reach all working threads. After those, one call in share sets the slack.
 	many, share = 1 << 12, 1 << 6
 )
 
-// busy counts the calls of Busy since the last step that saw none. It belongs to the process, as its timers do.
+// busy counts the calls of Busy since the last idle step. It is global because timer slack affects the whole process.
 var busy atomic.Uint64
 
-// Busy says that somebody waits for what this goroutine does, and makes the timers of its thread exact. It is cheap enough for every
-// append.
+// Busy signals that a client is waiting for this goroutine, and makes its thread's timers precise. It is cheap enough
+// to call on every append.
 //
-// The setting (PR_SET_TIMERSLACK of prctl(2)) belongs to a thread, and is inherited by those that it starts. Goroutines move between
-// the threads, so a few calls reach all that work.
+// Timer slack (PR_SET_TIMERSLACK in prctl(2)) is a per-thread setting that new threads inherit. Goroutines move between
+// threads, so a few calls reach every working thread.
 func Busy() {
 	if n := busy.Add(1); n < many || n%share == 0 {
 		setSlack(busySlack)
 	}
 }
 
-// Quiet says that nobody has called Busy of late.
+// Quiet reports whether Busy has not been called recently.
 func Quiet() bool { return busy.Load() == 0 }
 
-// Gather has the system wake this process once for all timers that are due within idleSlack, while nobody calls Busy. It returns when ctx
-// ends.
+// Gather coalesces timers that are due within idleSlack of each other whenever Busy is not being called. It returns
+// when ctx ends.
 func Gather(ctx context.Context) {
 	tick := time.NewTicker(step)
 	defer tick.Stop()
@@ -55,8 +55,9 @@ func Gather(ctx context.Context) {
 	}
 }
 
-// settle gathers the timers of the calling thread unless Busy was called since the settle before, which returned seen. A timer wakes Gather
-// on one thread or another, so in time all are reached. Go's own monitor runs no goroutines, and stays exact.
+// settle sets idleSlack on the calling thread unless Busy was called since the previous call, which returned seen.
+// Gather wakes on varying threads, so it eventually reaches all of them. Go's sysmon thread runs no goroutines and
+// stays precise.
 func settle(seen uint64) uint64 {
 	if n := busy.Load(); n != seen || !busy.CompareAndSwap(n, 0) {
 		return n

@@ -6,5 +6,5 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// setSlack is of the calling thread. Without it timers are exact.
+// setSlack sets the calling thread's timer slack. If that fails, timers just stay precise.
 func setSlack(d time.Duration) { _ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(d), 0, 0, 0) }

@@ -4,5 +4,5 @@ package wake
 
 import "time"
 
-// setSlack does nothing here: timers are as exact as the system makes them.
+// setSlack does nothing on this system.
 func setSlack(time.Duration) {}

@@ -1,4 +1,4 @@
-// Package words writes counts, sizes and lists as the commands and the console show them.
+// Package words formats counts, sizes, names and shell commands for the command line and the console.
 package words
 
 import (
@@ -19,7 +19,7 @@ func Plural(n int, noun string) string {
 	return strconv.Itoa(n) + " " + noun + "s"
 }
 
-// Ints returns 1,2,3; none is "-".
+// Ints formats a list as "1,2,3", and an empty list as "-".
 func Ints[T int | int32 | int64](ids []T) string {
 	if len(ids) == 0 {
 		return "-"
@@ -54,7 +54,7 @@ func hidden(s string) bool {
 	return !utf8.ValidString(s) || strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
 }
 
-// Name returns a name that a user chose, for a sentence. A name with blanks, markup or control characters stands in quotes.
+// Name formats a user-chosen name for a sentence. It quotes a name that has spaces, markup or control characters.
 func Name(s string) string {
 	if plainWord.MatchString(s) {
 		return s
@@ -81,8 +81,8 @@ func Shell(s string) string {
 	return "$'" + b.String() + "'"
 }
 
-// Command returns a command line for a shell. complete adds the program and the flags that reach the brokers. verb is the name of the command. flags are
-// words that follow it. Operands that begin with a dash stand at the end, behind "--".
+// Command returns a shell command line of the form "verb operands flags". complete adds the program name and the
+// connection flags. If an operand starts with a dash, the operands are placed last, after "--".
 func Command(complete func(string) string, verb string, operands []string, flags ...string) string {
 	quoted := func(list []string) string {
 		var b strings.Builder

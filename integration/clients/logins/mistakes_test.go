@@ -87,7 +87,7 @@ func TestMistakes(t *testing.T) {
 			listener: "SASL_SSL", change: map[string]string{"ssl.ca.location": filepath.Join(dir, "wrong.crt")},
 			franz: "certificate signed by unknown authority",
 			kcat:  "certificate verify failed",
-			balsa: "nobody trusted has signed the certificate of localhost",
+			balsa: "no trusted CA has signed the certificate of localhost",
 			log:   "the client does not know the authority that signed the broker's certificate; it needs the right CA file", // kcat says so
 		},
 	} {

@@ -2,24 +2,24 @@ package crashfs
 
 import "math/bits"
 
-// blockSize is what a file's content is kept, shared and copied in.
+// blockSize is the unit in which file content is stored, shared and copied.
 const blockSize = 8 * Sector
 
-// content is the bytes of a file. What was never written takes no memory, and copies share their blocks until one of them
-// writes: a file of a megabyte that was only reserved, or has just lived through a loss of power, costs next to nothing.
+// content holds the bytes of a file. It is sparse and copy-on-write, so preallocated files and the copies made by Crash
+// use almost no memory.
 type content struct {
 	size   int64
 	blocks []block
 }
 
 type block struct {
-	b    *[blockSize]byte // nil: zeros
-	mine bool             // nobody else has b
+	b    *[blockSize]byte // nil reads as zeros
+	mine bool             // b is not shared
 }
 
 var zeros [blockSize]byte
 
-// read returns the bytes from off on, as far as they lie together; off is below size.
+// read returns the bytes from off to the end of their block. off must be below size.
 func (c *content) read(off int64) []byte {
 	b := &zeros
 	if x := c.blocks[off/blockSize].b; x != nil {
@@ -28,7 +28,7 @@ func (c *content) read(off int64) []byte {
 	return b[off%blockSize : min(blockSize, off%blockSize+c.size-off)]
 }
 
-// own returns the bytes from off on to be written, as far as they lie together.
+// own is like read, but first makes the block private so that the caller may modify it.
 func (c *content) own(off int64) []byte {
 	x := &c.blocks[off/blockSize]
 	switch {
@@ -41,7 +41,7 @@ func (c *content) own(off int64) []byte {
 	return x.b[off%blockSize : min(blockSize, off%blockSize+c.size-off)]
 }
 
-// readAt copies what there is from off on.
+// readAt copies the bytes at off into p, up to the end of the content.
 func (c *content) readAt(p []byte, off int64) (n int) {
 	for n < len(p) && off < c.size {
 		k := copy(p[n:], c.read(off))
@@ -50,7 +50,7 @@ func (c *content) readAt(p []byte, off int64) (n int) {
 	return n
 }
 
-// writeAt writes below size.
+// writeAt overwrites existing bytes; it does not extend the content.
 func (c *content) writeAt(p []byte, off int64) {
 	for len(p) > 0 {
 		k := copy(c.own(off), p)
@@ -58,7 +58,7 @@ func (c *content) writeAt(p []byte, off int64) {
 	}
 }
 
-// resize cuts the content off, or adds zeros.
+// resize truncates the content or extends it with zeros.
 func (c *content) resize(size int64) {
 	if size < c.size {
 		if rest := size % blockSize; rest > 0 && c.blocks[size/blockSize].b != nil {
@@ -84,7 +84,7 @@ func (c *content) clone() content {
 	return content{c.size, append([]block(nil), c.blocks...)}
 }
 
-// put copies sector s of from as far as both reach.
+// put copies sector s from another content, up to the size of the shorter one.
 func (c *content) put(from *content, s int64) {
 	off := s * Sector
 	n := min(Sector, c.size-off, from.size-off)
@@ -94,7 +94,7 @@ func (c *content) put(from *content, s int64) {
 	copy(c.own(off)[:n], from.read(off))
 }
 
-// sectors is a set of them: a bit each.
+// sectors is a bitmap of sector numbers.
 type sectors []uint64
 
 func (s *sectors) add(from, to int64) {

@@ -1,14 +1,15 @@
-// Package crashfs is a file system in memory that loses power. It keeps what was synced and a random part of what was
-// not: bytes in torn 512-byte sectors, sizes, and created, renamed and removed names. It returns errors on demand.
+// Package crashfs is an in-memory file system that simulates power loss. A crash keeps everything that was synced and a
+// random part of the rest: 512-byte sectors, file sizes, and created, renamed or removed names. It can also inject
+// errors.
 //
-// The model is harsher than most file systems: a synced file's name is lost unless its folder was synced too, and
-// unsynced sectors and names survive in any order. After a failed sync some of the dirty sectors count as clean
-// though they never reached the disk: reads still show them, and no later sync writes them.
+// The model is harsher than most real file systems. A synced file is lost unless its directory was synced too, and
+// unsynced sectors and names survive in any order. After a failed sync, some dirty sectors are marked clean without
+// having reached the disk: reads still return them, but no later sync writes them.
 //
 //	fs := crashfs.New(seed)
-//	fs.CrashAt(7)              // power goes at the 7th sync, before it does anything
+//	fs.CrashAt(7)              // power fails just before the 7th sync
 //	... work until ErrCrashed ...
-//	fs = fs.Crash()            // what the disk held
+//	fs = fs.Crash()            // what survived on disk
 package crashfs
 
 import (
@@ -23,13 +24,13 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// Sector is what a disk writes as a whole.
+// Sector is the size of an atomic disk write.
 const Sector = 512
 
-// ErrCrashed: the power went, or the process was killed; every call of the old FS and its files returns it.
+// ErrCrashed is returned by every operation on an FS and its files after a power loss or a kill.
 var ErrCrashed = errors.New("crashfs: crashed")
 
-// ErrLie, from a hook, makes a sync of a file or folder a lie: it succeeds and makes nothing durable.
+// ErrLie, returned by a hook, makes a sync report success without making anything durable.
 var ErrLie = errors.New("crashfs: a sync that lies")
 
 // Op names an operation for a hook.
@@ -48,8 +49,8 @@ const (
 	OpRemove   Op = "remove"
 )
 
-// FS is one life of the file system, from a start to a crash or kill. It implements vfs.FS; names are absolute paths
-// (a relative one is taken from the root). All calls may be concurrent.
+// FS is the file system as one process sees it, from its start until a crash or kill. It implements vfs.FS and is safe
+// for concurrent use. Relative names are resolved from the root.
 type FS struct {
 	w    *world
 	dead bool // guarded by w.mu
@@ -57,7 +58,7 @@ type FS struct {
 
 var _ vfs.FS = (*FS)(nil)
 
-// world is what lives on when a process is killed: page cache and disk.
+// world is the state that survives a killed process: the page cache and the disk.
 type world struct {
 	mu      sync.Mutex
 	rng     *rand.Rand
@@ -66,12 +67,12 @@ type world struct {
 	crashAt int
 	crashed bool
 	hook    func(op Op, name string) error
-	space   int64 // -1: endless
+	space   int64 // capacity in bytes; -1 for unlimited
 	used    int64
-	group   int // of directory operations that survive together
+	group   int // numbers the groups of directory operations that survive together
 }
 
-// New returns an empty file system whose losses follow seed.
+// New returns an empty file system. seed determines what a crash loses.
 func New(seed uint64) *FS {
 	return &FS{w: newWorld(rand.New(rand.NewPCG(seed, seed^0x9e3779b97f4a7c15)), newDir())}
 }
@@ -80,14 +81,14 @@ func newWorld(rng *rand.Rand, root *node) *world {
 	return &world{rng: rng, root: root, space: -1}
 }
 
-// Syncs returns how many syncs of files and folders there were in this world.
+// Syncs returns the number of file and directory syncs since New or the last Crash.
 func (f *FS) Syncs() int {
 	f.w.mu.Lock()
 	defer f.w.mu.Unlock()
 	return f.w.syncs
 }
 
-// CrashAt has the power go at the n-th sync from now (1: the next), before it does anything. 0: not at all.
+// CrashAt schedules a power loss just before the n-th sync from now (1 is the next). 0 cancels it.
 func (f *FS) CrashAt(n int) {
 	f.w.mu.Lock()
 	defer f.w.mu.Unlock()
@@ -104,16 +105,16 @@ func (f *FS) Crashed() bool {
 	return f.w.crashed
 }
 
-// SetHook has f's operations ask hook first; an error that it returns is the operation's (syscall.EIO,
-// syscall.ENOSPC). It is called with no lock held. nil: no hook.
+// SetHook installs a function that is called, with no lock held, before each operation. If it returns an error, such as
+// syscall.EIO, the operation fails with that error. nil removes the hook.
 func (f *FS) SetHook(hook func(op Op, name string) error) {
 	f.w.mu.Lock()
 	f.w.hook = hook
 	f.w.mu.Unlock()
 }
 
-// SetSpace limits the sum of the files' sizes; what goes beyond gets ENOSPC, a write after what fitted. Negative: no
-// limit.
+// SetSpace limits the total size of all files. Operations that exceed it fail with ENOSPC; a write first stores what
+// fits. A negative value removes the limit.
 func (f *FS) SetSpace(bytes int64) {
 	f.w.mu.Lock()
 	f.w.space = bytes
@@ -127,8 +128,8 @@ func (f *FS) Used() int64 {
 	return f.w.used
 }
 
-// Crash is the loss of power: f and its files are dead, and the result holds what was on the disk. It may be called
-// more than once; each result is another possible outcome.
+// Crash simulates a power loss: f and its files stop working, and the result holds what survived on disk. Each further
+// call returns another possible outcome.
 func (f *FS) Crash() *FS {
 	w := f.w
 	w.mu.Lock()
@@ -140,7 +141,7 @@ func (f *FS) Crash() *FS {
 	return &FS{w: next}
 }
 
-// Kill is kill -9: f and its files are dead, the page cache lives. What was not synced still is not.
+// Kill simulates kill -9: f and its files stop working, but the page cache survives, and unsynced data stays unsynced.
 func (f *FS) Kill() *FS {
 	w := f.w
 	w.mu.Lock()
@@ -167,7 +168,7 @@ func (f *FS) Flip(name string, off int64, mask byte) error {
 	return nil
 }
 
-// enter is the start of every operation: w.mu is held on return without error.
+// enter begins every operation. If it returns nil, w.mu is held.
 func (f *FS) enter(op Op, name string) error {
 	w := f.w
 	w.mu.Lock()
@@ -195,7 +196,7 @@ func (f *FS) enter(op Op, name string) error {
 	return nil
 }
 
-// syncPoint counts a sync; false: the power goes now.
+// syncPoint counts a sync. It returns false if the power fails at this point.
 func (w *world) syncPoint() bool {
 	w.syncs++
 	if w.crashAt != 0 && w.syncs >= w.crashAt {
@@ -225,7 +226,7 @@ func (w *world) find(name string) (*node, error) {
 	return n, nil
 }
 
-// parent returns the folder of name, and its last part.
+// parent returns the directory that contains name, and the base name.
 func (w *world) parent(name string) (*node, string, error) {
 	parts := split(name)
 	if len(parts) == 0 {

@@ -6,17 +6,17 @@ import (
 	"syscall"
 )
 
-// node is a file or a folder.
+// node is a file or a directory.
 type node struct {
-	// of a folder; nil for a file
+	// For a directory. The maps are nil for a file.
 	names   map[string]*node // as the process sees it
 	durable map[string]*node // as of the last sync
-	pending []dirOp          // since
+	pending []dirOp          // changes since the last sync
 
-	// of a file
+	// For a file.
 	data  content // as the process sees it
 	disk  content // as of the last sync
-	dirty sectors // of data that a sync would write
+	dirty sectors // sectors of data that the next sync writes
 }
 
 // dirOp sets a name, or removes it (node nil). Operations of one group survive together.
@@ -66,7 +66,7 @@ func (n *node) resize(w *world, size int64) {
 	w.used += size - old
 }
 
-// room is how far the file may grow.
+// room returns the largest size to which the file can grow.
 func (n *node) room(w *world) int64 {
 	if w.space < 0 {
 		return 1 << 62
@@ -100,7 +100,7 @@ func (n *node) sync() {
 	clear(n.dirty)
 }
 
-// loseDirty is a failed sync: some dirty sectors reach the disk, some become clean without it, some stay dirty.
+// loseDirty simulates a failed sync: each dirty sector is written, marked clean without being written, or left dirty.
 func (w *world) loseDirty(name string) {
 	n, err := w.find(name)
 	if err != nil || n.names != nil {
@@ -117,7 +117,7 @@ func (w *world) loseDirty(name string) {
 	})
 }
 
-// survive returns what the disk holds of n after a loss of power.
+// survive returns what remains of n on disk after a power loss.
 func (w *world) survive(n *node, seen map[*node]*node) *node {
 	if s := seen[n]; s != nil {
 		return s
@@ -146,15 +146,15 @@ func (w *world) survive(n *node, seen map[*node]*node) *node {
 			names[op.name] = op.node
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(names)) { // in order, so that a seed always loses the same
+	for _, name := range slices.Sorted(maps.Keys(names)) { // sorted, so that a seed is reproducible
 		s.names[name] = w.survive(names[name], seen)
 	}
 	s.durable = maps.Clone(s.names)
 	return s
 }
 
-// chooser returns a function that says for one thing after the other whether it survives: all, none, those up to some
-// point, or any.
+// chooser returns a function that decides whether each successive item survives. It keeps all items, none, a prefix or
+// a random subset.
 func (w *world) chooser() func() bool {
 	switch w.rng.IntN(5) {
 	case 0:

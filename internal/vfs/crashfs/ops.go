@@ -20,7 +20,7 @@ func pathErr(op Op, name string, err error) error {
 	return &fs.PathError{Op: string(op), Path: name, Err: err}
 }
 
-// OpenFile opens or makes a file.
+// OpenFile opens or creates a file.
 func (f *FS) OpenFile(name string, flag int, _ fs.FileMode) (vfs.File, error) {
 	if err := f.enter(OpOpen, name); err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func (f *FS) OpenFile(name string, flag int, _ fs.FileMode) (vfs.File, error) {
 	return &file{fs: f, n: n, name: name, readOnly: flag&(os.O_RDWR|os.O_WRONLY) == 0}, nil
 }
 
-// Remove removes a file or an empty folder.
+// Remove removes a file or an empty directory.
 func (f *FS) Remove(name string) error {
 	if err := f.enter(OpRemove, name); err != nil {
 		return err
@@ -98,7 +98,7 @@ func (w *world) removeAll(n *node) {
 	}
 }
 
-// Rename moves a name, replacing what stands at the new one.
+// Rename renames a file or directory, replacing newName if it exists.
 func (f *FS) Rename(oldName, newName string) error {
 	if err := f.enter(OpRename, oldName); err != nil {
 		return err
@@ -128,7 +128,7 @@ func (f *FS) Rename(oldName, newName string) error {
 	return nil
 }
 
-// MkdirAll makes a folder and those above it.
+// MkdirAll creates a directory and its parents.
 func (f *FS) MkdirAll(name string, _ fs.FileMode) error {
 	if err := f.enter(OpOpen, name); err != nil {
 		return err
@@ -153,7 +153,7 @@ func (f *FS) MkdirAll(name string, _ fs.FileMode) error {
 	return nil
 }
 
-// ReadDir lists a folder in the order of names.
+// ReadDir lists a directory, sorted by name.
 func (f *FS) ReadDir(name string) ([]fs.DirEntry, error) {
 	if err := f.enter(OpRead, name); err != nil {
 		return nil, err
@@ -174,7 +174,7 @@ func (f *FS) ReadDir(name string) ([]fs.DirEntry, error) {
 	return out, nil
 }
 
-// Stat describes a file or folder.
+// Stat describes a file or directory.
 func (f *FS) Stat(name string) (fs.FileInfo, error) {
 	if err := f.enter(OpRead, name); err != nil {
 		return nil, err
@@ -187,7 +187,7 @@ func (f *FS) Stat(name string) (fs.FileInfo, error) {
 	return n.info(filepath.Base(name)), nil
 }
 
-// SyncDir makes the names in a folder durable. A failing hook leaves them as they were.
+// SyncDir makes a directory's entries durable. If the hook fails it, nothing becomes durable.
 func (f *FS) SyncDir(name string) error {
 	if err := f.enter(OpSyncDir, name); err != nil {
 		return lie(err)
@@ -207,7 +207,7 @@ func (f *FS) SyncDir(name string) error {
 	return nil
 }
 
-// lie is the answer of a sync to which the hook said err.
+// lie turns a hook's ErrLie into success.
 func lie(err error) error {
 	if errors.Is(err, ErrLie) {
 		return nil
@@ -215,7 +215,7 @@ func lie(err error) error {
 	return err
 }
 
-// Free returns what SetSpace leaves.
+// Free returns the free and total space according to SetSpace.
 func (f *FS) Free(string) (free, total uint64, err error) {
 	f.w.mu.Lock()
 	defer f.w.mu.Unlock()

@@ -1,5 +1,6 @@
-// Package staging makes a folder out of sight and shows it when it is durable: after a crash it is there whole or not at all. However
-// many files are made in it, and however often each is synced, it costs the disk a few syncs, or a share in one.
+// Package staging creates a directory atomically. The directory is built under a temporary name and renamed once it is
+// durable, so after a crash it is either complete or absent. Syncs are deferred until then, so the cost is a few syncs,
+// or a share of one file system sync, however often the files are synced.
 package staging
 
 import (
@@ -14,44 +15,46 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// Suffix of a folder that is being made. What a crash leaves of one is worth nothing.
+// Suffix marks a directory under construction. One that remains after a crash can be deleted.
 const Suffix = ".new"
 
-// Options say how the folder becomes durable. Zero values work.
+// Options control how the directory is made durable. The zero value works.
 type Options struct {
-	// SyncAll makes all that the file system was given durable, and fails if any of it may not be. done false: it does not do that
-	// here and now, and each file is synced by itself.
+	// SyncAll syncs the whole file system, and fails if any data may not be durable. If it returns done == false, each
+	// file is synced separately.
 	SyncAll func() (done bool, err error)
-	// SyncParent makes the names in the folder above durable. Default: SyncDir.
+	// SyncParent syncs the parent directory. The default calls SyncDir.
 	SyncParent func() error
 }
 
-// Folder is the file system for the one goroutine that makes a folder. Names in the folder are those that it will have. Until Commit a
-// sync is put off; afterwards every call goes to the file system below, and calls may overlap.
-type Folder struct {
+// Dir is the file system through which one goroutine builds a directory. Callers use the final paths. Until Commit,
+// syncs are deferred. After Commit, every call passes through to the underlying file system, and calls may be
+// concurrent.
+type Dir struct {
 	vfs.FS
-	o       Options
-	dir, at string // where the folder is to be, and where it is until then
-	shown   atomic.Bool
+	o         Options
+	dir, at   string // the final and the temporary path
+	committed atomic.Bool
 
-	mu    sync.Mutex // guards what follows
-	files []*file    // whose sync was put off
+	mu    sync.Mutex // guards files and dirs
+	files []*file    // files with a deferred sync
 	dirs  map[string]bool
 }
 
-// New prepares the making of dir, which must not exist. The folder above does.
-func New(fsys vfs.FS, dir string, o Options) *Folder {
+// New stages dir, which must not exist. Its parent must exist.
+func New(fsys vfs.FS, dir string, o Options) *Dir {
 	if o.SyncAll == nil {
 		o.SyncAll = func() (bool, error) { return false, nil }
 	}
 	if o.SyncParent == nil {
 		o.SyncParent = func() error { return fsys.SyncDir(filepath.Dir(dir)) }
 	}
-	return &Folder{FS: fsys, o: o, dir: dir, at: dir + Suffix, dirs: map[string]bool{}}
+	return &Dir{FS: fsys, o: o, dir: dir, at: dir + Suffix, dirs: map[string]bool{}}
 }
 
-// Commit makes the folder durable and gives it its name. On an error the folder is not there, or may go with a crash.
-func (s *Folder) Commit() error {
+// Commit makes the directory durable and renames it to its final path. After an error, the directory is absent or may
+// be lost in a crash.
+func (s *Dir) Commit() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.sync(); err != nil {
@@ -63,12 +66,12 @@ func (s *Folder) Commit() error {
 	if err := s.FS.Rename(s.at, s.dir); err != nil {
 		return err
 	}
-	s.shown.Store(true)
+	s.committed.Store(true)
 	return s.o.SyncParent()
 }
 
-// sync makes all that is in the folder durable.
-func (s *Folder) sync() error {
+// sync makes the directory's contents durable.
+func (s *Dir) sync() error {
 	if done, err := s.o.SyncAll(); done || err != nil {
 		return err
 	}
@@ -85,10 +88,10 @@ func (s *Folder) sync() error {
 	return nil
 }
 
-// release closes the files that were only open for their sync.
-func (s *Folder) release() (err error) {
+// release closes the files that were kept open only for their deferred sync.
+func (s *Dir) release() (err error) {
 	for _, f := range s.files {
-		f.late = false
+		f.deferred = false
 		if f.closed {
 			err = errors.Join(err, f.File.Close())
 		}
@@ -97,19 +100,19 @@ func (s *Folder) release() (err error) {
 	return err
 }
 
-// Discard removes what there is of a folder that was not committed. Its files must be closed.
-func (s *Folder) Discard() error {
+// Discard removes the directory unless it was committed. Its files must be closed.
+func (s *Dir) Discard() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.shown.Load() {
+	if s.committed.Load() {
 		return nil
 	}
 	return errors.Join(s.release(), s.FS.RemoveAll(s.at))
 }
 
-// name is where a name is now.
-func (s *Folder) name(name string) string {
-	if s.shown.Load() {
+// name translates a final path to the current one.
+func (s *Dir) name(name string) string {
+	if s.committed.Load() {
 		return name
 	}
 	if rest, ok := strings.CutPrefix(name, s.dir); ok && (rest == "" || rest[0] == filepath.Separator || rest[0] == '/') {
@@ -118,31 +121,31 @@ func (s *Folder) name(name string) string {
 	return name
 }
 
-func (s *Folder) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+func (s *Dir) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
 	f, err := s.FS.OpenFile(s.name(name), flag, perm)
-	if err != nil || s.shown.Load() {
+	if err != nil || s.committed.Load() {
 		return f, err
 	}
 	return &file{File: f, s: s}, nil
 }
 
-func (s *Folder) Remove(name string) error    { return s.FS.Remove(s.name(name)) }
-func (s *Folder) RemoveAll(name string) error { return s.FS.RemoveAll(s.name(name)) }
-func (s *Folder) Rename(oldName, newName string) error {
+func (s *Dir) Remove(name string) error    { return s.FS.Remove(s.name(name)) }
+func (s *Dir) RemoveAll(name string) error { return s.FS.RemoveAll(s.name(name)) }
+func (s *Dir) Rename(oldName, newName string) error {
 	return s.FS.Rename(s.name(oldName), s.name(newName))
 }
 
-func (s *Folder) MkdirAll(name string, perm fs.FileMode) error {
+func (s *Dir) MkdirAll(name string, perm fs.FileMode) error {
 	return s.FS.MkdirAll(s.name(name), perm)
 }
-func (s *Folder) ReadDir(name string) ([]fs.DirEntry, error) { return s.FS.ReadDir(s.name(name)) }
-func (s *Folder) Stat(name string) (fs.FileInfo, error)      { return s.FS.Stat(s.name(name)) }
+func (s *Dir) ReadDir(name string) ([]fs.DirEntry, error) { return s.FS.ReadDir(s.name(name)) }
+func (s *Dir) Stat(name string) (fs.FileInfo, error)      { return s.FS.Stat(s.name(name)) }
 
-// SyncDir is put off for the folder, those in it and the one above.
-func (s *Folder) SyncDir(name string) error {
+// SyncDir is deferred for the staged directory, its subdirectories and its parent.
+func (s *Dir) SyncDir(name string) error {
 	at := s.name(name)
 	switch {
-	case s.shown.Load():
+	case s.committed.Load():
 		return s.FS.SyncDir(name)
 	case at != name:
 		s.mu.Lock()
@@ -155,29 +158,29 @@ func (s *Folder) SyncDir(name string) error {
 	return s.FS.SyncDir(name)
 }
 
-// file is one that was opened before Commit.
+// file is a file that was opened before Commit.
 type file struct {
 	vfs.File
-	s            *Folder
-	late, closed bool // its sync was put off; it is to be closed after it. Guarded by s.mu
+	s                *Dir
+	deferred, closed bool // the sync is deferred; Close was called meanwhile. Guarded by s.mu.
 }
 
 func (f *file) Sync() error {
-	if f.Late() {
+	if f.DeferSync() {
 		return nil
 	}
 	return f.File.Sync()
 }
 
-// Late puts the file's sync off, and says whether it can be: see vfs.Late.
-func (f *file) Late() bool {
-	if f.s.shown.Load() {
+// DeferSync postpones the file's sync until Commit. See vfs.DeferSync.
+func (f *file) DeferSync() bool {
+	if f.s.committed.Load() {
 		return false
 	}
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
-	if !f.late {
-		f.late = true
+	if !f.deferred {
+		f.deferred = true
 		f.s.files = append(f.s.files, f)
 	}
 	return true
@@ -186,7 +189,7 @@ func (f *file) Late() bool {
 func (f *file) Close() error {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
-	if f.late {
+	if f.deferred {
 		f.closed = true
 		return nil
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // fill makes what a new replica has: a file that replaces a temporary one, and one that stays open.
-func fill(s *staging.Folder) (open vfs.File, err error) {
+func fill(s *staging.Dir) (open vfs.File, err error) {
 	if err := s.MkdirAll("/logs/a", 0o755); err != nil {
 		return nil, err
 	}
@@ -30,7 +30,7 @@ func fill(s *staging.Folder) (open vfs.File, err error) {
 	if _, err := f.WriteAt([]byte("entry"), 0); err != nil {
 		return f, err
 	}
-	if !vfs.Late(f) {
+	if !vfs.DeferSync(f) {
 		return f, errors.New("the sync of a file in a new folder is not put off")
 	}
 	return f, s.SyncDir("/logs/a")
@@ -99,7 +99,7 @@ func syncEverything(d *crashfs.FS) error {
 	return errors.Join(err, d.SyncDir(dir), d.SyncDir("/logs"))
 }
 
-// A file that cannot be synced fails the folder, also when it was closed before: nothing of it is shown, and it can be made again.
+// A file that cannot be synced fails the folder, also when it was closed before: nothing of it is committed, and it can be made again.
 func TestFailedSync(t *testing.T) {
 	d := disk(t, 1)
 	bad := errors.New("bad sector")
@@ -132,7 +132,7 @@ func TestFailedSync(t *testing.T) {
 		t.Fatalf("the second attempt: %v", err)
 	}
 	syncs := d.Syncs()
-	if err := errors.Join(f.Sync(), s.SyncDir("/logs/a")); err != nil || d.Syncs() != syncs+2 || vfs.Late(f) {
+	if err := errors.Join(f.Sync(), s.SyncDir("/logs/a")); err != nil || d.Syncs() != syncs+2 || vfs.DeferSync(f) {
 		t.Errorf("after Commit syncs are put off still: %v", err)
 	}
 }
