@@ -9,22 +9,22 @@ import (
 	"time"
 )
 
-// Broker is a broker's configuration with every default resolved. Immutable; With makes another.
+// Broker is a broker's configuration with all defaults resolved. It is immutable; With returns a new one.
 type Broker struct {
-	static, cluster, own map[string]string // as given: file and flags, dynamic for all, dynamic for this broker
+	static, cluster, own map[string]string // raw values: static, dynamic cluster-wide, dynamic per-broker
 	v                    values
 	source               map[string]Source
 	ignored              []*Error
 
-	messageMaxBytes, socketRequestMaxBytes int // parsed: read per request
-	fetchMaxBytes                          int
-	perAddress                             map[string]int
-	superUsers                             []string
-	authorizer, dryRun                     bool
+	socketRequestMaxBytes int // pre-parsed, because every request reads them
+	fetchMaxBytes         int
+	perAddress            map[string]int
+	superUsers            []string
+	authorizer, dryRun    bool
 }
 
-// NewBroker resolves the static configuration (what Load returned). What older versions took and this one refuses is left out,
-// so that an installation starts after an upgrade: Ignored names it.
+// NewBroker resolves the static configuration that Load returned. Values that only older versions accepted are dropped,
+// so that a broker still starts after an upgrade. Ignored lists them.
 func NewBroker(static map[string]string) (*Broker, error) {
 	static = maps.Clone(static)
 	var ignored []*Error
@@ -47,7 +47,7 @@ func NewBroker(static map[string]string) (*Broker, error) {
 			}
 		}
 	}
-	b, more := settle(func() *Broker { return resolveBroker(static, nil, nil) }, func(name string) bool {
+	b, more := dropConflicts(func() *Broker { return resolveBroker(static, nil, nil) }, func(name string) bool {
 		there := has(static, name)
 		delete(static, name)
 		return there
@@ -63,23 +63,23 @@ func NewBroker(static map[string]string) (*Broker, error) {
 	return b, nil
 }
 
-// Ignored names the static settings that are left out: their values were good for older versions only.
+// Ignored lists the static settings whose values only older versions accepted.
 func (b *Broker) Ignored() []*Error { return b.ignored }
 
-// Unused lists the static settings that are Kafka's and have no effect in Balsa, by name.
+// Unused lists, sorted by name, the static settings that exist in Kafka but have no effect in Balsa.
 func (b *Broker) Unused() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(b.static)), func(name string) bool { return !brokerSetting(name).unused })
 }
 
-// Default is a broker's configuration without any setting.
+// Default returns the default broker configuration.
 func Default() *Broker { return resolveBroker(nil, nil, nil) }
 
-// With gives the configuration with the dynamic settings of the metadata over the static ones: cluster for all
-// brokers, own for this one (it wins). The result is usable even when an error is returned: settings that are unknown
-// or wrong (another version wrote them) are left out, and named in the error.
+// With applies dynamic settings from the metadata on top of the static ones. cluster holds those for all brokers, and
+// own those for this broker, which take precedence. The result is usable even if there is an error: unknown or invalid
+// settings, which another version may have written, are skipped and named in the error.
 func (b *Broker) With(cluster, own map[string]string) (*Broker, error) {
 	next, errs := b.resolve(cluster, own)
-	next, left := settle(func() *Broker { return resolveBroker(b.static, next.cluster, next.own) }, func(name string) bool {
+	next, left := dropConflicts(func() *Broker { return resolveBroker(b.static, next.cluster, next.own) }, func(name string) bool {
 		there := has(next.cluster, name) || has(next.own, name)
 		delete(next.cluster, name)
 		delete(next.own, name)
@@ -91,7 +91,7 @@ func (b *Broker) With(cluster, own map[string]string) (*Broker, error) {
 	return next, errors.Join(errs...)
 }
 
-// resolve puts dynamic settings over the static ones. It judges each by itself, and leaves out what is wrong.
+// resolve applies dynamic settings on top of the static ones. It validates each separately and skips invalid ones.
 func (b *Broker) resolve(cluster, own map[string]string) (*Broker, []error) {
 	var errs []error
 	clean := func(m map[string]string) map[string]string {
@@ -107,7 +107,7 @@ func (b *Broker) resolve(cluster, own map[string]string) (*Broker, []error) {
 		}
 		return out
 	}
-	cluster, own = clean(cluster), clean(own) // both before errs is read
+	cluster, own = clean(cluster), clean(own) // must run before errs is read
 	return resolveBroker(b.static, cluster, own), errs
 }
 
@@ -130,16 +130,15 @@ func resolveBroker(static, cluster, own map[string]string) *Broker {
 			b.v[s.Name], b.source[s.Name] = b.v[s.alias], b.source[s.alias]
 		}
 	}
-	b.messageMaxBytes = int(b.v.long("message.max.bytes"))
 	b.socketRequestMaxBytes = int(b.v.long("socket.request.max.bytes"))
 	b.fetchMaxBytes = int(b.v.long("fetch.max.bytes"))
-	b.perAddress, _ = perAddress(b.v["max.connections.per.ip.overrides"]) // checked before
+	b.perAddress, _ = perAddress(b.v["max.connections.per.ip.overrides"]) // already validated
 	b.superUsers = splitUsers(b.v["super.users"])
 	b.authorizer, b.dryRun = b.v["authorizer.class.name"] != "", b.v.bool("balsa.authorizer.dry.run")
 	return b
 }
 
-// listenerSettings are the settings for one listener that somebody has set, by name.
+// listenerSettings returns the per-listener settings that are set, sorted by name.
 func (b *Broker) listenerSettings() []*Setting {
 	var out []*Setting
 	for _, set := range []map[string]string{b.static, b.cluster, b.own} {
@@ -155,7 +154,7 @@ func (b *Broker) listenerSettings() []*Setting {
 
 func has(m map[string]string, k string) bool { _, ok := m[k]; return ok }
 
-// ValidateBroker says whether a broker setting may be changed to value while brokers run, for one broker or for all.
+// ValidateBroker checks whether a broker setting may be changed dynamically to value.
 func ValidateBroker(name, value string) error {
 	s := brokerSetting(name)
 	switch {
@@ -167,12 +166,12 @@ func ValidateBroker(name, value string) error {
 	return s.Check(value)
 }
 
-// Get is any setting's resolved value; ok false: null or unknown.
+// Get returns a setting's resolved value, or false if the setting is null or unknown.
 func (b *Broker) Get(name string) (string, bool) { v, ok := b.v[name]; return v, ok }
 
 func (b *Broker) ms(name string) time.Duration { return millis(b.v.long(name)) }
 
-// Who and where. Lists are as given, split; empty means not set.
+// Identity and addresses. An empty result means that the setting is not set.
 
 func (b *Broker) NodeID() int32                 { return int32(b.v.long("node.id")) }
 func (b *Broker) Rack() string                  { return b.v["broker.rack"] }
@@ -189,7 +188,7 @@ func (b *Broker) Join() []string                { return SplitList(b.v["balsa.jo
 func (b *Broker) LogLevel() string              { return b.v["balsa.log.level"] }
 func (b *Broker) LogFormat() string             { return b.v["balsa.log.format"] }
 
-// BootstrapExpect is 1 without a setting, or 0 with balsa.join (safety rule 3).
+// BootstrapExpect defaults to 1, or to 0 if balsa.join is set (safety rule 3).
 func (b *Broker) BootstrapExpect() int {
 	if has(b.v, "balsa.bootstrap.expect") {
 		return int(b.v.long("balsa.bootstrap.expect"))
@@ -212,14 +211,13 @@ func (b *Broker) MaxPartitionsPerTopic() int {
 }
 func (b *Broker) MinInsyncReplicas() int { return int(b.v.long("min.insync.replicas")) }
 
-// DefaultReplicationFactor is -1 when it is not set: the controller then takes min(3, bootstrap-expect) of the cluster.
+// DefaultReplicationFactor is -1 if not set. The controller then derives it from the cluster size, up to 3.
 func (b *Broker) DefaultReplicationFactor() int16 {
 	return int16(b.v.long("default.replication.factor"))
 }
 
 // Requests and connections.
 
-func (b *Broker) MessageMaxBytes() int       { return b.messageMaxBytes }
 func (b *Broker) SocketRequestMaxBytes() int { return b.socketRequestMaxBytes }
 func (b *Broker) FetchMaxBytes() int         { return b.fetchMaxBytes }
 func (b *Broker) FetchSessionSlots() int {
@@ -227,7 +225,7 @@ func (b *Broker) FetchSessionSlots() int {
 }
 func (b *Broker) MaxConnections() int { return int(b.v.long("max.connections")) }
 
-// MaxConnectionsFrom is the limit for one address, which is written as net.IP writes it.
+// MaxConnectionsFrom returns the connection limit for ip, which must be in the format of net.IP.String.
 func (b *Broker) MaxConnectionsFrom(ip string) int {
 	if n, ok := b.perAddress[ip]; ok {
 		return n
@@ -235,14 +233,15 @@ func (b *Broker) MaxConnectionsFrom(ip string) int {
 	return int(b.v.long("max.connections.per.ip"))
 }
 
-// QueuedMaxBytes has room for one request of the largest size.
+// QueuedMaxBytes is queued.max.request.bytes, raised to fit one request of the maximum size.
 func (b *Broker) QueuedMaxBytes() int64 {
 	return max(b.v.long("queued.max.request.bytes"), int64(b.socketRequestMaxBytes))
 }
 
-// PartialInputMaxBytes is the memory for input that clients have partly sent. It has room for one request or message of the largest size.
+// PartialInputMaxBytes limits the memory for partly received input. It is raised to fit one request or message of the
+// maximum size.
 func (b *Broker) PartialInputMaxBytes() int64 {
-	const frames = 1 << 20 // what an AMQP connection holds beside the body of a message
+	const frames = 1 << 20 // an AMQP connection's buffers besides the message body
 	return max(b.v.long("balsa.partial.input.max.bytes"), int64(b.socketRequestMaxBytes), int64(b.AMQPMaxMessageBytes())+frames)
 }
 
@@ -263,22 +262,22 @@ func (b *Broker) RetentionCheckInterval() time.Duration {
 	return b.ms("log.retention.check.interval.ms")
 }
 
-// CleanerEnabled says whether logs are compacted here.
+// CleanerEnabled reports whether this broker compacts logs.
 func (b *Broker) CleanerEnabled() bool          { return b.v.bool("log.cleaner.enable") }
 func (b *Broker) CleanerThreads() int           { return int(b.v.long("log.cleaner.threads")) }
 func (b *Broker) CleanerBackoff() time.Duration { return b.ms("log.cleaner.backoff.ms") }
 
-// CleanerBufferBytes is for the maps of keys of all cleaner threads together, CleanerLoad how full they may get.
+// CleanerBufferBytes is the total size of all cleaner threads' key maps, and CleanerLoad is their maximum load factor.
 func (b *Broker) CleanerBufferBytes() int64 { return b.v.long("log.cleaner.dedupe.buffer.size") }
 
 func (b *Broker) CleanerLoad() float64 { return b.v.float("log.cleaner.io.buffer.load.factor") }
 
-// CleanerBytesPerSecond that compaction reads and writes at most.
+// CleanerBytesPerSecond limits the I/O of compaction.
 func (b *Broker) CleanerBytesPerSecond() float64 {
 	return b.v.float("log.cleaner.io.max.bytes.per.second")
 }
 
-// ScrubBytesPerSecond of the background check of logs; 0: none.
+// ScrubBytesPerSecond limits the read rate of the log scrubber; 0 disables it.
 func (b *Broker) ScrubBytesPerSecond() int64          { return b.v.long("balsa.scrub.bytes.per.second") }
 func (b *Broker) ScrubInterval() time.Duration        { return b.ms("balsa.scrub.interval.ms") }
 func (b *Broker) ReplicaLagTimeMax() time.Duration    { return b.ms("replica.lag.time.max.ms") }
@@ -288,12 +287,12 @@ func (b *Broker) ProducerIDExpiration() time.Duration { return b.ms("producer.id
 func (b *Broker) LeaderThrottledRate() int64   { return b.v.long(LeaderThrottledRate) }
 func (b *Broker) FollowerThrottledRate() int64 { return b.v.long(FollowerThrottledRate) }
 
-// RaiseReplicationFactor says that topics with the default replication factor get more replicas when brokers come.
+// RaiseReplicationFactor reports whether topics with the default replication factor gain replicas when brokers join.
 func (b *Broker) RaiseReplicationFactor() bool {
 	return b.v.bool("balsa.replication.factor.raise.enable")
 }
 
-// AutoRebalance says that the controller evens brokers out by itself.
+// AutoRebalance reports whether the controller balances replicas across brokers automatically.
 func (b *Broker) AutoRebalance() bool { return b.v.bool("balsa.rebalance.enable") }
 
 // ReadFromFollowers says whether consumers are sent to a replica in their rack (KIP-392).
@@ -305,13 +304,13 @@ func (b *Broker) LeaderImbalanceCheckInterval() time.Duration {
 	return 1000 * b.ms("leader.imbalance.check.interval.seconds")
 }
 
-// JournalBytes is the size of each of the journal's two files; 0: there is none.
+// JournalBytes is the size of each of the journal's two files; 0 disables the journal.
 func (b *Broker) JournalBytes() int64 { return b.v.long("balsa.journal.bytes") }
 
-// ClockMaxOffset is how far a clock may be from the others' before nothing is deleted by age (safety rule 19); 0: no limit.
+// ClockMaxOffset is the clock skew beyond which time-based retention is suspended (safety rule 19); 0 means no limit.
 func (b *Broker) ClockMaxOffset() time.Duration { return b.ms("balsa.clock.max.offset.ms") }
 
-// DiskMinFree is the room below which produce is refused on a disk of that size (safety rule 14).
+// DiskMinFree returns the free space below which writes are rejected, for a disk of the given size (safety rule 14).
 func (b *Broker) DiskMinFree(diskBytes int64) int64 {
 	if n := b.v.long("balsa.disk.min.free.bytes"); n >= 0 {
 		return n
@@ -319,7 +318,7 @@ func (b *Broker) DiskMinFree(diskBytes int64) int64 {
 	return min(1<<30, diskBytes/20)
 }
 
-// Controller, and what it does with brokers that leave.
+// The controller and decommissioning.
 
 func (b *Broker) ControllerVoters() int { return int(b.v.long("balsa.controller.voters")) }
 
@@ -328,7 +327,7 @@ func (b *Broker) ControllerVoterTimeout() time.Duration {
 }
 func (b *Broker) DecommissionMoves() int { return int(b.v.long("balsa.decommission.moves")) }
 
-// Raft of a partition.
+// Raft timing of partitions.
 
 func (b *Broker) RaftHeartbeat() time.Duration   { return b.ms("balsa.raft.heartbeat.timeout.ms") }
 func (b *Broker) RaftElection() time.Duration    { return b.ms("balsa.raft.election.timeout.ms") }

@@ -12,12 +12,12 @@ import (
 	"strings"
 )
 
-// kafkaWords is the reason of a check, spelt as Kafka spells it, for people who know those messages.
-type kafkaWords string
+// kafkaError is a validation error in Kafka's exact wording, which its users recognize.
+type kafkaError string
 
-func (w kafkaWords) Error() string { return string(w) }
+func (w kafkaError) Error() string { return string(w) }
 
-// Checks. Each comes with its words for the documentation.
+// Each of the following functions returns a validator and its description for the documentation.
 
 func atLeast(n int64) (func(string) error, string) { return between(n, math.MaxInt64) }
 
@@ -32,19 +32,19 @@ func between(lo, hi int64) (func(string) error, string) {
 		case err != nil:
 			return err
 		case n < lo:
-			return kafkaWords(fmt.Sprintf("Value must be at least %d", lo))
+			return kafkaError(fmt.Sprintf("Value must be at least %d", lo))
 		case n > hi:
-			return kafkaWords(fmt.Sprintf("Value must be no more than %d", hi))
+			return kafkaError(fmt.Sprintf("Value must be no more than %d", hi))
 		}
 		return nil
 	}, words
 }
 
-// orForever is for times: at least 1, or -1 for no end. 0 would mean that everything goes at once.
+// orForever accepts a time of at least 1, or -1 for no limit. 0 would make everything expire immediately.
 func orForever() (func(string) error, string) {
 	return func(v string) error {
 		if n, err := strconv.ParseInt(v, 10, 64); err != nil || n < -1 || n == 0 {
-			return kafkaWords("Value must be -1 (no limit) or at least 1")
+			return kafkaError("Value must be -1 (no limit) or at least 1")
 		}
 		return nil
 	}, "-1 or [1,...]"
@@ -54,7 +54,7 @@ func orForever() (func(string) error, string) {
 func shareReset() (func(string) error, string) {
 	return func(v string) error {
 		if _, ok := resetAge(v); !ok && v != "latest" && v != "earliest" {
-			return kafkaWords("String must be one of: latest, earliest, by_duration:PnDTnHnMn.nS")
+			return kafkaError("String must be one of: latest, earliest, by_duration:PnDTnHnMn.nS")
 		}
 		return nil
 	}, "[latest, earliest, by_duration:PnDTnHnMn.nS]"
@@ -63,23 +63,23 @@ func shareReset() (func(string) error, string) {
 func ratio() (func(string) error, string) {
 	return func(v string) error {
 		if f, err := strconv.ParseFloat(v, 64); err != nil || f < 0 || f > 1 {
-			return kafkaWords("Value must be between 0 and 1")
+			return kafkaError("Value must be between 0 and 1")
 		}
 		return nil
 	}, "[0,...,1]"
 }
 
-// positive is for numbers without a smallest one.
+// positive accepts any floating-point number above 0.
 func positive() (func(string) error, string) {
 	return func(v string) error {
 		if f, err := strconv.ParseFloat(v, 64); err != nil || f <= 0 {
-			return kafkaWords("Value must be above 0")
+			return kafkaError("Value must be above 0")
 		}
 		return nil
 	}, "(0,...]"
 }
 
-// inAnyCase lets a check see lower case only.
+// inAnyCase makes a validator case-insensitive.
 func inAnyCase(check func(string) error, words string) (func(string) error, string) {
 	return func(v string) error { return check(strings.ToLower(v)) }, words + ", in any case"
 }
@@ -88,7 +88,7 @@ func oneOf(of ...string) (func(string) error, string) {
 	words := "[" + strings.Join(of, ", ") + "]"
 	return func(v string) error {
 		if !slices.Contains(of, v) {
-			return kafkaWords(fmt.Sprintf("String must be one of: %s", strings.Join(of, ", ")))
+			return kafkaError(fmt.Sprintf("String must be one of: %s", strings.Join(of, ", ")))
 		}
 		return nil
 	}, words
@@ -97,7 +97,7 @@ func oneOf(of ...string) (func(string) error, string) {
 func replicationFactor() (func(string) error, string) {
 	return func(v string) error {
 		if n, err := strconv.Atoi(v); err != nil || n == 0 || n < -1 || n > 32767 {
-			return kafkaWords("Value must be -1 or at least 1")
+			return kafkaError("Value must be -1 or at least 1")
 		}
 		return nil
 	}, "-1 or [1,...,32767]"
@@ -114,7 +114,7 @@ func throttledReplica(v string) (partition, broker int32, ok bool) {
 func throttled() (func(string) error, string) {
 	return func(v string) error {
 		if _, _, ok := throttledReplica(v); !ok && v != "*" {
-			return kafkaWords("must be the literal '*' or a list of replicas in the following format: [partitionId]:[brokerId],[partitionId]:[brokerId],...")
+			return kafkaError("must be the literal '*' or a list of replicas in the following format: [partitionId]:[brokerId],[partitionId]:[brokerId],...")
 		}
 		return nil
 	}, "[partitionId:brokerId],... or *"
@@ -149,7 +149,8 @@ func gzipLevel(v string) error {
 	return check(v)
 }
 
-// oneDirectory refuses the lists of Kafka's log.dirs. A folder that has a comma in its name and is there already goes on being used.
+// oneDirectory rejects a list in log.dirs, which Kafka allows. An existing directory with a comma in its name is
+// accepted.
 func oneDirectory() (func(string) error, string) {
 	return func(v string) error {
 		if !strings.Contains(v, ",") {

@@ -2,20 +2,19 @@ package config
 
 import (
 	"errors"
-	"maps"
 	"regexp/syntax"
 	"slices"
 	"strings"
 )
 
 // noTelemetry explains why the settings of client metrics do nothing.
-const noTelemetry = "Balsa keeps subscriptions and does not ask clients for their metrics."
+const noTelemetry = "Balsa stores subscriptions but does not collect metrics from clients."
 
-// clientMetricsSettings are those of a subscription to metrics of clients (resource type CLIENT_METRICS, KIP-714).
+// clientMetricsSettings are the settings of a client metrics subscription (resource type CLIENT_METRICS, KIP-714).
 var clientMetricsSettings = []*Setting{
 	clientMetricsRow("interval.ms", Int, "300000", "How often clients send their metrics.").with(between(100, 3_600_000)),
-	clientMetricsRow("match", List, "", "Which clients: `client_id=REGEX` and the like, all of which have to match.").with(clientMatch()),
-	clientMetricsRow("metrics", List, "", "Prefixes of the names of the metrics; `*`: all.").any(),
+	clientMetricsRow("match", List, "", "Selects clients with conditions such as `client_id=REGEX`. All conditions must match.").with(clientMatch()),
+	clientMetricsRow("metrics", List, "", "The prefixes of the metric names to collect, or `*` for all metrics.").any(),
 }
 
 func clientMetricsRow(name string, t Type, def, doc string) Setting {
@@ -37,16 +36,7 @@ func clientMatch() (func(string) error, string) {
 
 // ValidateClientMetrics checks the settings of a subscription. The error is an *Error.
 func ValidateClientMetrics(set map[string]string) error {
-	for _, name := range slices.Sorted(maps.Keys(set)) {
-		s := clientByName[name]
-		if s == nil {
-			return unknown(ScopeClientMetrics, name)
-		}
-		if err := s.Check(set[name]); err != nil {
-			return err
-		}
-	}
-	return nil
+	return validateEach(ScopeClientMetrics, set)
 }
 
 // DescribeClientMetrics lists every setting of a subscription.

@@ -198,10 +198,10 @@ func TestBrokerDynamic(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "num.partitions") {
 		t.Error(err)
 	}
-	if b.MessageMaxBytes() != 5 || b.NumPartitions() != 1 || b.DiskMinFree(1<<40) != 0 {
-		t.Error(b.MessageMaxBytes(), b.NumPartitions(), b.DiskMinFree(1<<40))
+	if b.v.long("message.max.bytes") != 5 || b.NumPartitions() != 1 || b.DiskMinFree(1<<40) != 0 {
+		t.Error(b.v.long("message.max.bytes"), b.NumPartitions(), b.DiskMinFree(1<<40))
 	}
-	if back, err := b.With(nil, nil); err != nil || back.MessageMaxBytes() != 1048588 {
+	if back, err := b.With(nil, nil); err != nil || back.v.long("message.max.bytes") != 1048588 {
 		t.Error("a dynamic setting outlived its removal")
 	}
 }

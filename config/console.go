@@ -12,10 +12,10 @@ const (
 	ConsoleNowhere    = "nowhere"
 )
 
-// ConsoleAnonymous says from where visitors without a login may see records and change things.
+// ConsoleAnonymous says from where unauthenticated visitors may read records and make changes.
 func (b *Broker) ConsoleAnonymous() string { return b.v["balsa.console.anonymous.access"] }
 
-// ConsoleHosts are further names under which browsers reach the broker.
+// ConsoleHosts are additional host names under which browsers reach the broker.
 func (b *Broker) ConsoleHosts() []string { return SplitList(b.v["balsa.console.hosts"]) }
 
 // ConsoleSession is how long a login to the console lasts.
@@ -24,7 +24,7 @@ func (b *Broker) ConsoleSession() time.Duration { return b.ms("balsa.console.ses
 // ConsumerStuckAfter is how long a consumer may make no progress before the diagnosis names it.
 func (b *Broker) ConsumerStuckAfter() time.Duration { return b.ms("balsa.consumer.stuck.ms") }
 
-// OpenListener says whether some Kafka listener serves clients that do not log in.
+// OpenListener reports whether any Kafka listener serves unauthenticated clients.
 func (b *Broker) OpenListener() bool {
 	return slices.ContainsFunc(listenersOf(b.v["listeners"]), b.IsOpen)
 }

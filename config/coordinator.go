@@ -18,20 +18,21 @@ func (b *Broker) GroupInitialRebalanceDelay() time.Duration {
 }
 func (b *Broker) GroupMaxSize() int { return int(b.v.long("group.max.size")) }
 
-// Groups of KIP-848. Session timeout and heartbeat interval of a group: ResolveGroup.
+// KIP-848 consumer groups. ResolveGroup provides a group's session timeout and heartbeat interval.
 
-// ConsumerGroups says whether groups of KIP-848 are served.
+// ConsumerGroups reports whether the KIP-848 protocol is enabled.
 func (b *Broker) ConsumerGroups() bool {
 	return slices.Contains(SplitList(b.v["group.coordinator.rebalance.protocols"]), "consumer")
 }
 func (b *Broker) ConsumerGroupMaxSize() int { return int(b.v.long("group.consumer.max.size")) }
 
-// ConsumerGroupAssignors are "uniform" and "range", or one of them; the first is the default.
+// ConsumerGroupAssignors lists the enabled assignors ("uniform", "range"). The first is the default.
 func (b *Broker) ConsumerGroupAssignors() []string {
 	return SplitList(b.v["group.consumer.assignors"])
 }
 
-// ConsumerGroupUpgrade says whether a classic group with members may become one of KIP-848, Downgrade the reverse.
+// ConsumerGroupUpgrade reports whether a non-empty classic group may be converted to KIP-848. ConsumerGroupDowngrade is
+// the reverse.
 func (b *Broker) ConsumerGroupUpgrade() bool {
 	p := strings.ToLower(b.v["group.consumer.migration.policy"])
 	return p == "upgrade" || p == "bidirectional"
@@ -91,28 +92,29 @@ func (b *Broker) TransactionTopicMinInsync() int {
 	return int(b.v.long("transaction.state.log.min.isr"))
 }
 
-// TransactionAbortInterval is the time between two looks for transactions that timed out.
+// TransactionAbortInterval is how often the coordinator checks for timed-out transactions.
 func (b *Broker) TransactionAbortInterval() time.Duration {
 	return b.ms("transaction.abort.timed.out.transaction.cleanup.interval.ms")
 }
 
-// TransactionalIDExpirationInterval is the time between two looks for transactional ids that expired.
+// TransactionalIDExpirationInterval is how often the coordinator checks for expired transactional ids.
 func (b *Broker) TransactionalIDExpirationInterval() time.Duration {
 	return b.ms("transaction.remove.expired.transaction.cleanup.interval.ms")
 }
 
-// VerifyTransactions says whether a partition is asked after before a transaction's first record is appended.
+// VerifyTransactions reports whether a leader verifies with the coordinator that a partition belongs to a transaction
+// before it appends the transaction's first record.
 func (b *Broker) VerifyTransactions() bool {
 	return b.v.bool("transaction.partition.verification.enable")
 }
 
-// AddPartitionsRetry is the pause before a partition whose transaction waits for the end of the one before is added again,
-// and for how long that goes on.
+// AddPartitionsRetry returns the backoff and the time limit for retrying to add a partition while the previous
+// transaction is still completing.
 func (b *Broker) AddPartitionsRetry() (pause, limit time.Duration) {
 	return b.ms("add.partitions.to.txn.retry.backoff.ms"), b.ms("add.partitions.to.txn.retry.backoff.max.ms")
 }
 
-// Client quotas: samples, and the length of one.
+// QuotaWindows returns the number and length of the samples for client quotas.
 
 func (b *Broker) QuotaWindows() (num int, size time.Duration) {
 	return int(b.v.long("quota.window.num")), 1000 * b.ms("quota.window.size.seconds")

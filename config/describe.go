@@ -5,25 +5,25 @@ import (
 	"slices"
 )
 
-// Synonym is one place that gives, or would give, a setting its value.
+// Synonym is one source of a setting's value, as in DescribeConfigs.
 type Synonym struct {
 	Name, Value string
 	Null        bool
 	Source      Source
 }
 
-// Entry is a described setting.
+// Entry is the description of a setting, as in DescribeConfigs.
 type Entry struct {
 	Name, Value string
-	Null        bool // the value is null
+	Null        bool
 	Type        Type
 	Source      Source
 	ReadOnly    bool
 	Sensitive   bool
-	// Synonyms in the order of precedence, the value in force first.
+	// Synonyms are in order of precedence, starting with the effective value.
 	Synonyms []Synonym
 	Doc      string
-	// Alias: the setting is another name of the one that Synonyms tells. Unused: it is Kafka's and has no effect in Balsa.
+	// Alias marks another name for the setting in Synonyms. Unused marks a Kafka setting that has no effect in Balsa.
 	Alias, Unused bool
 }
 
@@ -38,12 +38,12 @@ func (s *Setting) entry() Entry {
 	return e
 }
 
-// DescribeTopic lists every topic setting as it is in force for a topic with these overrides on broker b.
+// DescribeTopic lists the effective settings of a topic with the given overrides on broker b.
 func DescribeTopic(overrides map[string]string, b *Broker) []Entry {
 	return describe(ScopeTopic, SourceTopic, overrides, b)
 }
 
-// DescribeGroup lists every group setting as it is in force for a group with these overrides on broker b.
+// DescribeGroup lists the effective settings of a group with the given overrides on broker b.
 func DescribeGroup(overrides map[string]string, b *Broker) []Entry {
 	return describe(ScopeGroup, SourceGroup, overrides, b)
 }
@@ -52,7 +52,7 @@ func describe(scope Scope, own Source, overrides map[string]string, b *Broker) [
 	var out []Entry
 	for _, s := range Settings(scope) {
 		if _, set := overrides[s.Name]; s.Mode == ReadOnly && !set {
-			continue // says what a topic is, and this one is something else
+			continue // balsa.queue and balsa.stream appear only on topics of that kind
 		}
 		e := s.entry()
 		if v, ok := overrides[s.Name]; ok && s.Check(v) == nil {
@@ -64,7 +64,7 @@ func describe(scope Scope, own Source, overrides map[string]string, b *Broker) [
 		}
 		var defaults []Synonym
 		for _, y := range s.synonyms {
-			for _, p := range b.places(brokerByName[y.name]) {
+			for _, p := range b.sources(brokerByName[y.name]) {
 				if p.Source == SourceDefault {
 					defaults = append(defaults, p)
 					continue
@@ -81,15 +81,15 @@ func describe(scope Scope, own Source, overrides map[string]string, b *Broker) [
 	return out
 }
 
-// Listed says whether people want to see the setting: not a second name, nor one without effect that nobody set.
+// Listed reports whether listings for people show the setting. They hide aliases, and unused settings that are not set.
 func (e *Entry) Listed() bool { return !e.Alias && (!e.Unused || e.Source != SourceDefault) }
 
-// DescribeBroker lists every broker setting as it is in force on b.
+// DescribeBroker lists the effective settings of b.
 func DescribeBroker(b *Broker) []Entry {
 	var out []Entry
 	for _, s := range slices.Concat(Settings(ScopeBroker), b.listenerSettings()) {
 		e := s.entry()
-		e.Synonyms = b.places(s)
+		e.Synonyms = b.sources(s)
 		if len(e.Synonyms) == 0 {
 			e.Null, e.Source = true, SourceDefault
 		} else {
@@ -116,8 +116,8 @@ func DescribeClusterDefaults(cluster map[string]string) []Entry {
 	return out
 }
 
-// places lists where a broker setting has a value, the one in force first.
-func (b *Broker) places(s *Setting) []Synonym {
+// sources lists the values that a broker setting has from each source, in order of precedence.
+func (b *Broker) sources(s *Setting) []Synonym {
 	if s.alias != "" {
 		s = brokerByName[s.alias]
 	}

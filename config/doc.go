@@ -15,16 +15,18 @@ func Markdown() []byte {
 	p := func(format string, a ...any) { fmt.Fprintf(&b, format+"\n", a...) }
 	p("<!-- Made from the table in config/ by `go generate ./config`. Do not edit. -->")
 	p("# Configuration\n")
-	p("Every setting of topics, groups and brokers, with its default. Settings have the names, types and defaults of Apache Kafka wherever Kafka has")
-	p("them. Only `flush.policy` and `balsa.*` are Balsa's own.\n")
-	p("A broker reads its settings from these places. A later one wins:\n")
+	p("This page lists every topic, group and broker setting. Names, types and defaults are those of Apache Kafka,")
+	p("except for the deviations below. Only `flush.policy` and `balsa.*` are specific to Balsa.\n")
+	p("A broker reads its settings from these sources. A later source overrides an earlier one:\n")
 	p("1. `--config-file balsa.yaml`, with lines like `log.retention.ms: 86400000`, or a properties file like Kafka's `server.properties`")
 	p("2. the environment: `BALSA_LOG_RETENTION_MS=86400000`")
 	p("3. `--set log.retention.ms=86400000`, and flags like `--node-id`")
-	p("4. changes while the brokers run: `balsa config set log.retention.ms=86400000`. The column *changes* says which settings allow that\n")
-	p("A `cluster-wide` setting should be the same on all brokers; a value for one broker counts on that broker only. A `read-only` setting needs a")
-	p("restart. An unknown name is an error, but Kafka's settings that [have no effect here](#kafkas-settings-without-effect) are accepted.\n")
-	p("`balsa config check` says whether a file is sound, and `balsa config show` prints what is in force.\n")
+	p("4. dynamic changes at run time: `balsa config set log.retention.ms=86400000`\n")
+	p("A broker setting's *update mode* says how it can be changed. A `read-only` setting needs a restart. `per-broker`")
+	p("and `cluster-wide` settings can be changed at run time, for one broker or for all. A `cluster-wide` setting")
+	p("should have the same value on all brokers.\n")
+	p("Unknown names are rejected, but [Kafka settings without effect](#kafkas-settings-without-effect) are accepted.\n")
+	p("`balsa config check` validates a file, and `balsa config show` prints the effective values.\n")
 	p("## Where Balsa deviates from Kafka\n")
 	p("| setting | Kafka | Balsa | why |")
 	p("|---|---|---|---|")
@@ -35,18 +37,18 @@ func Markdown() []byte {
 			case s.Kafka != "":
 				p("| `%s` | default %s | default %s | %s |", s.Name, code(s.Kafka), s.shown(), s.Why)
 			case s.fixed:
-				p("| `%s` | may be set | only %s | %s |", s.Name, code(s.Default), s.Why)
+				p("| `%s` | configurable | only %s | %s |", s.Name, code(s.Default), s.Why)
 			default:
-				p("| `%s` | acts | accepted, described as read-only | %s |", s.Name, s.Why)
+				p("| `%s` | takes effect | accepted but ignored | %s |", s.Name, s.Why)
 			}
 		}
 	}
 	p("")
-	p("`min.insync.replicas` adds to the majority that every write waits for, and never replaces it.\n")
+	p("Every write waits for a majority of the replicas. `min.insync.replicas` can raise that number, but not lower it.\n")
 	p("## Topic settings\n")
 	p("Set them with `balsa topic create -c name=value`, `balsa config set name=value --topic TOPIC` or any Kafka tool. The default comes from the")
-	p("broker setting in the last column. If there are several, the first one that is set counts.\n")
-	p("| setting | type | default | valid | what it does | default from |")
+	p("broker setting in the last column. If there are several, the first one that is set applies.\n")
+	p("| setting | type | default | valid | description | default from |")
 	p("|---|---|---|---|---|---|")
 	for _, s := range Settings(ScopeTopic) {
 		var from []string
@@ -57,7 +59,7 @@ func Markdown() []byte {
 	}
 	p("\n## Group settings\n")
 	p("Set them with `balsa config set name=value --group GROUP` or any Kafka tool. The default comes from the broker setting in the last column.\n")
-	p("| setting | type | default | valid | what it does | default from |")
+	p("| setting | type | default | valid | description | default from |")
 	p("|---|---|---|---|---|---|")
 	for _, s := range Settings(ScopeGroup) {
 		if s.inert {
@@ -69,19 +71,19 @@ func Markdown() []byte {
 		}
 		p("| `%s` | %s | %s | %s | %s | %s |", s.Name, lower(s.Type), s.shown(), s.valid, s.Doc, from)
 	}
-	p("\nTaken without effect:")
+	p("\nThese group settings are accepted but have no effect:\n")
 	for _, why := range reasons(groupSettings) {
 		p("- %s %s", why.text, strings.Join(why.names, ", "))
 	}
 	p("\n## Client metrics\n")
-	p("Subscriptions to metrics of clients (KIP-714), set with `kafka-client-metrics.sh`. %s\n", noTelemetry)
-	p("| setting | type | default | valid | what it does |")
+	p("Client metrics subscriptions (KIP-714) are set with `kafka-client-metrics.sh`. %s\n", noTelemetry)
+	p("| setting | type | default | valid | description |")
 	p("|---|---|---|---|---|")
 	for _, s := range Settings(ScopeClientMetrics) {
 		p("| `%s` | %s | %s | %s | %s |", s.Name, lower(s.Type), s.shown(), s.valid, s.Doc)
 	}
 	p("\n## Broker settings\n")
-	p("| setting | type | default | valid | changes | what it does |")
+	p("| setting | type | default | valid | update mode | description |")
 	p("|---|---|---|---|---|---|")
 	for _, s := range Settings(ScopeBroker) {
 		if s.unused {
@@ -90,21 +92,21 @@ func Markdown() []byte {
 		p("| `%s` | %s | %s | %s | %s | %s |", s.Name, lower(s.Type), s.shown(), s.valid, s.Mode, s.Doc)
 	}
 	p("\n## Kafka's settings without effect\n")
-	p("A broker takes these, and DescribeConfigs says of each that it has no effect. Of those with a star only the default is taken:")
-	p("another value would promise something that does not happen.\n")
+	p("The broker accepts these settings, and DescribeConfigs marks them as having no effect. Settings with an asterisk")
+	p("accept only their default, because another value would promise a feature that Balsa lacks.\n")
 	for _, why := range reasons(brokerSettings) {
 		p("- %s %s", why.text, strings.Join(why.names, ", "))
 	}
 	return b.Bytes()
 }
 
-// reason is why some settings have no effect.
+// reason groups the settings that have no effect for the same reason.
 type reason struct {
 	text  string
-	names []string // as the page shows them
+	names []string // formatted as Markdown
 }
 
-// reasons gathers the settings of a table that stand in no table of the page.
+// reasons groups the settings that the page lists by reason instead of in a table.
 func reasons(table []*Setting) []reason {
 	var out []reason
 	for _, s := range table {
@@ -128,8 +130,9 @@ func reasons(table []*Setting) []reason {
 	return out
 }
 
-// derived says that the setting only gives topics their default; the topic's row tells the deviation.
-func (s *Setting) derived() bool { return strings.HasPrefix(s.Doc, "Default of the topics'") }
+// derived reports whether the setting only supplies a topic default. The page then lists the deviation under the topic
+// setting.
+func (s *Setting) derived() bool { return strings.HasPrefix(s.Doc, "Default for the topic setting") }
 
 func (s *Setting) shown() string {
 	switch {

@@ -23,7 +23,7 @@ var (
 	firstStatement = regexp.MustCompile(`(?m)^[ \t]*[^\s#!].*`)
 	assignment     = regexp.MustCompile(`^\s*[\w.-]+\s*=`)
 	erlangTerms    = regexp.MustCompile(`^\s*(%.*\s+)*\[\s*(%.*\s+)*\{\s*(rabbit|kernel)`)
-	// rabbitMQName matches the usual names in rabbitmq.conf. None of them is one of Kafka's.
+	// rabbitMQName matches common names in rabbitmq.conf. No Kafka setting matches it.
 	rabbitMQName = regexp.MustCompile(`^(listeners\.(tcp|ssl)|loopback_users|default_(user|pass|vhost|permissions|queue_type)|ssl_options|management|` +
 		`cluster_(formation|name|partition_handling)|vm_memory_|disk_free_limit|log\.(console|file)|auth_(mechanisms|backends)|consumer_timeout|` +
 		`load_definitions|definitions\.|heartbeat$|channel_max|max_message_size|prometheus\.|tcp_listen_options)`)

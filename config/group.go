@@ -6,36 +6,23 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 )
 
 // Group is a group's configuration with every default resolved. Immutable.
 type Group struct {
-	ConsumerSessionTimeout    time.Duration // of a member of a KIP-848 group
+	ConsumerSessionTimeout    time.Duration // for members of a KIP-848 group
 	ConsumerHeartbeatInterval time.Duration
 	Share                     Share
 }
 
-// ValidateGroup checks a group's overrides, each, against the broker's bounds, and together. The error is an *Error.
+// ValidateGroup checks a group's overrides individually, against the broker's bounds and against each other. The error
+// is an *Error.
 func ValidateGroup(overrides map[string]string, b *Broker) error {
-	for _, name := range slices.Sorted(maps.Keys(overrides)) {
-		s := groupByName[name]
-		if s == nil {
-			return unknown(ScopeGroup, name)
-		}
-		if err := s.Check(overrides[name]); err != nil {
-			return err
-		}
+	if err := validateEach(ScopeGroup, overrides); err != nil {
+		return err
 	}
-	value := func(name string) int64 {
-		v, ok := overrides[name]
-		if !ok {
-			v, _ = groupByName[name].inherited(b)
-		}
-		n, _ := strconv.ParseInt(strings.TrimSpace(v), 10, 64) // checked above
-		return n
-	}
+	value := func(name string) int64 { return groupByName[name].effectiveLong(overrides, b) }
 	for _, name := range slices.Sorted(maps.Keys(groupBounds)) {
 		n, lo, hi := value(name), groupBounds[name][0], groupBounds[name][1]
 		switch _, set := overrides[name]; {
@@ -54,7 +41,7 @@ func ValidateGroup(overrides map[string]string, b *Broker) error {
 	return nil
 }
 
-// groupBounds are the broker settings that bound a group's.
+// groupBounds maps a group setting to the broker settings with its minimum and maximum.
 var groupBounds = map[string][2]string{
 	"consumer.session.timeout.ms":    {"group.consumer.min.session.timeout.ms", "group.consumer.max.session.timeout.ms"},
 	"consumer.heartbeat.interval.ms": {"group.consumer.min.heartbeat.interval.ms", "group.consumer.max.heartbeat.interval.ms"},
@@ -66,8 +53,8 @@ var groupBounds = map[string][2]string{
 	"share.partition.max.record.locks": {"group.share.min.partition.max.record.locks", "group.share.max.partition.max.record.locks"},
 }
 
-// ResolveGroup puts a group's overrides over the broker's defaults; what lies outside the broker's bounds (they were
-// others when it was set) counts as the bound. The result is usable even when an error is returned, as ResolveTopic's.
+// ResolveGroup applies a group's overrides to the broker's defaults. Values are clamped to the broker's bounds, which
+// may have changed since they were set. As with ResolveTopic, the result is usable even if there is an error.
 func ResolveGroup(overrides map[string]string, b *Broker) (Group, error) {
 	var errs []error
 	v := values{}

@@ -7,7 +7,6 @@ import (
 	"strings"
 )
 
-// securityProtocols are Kafka's.
 var securityProtocols = []string{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}
 
 func protocolMap() (func(string) error, string) {
@@ -25,10 +24,11 @@ func protocolMap() (func(string) error, string) {
 // Listener is a name and the address on which the broker listens.
 type Listener struct{ Name, Address string }
 
-// AMQPName is the name of an AMQP listener that was given as an address alone. It is PLAINTEXT unless listener.security.protocol.map has it.
+// AMQPName is the name of an AMQP listener that is configured as a bare address. It is PLAINTEXT unless
+// listener.security.protocol.map lists it.
 const AMQPName = "AMQP"
 
-// Names under which the ports for other brokers and for HTTP have their settings: listener.name.cluster.ssl.keystore.location.
+// Listener names of the inter-broker port and the HTTP port, as in listener.name.cluster.ssl.keystore.location.
 const (
 	ClusterName = "cluster"
 	HTTPName    = "http"
@@ -46,12 +46,13 @@ func listenersOf(list string) []Listener {
 	return out
 }
 
-// AMQPListeners are those for AMQP clients only. asked is false if they are the default.
-func (b *Broker) AMQPListeners() (list []Listener, asked bool) {
+// AMQPListeners returns the AMQP-only listeners. explicit is false if balsa.amqp.listen is not set.
+func (b *Broker) AMQPListeners() (list []Listener, explicit bool) {
 	return listenersOf(b.v["balsa.amqp.listen"]), b.source["balsa.amqp.listen"] != SourceDefault
 }
 
-// Protocol says how a listener treats its clients: encrypted, and with login by SASL. The name alone decides, or listener.security.protocol.map.
+// Protocol reports whether a listener uses TLS and SASL, according to listener.security.protocol.map or else the
+// listener's name.
 func (b *Broker) Protocol(listener string) (tls, sasl bool) {
 	p := b.ProtocolName(listener)
 	return strings.HasSuffix(p, "SSL"), strings.HasPrefix(p, "SASL")
@@ -77,18 +78,31 @@ func (b *Broker) declaredProtocol(listener string) string {
 	return ""
 }
 
-// lacksProtocol reports whether a listener is PLAINTEXT only by default, although the configuration has a protocol map or a key store. That is
-// most likely a mistake. The default AMQP port, which is on loopback and which nobody asked for, is an exception unless it has its own key store.
+// lacksProtocol reports whether a listener is PLAINTEXT only by default, although the configuration has a protocol map
+// or a key store. That is most likely a mistake. The implicit AMQP listener on loopback is exempt unless it has its own
+// key store.
 func (b *Broker) lacksProtocol(listener string) bool {
 	if b.declaredProtocol(listener) != "" {
 		return false
 	}
-	_, asked := b.AMQPListeners()
-	implicit := listener == AMQPName && !asked
+	_, explicit := b.AMQPListeners()
+	implicit := listener == AMQPName && !explicit
 	for _, setting := range []string{"ssl.keystore.location", "balsa.ssl.certificate.location"} {
 		if file, own := b.of(listener, setting); file != "" && (own || !implicit) {
 			return true
 		}
 	}
 	return !implicit && b.source[protocolMapName] != SourceDefault
+}
+
+// ClientListeners are the listeners for Kafka and AMQP clients.
+func (b *Broker) ClientListeners() []Listener {
+	amqp, _ := b.AMQPListeners()
+	return slices.Concat(listenersOf(b.v["listeners"]), amqp)
+}
+
+// IsOpen reports whether a listener serves clients that do not authenticate.
+func (b *Broker) IsOpen(l Listener) bool {
+	tls, sasl := b.Protocol(l.Name)
+	return !sasl && (!tls || b.TLS(l.Name).ClientAuth != "required")
 }

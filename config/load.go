@@ -8,16 +8,17 @@ import (
 	"strings"
 )
 
-// reserved are BALSA_* variables that other parts read.
+// reserved lists the BALSA_* variables that are not broker settings.
 var reserved = []string{"BALSA_BROKERS", "BALSA_CLIENT_CONFIG", "BALSA_CONFIG_FILE", "BALSA_OUTPUT", "BALSA_MEMORY_LIMIT", "BALSA_SECURE"}
 
-// serviceLink matches what Kubernetes puts into the environment of every pod beside a Service named balsa
-// (BALSA_SERVICE_HOST, BALSA_PORT_9092_TCP, ...). They are not settings.
+// serviceLink matches the variables that Kubernetes injects into pods for a Service named balsa (BALSA_SERVICE_HOST,
+// BALSA_PORT_9092_TCP, ...). They are not settings.
 var serviceLink = regexp.MustCompile(`^BALSA_([A-Z0-9_]+_)?(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT|PORT_[0-9]+_(TCP|UDP|SCTP)(_[A-Z]+)?)$`)
 
-// Load merges the static configuration: the file, then the environment (BALSA_NUM_PARTITIONS=3 is num.partitions;
-// BALSA_JOIN is balsa.join), then name=value pairs of the command line; the later wins. A name that is not in the table
-// is an error that names the nearest. The error lists all mistakes, one on each line. NewBroker checks the values' combination.
+// Load merges the static configuration. In increasing precedence, the sources are the file, the environment
+// (BALSA_NUM_PARTITIONS is num.partitions, BALSA_JOIN is balsa.join) and name=value pairs from the command line. The
+// error lists all mistakes, one per line, and suggests the closest name for an unknown one. NewBroker checks the
+// combination of values.
 func Load(file []byte, env, sets []string) (map[string]string, error) {
 	out := map[string]string{}
 	mistakes := loadFile(file, out)
@@ -50,8 +51,8 @@ func Load(file []byte, env, sets []string) (map[string]string, error) {
 	return out, nil
 }
 
-// put checks a setting and keeps it, under the name that Balsa has for it. Values that only older versions took stay: NewBroker
-// leaves them out.
+// put validates a setting and stores it under its canonical name. It keeps values that only older versions accepted,
+// for NewBroker to handle.
 func put(out map[string]string, name, value string) error {
 	if _, _, ok := forListener(name); ok {
 		name = strings.ToLower(name) // listeners are often written in upper case

@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// TLS names the files of one listener, and what it asks of clients. Equal values mean the same.
+// TLS holds the TLS settings of one listener. Values can be compared with ==.
 type TLS struct {
-	Keystore         string // a file with key and certificates; empty: Certificate and Key
+	Keystore         string // file with the key and certificates; if empty, Certificate and Key are used
 	Certificate, Key string
-	Truststore       string // empty: no certificate of a client is known
+	Truststore       string // if empty, no client certificate is trusted
 	ClientAuth       string // none, requested or required
 	Protocols        string // a list: TLSv1.2,TLSv1.3
 }
 
-// TLS returns the files of a listener. Its name may also be ClusterName or HTTPName.
+// TLS returns the TLS settings of a listener, which may also be ClusterName or HTTPName.
 func (b *Broker) TLS(listener string) TLS {
 	of := func(name string) string { v, _ := b.of(listener, name); return v }
 	t := TLS{
@@ -32,11 +32,11 @@ func (b *Broker) TLS(listener string) TLS {
 	return t
 }
 
-// EncryptedListeners are the names of all listeners with TLS, in the order of the configuration, ClusterName and HTTPName among them.
+// EncryptedListeners returns the names of all listeners that use TLS, in configuration order, including ClusterName and
+// HTTPName.
 func (b *Broker) EncryptedListeners() []string {
 	var out []string
-	amqp, _ := b.AMQPListeners()
-	for _, l := range slices.Concat(listenersOf(b.v["listeners"]), amqp) {
+	for _, l := range b.ClientListeners() {
 		if tls, _ := b.Protocol(l.Name); tls && !slices.Contains(out, l.Name) {
 			out = append(out, l.Name)
 		}
@@ -50,7 +50,8 @@ func (b *Broker) EncryptedListeners() []string {
 	return out
 }
 
-// SettingFor is the full name of the setting that is in force for a listener: its own, or the one for all.
+// SettingFor returns the name of the setting that applies to a listener: the one with the listener's prefix if it is
+// set, or else name.
 func (b *Broker) SettingFor(listener, name string) string {
 	if _, own := b.of(listener, name); own {
 		return listenerPrefix + strings.ToLower(listener) + "." + name
@@ -83,9 +84,9 @@ func (b *Broker) Password(listener, name string) string {
 	return b.static[name]
 }
 
-// OAuth says which tokens a listener takes. Equal values mean the same.
+// OAuth holds a listener's rules for accepting tokens. Values can be compared with ==.
 type OAuth struct {
-	Keys           string // URL
+	Keys           string // JWKS URL
 	Refresh, Skew  time.Duration
 	Issuer         string // empty: any
 	Audience       string // a list; empty: any
@@ -108,8 +109,7 @@ func (o OAuth) Missing() string {
 // OAuthListeners are the names of the listeners that accept OAuth tokens, including HTTPName.
 func (b *Broker) OAuthListeners() []string {
 	var names []string
-	amqp, _ := b.AMQPListeners()
-	for _, l := range slices.Concat(listenersOf(b.v["listeners"]), amqp) {
+	for _, l := range b.ClientListeners() {
 		if _, sasl := b.Protocol(l.Name); sasl {
 			names = append(names, l.Name)
 		}
@@ -120,7 +120,7 @@ func (b *Broker) OAuthListeners() []string {
 	return slices.DeleteFunc(names, func(name string) bool { return !slices.Contains(b.Mechanisms(name), "OAUTHBEARER") })
 }
 
-// OAuth returns what a listener wants of tokens.
+// OAuth returns a listener's OAuth settings.
 func (b *Broker) OAuth(listener string) OAuth {
 	of := func(name string) string { return b.ofMechanism(listener, "OAUTHBEARER", "sasl.oauthbearer."+name) }
 	number := func(name string) int64 { return values{name: of(name)}.long(name) }
@@ -135,68 +135,67 @@ func (b *Broker) OAuth(listener string) OAuth {
 func (b *Broker) Mechanisms(listener string) []string {
 	v, own := b.of(listener, "sasl.enabled.mechanisms")
 	list := SplitList(strings.ToUpper(v))
-	// A configuration from Kafka may set OAuth up for each of its listeners, and knows nothing of the HTTP port.
+	// A configuration taken from Kafka may configure OAuth per listener, and then has no keys for the HTTP port.
 	if listener == HTTPName && !own && len(list) > 1 && b.OAuth(listener).Keys == "" {
 		list = slices.DeleteFunc(list, func(m string) bool { return m == "OAUTHBEARER" })
 	}
 	return list
 }
 
-// MaxReauth is how long a login lasts; 0: for ever.
+// MaxReauth is the lifetime of an authenticated session; 0 means unlimited.
 func (b *Broker) MaxReauth(listener, mechanism string) time.Duration {
 	v := b.ofMechanism(listener, mechanism, "connections.max.reauth.ms")
 	return max(millis(values{"": v}.long("")), 0)
 }
 
-// MaxLoginBytes bounds a request before the client has logged in.
+// MaxLoginBytes limits the size of a request before authentication.
 func (b *Broker) MaxLoginBytes(listener string) int {
 	v, _ := b.of(listener, "sasl.server.max.receive.size")
 	return int(min(max(values{"": v}.long(""), 1024), 1<<20))
 }
 
-// FailedLoginDelay is how long the answer to a failed login takes.
+// FailedLoginDelay is how long the response to a failed authentication is delayed.
 func (b *Broker) FailedLoginDelay() time.Duration {
 	return min(max(b.ms("connection.failed.authentication.delay.ms"), 0), 10*time.Second)
 }
 
-// PrincipalRules turn the name in a certificate into a user.
+// PrincipalRules returns the rules that map a certificate's subject to a user name.
 func (b *Broker) PrincipalRules(listener string) string {
 	v, _ := b.of(listener, "ssl.principal.mapping.rules")
 	return v
 }
 
-// Authorizer says whether rights are checked. With dryRun nobody is refused.
+// Authorizer reports whether ACLs are checked. With dryRun, denials are logged but not enforced.
 func (b *Broker) Authorizer() (on, dryRun bool) { return b.authorizer, b.dryRun }
 
 // SuperUsers are principals who may do everything, such as User:admin.
 func (b *Broker) SuperUsers() []string { return b.superUsers }
 
-// AllowWithoutACL says whether everybody may use what no rule is about.
+// AllowWithoutACL reports whether everyone may access a resource that has no ACL.
 func (b *Broker) AllowWithoutACL() bool { return b.v.bool("allow.everyone.if.no.acl.found") }
 
 // ClusterSecurity is plaintext, accept, send or require.
 func (b *Broker) ClusterSecurity() string { return b.v["balsa.cluster.security"] }
 
-// GossipKeys names the file with the keys of gossip; empty: it is not encrypted.
+// GossipKeys is the path of the file with the gossip encryption keys, or empty if gossip is not encrypted.
 func (b *Broker) GossipKeys() string { return b.v["balsa.gossip.keys.location"] }
 
-// HTTPSecurity says whether the HTTP port is encrypted, and whether it asks for a user.
+// HTTPSecurity reports whether the HTTP port uses TLS and whether it requires authentication.
 func (b *Broker) HTTPSecurity() (tls, login bool) {
 	v := b.v["balsa.http.security"]
 	return v != "plaintext", v == "login"
 }
 
-// Secured says whether a setting asks for any encryption, login or check of rights.
+// Secured reports whether any encryption, authentication or authorization is configured.
 func (b *Broker) Secured() bool {
 	on, _ := b.Authorizer()
 	if on || b.FirstUsers() != "" || len(b.EncryptedListeners()) > 0 {
 		return true
 	}
-	amqp, _ := b.AMQPListeners()
-	return slices.ContainsFunc(slices.Concat(listenersOf(b.v["listeners"]), amqp), func(l Listener) bool { _, sasl := b.Protocol(l.Name); return sasl })
+	return slices.ContainsFunc(b.ClientListeners(), func(l Listener) bool { _, sasl := b.Protocol(l.Name); return sasl })
 }
 
-// FirstUsers names the file with the users of a new cluster; empty: there is none.
+// FirstUsers is the path of the file with a new cluster's initial users, or empty.
 func (b *Broker) FirstUsers() string { return b.v["balsa.first.users.location"] }
 
 func splitUsers(v string) []string {
@@ -217,7 +216,7 @@ func superUsers() (func(string) error, string) {
 			}
 		}
 		for _, u := range splitUsers(v) {
-			// The name from a certificate has commas, but each of its parts has an equals sign.
+			// A certificate's distinguished name also has commas, but each of its parts has an equals sign.
 			if strings.Contains(u, ",") && (!strings.Contains(u, "=") || strings.Count(u, "User:") > 1) {
 				return keptError("separate several users with ; as in User:admin;User:ops. With commas they are one name that matches nobody")
 			}
@@ -235,20 +234,21 @@ func authorizerClass() (func(string) error, string) {
 	}, "`" + standardAuthorizer + "`"
 }
 
-// Settings whose value would promise a protection that a listener does not have.
+// refusedForTLS lists the unsupported Kafka settings that a TLS listener must not rely on. mechanisms lists the
+// supported SASL mechanisms.
 var (
 	refusedForTLS = []string{"ssl.keystore.key", "ssl.keystore.certificate.chain", "ssl.truststore.certificates"}
 	mechanisms    = []string{"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"}
 )
 
-// checkSecurity judges what the listeners ask for, and returns the first fault. A setting that no listener uses is not looked at.
+// checkSecurity validates the security settings of all listeners and returns the first error. It ignores settings that
+// no listener uses.
 func (b *Broker) checkSecurity() *Error {
 	bad := func(name, format string, args ...any) *Error {
 		return &Error{Name: name, Scope: ScopeBroker, Msg: name + ": " + fmt.Sprintf(format, args...)}
 	}
 	known := []string{ClusterName, HTTPName}
-	amqp, _ := b.AMQPListeners()
-	for _, l := range slices.Concat(listenersOf(b.v["listeners"]), amqp) {
+	for _, l := range b.ClientListeners() {
 		known = append(known, strings.ToLower(l.Name))
 		if b.lacksProtocol(l.Name) {
 			return bad(protocolMapName, "the listener %[1]s has no security protocol, so it would serve clients without encryption and "+
@@ -308,7 +308,7 @@ func (b *Broker) checkTLS(listener string, bad func(name, format string, args ..
 	t := b.TLS(listener)
 	for _, p := range SplitList(t.Protocols) {
 		if p != "TLSv1.2" && p != "TLSv1.3" {
-			return bad("ssl.enabled.protocols", "%s is not supported; there are TLSv1.2 and TLSv1.3", p)
+			return bad("ssl.enabled.protocols", "%s is not supported; use TLSv1.2 or TLSv1.3", p)
 		}
 	}
 	switch {
@@ -327,18 +327,18 @@ func (b *Broker) checkSASL(listener string, bad func(name, format string, args .
 	shared, _ := b.of(listener, "sasl.jaas.config")
 	definesUsers := func(m string) bool { return strings.Contains(b.ofMechanism(listener, m, "sasl.jaas.config"), "user_") }
 	if shared != "" || slices.ContainsFunc(list, definesUsers) { // a mechanism's entry that only names its login module is harmless
-		return bad("sasl.jaas.config", "passwords do not belong into settings; `balsa user create` makes users")
+		return bad("sasl.jaas.config", "passwords do not belong in settings; create users with `balsa user create`")
 	}
 	for _, m := range list {
 		switch {
 		case m == "GSSAPI":
-			return bad("sasl.enabled.mechanisms", "Balsa has no Kerberos (GSSAPI); there are %s", strings.Join(mechanisms, ", "))
+			return bad("sasl.enabled.mechanisms", "Balsa has no Kerberos (GSSAPI); the supported mechanisms are %s", strings.Join(mechanisms, ", "))
 		case !slices.Contains(mechanisms, m):
-			return bad("sasl.enabled.mechanisms", "%s is unknown; there are %s", m, strings.Join(mechanisms, ", "))
+			return bad("sasl.enabled.mechanisms", "%s is unknown; the supported mechanisms are %s", m, strings.Join(mechanisms, ", "))
 		case m == "OAUTHBEARER" && b.OAuth(listener).Keys == "":
-			return bad("sasl.enabled.mechanisms", "OAUTHBEARER needs sasl.oauthbearer.jwks.endpoint.url: unsigned tokens are not taken")
+			return bad("sasl.enabled.mechanisms", "OAUTHBEARER needs sasl.oauthbearer.jwks.endpoint.url: unsigned tokens are not accepted")
 		case m == "OAUTHBEARER" && !strings.HasPrefix(b.OAuth(listener).Keys, "https://") && !strings.HasPrefix(b.OAuth(listener).Keys, "file:///"):
-			return bad("sasl.oauthbearer.jwks.endpoint.url", "%q must be an https or file URL: whoever changes the keys on their way could log in as anybody", b.OAuth(listener).Keys)
+			return bad("sasl.oauthbearer.jwks.endpoint.url", "%q must be an https or file URL: an attacker who alters the keys in transit could log in as any user", b.OAuth(listener).Keys)
 		case m == "OAUTHBEARER" && b.OAuth(listener).Missing() != "":
 			missing := b.OAuth(listener).Missing()
 			return bad(missing, "OAUTHBEARER on the listener %s needs this setting, or tokens that were issued for other services would be accepted. "+
@@ -346,7 +346,7 @@ func (b *Broker) checkSASL(listener string, bad func(name, format string, args .
 		}
 	}
 	if len(list) == 0 {
-		return bad("sasl.enabled.mechanisms", "the listener %s asks for a login, so there must be a mechanism: %s", listener, strings.Join(mechanisms, ", "))
+		return bad("sasl.enabled.mechanisms", "the listener %s requires authentication, so it needs a mechanism: %s", listener, strings.Join(mechanisms, ", "))
 	}
 	return nil
 }

@@ -1,5 +1,5 @@
-// Package config is the table of settings: names, types, defaults and limits as Kafka 4.x has them, with Balsa's own
-// (flush.policy and balsa.*). Nothing else knows a setting by its string.
+// Package config defines all settings: those of Kafka 4.x, with Kafka's names, types, defaults and limits, and Balsa's
+// own (flush.policy and balsa.*). Other packages read settings through typed accessors.
 package config
 
 import (
@@ -23,7 +23,7 @@ const (
 	Long    Type = 5
 	Double  Type = 6
 	List    Type = 7
-	// Names of Java classes and secrets: only settings without effect have them.
+	// Class holds the name of a Java class, and Password a secret.
 	Class    Type = 8
 	Password Type = 9
 )
@@ -46,7 +46,7 @@ const (
 	SourceGroup          Source = 8
 )
 
-// Scope is what a setting belongs to.
+// Scope is the type of resource that a setting applies to.
 type Scope int8
 
 const (
@@ -60,13 +60,14 @@ const (
 type Mode int8
 
 const (
-	// ReadOnly: set in the file, the environment or on the command line; a restart applies it.
+	// ReadOnly settings are static: changing one requires a restart.
 	ReadOnly Mode = iota
 	// PerBroker may be changed for one broker or for all.
 	PerBroker
-	// ClusterWide is meant to be changed for all brokers. A value for one broker is in force on that broker only, as in Kafka.
+	// ClusterWide settings are meant to be changed for all brokers. As in Kafka, a value for one broker applies only
+	// there.
 	ClusterWide
-	// Dynamic is the mode of topic and group settings that act at once.
+	// Dynamic is the mode of topic and group settings, whose changes apply immediately.
 	Dynamic
 )
 
@@ -74,13 +75,13 @@ func (m Mode) String() string {
 	return [...]string{"read-only", "per-broker", "cluster-wide", "dynamic"}[m]
 }
 
-// synonym is a broker setting that gives a topic setting its default, in another unit perhaps.
+// synonym is a broker setting that supplies the default of a topic or group setting, possibly in another unit.
 type synonym struct {
 	name string
-	mul  int64 // topic value = broker value * mul; 0: the same
+	mul  int64 // factor from the broker's unit to the topic's; 0 if they are the same
 }
 
-// Setting is one row of the table. Never changed after the package's initialisation.
+// Setting is one row of the settings table. It is immutable after package initialization.
 type Setting struct {
 	Name    string
 	Type    Type
@@ -88,48 +89,49 @@ type Setting struct {
 	Mode    Mode
 	Default string
 	Null    bool // the default is null ("not set"), not Default
-	// Kafka is Kafka's default where it differs, and Why the reason: the rows of the table of deviations. Why alone
-	// is a deviation of behaviour.
+	// Kafka is Kafka's default if Balsa's differs, and Why is the reason. Why without Kafka describes a difference in
+	// behavior. Both appear in the table of deviations.
 	Kafka, Why string
 	Sensitive  bool
 	Doc        string
 
 	synonyms   []synonym
-	check      func(value string) error // of one value (of each element of a list)
-	valid      string                   // the check in words, for the documentation
-	alone      string                   // an element of the list that excludes all others
-	mayBeEmpty bool                     // of a list that has a default
+	check      func(value string) error // validates the value, or each element of a list
+	valid      string                   // describes check for the documentation
+	alone      string                   // a list element that cannot be combined with others
+	mayBeEmpty bool                     // the list may be empty although it has a default
 	fixed      bool                     // only the default is accepted
-	inert      bool                     // accepted and kept, and Balsa does not act on it (yet): described as read-only
-	unused     bool                     // a row of unusedSettings
-	alias      string                   // the setting that this is another name of
-	prefixed   bool                     // it can be set for one listener, see perListener
+	inert      bool                     // stored and described as read-only, but has no effect
+	unused     bool                     // a row from table_unused*.go
+	alias      string                   // the setting for which this name is an alias
+	prefixed   bool                     // can be set per listener; see perListener
 	advice     string                   // what to use instead of a fixed setting
-	took       []string                 // values that older versions took and check refuses: see Error.Older
+	accepted   []string                 // invalid values that older versions accepted; see Error.Older
 }
 
-// own says that Kafka has no such setting.
+// own reports whether the setting is specific to Balsa.
 func (s *Setting) own() bool { return strings.HasPrefix(s.Name, "balsa.") || s.Name == "flush.policy" }
 
 func (s *Setting) readOnly() bool { return s.Mode == ReadOnly || s.inert || s.fixed }
 
-// ErrInvalid is what every refused setting unwraps to.
+// ErrInvalid is wrapped by every validation error.
 var ErrInvalid = errors.New("invalid configuration")
 
-// Error names the setting that was refused. Broker code answers Code with its text.
+// Error describes a rejected setting. Request handlers respond with its Code and message.
 type Error struct {
 	Name     string
 	Scope    Scope
 	Unknown  bool // there is no such setting
 	ReadOnly bool // it cannot be changed while brokers run
-	// Older: older versions took the value. A running installation that has it goes on with the default, and is warned.
+	// Older means that older versions accepted the value. A broker that already has it logs a warning and uses the
+	// default.
 	Older bool
-	// Kept, with Older: the running installation goes on with the value itself, because its other parts work.
+	// Kept, together with Older, means that such a broker keeps using the value, because the rest of it is valid.
 	Kept bool
 	Msg  string
 }
 
-// keptError is the reason of a check that refuses a value which older versions took, and which stays in force: see Error.Kept.
+// keptError is a validator's error for a value that older versions accepted and that stays in effect. See Error.Kept.
 type keptError string
 
 func (e keptError) Error() string { return string(e) }
@@ -137,8 +139,8 @@ func (e keptError) Error() string { return string(e) }
 func (e *Error) Error() string { return e.Msg }
 func (e *Error) Unwrap() error { return ErrInvalid }
 
-// Code is Kafka's error code for the refusal: INVALID_REQUEST for a bad value of a broker and for client metrics, INVALID_CONFIG
-// for all others.
+// Code returns the Kafka error code: INVALID_REQUEST for invalid broker values and for client metrics, and otherwise
+// INVALID_CONFIG.
 func (e *Error) Code() int16 {
 	const invalidConfig, invalidRequest = 40, 42
 	if e.ReadOnly || (e.Scope == ScopeBroker && !e.Unknown) || (e.Scope == ScopeClientMetrics && e.Name != "match") {
@@ -150,14 +152,14 @@ func (e *Error) Code() int16 {
 // maxValueBytes bounds one value, so that a request cannot fill the metadata.
 const maxValueBytes = 32 << 10
 
-// Check says whether value may be given to the setting.
+// Check validates a value for the setting.
 func (s *Setting) Check(value string) error {
 	bad := func(why string) *Error {
 		if len(value) > 200 {
 			value = value[:200] + "..."
 		}
 		return &Error{
-			Name: s.Name, Scope: s.Scope, Older: slices.Contains(s.took, strings.TrimSpace(value)),
+			Name: s.Name, Scope: s.Scope, Older: slices.Contains(s.accepted, strings.TrimSpace(value)),
 			Msg: fmt.Sprintf("Invalid value %s for configuration %s: %s", value, s.Name, why),
 		}
 	}
@@ -221,7 +223,7 @@ func (s *Setting) Check(value string) error {
 	return nil
 }
 
-// canonical is how a checked value is kept and shown.
+// canonical normalizes a valid value for storage and display.
 func (s *Setting) canonical(v string) string {
 	v = strings.TrimSpace(v)
 	switch s.Type {
@@ -233,7 +235,7 @@ func (s *Setting) canonical(v string) string {
 	return v
 }
 
-// SplitList splits a comma-separated list; blanks around elements, empty elements and repetitions go.
+// SplitList splits a comma-separated list. It trims spaces and drops empty and duplicate elements.
 func SplitList(v string) []string {
 	var out []string
 	for e := range strings.SplitSeq(v, ",") {
@@ -244,7 +246,7 @@ func SplitList(v string) []string {
 	return out
 }
 
-// millis turns a value in milliseconds into a Duration; what does not fit is the longest there is.
+// millis converts milliseconds to a Duration, saturating on overflow.
 func millis(ms int64) time.Duration {
 	const most = int64(math.MaxInt64 / time.Millisecond)
 	switch {
@@ -255,3 +257,6 @@ func millis(ms int64) time.Duration {
 	}
 	return time.Duration(ms) * time.Millisecond
 }
+
+// NoEffect reports whether the setting is accepted for compatibility with Kafka, but changes nothing in Balsa.
+func (s *Setting) NoEffect() bool { return s.unused || s.inert }

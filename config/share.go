@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Settings of a group that name something else. The broker checks them against what they name.
+// Group settings whose values are filters or topic names. The AlterConfigs handler validates them.
 const (
 	FilterSQL       = "balsa.filter.sql"
 	FilterTags      = "balsa.filter.tags"
@@ -24,7 +24,8 @@ type Share struct {
 	MaxLocks          int64
 	ReadCommitted     bool
 
-	// Where the group begins: at the log start, at the first record that is younger than ResetAge, or else at the end.
+	// The group starts at the log start offset, at the first record younger than ResetAge, or by default at the log
+	// end.
 	ResetEarliest bool
 	ResetByAge    bool
 	ResetAge      time.Duration
@@ -63,7 +64,7 @@ func resetAge(v string) (age time.Duration, ok bool) {
 	if !ok || parts == nil || parts[1]+parts[2] == "" {
 		return 0, false
 	}
-	days, _ := time.ParseDuration("0" + parts[1] + "h") // digits, and few
+	days, _ := time.ParseDuration("0" + parts[1] + "h") // at most five digits, so it cannot fail
 	rest, err := time.ParseDuration("0s" + strings.ToLower(parts[2]))
 	age = 24*days + rest
 	return age, err == nil && age >= 0

@@ -2,9 +2,12 @@ package config
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/balsa-broker/balsa/internal/edits"
 )
 
 // The tables by name.
@@ -12,7 +15,7 @@ var (
 	topicByName  = map[string]*Setting{}
 	brokerByName = map[string]*Setting{}
 	groupByName  = map[string]*Setting{}
-	clientByName = map[string]*Setting{} // of client metrics
+	clientByName = map[string]*Setting{} // client metrics
 )
 
 func init() {
@@ -23,17 +26,15 @@ func init() {
 		}
 		brokerSettings = append(brokerSettings, t.rows...)
 	}
-	for _, s := range brokerSettings {
-		must(brokerByName[s.Name] == nil, s.Name)
-		brokerByName[s.Name] = s
-	}
+	index(brokerSettings, brokerByName)
+	index(topicSettings, topicByName)
+	index(groupSettings, groupByName)
+	index(clientMetricsSettings, clientByName)
 	for _, s := range topicSettings {
-		must(topicByName[s.Name] == nil, s.Name)
-		topicByName[s.Name] = s
 		for _, y := range s.synonyms {
 			b := brokerByName[y.name]
 			must(b != nil, y.name)
-			if b.check == nil && !b.fixed { // in every unit: the least is -1, 0 or 1
+			if b.check == nil && !b.fixed { // the minimum (-1, 0 or 1) is the same in every unit
 				b.check, b.valid = s.check, s.valid
 			}
 			if s.inert {
@@ -42,14 +43,9 @@ func init() {
 		}
 	}
 	for _, s := range groupSettings {
-		must(groupByName[s.Name] == nil, s.Name)
-		groupByName[s.Name] = s
 		for _, y := range s.synonyms {
 			must(brokerByName[y.name] != nil, y.name)
 		}
-	}
-	for _, s := range clientMetricsSettings {
-		clientByName[s.Name] = s
 	}
 	for _, table := range [][]*Setting{topicSettings, brokerSettings, groupSettings, clientMetricsSettings} {
 		slices.SortFunc(table, func(a, b *Setting) int { return strings.Compare(a.Name, b.Name) })
@@ -59,13 +55,34 @@ func init() {
 	}
 }
 
+func index(table []*Setting, byName map[string]*Setting) {
+	for _, s := range table {
+		must(byName[s.Name] == nil, s.Name)
+		byName[s.Name] = s
+	}
+}
+
+// validateEach checks each of a resource's settings by itself. The error is an *Error.
+func validateEach(scope Scope, set map[string]string) error {
+	for _, name := range slices.Sorted(maps.Keys(set)) {
+		s := Lookup(scope, name)
+		if s == nil {
+			return unknown(scope, name)
+		}
+		if err := s.Check(set[name]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func must(ok bool, name string) {
 	if !ok {
 		panic("config: table is wrong at " + name)
 	}
 }
 
-// Settings of a scope, sorted by name. Neither the slice nor the rows may be changed.
+// Settings returns the settings of a scope, sorted by name. The caller must not modify them.
 func Settings(scope Scope) []*Setting {
 	switch scope {
 	case ScopeTopic:
@@ -95,10 +112,11 @@ func Lookup(scope Scope, name string) *Setting {
 	return nil
 }
 
-// listenerPrefix begins the names of settings that count for one listener: listener.name.NAME.SETTING.
+// listenerPrefix starts the name of a per-listener setting: listener.name.NAME.SETTING.
 const listenerPrefix = "listener.name."
 
-// forListener splits such a name. ok is false if it is another. NAME is in lower case.
+// forListener splits the name of a per-listener setting, and returns the listener in lower case. ok is false for other
+// names.
 func forListener(name string) (listener, setting string, ok bool) {
 	rest, ok := strings.CutPrefix(strings.ToLower(name), listenerPrefix)
 	if !ok {
@@ -108,7 +126,8 @@ func forListener(name string) (listener, setting string, ok bool) {
 	return listener, setting, ok && listener != ""
 }
 
-// brokerSetting finds a broker setting, or nil. That of one listener is a copy of the setting for all, under its own name.
+// brokerSetting returns the named broker setting, or nil. For a per-listener setting it returns a renamed copy of the
+// general one.
 func brokerSetting(name string) *Setting {
 	if s := brokerByName[name]; s != nil {
 		return s
@@ -148,7 +167,7 @@ func (s *Setting) allowedFor(mechanism string) bool {
 	}
 }
 
-// Known gives the error for a name that is not in the table, or nil.
+// Known returns an error if the scope has no setting of that name.
 func Known(scope Scope, name string) error {
 	if Lookup(scope, name) == nil {
 		return unknown(scope, name)
@@ -169,7 +188,7 @@ func unknown(scope Scope, name string) *Error {
 	return &Error{Name: name, Scope: scope, Unknown: true, Msg: msg}
 }
 
-// nearest is the setting with the smallest edit distance, if that is small enough for a slip. What has no effect is no advice.
+// nearest returns the closest setting name if name is probably a typo of it. It never suggests an unused setting.
 func nearest(scope Scope, name string) string {
 	if listener, setting, ok := forListener(name); ok && scope == ScopeBroker {
 		if near := nearest(scope, setting); near != "" && brokerByName[near].prefixed {
@@ -182,10 +201,10 @@ func nearest(scope Scope, name string) string {
 		if s.unused {
 			continue
 		}
-		d := distance(name, s.Name)
+		d := edits.Distance(name, s.Name)
 		for _, prefix := range []string{"log.", "balsa."} {
 			if short, ok := strings.CutPrefix(s.Name, prefix); ok {
-				d = min(d, 1+distance(name, short))
+				d = min(d, 1+edits.Distance(name, short))
 			}
 		}
 		if d < least {
@@ -193,26 +212,6 @@ func nearest(scope Scope, name string) string {
 		}
 	}
 	return best
-}
-
-// distance is Levenshtein's.
-func distance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diag := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			d := diag
-			if a[i] != b[j] {
-				d = 1 + min(diag, row[j], row[j+1])
-			}
-			diag, row[j+1] = row[j+1], d
-		}
-	}
-	return row[len(b)]
 }
 
 // values are resolved, checked values by setting name; an absent name is null.
@@ -227,7 +226,7 @@ func (v values) float(name string) float64 {
 	return f
 }
 
-// long panics on a value that is not a number: everything was checked on its way in.
+// long panics if the value is not a number, which is a bug because all values are validated first.
 func (v values) long(name string) int64 {
 	n, err := strconv.ParseInt(v[name], 10, 64)
 	must(err == nil, name)

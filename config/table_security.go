@@ -16,52 +16,54 @@ func (s *Setting) perListener() *Setting {
 	return s
 }
 
-// securitySettings are those of encryption, login and rights. docs/security.md explains them together. Balsa took Kafka's settings among them before
-// they had an effect, with any value. So a value is judged only where a listener uses it (checkSecurity).
+// securitySettings cover encryption, authentication and authorization; see docs/security.md. Older versions accepted
+// any value for Kafka's settings among them, so a value is validated only if a listener uses it (checkSecurity).
 var securitySettings = []*Setting{
 	nullRow("ssl.keystore.location", String, PerBroker, "A PEM or PKCS#12 file with a private key and its certificate chain.").any().perListener(),
-	nullRow("balsa.ssl.certificate.location", String, PerBroker, "Instead of a keystore: the certificate chain, as certificate managers write it.").any().perListener(),
-	nullRow("balsa.ssl.key.location", String, PerBroker, "The private key that belongs to balsa.ssl.certificate.location.").any().perListener(),
-	brokerRow("ssl.keystore.type", String, PerBroker, "PEM", "PEM, PKCS12 or JKS. The format is detected from the file, which must be PEM or PKCS#12.").differs("JKS", "There is no Java here.").any().perListener(),
+	nullRow("balsa.ssl.certificate.location", String, PerBroker, "A file with the certificate chain, as certificate managers write it. Use it with balsa.ssl.key.location instead of a key store.").any().perListener(),
+	nullRow("balsa.ssl.key.location", String, PerBroker, "A file with the private key for balsa.ssl.certificate.location.").any().perListener(),
+	brokerRow("ssl.keystore.type", String, PerBroker, "PEM", "PEM, PKCS12 or JKS. The format is detected from the file, which must be PEM or PKCS#12.").differs("JKS", "Balsa does not read Java's JKS format.").any().perListener(),
 	nullRow("ssl.truststore.location", String, PerBroker, "A PEM, DER or PKCS#12 file with the CA certificates that sign the certificates of clients and of other brokers.").any().perListener(),
-	brokerRow("ssl.truststore.type", String, PerBroker, "PEM", "As ssl.keystore.type, for the trust store.").differs("JKS", "There is no Java here.").any().perListener(),
+	brokerRow("ssl.truststore.type", String, PerBroker, "PEM", "Like ssl.keystore.type, but for the trust store.").differs("JKS", "Balsa does not read Java's JKS format.").any().perListener(),
 	passwordRow("ssl.key.password", "The password of an encrypted private key."),
 	passwordRow("ssl.keystore.password", "The password of a PKCS#12 key store."),
 	passwordRow("ssl.truststore.password", "The password of a PKCS#12 trust store."),
 	brokerRow("ssl.client.auth", String, PerBroker, "none",
-		"Whether clients show a certificate: none, requested, required. For SASL_SSL only the value with the listener's prefix counts.").
+		"Whether clients must present a certificate: none, requested or required. A SASL_SSL listener uses only the value set with its own prefix, `listener.name.NAME.`.").
 		any().perListener(),
-	brokerRow("ssl.enabled.protocols", List, PerBroker, "TLSv1.2,TLSv1.3", "The versions of TLS that clients may use.").any().perListener(),
+	brokerRow("ssl.enabled.protocols", List, PerBroker, "TLSv1.2,TLSv1.3", "The TLS versions that clients may use.").any().perListener(),
 	brokerRow("ssl.principal.mapping.rules", String, ReadOnly, "DEFAULT",
-		"How the name in a client's certificate becomes a user: `RULE:pattern/replacement/[LU],...,DEFAULT`. The first rule that matches counts.").any().perListener(),
+		"Rules that map the subject of a client certificate to a user name: `RULE:pattern/replacement/[LU],...,DEFAULT`. The first matching rule applies.").any().perListener(),
 	brokerRow("sasl.enabled.mechanisms", List, PerBroker, "SCRAM-SHA-256,SCRAM-SHA-512",
-		"How clients log in: SCRAM-SHA-256, SCRAM-SHA-512, PLAIN, OAUTHBEARER.").differs("GSSAPI", "Balsa has no Kerberos.").any().perListener(),
-	brokerRow("sasl.server.max.receive.size", Int, ReadOnly, "65536", "The largest request before a client has logged in, 1 MiB at most.").
-		differs("524288", "A login is small.").any().perListener(),
-	nullRow("sasl.oauthbearer.jwks.endpoint.url", String, ReadOnly, "Where the keys that sign OAuth tokens are: an https or file URL. OAUTHBEARER requires it.").any().perListener(),
-	brokerRow("sasl.oauthbearer.jwks.endpoint.refresh.ms", Long, ReadOnly, "3600000", "How often those keys are fetched anew.").any().perListener(),
-	brokerRow("sasl.oauthbearer.clock.skew.seconds", Int, ReadOnly, "30", "How far the clock of the token's issuer may be off.").any().perListener(),
+		"The enabled SASL mechanisms, out of SCRAM-SHA-256, SCRAM-SHA-512, PLAIN and OAUTHBEARER.").differs("GSSAPI", "Balsa has no Kerberos.").any().perListener(),
+	brokerRow("sasl.server.max.receive.size", Int, ReadOnly, "65536", "The maximum size of a request before the client has authenticated. It is capped at 1 MiB.").
+		differs("524288", "Authentication requests are small.").any().perListener(),
+	nullRow("sasl.oauthbearer.jwks.endpoint.url", String, ReadOnly, "The https or file URL of the key set (JWKS) that verifies OAuth tokens. OAUTHBEARER requires it.").any().perListener(),
+	brokerRow("sasl.oauthbearer.jwks.endpoint.refresh.ms", Long, ReadOnly, "3600000", "How often the broker reloads the key set (JWKS).").any().perListener(),
+	brokerRow("sasl.oauthbearer.clock.skew.seconds", Int, ReadOnly, "30", "The allowed difference between the clocks of the token issuer and the broker.").any().perListener(),
 	brokerRow("sasl.oauthbearer.expected.audience", List, ReadOnly, "", "A token must name one of these audiences. OAUTHBEARER requires it.").any().perListener(),
 	nullRow("sasl.oauthbearer.expected.issuer", String, ReadOnly, "A token must come from this issuer. OAUTHBEARER requires it.").any().perListener(),
-	brokerRow("sasl.oauthbearer.allow.unverified.audience", Boolean, ReadOnly, "false", "Accept tokens for any audience if no audience is expected.").any().perListener(),
-	brokerRow("sasl.oauthbearer.allow.unverified.issuer", Boolean, ReadOnly, "false", "Accept tokens from any issuer if no issuer is expected.").any().perListener(),
-	brokerRow("sasl.oauthbearer.sub.claim.name", String, ReadOnly, "sub", "The claim of a token that names the user.").any().perListener(),
-	brokerRow("connections.max.reauth.ms", Long, ReadOnly, "0", "A Kafka client has to log in again after this time, and an AMQP connection ends if its password has changed; 0: never.").any().perListener(),
-	brokerRow("connection.failed.authentication.delay.ms", Int, ReadOnly, "100", "How long the answer to a failed login takes, 10 s at most.").any(),
+	brokerRow("sasl.oauthbearer.allow.unverified.audience", Boolean, ReadOnly, "false", "Whether to accept tokens for any audience if sasl.oauthbearer.expected.audience is not set.").any().perListener(),
+	brokerRow("sasl.oauthbearer.allow.unverified.issuer", Boolean, ReadOnly, "false", "Whether to accept tokens from any issuer if sasl.oauthbearer.expected.issuer is not set.").any().perListener(),
+	brokerRow("sasl.oauthbearer.sub.claim.name", String, ReadOnly, "sub", "The token claim that holds the user name.").any().perListener(),
+	brokerRow("connections.max.reauth.ms", Long, ReadOnly, "0", "How often a Kafka client must re-authenticate. At the same interval, an AMQP connection is closed if its user's password has changed. 0 disables both.").any().perListener(),
+	brokerRow("connection.failed.authentication.delay.ms", Int, ReadOnly, "100", "How long the broker delays its response to a failed authentication. It is capped at 10 s.").any(),
 
-	brokerRow("authorizer.class.name", String, ReadOnly, "", "Who checks what users may do; empty: nobody, and every client may do everything.").
+	brokerRow("authorizer.class.name", String, ReadOnly, "", "Set it to enable authorization with ACLs. If it is empty, every client may do everything.").
 		with(authorizerClass()),
-	brokerRow("super.users", String, ClusterWide, "", "Users who may do everything, with `;` between them: `User:admin;User:CN=ops`.").with(superUsers()),
-	brokerRow("allow.everyone.if.no.acl.found", Boolean, ClusterWide, "false", "Whether everybody may use what no rule is about.").any(),
-	brokerRow("balsa.authorizer.dry.run", Boolean, ClusterWide, "false", "Refuse nobody, and log who would be refused.").any(),
+	brokerRow("super.users", String, ClusterWide, "", "Users who bypass all ACLs, separated by semicolons: `User:admin;User:CN=ops`.").with(superUsers()),
+	brokerRow("allow.everyone.if.no.acl.found", Boolean, ClusterWide, "false", "Whether every user may access a resource that has no ACLs.").any(),
+	brokerRow("balsa.authorizer.dry.run", Boolean, ClusterWide, "false", "Whether to allow every request and only log those that the ACLs would deny.").any(),
 
 	brokerRow("balsa.cluster.security", String, ReadOnly, "plaintext",
-		"Encryption between brokers (balsa.cluster.listen and gossip): plaintext; accept: both, and send plain text; send: both, and send encrypted; require: only encrypted. "+
-			"Brokers whose values stand side by side in this list understand each other.").with(oneOf("plaintext", "accept", "send", "require")),
-	nullRow("balsa.gossip.keys.location", String, ReadOnly, "A file with the keys that encrypt gossip, one in each line, in base64. The first encrypts, all decrypt.").any(),
+		"Encryption of inter-broker traffic and gossip. `plaintext` uses none. `accept` accepts both kinds of "+
+			"traffic and sends plaintext. `send` accepts both and sends encrypted. `require` allows only encrypted "+
+			"traffic. Brokers can communicate if their values are at most one step apart, so change it by one step "+
+			"per rolling restart.").with(oneOf("plaintext", "accept", "send", "require")),
+	nullRow("balsa.gossip.keys.location", String, ReadOnly, "A file with the gossip encryption keys, in base64, one per line. The first key encrypts, and all keys decrypt.").any(),
 	brokerRow("balsa.http.security", String, ReadOnly, "plaintext",
-		"The HTTP port: plaintext; tls: encrypted, without login; login: encrypted, and every path but /healthz and /readyz asks for a user.").
+		"The security of the HTTP port. `plaintext` has none. `tls` encrypts. `login` encrypts and requires authentication for every path except /healthz and /readyz.").
 		with(oneOf("plaintext", "tls", "login")),
 	nullRow("balsa.first.users.location", String, ReadOnly,
-		"A file with users, as `balsa user create --print` writes them. The broker that founds the cluster reads it, unless the cluster has had users.").any(),
+		"A file with the cluster's initial users, in the format of `balsa user create --print`. The broker that bootstraps the cluster reads it, unless the cluster has ever had users.").any(),
 }

@@ -1,8 +1,8 @@
 package config
 
-// theme is a group of Kafka's broker settings that Balsa takes and does not act on, for one common reason.
-type theme struct {
-	doc  string // what they are for in Kafka, and why that is not needed or not there
+// unusedSet holds Kafka broker settings that Balsa accepts but ignores for one common reason.
+type unusedSet struct {
+	doc  string // their purpose in Kafka, and why Balsa ignores them
 	rows []*Setting
 }
 
@@ -11,26 +11,27 @@ func unusedRow(name string, t Type, m Mode, def string) *Setting {
 	return &Setting{Name: name, Type: t, Scope: ScopeBroker, Mode: m, Default: def, inert: true, unused: true}
 }
 
-// unsetRow is one whose default is null. A password is never stored and never shown.
+// unsetRow is an unusedRow whose default is null. A password is never stored or shown.
 func unsetRow(name string, t Type, m Mode) *Setting {
 	return &Setting{Name: name, Type: t, Scope: ScopeBroker, Mode: m, Null: true, Sensitive: t == Password, inert: true, unused: true}
 }
 
-// promise marks a setting of which only the default is taken: another value would promise what does not happen.
-func (s *Setting) promise() *Setting {
+// defaultOnly marks a setting that accepts only its default, because another value would promise a missing feature.
+func (s *Setting) defaultOnly() *Setting {
 	s.fixed = true
 	return s
 }
 
-// instead tells those who set it what to use here.
+// instead adds advice to the error for a rejected value.
 func (s *Setting) instead(advice string) *Setting {
 	s.advice = advice
 	return s
 }
 
-// unusedSettings are the broker settings of Apache Kafka 4.4 that have no other row. Tools set them as a matter of course.
-var unusedSettings = []theme{
-	{"Numbers of threads in Kafka. Balsa's goroutines need none.", []*Setting{
+// unusedSettings are the remaining broker settings of Apache Kafka 4.4. They are accepted because tools set them
+// routinely.
+var unusedSettings = []unusedSet{
+	{"Kafka's thread pool sizes. Balsa uses goroutines instead of thread pools.", []*Setting{
 		unusedRow("background.threads", Int, ClusterWide, "10"),
 		unusedRow("group.coordinator.background.threads", Int, ReadOnly, "2"),
 		unusedRow("group.coordinator.threads", Int, ReadOnly, "4"),
@@ -56,7 +57,7 @@ var unusedSettings = []theme{
 		unusedRow("replica.high.watermark.checkpoint.interval.ms", Long, ReadOnly, "5000"),
 		unusedRow("transaction.state.log.load.buffer.size", Int, ReadOnly, "5242880"),
 	}},
-	{"Sockets and connections of a Kafka broker. The operating system and Balsa's own limits decide.", []*Setting{
+	{"Kafka's socket and connection tuning. Balsa uses the operating system's defaults and its own limits.", []*Setting{
 		unusedRow("max.connection.creation.rate", Int, ClusterWide, maxInt),
 		unusedRow("request.timeout.ms", Int, ReadOnly, "30000"),
 		unusedRow("socket.connection.setup.timeout.max.ms", Long, ReadOnly, "30000"),
@@ -65,7 +66,7 @@ var unusedSettings = []theme{
 		unusedRow("socket.receive.buffer.bytes", Int, ReadOnly, "102400"),
 		unusedRow("socket.send.buffer.bytes", Int, ReadOnly, "102400"),
 	}},
-	{"How Kafka's brokers copy from each other. Balsa replicates by Raft.", []*Setting{
+	{"Kafka's replication protocol. Balsa replicates with Raft.", []*Setting{
 		unusedRow("controlled.shutdown.enable", Boolean, ReadOnly, "true"),
 		unusedRow("controller.socket.timeout.ms", Int, ReadOnly, "30000"),
 		unsetRow("inter.broker.listener.name", String, ReadOnly),
@@ -79,12 +80,12 @@ var unusedSettings = []theme{
 		unusedRow("replication.quota.window.num", Int, ReadOnly, "11"),
 		unusedRow("replication.quota.window.size.seconds", Int, ReadOnly, "1"),
 	}},
-	{"Several data directories of a Kafka broker. A broker of Balsa has one.", []*Setting{
+	{"Kafka's support for several data directories. A Balsa broker has one.", []*Setting{
 		unusedRow("alter.log.dirs.replication.quota.window.num", Int, ReadOnly, "11"),
 		unusedRow("alter.log.dirs.replication.quota.window.size.seconds", Int, ReadOnly, "1"),
 		unusedRow("cordoned.log.dirs", List, PerBroker, ""),
 	}},
-	{"Kafka's controller quorum (KRaft). Balsa's brokers find each other by balsa.join and run the controller themselves.", []*Setting{
+	{"Kafka's controller quorum (KRaft). Balsa's brokers find each other through balsa.join and run the controller themselves.", []*Setting{
 		unusedRow("broker.heartbeat.interval.ms", Int, ReadOnly, "2000"),
 		unusedRow("broker.session.timeout.ms", Int, ReadOnly, "9000"),
 		unusedRow("controller.listener.names", List, ReadOnly, ""),
@@ -112,22 +113,22 @@ var unusedSettings = []theme{
 		unusedRow("process.roles", List, ReadOnly, "broker,controller"),
 	}},
 	{"Java classes that a Kafka broker loads. Balsa cannot load them.", []*Setting{
-		unsetRow("alter.config.policy.class.name", Class, ReadOnly).promise(),
-		unsetRow("client.quota.callback.class", Class, ReadOnly).promise(),
+		unsetRow("alter.config.policy.class.name", Class, ReadOnly).defaultOnly(),
+		unsetRow("client.quota.callback.class", Class, ReadOnly).defaultOnly(),
 		unusedRow("config.providers", List, ClusterWide, ""),
-		unsetRow("create.topic.policy.class.name", Class, ReadOnly).promise(),
+		unsetRow("create.topic.policy.class.name", Class, ReadOnly).defaultOnly(),
 		unusedRow("kafka.metrics.polling.interval.secs", Int, ReadOnly, "10"),
 		unusedRow("kafka.metrics.reporters", List, ReadOnly, ""),
 		unusedRow("metric.reporters", List, ClusterWide, "org.apache.kafka.common.metrics.JmxReporter"),
 		unsetRow("security.providers", String, ReadOnly),
 	}},
-	{"Metrics of a Kafka broker and those that it takes from clients. Balsa's are at balsa.http.listen; it takes none.", []*Setting{
+	{"Kafka's metrics and client telemetry. Balsa serves metrics at balsa.http.listen and collects none from clients.", []*Setting{
 		unusedRow("metrics.num.samples", Int, ReadOnly, "2"),
 		unusedRow("metrics.recording.level", String, ReadOnly, "INFO"),
 		unusedRow("metrics.sample.window.ms", Long, ReadOnly, "30000"),
 		unusedRow("telemetry.max.bytes", Int, ReadOnly, "1048576"),
 	}},
-	{"Two-phase commit with a coordinator outside (KIP-939). Balsa has none.", []*Setting{
-		unusedRow("transaction.two.phase.commit.enable", Boolean, ReadOnly, "false").promise(),
+	{"Two-phase commit with an external coordinator (KIP-939). Balsa does not support it.", []*Setting{
+		unusedRow("transaction.two.phase.commit.enable", Boolean, ReadOnly, "false").defaultOnly(),
 	}},
 }

@@ -1,13 +1,13 @@
 package config
 
-// unusedGroups are the broker settings of groups that Balsa does not have, and of what its groups do at once.
-var unusedGroups = []theme{
-	{"The pause between two assignments of a consumer group. Balsa assigns as soon as a member or a topic changes.", []*Setting{
+// unusedGroups are the broker settings for group features that Balsa lacks or does not need.
+var unusedGroups = []unusedSet{
+	{"The minimum time between assignments of a consumer group. Balsa assigns as soon as a member or a topic changes.", []*Setting{
 		unusedRow("group.consumer.assignment.interval.ms", Int, ClusterWide, "1000"),
 		unusedRow("group.consumer.max.assignment.interval.ms", Int, ReadOnly, "15000"),
 		unusedRow("group.consumer.min.assignment.interval.ms", Int, ReadOnly, "0"),
 	}},
-	{"The assignment of share groups. Each member gets all partitions of its topics, as soon as a member or a topic changes.", []*Setting{
+	{"Kafka's share group assignment. Balsa gives each member all partitions of its topics, as soon as a member or a topic changes.", []*Setting{
 		unusedRow("group.share.assignment.interval.ms", Int, ClusterWide, "1000"),
 		unusedRow("group.share.assignors", List, ReadOnly, "simple"),
 		unusedRow("group.share.max.assignment.interval.ms", Int, ReadOnly, "15000"),
@@ -48,7 +48,7 @@ var unusedGroups = []theme{
 }
 
 // unusedRemote are the broker settings of tiered storage (KIP-405).
-var unusedRemote = []theme{
+var unusedRemote = []unusedSet{
 	{"Kafka's tiered storage (KIP-405). Balsa has none.", []*Setting{
 		unusedRow("follower.fetch.last.tiered.offset.enable", Boolean, ClusterWide, "false"),
 		unusedRow("log.remote.copy.lag.bytes", Long, ClusterWide, "-1"),
@@ -77,6 +77,6 @@ var unusedRemote = []theme{
 		unsetRow("remote.log.storage.manager.class.name", String, ReadOnly),
 		unsetRow("remote.log.storage.manager.class.path", String, ReadOnly),
 		unusedRow("remote.log.storage.manager.impl.prefix", String, ReadOnly, "rsm.config."),
-		unusedRow("remote.log.storage.system.enable", Boolean, ReadOnly, "false").promise(),
+		unusedRow("remote.log.storage.system.enable", Boolean, ReadOnly, "false").defaultOnly(),
 	}},
 }

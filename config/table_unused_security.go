@@ -1,21 +1,21 @@
 package config
 
-// unusedSecurity are the settings of Kafka's authentication and encryption that have no effect here. Those that would promise a protection are
-// refused where a listener relies on it: see refusedForTLS and refusedForSASL.
-var unusedSecurity = []theme{
-	{"Kafka's delegation tokens, and the class that names users. OAUTHBEARER serves the same purpose.", []*Setting{
+// unusedSecurity are Kafka's authentication and encryption settings that have no effect. Those that would promise a
+// protection are rejected if a listener relies on them; see checkTLS and checkSASL.
+var unusedSecurity = []unusedSet{
+	{"Kafka's delegation tokens and principal builder class. Use OAUTHBEARER instead.", []*Setting{
 		unusedRow("delegation.token.expiry.check.interval.ms", Long, ReadOnly, "3600000"),
 		unusedRow("delegation.token.expiry.time.ms", Long, ReadOnly, dayMs),
 		unusedRow("delegation.token.max.lifetime.ms", Long, ReadOnly, "604800000"),
 		unsetRow("delegation.token.secret.key", Password, ReadOnly),
 		unusedRow("principal.builder.class", Class, PerBroker, "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"),
 	}},
-	{"Encryption between Kafka's brokers. Here it is balsa.cluster.security.", []*Setting{
-		unusedRow("security.inter.broker.protocol", String, ReadOnly, "PLAINTEXT").promise().instead("balsa.cluster.security encrypts the traffic between brokers"),
+	{"Kafka's inter-broker security. Use balsa.cluster.security instead.", []*Setting{
+		unusedRow("security.inter.broker.protocol", String, ReadOnly, "PLAINTEXT").defaultOnly().instead("balsa.cluster.security encrypts the traffic between brokers"),
 		unusedRow("sasl.mechanism.controller.protocol", String, ReadOnly, "GSSAPI"),
 		unusedRow("sasl.mechanism.inter.broker.protocol", String, PerBroker, "GSSAPI"),
 	}},
-	{"Kafka's TLS as Java knows it. Balsa has Go's.", []*Setting{
+	{"Java-specific TLS settings. Balsa uses Go's TLS implementation.", []*Setting{
 		unusedRow("ssl.allow.dn.changes", Boolean, ReadOnly, "false"),
 		unusedRow("ssl.allow.san.changes", Boolean, ReadOnly, "false"),
 		unusedRow("ssl.cipher.suites", List, PerBroker, ""),
@@ -30,7 +30,7 @@ var unusedSecurity = []theme{
 		unusedRow("ssl.trustmanager.algorithm", String, PerBroker, "PKIX"),
 		unsetRow("ssl.truststore.certificates", Password, PerBroker).perListener(),
 	}},
-	{"Kafka's SASL as Java knows it, and Kerberos. Users are in the metadata: `balsa user`.", []*Setting{
+	{"Java-specific SASL settings and Kerberos. Balsa keeps users in the cluster metadata; see `balsa user`.", []*Setting{
 		unsetRow("sasl.client.callback.handler.class", Class, ReadOnly),
 		unsetRow("sasl.jaas.config", Password, PerBroker).perListener(),
 		unusedRow("sasl.kerberos.kinit.cmd", String, PerBroker, "/usr/bin/kinit"),
@@ -51,7 +51,7 @@ var unusedSecurity = []theme{
 		unusedRow("sasl.login.retry.backoff.ms", Long, ReadOnly, "100"),
 		unsetRow("sasl.server.callback.handler.class", Class, ReadOnly),
 	}},
-	{"The parts of Kafka's OAuth that clients and Java classes need. A broker checks tokens by the settings sasl.oauthbearer.* above.", []*Setting{
+	{"OAuth settings for clients and Java classes. The broker validates tokens with the other sasl.oauthbearer.* settings.", []*Setting{
 		unusedRow("sasl.oauthbearer.assertion.algorithm", String, ReadOnly, "RS256"),
 		unsetRow("sasl.oauthbearer.assertion.claim.aud", String, ReadOnly),
 		unusedRow("sasl.oauthbearer.assertion.claim.exp.seconds", Int, ReadOnly, "300"),

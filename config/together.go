@@ -8,9 +8,11 @@ import (
 // order is a pair of broker settings: low must not be above high.
 type order struct {
 	low, high string
-	// drop: earlier versions took the contrary, so that a running installation may have it. Then this setting is left out.
+	// drop names the setting to ignore if the order is violated. It is set where older versions accepted a violation,
+	// so that an existing cluster may have one.
 	drop string
-	// static: judged at the start only. Kafka takes the contrary while running, and so did earlier versions.
+	// static means that the order is checked only at startup. Kafka and older versions accept a violation in a dynamic
+	// change.
 	static bool
 }
 
@@ -20,20 +22,20 @@ var orders = []order{
 	{low: "group.consumer.session.timeout.ms", high: "group.consumer.max.session.timeout.ms"},
 	{low: "group.consumer.min.heartbeat.interval.ms", high: "group.consumer.heartbeat.interval.ms"},
 	{low: "group.consumer.heartbeat.interval.ms", high: "group.consumer.max.heartbeat.interval.ms"},
-	{low: "balsa.raft.heartbeat.timeout.ms", high: "balsa.raft.election.timeout.ms"}, // hashicorp/raft refuses the contrary
+	{low: "balsa.raft.heartbeat.timeout.ms", high: "balsa.raft.election.timeout.ms"}, // hashicorp/raft requires it
 	{low: "message.max.bytes", high: "socket.request.max.bytes", static: true},
 	{low: "socket.request.max.bytes", high: "queued.max.request.bytes", drop: "queued.max.request.bytes"},
 	{low: "log.cleaner.min.compaction.lag.ms", high: "log.cleaner.max.compaction.lag.ms", drop: "log.cleaner.min.compaction.lag.ms"},
 }
 
-// conflict is an Error about settings that are sound alone and cannot be in force together.
+// conflict is an Error about settings that are valid individually but contradict each other.
 type conflict struct {
 	*Error
 	between []string
 	static  bool
 }
 
-// conflicts lists what cannot be together of the values in force.
+// conflicts lists the contradictions among the effective values.
 func (b *Broker) conflicts() []conflict {
 	var out []conflict
 	add := func(older, static bool, name, msg string, between ...string) {
@@ -42,7 +44,7 @@ func (b *Broker) conflicts() []conflict {
 	}
 	for _, o := range orders {
 		low, high := b.v.long(o.low), b.v.long(o.high)
-		follows := o.high == "queued.max.request.bytes" && b.source[o.high] == SourceDefault // QueuedMaxBytes
+		follows := o.high == "queued.max.request.bytes" && b.source[o.high] == SourceDefault // QueuedMaxBytes raises the default
 		if low <= high || follows {
 			continue
 		}
@@ -63,7 +65,7 @@ func (b *Broker) conflicts() []conflict {
 		add(false, true, "group.coordinator.rebalance.protocols", "Disabling the 'classic' protocol is not supported.")
 	}
 	if perIP, overrides := "max.connections.per.ip", "max.connections.per.ip.overrides"; b.v.long(perIP) == 0 && b.v[overrides] == "" {
-		add(true, false, perIP, perIP+" can be 0 only beside "+overrides+": it would lock every client out", overrides)
+		add(true, false, perIP, perIP+" can be 0 only together with "+overrides+": it would lock every client out", overrides)
 	}
 	if e := b.checkSecurity(); e != nil {
 		out = append(out, conflict{Error: e, static: true})
@@ -71,10 +73,10 @@ func (b *Broker) conflicts() []conflict {
 	return out
 }
 
-// ValidateTogether says whether the settings that were changed fit to all others in force, with these dynamic ones for all
-// brokers and for this one. A contradiction that was there before does not hinder other changes.
+// ValidateTogether checks that the changed settings do not contradict any other effective setting, given the new
+// dynamic settings for all brokers and for this one. An existing contradiction does not block unrelated changes.
 func (b *Broker) ValidateTogether(cluster, own map[string]string, changed func(name string) bool) error {
-	next, _ := b.resolve(cluster, own) // each value by itself: ValidateBroker
+	next, _ := b.resolve(cluster, own) // ValidateBroker reports invalid values
 	for _, c := range next.conflicts() {
 		if !c.static && slices.ContainsFunc(c.between, changed) {
 			return c.Error
@@ -83,8 +85,8 @@ func (b *Broker) ValidateTogether(cluster, own map[string]string, changed func(n
 	return nil
 }
 
-// settle leaves out of the settings those that contradict others and that older versions took, and names them.
-func settle(resolve func() *Broker, drop func(name string) bool) (*Broker, []*Error) {
+// dropConflicts drops the contradictory settings that older versions accepted, and returns an error for each.
+func dropConflicts(resolve func() *Broker, drop func(name string) bool) (*Broker, []*Error) {
 	var left []*Error
 	for {
 		b, dropped := resolve(), false

@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -23,19 +22,19 @@ const (
 type Topic struct {
 	SegmentBytes       int64
 	SegmentAge         time.Duration
-	SegmentJitter      time.Duration // a random part of it comes off SegmentAge
+	SegmentJitter      time.Duration // a random amount up to this is subtracted from SegmentAge
 	IndexIntervalBytes int
-	RetentionTime      time.Duration // < 0: for ever
-	RetentionBytes     int64         // < 0: no limit
+	RetentionTime      time.Duration // negative: no limit
+	RetentionBytes     int64         // negative: no limit
 	MaxMessageBytes    int
-	MaxRecordBytes     int // of a record of a compressed batch, after decompression
+	MaxRecordBytes     int // per record of a compressed batch, after decompression
 	MinInsyncReplicas  int
 	CompressionType    string // producer, uncompressed, gzip, snappy, lz4, zstd
-	CompressionLevel   int    // of that type; 0: the codec's default
+	CompressionLevel   int    // 0: the codec's default
 	LogAppendTime      bool
 	TimestampBeforeMax time.Duration
 	TimestampAfterMax  time.Duration
-	// Neither: records are kept for ever, until DeleteRecords.
+	// If neither is set, only DeleteRecords removes records.
 	CleanupDelete, CleanupCompact bool
 	DeleteRetention               time.Duration
 	MinCompactionLag              time.Duration
@@ -43,11 +42,11 @@ type Topic struct {
 	MinCleanableRatio             float64
 	FileDeleteDelay               time.Duration
 	Fsync                         bool // flush.policy: fsync (default) or replicated
-	// Whose copying is throttled, on the leader's and on the follower's side; nil: nobody's.
+	// The replicas whose replication is throttled on the leader and on the follower side; nil if none.
 	LeaderThrottled, FollowerThrottled *Throttled
 }
 
-// Throttled is a set of replicas, each a partition of the topic on a broker. Immutable; nil is empty.
+// Throttled is an immutable set of a topic's replicas. nil is the empty set.
 type Throttled struct {
 	all bool
 	of  map[[2]int32]bool
@@ -74,38 +73,26 @@ func (t *Throttled) Has(partition, broker int32) bool {
 	return t != nil && (t.all || t.of[[2]int32{partition, broker}])
 }
 
-// ValidateTopic checks a topic's overrides, each, and together with what it inherits from the broker. The error is an *Error.
+// ValidateTopic checks a topic's overrides individually and against the values inherited from the broker. The error is
+// an *Error.
 func ValidateTopic(overrides map[string]string, b *Broker) error {
-	for _, name := range slices.Sorted(maps.Keys(overrides)) {
-		s := topicByName[name]
-		if s == nil {
-			return unknown(ScopeTopic, name)
-		}
-		if err := s.Check(overrides[name]); err != nil {
-			return err
-		}
+	if err := validateEach(ScopeTopic, overrides); err != nil {
+		return err
 	}
 	const least, most = "min.compaction.lag.ms", "max.compaction.lag.ms"
 	if !has(overrides, least) && !has(overrides, most) {
-		return nil // the broker's own matter
+		return nil // both are inherited, and the broker's values are checked elsewhere
 	}
-	inForce := func(name string) int64 {
-		v, ok := overrides[name]
-		if !ok {
-			v, _ = topicByName[name].inherited(b)
-		}
-		n, _ := strconv.ParseInt(strings.TrimSpace(v), 10, 64) // checked above
-		return n
-	}
-	if lo, hi := inForce(least), inForce(most); lo > hi {
+	lo, hi := topicByName[least].effectiveLong(overrides, b), topicByName[most].effectiveLong(overrides, b)
+	if lo > hi {
 		return &Error{Name: least, Scope: ScopeTopic, Msg: fmt.Sprintf("conflict topic config setting %s (%d) > %s (%d)", least, lo, most, hi)}
 	}
 	return nil
 }
 
-// ResolveTopic puts a topic's overrides over the broker's defaults. The result is usable even when an error is
-// returned: overrides that are unknown or wrong (another version wrote them) are left out, and named in the error.
-// It costs some microseconds: resolve when the metadata changes, not per request.
+// ResolveTopic applies a topic's overrides to the broker's defaults. The result is usable even if there is an error:
+// unknown or invalid overrides, which another version may have written, are skipped and named in the error. It takes
+// several microseconds, so call it when the metadata changes and not per request.
 func ResolveTopic(overrides map[string]string, b *Broker) (Topic, error) {
 	var errs []error
 	v := values{}
@@ -144,7 +131,7 @@ func ResolveTopic(overrides map[string]string, b *Broker) (Topic, error) {
 		CleanupDelete:      slices.Contains(SplitList(v["cleanup.policy"]), "delete"),
 		CleanupCompact:     slices.Contains(SplitList(v["cleanup.policy"]), "compact"),
 		DeleteRetention:    millis(v.long("delete.retention.ms")),
-		MinCompactionLag:   millis(min(v.long("min.compaction.lag.ms"), v.long("max.compaction.lag.ms"))), // the broker's may have changed since
+		MinCompactionLag:   millis(min(v.long("min.compaction.lag.ms"), v.long("max.compaction.lag.ms"))), // the broker's values may have changed
 		MaxCompactionLag:   millis(v.long("max.compaction.lag.ms")),
 		MinCleanableRatio:  v.float("min.cleanable.dirty.ratio"),
 		FileDeleteDelay:    millis(v.long("file.delete.delay.ms")),
@@ -161,8 +148,8 @@ func ResolveTopic(overrides map[string]string, b *Broker) (Topic, error) {
 	return t, errors.Join(errs...)
 }
 
-// inherited is a topic setting's value without an override: of the first broker synonym that someone set, else the
-// default.
+// inherited returns the value of a setting that is not overridden: that of the first broker synonym that is set, or
+// else the default.
 func (s *Setting) inherited(b *Broker) (string, Source) {
 	for _, y := range s.synonyms {
 		if src, ok := b.source[y.name]; ok && src != SourceDefault {
@@ -170,6 +157,16 @@ func (s *Setting) inherited(b *Broker) (string, Source) {
 		}
 	}
 	return s.Default, SourceDefault
+}
+
+// effectiveLong returns a numeric setting's override, which must be valid, or else its inherited value.
+func (s *Setting) effectiveLong(overrides map[string]string, b *Broker) int64 {
+	v, ok := overrides[s.Name]
+	if !ok {
+		v, _ = s.inherited(b)
+	}
+	n, _ := strconv.ParseInt(strings.TrimSpace(v), 10, 64)
+	return n
 }
 
 // InheritedByTopic is a topic setting's value where a topic does not override it; "" for an unknown name.

@@ -50,8 +50,8 @@ func yamlEntries(file []byte) ([]fileEntry, error) {
 
 const wantedFormats = "all lines must be either name: value (YAML) or name=value (properties)"
 
-// onlyDocument is the root of the one document of a file that is not empty; nil when there is none. What follows "---" is another
-// document: a file with two would lose the settings of one of them.
+// onlyDocument returns the root of the file's only non-empty YAML document, or nil if there is none. A second document
+// is an error, because its settings would be ignored.
 func onlyDocument(file []byte) (*yaml.Node, error) {
 	var root *yaml.Node
 	for d := yaml.NewDecoder(bytes.NewReader(file)); ; {
