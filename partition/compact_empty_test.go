@@ -29,7 +29,7 @@ func served(t *testing.T, p *Partition, r ReadRequest) (offsets []int64) {
 		if len(res.Ranges) == 0 {
 			return offsets
 		}
-		data, err := readRange(res.Ranges[:1], nil, 0)
+		data, err := readRange(res.Ranges[0], nil)
 		res.Release()
 		must(t, err)
 		for len(data) > 0 {

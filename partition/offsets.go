@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/balsa-broker/balsa/protocol/record"
-	"github.com/balsa-broker/balsa/segment"
 )
 
 // OffsetForTime finds the first record with timestamp >= ts below the high watermark; offset -1 when there is none (which
@@ -89,63 +88,30 @@ func (p *Partition) maxTime(start int64) (ts, at int64, err error) {
 func (p *Partition) firstRecord(from int64, match func(*record.Record) bool, may func(record.Batch) bool,
 ) (offset, timestamp int64, epoch int32, err error) {
 	offset, timestamp, epoch = -1, -1, -1
-	hw := p.HighWatermark()
-	var buf []byte
-	for from < hw && offset < 0 {
-		ranges, err := p.log.ReadOffsets(from, hw, 1, true)
-		if err != nil {
-			if errors.Is(err, segment.ErrNotFound) && from < p.LogStart() {
-				from = p.LogStart()
-				continue
-			}
-			return -1, -1, -1, fmt.Errorf("%w: read at offset %d: %w", ErrStorage, from, p.spoiled(err))
-		}
-		if len(ranges) == 0 {
-			break
-		}
-		buf, err = readRange(ranges, buf, record.HeaderSize)
-		if err == nil && may(record.Batch(buf)) {
-			buf, err = readRange(ranges, buf, 0)
-		}
-		for i := range ranges {
-			ranges[i].Release()
-		}
-		if err != nil {
-			return -1, -1, -1, fmt.Errorf("%w: read at offset %d: %w", ErrStorage, from, p.spoiled(err))
-		}
-		b := record.Batch(buf)
-		if may(b) {
-			err := record.Scan(b, record.Limits{}, func(r *record.Record) bool {
+	it := BatchIterator{Log: p, End: p.HighWatermark()}
+	for offset < 0 {
+		// An answer that is in the local log is given even if the request has no time left.
+		b, err := it.Seek(context.Background(), from)
+		switch {
+		case errors.Is(err, ErrOffsetOutOfRange):
+			from = p.LogStart()
+			continue
+		case err != nil || b == nil:
+			return -1, -1, -1, err
+		case may(b.Data):
+			err := record.Scan(b.Data, record.Limits{}, func(r *record.Record) bool {
 				if match(r) {
-					offset, timestamp, epoch = r.Offset, r.Timestamp, b.LeaderEpoch()
-					return false
+					offset, timestamp, epoch = r.Offset, r.Timestamp, b.Data.LeaderEpoch()
 				}
-				return true
+				return offset < 0
 			})
 			if err != nil {
 				return -1, -1, -1, fmt.Errorf("%w: batch at offset %d: %w", ErrCorrupt, from, err)
 			}
 		}
-		from = b.LastOffset() + 1
+		from = b.Last + 1
 	}
 	return offset, timestamp, epoch, nil
-}
-
-// readRange reads the first n bytes (0: all) of the first range into buf.
-func readRange(ranges []segment.Range, buf []byte, n int) ([]byte, error) {
-	r := ranges[0]
-	if n == 0 || n > r.Len {
-		n = r.Len
-	}
-	if n < record.HeaderSize {
-		return buf, segment.ErrCorrupt
-	}
-	if cap(buf) < n {
-		buf = make([]byte, n)
-	}
-	buf = buf[:n]
-	_, err := r.File.ReadAt(buf, r.Pos)
-	return buf, err
 }
 
 // EpochAt is the leader epoch of the record at offset, or of the one that would come there; -1 when it is not in the log.

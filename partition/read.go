@@ -158,7 +158,7 @@ func (p *Partition) ReadBatch(offset, end int64, buf []byte) (record.Batch, erro
 		return nil, ErrOffsetOutOfRange
 	}
 	if err == nil {
-		buf, err = readRange(ranges, buf, 0)
+		buf, err = readRange(ranges[0], buf)
 		for i := range ranges {
 			ranges[i].Release()
 		}
@@ -172,6 +172,19 @@ func (p *Partition) ReadBatch(offset, end int64, buf []byte) (record.Batch, erro
 		return nil, ErrOffsetOutOfRange
 	}
 	return nil, fmt.Errorf("%w: read at offset %d: %w", ErrStorage, offset, p.spoiled(err))
+}
+
+// readRange reads r into buf, or into a new buffer if buf is too small.
+func readRange(r segment.Range, buf []byte) ([]byte, error) {
+	if r.Len < record.HeaderSize {
+		return buf, segment.ErrCorrupt
+	}
+	if cap(buf) < r.Len {
+		buf = make([]byte, r.Len)
+	}
+	buf = buf[:r.Len]
+	_, err := r.File.ReadAt(buf, r.Pos)
+	return buf, err
 }
 
 // offsets reads the last stable offset before the high watermark, which is then not below it.

@@ -36,38 +36,38 @@ type Delivery struct {
 	// Without records: one of these is closed when another try may find some.
 	Changed [2]<-chan struct{}
 
-	reader reader
+	batches partition.BatchIterator
 	sent   int64 // the offset behind the last batch in Batches
 }
 
 // fits says whether the limit of bytes leaves room for a batch.
-func (d *Delivery) fits(b *batch, limits Limits) bool {
-	return b.last < d.sent || d.Bytes+b.size <= limits.Bytes || (d.Bytes == 0 && limits.MinOne)
+func (d *Delivery) fits(b *partition.Batch, limits Limits) bool {
+	return b.Last < d.sent || d.Bytes+b.Size <= limits.Bytes || (d.Bytes == 0 && limits.MinOne)
 }
 
 // add adds records behind all others, and their batch unless it is there.
-func (d *Delivery) add(b *batch, a Acquired) {
+func (d *Delivery) add(b *partition.Batch, a Acquired) {
 	d.Records += a.Last - a.First + 1
 	if k := len(d.Acquired) - 1; k >= 0 && d.Acquired[k].Last+1 == a.First && d.Acquired[k].Deliveries == a.Deliveries {
 		d.Acquired[k].Last = a.Last
 	} else {
 		d.Acquired = append(d.Acquired, a)
 	}
-	if b.last < d.sent {
+	if b.Last < d.sent {
 		return
 	}
-	d.sent = b.last + 1
-	d.Bytes += b.size
-	if k := len(d.Batches) - 1; k >= 0 && d.Batches[k].File == b.file && d.Batches[k].Pos+int64(d.Batches[k].Len) == b.pos {
-		d.Batches[k].Len += b.size
+	d.sent = b.Last + 1
+	d.Bytes += b.Size
+	if k := len(d.Batches) - 1; k >= 0 && d.Batches[k].File == b.File && d.Batches[k].Pos+int64(d.Batches[k].Len) == b.Pos {
+		d.Batches[k].Len += b.Size
 	} else {
-		d.Batches = append(d.Batches, segment.Range{File: b.file, Pos: b.pos, Len: b.size})
+		d.Batches = append(d.Batches, segment.Range{File: b.File, Pos: b.Pos, Len: b.Size})
 	}
 }
 
 // Release lets the batches go. It is safe on a zero Delivery, and more than once.
 func (d *Delivery) Release() {
-	d.reader.release()
+	d.batches.Release()
 	d.Batches = nil
 }
 
@@ -93,7 +93,9 @@ func (b *book) acquire(c *Session, limits Limits) (Delivery, error) {
 	}
 	a := acquisition{b: b, holder: c, limits: limits, set: set, until: time.Now().Add(set.LockDuration)}
 	a.Changed = [2]<-chan struct{}{b.l.log.Changed(), b.changes()} // before the end is read: no record is missed
-	a.reader = reader{log: b.l.log, end: b.end(set), committed: set.ReadCommitted}
+	a.batches = partition.BatchIterator{
+		Log: b.l.log, End: b.end(set), ReadCommitted: set.ReadCommitted, HeadersOnly: true,
+	}
 	err := a.run()
 	a.Wait = b.flush().wait
 	if errors.Is(err, partition.ErrOffsetOutOfRange) { // the log start has moved meanwhile
@@ -127,28 +129,28 @@ func (a *acquisition) run() error {
 		if !ok || (a.Records >= a.limits.Records && want.first >= a.sent) {
 			return nil
 		}
-		if a.reader.scanned >= maxScan {
+		if a.batches.Scanned() >= maxScan {
 			a.Changed[0] = alreadyClosed
 			return nil
 		}
-		b, err := a.reader.seek(want.first)
+		b, err := a.batches.Seek(a.holder.s.ctx, want.first)
 		if err != nil {
 			return err
 		}
 		switch {
-		case b == nil || b.first > want.first: // compaction has taken these
+		case b == nil || b.First > want.first: // compaction has taken these
 			if b != nil {
-				want = want.cut(0, b.first-1)
+				want = want.cut(0, b.First-1)
 			}
 			a.b.settle(want.first, want.last)
-		case b.aborted || b.empty:
-			want = want.cut(0, b.last)
+		case b.Aborted || b.Empty:
+			want = want.cut(0, b.Last)
 			a.b.settle(want.first, want.last)
 		case a.set.filtered() && want.first >= ledger.next:
-			want = want.cut(0, b.last)
+			want = want.cut(0, b.Last)
 			err = a.takeMatches(want, b)
 		default:
-			want = want.cut(0, b.last)
+			want = want.cut(0, b.Last)
 			a.take(want, b)
 		}
 		if err != nil {
@@ -164,11 +166,11 @@ func (a *acquisition) candidate(at int64) (span, bool) {
 	ledger := a.b.ledger
 	for i := ledger.from(at); i < len(ledger.spans); i++ {
 		if s := &ledger.spans[i]; s.ready() && !a.leaves(s) {
-			want := s.cut(at, a.reader.end-1)
+			want := s.cut(at, a.batches.End-1)
 			return want, want.first <= want.last
 		}
 	}
-	fresh := span{first: ledger.next, last: a.reader.end - 1, state: state{fate: open}}
+	fresh := span{first: ledger.next, last: a.batches.End - 1, state: state{fate: open}}
 	return fresh, fresh.first <= fresh.last && ledger.unsettled < a.set.MaxLocks
 }
 
@@ -182,8 +184,8 @@ func (a *acquisition) leaves(s *span) bool {
 }
 
 // takeMatches takes the records that the group's filter matches, and settles the others.
-func (a *acquisition) takeMatches(want span, b *batch) error {
-	matches, more, err := a.reader.matches(b, want, a.set)
+func (a *acquisition) takeMatches(want span, b *partition.Batch) error {
+	matches, more, err := matchingSpans(&a.batches, want, a.set)
 	if err != nil {
 		return err
 	}
@@ -206,7 +208,7 @@ func (a *acquisition) takeMatches(want span, b *batch) error {
 }
 
 // take acquires as many of the wanted records of a batch as the limits allow. If that is not all, the acquisition is full.
-func (a *acquisition) take(want span, b *batch) {
+func (a *acquisition) take(want span, b *partition.Batch) {
 	n := want.size()
 	if want.first >= a.b.ledger.next {
 		n = min(n, a.set.MaxLocks-a.b.ledger.unsettled)
@@ -216,7 +218,7 @@ func (a *acquisition) take(want span, b *batch) {
 	}
 	part, suspect := a.portion(want, b)
 	n = min(n, part)
-	if n <= 0 || !a.fits(b, a.limits) || (suspect && a.Records > 0) || (b.last >= a.sent && a.Records >= a.limits.Records) {
+	if n <= 0 || !a.fits(b, a.limits) || (suspect && a.Records > 0) || (b.Last >= a.sent && a.Records >= a.limits.Records) {
 		a.full = true
 		return
 	}
@@ -230,7 +232,7 @@ func (a *acquisition) take(want span, b *batch) {
 
 // portion says how many records of a batch may go together. Records that have failed often are suspect: they go without others, in ever
 // smaller parts, and for their last delivery one at a time. So a record that kills its consumer does not take its neighbours along.
-func (a *acquisition) portion(want span, b *batch) (n int64, suspect bool) {
+func (a *acquisition) portion(want span, b *partition.Batch) (n int64, suspect bool) {
 	failures, limit := int(want.failures), a.set.DeliveryLimit
 	from := max(2, (limit+1)/2)
 	switch {
@@ -239,5 +241,5 @@ func (a *acquisition) portion(want span, b *batch) (n int64, suspect bool) {
 	case failures >= limit-1:
 		return 1, true
 	}
-	return max((b.last-b.first+1)>>(failures-from+1), 1), true
+	return max((b.Last-b.First+1)>>(failures-from+1), 1), true
 }

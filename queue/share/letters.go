@@ -9,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -129,8 +130,8 @@ type letterWriter struct {
 // but those that retention has taken get one without key and value.
 func (w *letterWriter) writeAll(dead []span) (upTo int64, err error) {
 	log := w.b.l.log
-	r := reader{log: log, end: log.HighWatermark()}
-	defer r.release()
+	it := partition.BatchIterator{Log: log, End: log.HighWatermark(), HeadersOnly: true}
+	defer it.Release()
 	for _, s := range dead {
 		for s.first <= s.last {
 			if s.first < log.LogStart() {
@@ -140,15 +141,15 @@ func (w *letterWriter) writeAll(dead []span) (upTo int64, err error) {
 				s.first++
 				continue
 			}
-			b, err := r.seek(s.first)
+			b, err := it.Seek(w.b.l.ctx, s.first)
 			if err != nil {
 				return 0, err
 			}
-			if b == nil || b.first > s.last {
+			if b == nil || b.First > s.last {
 				break
 			}
 			refused := int64(-1)
-			err = r.records(b, s.first, s.last, func(rec *record.Record, _ bool) bool {
+			err = eachRecord(&it, s.first, s.last, func(rec *record.Record, _ bool) bool {
 				if !w.add(s.state, rec) {
 					refused = rec.Offset
 				}
@@ -157,7 +158,7 @@ func (w *letterWriter) writeAll(dead []span) (upTo int64, err error) {
 			if err != nil || refused >= 0 {
 				return refused - 1, err
 			}
-			s.first = b.last + 1
+			s.first = b.Last + 1
 		}
 	}
 	return maxOffset, nil

@@ -266,7 +266,7 @@ func (b *book) ready(c *Session) (bool, [2]<-chan struct{}) {
 	changed := [2]<-chan struct{}{b.l.log.Changed(), b.changes()} // before the end is read, so that no record is missed
 	set := c.s.settings(c.group)
 	a := acquisition{b: b, holder: c, set: set}
-	a.reader.end = b.end(set)
+	a.batches.End = b.end(set)
 	_, found := a.candidate(0)
 	return found, changed
 }

@@ -99,11 +99,11 @@ func (st *seat) acquire(c *Session, limits Limits) (Delivery, error) {
 	n := min(len(st.waiting), int(limits.Records))
 	chosen := st.waiting[:n]
 	slices.SortFunc(chosen, func(a, b queue.Taken) int { return cmp.Compare(a.Offset, b.Offset) })
-	d.reader = reader{log: st.log, end: maxOffset}
+	d.batches = partition.BatchIterator{Log: st.log, End: maxOffset, HeadersOnly: true}
 	var err error
 	for _, m := range chosen {
-		var b *batch
-		if b, err = d.reader.seek(m.Offset); err == nil && (b == nil || b.first > m.Offset) {
+		var b *partition.Batch
+		if b, err = d.batches.Seek(c.s.ctx, m.Offset); err == nil && (b == nil || b.First > m.Offset) {
 			// The ledger learns of a record before the high watermark moves.
 			d.Changed[1] = alreadyClosed
 			break
