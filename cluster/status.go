@@ -59,7 +59,7 @@ func (n *Node) Status() Status {
 	}
 	for _, r := range n.replicas.open() {
 		if p := r.Partition(); p != nil {
-			b := p.Brief()
+			b := p.Summary()
 			if b.Leading {
 				s.Leading++
 			}

@@ -70,17 +70,17 @@ func (p *Partition) Status() Status {
 	return s
 }
 
-// Brief is the part of Status that costs nothing: for those who look at thousands of partitions.
-type Brief struct {
+// Summary is the part of Status that costs nothing: for those who look at thousands of partitions.
+type Summary struct {
 	Size int64 // bytes of the log's segments
 	// Uncommitted entries of the log, on the serving leader; 0 elsewhere.
 	Uncommitted uint64
 	Leading     bool // it serves as the leader
 }
 
-// Brief asks no goroutine and allocates nothing. The fields are not of one instant.
-func (p *Partition) Brief() Brief {
-	b := Brief{Size: p.log.Size()}
+// Summary asks no goroutine and allocates nothing. The fields are not of one instant.
+func (p *Partition) Summary() Summary {
+	b := Summary{Size: p.log.Size()}
 	if _, b.Leading = p.Leading(); b.Leading {
 		committed := p.Committed() // first: it only grows
 		b.Uncommitted = max(p.log.LastIndex(), committed) - committed

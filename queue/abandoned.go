@@ -18,7 +18,7 @@ const (
 // openAbandoned opens the queue again if it still exists, and the broker that wanted to delete it has ended or takes too long.
 func (l *lead) openAbandoned() {
 	closed, closer := false, int64(0)
-	l.view(func(book *ledger.Ledger) { closed, closer = book.Closed(), book.Closer() })
+	l.view(func(book *ledger.Ledger) { closed, closer = book.Closed(), book.ClosedBy() })
 	if !closed {
 		l.tending.closed.Store(0)
 		return

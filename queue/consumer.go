@@ -276,7 +276,7 @@ func (c *member) Cancel(ctx context.Context) error {
 			x.addLocked(ledger.Command{Kind: ledger.Attach, Consumer: p.id, Once: true})
 			p.returnLocked()
 			// The leader may hold back deliveries because this consumer has no room for them.
-			x.addLocked(ledger.Command{Kind: ledger.Settle, Consumer: p.id, Outcome: ledger.Returned, Ranges: []ledger.Range{{
+			x.addLocked(ledger.Command{Kind: ledger.Settle, Consumer: p.id, Outcome: ledger.Released, Ranges: []ledger.Range{{
 				First: p.received + 1, Last: 1<<numberBits - 1,
 			}}})
 			waits = append(waits, x.waitLocked())
@@ -319,7 +319,7 @@ func (c *member) leave() {
 		x.mu.Lock()
 		if x.parts[p.id] == p {
 			p.returnLocked()
-			x.addLocked(ledger.Command{Kind: ledger.Detach, Consumer: p.id, Outcome: ledger.Failed})
+			x.addLocked(ledger.Command{Kind: ledger.Detach, Consumer: p.id, Outcome: ledger.Modified})
 			delete(x.parts, p.id)
 			x.sendLocked(true)
 		}

@@ -111,7 +111,7 @@ func (p *part) dropLocked(n int) {
 }
 
 // storedOutcomes maps outcomes to the values that the ledger stores. member.Settle has resolved Nacked before.
-var storedOutcomes = [...]ledger.Outcome{Returned: ledger.Returned, Done: ledger.Done, Failed: ledger.Failed, Rejected: ledger.Rejected}
+var storedOutcomes = [...]ledger.Outcome{Returned: ledger.Released, Done: ledger.Acked, Failed: ledger.Modified, Rejected: ledger.Rejected}
 
 func (p *part) settle(o Outcome, numbers []uint64) {
 	x := p.x
@@ -168,7 +168,7 @@ func (p *part) takeSettledLocked() {
 func (p *part) returnLocked() {
 	for _, d := range p.buffer {
 		n := d.Number&(1<<numberBits-1) - p.base
-		p.settled[ledger.Returned] = append(p.settled[ledger.Returned], ledger.Range{First: n, Last: n})
+		p.settled[ledger.Released] = append(p.settled[ledger.Released], ledger.Range{First: n, Last: n})
 		p.open--
 	}
 	p.dropLocked(len(p.buffer))

@@ -177,7 +177,7 @@ func (l *lead) cancellations(offset int64, id string) (commands []ledger.Command
 		}
 		p, _ := wire.ScanProperties(m.message.Properties)
 		if d.offset == offset || m.first() == offset || (offset < 0 && string(p[wire.MessageID]) == id) {
-			commands = append(commands, ledger.Command{Kind: ledger.Hasten, First: d.offset, Until: d.due, Discard: true})
+			commands = append(commands, ledger.Command{Kind: ledger.EndDelay, First: d.offset, Until: d.due, Discard: true})
 		}
 	}
 	return commands, nil

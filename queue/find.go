@@ -109,8 +109,8 @@ func (o *Search) narrow(c cursor) {
 
 // stateNames say how a message of a queue stands.
 var stateNames = map[ledger.State]string{
-	ledger.StateAbsent: "ready", ledger.StateNew: "ready", ledger.StateReady: "ready", ledger.StateBehind: "waiting", ledger.StateDelayed: "delayed",
-	ledger.StateHeld: "held", ledger.StateDead: "dead", ledger.StateSettled: "settled",
+	ledger.StateAbsent: "ready", ledger.StateNew: "ready", ledger.StateReady: "ready", ledger.StateBlocked: "waiting", ledger.StateDelayed: "delayed",
+	ledger.StateUnacked: "held", ledger.StateDead: "dead", ledger.StateSettled: "settled",
 }
 
 // tellStates sets the State of messages, which are in the order of their offsets.
@@ -122,8 +122,8 @@ func (l *lead) tellStates(found []Found) {
 	for i := range found {
 		offsets[i] = found[i].Offset
 	}
-	var places []ledger.Place
-	l.view(func(book *ledger.Ledger) { places = book.Places(offsets) })
+	var places []ledger.Location
+	l.view(func(book *ledger.Ledger) { places = book.Locate(offsets) })
 	for i, p := range places {
 		if found[i].State = stateNames[p.State]; p.Reason == ledger.ReasonForward {
 			found[i].State = "forwarding"

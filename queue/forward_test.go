@@ -47,7 +47,7 @@ func TestHalfMessageBesideOtherTargets(t *testing.T) {
 		t.Errorf("the stream has %d messages", n)
 	}
 	leadNamed(t, s, "plain").view(func(book *ledger.Ledger) {
-		if book.Setting(ledger.Screened) != 0 {
+		if book.Setting(ledger.NeedsAdmission) != 0 {
 			t.Error("the plain queue is screened")
 		}
 	})

@@ -119,7 +119,7 @@ func TestAckBeforeOldNews(t *testing.T) {
 	x.takeSettledLocked()
 	for _, c := range x.commands[2:] {
 		if c.Ranges[0].First == 1 {
-			if c.Outcome != ledger.Done {
+			if c.Outcome != ledger.Acked {
 				t.Fatalf("the first outcome is %d", c.Outcome)
 			}
 			return

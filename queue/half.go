@@ -13,7 +13,7 @@ import (
 )
 
 // A half queue has two kinds of records: half messages, and decisions that commit or roll back those of one transaction. The ledger takes both
-// as delayed records whose time never comes. The leader reads them in the order of the log. For a decision it logs Hasten for the half messages
+// as delayed records whose time never comes. The leader reads them in the order of the log. For a decision it logs EndDelay for the half messages
 // before it, and only then removes the decision (rule Q19). So a new leader finds everything in the ledger that is still to be done.
 
 const (
@@ -92,7 +92,7 @@ func (l *lead) tendHalves(c *checking) {
 
 // unexamined says that the ledger has yet to take records that were stored at x.asOf, or has taken them only just.
 func (l *lead) unexamined(x *halves) (some bool) {
-	l.view(func(book *ledger.Ledger) { some = x.next < min(x.stored, book.Next()+book.Unread()) })
+	l.view(func(book *ledger.Ledger) { some = x.next < min(x.stored, book.Next()+book.Unadmitted()) })
 	return some
 }
 
@@ -164,7 +164,7 @@ func (l *lead) examine(x *halves, c *checking) error {
 // decide returns the commands that carry out the decision in the record h.
 func (x *halves) decide(h *half, id, decision string) (commands []ledger.Command) {
 	for _, waiting := range x.byID[id] {
-		hasten := waiting.command(ledger.Hasten)
+		hasten := waiting.command(ledger.EndDelay)
 		hasten.Discard = decision == message.Rollback
 		commands = append(commands, hasten)
 		waiting.decided = true
@@ -173,7 +173,7 @@ func (x *halves) decide(h *half, id, decision string) (commands []ledger.Command
 		}
 	}
 	delete(x.byID, id)
-	done := h.command(ledger.Hasten)
+	done := h.command(ledger.EndDelay)
 	done.Discard = true
 	return append(commands, done)
 }

@@ -53,7 +53,7 @@ func (l *lead) ask(x *halves, c *checking, now time.Time) error {
 		case !waits: // it was purged or cancelled
 			x.forget(h)
 		case h.asked >= c.limit || h.id == "":
-			dead = append(dead, h.command(ledger.GiveUp))
+			dead = append(dead, h.command(ledger.DeadLetterDelayed))
 			x.forget(h)
 		default:
 			if err := l.sendQuestion(&x.asking, c, h, end); err != nil {
@@ -108,7 +108,7 @@ func (l *lead) countQuestions(x *halves, c *checking) error {
 		a.count--
 		a.bytes -= q.bytes
 		if h := q.about; !h.decided {
-			count := h.command(ledger.Defer)
+			count := h.command(ledger.Reschedule)
 			h.asked++
 			count.Due, h.at = undecided+h.asked, time.Now().Add(c.interval)
 			commands = append(commands, count)

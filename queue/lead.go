@@ -171,18 +171,18 @@ func (l *lead) detachSilent(now time.Time) {
 	}
 	var commands []ledger.Command
 	l.view(func(book *ledger.Ledger) {
-		book.Sessions(func(s ledger.Session, open bool) {
+		book.EachSession(func(s ledger.Session, open bool) {
 			if !open {
 				return
 			}
-			outcome := ledger.Returned // the clients may still work on their messages: no failure of theirs
+			outcome := ledger.Released // the clients may still work on their messages: no failure of theirs
 			heard, run := l.s.heard(s.Broker)
 			if run < runOf(s.Number) {
 				heard = time.Time{} // that was another process, whose clock may have been set back
 			}
 			switch {
 			case run > runOf(s.Number) || l.s.node.Ended(s.Broker):
-				outcome = ledger.Failed
+				outcome = ledger.Modified
 			case now.Sub(latest(heard, l.began)) < l.s.node.LeaderLease()+freshFor+silentMargin:
 				return
 			default:

@@ -9,7 +9,7 @@ func admitted(book *ledger.Ledger) int64 { return book.Ready() - (book.End() - b
 // may be delayed, filtered or aborted. But a screened ledger admits no more at its ReturnedLimit. If it is mostly ready messages that fill it, its
 // backlog counts.
 func countedBelow(book *ledger.Ledger) int64 {
-	if book.Setting(ledger.Screened) != 0 && (book.Unread() > 0 || book.Delayed() > admitted(book)) {
+	if book.Setting(ledger.NeedsAdmission) != 0 && (book.Unadmitted() > 0 || book.Delayed() > admitted(book)) {
 		return book.Next()
 	}
 	return book.End()
@@ -20,7 +20,7 @@ func counted(book *ledger.Ledger) int64 { return admitted(book) + countedBelow(b
 
 // knownBelow is the offset below which the ledger knows which records are ready. A screened one has to admit them first.
 func knownBelow(book *ledger.Ledger) int64 {
-	if book.Setting(ledger.Screened) != 0 {
+	if book.Setting(ledger.NeedsAdmission) != 0 {
 		return book.Next()
 	}
 	return book.End()
@@ -40,8 +40,8 @@ func (l *lead) shorten(limits *limits) {
 	for l.leads() {
 		var gone []ledger.Range
 		l.view(func(book *ledger.Ledger) {
-			if excess := limits.tooMany(counted(book)); excess > 0 && book.Setting(ledger.Screened) != 0 {
-				gone = book.Oldest(excess, book.Next())
+			if excess := limits.tooMany(counted(book)); excess > 0 && book.Setting(ledger.NeedsAdmission) != 0 {
+				gone = book.OldestReady(excess, book.Next())
 			}
 		})
 		if !l.dropExcess(limits, gone) {

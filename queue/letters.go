@@ -47,7 +47,7 @@ func (l *lead) bury(limits *limits) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		room := lettersInHand - int(b.inHand.Load())
-		book.Held(ledger.Worker, b.after, func(d ledger.Delivery) bool {
+		book.EachUnacked(ledger.Republisher, b.after, func(d ledger.Delivery) bool {
 			if room--; room < 0 {
 				return false
 			}
@@ -194,7 +194,7 @@ var errNoRoute = errors.New("queue: no queue takes the dead letter")
 // letterCounts counts the dead letters of the queues that this broker leads.
 type letterCounts struct{ stored, dropped atomic.Int64 }
 
-// way says where the leader sends a message that the Worker holds. A queue that forwards tries the ways in this order.
+// way says where the leader sends a message that the Republisher holds. A queue that forwards tries the ways in this order.
 type way int
 
 const (

@@ -11,9 +11,9 @@ import (
 
 // limits are what the arguments and the policy of a queue say of its messages.
 type limits struct {
-	ledger  [ledger.Settings]int64 // by ledger.Setting; those in ledgerSettings count
-	ttl     int64                  // ms; -1: messages have no time to live but their own
-	expires int64                  // ms; -1: a queue that nobody uses stays
+	ledger  [ledger.SettingsEnd]int64 // by ledger.Setting; those in ledgerSettings count
+	ttl     int64                     // ms; -1: messages have no time to live but their own
+	expires int64                     // ms; -1: a queue that nobody uses stays
 
 	quorum bool // the queue was declared as a quorum queue
 
@@ -41,8 +41,8 @@ type limits struct {
 
 // ledgerSettings are those that follow from a queue's arguments.
 var ledgerSettings = []ledger.Setting{
-	ledger.DeliveryLimit, ledger.DeadLetters, ledger.MaxLength, ledger.RetryOf, ledger.RetryDelay, ledger.RetryDelayLimit,
-	ledger.SingleActive, ledger.Screened, ledger.ByKey, ledger.Forward, ledger.RetryGrowth, ledger.ReturnedLimit,
+	ledger.DeliveryLimit, ledger.DeadLetters, ledger.MaxLength, ledger.RetryOn, ledger.RetryDelay, ledger.RetryDelayLimit,
+	ledger.SingleActive, ledger.NeedsAdmission, ledger.OrderByKey, ledger.Forward, ledger.RetryBackoff, ledger.PendingLimit,
 }
 
 // quorumDeliveryLimit is that of a queue that was declared as a quorum queue without a limit. RabbitMQ's other queues have none.
@@ -108,23 +108,23 @@ func (a arguments) limits() *limits {
 	switch of := a.text("delayed-retry-type"); {
 	case of == nil:
 	case *of == "all":
-		l.ledger[ledger.RetryOf] = ledger.RetryReturned | ledger.RetryFailed
+		l.ledger[ledger.RetryOn] = ledger.RetryReleased | ledger.RetryModified
 	case *of == "returned":
-		l.ledger[ledger.RetryOf] = ledger.RetryReturned
+		l.ledger[ledger.RetryOn] = ledger.RetryReleased
 	case *of == "failed":
-		l.ledger[ledger.RetryOf] = ledger.RetryFailed
+		l.ledger[ledger.RetryOn] = ledger.RetryModified
 	}
 	l.ledger[ledger.RetryDelay] = max(a.least("delayed-retry-min"), 0)
 	l.ledger[ledger.RetryDelayLimit] = max(a.least("delayed-retry-max"), 0)
 	l.maxPriority = a.least("max-priority")
 	l.delayed = a.own["x-delayed"] == true
 	byKey := a.own["x-order-by-key"] == true
-	l.ledger[ledger.ByKey] = number(byKey)
+	l.ledger[ledger.OrderByKey] = number(byKey)
 	l.maxDelayed = a.number("max-delayed", defaultMaxDelayed)
 	l.filter, _ = router.CompileFilter(a.own) // the declaration was checked
 	a.retries(l)
 	a.forwarding(l)
-	l.ledger[ledger.Screened] = number(l.maxPriority > 0 || l.delayed || byKey || l.filter != nil)
+	l.ledger[ledger.NeedsAdmission] = number(l.maxPriority > 0 || l.delayed || byKey || l.filter != nil)
 	l.ledger[ledger.SingleActive] = number(a.own["x-single-active-consumer"] == true)
 	l.asKept()
 	return l
@@ -146,12 +146,12 @@ func (a arguments) retries(l *limits) {
 	}
 	l.ledger[ledger.DeliveryLimit] = retries
 	if a.own["x-delayed-retry-type"] == nil {
-		l.ledger[ledger.RetryOf] = ledger.RetryFailed
+		l.ledger[ledger.RetryOn] = ledger.RetryModified
 	}
 	l.ledger[ledger.RetryDelayLimit] = a.number("delayed-retry-max", longestRetry.Milliseconds())
-	l.ledger[ledger.RetryGrowth] = ledger.GrowRocketMQ
+	l.ledger[ledger.RetryBackoff] = ledger.BackoffRocketMQ
 	if a.least("delayed-retry-min") >= 0 {
-		l.ledger[ledger.RetryGrowth] = ledger.GrowDoubling
+		l.ledger[ledger.RetryBackoff] = ledger.BackoffExponential
 	}
 	a.keepLetters(l)
 }
@@ -248,11 +248,11 @@ func (l *lead) limits() *limits {
 // changes returns the commands that give a ledger the settings of l. A ledger that is screened stays so.
 func (l *limits) changes(book *ledger.Ledger) (commands []ledger.Command) {
 	wanted := l.ledger
-	wanted[ledger.Screened] = max(wanted[ledger.Screened], book.Setting(ledger.Screened))
-	wanted[ledger.ReturnedLimit] = ledger.DefaultLimit
-	if wanted[ledger.Screened] != 0 {
+	wanted[ledger.NeedsAdmission] = max(wanted[ledger.NeedsAdmission], book.Setting(ledger.NeedsAdmission))
+	wanted[ledger.PendingLimit] = ledger.DefaultLimit
+	if wanted[ledger.NeedsAdmission] != 0 {
 		wanted[ledger.MaxLength] = -1 // see shorten
-		wanted[ledger.ReturnedLimit] = l.returnedLimit()
+		wanted[ledger.PendingLimit] = l.returnedLimit()
 	}
 	for _, s := range ledgerSettings {
 		if book.Setting(s) != wanted[s] {

@@ -198,7 +198,7 @@ func (x *session) receiveLocked(id uint64, d Delivery) *member {
 	if p == nil || p.cancel {
 		// The consumer has ended. The ledger knows, or hears it now, but first what the client has said of the message.
 		x.takeSettledLocked()
-		x.addLocked(ledger.Command{Kind: ledger.Settle, Consumer: id, Outcome: ledger.Returned, Ranges: []ledger.Range{{First: d.Number, Last: d.Number}}})
+		x.addLocked(ledger.Command{Kind: ledger.Settle, Consumer: id, Outcome: ledger.Released, Ranges: []ledger.Range{{First: d.Number, Last: d.Number}}})
 		x.sendLocked(false)
 		return nil
 	}

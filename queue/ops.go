@@ -187,7 +187,7 @@ func (s *Service) serveLedger(ctx context.Context, from int32, payload []byte) (
 	}
 	l.view(func(book *ledger.Ledger) {
 		st.session, st.last, st.open = book.Session(from)
-		st.closed, st.ready, st.held, st.members = book.Closed(), book.Ready(), book.HeldCount(), int64(book.Consumers())
+		st.closed, st.ready, st.held, st.members = book.Closed(), book.Ready(), book.Unacked(), int64(book.Consumers())
 	})
 	return st.append(nil), nil
 }
@@ -202,14 +202,14 @@ func refusals(book *ledger.Ledger, commands []ledger.Command) (list []unattached
 		who := ledger.Consumer{Session: c.Session, ID: c.Consumer}
 		if c.Once {
 			got := false
-			book.Held(who, 0, func(ledger.Delivery) bool { got = true; return false })
-			if err := book.Admits(false, true); !got && err != nil {
+			book.EachUnacked(who, 0, func(ledger.Delivery) bool { got = true; return false })
+			if err := book.CheckAttach(false, true); !got && err != nil {
 				list = append(list, unattached{c.Consumer, reasonOf(err)})
 			} else if !got {
 				list = append(list, unattached{c.Consumer, refusedEmpty})
 			}
 		} else if !book.Attached(who) {
-			list = append(list, unattached{c.Consumer, reasonOf(book.Admits(c.Exclusive, false))})
+			list = append(list, unattached{c.Consumer, reasonOf(book.CheckAttach(c.Exclusive, false))})
 		}
 	}
 	return list

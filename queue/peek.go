@@ -29,7 +29,7 @@ func (s *Service) Peek(key meta.PartitionKey, limit int) (list []Peeked, led boo
 	l.awaitScreened(l.ctx)
 	l.view(func(book *ledger.Ledger) {
 		if end = book.End(); !l.forwards {
-			ranges = book.Oldest(int64(limit), knownBelow(book))
+			ranges = book.OldestReady(int64(limit), knownBelow(book))
 			return
 		}
 		book.EachDelayed(func(offset, _ int64) bool {

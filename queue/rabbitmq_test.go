@@ -150,7 +150,7 @@ func TestQuorumQueueDeliversHighPriorityFirst(t *testing.T) {
 		for i, priority := range []uint8{1, 4, 5, 0, 9} {
 			succeeds(t, send(t, s, "", kind, fmt.Sprint(priority), wire.Properties{Priority: priority}))
 			s.leadOf(keyOf(s, kind)).view(func(book *ledger.Ledger) {
-				if screened := book.Setting(ledger.Screened) != 0; screened != (kind == "quorum" && i >= 2) {
+				if screened := book.Setting(ledger.NeedsAdmission) != 0; screened != (kind == "quorum" && i >= 2) {
 					t.Errorf("%s queue after message %d: screened is %v", kind, i, screened)
 				}
 			})

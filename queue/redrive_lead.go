@@ -50,8 +50,8 @@ func (at *site) waiting(ctx context.Context, q *scanQuestion) (offsets []int64, 
 	l.awaitScreened(ctx)
 	var limit int64
 	l.view(func(book *ledger.Ledger) {
-		rest, limit = book.Reach(), book.Setting(ledger.ReturnedLimit)
-		if book.Setting(ledger.Screened) != 0 {
+		rest, limit = book.AdmissionEnd(), book.Setting(ledger.PendingLimit)
+		if book.Setting(ledger.NeedsAdmission) != 0 {
 			rest = book.Next() // the others may be delayed
 		}
 		if rest >= book.End() || rest > q.Below {

@@ -121,7 +121,7 @@ func (l *lead) relocateSoon(now time.Time) {
 func (l *lead) relocate() {
 	x, settings := &l.relocation, l.log.Config()
 	now, trusted := l.clock()
-	if !trusted || settings.RetentionTime < 0 || l.log.Brief().Size < relocateGain*max(settings.SegmentBytes, x.copied) ||
+	if !trusted || settings.RetentionTime < 0 || l.log.Summary().Size < relocateGain*max(settings.SegmentBytes, x.copied) ||
 		l.s.node.Image().Feature(meta.FeatureBalsa) < meta.ShareLevel {
 		return
 	}
@@ -166,8 +166,8 @@ func (l *lead) relocate() {
 func (l *lead) pinning(beyond int64) (dues map[int64]int64, start, end int64) {
 	l.view(func(book *ledger.Ledger) {
 		start, end = book.Start(), book.End()
-		unsettled := book.Ready() + book.HeldCount() + book.Delayed() + book.Behind() + book.Dead()
-		if book.Setting(ledger.Screened) == 0 || book.Unread() > deliverAtOnce || relocateGain*unsettled > end-start {
+		unsettled := book.Ready() + book.Unacked() + book.Delayed() + book.Blocked() + book.Dead()
+		if book.Setting(ledger.NeedsAdmission) == 0 || book.Unadmitted() > deliverAtOnce || relocateGain*unsettled > end-start {
 			return
 		}
 		dues = map[int64]int64{}

@@ -93,7 +93,7 @@ func TestDelayedMessagesLetTheLogGo(t *testing.T) {
 	}
 	offsets, dues := delayedIn(l)
 	for i := range offsets {
-		if err := l.propose(&proposal{commands: []ledger.Command{{Kind: ledger.Hasten, First: offsets[i], Until: dues[i]}}}); err != nil {
+		if err := l.propose(&proposal{commands: []ledger.Command{{Kind: ledger.EndDelay, First: offsets[i], Until: dues[i]}}}); err != nil {
 			t.Fatal(err)
 		}
 		if d := got(t, s, "jobs", Done); d.Count != 1 || !bytes.Equal(d.Message.Body, want[i].Body) || !bytes.Equal(d.Message.Properties, want[i].Properties) {

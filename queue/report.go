@@ -46,12 +46,12 @@ func (l *lead) report() Report {
 	var start, end int64
 	var first []ledger.Range
 	l.view(func(book *ledger.Ledger) {
-		r.Ready, r.Held, r.Delayed, r.Dead, r.Consumers = book.Ready(), book.HeldCount(), book.Delayed(), book.Dead(), book.Consumers()
-		r.Behind = book.Behind()
+		r.Ready, r.Held, r.Delayed, r.Dead, r.Consumers = book.Ready(), book.Unacked(), book.Delayed(), book.Dead(), book.Consumers()
+		r.Behind = book.Blocked()
 		start, end, r.Memory = book.Start(), book.End(), book.Memory()
 		r.Stored, r.Total = end, trafficOf(book)
 		if r.Delayed > 0 {
-			first = book.Oldest(1, end)
+			first = book.OldestReady(1, end)
 		}
 	})
 	switch {

@@ -93,7 +93,7 @@ func TestRuleQ3LeaderWaitsForASilentGateway(t *testing.T) {
 		l.detachSilent(heard.Add(silence))
 		until(t, "the decision is logged", func() bool { return !l.detaching.Load() })
 		l.view(func(book *ledger.Ledger) {
-			book.Sessions(func(id ledger.Session, isOpen bool) { open = open || (id == silent && isOpen) })
+			book.EachSession(func(id ledger.Session, isOpen bool) { open = open || (id == silent && isOpen) })
 		})
 		return open
 	}

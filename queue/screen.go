@@ -59,7 +59,7 @@ func (l *lead) screenAll() {
 			x.step = nil
 		}
 		var unread int64
-		l.view(func(book *ledger.Ledger) { unread = book.Unread() })
+		l.view(func(book *ledger.Ledger) { unread = book.Unadmitted() })
 		if unread == 0 || !l.leads() {
 			x.running = false // a message that comes from here on finds it so
 			x.mu.Unlock()
@@ -149,7 +149,7 @@ func (l *lead) admit(x *admitting, limits *limits, next, end int64) error {
 			}
 			switch {
 			case m.origin != nil && l.replaces(m, end):
-				x.commands = append(x.commands, ledger.Command{Kind: ledger.Move, First: m.origin.offset, Until: m.origin.due, Copy: m.offset})
+				x.commands = append(x.commands, ledger.Command{Kind: ledger.Relocate, First: m.origin.offset, Until: m.origin.due, Copy: m.offset})
 				x.size++
 			case m.origin != nil:
 				x.add(m.offset, 1, absent)
@@ -184,7 +184,7 @@ func (l *limits) admission(m *stored, img *meta.Image) (a ledger.Admission) {
 		a.Priority = 1
 	}
 	a.Due = l.due(m)
-	if l.ledger[ledger.ByKey] != 0 && len(m.key) > 0 {
+	if l.ledger[ledger.OrderByKey] != 0 && len(m.key) > 0 {
 		a.Key = keyNumber(m.key)
 	}
 	return a
@@ -223,16 +223,16 @@ func (l *lead) beginScreening() bool {
 		return false
 	}
 	screened := false
-	l.view(func(book *ledger.Ledger) { screened = book.Setting(ledger.Screened) != 0 })
+	l.view(func(book *ledger.Ledger) { screened = book.Setting(ledger.NeedsAdmission) != 0 })
 	if screened {
 		return true
 	}
 	l.tending.setting.Lock()
 	defer l.tending.setting.Unlock()
 	return l.propose(&proposal{commands: []ledger.Command{
-		{Kind: ledger.Set, Setting: ledger.Screened, Value: 1},
+		{Kind: ledger.Set, Setting: ledger.NeedsAdmission, Value: 1},
 		{Kind: ledger.Set, Setting: ledger.MaxLength, Value: -1}, // see shorten
-		{Kind: ledger.Set, Setting: ledger.ReturnedLimit, Value: limits.returnedLimit()},
+		{Kind: ledger.Set, Setting: ledger.PendingLimit, Value: limits.returnedLimit()},
 		{Kind: ledger.Set, Setting: ledger.Forward, Value: limits.ledger[ledger.Forward]}, // a new queue may not have its settings yet
 	}}) == nil
 }
@@ -249,7 +249,7 @@ func (l *lead) awaitScreened(ctx context.Context) {
 			if wanted < 0 {
 				wanted = book.End()
 			}
-			done = book.Unread() == 0 || book.Next() >= wanted
+			done = book.Unadmitted() == 0 || book.Next() >= wanted
 		})
 		if done || !x.running || l.log.LastStableOffset() < x.needs {
 			x.mu.Unlock()

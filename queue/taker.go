@@ -71,7 +71,7 @@ func (t *Taker) giveBack() {
 	defer p.x.mu.Unlock()
 	if p.x.parts[p.id] == p {
 		p.returnLocked()
-		p.x.addLocked(ledger.Command{Kind: ledger.Detach, Consumer: p.id, Outcome: ledger.Returned})
+		p.x.addLocked(ledger.Command{Kind: ledger.Detach, Consumer: p.id, Outcome: ledger.Released})
 		delete(p.x.parts, p.id)
 		p.x.sendLocked(true)
 	}
@@ -112,7 +112,7 @@ func (t *Taker) Take(limit int) (taken []Taken) {
 		byNumber[deliveries[i].Number-base] = &deliveries[i]
 	}
 	t.l.view(func(book *ledger.Ledger) {
-		book.Held(t.holder, deliveries[0].Number-base-1, func(held ledger.Delivery) bool {
+		book.EachUnacked(t.holder, deliveries[0].Number-base-1, func(held ledger.Delivery) bool {
 			if d := byNumber[held.Number]; d != nil {
 				taken = append(taken, Taken{Offset: held.Offset, Number: d.Number, Count: d.Count})
 				delete(byNumber, held.Number)
@@ -151,7 +151,7 @@ func (s *Service) Backlog(key meta.PartitionKey) (start, messages int64, ok bool
 		return 0, 0, false
 	}
 	l.view(func(book *ledger.Ledger) {
-		start, messages = book.Start(), book.Ready()+book.HeldCount()+book.Delayed()+book.Behind()
+		start, messages = book.Start(), book.Ready()+book.Unacked()+book.Delayed()+book.Blocked()
 	})
 	return start, messages, true
 }

@@ -151,7 +151,7 @@ type apparent struct {
 
 func glance(book *ledger.Ledger) apparent {
 	due, _ := book.NextDue()
-	return apparent{book.Ready(), book.Dead(), due, int64(book.Consumers()), book.Unread(), counted(book), book.Next()}
+	return apparent{book.Ready(), book.Dead(), due, int64(book.Consumers()), book.Unadmitted(), counted(book), book.Next()}
 }
 
 // glanced plans what a change of the ledger makes necessary.
@@ -272,7 +272,7 @@ func (l *limits) deadline(m *stored) int64 {
 // expire, unless a transaction has held it back.
 func (l *lead) expired(d *ledger.Delivery, m *stored) bool {
 	limits := l.tending.limits.Load()
-	if (d.Prompt && d.Offset >= l.screened.heldBack.Load()) || limits == nil {
+	if (d.Immediate && d.Offset >= l.screened.heldBack.Load()) || limits == nil {
 		return false
 	}
 	deadline := limits.deadline(m)
@@ -340,8 +340,8 @@ func (l *lead) doomed(ctx context.Context, limits *limits, now int64) (gone, abs
 	var end int64
 	screened := false
 	l.view(func(book *ledger.Ledger) {
-		end, screened = book.End(), book.Setting(ledger.Screened) != 0
-		oldest = book.Oldest(deliverAtOnce, knownBelow(book))
+		end, screened = book.End(), book.Setting(ledger.NeedsAdmission) != 0
+		oldest = book.OldestReady(deliverAtOnce, knownBelow(book))
 	})
 	if len(oldest) > 0 {
 		if next = l.tending.first(int64(oldest[0].First), limits); next > now {
@@ -380,6 +380,6 @@ func (l *lead) older(ctx context.Context, time, end int64) (ranges []ledger.Rang
 	if newer >= 0 {
 		end = min(end, newer)
 	}
-	l.view(func(book *ledger.Ledger) { ranges = book.Oldest(expireAtOnce, end) })
+	l.view(func(book *ledger.Ledger) { ranges = book.OldestReady(expireAtOnce, end) })
 	return ranges
 }

@@ -73,7 +73,7 @@ func (t *tracer) run(ctx context.Context) error {
 		if err := t.replay(ctx, upTo); err != nil {
 			return err
 		}
-		settled := t.tracker.Place.State == ledger.StateSettled
+		settled := t.tracker.Location.State == ledger.StateSettled
 		if settled || t.exhausted() || upTo == math.MaxUint64 {
 			t.Complete = settled || !t.exhausted()
 			return nil
@@ -93,7 +93,7 @@ func (t *tracer) skip(checkpoints []uint64) int {
 			return true // it was removed meanwhile, or is damaged: the log between the others tells the same
 		}
 		tracker := t.tracker
-		if tracker.Look(replica.ledger) {
+		if tracker.Update(replica.ledger) {
 			return true
 		}
 		t.replica, t.index, t.tracker, t.clock = replica, checkpoints[i], tracker, max(t.clock, replica.ledger.Time())
@@ -115,13 +115,13 @@ func (t *tracer) replay(ctx context.Context, upTo uint64) error {
 		if e.Type == segment.Batch {
 			t.clock = max(t.clock, record.Batch(e.Header).MaxTimestamp())
 		}
-		if t.tracker.Look(book) {
-			t.Events = appendEvents(t.Events, move{t.clock, before.Place, t.tracker.Place, before.Cause(frame), book})
+		if t.tracker.Update(book) {
+			t.Events = appendEvents(t.Events, move{t.clock, before.Location, t.tracker.Location, before.Cause(frame), book})
 		}
 		if entries++; entries%1024 == 0 && (ctx.Err() != nil || t.exhausted()) {
 			return false
 		}
-		return t.tracker.Place.State != ledger.StateSettled && len(t.Events) < maxEvents
+		return t.tracker.Location.State != ledger.StateSettled && len(t.Events) < maxEvents
 	})
 	t.index = upTo
 	t.at.s.lookups.replayed.Add(entries)

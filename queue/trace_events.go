@@ -18,14 +18,14 @@ type Event struct {
 // move is what one entry of the log did to a message. It may have passed other places between the two.
 type move struct {
 	time     int64
-	from, to ledger.Place
+	from, to ledger.Location
 	cause    ledger.Command
 	book     *ledger.Ledger // behind the entry
 }
 
 var (
 	outcomeEvents = map[ledger.Outcome]string{
-		ledger.Done: "settled", ledger.Returned: "returned", ledger.Failed: "failed", ledger.Rejected: "rejected", ledger.Expired: "expired",
+		ledger.Acked: "settled", ledger.Released: "returned", ledger.Modified: "failed", ledger.Rejected: "rejected", ledger.Expired: "expired",
 	}
 	deathReasons = map[ledger.Reason]string{
 		ledger.ReasonRejected: "rejected", ledger.ReasonExpired: "expired", ledger.ReasonMaxLength: "maxlen", ledger.ReasonDeliveryLimit: "delivery_limit",
@@ -47,7 +47,7 @@ func (m *move) leaving() Event {
 	switch m.from.State {
 	case ledger.StateAbsent:
 		return Event{What: "stored"}
-	case ledger.StateHeld:
+	case ledger.StateUnacked:
 		return m.deliveryEnded()
 	case ledger.StateDead:
 		if m.to.State != ledger.StateSettled {
@@ -59,11 +59,11 @@ func (m *move) leaving() Event {
 		return Event{What: "settled", Reason: "dead_letter"}
 	}
 	switch c := &m.cause; {
-	case c.Kind == ledger.Hasten && !c.Discard:
+	case c.Kind == ledger.EndDelay && !c.Discard:
 		return Event{What: "ready", Reason: "committed"}
 	case c.Kind == ledger.Remove && c.Reason == ledger.ReasonExpired:
 		return Event{What: "expired"}
-	case c.Kind == 0 && (m.from.State == ledger.StateDelayed || m.from.State == ledger.StateBehind) && m.to.State != ledger.StateDelayed:
+	case c.Kind == 0 && (m.from.State == ledger.StateDelayed || m.from.State == ledger.StateBlocked) && m.to.State != ledger.StateDelayed:
 		return Event{What: "ready"}
 	}
 	return Event{}
@@ -77,7 +77,7 @@ func (m *move) deliveryEnded() Event {
 	case c.Kind == ledger.Settle:
 	case c.Kind == ledger.Detach && c.Consumer > 0:
 		e.Reason = "consumer_gone"
-	case c.Kind == ledger.Detach && c.Outcome == ledger.Returned:
+	case c.Kind == ledger.Detach && c.Outcome == ledger.Released:
 		e.Reason = "broker_silent"
 	case c.Kind == ledger.Detach, c.Kind == ledger.Open:
 		e.What, e.Reason = "failed", "broker_gone"
@@ -92,7 +92,7 @@ func (m *move) deliveryEnded() Event {
 
 func (m *move) arriving() Event {
 	switch to := &m.to; to.State {
-	case ledger.StateHeld:
+	case ledger.StateUnacked:
 		e := Event{What: "delivered", Consumer: holderOf(to.Consumer), Delivery: to.Count, Failures: to.Failures}
 		if to.Count > 1 {
 			e.What = "repeated"
@@ -106,7 +106,7 @@ func (m *move) arriving() Event {
 			return Event{What: "waiting", Reason: "decision"}
 		}
 		return Event{What: "delayed", Until: to.Due}
-	case ledger.StateBehind:
+	case ledger.StateBlocked:
 		return Event{What: "waiting", Reason: "key"}
 	case ledger.StateDead:
 		if to.Reason != ledger.ReasonForward {
@@ -120,17 +120,17 @@ func (m *move) arriving() Event {
 
 // gone tells why a message is settled that no consumer has acknowledged, and that has no dead letter.
 func (m *move) gone() Event {
-	if m.cause.Kind == ledger.Move {
+	if m.cause.Kind == ledger.Relocate {
 		return Event{What: "copied", Offset: m.cause.Copy}
 	}
 	c, dropped := &m.cause, ledger.ReasonMaxLength // which needs no command
-	held := m.from.State == ledger.StateHeld
+	held := m.from.State == ledger.StateUnacked
 	switch {
-	case m.from.State == ledger.StateDead, c.Kind == ledger.Settle && c.Outcome == ledger.Done:
+	case m.from.State == ledger.StateDead, c.Kind == ledger.Settle && c.Outcome == ledger.Acked:
 		return Event{}
 	case c.Kind == ledger.Admit:
 		return Event{What: "removed", Reason: "filtered"}
-	case c.Kind == ledger.Hasten && c.Discard:
+	case c.Kind == ledger.EndDelay && c.Discard:
 		if m.from.Due >= undecided {
 			return Event{What: "removed", Reason: "decided"} // a half message that was rolled back, or a decision
 		}
@@ -139,7 +139,7 @@ func (m *move) gone() Event {
 		return Event{What: "removed", Reason: "purged"}
 	case c.Kind == ledger.Remove:
 		dropped = c.Reason
-	case c.Kind == ledger.GiveUp:
+	case c.Kind == ledger.DeadLetterDelayed:
 		dropped = ledger.ReasonUnanswered
 	case held && c.Outcome == ledger.Rejected:
 		dropped = ledger.ReasonRejected

@@ -163,7 +163,7 @@ func TestLimitsBeyondWhatIsAdmitted(t *testing.T) {
 			l := leadNamed(t, s, "jobs")
 			openTransaction(t, l, 7, "a")(true)
 			until(t, "the ledger has its settings", func() bool { return l.tending.image.Load() != nil })
-			if err := l.propose(&proposal{commands: []ledger.Command{{Kind: ledger.Set, Setting: ledger.ReturnedLimit, Value: 2}}}); err != nil {
+			if err := l.propose(&proposal{commands: []ledger.Command{{Kind: ledger.Set, Setting: ledger.PendingLimit, Value: 2}}}); err != nil {
 				t.Fatal(err)
 			}
 			published(t, s, "jobs", "", "b", "c", "d", "e", "f", "g", "h", "i")
@@ -191,8 +191,8 @@ func TestPolicyWhileScreeningBegins(t *testing.T) {
 		both.Go(func() { s.ExpectTransaction(l.key) })
 		both.Wait()
 		l.view(func(book *ledger.Ledger) {
-			if book.Setting(ledger.Screened) == 0 || book.Setting(ledger.MaxLength) >= 0 {
-				t.Errorf("%s: Screened is %d, and MaxLength %d", name, book.Setting(ledger.Screened), book.Setting(ledger.MaxLength))
+			if book.Setting(ledger.NeedsAdmission) == 0 || book.Setting(ledger.MaxLength) >= 0 {
+				t.Errorf("%s: NeedsAdmission is %d, and MaxLength %d", name, book.Setting(ledger.NeedsAdmission), book.Setting(ledger.MaxLength))
 			}
 		})
 	}

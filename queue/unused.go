@@ -22,7 +22,7 @@ func (l *lead) going() (going bool) {
 	if !l.autoDelete {
 		return false
 	}
-	l.view(func(book *ledger.Ledger) { going = book.Used() && book.Consumers() == 0 })
+	l.view(func(book *ledger.Ledger) { going = book.HadConsumer() && book.Consumers() == 0 })
 	return going
 }
 
@@ -33,7 +33,9 @@ func (l *lead) leaveUnused(limits *limits) {
 		return
 	}
 	consumers, had, closed := 0, false, false
-	l.view(func(book *ledger.Ledger) { consumers, had, closed = book.Consumers(), book.Used(), book.Closed() })
+	l.view(func(book *ledger.Ledger) {
+		consumers, had, closed = book.Consumers(), book.HadConsumer(), book.Closed()
+	})
 	if consumers > 0 {
 		l.use()
 		return

@@ -113,7 +113,7 @@ func (t *told) prune(book *ledger.Ledger, broker int32) {
 		return
 	}
 	kept := map[uint64]sent{}
-	book.Known(broker, func(id uint64) {
+	book.EachConsumer(broker, func(id uint64) {
 		if n, ok := t.sent[id]; ok {
 			kept[id] = n
 		}
@@ -291,11 +291,11 @@ func (w *watch) deliver(b []byte, l *lead, window int) (_ []byte, more bool) {
 		}
 		if t == nil || t.session != session {
 			t = newTold(session)
-			book.Known(w.broker, t.add)
+			book.EachConsumer(w.broker, t.add)
 		}
 		t.prune(book, w.broker)
 		end = book.End()
-		book.Fresh(w.broker, t.add)
+		book.DrainAssigned(w.broker, t.add)
 		for len(t.late) > 0 && len(list) < deliverAtOnce {
 			id := t.late[0]
 			t.late = t.late[1:]
@@ -304,7 +304,7 @@ func (w *watch) deliver(b []byte, l *lead, window int) (_ []byte, more bool) {
 				full = append(full, id)
 				continue // goOn brings it back
 			}
-			book.Held(ledger.Consumer{Session: ledger.Session{Broker: w.broker, Number: session}, ID: id}, t.sent[id].number, func(d ledger.Delivery) bool {
+			book.EachUnacked(ledger.Consumer{Session: ledger.Session{Broker: w.broker, Number: session}, ID: id}, t.sent[id].number, func(d ledger.Delivery) bool {
 				if len(list) == deliverAtOnce {
 					t.add(id)
 					return false
@@ -345,7 +345,7 @@ func (w *watch) deliver(b []byte, l *lead, window int) (_ []byte, more bool) {
 		}
 		m, err := l.messages.read(l, a.Offset, end)
 		if expired := err == nil && l.expired(&a.Delivery, &m); expired || errors.Is(err, errNoMessage) {
-			outcome := ledger.Done
+			outcome := ledger.Acked
 			if expired {
 				outcome = ledger.Expired
 			}

@@ -36,7 +36,7 @@ func (l *lead) weigh(limits *limits) {
 		var oldest []ledger.Range
 		l.view(func(book *ledger.Ledger) {
 			next, below, end, returned = book.Next(), countedBelow(book), book.End(), admitted(book)
-			oldest = book.Oldest(deliverAtOnce, knownBelow(book))
+			oldest = book.OldestReady(deliverAtOnce, knownBelow(book))
 		})
 		if limits.refuses {
 			below = end

@@ -89,7 +89,7 @@ func (l *Ledger) apply(c *Command, follows bool) {
 	switch c.Kind {
 	case Open:
 		if s != nil {
-			l.endSession(s, Failed)
+			l.endSession(s, Modified)
 		} else {
 			i, _ := l.findSession(c.Session.Broker)
 			s = &session{broker: c.Session.Broker, consumers: map[uint64]*consumer{}, fresh: list{kind: fresh}}
@@ -127,22 +127,22 @@ func (l *Ledger) apply(c *Command, follows bool) {
 		if l.screened && c.First == l.next { // else another leader was faster
 			l.admit(c.Admitted)
 		}
-	case Hasten:
+	case EndDelay:
 		if r, ok := l.delayed.remove(c.Until, c.First); ok && c.Discard {
 			l.removed++
 			l.leave(r.offset)
 		} else if ok {
 			l.offer(r, 0)
 		}
-	case Defer:
+	case Reschedule:
 		if r, ok := l.delayed.remove(c.Until, c.First); ok {
 			l.offer(r, c.Due)
 		}
-	case GiveUp:
+	case DeadLetterDelayed:
 		if r, ok := l.delayed.remove(c.Until, c.First); ok {
 			l.die(r, ReasonUnanswered)
 		}
-	case Move:
+	case Relocate:
 		if l.screened && c.Copy == l.next && l.next < l.end {
 			l.move(c.First, c.Until)
 		}
@@ -174,7 +174,7 @@ func (l *Ledger) attach(s *session, a *Command) {
 		}
 		return
 	}
-	if (c == nil || !c.links[attached].in) && l.Admits(a.Exclusive, a.Once) != nil {
+	if (c == nil || !c.links[attached].in) && l.CheckAttach(a.Exclusive, a.Once) != nil {
 		return
 	}
 	l.more = l.more || a.Priority != 0
@@ -210,8 +210,8 @@ func (l *Ledger) attach(s *session, a *Command) {
 
 func (l *Ledger) settle(c *consumer, s *Command) {
 	outcome := s.Outcome
-	if c.session == nil && outcome != Returned {
-		outcome = Done // nothing dies twice
+	if c.session == nil && outcome != Released {
+		outcome = Acked // nothing dies twice
 	}
 	last := c.last // a record that the Worker returns may come to it again at once
 	ended := l.ended[:0]
@@ -223,7 +223,7 @@ func (l *Ledger) settle(c *consumer, s *Command) {
 				ended = append(ended, c.held.end(i)) // finish may change the list
 			default:
 				l.held--
-				if outcome == Done {
+				if outcome == Acked {
 					l.traffic.done++
 				}
 				l.finish(c.held.end(i), outcome, s.Due)
@@ -245,7 +245,7 @@ func (l *Ledger) settle(c *consumer, s *Command) {
 // finish decides what becomes of a record that a consumer held.
 func (l *Ledger) finish(r record, outcome Outcome, due int64) {
 	switch outcome {
-	case Done:
+	case Acked:
 		l.leave(r.offset)
 		return
 	case Rejected:
@@ -254,7 +254,7 @@ func (l *Ledger) finish(r record, outcome Outcome, due int64) {
 	case Expired:
 		l.die(r, ReasonExpired)
 		return
-	case Failed:
+	case Modified:
 		r.failures = min(r.failures, noDeliveryLimit-1) + 1
 		if int(r.failures) > l.deliveryLimit {
 			l.die(r, ReasonDeliveryLimit)

@@ -42,8 +42,8 @@ func BenchmarkInOrder(b *testing.B) {
 				}
 				settled += prefetch
 				frame, _ = l.AppendFrame(frame[:0], 1, commands)
-				if _, err := l.Apply(frame); err != nil || l.HeldCount() > 0 {
-					b.Fatal(l.HeldCount(), err)
+				if _, err := l.Apply(frame); err != nil || l.Unacked() > 0 {
+					b.Fatal(l.Unacked(), err)
 				}
 			}
 		})
@@ -57,14 +57,14 @@ func BenchmarkMillionReturned(b *testing.B) {
 	for b.Loop() {
 		l, s, _ := consumers(b, 8, million)
 		l.Extend(million)
-		apply(b, l, Command{Kind: Detach, Session: s, Outcome: Failed})
+		apply(b, l, Command{Kind: Detach, Session: s, Outcome: Modified})
 		if l.Ready() != million || l.ready.n != million {
 			b.Fatal(l.Ready())
 		}
 		s.Number++
 		apply(b, l, Command{Kind: Open, Session: s, Seq: 1}, Command{Kind: Attach, Session: s, Seq: 2, Consumer: 1, Prefetch: million})
-		if l.HeldCount() != million {
-			b.Fatal(l.HeldCount())
+		if l.Unacked() != million {
+			b.Fatal(l.Unacked())
 		}
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/million/float64(b.N), "ns/record")
@@ -102,7 +102,7 @@ func BenchmarkMillionDelayed(b *testing.B) {
 	for b.Loop() {
 		before, l, r := heap(), New(), rand.New(rand.NewPCG(1, 1))
 		l.Extend(million)
-		apply(b, l, Command{Kind: Set, Setting: Screened, Value: 1})
+		apply(b, l, Command{Kind: Set, Setting: NeedsAdmission, Value: 1})
 		for list := make([]Admission, 2500); l.Next() < million; {
 			for i := range list {
 				list[i] = Admission{N: 1, Due: 1<<42 + r.Int64N(200_000)}

@@ -12,26 +12,26 @@ import (
 type Kind uint8
 
 const (
-	Open   Kind = iota + 1 // begins a session. Records that an older session of the same broker holds return, as Failed
-	Attach                 // adds a consumer, or changes how many records it may hold. See Command.Once
-	Detach                 // removes a consumer, or ends the session if Command.Consumer is 0. What it holds returns with Command.Outcome
-	Settle                 // ends deliveries of a consumer, named by their numbers
-	Remove                 // settles records that no consumer holds, named by their offsets: returned ones, and those from Next on
-	Set                    // changes a setting
-	Admit                  // by the leader: what to do with the records from Next on. Only for a ledger with the setting Screened
-	Hasten                 // by the leader: ends the delay of a record, or removes it
-	Defer                  // by the leader: gives a delayed record another time. It needs balsa.version 8
-	GiveUp                 // by the leader: a delayed record dies, with ReasonUnanswered. It needs balsa.version 8
-	Move                   // by the leader: the record at Next takes the place of a delayed one, or is settled if there is none. It needs balsa.version 8
+	Open              Kind = iota + 1 // begins a session. Records that an older session of the same broker holds return, as Failed
+	Attach                            // adds a consumer, or changes how many records it may hold. See Command.Once
+	Detach                            // removes a consumer, or ends the session if Command.Consumer is 0. What it holds returns with Command.Outcome
+	Settle                            // ends deliveries of a consumer, named by their numbers
+	Remove                            // settles records that no consumer holds, named by their offsets: returned ones, and those from Next on
+	Set                               // changes a setting
+	Admit                             // by the leader: what to do with the records from Next on. Only for a ledger with the setting Screened
+	EndDelay                          // by the leader: ends the delay of a record, or removes it
+	Reschedule                        // by the leader: gives a delayed record another time. It needs balsa.version 8
+	DeadLetterDelayed                 // by the leader: a delayed record dies, with ReasonUnanswered. It needs balsa.version 8
+	Relocate                          // by the leader: the record at Next takes the place of a delayed one, or is settled if there is none. It needs balsa.version 8
 )
 
 // Outcome is how a delivery ended. The values are stored in the log and never change.
 type Outcome uint8
 
 const (
-	Done     Outcome = iota // the record is settled: it is never delivered again
-	Returned                // ready again, at its old place
-	Failed                  // the same, and the failure counts for the delivery limit
+	Acked    Outcome = iota // the record is settled: it is never delivered again
+	Released                // ready again, at its old place
+	Modified                // the same, and the failure counts for the delivery limit
 	Rejected                // dead, because a consumer rejected it
 	Expired                 // dead, because its time to live had passed before it was sent to the consumer
 )
@@ -59,31 +59,31 @@ const (
 	Closed                             // 0: the ledger takes consumers; otherwise see CloseAlways, CloseUnused and CloseEmpty
 	Start                              // records below this offset are settled, all others ready: a rewind, or a skip
 	Recovered                          // the end of the log was lost: all sessions end, and all records count as delivered before
-	HeldLimit                          // how many records all consumers together may hold; 1,000,000 at first
-	ReturnedLimit                      // no new record is assigned while as many are returned or dead; 1,000,000 at first
+	UnackedLimit                       // how many records all consumers together may hold; 1,000,000 at first
+	PendingLimit                       // no new record is assigned while as many are returned or dead; 1,000,000 at first
 	MaxLength                          // while more records are ready, the oldest one dies; negative, as at first: there is no limit
-	RetryOf                            // which returned records are delayed: see RetryReturned and RetryFailed. At first none are
+	RetryOn                            // which returned records are delayed: see RetryReturned and RetryFailed. At first none are
 	RetryDelay                         // for so long, in ms, times the failures of the record
 	RetryDelayLimit                    // but no longer than this, in ms. 0, as at first: there is no limit
-	Screened                           // 1: no record is assigned before an Admit says how. These settings and commands need balsa.version 7
-	ByKey                              // 1: of the records with the same key only the oldest can be ready, held or delayed. The others wait behind it
+	NeedsAdmission                     // 1: no record is assigned before an Admit says how. These settings and commands need balsa.version 7
+	OrderByKey                         // 1: of the records with the same key only the oldest can be ready, held or delayed. The others wait behind it
 	Forward                            // 1: records that are ready go to the Worker, not to consumers
-	RetryGrowth                        // how the delay grows with each failure: see GrowLinear. This setting needs balsa.version 8
+	RetryBackoff                       // how the delay grows with each failure: see GrowLinear. This setting needs balsa.version 8
 
-	Settings // above all of them
+	SettingsEnd // above all of them
 )
 
 // Values of the setting RetryOf. They can be added up.
 const (
-	RetryReturned = 1
-	RetryFailed   = 2
+	RetryReleased = 1
+	RetryModified = 2
 )
 
 // Values of the setting RetryGrowth.
 const (
-	GrowLinear   = 0 // RetryDelay times the failures
-	GrowDoubling = 1 // RetryDelay after the first failure, and twice as long after each further one
-	GrowRocketMQ = 2 // RocketMQ's table, from 10 s to 2 h. RetryDelay does not count
+	BackoffLinear      = 0 // RetryDelay times the failures
+	BackoffExponential = 1 // RetryDelay after the first failure, and twice as long after each further one
+	BackoffRocketMQ    = 2 // RocketMQ's table, from 10 s to 2 h. RetryDelay does not count
 )
 
 // Values of the setting Closed. The last two can be added up. A ledger that does not meet the condition stays open.
@@ -107,9 +107,9 @@ type Consumer struct {
 	ID uint64
 }
 
-// Worker is the consumer that gets all dead records. It runs at the leader, which settles them in the Worker's name when their dead
+// Republisher is the consumer that gets all dead records. It runs at the leader, which settles them in the Worker's name when their dead
 // letters are confirmed. It is always attached, and may hold any number of records.
-var Worker = Consumer{}
+var Republisher = Consumer{}
 
 // Range is a range of delivery numbers or offsets. Both ends belong to it.
 type Range struct{ First, Last uint64 }
@@ -335,16 +335,16 @@ func (e *encoder) append(b []byte, c *Command) []byte {
 		return binary.AppendVarint(append(b, itemSet, byte(c.Setting)), c.Value)
 	case Admit:
 		return appendAdmissions(binary.AppendUvarint(append(b, itemAdmit), uint64(c.First)), c.Admitted)
-	case Hasten:
+	case EndDelay:
 		b = binary.AppendUvarint(append(b, itemHasten+flag(c.Discard, 1)), uint64(c.First))
 		return binary.AppendVarint(b, c.Until)
-	case Defer:
+	case Reschedule:
 		b = binary.AppendUvarint(append(b, itemDefer), uint64(c.First))
 		return binary.AppendUvarint(binary.AppendVarint(b, c.Until), uint64(c.Due))
-	case Move:
+	case Relocate:
 		b = binary.AppendUvarint(append(b, itemMove), uint64(c.First))
 		return binary.AppendUvarint(binary.AppendVarint(b, c.Until), uint64(c.Copy))
-	case GiveUp:
+	case DeadLetterDelayed:
 		b = binary.AppendUvarint(append(b, itemGiveUp), uint64(c.First))
 		return binary.AppendVarint(b, c.Until)
 	}
@@ -448,27 +448,27 @@ func (d *decoder) command(item byte) bool {
 		d.must(uint64(c.Prefetch) == prefetch && flags <= flagOnce|flagExclusive|flagPriority && c.Consumer > 0)
 	case itemDetach:
 		c.Kind, c.Consumer, c.Outcome = Detach, r.Uvarint(), Outcome(r.Byte())
-		d.must(c.Outcome == Returned || c.Outcome == Failed)
+		d.must(c.Outcome == Released || c.Outcome == Modified)
 	case itemRemove:
 		c.Kind, c.Reason = Remove, Reason(r.Byte())
 		d.must(c.Reason <= ReasonDeliveryLimit)
 		d.readRanges()
 	case itemSet:
 		c.Kind, c.Setting, c.Value = Set, Setting(r.Byte()), r.Varint()
-		d.must(c.Setting > 0 && c.Setting < Settings)
+		d.must(c.Setting > 0 && c.Setting < SettingsEnd)
 	case itemAdmit:
 		c.Kind, c.First = Admit, d.offset()
 		d.readAdmissions()
 	case itemHasten, itemDiscard:
-		c.Kind, c.Discard, c.First, c.Until = Hasten, item == itemDiscard, d.offset(), r.Varint()
+		c.Kind, c.Discard, c.First, c.Until = EndDelay, item == itemDiscard, d.offset(), r.Varint()
 	case itemDefer:
-		c.Kind, c.First = Defer, d.offset()
+		c.Kind, c.First = Reschedule, d.offset()
 		c.Until, c.Due = r.Varint(), d.offset()
 	case itemMove:
-		c.Kind, c.First = Move, d.offset()
+		c.Kind, c.First = Relocate, d.offset()
 		c.Until, c.Copy = r.Varint(), d.offset()
 	case itemGiveUp:
-		c.Kind, c.First, c.Until = GiveUp, d.offset(), r.Varint()
+		c.Kind, c.First, c.Until = DeadLetterDelayed, d.offset(), r.Varint()
 	default:
 		c.Kind = Settle
 		switch {

@@ -166,7 +166,7 @@ func (l *Ledger) findSession(broker int32) (int, bool) {
 
 // consumer returns the consumer that c names, or nil.
 func (l *Ledger) consumer(c Consumer) *consumer {
-	if c == Worker {
+	if c == Republisher {
 		return &l.worker
 	}
 	if s := l.session(c.Broker); s != nil && s.number == c.Number {

@@ -62,10 +62,10 @@ func someState() *Ledger {
 	}
 	frame, _ = l.AppendFrame(nil, 1001, []Command{
 		{Kind: Settle, Session: s, Seq: 4, Consumer: 1, Ranges: []Range{{1, 2}, {4, 4}}},
-		{Kind: Settle, Session: s, Seq: 5, Consumer: 1, Outcome: Failed, Due: 5000, Ranges: []Range{{3, 3}}},
+		{Kind: Settle, Session: s, Seq: 5, Consumer: 1, Outcome: Modified, Due: 5000, Ranges: []Range{{3, 3}}},
 		{Kind: Settle, Session: s, Seq: 6, Consumer: 2, Outcome: Rejected, Ranges: []Range{{1, 1}}},
 		{Kind: Attach, Session: s, Seq: 7, Consumer: 1, Once: true},
-		{Kind: Detach, Session: s, Seq: 8, Consumer: 2, Outcome: Failed},
+		{Kind: Detach, Session: s, Seq: 8, Consumer: 2, Outcome: Modified},
 	})
 	if _, err := l.Apply(frame); err != nil {
 		panic(err)
@@ -78,8 +78,8 @@ func screenedState() *Ledger {
 	l, s := New(), Session{Broker: 1, Number: 7}
 	l.Extend(100)
 	frame, _ := l.AppendFrame(nil, 1000, []Command{
-		{Kind: Set, Setting: Screened, Value: 1},
-		{Kind: Set, Setting: ByKey, Value: 1},
+		{Kind: Set, Setting: NeedsAdmission, Value: 1},
+		{Kind: Set, Setting: OrderByKey, Value: 1},
 		{Kind: Open, Session: s, Seq: 1},
 		{Kind: Attach, Session: s, Seq: 2, Consumer: 1, Prefetch: 2, Priority: 5},
 		{Kind: Admit, Admitted: []Admission{{N: 3, Priority: 9, Key: 1}, {N: 2, Due: 2000, Key: 2}, {N: 4, Discard: true}, {N: 8, Priority: 1}, {N: 1, Due: 5000}}},

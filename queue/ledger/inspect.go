@@ -17,15 +17,15 @@ const (
 	StateAbsent  State = iota // the log does not have it yet
 	StateNew                  // from Next on: it was never assigned, nor admitted
 	StateReady                // below Next, and any consumer can get it
-	StateBehind               // it waits for an older record of its key
+	StateBlocked              // it waits for an older record of its key
 	StateDelayed              // it waits for its time
-	StateHeld                 // by a consumer
+	StateUnacked              // by a consumer
 	StateDead                 // the Worker holds it
 	StateSettled
 )
 
-// Place is where a record is in a ledger.
-type Place struct {
+// Location is where a record is in a ledger.
+type Location struct {
 	State    State
 	Consumer Consumer // StateHeld
 	Number   uint64   // StateHeld, StateDead: of the delivery
@@ -36,17 +36,17 @@ type Place struct {
 	Reason   Reason // StateDead
 }
 
-func (r *record) place(s State) Place {
-	p := Place{State: s, Count: r.count, Failures: uint32(r.failures), Priority: r.priority}
+func (r *record) place(s State) Location {
+	p := Location{State: s, Count: r.count, Failures: uint32(r.failures), Priority: r.priority}
 	if s == StateDead {
 		p.Reason = r.mark.reason()
 	}
 	return p
 }
 
-// Places returns where the records at offsets are. The offsets are sorted. It may look at all records that are held or returned, once.
-func (l *Ledger) Places(offsets []int64) []Place {
-	places := make([]Place, len(offsets))
+// Locate returns where the records at offsets are. The offsets are sorted. It may look at all records that are held or returned, once.
+func (l *Ledger) Locate(offsets []int64) []Location {
+	places := make([]Location, len(offsets))
 	missing := 0
 	for i, offset := range offsets {
 		switch {
@@ -57,11 +57,11 @@ func (l *Ledger) Places(offsets []int64) []Place {
 		case !l.unsettled.has(offset):
 			places[i].State = StateSettled
 		default:
-			places[i].State = StateBehind // unless one of the lists has it
+			places[i].State = StateBlocked // unless one of the lists has it
 			missing++
 		}
 	}
-	note := func(offset int64, place func() Place) bool {
+	note := func(offset int64, place func() Location) bool {
 		if i, found := slices.BinarySearch(offsets, offset); found {
 			places[i] = place()
 			missing--
@@ -70,15 +70,15 @@ func (l *Ledger) Places(offsets []int64) []Place {
 	}
 	l.eachHolder(func(who Consumer, c *consumer) {
 		if missing > 0 {
-			c.held.each(0, func(d *delivery) bool { return note(d.offset, func() Place { return d.placeAt(who) }) })
+			c.held.each(0, func(d *delivery) bool { return note(d.offset, func() Location { return d.placeAt(who) }) })
 		}
 	})
 	if missing > 0 {
-		l.ready.each(func(r *returned) bool { return note(r.offset, func() Place { return r.place(StateReady) }) })
+		l.ready.each(func(r *returned) bool { return note(r.offset, func() Location { return r.place(StateReady) }) })
 	}
 	if missing > 0 {
 		l.delayed.each(func(r *returned) bool {
-			return note(r.offset, func() Place {
+			return note(r.offset, func() Location {
 				p := r.place(StateDelayed)
 				p.Due = r.due
 				return p
@@ -88,9 +88,9 @@ func (l *Ledger) Places(offsets []int64) []Place {
 	return places
 }
 
-func (d *delivery) placeAt(who Consumer) Place {
-	p := d.place(StateHeld)
-	if who == Worker {
+func (d *delivery) placeAt(who Consumer) Location {
+	p := d.place(StateUnacked)
+	if who == Republisher {
 		p = d.place(StateDead)
 	}
 	p.Consumer, p.Number = who, d.number
@@ -99,7 +99,7 @@ func (d *delivery) placeAt(who Consumer) Place {
 
 // eachHolder calls f for the Worker and all consumers, in no order.
 func (l *Ledger) eachHolder(f func(Consumer, *consumer)) {
-	f(Worker, &l.worker)
+	f(Republisher, &l.worker)
 	for _, s := range l.sessions {
 		for id, c := range s.consumers {
 			f(Consumer{Session{s.broker, s.number}, id}, c)
@@ -136,8 +136,8 @@ func (l *Ledger) Waiting(from, below int64, limit int) (offsets []int64) {
 	return offsets
 }
 
-// Reach is the offset below which every record is below Next, or would be if the ledger were screened: the limit of returned records has room for them.
-func (l *Ledger) Reach() int64 { return l.next + int64(max(l.returnedLimit-l.returned(), 0)) }
+// AdmissionEnd is the offset below which every record is below Next, or would be if the ledger were screened: the limit of returned records has room for them.
+func (l *Ledger) AdmissionEnd() int64 { return l.next + int64(max(l.returnedLimit-l.returned(), 0)) }
 
 // from returns the block that would have an offset, and those behind it.
 func (u *unsettled) from(offset int64) []block {
@@ -152,8 +152,8 @@ func (u *unsettled) has(offset int64) bool {
 
 // Tracker follows one record through a ledger that is being replayed. The zero Place is that of a record that is not stored yet.
 type Tracker struct {
-	Offset int64
-	Place  Place
+	Offset   int64
+	Location Location
 
 	died uint64 // how many records the Worker had got at the last Look
 
@@ -162,16 +162,16 @@ type Tracker struct {
 	last uint64 // the last command of its session
 }
 
-// Look finds the record after the ledger has changed, and says whether its place is another one. It is quick while the place is the same.
-func (t *Tracker) Look(l *Ledger) (moved bool) {
+// Update finds the record after the ledger has changed, and says whether its place is another one. It is quick while the place is the same.
+func (t *Tracker) Update(l *Ledger) (moved bool) {
 	if !t.stays(l) {
-		before := t.Place
-		t.Place = l.Places([]int64{t.Offset})[0]
-		moved = t.Place != before
+		before := t.Location
+		t.Location = l.Locate([]int64{t.Offset})[0]
+		moved = t.Location != before
 	}
 	t.died = l.worker.last
-	if t.Place.State == StateHeld {
-		c := l.consumer(t.Place.Consumer)
+	if t.Location.State == StateUnacked {
+		c := l.consumer(t.Location.Consumer)
 		t.mark, t.last = c.mark, c.session.last
 	}
 	return moved
@@ -179,7 +179,7 @@ func (t *Tracker) Look(l *Ledger) (moved bool) {
 
 // stays says that the record is still at its place. If it returns false, that is not known.
 func (t *Tracker) stays(l *Ledger) bool {
-	p := &t.Place
+	p := &t.Location
 	among := func(list *returnedList, due int64) bool {
 		k, i, ok := list.locate(due, t.Offset)
 		return ok && list.chunks[k][i].count == p.Count
@@ -193,10 +193,10 @@ func (t *Tracker) stays(l *Ledger) bool {
 		return among(&l.ready, -int64(p.Priority))
 	case StateDelayed:
 		return among(&l.delayed, p.Due)
-	case StateBehind:
+	case StateBlocked:
 		_, head := l.keys.heads[t.Offset]
 		return !head && l.unsettled.has(t.Offset) && l.worker.last == t.died
-	case StateHeld, StateDead:
+	case StateUnacked, StateDead:
 		c := l.consumer(p.Consumer)
 		if c == nil {
 			return false
@@ -218,14 +218,14 @@ func (t *Tracker) Cause(frame []byte) Command {
 		switch {
 		case c.Kind == Set && c.Setting == Start:
 			return c
-		case t.Place.State == StateHeld && t.endsDelivery(&c, d.follows):
+		case t.Location.State == StateUnacked && t.endsDelivery(&c, d.follows):
 			return c
-		case t.Place.State == StateHeld || t.Place.State == StateDead:
+		case t.Location.State == StateUnacked || t.Location.State == StateDead:
 		case c.Kind == Remove && within(c.Ranges, uint64(t.Offset)):
 			return c
-		case c.Kind == Admit && t.Place.State == StateNew && discards(&c, t.Offset):
+		case c.Kind == Admit && t.Location.State == StateNew && discards(&c, t.Offset):
 			return Command{Kind: Admit, Discard: true}
-		case c.Kind > Admit && c.First == t.Offset && t.Place.State == StateDelayed && c.Until == t.Place.Due:
+		case c.Kind > Admit && c.First == t.Offset && t.Location.State == StateDelayed && c.Until == t.Location.Due:
 			return c
 		}
 	}
@@ -234,7 +234,7 @@ func (t *Tracker) Cause(frame []byte) Command {
 
 // endsDelivery says whether a command takes the record from the consumer that holds it.
 func (t *Tracker) endsDelivery(c *Command, follows bool) bool {
-	holder := t.Place.Consumer
+	holder := t.Location.Consumer
 	switch {
 	case c.Kind == Set:
 		return c.Setting == Recovered
@@ -247,9 +247,9 @@ func (t *Tracker) endsDelivery(c *Command, follows bool) bool {
 	case c.Kind != Settle || c.Consumer != holder.ID:
 		return false
 	case follows: // it is the first one of this consumer in the frame
-		return t.Place.Number > t.mark && within(c.Ranges, t.Place.Number-t.mark)
+		return t.Location.Number > t.mark && within(c.Ranges, t.Location.Number-t.mark)
 	}
-	return within(c.Ranges, t.Place.Number)
+	return within(c.Ranges, t.Location.Number)
 }
 
 func within(ranges []Range, n uint64) bool {

@@ -7,24 +7,24 @@ import (
 )
 
 // placeIn is where a naive ledger has a record. It leaves out the consumer.
-func placeIn(n *naive, offset int64) Place {
+func placeIn(n *naive, offset int64) Location {
 	r := n.records[offset]
 	switch {
 	case offset >= n.end:
-		return Place{State: StateAbsent}
+		return Location{State: StateAbsent}
 	case offset >= n.next:
-		return Place{State: StateNew}
+		return Location{State: StateNew}
 	case r == nil:
-		return Place{State: StateSettled}
+		return Location{State: StateSettled}
 	case r.behind:
-		return Place{State: StateBehind}
+		return Location{State: StateBlocked}
 	}
-	p := Place{State: StateReady, Count: uint32(r.count), Failures: uint32(r.failures), Priority: r.priority}
+	p := Location{State: StateReady, Count: uint32(r.count), Failures: uint32(r.failures), Priority: r.priority}
 	switch {
 	case r.holder == n.worker:
 		p.State, p.Number, p.Reason = StateDead, r.number, r.reason
 	case r.holder != nil:
-		p.State, p.Number = StateHeld, r.number
+		p.State, p.Number = StateUnacked, r.number
 	case r.due > 0:
 		p.State, p.Due = StateDelayed, r.due
 	}
@@ -63,22 +63,22 @@ func TestInspectLikeANaiveLedger(t *testing.T) {
 			}
 			from, below := r.Int64N(n.end+1), r.Int64N(int64(len(offsets)))
 			var waiting []int64
-			for i, place := range l.Places(offsets) {
+			for i, place := range l.Locate(offsets) {
 				want, before := placeIn(n, int64(i)), trackers[i]
-				if want.State == StateHeld && n.find(place.Consumer) == n.records[int64(i)].holder {
+				if want.State == StateUnacked && n.find(place.Consumer) == n.records[int64(i)].holder {
 					want.Consumer = place.Consumer
 				}
-				moved := trackers[i].Look(l)
-				if place != want || trackers[i].Place != want || moved != (before.Place != want) {
-					t.Fatalf("seed %d, step %d, after %+v: record %d is at %+v, tracked at %+v, want %+v", seed, step, what, i, place, trackers[i].Place, want)
+				moved := trackers[i].Update(l)
+				if place != want || trackers[i].Location != want || moved != (before.Location != want) {
+					t.Fatalf("seed %d, step %d, after %+v: record %d is at %+v, tracked at %+v, want %+v", seed, step, what, i, place, trackers[i].Location, want)
 				}
-				if s := want.State; (s == StateNew || s == StateReady || s == StateBehind) && from <= int64(i) && int64(i) < below {
+				if s := want.State; (s == StateNew || s == StateReady || s == StateBlocked) && from <= int64(i) && int64(i) < below {
 					waiting = append(waiting, int64(i))
 				}
-				if moved && before.Place.State == StateHeld {
+				if moved && before.Location.State == StateUnacked {
 					causes++
-					if c := before.Cause(frame); !fits(&c, before.Place, want) {
-						t.Fatalf("seed %d, step %d, after %+v: record %d went from %+v to %+v by %+v", seed, step, what, i, before.Place, want, c)
+					if c := before.Cause(frame); !fits(&c, before.Location, want) {
+						t.Fatalf("seed %d, step %d, after %+v: record %d went from %+v to %+v by %+v", seed, step, what, i, before.Location, want, c)
 					}
 				}
 			}
@@ -93,15 +93,15 @@ func TestInspectLikeANaiveLedger(t *testing.T) {
 }
 
 // fits says whether a command can have taken a record from a consumer to another place.
-func fits(c *Command, from, to Place) bool {
+func fits(c *Command, from, to Location) bool {
 	rewound := to.State == StateNew || to.Count < from.Count || to.Failures < from.Failures
 	switch {
 	case c.Kind == 0:
 		return false
 	case c.Kind == Set || to.State == StateSettled || rewound || to.Failures == 0: // a rewind in the same frame forgets all
 		return true
-	case c.Kind == Open || c.Outcome == Failed:
+	case c.Kind == Open || c.Outcome == Modified:
 		return to.Failures == from.Failures+1
 	}
-	return to.Failures == from.Failures && (c.Outcome == Returned || to.State == StateDead)
+	return to.Failures == from.Failures && (c.Outcome == Released || to.State == StateDead)
 }

@@ -91,12 +91,12 @@ func New() *Ledger {
 
 // Delivery is a record that a consumer holds.
 type Delivery struct {
-	Number   uint64 // counts the records that were assigned to this consumer
-	Offset   int64
-	Count    uint32 // 1: it was never delivered before
-	Failures uint32 // how many of the deliveries before failed: those that count for the delivery limit
-	Reason   Reason // of the Worker's records: why it is dead
-	Prompt   bool   // a consumer waited for it when it was stored: it does not expire, whatever its time to live
+	Number    uint64 // counts the records that were assigned to this consumer
+	Offset    int64
+	Count     uint32 // 1: it was never delivered before
+	Failures  uint32 // how many of the deliveries before failed: those that count for the delivery limit
+	Reason    Reason // of the Worker's records: why it is dead
+	Immediate bool   // a consumer waited for it when it was stored: it does not expire, whatever its time to live
 }
 
 // Start is the lowest offset that is not settled.
@@ -114,19 +114,19 @@ func (l *Ledger) Time() int64 { return l.time } // the latest time of a frame, i
 // Ready counts the records that any consumer can get. Records that the leader has not admitted yet are among them.
 func (l *Ledger) Ready() int64 { return int64(l.ready.n) + l.end - l.next }
 
-func (l *Ledger) HeldCount() int64 { return int64(l.held) }             // records that consumers hold, the Worker not among them
-func (l *Ledger) Delayed() int64   { return int64(l.delayed.n) }        // records whose time has not come
-func (l *Ledger) Behind() int64    { return int64(l.keys.waiting) }     // records that wait for an older one of their key
-func (l *Ledger) Dead() int64      { return int64(l.worker.held.held) } // records that the Worker holds
-func (l *Ledger) Consumers() int   { return l.consumers }               // attached ones. Those that only settle what they hold do not count
-func (l *Ledger) Used() bool       { return l.used }                    // it has had a consumer
-func (l *Ledger) Closed() bool     { return l.closed }                  // it takes no consumer
+func (l *Ledger) Unacked() int64    { return int64(l.held) }             // records that consumers hold, the Worker not among them
+func (l *Ledger) Delayed() int64    { return int64(l.delayed.n) }        // records whose time has not come
+func (l *Ledger) Blocked() int64    { return int64(l.keys.waiting) }     // records that wait for an older one of their key
+func (l *Ledger) Dead() int64       { return int64(l.worker.held.held) } // records that the Worker holds
+func (l *Ledger) Consumers() int    { return l.consumers }               // attached ones. Those that only settle what they hold do not count
+func (l *Ledger) HadConsumer() bool { return l.used }                    // it has had a consumer
+func (l *Ledger) Closed() bool      { return l.closed }                  // it takes no consumer
 
 // Traffic counts the deliveries to consumers, and the records that they have settled as Done, since this replica was opened.
 func (l *Ledger) Traffic() (delivered, done uint64) { return l.traffic.delivered, l.traffic.done }
 
-// Closer tells who has closed the ledger, as the command said. It is 0 if that is not known: checkpoints do not have it.
-func (l *Ledger) Closer() int64 { return l.closer }
+// ClosedBy tells who has closed the ledger, as the command said. It is 0 if that is not known: checkpoints do not have it.
+func (l *Ledger) ClosedBy() int64 { return l.closer }
 
 // Memory is about how many bytes the ledger takes. A record that was never assigned takes none.
 func (l *Ledger) Memory() int64 {
@@ -134,8 +134,8 @@ func (l *Ledger) Memory() int64 {
 	return perRecord*int64(l.held+l.returned()) + perKey*int64(len(l.keys.heads)) + perConsumer*int64(l.known)
 }
 
-// Unread returns how many records from Next on wait for an Admit. It is 0 while the ledger takes none, because too many are returned.
-func (l *Ledger) Unread() int64 {
+// Unadmitted returns how many records from Next on wait for an Admit. It is 0 while the ledger takes none, because too many are returned.
+func (l *Ledger) Unadmitted() int64 {
 	if !l.screened || l.returned() >= l.returnedLimit {
 		return 0
 	}
@@ -169,15 +169,15 @@ func (l *Ledger) Session(broker int32) (number, last uint64, open bool) {
 	return 0, 0, false
 }
 
-// Sessions calls f with the latest session of each broker.
-func (l *Ledger) Sessions(f func(s Session, open bool)) {
+// EachSession calls f with the latest session of each broker.
+func (l *Ledger) EachSession(f func(s Session, open bool)) {
 	for _, s := range l.sessions {
 		f(Session{Broker: s.broker, Number: s.number}, s.open)
 	}
 }
 
-// Admits says whether an Attach would be accepted now, and if not, why. A basic.get is never exclusive, and minds no exclusive consumer.
-func (l *Ledger) Admits(exclusive, once bool) error {
+// CheckAttach says whether an Attach would be accepted now, and if not, why. A basic.get is never exclusive, and minds no exclusive consumer.
+func (l *Ledger) CheckAttach(exclusive, once bool) error {
 	switch {
 	case l.closed:
 		return ErrClosed
@@ -199,8 +199,8 @@ func (l *Ledger) Attached(c Consumer) bool {
 	return found != nil && found.prefetch > 0
 }
 
-// Known calls f for each consumer of a broker's latest session, also for those that only settle what they hold.
-func (l *Ledger) Known(broker int32, f func(id uint64)) {
+// EachConsumer calls f for each consumer of a broker's latest session, also for those that only settle what they hold.
+func (l *Ledger) EachConsumer(broker int32, f func(id uint64)) {
 	if s := l.session(broker); s != nil {
 		for _, c := range s.sorted() {
 			f(c.id)
@@ -208,8 +208,8 @@ func (l *Ledger) Known(broker int32, f func(id uint64)) {
 	}
 }
 
-// Fresh calls f for each consumer of a broker's session that was assigned records since the last call.
-func (l *Ledger) Fresh(broker int32, f func(id uint64)) {
+// DrainAssigned calls f for each consumer of a broker's session that was assigned records since the last call.
+func (l *Ledger) DrainAssigned(broker int32, f func(id uint64)) {
 	s := l.session(broker)
 	for s != nil && s.fresh.first != nil {
 		c := s.fresh.first
@@ -218,21 +218,21 @@ func (l *Ledger) Fresh(broker int32, f func(id uint64)) {
 	}
 }
 
-// Held calls f for the records that c holds, in the order of their delivery numbers, from the first number above after. It ends when f
+// EachUnacked calls f for the records that c holds, in the order of their delivery numbers, from the first number above after. It ends when f
 // returns false.
-func (l *Ledger) Held(c Consumer, after uint64, f func(Delivery) bool) {
+func (l *Ledger) EachUnacked(c Consumer, after uint64, f func(Delivery) bool) {
 	found := l.consumer(c)
 	if found == nil || after >= found.last {
 		return
 	}
 	found.held.each(after+1, func(d *delivery) bool {
-		return f(Delivery{Number: d.number, Offset: d.offset, Count: d.count, Failures: uint32(d.failures), Reason: d.mark.reason(), Prompt: d.mark.prompt()})
+		return f(Delivery{Number: d.number, Offset: d.offset, Count: d.count, Failures: uint32(d.failures), Reason: d.mark.reason(), Immediate: d.mark.prompt()})
 	})
 }
 
-// Oldest returns the first ready records: n at most, and none from offset below on. They are ranges for a Remove command, so there may be
+// OldestReady returns the first ready records: n at most, and none from offset below on. They are ranges for a Remove command, so there may be
 // fewer: call it again when that is applied.
-func (l *Ledger) Oldest(n, below int64) (ranges []Range) {
+func (l *Ledger) OldestReady(n, below int64) (ranges []Range) {
 	l.ready.each(func(r *returned) bool {
 		if n <= 0 || r.offset >= below {
 			return false

@@ -37,8 +37,8 @@ func compare(l *Ledger, n *naive) error {
 		{"end", l.End(), n.end},
 		{"ready", l.Ready(), n.ready()},
 		{"delayed", l.Delayed(), int64(len(n.delayed()))},
-		{"behind others", l.Behind(), int64(n.count(func(r *naiveRecord) bool { return r.behind }))},
-		{"held", l.HeldCount(), int64(n.held())},
+		{"behind others", l.Blocked(), int64(n.count(func(r *naiveRecord) bool { return r.behind }))},
+		{"held", l.Unacked(), int64(n.held())},
 		{"dead", l.Dead(), int64(len(n.holds(n.worker)))},
 		{"consumers", int64(l.Consumers()), int64(len(n.active()))},
 		{"known consumers", int64(l.known), int64(len(n.consumers))},
@@ -49,7 +49,7 @@ func compare(l *Ledger, n *naive) error {
 	}
 	for _, below := range []int64{n.next - 2, n.next + 2, n.end + 2} {
 		var got []int64
-		for _, r := range l.Oldest(4, below) {
+		for _, r := range l.OldestReady(4, below) {
 			for o := r.First; o <= r.Last; o++ {
 				got = append(got, int64(o))
 			}
@@ -58,8 +58,8 @@ func compare(l *Ledger, n *naive) error {
 			return fmt.Errorf("the oldest below %d are %v, want %v", below, got, want)
 		}
 	}
-	if l.Closed() != n.closed || l.Used() != n.used {
-		return fmt.Errorf("closed %v, used %v", l.Closed(), l.Used())
+	if l.Closed() != n.closed || l.HadConsumer() != n.used {
+		return fmt.Errorf("closed %v, used %v", l.Closed(), l.HadConsumer())
 	}
 	for b, s := range n.sessions {
 		if number, last, open := l.Session(b); number != s.number || last != s.last || open != s.open {
@@ -71,7 +71,7 @@ func compare(l *Ledger, n *naive) error {
 			return fmt.Errorf("consumer %+v attached: %v", c, l.Attached(c.name))
 		}
 		var got, want []Delivery
-		l.Held(c.name, 0, func(d Delivery) bool { got = append(got, d); return true })
+		l.EachUnacked(c.name, 0, func(d Delivery) bool { got = append(got, d); return true })
 		for _, o := range n.holds(c) {
 			r := n.records[o]
 			want = append(want, Delivery{r.number, o, uint32(r.count), uint32(r.failures), r.reason, r.prompt})
@@ -120,16 +120,16 @@ func someCommand(r *rand.Rand, n *naive, before []Command) Command {
 			c.Priority = r.Int32N(3) - 1
 		}
 	case k < 8:
-		c.Kind, c.Outcome = Detach, Returned+Outcome(r.IntN(2))
+		c.Kind, c.Outcome = Detach, Released+Outcome(r.IntN(2))
 		if r.IntN(4) == 0 {
 			c.Consumer = 0
 		}
 	case k < 32:
 		c.Kind, c.Outcome = Settle, Outcome(r.IntN(5))
 		if r.IntN(2) == 0 {
-			c.Outcome = Done
+			c.Outcome = Acked
 		}
-		if c.Outcome == Returned || c.Outcome == Failed {
+		if c.Outcome == Released || c.Outcome == Modified {
 			c.Due = max(0, n.time+r.Int64N(30)-20)
 		}
 		if r.IntN(6) == 0 { // dead letters
@@ -161,23 +161,23 @@ func someCommand(r *rand.Rand, n *naive, before []Command) Command {
 			c.Admitted = append(c.Admitted, a)
 		}
 	case k < 39 && n.more:
-		c = Command{Kind: Hasten, First: r.Int64N(n.end + 1), Discard: r.IntN(2) == 0}
+		c = Command{Kind: EndDelay, First: r.Int64N(n.end + 1), Discard: r.IntN(2) == 0}
 		if delayed := n.delayed(); len(delayed) > 0 {
 			c.First = delayed[r.IntN(len(delayed))]
 			c.Until = n.records[c.First].due
 		}
 		switch r.IntN(5) {
 		case 2:
-			c.Kind, c.Discard, c.Copy = Move, false, n.next+r.Int64N(5)/4
+			c.Kind, c.Discard, c.Copy = Relocate, false, n.next+r.Int64N(5)/4
 		case 0:
-			c.Kind, c.Discard, c.Due = Defer, false, max(0, n.time+r.Int64N(20)-5)
+			c.Kind, c.Discard, c.Due = Reschedule, false, max(0, n.time+r.Int64N(20)-5)
 		case 1:
-			c.Kind, c.Discard = GiveUp, false
+			c.Kind, c.Discard = DeadLetterDelayed, false
 		}
 	default:
-		settings := int(Screened)
+		settings := int(NeedsAdmission)
 		if n.more {
-			settings = int(Settings)
+			settings = int(SettingsEnd)
 		}
 		c = Command{Kind: Set, Setting: 1 + Setting(r.IntN(settings-1))}
 		switch c.Setting {
@@ -185,7 +185,7 @@ func someCommand(r *rand.Rand, n *naive, before []Command) Command {
 			c.Value = r.Int64N(4) - 1
 		case Start:
 			c.Value = r.Int64N(n.end + 2)
-		case HeldLimit, ReturnedLimit:
+		case UnackedLimit, PendingLimit:
 			c.Value = r.Int64N(20)
 		case Closed:
 			c.Value = r.Int64N(8) * r.Int64N(2)
@@ -193,9 +193,9 @@ func someCommand(r *rand.Rand, n *naive, before []Command) Command {
 			c.Value = 0
 		case MaxLength:
 			c.Value = r.Int64N(10) - 1
-		case RetryOf, RetryDelay, RetryDelayLimit:
+		case RetryOn, RetryDelay, RetryDelayLimit:
 			c.Value = r.Int64N(4)
-		case RetryGrowth:
+		case RetryBackoff:
 			c.Value = r.Int64N(3)
 		default:
 			c.Value = r.Int64N(2)

@@ -211,7 +211,7 @@ func run(seed uint64, ticks, clientFresh int) string {
 		for b := range 3 {
 			number, _, open := l.ledger.Session(int32(b))
 			if open && w.t-max(l.began, l.heard[b]) > silent {
-				w.propose(l, w.frame(l, Command{Kind: Detach, Session: Session{int32(b), number}, Outcome: Returned}), nil)
+				w.propose(l, w.frame(l, Command{Kind: Detach, Session: Session{int32(b), number}, Outcome: Released}), nil)
 			}
 		}
 		if _, delayed := l.ledger.NextDue(); delayed && w.r.IntN(10) == 0 {
@@ -233,7 +233,7 @@ func run(seed uint64, ticks, clientFresh int) string {
 	}
 	l := w.top().ledger
 	if w.fail == "" && (l.Start() < l.End() || l.End() == 0) {
-		return fmt.Sprintf("not settled: %d held, %d delayed, start %d, next %d, end %d", l.HeldCount(), l.Delayed(), l.Start(), l.Next(), l.End())
+		return fmt.Sprintf("not settled: %d held, %d delayed, start %d, next %d, end %d", l.Unacked(), l.Delayed(), l.Start(), l.Next(), l.End())
 	}
 	if w.fail == "" { // a replica that has seen only the log
 		replica := &leader{ledger: New()}
@@ -374,7 +374,7 @@ func (w *world) deliver(g *gateway, to int) {
 		gone := number > session.Number || number == session.Number && !open
 		var answer []modelDelivery
 		for _, id := range slices.Sorted(maps.Keys(received)) {
-			l.ledger.Held(Consumer{session, id}, received[id], func(d Delivery) bool {
+			l.ledger.EachUnacked(Consumer{session, id}, received[id], func(d Delivery) bool {
 				answer = append(answer, modelDelivery{id, d})
 				return true
 			})
@@ -421,12 +421,12 @@ func (w *world) clients(g *gateway) {
 		c := Command{Kind: Settle, Consumer: id, Ranges: []Range{{held[i].Number, held[i].Number}}}
 		switch w.r.IntN(12) {
 		case 0:
-			c.Outcome = Returned
+			c.Outcome = Released
 		case 1:
-			c.Outcome, c.Due = Failed, int64(w.t+w.r.IntN(100))
+			c.Outcome, c.Due = Modified, int64(w.t+w.r.IntN(100))
 		}
 		seq := g.add(c)
-		if c.Outcome == Done {
+		if c.Outcome == Acked {
 			g.acks[seq] = []int64{held[i].Offset}
 		}
 		g.unacked[id] = slices.Delete(held, i, i+1)

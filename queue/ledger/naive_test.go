@@ -92,7 +92,7 @@ func (n *naive) held() int {
 }
 
 func (n *naive) find(name Consumer) *naiveConsumer {
-	if name == Worker {
+	if name == Republisher {
 		return n.worker
 	}
 	i := slices.IndexFunc(n.consumers, func(c *naiveConsumer) bool { return c.name == name })
@@ -150,12 +150,12 @@ func (n *naive) clean(c *naiveConsumer) {
 
 func (n *naive) finish(offset int64, outcome Outcome, due int64) {
 	r := n.records[offset]
-	if r.holder == n.worker && outcome != Returned {
-		outcome = Done
+	if r.holder == n.worker && outcome != Released {
+		outcome = Acked
 	}
 	r.holder, r.number, r.reason, r.prompt = nil, 0, 0, false
 	switch outcome {
-	case Done:
+	case Acked:
 		n.leave(offset)
 		return
 	case Rejected:
@@ -164,21 +164,21 @@ func (n *naive) finish(offset int64, outcome Outcome, due int64) {
 	case Expired:
 		n.die(offset, ReasonExpired)
 		return
-	case Failed:
+	case Modified:
 		if r.failures++; r.failures > n.limit {
 			n.die(offset, ReasonDeliveryLimit)
 			return
 		}
 	}
-	if due == 0 && (outcome == Returned && n.retry[0]%2 == 1 || outcome == Failed && n.retry[0] >= 2) {
+	if due == 0 && (outcome == Released && n.retry[0]%2 == 1 || outcome == Modified && n.retry[0] >= 2) {
 		delay := n.retry[1] * int64(max(1, r.failures))
 		switch n.growth {
-		case GrowDoubling:
+		case BackoffExponential:
 			delay = n.retry[1]
 			for range r.failures - 1 {
 				delay = min(2*delay, 1<<40)
 			}
-		case GrowRocketMQ:
+		case BackoffRocketMQ:
 			minutes := []int64{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 20, 30, 60, 120}
 			if delay = 10_000 + 20_000*int64(max(r.failures-1, 0)); r.failures > 2 {
 				delay = 60_000 * minutes[min(r.failures-3, len(minutes)-1)]
@@ -352,7 +352,7 @@ func (n *naive) command(c *Command, s *naiveSession) {
 	switch c.Kind {
 	case Open:
 		if s != nil {
-			n.endSession(c.Session.Broker, Failed)
+			n.endSession(c.Session.Broker, Modified)
 		}
 		n.sessions[c.Session.Broker] = &naiveSession{number: c.Session.Number, last: 1, open: true}
 	case Attach:
@@ -425,7 +425,7 @@ func (n *naive) command(c *Command, s *naiveSession) {
 		if n.screened && c.First == n.next {
 			n.admit(c.Admitted)
 		}
-	case Move:
+	case Relocate:
 		if !n.screened || c.Copy != n.next || n.next == n.end {
 			return
 		}
@@ -434,10 +434,10 @@ func (n *naive) command(c *Command, s *naiveSession) {
 			n.records[n.next] = r
 		}
 		n.next++
-	case Hasten, Defer, GiveUp:
+	case EndDelay, Reschedule, DeadLetterDelayed:
 		if r := n.records[c.First]; r != nil && r.holder == nil && !r.behind && r.due != 0 && r.due == c.Until {
 			switch {
-			case c.Kind == GiveUp:
+			case c.Kind == DeadLetterDelayed:
 				r.due = 0
 				n.die(c.First, ReasonUnanswered)
 			case c.Discard:
@@ -537,24 +537,24 @@ func (n *naive) set(s Setting, v int64) {
 		}
 	case Recovered:
 		for _, b := range slices.Sorted(maps.Keys(n.sessions)) {
-			n.endSession(b, Returned)
+			n.endSession(b, Released)
 		}
 		n.seen = n.end
-	case HeldLimit:
+	case UnackedLimit:
 		n.heldLimit = int(max(v, 1))
-	case ReturnedLimit:
+	case PendingLimit:
 		n.backLimit = int(max(v, 1))
 	case MaxLength:
 		n.maxLength = v
-	case RetryOf, RetryDelay, RetryDelayLimit:
-		n.retry[s-RetryOf] = v
-	case Screened:
+	case RetryOn, RetryDelay, RetryDelayLimit:
+		n.retry[s-RetryOn] = v
+	case NeedsAdmission:
 		n.screened = v != 0
-	case ByKey:
+	case OrderByKey:
 		n.byKey = v != 0
 	case Forward:
 		n.forward = v != 0
-	case RetryGrowth:
+	case RetryBackoff:
 		n.growth = v
 	}
 }

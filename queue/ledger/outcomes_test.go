@@ -7,7 +7,7 @@ import (
 
 // dead returns what the Worker holds as number:offset, with the reason.
 func dead(l *Ledger) (numbers []Delivery) {
-	l.Held(Worker, 0, func(d Delivery) bool { numbers = append(numbers, d); return true })
+	l.EachUnacked(Republisher, 0, func(d Delivery) bool { numbers = append(numbers, d); return true })
 	return numbers
 }
 
@@ -20,13 +20,13 @@ func TestDeliveryLimit(t *testing.T) {
 			seq++
 			apply(t, l, Command{Kind: Settle, Session: s, Seq: seq, Consumer: 1, Outcome: o, Ranges: []Range{{number, number}}})
 		}
-		settle(1, Failed)
-		settle(2, Returned) // counts as a delivery, and not as a failure
-		settle(3, Failed)
+		settle(1, Modified)
+		settle(2, Released) // counts as a delivery, and not as a failure
+		settle(3, Modified)
 		expect(t, "after two failures", holds(l, Consumer{s, 1}), "4:0/4 ")
-		settle(4, Failed)
-		if l.HeldCount() != 0 || l.Dead() != letters || l.Start() != 1-letters {
-			t.Errorf("%d held, %d dead, start %d", l.HeldCount(), l.Dead(), l.Start())
+		settle(4, Modified)
+		if l.Unacked() != 0 || l.Dead() != letters || l.Start() != 1-letters {
+			t.Errorf("%d held, %d dead, start %d", l.Unacked(), l.Dead(), l.Start())
 		}
 		if letters == 0 {
 			continue
@@ -45,17 +45,17 @@ func TestDeliveryLimit(t *testing.T) {
 func TestDelayedRetry(t *testing.T) {
 	l, s, seq := consumers(t, 1, 1)
 	l.Extend(1)
-	apply(t, l, Command{Kind: Settle, Session: s, Seq: seq + 1, Consumer: 1, Outcome: Failed, Due: 5000, Ranges: []Range{{1, 1}}})
-	if due, ok := l.NextDue(); due != 5000 || !ok || l.HeldCount() != 0 || l.Ready() != 0 || l.Start() != 0 {
-		t.Errorf("due %d, %d held, %d ready", due, l.HeldCount(), l.Ready())
+	apply(t, l, Command{Kind: Settle, Session: s, Seq: seq + 1, Consumer: 1, Outcome: Modified, Due: 5000, Ranges: []Range{{1, 1}}})
+	if due, ok := l.NextDue(); due != 5000 || !ok || l.Unacked() != 0 || l.Ready() != 0 || l.Start() != 0 {
+		t.Errorf("due %d, %d held, %d ready", due, l.Unacked(), l.Ready())
 	}
 	for _, time := range []int64{4999, 5000} {
 		frame, _ := l.AppendFrame(nil, time, nil)
 		if _, err := l.Apply(frame); err != nil {
 			t.Fatal(err)
 		}
-		if l.HeldCount() != time-4999 {
-			t.Errorf("at %d: %d held", time, l.HeldCount())
+		if l.Unacked() != time-4999 {
+			t.Errorf("at %d: %d held", time, l.Unacked())
 		}
 	}
 	if _, ok := l.NextDue(); ok {
@@ -66,16 +66,16 @@ func TestDelayedRetry(t *testing.T) {
 // With the settings of a queue the delay grows with each failure, up to a limit. A return that is no failure is not delayed.
 func TestRetrySettings(t *testing.T) {
 	l, s, seq := consumers(t, 1, 1)
-	apply(t, l, Command{Kind: Set, Setting: RetryOf, Value: RetryFailed}, Command{Kind: Set, Setting: RetryDelay, Value: 3000},
+	apply(t, l, Command{Kind: Set, Setting: RetryOn, Value: RetryModified}, Command{Kind: Set, Setting: RetryDelay, Value: 3000},
 		Command{Kind: Set, Setting: RetryDelayLimit, Value: 7000})
 	l.Extend(1)
 	number, now := uint64(0), l.Time()
 	for i, want := range []int64{3000, 6000, 7000, 7000} {
-		for _, o := range []Outcome{Returned, Failed} {
+		for _, o := range []Outcome{Released, Modified} {
 			number++
 			seq++
 			apply(t, l, Command{Kind: Settle, Session: s, Seq: seq, Consumer: 1, Outcome: o, Ranges: []Range{{number, number}}})
-			if _, delayed := l.NextDue(); delayed != (o == Failed) {
+			if _, delayed := l.NextDue(); delayed != (o == Modified) {
 				t.Fatalf("failure %d: outcome %d is delayed: %v", i+1, o, delayed)
 			}
 		}
@@ -99,17 +99,17 @@ func TestRetryGrowth(t *testing.T) {
 		retry retry
 		want  []int64
 	}{
-		{retry{RetryFailed, 100, 250, GrowLinear}, []int64{100, 200, 250}},
-		{retry{RetryFailed, 100, 1000, GrowDoubling}, []int64{100, 200, 400, 800, 1000, 1000}},
-		{retry{RetryFailed, 0, 0, GrowRocketMQ}, []int64{10 * s, 30 * s, m, 2 * m, 3 * m, 4 * m, 5 * m, 6 * m, 7 * m, 8 * m, 9 * m, 10 * m, 20 * m, 30 * m, h, 2 * h, 2 * h}},
+		{retry{RetryModified, 100, 250, BackoffLinear}, []int64{100, 200, 250}},
+		{retry{RetryModified, 100, 1000, BackoffExponential}, []int64{100, 200, 400, 800, 1000, 1000}},
+		{retry{RetryModified, 0, 0, BackoffRocketMQ}, []int64{10 * s, 30 * s, m, 2 * m, 3 * m, 4 * m, 5 * m, 6 * m, 7 * m, 8 * m, 9 * m, 10 * m, 20 * m, 30 * m, h, 2 * h, 2 * h}},
 	} {
 		for i, want := range c.want {
-			if got := c.retry.due(0, Failed, uint16(i+1)); got != want {
+			if got := c.retry.due(0, Modified, uint16(i+1)); got != want {
 				t.Errorf("%+v: %d ms after failure %d, want %d", c.retry, got, i+1, want)
 			}
 		}
 	}
-	if got := (&retry{RetryFailed, maxDelay, 0, GrowDoubling}).due(0, Failed, 60_000); got != maxDelay {
+	if got := (&retry{RetryModified, maxDelay, 0, BackoffExponential}).due(0, Modified, 60_000); got != maxDelay {
 		t.Errorf("the longest delay is %d", got)
 	}
 }
@@ -126,8 +126,8 @@ func TestGet(t *testing.T) {
 	expect(t, "the one that found nothing", holds(l, Consumer{s, 1}), "")
 	expect(t, "first", get(2), "1:0/1 ")
 	expect(t, "second", get(3), "1:1/1 ")
-	if l.Consumers() != 0 || l.Used() || l.known != 2 {
-		t.Errorf("%d consumers, %d known, used %v", l.Consumers(), l.known, l.Used())
+	if l.Consumers() != 0 || l.HadConsumer() || l.known != 2 {
+		t.Errorf("%d consumers, %d known, used %v", l.Consumers(), l.known, l.HadConsumer())
 	}
 	apply(t, l, Command{Kind: Settle, Session: s, Seq: seq + 1, Consumer: 2, Ranges: []Range{{1, 1}}})
 	if l.known != 1 || l.Start() != 1 {
@@ -142,12 +142,12 @@ func TestExclusive(t *testing.T) {
 		apply(t, l, Command{Kind: Attach, Session: s, Seq: seq, Consumer: id, Prefetch: 1, Exclusive: exclusive})
 		return l.Attached(Consumer{s, id})
 	}
-	if !errors.Is(l.Admits(true, false), ErrConsumers) || attach(2, true) {
+	if !errors.Is(l.CheckAttach(true, false), ErrConsumers) || attach(2, true) {
 		t.Error("an exclusive consumer beside another one")
 	}
 	seq++
-	apply(t, l, Command{Kind: Detach, Session: s, Seq: seq, Consumer: 1, Outcome: Failed})
-	if !attach(3, true) || !errors.Is(l.Admits(false, false), ErrExclusive) || attach(4, false) {
+	apply(t, l, Command{Kind: Detach, Session: s, Seq: seq, Consumer: 1, Outcome: Modified})
+	if !attach(3, true) || !errors.Is(l.CheckAttach(false, false), ErrExclusive) || attach(4, false) {
 		t.Error("a consumer beside an exclusive one")
 	}
 }
@@ -159,7 +159,7 @@ func TestSingleActive(t *testing.T) {
 	l.Extend(3)
 	expect(t, "the first", holds(l, Consumer{s, 1}), "1:0/1 ")
 	expect(t, "the second", holds(l, Consumer{s, 2}), "")
-	apply(t, l, Command{Kind: Detach, Session: s, Seq: seq + 1, Consumer: 1, Outcome: Returned})
+	apply(t, l, Command{Kind: Detach, Session: s, Seq: seq + 1, Consumer: 1, Outcome: Released})
 	expect(t, "the second", holds(l, Consumer{s, 2}), "1:0/2 ")
 }
 
@@ -167,7 +167,7 @@ func TestSingleActive(t *testing.T) {
 func TestRemove(t *testing.T) {
 	l, s, _ := consumers(t, 1, 2)
 	l.Extend(10)
-	apply(t, l, Command{Kind: Set, Setting: DeadLetters, Value: 1}, Command{Kind: Set, Setting: ReturnedLimit, Value: 3})
+	apply(t, l, Command{Kind: Set, Setting: DeadLetters, Value: 1}, Command{Kind: Set, Setting: PendingLimit, Value: 3})
 	all := []Range{{0, 1<<63 - 1}}
 	remove := func(reason Reason) int64 {
 		frame, _ := l.AppendFrame(nil, 1, []Command{{Kind: Remove, Reason: reason, Ranges: all}})
@@ -180,8 +180,8 @@ func TestRemove(t *testing.T) {
 	if n := remove(ReasonExpired); n != 3 || l.Dead() != 3 || l.Next() != 5 {
 		t.Errorf("%d removed, %d dead, next %d", n, l.Dead(), l.Next())
 	}
-	if n := remove(ReasonPurged); n != 5 || l.Ready() != 0 || l.HeldCount() != 2 || l.Dead() != 3 {
-		t.Errorf("%d removed, %d ready, %d held, %d dead", n, l.Ready(), l.HeldCount(), l.Dead())
+	if n := remove(ReasonPurged); n != 5 || l.Ready() != 0 || l.Unacked() != 2 || l.Dead() != 3 {
+		t.Errorf("%d removed, %d ready, %d held, %d dead", n, l.Ready(), l.Unacked(), l.Dead())
 	}
 	expect(t, "the consumer", holds(l, Consumer{s, 1}), "1:0/1 2:1/1 ")
 }
@@ -198,7 +198,7 @@ func TestMaxLength(t *testing.T) {
 	if d := dead(l); l.Ready() != 3 || len(d) != 2 || d[0].Offset != 2 || d[1].Offset != 3 || d[0].Reason != ReasonMaxLength {
 		t.Errorf("%d ready, dead are %v", l.Ready(), d)
 	}
-	apply(t, l, Command{Kind: Detach, Session: s, Consumer: 1, Outcome: Returned})
+	apply(t, l, Command{Kind: Detach, Session: s, Consumer: 1, Outcome: Released})
 	if d := dead(l); l.Ready() != 3 || len(d) != 4 || d[2].Offset != 0 || d[3].Offset != 1 {
 		t.Errorf("%d ready, dead are %v", l.Ready(), d)
 	}
@@ -207,14 +207,14 @@ func TestMaxLength(t *testing.T) {
 // When as many records are held or returned as may be, no new ones are assigned.
 func TestLimits(t *testing.T) {
 	l, s, seq := consumers(t, 1, 100)
-	apply(t, l, Command{Kind: Set, Setting: HeldLimit, Value: 4}, Command{Kind: Set, Setting: ReturnedLimit, Value: 2})
+	apply(t, l, Command{Kind: Set, Setting: UnackedLimit, Value: 4}, Command{Kind: Set, Setting: PendingLimit, Value: 2})
 	l.Extend(100)
-	if l.HeldCount() != 4 {
-		t.Errorf("%d held", l.HeldCount())
+	if l.Unacked() != 4 {
+		t.Errorf("%d held", l.Unacked())
 	}
-	apply(t, l, Command{Kind: Settle, Session: s, Seq: seq + 1, Consumer: 1, Outcome: Failed, Due: 5000, Ranges: []Range{{1, 3}}})
-	if l.HeldCount() != 1 || l.Next() != 4 || l.Delayed() != 3 {
-		t.Errorf("%d held, next %d, %d delayed", l.HeldCount(), l.Next(), l.Delayed())
+	apply(t, l, Command{Kind: Settle, Session: s, Seq: seq + 1, Consumer: 1, Outcome: Modified, Due: 5000, Ranges: []Range{{1, 3}}})
+	if l.Unacked() != 1 || l.Next() != 4 || l.Delayed() != 3 {
+		t.Errorf("%d held, next %d, %d delayed", l.Unacked(), l.Next(), l.Delayed())
 	}
 }
 
@@ -235,8 +235,8 @@ func TestAcksAreShort(t *testing.T) {
 		if n := len(frame) - len(empty) + 1; n > 3*8 {
 			t.Fatalf("%d bytes", n)
 		}
-		if _, err := l.Apply(frame); err != nil || l.HeldCount() > 0 {
-			t.Fatal(l.HeldCount(), err)
+		if _, err := l.Apply(frame); err != nil || l.Unacked() > 0 {
+			t.Fatal(l.Unacked(), err)
 		}
 	}
 }
@@ -245,7 +245,7 @@ func TestAcksAreShort(t *testing.T) {
 func TestRemovingReadyRecordsLeavesDelayedAlone(t *testing.T) {
 	l := New()
 	l.Extend(101_000)
-	apply(t, l, Command{Kind: Set, Setting: Screened, Value: 1}, Command{Kind: Admit, Admitted: []Admission{{N: 1000}, {N: 100_000, Due: 1 << 42}}})
+	apply(t, l, Command{Kind: Set, Setting: NeedsAdmission, Value: 1}, Command{Kind: Admit, Admitted: []Admission{{N: 1000}, {N: 100_000, Due: 1 << 42}}})
 	offset := uint64(0)
 	allocations := testing.AllocsPerRun(10, func() {
 		apply(t, l, Command{Kind: Remove, Reason: ReasonPurged, Ranges: []Range{{offset, offset}}})

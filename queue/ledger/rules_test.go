@@ -10,7 +10,7 @@ import (
 // holds returns what c holds as number:offset/deliveries.
 func holds(l *Ledger, c Consumer) string {
 	s := ""
-	l.Held(c, 0, func(d Delivery) bool { s += fmt.Sprintf("%d:%d/%d ", d.Number, d.Offset, d.Count); return true })
+	l.EachUnacked(c, 0, func(d Delivery) bool { s += fmt.Sprintf("%d:%d/%d ", d.Number, d.Offset, d.Count); return true })
 	return s
 }
 
@@ -47,12 +47,12 @@ func TestRuleQ1OldSession(t *testing.T) {
 		t.Errorf("session %d, command %d, open %v, %d consumers", number, last, open, l.Consumers())
 	}
 	// The leader's detach of the old session does not end the new one.
-	apply(t, l, Command{Kind: Detach, Session: old, Outcome: Returned})
+	apply(t, l, Command{Kind: Detach, Session: old, Outcome: Released})
 	if _, _, open := l.Session(1); !open {
 		t.Error("the new session has ended")
 	}
 	// An ended session takes no commands, and cannot be opened again.
-	apply(t, l, Command{Kind: Detach, Session: s, Outcome: Returned}, Command{Kind: Open, Session: s, Seq: 1}, Command{Kind: Attach, Session: s, Seq: 2, Consumer: 1, Prefetch: 1})
+	apply(t, l, Command{Kind: Detach, Session: s, Outcome: Released}, Command{Kind: Open, Session: s, Seq: 1}, Command{Kind: Attach, Session: s, Seq: 2, Consumer: 1, Prefetch: 1})
 	if l.Consumers() != 0 {
 		t.Error("an ended session has a consumer")
 	}
@@ -64,9 +64,9 @@ func TestRuleQ2OnlyTheHolderSettles(t *testing.T) {
 	c, d := Consumer{s, 1}, Consumer{s, 2}
 	l.Extend(1)
 	expect(t, "C", holds(l, c), "1:0/1 ")
-	apply(t, l, Command{Kind: Settle, Session: s, Consumer: 1, Outcome: Returned, Ranges: []Range{{1, 1}}}) // by the leader
+	apply(t, l, Command{Kind: Settle, Session: s, Consumer: 1, Outcome: Released, Ranges: []Range{{1, 1}}}) // by the leader
 	expect(t, "D", holds(l, d), "1:0/2 ")
-	for _, o := range []Outcome{Done, Returned, Failed, Rejected} {
+	for _, o := range []Outcome{Acked, Released, Modified, Rejected} {
 		seq++
 		apply(t, l, Command{Kind: Settle, Session: s, Seq: seq, Consumer: 1, Outcome: o, Ranges: []Range{{1, 1}}})
 		expect(t, "D after C's late word", holds(l, d), "1:0/2 ")
@@ -92,7 +92,7 @@ func TestRuleQ5UnknownCommands(t *testing.T) {
 	for name, frame := range map[string][]byte{
 		"a later version": {version + 1, 0},
 		"a command":       append(slices.Clip(known), 200),
-		"a setting":       append(slices.Clip(known), itemSet, byte(Settings), 0),
+		"a setting":       append(slices.Clip(known), itemSet, byte(SettingsEnd), 0),
 		"a reason":        append(slices.Clip(known), itemRemove, byte(ReasonDeliveryLimit)+1, 0, 0),
 		"an outcome":      append(slices.Clip(known), itemSettle+byte(Expired)+1, 1, 2, 0),
 		"nothing":         nil,
@@ -120,14 +120,14 @@ func TestRuleQ11Close(t *testing.T) {
 	}
 	shut(0)
 	apply(t, l, Command{Kind: Attach, Session: s, Seq: seq + 2, Consumer: 1, Once: true})
-	if !shut(CloseUnused) || !l.Used() {
+	if !shut(CloseUnused) || !l.HadConsumer() {
 		t.Error("not closed without a consumer")
 	}
 	apply(t, l, Command{Kind: Attach, Session: s, Seq: seq + 3, Consumer: 2, Prefetch: 1}, Command{Kind: Attach, Session: s, Seq: seq + 4, Consumer: 3, Prefetch: 1, Once: true})
-	if l.Attached(Consumer{s, 2}) || !errors.Is(l.Admits(false, true), ErrClosed) {
+	if l.Attached(Consumer{s, 2}) || !errors.Is(l.CheckAttach(false, true), ErrClosed) {
 		t.Error("a closed ledger takes consumers")
 	}
-	if shut(0) || l.Admits(false, false) != nil {
+	if shut(0) || l.CheckAttach(false, false) != nil {
 		t.Error("it does not open again")
 	}
 }

@@ -2,7 +2,7 @@ package ledger
 
 // set changes a setting. Any value is understood, so that every replica does the same with it.
 func (l *Ledger) set(s Setting, value int64) {
-	l.more = l.more || s >= Screened
+	l.more = l.more || s >= NeedsAdmission
 	switch s {
 	case DeliveryLimit:
 		if value < 0 {
@@ -20,29 +20,29 @@ func (l *Ledger) set(s Setting, value int64) {
 		l.restart(min(max(value, 0), l.end))
 	case Recovered:
 		for _, s := range l.sessions {
-			l.endSession(s, Returned)
+			l.endSession(s, Released)
 		}
 		l.seen = l.end
-	case HeldLimit:
+	case UnackedLimit:
 		l.heldLimit = int(min(max(value, 1), MaxLimit))
-	case ReturnedLimit:
+	case PendingLimit:
 		l.returnedLimit = int(min(max(value, 1), MaxLimit))
 	case MaxLength:
 		l.maxLength = max(value, -1)
-	case RetryOf:
-		l.retry.of = value & (RetryReturned | RetryFailed)
+	case RetryOn:
+		l.retry.of = value & (RetryReleased | RetryModified)
 	case RetryDelay:
 		l.retry.delay = min(max(value, 0), maxDelay)
 	case RetryDelayLimit:
 		l.retry.limit = min(max(value, 0), maxDelay)
-	case Screened:
+	case NeedsAdmission:
 		l.screened = value != 0
-	case ByKey:
+	case OrderByKey:
 		l.byKey = value != 0
 	case Forward:
 		l.forward = value != 0
-	case RetryGrowth:
-		l.retry.growth = min(max(value, GrowLinear), GrowRocketMQ)
+	case RetryBackoff:
+		l.retry.growth = min(max(value, BackoffLinear), BackoffRocketMQ)
 	}
 }
 
@@ -54,18 +54,18 @@ var rocketMQRetries = [...]int64{10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 
 
 // due returns when a record that comes back now may be delivered again; 0 is at once.
 func (r *retry) due(now int64, outcome Outcome, failures uint16) int64 {
-	if r.of&RetryReturned == 0 && outcome == Returned || r.of&RetryFailed == 0 && outcome == Failed {
+	if r.of&RetryReleased == 0 && outcome == Released || r.of&RetryModified == 0 && outcome == Modified {
 		return 0
 	}
 	n := int(max(failures, 1))
 	delay := r.delay * int64(n)
 	switch r.growth {
-	case GrowDoubling:
+	case BackoffExponential:
 		delay = maxDelay
 		if shift := min(n-1, 40); r.delay <= maxDelay>>shift {
 			delay = r.delay << shift
 		}
-	case GrowRocketMQ:
+	case BackoffRocketMQ:
 		delay = 1000 * rocketMQRetries[min(n, len(rocketMQRetries))-1]
 	}
 	if r.limit > 0 {
@@ -88,25 +88,25 @@ func (l *Ledger) Setting(s Setting) int64 {
 		return number(l.single)
 	case Closed:
 		return number(l.closed)
-	case HeldLimit:
+	case UnackedLimit:
 		return int64(l.heldLimit)
-	case ReturnedLimit:
+	case PendingLimit:
 		return int64(l.returnedLimit)
 	case MaxLength:
 		return l.maxLength
-	case RetryOf:
+	case RetryOn:
 		return l.retry.of
 	case RetryDelay:
 		return l.retry.delay
 	case RetryDelayLimit:
 		return l.retry.limit
-	case Screened:
+	case NeedsAdmission:
 		return number(l.screened)
-	case ByKey:
+	case OrderByKey:
 		return number(l.byKey)
 	case Forward:
 		return number(l.forward)
-	case RetryGrowth:
+	case RetryBackoff:
 		return l.retry.growth
 	}
 	return 0

@@ -245,12 +245,12 @@ func (r *reader) all() {
 	r.must(l.heldLimit > 0 && l.returnedLimit > 0)
 	l.maxLength = r.Varint()
 	r.must(l.maxLength >= -1)
-	l.retry = retry{of: int64(r.number(RetryReturned | RetryFailed)), delay: int64(r.number(maxDelay)), limit: int64(r.number(maxDelay))}
+	l.retry = retry{of: int64(r.number(RetryReleased | RetryModified)), delay: int64(r.number(maxDelay)), limit: int64(r.number(maxDelay))}
 	flags := r.flags(15)
 	l.deadLetters, l.single = flags&stateDeadLetters != 0, flags&stateSingle != 0
 	l.closed, l.used = flags&stateClosed != 0, flags&stateUsed != 0
 	if r.more {
-		more := r.flags(GrowRocketMQ*stateGrowth + 7)
+		more := r.flags(BackoffRocketMQ*stateGrowth + 7)
 		l.retry.growth = int64(more / stateGrowth)
 		l.more, l.screened, l.byKey, l.forward = true, more&stateScreened != 0, more&stateByKey != 0, more&stateForward != 0
 	}

@@ -37,7 +37,7 @@ type Delivery struct {
 	Changed [2]<-chan struct{}
 
 	batches partition.BatchIterator
-	sent   int64 // the offset behind the last batch in Batches
+	sent    int64 // the offset behind the last batch in Batches
 }
 
 // fits says whether the limit of bytes leaves room for a batch.
