@@ -349,5 +349,5 @@ func (ch *channel) queueName(name string) (string, error) {
 	if name == "" {
 		return ch.lastQueue, nil
 	}
-	return name, nil
+	return ch.c.cleanName(name), nil
 }

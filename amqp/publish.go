@@ -56,10 +56,13 @@ func (ch *channel) beginPublish(arguments []byte) error {
 	}
 	m := &ch.content
 	if m.exchange != string(p.Exchange) {
-		m.exchange = string(p.Exchange)
+		m.exchange = ch.c.cleanName(string(p.Exchange))
 	}
 	if m.key != string(p.RoutingKey) {
 		m.key = string(p.RoutingKey)
+	}
+	if m.exchange == "" { // the routing key is the name of a queue
+		m.key = ch.c.cleanName(m.key)
 	}
 	m.mandatory, m.state = p.Mandatory, wantsHeader
 	return nil

@@ -3,6 +3,7 @@ package amqp
 import (
 	"cmp"
 	"math"
+	"strings"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue"
@@ -10,6 +11,10 @@ import (
 
 // topology carries out the methods of the classes exchange and queue. The brokers must agree on most of them, so they run beside the reader.
 func (ch *channel) topology(id wire.MethodID, method any) error {
+	var spelled string
+	if m, ok := method.(*wire.QueueDeclare); ok {
+		spelled = m.Queue
+	}
 	ch.cleanNames(method)
 	// An empty name of a queue stands for the last one that the channel declared.
 	var name string
@@ -38,16 +43,27 @@ func (ch *channel) topology(id wire.MethodID, method any) error {
 	if err != nil {
 		return err
 	}
+	if m, ok := method.(*wire.QueueDeclare); ok {
+		m.Queue = spelled // for declare-ok
+	}
 	ch.beside(id, func() error { return ch.auditedChange(id, method, name) })
 	return nil
 }
 
-// cleanNames removes line breaks from the names in a method, as RabbitMQ does, because names are often read from files. A name that
-// consists only of line breaks stays: an empty name would have another meaning.
+// cleanName removes line breaks from the name of a queue or exchange, because names are often read from files. A name
+// that consists only of line breaks is kept, since an empty name would have another meaning.
+func (c *conn) cleanName(name string) string {
+	if strings.IndexByte(name, '\n') < 0 && strings.IndexByte(name, '\r') < 0 {
+		return name
+	}
+	return cmp.Or(c.s.q.CleanName(c.vhost, name), name)
+}
+
+// cleanNames applies cleanName to the names in a method.
 func (ch *channel) cleanNames(method any) {
 	clean := func(names ...*string) {
 		for _, name := range names {
-			*name = cmp.Or(ch.c.s.q.CleanName(ch.c.vhost, *name), *name)
+			*name = ch.c.cleanName(*name)
 		}
 	}
 	switch m := method.(type) {
@@ -83,7 +99,10 @@ func (ch *channel) change(method any, name string) error {
 			return err
 		}
 		ch.lastQueue = info.Name
-		ch.reply(m.NoWait, &wire.QueueDeclareOk{Queue: info.Name, MessageCount: count(info.Messages), ConsumerCount: count(info.Consumers)})
+		// The reply repeats the client's spelling, even if it has line breaks: pika ignores a reply with another name.
+		ch.reply(m.NoWait, &wire.QueueDeclareOk{
+			Queue: cmp.Or(m.Queue, info.Name), MessageCount: count(info.Messages), ConsumerCount: count(info.Consumers),
+		})
 	case *wire.QueueDelete:
 		n, err := q.DeleteQueue(ctx, c.vhost, name, c.owner, m.IfUnused, m.IfEmpty)
 		if err != nil {

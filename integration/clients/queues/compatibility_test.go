@@ -21,15 +21,39 @@ func TestLineBreaksAreRemovedFromNames(t *testing.T) {
 	name, x := unique(t), c.exchange("direct", nil)
 	q, err := c.QueueDeclare(name+"\r\n", true, false, false, false, nil)
 	must(t, err)
-	if q.Name != name {
+	if strings.TrimSpace(q.Name) != name {
 		t.Errorf("the queue is called %q", q.Name)
 	}
+	_, err = c.QueueDeclarePassive(name, true, false, false, false, nil)
+	must(t, err)
 	must(t, c.ExchangeDeclarePassive(x+"\n", "direct", true, false, false, false, nil))
 	c.bind(name+"\n", "key", x+"\r", nil)
 	c.publish(x, "key", bodies("routed")...)
 	if n, err := c.QueueDelete(name+"\n", false, false, false); n != 1 || err != nil {
 		t.Errorf("%d messages were deleted; %v", n, err)
 	}
+}
+
+// A program that spells a name with a line break everywhere works. On RabbitMQ its messages would be unroutable, and pika would wait
+// forever for a declare-ok with the name that it sent.
+func TestNameWithLineBreakWorksInEveryMethod(t *testing.T) {
+	c := connect(t)
+	name, x := unique(t)+"\nsecond line\r\n", c.exchange("direct", nil)+"\n"
+	q, err := c.QueueDeclare(name, true, false, false, false, nil)
+	must(t, err)
+	if q.Name != name {
+		t.Errorf("declare-ok names %q", q.Name)
+	}
+	c.bind(name, "key", x, nil)
+	c.publish("", name, bodies("direct")...)
+	c.take(name, "direct")
+	c.publish(x, "key", bodies("routed")...)
+	if n, err := c.QueuePurge(name, false); n != 1 || err != nil {
+		t.Errorf("%d messages were purged; %v", n, err)
+	}
+	c.consume(name, true)
+	_, err = c.QueueDelete(name, false, false, false)
+	must(t, err)
 }
 
 func TestReplyToCanBeDeclared(t *testing.T) {
