@@ -93,7 +93,7 @@ func newAccess(o accessOptions) (*access, error) {
 	if o.config != "" {
 		var err error
 		if a.conf, err = clientconf.Read(o.config); err != nil {
-			return nil, usageError{fmt.Sprintf("--client-config: %v", err)}
+			return nil, usagef("--client-config: %v", err)
 		}
 	}
 	brokers := o.brokers
@@ -108,7 +108,7 @@ func newAccess(o accessOptions) (*access, error) {
 		return nil, err
 	}
 	if a.tls, err = a.conf.TLS(); err != nil {
-		return nil, usageError{err.Error()}
+		return nil, usagef("%v", err)
 	}
 	return a, nil
 }
@@ -136,13 +136,13 @@ func (a *access) identify(o accessOptions) error {
 	}
 	if !conf.LogsIn() {
 		if o.passwordFile != "" {
-			return usageError{"--password-file: whose password is it? --user says so"}
+			return usagef("--password-file: whose password is it? --user says so")
 		}
 		return nil
 	}
 	if conf.Mechanism == "OAUTHBEARER" {
 		if conf.TokenFile == "" {
-			return usageError{"OAUTHBEARER needs a token; sasl.oauthbearer.token.endpoint.url=file:///path names a file that has it"}
+			return usagef("OAUTHBEARER needs a token; sasl.oauthbearer.token.endpoint.url=file:///path names a file that has it")
 		}
 		_, err := conf.Token()
 		return asUsage("sasl.oauthbearer.token.endpoint.url", err)
@@ -153,7 +153,7 @@ func (a *access) identify(o accessOptions) error {
 func (a *access) password(o accessOptions) (err error) {
 	switch {
 	case a.conf.User == "":
-		return usageError{"the login has no user; --user names one, or sasl.jaas.config or sasl.username in the file of --client-config"}
+		return usagef("the login has no user; --user names one, or sasl.jaas.config or sasl.username in the file of --client-config")
 	case o.passwordFile != "":
 		a.conf.Password, err = clientconf.Secret(o.passwordFile)
 		return asUsage("--password-file", err)
@@ -167,7 +167,7 @@ func asUsage(what string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return usageError{fmt.Sprintf("%s: %v", what, err)}
+	return usagef("%s: %v", what, err)
 }
 
 // kafka are the options of a Kafka client.

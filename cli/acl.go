@@ -79,11 +79,11 @@ func resources(c *cli.Context) (out []meta.ACLResource, err error) {
 		for _, name := range c.StringSlice(named.flag) {
 			switch {
 			case name == "":
-				return nil, usageError{fmt.Sprintf("--%s is empty", named.flag)}
+				return nil, usagef("--%s is empty", named.flag)
 			case name == "*" && c.Bool("prefix"):
-				return nil, usageError{"* is every name already, without --prefix"}
+				return nil, usagef("* is every name already, without --prefix")
 			case name != "*" && strings.HasSuffix(name, "*"):
-				return nil, usageError{fmt.Sprintf("names that begin with %s are --%s %s --prefix", strings.TrimSuffix(name, "*"), named.flag, strings.TrimSuffix(name, "*"))}
+				return nil, usagef("names that begin with %s are --%s %s --prefix", strings.TrimSuffix(name, "*"), named.flag, strings.TrimSuffix(name, "*"))
 			case named.inVHost && name == "*":
 				out = append(out, wholeVHost(vhost))
 				continue
@@ -96,11 +96,11 @@ func resources(c *cli.Context) (out []meta.ACLResource, err error) {
 	if c.IsSet("vhost") && !c.IsSet("queue") && !c.IsSet("exchange") {
 		switch {
 		case c.String("vhost") == "":
-			return nil, usageError{"--vhost is empty"}
+			return nil, usagef("--vhost is empty")
 		case c.IsSet("topic"):
-			return nil, usageError{"--vhost applies to --queue and --exchange; a --topic has no virtual host"}
+			return nil, usagef("--vhost applies to --queue and --exchange; a --topic has no virtual host")
 		case vhost == meta.DefaultVHost:
-			return nil, usageError{"no rule covers only the virtual host /; --queue '*' covers all queues, exchanges and topics of all virtual hosts"}
+			return nil, usagef("no rule covers only the virtual host /; --queue '*' covers all queues, exchanges and topics of all virtual hosts")
 		}
 		out = append(out, wholeVHost(vhost))
 	}
@@ -108,7 +108,7 @@ func resources(c *cli.Context) (out []meta.ACLResource, err error) {
 		out = append(out, meta.ACLResource{Type: kmsg.ACLResourceTypeCluster, Name: auth.ClusterName})
 	}
 	if len(out) == 0 && c.Bool("prefix") {
-		return nil, usageError{"--prefix needs --topic, --queue, --exchange, --group or --transactional-id"}
+		return nil, usagef("--prefix needs --topic, --queue, --exchange, --group or --transactional-id")
 	}
 	return out, nil
 }
@@ -127,7 +127,7 @@ func aclOperations(args []string) (out []kmsg.ACLOperation, err error) {
 		for word := range strings.SplitSeq(arg, ",") {
 			op, err := admin.ParseOperation(word)
 			if err != nil || op < kmsg.ACLOperationAll {
-				return nil, usageError{fmt.Sprintf("%q is no operation; there are %s", word, strings.Join(operationWords(), ", "))}
+				return nil, usagef("%q is no operation; there are %s", word, strings.Join(operationWords(), ", "))
 			}
 			out = append(out, op)
 		}
@@ -216,9 +216,9 @@ func newRules(c *cli.Context, allow bool) ([]meta.ACL, error) {
 	case err != nil:
 		return nil, err
 	case len(about) == 0:
-		return nil, usageError{"say what the rule is about: --topic, --queue, --exchange, --vhost, --group, --transactional-id or --cluster"}
+		return nil, usagef("say what the rule is about: --topic, --queue, --exchange, --vhost, --group, --transactional-id or --cluster")
 	case len(ops) == 0 && !c.Bool("producer") && !c.Bool("consumer"):
-		return nil, usageError{fmt.Sprintf("say what %s may do: --producer, --consumer, or operations such as read", args[0])}
+		return nil, usagef("say what %s may do: --producer, --consumer, or operations such as read", args[0])
 	}
 	hosts := c.StringSlice("host")
 	if len(hosts) == 0 {
@@ -228,7 +228,7 @@ func newRules(c *cli.Context, allow bool) ([]meta.ACL, error) {
 	for _, r := range about {
 		chosen := chosenOperations(c, r.Type, ops)
 		if len(chosen) == 0 {
-			return nil, usageError{fmt.Sprintf("neither role needs anything of the %s %s; name an operation such as read", admin.Word(r.Type), r.Name)}
+			return nil, usagef("neither role needs anything of the %s %s; name an operation such as read", admin.Word(r.Type), r.Name)
 		}
 		for _, op := range chosen {
 			for _, host := range hosts {

@@ -25,18 +25,18 @@ func checkNewRules(c *cli.Context, user string, rules []meta.ACL) error {
 			}
 			several := "--" + named.flag + " " + strings.ReplaceAll(name, ",", " --"+named.flag+" ")
 			if named.flag == "topic" {
-				return usageError{fmt.Sprintf("no topic has a comma in its name; several topics are %s", several)}
+				return usagef("no topic has a comma in its name; several topics are %s", several)
 			}
 			fmt.Fprintf(c.App.ErrWriter, "balsa: %q is one name; several are %s\n", name, several)
 		}
 	}
 	for _, r := range rules {
 		if err := r.CheckNew(); err != nil {
-			return usageError{err.Error()}
+			return usagef("%v", err)
 		}
 		applies := func(other meta.ACL) bool { return isAskedOf(other.Type, r.Operation) }
 		if !r.Allow && !isAskedOf(r.Type, r.Operation) && !slices.ContainsFunc(rules, applies) {
-			return usageError{fmt.Sprintf("no request needs %s on a %s, so the rule would deny nothing", admin.Word(r.Operation), admin.Word(r.Type))}
+			return usagef("no request needs %s on a %s, so the rule would deny nothing", admin.Word(r.Operation), admin.Word(r.Type))
 		}
 	}
 	return nil
@@ -48,9 +48,9 @@ func checkRuleUser(user string) error {
 	switch {
 	case kind == "User" || user == "*":
 	case strings.EqualFold(kind, "user") && name != "":
-		return usageError{fmt.Sprintf("%s matches nobody; write %s or User:%s", user, name, name)}
+		return usagef("%s matches nobody; write %s or User:%s", user, name, name)
 	case strings.Contains(user, "*") || (strings.Contains(user, ",") && !strings.Contains(user, "=")) || strings.TrimSpace(user) != user:
-		return usageError{fmt.Sprintf("a rule is for one user, or * for everybody; if a user has the name %q, write %q", user, "User:"+user)}
+		return usagef("a rule is for one user, or * for everybody; if a user has the name %q, write %q", user, "User:"+user)
 	}
 	return nil
 }

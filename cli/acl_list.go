@@ -137,9 +137,9 @@ func aclRemove(c *cli.Context) error {
 	case err != nil:
 		return err
 	case len(args) == 0 && len(about) == 0:
-		return usageError{"say which rules: those of a USER, or those about a --topic, --queue, --exchange, --vhost, --group, --transactional-id or --cluster"}
+		return usagef("say which rules: those of a USER, or those about a --topic, --queue, --exchange, --vhost, --group, --transactional-id or --cluster")
 	case len(about) == 0 && (c.Bool("producer") || c.Bool("consumer")):
-		return usageError{"--producer and --consumer need --topic, --queue, --exchange, --group or --transactional-id"}
+		return usagef("--producer and --consumer need --topic, --queue, --exchange, --group or --transactional-id")
 	}
 	filters := narrowed(c, filtersFor(args, about), ops)
 	return withBoth(c, func(ctx context.Context, adm adminClient) error {
@@ -160,7 +160,7 @@ func aclRemove(c *cli.Context) error {
 
 func showRemoved(c *cli.Context, rules []meta.ACL, status string) error {
 	if len(rules) == 0 {
-		return withCode(exitNotFound, fmt.Errorf("there is no such rule; balsa acl list shows those that exist"))
+		return errorf(exitNotFound, "there is no such rule; balsa acl list shows those that exist")
 	}
 	return showRules(c, rules, status)
 }
@@ -239,19 +239,19 @@ func aclExplain(c *cli.Context) error {
 		return err
 	}
 	if len(ops) != 1 || ops[0] == kmsg.ACLOperationAll {
-		return usageError{"explain one operation at a time, such as read"}
+		return usagef("explain one operation at a time, such as read")
 	}
 	kind, name, err := resourceOf(args[2])
 	switch {
 	case err != nil:
 		return err
 	case c.IsSet("vhost") && kind != "queue" && kind != "exchange":
-		return usageError{"--vhost applies to queue:NAME and exchange:NAME"}
+		return usagef("--vhost applies to queue:NAME and exchange:NAME")
 	case c.IsSet("routing-key") && (kind != "exchange" || ops[0] != kmsg.ACLOperationWrite):
-		return usageError{"--routing-key applies to write exchange:NAME"}
+		return usagef("--routing-key applies to write exchange:NAME")
 	}
 	if _, err := netip.ParseAddr(c.String("host")); err != nil && c.String("host") != "" && c.String("host") != "*" {
-		return usageError{"--host is the IP address of one client, such as 127.0.0.1"}
+		return usagef("--host is the IP address of one client, such as 127.0.0.1")
 	}
 	user, op := strings.TrimPrefix(args[0], "User:"), admin.Word(ops[0])
 	query := url.Values{"user": {user}, "operation": {op}, "resource": {kind}, "name": {name}, "host": {c.String("host")}}
@@ -302,8 +302,8 @@ func resourceOf(s string) (kind, name string, err error) {
 	}
 	t, err := kmsg.ParseACLResourceType(kind)
 	if err != nil || t <= kmsg.ACLResourceTypeAny || t == kmsg.ACLResourceTypeCluster || name == "" {
-		return "", "", usageError{fmt.Sprintf(
-			"%q is no resource; it is the name of a topic, queue:NAME, exchange:NAME, group:NAME, transactional-id:NAME or cluster", s)}
+		return "", "", usagef(
+			"%q is no resource; it is the name of a topic, queue:NAME, exchange:NAME, group:NAME, transactional-id:NAME or cluster", s)
 	}
 	return admin.Word(t), name, nil
 }

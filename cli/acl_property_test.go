@@ -1,11 +1,5 @@
 package cli
 
-// The properties, for random users, rules, names and access paths:
-//
-//  1. The broker allows a request exactly if `balsa acl explain` says so.
-//  2. A deny rule under any name of the resource, of its origin, or of a queue that the message can reach, refuses the request.
-//  3. Without such a rule, an allow rule under any name of the resource allows the request.
-
 import (
 	"encoding/json"
 	"errors"

@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"strings"
 	"syscall"
@@ -46,8 +45,8 @@ func connectAMQP(c *cli.Context, o client.Options) (*client.Client, error) {
 		last = err
 	}
 	if a.tls == nil && (errors.Is(last, io.EOF) || errors.Is(last, syscall.ECONNRESET)) {
-		return nil, withCode(exitUnreachable, fmt.Errorf("%s speaks no AMQP: it is of an older version, or not Balsa, or wants encryption: "+
-			"--client-config or --ca-file", strings.Join(a.seeds, ",")))
+		return nil, errorf(exitUnreachable, "%s speaks no AMQP: it is of an older version, or not Balsa, or wants encryption: "+
+			"--client-config or --ca-file", strings.Join(a.seeds, ","))
 	}
 	return nil, a.unreachable(c.Context, last)
 }
@@ -57,9 +56,9 @@ func (a *access) amqp(o *client.Options) error {
 	switch {
 	case !a.conf.LogsIn():
 	case a.conf.Mechanism == "OAUTHBEARER":
-		return usageError{"commands for messages speak AMQP, which has no OAUTHBEARER; --user names a user with a password"}
+		return usagef("commands for messages speak AMQP, which has no OAUTHBEARER; --user names a user with a password")
 	case a.tls == nil && a.conf.Mechanism != "PLAIN":
-		return usageError{"commands for messages speak AMQP, which sends the password itself. This connection is not encrypted: use a port with SASL_SSL, or sasl.mechanism=PLAIN"}
+		return usagef("commands for messages speak AMQP, which sends the password itself. This connection is not encrypted: use a port with SASL_SSL, or sasl.mechanism=PLAIN")
 	default:
 		o.User, o.Password = a.conf.User, a.conf.Password
 	}
@@ -100,5 +99,5 @@ func amqpError(err error) error {
 	if refused.Code == wire.NotFound {
 		code = exitNotFound
 	}
-	return withCode(code, errors.New(text))
+	return errorf(code, "%s", text)
 }

@@ -43,7 +43,7 @@ func normalise(app *cli.App, argv []string) ([]string, error) {
 				n = 2
 			}
 			if n > len(words) {
-				return nil, usageError{fmt.Sprintf("flag %s needs a value", word)}
+				return nil, usagef("flag %s needs a value", word)
 			}
 			early = append(early, words[:n]...)
 			words = words[n:]
@@ -63,7 +63,7 @@ func normalise(app *cli.App, argv []string) ([]string, error) {
 			}
 		}
 		if command != nil && len(early) == 0 {
-			return nil, usageError{fmt.Sprintf("%s needs a command: %s", strings.Join(path[1:], " "), strings.Join(names(commands), ", "))}
+			return nil, usagef("%s needs a command: %s", strings.Join(path[1:], " "), strings.Join(names(commands), ", "))
 		}
 		return append(path, early...), nil
 	}
@@ -104,7 +104,7 @@ func split(command *cli.Command, path, words []string) (flags, args []string, er
 		case hasValue:
 			word, _, _ = strings.Cut(word, "=")
 		case i+1 == len(words):
-			return nil, nil, usageError{fmt.Sprintf("flag %s needs a value", word)}
+			return nil, nil, usagef("flag %s needs a value", word)
 		default:
 			i++
 			value = words[i]
@@ -114,7 +114,7 @@ func split(command *cli.Command, path, words []string) (flags, args []string, er
 		}
 		values, err := plainValues(f, value)
 		if err != nil {
-			return nil, nil, usageError{fmt.Sprintf("%s: %v", word, err)}
+			return nil, nil, usagef("%s: %v", word, err)
 		}
 		for _, v := range values {
 			if hasValue {
@@ -187,7 +187,7 @@ func names(commands []*cli.Command) []string {
 
 func unknownCommand(path []string, word string, commands []*cli.Command) error {
 	what := strings.Join(append(slices.Clone(path), word), " ")
-	return usageError{fmt.Sprintf("unknown command %q%s", what, suggest(word, names(commands)))}
+	return usagef("unknown command %q%s", what, suggest(word, names(commands)))
 }
 
 func unknownFlag(path []string, word string, command *cli.Command) error {
@@ -206,7 +206,7 @@ func unknownFlag(path []string, word string, command *cli.Command) error {
 	if len(path) > 0 {
 		where = " for " + strings.Join(path, " ")
 	}
-	return usageError{fmt.Sprintf("unknown flag %s%s%s", name, where, suggest(name, known))}
+	return usagef("unknown flag %s%s%s", name, where, suggest(name, known))
 }
 
 // suggest names the nearest known word, or all of a few.

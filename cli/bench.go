@@ -140,7 +140,7 @@ func benchSetup(c *cli.Context) (cleanup func(), err error) {
 	}
 	for _, name := range []string{"clients", "record-size", "batch-bytes"} {
 		if c.Int(name) < 1 && c.Command.Name != "consume" {
-			return nil, usageError{fmt.Sprintf("--%s must be at least 1", name)}
+			return nil, usagef("--%s must be at least 1", name)
 		}
 	}
 	configs := map[string]*string{}
@@ -197,7 +197,7 @@ func newPayloads(kind string, size int) (*payloads, error) {
 			block = append(append(block, words[random.IntN(len(words))]...), ' ')
 		}
 	default:
-		return nil, usageError{fmt.Sprintf("--payload is random or text, not %q", kind)}
+		return nil, usagef("--payload is random or text, not %q", kind)
 	}
 	return &payloads{block: block, size: size}, nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"sync"
@@ -39,7 +38,7 @@ func benchConsume(c *cli.Context) error {
 	topic := c.String("topic")
 	clients := make([]*kgo.Client, c.Int("clients"))
 	if len(clients) == 0 {
-		return usageError{"--clients must be at least 1"}
+		return usagef("--clients must be at least 1")
 	}
 	for i := range clients {
 		client, err := connect(c, kgo.FetchMaxBytes(int32(min(c.Int("fetch-bytes"), 1<<30))), kgo.BrokerMaxReadBytes(1<<30), kgo.FetchMaxPartitionBytes(8<<20), kgo.KeepControlRecords())
@@ -56,7 +55,7 @@ func benchConsume(c *cli.Context) error {
 		return err
 	}
 	if len(plan.starts) == 0 {
-		return withCode(exitFailed, fmt.Errorf("%s has no records", topic))
+		return errorf(exitFailed, "%s has no records", topic)
 	}
 	plans := make([]*consumePlan, len(clients))
 	for i := range plans {
@@ -164,7 +163,7 @@ func benchLatency(c *cli.Context) error {
 		duration = 10 * time.Second
 	}
 	if rate <= 0 {
-		return usageError{"--rate must be positive"}
+		return usagef("--rate must be positive")
 	}
 	values, err := newPayloads(c.String("payload"), size)
 	if err != nil {
@@ -250,10 +249,10 @@ func benchLatency(c *cli.Context) error {
 		return err
 	}
 	if sent.failed.Load() > 0 {
-		return withCode(exitFailed, errors.New("some records failed"))
+		return errorf(exitFailed, "some records failed")
 	}
 	if lost := sent.acknowledged - received.Load(); lost > 0 {
-		return withCode(exitFailed, fmt.Errorf("%d of %d acknowledged records did not arrive", lost, sent.acknowledged))
+		return errorf(exitFailed, "%d of %d acknowledged records did not arrive", lost, sent.acknowledged)
 	}
 	return nil
 }

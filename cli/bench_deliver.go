@@ -85,10 +85,10 @@ func (t *taker) read() {
 func benchDeliver(c *cli.Context) error {
 	rate := c.Float64("rate")
 	if c.Int("prefetch") < 1 || c.Int("prefetch") > 65535 {
-		return usageError{"--prefetch is a number from 1 to 65535"}
+		return usagef("--prefetch is a number from 1 to 65535")
 	}
 	if rate < 0 || c.Int("message-size") < dueBytes || rate > 0 && !c.IsSet("duration") {
-		return usageError{"--rate is a positive number and needs --duration, and --message-size is at least 8"}
+		return usagef("--rate is a positive number and needs --duration, and --message-size is at least 8")
 	}
 	ctx, queues, cleanup, err := queueBench(c)
 	if err != nil {
@@ -159,12 +159,12 @@ func (d *deliverTotal) setLimit(c *cli.Context, cl *client.Client, queues []stri
 	names := strings.Join(queues, ", ")
 	switch {
 	case c.Float64("rate") > 0 && ready > 0:
-		return withCode(exitFailed, fmt.Errorf("%s: %d messages are ready, and only those of --rate say when they were sent; balsa queue purge removes them", names, ready))
+		return errorf(exitFailed, "%s: %d messages are ready, and only those of --rate say when they were sent; balsa queue purge removes them", names, ready)
 	case d.limit > 0:
 	case c.IsSet("duration"):
 		d.limit = 1 << 62
 	case ready == 0:
-		return withCode(exitFailed, fmt.Errorf("%s: no message is ready; balsa bench publish fills the queue", names))
+		return errorf(exitFailed, "%s: no message is ready; balsa bench publish fills the queue", names)
 	default:
 		d.limit = ready
 	}

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -48,7 +47,7 @@ func benchProduce(c *cli.Context) error {
 		limit = 1 << 62
 	}
 	if limit < 1 || c.Float64("rate") < 0 || c.Int("window") < 1 {
-		return usageError{"--records, --rate and --window must be positive"}
+		return usagef("--records, --rate and --window must be positive")
 	}
 	report := &benchReport{
 		Kind: "produce", Loop: "closed", Topic: c.String("topic"), Clients: c.Int("clients"),
@@ -100,9 +99,9 @@ func benchProduce(c *cli.Context) error {
 	}
 	switch {
 	case report.Records == 0 && report.Failed > 0:
-		return withCode(exitFailed, errors.New("no record was acknowledged"))
+		return errorf(exitFailed, "no record was acknowledged")
 	case report.Failed > 0:
-		return withCode(exitFailed, errors.New("some records failed"))
+		return errorf(exitFailed, "some records failed")
 	case c.Context.Err() != nil:
 		return context.Cause(c.Context)
 	}

@@ -55,7 +55,7 @@ func queueBench(c *cli.Context) (ctx context.Context, queues []string, cleanup f
 		return nil, nil, nil, err
 	}
 	if c.Int("clients") < 1 {
-		return nil, nil, nil, usageError{"--clients must be at least 1"}
+		return nil, nil, nil, usagef("--clients must be at least 1")
 	}
 	queues = c.StringSlice("queue")
 	each := func(method func(queue string) any) error {
@@ -98,7 +98,7 @@ func benchPublish(c *cli.Context) error {
 		limit = 1 << 62
 	}
 	if limit < 1 || size < 0 || window < 1 || c.Float64("rate") < 0 {
-		return usageError{"--messages, --message-size, --rate and --window must be positive"}
+		return usagef("--messages, --message-size, --rate and --window must be positive")
 	}
 	ctx, queues, cleanup, err := queueBench(c)
 	if err != nil {
@@ -153,7 +153,7 @@ func (r *benchReport) finish(c *cli.Context) error {
 	}
 	switch {
 	case r.Failed > 0 || r.FirstError != "":
-		return withCode(exitFailed, fmt.Errorf("some messages failed: %s", r.FirstError))
+		return errorf(exitFailed, "some messages failed: %s", r.FirstError)
 	case c.Context.Err() != nil:
 		return context.Cause(c.Context)
 	}

@@ -123,15 +123,15 @@ func (w certificates) create(dir string) ([]secretFile, error) {
 func (w certificates) check() error {
 	hosts, also, clients, days := w.hosts, w.also, w.clients, w.days
 	if len(hosts)+len(clients) == 0 {
-		return usageError{"cert create: --hosts names the brokers that get certificates"}
+		return usagef("cert create: --hosts names the brokers that get certificates")
 	}
 	for _, name := range slices.Concat(hosts, also, clients) {
 		if strings.ContainsAny(name, "/\\ ") || strings.HasPrefix(name, ".") || strings.Contains(name, "://") {
-			return usageError{fmt.Sprintf("cert create: %q is not a name; give it without protocol, port and path", name)}
+			return usagef("cert create: %q is not a name; give it without protocol, port and path", name)
 		}
 	}
 	if days < 1 || days > authorityYears*365-1 {
-		return usageError{fmt.Sprintf("cert create: --days is from 1 to %d", authorityYears*365-1)}
+		return usagef("cert create: --days is from 1 to %d", authorityYears*365-1)
 	}
 	return nil
 }
@@ -249,7 +249,7 @@ func writeSecrets(dir string, files []secretFile, force bool) error {
 	if !force {
 		for _, f := range files {
 			if _, err := os.Lstat(filepath.Join(dir, f.name)); err == nil {
-				return withCode(exitExists, fmt.Errorf("%s is already there; --force replaces it", filepath.Join(dir, f.name)))
+				return errorf(exitExists, "%s is already there; --force replaces it", filepath.Join(dir, f.name))
 			}
 		}
 	}

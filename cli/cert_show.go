@@ -62,7 +62,7 @@ func showCertificates(c *cli.Context, at string) error {
 	if file := c.String("ca-file"); file != "" {
 		authorities, err := auth.ReadAuthorities(file)
 		if err != nil {
-			return usageError{"--ca-file " + err.Error()}
+			return usagef("--ca-file %v", err)
 		}
 		roots = x509.NewCertPool()
 		for _, a := range authorities {
@@ -91,7 +91,7 @@ func showCertificates(c *cli.Context, at string) error {
 		return err
 	}
 	if len(problems) > 0 {
-		return withCode(exitUnhealthy, errors.New(strings.Join(problems, "; ")))
+		return errorf(exitUnhealthy, "%s", strings.Join(problems, "; "))
 	}
 	return nil
 }
@@ -120,7 +120,7 @@ func certificatesOf(ctx context.Context, address string) ([]*x509.Certificate, e
 	case err == nil:
 		return nil, fmt.Errorf("%s shows no certificate", address)
 	}
-	return nil, withCode(exitUnreachable, fmt.Errorf("%s: %w", address, neterr.Cause(err)))
+	return nil, errorf(exitUnreachable, "%s: %w", address, neterr.Cause(err))
 }
 
 // problemsOf says what clients would refuse. With an empty host any name is right.

@@ -119,7 +119,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 		// Errors are printed once, by run; urfave must neither print nor exit.
 		ExitErrHandler: func(*cli.Context, error) {},
 		OnUsageError: func(_ *cli.Context, err error, _ bool) error {
-			return usageError{err.Error()}
+			return usagef("%v", err)
 		},
 	}
 	setUsageHandlers(app.Commands)
@@ -132,7 +132,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 func setUsageHandlers(commands []*cli.Command) {
 	for _, c := range commands {
 		c.HideHelpCommand = true
-		c.OnUsageError = func(_ *cli.Context, err error, _ bool) error { return usageError{err.Error()} }
+		c.OnUsageError = func(_ *cli.Context, err error, _ bool) error { return usagef("%v", err) }
 		setUsageHandlers(c.Subcommands)
 	}
 }
@@ -142,13 +142,13 @@ func arguments(c *cli.Context, minimum, maximum int, what string) ([]string, err
 	args := c.Args().Slice()
 	switch {
 	case len(args) < minimum:
-		return nil, usageError{fmt.Sprintf("%s: %s is missing; see balsa %s --help", commandPath(c), what, commandPath(c))}
+		return nil, usagef("%s: %s is missing; see balsa %s --help", commandPath(c), what, commandPath(c))
 	case maximum == 0 && len(args) > 0:
-		return nil, usageError{fmt.Sprintf("%s takes no arguments, got %q", commandPath(c), strings.Join(args, " "))}
+		return nil, usagef("%s takes no arguments, got %q", commandPath(c), strings.Join(args, " "))
 	case maximum >= 0 && len(args) > maximum:
-		return nil, usageError{fmt.Sprintf("%s: too many arguments: %q", commandPath(c), strings.Join(args[maximum:], " "))}
+		return nil, usagef("%s: too many arguments: %q", commandPath(c), strings.Join(args[maximum:], " "))
 	case slices.Contains(args, ""):
-		return nil, usageError{fmt.Sprintf("%s: an argument is empty; is a variable of the shell not set?", commandPath(c))}
+		return nil, usagef("%s: an argument is empty; is a variable of the shell not set?", commandPath(c))
 	}
 	return args, nil
 }

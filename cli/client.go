@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"os"
 	"strings"
@@ -43,7 +42,7 @@ func seedBrokers(lists []string) ([]string, error) {
 			}
 			if _, _, err := net.SplitHostPort(b); err != nil {
 				if strings.ContainsAny(b, "[]/ ") || strings.Count(b, ":") > 1 {
-					return nil, usageError{fmt.Sprintf("--brokers: %q is not HOST:PORT", b)}
+					return nil, usagef("--brokers: %q is not HOST:PORT", b)
 				}
 				b = net.JoinHostPort(b, "9092")
 			}
@@ -78,7 +77,7 @@ func (a *access) dial(ctx context.Context, timeout time.Duration, opts ...kgo.Op
 	), opts...)
 	cl, err := kgo.NewClient(opts...)
 	if err != nil {
-		return nil, usageError{err.Error()}
+		return nil, usagef("%v", err)
 	}
 	pingCtx, cancel := context.WithTimeout(ctx, min(timeout, 2*dialTimeout))
 	defer cancel()

@@ -78,7 +78,7 @@ func readPlanOptions(c *cli.Context) (o operations.PlanOptions, err error) {
 	}
 	percent := c.Int("tolerance")
 	if percent < 1 || percent > 100 {
-		return o, usageError{fmt.Sprintf("--tolerance is 1 to 100 percent, not %d", percent)}
+		return o, usagef("--tolerance is 1 to 100 percent, not %d", percent)
 	}
 	o.Tolerance = float64(percent) / 100
 	return o, nil

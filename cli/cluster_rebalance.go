@@ -33,10 +33,10 @@ func clusterRebalanceCommand() *cli.Command {
 				return err
 			}
 			if n := c.Int("max-moves"); n < 1 || n > operations.MaxMoves {
-				return usageError{fmt.Sprintf("--max-moves is 1 to %d, not %d", operations.MaxMoves, n)}
+				return usagef("--max-moves is 1 to %d, not %d", operations.MaxMoves, n)
 			}
 			if jsonOutput(c) && !c.Bool("yes") && !c.Bool("dry-run") {
-				return usageError{"with -o json nobody is asked: --yes is needed"}
+				return usagef("with -o json nobody is asked: --yes is needed")
 			}
 			var rate int64
 			if text := c.String("throttle"); text != "" {

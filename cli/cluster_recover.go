@@ -42,10 +42,10 @@ func recoverCluster(c *cli.Context) error {
 	}
 	dir := c.String("data-dir")
 	if dir == "" {
-		return usageError{"--data-dir FOLDER is missing: from which broker's data is the cluster to go on?"}
+		return usagef("--data-dir FOLDER is missing: from which broker's data is the cluster to go on?")
 	}
 	if c.IsSet("join") && c.String("join") == "" {
-		return usageError{"--join is empty: `balsa cluster status` says the ID of the cluster that went on"}
+		return usagef("--join is empty: `balsa cluster status` says the ID of the cluster that went on")
 	}
 	p, err := datadir.Recover(datadir.RecoverOptions{
 		DataDir: dir, Join: c.String("join"), Accept: c.Bool("accept-data-loss"),
@@ -53,7 +53,7 @@ func recoverCluster(c *cli.Context) error {
 	})
 	switch {
 	case errors.Is(err, datadir.ErrLocked):
-		return usageError{fmt.Sprintf("--data-dir %s: in use by a balsa process: stop the broker first", dir)}
+		return usagef("--data-dir %s: in use by a balsa process: stop the broker first", dir)
 	case err != nil:
 		return errors.New(strings.TrimPrefix(err.Error(), "cluster: "))
 	case jsonOutput(c):

@@ -36,9 +36,9 @@ func clusterStatusCommand() *cli.Command {
 			}
 			switch {
 			case c.Bool("watch") && c.Bool("check"):
-				return usageError{"--check looks once, --watch goes on"}
+				return usagef("--check looks once, --watch goes on")
 			case c.Bool("wait") && !c.Bool("check"):
-				return usageError{"--wait needs --check"}
+				return usagef("--wait needs --check")
 			case c.Bool("wait"):
 				return awaitCluster(c)
 			}
@@ -58,8 +58,8 @@ func checked(c *cli.Context, r *operations.Status) error {
 	if r.Healthy || !c.Bool("check") {
 		return nil
 	}
-	return withCode(exitUnhealthy, fmt.Errorf("%s under-replicated, %d leaderless, %d damaged. %s",
-		plural(len(r.UnderReplicated), "partition"), len(r.Leaderless), len(r.Damaged), r.Diagnosis[0].Says)) // the first one is a trouble, see diagnose
+	return errorf(exitUnhealthy, "%s under-replicated, %d leaderless, %d damaged. %s",
+		plural(len(r.UnderReplicated), "partition"), len(r.Leaderless), len(r.Damaged), r.Diagnosis[0].Says) // the first one is a trouble, see diagnose
 }
 
 // awaitCluster returns when --check says yes. It shows what it waits for whenever that changes, and the whole status at the end.
@@ -96,7 +96,7 @@ func awaitCluster(c *cli.Context) error {
 			return context.Cause(c.Context)
 		case <-ctx.Done():
 			if last == nil {
-				return withCode(exitUnreachable, fmt.Errorf("no broker answered within %s", c.Duration("timeout")))
+				return errorf(exitUnreachable, "no broker answered within %s", c.Duration("timeout"))
 			}
 			return errors.Join(printStatus(c, last), checked(c, last))
 		case <-time.After(watchPause):

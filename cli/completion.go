@@ -60,7 +60,7 @@ func completionCommand() *cli.Command {
 			}
 			script, ok := completionScripts[args[0]]
 			if !ok {
-				return usageError{fmt.Sprintf("completion is there for bash, zsh and fish, not %q", args[0])}
+				return usagef("completion is there for bash, zsh and fish, not %q", args[0])
 			}
 			_, err = fmt.Fprint(c.App.Writer, script)
 			return err

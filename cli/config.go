@@ -36,7 +36,7 @@ func configCommand() *cli.Command {
 						mistakes = append(mistakes, ignored)
 					}
 					if len(mistakes) > 0 {
-						return usageError{errors.Join(mistakes...).Error()}
+						return usagef("%v", errors.Join(mistakes...))
 					}
 					for _, err := range unread {
 						fmt.Fprintln(c.App.ErrWriter, "not checked:", err)

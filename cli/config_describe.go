@@ -124,13 +124,13 @@ func configDescribeCommand() *cli.Command {
 
 func noSetting(s operations.Described, name string) error {
 	if s.Name == "" {
-		return withCode(exitNotFound, fmt.Errorf("%s is not set for all brokers; --broker shows what is in force at one", name))
+		return errorf(exitNotFound, "%s is not set for all brokers; --broker shows what is in force at one", name)
 	}
 	var known []string
 	for _, c := range s.Configs {
 		known = append(known, c.Name)
 	}
-	return withCode(exitNotFound, fmt.Errorf("%s has no setting %s%s", s, name, strings.TrimSuffix(suggest(name, known), "; see --help")))
+	return errorf(exitNotFound, "%s has no setting %s%s", s, name, strings.TrimSuffix(suggest(name, known), "; see --help"))
 }
 
 // clusterSetting is a setting of a running cluster as JSON.

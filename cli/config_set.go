@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -39,7 +38,7 @@ func configSetCommand() *cli.Command {
 			for _, a := range args {
 				name, value, ok := strings.Cut(a, "=")
 				if !ok || name == "" {
-					return usageError{fmt.Sprintf("config set wants SETTING=VALUE, got %q", a)}
+					return usagef("config set wants SETTING=VALUE, got %q", a)
 				}
 				if n, hasUnit := operations.PlainSetting(name, value); hasUnit && !ofBrokers { // those of brokers are plain numbers, as in their files
 					value = strconv.FormatInt(n, 10)
@@ -73,7 +72,7 @@ func configUnsetCommand() *cli.Command {
 			for _, name := range names {
 				for _, t := range append(targets, operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeBroker})[:max(len(targets), 1)] {
 					if err := config.Known(scopeOf(t), name); err != nil { // brokers take the removal of what is not there
-						return usageError{"config unset: " + err.Error()}
+						return usagef("config unset: %v", err)
 					}
 				}
 				changes = append(changes, operations.SettingChange{Name: name, Value: nil})

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"fmt"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -28,7 +27,7 @@ func targetsOf(c *cli.Context) ([]operations.ConfigTarget, error) {
 	}{{"topic", kmsg.ConfigResourceTypeTopic}, {"group", kmsg.ConfigResourceTypeGroupConfig}} {
 		for _, name := range c.StringSlice(f.flag) {
 			if name == "" {
-				return nil, usageError{fmt.Sprintf("--%s is empty", f.flag)}
+				return nil, usagef("--%s is empty", f.flag)
 			}
 			out = append(out, operations.ConfigTarget{Kind: f.kind, Name: name})
 		}

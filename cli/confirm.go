@@ -16,7 +16,7 @@ func previewFlag(consent string) cli.Flag {
 		Name: "dry-run", Usage: "only say what would be done (the default)",
 		Action: func(c *cli.Context, dry bool) error {
 			if dry && c.Bool(consent) {
-				return usageError{"--" + consent + " and --dry-run cannot be together"}
+				return usagef("--%s and --dry-run cannot be together", consent)
 			}
 			return nil
 		},
@@ -36,7 +36,7 @@ func ask(c *cli.Context, w io.Writer, question string) (bool, error) {
 		return true, nil
 	case errors.Is(err, io.EOF) && answer == "":
 		fmt.Fprintln(w)
-		return false, usageError{"nothing was changed, because nobody answered; --yes does it without a question"}
+		return false, usagef("nothing was changed, because nobody answered; --yes does it without a question")
 	case err != nil && !errors.Is(err, io.EOF):
 		return false, err
 	}

@@ -36,7 +36,7 @@ func connectionFlags(own ...cli.Flag) []cli.Flag {
 			Name: "protocol", Usage: "only connections with this `PROTOCOL`: kafka or amqp",
 			Action: func(_ *cli.Context, v string) error {
 				if v != admin.ProtocolKafka && v != admin.ProtocolAMQP {
-					return usageError{fmt.Sprintf("--protocol is kafka or amqp, not %q", v)}
+					return usagef("--protocol is kafka or amqp, not %q", v)
 				}
 				return nil
 			},
@@ -177,9 +177,9 @@ func connectionCloseCommand() *cli.Command {
 			case err != nil:
 				return err
 			case len(names) > 0 && c.Bool("all"):
-				return usageError{"connection close: give either addresses or --all"}
+				return usagef("connection close: give either addresses or --all")
 			case len(names) == 0 && !c.Bool("all") && !slices.ContainsFunc(connectionFilters, c.IsSet):
-				return usageError{"connection close: give an ADDRESS, a filter such as --client, or --all; see balsa connection close --help"}
+				return usagef("connection close: give an ADDRESS, a filter such as --client, or --all; see balsa connection close --help")
 			}
 			return withConnections(c, func(s connections) error { return closeConnections(c, s, names) })
 		},
@@ -197,7 +197,7 @@ func closeConnections(c *cli.Context, s connections, names []string) error {
 		all, unknown = namedConnections(all, names)
 		failures = append(failures, unknown...)
 	} else if len(all) == 0 {
-		return withCode(exitNotFound, errors.New("no connection matches; balsa connection list shows those that exist"))
+		return errorf(exitNotFound, "no connection matches; balsa connection list shows those that exist")
 	}
 	if len(names) == 0 && !c.Bool("yes") && !c.Bool("dry-run") {
 		if err := printTable(c.App.ErrWriter, connectionHeader, connectionRows(all)); err != nil {
@@ -233,7 +233,7 @@ func namedConnections(all []operations.Connection, names []string) (found []oper
 	})
 	for _, name := range names {
 		if !matched[name] {
-			unknown = append(unknown, withCode(exitNotFound, fmt.Errorf("there is no connection %s; balsa connection list shows those that exist", name)))
+			unknown = append(unknown, errorf(exitNotFound, "there is no connection %s; balsa connection list shows those that exist", name))
 		}
 	}
 	return found, unknown

@@ -68,15 +68,15 @@ func consumeFlags(c *cli.Context) (r consumeRange, err error) {
 	}
 	switch {
 	case r.until.kind == 's', r.until.kind == 'l':
-		return r, usageError{fmt.Sprintf("--until is end, an offset or @TIME, not %q", c.String("until"))}
+		return r, usagef("--until is end, an offset or @TIME, not %q", c.String("until"))
 	case r.until.kind == 't' && r.from.kind == 't' && r.until.value <= r.from.value:
-		return r, usageError{"--until is not after --from: nothing lies between"}
+		return r, usagef("--until is not after --from: nothing lies between")
 	case c.IsSet("count") && c.Int64("count") <= 0:
-		return r, usageError{"--count must be at least 1"}
+		return r, usagef("--count must be at least 1")
 	case c.IsSet("group-protocol") && !c.IsSet("group"):
-		return r, usageError{"--group-protocol needs --group"}
+		return r, usagef("--group-protocol needs --group")
 	case c.IsSet("until") && c.IsSet("group"):
-		return r, usageError{"--until and --group cannot be together: the group goes on at its offsets"}
+		return r, usagef("--until and --group cannot be together: the group goes on at its offsets")
 	}
 	if r.until.kind == 't' && r.follow {
 		if over := time.UnixMilli(r.until.value); time.Now().Before(over) {
@@ -203,7 +203,7 @@ func printPlanned(c *cli.Context, cl *kgo.Client, plan *consumePlan, wanted cons
 		case remaining == 0 || plan.complete():
 			return nil
 		case !wanted.follow && idle > c.Duration("timeout"):
-			return withCode(exitUnreachable, fmt.Errorf("nothing came for %v, and the end was not reached: %s", c.Duration("timeout"), plan.missing()))
+			return errorf(exitUnreachable, "nothing came for %v, and the end was not reached: %s", c.Duration("timeout"), plan.missing())
 		}
 	}
 }
@@ -215,7 +215,7 @@ func recordFilter(c *cli.Context) (func(*kgo.Record) bool, error) {
 	if c.IsSet("grep") {
 		var err error
 		if pattern, err = regexp.Compile(c.String("grep")); err != nil {
-			return nil, usageError{fmt.Sprintf(`--grep: %v; \Q at its start makes it plain text`, err)}
+			return nil, usagef(`--grep: %v; \Q at its start makes it plain text`, err)
 		}
 	}
 	return func(r *kgo.Record) bool {

@@ -22,10 +22,10 @@ import (
 func consumeAsMember(c *cli.Context, names *topicNames, wanted consumeRange, opts []kgo.Opt, show func(*kgo.Record) error, out *bufio.Writer) error {
 	from := wanted.from
 	if c.String("group") == "" {
-		return usageError{"--group is empty: it wants the name of a group"}
+		return usagef("--group is empty: it wants the name of a group")
 	}
 	if len(c.IntSlice("partition")) > 0 {
-		return usageError{"--partition and --group cannot be together: the group assigns the partitions"}
+		return usagef("--partition and --group cannot be together: the group assigns the partitions")
 	}
 	lives := newTopicLives(c)
 	topics, err := topicsOfMember(c, names, &lives)
@@ -100,7 +100,7 @@ func consumeAsMember(c *cli.Context, names *topicNames, wanted consumeRange, opt
 				idle = 0
 			}
 			if idle > c.Duration("timeout") {
-				return withCode(exitUnreachable, fmt.Errorf("nothing came for %v, and the end was not reached: %s", c.Duration("timeout"), left))
+				return errorf(exitUnreachable, "nothing came for %v, and the end was not reached: %s", c.Duration("timeout"), left)
 			}
 		}
 		cl.AllowRebalance()
@@ -291,7 +291,7 @@ func groupOptions(group, protocol string, topics []string, from startAt) ([]kgo.
 	case 't':
 		opts = append(opts, kgo.ConsumeResetOffset(kgo.NewOffset().AfterMilli(from.value)))
 	default:
-		return nil, usageError{"--from with --group is where a group without offsets begins: start, end or @TIME"}
+		return nil, usagef("--from with --group is where a group without offsets begins: start, end or @TIME")
 	}
 	switch protocol {
 	case "classic":
@@ -299,7 +299,7 @@ func groupOptions(group, protocol string, topics []string, from startAt) ([]kgo.
 	case "consumer":
 		opts = append(opts, kgo.ServerSideBalancer(), kgo.Balancers(kgo.StickyBalancer())) // the broker's uniform assignor
 	default:
-		return nil, usageError{fmt.Sprintf("--group-protocol is classic or consumer, not %q", protocol)}
+		return nil, usagef("--group-protocol is classic or consumer, not %q", protocol)
 	}
 	return opts, nil
 }

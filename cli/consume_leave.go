@@ -69,7 +69,7 @@ func surviveSignals(c *cli.Context) func() {
 // quietPipe gives a write into a closed pipe the exit code that the signal would have given, and no message: head has what it wants.
 func quietPipe(err error) error {
 	if errors.Is(err, syscall.EPIPE) {
-		return withCode(exitPipeClosed, errors.New(""))
+		return errorf(exitPipeClosed, "")
 	}
 	return err
 }

@@ -140,7 +140,7 @@ func planConsume(ctx context.Context, cl *kgo.Client, r consumeRange) (*consumeP
 	}
 	for _, p := range r.partitions {
 		if !slices.ContainsFunc(r.topics, func(t string) bool { _, ok := starts.Lookup(t, int32(p)); return ok }) {
-			return nil, withCode(exitNotFound, fmt.Errorf("%s has no partition %d", strings.Join(r.topics, ", "), p))
+			return nil, errorf(exitNotFound, "%s has no partition %d", strings.Join(r.topics, ", "), p)
 		}
 	}
 	plan := &consumePlan{starts: map[string]map[int32]kgo.Offset{}, ends: map[topicPart]int64{}, next: map[topicPart]int64{}}

@@ -43,7 +43,7 @@ func readPosition(c *cli.Context, flag string) (startAt, error) {
 	now := time.Now()
 	at, err := parseFrom(c.String(flag), now)
 	if err != nil {
-		return at, usageError{fmt.Sprintf("--%s: %v", flag, err)}
+		return at, usagef("--%s: %v", flag, err)
 	}
 	if at.kind == 't' {
 		sayMoment(c, flag, time.UnixMilli(at.value), now)

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
-	"fmt"
 	"io"
 	"unicode/utf8"
 
@@ -49,7 +48,7 @@ func recordPrinter(c *cli.Context, out *bufio.Writer) (func(*kgo.Record) error, 
 	}
 	format, err := kgo.NewRecordFormatter(c.String("format"))
 	if err != nil {
-		return nil, usageError{fmt.Sprintf("--format: %v", err)}
+		return nil, usagef("--format: %v", err)
 	}
 	escapeFields := styledFormat(c) && isTerminal(c.App.Writer)
 	var buf []byte

@@ -23,11 +23,11 @@ const sharedAtOnce = 500
 func consumeShared(c *cli.Context, names *topicNames, from startAt, show func(*kgo.Record) error, out *bufio.Writer) error {
 	group := c.String("share-group")
 	if group == "" {
-		return usageError{"--share-group is empty: it wants the name of a group"}
+		return usagef("--share-group is empty: it wants the name of a group")
 	}
 	for _, flag := range []string{"group", "partition", "until", "key", "grep", "read-committed"} {
 		if c.IsSet(flag) {
-			return usageError{fmt.Sprintf("--%s and --share-group cannot be together: the group and its settings decide which records come", flag)}
+			return usagef("--%s and --share-group cannot be together: the group and its settings decide which records come", flag)
 		}
 	}
 	lives := newTopicLives(c)
@@ -89,7 +89,7 @@ func consumeShared(c *cli.Context, names *topicNames, from startAt, show func(*k
 				return err
 			}
 			if time.Since(last) > c.Duration("timeout") {
-				return withCode(exitUnreachable, fmt.Errorf("nothing came for %v, and %s is not settled: other members may hold its records", c.Duration("timeout"), left))
+				return errorf(exitUnreachable, "nothing came for %v, and %s is not settled: other members may hold its records", c.Duration("timeout"), left)
 			}
 		}
 	}
@@ -120,7 +120,7 @@ func printShared(c *cli.Context, cl *kgo.Client, records []*kgo.Record, show fun
 func beginShareGroup(c *cli.Context, group string, topics []string, from startAt) error {
 	flag := map[byte]string{'s': "to-start", 'e': "to-end", 't': "to-time"}[from.kind]
 	if flag == "" {
-		return usageError{"--from with --share-group is where a new group begins: start, end or @TIME"}
+		return usagef("--from with --share-group is where a new group begins: start, end or @TIME")
 	}
 	return withBoth(c, func(ctx context.Context, adm adminClient) error {
 		s, err := operations.DescribeGroup(ctx, adm, group)

@@ -94,7 +94,7 @@ func debugBundle(c *cli.Context) error {
 	}
 	timeout := c.Duration("timeout")
 	if timeout <= 0 || timeout > maxBundleTimeout {
-		return usageError{fmt.Sprintf("--timeout: between 0 and %v", maxBundleTimeout)}
+		return usagef("--timeout: between 0 and %v", maxBundleTimeout)
 	}
 	sources, done, err := bundleSources(c)
 	if err != nil {
@@ -102,7 +102,7 @@ func debugBundle(c *cli.Context) error {
 	}
 	defer done()
 	if len(sources) > maxBundleBrokers {
-		return usageError{fmt.Sprintf("%d brokers; a bundle is of at most %d", len(sources), maxBundleBrokers)}
+		return usagef("%d brokers; a bundle is of at most %d", len(sources), maxBundleBrokers)
 	}
 	name := c.String("output")
 	w := unescaped(c.App.Writer)
@@ -110,10 +110,10 @@ func debugBundle(c *cli.Context) error {
 	if name != "-" {
 		f, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 		if errors.Is(err, os.ErrExist) {
-			return usageError{fmt.Sprintf("--output: %s is there already", name)}
+			return usagef("--output: %s is there already", name)
 		}
 		if err != nil {
-			return usageError{fmt.Sprintf("--output: %v", err)}
+			return usagef("--output: %v", err)
 		}
 		w, finish = f, f.Close
 	}
@@ -123,7 +123,7 @@ func debugBundle(c *cli.Context) error {
 		for _, s := range sources {
 			addresses = append(addresses, s.address)
 		}
-		err = withCode(exitUnreachable, fmt.Errorf("no broker answers at %s", strings.Join(addresses, ", ")))
+		err = errorf(exitUnreachable, "no broker answers at %s", strings.Join(addresses, ", "))
 	}
 	if err != nil {
 		if name != "-" {

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"encoding/json"
-	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -86,16 +85,16 @@ func readDefinitions(c *cli.Context, file string) (map[string]json.RawMessage, e
 		b, err = text.Document(b)
 	}
 	if err != nil {
-		return nil, usageError{err.Error()}
+		return nil, usagef("%v", err)
 	}
 	parts := map[string]json.RawMessage{}
 	if err := json.Unmarshal(b, &parts); err != nil {
-		return nil, usageError{fmt.Sprintf("%s is no file of definitions: %v", file, placed(b, err))}
+		return nil, usagef("%s is no file of definitions: %v", file, placed(b, err))
 	}
 	if !slices.ContainsFunc(management.DefinitionLists, func(list string) bool { return parts[list] != nil }) {
 		keys := sortedKeys(parts) // the values may be passwords
-		return nil, usageError{fmt.Sprintf("%s is no file of definitions: it has no queues, exchanges, users or other such lists; its keys include %.40q",
-			file, keys[:min(len(keys), 10)])}
+		return nil, usagef("%s is no file of definitions: it has no queues, exchanges, users or other such lists; its keys include %.40q",
+			file, keys[:min(len(keys), 10)])
 	}
 	return parts, nil
 }

@@ -54,7 +54,7 @@ func importDefinitions(c *cli.Context, parts map[string]json.RawMessage) error {
 		_, err = fmt.Fprintln(c.App.Writer, i.summary())
 	}
 	if len(i.NotTaken) > 0 {
-		err = errors.Join(err, withCode(exitFailed, fmt.Errorf("not taken:\n  %s", strings.Join(i.NotTaken, "\n  "))))
+		err = errors.Join(err, errorf(exitFailed, "not taken:\n  %s", strings.Join(i.NotTaken, "\n  ")))
 	}
 	return err
 }

@@ -46,7 +46,7 @@ func dev(c *cli.Context) error {
 	}
 	n := c.Int("nodes")
 	if n < 1 || n > maxDevNodes {
-		return usageError{fmt.Sprintf("--nodes is 1 to %d, not %d", maxDevNodes, n)}
+		return usagef("--nodes is 1 to %d, not %d", maxDevNodes, n)
 	}
 	secured := ""
 	if c.Bool("secure") {
@@ -201,7 +201,7 @@ func devSettings(c *cli.Context, secured string, i, n int) (server.Options, erro
 	}
 	b, err := config.NewBroker(static)
 	if err != nil {
-		return server.Options{}, usageError{err.Error()}
+		return server.Options{}, usagef("%v", err)
 	}
 	o := serverOptions(b)
 	o.Logger, o.Tail = server.NewLogger(b, c.App.ErrWriter)

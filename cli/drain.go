@@ -81,7 +81,7 @@ func brokerAction(c *cli.Context, method, what string) error {
 	}
 	node, err := strconv.ParseInt(args[0], 10, 32)
 	if err != nil || node < 0 {
-		return usageError{fmt.Sprintf("%q is not the id of a broker", args[0])}
+		return usagef("%q is not the id of a broker", args[0])
 	}
 	var s cluster.BrokerState
 	err = withOperator(c, func(o operator) error {
@@ -116,7 +116,7 @@ func asAsked(method, what string, s *cluster.BrokerState) error {
 	if slices.Contains(want, s.State) {
 		return nil
 	}
-	return withCode(exitFailed, fmt.Errorf("broker %d is %s: that is not what was asked for, somebody has changed it meanwhile", s.Broker, s.State))
+	return errorf(exitFailed, "broker %d is %s: that is not what was asked for, somebody has changed it meanwhile", s.Broker, s.State)
 }
 
 const (
@@ -149,7 +149,7 @@ func waitForBroker(c *cli.Context, o operator, path string, s *cluster.BrokerSta
 		case <-c.Context.Done():
 			return context.Cause(c.Context)
 		case <-ctx.Done():
-			return errors.Join(printBrokerState(c, s), withCode(exitFailed, fmt.Errorf("broker %d is still %s after %s", s.Broker, s.State, c.Duration("timeout"))))
+			return errors.Join(printBrokerState(c, s), errorf(exitFailed, "broker %d is still %s after %s", s.Broker, s.State, c.Duration("timeout")))
 		case <-time.After(brokerPause):
 		}
 		var next cluster.BrokerState

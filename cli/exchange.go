@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -213,7 +212,7 @@ func exchangeUnbindCommand() *cli.Command {
 				}
 				return show(c, map[string]string{"exchange": args[0], "target": args[1], "status": "unbound"}, nil, [][]string{{args[1] + ": unbound from " + args[0]}})
 			}
-			return withCode(exitNotFound, errors.New("there is no such binding; balsa exchange list "+args[0]+" shows those that exist"))
+			return errorf(exitNotFound, "there is no such binding; balsa exchange list %s shows those that exist", args[0])
 		},
 	}
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"syscall"
 
@@ -35,6 +36,14 @@ const exitCodeHelp = `   0 done · 1 failed · 2 wrong usage or configuration ·
 type usageError struct{ message string }
 
 func (e usageError) Error() string { return e.message }
+
+// usagef formats a usage error. The message keeps no cause, so the exit code is always that of wrong usage.
+func usagef(format string, args ...any) error { return usageError{fmt.Sprintf(format, args...)} }
+
+// errorf formats an error with the given exit code.
+func errorf(code int, format string, args ...any) error {
+	return withCode(code, fmt.Errorf(format, args...))
+}
 
 // codedError gives an error its exit code.
 type codedError struct {

@@ -20,9 +20,9 @@ import (
 func (a *access) unreachable(ctx context.Context, err error) error {
 	at := strings.Join(a.seeds, ",")
 	if text := a.explain(ctx, err); text != "" {
-		return withCode(exitRefused, fmt.Errorf("%s: %s", at, text))
+		return errorf(exitRefused, "%s: %s", at, text)
 	}
-	return withCode(exitUnreachable, fmt.Errorf("no broker answers at %s (%w); is it running? --brokers names others", at, neterr.Cause(err)))
+	return errorf(exitUnreachable, "no broker answers at %s (%w); is it running? --brokers names others", at, neterr.Cause(err))
 }
 
 // explain says what is wrong with encryption or login, and what to do. It returns "" if err has another reason.
@@ -119,7 +119,7 @@ func (a *access) offered(ctx context.Context) string {
 // unreachable is the error of a request that no broker answers.
 func (o operator) unreachable(err error) error {
 	if e, ok := errors.AsType[*neterr.TLSError](neterr.Cause(err)); ok && o.access != nil {
-		return withCode(exitRefused, fmt.Errorf("%s: %w%s", o.root, e, o.access.advice(e.Fault)))
+		return errorf(exitRefused, "%s: %w%s", o.root, e, o.access.advice(e.Fault))
 	}
-	return withCode(exitUnreachable, fmt.Errorf("no broker answers at %s (%w)", o.root, neterr.Cause(err)))
+	return errorf(exitUnreachable, "no broker answers at %s (%w)", o.root, neterr.Cause(err))
 }

@@ -211,18 +211,18 @@ func planUpgrade(features []clusterFeature, names []string) ([]kadm.FeatureUpdat
 		name, text, given := strings.Cut(arg, "=")
 		i := slices.IndexFunc(features, func(f clusterFeature) bool { return f.Feature == name })
 		if i < 0 {
-			return nil, withCode(exitNotFound, fmt.Errorf("there is no feature %s; balsa feature list shows all", name))
+			return nil, errorf(exitNotFound, "there is no feature %s; balsa feature list shows all", name)
 		}
 		level := int64(features[i].Newest)
 		if given {
 			var err error
 			if level, err = strconv.ParseInt(text, 10, 16); err != nil || level < 1 {
-				return nil, usageError{fmt.Sprintf("%q is not a level of %s", text, name)}
+				return nil, usagef("%q is not a level of %s", text, name)
 			}
 		}
 		switch {
 		case level < int64(features[i].Level):
-			return nil, usageError{fmt.Sprintf("%s has level %d already; an upgrade does not lower it", name, features[i].Level)}
+			return nil, usagef("%s has level %d already; an upgrade does not lower it", name, features[i].Level)
 		case level > int64(features[i].Level):
 			updates = append(updates, kadm.FeatureUpdate{Feature: name, MaxVersionLevel: int16(level)})
 		}

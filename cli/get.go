@@ -53,7 +53,7 @@ func get(c *cli.Context) error {
 		return err
 	}
 	if c.Int("count") < 1 {
-		return usageError{"--count must be at least 1"}
+		return usagef("--count must be at least 1")
 	}
 	out := bufio.NewWriter(recordWriter(c))
 	show, err := messagePrinter(c, out)
@@ -65,7 +65,7 @@ func get(c *cli.Context) error {
 		return followQueue(c, args[0], flushed)
 	}
 	if c.IsSet("prefetch") || c.IsSet("argument") {
-		return usageError{"--prefetch and --argument need --follow"}
+		return usagef("--prefetch and --argument need --follow")
 	}
 	cl, err := connectAMQP(c, client.Options{})
 	if err != nil {

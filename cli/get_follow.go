@@ -59,11 +59,11 @@ func followQueue(c *cli.Context, queue string, show func(*client.Delivery) error
 	prefetch := min(c.Int("prefetch"), f.left)
 	switch {
 	case c.Bool("all"):
-		return usageError{"--all ends when the queue is empty, and --follow waits: use one of them"}
+		return usagef("--all ends when the queue is empty, and --follow waits: use one of them")
 	case prefetch < 1 || prefetch > math.MaxUint16:
-		return usageError{"--prefetch is a number from 1 to 65535"}
+		return usagef("--prefetch is a number from 1 to 65535")
 	case !f.ack && f.left > math.MaxUint16:
-		return usageError{"--follow without --ack holds all that it prints: add --ack, or a --count up to 65535"}
+		return usagef("--follow without --ack holds all that it prints: add --ack, or a --count up to 65535")
 	case !f.ack:
 		prefetch = f.left
 	}

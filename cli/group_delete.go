@@ -159,7 +159,7 @@ func groupDeleteOffsetsCommand() *cli.Command {
 					}
 				}
 				if len(set) == 0 {
-					return withCode(exitNotFound, fmt.Errorf("group %s has no offset there", group))
+					return errorf(exitNotFound, "group %s has no offset there", group)
 				}
 				answers, status := kadm.DeleteOffsetsResponses{}, "deleted"
 				if c.Bool("dry-run") {
@@ -209,7 +209,7 @@ func offsetRemover(ctx context.Context, adm adminClient, group string, wanted op
 	}
 	for _, partitions := range wanted {
 		if len(partitions) > 0 {
-			return nil, usageError{"a share group forgets whole topics: name no partitions"}
+			return nil, usagef("a share group forgets whole topics: name no partitions")
 		}
 	}
 	return func(set kadm.TopicsSet) (kadm.DeleteOffsetsResponses, error) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/csv"
 	"errors"
-	"fmt"
 	"strconv"
 
 	"github.com/urfave/cli/v2"
@@ -25,7 +24,7 @@ func groupExportCommand() *cli.Command {
 			Name: "output", Aliases: []string{"o"}, Value: "csv", Usage: "`FORMAT` of the output: csv or json",
 			Action: func(_ *cli.Context, v string) error {
 				if v != "csv" && v != "json" {
-					return usageError{fmt.Sprintf("--output is csv or json, not %q", v)}
+					return usagef("--output is csv or json, not %q", v)
 				}
 				return nil
 			},
@@ -48,7 +47,7 @@ func groupExport(c *cli.Context) error {
 				continue
 			}
 			if len(committed[name]) == 0 {
-				failures = append(failures, withCode(exitNotFound, fmt.Errorf("group %s has no offsets", name)))
+				failures = append(failures, errorf(exitNotFound, "group %s has no offsets", name))
 			}
 			for _, o := range committed[name] {
 				row := fileOffset{Topic: o.Topic, Partition: o.Partition, Offset: o.At, Metadata: o.Metadata}

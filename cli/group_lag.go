@@ -72,7 +72,7 @@ func groupLagAction(c *cli.Context) error {
 		return err
 	}
 	if c.Duration("interval") <= 0 {
-		return usageError{"--interval must be more than 0"}
+		return usagef("--interval must be more than 0")
 	}
 	cl, err := connect(c)
 	if err != nil {

@@ -53,7 +53,7 @@ func groupRemoveMember(c *cli.Context) error {
 		for _, name := range names {
 			i := slices.IndexFunc(s.Members, func(m operations.GroupMember) bool { return m.Instance == name || m.Member == name })
 			if i < 0 {
-				return withCode(exitNotFound, fmt.Errorf("group %s has no member %s; balsa group describe %s lists them", group, name, group))
+				return errorf(exitNotFound, "group %s has no member %s; balsa group describe %s lists them", group, name, group)
 			}
 			members = append(members, s.Members[i])
 		}

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"fmt"
 	"strconv"
 	"strings"
 
@@ -15,7 +14,7 @@ func topicsWanted(c *cli.Context) (operations.WantedTopics, error) {
 	for _, s := range c.StringSlice("topic") {
 		name, parts, ok := strings.Cut(s, ":")
 		if name == "" {
-			return nil, usageError{fmt.Sprintf("--topic is TOPIC or TOPIC:PARTITION,..., not %q", s)}
+			return nil, usagef("--topic is TOPIC or TOPIC:PARTITION,..., not %q", s)
 		}
 		if !ok {
 			w[name] = []int32{}
@@ -27,7 +26,7 @@ func topicsWanted(c *cli.Context) (operations.WantedTopics, error) {
 		for p := range strings.SplitSeq(parts, ",") {
 			n, err := strconv.ParseInt(p, 10, 32)
 			if err != nil || n < 0 {
-				return nil, usageError{fmt.Sprintf("--topic is TOPIC or TOPIC:PARTITION,..., not %q", s)}
+				return nil, usagef("--topic is TOPIC or TOPIC:PARTITION,..., not %q", s)
 			}
 			w[name] = append(w[name], int32(n))
 		}

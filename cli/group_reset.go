@@ -58,7 +58,7 @@ func groupReset(c *cli.Context) error {
 		return err
 	}
 	if c.Bool("execute") && c.Bool("dry-run") {
-		return usageError{"--execute and --dry-run cannot be together"}
+		return usagef("--execute and --dry-run cannot be together")
 	}
 	wanted, err := topicsWanted(c)
 	if err != nil {
@@ -71,7 +71,7 @@ func groupReset(c *cli.Context) error {
 				return err
 			}
 			if len(offsets) == 0 {
-				return withCode(exitNotFound, fmt.Errorf("group %s has no offsets", c.String("to-group")))
+				return errorf(exitNotFound, "group %s has no offsets", c.String("to-group"))
 			}
 			target.Exact = operations.TableOf(offsets)
 		}
@@ -115,13 +115,13 @@ func readResetTarget(c *cli.Context, group string) (operations.ResetTarget, erro
 			continue
 		}
 		if t.Flag != "" {
-			return t, usageError{fmt.Sprintf("--%s and --%s cannot be together", t.Flag, name)}
+			return t, usagef("--%s and --%s cannot be together", t.Flag, name)
 		}
 		t.Flag = name
 	}
 	switch t.Flag {
 	case "":
-		return t, usageError{"say where to: --" + strings.Join(resetTargets, ", --")}
+		return t, usagef("say where to: --%s", strings.Join(resetTargets, ", --"))
 	case "to-offset", "shift":
 		t.Number = c.Int64(t.Flag)
 	case "to-time":
@@ -132,7 +132,7 @@ func readResetTarget(c *cli.Context, group string) (operations.ResetTarget, erro
 		t.Number = at.UnixMilli()
 	case "to-group":
 		if c.String("to-group") == "" {
-			return t, usageError{"--to-group is empty: it wants the name of a group"}
+			return t, usagef("--to-group is empty: it wants the name of a group")
 		}
 	case "to-file":
 		offsets, err := readOffsetFile(c, c.String("to-file"), group)

@@ -86,7 +86,7 @@ func (o operator) health(ctx context.Context, path string) (string, error) {
 	body, status, err := o.do(ctx, http.MethodGet, path, "", 16<<10)
 	answer := strings.TrimSpace(string(body))
 	if err == nil && status != http.StatusOK {
-		err = withCode(exitUnhealthy, fmt.Errorf("not ready: %s", strings.TrimPrefix(answer, "not ready: ")))
+		err = errorf(exitUnhealthy, "not ready: %s", strings.TrimPrefix(answer, "not ready: "))
 	}
 	return answer, err
 }

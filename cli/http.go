@@ -2,7 +2,6 @@ package cli
 
 import (
 	"crypto/tls"
-	"fmt"
 	"net"
 	"net/http"
 	"strings"
@@ -22,7 +21,7 @@ func (a *access) httpOperator(address string) (operator, error) {
 	}
 	host = strings.TrimSuffix(host, "/")
 	if _, _, err := net.SplitHostPort(host); err != nil || (scheme != "http" && scheme != "https") {
-		return operator{}, usageError{fmt.Sprintf("--http: %q is not HOST:PORT", address)}
+		return operator{}, usagef("--http: %q is not HOST:PORT", address)
 	}
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.Proxy = nil
@@ -33,7 +32,7 @@ func (a *access) httpOperator(address string) (operator, error) {
 	}
 	var err error
 	if t.TLSClientConfig, err = a.httpTLS(); err != nil {
-		return operator{}, usageError{err.Error()}
+		return operator{}, usagef("%v", err)
 	}
 	if a.conf.LogsIn() { // never over http: the password would be seen
 		o.http.Transport = login{t, a.conf}

@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"net"
 	"os"
@@ -30,7 +29,7 @@ func dataDirFlag() cli.Flag {
 func withUsers(c *cli.Context, f func(ctx context.Context, adm *kadm.Client) error) error {
 	if !c.Bool("local") {
 		if c.IsSet("data-dir") {
-			return usageError{"--data-dir needs --local"}
+			return usagef("--data-dir needs --local")
 		}
 		return withAdmin(c, f)
 	}
@@ -60,13 +59,13 @@ func findSocket(dir string) (string, error) {
 		case err == nil:
 			return path, nil
 		case errors.Is(err, fs.ErrPermission):
-			return "", withCode(exitFailed, fmt.Errorf("%s: permission denied; run the command as the broker's user, or as root", path))
+			return "", errorf(exitFailed, "%s: permission denied; run the command as the broker's user, or as root", path)
 		}
 	}
 	if dir == "" {
-		return "", withCode(exitUnreachable, errors.New("no broker runs in ./balsa-data or /var/lib/balsa on this machine; --data-dir names its data folder"))
+		return "", errorf(exitUnreachable, "no broker runs in ./balsa-data or /var/lib/balsa on this machine; --data-dir names its data folder")
 	}
-	return "", withCode(exitUnreachable, fmt.Errorf("no broker runs in %s on this machine", dir))
+	return "", errorf(exitUnreachable, "no broker runs in %s on this machine", dir)
 }
 
 // dialLocal connects to a broker's socket. The client takes every broker's address for it, so the one broker gets all requests.
@@ -78,7 +77,7 @@ func dialLocal(ctx context.Context, socket string, timeout time.Duration) (*kgo.
 		return server.DialLocal(ctx, socket)
 	}))
 	if exitCode(err) == exitUnreachable {
-		err = withCode(exitUnreachable, fmt.Errorf("the broker does not answer at %s; is it running?", socket))
+		err = errorf(exitUnreachable, "the broker does not answer at %s; is it running?", socket)
 	}
 	return cl, err
 }

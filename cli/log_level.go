@@ -114,7 +114,7 @@ func logLevelSetCommand() *cli.Command {
 				case level == "default" && logger != rootLogger:
 					value = nil
 				case !slices.Contains([]string{"TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL"}, *value):
-					return usageError{fmt.Sprintf("%q is not a level: debug, info, warn or error", a)}
+					return usagef("%q is not a level: debug, info, warn or error", a)
 				}
 				changes = append(changes, operations.SettingChange{Name: logger, Value: value})
 			}

@@ -57,7 +57,7 @@ func (o operator) manage(ctx context.Context, method, path string, body, out any
 	defer func() { _ = response.Body.Close() }()
 	answer, err := io.ReadAll(io.LimitReader(response.Body, maxAnswerBytes))
 	if err != nil {
-		return 0, withCode(exitUnreachable, fmt.Errorf("%s%s: %w", o.root, path, err))
+		return 0, errorf(exitUnreachable, "%s%s: %w", o.root, path, err)
 	}
 	if response.StatusCode >= http.StatusMultipleChoices {
 		return 0, refusedBy(response.StatusCode, answer)
@@ -74,7 +74,7 @@ func refusedBy(status int, answer []byte) error {
 	r := &refusal{status: status}
 	if json.Unmarshal(answer, r) != nil || r.Reason == "" {
 		if status == http.StatusNotFound {
-			return withCode(exitFailed, errors.New("the broker does not know this request: it is of a version without queues"))
+			return errorf(exitFailed, "the broker does not know this request: it is of a version without queues")
 		}
 		r.Reason = cmp.Or(strings.TrimSpace(string(answer)), http.StatusText(status))
 	}
@@ -96,7 +96,7 @@ func manage(c *cli.Context, method, path string, body, out any) (status int, err
 // missing replaces the answer "not found" by what is missing and which command shows what there is.
 func missing(err error, what string) error {
 	if r, ok := errors.AsType[*refusal](err); ok && r.status == http.StatusNotFound && r.Reason == "Not Found" {
-		return withCode(exitNotFound, errors.New(what))
+		return errorf(exitNotFound, "%s", what)
 	}
 	return err
 }

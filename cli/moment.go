@@ -15,7 +15,7 @@ func readMoment(c *cli.Context, flag, value string) (time.Time, error) {
 	now := time.Now()
 	at, err := units.Moment(value, now)
 	if err != nil {
-		return at, usageError{fmt.Sprintf("--%s: %v", flag, err)}
+		return at, usagef("--%s: %v", flag, err)
 	}
 	sayMoment(c, flag, at, now)
 	return at, nil

@@ -32,7 +32,7 @@ type fileOffset struct {
 // readOffsetFile reads the offsets of a group. If the file has several groups, only the lines of this one count.
 func readOffsetFile(c *cli.Context, name, group string) ([]kadm.Offset, error) {
 	fail := func(err error) ([]kadm.Offset, error) {
-		return nil, usageError{fmt.Sprintf("--to-file %s: %v", name, err)}
+		return nil, usagef("--to-file %s: %v", name, err)
 	}
 	var b []byte
 	var err error

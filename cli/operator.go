@@ -113,7 +113,7 @@ func stay(*http.Request, []*http.Request) error { return http.ErrUseLastResponse
 func (o operator) do(ctx context.Context, method, path, consent string, limit int64) (body []byte, status int, err error) {
 	request, err := http.NewRequestWithContext(ctx, method, o.root+path, nil)
 	if err != nil {
-		return nil, 0, usageError{err.Error()}
+		return nil, 0, usagef("%v", err)
 	}
 	if consent != "" {
 		request.Header.Set(consent, "yes")
@@ -128,7 +128,7 @@ func (o operator) do(ctx context.Context, method, path, consent string, limit in
 	defer func() { _ = response.Body.Close() }()
 	body, err = io.ReadAll(io.LimitReader(response.Body, limit))
 	if err != nil {
-		return nil, 0, withCode(exitUnreachable, fmt.Errorf("%s%s: %w", o.root, path, err))
+		return nil, 0, errorf(exitUnreachable, "%s%s: %w", o.root, path, err)
 	}
 	return body, response.StatusCode, nil
 }

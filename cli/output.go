@@ -19,7 +19,7 @@ func outputFlag() cli.Flag {
 		Name: "output", Aliases: []string{"o"}, Value: "table", Usage: "`FORMAT` of the output: table or json",
 		Action: func(_ *cli.Context, v string) error {
 			if v != "table" && v != "json" {
-				return usageError{fmt.Sprintf("--output is table or json, not %q", v)}
+				return usagef("--output is table or json, not %q", v)
 			}
 			return nil
 		},

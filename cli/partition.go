@@ -70,10 +70,10 @@ func partitionPath(c *cli.Context, what string) (string, error) {
 	i := strings.LastIndexByte(args[0], ':')
 	part, perr := strconv.ParseInt(args[0][i+1:], 10, 32)
 	if i <= 0 || perr != nil || part < 0 {
-		return "", usageError{fmt.Sprintf("%q is not TOPIC:PARTITION", args[0])}
+		return "", usagef("%q is not TOPIC:PARTITION", args[0])
 	}
 	if err := meta.ValidateName(args[0][:i]); err != nil {
-		return "", usageError{err.Error()} // "." in a path is another path, perhaps that of all partitions
+		return "", usagef("%v", err) // "." in a path is another path, perhaps that of all partitions
 	}
 	return fmt.Sprintf("/v1/%s/%s/%d", what, url.PathEscape(args[0][:i]), part), nil
 }
@@ -84,7 +84,7 @@ func rebuildReplica(c *cli.Context) error {
 		return err
 	}
 	if c.Int("node") < 0 {
-		return usageError{"--node BROKER is missing: which replica is to be rebuilt?"}
+		return usagef("--node BROKER is missing: which replica is to be rebuilt?")
 	}
 	method, header := http.MethodPost, admin.RebuildHeader
 	if c.Bool("dry-run") {
@@ -100,7 +100,7 @@ func rebuildReplica(c *cli.Context) error {
 		}
 	}
 	if b.Refused != "" {
-		return withCode(exitFailed, fmt.Errorf("not done: %s", b.Refused))
+		return errorf(exitFailed, "not done: %s", b.Refused)
 	}
 	if jsonOutput(c) {
 		return nil
@@ -136,7 +136,7 @@ func recoverPartition(c *cli.Context) error {
 	}
 	err = showText(c, plan, func(io.Writer) error { return printPlan(c, plan) })
 	if err == nil && plan.Refused != "" {
-		err = withCode(exitFailed, fmt.Errorf("not done: %s", plan.Refused))
+		err = errorf(exitFailed, "not done: %s", plan.Refused)
 	}
 	return err
 }
@@ -160,12 +160,12 @@ func recoverPartitions(c *cli.Context) error {
 		return err
 	}
 	if c.Int("node") >= 0 {
-		return usageError{"--node is for one partition: TOPIC:PARTITION"}
+		return usagef("--node is for one partition: TOPIC:PARTITION")
 	}
 	at := "/v1/recovery"
 	if len(topic) > 0 {
 		if err := meta.ValidateName(topic[0]); err != nil {
-			return usageError{err.Error()} // as in partitionPath
+			return usagef("%v", err) // as in partitionPath
 		}
 		at += "/" + url.PathEscape(topic[0])
 	}
@@ -185,7 +185,7 @@ func recoverPartitions(c *cli.Context) error {
 		if refused < len(plans) {
 			count = fmt.Sprintf("%d of %s", refused, plural(len(plans), "partition"))
 		}
-		err = withCode(exitFailed, fmt.Errorf("%s cannot be recovered now", count))
+		err = errorf(exitFailed, "%s cannot be recovered now", count)
 	}
 	return err
 }

@@ -138,7 +138,7 @@ func partitionTransferCommand() *cli.Command {
 				return err
 			}
 			if part < 0 {
-				return usageError{fmt.Sprintf("%q is not TOPIC:PARTITION", args[0])}
+				return usagef("%q is not TOPIC:PARTITION", args[0])
 			}
 			to := int32(c.Int("to"))
 			return withBoth(c, func(ctx context.Context, adm adminClient) error {

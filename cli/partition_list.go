@@ -62,7 +62,7 @@ func partitionDescribeCommand() *cli.Command {
 					return err
 				}
 				if part < 0 {
-					return usageError{fmt.Sprintf("%q is not TOPIC:PARTITION", a)}
+					return usagef("%q is not TOPIC:PARTITION", a)
 				}
 				topics = append(topics, topic)
 				wanted[fmt.Sprintf("%s:%d", topic, part)] = true

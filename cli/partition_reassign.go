@@ -64,18 +64,18 @@ func partitionReassign(c *cli.Context) error {
 	}
 	if c.Bool("remove-throttle") || ways == 0 && rate > 0 {
 		if ways > 0 || len(args) > 0 || c.Bool("remove-throttle") && rate > 0 {
-			return usageError{"--throttle without a plan, and --remove-throttle, stand alone: they are about all that is under way"}
+			return usagef("--throttle without a plan, and --remove-throttle, stand alone: they are about all that is under way")
 		}
 		return changeThrottle(c, rate)
 	}
 	if ways != 1 {
-		return usageError{"one of --to, --file and --cancel says what is to be done"}
+		return usagef("one of --to, --file and --cancel says what is to be done")
 	}
 	if c.Bool("cancel") && rate > 0 {
-		return usageError{"a cancellation copies nothing that --throttle could slow down"}
+		return usagef("a cancellation copies nothing that --throttle could slow down")
 	}
 	if all := c.Bool("cancel") && len(args) == 0; !all && (len(args) == 0) != (c.String("file") != "") {
-		return usageError{"the partitions are arguments (TOPIC or TOPIC:PARTITION), or stand in --file"}
+		return usagef("the partitions are arguments (TOPIC or TOPIC:PARTITION), or stand in --file")
 	}
 	nodes, err := operations.NodeIDs("--to", c.String("to"))
 	if err != nil {

@@ -20,13 +20,13 @@ func askSecret(c *cli.Context, question, missing string) (string, error) {
 	if !isFile || !isTerminal(terminal) {
 		var err error
 		if terminal, err = os.OpenFile("/dev/tty", os.O_RDWR, 0); err != nil || !isFile {
-			return "", usageError{missing}
+			return "", usagef("%s", missing)
 		}
 		defer func() { _ = terminal.Close() }()
 	}
 	before, err := term.GetState(int(terminal.Fd()))
 	if err != nil {
-		return "", usageError{missing}
+		return "", usagef("%s", missing)
 	}
 	fmt.Fprintf(c.App.ErrWriter, "%s: ", question)
 	type answer struct {
@@ -42,7 +42,7 @@ func askSecret(c *cli.Context, question, missing string) (string, error) {
 	select {
 	case a := <-answers:
 		if a.err != nil || len(a.text) == 0 {
-			return "", usageError{missing}
+			return "", usagef("%s", missing)
 		}
 		return string(a.text), nil
 	case <-c.Context.Done():

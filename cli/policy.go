@@ -114,11 +114,11 @@ func policySet(c *cli.Context) error {
 		return err
 	}
 	if !c.IsSet("pattern") {
-		return usageError{"policy set: --pattern is missing; --pattern '.*' matches all names"}
+		return usagef("policy set: --pattern is missing; --pattern '.*' matches all names")
 	}
 	p := policyRow{Name: args[0], VHost: c.String("vhost"), Pattern: c.String("pattern"), ApplyTo: c.String("apply-to"), Priority: c.Int("priority")}
 	if p.Priority < math.MinInt32 || p.Priority > math.MaxInt32 {
-		return usageError{"policy set: --priority must fit into 32 bits"}
+		return usagef("policy set: --priority must fit into 32 bits")
 	}
 	if p.Definition, err = policyDefinition(args[1:]); err != nil {
 		return err
@@ -155,14 +155,14 @@ func policyDefinition(args []string) (map[string]any, error) {
 	definition := map[string]any{}
 	if len(args) == 1 && strings.HasPrefix(strings.TrimSpace(args[0]), "{") {
 		if !decodeExactly(args[0], &definition) {
-			return nil, usageError{fmt.Sprintf("policy set: the definition %q is not a JSON object", args[0])}
+			return nil, usagef("policy set: the definition %q is not a JSON object", args[0])
 		}
 		return definition, nil
 	}
 	for _, arg := range args {
 		name, text, ok := strings.Cut(arg, "=")
 		if !ok || name == "" {
-			return nil, usageError{fmt.Sprintf("policy set: %q is not ARGUMENT=VALUE; the pattern is given with --pattern", arg)}
+			return nil, usagef("policy set: %q is not ARGUMENT=VALUE; the pattern is given with --pattern", arg)
 		}
 		var value any
 		if !decodeExactly(text, &value) {
@@ -256,7 +256,7 @@ func policyDeleteCommand() *cli.Command {
 				return func(name string) (contents, error) {
 					_, err := manage(c, method, apiPath("policies", c.String("vhost"), name), nil, nil)
 					if exitCode(err) == exitNotFound {
-						err = withCode(exitNotFound, fmt.Errorf("there is no policy %s in virtual host %s; balsa policy list shows those that exist", name, c.String("vhost")))
+						err = errorf(exitNotFound, "there is no policy %s in virtual host %s; balsa policy list shows those that exist", name, c.String("vhost"))
 					}
 					return contents{}, err
 				}

@@ -67,7 +67,7 @@ func producerOptions(compression, acks string) ([]kgo.Opt, error) {
 	case "zstd":
 		codec = kgo.ZstdCompression()
 	default:
-		return nil, usageError{fmt.Sprintf("--compression is none, gzip, snappy, lz4 or zstd, not %q", compression)}
+		return nil, usagef("--compression is none, gzip, snappy, lz4 or zstd, not %q", compression)
 	}
 	opts := []kgo.Opt{kgo.ProducerBatchCompression(codec)}
 	switch acks {
@@ -77,7 +77,7 @@ func producerOptions(compression, acks string) ([]kgo.Opt, error) {
 	case "0", "none":
 		opts = append(opts, kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite())
 	default:
-		return nil, usageError{fmt.Sprintf("--acks is all, 1 or 0, not %q", acks)}
+		return nil, usagef("--acks is all, 1 or 0, not %q", acks)
 	}
 	return opts, nil
 }

@@ -34,11 +34,11 @@ func recordSource(c *cli.Context, template kgo.Record) (source, error) {
 		return linesOf(c, template)
 	case "json":
 	default:
-		return nil, usageError{fmt.Sprintf("--input is lines or json, not %q", c.String("input"))}
+		return nil, usagef("--input is lines or json, not %q", c.String("input"))
 	}
 	for _, flag := range []string{"key", "key-separator", "null", "encoding"} {
 		if c.IsSet(flag) {
-			return nil, usageError{fmt.Sprintf("--%s is for lines; with --input json each record says it itself", flag)}
+			return nil, usagef("--%s is for lines; with --input json each record says it itself", flag)
 		}
 	}
 	return &jsonSource{template: template, spread: c.IsSet("partition"), limit: c.Int("max-line-bytes")}, nil
@@ -48,11 +48,11 @@ func recordSource(c *cli.Context, template kgo.Record) (source, error) {
 func linesOf(c *cli.Context, template kgo.Record) (source, error) {
 	separator := unescape(c.String("key-separator"))
 	if c.IsSet("key") && separator != "" {
-		return nil, usageError{"--key and --key-separator cannot be together: either all lines have one key, or each begins with its own"}
+		return nil, usagef("--key and --key-separator cannot be together: either all lines have one key, or each begins with its own")
 	}
 	if name := c.String("encoding"); name != "" && name != text.Binary {
 		if _, err := text.Named(name); err != nil {
-			return nil, usageError{fmt.Sprintf("--encoding: %v", err)}
+			return nil, usagef("--encoding: %v", err)
 		}
 	}
 	return &lineSource{

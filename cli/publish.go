@@ -59,11 +59,11 @@ func publishTarget(c *cli.Context) (exchange, key string, err error) {
 	case err != nil:
 		return "", "", err
 	case queue == "" && len(args) == 0:
-		return "", "", usageError{"publish: name an EXCHANGE, or a queue with --queue"}
+		return "", "", usagef("publish: name an EXCHANGE, or a queue with --queue")
 	case queue != "" && len(args) > 0:
-		return "", "", usageError{"publish: an EXCHANGE and --queue cannot be together: a message to a queue passes no exchange"}
+		return "", "", usagef("publish: an EXCHANGE and --queue cannot be together: a message to a queue passes no exchange")
 	case queue != "" && (c.IsSet("key") || c.IsSet("key-separator")):
-		return "", "", usageError{"publish: --queue takes no routing keys: they are for exchanges"}
+		return "", "", usagef("publish: --queue takes no routing keys: they are for exchanges")
 	case queue != "":
 		return "", queue, nil
 	}
@@ -86,12 +86,12 @@ func headerTable(headers []kgo.RecordHeader) wire.Table {
 func publishProperties(c *cli.Context, headers []kgo.RecordHeader) ([]byte, error) {
 	p := wire.Properties{ContentType: c.String("content-type"), DeliveryMode: 2, MessageID: c.String("message-id")}
 	if p := c.Int("priority"); p < 0 || p > 255 {
-		return nil, usageError{"--priority is a number from 0 to 255"}
+		return nil, usagef("--priority is a number from 0 to 255")
 	}
 	p.Priority = uint8(c.Int("priority"))
 	if e := c.Duration("expiration"); c.IsSet("expiration") {
 		if e < 0 {
-			return nil, usageError{"--expiration is a time such as 30s"}
+			return nil, usagef("--expiration is a time such as 30s")
 		}
 		p.Expiration = strconv.FormatInt(e.Milliseconds(), 10)
 	}
@@ -111,10 +111,10 @@ func addDelay(c *cli.Context, p *wire.Properties) error {
 	var value int64
 	switch {
 	case c.IsSet("delay") && c.IsSet("at"):
-		return usageError{"--delay and --at cannot be together"}
+		return usagef("--delay and --at cannot be together")
 	case c.IsSet("delay"):
 		if name, value = message.HeaderDelay, c.Duration("delay").Milliseconds(); value < 0 {
-			return usageError{"--delay is a time such as 5m"}
+			return usagef("--delay is a time such as 5m")
 		}
 	case c.IsSet("at"):
 		at, err := readMoment(c, "at", c.String("at"))
@@ -252,7 +252,7 @@ func (p *publisher) returned(_ string, m *client.Delivery) {
 			return
 		}
 		if exchange == "" {
-			p.failure = withCode(exitNotFound, fmt.Errorf("there is no queue %q; balsa queue declare makes it", key))
+			p.failure = errorf(exitNotFound, "there is no queue %q; balsa queue declare makes it", key)
 		} else {
 			p.failure = fmt.Errorf("no queue takes messages of exchange %q with the routing key %q; balsa exchange bind binds one", exchange, key)
 		}
@@ -308,9 +308,9 @@ func (p *publisher) wait(ctx context.Context, cl *client.Client, most int64) err
 			return context.Cause(ctx)
 		case <-timer.C:
 			if blocked != "" {
-				return withCode(exitFailed, fmt.Errorf("the broker takes no messages: %s", blocked))
+				return errorf(exitFailed, "the broker takes no messages: %s", blocked)
 			}
-			return withCode(exitUnreachable, fmt.Errorf("no message was confirmed for %v, and %s may be lost; balsa cluster status shows what is wrong", p.timeout, plural(int(open), "message")))
+			return errorf(exitUnreachable, "no message was confirmed for %v, and %s may be lost; balsa cluster status shows what is wrong", p.timeout, plural(int(open), "message"))
 		}
 	}
 }

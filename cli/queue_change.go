@@ -69,7 +69,7 @@ func queueArguments(c *cli.Context) (map[string]any, error) {
 	}
 	if c.IsSet("retry-delay") {
 		if !c.IsSet("retries") {
-			return nil, usageError{"--retry-delay needs --retries"}
+			return nil, usagef("--retry-delay needs --retries")
 		}
 		arguments["x-delayed-retry-min"] = c.Duration("retry-delay").Milliseconds()
 	}
@@ -110,7 +110,7 @@ func queuePeekCommand() *cli.Command {
 				return err
 			}
 			if n := c.Int("count"); n < 1 || n > 1000 {
-				return usageError{"--count is a number from 1 to 1000"}
+				return usagef("--count is a number from 1 to 1000")
 			}
 			out := bufio.NewWriter(recordWriter(c))
 			show, err := messagePrinter(c, out)
@@ -156,12 +156,12 @@ func queueCancelCommand() *cli.Command {
 			query := url.Values{}
 			switch {
 			case (id == "") == (len(args) == 1):
-				return usageError{"queue cancel: name the message by its OFFSET or with --message-id"}
+				return usagef("queue cancel: name the message by its OFFSET or with --message-id")
 			case id != "":
 				query.Set("message-id", id)
 			default:
 				if _, err := strconv.ParseUint(args[1], 10, 63); err != nil {
-					return usageError{fmt.Sprintf("queue cancel: %q is no offset", args[1])}
+					return usagef("queue cancel: %q is no offset", args[1])
 				}
 				query.Set("offset", args[1])
 				query.Set("partition", strconv.Itoa(c.Int("partition")))
@@ -173,7 +173,7 @@ func queueCancelCommand() *cli.Command {
 				return missing(err, noQueue(c, args[0]))
 			}
 			if answer.Cancelled == 0 {
-				return withCode(exitNotFound, fmt.Errorf("queue %s has no such delayed message: its time may have come", args[0]))
+				return errorf(exitNotFound, "queue %s has no such delayed message: its time may have come", args[0])
 			}
 			if jsonOutput(c) {
 				return printJSON(c.App.Writer, answer)

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -86,7 +85,7 @@ func removeMessages(c *cli.Context, name, below string, query url.Values) (n con
 	query.Set("count", "true")
 	_, err = manage(c, http.MethodDelete, apiPath("queues", c.String("vhost"), name)+below+"?"+query.Encode(), nil, &n)
 	if exitCode(err) == exitNotFound {
-		err = withCode(exitNotFound, errors.New(noQueue(c, name)))
+		err = errorf(exitNotFound, "%s", noQueue(c, name))
 	}
 	return n, err
 }

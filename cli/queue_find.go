@@ -73,7 +73,7 @@ const shownBytes = 40
 // searchQuery makes the parameters of a request from the flags.
 func searchQuery(c *cli.Context) (url.Values, error) {
 	if n := c.Int("count"); n < 1 || n > 10_000 {
-		return nil, usageError{"--count is a number from 1 to 10000"}
+		return nil, usagef("--count is a number from 1 to 10000")
 	}
 	query := url.Values{"message-id": c.StringSlice("message-id")}
 	for _, flag := range []string{"key", "where", "partition", "offset"} {
@@ -130,7 +130,7 @@ func searchQueue(c *cli.Context, route string, atOnce int, text func(io.Writer, 
 		}
 	})
 	if len(all) == 0 && err == nil {
-		err = withCode(exitNotFound, fmt.Errorf("no such message in %s, among %s. %s", args[0], plural(read, "message"), settledHelp))
+		err = errorf(exitNotFound, "no such message in %s, among %s. %s", args[0], plural(read, "message"), settledHelp)
 	}
 	if len(all) == 0 {
 		return err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"fmt"
 	"net/http"
 	"regexp"
 	"slices"
@@ -51,7 +50,7 @@ func acceptQueueNames(commands []*cli.Command) {
 // withTopicNames returns a context in which the arguments and the flags name topics. For all other flags it refers to c.
 func withTopicNames(c *cli.Context, inArguments bool, flags []cli.Flag) (*cli.Context, error) {
 	if c.Bool("regex") && c.String("vhost") != meta.DefaultVHost {
-		return nil, usageError{"--regex and --vhost cannot be combined: --regex matches the names of topics, and --vhost needs the name of a queue"}
+		return nil, usagef("--regex and --vhost cannot be combined: --regex matches the names of topics, and --vhost needs the name of a queue")
 	}
 	set := flag.NewFlagSet(c.Command.Name, flag.ContinueOnError)
 	for _, f := range flags {
@@ -134,7 +133,7 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 	case err == nil:
 		return q.Topic, nil
 	case elsewhere && pattern && exitCode(err) == exitNotFound:
-		return "", usageError{fmt.Sprintf("%q is a pattern, and --vhost needs the name of a queue", name)}
+		return "", usagef("%q is a pattern, and --vhost needs the name of a queue", name)
 	case elsewhere && exitCode(err) == exitNotFound && c.Bool("if-exists"):
 		// No topic has this name, because it contains a slash. The queue's usual topic name might be that of an unrelated topic.
 		return vhost + "/" + name, nil

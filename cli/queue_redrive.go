@@ -48,11 +48,11 @@ func redrive(c *cli.Context) error {
 		return err
 	}
 	if c.IsSet("count") && c.Int64("count") < 1 {
-		return usageError{"--count must be at least 1"}
+		return usagef("--count must be at least 1")
 	}
 	for _, flag := range []string{"where", "to"} { // a variable of a script that is not set must not move everything
 		if c.IsSet(flag) && c.String(flag) == "" {
-			return usageError{"--" + flag + " is empty"}
+			return usagef("--%s is empty", flag)
 		}
 	}
 	request := map[string]any{"where": c.String("where"), "to": c.String("to"), "dry_run": c.Bool("dry-run")}
@@ -81,7 +81,7 @@ func redrive(c *cli.Context) error {
 		err = fmt.Errorf("some of the chosen messages stay in %s", args[0])
 	}
 	if err == nil && all.Moved == 0 && c.IsSet("message-id") {
-		err = withCode(exitNotFound, fmt.Errorf("no such message waits in %s", args[0]))
+		err = errorf(exitNotFound, "no such message waits in %s", args[0])
 	}
 	return errors.Join(err, shown)
 }

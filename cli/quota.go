@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -38,9 +37,9 @@ func quotaEntity(c *cli.Context) (kadm.ClientQuotaEntity, error) {
 		named := c.IsSet(q.Flag)
 		switch {
 		case named && c.String(q.Flag) == "":
-			return nil, usageError{fmt.Sprintf("--%s is empty", q.Flag)}
+			return nil, usagef("--%s is empty", q.Flag)
 		case named && c.Bool(q.Defaults):
-			return nil, usageError{fmt.Sprintf("--%s and --%s cannot be together", q.Flag, q.Defaults)}
+			return nil, usagef("--%s and --%s cannot be together", q.Flag, q.Defaults)
 		case named:
 			e = append(e, kadm.ClientQuotaEntityComponent{Type: q.Kind, Name: new(c.String(q.Flag))})
 		case c.Bool(q.Defaults):
@@ -48,7 +47,7 @@ func quotaEntity(c *cli.Context) (kadm.ClientQuotaEntity, error) {
 		}
 	}
 	if len(e) > 1 && slices.ContainsFunc(e, func(p kadm.ClientQuotaEntityComponent) bool { return p.Type == "ip" }) {
-		return nil, usageError{"a quota for an address is for all its users and clients: leave out --user and --client"}
+		return nil, usagef("a quota for an address is for all its users and clients: leave out --user and --client")
 	}
 	return e, nil
 }
@@ -124,11 +123,11 @@ func quotaSetCommand() *cli.Command {
 			for _, a := range args {
 				key, text, ok := strings.Cut(a, "=")
 				if !ok || key == "" {
-					return usageError{fmt.Sprintf("quota set wants QUOTA=VALUE, got %q", a)}
+					return usagef("quota set wants QUOTA=VALUE, got %q", a)
 				}
 				value, err := operations.QuotaValue(key, text)
 				if err != nil {
-					return usageError{fmt.Sprintf("%s: %v", key, err)}
+					return usagef("%s: %v", key, err)
 				}
 				ops = append(ops, kadm.AlterClientQuotaOp{Key: key, Value: value})
 			}
@@ -166,7 +165,7 @@ func changeQuotas(c *cli.Context, ops []kadm.AlterClientQuotaOp) error {
 		return err
 	}
 	if len(entity) == 0 {
-		return usageError{"say for whom: --user, --client, --ip, or --user-defaults, --client-defaults, --ip-defaults"}
+		return usagef("say for whom: --user, --client, --ip, or --user-defaults, --client-defaults, --ip-defaults")
 	}
 	return withAdmin(c, func(ctx context.Context, adm *kadm.Client) error {
 		quotas, err := operations.DescribeQuotas(ctx, adm, entity, true)
@@ -185,11 +184,11 @@ func changeQuotas(c *cli.Context, ops []kadm.AlterClientQuotaOp) error {
 			}
 		}
 		if len(ops) == 0 {
-			return withCode(exitNotFound, fmt.Errorf("%s has no quota", operations.QuotaText(entity)))
+			return errorf(exitNotFound, "%s has no quota", operations.QuotaText(entity))
 		}
 		for _, o := range ops {
 			if o.Remove && !has[o.Key] {
-				return withCode(exitNotFound, fmt.Errorf("%s has no %s", operations.QuotaText(entity), o.Key))
+				return errorf(exitNotFound, "%s has no %s", operations.QuotaText(entity), o.Key)
 			}
 		}
 		if err := operations.AlterQuotas(ctx, adm, entity, ops, c.Bool("dry-run")); err != nil {

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"strconv"
 	"time"
@@ -137,9 +136,9 @@ func (a *asker) ask(ctx context.Context, id string, body []byte, timeout time.Du
 				return &got.message, nil
 			}
 		case <-a.returned:
-			return nil, withCode(exitNotFound, errors.New("no queue takes the request; balsa queue list and balsa exchange list show what there is"))
+			return nil, errorf(exitNotFound, "no queue takes the request; balsa queue list and balsa exchange list show what there is")
 		case <-timer.C:
-			return nil, withCode(exitUnreachable, fmt.Errorf("no answer to request %s within %v; --timeout waits longer", id, timeout))
+			return nil, errorf(exitUnreachable, "no answer to request %s within %v; --timeout waits longer", id, timeout)
 		case <-a.client.Ended():
 			return nil, a.client.Err()
 		case <-ctx.Done():

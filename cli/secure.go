@@ -2,7 +2,6 @@ package cli
 
 import (
 	"errors"
-	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -30,7 +29,7 @@ func secureFlag() cli.Flag {
 // secure puts the settings of a secured broker under those that are there, so that each of them can be another.
 func secure(dir string, static map[string]string) error {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-		return usageError{fmt.Sprintf("--secure %s: there is no such folder; balsa cert create %s --hosts HOST makes it", dir, dir)}
+		return usagef("--secure %s: there is no such folder; balsa cert create %s --hosts HOST makes it", dir, dir)
 	}
 	in := func(name string) string { return filepath.Join(dir, name) }
 	for _, s := range [][2]string{
@@ -103,15 +102,15 @@ func ownCertificate(dir string, static map[string]string) (string, error) {
 	}
 	all, err := filepath.Glob(filepath.Join(dir, "*.pem"))
 	if err != nil {
-		return "", usageError{fmt.Sprintf("--secure %s: %v", dir, err)}
+		return "", usagef("--secure %s: %v", dir, err)
 	}
 	switch len(all) {
 	case 0:
-		return "", usageError{fmt.Sprintf("--secure %s: there is no certificate; balsa cert create %s --hosts HOST makes one", dir, dir)}
+		return "", usagef("--secure %s: there is no certificate; balsa cert create %s --hosts HOST makes one", dir, dir)
 	case 1:
 		return all[0], nil
 	}
-	return "", usageError{fmt.Sprintf("--secure %s: which certificate is this broker's? --cluster-advertise HOST:PORT names its host, or --set ssl.keystore.location=%s the file", dir, all[0])}
+	return "", usagef("--secure %s: which certificate is this broker's? --cluster-advertise HOST:PORT names its host, or --set ssl.keystore.location=%s the file", dir, all[0])
 }
 
 func hostOf(address string) string {

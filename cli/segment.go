@@ -2,7 +2,6 @@ package cli
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/urfave/cli/v2"
 
@@ -43,7 +42,7 @@ func segmentDump(c *cli.Context) error {
 		}
 	}
 	if len(failures) == 0 && damaged > 0 {
-		return withCode(exitUnhealthy, fmt.Errorf("%s damaged", plural(damaged, "file")))
+		return errorf(exitUnhealthy, "%s damaged", plural(damaged, "file"))
 	}
 	return errors.Join(failures...)
 }

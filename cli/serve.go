@@ -110,8 +110,7 @@ func serve(c *cli.Context) error {
 // what was acknowledged could be gone after a loss of power.
 func servable(system string) error {
 	if system == "windows" {
-		return usageError{"balsa serve runs on Linux and macOS: on Windows an acknowledged record may not outlive a loss of power. " +
-			"Here, balsa dev runs a cluster to try things out, and all commands work against brokers elsewhere"}
+		return usagef("balsa serve runs on Linux and macOS: on Windows an acknowledged record may not outlive a loss of power. Here, balsa dev runs a cluster to try things out, and all commands work against brokers elsewhere")
 	}
 	return nil
 }
@@ -198,7 +197,7 @@ func prepareProcess(c *cli.Context, logger *slog.Logger, brokers int) error {
 	if given := c.String("memory-limit"); given != "" {
 		var err error
 		if limit, err = parseSize(given); err != nil {
-			return usageError{fmt.Sprintf("--memory-limit: %v", err)}
+			return usagef("--memory-limit: %v", err)
 		}
 	} else if os.Getenv("GOMEMLIMIT") != "" {
 		limit = 0 // the runtime has read it

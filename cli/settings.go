@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"fmt"
 	"os"
 	"strings"
 
@@ -46,7 +45,7 @@ func loadSettings(c *cli.Context) (*config.Broker, error) {
 	}
 	b, err := config.NewBroker(static)
 	if err != nil {
-		return nil, usageError{err.Error()}
+		return nil, usagef("%v", err)
 	}
 	return b, nil
 }
@@ -56,10 +55,10 @@ func staticSettings(c *cli.Context) (map[string]string, error) {
 	if name := c.String("config-file"); name != "" {
 		var err error
 		if file, err = os.ReadFile(name); err != nil {
-			return nil, usageError{fmt.Sprintf("--config-file: %v", err)}
+			return nil, usagef("--config-file: %v", err)
 		}
 		if file, err = text.Document(file); err != nil {
-			return nil, usageError{fmt.Sprintf("--config-file %s: %v", name, err)}
+			return nil, usagef("--config-file %s: %v", name, err)
 		}
 	}
 	secured := ""
@@ -87,13 +86,13 @@ func staticSettings(c *cli.Context) (map[string]string, error) {
 		}
 		// The flag's own value is checked alone first, so that the error can name the flag.
 		if _, err := config.Load(nil, nil, []string{f.setting + "=" + value}); err != nil {
-			return nil, usageError{fmt.Sprintf("--%s: %s", f.flag, strings.TrimPrefix(err.Error(), "--set: "))}
+			return nil, usagef("--%s: %s", f.flag, strings.TrimPrefix(err.Error(), "--set: "))
 		}
 		own = append(own, f.setting+"="+value)
 	}
 	static, err := config.Load(file, os.Environ(), append(c.StringSlice("set"), own...))
 	if err != nil {
-		return nil, usageError{err.Error()}
+		return nil, usagef("%v", err)
 	}
 	if secured != "" {
 		err = secure(secured, static)
@@ -119,7 +118,7 @@ func nameListeners(flag, value, name string, own []string) (string, error) {
 			continue
 		}
 		if len(parts) > 1 {
-			return "", usageError{fmt.Sprintf("--%s: of several listeners each needs a name, NAME://%s", flag, p)}
+			return "", usagef("--%s: of several listeners each needs a name, NAME://%s", flag, p)
 		}
 		parts[i] = name + "://" + p
 	}

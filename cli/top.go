@@ -45,10 +45,10 @@ func topCommand() *cli.Command {
 				return err
 			}
 			if order := c.String("sort"); !slices.Contains([]string{byIn, byOut, byRecords, byName}, order) {
-				return usageError{fmt.Sprintf("--sort is in, out, records or name, not %q", order)}
+				return usagef("--sort is in, out, records or name, not %q", order)
 			}
 			if d := c.Duration("interval"); d < 100*time.Millisecond {
-				return usageError{fmt.Sprintf("--interval is at least 100ms, not %v", d)}
+				return usagef("--interval is at least 100ms, not %v", d)
 			}
 			return withBoth(c, func(_ context.Context, adm adminClient) error {
 				m := &loadMeter{adm: adm, interval: c.Duration("interval")}

@@ -55,10 +55,10 @@ func topicCreate(c *cli.Context) error {
 	}
 	partitions, factor := c.Int("partitions"), c.Int("replication-factor")
 	if partitions == 0 || partitions < -1 || partitions > 1<<20 {
-		return usageError{fmt.Sprintf("--partitions: %d is not a number of partitions", partitions)}
+		return usagef("--partitions: %d is not a number of partitions", partitions)
 	}
 	if factor == 0 || factor < -1 || factor > 1<<10 {
-		return usageError{fmt.Sprintf("--replication-factor: %d is not a number of replicas", factor)}
+		return usagef("--replication-factor: %d is not a number of replicas", factor)
 	}
 	return withBoth(c, func(ctx context.Context, adm adminClient) error {
 		create := adm.CreateTopics

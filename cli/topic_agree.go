@@ -21,7 +21,7 @@ func agreed(c *cli.Context, what string) (bool, error) {
 		return true, nil
 	}
 	if !isTerminal(c.App.Reader) {
-		return false, usageError{what + "; --yes does it, as nobody can be asked here. Nothing was changed"}
+		return false, usagef("%s; --yes does it, as nobody can be asked here. Nothing was changed", what)
 	}
 	return askToRemove(c, []string{what})
 }

@@ -45,12 +45,12 @@ func topicAlter(c *cli.Context) error {
 	}
 	for _, key := range c.StringSlice("delete-config") {
 		if err := config.Known(config.ScopeTopic, key); err != nil { // brokers take the removal of what is not there
-			return usageError{"topic alter: " + err.Error()}
+			return usagef("topic alter: %v", err)
 		}
 		changes = append(changes, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: key})
 	}
 	if len(changes) == 0 && !c.IsSet("partitions") {
-		return usageError{"topic alter: nothing to change; give --config, --delete-config or --partitions"}
+		return usagef("topic alter: nothing to change; give --config, --delete-config or --partitions")
 	}
 	if topics, err = chosenTopics(c, topics, "would be altered"); err != nil || len(topics) == 0 {
 		return err

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"path"
 	"regexp"
 	"slices"
@@ -37,7 +36,7 @@ func newTopicNames(args []string, regex bool) (*topicNames, error) {
 			n.patterns[i] = func(name string) bool { ok, _ := path.Match(a, name); return ok }
 		}
 		if err != nil {
-			return nil, usageError{fmt.Sprintf("%q is not a pattern of topics: %v", a, err)}
+			return nil, usagef("%q is not a pattern of topics: %v", a, err)
 		}
 	}
 	return n, nil
@@ -69,7 +68,7 @@ func (n *topicNames) resolve(ctx context.Context, cl *kgo.Client) ([]string, err
 			}
 		}
 		if len(out) == before {
-			return nil, withCode(exitNotFound, fmt.Errorf("no topic matches %q", given))
+			return nil, errorf(exitNotFound, "no topic matches %q", given)
 		}
 	}
 	slices.Sort(out)

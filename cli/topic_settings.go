@@ -20,7 +20,7 @@ func keyValues(flag string, values []string) ([][2]string, error) {
 	for _, v := range values {
 		key, value, ok := strings.Cut(v, "=")
 		if !ok || key == "" {
-			return nil, usageError{fmt.Sprintf("--%s wants KEY=VALUE, got %q", flag, v)}
+			return nil, usagef("--%s wants KEY=VALUE, got %q", flag, v)
 		}
 		out = append(out, [2]string{key, value})
 	}

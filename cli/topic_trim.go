@@ -39,11 +39,11 @@ func topicTrimCommand() *cli.Command {
 		Flags: trimFlags(&cli.StringFlag{Name: "before", Usage: "delete what is before this `OFFSET`, @TIME, or end for all"}),
 		Action: func(c *cli.Context) error {
 			if !c.IsSet("before") {
-				return usageError{"--before is missing: an offset, @TIME or end"}
+				return usagef("--before is missing: an offset, @TIME or end")
 			}
 			before, err := readPosition(c, "before")
 			if err == nil && (before.kind == 's' || before.kind == 'l') {
-				err = usageError{fmt.Sprintf("--before is an offset, @TIME or end, not %q", c.String("before"))}
+				err = usagef("--before is an offset, @TIME or end, not %q", c.String("before"))
 			}
 			if err != nil {
 				return err
@@ -131,7 +131,7 @@ func planTrim(ctx context.Context, c *cli.Context, adm adminClient, names *topic
 	only := c.IntSlice("partition")
 	for _, p := range only {
 		if !slices.ContainsFunc(topics, func(t string) bool { _, ok := starts.Lookup(t, int32(p)); return ok }) {
-			return nil, withCode(exitNotFound, fmt.Errorf("%s has no partition %d", joined(topics), p))
+			return nil, errorf(exitNotFound, "%s has no partition %d", joined(topics), p)
 		}
 	}
 	plan := []trimmed{}

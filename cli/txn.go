@@ -129,7 +129,7 @@ func partitionNames(set kadm.TopicsSet) []string {
 
 func txnError(id string, err error) error {
 	if err == nil || errors.Is(err, kerr.TransactionalIDNotFound) {
-		return withCode(exitNotFound, fmt.Errorf("there is no transactional id %s", id))
+		return errorf(exitNotFound, "there is no transactional id %s", id)
 	}
 	return brokerError("transaction "+id, err, "")
 }

@@ -43,7 +43,7 @@ func txnAbort(c *cli.Context) error {
 	byID := len(args) == 1
 	inPartition := c.IsSet("partition") || c.IsSet("producer")
 	if byID == inPartition || (!byID && (!c.IsSet("partition") || c.Int64("producer") < 0)) {
-		return usageError{"txn abort wants a TRANSACTIONAL-ID, or --partition and --producer"}
+		return usagef("txn abort wants a TRANSACTIONAL-ID, or --partition and --producer")
 	}
 	result := struct {
 		ID        string `json:"transactional_id,omitempty"`
@@ -59,7 +59,7 @@ func txnAbort(c *cli.Context) error {
 		}
 		topic, part, err := operations.TopicPartition(c.String("partition"))
 		if err != nil || part < 0 {
-			return usageError{fmt.Sprintf("--partition is TOPIC:PARTITION, not %q", c.String("partition"))}
+			return usagef("--partition is TOPIC:PARTITION, not %q", c.String("partition"))
 		}
 		result.Partition, result.Producer = c.String("partition"), c.Int64("producer")
 		return abortHanging(ctx, adm, topic, part, c.Int64("producer"))
@@ -132,7 +132,7 @@ func abortHanging(ctx context.Context, adm adminClient, topic string, part int32
 	}
 	i := slices.IndexFunc(p, func(d kadm.DescribedProducer) bool { return d.ProducerID == producer })
 	if i < 0 {
-		return withCode(exitNotFound, fmt.Errorf("producer %d has no open transaction in %s", producer, name))
+		return errorf(exitNotFound, "producer %d has no open transaction in %s", producer, name)
 	}
 	answers, err := adm.WriteTxnMarkers(ctx, kadm.TxnMarkers{
 		ProducerID: producer, ProducerEpoch: p[i].ProducerEpoch, CoordinatorEpoch: max(p[i].CoordinatorEpoch, 0), Topics: kadm.TopicsSet{topic: {part: {}}},

@@ -107,7 +107,7 @@ func txnFindHanging(c *cli.Context) error {
 		}
 		err = errors.Join(show(c, hanging, []string{"TOPIC", "PARTITION", "PRODUCER", "EPOCH", "START", "LAST WRITE", "TO ABORT IT"}, rows), err)
 		if err == nil && len(hanging) > 0 {
-			err = withCode(exitUnhealthy, fmt.Errorf("%s without a coordinator", plural(len(hanging), "transaction")))
+			err = errorf(exitUnhealthy, "%s without a coordinator", plural(len(hanging), "transaction"))
 		}
 		return err
 	})

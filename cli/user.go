@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -78,7 +77,7 @@ func describeUsers(ctx context.Context, adm *kadm.Client, names ...string) (map[
 	out := map[string][]string{}
 	for _, u := range described.Sorted() {
 		if errors.Is(u.Err, kerr.ResourceNotFound) {
-			return nil, withCode(exitNotFound, fmt.Errorf("there is no user %s; balsa user list shows those that exist", u.User))
+			return nil, errorf(exitNotFound, "there is no user %s; balsa user list shows those that exist", u.User)
 		}
 		if u.Err != nil {
 			return nil, brokerError(u.User, u.Err, u.ErrMessage)
@@ -133,7 +132,7 @@ func deleteUsers(ctx context.Context, c *cli.Context, adm *kadm.Client, names []
 		case all[name] == nil && c.Bool("if-exists"):
 			row.Mechanisms, row.Status = []string{}, "not there"
 		case all[name] == nil:
-			failures = append(failures, withCode(exitNotFound, fmt.Errorf("there is no user %s; balsa user list shows those that exist", name)))
+			failures = append(failures, errorf(exitNotFound, "there is no user %s; balsa user list shows those that exist", name))
 			continue
 		}
 		for _, m := range mechanisms {

@@ -85,15 +85,15 @@ func userArguments(c *cli.Context) (name string, chosen []int8, err error) {
 		return "", nil, err
 	}
 	if err := meta.CheckUserName(args[0]); err != nil {
-		return "", nil, usageError{err.Error()}
+		return "", nil, usagef("%v", err)
 	}
 	if c.Bool("generate") && c.IsSet("password-file") {
-		return "", nil, usageError{"--generate and --password-file cannot be together"}
+		return "", nil, usagef("--generate and --password-file cannot be together")
 	}
 	for _, given := range c.StringSlice("mechanism") {
 		m := mechanismOf(given)
 		if m == 0 {
-			return "", nil, usageError{fmt.Sprintf("--mechanism is SCRAM-SHA-256 or SCRAM-SHA-512, not %q", given)}
+			return "", nil, usagef("--mechanism is SCRAM-SHA-256 or SCRAM-SHA-512, not %q", given)
 		}
 		chosen = append(chosen, m)
 	}
@@ -127,7 +127,7 @@ func userCreate(c *cli.Context) error {
 		}
 		switch u := described[name]; {
 		case u.Err == nil:
-			return withCode(exitExists, fmt.Errorf("user %s is there already; balsa user password %s changes the password", name, name))
+			return errorf(exitExists, "user %s is there already; balsa user password %s changes the password", name, name)
 		case !errors.Is(u.Err, kerr.ResourceNotFound):
 			return brokerError("user "+name, u.Err, u.ErrMessage)
 		}
@@ -158,7 +158,7 @@ func setPassword(ctx context.Context, c *cli.Context, adm *kadm.Client, name str
 // printUser prints a user as balsa.first.users.location has it. A generated password goes to standard error, because the lines go into a file.
 func printUser(c *cli.Context, name string, chosen []int8) error {
 	if strings.Contains(name, ":") {
-		return usageError{"a name in the file of balsa.first.users.location has no colon"}
+		return usagef("a name in the file of balsa.first.users.location has no colon")
 	}
 	password, err := newPassword(c, name)
 	if err != nil {
@@ -195,7 +195,7 @@ func newPassword(c *cli.Context, name string) (string, error) {
 	}
 	second, err := askSecret(c, "Once more", missing)
 	if err == nil && first != second {
-		err = usageError{"the two passwords differ; nothing was changed"}
+		err = usagef("the two passwords differ; nothing was changed")
 	}
 	return first, err
 }
@@ -214,7 +214,7 @@ func passwordIn(c *cli.Context) (string, error) {
 	}
 	password := strings.TrimSpace(string(b))
 	if password == "" || strings.ContainsAny(password, "\r\n") {
-		return "", usageError{"--password-file -: standard input must have one line, the password"}
+		return "", usagef("--password-file -: standard input must have one line, the password")
 	}
 	return password, nil
 }

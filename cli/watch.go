@@ -22,7 +22,7 @@ const clearScreen = "\x1b[H\x1b[J"
 // broker answers, it says so and goes on.
 func repeated(c *cli.Context, show func(ctx context.Context) error) error {
 	if c.Bool("watch") && jsonOutput(c) {
-		return usageError{"--watch is for people; -o json shows it once"}
+		return usagef("--watch is for people; -o json shows it once")
 	}
 	once := func() error {
 		ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
