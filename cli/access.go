@@ -14,34 +14,34 @@ import (
 	"github.com/balsa-broker/balsa/cli/clientconf"
 )
 
-// access is how a command reaches brokers: where they are, whom it trusts, and who it is.
-type access struct {
+// connector is how a command reaches brokers: where they are, whom it trusts, and who it is.
+type connector struct {
 	seeds []string
 	conf  *clientconf.Config
 	tls   *tls.Config // nil: connections are not encrypted
 }
 
-// accessFlag is a flag of accessFlags. Some commands have one of the same name that means something else: a quota is for a --user.
-type accessFlag struct{ *cli.StringFlag }
+// connectFlag is a flag of accessFlags. Some commands have one of the same name that means something else: a quota is for a --user.
+type connectFlag struct{ *cli.StringFlag }
 
-// accessFlags say how to reach brokers. They are part of every command that talks to them.
-func accessFlags() []cli.Flag {
+// connectFlags say how to reach brokers. They are part of every command that talks to them.
+func connectFlags() []cli.Flag {
 	return []cli.Flag{
 		brokersFlag(),
-		&accessFlag{&cli.StringFlag{
+		&connectFlag{&cli.StringFlag{
 			Name: "client-config", Usage: "`FILE` that says how to log in and whom to trust, with the names of Java's clients or librdkafka",
 			EnvVars: []string{"BALSA_CLIENT_CONFIG"},
 		}},
-		&accessFlag{&cli.StringFlag{Name: "user", Usage: "log in as `USER`"}},
-		&accessFlag{&cli.StringFlag{Name: "password-file", Usage: "`FILE` with the password; without one, a terminal is asked"}},
-		&accessFlag{&cli.StringFlag{Name: "ca-file", Usage: "PEM `FILE` with the authority that signs the brokers' certificates"}},
+		&connectFlag{&cli.StringFlag{Name: "user", Usage: "log in as `USER`"}},
+		&connectFlag{&cli.StringFlag{Name: "password-file", Usage: "`FILE` with the password; without one, a terminal is asked"}},
+		&connectFlag{&cli.StringFlag{Name: "ca-file", Usage: "PEM `FILE` with the authority that signs the brokers' certificates"}},
 	}
 }
 
-// withAccess adds accessFlags to a command's own flags, but for those whose name the command uses itself.
-func withAccess(own []cli.Flag) []cli.Flag {
+// withConnectFlags adds accessFlags to a command's own flags, but for those whose name the command uses itself.
+func withConnectFlags(own []cli.Flag) []cli.Flag {
 	out := own
-	for _, f := range accessFlags() {
+	for _, f := range connectFlags() {
 		if findFlag(own, f.Names()[0]) == nil {
 			out = append(out, f)
 		}
@@ -49,47 +49,47 @@ func withAccess(own []cli.Flag) []cli.Flag {
 	return out
 }
 
-// accessValue is the value of one of accessFlags.
-func accessValue(c *cli.Context, name string) string {
-	if _, ours := findFlag(c.Command.Flags, name).(*accessFlag); !ours {
+// connectFlagValue is the value of one of accessFlags.
+func connectFlagValue(c *cli.Context, name string) string {
+	if _, ours := findFlag(c.Command.Flags, name).(*connectFlag); !ours {
 		return ""
 	}
 	return c.String(name)
 }
 
-// accessOnce keeps the access of a running command, so that a password is asked for once.
-type accessOnce struct {
-	once   sync.Once
-	access *access
-	err    error
+// connectorCache keeps the access of a running command, so that a password is asked for once.
+type connectorCache struct {
+	once      sync.Once
+	connector *connector
+	err       error
 }
 
-const accessKey = "access"
+const connectorKey = "access"
 
-// accessOf reads the flags, the environment and the file that they name.
-func accessOf(c *cli.Context) (*access, error) {
-	o := c.App.Metadata[accessKey].(*accessOnce)
+// connectorOf reads the flags, the environment and the file that they name.
+func connectorOf(c *cli.Context) (*connector, error) {
+	o := c.App.Metadata[connectorKey].(*connectorCache)
 	o.once.Do(func() {
 		given := c.StringSlice("brokers")
 		if _, one := findFlag(c.Command.Flags, "brokers").(*cli.StringFlag); one && c.String("brokers") != "" {
 			given = []string{c.String("brokers")}
 		}
-		o.access, o.err = newAccess(accessOptions{
-			brokers: given, config: accessValue(c, "client-config"), user: accessValue(c, "user"), passwordFile: accessValue(c, "password-file"),
-			caFile: accessValue(c, "ca-file"), ask: func(user string) (string, error) { return askPassword(c, user) },
+		o.connector, o.err = newConnector(connectorOptions{
+			brokers: given, config: connectFlagValue(c, "client-config"), user: connectFlagValue(c, "user"), passwordFile: connectFlagValue(c, "password-file"),
+			caFile: connectFlagValue(c, "ca-file"), askPassword: func(user string) (string, error) { return askPassword(c, user) },
 		})
 	})
-	return o.access, o.err
+	return o.connector, o.err
 }
 
-type accessOptions struct {
+type connectorOptions struct {
 	brokers                            []string // values of --brokers, each a list
 	config, user, passwordFile, caFile string
-	ask                                func(user string) (password string, err error)
+	askPassword                        func(user string) (password string, err error)
 }
 
-func newAccess(o accessOptions) (*access, error) {
-	a := &access{conf: &clientconf.Config{}}
+func newConnector(o connectorOptions) (*connector, error) {
+	a := &connector{conf: &clientconf.Config{}}
 	if o.config != "" {
 		var err error
 		if a.conf, err = clientconf.Read(o.config); err != nil {
@@ -104,7 +104,7 @@ func newAccess(o accessOptions) (*access, error) {
 	if a.seeds, err = seedBrokers(brokers); err != nil {
 		return nil, err
 	}
-	if err := a.identify(o); err != nil {
+	if err := a.applyFlags(o); err != nil {
 		return nil, err
 	}
 	if a.tls, err = a.conf.TLS(); err != nil {
@@ -113,8 +113,8 @@ func newAccess(o accessOptions) (*access, error) {
 	return a, nil
 }
 
-// identify puts the flags over the file. A user without more goes over TLS, so that a password is never sent in plain text by accident.
-func (a *access) identify(o accessOptions) error {
+// applyFlags puts the flags over the file. A user without more goes over TLS, so that a password is never sent in plain text by accident.
+func (a *connector) applyFlags(o connectorOptions) error {
 	conf := a.conf
 	if o.caFile != "" {
 		conf.CA = clientconf.PEM{Setting: "--ca-file", Path: o.caFile}
@@ -147,10 +147,10 @@ func (a *access) identify(o accessOptions) error {
 		_, err := conf.Token()
 		return asUsage("sasl.oauthbearer.token.endpoint.url", err)
 	}
-	return a.password(o)
+	return a.loadPassword(o)
 }
 
-func (a *access) password(o accessOptions) (err error) {
+func (a *connector) loadPassword(o connectorOptions) (err error) {
 	switch {
 	case a.conf.User == "":
 		return usagef("the login has no user; --user names one, or sasl.jaas.config or sasl.username in the file of --client-config")
@@ -158,7 +158,7 @@ func (a *access) password(o accessOptions) (err error) {
 		a.conf.Password, err = clientconf.Secret(o.passwordFile)
 		return asUsage("--password-file", err)
 	case a.conf.Password == "":
-		a.conf.Password, err = o.ask(a.conf.User)
+		a.conf.Password, err = o.askPassword(a.conf.User)
 	}
 	return err
 }
@@ -170,8 +170,8 @@ func asUsage(what string, err error) error {
 	return usagef("%s: %v", what, err)
 }
 
-// kafka are the options of a Kafka client.
-func (a *access) kafka() []kgo.Opt {
+// kafkaOptions are the options of a Kafka client.
+func (a *connector) kafkaOptions() []kgo.Opt {
 	opts := []kgo.Opt{kgo.SeedBrokers(a.seeds...)}
 	if m := a.conf.SASL(); len(m) > 0 {
 		opts = append(opts, kgo.SASL(m...))
@@ -180,7 +180,7 @@ func (a *access) kafka() []kgo.Opt {
 }
 
 // tlsFor is how to encrypt a connection to an address, or nil.
-func (a *access) tlsFor(address string) *tls.Config {
+func (a *connector) tlsFor(address string) *tls.Config {
 	if a.tls == nil {
 		return nil
 	}
@@ -189,11 +189,11 @@ func (a *access) tlsFor(address string) *tls.Config {
 	return t
 }
 
-// accessAgain are the flags to repeat in a command that reaches the same brokers.
-func accessAgain(c *cli.Context) string {
+// repeatConnectFlags are the flags to repeat in a command that reaches the same brokers.
+func repeatConnectFlags(c *cli.Context) string {
 	var b strings.Builder
 	for _, name := range []string{"client-config", "user", "password-file", "ca-file"} {
-		if v := accessValue(c, name); v != "" && v != os.Getenv("BALSA_CLIENT_CONFIG") {
+		if v := connectFlagValue(c, name); v != "" && v != os.Getenv("BALSA_CLIENT_CONFIG") {
 			fmt.Fprintf(&b, " --%s %s", name, v)
 		}
 	}

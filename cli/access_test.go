@@ -18,8 +18,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/certs"
 )
 
-func plainAccess(address string) *access {
-	return &access{seeds: []string{address}, conf: &clientconf.Config{}}
+func plainAccess(address string) *connector {
+	return &connector{seeds: []string{address}, conf: &clientconf.Config{}}
 }
 
 // signer signs certificates of tests.

@@ -72,8 +72,8 @@ var nameFlags = []struct {
 	{"transactional-id", kmsg.ACLResourceTypeTransactionalId, false},
 }
 
-// resources reads resourceFlags.
-func resources(c *cli.Context) (out []meta.ACLResource, err error) {
+// aclResources reads resourceFlags.
+func aclResources(c *cli.Context) (out []meta.ACLResource, err error) {
 	vhost := cmp.Or(c.String("vhost"), meta.DefaultVHost)
 	for _, named := range nameFlags {
 		for _, name := range c.StringSlice(named.flag) {
@@ -211,7 +211,7 @@ func newRules(c *cli.Context, allow bool) ([]meta.ACL, error) {
 	if err != nil {
 		return nil, err
 	}
-	about, err := resources(c)
+	about, err := aclResources(c)
 	switch {
 	case err != nil:
 		return nil, err
@@ -277,23 +277,23 @@ func addRules(c *cli.Context, rules []meta.ACL) error {
 		}
 		req.Creations = append(req.Creations, a)
 	}
-	return withBoth(c, func(ctx context.Context, adm adminClient) error {
+	return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		resp, err := adm.Kafka.Request(ctx, operations.AnyBroker{Request: req, Within: c.Duration("timeout")})
 		if err != nil {
 			return err
 		}
 		for i, r := range resp.(*kmsg.CreateACLsResponse).Results {
 			if err := kerr.ErrorForCode(r.ErrorCode); err != nil && i < len(rules) {
-				return brokerError(rules[i].String(), err, operations.TextOf(r.ErrorMessage))
+				return operations.BrokerError(rules[i].String(), err, operations.TextOf(r.ErrorMessage))
 			}
 		}
-		noteAuthorizer(ctx, c, adm)
+		warnIfAuthorizerOff(ctx, c, adm)
 		return showRules(c, rules, "added")
 	})
 }
 
-// noteAuthorizer says so if nobody checks the rules.
-func noteAuthorizer(ctx context.Context, c *cli.Context, adm adminClient) {
+// warnIfAuthorizerOff says so if nobody checks the rules.
+func warnIfAuthorizerOff(ctx context.Context, c *cli.Context, adm operations.Client) {
 	s := operations.ReadAccess(ctx, adm)
 	if s != nil && s.Authorizer == admin.AuthorizerOff {
 		fmt.Fprintln(c.App.ErrWriter, "balsa: the rules count when authorizer.class.name is set; until then everybody may do everything")

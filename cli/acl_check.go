@@ -34,8 +34,8 @@ func checkNewRules(c *cli.Context, user string, rules []meta.ACL) error {
 		if err := r.CheckNew(); err != nil {
 			return usagef("%v", err)
 		}
-		applies := func(other meta.ACL) bool { return isAskedOf(other.Type, r.Operation) }
-		if !r.Allow && !isAskedOf(r.Type, r.Operation) && !slices.ContainsFunc(rules, applies) {
+		applies := func(other meta.ACL) bool { return operationAppliesTo(other.Type, r.Operation) }
+		if !r.Allow && !operationAppliesTo(r.Type, r.Operation) && !slices.ContainsFunc(rules, applies) {
 			return usagef("no request needs %s on a %s, so the rule would deny nothing", admin.Word(r.Operation), admin.Word(r.Type))
 		}
 	}
@@ -55,8 +55,8 @@ func checkRuleUser(user string) error {
 	return nil
 }
 
-// isAskedOf reports whether Kafka defines an operation for a type of resource.
-func isAskedOf(t kmsg.ACLResourceType, op kmsg.ACLOperation) bool {
+// operationAppliesTo reports whether Kafka defines an operation for a type of resource.
+func operationAppliesTo(t kmsg.ACLResourceType, op kmsg.ACLOperation) bool {
 	const configs = "describe-configs alter-configs "
 	operations := map[kmsg.ACLResourceType]string{
 		kmsg.ACLResourceTypeTopic:           configs + "read write create delete alter",

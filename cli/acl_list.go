@@ -32,7 +32,7 @@ func aclListCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			about, err := resources(c)
+			about, err := aclResources(c)
 			if err != nil {
 				return err
 			}
@@ -42,7 +42,7 @@ func aclListCommand() *cli.Command {
 					filters[i].ResourcePatternType = kmsg.ACLResourcePatternTypeMatch
 				}
 			}
-			return withBoth(c, func(ctx context.Context, adm adminClient) error {
+			return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				rules, err := listRules(ctx, c, adm, filters)
 				if err != nil {
 					return err
@@ -74,7 +74,7 @@ func filtersFor(users []string, about []meta.ACLResource) []kmsg.DeleteACLsReque
 }
 
 // listRules returns the rules that any of the filters finds.
-func listRules(ctx context.Context, c *cli.Context, adm adminClient, filters []kmsg.DeleteACLsRequestFilter) ([]meta.ACL, error) {
+func listRules(ctx context.Context, c *cli.Context, adm operations.Client, filters []kmsg.DeleteACLsRequestFilter) ([]meta.ACL, error) {
 	var rules []meta.ACL
 	found := map[meta.ACL]bool{}
 	for _, f := range filters {
@@ -90,7 +90,7 @@ func listRules(ctx context.Context, c *cli.Context, adm adminClient, filters []k
 			return nil, nil // there are no rules, and nobody would check them
 		}
 		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-			return nil, brokerError("ACLs", err, operations.TextOf(resp.ErrorMessage))
+			return nil, operations.BrokerError("ACLs", err, operations.TextOf(resp.ErrorMessage))
 		}
 		for _, r := range resp.Resources {
 			resource := meta.ACLResource{Type: r.ResourceType, Name: r.ResourceName, Prefixed: r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed}
@@ -132,7 +132,7 @@ func aclRemove(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	about, err := resources(c)
+	about, err := aclResources(c)
 	switch {
 	case err != nil:
 		return err
@@ -141,8 +141,8 @@ func aclRemove(c *cli.Context) error {
 	case len(about) == 0 && (c.Bool("producer") || c.Bool("consumer")):
 		return usagef("--producer and --consumer need --topic, --queue, --exchange, --group or --transactional-id")
 	}
-	filters := narrowed(c, filtersFor(args, about), ops)
-	return withBoth(c, func(ctx context.Context, adm adminClient) error {
+	filters := narrowFilters(c, filtersFor(args, about), ops)
+	return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		if c.Bool("dry-run") {
 			rules, err := listRules(ctx, c, adm, filters)
 			if err != nil {
@@ -165,8 +165,8 @@ func showRemoved(c *cli.Context, rules []meta.ACL, status string) error {
 	return showRules(c, rules, status)
 }
 
-// narrowed makes a filter for each operation and host that is named.
-func narrowed(c *cli.Context, filters []kmsg.DeleteACLsRequestFilter, ops []kmsg.ACLOperation) (out []kmsg.DeleteACLsRequestFilter) {
+// narrowFilters makes a filter for each operation and host that is named.
+func narrowFilters(c *cli.Context, filters []kmsg.DeleteACLsRequestFilter, ops []kmsg.ACLOperation) (out []kmsg.DeleteACLsRequestFilter) {
 	for _, f := range filters {
 		chosen := chosenOperations(c, f.ResourceType, ops)
 		if len(chosen) == 0 && !c.Bool("producer") && !c.Bool("consumer") {
@@ -185,7 +185,7 @@ func narrowed(c *cli.Context, filters []kmsg.DeleteACLsRequestFilter, ops []kmsg
 	return out
 }
 
-func removeRules(ctx context.Context, c *cli.Context, adm adminClient, filters []kmsg.DeleteACLsRequestFilter) ([]meta.ACL, error) {
+func removeRules(ctx context.Context, c *cli.Context, adm operations.Client, filters []kmsg.DeleteACLsRequestFilter) ([]meta.ACL, error) {
 	req := kmsg.NewPtrDeleteACLsRequest()
 	req.Filters = filters
 	kresp, err := adm.Kafka.Request(ctx, operations.AnyBroker{Request: req, Within: c.Duration("timeout")})
@@ -198,7 +198,7 @@ func removeRules(ctx context.Context, c *cli.Context, adm adminClient, filters [
 			continue // there are no rules
 		}
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-			return nil, brokerError("ACLs", err, operations.TextOf(r.ErrorMessage))
+			return nil, operations.BrokerError("ACLs", err, operations.TextOf(r.ErrorMessage))
 		}
 		for _, m := range r.MatchingACLs {
 			rules = append(rules, meta.ACL{
@@ -241,7 +241,7 @@ func aclExplain(c *cli.Context) error {
 	if len(ops) != 1 || ops[0] == kmsg.ACLOperationAll {
 		return usagef("explain one operation at a time, such as read")
 	}
-	kind, name, err := resourceOf(args[2])
+	kind, name, err := parseResource(args[2])
 	switch {
 	case err != nil:
 		return err
@@ -288,8 +288,8 @@ func aclExplain(c *cli.Context) error {
 		[][]string{{r.User, r.Permission, r.Operation, r.Resource, r.Name, r.Pattern, r.Host}})
 }
 
-// resourceOf reads orders, topic:orders, queue:mails, group:billing or cluster. A name of a topic has no colon.
-func resourceOf(s string) (kind, name string, err error) {
+// parseResource reads orders, topic:orders, queue:mails, group:billing or cluster. A name of a topic has no colon.
+func parseResource(s string) (kind, name string, err error) {
 	if s == "cluster" {
 		return s, auth.ClusterName, nil
 	}

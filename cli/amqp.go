@@ -22,11 +22,11 @@ func vhostFlag() cli.Flag {
 
 // connectAMQP opens AMQP with the first of --brokers that answers. The caller closes the client.
 func connectAMQP(c *cli.Context, o client.Options) (*client.Client, error) {
-	a, err := accessOf(c)
+	a, err := connectorOf(c)
 	if err != nil {
 		return nil, err
 	}
-	if err := a.amqp(&o); err != nil {
+	if err := a.setAMQPCredentials(&o); err != nil {
 		return nil, err
 	}
 	o.VHost, o.Name = c.String("vhost"), "balsa "+commandPath(c)
@@ -48,11 +48,11 @@ func connectAMQP(c *cli.Context, o client.Options) (*client.Client, error) {
 		return nil, errorf(exitUnreachable, "%s speaks no AMQP: it is of an older version, or not Balsa, or wants encryption: "+
 			"--client-config or --ca-file", strings.Join(a.seeds, ","))
 	}
-	return nil, a.unreachable(c.Context, last)
+	return nil, a.connectError(c.Context, last)
 }
 
-// amqp puts the login into the options. AMQP has no SCRAM, so the password itself is sent.
-func (a *access) amqp(o *client.Options) error {
+// setAMQPCredentials puts the login into the options. AMQP has no SCRAM, so the password itself is sent.
+func (a *connector) setAMQPCredentials(o *client.Options) error {
 	switch {
 	case !a.conf.LogsIn():
 	case a.conf.Mechanism == "OAUTHBEARER":
@@ -65,7 +65,7 @@ func (a *access) amqp(o *client.Options) error {
 	return nil
 }
 
-func (a *access) dialAMQP(ctx context.Context, address string, o client.Options) (*client.Client, error) {
+func (a *connector) dialAMQP(ctx context.Context, address string, o client.Options) (*client.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*dialTimeout)
 	defer cancel()
 	conn, err := a.open(ctx, address)

@@ -10,11 +10,11 @@ import (
 	"github.com/balsa-broker/balsa/internal/edits"
 )
 
-// normalise rewrites argv so that urfave/cli, which stops reading flags at the first argument, sees every flag before
+// normalizeArgs rewrites argv so that urfave/cli, which stops reading flags at the first argument, sees every flag before
 // the arguments: `balsa topic create orders -p 3` becomes `balsa topic create -p 3 -- orders`. Flags may stand
 // anywhere after the program's name, also before the command. What the command does not know is an error here, never
 // an argument; `--` ends the flags.
-func normalise(app *cli.App, argv []string) ([]string, error) {
+func normalizeArgs(app *cli.App, argv []string) ([]string, error) {
 	if len(argv) < 2 {
 		return argv, nil
 	}
@@ -38,7 +38,7 @@ func normalise(app *cli.App, argv []string) ([]string, error) {
 			n := 1
 			name, _, hasValue := strings.Cut(strings.TrimLeft(word, "-"), "=")
 			// Some commands have the flag with a value, others without: then what follows is the value unless it is a command.
-			with, without := kindsBelow(commands, name)
+			with, without := flagKindsBelow(commands, name)
 			if with && !hasValue && (!without || len(words) < 2 || findCommand(commands, words[1]) == nil) {
 				n = 2
 			}
@@ -63,11 +63,11 @@ func normalise(app *cli.App, argv []string) ([]string, error) {
 			}
 		}
 		if command != nil && len(early) == 0 {
-			return nil, usagef("%s needs a command: %s", strings.Join(path[1:], " "), strings.Join(names(commands), ", "))
+			return nil, usagef("%s needs a command: %s", strings.Join(path[1:], " "), strings.Join(commandNames(commands), ", "))
 		}
 		return append(path, early...), nil
 	}
-	flags, args, err := split(command, path[1:], append(early, words...))
+	flags, args, err := splitArgs(command, path[1:], append(early, words...))
 	if err != nil {
 		return nil, err
 	}
@@ -78,8 +78,8 @@ func normalise(app *cli.App, argv []string) ([]string, error) {
 	return out, nil
 }
 
-// split sorts a leaf command's words into flags (each with its value) and arguments.
-func split(command *cli.Command, path, words []string) (flags, args []string, err error) {
+// splitArgs sorts a leaf command's words into flags (each with its value) and arguments.
+func splitArgs(command *cli.Command, path, words []string) (flags, args []string, err error) {
 	forms := map[cli.Flag]string{} // by flag: how it was written first. urfave refuses -p 1 --partition 2.
 	for i := 0; i < len(words); i++ {
 		word := words[i]
@@ -112,7 +112,7 @@ func split(command *cli.Command, path, words []string) (flags, args []string, er
 		if forms[f] == "" {
 			forms[f] = word
 		}
-		values, err := plainValues(f, value)
+		values, err := normalizeValue(f, value)
 		if err != nil {
 			return nil, nil, usagef("%s: %v", word, err)
 		}
@@ -145,26 +145,26 @@ func findFlag(flags []cli.Flag, name string) cli.Flag {
 	return nil
 }
 
-// findBelow searches a flag in all subcommands.
-func findBelow(commands []*cli.Command, name string) cli.Flag {
+// findFlagBelow searches a flag in all subcommands.
+func findFlagBelow(commands []*cli.Command, name string) cli.Flag {
 	for _, c := range commands {
 		if f := findFlag(c.Flags, name); f != nil {
 			return f
 		}
-		if f := findBelow(c.Subcommands, name); f != nil {
+		if f := findFlagBelow(c.Subcommands, name); f != nil {
 			return f
 		}
 	}
 	return nil
 }
 
-// kindsBelow says whether some of the commands, or of those below them, have a flag of this name that takes a value, and one that does not.
-func kindsBelow(commands []*cli.Command, name string) (with, without bool) {
+// flagKindsBelow says whether some of the commands, or of those below them, have a flag of this name that takes a value, and one that does not.
+func flagKindsBelow(commands []*cli.Command, name string) (with, without bool) {
 	for _, c := range commands {
 		if f := findFlag(c.Flags, name); f != nil {
 			with, without = with || takesValue(f), without || !takesValue(f)
 		}
-		w, wo := kindsBelow(c.Subcommands, name)
+		w, wo := flagKindsBelow(c.Subcommands, name)
 		with, without = with || w, without || wo
 	}
 	return with, without
@@ -175,7 +175,7 @@ func takesValue(f cli.Flag) bool {
 	return ok && d.TakesValue()
 }
 
-func names(commands []*cli.Command) []string {
+func commandNames(commands []*cli.Command) []string {
 	var out []string
 	for _, c := range commands {
 		if !c.Hidden {
@@ -187,7 +187,7 @@ func names(commands []*cli.Command) []string {
 
 func unknownCommand(path []string, word string, commands []*cli.Command) error {
 	what := strings.Join(append(slices.Clone(path), word), " ")
-	return usagef("unknown command %q%s", what, suggest(word, names(commands)))
+	return usagef("unknown command %q%s", what, suggest(word, commandNames(commands)))
 }
 
 func unknownFlag(path []string, word string, command *cli.Command) error {

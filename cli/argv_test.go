@@ -69,7 +69,7 @@ func TestFlagsAnywhere(t *testing.T) {
 							slices.Concat(path, []string{"one", "two"}, form),
 							slices.Concat(path, form, []string{"--", "one", "two"}),
 						} {
-							got, err := normalise(app, append([]string{"balsa"}, words...))
+							got, err := normalizeArgs(app, append([]string{"balsa"}, words...))
 							if err != nil || !slices.Equal(got, want) {
 								t.Fatalf("balsa %s\n got %q, %v\nwant %q", strings.Join(words, " "), got, err, want)
 							}

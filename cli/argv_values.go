@@ -11,9 +11,9 @@ import (
 	"github.com/balsa-broker/balsa/internal/units"
 )
 
-// plainValues rewrites the value of a flag for urfave/cli. Numbers are decimal, while urfave would read 010 as 8. Durations may have days and weeks, and
+// normalizeValue rewrites the value of a flag for urfave/cli. Numbers are decimal, while urfave would read 010 as 8. Durations may have days and weeks, and
 // sizes may have units. A list of numbers becomes several values.
-func plainValues(f cli.Flag, value string) ([]string, error) {
+func normalizeValue(f cli.Flag, value string) ([]string, error) {
 	switch f.(type) {
 	case *cli.IntFlag, *cli.Int64Flag, *cli.UintFlag, *cli.Uint64Flag:
 		if name := f.Names()[0]; strings.HasSuffix(name, "-bytes") || strings.HasSuffix(name, "-size") {

@@ -18,7 +18,7 @@ func TestValuesOfFlags(t *testing.T) {
 		"balsa topic create t -c cleanup.policy=a,b":    "balsa topic create -c cleanup.policy=a,b -- t",
 		"balsa partition transfer-leader t:1 --to 0010": "balsa partition transfer-leader --to 10 -- t:1",
 	} {
-		if got, err := normalise(testApp(), strings.Fields(line)); err != nil || strings.Join(got, " ") != want {
+		if got, err := normalizeArgs(testApp(), strings.Fields(line)); err != nil || strings.Join(got, " ") != want {
 			t.Errorf("%s\n got %q, %v\nwant %s", line, strings.Join(got, " "), err, want)
 		}
 	}

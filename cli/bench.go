@@ -14,6 +14,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/internal/histogram"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func benchCommand() *cli.Command {
@@ -109,7 +111,7 @@ func (r *benchReport) print(c *cli.Context) error {
 	if r.Kind == "publish" || r.Kind == "deliver" {
 		noun = "messages"
 	}
-	fmt.Fprintf(c.App.Writer, "%d %s, %s in %.2f s: %.0f %s/s, %.1f MB/s", r.Records, noun, bytesText(r.Bytes), r.Seconds, r.RecordsPerSec, noun, r.MBPerSec)
+	fmt.Fprintf(c.App.Writer, "%d %s, %s in %.2f s: %.0f %s/s, %.1f MB/s", r.Records, noun, words.Bytes(r.Bytes), r.Seconds, r.RecordsPerSec, noun, r.MBPerSec)
 	if r.Failed > 0 {
 		fmt.Fprintf(c.App.Writer, "; %d failed (%s)", r.Failed, r.FirstError)
 	}
@@ -152,10 +154,10 @@ func benchSetup(c *cli.Context) (cleanup func(), err error) {
 		configs[kv[0]] = new(kv[1])
 	}
 	if c.Bool("create") {
-		err = withAdmin(c, func(ctx context.Context, adm *kadm.Client) error {
+		err = withKadm(c, func(ctx context.Context, adm *kadm.Client) error {
 			answer, err := adm.CreateTopic(ctx, int32(c.Int("partitions")), int16(c.Int("replication-factor")), configs, c.String("topic"))
 			if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
-				return brokerError(c.String("topic"), err, answer.ErrMessage)
+				return operations.BrokerError(c.String("topic"), err, answer.ErrMessage)
 			}
 			return nil
 		})
@@ -165,7 +167,7 @@ func benchSetup(c *cli.Context) (cleanup func(), err error) {
 	}
 	return func() {
 		if c.Bool("delete") {
-			err := withAdmin(c, func(ctx context.Context, adm *kadm.Client) error {
+			err := withKadm(c, func(ctx context.Context, adm *kadm.Client) error {
 				_, err := adm.DeleteTopic(ctx, c.String("topic"))
 				return err
 			})

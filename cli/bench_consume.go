@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/internal/histogram"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func benchConsumeCommand() *cli.Command {
@@ -49,7 +50,7 @@ func benchConsume(c *cli.Context) error {
 		clients[i] = client
 	}
 	planCtx, cancelPlan := context.WithTimeout(c.Context, c.Duration("timeout"))
-	plan, err := planConsume(planCtx, clients[0], consumeRange{topics: []string{topic}, from: startAt{kind: 's'}})
+	plan, err := planRead(planCtx, clients[0], readRange{topics: []string{topic}, from: position{kind: 's'}})
 	cancelPlan()
 	if err != nil {
 		return err
@@ -57,12 +58,12 @@ func benchConsume(c *cli.Context) error {
 	if len(plan.starts) == 0 {
 		return errorf(exitFailed, "%s has no records", topic)
 	}
-	plans := make([]*consumePlan, len(clients))
+	plans := make([]*readPlan, len(clients))
 	for i := range plans {
-		plans[i] = &consumePlan{starts: map[string]map[int32]kgo.Offset{topic: {}}, ends: map[topicPart]int64{}, next: map[topicPart]int64{}}
+		plans[i] = &readPlan{starts: map[string]map[int32]kgo.Offset{topic: {}}, ends: map[topicPartition]int64{}, next: map[topicPartition]int64{}}
 	}
 	for i, p := range sortedKeys(plan.starts[topic]) {
-		own, part := plans[i%len(plans)], topicPart{topic, p}
+		own, part := plans[i%len(plans)], topicPartition{topic, p}
 		own.starts[topic][p], own.ends[part], own.next[part] = plan.starts[topic][p], plan.ends[part], plan.next[part]
 	}
 	ctx, cancel := context.WithCancel(c.Context)
@@ -90,16 +91,16 @@ func benchConsume(c *cli.Context) error {
 				polls[i].Record(time.Since(before))
 				for _, e := range fetches.Errors() {
 					if ctx.Err() == nil && !errors.Is(e.Err, context.DeadlineExceeded) {
-						failures[i] = brokerError(topic, e.Err, "")
+						failures[i] = operations.BrokerError(topic, e.Err, "")
 						return
 					}
 				}
 				var n, b int64
 				fetches.EachRecord(func(r *kgo.Record) {
-					if !r.Attrs.IsControl() && !plans[i].passed(topicPart{topic, r.Partition}, r.Offset) {
+					if !r.Attrs.IsControl() && !plans[i].pastEnd(topicPartition{topic, r.Partition}, r.Offset) {
 						n, b = n+1, b+int64(len(r.Key)+len(r.Value))
 					}
-					plans[i].seen(topicPart{topic, r.Partition}, r.Offset)
+					plans[i].advance(topicPartition{topic, r.Partition}, r.Offset)
 				})
 				if fetches.NumRecords() == 0 {
 					plans[i].skip(ctx, client, false) // what was to come before the end may be gone
@@ -181,7 +182,7 @@ func benchLatency(c *cli.Context) error {
 	defer consumer.Close()
 	topic := c.String("topic")
 	planCtx, cancelPlan := context.WithTimeout(c.Context, c.Duration("timeout"))
-	plan, err := planConsume(planCtx, consumer, consumeRange{topics: []string{topic}, from: startAt{kind: 'e'}, follow: true})
+	plan, err := planRead(planCtx, consumer, readRange{topics: []string{topic}, from: position{kind: 'e'}, follow: true})
 	cancelPlan()
 	if err != nil {
 		return err
@@ -190,7 +191,7 @@ func benchLatency(c *cli.Context) error {
 
 	var end histogram.Histogram
 	start := time.Now()
-	sent := &load{
+	sent := &produceLoad{
 		client: producer, values: values, limit: math.MaxInt64, rate: rate, pause: 200 * time.Microsecond,
 		stamp: func(value []byte, due time.Time) []byte {
 			value = slices.Clone(value)

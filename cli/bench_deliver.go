@@ -38,15 +38,15 @@ func benchDeliverCommand() *cli.Command {
 	}
 }
 
-// taker is one client that takes messages. Its reader uses it alone, until the client has ended.
-type taker struct {
-	client *client.Client
-	total  *deliverTotal
-	last   uint64 // delivered, and not acknowledged yet
-	n      int64
-	bytes  int64
-	start  time.Time // of the publisher, whose messages say when they were due; zero: there is none
-	way    histogram.Histogram
+// deliverClient is one client that takes messages. Its reader uses it alone, until the client has ended.
+type deliverClient struct {
+	client  *client.Client
+	total   *deliverTotal
+	last    uint64 // delivered, and not acknowledged yet
+	n       int64
+	bytes   int64
+	start   time.Time // of the publisher, whose messages say when they were due; zero: there is none
+	latency histogram.Histogram
 }
 
 // deliverTotal counts for all clients.
@@ -57,17 +57,17 @@ type deliverTotal struct {
 	done     chan struct{} // has one element when the limit is reached
 }
 
-func (t *taker) delivered(d *client.Delivery) {
+func (t *deliverClient) delivered(d *client.Delivery) {
 	t.last = d.Tag
 	t.n++
 	t.bytes += int64(len(d.Body))
 	if !t.start.IsZero() && len(d.Body) >= dueBytes {
-		t.way.Record(time.Since(t.start) - time.Duration(binary.BigEndian.Uint64(d.Body)))
+		t.latency.Record(time.Since(t.start) - time.Duration(binary.BigEndian.Uint64(d.Body)))
 	}
 }
 
 // read acknowledges all that came together.
-func (t *taker) read() {
+func (t *deliverClient) read() {
 	if t.n == 0 {
 		return
 	}
@@ -97,10 +97,10 @@ func benchDeliver(c *cli.Context) error {
 	defer cleanup()
 	total := &deliverTotal{limit: c.Int64("messages"), done: make(chan struct{}, 1)}
 	start := time.Now()
-	takers := make([]*taker, c.Int("clients"))
+	takers := make([]*deliverClient, c.Int("clients"))
 	for i := range takers {
 		// The reader may use t.client only after connectAMQP has returned, and the first delivery comes after basic.consume.
-		t := &taker{total: total}
+		t := &deliverClient{total: total}
 		if rate > 0 {
 			t.start = start
 		}
@@ -123,7 +123,7 @@ func benchDeliver(c *cli.Context) error {
 	}
 	var publishing sync.WaitGroup
 	if rate > 0 {
-		if err := publishBeside(ctx, c, queues, start, &publishing); err != nil {
+		if err := startPublishers(ctx, c, queues, start, &publishing); err != nil {
 			return err
 		}
 	}
@@ -133,7 +133,7 @@ func benchDeliver(c *cli.Context) error {
 	var way histogram.Histogram
 	for _, t := range takers {
 		failure = errors.Join(failure, closeAfter(t.client, failure))
-		way.Merge(&t.way)
+		way.Merge(&t.latency)
 	}
 	report := &benchReport{
 		Kind: "deliver", Topic: strings.Join(queues, ","), Clients: len(takers), TargetRate: rate, Records: total.messages.Load(), Bytes: total.bytes.Load(),
@@ -171,8 +171,8 @@ func (d *deliverTotal) setLimit(c *cli.Context, cl *client.Client, queues []stri
 	return nil
 }
 
-// publishBeside publishes to each queue until ctx ends. Together the publishers have --rate.
-func publishBeside(ctx context.Context, c *cli.Context, queues []string, start time.Time, running *sync.WaitGroup) error {
+// startPublishers publishes to each queue until ctx ends. Together the publishers have --rate.
+func startPublishers(ctx context.Context, c *cli.Context, queues []string, start time.Time, running *sync.WaitGroup) error {
 	for _, q := range queues {
 		values, err := newPayloads("random", c.Int("message-size"))
 		if err != nil {
@@ -192,7 +192,7 @@ func publishBeside(ctx context.Context, c *cli.Context, queues []string, start t
 }
 
 // wait returns when the limit is reached or ctx ends, with an error if a client ended before or nothing came for the timeout.
-func (d *deliverTotal) wait(ctx context.Context, takers []*taker, timeout time.Duration) error {
+func (d *deliverTotal) wait(ctx context.Context, takers []*deliverClient, timeout time.Duration) error {
 	ended := make(chan error, len(takers))
 	over := make(chan struct{})
 	defer close(over)

@@ -56,7 +56,7 @@ func benchProduce(c *cli.Context) error {
 	if report.TargetRate > 0 {
 		report.Loop = "open"
 	}
-	loads := make([]*load, c.Int("clients"))
+	loads := make([]*produceLoad, c.Int("clients"))
 	for i := range loads {
 		values, err := newPayloads(c.String("payload"), c.Int("record-size"))
 		if err != nil {
@@ -67,7 +67,7 @@ func benchProduce(c *cli.Context) error {
 			return err
 		}
 		defer client.Close()
-		loads[i] = &load{client: client, values: values, limit: share(limit, i, len(loads)), rate: report.TargetRate / float64(len(loads)), pause: time.Millisecond}
+		loads[i] = &produceLoad{client: client, values: values, limit: evenShare(limit, i, len(loads)), rate: report.TargetRate / float64(len(loads)), pause: time.Millisecond}
 	}
 	ctx := c.Context
 	if d := c.Duration("duration"); d > 0 {
@@ -108,8 +108,8 @@ func benchProduce(c *cli.Context) error {
 	return nil
 }
 
-// share splits n over parts as evenly as it goes.
-func share(n int64, part, parts int) int64 {
+// evenShare splits n over parts as evenly as it goes.
+func evenShare(n int64, part, parts int) int64 {
 	q, r := n/int64(parts), n%int64(parts)
 	if int64(part) < r {
 		return q + 1
@@ -117,9 +117,9 @@ func share(n int64, part, parts int) int64 {
 	return q
 }
 
-// load is one producing client. latency and acknowledged belong to the client's promises, which kgo runs one at a
+// produceLoad is one producing client. latency and acknowledged belong to the client's promises, which kgo runs one at a
 // time, until run returns.
-type load struct {
+type produceLoad struct {
 	client *kgo.Client
 	values *payloads
 	limit  int64
@@ -138,18 +138,18 @@ const maxFailures = 1000
 
 // run produces until the limit, the deadline of ctx, or too many failures, then waits for what is on its way (as long
 // as parent lives).
-func (l *load) run(ctx, parent context.Context, start time.Time) {
+func (l *produceLoad) run(ctx, parent context.Context, start time.Time) {
 	if l.rate > 0 {
-		l.open(ctx, start)
+		l.openLoop(ctx, start)
 	} else {
-		l.closed(ctx)
+		l.closedLoop(ctx)
 	}
 	if err := l.client.Flush(parent); err != nil && l.firstError == nil {
 		l.client.AbortBufferedRecords(context.Background()) //nolint:errcheck // the run is over, the records are counted as failed
 	}
 }
 
-func (l *load) closed(ctx context.Context) {
+func (l *produceLoad) closedLoop(ctx context.Context) {
 	for sent := int64(0); sent < l.limit && ctx.Err() == nil && l.failed.Load() < maxFailures; {
 		n := min(groupSize, l.limit-sent)
 		l.send(int(n), time.Now())
@@ -157,8 +157,8 @@ func (l *load) closed(ctx context.Context) {
 	}
 }
 
-// open sends each record when it is due.
-func (l *load) open(ctx context.Context, start time.Time) {
+// openLoop sends each record when it is due.
+func (l *produceLoad) openLoop(ctx context.Context, start time.Time) {
 	openloop.Each(ctx, start, l.rate, l.pause, func(i int64, due time.Time) bool {
 		if i >= l.limit || l.failed.Load() >= maxFailures {
 			return false
@@ -169,7 +169,7 @@ func (l *load) open(ctx context.Context, start time.Time) {
 }
 
 // send produces n records whose latency counts from start. It blocks while the client's window is full.
-func (l *load) send(n int, start time.Time) {
+func (l *produceLoad) send(n int, start time.Time) {
 	records := make([]kgo.Record, n)
 	promise := func(_ *kgo.Record, err error) {
 		if err != nil {

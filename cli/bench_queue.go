@@ -118,7 +118,7 @@ func benchPublish(c *cli.Context) error {
 	loads := make([]*publishLoad, report.Clients)
 	for i := range loads {
 		own := *values
-		loads[i] = &publishLoad{queue: queues[i%len(queues)], values: &own, limit: share(limit, i, len(loads)), rate: report.TargetRate / float64(len(loads))}
+		loads[i] = &publishLoad{queue: queues[i%len(queues)], values: &own, limit: evenShare(limit, i, len(loads)), rate: report.TargetRate / float64(len(loads))}
 		if err := loads[i].connect(c, window); err != nil {
 			return err
 		}

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	authorityYears  = 10
+	caYears         = 10
 	certificateDays = 365
 	// clockSkew is how far the clock of another machine may be behind.
 	clockSkew = time.Hour
@@ -60,16 +60,16 @@ func certCreateCommand() *cli.Command {
 	}
 }
 
-// secretFile is a file that cert create writes.
-type secretFile struct {
-	name    string
-	content []byte
-	public  bool
-	about   string // for the user
+// certFile is a file that cert create writes.
+type certFile struct {
+	name        string
+	content     []byte
+	public      bool
+	description string // for the user
 }
 
-// certificates say what to make in a folder.
-type certificates struct {
+// certRequest say what to make in a folder.
+type certRequest struct {
 	hosts, also, clients []string
 	brokers              []string // HOST:PORT, for the configurations of clients; empty: port 9092 of each host
 	days                 int
@@ -77,7 +77,7 @@ type certificates struct {
 }
 
 func createCertificates(c *cli.Context, dir string) error {
-	want := certificates{
+	want := certRequest{
 		hosts: listFlag(c, "hosts"), also: listFlag(c, "also"), clients: listFlag(c, "clients"), brokers: listFlag(c, "brokers"), days: c.Int("days"), force: c.Bool("force"),
 	}
 	files, err := want.create(dir)
@@ -86,13 +86,13 @@ func createCertificates(c *cli.Context, dir string) error {
 	}
 	var rows [][]string
 	for _, f := range files {
-		rows = append(rows, []string{filepath.Join(dir, f.name), f.about})
+		rows = append(rows, []string{filepath.Join(dir, f.name), f.description})
 	}
 	return printTable(c.App.Writer, nil, rows)
 }
 
 // create writes the files into a folder, and returns them.
-func (w certificates) create(dir string) ([]secretFile, error) {
+func (w certRequest) create(dir string) ([]certFile, error) {
 	if err := w.check(); err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func (w certificates) create(dir string) ([]secretFile, error) {
 	if len(brokers) == 0 {
 		brokers = []string{defaultBrokers}
 	}
-	authority, files, err := authorityIn(dir, brokers)
+	authority, files, err := loadOrCreateCA(dir, brokers)
 	if err != nil {
 		return nil, err
 	}
@@ -117,10 +117,10 @@ func (w certificates) create(dir string) ([]secretFile, error) {
 		return nil, fmt.Errorf("%s: %w", filepath.Join(dir, "ca.crt"), err)
 	}
 	files = append(files, issued...)
-	return files, writeSecrets(dir, files, w.force)
+	return files, writeCertFiles(dir, files, w.force)
 }
 
-func (w certificates) check() error {
+func (w certRequest) check() error {
 	hosts, also, clients, days := w.hosts, w.also, w.clients, w.days
 	if len(hosts)+len(clients) == 0 {
 		return usagef("cert create: --hosts names the brokers that get certificates")
@@ -130,14 +130,14 @@ func (w certificates) check() error {
 			return usagef("cert create: %q is not a name; give it without protocol, port and path", name)
 		}
 	}
-	if days < 1 || days > authorityYears*365-1 {
-		return usagef("cert create: --days is from 1 to %d", authorityYears*365-1)
+	if days < 1 || days > caYears*365-1 {
+		return usagef("cert create: --days is from 1 to %d", caYears*365-1)
 	}
 	return nil
 }
 
 // issue makes the certificates.
-func (w certificates) issue(authority *certs.Authority) (files []secretFile, err error) {
+func (w certRequest) issue(authority *certs.Authority) (files []certFile, err error) {
 	from, until := time.Now().Add(-clockSkew), time.Now().AddDate(0, 0, w.days)
 	issue := func(name string, hosts []string) error {
 		b, err := authority.Issue(pkix.Name{CommonName: name}, hosts, from, until)
@@ -148,7 +148,7 @@ func (w certificates) issue(authority *certs.Authority) (files []secretFile, err
 		if len(hosts) == 0 {
 			about = "key and certificate of the client " + name
 		}
-		files = append(files, secretFile{name: fileName(name), content: b, about: about + ", until " + until.Format(time.DateOnly)})
+		files = append(files, certFile{name: certFileName(name), content: b, description: about + ", until " + until.Format(time.DateOnly)})
 		return nil
 	}
 	for _, h := range w.hosts {
@@ -186,16 +186,16 @@ func distinct(list []string) []string {
 	return out
 }
 
-// fileName is where the certificate of a host stands. Colons and stars are not for every file system.
-func fileName(host string) string {
+// certFileName is where the certificate of a host stands. Colons and stars are not for every file system.
+func certFileName(host string) string {
 	return strings.NewReplacer(":", "_", "*", "_").Replace(host) + ".pem"
 }
 
-// authorityIn reads the authority in a folder. If there is none, it makes one, and returns its files and all others that a new cluster needs.
-func authorityIn(dir string, brokers []string) (*certs.Authority, []secretFile, error) {
+// loadOrCreateCA reads the authority in a folder. If there is none, it makes one, and returns its files and all others that a new cluster needs.
+func loadOrCreateCA(dir string, brokers []string) (*certs.Authority, []certFile, error) {
 	pub, err := os.ReadFile(filepath.Join(dir, "ca.crt"))
 	if errors.Is(err, fs.ErrNotExist) {
-		return newAuthority(dir, brokers)
+		return createCA(dir, brokers)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -214,8 +214,8 @@ func authorityIn(dir string, brokers []string) (*certs.Authority, []secretFile, 
 	return a, nil, nil
 }
 
-func newAuthority(dir string, brokers []string) (*certs.Authority, []secretFile, error) {
-	a, err := certs.NewAuthority("Balsa CA "+strings.ToLower(rand.Text()[:8]), time.Now().Add(-clockSkew), time.Now().AddDate(authorityYears, 0, 0))
+func createCA(dir string, brokers []string) (*certs.Authority, []certFile, error) {
+	a, err := certs.NewAuthority("Balsa CA "+strings.ToLower(rand.Text()[:8]), time.Now().Add(-clockSkew), time.Now().AddDate(caYears, 0, 0))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -228,12 +228,12 @@ func newAuthority(dir string, brokers []string) (*certs.Authority, []secretFile,
 		return nil, nil, err
 	}
 	clients, err := clientFiles{Brokers: brokers, User: firstUser, Password: password, CA: ca}.files()
-	return a, append([]secretFile{
-		{name: "ca.crt", content: pub, public: true, about: "the authority's certificate: for brokers and clients"},
-		{name: "ca.key", content: key, about: "the authority's key: signs further certificates; keep it to yourself"},
-		{name: "gossip.keys", content: append(base64.StdEncoding.AppendEncode(nil, gossip), '\n'), about: "encrypts gossip: the same for all brokers"},
-		{name: "users", content: userLine(firstUser, password), about: "the first user, for balsa.first.users.location"},
-		{name: "admin.password", content: []byte(password + "\n"), about: "the password of the user " + firstUser},
+	return a, append([]certFile{
+		{name: "ca.crt", content: pub, public: true, description: "the authority's certificate: for brokers and clients"},
+		{name: "ca.key", content: key, description: "the authority's key: signs further certificates; keep it to yourself"},
+		{name: "gossip.keys", content: append(base64.StdEncoding.AppendEncode(nil, gossip), '\n'), description: "encrypts gossip: the same for all brokers"},
+		{name: "users", content: userLine(firstUser, password), description: "the first user, for balsa.first.users.location"},
+		{name: "admin.password", content: []byte(password + "\n"), description: "the password of the user " + firstUser},
 	}, clients...), err
 }
 
@@ -244,8 +244,8 @@ func userLine(name, password string) []byte {
 	return fmt.Appendf(nil, "%s:SCRAM-SHA-256:%d:%s:%s:%s\n", name, k.Iterations, encode(k.Salt), encode(k.StoredKey), encode(k.ServerKey))
 }
 
-// writeSecrets writes all files or, if one exists that may not be replaced, none.
-func writeSecrets(dir string, files []secretFile, force bool) error {
+// writeCertFiles writes all files or, if one exists that may not be replaced, none.
+func writeCertFiles(dir string, files []certFile, force bool) error {
 	if !force {
 		for _, f := range files {
 			if _, err := os.Lstat(filepath.Join(dir, f.name)); err == nil {

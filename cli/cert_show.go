@@ -21,8 +21,8 @@ import (
 
 const (
 	showTimeout = 10 * time.Second
-	// soonDays is how long before its end a certificate should be replaced. The alert CertificateExpires has the same number.
-	soonDays = 14
+	// expiryWarningDays is how long before its end a certificate should be replaced. The alert CertificateExpires has the same number.
+	expiryWarningDays = 14
 )
 
 func certShowCommand() *cli.Command {
@@ -74,10 +74,10 @@ func showCertificates(c *cli.Context, at string) error {
 	_, err := os.Stat(at)
 	host, _, noAddress := net.SplitHostPort(at)
 	if err != nil && noAddress == nil {
-		if chain, err = certificatesOf(c.Context, at); err != nil {
+		if chain, err = fetchCertificates(c.Context, at); err != nil {
 			return err
 		}
-		problems = problemsOf(chain, host, roots, true)
+		problems = certificateProblems(chain, host, roots, true)
 	} else {
 		if chain, err = auth.ReadAuthorities(at); err != nil {
 			return withCode(exitFailed, err)
@@ -85,7 +85,7 @@ func showCertificates(c *cli.Context, at string) error {
 		if _, err := auth.ReadKeyPair(at, at); err != nil && !errors.Is(err, auth.ErrNoKey) && !errors.Is(err, auth.ErrNeedsPassword) {
 			problems = append(problems, strings.TrimPrefix(err.Error(), at+": "))
 		}
-		problems = append(problems, problemsOf(chain, "", roots, roots != nil)...)
+		problems = append(problems, certificateProblems(chain, "", roots, roots != nil)...)
 	}
 	if err := printCertificates(c, chain, problems); err != nil {
 		return err
@@ -96,8 +96,8 @@ func showCertificates(c *cli.Context, at string) error {
 	return nil
 }
 
-// certificatesOf returns what the server at an address shows, whether or not it is valid.
-func certificatesOf(ctx context.Context, address string) ([]*x509.Certificate, error) {
+// fetchCertificates returns what the server at an address shows, whether or not it is valid.
+func fetchCertificates(ctx context.Context, address string) ([]*x509.Certificate, error) {
 	ctx, cancel := context.WithTimeout(ctx, showTimeout)
 	defer cancel()
 	host, _, _ := net.SplitHostPort(address)
@@ -123,8 +123,8 @@ func certificatesOf(ctx context.Context, address string) ([]*x509.Certificate, e
 	return nil, errorf(exitUnreachable, "%s: %w", address, neterr.Cause(err))
 }
 
-// problemsOf says what clients would refuse. With an empty host any name is right.
-func problemsOf(chain []*x509.Certificate, host string, roots *x509.CertPool, verify bool) []string {
+// certificateProblems says what clients would refuse. With an empty host any name is right.
+func certificateProblems(chain []*x509.Certificate, host string, roots *x509.CertPool, verify bool) []string {
 	var out []string
 	now := time.Now()
 	for _, one := range chain {
@@ -133,8 +133,8 @@ func problemsOf(chain []*x509.Certificate, host string, roots *x509.CertPool, ve
 			out = append(out, fmt.Sprintf("the certificate of %s expired on %s", name, one.NotAfter.Format(time.DateOnly)))
 		case now.Before(one.NotBefore):
 			out = append(out, fmt.Sprintf("the certificate of %s is valid from %s on", name, one.NotBefore.Format(time.DateTime)))
-		case one.NotAfter.Sub(now) < soonDays*24*time.Hour:
-			out = append(out, fmt.Sprintf("the certificate of %s ends in %d days", name, days(one.NotAfter)))
+		case one.NotAfter.Sub(now) < expiryWarningDays*24*time.Hour:
+			out = append(out, fmt.Sprintf("the certificate of %s ends in %d days", name, daysUntil(one.NotAfter)))
 		}
 	}
 	if host != "" {
@@ -166,7 +166,7 @@ func problemsOf(chain []*x509.Certificate, host string, roots *x509.CertPool, ve
 	return out
 }
 
-func days(until time.Time) int { return int(math.Floor(time.Until(until).Hours() / 24)) }
+func daysUntil(until time.Time) int { return int(math.Floor(time.Until(until).Hours() / 24)) }
 
 func printCertificates(c *cli.Context, chain []*x509.Certificate, problems []string) error {
 	list := make([]shownCertificate, len(chain))
@@ -192,7 +192,7 @@ func printCertificates(c *cli.Context, chain []*x509.Certificate, problems []str
 				{"subject", s.Subject},
 				{"hosts", names},
 				{"issuer", s.Issuer},
-				{"valid", fmt.Sprintf("%s to %s, %d days left", s.From.Format(time.DateOnly), s.Until.Format(time.DateOnly), days(s.Until))},
+				{"valid", fmt.Sprintf("%s to %s, %d days left", s.From.Format(time.DateOnly), s.Until.Format(time.DateOnly), daysUntil(s.Until))},
 			}
 			if s.CA {
 				rows[1] = []string{"authority", "signs other certificates"}

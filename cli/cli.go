@@ -53,7 +53,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	defer out.flush()
 	defer errOut.flush()
 	app := newApp(stdin, out, errOut)
-	args, err := normalise(app, args)
+	args, err := normalizeArgs(app, args)
 	if err == nil {
 		ctx, stop := signalContext(ctx, args)
 		err = app.RunContext(ctx, args)
@@ -111,7 +111,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 			configCommand(), quotaCommand(), userCommand(), aclCommand(), featureCommand(), logLevelCommand(), benchCommand(), segmentCommand(),
 			certCommand(), topCommand(), healthCommand(), debugCommand(), versionCommand(), completionCommand(), completeCommand(), manCommand(),
 		},
-		Metadata:        map[string]any{accessKey: &accessOnce{}},
+		Metadata:        map[string]any{connectorKey: &connectorCache{}},
 		HideHelpCommand: true,
 		HideVersion:     true,
 		// A comma inside -c cleanup.policy=compact,delete belongs to the value.

@@ -22,7 +22,7 @@ const (
 
 // clientFlags are the flags of every command that talks to brokers, before the command's own.
 func clientFlags(own ...cli.Flag) []cli.Flag {
-	return append(withAccess(own), &cli.DurationFlag{Name: "timeout", Value: 30 * time.Second, Usage: "how long to wait for an answer"})
+	return append(withConnectFlags(own), &cli.DurationFlag{Name: "timeout", Value: 30 * time.Second, Usage: "how long to wait for an answer"})
 }
 
 func brokersFlag() cli.Flag {
@@ -58,7 +58,7 @@ func seedBrokers(lists []string) ([]string, error) {
 // connect returns a client after a broker has answered. If none does, the user hears it at once and in one line. The caller closes
 // the client.
 func connect(c *cli.Context, opts ...kgo.Opt) (*kgo.Client, error) {
-	a, err := accessOf(c)
+	a, err := connectorOf(c)
 	if err != nil {
 		return nil, err
 	}
@@ -66,9 +66,9 @@ func connect(c *cli.Context, opts ...kgo.Opt) (*kgo.Client, error) {
 }
 
 // dial is connect for what is not a command.
-func (a *access) dial(ctx context.Context, timeout time.Duration, opts ...kgo.Opt) (*kgo.Client, error) {
-	dialer := &brokerDialer{access: a}
-	opts = append(append(a.kafka(),
+func (a *connector) dial(ctx context.Context, timeout time.Duration, opts ...kgo.Opt) (*kgo.Client, error) {
+	dialer := &brokerDialer{connector: a}
+	opts = append(append(a.kafkaOptions(),
 		kgo.ClientID("balsa"),
 		kgo.SoftwareNameAndVersion("balsa", Version),
 		kgo.Dialer(dialer.dial),
@@ -81,23 +81,23 @@ func (a *access) dial(ctx context.Context, timeout time.Duration, opts ...kgo.Op
 	}
 	pingCtx, cancel := context.WithTimeout(ctx, min(timeout, 2*dialTimeout))
 	defer cancel()
-	if err := firstAnswer(pingCtx, cl, a.seeds); err != nil {
+	if err := probeSeeds(pingCtx, cl, a.seeds); err != nil {
 		cl.Close()
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
-		return nil, a.unreachable(ctx, err)
+		return nil, a.connectError(ctx, err)
 	}
 	dialer.answered.Store(true)
 	return cl, nil
 }
 
-// otherAnswers is how long the other brokers have to answer after the first one did.
-const otherAnswers = 100 * time.Millisecond
+// seedGracePeriod is how long the other brokers have to answer after the first one did.
+const seedGracePeriod = 100 * time.Millisecond
 
-// firstAnswer asks all brokers at once. It removes those from the client that do not answer soon after the first, because a frozen broker would
+// probeSeeds asks all brokers at once. It removes those from the client that do not answer soon after the first, because a frozen broker would
 // delay every command. If none answers, it returns the last error.
-func firstAnswer(ctx context.Context, cl *kgo.Client, seeds []string) error {
+func probeSeeds(ctx context.Context, cl *kgo.Client, seeds []string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {
@@ -124,7 +124,7 @@ func firstAnswer(ctx context.Context, cl *kgo.Client, seeds []string) error {
 			if a.err != nil {
 				err = a.err
 			} else if live = append(live, a.from); enough == nil {
-				enough = time.After(otherAnswers)
+				enough = time.After(seedGracePeriod)
 			}
 		case <-enough:
 			waiting = 0
@@ -139,13 +139,13 @@ func firstAnswer(ctx context.Context, cl *kgo.Client, seeds []string) error {
 	return cl.UpdateSeedBrokers(live...)
 }
 
-// withAdmin runs f with an administrative client, under the --timeout.
-func withAdmin(c *cli.Context, f func(ctx context.Context, adm *kadm.Client) error) error {
-	return withBoth(c, func(ctx context.Context, adm adminClient) error { return f(ctx, adm.Client) })
+// withKadm runs f with an administrative client, under the --timeout.
+func withKadm(c *cli.Context, f func(ctx context.Context, adm *kadm.Client) error) error {
+	return withAdmin(c, func(ctx context.Context, adm operations.Client) error { return f(ctx, adm.Client) })
 }
 
-// withBoth is withAdmin for commands that need both clients.
-func withBoth(c *cli.Context, f func(ctx context.Context, adm adminClient) error) error {
+// withAdmin is withAdmin for commands that need both clients.
+func withAdmin(c *cli.Context, f func(ctx context.Context, adm operations.Client) error) error {
 	cl, err := connect(c)
 	if err != nil {
 		return err
@@ -158,12 +158,12 @@ func withBoth(c *cli.Context, f func(ctx context.Context, adm adminClient) error
 	return f(ctx, adm)
 }
 
-// commandLine makes a command to type next, which reaches the same brokers as this one.
-func commandLine(c *cli.Context) func(command string) string {
+// commandFormatter makes a command to type next, which reaches the same brokers as this one.
+func commandFormatter(c *cli.Context) func(command string) string {
 	at := ""
 	if list := strings.Join(c.StringSlice("brokers"), ","); list != os.Getenv("BALSA_BROKERS") {
 		at = " --brokers " + list
 	}
-	at += accessAgain(c)
+	at += repeatConnectFlags(c)
 	return func(command string) string { return programName() + " " + command + at }
 }

@@ -15,14 +15,14 @@ import (
 // closes them at once. The client takes that for missing TLS and gives up. Once a broker has answered, TLS cannot be the reason, so the dialer reports an
 // aborted connection, after which the client tries again.
 type brokerDialer struct {
-	access   *access
-	answered atomic.Bool
+	connector *connector
+	answered  atomic.Bool
 }
 
 func (d *brokerDialer) dial(ctx context.Context, _, address string) (net.Conn, error) {
-	conn, err := d.access.open(ctx, address)
+	conn, err := d.connector.open(ctx, address)
 	if errors.Is(err, io.EOF) && d.answered.Load() {
-		return nil, aborted(nil)
+		return nil, abortedError(nil)
 	}
 	if err != nil {
 		return nil, err
@@ -31,7 +31,7 @@ func (d *brokerDialer) dial(ctx context.Context, _, address string) (net.Conn, e
 }
 
 // open connects to an address, with TLS if the access says so.
-func (a *access) open(ctx context.Context, address string) (net.Conn, error) {
+func (a *connector) open(ctx context.Context, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	dialer := net.Dialer{Timeout: dialTimeout}
@@ -64,11 +64,11 @@ func (c *brokerConn) Read(p []byte) (int, error) {
 	case n > 0:
 		c.read.Store(true)
 	case errors.Is(err, io.EOF) && !c.read.Load() && c.dialer.answered.Load():
-		err = aborted(c.RemoteAddr())
+		err = abortedError(c.RemoteAddr())
 	}
 	return n, err
 }
 
-func aborted(remote net.Addr) error {
+func abortedError(remote net.Addr) error {
 	return &net.OpError{Op: "read", Net: "tcp", Addr: remote, Err: os.NewSyscallError("read", syscall.ECONNABORTED)}
 }

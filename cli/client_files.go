@@ -98,13 +98,13 @@ with pika.BlockingConnection(parameters) as connection:
 }
 
 // files returns the contents for all clients.
-func (f clientFiles) files() ([]secretFile, error) {
+func (f clientFiles) files() ([]certFile, error) {
 	f.CA = filepath.ToSlash(f.CA)
 	functions := template.FuncMap{
 		"list": func(all []string) string { return strings.Join(all, ",") }, "quote": strconv.Quote, "host": hostOf,
 		"port": func(address string) string { return address[strings.LastIndexByte(address, ':')+1:] },
 	}
-	var out []secretFile
+	var out []certFile
 	for _, t := range clientTemplates {
 		parsed, err := template.New(t.name).Funcs(functions).Parse(t.text)
 		if err != nil {
@@ -114,7 +114,7 @@ func (f clientFiles) files() ([]secretFile, error) {
 		if err := parsed.Execute(&b, f); err != nil {
 			return nil, err
 		}
-		out = append(out, secretFile{name: t.name, content: b.Bytes(), about: t.about})
+		out = append(out, certFile{name: t.name, content: b.Bytes(), description: t.about})
 	}
 	return out, nil
 }

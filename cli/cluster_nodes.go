@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -27,7 +28,7 @@ func clusterNodesCommand() *cli.Command {
 			if _, err := arguments(c, 0, 0, ""); err != nil {
 				return err
 			}
-			return repeated(c, func(ctx context.Context) error {
+			return showOrWatch(c, func(ctx context.Context) error {
 				nodes, err := readNodes(ctx, c)
 				if err != nil {
 					return err
@@ -40,7 +41,7 @@ func clusterNodesCommand() *cli.Command {
 
 // readNodes asks the brokers at --brokers. If none takes Kafka clients, a broker's HTTP server tells what it knows.
 func readNodes(ctx context.Context, c *cli.Context) (nodes []operations.Node, err error) {
-	err = withBoth(c, func(_ context.Context, adm adminClient) error {
+	err = withAdmin(c, func(_ context.Context, adm operations.Client) error {
 		v, err := operations.ViewCluster(ctx, adm)
 		if err == nil {
 			nodes = v.Nodes
@@ -50,7 +51,7 @@ func readNodes(ctx context.Context, c *cli.Context) (nodes []operations.Node, er
 	if exitCode(err) != exitUnreachable {
 		return nodes, err
 	}
-	o, ok := operatorBeside(ctx, c)
+	o, ok := fallbackOperator(ctx, c)
 	if !ok {
 		return nil, err
 	}
@@ -78,7 +79,7 @@ func printNodes(w io.Writer, nodes []operations.Node, now time.Time) error {
 		}
 		size := "-"
 		if n.Bytes != nil {
-			size = bytesText(*n.Bytes)
+			size = words.Bytes(*n.Bytes)
 		}
 		state := n.State()
 		if !n.Down.IsZero() {

@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cluster/plan"
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -48,7 +49,7 @@ func clusterPlanCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return withBoth(c, func(ctx context.Context, adm adminClient) error {
+			return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				v, err := operations.ViewCluster(ctx, adm)
 				if err != nil {
 					return err
@@ -119,13 +120,13 @@ func printMoves(w io.Writer, p plan.Plan, limit int) error {
 	for _, m := range p.Moves[:min(limit, len(p.Moves))] {
 		size := "-"
 		if len(m.Added) > 0 {
-			size = bytesText(m.Bytes)
+			size = words.Bytes(m.Bytes)
 		}
 		var why []string
 		for _, r := range m.Reasons {
 			why = append(why, string(r))
 		}
-		rows = append(rows, []string{m.Topic, strconv.Itoa(int(m.Partition)), joinInts(m.From), joinInts(m.To), size, strings.Join(why, ", ")})
+		rows = append(rows, []string{m.Topic, strconv.Itoa(int(m.Partition)), words.Ints(m.From), words.Ints(m.To), size, strings.Join(why, ", ")})
 	}
 	if err := printTable(w, []string{"TOPIC", "PARTITION", "FROM", "TO", "COPIES", "WHY"}, rows); err != nil {
 		return err
@@ -139,7 +140,7 @@ func printMoves(w io.Writer, p plan.Plan, limit int) error {
 		a := p.After[i]
 		rows = append(rows, []string{
 			strconv.Itoa(int(b.Broker)), changeText(strconv.Itoa(b.Replicas), strconv.Itoa(a.Replicas)),
-			changeText(strconv.Itoa(b.Leaders), strconv.Itoa(a.Leaders)), changeText(bytesText(b.Bytes), bytesText(a.Bytes)),
+			changeText(strconv.Itoa(b.Leaders), strconv.Itoa(a.Leaders)), changeText(words.Bytes(b.Bytes), words.Bytes(a.Bytes)),
 		})
 	}
 	if err := printTable(w, []string{"BROKER", "REPLICAS", "PREFERRED", "BYTES"}, rows); err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -27,7 +28,7 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 			label = "        "
 		}
 	}
-	fmt.Fprintf(w, "\ncluster %s  controller %s  %s  %s\n\n", cmp.Or(r.Cluster, "-"), nodeText(r.Controller), plural(r.Topics, "topic"), plural(r.Partitions, "partition"))
+	fmt.Fprintf(w, "\ncluster %s  controller %s  %s  %s\n\n", cmp.Or(r.Cluster, "-"), nodeText(r.Controller), words.Plural(r.Topics, "topic"), words.Plural(r.Partitions, "partition"))
 	var rows [][]string
 	for _, b := range r.Brokers {
 		rack := b.Rack
@@ -47,7 +48,7 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 	if a := r.Access; a != nil && (a.Authorizer != admin.AuthorizerOff || a.Users > 0 || a.ACLs > 0) {
 		fmt.Fprintf(w, "users %d  ACLs %d  authorizer %s\n", a.Users, a.ACLs, a.Authorizer)
 	}
-	if err := printTroubled(c, r); err != nil {
+	if err := printUnhealthy(c, r); err != nil {
 		return err
 	}
 	if len(r.Damaged) > 0 || c.String("http") != "" {
@@ -56,14 +57,14 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 	return nil
 }
 
-func printTroubled(c *cli.Context, r *operations.Status) error {
+func printUnhealthy(c *cli.Context, r *operations.Status) error {
 	list := r.Troubled()
 	if len(list) == 0 {
 		return nil
 	}
 	var rows [][]string
 	for _, p := range list[:min(maxListed, len(list))] {
-		rows = append(rows, []string{p.Topic, strconv.Itoa(int(p.Partition)), nodeText(p.Leader), joinInts(p.Replicas), joinInts(p.InSync)})
+		rows = append(rows, []string{p.Topic, strconv.Itoa(int(p.Partition)), nodeText(p.Leader), words.Ints(p.Replicas), words.Ints(p.InSync)})
 	}
 	fmt.Fprintln(c.App.Writer)
 	if err := printTable(c.App.Writer, []string{"TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN-SYNC"}, rows); err != nil {

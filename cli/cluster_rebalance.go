@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -44,12 +45,12 @@ func clusterRebalanceCommand() *cli.Command {
 					return err
 				}
 			}
-			return withBoth(c, func(ctx context.Context, adm adminClient) error { return rebalance(ctx, c, adm, &o, rate) })
+			return withAdmin(c, func(ctx context.Context, adm operations.Client) error { return rebalance(ctx, c, adm, &o, rate) })
 		},
 	}
 }
 
-func rebalance(ctx context.Context, c *cli.Context, adm adminClient, o *operations.PlanOptions, rate int64) error {
+func rebalance(ctx context.Context, c *cli.Context, adm operations.Client, o *operations.PlanOptions, rate int64) error {
 	v, err := operations.ViewCluster(ctx, adm)
 	if err != nil {
 		return err
@@ -71,7 +72,7 @@ func rebalance(ctx context.Context, c *cli.Context, adm adminClient, o *operatio
 		return nil
 	}
 	if len(p.Moves) > 0 && !c.Bool("yes") {
-		if ok, err := confirmed(c, "Continue?"); !ok || err != nil {
+		if ok, err := confirm(c, "Continue?"); !ok || err != nil {
 			return err
 		}
 	}
@@ -81,7 +82,7 @@ func rebalance(ctx context.Context, c *cli.Context, adm adminClient, o *operatio
 	r.Follow(p)
 	if err := r.Run(c.Context); err != nil || !c.Bool("wait") || len(r.Throttled) == 0 {
 		if len(r.Throttled) > 0 {
-			fmt.Fprintf(c.App.ErrWriter, "The rate stays set on brokers %s until balsa partition reassign --remove-throttle.\n", joinInts(r.Throttled))
+			fmt.Fprintf(c.App.ErrWriter, "The rate stays set on brokers %s until balsa partition reassign --remove-throttle.\n", words.Ints(r.Throttled))
 		}
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 func clusterRecoverCommand() *cli.Command {
@@ -68,8 +69,8 @@ func printClusterRecovery(w io.Writer, p *datadir.Recovery, join bool, dir strin
 	if p.LastIndex > 0 {
 		others := slices.DeleteFunc(slices.Clone(p.Voters), func(id int32) bool { return id == p.Node })
 		fmt.Fprintf(w, "its log of the metadata ends in TERM %d at ENTRY %d: %s, %s, %s\n", p.LastTerm, p.LastIndex,
-			plural(p.Brokers, "broker"), plural(p.Topics, "topic"), plural(p.Partitions, "partition"))
-		fmt.Fprintf(w, "the controller's other voters, as it knows them: %s\n", joinInts(others))
+			words.Plural(p.Brokers, "broker"), words.Plural(p.Topics, "topic"), words.Plural(p.Partitions, "partition"))
+		fmt.Fprintf(w, "the controller's other voters, as it knows them: %s\n", words.Ints(others))
 	}
 	if p.Promised > 0 {
 		fmt.Fprintf(w, "IT WAS BEING FILLED ANEW, and may lack what was decided up to entry %d: prefer another survivor\n", p.Promised)

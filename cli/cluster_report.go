@@ -16,7 +16,7 @@ func readStatus(ctx context.Context, c *cli.Context) (*operations.Status, error)
 	ctx, cancel := context.WithTimeout(ctx, operations.AnswerTime)
 	defer cancel()
 	var r *operations.Status
-	err := withBoth(c, func(_ context.Context, adm adminClient) (err error) {
+	err := withAdmin(c, func(_ context.Context, adm operations.Client) (err error) {
 		r, err = operations.ReadStatus(ctx, adm)
 		if err == nil && c.String("http") != "" {
 			r.Damaged, err = readDamaged(ctx, c, adm)
@@ -24,7 +24,7 @@ func readStatus(ctx context.Context, c *cli.Context) (*operations.Status, error)
 		return err
 	})
 	if exitCode(err) == exitUnreachable {
-		if o, ok := operatorBeside(ctx, c); ok {
+		if o, ok := fallbackOperator(ctx, c); ok {
 			var s admin.ClusterStatus
 			if err = o.call(ctx, http.MethodGet, "/v1/cluster?local=false", "", &s); err == nil {
 				r = operations.StatusOf(&s)
@@ -34,6 +34,6 @@ func readStatus(ctx context.Context, c *cli.Context) (*operations.Status, error)
 	if err != nil {
 		return nil, err
 	}
-	r.Diagnose(time.Now(), programName(), commandLine(c))
+	r.Diagnose(time.Now(), programName(), commandFormatter(c))
 	return r, nil
 }

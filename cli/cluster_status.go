@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -42,24 +43,24 @@ func clusterStatusCommand() *cli.Command {
 			case c.Bool("wait"):
 				return awaitCluster(c)
 			}
-			return repeated(c, func(ctx context.Context) error {
+			return showOrWatch(c, func(ctx context.Context) error {
 				r, err := readStatus(ctx, c)
 				if err != nil {
 					return err
 				}
-				return errors.Join(printStatus(c, r), checked(c, r))
+				return errors.Join(printStatus(c, r), checkError(c, r))
 			})
 		},
 	}
 }
 
-// checked is the error of --check.
-func checked(c *cli.Context, r *operations.Status) error {
+// checkError is the error of --check.
+func checkError(c *cli.Context, r *operations.Status) error {
 	if r.Healthy || !c.Bool("check") {
 		return nil
 	}
 	return errorf(exitUnhealthy, "%s under-replicated, %d leaderless, %d damaged. %s",
-		plural(len(r.UnderReplicated), "partition"), len(r.Leaderless), len(r.Damaged), r.Diagnosis[0].Says) // the first one is a trouble, see diagnose
+		words.Plural(len(r.UnderReplicated), "partition"), len(r.Leaderless), len(r.Damaged), r.Diagnosis[0].Says) // the first one is a trouble, see diagnose
 }
 
 // awaitCluster returns when --check says yes. It shows what it waits for whenever that changes, and the whole status at the end.
@@ -98,8 +99,8 @@ func awaitCluster(c *cli.Context) error {
 			if last == nil {
 				return errorf(exitUnreachable, "no broker answered within %s", c.Duration("timeout"))
 			}
-			return errors.Join(printStatus(c, last), checked(c, last))
-		case <-time.After(watchPause):
+			return errors.Join(printStatus(c, last), checkError(c, last))
+		case <-time.After(watchInterval):
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -46,7 +47,7 @@ func TestPlanOfView(t *testing.T) {
 	if err := writePlan(file, p.Moves); err != nil {
 		t.Fatal(err)
 	}
-	moves, err := readPlan(cli.NewContext(cli.NewApp(), nil, nil), file)
+	moves, err := readMoves(cli.NewContext(cli.NewApp(), nil, nil), file)
 	if err != nil || len(moves) != 1 || moves[0].Name() != "t:2" || !slices.Equal(moves[0].To, p.Moves[0].To) {
 		t.Errorf("%+v, %v", moves, err)
 	}
@@ -124,7 +125,7 @@ func TestRebalanceCommand(t *testing.T) {
 		if err := json.Unmarshal([]byte(c.must("partition list orders -o json")), &states); err != nil {
 			t.Fatal(err)
 		}
-		if s := states[0]; joinInts(s.Replicas) != to || s.Leader < 0 {
+		if s := states[0]; words.Ints(s.Replicas) != to || s.Leader < 0 {
 			t.Errorf("%+v, want brokers %s", s, to)
 		}
 	}

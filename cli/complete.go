@@ -26,7 +26,7 @@ func completeCommand() *cli.Command {
 		Name: "__complete", Hidden: true,
 		Action: func(c *cli.Context) error {
 			var out strings.Builder
-			for _, candidate := range complete(c.App.Commands, c.Args().Slice(), fromCluster(c.Context)) {
+			for _, candidate := range complete(c.App.Commands, c.Args().Slice(), clusterLookup(c.Context)) {
 				if oneLine(candidate) == candidate { // the shells read lines, and print them as they are
 					out.WriteString(candidate + "\n")
 				}
@@ -37,11 +37,11 @@ func completeCommand() *cli.Command {
 	}
 }
 
-// namesOf returns the names of a kind (TOPIC, GROUP, ...) from the cluster that the flags name, or nothing.
-type namesOf func(kind string, flags map[string][]string) []string
+// nameLookup returns the names of a kind (TOPIC, GROUP, ...) from the cluster that the flags name, or nothing.
+type nameLookup func(kind string, flags map[string][]string) []string
 
-// wordState is what the words before the last one say about it.
-type wordState struct {
+// completionState is what the words before the last one say about it.
+type completionState struct {
 	command *cli.Command
 	path    string   // topic create
 	args    int      // arguments before it
@@ -50,8 +50,8 @@ type wordState struct {
 }
 
 // readWords reads the words before the last one. Flags may stand anywhere.
-func readWords(commands []*cli.Command, words []string) wordState {
-	s := wordState{values: map[string][]string{}}
+func readWords(commands []*cli.Command, words []string) completionState {
+	s := completionState{values: map[string][]string{}}
 	for _, word := range words {
 		if s.flag != nil {
 			name := s.flag.Names()[0]
@@ -60,7 +60,7 @@ func readWords(commands []*cli.Command, words []string) wordState {
 		}
 		if strings.HasPrefix(word, "-") {
 			name, value, given := strings.Cut(strings.TrimLeft(word, "-"), "=")
-			f := findBelow(commands, name)
+			f := findFlagBelow(commands, name)
 			if s.command != nil {
 				f = findFlag(s.command.Flags, name)
 			}
@@ -82,7 +82,7 @@ func readWords(commands []*cli.Command, words []string) wordState {
 }
 
 // complete returns the candidates for the last of the words.
-func complete(commands []*cli.Command, words []string, ask namesOf) []string {
+func complete(commands []*cli.Command, words []string, ask nameLookup) []string {
 	if len(words) == 0 {
 		words = []string{""}
 	}
@@ -95,12 +95,12 @@ func complete(commands []*cli.Command, words []string, ask namesOf) []string {
 	var candidates []string
 	switch {
 	case s.flag != nil:
-		candidates = s.valuesOf(wordFor(s.flag), last, ask)
+		candidates = s.valuesOf(flagPlaceholder(s.flag), last, ask)
 	case strings.HasPrefix(last, "-") && s.command != nil:
 		name, value, given := strings.Cut(last, "=")
 		if f := findFlag(s.command.Flags, strings.TrimLeft(name, "-")); f != nil && given {
 			before = name + "="
-			candidates = s.valuesOf(wordFor(f), value, ask)
+			candidates = s.valuesOf(flagPlaceholder(f), value, ask)
 			break
 		}
 		for _, f := range s.command.VisibleFlags() {
@@ -112,9 +112,9 @@ func complete(commands []*cli.Command, words []string, ask namesOf) []string {
 		}
 		candidates = append(candidates, "--help")
 	case len(commands) > 0 || s.command == nil:
-		candidates = names(commands)
+		candidates = commandNames(commands)
 	default:
-		candidates = s.valuesOf(argumentWord(s.command.ArgsUsage, s.args), last, ask)
+		candidates = s.valuesOf(argumentPlaceholder(s.command.ArgsUsage, s.args), last, ask)
 	}
 	var out []string
 	for _, candidate := range candidates {
@@ -126,8 +126,8 @@ func complete(commands []*cli.Command, words []string, ask namesOf) []string {
 	return out
 }
 
-// wordFor is the word that stands for a flag's value in its help.
-func wordFor(f cli.Flag) string {
+// flagPlaceholder is the word that stands for a flag's value in its help.
+func flagPlaceholder(f cli.Flag) string {
 	d, ok := f.(cli.DocGenerationFlag)
 	if !ok {
 		return ""
@@ -140,8 +140,8 @@ func wordFor(f cli.Flag) string {
 	return value
 }
 
-// argumentWord is the word that stands for an argument in the help: the last one may be repeated.
-func argumentWord(usage string, n int) string {
+// argumentPlaceholder is the word that stands for an argument in the help: the last one may be repeated.
+func argumentPlaceholder(usage string, n int) string {
 	words := strings.Fields(usage)
 	if n >= len(words) && len(words) > 0 && strings.Contains(words[len(words)-1], "...") {
 		n = len(words) - 1
@@ -153,7 +153,7 @@ func argumentWord(usage string, n int) string {
 }
 
 // valuesOf returns what can stand for a word of the help, such as TOPIC or table|json.
-func (s wordState) valuesOf(word, last string, ask namesOf) []string {
+func (s completionState) valuesOf(word, last string, ask nameLookup) []string {
 	if strings.Contains(word, "|") {
 		return strings.Split(word, "|")
 	}
@@ -163,7 +163,7 @@ func (s wordState) valuesOf(word, last string, ask namesOf) []string {
 	}
 	switch kind {
 	case "FILE", "DIR":
-		return files(last)
+		return completePath(last)
 	case "KEY", "SETTING", "NAME":
 		return s.settings(strings.Contains(word, "="))
 	case "LOGGER":
@@ -183,7 +183,7 @@ func (s wordState) valuesOf(word, last string, ask namesOf) []string {
 }
 
 // settings are the names of settings of what the other flags name. A value is to follow after "=".
-func (s wordState) settings(withValue bool) []string {
+func (s completionState) settings(withValue bool) []string {
 	scope, dynamic := config.ScopeBroker, true
 	switch {
 	case len(s.values["topic"]) > 0 || strings.HasPrefix(s.path, " topic "):
@@ -207,8 +207,8 @@ func (s wordState) settings(withValue bool) []string {
 	return out
 }
 
-// files lists the files whose path begins so. Folders end in a slash.
-func files(begin string) []string {
+// completePath lists the files whose path begins so. Folders end in a slash.
+func completePath(begin string) []string {
 	if rest, ok := strings.CutPrefix(begin, "~/"); ok {
 		if home, err := os.UserHomeDir(); err == nil {
 			begin = home + "/" + rest
@@ -234,8 +234,8 @@ func files(begin string) []string {
 	return out
 }
 
-// errNoQuestion ends a login that would ask for a password.
-var errNoQuestion = errors.New("a completion asks no questions")
+// errNoPrompt ends a login that would ask for a password.
+var errNoPrompt = errors.New("a completion asks no questions")
 
 // orEnvironment returns the values of a flag, or that of the variable that stands for it.
 func orEnvironment(variable string, given []string) []string {
@@ -245,20 +245,20 @@ func orEnvironment(variable string, given []string) []string {
 	return given
 }
 
-func last(values []string) string {
+func lastValue(values []string) string {
 	if len(values) == 0 {
 		return ""
 	}
 	return values[len(values)-1]
 }
 
-// fromCluster asks the brokers of --brokers or BALSA_BROKERS. Nobody waits for one that does not answer, and errors are no candidates.
-func fromCluster(ctx context.Context) namesOf {
+// clusterLookup asks the brokers of --brokers or BALSA_BROKERS. Nobody waits for one that does not answer, and errors are no candidates.
+func clusterLookup(ctx context.Context) nameLookup {
 	return func(kind string, given map[string][]string) []string {
-		noQuestion := func(string) (string, error) { return "", errNoQuestion }
-		a, err := newAccess(accessOptions{
-			brokers: orEnvironment("BALSA_BROKERS", given["brokers"]), config: last(orEnvironment("BALSA_CLIENT_CONFIG", given["client-config"])),
-			user: last(given["user"]), passwordFile: last(given["password-file"]), caFile: last(given["ca-file"]), ask: noQuestion,
+		noQuestion := func(string) (string, error) { return "", errNoPrompt }
+		a, err := newConnector(connectorOptions{
+			brokers: orEnvironment("BALSA_BROKERS", given["brokers"]), config: lastValue(orEnvironment("BALSA_CLIENT_CONFIG", given["client-config"])),
+			user: lastValue(given["user"]), passwordFile: lastValue(given["password-file"]), caFile: lastValue(given["ca-file"]), askPassword: noQuestion,
 		})
 		if err != nil {
 			return nil
@@ -285,7 +285,7 @@ func fromCluster(ctx context.Context) namesOf {
 			var all []struct {
 				Name string `json:"name"`
 			}
-			_, _ = kafkaOperator(cl).manage(ctx, http.MethodGet, apiPath(strings.ToLower(kind)+"s")+"?columns=name", nil, &all)
+			_, _ = kafkaOperator(cl).manage(ctx, http.MethodGet, operations.APIPath(strings.ToLower(kind)+"s")+"?columns=name", nil, &all)
 			for _, one := range all {
 				out = append(out, one.Name)
 			}

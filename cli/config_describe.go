@@ -34,7 +34,7 @@ func configListCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return withBoth(c, func(ctx context.Context, adm adminClient) error {
+			return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				all := len(targets) == 0
 				if all {
 					if targets, err = allTargets(ctx, adm); err != nil {
@@ -51,7 +51,7 @@ func configListCommand() *cli.Command {
 }
 
 // allTargets are all brokers, each of them, all topics but the internal ones, and the groups that have settings.
-func allTargets(ctx context.Context, adm adminClient) ([]operations.ConfigTarget, error) {
+func allTargets(ctx context.Context, adm operations.Client) ([]operations.ConfigTarget, error) {
 	targets := []operations.ConfigTarget{{Kind: kmsg.ConfigResourceTypeBroker, Name: ""}}
 	view, err := operations.ViewNodes(ctx, adm) // also those that are down: that their settings are missing must not go unnoticed
 	if err != nil {
@@ -104,7 +104,7 @@ func configDescribeCommand() *cli.Command {
 			if len(targets) == 0 {
 				targets = []operations.ConfigTarget{{Kind: kmsg.ConfigResourceTypeBroker, Name: ""}}
 			}
-			return withBoth(c, func(ctx context.Context, adm adminClient) error {
+			return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				settings, err := operations.DescribeConfigs(ctx, adm, targets)
 				failures := []error{err}
 				for _, s := range settings {

@@ -111,7 +111,7 @@ func changeSettings(c *cli.Context, changes []operations.SettingChange) error {
 	if len(targets) == 0 {
 		targets = []operations.ConfigTarget{{Kind: kmsg.ConfigResourceTypeBroker}}
 	}
-	return withBoth(c, func(ctx context.Context, adm adminClient) error {
+	return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		before, _ := operations.DescribeConfigs(ctx, adm, targets) // a broker that is down can be changed, and not be asked
 		failed := operations.AlterConfigs(ctx, adm, targets, changes, c.Bool("dry-run"))
 		status := "changed"

@@ -23,11 +23,13 @@ func previewFlag(consent string) cli.Flag {
 	}
 }
 
-// confirmed asks a question that y or yes agrees to. Without an answer, as in a script, it fails and names --yes.
-func confirmed(c *cli.Context, question string) (bool, error) { return ask(c, c.App.Writer, question) }
+// confirm asks a question that y or yes agrees to. Without an answer, as in a script, it fails and names --yes.
+func confirm(c *cli.Context, question string) (bool, error) {
+	return confirmOn(c, c.App.Writer, question)
+}
 
-// ask is confirmed with the question on w, for a command whose output may go into a file.
-func ask(c *cli.Context, w io.Writer, question string) (bool, error) {
+// confirmOn is confirmed with the question on w, for a command whose output may go into a file.
+func confirmOn(c *cli.Context, w io.Writer, question string) (bool, error) {
 	fmt.Fprintf(w, "\n%s [y/N] ", question)
 	line, err := bufio.NewReader(interruptible(c.Context, c.App.Reader)).ReadString('\n')
 	answer := strings.ToLower(strings.TrimSpace(line))

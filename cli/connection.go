@@ -17,6 +17,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -149,7 +150,7 @@ func connectionRows(all []operations.Connection) (rows [][]string) {
 		}
 		rows = append(rows, []string{
 			k.Peer, strconv.Itoa(int(k.Broker)), protocol, cmp.Or(k.User, "-"), cmp.Or(k.Client, "-"), cmp.Or(k.Software, "-"), cmp.Or(k.VHost, "-"),
-			ageText(new(k.Connected.Unix())), bytesText(k.Received), bytesText(k.Sent),
+			ageText(new(k.Connected.Unix())), words.Bytes(k.Received), words.Bytes(k.Sent),
 		})
 	}
 	return rows
@@ -203,7 +204,7 @@ func closeConnections(c *cli.Context, s connections, names []string) error {
 		if err := printTable(c.App.ErrWriter, connectionHeader, connectionRows(all)); err != nil {
 			return err
 		}
-		if ok, err := ask(c, c.App.ErrWriter, fmt.Sprintf("Close %s?", plural(len(all), "connection"))); !ok {
+		if ok, err := confirmOn(c, c.App.ErrWriter, fmt.Sprintf("Close %s?", words.Plural(len(all), "connection"))); !ok {
 			return err
 		}
 	}

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func consumeCommand() *cli.Command {
@@ -55,8 +57,8 @@ func consumeCommand() *cli.Command {
 }
 
 // consumeFlags reads and checks the flags that need no broker.
-func consumeFlags(c *cli.Context) (r consumeRange, err error) {
-	r = consumeRange{partitions: c.IntSlice("partition"), follow: c.Bool("follow"), committed: c.Bool("read-committed")}
+func consumeFlags(c *cli.Context) (r readRange, err error) {
+	r = readRange{partitions: c.IntSlice("partition"), follow: c.Bool("follow"), committed: c.Bool("read-committed")}
 	if r.from, err = readPosition(c, "from"); err != nil {
 		return r, err
 	}
@@ -80,7 +82,7 @@ func consumeFlags(c *cli.Context) (r consumeRange, err error) {
 	}
 	if r.until.kind == 't' && r.follow {
 		if over := time.UnixMilli(r.until.value); time.Now().Before(over) {
-			r.until, r.over = startAt{kind: 'e'}, over
+			r.until, r.deadline = position{kind: 'e'}, over
 		} else {
 			r.follow = false // all records of that time exist already
 		}
@@ -102,7 +104,7 @@ func consume(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	names, err := newTopicNames(args, c.Bool("regex"))
+	names, err := newTopicSelector(args, c.Bool("regex"))
 	if err != nil {
 		return err
 	}
@@ -126,11 +128,11 @@ func consume(c *cli.Context) error {
 	if wanted.topics, err = names.resolve(planCtx, cl); err != nil {
 		return err
 	}
-	plan, err := planConsume(planCtx, cl, wanted)
+	plan, err := planRead(planCtx, cl, wanted)
 	if err != nil {
 		return err
 	}
-	if wanted.from.kind == 'o' && beyond(planCtx, cl, wanted.topics, wanted.from.value) {
+	if wanted.from.kind == 'o' && looksLikeUnixTime(planCtx, cl, wanted.topics, wanted.from.value) {
 		fmt.Fprintf(c.App.ErrWriter, "balsa: --from %d is an offset behind the end; a time is written @%d\n", wanted.from.value, wanted.from.value)
 	}
 	if len(plan.starts) == 0 && plan.ends != nil {
@@ -145,17 +147,17 @@ const (
 )
 
 // printPlanned prints the records of a plan until its end, --count or an interruption.
-func printPlanned(c *cli.Context, cl *kgo.Client, plan *consumePlan, wanted consumeRange, names *topicNames, show func(*kgo.Record) error, out *bufio.Writer) error {
+func printPlanned(c *cli.Context, cl *kgo.Client, plan *readPlan, wanted readRange, names *topicSelector, show func(*kgo.Record) error, out *bufio.Writer) error {
 	ctx := c.Context
-	if !wanted.over.IsZero() {
+	if !wanted.deadline.IsZero() {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, wanted.over)
+		ctx, cancel = context.WithDeadline(ctx, wanted.deadline)
 		defer cancel()
 	}
 	cl.AddConsumePartitions(plan.starts)
 	if plan.ends == nil && len(wanted.partitions) == 0 {
-		f := newFollower(c, cl, plan.starts, names)
-		f.look(ctx)
+		f := newTopicWatcher(c, cl, plan.starts, names)
+		f.refresh(ctx)
 		go f.run(ctx)
 	}
 	remaining := int64(-1)
@@ -176,7 +178,7 @@ func printPlanned(c *cli.Context, cl *kgo.Client, plan *consumePlan, wanted cons
 		}
 		for _, e := range fetches.Errors() {
 			if !errors.Is(e.Err, context.DeadlineExceeded) && !kerr.IsRetriable(e.Err) {
-				return brokerError(fmt.Sprintf("%s/%d", e.Topic, e.Partition), e.Err, "")
+				return operations.BrokerError(fmt.Sprintf("%s/%d", e.Topic, e.Partition), e.Err, "")
 			}
 		}
 		var writeErr error
@@ -184,12 +186,12 @@ func printPlanned(c *cli.Context, cl *kgo.Client, plan *consumePlan, wanted cons
 			if remaining == 0 || writeErr != nil {
 				return
 			}
-			part := topicPart{r.Topic, r.Partition}
-			if !plan.passed(part, r.Offset) && !r.Attrs.IsControl() && wanted.selects(r) {
+			part := topicPartition{r.Topic, r.Partition}
+			if !plan.pastEnd(part, r.Offset) && !r.Attrs.IsControl() && wanted.selects(r) {
 				writeErr = show(r)
 				remaining--
 			}
-			plan.seen(part, r.Offset)
+			plan.advance(part, r.Offset)
 		})
 		if err := errors.Join(writeErr, out.Flush()); err != nil {
 			return err

@@ -15,49 +15,49 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// lookAgain is how often --follow looks for new partitions and topics.
-const lookAgain = 3 * time.Second
+// refreshInterval is how often --follow looks for new partitions and topics.
+const refreshInterval = 3 * time.Second
 
-// follower adds new topics and partitions to what a client reads. It also restarts a topic that was deleted and created again, because the client
+// topicWatcher adds new topics and partitions to what a client reads. It also restarts a topic that was deleted and created again, because the client
 // would wait for the old one for ever. Only the goroutine of run may touch it.
-type follower struct {
-	c     *cli.Context
-	cl    *kgo.Client
-	names *topicNames
-	known map[string]map[int32]kgo.Offset
-	lives topicLives
+type topicWatcher struct {
+	c       *cli.Context
+	cl      *kgo.Client
+	names   *topicSelector
+	known   map[string]map[int32]kgo.Offset
+	tracker topicTracker
 }
 
-func newFollower(c *cli.Context, cl *kgo.Client, reads map[string]map[int32]kgo.Offset, names *topicNames) *follower {
+func newTopicWatcher(c *cli.Context, cl *kgo.Client, reads map[string]map[int32]kgo.Offset, names *topicSelector) *topicWatcher {
 	known := map[string]map[int32]kgo.Offset{}
 	for topic, parts := range reads {
 		known[topic] = maps.Clone(parts) // the client has the others
 	}
-	return &follower{c, cl, names, known, newTopicLives(c)}
+	return &topicWatcher{c, cl, names, known, newTopicTracker(c)}
 }
 
-// topicLives notices that a topic was deleted, or replaced by a new one of the same name, and reports it on w.
-type topicLives struct {
-	w    io.Writer
-	ids  map[string]kadm.TopicID
-	gone map[string]bool
+// topicTracker notices that a topic was deleted, or replaced by a new one of the same name, and reports it on w.
+type topicTracker struct {
+	w       io.Writer
+	ids     map[string]kadm.TopicID
+	deleted map[string]bool
 }
 
-func newTopicLives(c *cli.Context) topicLives {
-	return topicLives{w: c.App.ErrWriter, ids: map[string]kadm.TopicID{}, gone: map[string]bool{}}
+func newTopicTracker(c *cli.Context) topicTracker {
+	return topicTracker{w: c.App.ErrWriter, ids: map[string]kadm.TopicID{}, deleted: map[string]bool{}}
 }
 
-// anew reports whether a topic was replaced since the last call.
-func (l *topicLives) anew(t kadm.TopicDetail) bool {
+// recreated reports whether a topic was replaced since the last call.
+func (l *topicTracker) recreated(t kadm.TopicDetail) bool {
 	id, had := l.ids[t.Topic]
-	if errors.Is(t.Err, kerr.UnknownTopicOrPartition) && had && !l.gone[t.Topic] {
-		l.gone[t.Topic] = true
+	if errors.Is(t.Err, kerr.UnknownTopicOrPartition) && had && !l.deleted[t.Topic] {
+		l.deleted[t.Topic] = true
 		fmt.Fprintf(l.w, "balsa: %s was deleted; waiting until it is made again\n", t.Topic)
 	}
 	if t.Err != nil {
 		return false
 	}
-	l.ids[t.Topic], l.gone[t.Topic] = t.ID, false
+	l.ids[t.Topic], l.deleted[t.Topic] = t.ID, false
 	if !had || id == t.ID {
 		return false
 	}
@@ -66,20 +66,20 @@ func (l *topicLives) anew(t kadm.TopicDetail) bool {
 }
 
 // run looks for changes until ctx ends.
-func (f *follower) run(ctx context.Context) {
+func (f *topicWatcher) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(lookAgain):
+		case <-time.After(refreshInterval):
 		}
-		f.look(ctx)
+		f.refresh(ctx)
 	}
 }
 
-// look makes the changes that are needed now. The first call must be before run, so that later ones notice a new topic of the same name.
-func (f *follower) look(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, lookAgain)
+// refresh makes the changes that are needed now. The first call must be before run, so that later ones notice a new topic of the same name.
+func (f *topicWatcher) refresh(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, refreshInterval)
 	defer cancel()
 	adm := kadm.NewClient(f.cl)
 	names, err := f.names.resolve(ctx, f.cl)
@@ -95,7 +95,7 @@ func (f *follower) look(ctx context.Context) {
 	}
 	starts, _ := adm.ListStartOffsets(ctx, names...) // of those that answer
 	for _, t := range topics {
-		if f.lives.anew(t) {
+		if f.tracker.recreated(t) {
 			f.cl.PurgeTopicsFromConsuming(t.Topic)
 			delete(f.known, t.Topic)
 		}

@@ -19,7 +19,7 @@ import (
 
 // consumeAsMember runs balsa consume --group. It commits records after it has printed them. Without --follow it stops when nothing is
 // left to print in the partitions of this member.
-func consumeAsMember(c *cli.Context, names *topicNames, wanted consumeRange, opts []kgo.Opt, show func(*kgo.Record) error, out *bufio.Writer) error {
+func consumeAsMember(c *cli.Context, names *topicSelector, wanted readRange, opts []kgo.Opt, show func(*kgo.Record) error, out *bufio.Writer) error {
 	from := wanted.from
 	if c.String("group") == "" {
 		return usagef("--group is empty: it wants the name of a group")
@@ -27,7 +27,7 @@ func consumeAsMember(c *cli.Context, names *topicNames, wanted consumeRange, opt
 	if len(c.IntSlice("partition")) > 0 {
 		return usagef("--partition and --group cannot be together: the group assigns the partitions")
 	}
-	lives := newTopicLives(c)
+	lives := newTopicTracker(c)
 	topics, err := topicsOfMember(c, names, &lives)
 	if err != nil {
 		return err
@@ -37,12 +37,12 @@ func consumeAsMember(c *cli.Context, names *topicNames, wanted consumeRange, opt
 		return err
 	}
 	if c.IsSet("from") {
-		_ = withBoth(c, func(ctx context.Context, adm adminClient) error { // only for the note: joining reports what is wrong
+		_ = withAdmin(c, func(ctx context.Context, adm operations.Client) error { // only for the note: joining reports what is wrong
 			_, err := unreadTopics(ctx, c, adm, c.String("group"), topics)
 			return err
 		})
 	}
-	defer surviveSignals(c)()
+	defer handleClosedOutput(c)()
 	cl, err := connect(c, append(opts, own...)...)
 	if err != nil {
 		return err
@@ -55,8 +55,8 @@ func consumeAsMember(c *cli.Context, names *topicNames, wanted consumeRange, opt
 	if c.IsSet("count") {
 		remaining = c.Int64("count")
 	}
-	var idle time.Duration          // how long no record came although there are some
-	looked := map[topicPart]int64{} // no record before this offset is left to print
+	var idle time.Duration               // how long no record came although there are some
+	looked := map[topicPartition]int64{} // no record before this offset is left to print
 	for {
 		asked := time.Now()
 		records, err := pollMember(c, cl, c.String("group"))
@@ -92,7 +92,7 @@ func consumeAsMember(c *cli.Context, names *topicNames, wanted consumeRange, opt
 		case len(records) > 0:
 			idle = 0
 		case !c.Bool("follow"):
-			settled, left, err := somethingLeft(c, cl, topics, from, looked)
+			settled, left, err := remainingRecords(c, cl, topics, from, looked)
 			if err != nil || (settled && left == "") {
 				return err
 			}
@@ -108,7 +108,7 @@ func consumeAsMember(c *cli.Context, names *topicNames, wanted consumeRange, opt
 }
 
 // unreadTopics returns the topics in which a group has no offsets. If --from was given, it says that the flag does not apply to the others.
-func unreadTopics(ctx context.Context, c *cli.Context, adm adminClient, group string, topics []string) (unread []string, err error) {
+func unreadTopics(ctx context.Context, c *cli.Context, adm operations.Client, group string, topics []string) (unread []string, err error) {
 	offsets, err := operations.CommittedOffsets(ctx, adm, group)
 	if err != nil && !operations.NotFound(err) {
 		return nil, err
@@ -124,7 +124,7 @@ func unreadTopics(ctx context.Context, c *cli.Context, adm adminClient, group st
 	}
 	if len(read) > 0 && c.IsSet("from") {
 		fmt.Fprintf(c.App.ErrWriter, "balsa: group %s continues at its offsets in %s, whatever --from says; balsa group reset-offsets moves them\n",
-			words.Name(group), joined(read))
+			words.Name(group), shortList(read))
 	}
 	return unread, nil
 }
@@ -138,7 +138,7 @@ func pollMember(c *cli.Context, cl *kgo.Client, group string) ([]*kgo.Record, er
 		if errors.Is(e.Err, context.DeadlineExceeded) || errors.Is(e.Err, context.Canceled) || kerr.IsRetriable(e.Err) {
 			continue
 		}
-		return nil, groupError(group, e.Err, "")
+		return nil, operations.GroupError(group, e.Err, "")
 	}
 	return fetches.Records(), nil
 }
@@ -160,12 +160,12 @@ func commitPrinted(c *cli.Context, cl *kgo.Client, records []*kgo.Record) error 
 		fmt.Fprintf(c.App.ErrWriter, "balsa: the group was rebalanced before a commit: %v\n", err)
 		return nil
 	}
-	return groupError(c.String("group"), err, "")
+	return operations.GroupError(c.String("group"), err, "")
 }
 
-// somethingLeft looks for records that are still to be printed. settled is false until the member has its partitions. left names the first
+// remainingRecords looks for records that are still to be printed. settled is false until the member has its partitions. left names the first
 // partition that has some; it is "" if none has. After the last commit there may be only records of aborted transactions, which do not count.
-func somethingLeft(c *cli.Context, cl *kgo.Client, names []string, from startAt, looked map[topicPart]int64) (settled bool, left string, err error) {
+func remainingRecords(c *cli.Context, cl *kgo.Client, names []string, from position, looked map[topicPartition]int64) (settled bool, left string, err error) {
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
 	adm := operations.NewClient(cl)
@@ -190,8 +190,8 @@ func somethingLeft(c *cli.Context, cl *kgo.Client, names []string, from startAt,
 	if err != nil {
 		return true, "", err
 	}
-	whole := consumeRange{topics: names, from: startAt{kind: 's'}, committed: c.Bool("read-committed")}
-	plan, err := planConsume(ctx, cl, whole)
+	whole := readRange{topics: names, from: position{kind: 's'}, committed: c.Bool("read-committed")}
+	plan, err := planRead(ctx, cl, whole)
 	if kerr.IsRetriable(err) { // a leader is being elected
 		return true, err.Error(), nil
 	}
@@ -201,7 +201,7 @@ func somethingLeft(c *cli.Context, cl *kgo.Client, names []string, from startAt,
 	fresh := plan // begins where a group without offsets does
 	if from.kind != 's' {
 		whole.from = from
-		if fresh, err = planConsume(ctx, cl, whole); kerr.IsRetriable(err) {
+		if fresh, err = planRead(ctx, cl, whole); kerr.IsRetriable(err) {
 			return true, err.Error(), nil
 		} else if err != nil {
 			return true, "", err
@@ -209,7 +209,7 @@ func somethingLeft(c *cli.Context, cl *kgo.Client, names []string, from startAt,
 	}
 	for topic, parts := range own {
 		for _, p := range parts {
-			part := topicPart{topic, p}
+			part := topicPartition{topic, p}
 			end, some := plan.ends[part]
 			at, begins := fresh.next[part]
 			if o, ok := committed.Lookup(topic, p); ok && o.At >= 0 {
@@ -219,7 +219,7 @@ func somethingLeft(c *cli.Context, cl *kgo.Client, names []string, from startAt,
 				continue
 			}
 			for at = max(at, looked[part]); at < end; looked[part] = at {
-				next := nextPrinted(ctx, cl, topics[topic], p, at, c.Bool("read-committed"))
+				next := nextRecordOffset(ctx, cl, topics[topic], p, at, c.Bool("read-committed"))
 				if next <= at {
 					return true, fmt.Sprintf("%s before offset %d", part, end), nil
 				}
@@ -231,8 +231,8 @@ func somethingLeft(c *cli.Context, cl *kgo.Client, names []string, from startAt,
 }
 
 // topicsOfMember returns the topics to subscribe to. They must exist.
-func topicsOfMember(c *cli.Context, names *topicNames, lives *topicLives) (topics []string, err error) {
-	err = withBoth(c, func(ctx context.Context, adm adminClient) error {
+func topicsOfMember(c *cli.Context, names *topicSelector, lives *topicTracker) (topics []string, err error) {
+	err = withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		if topics, err = names.resolve(ctx, adm.Kafka); err != nil {
 			return err
 		}
@@ -242,9 +242,9 @@ func topicsOfMember(c *cli.Context, names *topicNames, lives *topicLives) (topic
 		}
 		for _, d := range details.Sorted() {
 			if d.Err != nil {
-				return brokerError(d.Topic, d.Err, "")
+				return operations.BrokerError(d.Topic, d.Err, "")
 			}
-			lives.anew(d)
+			lives.recreated(d)
 		}
 		return nil
 	})
@@ -252,13 +252,13 @@ func topicsOfMember(c *cli.Context, names *topicNames, lives *topicLives) (topic
 }
 
 // followMember subscribes again to a topic that was deleted and created again, because the client would wait for the old one for ever.
-func followMember(c *cli.Context, cl *kgo.Client, topics []string, lives *topicLives) {
+func followMember(c *cli.Context, cl *kgo.Client, topics []string, lives *topicTracker) {
 	for {
-		ctx, cancel := context.WithTimeout(c.Context, lookAgain)
+		ctx, cancel := context.WithTimeout(c.Context, refreshInterval)
 		details, _ := kadm.NewClient(cl).ListTopics(ctx, topics...)
 		cancel()
 		for _, t := range details {
-			if lives.anew(t) {
+			if lives.recreated(t) {
 				cl.PurgeTopicsFromConsuming(t.Topic)
 				cl.AddConsumeTopics(t.Topic)
 			}
@@ -266,7 +266,7 @@ func followMember(c *cli.Context, cl *kgo.Client, topics []string, lives *topicL
 		select {
 		case <-c.Context.Done():
 			return
-		case <-time.After(lookAgain):
+		case <-time.After(refreshInterval):
 		}
 	}
 }
@@ -279,7 +279,7 @@ func ignoreNotFound(err error) error {
 }
 
 // groupOptions returns the options with which balsa consume joins a group.
-func groupOptions(group, protocol string, topics []string, from startAt) ([]kgo.Opt, error) {
+func groupOptions(group, protocol string, topics []string, from position) ([]kgo.Opt, error) {
 	opts := []kgo.Opt{
 		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topics...), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
 	}

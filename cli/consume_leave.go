@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// joinPatience is how long a member that goes waits for its client, which waits for a join under way.
-	joinPatience = time.Second
+	// joinWait is how long a member that goes waits for its client, which waits for a join under way.
+	joinWait = time.Second
 	// leaveTimeout bounds what is done for the group when the coordinator does not answer.
 	leaveTimeout = 5 * time.Second
 )
@@ -24,7 +24,7 @@ const (
 // would rest. What was printed is committed by then.
 func leaveGroup(c *cli.Context, cl *kgo.Client) {
 	cl.AllowRebalance()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), joinPatience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), joinWait)
 	err := cl.LeaveGroupContext(ctx)
 	cancel()
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -36,11 +36,11 @@ func leaveGroup(c *cli.Context, cl *kgo.Client) {
 		}
 		cancel()
 	}
-	closeSoon(cl)
+	closeWithTimeout(cl)
 }
 
-// closeSoon closes a client, and waits for that no longer than leaveTimeout.
-func closeSoon(cl *kgo.Client) {
+// closeWithTimeout closes a client, and waits for that no longer than leaveTimeout.
+func closeWithTimeout(cl *kgo.Client) {
 	closed := make(chan struct{})
 	go func() {
 		cl.Close()
@@ -52,9 +52,9 @@ func closeSoon(cl *kgo.Client) {
 	}
 }
 
-// surviveSignals lets a command end by itself when its pipe or terminal is closed, so that it can leave the group. The result puts the
+// handleClosedOutput lets a command end by itself when its pipe or terminal is closed, so that it can leave the group. The result puts the
 // signals back.
-func surviveSignals(c *cli.Context) func() {
+func handleClosedOutput(c *cli.Context) func() {
 	stop := func() {}
 	if !signal.Ignored(syscall.SIGHUP) { // it is under nohup
 		c.Context, stop = signal.NotifyContext(c.Context, syscall.SIGHUP)

@@ -47,7 +47,7 @@ func TestInterruptedWhileJoining(t *testing.T) {
 	c.must("topic create orders -p 1")
 	c.produce("orders", 0, 1)
 	// This member does not join again, so that the next one waits.
-	opts, err := groupOptions("billing", "classic", []string{"orders"}, startAt{kind: 's'})
+	opts, err := groupOptions("billing", "classic", []string{"orders"}, position{kind: 's'})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +115,7 @@ func TestRemoveMember(t *testing.T) {
 	c.produce("orders", 0, 1)
 	for _, protocol := range []string{"classic", "consumer"} {
 		t.Run(protocol, func(t *testing.T) {
-			opts, err := groupOptions(protocol, protocol, []string{"orders"}, startAt{kind: 's'})
+			opts, err := groupOptions(protocol, protocol, []string{"orders"}, position{kind: 's'})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -139,7 +139,7 @@ func TestMemberKnowsWhatIsLeft(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1")
 	c.produce("orders", 0, 3)
-	start := startAt{kind: 's'}
+	start := position{kind: 's'}
 	opts, err := groupOptions("billing", "classic", []string{"orders"}, start)
 	if err != nil {
 		t.Fatal(err)
@@ -153,7 +153,7 @@ func TestMemberKnowsWhatIsLeft(t *testing.T) {
 	command.Context = t.Context()
 	left := func() (part string) {
 		waitFor(t, "the member has its partitions", func() bool {
-			settled, some, err := somethingLeft(command, cl, []string{"orders"}, start, map[topicPart]int64{})
+			settled, some, err := remainingRecords(command, cl, []string{"orders"}, start, map[topicPartition]int64{})
 			if err != nil {
 				t.Fatal(err)
 			}

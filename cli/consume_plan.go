@@ -17,34 +17,34 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// topicPart names a partition.
-type topicPart struct {
+// topicPartition names a partition.
+type topicPartition struct {
 	topic     string
 	partition int32
 }
 
-func (p topicPart) String() string { return fmt.Sprintf("%s/%d", p.topic, p.partition) }
+func (p topicPartition) String() string { return fmt.Sprintf("%s/%d", p.topic, p.partition) }
 
-// consumeRange selects records.
-type consumeRange struct {
+// readRange selects records.
+type readRange struct {
 	topics      []string
-	from, until startAt   // until is 'e'nd, an 'o'ffset or a 't'ime; the record there is not wanted
+	from, until position  // until is 'e'nd, an 'o'ffset or a 't'ime; the record there is not wanted
 	partitions  []int     // none: all
 	follow      bool      // offsets that are not there yet count
-	over        time.Time // with follow: when it ends; zero: never
+	deadline    time.Time // with follow: when it ends; zero: never
 	committed   bool      // no records of aborted or open transactions
 	// selects reports whether a record is printed.
 	selects func(*kgo.Record) bool
 }
 
-// consumePlan holds the first offset of each partition and, unless it is followed for ever, the end.
-type consumePlan struct {
+// readPlan holds the first offset of each partition and, unless it is followed for ever, the end.
+type readPlan struct {
 	starts map[string]map[int32]kgo.Offset
-	ends   map[topicPart]int64 // nil: no end
-	next   map[topicPart]int64 // with ends: before it nothing is left to print
+	ends   map[topicPartition]int64 // nil: no end
+	next   map[topicPartition]int64 // with ends: before it nothing is left to print
 }
 
-func (p *consumePlan) passed(part topicPart, offset int64) bool {
+func (p *readPlan) pastEnd(part topicPartition, offset int64) bool {
 	if p.ends == nil {
 		return false
 	}
@@ -52,7 +52,7 @@ func (p *consumePlan) passed(part topicPart, offset int64) bool {
 	return !open || offset >= end
 }
 
-func (p *consumePlan) seen(part topicPart, offset int64) {
+func (p *readPlan) advance(part topicPartition, offset int64) {
 	if p.ends == nil {
 		return
 	}
@@ -61,12 +61,12 @@ func (p *consumePlan) seen(part topicPart, offset int64) {
 	}
 }
 
-func (p *consumePlan) complete() bool { return p.ends != nil && len(p.ends) == 0 }
+func (p *readPlan) complete() bool { return p.ends != nil && len(p.ends) == 0 }
 
 // missing names the partitions that were not read to their end.
-func (p *consumePlan) missing() string {
+func (p *readPlan) missing() string {
 	var names []string
-	for _, part := range slices.SortedFunc(maps.Keys(p.ends), func(a, b topicPart) int {
+	for _, part := range slices.SortedFunc(maps.Keys(p.ends), func(a, b topicPartition) int {
 		return cmp.Or(strings.Compare(a.topic, b.topic), int(a.partition-b.partition))
 	}) {
 		names = append(names, fmt.Sprintf("%s before offset %d", part, p.ends[part]))
@@ -76,7 +76,7 @@ func (p *consumePlan) missing() string {
 
 // skip advances each partition to its next record to print, or to its end, and reports whether any advanced. It is needed because the client does not
 // report aborted and deleted records, which may be the last before the end.
-func (p *consumePlan) skip(ctx context.Context, cl *kgo.Client, committed bool) (moved bool) {
+func (p *readPlan) skip(ctx context.Context, cl *kgo.Client, committed bool) (moved bool) {
 	ctx, cancel := context.WithTimeout(ctx, skipTime)
 	defer cancel()
 	adm := kadm.NewClient(cl)
@@ -98,7 +98,7 @@ func (p *consumePlan) skip(ctx context.Context, cl *kgo.Client, committed bool) 
 		start, _ := starts.Lookup(part.topic, part.partition)
 		at := max(p.next[part], start.Offset)
 		for at < end {
-			next := nextPrinted(ctx, cl, topics[part.topic], part.partition, at, committed)
+			next := nextRecordOffset(ctx, cl, topics[part.topic], part.partition, at, committed)
 			if next <= at {
 				break
 			}
@@ -112,29 +112,29 @@ func (p *consumePlan) skip(ctx context.Context, cl *kgo.Client, committed bool) 
 	return moved
 }
 
-// planConsume asks the brokers for the offsets of a range.
-func planConsume(ctx context.Context, cl *kgo.Client, r consumeRange) (*consumePlan, error) {
+// planRead asks the brokers for the offsets of a range.
+func planRead(ctx context.Context, cl *kgo.Client, r readRange) (*readPlan, error) {
 	adm := kadm.NewClient(cl)
 	list := adm.ListEndOffsets
 	if r.committed {
 		list = adm.ListCommittedOffsets
 	}
-	starts, err := listed(adm.ListStartOffsets(ctx, r.topics...))
+	starts, err := checkOffsets(adm.ListStartOffsets(ctx, r.topics...))
 	if err != nil {
 		return nil, err
 	}
-	ends, err := listed(list(ctx, r.topics...))
+	ends, err := checkOffsets(list(ctx, r.topics...))
 	if err != nil {
 		return nil, err
 	}
 	var from, until kadm.ListedOffsets
 	if r.from.kind == 't' {
-		if from, err = listed(adm.ListOffsetsAfterMilli(ctx, r.from.value, r.topics...)); err != nil {
+		if from, err = checkOffsets(adm.ListOffsetsAfterMilli(ctx, r.from.value, r.topics...)); err != nil {
 			return nil, err
 		}
 	}
 	if r.until.kind == 't' {
-		if until, err = listed(adm.ListOffsetsAfterMilli(ctx, r.until.value, r.topics...)); err != nil {
+		if until, err = checkOffsets(adm.ListOffsetsAfterMilli(ctx, r.until.value, r.topics...)); err != nil {
 			return nil, err
 		}
 	}
@@ -143,7 +143,7 @@ func planConsume(ctx context.Context, cl *kgo.Client, r consumeRange) (*consumeP
 			return nil, errorf(exitNotFound, "%s has no partition %d", strings.Join(r.topics, ", "), p)
 		}
 	}
-	plan := &consumePlan{starts: map[string]map[int32]kgo.Offset{}, ends: map[topicPart]int64{}, next: map[topicPart]int64{}}
+	plan := &readPlan{starts: map[string]map[int32]kgo.Offset{}, ends: map[topicPartition]int64{}, next: map[topicPartition]int64{}}
 	endless := r.follow && r.until.kind != 'o' && r.until.kind != 't'
 	for topic, parts := range starts {
 		for p, first := range parts {
@@ -157,7 +157,7 @@ func planConsume(ctx context.Context, cl *kgo.Client, r consumeRange) (*consumeP
 			case 'o':
 				start = min(max(start, r.from.value), end)
 			case 'l':
-				start = lastPrinted(ctx, cl, topicPart{topic, p}, start, end, r.from.value, r.committed)
+				start = nthLastOffset(ctx, cl, topicPartition{topic, p}, start, end, r.from.value, r.committed)
 			case 't':
 				start = from[topic][p].Offset
 			}
@@ -176,7 +176,7 @@ func planConsume(ctx context.Context, cl *kgo.Client, r consumeRange) (*consumeP
 				plan.starts[topic] = map[int32]kgo.Offset{}
 			}
 			plan.starts[topic][p] = kgo.NewOffset().At(start)
-			plan.ends[topicPart{topic, p}], plan.next[topicPart{topic, p}] = end, start
+			plan.ends[topicPartition{topic, p}], plan.next[topicPartition{topic, p}] = end, start
 		}
 	}
 	if endless {
@@ -185,8 +185,8 @@ func planConsume(ctx context.Context, cl *kgo.Client, r consumeRange) (*consumeP
 	return plan, nil
 }
 
-// listed returns an error if any partition has one.
-func listed(offsets kadm.ListedOffsets, err error) (kadm.ListedOffsets, error) {
+// checkOffsets returns an error if any partition has one.
+func checkOffsets(offsets kadm.ListedOffsets, err error) (kadm.ListedOffsets, error) {
 	if parts, ok := errors.AsType[*kadm.ShardErrors](err); ok {
 		for _, p := range parts.Errs {
 			if errors.Is(p.Err, kerr.LeaderNotAvailable) {
@@ -204,16 +204,16 @@ func listed(offsets kadm.ListedOffsets, err error) (kadm.ListedOffsets, error) {
 			}
 			name := topic
 			if p >= 0 {
-				name = topicPart{topic, p}.String()
+				name = topicPartition{topic, p}.String()
 			}
-			return nil, brokerError(name, o.Err, "")
+			return nil, operations.BrokerError(name, o.Err, "")
 		}
 	}
 	return offsets, nil
 }
 
-// beyond reports whether an offset is after the end of every partition and may be a Unix time without its @.
-func beyond(ctx context.Context, cl *kgo.Client, topics []string, offset int64) bool {
+// looksLikeUnixTime reports whether an offset is after the end of every partition and may be a Unix time without its @.
+func looksLikeUnixTime(ctx context.Context, cl *kgo.Client, topics []string, offset int64) bool {
 	ends, err := kadm.NewClient(cl).ListEndOffsets(ctx, topics...)
 	past := err == nil && len(ends) > 0
 	ends.Each(func(o kadm.ListedOffset) { past = past && o.Err == nil && offset > o.Offset })

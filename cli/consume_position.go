@@ -11,42 +11,42 @@ import (
 	"github.com/balsa-broker/balsa/internal/units"
 )
 
-// startAt is a position in every partition: the value of --from or --until.
-type startAt struct {
+// position is a position in every partition: the value of --from or --until.
+type position struct {
 	kind  byte // 's'tart, 'e'nd, 'o'ffset, 'l'ast, 't'ime
 	value int64
 }
 
-func parseFrom(s string, now time.Time) (startAt, error) {
+func parsePosition(s string, now time.Time) (position, error) {
 	switch s {
 	case "start", "oldest", "beginning", "earliest":
-		return startAt{kind: 's'}, nil
+		return position{kind: 's'}, nil
 	case "end", "newest", "latest":
-		return startAt{kind: 'e'}, nil
+		return position{kind: 'e'}, nil
 	}
 	when, marked := strings.CutPrefix(s, "@")
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil && !marked {
 		if n < 0 {
-			return startAt{'l', -n}, nil
+			return position{'l', -n}, nil
 		}
-		return startAt{'o', n}, nil
+		return position{'o', n}, nil
 	}
 	at, err := units.Moment(when, now)
 	if _, number := strconv.ParseFloat(s, 64); !marked && (err != nil || number == nil) { // a number is a time only behind @
-		return startAt{}, fmt.Errorf("it is start, end, an offset, -N or @TIME, not %q", s)
+		return position{}, fmt.Errorf("it is start, end, an offset, -N or @TIME, not %q", s)
 	}
-	return startAt{'t', at.UnixMilli()}, err
+	return position{'t', at.UnixMilli()}, err
 }
 
 // readPosition reads a flag that is a position in every partition. It prints a time on standard error as it was understood.
-func readPosition(c *cli.Context, flag string) (startAt, error) {
+func readPosition(c *cli.Context, flag string) (position, error) {
 	now := time.Now()
-	at, err := parseFrom(c.String(flag), now)
+	at, err := parsePosition(c.String(flag), now)
 	if err != nil {
 		return at, usagef("--%s: %v", flag, err)
 	}
 	if at.kind == 't' {
-		sayMoment(c, flag, time.UnixMilli(at.value), now)
+		echoTime(c, flag, time.UnixMilli(at.value), now)
 	}
 	return at, nil
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// readPiece fetches up to a mebibyte of a partition. It returns the records to print, and the offset after them. If the fetch fails, that offset is at.
-func readPiece(ctx context.Context, cl *kgo.Client, topic kadm.TopicDetail, partition int32, at int64, committed bool) ([]*kgo.Record, int64) {
+// fetchChunk fetches up to a mebibyte of a partition. It returns the records to print, and the offset after them. If the fetch fails, that offset is at.
+func fetchChunk(ctx context.Context, cl *kgo.Client, topic kadm.TopicDetail, partition int32, at int64, committed bool) ([]*kgo.Record, int64) {
 	req, rt, rp := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
 	opts := kgo.ProcessFetchPartitionOpts{Offset: at}
 	if committed {
@@ -29,18 +29,18 @@ func readPiece(ctx context.Context, cl *kgo.Client, topic kadm.TopicDetail, part
 	return read.Records, next
 }
 
-// nextPrinted returns the offset of the next record to print, or the offset up to which there is none. If the partition cannot be read, it returns at.
-func nextPrinted(ctx context.Context, cl *kgo.Client, topic kadm.TopicDetail, partition int32, at int64, committed bool) int64 {
-	records, next := readPiece(ctx, cl, topic, partition, at, committed)
+// nextRecordOffset returns the offset of the next record to print, or the offset up to which there is none. If the partition cannot be read, it returns at.
+func nextRecordOffset(ctx context.Context, cl *kgo.Client, topic kadm.TopicDetail, partition int32, at int64, committed bool) int64 {
+	records, next := fetchChunk(ctx, cl, topic, partition, at, committed)
 	if len(records) > 0 {
 		return records[0].Offset
 	}
 	return next
 }
 
-// lastPrinted returns the offset of the n-th last record of a partition. Transaction markers, aborted records and compacted records have offsets too, so
+// nthLastOffset returns the offset of the n-th last record of a partition. Transaction markers, aborted records and compacted records have offsets too, so
 // it reads further back until it has found enough. If the partition cannot be read, it counts offsets.
-func lastPrinted(ctx context.Context, cl *kgo.Client, p topicPart, start, end, n int64, committed bool) int64 {
+func nthLastOffset(ctx context.Context, cl *kgo.Client, p topicPartition, start, end, n int64, committed bool) int64 {
 	if end-n <= start {
 		return start
 	}
@@ -53,7 +53,7 @@ func lastPrinted(ctx context.Context, cl *kgo.Client, p topicPart, start, end, n
 	for upTo := end; ; {
 		var some []int64
 		for at := begin; at < upTo; {
-			records, next := readPiece(ctx, cl, topics[p.topic], p.partition, at, committed)
+			records, next := fetchChunk(ctx, cl, topics[p.topic], p.partition, at, committed)
 			if next <= at {
 				return begin
 			}

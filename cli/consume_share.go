@@ -15,12 +15,12 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// sharedAtOnce is how many records balsa consume --share-group acquires with one fetch, at most.
-const sharedAtOnce = 500
+// maxShareRecords is how many records balsa consume --share-group acquires with one fetch, at most.
+const maxShareRecords = 500
 
 // consumeShared runs balsa consume --share-group. It accepts records after it has printed them. Without --follow it stops when the group has
 // settled all records of the topics.
-func consumeShared(c *cli.Context, names *topicNames, from startAt, show func(*kgo.Record) error, out *bufio.Writer) error {
+func consumeShared(c *cli.Context, names *topicSelector, from position, show func(*kgo.Record) error, out *bufio.Writer) error {
 	group := c.String("share-group")
 	if group == "" {
 		return usagef("--share-group is empty: it wants the name of a group")
@@ -30,7 +30,7 @@ func consumeShared(c *cli.Context, names *topicNames, from startAt, show func(*k
 			return usagef("--%s and --share-group cannot be together: the group and its settings decide which records come", flag)
 		}
 	}
-	lives := newTopicLives(c)
+	lives := newTopicTracker(c)
 	topics, err := topicsOfMember(c, names, &lives)
 	if err != nil {
 		return err
@@ -51,14 +51,14 @@ func consumeShared(c *cli.Context, names *topicNames, from startAt, show func(*k
 	}
 	if c.IsSet("count") { // records that are acquired and not printed count as failed deliveries
 		remaining = c.Int64("count")
-		opts = append(opts, kgo.ShareMaxRecords(int32(min(remaining, sharedAtOnce))), kgo.ShareMaxRecordsStrict())
+		opts = append(opts, kgo.ShareMaxRecords(int32(min(remaining, maxShareRecords))), kgo.ShareMaxRecordsStrict())
 	}
-	defer surviveSignals(c)()
+	defer handleClosedOutput(c)()
 	cl, err := connect(c, opts...)
 	if err != nil {
 		return err
 	}
-	defer closeSoon(cl)
+	defer closeWithTimeout(cl)
 	for last := time.Now(); ; {
 		records, err := pollMember(c, cl, group)
 		if errors.Is(err, kerr.InvalidRequest) { // the client drops the broker's words
@@ -84,7 +84,7 @@ func consumeShared(c *cli.Context, names *topicNames, from startAt, show func(*k
 		case len(records) > 0:
 			last = time.Now()
 		case !c.Bool("follow"):
-			left, err := unsettled(c, cl, group, topics)
+			left, err := unsettledPartition(c, cl, group, topics)
 			if err != nil || left == "" {
 				return err
 			}
@@ -117,12 +117,12 @@ func printShared(c *cli.Context, cl *kgo.Client, records []*kgo.Record, show fun
 }
 
 // beginShareGroup makes a share group begin at --from in the topics that it has not read yet.
-func beginShareGroup(c *cli.Context, group string, topics []string, from startAt) error {
+func beginShareGroup(c *cli.Context, group string, topics []string, from position) error {
 	flag := map[byte]string{'s': "to-start", 'e': "to-end", 't': "to-time"}[from.kind]
 	if flag == "" {
 		return usagef("--from with --share-group is where a new group begins: start, end or @TIME")
 	}
-	return withBoth(c, func(ctx context.Context, adm adminClient) error {
+	return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		s, err := operations.DescribeGroup(ctx, adm, group)
 		if err == nil && s.Type != operations.TypeShare {
 			return fmt.Errorf("group %s is a consumer group: read it with --group", group)
@@ -135,7 +135,7 @@ func beginShareGroup(c *cli.Context, group string, topics []string, from startAt
 			return err
 		}
 		if s != nil && len(s.Members) > 0 {
-			warnOfShareStart(c, s, unread)
+			warnShareStart(c, s, unread)
 			return nil
 		}
 		wanted := operations.WantedTopics{}
@@ -158,20 +158,20 @@ func beginShareGroup(c *cli.Context, group string, topics []string, from startAt
 	})
 }
 
-// warnOfShareStart says that --from cannot apply to topics which are new to an active share group.
-func warnOfShareStart(c *cli.Context, s *operations.GroupState, unread []string) {
+// warnShareStart says that --from cannot apply to topics which are new to an active share group.
+func warnShareStart(c *cli.Context, s *operations.GroupState, unread []string) {
 	// A topic that a member already reads has no offsets if it stores a queue.
 	unread = slices.DeleteFunc(unread, func(topic string) bool {
 		return slices.ContainsFunc(s.Members, func(m operations.GroupMember) bool { return len(m.Partitions[topic]) > 0 })
 	})
 	if len(unread) > 0 {
 		fmt.Fprintf(c.App.ErrWriter, "balsa: --from does not apply, because group %s has members. In %s it begins where its setting share.auto.offset.reset says, "+
-			"by default at the end. To read earlier records, stop the members and use balsa group reset-offsets\n", oneLine(s.Group), joined(unread))
+			"by default at the end. To read earlier records, stop the members and use balsa group reset-offsets\n", oneLine(s.Group), shortList(unread))
 	}
 }
 
-// unsettled names a topic or partition in which the group has records left; it is "" if there is none.
-func unsettled(c *cli.Context, cl *kgo.Client, group string, topics []string) (string, error) {
+// unsettledPartition names a topic or partition in which the group has records left; it is "" if there is none.
+func unsettledPartition(c *cli.Context, cl *kgo.Client, group string, topics []string) (string, error) {
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
 	lag, err := operations.LagOf(ctx, operations.NewClient(cl), &operations.GroupState{Group: group, Type: operations.TypeShare})

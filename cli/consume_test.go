@@ -45,7 +45,7 @@ func TestConsumePlanSkips(t *testing.T) {
 	c.produce("orders", 1, 5)
 	cl := c.client()
 	adm := kadm.NewClient(cl)
-	plan, err := planConsume(t.Context(), cl, consumeRange{topics: []string{"orders"}, from: startAt{kind: 's'}})
+	plan, err := planRead(t.Context(), cl, readRange{topics: []string{"orders"}, from: position{kind: 's'}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func TestConsumePlanSkips(t *testing.T) {
 	for try := 0; !moved && try < 10; try++ { // each gives up after three seconds
 		moved = plan.skip(t.Context(), cl, false)
 	}
-	if !moved || len(plan.ends) != 1 || plan.next[topicPart{"orders", 1}] != 4 {
+	if !moved || len(plan.ends) != 1 || plan.next[topicPartition{"orders", 1}] != 4 {
 		t.Errorf("one partition is at its end, one has a record left: %+v", plan)
 	}
 }

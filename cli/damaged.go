@@ -17,10 +17,10 @@ func damagedFlag() cli.Flag {
 }
 
 // readDamaged asks the broker at --http, or any, for the replicas that do not work.
-func readDamaged(ctx context.Context, c *cli.Context, adm adminClient) ([]operations.DamagedReplica, error) {
+func readDamaged(ctx context.Context, c *cli.Context, adm operations.Client) ([]operations.DamagedReplica, error) {
 	o := kafkaOperator(adm.Kafka)
 	if address := c.String("http"); address != "" {
-		a, err := accessOf(c)
+		a, err := connectorOf(c)
 		if err != nil {
 			return nil, err
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -33,8 +34,8 @@ const (
 // localHTTP is the default HTTP address of a broker.
 const localHTTP = "127.0.0.1:9644"
 
-// bundled lists the files of each broker, and the path that each comes from.
-var bundled = []struct{ file, path string }{
+// bundleFiles lists the files of each broker, and the path that each comes from.
+var bundleFiles = []struct{ file, path string }{
 	{"healthz.txt", "/healthz"},
 	{"readyz.txt", "/readyz"},
 	{"config.json", "/v1/config"},
@@ -61,7 +62,7 @@ func debugCommand() *cli.Command {
 				"  balsa debug bundle --brokers broker-1:9092 -o bundle.tar.gz\n" +
 				"  balsa debug bundle --http broker-1:9644,broker-2:9644 -o bundle.tar.gz\n" +
 				"  balsa debug bundle -o - | tar tz",
-			Flags: append(accessFlags(),
+			Flags: append(connectFlags(),
 				&cli.StringSliceFlag{Name: "http", Usage: "HTTP `ADDRESS,...` of the brokers; may be given several times"},
 				&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "`FILE` to write, which must not be there; - is standard output", Required: true},
 				&cli.DurationFlag{Name: "timeout", Value: 30 * time.Second, Usage: "how long each broker may take"},
@@ -132,7 +133,7 @@ func debugBundle(c *cli.Context) error {
 		return err
 	}
 	if name != "-" {
-		fmt.Fprintf(c.App.Writer, "%s: %d of %s answered\n", name, answered, plural(len(sources), "broker"))
+		fmt.Fprintf(c.App.Writer, "%s: %d of %s answered\n", name, answered, words.Plural(len(sources), "broker"))
 	}
 	return nil
 }
@@ -159,7 +160,7 @@ func bundleSources(c *cli.Context) (sources []bundleSource, done func(), err err
 	if len(addresses) == 0 {
 		addresses = []string{localHTTP}
 	}
-	a, err := accessOf(c)
+	a, err := connectorOf(c)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -174,7 +175,7 @@ func bundleSources(c *cli.Context) (sources []bundleSource, done func(), err err
 }
 
 func clusterSources(c *cli.Context) (sources []bundleSource, done func(), err error) {
-	a, err := accessOf(c)
+	a, err := connectorOf(c)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -184,7 +185,7 @@ func clusterSources(c *cli.Context) (sources []bundleSource, done func(), err er
 	}
 	ctx, cancel := context.WithTimeout(c.Context, operations.AnswerTime)
 	defer cancel()
-	view, err := operations.ViewNodes(ctx, adminClient{Kafka: cl})
+	view, err := operations.ViewNodes(ctx, operations.Client{Kafka: cl})
 	if err != nil {
 		cl.Close()
 		return nil, nil, err
@@ -213,14 +214,14 @@ func writeBundle(ctx context.Context, w io.Writer, sources []bundleSource, timeo
 		brokers := make([]bundleBroker, len(some))
 		var wg sync.WaitGroup
 		for i, source := range some {
-			wg.Go(func() { brokers[i] = askForBundle(ctx, source, timeout) })
+			wg.Go(func() { brokers[i] = collectBroker(ctx, source, timeout) })
 		}
 		wg.Wait()
 		for _, b := range brokers {
 			if len(b.content) > 0 {
 				answered++
 			}
-			for _, f := range bundled {
+			for _, f := range bundleFiles {
 				if content, ok := b.content[f.file]; ok {
 					add(b.Folder+"/"+f.file, content)
 				}
@@ -234,15 +235,15 @@ func writeBundle(ctx context.Context, w io.Writer, sources []bundleSource, timeo
 	return answered, errors.Join(err, jsonErr, archive.Close(), zip.Close())
 }
 
-// askForBundle gets the files of one broker one after another. Errors has the reason for each that is missing.
-func askForBundle(ctx context.Context, source bundleSource, timeout time.Duration) bundleBroker {
+// collectBroker gets the files of one broker one after another. Errors has the reason for each that is missing.
+func collectBroker(ctx context.Context, source bundleSource, timeout time.Duration) bundleBroker {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	b := bundleBroker{
 		Address: source.address, Folder: strings.NewReplacer(":", "_", "[", "", "]", "", "/", "_").Replace(source.address),
 		Files: map[string]int{}, Errors: map[string]string{}, content: map[string][]byte{},
 	}
-	for _, f := range bundled {
+	for _, f := range bundleFiles {
 		content, status, err := source.do(ctx, http.MethodGet, f.path, "", maxBundleFile+1)
 		switch {
 		case err != nil:

@@ -72,7 +72,7 @@ func TestDebugBundle(t *testing.T) {
 	if err := json.Unmarshal([]byte(content["balsa-bundle/manifest.json"]), &m); err != nil || len(m.Brokers) != 2 {
 		t.Fatalf("%v: %+v", err, m)
 	}
-	if got := m.Brokers[0]; got.Address != r.HTTPAddress() || len(got.Errors) != 0 || len(got.Files) != len(bundled) {
+	if got := m.Brokers[0]; got.Address != r.HTTPAddress() || len(got.Errors) != 0 || len(got.Files) != len(bundleFiles) {
 		t.Errorf("%+v", got)
 	}
 	if got := m.Brokers[1]; got.Address != nobody || len(got.Files) != 0 || got.Errors["cluster.json"] == "" {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/admin/management"
 	"github.com/balsa-broker/balsa/internal/text"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func definitionsCommand() *cli.Command {
@@ -22,9 +23,9 @@ func definitionsCommand() *cli.Command {
 
 func definitionsPath(vhost string) string {
 	if vhost != "" {
-		return apiPath("definitions", vhost)
+		return operations.APIPath("definitions", vhost)
 	}
-	return apiPath("definitions")
+	return operations.APIPath("definitions")
 }
 
 func definitionsExportCommand() *cli.Command {
@@ -40,7 +41,7 @@ func definitionsExportCommand() *cli.Command {
 			}
 			var all json.RawMessage
 			if _, err := manage(c, http.MethodGet, definitionsPath(c.String("vhost")), nil, &all); err != nil {
-				return missing(err, "there is no virtual host "+c.String("vhost")+"; balsa vhost list shows those that exist")
+				return replaceNotFound(err, "there is no virtual host "+c.String("vhost")+"; balsa vhost list shows those that exist")
 			}
 			return printJSON(c.App.Writer, all)
 		},
@@ -89,7 +90,7 @@ func readDefinitions(c *cli.Context, file string) (map[string]json.RawMessage, e
 	}
 	parts := map[string]json.RawMessage{}
 	if err := json.Unmarshal(b, &parts); err != nil {
-		return nil, usagef("%s is no file of definitions: %v", file, placed(b, err))
+		return nil, usagef("%s is no file of definitions: %v", file, withLocation(b, err))
 	}
 	if !slices.ContainsFunc(management.DefinitionLists, func(list string) bool { return parts[list] != nil }) {
 		keys := sortedKeys(parts) // the values may be passwords

@@ -13,12 +13,13 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/admin/management"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // Limits of one request of an import. Few entries keep it short, and the Kafka port accepts requests of up to 512 KiB.
 const (
-	importAtOnce = 200
-	importBytes  = 448 << 10
+	importBatchEntries = 200
+	importBatchBytes   = 448 << 10
 )
 
 // definitionsImport sends a file of definitions in pieces, and collects what became of each entry.
@@ -40,7 +41,7 @@ func importDefinitions(c *cli.Context, parts map[string]json.RawMessage) error {
 		return i.run(c.Context, parts)
 	})
 	if err != nil {
-		return missing(err, fmt.Sprintf("there is no virtual host %s; balsa vhost create makes it", i.vhost))
+		return replaceNotFound(err, fmt.Sprintf("there is no virtual host %s; balsa vhost create makes it", i.vhost))
 	}
 	for _, line := range i.Skipped {
 		fmt.Fprintln(c.App.ErrWriter, "balsa: skipped "+line)
@@ -76,7 +77,7 @@ func (i *definitionsImport) run(ctx context.Context, parts map[string]json.RawMe
 	var original string
 	_ = json.Unmarshal(parts["original_vhost_name"], &original) // only the export of one virtual host has it
 	if i.vhost == "" && original != "" {
-		if _, err := i.operator.manage(ctx, http.MethodPut, apiPath("vhosts", original), nil, nil); err != nil {
+		if _, err := i.operator.manage(ctx, http.MethodPut, operations.APIPath("vhosts", original), nil, nil); err != nil {
 			return err
 		}
 		i.vhost = original
@@ -87,8 +88,8 @@ func (i *definitionsImport) run(ctx context.Context, parts map[string]json.RawMe
 	for _, name := range sortedKeys(rest) {
 		if !management.IsDefinitionField(name) && !hasEntries(rest[name]) {
 			i.Skipped = append(i.Skipped, fmt.Sprintf("%.100s: this field is unknown and has no definitions", name))
-		} else if encodedSize(rest[name]) > importBytes {
-			i.NotTaken = append(i.NotTaken, fmt.Sprintf("%s: it is larger than the limit of %d bytes", name, importBytes))
+		} else if encodedSize(rest[name]) > importBatchBytes {
+			i.NotTaken = append(i.NotTaken, fmt.Sprintf("%s: it is larger than the limit of %d bytes", name, importBatchBytes))
 		} else if _, err := i.send(ctx, name, 0, rest[name]); err != nil {
 			return err
 		}
@@ -120,14 +121,14 @@ func (i *definitionsImport) sendList(ctx context.Context, list string, raw json.
 	}
 	for total := len(entries); len(entries) > 0; {
 		first, n := total-len(entries), 0
-		for size := 0; n < min(len(entries), importAtOnce); n++ {
+		for size := 0; n < min(len(entries), importBatchEntries); n++ {
 			size += encodedSize(entries[n])
-			if size > importBytes {
+			if size > importBatchBytes {
 				break
 			}
 		}
 		if n == 0 {
-			i.NotTaken = append(i.NotTaken, fmt.Sprintf("%s: it is larger than the limit of %d bytes", management.EntryName(list, first, entries[0]), importBytes))
+			i.NotTaken = append(i.NotTaken, fmt.Sprintf("%s: it is larger than the limit of %d bytes", management.EntryName(list, first, entries[0]), importBatchBytes))
 			entries = entries[1:]
 			continue
 		}

@@ -28,7 +28,7 @@ func TestDefinitionsImport(t *testing.T) {
 		for file, want := range map[string]string{
 			`{"password": "hunter2"}`:              `["password"]`,
 			`{"users": [{"password": "hunter2"}]}`: "users[0]: ",
-			`{"exchanges": [` + strings.Repeat(`{"type": "direct"},`, importAtOnce+1) + `{"password": "hunter2"}]}`: fmt.Sprintf("exchanges[%d]: ", importAtOnce+1),
+			`{"exchanges": [` + strings.Repeat(`{"type": "direct"},`, importBatchEntries+1) + `{"password": "hunter2"}]}`: fmt.Sprintf("exchanges[%d]: ", importBatchEntries+1),
 		} {
 			if code, out, stderr := c.run(importing(file)); code == 0 || !strings.Contains(stderr, want) || strings.Contains(out+stderr, "hunter2") {
 				t.Errorf("want %s: %d %s%s", want, code, out, stderr)

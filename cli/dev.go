@@ -13,6 +13,7 @@ import (
 
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/server"
 )
 
@@ -34,7 +35,7 @@ func devCommand() *cli.Command {
 			&cli.StringFlag{Name: "data-dir", Value: "./balsa-dev", Usage: "`DIR` for the data of all brokers"},
 			&cli.BoolFlag{Name: "secure", Usage: "encrypt everything, ask clients for a login and check their rights"},
 			&cli.StringFlag{Name: "log-level", Value: "warn", Usage: "debug, info, warn or error"},
-			&cli.StringFlag{Name: "memory-limit", Usage: "`SIZE` that all brokers together stay under", DefaultText: bytesText(server.MemoryLimit) + " each"},
+			&cli.StringFlag{Name: "memory-limit", Usage: "`SIZE` that all brokers together stay under", DefaultText: words.Bytes(server.MemoryLimit) + " each"},
 		}, configFlags()...),
 		Action: dev,
 	}
@@ -124,7 +125,7 @@ func dev(c *cli.Context) error {
 	select {
 	case <-c.Context.Done():
 		if !c.IsSet("log-level") {
-			hushGoodbyes(all)
+			silenceWarnings(all)
 		}
 		return stop()
 	case err := <-failed:
@@ -133,8 +134,8 @@ func dev(c *cli.Context) error {
 	}
 }
 
-// hushGoodbyes keeps warnings out of the log while all brokers stop: each would tell that it misses the others.
-func hushGoodbyes(all []server.Options) {
+// silenceWarnings keeps warnings out of the log while all brokers stop: each would tell that it misses the others.
+func silenceWarnings(all []server.Options) {
 	for _, o := range all {
 		loglevel.Of(o.Logger).Set(loglevel.Root, "ERROR")
 	}
@@ -148,7 +149,7 @@ func printDevReady(w io.Writer, all []server.Options, dir, secured string) {
 		kafka = append(kafka, clientAddress(o.Config))
 		console = cmp.Or(console, consoleText(o.Config, o.Config.HTTPListen()))
 	}
-	fmt.Fprintf(w, "%s is ready: %s at %s, data in %s%s\n", nameAndVersion(), plural(len(all), "broker"), strings.Join(kafka, ","), dir, console)
+	fmt.Fprintf(w, "%s is ready: %s at %s, data in %s%s\n", nameAndVersion(), words.Plural(len(all), "broker"), strings.Join(kafka, ","), dir, console)
 	if secured != "" {
 		printClientFiles(w, secured, all[0].Config.HTTPListen())
 	}
@@ -192,10 +193,10 @@ func devSettings(c *cli.Context, secured string, i, n int) (server.Options, erro
 	static["balsa.join"] = strings.Join(others, ",")
 	if secured != "" {
 		static["listeners"] = secureListener + "://" + at(9092, 1)
-		if i == 0 && !free(secureAMQP) {
+		if i == 0 && !portIsFree(secureAMQP) {
 			static["balsa.amqp.listen"] = ""
 		}
-		if err := secure(secured, static); err != nil {
+		if err := applySecureDefaults(secured, static); err != nil {
 			return server.Options{}, err
 		}
 	}

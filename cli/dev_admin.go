@@ -27,7 +27,7 @@ func ensureDevAdmin(ctx context.Context, secured, dataDir string) error {
 	defer cancel()
 	passwordFile := filepath.Join(secured, adminPasswordFile)
 	creation := createDevAdmin(ctx, passwordFile, dataDir)
-	a, err := newAccess(accessOptions{config: filepath.Join(secured, clientProperties)})
+	a, err := newConnector(connectorOptions{config: filepath.Join(secured, clientProperties)})
 	if err != nil {
 		return err
 	}

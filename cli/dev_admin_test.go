@@ -24,7 +24,7 @@ func TestDevAdminCanLogInWhenOtherUsersExist(t *testing.T) {
 		t.Fatal(err)
 	}
 	static := map[string]string{"listeners": secureListener + "://" + address, "balsa.amqp.listen": "", "log.dirs": data, "balsa.first.users.location": users}
-	if err := secure(secured, static); err != nil {
+	if err := applySecureDefaults(secured, static); err != nil {
 		t.Fatal(err)
 	}
 	runBroker(t, static)

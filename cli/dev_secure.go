@@ -12,7 +12,7 @@ import (
 // user of an earlier run stay.
 func secureDev(dataDir string, brokers int) (string, error) {
 	dir := filepath.Join(dataDir, "secure")
-	w := certificates{hosts: []string{"localhost"}, days: certificateDays, force: true}
+	w := certRequest{hosts: []string{"localhost"}, days: certificateDays, force: true}
 	for i := range brokers {
 		w.brokers = append(w.brokers, "127.0.0.1:"+strconv.Itoa(9092+i))
 	}
@@ -29,8 +29,8 @@ func printClientFiles(w io.Writer, dir, http string) {
 	fmt.Fprintf(w, "\nThe console and the manual are at https://%s/. The password of %s is in %s.\n", http, firstUser, filepath.Join(dir, adminPasswordFile))
 }
 
-// free says whether nobody listens on an address.
-func free(address string) bool {
+// portIsFree says whether nobody listens on an address.
+func portIsFree(address string) bool {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
 		return false

@@ -19,7 +19,7 @@ func TestDevStopsWithoutWarnings(t *testing.T) {
 	o := server.Options{Config: b}
 	o.Logger, o.Tail = server.NewLogger(b, &out)
 	o.Logger.Warn("before")
-	hushGoodbyes([]server.Options{o})
+	silenceWarnings([]server.Options{o})
 	o.Logger.Warn("Broker is gone")
 	o.Logger.Error("a disk fails")
 	if s := out.String(); !strings.Contains(s, "before") || strings.Contains(s, "gone") || !strings.Contains(s, "a disk fails") {

@@ -95,7 +95,7 @@ func brokerAction(c *cli.Context, method, what string) error {
 		if err := waitForBroker(c, o, path, &s); err != nil {
 			return err
 		}
-		return asAsked(method, what, &s)
+		return checkFinalState(method, what, &s)
 	})
 	if err == nil && c.Bool("wait") { // after the command's own connections are closed
 		printRemainingClients(c, &s)
@@ -103,9 +103,9 @@ func brokerAction(c *cli.Context, method, what string) error {
 	return err
 }
 
-// asAsked returns an error if a broker did not end in the state that was asked for. Another operator may have cancelled a decommission, and
+// checkFinalState returns an error if a broker did not end in the state that was asked for. Another operator may have cancelled a decommission, and
 // the caller of this command may be about to wipe the disk.
-func asAsked(method, what string, s *cluster.BrokerState) error {
+func checkFinalState(method, what string, s *cluster.BrokerState) error {
 	want := []string{cluster.StateActive, cluster.StateDrained} // after a cancellation
 	switch {
 	case method == http.MethodPost && what == "drain":
@@ -120,9 +120,9 @@ func asAsked(method, what string, s *cluster.BrokerState) error {
 }
 
 const (
-	brokerPause = 500 * time.Millisecond
-	// unansweredFor is how long the wait goes on without an answer. The broker that answers may be restarted meanwhile.
-	unansweredFor = 30 * time.Second
+	brokerPollInterval = 500 * time.Millisecond
+	// brokerStateTimeout is how long the wait goes on without an answer. The broker that answers may be restarted meanwhile.
+	brokerStateTimeout = 30 * time.Second
 )
 
 // waitForBroker prints the state whenever it changes, and returns when nothing is left to do.
@@ -150,12 +150,12 @@ func waitForBroker(c *cli.Context, o operator, path string, s *cluster.BrokerSta
 			return context.Cause(c.Context)
 		case <-ctx.Done():
 			return errors.Join(printBrokerState(c, s), errorf(exitFailed, "broker %d is still %s after %s", s.Broker, s.State, c.Duration("timeout")))
-		case <-time.After(brokerPause):
+		case <-time.After(brokerPollInterval):
 		}
 		var next cluster.BrokerState
 		if err := o.call(ctx, http.MethodGet, path, "", &next); err == nil {
 			*s, heard = next, time.Now()
-		} else if ctx.Err() == nil && time.Since(heard) > unansweredFor {
+		} else if ctx.Err() == nil && time.Since(heard) > brokerStateTimeout {
 			return err
 		}
 	}

@@ -10,6 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func exchangeCommand() *cli.Command {
@@ -42,8 +44,8 @@ func exchangeListCommand() *cli.Command {
 				Internal   bool           `json:"internal"`
 				Arguments  map[string]any `json:"arguments"`
 			}
-			if _, err := manage(c, http.MethodGet, apiPath("exchanges", c.String("vhost")), nil, &all); err != nil {
-				return missing(err, fmt.Sprintf("there is no virtual host %s; balsa vhost list shows those that exist", c.String("vhost")))
+			if _, err := manage(c, http.MethodGet, operations.APIPath("exchanges", c.String("vhost")), nil, &all); err != nil {
+				return replaceNotFound(err, fmt.Sprintf("there is no virtual host %s; balsa vhost list shows those that exist", c.String("vhost")))
 			}
 			var rows [][]string
 			for _, x := range all {
@@ -57,8 +59,8 @@ func exchangeListCommand() *cli.Command {
 
 func listBindings(c *cli.Context, exchange string) error {
 	all := []bindingRow{}
-	if _, err := manage(c, http.MethodGet, apiPath("exchanges", c.String("vhost"), exchange, "bindings", "source"), nil, &all); err != nil {
-		return missing(err, noExchange(c, exchange))
+	if _, err := manage(c, http.MethodGet, operations.APIPath("exchanges", c.String("vhost"), exchange, "bindings", "source"), nil, &all); err != nil {
+		return replaceNotFound(err, noExchange(c, exchange))
 	}
 	var rows [][]string
 	for _, b := range all {
@@ -88,7 +90,7 @@ func exchangeDeclareCommand() *cli.Command {
 				return err
 			}
 			return eachNamed(c, "EXCHANGE", func(name string) (string, error) {
-				return declaredBy(manage(c, http.MethodPut, apiPath("exchanges", c.String("vhost"), name), map[string]any{
+				return declareStatus(manage(c, http.MethodPut, operations.APIPath("exchanges", c.String("vhost"), name), map[string]any{
 					"type": c.String("type"), "durable": true, "auto_delete": c.Bool("auto-delete"), "internal": c.Bool("internal"), "arguments": arguments,
 				}, nil))
 			})
@@ -105,30 +107,30 @@ func exchangeDeleteCommand() *cli.Command {
 			&cli.BoolFlag{Name: "if-exists", Usage: "an exchange that is not there is not an error"},
 		)...),
 		Action: func(c *cli.Context) error {
-			look := func(name string) (contents, error) { return lookAtExchange(c, name) }
-			return removal{noun: "exchange", done: "deleted", look: look, remove: func(name string) (contents, error) {
+			look := func(name string) (contents, error) { return exchangeContents(c, name) }
+			return removal{noun: "exchange", done: "deleted", inspect: look, remove: func(name string) (contents, error) {
 				n, _ := look(name) // the deletion reports what is wrong
-				path := apiPath("exchanges", c.String("vhost"), name) + "?if-unused=" + strconv.FormatBool(c.Bool("if-unused"))
+				path := operations.APIPath("exchanges", c.String("vhost"), name) + "?if-unused=" + strconv.FormatBool(c.Bool("if-unused"))
 				_, err := manage(c, http.MethodDelete, path, nil, nil)
-				return n, missing(err, noExchange(c, name))
+				return n, replaceNotFound(err, noExchange(c, name))
 			}}.run(c)
 		},
 	}
 }
 
-// lookAtExchange counts the bindings from and to an exchange.
-func lookAtExchange(c *cli.Context, name string) (contents, error) {
+// exchangeContents counts the bindings from and to an exchange.
+func exchangeContents(c *cli.Context, name string) (contents, error) {
 	var from, to []bindingRow
-	path := apiPath("exchanges", c.String("vhost"), name, "bindings")
+	path := operations.APIPath("exchanges", c.String("vhost"), name, "bindings")
 	_, err := manage(c, http.MethodGet, path+"/source", nil, &from)
 	if err == nil {
 		_, err = manage(c, http.MethodGet, path+"/destination", nil, &to)
 	}
 	if err != nil {
-		return contents{}, missing(err, noExchange(c, name))
+		return contents{}, replaceNotFound(err, noExchange(c, name))
 	}
 	if c.Bool("if-unused") && len(from) > 0 {
-		err = fmt.Errorf("exchange %s would not be deleted, because it has %s", name, plural(len(from), "binding"))
+		err = fmt.Errorf("exchange %s would not be deleted, because it has %s", name, words.Plural(len(from), "binding"))
 	}
 	to = slices.DeleteFunc(to, func(b bindingRow) bool { return b.Source == name }) // those are in both lists
 	return contents{Bindings: countOf(append(from, to...))}, err
@@ -143,16 +145,16 @@ func bindFlags() []cli.Flag {
 	)
 }
 
-// between returns the path of the bindings from an exchange to a queue or another exchange.
-func between(c *cli.Context, source, target string) string {
+// bindingsPath returns the path of the bindings from an exchange to a queue or another exchange.
+func bindingsPath(c *cli.Context, source, target string) string {
 	kind := "q"
 	if c.Bool("to-exchange") {
 		kind = "e"
 	}
-	return apiPath("bindings", c.String("vhost"), "e", source, kind, target)
+	return operations.APIPath("bindings", c.String("vhost"), "e", source, kind, target)
 }
 
-func noEnds(c *cli.Context, source, target string) string {
+func noBindingEnds(c *cli.Context, source, target string) string {
 	return fmt.Sprintf("exchange %s or %s does not exist in virtual host %s; balsa exchange list and balsa queue list --streams show what does", source, target, c.String("vhost"))
 }
 
@@ -175,8 +177,8 @@ func exchangeBindCommand() *cli.Command {
 				return err
 			}
 			body := map[string]any{"routing_key": c.String("key"), "arguments": arguments}
-			if _, err := manage(c, http.MethodPost, between(c, args[0], args[1]), body, nil); err != nil {
-				return missing(err, noEnds(c, args[0], args[1]))
+			if _, err := manage(c, http.MethodPost, bindingsPath(c, args[0], args[1]), body, nil); err != nil {
+				return replaceNotFound(err, noBindingEnds(c, args[0], args[1]))
 			}
 			return show(c, map[string]string{"exchange": args[0], "target": args[1], "status": "bound"}, nil, [][]string{{args[1] + ": bound to " + args[0]}})
 		},
@@ -199,15 +201,15 @@ func exchangeUnbindCommand() *cli.Command {
 				return err
 			}
 			var all []bindingRow
-			path := between(c, args[0], args[1])
+			path := bindingsPath(c, args[0], args[1])
 			if _, err := manage(c, http.MethodGet, path, nil, &all); err != nil {
-				return missing(err, noEnds(c, args[0], args[1]))
+				return replaceNotFound(err, noBindingEnds(c, args[0], args[1]))
 			}
 			for _, b := range all {
 				if b.Key != c.String("key") || argumentsText(b.Arguments) != argumentsText(wanted) {
 					continue
 				}
-				if _, err := manage(c, http.MethodDelete, path+apiPath(b.Properties)[len("/api"):], nil, nil); err != nil {
+				if _, err := manage(c, http.MethodDelete, path+operations.APIPath(b.Properties)[len("/api"):], nil, nil); err != nil {
 					return err
 				}
 				return show(c, map[string]string{"exchange": args[0], "target": args[1], "status": "unbound"}, nil, [][]string{{args[1] + ": unbound from " + args[0]}})

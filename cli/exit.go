@@ -81,14 +81,14 @@ func exitCode(err error) int {
 		return exitExists
 	case operations.Refused(err):
 		return exitRefused
-	case unreachable(err):
+	case isUnreachable(err):
 		return exitUnreachable
 	}
 	return exitFailed
 }
 
-// unreachable says whether an error means that no broker answered, as opposed to one that answered with an error.
-func unreachable(err error) bool {
+// isUnreachable says whether an error means that no broker answered, as opposed to one that answered with an error.
+func isUnreachable(err error) bool {
 	var dial *net.OpError
 	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, syscall.ECONNREFUSED) || errors.As(err, &dial) ||
 		errors.Is(err, kgo.ErrRecordTimeout) || errors.Is(err, kerr.RequestTimedOut)

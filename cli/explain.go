@@ -16,33 +16,33 @@ import (
 	"github.com/balsa-broker/balsa/internal/neterr"
 )
 
-// unreachable is the error of a command that no broker serves: in words, and with what to do.
-func (a *access) unreachable(ctx context.Context, err error) error {
+// connectError is the error of a command that no broker serves: in words, and with what to do.
+func (a *connector) connectError(ctx context.Context, err error) error {
 	at := strings.Join(a.seeds, ",")
-	if text := a.explain(ctx, err); text != "" {
+	if text := a.explainSecurityError(ctx, err); text != "" {
 		return errorf(exitRefused, "%s: %s", at, text)
 	}
 	return errorf(exitUnreachable, "no broker answers at %s (%w); is it running? --brokers names others", at, neterr.Cause(err))
 }
 
-// explain says what is wrong with encryption or login, and what to do. It returns "" if err has another reason.
-func (a *access) explain(ctx context.Context, err error) string {
+// explainSecurityError says what is wrong with encryption or login, and what to do. It returns "" if err has another reason.
+func (a *connector) explainSecurityError(ctx context.Context, err error) string {
 	if e, ok := errors.AsType[*neterr.TLSError](neterr.Cause(err)); ok {
-		return e.Error() + a.advice(e.Fault)
+		return e.Error() + a.tlsAdvice(e.Fault)
 	}
 	_, handshake := errors.AsType[handshakeError](err)
 	_, first := errors.AsType[*kgo.ErrFirstReadEOF](err)
 	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 	switch {
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
-		return fmt.Sprintf("the broker does not take %s%s; sasl.mechanism in the file of --client-config names another", a.mechanism(), a.offered(ctx))
+		return fmt.Sprintf("the broker does not take %s%s; sasl.mechanism in the file of --client-config names another", a.mechanism(), a.offeredMechanisms(ctx))
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
-		return fmt.Sprintf("the broker refuses the login of %s: wrong user or password", a.who())
+		return fmt.Sprintf("the broker refuses the login of %s: wrong user or password", a.identity())
 	case closed && handshake:
 		return "the broker closes the connection when TLS begins, so this port is probably not encrypted; --brokers names another, or security.protocol is " +
 			strings.ReplaceAll(a.conf.Protocol, "SSL", "PLAINTEXT")
 	case closed && a.conf.LogsIn() && (first || a.tls != nil):
-		return fmt.Sprintf("the broker closes the connection while %s logs in: wrong user or password, or it wants no login", a.who())
+		return fmt.Sprintf("the broker closes the connection while %s logs in: wrong user or password, or it wants no login", a.identity())
 	case !first:
 		return ""
 	case a.tls == nil && strings.Contains(err.Error(), "broker requires TLS"):
@@ -54,22 +54,22 @@ func (a *access) explain(ctx context.Context, err error) string {
 	return ""
 }
 
-func (a *access) who() string {
+func (a *connector) identity() string {
 	if a.conf.Mechanism == "OAUTHBEARER" {
 		return "the token in " + a.conf.TokenFile
 	}
 	return a.conf.User
 }
 
-func (a *access) mechanism() string {
+func (a *connector) mechanism() string {
 	if a.conf.Mechanism == "" {
 		return "SCRAM"
 	}
 	return a.conf.Mechanism
 }
 
-// advice is what to do about a fault of TLS.
-func (a *access) advice(f neterr.Fault) string {
+// tlsAdvice is what to do about a fault of TLS.
+func (a *connector) tlsAdvice(f neterr.Fault) string {
 	switch f {
 	case neterr.UnknownAuthority:
 		if a.conf.CA.Given() {
@@ -98,11 +98,11 @@ func (a *access) advice(f neterr.Fault) string {
 	return ""
 }
 
-// offered asks a broker which mechanisms it takes.
-func (a *access) offered(ctx context.Context) string {
+// offeredMechanisms asks a broker which mechanisms it takes.
+func (a *connector) offeredMechanisms(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	cl, err := kgo.NewClient(kgo.SeedBrokers(a.seeds...), kgo.Dialer((&brokerDialer{access: a}).dial))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(a.seeds...), kgo.Dialer((&brokerDialer{connector: a}).dial))
 	if err != nil {
 		return ""
 	}
@@ -118,8 +118,8 @@ func (a *access) offered(ctx context.Context) string {
 
 // unreachable is the error of a request that no broker answers.
 func (o operator) unreachable(err error) error {
-	if e, ok := errors.AsType[*neterr.TLSError](neterr.Cause(err)); ok && o.access != nil {
-		return errorf(exitRefused, "%s: %w%s", o.root, e, o.access.advice(e.Fault))
+	if e, ok := errors.AsType[*neterr.TLSError](neterr.Cause(err)); ok && o.connector != nil {
+		return errorf(exitRefused, "%s: %w%s", o.root, e, o.connector.tlsAdvice(e.Fault))
 	}
 	return errorf(exitUnreachable, "no broker answers at %s (%w)", o.root, neterr.Cause(err))
 }

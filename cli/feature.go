@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -35,7 +36,7 @@ type clusterFeature struct {
 }
 
 // clusterFeatures asks every broker what it supports. A broker that is down is judged by the cluster when a level is raised.
-func clusterFeatures(ctx context.Context, adm adminClient) ([]clusterFeature, error) {
+func clusterFeatures(ctx context.Context, adm operations.Client) ([]clusterFeature, error) {
 	m, err := adm.BrokerMetadata(ctx)
 	if err != nil {
 		return nil, err
@@ -47,7 +48,7 @@ func clusterFeatures(ctx context.Context, adm adminClient) ([]clusterFeature, er
 		req.ClientSoftwareName, req.ClientSoftwareVersion = "balsa", "1"
 		kresp, err := adm.Kafka.Broker(int(id)).Request(ctx, req)
 		if err != nil {
-			return nil, brokerError(fmt.Sprintf("broker %d", id), err, "")
+			return nil, operations.BrokerError(fmt.Sprintf("broker %d", id), err, "")
 		}
 		resp := kresp.(*kmsg.ApiVersionsResponse)
 		for _, s := range resp.SupportedFeatures {
@@ -83,16 +84,16 @@ func (f *clusterFeature) compare(brokers []int32, supported map[int32]int16) {
 	}
 }
 
-// printHeldBack names the brokers whose older version keeps a feature from its highest level. It reports whether there are any.
-func printHeldBack(w io.Writer, features []clusterFeature) (held bool) {
+// printOlderBrokers names the brokers whose older version keeps a feature from its highest level. It reports whether there are any.
+func printOlderBrokers(w io.Writer, features []clusterFeature) (held bool) {
 	for _, f := range features {
 		if len(f.Older) == 0 {
 			continue
 		}
 		held = true
-		older := "broker " + joinInts(f.Older) + " runs"
+		older := "broker " + words.Ints(f.Older) + " runs"
 		if len(f.Older) > 1 {
-			older = "brokers " + joinInts(f.Older) + " run"
+			older = "brokers " + words.Ints(f.Older) + " run"
 		}
 		fmt.Fprintf(w, "%s cannot be raised to level %d yet, because %s an older version. Upgrade every broker, then run balsa feature upgrade.\n",
 			f.Feature, f.Highest, older)
@@ -112,7 +113,7 @@ func featureListCommand() *cli.Command {
 			if _, err := arguments(c, 0, 0, ""); err != nil {
 				return err
 			}
-			return withBoth(c, func(ctx context.Context, adm adminClient) error {
+			return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				features, err := clusterFeatures(ctx, adm)
 				if err != nil {
 					return err
@@ -121,7 +122,7 @@ func featureListCommand() *cli.Command {
 				for _, f := range features {
 					rows = append(rows, []string{f.Feature, strconv.Itoa(int(f.Level)), strconv.Itoa(int(f.Newest))})
 				}
-				defer printHeldBack(c.App.ErrWriter, features)
+				defer printOlderBrokers(c.App.ErrWriter, features)
 				return show(c, features, []string{"FEATURE", "LEVEL", "NEWEST"}, rows)
 			})
 		},
@@ -146,7 +147,7 @@ func featureUpgrade(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	return withBoth(c, func(ctx context.Context, adm adminClient) error {
+	return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		features, err := clusterFeatures(ctx, adm)
 		if err != nil {
 			return err
@@ -180,7 +181,7 @@ func featureUpgrade(c *cli.Context) error {
 			printNothingRaised(c.App.Writer, features)
 			return nil
 		}
-		defer printHeldBack(c.App.ErrWriter, features)
+		defer printOlderBrokers(c.App.ErrWriter, features)
 		return show(c, rows, []string{"FEATURE", "BEFORE", "AFTER", "STATUS"}, table)
 	})
 }
@@ -188,7 +189,7 @@ func featureUpgrade(c *cli.Context) error {
 // printNothingRaised says why an upgrade had nothing to do.
 func printNothingRaised(w io.Writer, features []clusterFeature) {
 	switch {
-	case printHeldBack(w, features):
+	case printOlderBrokers(w, features):
 	case slices.ContainsFunc(features, func(f clusterFeature) bool { return f.Level < f.Newest }):
 		fmt.Fprintln(w, "The features have the requested levels already; balsa feature list shows newer ones.")
 	default:
@@ -231,7 +232,7 @@ func planUpgrade(features []clusterFeature, names []string) ([]kadm.FeatureUpdat
 }
 
 // updateFeatures raises levels: all or none.
-func updateFeatures(ctx context.Context, adm adminClient, updates []kadm.FeatureUpdate, validateOnly bool) error {
+func updateFeatures(ctx context.Context, adm operations.Client, updates []kadm.FeatureUpdate, validateOnly bool) error {
 	req := kmsg.NewPtrUpdateFeaturesRequest()
 	req.ValidateOnly = validateOnly
 	for _, u := range updates {
@@ -244,12 +245,12 @@ func updateFeatures(ctx context.Context, adm adminClient, updates []kadm.Feature
 		return err
 	}
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return brokerError("features", err, operations.TextOf(resp.ErrorMessage))
+		return operations.BrokerError("features", err, operations.TextOf(resp.ErrorMessage))
 	}
 	var failures []error
 	for _, r := range resp.Results {
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-			failures = append(failures, brokerError(r.Feature, err, operations.TextOf(r.ErrorMessage)))
+			failures = append(failures, operations.BrokerError(r.Feature, err, operations.TextOf(r.ErrorMessage)))
 		}
 	}
 	return errors.Join(failures...)

@@ -17,19 +17,19 @@ import (
 type queueFollower struct {
 	show func(*client.Delivery) error
 	ack  bool
-	over chan struct{} // closed when it has printed enough, or cannot print
+	done chan struct{} // closed when it has printed enough, or cannot print
 
-	mu     sync.Mutex // guards the following
-	client *client.Client
-	left   int    // messages to print; 0: it has ended
-	held   uint64 // the last delivery, if that is not acknowledged
-	err    error
+	mu      sync.Mutex // guards the following
+	client  *client.Client
+	left    int    // messages to print; 0: it has ended
+	unacked uint64 // the last delivery, if that is not acknowledged
+	err     error
 }
 
 func (f *queueFollower) delivered(m *client.Delivery) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.held = m.Tag
+	f.unacked = m.Tag
 	if f.left == 0 {
 		return
 	}
@@ -38,10 +38,10 @@ func (f *queueFollower) delivered(m *client.Delivery) {
 		f.left = 0
 	} else if f.ack {
 		f.client.Ack(m.Tag, false)
-		f.held = 0
+		f.unacked = 0
 	}
 	if f.left == 0 {
-		close(f.over)
+		close(f.done)
 	}
 }
 
@@ -52,7 +52,7 @@ func followQueue(c *cli.Context, queue string, show func(*client.Delivery) error
 		return err
 	}
 	_, stream := arguments["x-stream-offset"] // there an ack removes nothing
-	f := &queueFollower{show: show, ack: c.Bool("ack") || stream, over: make(chan struct{}), left: math.MaxInt}
+	f := &queueFollower{show: show, ack: c.Bool("ack") || stream, done: make(chan struct{}), left: math.MaxInt}
 	if c.IsSet("count") {
 		f.left = c.Int("count")
 	}
@@ -88,7 +88,7 @@ func (f *queueFollower) run(c *cli.Context, cl *client.Client, prefetch int, con
 		return err
 	}
 	select {
-	case <-f.over:
+	case <-f.done:
 	case <-c.Context.Done(): // the usual end of --follow
 	case <-cl.Ended():
 		return cl.Err()
@@ -99,8 +99,8 @@ func (f *queueFollower) run(c *cli.Context, cl *client.Client, prefetch int, con
 	_, err := client.Call[*wire.BasicCancelOk](ctx, cl, &wire.BasicCancel{ConsumerTag: consume.ConsumerTag})
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.left = 0; f.held > 0 {
-		cl.Nack(f.held, true)
+	if f.left = 0; f.unacked > 0 {
+		cl.Nack(f.unacked, true)
 	}
 	return errors.Join(f.err, err)
 }

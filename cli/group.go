@@ -43,7 +43,7 @@ func groupListCommand() *cli.Command {
 			if _, err := arguments(c, 0, 0, ""); err != nil {
 				return err
 			}
-			return withBoth(c, func(ctx context.Context, adm adminClient) error {
+			return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				if c.IsSet("topic") {
 					return listGroupsOfTopic(ctx, c, adm)
 				}
@@ -58,14 +58,14 @@ func groupListCommand() *cli.Command {
 	}
 }
 
-func listGroupsOfTopic(ctx context.Context, c *cli.Context, adm adminClient) error {
+func listGroupsOfTopic(ctx context.Context, c *cli.Context, adm operations.Client) error {
 	topic := c.String("topic")
 	details, err := adm.ListTopicsWithInternal(ctx, topic)
 	if err == nil {
 		err = details[topic].Err
 	}
 	if err != nil {
-		return brokerError(topic, err, "")
+		return operations.BrokerError(topic, err, "")
 	}
 	excludes := func(flag, value string) bool {
 		return c.IsSet(flag) && !slices.ContainsFunc(c.StringSlice(flag), func(wanted string) bool { return strings.EqualFold(wanted, value) })
@@ -82,7 +82,7 @@ func printTopicGroups(w io.Writer, topic string, groups []operations.TopicGroup)
 	}
 	var rows [][]string
 	for _, g := range groups {
-		rows = append(rows, []string{g.Group, g.Type, g.State, strconv.Itoa(g.Members), numberText(g.Lag)})
+		rows = append(rows, []string{g.Group, g.Type, g.State, strconv.Itoa(g.Members), optionalNumber(g.Lag)})
 	}
 	return printTable(w, []string{"GROUP", "TYPE", "STATE", "MEMBERS", "LAG"}, rows)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -32,7 +33,7 @@ func groupDelete(c *cli.Context) error {
 	}
 	var plan []groupStatus
 	var refusals error
-	if err := withBoth(c, func(ctx context.Context, adm adminClient) error {
+	if err := withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		plan, refusals = previewDelete(ctx, c, adm, names)
 		return nil
 	}); err != nil {
@@ -45,16 +46,16 @@ func groupDelete(c *cli.Context) error {
 	for _, s := range plan {
 		offsets[s.Group] = s.Offsets
 	}
-	if wouldAsk(c) {
+	if shouldPrompt(c) {
 		var lines []string
 		for _, name := range names {
 			lines = append(lines, "group "+name+" would be deleted"+contents{Offsets: offsets[name]}.text())
 		}
-		if ok, err := askToRemove(c, lines); !ok {
+		if ok, err := confirmRemoval(c, lines); !ok {
 			return err
 		}
 	}
-	return withBoth(c, func(ctx context.Context, adm adminClient) error {
+	return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		answers, err := adm.DeleteGroups(ctx, names...)
 		if err != nil {
 			return err
@@ -65,7 +66,7 @@ func groupDelete(c *cli.Context) error {
 			case errors.Is(a.Err, kerr.GroupIDNotFound) && c.Bool("if-exists"):
 				done = append(done, groupStatus{Group: a.Group, Status: "not there"})
 			case a.Err != nil:
-				failures = append(failures, groupError(a.Group, a.Err, a.ErrMessage))
+				failures = append(failures, operations.GroupError(a.Group, a.Err, a.ErrMessage))
 			default:
 				done = append(done, groupStatus{a.Group, "deleted", offsets[a.Group]})
 			}
@@ -75,7 +76,7 @@ func groupDelete(c *cli.Context) error {
 }
 
 // previewDelete returns the groups that would be deleted, and an error for those that would be refused.
-func previewDelete(ctx context.Context, c *cli.Context, adm adminClient, names []string) ([]groupStatus, error) {
+func previewDelete(ctx context.Context, c *cli.Context, adm operations.Client, names []string) ([]groupStatus, error) {
 	states, failed := operations.DescribeGroups(ctx, adm, names...)
 	done, failures := []groupStatus{}, []error(nil)
 	for _, name := range sortedKeys(failed) {
@@ -88,13 +89,13 @@ func previewDelete(ctx context.Context, c *cli.Context, adm adminClient, names [
 	for _, s := range states {
 		offsets, err := operations.CommittedOffsets(ctx, adm, s.Group)
 		if len(s.Members) > 0 {
-			err = groupError(s.Group, kerr.NonEmptyGroup, "")
+			err = operations.GroupError(s.Group, kerr.NonEmptyGroup, "")
 		}
 		if err != nil {
 			failures = append(failures, err)
 			continue
 		}
-		done = append(done, groupStatus{s.Group, "would be deleted with " + plural(len(offsets), "offset"), countOf(offsets)})
+		done = append(done, groupStatus{s.Group, "would be deleted with " + words.Plural(len(offsets), "offset"), countOf(offsets)})
 	}
 	return done, errors.Join(failures...)
 }
@@ -132,17 +133,17 @@ func groupDeleteOffsetsCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			wanted, err := topicsWanted(c)
+			wanted, err := selectedPartitions(c)
 			if err != nil {
 				return err
 			}
-			if wouldAsk(c) {
-				line := fmt.Sprintf("the offsets of group %s in %s would be deleted", args[0], joined(c.StringSlice("topic")))
-				if ok, err := askToRemove(c, []string{line}); !ok {
+			if shouldPrompt(c) {
+				line := fmt.Sprintf("the offsets of group %s in %s would be deleted", args[0], shortList(c.StringSlice("topic")))
+				if ok, err := confirmRemoval(c, []string{line}); !ok {
 					return err
 				}
 			}
-			return withBoth(c, func(ctx context.Context, adm adminClient) error {
+			return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				group := args[0]
 				remove, err := offsetRemover(ctx, adm, group, wanted)
 				if err != nil {
@@ -171,7 +172,7 @@ func groupDeleteOffsetsCommand() *cli.Command {
 						}
 					}
 				} else if answers, err = remove(set); err != nil {
-					return groupError(group, err, "")
+					return operations.GroupError(group, err, "")
 				}
 				type row struct {
 					Topic     string `json:"topic"`
@@ -182,7 +183,7 @@ func groupDeleteOffsetsCommand() *cli.Command {
 				for _, t := range sortedKeys(answers) {
 					for _, p := range sortedKeys(answers[t]) {
 						if err := answers[t][p]; err != nil {
-							failures = append(failures, fmt.Errorf("%s:%d: %w", t, p, groupError(group, err, "")))
+							failures = append(failures, fmt.Errorf("%s:%d: %w", t, p, operations.GroupError(group, err, "")))
 							continue
 						}
 						rows = append(rows, row{t, p, status})
@@ -196,7 +197,7 @@ func groupDeleteOffsetsCommand() *cli.Command {
 }
 
 // offsetRemover returns the request that deletes offsets of a group of this type.
-func offsetRemover(ctx context.Context, adm adminClient, group string, wanted operations.WantedTopics,
+func offsetRemover(ctx context.Context, adm operations.Client, group string, wanted operations.WantedTopics,
 ) (func(kadm.TopicsSet) (kadm.DeleteOffsetsResponses, error), error) {
 	s, err := operations.DescribeGroup(ctx, adm, group)
 	if err != nil {

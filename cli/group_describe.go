@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -26,7 +27,7 @@ func groupDescribeCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return withBoth(c, func(ctx context.Context, adm adminClient) error {
+			return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				found, errs := operations.DescribeGroups(ctx, adm, names...)
 				maps.Copy(errs, operations.LagsOf(ctx, adm, found))
 				var failures []error
@@ -47,7 +48,7 @@ func groupDescribeCommand() *cli.Command {
 
 func printGroup(w io.Writer, s *operations.GroupState) error {
 	fmt.Fprintf(w, "group %s  %s, %s  assignor %s  coordinator %d  %s\n",
-		oneLine(s.Group), s.Type, s.State, oneLine(cmp.Or(s.Assignor, "-")), s.Coordinator, plural(len(s.Members), "member"))
+		oneLine(s.Group), s.Type, s.State, oneLine(cmp.Or(s.Assignor, "-")), s.Coordinator, words.Plural(len(s.Members), "member"))
 	if len(s.Members) > 0 {
 		var rows [][]string
 		for _, m := range s.Members {

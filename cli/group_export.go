@@ -38,7 +38,7 @@ func groupExport(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	return withBoth(c, func(ctx context.Context, adm adminClient) error {
+	return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		committed, failed := operations.CommittedByGroup(ctx, adm, groups...)
 		rows, failures := []fileOffset{}, []error(nil)
 		for _, name := range groups {

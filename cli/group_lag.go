@@ -13,6 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -20,7 +21,7 @@ func printLag(w io.Writer, l *operations.GroupLag) error {
 	var rows [][]string
 	for _, p := range l.Partitions {
 		rows = append(rows, []string{
-			p.Topic, strconv.Itoa(int(p.Partition)), offsetText(p.Committed), offsetText(p.End), p.LagText(), cmp.Or(p.Client, "-"), cmp.Or(p.Member, "-"),
+			p.Topic, strconv.Itoa(int(p.Partition)), optionalNumber(p.Committed), optionalNumber(p.End), p.LagText(), cmp.Or(p.Client, "-"), cmp.Or(p.Member, "-"),
 		})
 	}
 	if err := printTable(w, []string{"TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "CLIENT", "MEMBER"}, rows); err != nil {
@@ -30,7 +31,7 @@ func printLag(w io.Writer, l *operations.GroupLag) error {
 	if l.Total != nil {
 		total = strconv.FormatInt(*l.Total, 10)
 		if l.Unknown > 0 {
-			total += ", and unknown in " + plural(l.Unknown, "partition")
+			total += ", and unknown in " + words.Plural(l.Unknown, "partition")
 		}
 	}
 	_, err := fmt.Fprintf(w, "lag in all: %s\n", total)
@@ -106,7 +107,7 @@ func groupLagAction(c *cli.Context) error {
 }
 
 // showLag shows every partition of one group.
-func showLag(ctx context.Context, c *cli.Context, adm adminClient, groups []string) error {
+func showLag(ctx context.Context, c *cli.Context, adm operations.Client, groups []string) error {
 	s, err := operations.DescribeGroup(ctx, adm, groups[0])
 	if err != nil {
 		return err
@@ -115,16 +116,16 @@ func showLag(ctx context.Context, c *cli.Context, adm adminClient, groups []stri
 		return err
 	}
 	if jsonOutput(c) {
-		return printLook(c, lagReport{s.Group, s.State, len(s.Members), s.Lag})
+		return printLagJSON(c, lagReport{s.Group, s.State, len(s.Members), s.Lag})
 	}
 	if c.Bool("watch") {
-		fmt.Fprintf(c.App.Writer, "%s  %s: %s, %s\n", time.Now().Format(time.TimeOnly), oneLine(s.Group), s.State, plural(len(s.Members), "member"))
+		fmt.Fprintf(c.App.Writer, "%s  %s: %s, %s\n", time.Now().Format(time.TimeOnly), oneLine(s.Group), s.State, words.Plural(len(s.Members), "member"))
 	}
 	return printLag(c.App.Writer, s.Lag)
 }
 
 // showLags shows a line for each group: those that are named, or all.
-func showLags(ctx context.Context, c *cli.Context, adm adminClient, groups []string) error {
+func showLags(ctx context.Context, c *cli.Context, adm operations.Client, groups []string) error {
 	var failures []error
 	all := len(groups) == 0
 	if all {
@@ -152,11 +153,11 @@ func showLags(ctx context.Context, c *cli.Context, adm adminClient, groups []str
 		}
 		reports = append(reports, lagReport{s.Group, s.State, len(s.Members), s.Lag})
 		rows = append(rows, []string{
-			s.Group, s.State, strconv.Itoa(len(s.Members)), strconv.Itoa(len(s.Lag.Partitions)), offsetText(s.Lag.Total), strconv.Itoa(s.Lag.Unknown),
+			s.Group, s.State, strconv.Itoa(len(s.Members)), strconv.Itoa(len(s.Lag.Partitions)), optionalNumber(s.Lag.Total), strconv.Itoa(s.Lag.Unknown),
 		})
 	}
 	if jsonOutput(c) {
-		return errors.Join(append(failures, printLook(c, reports))...)
+		return errors.Join(append(failures, printLagJSON(c, reports))...)
 	}
 	if c.Bool("watch") {
 		fmt.Fprintln(c.App.Writer, time.Now().Format(time.TimeOnly))
@@ -165,8 +166,8 @@ func showLags(ctx context.Context, c *cli.Context, adm adminClient, groups []str
 	return errors.Join(append(failures, err)...)
 }
 
-// printLook prints JSON: with --watch a line for each look.
-func printLook(c *cli.Context, v any) error {
+// printLagJSON prints JSON: with --watch a line for each look.
+func printLagJSON(c *cli.Context, v any) error {
 	if c.Bool("watch") {
 		return json.NewEncoder(c.App.Writer).Encode(v)
 	}

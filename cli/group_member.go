@@ -44,7 +44,7 @@ func groupRemoveMember(c *cli.Context) error {
 		Partitions map[string][]int32 `json:"partitions"`
 		Status     string             `json:"status"`
 	}
-	return withBoth(c, func(ctx context.Context, adm adminClient) error {
+	return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		s, err := operations.DescribeGroup(ctx, adm, group)
 		if err != nil {
 			return err
@@ -75,7 +75,7 @@ func groupRemoveMember(c *cli.Context) error {
 }
 
 // removeMember says to the coordinator what a member says when it leaves for good. It is no error if the member has gone.
-func removeMember(ctx context.Context, adm adminClient, group string, m operations.GroupMember) error {
+func removeMember(ctx context.Context, adm operations.Client, group string, m operations.GroupMember) error {
 	var err error
 	if m.Share {
 		req := &kmsg.ShareGroupHeartbeatRequest{GroupID: group, MemberID: m.Member, MemberEpoch: -1}
@@ -113,5 +113,5 @@ func removeMember(ctx context.Context, adm adminClient, group string, m operatio
 	if err == nil || errors.Is(err, kerr.UnknownMemberID) {
 		return nil
 	}
-	return groupError(group, fmt.Errorf("member %s: %w", m.Member, err), "")
+	return operations.GroupError(group, fmt.Errorf("member %s: %w", m.Member, err), "")
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-func topicsWanted(c *cli.Context) (operations.WantedTopics, error) {
+func selectedPartitions(c *cli.Context) (operations.WantedTopics, error) {
 	w := operations.WantedTopics{}
 	for _, s := range c.StringSlice("topic") {
 		name, parts, ok := strings.Cut(s, ":")

@@ -60,11 +60,11 @@ func groupReset(c *cli.Context) error {
 	if c.Bool("execute") && c.Bool("dry-run") {
 		return usagef("--execute and --dry-run cannot be together")
 	}
-	wanted, err := topicsWanted(c)
+	wanted, err := selectedPartitions(c)
 	if err != nil {
 		return err
 	}
-	return withBoth(c, func(ctx context.Context, adm adminClient) error {
+	return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		if target.Flag == "to-group" {
 			offsets, err := operations.CommittedOffsets(ctx, adm, c.String("to-group"))
 			if err != nil {
@@ -96,7 +96,7 @@ func printReset(c *cli.Context, group string, moves []operations.OffsetMove) err
 	}{group, c.Bool("execute"), moves}
 	var rows [][]string
 	for _, m := range moves {
-		rows = append(rows, []string{m.Topic, strconv.Itoa(int(m.Partition)), offsetText(m.From), strconv.FormatInt(m.To, 10)})
+		rows = append(rows, []string{m.Topic, strconv.Itoa(int(m.Partition)), optionalNumber(m.From), strconv.FormatInt(m.To, 10)})
 	}
 	if err := show(c, result, []string{"TOPIC", "PARTITION", "FROM", "TO"}, rows); err != nil {
 		return err
@@ -125,7 +125,7 @@ func readResetTarget(c *cli.Context, group string) (operations.ResetTarget, erro
 	case "to-offset", "shift":
 		t.Number = c.Int64(t.Flag)
 	case "to-time":
-		at, err := readMoment(c, t.Flag, c.String(t.Flag))
+		at, err := readTime(c, t.Flag, c.String(t.Flag))
 		if err != nil {
 			return t, err
 		}

@@ -222,7 +222,7 @@ func TestGroupWithMembers(t *testing.T) {
 			if protocol == "consumer" && !servesConsumerGroups(c) {
 				t.Skip("the broker does not serve KIP-848")
 			}
-			opts, err := groupOptions("billing", protocol, []string{"orders"}, startAt{kind: 's'})
+			opts, err := groupOptions("billing", protocol, []string{"orders"}, position{kind: 's'})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -18,7 +18,7 @@ func healthCommand() *cli.Command {
 			"  balsa health\n" +
 			"  balsa health --wait 30s                    waits until it is ready\n" +
 			"  balsa health --brokers broker-1:9092       without its HTTP port",
-		Flags: withAccess([]cli.Flag{
+		Flags: withConnectFlags([]cli.Flag{
 			&cli.StringFlag{Name: "http", Value: "127.0.0.1:9644", Usage: "the broker's HTTP `ADDRESS`"},
 			&cli.StringFlag{Name: "brokers", Aliases: []string{"b", "bootstrap-server"}, Usage: "its `HOST:PORT` for Kafka clients instead; it takes none before it is ready"},
 			&cli.BoolFlag{Name: "live", Usage: "ask only whether the process is alive (/healthz)"},
@@ -29,7 +29,7 @@ func healthCommand() *cli.Command {
 			if _, err := arguments(c, 0, 0, ""); err != nil {
 				return err
 			}
-			a, err := accessOf(c)
+			a, err := connectorOf(c)
 			if err != nil {
 				return err
 			}
@@ -64,7 +64,7 @@ func healthCommand() *cli.Command {
 }
 
 // askHealth asks the broker at --brokers, or over HTTP.
-func askHealth(c *cli.Context, a *access, o operator, path string) (string, error) {
+func askHealth(c *cli.Context, a *connector, o operator, path string) (string, error) {
 	if c.String("brokers") != "" && !c.IsSet("http") {
 		cl, err := a.dial(c.Context, operatorTimeout)
 		if err != nil {

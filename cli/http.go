@@ -11,7 +11,7 @@ import (
 
 // httpOperator reaches the operator's API at an HTTP port: HOST:PORT, or with http:// or https:// before it. Without that it is encrypted if the Kafka
 // ports are.
-func (a *access) httpOperator(address string) (operator, error) {
+func (a *connector) httpOperator(address string) (operator, error) {
 	scheme, host, given := strings.Cut(address, "://")
 	if !given {
 		scheme, host = "http", address
@@ -26,7 +26,7 @@ func (a *access) httpOperator(address string) (operator, error) {
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.Proxy = nil
 	t.DisableKeepAlives = true // as the server does
-	o := operator{&http.Client{Transport: t, CheckRedirect: stay}, scheme + "://" + host, a}
+	o := operator{&http.Client{Transport: t, CheckRedirect: noRedirects}, scheme + "://" + host, a}
 	if scheme == "http" {
 		return o, nil
 	}
@@ -35,7 +35,7 @@ func (a *access) httpOperator(address string) (operator, error) {
 		return operator{}, usagef("%v", err)
 	}
 	if a.conf.LogsIn() { // never over http: the password would be seen
-		o.http.Transport = login{t, a.conf}
+		o.http.Transport = authTransport{t, a.conf}
 	}
 	return o, nil
 }
@@ -49,7 +49,7 @@ func codeOfStatus(status int) int {
 }
 
 // httpTLS is how to encrypt HTTP, also where the Kafka ports are not encrypted.
-func (a *access) httpTLS() (*tls.Config, error) {
+func (a *connector) httpTLS() (*tls.Config, error) {
 	if a.tls != nil {
 		return a.tls.Clone(), nil
 	}
@@ -58,14 +58,14 @@ func (a *access) httpTLS() (*tls.Config, error) {
 	return conf.TLS()
 }
 
-// login logs in with each request.
-type login struct {
+// authTransport logs in with each request.
+type authTransport struct {
 	http.RoundTripper
 	conf *clientconf.Config
 }
 
 // RoundTrip implements http.RoundTripper.
-func (l login) RoundTrip(r *http.Request) (*http.Response, error) {
+func (l authTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	if l.conf.Mechanism == "OAUTHBEARER" {
 		token, err := l.conf.Token()

@@ -8,7 +8,7 @@ import (
 // interruptible returns a reader that fails when ctx ends. A plain read from a terminal or a pipe would block the command until the next line. Its
 // goroutine stays in that read until the process ends.
 func interruptible(ctx context.Context, in io.Reader) io.Reader {
-	r := &aheadReader{ctx: ctx, chunks: make(chan chunk)}
+	r := &interruptibleReader{ctx: ctx, chunks: make(chan chunk)}
 	go func() {
 		for {
 			b := make([]byte, 64<<10)
@@ -31,13 +31,13 @@ type chunk struct {
 	err  error
 }
 
-type aheadReader struct {
+type interruptibleReader struct {
 	ctx    context.Context
 	chunks chan chunk
 	now    chunk
 }
 
-func (r *aheadReader) Read(p []byte) (int, error) {
+func (r *interruptibleReader) Read(p []byte) (int, error) {
 	for len(r.now.data) == 0 {
 		if r.now.err != nil {
 			return 0, r.now.err

@@ -21,34 +21,34 @@ func decodeDocument(b []byte, out any) error {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	if err := d.Decode(out); err != nil {
-		return placed(b, err)
+		return withLocation(b, err)
 	}
 	if rest := b[d.InputOffset():]; len(bytes.TrimSpace(rest)) > 0 {
-		return fmt.Errorf("%s: something follows behind the end: %q", place(b, len(b)-len(bytes.TrimLeft(rest, " \t\r\n"))), shortened(strings.TrimSpace(string(rest))))
+		return fmt.Errorf("%s: something follows behind the end: %q", location(b, len(b)-len(bytes.TrimLeft(rest, " \t\r\n"))), truncate(strings.TrimSpace(string(rest))))
 	}
 	return nil
 }
 
-// placed adds line and column to an error of encoding/json.
-func placed(b []byte, err error) error {
+// withLocation adds line and column to an error of encoding/json.
+func withLocation(b []byte, err error) error {
 	var syntax *json.SyntaxError
 	var kind *json.UnmarshalTypeError
 	switch name, unknown := strings.CutPrefix(err.Error(), "json: unknown field "); {
 	case errors.Is(err, io.EOF):
 		return errors.New("the file is empty")
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return fmt.Errorf("%s: the file ends too early", place(b, len(b)))
+		return fmt.Errorf("%s: the file ends too early", location(b, len(b)))
 	case errors.As(err, &syntax):
 		at := max(int(syntax.Offset)-1, 0)
-		return fmt.Errorf("%s: %w%s", place(b, at), err, syntaxHint(b, at))
+		return fmt.Errorf("%s: %w%s", location(b, at), err, syntaxHint(b, at))
 	case errors.As(err, &kind):
 		field := kind.Field
 		if field == "" {
 			field = "the document"
 		}
-		return fmt.Errorf("%s: %s is a %s, and must be %s", place(b, max(int(kind.Offset)-1, 0)), field, kind.Value, kindName(kind))
+		return fmt.Errorf("%s: %s is a %s, and must be %s", location(b, max(int(kind.Offset)-1, 0)), field, kind.Value, kindName(kind))
 	case unknown:
-		return fmt.Errorf("%s: the field %s is not known", place(b, max(bytes.Index(b, []byte(name)), 0)), name)
+		return fmt.Errorf("%s: the field %s is not known", location(b, max(bytes.Index(b, []byte(name)), 0)), name)
 	}
 	return err
 }
@@ -84,8 +84,8 @@ func syntaxHint(b []byte, at int) string {
 	return ""
 }
 
-// place returns line and column of an offset, as editors count them.
-func place(b []byte, at int) string {
+// location returns line and column of an offset, as editors count them.
+func location(b []byte, at int) string {
 	before := b[:min(at, len(b))]
 	line := 1 + bytes.Count(before, []byte("\n"))
 	return fmt.Sprintf("line %d, column %d", line, 1+len([]rune(string(before[bytes.LastIndexByte(before, '\n')+1:]))))

@@ -246,7 +246,7 @@ func TestCertificateWithoutSANIsExplained(t *testing.T) {
 func TestByteOrderMarkIsNoPartOfAPassword(t *testing.T) {
 	app := &cli.App{Reader: strings.NewReader("\uFEFFtulip-42\r\n")}
 	c := cli.NewContext(app, nil, nil)
-	if got, err := passwordIn(c); got != "tulip-42" || err != nil {
+	if got, err := readPasswordFromStdin(c); got != "tulip-42" || err != nil {
 		t.Errorf("%q, %v", got, err)
 	}
 }

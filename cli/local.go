@@ -31,7 +31,7 @@ func withUsers(c *cli.Context, f func(ctx context.Context, adm *kadm.Client) err
 		if c.IsSet("data-dir") {
 			return usagef("--data-dir needs --local")
 		}
-		return withAdmin(c, f)
+		return withKadm(c, f)
 	}
 	socket, err := findSocket(c.String("data-dir"))
 	if err != nil {
@@ -70,7 +70,7 @@ func findSocket(dir string) (string, error) {
 
 // dialLocal connects to a broker's socket. The client takes every broker's address for it, so the one broker gets all requests.
 func dialLocal(ctx context.Context, socket string, timeout time.Duration) (*kgo.Client, error) {
-	a := &access{seeds: []string{socket}, conf: &clientconf.Config{}}
+	a := &connector{seeds: []string{socket}, conf: &clientconf.Config{}}
 	cl, err := a.dial(ctx, timeout, kgo.SeedBrokers(defaultBrokers), kgo.Dialer(func(ctx context.Context, _, _ string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()

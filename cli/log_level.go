@@ -25,7 +25,7 @@ func logLevelCommand() *cli.Command {
 const rootLogger = "root"
 
 // loggerTargets are the brokers of --broker, or all that are up.
-func loggerTargets(ctx context.Context, c *cli.Context, adm adminClient) ([]operations.ConfigTarget, error) {
+func loggerTargets(ctx context.Context, c *cli.Context, adm operations.Client) ([]operations.ConfigTarget, error) {
 	var out []operations.ConfigTarget
 	for _, id := range c.IntSlice("broker") {
 		out = append(out, operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeBrokerLogger, Name: fmt.Sprint(id)})
@@ -70,7 +70,7 @@ func logLevelListCommand() *cli.Command {
 			if _, err := arguments(c, 0, 0, ""); err != nil {
 				return err
 			}
-			return withBoth(c, func(ctx context.Context, adm adminClient) error {
+			return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				targets, err := loggerTargets(ctx, c, adm)
 				if err != nil {
 					return err
@@ -118,7 +118,7 @@ func logLevelSetCommand() *cli.Command {
 				}
 				changes = append(changes, operations.SettingChange{Name: logger, Value: value})
 			}
-			return withBoth(c, func(ctx context.Context, adm adminClient) error {
+			return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				targets, err := loggerTargets(ctx, c, adm)
 				if err != nil {
 					return err

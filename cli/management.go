@@ -93,8 +93,8 @@ func manage(c *cli.Context, method, path string, body, out any) (status int, err
 	return status, err
 }
 
-// missing replaces the answer "not found" by what is missing and which command shows what there is.
-func missing(err error, what string) error {
+// replaceNotFound replaces the answer "not found" by what is missing and which command shows what there is.
+func replaceNotFound(err error, what string) error {
 	if r, ok := errors.AsType[*refusal](err); ok && r.status == http.StatusNotFound && r.Reason == "Not Found" {
 		return errorf(exitNotFound, "%s", what)
 	}

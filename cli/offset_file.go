@@ -26,7 +26,7 @@ type fileOffset struct {
 	Offset    int64  `json:"offset"`
 	Metadata  string `json:"metadata,omitempty"` // what the group committed with the offset
 
-	place string // in the file
+	location string // in the file
 }
 
 // readOffsetFile reads the offsets of a group. If the file has several groups, only the lines of this one count.
@@ -61,9 +61,9 @@ func readOffsetFile(c *cli.Context, name, group string) ([]kadm.Offset, error) {
 		}
 		key := fmt.Sprintf("%s:%d", r.Topic, r.Partition)
 		if first, twice := seen[key]; twice {
-			return fail(fmt.Errorf("%s: %s is there already: %s", r.place, key, first))
+			return fail(fmt.Errorf("%s: %s is there already: %s", r.location, key, first))
 		}
-		seen[key] = r.place
+		seen[key] = r.location
 		offsets = append(offsets, kadm.Offset{Topic: r.Topic, Partition: r.Partition, At: r.Offset, Metadata: r.Metadata})
 	}
 	if len(offsets) == 0 && len(rows) > 0 {
@@ -99,7 +99,7 @@ func parseJSONOffsets(b []byte) ([]fileOffset, error) {
 		list = slices.Concat(object.Offsets, object.Partitions)
 	}
 	if err != nil {
-		return nil, placed(b, err)
+		return nil, withLocation(b, err)
 	}
 	var rows []fileOffset
 	at := 0
@@ -117,15 +117,15 @@ func parseJSONOffsets(b []byte) ([]fileOffset, error) {
 		}
 		switch {
 		case err != nil:
-			return nil, placed(b, err)
+			return nil, withLocation(b, err)
 		case o.Topic == nil || *o.Topic == "":
-			return nil, fmt.Errorf("%s: topic is missing", place(b, at))
+			return nil, fmt.Errorf("%s: topic is missing", location(b, at))
 		case o.Partition == nil || *o.Partition < 0:
-			return nil, fmt.Errorf("%s: partition is missing", place(b, at))
+			return nil, fmt.Errorf("%s: partition is missing", location(b, at))
 		case o.Offset == nil || *o.Offset < 0:
-			return nil, fmt.Errorf("%s: offset is missing", place(b, at))
+			return nil, fmt.Errorf("%s: offset is missing", location(b, at))
 		}
-		rows = append(rows, fileOffset{o.Group, *o.Topic, *o.Partition, *o.Offset, o.Metadata, place(b, at)})
+		rows = append(rows, fileOffset{o.Group, *o.Topic, *o.Partition, *o.Offset, o.Metadata, location(b, at)})
 		at += len(entry)
 	}
 	return rows, nil
@@ -193,13 +193,13 @@ func parseRow(r *csv.Reader, columns, fields []string) (fileOffset, error) {
 		line, column := r.FieldPos(field)
 		return fmt.Sprintf("line %d, column %d", line, column)
 	}
-	row := fileOffset{place: place(0)}
+	row := fileOffset{location: place(0)}
 	for i, name := range columns {
 		if i >= len(fields) {
 			if name != "topic" && name != "partition" && name != "offset" {
 				continue
 			}
-			return row, fmt.Errorf("%s: %s is missing: a line is %s", row.place, name, strings.Join(columns, ","))
+			return row, fmt.Errorf("%s: %s is missing: a line is %s", row.location, name, strings.Join(columns, ","))
 		}
 		var err error
 		switch name {

@@ -32,19 +32,19 @@ func httpFlag() cli.Flag {
 }
 
 // operatorFlags are those of a command that only uses the operator's API.
-func operatorFlags(own ...cli.Flag) []cli.Flag { return append(withAccess(own), httpFlag()) }
+func operatorFlags(own ...cli.Flag) []cli.Flag { return append(withConnectFlags(own), httpFlag()) }
 
 // operator sends requests to the operator's API.
 type operator struct {
 	http *http.Client
 	root string // of the URLs: http://HOST:PORT
-	// access says how an HTTP port was reached; nil: inside Kafka's protocol.
-	access *access
+	// connector says how an HTTP port was reached; nil: inside Kafka's protocol.
+	connector *connector
 }
 
 // withOperator runs f with the API at --http or --brokers.
 func withOperator(c *cli.Context, f func(o operator) error) error {
-	a, err := accessOf(c)
+	a, err := connectorOf(c)
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func withOperator(c *cli.Context, f func(o operator) error) error {
 		defer cl.Close()
 		return f(kafkaOperator(cl))
 	}
-	if o, ok := operatorBeside(c.Context, c); ok {
+	if o, ok := fallbackOperator(c.Context, c); ok {
 		return f(o)
 	}
 	return err
@@ -75,13 +75,13 @@ func kafkaOperator(cl *kgo.Client) operator { return brokerOperator(cl, kafka.An
 
 // brokerOperator asks the broker with an id, or kafka.AnyBroker.
 func brokerOperator(cl *kgo.Client, id string) operator {
-	return operator{&http.Client{Transport: operations.Transport{Kafka: cl}, CheckRedirect: stay}, "http://" + id, nil}
+	return operator{&http.Client{Transport: operations.Transport{Kafka: cl}, CheckRedirect: noRedirects}, "http://" + id, nil}
 }
 
-// operatorBeside finds the HTTP server of a broker that takes no Kafka clients, as it does while it knows no controller: the one at
+// fallbackOperator finds the HTTP server of a broker that takes no Kafka clients, as it does while it knows no controller: the one at
 // --http, or the one on the default port where --brokers has the default port.
-func operatorBeside(ctx context.Context, c *cli.Context) (operator, bool) {
-	a, err := accessOf(c)
+func fallbackOperator(ctx context.Context, c *cli.Context) (operator, bool) {
+	a, err := connectorOf(c)
 	if err != nil {
 		return operator{}, false
 	}
@@ -105,8 +105,8 @@ func operatorBeside(ctx context.Context, c *cli.Context) (operator, bool) {
 	return operator{}, false
 }
 
-// stay does not follow redirects: what another path does was not asked for.
-func stay(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+// noRedirects does not follow redirects: what another path does was not asked for.
+func noRedirects(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 
 // do makes one HTTP request and returns at most limit bytes of the answer. With consent, the name of a header that says yes, the broker may
 // change something.

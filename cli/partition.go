@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 func partitionCommand() *cli.Command {
@@ -181,9 +182,9 @@ func recoverPartitions(c *cli.Context) error {
 		}
 	}
 	if err == nil && refused > 0 {
-		count := plural(refused, "partition")
+		count := words.Plural(refused, "partition")
 		if refused < len(plans) {
-			count = fmt.Sprintf("%d of %s", refused, plural(len(plans), "partition"))
+			count = fmt.Sprintf("%d of %s", refused, words.Plural(len(plans), "partition"))
 		}
 		err = errorf(exitFailed, "%s cannot be recovered now", count)
 	}
@@ -217,7 +218,7 @@ func printPlans(c *cli.Context, plans []*cluster.RecoveryPlan) error {
 		return err
 	}
 	if chosen > 0 {
-		fmt.Fprintf(w, "\nChosen for %s, which will be led in a moment: balsa partition list --unhealthy\n", plural(chosen, "partition"))
+		fmt.Fprintf(w, "\nChosen for %s, which will be led in a moment: balsa partition list --unhealthy\n", words.Plural(chosen, "partition"))
 	}
 	if open > 0 {
 		fmt.Fprintf(w, "\nWhat was written to these partitions from that offset on would be lost, and had not reached the broker named. NOT HEARD counts replicas that\n"+

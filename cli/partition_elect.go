@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -26,7 +27,7 @@ func partitionElectCommand() *cli.Command {
 			"  balsa partition elect-leader orders:3",
 		Flags: clientFlags(outputFlag()),
 		Action: func(c *cli.Context) error {
-			return withBoth(c, func(ctx context.Context, adm adminClient) error {
+			return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				var set kadm.TopicsSet
 				for _, a := range c.Args().Slice() {
 					topic, part, err := operations.TopicPartition(a)
@@ -42,7 +43,7 @@ func partitionElectCommand() *cli.Command {
 						return err
 					}
 					if d := details[topic]; d.Err != nil {
-						return brokerError(topic, d.Err, "")
+						return operations.BrokerError(topic, d.Err, "")
 					}
 					for p := range details[topic].Partitions {
 						set.Add(topic, p)
@@ -54,7 +55,7 @@ func partitionElectCommand() *cli.Command {
 	}
 }
 
-func electLeaders(ctx context.Context, c *cli.Context, adm adminClient, set kadm.TopicsSet) error {
+func electLeaders(ctx context.Context, c *cli.Context, adm operations.Client, set kadm.TopicsSet) error {
 	results, err := adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, set)
 	if err != nil {
 		return err
@@ -73,7 +74,7 @@ func electLeaders(ctx context.Context, c *cli.Context, adm adminClient, set kadm
 				out.Status = "leads already"
 			case r.Err != nil:
 				out.Status = "failed"
-				failures = append(failures, brokerError(fmt.Sprintf("%s:%d", topic, p), r.Err, r.ErrMessage))
+				failures = append(failures, operations.BrokerError(fmt.Sprintf("%s:%d", topic, p), r.Err, r.ErrMessage))
 			}
 			list = append(list, out)
 		}
@@ -98,9 +99,9 @@ func electLeaders(ctx context.Context, c *cli.Context, adm adminClient, set kadm
 	return errors.Join(append(failures, err)...)
 }
 
-// handOver elects a partition's new preferred replica. The leader answers that no election is needed until it knows that another replica is
+// transferLeadership elects a partition's new preferred replica. The leader answers that no election is needed until it knows that another replica is
 // preferred, and for a moment there is no leader. handOver therefore tries for some seconds. The caller's own election reports what is still wrong then.
-func handOver(ctx context.Context, adm adminClient, m *operations.Move, set kadm.TopicsSet) error {
+func transferLeadership(ctx context.Context, adm operations.Client, m *operations.Move, set kadm.TopicsSet) error {
 	for until := time.Now().Add(5 * time.Second); time.Now().Before(until); {
 		details, err := adm.ListTopicsWithInternal(ctx, m.Topic)
 		if err != nil {
@@ -141,7 +142,7 @@ func partitionTransferCommand() *cli.Command {
 				return usagef("%q is not TOPIC:PARTITION", args[0])
 			}
 			to := int32(c.Int("to"))
-			return withBoth(c, func(ctx context.Context, adm adminClient) error {
+			return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				plan, err := operations.CompletePlan(ctx, adm, nil, args, []int32{to})
 				if err != nil {
 					return err
@@ -149,7 +150,7 @@ func partitionTransferCommand() *cli.Command {
 				m := &plan[0]
 				i := slices.Index(m.From, to)
 				if i < 0 {
-					return fmt.Errorf("broker %d holds no replica of %s, which is on %s", to, m.Name(), joinInts(m.From))
+					return fmt.Errorf("broker %d holds no replica of %s, which is on %s", to, m.Name(), words.Ints(m.From))
 				}
 				moving, err := operations.ListReassignments(ctx, adm)
 				if err != nil {
@@ -166,7 +167,7 @@ func partitionTransferCommand() *cli.Command {
 					if err := operations.CarryOut(kadm.ForbidAlterRf(ctx), adm, plan); err != nil {
 						return err
 					}
-					if err := handOver(ctx, adm, m, set); err != nil {
+					if err := transferLeadership(ctx, adm, m, set); err != nil {
 						return err
 					}
 				}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -24,7 +25,7 @@ func partitionListCommand() *cli.Command {
 			outputFlag(),
 		),
 		Action: func(c *cli.Context) error {
-			return withBoth(c, func(ctx context.Context, adm adminClient) error {
+			return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				states, err := operations.PartitionStates(ctx, adm, c.Args().Slice())
 				if c.Bool("unhealthy") {
 					states = slices.DeleteFunc(states, func(s operations.PartitionState) bool { return s.Health == "ok" })
@@ -32,8 +33,8 @@ func partitionListCommand() *cli.Command {
 				var rows [][]string
 				for _, s := range states {
 					rows = append(rows, []string{
-						s.Topic, strconv.Itoa(int(s.Partition)), nodeText(s.Leader), joinInts(s.Replicas), joinInts(s.InSync),
-						offsetText(s.Start), offsetText(s.End), s.SizeText(s.Leader), s.Health,
+						s.Topic, strconv.Itoa(int(s.Partition)), nodeText(s.Leader), words.Ints(s.Replicas), words.Ints(s.InSync),
+						optionalNumber(s.Start), optionalNumber(s.End), s.SizeText(s.Leader), s.Health,
 					})
 				}
 				header := []string{"TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN-SYNC", "START", "END", "SIZE", "HEALTH"}
@@ -68,7 +69,7 @@ func partitionDescribeCommand() *cli.Command {
 				wanted[fmt.Sprintf("%s:%d", topic, part)] = true
 			}
 			slices.Sort(topics)
-			return withBoth(c, func(ctx context.Context, adm adminClient) error {
+			return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				states, err := operations.PartitionStates(ctx, adm, slices.Compact(topics))
 				states = slices.DeleteFunc(states, func(s operations.PartitionState) bool { return !wanted[s.Name()] })
 				if err == nil && len(states) < len(wanted) {
@@ -110,7 +111,7 @@ func partitionDescribeCommand() *cli.Command {
 
 func printPartition(c *cli.Context, s operations.PartitionState) error {
 	fmt.Fprintf(c.App.Writer, "partition %s  leader %s  epoch %d  offsets %s to %s  %s\n\n", s.Name(), nodeText(s.Leader), s.Epoch,
-		offsetText(s.Start), offsetText(s.End), s.Health)
+		optionalNumber(s.Start), optionalNumber(s.End), s.Health)
 	var rows [][]string
 	for i, node := range s.Replicas {
 		state := "in sync"

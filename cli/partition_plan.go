@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/internal/text"
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -30,8 +31,8 @@ type partitionInPlan struct {
 	LogDirs   []string `json:"log_dirs"` // without effect: a broker has one
 }
 
-// readPlan reads a plan from a file, or from standard input for "-".
-func readPlan(c *cli.Context, file string) ([]operations.Move, error) {
+// readMoves reads a plan from a file, or from standard input for "-".
+func readMoves(c *cli.Context, file string) ([]operations.Move, error) {
 	in := c.App.Reader
 	if file != "-" {
 		f, err := os.Open(file)
@@ -43,7 +44,7 @@ func readPlan(c *cli.Context, file string) ([]operations.Move, error) {
 	}
 	b, err := io.ReadAll(io.LimitReader(in, maxPlanBytes+1))
 	if err == nil && len(b) > maxPlanBytes {
-		err = fmt.Errorf("the file is larger than %s", bytesText(maxPlanBytes))
+		err = fmt.Errorf("the file is larger than %s", words.Bytes(maxPlanBytes))
 	}
 	var moves []operations.Move
 	if err == nil {
@@ -86,7 +87,7 @@ func parsePlan(b []byte) ([]operations.Move, error) {
 			err = fmt.Errorf("%s stands there twice", m.Name())
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", place(b, at), err)
+			return nil, fmt.Errorf("%s: %w", location(b, at), err)
 		}
 		at += len(raw.Partitions[i])
 		seen[m.Name()] = true
@@ -112,7 +113,7 @@ func (p *partitionInPlan) move() (operations.Move, error) {
 }
 
 // checkMoves refuses what the cluster would refuse, so that a dry run says it too.
-func checkMoves(ctx context.Context, adm adminClient, plan []operations.Move) error {
+func checkMoves(ctx context.Context, adm operations.Client, plan []operations.Move) error {
 	v, err := operations.ViewNodes(ctx, adm)
 	if err != nil {
 		return err

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 func TestParsePlan(t *testing.T) {
@@ -15,7 +17,7 @@ func TestParsePlan(t *testing.T) {
 		"in UTF-16":        "\xFF\xFE" + strings.Join(strings.Split(plan, ""), "\x00") + "\x00",
 	} {
 		moves, err := parsePlan([]byte(in))
-		if err != nil || len(moves) != 1 || moves[0].Name() != "t:2" || joinInts(moves[0].To) != "1,3" {
+		if err != nil || len(moves) != 1 || moves[0].Name() != "t:2" || words.Ints(moves[0].To) != "1,3" {
 			t.Errorf("%s: %+v, %v", what, moves, err)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -83,11 +84,11 @@ func partitionReassign(c *cli.Context) error {
 	}
 	var plan []operations.Move
 	if file := c.String("file"); file != "" {
-		if plan, err = readPlan(c, file); err != nil {
+		if plan, err = readMoves(c, file); err != nil {
 			return err
 		}
 	}
-	return withBoth(c, func(ctx context.Context, adm adminClient) error {
+	return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		if c.Bool("cancel") && len(args) == 0 {
 			now, err := operations.ListReassignments(ctx, adm)
 			if err != nil {
@@ -117,12 +118,12 @@ func partitionReassign(c *cli.Context) error {
 			failed = th.CarryOut(ctx, adm, plan)
 		}
 		if i := slices.IndexFunc(plan, func(m operations.Move) bool { return len(m.To) == 2 && len(m.From) != 2 }); i >= 0 {
-			warnOfTwoReplicas(ctx, c, adm, plan[i].Name())
+			warnTwoReplicas(ctx, c, adm, plan[i].Name())
 		}
 		err = showText(c, plan, func(io.Writer) error { return printPlanOfMoves(c, plan) })
 		if err = errors.Join(failed, err); err != nil || !c.Bool("wait") || c.Bool("dry-run") {
 			if len(th.Brokers) > 0 {
-				fmt.Fprintf(c.App.ErrWriter, "The rate stays set on brokers %s until balsa partition reassign --remove-throttle.\n", joinInts(th.Brokers))
+				fmt.Fprintf(c.App.ErrWriter, "The rate stays set on brokers %s until balsa partition reassign --remove-throttle.\n", words.Ints(th.Brokers))
 			}
 			return err
 		}
@@ -138,11 +139,11 @@ func partitionReassign(c *cli.Context) error {
 
 // changeThrottle sets the rate of the current reassignments. 0 removes every throttle.
 func changeThrottle(c *cli.Context, rate int64) error {
-	return withBoth(c, func(ctx context.Context, adm adminClient) error {
+	return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		if rate == 0 {
 			topics, brokers, err := operations.RemoveThrottle(ctx, adm)
 			if err == nil {
-				_, err = fmt.Fprintf(c.App.Writer, "removed from %d topics and brokers %s\n", topics, joinInts(brokers))
+				_, err = fmt.Fprintf(c.App.Writer, "removed from %d topics and brokers %s\n", topics, words.Ints(brokers))
 			}
 			return err
 		}
@@ -157,7 +158,7 @@ func changeThrottle(c *cli.Context, rate int64) error {
 		if err := th.Set(ctx, adm, rate); err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(c.App.Writer, "%s/s on brokers %s\n", bytesText(rate), joinInts(th.Brokers))
+		_, err = fmt.Fprintf(c.App.Writer, "%s/s on brokers %s\n", words.Bytes(rate), words.Ints(th.Brokers))
 		return err
 	})
 }
@@ -165,11 +166,11 @@ func changeThrottle(c *cli.Context, rate int64) error {
 func printPlanOfMoves(c *cli.Context, plan []operations.Move) error {
 	var rows [][]string
 	for _, m := range plan {
-		to := joinInts(m.To)
+		to := words.Ints(m.To)
 		if m.To == nil {
 			to = "(as before)"
 		}
-		rows = append(rows, []string{m.Topic, strconv.Itoa(int(m.Partition)), joinInts(m.From), to, m.Error})
+		rows = append(rows, []string{m.Topic, strconv.Itoa(int(m.Partition)), words.Ints(m.From), to, m.Error})
 	}
 	return printTable(c.App.Writer, []string{"TOPIC", "PARTITION", "FROM", "TO", ""}, rows)
 }
@@ -186,7 +187,7 @@ func partitionReassignmentsCommand() *cli.Command {
 			if _, err := arguments(c, 0, 0, ""); err != nil {
 				return err
 			}
-			return withBoth(c, func(ctx context.Context, adm adminClient) error {
+			return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				if c.Bool("watch") {
 					return watchReassignments(c, adm, nil)
 				}

@@ -115,11 +115,11 @@ func TestMoveThatEndsElsewhere(t *testing.T) {
 	}
 	has := details["orders"].Partitions[0].Replicas
 	for _, plan := range [][]operations.Move{nil, {{Topic: "orders", To: has}}, {{Topic: "orders"}}} {
-		if elsewhere, err := missed(t.Context(), adm, plan); err != nil || elsewhere != nil {
+		if elsewhere, err := verifyMoves(t.Context(), adm, plan); err != nil || elsewhere != nil {
 			t.Errorf("%+v: %v, %v", plan, elsewhere, err)
 		}
 	}
-	if elsewhere, err := missed(t.Context(), adm, []operations.Move{{Topic: "orders", To: []int32{has[0] + 1}}}); err != nil || elsewhere == nil {
+	if elsewhere, err := verifyMoves(t.Context(), adm, []operations.Move{{Topic: "orders", To: []int32{has[0] + 1}}}); err != nil || elsewhere == nil {
 		t.Errorf("%v, %v", elsewhere, err)
 	}
 }

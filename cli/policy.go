@@ -13,6 +13,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func policyCommand() *cli.Command {
@@ -51,8 +53,8 @@ func policyListCommand() *cli.Command {
 				Queues []string `json:"queues"`
 			}
 			all := []listed{}
-			if _, err := manage(c, http.MethodGet, apiPath("policies", c.String("vhost")), nil, &all); err != nil {
-				return missing(err, noVHost(c))
+			if _, err := manage(c, http.MethodGet, operations.APIPath("policies", c.String("vhost")), nil, &all); err != nil {
+				return replaceNotFound(err, noVHost(c))
 			}
 			queues, err := queuesOfVHost(c, c.String("vhost"))
 			if err != nil {
@@ -71,8 +73,8 @@ func policyListCommand() *cli.Command {
 }
 
 func queuesOfVHost(c *cli.Context, vhost string) (all []queueRow, err error) {
-	_, err = manage(c, http.MethodGet, apiPath("queues", vhost), nil, &all)
-	return all, missing(err, "there is no virtual host "+vhost+"; balsa vhost list shows those that exist")
+	_, err = manage(c, http.MethodGet, operations.APIPath("queues", vhost), nil, &all)
+	return all, replaceNotFound(err, "there is no virtual host "+vhost+"; balsa vhost list shows those that exist")
 }
 
 func queuesWithPolicy(queues []queueRow, policy string) []string {
@@ -141,7 +143,7 @@ func policySet(c *cli.Context) error {
 	return showText(c, result, func(w io.Writer) error {
 		line := p.Name + ": " + result.Status
 		if len(result.Queues) > 0 {
-			line += fmt.Sprintf("; it %s to %s: %s", verb, plural(len(result.Queues), "queue"), joined(result.Queues))
+			line += fmt.Sprintf("; it %s to %s: %s", verb, words.Plural(len(result.Queues), "queue"), shortList(result.Queues))
 		} else if p.ApplyTo != "exchanges" {
 			line += fmt.Sprintf("; it %s to no existing queue", verb)
 		}
@@ -181,9 +183,9 @@ func decodeExactly(text string, into any) bool {
 }
 
 func putPolicy(c *cli.Context, p *policyRow) (status string, applied []string, err error) {
-	code, err := manage(c, http.MethodPut, apiPath("policies", p.VHost, p.Name), p, nil)
+	code, err := manage(c, http.MethodPut, operations.APIPath("policies", p.VHost, p.Name), p, nil)
 	if err != nil {
-		return "", nil, missing(err, noVHost(c))
+		return "", nil, replaceNotFound(err, noVHost(c))
 	}
 	status = "replaced"
 	if code == http.StatusCreated {
@@ -206,8 +208,8 @@ func previewPolicy(c *cli.Context, p *policyRow) ([]string, error) {
 		return nil, err
 	}
 	var others []policyRow
-	if _, err := manage(c, http.MethodGet, apiPath("policies", p.VHost), nil, &others); err != nil {
-		return nil, missing(err, noVHost(c))
+	if _, err := manage(c, http.MethodGet, operations.APIPath("policies", p.VHost), nil, &others); err != nil {
+		return nil, replaceNotFound(err, noVHost(c))
 	}
 	queues, err := queuesOfVHost(c, p.VHost)
 	if err != nil {
@@ -254,14 +256,14 @@ func policyDeleteCommand() *cli.Command {
 		Action: func(c *cli.Context) error {
 			request := func(method string) func(string) (contents, error) {
 				return func(name string) (contents, error) {
-					_, err := manage(c, method, apiPath("policies", c.String("vhost"), name), nil, nil)
+					_, err := manage(c, method, operations.APIPath("policies", c.String("vhost"), name), nil, nil)
 					if exitCode(err) == exitNotFound {
 						err = errorf(exitNotFound, "there is no policy %s in virtual host %s; balsa policy list shows those that exist", name, c.String("vhost"))
 					}
 					return contents{}, err
 				}
 			}
-			return removal{noun: "policy", done: "deleted", look: request(http.MethodGet), remove: request(http.MethodDelete)}.run(c)
+			return removal{noun: "policy", done: "deleted", inspect: request(http.MethodGet), remove: request(http.MethodDelete)}.run(c)
 		},
 	}
 }

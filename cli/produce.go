@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 func produceCommand() *cli.Command {
@@ -95,7 +97,7 @@ func produce(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	source, err := recordSource(c, template)
+	source, err := newSource(c, template)
 	if err != nil {
 		return err
 	}
@@ -103,8 +105,8 @@ func produce(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	topic.asGiven = c.String("input") == "json" && !c.IsSet("partition")
-	refusals := &refusalLog{}
+	topic.explicitPartitions = c.String("input") == "json" && !c.IsSet("partition")
+	refusals := &retryLog{}
 	opts = append(opts,
 		kgo.WithLogger(refusals),
 		kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(20),
@@ -115,7 +117,7 @@ func produce(c *cli.Context) error {
 		opts = append(opts, kgo.AllowIdempotentProduceCancellation()) // otherwise the client waits for ever for a broker that died
 	}
 	if template.Partition >= 0 || c.String("input") == "json" {
-		opts = append(opts, kgo.RecordPartitioner(newGivenPartitioner()))
+		opts = append(opts, kgo.RecordPartitioner(newExplicitPartitioner()))
 	}
 	cl, err := connect(c, opts...)
 	if err != nil {
@@ -129,15 +131,15 @@ func produce(c *cli.Context) error {
 	stop()
 	records, bytes := s.acknowledged()
 	if err != nil {
-		return fmt.Errorf("%w (%s acknowledged)", topic.explain(err, refusals.last()), plural(int(records), "record"))
+		return fmt.Errorf("%w (%s acknowledged)", topic.explain(err, refusals.last()), words.Plural(int(records), "record"))
 	}
-	if note := source.note(); note != "" {
+	if note := source.warning(); note != "" {
 		fmt.Fprintf(c.App.ErrWriter, "balsa: %s\n", note)
 	}
 	if jsonOutput(c) {
 		return printJSON(c.App.Writer, map[string]any{"topic": args[0], "records": records, "bytes": bytes})
 	}
-	fmt.Fprintf(c.App.ErrWriter, "%s to %s\n", plural(int(records), "record"), args[0])
+	fmt.Fprintf(c.App.ErrWriter, "%s to %s\n", words.Plural(int(records), "record"), args[0])
 	return nil
 }
 
@@ -156,11 +158,11 @@ func recordTemplate(c *cli.Context, topic string) (kgo.Record, error) {
 
 // producedTopic holds the settings that decide which records a topic accepts.
 type producedTopic struct {
-	name      string
-	maxBytes  int32 // max.message.bytes: a larger batch is refused as a whole
-	compacted bool
-	inSync    string // min.insync.replicas
-	asGiven   bool   // each record names its partition
+	name               string
+	maxBytes           int32 // max.message.bytes: a larger batch is refused as a whole
+	compacted          bool
+	inSync             string // min.insync.replicas
+	explicitPartitions bool   // each record names its partition
 }
 
 // produceTopic asks for the topic's settings. A topic that does not exist yet will have the brokers' message.max.bytes. If nobody answers, the limit is

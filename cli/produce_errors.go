@@ -9,21 +9,23 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // explain adds to an error why the record was refused, and what to change.
 func (t *producedTopic) explain(err error, refusal string) error {
 	var at *lineError
-	silent := new(silentError)
+	silent := new(ackTimeoutError)
 	switch {
 	case errors.As(err, &at) && at.record != nil && strings.Contains(at.err.Error(), "invalid record partitioning choice"):
 		hint := ""
-		if t.asGiven {
+		if t.explicitPartitions {
 			hint = "; create the topic with more partitions, or spread the records anew with --partition -1"
 		}
 		return fmt.Errorf("line %d: %s has no partition %d%s", at.line, t.name, at.record.Partition, hint)
 	case errors.As(err, &at) && at.record != nil:
-		return fmt.Errorf("line %d: %w", at.line, brokerError(t.name, at.err, t.cause(at)))
+		return fmt.Errorf("line %d: %w", at.line, operations.BrokerError(t.name, at.err, t.cause(at)))
 	case errors.As(err, &silent) && refusal != "":
 		if strings.HasPrefix(refusal, kerr.NotEnoughReplicas.Message) && t.inSync != "" {
 			refusal += fmt.Sprintf("; %s needs %s in sync (min.insync.replicas), see balsa topic describe %s", t.name, t.inSync, t.name)
@@ -50,17 +52,17 @@ func (t *producedTopic) cause(at *lineError) string {
 	return ""
 }
 
-// refusalLog reads the client's log, and keeps the last error after which the client tried again. The client's own error says only that time is over.
-type refusalLog struct {
+// retryLog reads the client's log, and keeps the last error after which the client tried again. The client's own error says only that time is over.
+type retryLog struct {
 	mu     sync.Mutex
 	answer string
 }
 
-func (*refusalLog) Level() kgo.LogLevel { return kgo.LogLevelDebug }
+func (*retryLog) Level() kgo.LogLevel { return kgo.LogLevelDebug }
 
 var retryPattern = regexp.MustCompile(`retrying@[-0-9,]+\(([^)]*)`)
 
-func (l *refusalLog) Log(_ kgo.LogLevel, msg string, keyvals ...any) {
+func (l *retryLog) Log(_ kgo.LogLevel, msg string, keyvals ...any) {
 	if msg != "produced" {
 		return
 	}
@@ -75,7 +77,7 @@ func (l *refusalLog) Log(_ kgo.LogLevel, msg string, keyvals ...any) {
 	}
 }
 
-func (l *refusalLog) last() string {
+func (l *retryLog) last() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.answer

@@ -24,7 +24,7 @@ type jsonSource struct {
 	decoder *json.Decoder
 }
 
-func (s *jsonSource) note() string { return "" }
+func (s *jsonSource) warning() string { return "" }
 
 func (s *jsonSource) open(in io.Reader) error {
 	decoded, err := text.NewReader(in, "utf-8") // encoding/json would replace bytes that are not UTF-8
@@ -58,8 +58,8 @@ type headerInput struct {
 }
 
 func (s *jsonSource) next() (*kgo.Record, int, error) {
-	s.in.room = 2*s.limit + 1<<16 // base64 and escapes are longer than what they stand for
-	s.decoder.More()              // skips white space before the record
+	s.in.budget = 2*s.limit + 1<<16 // base64 and escapes are longer than what they stand for
+	s.decoder.More()                // skips white space before the record
 	line := s.in.lineAt(s.decoder.InputOffset())
 	var in recordInput
 	err := s.decoder.Decode(&in)
@@ -116,7 +116,7 @@ func bytesOf(what string, raw json.RawMessage, base64 []byte) ([]byte, error) {
 	}
 	var s string
 	if err := json.Unmarshal(raw, &s); err != nil {
-		return nil, fmt.Errorf("the %s is no text but %s; JSON in it must be quoted", what, shortened(string(raw)))
+		return nil, fmt.Errorf("the %s is no text but %s; JSON in it must be quoted", what, truncate(string(raw)))
 	}
 	return []byte(s), nil
 }
@@ -140,19 +140,19 @@ func timeOf(raw json.RawMessage) (time.Time, error) {
 
 // lineCounter maps offsets of its input to lines, and bounds the size of one record.
 type lineCounter struct {
-	in   io.Reader
-	room int // bytes that may still be read
-	read int64
-	ends []int64 // offsets behind line ends, from the one that lineAt was asked for last
-	line int     // of ends[0]
+	in     io.Reader
+	budget int // bytes that may still be read
+	read   int64
+	ends   []int64 // offsets behind line ends, from the one that lineAt was asked for last
+	line   int     // of ends[0]
 }
 
 func (c *lineCounter) Read(p []byte) (int, error) {
-	if c.room <= 0 {
+	if c.budget <= 0 {
 		return 0, errors.New("the record is longer than --max-line-bytes")
 	}
-	n, err := c.in.Read(p[:min(len(p), c.room)])
-	c.room -= n
+	n, err := c.in.Read(p[:min(len(p), c.budget)])
+	c.budget -= n
 	for i, b := range p[:n] {
 		if b == '\n' {
 			c.ends = append(c.ends, c.read+int64(i)+1)

@@ -23,15 +23,15 @@ type source interface {
 	open(in io.Reader) error
 	// next returns a record in memory of its own and the line where it begins; io.EOF is the end.
 	next() (r *kgo.Record, line int, err error)
-	// note returns a warning about the input for the end of the command, or "".
-	note() string
+	// warning returns a warning about the input for the end of the command, or "".
+	warning() string
 }
 
-// recordSource returns the source that the flags describe.
-func recordSource(c *cli.Context, template kgo.Record) (source, error) {
+// newSource returns the source that the flags describe.
+func newSource(c *cli.Context, template kgo.Record) (source, error) {
 	switch c.String("input") {
 	case "lines":
-		return linesOf(c, template)
+		return newLineSource(c, template)
 	case "json":
 	default:
 		return nil, usagef("--input is lines or json, not %q", c.String("input"))
@@ -44,8 +44,8 @@ func recordSource(c *cli.Context, template kgo.Record) (source, error) {
 	return &jsonSource{template: template, spread: c.IsSet("partition"), limit: c.Int("max-line-bytes")}, nil
 }
 
-// linesOf returns the source that makes a record of each line.
-func linesOf(c *cli.Context, template kgo.Record) (source, error) {
+// newLineSource returns the source that makes a record of each line.
+func newLineSource(c *cli.Context, template kgo.Record) (source, error) {
 	separator := unescape(c.String("key-separator"))
 	if c.IsSet("key") && separator != "" {
 		return nil, usagef("--key and --key-separator cannot be together: either all lines have one key, or each begins with its own")
@@ -84,11 +84,11 @@ type lineSource struct {
 	null      bool
 	limit     int
 
-	lines  *bufio.Reader
-	number int
-	blank  int   // the first of the blank lines at the end so far
-	odd    error // the first line that is not UTF-8
-	solid  bool  // the only line holds carriage returns
+	lines   *bufio.Reader
+	number  int
+	blank   int   // the first of the blank lines at the end so far
+	notUTF8 error // the first line that is not UTF-8
+	onlyCR  bool  // the only line holds carriage returns
 }
 
 func (s *lineSource) open(in io.Reader) error {
@@ -114,34 +114,34 @@ func (s *lineSource) next() (*kgo.Record, int, error) {
 		if blank && len(s.separator) > 0 {
 			continue // neither key nor value
 		}
-		s.look(line, blank)
+		s.inspect(line, blank)
 		r, err := s.record(line)
 		return r, s.number, err
 	}
 }
 
-// look collects what note warns of.
-func (s *lineSource) look(line []byte, blank bool) {
+// inspect collects what note warns of.
+func (s *lineSource) inspect(line []byte, blank bool) {
 	switch {
 	case !blank:
 		s.blank = 0
 	case s.blank == 0 && s.number > 1:
 		s.blank = s.number
 	}
-	s.solid = s.number == 1 && bytes.IndexByte(line, '\r') >= 0
-	if s.odd == nil && s.encoding == "" && !utf8.Valid(line) {
-		s.odd = fmt.Errorf("line %d is not UTF-8", s.number)
+	s.onlyCR = s.number == 1 && bytes.IndexByte(line, '\r') >= 0
+	if s.notUTF8 == nil && s.encoding == "" && !utf8.Valid(line) {
+		s.notUTF8 = fmt.Errorf("line %d is not UTF-8", s.number)
 	}
 }
 
-func (s *lineSource) note() string {
+func (s *lineSource) warning() string {
 	switch {
-	case s.solid:
+	case s.onlyCR:
 		return "the input is one line with carriage returns in it, and became one record; if these are its line ends: tr '\\r' '\\n'"
 	case s.blank > 0:
 		return fmt.Sprintf("the input ends in blank lines: line %d and what follows became empty records", s.blank)
-	case s.odd != nil:
-		return s.odd.Error() + ", and was sent as it is; --encoding names another encoding"
+	case s.notUTF8 != nil:
+		return s.notUTF8.Error() + ", and was sent as it is; --encoding names another encoding"
 	}
 	return ""
 }
@@ -152,7 +152,7 @@ func (s *lineSource) record(line []byte) (*kgo.Record, error) {
 	if len(s.separator) > 0 {
 		key, value, ok := bytes.Cut(line, s.separator)
 		if !ok {
-			return nil, fmt.Errorf("there is no %q (--key-separator) in %q", s.separator, shortened(string(line)))
+			return nil, fmt.Errorf("there is no %q (--key-separator) in %q", s.separator, truncate(string(line)))
 		}
 		r.Key, r.Value = key, value
 	}
@@ -162,8 +162,8 @@ func (s *lineSource) record(line []byte) (*kgo.Record, error) {
 	return &r, nil
 }
 
-// shortened cuts a text for an error message.
-func shortened(s string) string {
+// truncate cuts a text for an error message.
+func truncate(s string) string {
 	const most = 60
 	if len(s) <= most {
 		return s

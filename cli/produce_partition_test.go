@@ -9,7 +9,7 @@ import (
 // The client asks again for a record's partition when it begins a new batch, and has written its first choice into the record by then. That choice
 // is none of the user's: fewer partitions may have a leader now, and the records would all go to one.
 func TestPartitionerTakesOnlyTheUsersChoice(t *testing.T) {
-	p := newGivenPartitioner().ForTopic("orders")
+	p := newExplicitPartitioner().ForTopic("orders")
 	free := &kgo.Record{Partition: -1}
 	free.Context = toPartition(t.Context(), free)
 	free.Partition = 5

@@ -11,6 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 // sender sends records and tracks the result of each. The client's Flush does not do that: it ignores records that the client refuses before it buffers
@@ -132,22 +134,22 @@ func (s *sender) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 		waiting := s.waiting
 		s.mu.Unlock()
 		if silent {
-			cancel(&silentError{s.timeout, waiting})
+			cancel(&ackTimeoutError{s.timeout, waiting})
 			return
 		}
 	}
 }
 
-// silentError means that no acknowledgement came in time. The records may have been written nevertheless.
-type silentError struct {
+// ackTimeoutError means that no acknowledgement came in time. The records may have been written nevertheless.
+type ackTimeoutError struct {
 	timeout time.Duration
 	waiting int
 }
 
-func (e *silentError) Error() string {
-	return fmt.Sprintf("no record was acknowledged for %v, and %s may be lost", e.timeout, plural(e.waiting, "record"))
+func (e *ackTimeoutError) Error() string {
+	return fmt.Sprintf("no record was acknowledged for %v, and %s may be lost", e.timeout, words.Plural(e.waiting, "record"))
 }
-func (e *silentError) Unwrap() error { return kgo.ErrRecordTimeout }
+func (e *ackTimeoutError) Unwrap() error { return kgo.ErrRecordTimeout }
 
 // progress prints the progress every second on a terminal, after the first two seconds. The returned function stops it.
 func (s *sender) progress(c *cli.Context) func() {
@@ -165,7 +167,7 @@ func (s *sender) progress(c *cli.Context) func() {
 			case <-tick.C:
 				if elapsed := time.Since(start); elapsed >= 2*time.Second {
 					n, bytes := s.acknowledged()
-					fmt.Fprintf(unescaped(c.App.ErrWriter), "\r%d records, %s, %.0f records/s   ", n, bytesText(bytes), float64(n)/elapsed.Seconds())
+					fmt.Fprintf(unescaped(c.App.ErrWriter), "\r%d records, %s, %.0f records/s   ", n, words.Bytes(bytes), float64(n)/elapsed.Seconds())
 					shown = true
 				}
 			case <-done:

@@ -13,21 +13,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
 const (
-	watchPause = time.Second
-	// logPause is the time between two tables in a file, where nobody watches.
-	logPause = 10 * time.Second
+	watchInterval = time.Second
+	// logInterval is the time between two tables in a file, where nobody watches.
+	logInterval = 10 * time.Second
 )
 
-// metadataSettles is how long a broker may still answer with the replicas from before.
-const metadataSettles = 5 * time.Second
+// metadataLag is how long a broker may still answer with the replicas from before.
+const metadataLag = 5 * time.Second
 
 // watchReassignments shows the progress until all reassignments of the plan are done; a nil plan means every reassignment. It returns an error if a
 // partition ended on other brokers, because somebody cancelled its move or moved it again.
-func watchReassignments(c *cli.Context, adm adminClient, plan []operations.Move) error {
+func watchReassignments(c *cli.Context, adm operations.Client, plan []operations.Move) error {
 	of := map[string]bool{}
 	for _, m := range plan {
 		of[m.Name()] = true
@@ -42,7 +43,7 @@ func watchReassignments(c *cli.Context, adm adminClient, plan []operations.Move)
 		}
 		var elsewhere error
 		if err == nil && len(states) == 0 {
-			elsewhere, err = missed(ctx, adm, plan)
+			elsewhere, err = verifyMoves(ctx, adm, plan)
 		}
 		cancel()
 		var ke *kerr.Error
@@ -56,7 +57,7 @@ func watchReassignments(c *cli.Context, adm adminClient, plan []operations.Move)
 			if ended.IsZero() {
 				ended = time.Now()
 			}
-			if time.Since(ended) > metadataSettles {
+			if time.Since(ended) > metadataLag {
 				return elsewhere
 			}
 			err = elsewhere // asked again
@@ -68,7 +69,7 @@ func watchReassignments(c *cli.Context, adm adminClient, plan []operations.Move)
 				err = json.NewEncoder(c.App.Writer).Encode(seen)
 			case len(states) == 0:
 				_, err = fmt.Fprintln(c.App.Writer, "all reassignments are done")
-			case isTerminal(c.App.Writer) || time.Since(shown) >= logPause:
+			case isTerminal(c.App.Writer) || time.Since(shown) >= logInterval:
 				shown = time.Now()
 				if err = printProgress(c, seen); err == nil {
 					_, err = fmt.Fprintln(c.App.Writer)
@@ -81,13 +82,13 @@ func watchReassignments(c *cli.Context, adm adminClient, plan []operations.Move)
 		select {
 		case <-c.Context.Done():
 			return context.Cause(c.Context)
-		case <-time.After(watchPause):
+		case <-time.After(watchInterval):
 		}
 	}
 }
 
-// missed returns an error that names the partitions whose replicas are not on the planned brokers.
-func missed(ctx context.Context, adm adminClient, plan []operations.Move) (elsewhere, err error) {
+// verifyMoves returns an error that names the partitions whose replicas are not on the planned brokers.
+func verifyMoves(ctx context.Context, adm operations.Client, plan []operations.Move) (elsewhere, err error) {
 	if len(plan) == 0 {
 		return nil, nil
 	}
@@ -104,7 +105,7 @@ func missed(ctx context.Context, adm adminClient, plan []operations.Move) (elsew
 	for _, m := range plan {
 		// Replicas that are about to be removed may still follow the wanted ones.
 		if p, ok := details[m.Topic].Partitions[m.Partition]; m.To != nil && ok && !slices.Equal(p.Replicas[:min(len(p.Replicas), len(m.To))], m.To) {
-			all = append(all, fmt.Errorf("%s is on brokers %s, not %s: its move was cancelled, or followed by another", m.Name(), joinInts(p.Replicas), joinInts(m.To)))
+			all = append(all, fmt.Errorf("%s is on brokers %s, not %s: its move was cancelled, or followed by another", m.Name(), words.Ints(p.Replicas), words.Ints(m.To)))
 		}
 	}
 	return errors.Join(all...), nil
@@ -116,14 +117,14 @@ func printProgress(c *cli.Context, all []operations.Progress) error {
 	for _, p := range all {
 		rate, eta := "-", "-"
 		if p.PerSecond != nil {
-			rate = bytesText(int64(*p.PerSecond)) + "/s"
+			rate = words.Bytes(int64(*p.PerSecond)) + "/s"
 		}
 		if p.ETA != nil && *p.ETA < 1e9 {
 			eta = (time.Duration(math.Ceil(*p.ETA)) * time.Second).String()
 		}
 		rows = append(rows, []string{
-			p.Topic, strconv.Itoa(int(p.Partition)), joinInts(p.Adding), joinInts(p.Removing),
-			operations.ProgressBar(p.Copied, p.Copied+p.Left), bytesText(p.Left), rate, eta, p.State,
+			p.Topic, strconv.Itoa(int(p.Partition)), words.Ints(p.Adding), words.Ints(p.Removing),
+			operations.ProgressBar(p.Copied, p.Copied+p.Left), words.Bytes(p.Left), rate, eta, p.State,
 		})
 	}
 	return printTable(c.App.Writer, []string{"TOPIC", "PARTITION", "ADDING", "REMOVING", "PROGRESS", "LEFT", "RATE", "ETA", "STATE"}, rows)

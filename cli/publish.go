@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/amqp/client"
+	"github.com/balsa-broker/balsa/internal/words"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/message"
 )
@@ -117,7 +118,7 @@ func addDelay(c *cli.Context, p *wire.Properties) error {
 			return usagef("--delay is a time such as 5m")
 		}
 	case c.IsSet("at"):
-		at, err := readMoment(c, "at", c.String("at"))
+		at, err := readTime(c, "at", c.String("at"))
 		if err != nil {
 			return err
 		}
@@ -145,12 +146,12 @@ func publish(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	lines, err := linesOf(c, template)
+	lines, err := newLineSource(c, template)
 	if err != nil {
 		return err
 	}
 	p := newPublisher(c.Duration("timeout"))
-	cl, err := connectAMQP(c, client.Options{Confirmed: p.confirmed, Returned: p.returned, Blocked: p.isBlocked})
+	cl, err := connectAMQP(c, client.Options{Confirmed: p.confirmed, Returned: p.returned, Blocked: p.setBlocked})
 	if err != nil {
 		return err
 	}
@@ -180,15 +181,15 @@ func publish(c *cli.Context) error {
 		err = p.wait(c.Context, cl, 0) // without confirms a message may have come back just before the end
 	}
 	if err != nil {
-		return fmt.Errorf("%w (%s %s)", amqpError(err), plural(int(p.stored), "message"), fate)
+		return fmt.Errorf("%w (%s %s)", amqpError(err), words.Plural(int(p.stored), "message"), fate)
 	}
-	if note := lines.note(); note != "" {
+	if note := lines.warning(); note != "" {
 		fmt.Fprintf(c.App.ErrWriter, "balsa: %s\n", note)
 	}
 	if jsonOutput(c) {
 		return printJSON(c.App.Writer, map[string]any{"exchange": exchange, "messages": p.stored})
 	}
-	fmt.Fprintf(c.App.ErrWriter, "%s published\n", plural(int(p.stored), "message"))
+	fmt.Fprintf(c.App.ErrWriter, "%s published\n", words.Plural(int(p.stored), "message"))
 	return nil
 }
 
@@ -259,7 +260,7 @@ func (p *publisher) returned(_ string, m *client.Delivery) {
 	})
 }
 
-func (p *publisher) isBlocked(reason string) { p.change(func() { p.blocked = reason }) }
+func (p *publisher) setBlocked(reason string) { p.change(func() { p.blocked = reason }) }
 
 // run sends a message for each record of the input, and waits for the confirms.
 func (p *publisher) run(ctx context.Context, cl *client.Client, from source, in io.Reader, send func(*kgo.Record) (uint64, error)) error {
@@ -310,7 +311,7 @@ func (p *publisher) wait(ctx context.Context, cl *client.Client, most int64) err
 			if blocked != "" {
 				return errorf(exitFailed, "the broker takes no messages: %s", blocked)
 			}
-			return errorf(exitUnreachable, "no message was confirmed for %v, and %s may be lost; balsa cluster status shows what is wrong", p.timeout, plural(int(open), "message"))
+			return errorf(exitUnreachable, "no message was confirmed for %v, and %s may be lost; balsa cluster status shows what is wrong", p.timeout, words.Plural(int(open), "message"))
 		}
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func queueCommand() *cli.Command {
@@ -59,8 +61,8 @@ type consumerRow struct {
 	} `json:"channel_details"`
 }
 
-// numberText shows a count that may be missing.
-func numberText(n *int64) string {
+// optionalNumber shows a count that may be missing.
+func optionalNumber(n *int64) string {
 	if n == nil {
 		return "-"
 	}
@@ -91,8 +93,8 @@ func queueListCommand() *cli.Command {
 				return err
 			}
 			var all []queueRow
-			if _, err := manage(c, http.MethodGet, apiPath("queues", c.String("vhost")), nil, &all); err != nil {
-				return missing(err, fmt.Sprintf("there is no virtual host %s; balsa vhost list shows those that exist", c.String("vhost")))
+			if _, err := manage(c, http.MethodGet, operations.APIPath("queues", c.String("vhost")), nil, &all); err != nil {
+				return replaceNotFound(err, fmt.Sprintf("there is no virtual host %s; balsa vhost list shows those that exist", c.String("vhost")))
 			}
 			queues, rows := []queueRow{}, [][]string{}
 			for _, q := range all {
@@ -100,7 +102,7 @@ func queueListCommand() *cli.Command {
 					continue
 				}
 				queues = append(queues, q)
-				rows = append(rows, []string{q.Name, q.Type, numberText(q.Ready), numberText(q.Delayed), numberText(q.Held), numberText(q.Consumers), ageText(q.Oldest), q.State})
+				rows = append(rows, []string{q.Name, q.Type, optionalNumber(q.Ready), optionalNumber(q.Delayed), optionalNumber(q.Held), optionalNumber(q.Consumers), ageText(q.Oldest), q.State})
 			}
 			return show(c, queues, []string{"QUEUE", "TYPE", "READY", "DELAYED", "HELD", "CONSUMERS", "OLDEST", "STATE"}, rows)
 		},
@@ -134,10 +136,10 @@ func queueDescribeCommand() *cli.Command {
 			var all []description
 			for _, name := range names {
 				d := description{}
-				if _, err := manage(c, http.MethodGet, apiPath("queues", c.String("vhost"), name), nil, &d.queueRow); err != nil {
-					return missing(err, noQueue(c, name))
+				if _, err := manage(c, http.MethodGet, operations.APIPath("queues", c.String("vhost"), name), nil, &d.queueRow); err != nil {
+					return replaceNotFound(err, noQueue(c, name))
 				}
-				if _, err := manage(c, http.MethodGet, apiPath("queues", c.String("vhost"), name, "bindings"), nil, &d.Bindings); err != nil {
+				if _, err := manage(c, http.MethodGet, operations.APIPath("queues", c.String("vhost"), name, "bindings"), nil, &d.Bindings); err != nil {
 					return err
 				}
 				all = append(all, d)
@@ -167,7 +169,7 @@ func printQueue(w io.Writer, q *queueRow, bindings []bindingRow) error {
 		}
 	}
 	if q.Ready != nil {
-		fmt.Fprintf(w, "messages: %s ready, %s delayed, %s held; consumers: %s; oldest message: %s\n", numberText(q.Ready), numberText(q.Delayed), numberText(q.Held), numberText(q.Consumers), ageText(q.Oldest))
+		fmt.Fprintf(w, "messages: %s ready, %s delayed, %s held; consumers: %s; oldest message: %s\n", optionalNumber(q.Ready), optionalNumber(q.Delayed), optionalNumber(q.Held), optionalNumber(q.Consumers), ageText(q.Oldest))
 	}
 	if len(q.Arguments) > 0 {
 		fmt.Fprintf(w, "arguments: %s\n", oneLine(argumentsText(q.Arguments)))

@@ -11,6 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/amqp/client"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func queueDeclareCommand() *cli.Command {
@@ -52,7 +54,7 @@ func queueDeclareCommand() *cli.Command {
 			}
 			return eachNamed(c, "QUEUE", func(name string) (string, error) {
 				body := map[string]any{"durable": !c.Bool("transient"), "auto_delete": c.Bool("auto-delete"), "arguments": arguments}
-				return declaredBy(manage(c, http.MethodPut, apiPath("queues", c.String("vhost"), name), body, nil))
+				return declareStatus(manage(c, http.MethodPut, operations.APIPath("queues", c.String("vhost"), name), body, nil))
 			})
 		},
 	}
@@ -85,8 +87,8 @@ func queueArguments(c *cli.Context) (map[string]any, error) {
 	return arguments, nil
 }
 
-// declaredBy describes the answer to a PUT.
-func declaredBy(status int, err error) (string, error) {
+// declareStatus describes the answer to a PUT.
+func declareStatus(status int, err error) (string, error) {
 	if status == http.StatusCreated {
 		return "declared", err
 	}
@@ -123,9 +125,9 @@ func queuePeekCommand() *cli.Command {
 				Properties []byte `json:"properties"`
 				Body       []byte `json:"body"`
 			}
-			path := apiPath("queues", c.String("vhost"), args[0], "peek") + "?count=" + strconv.Itoa(c.Int("count"))
+			path := operations.APIPath("queues", c.String("vhost"), args[0], "peek") + "?count=" + strconv.Itoa(c.Int("count"))
 			if _, err := manage(c, http.MethodGet, path, nil, &messages); err != nil {
-				return missing(err, noQueue(c, args[0]))
+				return replaceNotFound(err, noQueue(c, args[0]))
 			}
 			for _, m := range messages {
 				err = errors.Join(err, show(&client.Delivery{Exchange: []byte(m.Exchange), RoutingKey: []byte(m.RoutingKey), Properties: m.Properties, Body: m.Body}))
@@ -169,8 +171,8 @@ func queueCancelCommand() *cli.Command {
 			var answer struct {
 				Cancelled int64 `json:"cancelled"`
 			}
-			if _, err := manage(c, http.MethodDelete, apiPath("queues", c.String("vhost"), args[0], "delayed")+"?"+query.Encode(), nil, &answer); err != nil {
-				return missing(err, noQueue(c, args[0]))
+			if _, err := manage(c, http.MethodDelete, operations.APIPath("queues", c.String("vhost"), args[0], "delayed")+"?"+query.Encode(), nil, &answer); err != nil {
+				return replaceNotFound(err, noQueue(c, args[0]))
 			}
 			if answer.Cancelled == 0 {
 				return errorf(exitNotFound, "queue %s has no such delayed message: its time may have come", args[0])
@@ -178,7 +180,7 @@ func queueCancelCommand() *cli.Command {
 			if jsonOutput(c) {
 				return printJSON(c.App.Writer, answer)
 			}
-			fmt.Fprintf(c.App.Writer, "%s cancelled\n", plural(int(answer.Cancelled), "message"))
+			fmt.Fprintf(c.App.Writer, "%s cancelled\n", words.Plural(int(answer.Cancelled), "message"))
 			return nil
 		},
 	}

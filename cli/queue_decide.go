@@ -49,7 +49,7 @@ func decisionCommand(decision, usage string) *cli.Command {
 
 func publishDecisions(c *cli.Context, queue string, ids []string, decision string) error {
 	p := newPublisher(c.Duration("timeout"))
-	cl, err := connectAMQP(c, client.Options{Confirmed: p.confirmed, Returned: p.returned, Blocked: p.isBlocked})
+	cl, err := connectAMQP(c, client.Options{Confirmed: p.confirmed, Returned: p.returned, Blocked: p.setBlocked})
 	if err != nil {
 		return err
 	}

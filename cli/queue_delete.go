@@ -7,6 +7,9 @@ import (
 	"strconv"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func queueDeleteCommand() *cli.Command {
@@ -26,14 +29,14 @@ func queueDeleteCommand() *cli.Command {
 			query := url.Values{"if-empty": {strconv.FormatBool(c.Bool("if-empty"))}, "if-unused": {strconv.FormatBool(c.Bool("if-unused"))}}
 			return removal{
 				noun: "queue", done: "deleted",
-				look:   func(name string) (contents, error) { return lookBeforeDeletion(c, name) },
-				remove: func(name string) (contents, error) { return removeMessages(c, name, "", query) },
+				inspect: func(name string) (contents, error) { return queueContents(c, name) },
+				remove:  func(name string) (contents, error) { return removeMessages(c, name, "", query) },
 			}.run(c)
 		},
 	}
 }
 
-func lookBeforeDeletion(c *cli.Context, name string) (contents, error) {
+func queueContents(c *cli.Context, name string) (contents, error) {
 	q, err := readQueue(c, name)
 	if err != nil || q.Ready == nil { // a stream has only a total
 		return contents{Messages: q.Total}, err
@@ -41,9 +44,9 @@ func lookBeforeDeletion(c *cli.Context, name string) (contents, error) {
 	n := contents{Messages: new(q.waiting() + orZero(q.Held)), Consumers: q.Consumers}
 	switch {
 	case c.Bool("if-empty") && q.waiting() > 0:
-		err = fmt.Errorf("queue %s would not be deleted, because it has %s", name, plural(int(q.waiting()), "message"))
+		err = fmt.Errorf("queue %s would not be deleted, because it has %s", name, words.Plural(int(q.waiting()), "message"))
 	case c.Bool("if-unused") && orZero(q.Consumers) > 0:
-		err = fmt.Errorf("queue %s would not be deleted, because it has %s", name, plural(int(*q.Consumers), "consumer"))
+		err = fmt.Errorf("queue %s would not be deleted, because it has %s", name, words.Plural(int(*q.Consumers), "consumer"))
 	}
 	return n, err
 }
@@ -59,7 +62,7 @@ func queuePurgeCommand() *cli.Command {
 		Action: func(c *cli.Context) error {
 			return removal{
 				noun: "queue", done: "purged",
-				look: func(name string) (contents, error) {
+				inspect: func(name string) (contents, error) {
 					q, err := readQueue(c, name)
 					if err != nil {
 						return contents{}, err
@@ -76,14 +79,14 @@ func queuePurgeCommand() *cli.Command {
 }
 
 func readQueue(c *cli.Context, name string) (q queueRow, err error) {
-	_, err = manage(c, http.MethodGet, apiPath("queues", c.String("vhost"), name), nil, &q)
-	return q, missing(err, noQueue(c, name))
+	_, err = manage(c, http.MethodGet, operations.APIPath("queues", c.String("vhost"), name), nil, &q)
+	return q, replaceNotFound(err, noQueue(c, name))
 }
 
 // removeMessages deletes a queue or its contents. The count is missing for a stream, and if the broker has an older version.
 func removeMessages(c *cli.Context, name, below string, query url.Values) (n contents, err error) {
 	query.Set("count", "true")
-	_, err = manage(c, http.MethodDelete, apiPath("queues", c.String("vhost"), name)+below+"?"+query.Encode(), nil, &n)
+	_, err = manage(c, http.MethodDelete, operations.APIPath("queues", c.String("vhost"), name)+below+"?"+query.Encode(), nil, &n)
 	if exitCode(err) == exitNotFound {
 		err = errorf(exitNotFound, "%s", noQueue(c, name))
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/queue"
 )
@@ -83,7 +84,7 @@ func searchQuery(c *cli.Context) (url.Values, error) {
 	}
 	for _, flag := range []string{"since", "until"} {
 		if c.IsSet(flag) {
-			at, err := readMoment(c, flag, c.String(flag))
+			at, err := readTime(c, flag, c.String(flag))
 			if err != nil {
 				return nil, err
 			}
@@ -115,22 +116,22 @@ func searchQueue(c *cli.Context, route string, atOnce int, text func(io.Writer, 
 				Cursor   string            `json:"cursor"`
 			}
 			query.Set("count", strconv.Itoa(min(c.Int("count")-len(all), atOnce)))
-			if _, err := o.manage(c.Context, http.MethodGet, apiPath("queues", c.String("vhost"), args[0], route)+"?"+query.Encode(), nil, &answer); err != nil {
-				return missing(err, noQueue(c, args[0]))
+			if _, err := o.manage(c.Context, http.MethodGet, operations.APIPath("queues", c.String("vhost"), args[0], route)+"?"+query.Encode(), nil, &answer); err != nil {
+				return replaceNotFound(err, noQueue(c, args[0]))
 			}
 			all, read = append(all, answer.Messages...), read+answer.Read
 			if answer.Cursor == "" {
 				return nil
 			}
 			if len(all) >= c.Int("count") {
-				fmt.Fprintf(c.App.ErrWriter, "balsa: there may be more than %s; --count shows them\n", plural(len(all), "message"))
+				fmt.Fprintf(c.App.ErrWriter, "balsa: there may be more than %s; --count shows them\n", words.Plural(len(all), "message"))
 				return nil
 			}
 			query.Set("cursor", answer.Cursor)
 		}
 	})
 	if len(all) == 0 && err == nil {
-		err = errorf(exitNotFound, "no such message in %s, among %s. %s", args[0], plural(read, "message"), settledHelp)
+		err = errorf(exitNotFound, "no such message in %s, among %s. %s", args[0], words.Plural(read, "message"), settledHelp)
 	}
 	if len(all) == 0 {
 		return err

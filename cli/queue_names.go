@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // A queue is stored in a topic, whose name differs from the queue's in a virtual host other than "/", and when Kafka does not allow the queue's name.
@@ -27,7 +28,7 @@ func acceptQueueNames(commands []*cli.Command) {
 		}
 		acceptQueueNames(command.Subcommands)
 		inArguments := strings.HasPrefix(strings.TrimLeft(command.ArgsUsage, "["), "TOPIC") && command.Name != "create"
-		flags := slices.DeleteFunc(slices.Clone(command.Flags), func(f cli.Flag) bool { return !strings.HasPrefix(wordFor(f), "TOPIC") })
+		flags := slices.DeleteFunc(slices.Clone(command.Flags), func(f cli.Flag) bool { return !strings.HasPrefix(flagPlaceholder(f), "TOPIC") })
 		if command.Action == nil || (!inArguments && len(flags) == 0) {
 			continue
 		}
@@ -63,7 +64,7 @@ func withTopicNames(c *cli.Context, inArguments bool, flags []cli.Flag) (*cli.Co
 		if repeated {
 			given = c.StringSlice(name)
 		}
-		topics, err := topicsOfNames(c, given, wordFor(f))
+		topics, err := topicsOfNames(c, given, flagPlaceholder(f))
 		if err != nil {
 			return nil, err
 		}
@@ -119,10 +120,10 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 		return name, nil
 	}
 	var q queueRow
-	_, err := manage(c, http.MethodGet, apiPath("queues", vhost, name), nil, &q)
+	_, err := manage(c, http.MethodGet, operations.APIPath("queues", vhost, name), nil, &q)
 	if err == nil && q.VHost != vhost {
 		// This is the plain topic VHOST.NAME. An older broker returns it even if the virtual host does not exist.
-		if _, absent := manage(c, http.MethodGet, apiPath("vhosts", vhost), nil, nil); exitCode(absent) == exitNotFound {
+		if _, absent := manage(c, http.MethodGet, operations.APIPath("vhosts", vhost), nil, nil); exitCode(absent) == exitNotFound {
 			err = absent
 		}
 	}
@@ -138,7 +139,7 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 		// No topic has this name, because it contains a slash. The queue's usual topic name might be that of an unrelated topic.
 		return vhost + "/" + name, nil
 	case elsewhere:
-		return "", missing(err, noQueue(c, name))
+		return "", replaceNotFound(err, noQueue(c, name))
 	case refused && r.status == http.StatusForbidden && meta.ValidateName(name) != nil:
 		return "", err
 	}
@@ -149,14 +150,14 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 func topicIfExists(c *cli.Context, name, fallback string) (string, error) {
 	if c.String("http") != "" { // the Kafka port may be out of reach; the list of queues includes plain topics
 		var all []queueRow
-		_, err := manage(c, http.MethodGet, apiPath("queues", meta.DefaultVHost)+"?columns=topic", nil, &all)
+		_, err := manage(c, http.MethodGet, operations.APIPath("queues", meta.DefaultVHost)+"?columns=topic", nil, &all)
 		if slices.ContainsFunc(all, func(q queueRow) bool { return q.Topic == name }) {
 			return name, nil
 		}
 		return fallback, err
 	}
 	topic := name
-	err := withAdmin(c, func(ctx context.Context, adm *kadm.Client) error {
+	err := withKadm(c, func(ctx context.Context, adm *kadm.Client) error {
 		details, err := adm.ListTopicsWithInternal(ctx, name)
 		if errors.Is(details[name].Err, kerr.UnknownTopicOrPartition) {
 			topic = fallback

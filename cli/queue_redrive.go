@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/queue"
 )
@@ -63,10 +64,10 @@ func redrive(c *cli.Context) error {
 	err = withOperator(c, func(o operator) (err error) {
 		all, err = operations.Redrive(c.Int64("count"), request, func(moved int64, answer *queue.Redriven) error {
 			if request["cursor"] != nil {
-				fmt.Fprintf(c.App.ErrWriter, "%s so far\n", plural(int(moved), "message"))
+				fmt.Fprintf(c.App.ErrWriter, "%s so far\n", words.Plural(int(moved), "message"))
 			}
-			_, err := o.manage(c.Context, http.MethodPost, apiPath("queues", c.String("vhost"), args[0], "redrive"), request, answer)
-			return missing(err, noQueue(c, args[0]))
+			_, err := o.manage(c.Context, http.MethodPost, operations.APIPath("queues", c.String("vhost"), args[0], "redrive"), request, answer)
+			return replaceNotFound(err, noQueue(c, args[0]))
 		})
 		return err
 	})
@@ -92,7 +93,7 @@ func printRedriven(w io.Writer, r *queue.Redriven, dry bool) {
 		moved = "would be moved"
 	}
 	for _, target := range sortedKeys(r.Targets) {
-		fmt.Fprintf(w, "%s %s to %s\n", plural(int(r.Targets[target]), "message"), moved, oneLine(target))
+		fmt.Fprintf(w, "%s %s to %s\n", words.Plural(int(r.Targets[target]), "message"), moved, oneLine(target))
 	}
 	if r.Moved == 0 {
 		fmt.Fprintf(w, "no message %s\n", moved)
@@ -102,9 +103,9 @@ func printRedriven(w io.Writer, r *queue.Redriven, dry bool) {
 		if l.Target != "" {
 			target = " to " + l.Target
 		}
-		fmt.Fprintf(w, "%s not moved%s: %s\n", plural(int(l.Count), "message"), oneLine(target), operations.LeftBecause(l))
+		fmt.Fprintf(w, "%s not moved%s: %s\n", words.Plural(int(l.Count), "message"), oneLine(target), operations.LeftBecause(l))
 	}
 	if r.Doubled > 0 {
-		fmt.Fprintf(w, "%s may also have gone to a consumer of the dead letters\n", plural(int(r.Doubled), "moved message"))
+		fmt.Fprintf(w, "%s may also have gone to a consumer of the dead letters\n", words.Plural(int(r.Doubled), "moved message"))
 	}
 }

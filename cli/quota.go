@@ -68,7 +68,7 @@ func newQuotaRow(e kadm.ClientQuotaEntity, quota string, value *float64, status 
 	return r
 }
 
-func number(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
+func formatNumber(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
 
 func quotaListCommand() *cli.Command {
 	return &cli.Command{
@@ -86,7 +86,7 @@ func quotaListCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return withAdmin(c, func(ctx context.Context, adm *kadm.Client) error {
+			return withKadm(c, func(ctx context.Context, adm *kadm.Client) error {
 				quotas, err := operations.DescribeQuotas(ctx, adm, entity, false)
 				if err != nil {
 					return err
@@ -95,7 +95,7 @@ func quotaListCommand() *cli.Command {
 				for _, q := range quotas {
 					for _, v := range q.Values {
 						rows = append(rows, newQuotaRow(q.Entity, v.Key, &v.Value, ""))
-						table = append(table, []string{operations.QuotaText(q.Entity), v.Key, number(v.Value)})
+						table = append(table, []string{operations.QuotaText(q.Entity), v.Key, formatNumber(v.Value)})
 					}
 				}
 				return show(c, rows, []string{"FOR", "QUOTA", "VALUE"}, table)
@@ -167,7 +167,7 @@ func changeQuotas(c *cli.Context, ops []kadm.AlterClientQuotaOp) error {
 	if len(entity) == 0 {
 		return usagef("say for whom: --user, --client, --ip, or --user-defaults, --client-defaults, --ip-defaults")
 	}
-	return withAdmin(c, func(ctx context.Context, adm *kadm.Client) error {
+	return withKadm(c, func(ctx context.Context, adm *kadm.Client) error {
 		quotas, err := operations.DescribeQuotas(ctx, adm, entity, true)
 		if err != nil {
 			return err
@@ -201,7 +201,7 @@ func changeQuotas(c *cli.Context, ops []kadm.AlterClientQuotaOp) error {
 		rows, table := []quotaRow{}, [][]string(nil)
 		for _, o := range ops {
 			value, done := &o.Value, status+"set"
-			text := number(o.Value)
+			text := formatNumber(o.Value)
 			if o.Remove {
 				value, done, text = nil, status+"removed", "-"
 			}

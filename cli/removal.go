@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 // removalHelp ends the first paragraph of the help of every command that uses removalFlags.
@@ -16,20 +18,20 @@ func removalFlags(own ...cli.Flag) []cli.Flag {
 	return append(own, yesFlag(), dryRunFlag(), outputFlag())
 }
 
-// wouldAsk reports whether a command that removes something by name has to ask first: a person can see the question and answer it.
-func wouldAsk(c *cli.Context) bool {
+// shouldPrompt reports whether a command that removes something by name has to ask first: a person can see the question and answer it.
+func shouldPrompt(c *cli.Context) bool {
 	return !c.Bool("yes") && !c.Bool("dry-run") && isTerminal(c.App.Reader) && isTerminal(c.App.ErrWriter)
 }
 
-// askToRemove lists what would be removed and asks for consent. With nothing to list it does not ask, and the command reports what is missing.
-func askToRemove(c *cli.Context, lines []string) (bool, error) {
+// confirmRemoval lists what would be removed and asks for consent. With nothing to list it does not ask, and the command reports what is missing.
+func confirmRemoval(c *cli.Context, lines []string) (bool, error) {
 	if len(lines) == 0 {
 		return true, nil
 	}
 	for _, line := range lines {
 		fmt.Fprintln(c.App.ErrWriter, oneLine(line))
 	}
-	return ask(c, c.App.ErrWriter, "Continue?")
+	return confirmOn(c, c.App.ErrWriter, "Continue?")
 }
 
 // contents counts what an object holds. Counts that do not apply, or that are not known, are nil.
@@ -59,7 +61,7 @@ func (n contents) text() string {
 		{n.Offsets, "offset"},
 	} {
 		if part.count != nil {
-			parts = append(parts, plural(int(*part.count), part.noun))
+			parts = append(parts, words.Plural(int(*part.count), part.noun))
 		}
 	}
 	if len(parts) == 0 {
@@ -74,12 +76,12 @@ func countOf[T any](list []T) *int64 { return new(int64(len(list))) }
 type removal struct {
 	noun string // queue
 	done string // deleted
-	// look returns what would be removed with an object. It fails if the object does not exist, or if a flag forbids its removal.
-	look func(name string) (contents, error)
+	// inspect returns what would be removed with an object. It fails if the object does not exist, or if a flag forbids its removal.
+	inspect func(name string) (contents, error)
 	// remove removes the object, and returns what was removed with it.
 	remove func(name string) (contents, error)
-	// alwaysAsks makes the command ask without a terminal, too.
-	alwaysAsks bool
+	// alwaysConfirm makes the command ask without a terminal, too.
+	alwaysConfirm bool
 }
 
 type removed struct {
@@ -95,14 +97,14 @@ func (r removal) run(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if wouldAsk(c) || (r.alwaysAsks && !c.Bool("yes") && !c.Bool("dry-run")) {
+	if shouldPrompt(c) || (r.alwaysConfirm && !c.Bool("yes") && !c.Bool("dry-run")) {
 		if ok, err := r.confirm(c, names); !ok {
 			return err
 		}
 	}
 	do, status := r.remove, r.done
 	if c.Bool("dry-run") {
-		do, status = r.look, "would be "+r.done
+		do, status = r.inspect, "would be "+r.done
 	}
 	results := []removed{}
 	var failures []error
@@ -122,7 +124,7 @@ func (r removal) run(c *cli.Context) error {
 func (r removal) confirm(c *cli.Context, names []string) (bool, error) {
 	var lines []string
 	for _, name := range names {
-		n, err := r.look(name)
+		n, err := r.inspect(name)
 		switch exitCode(err) {
 		case exitUnreachable, exitInterrupted, exitUsage:
 			return false, err
@@ -132,8 +134,8 @@ func (r removal) confirm(c *cli.Context, names []string) (bool, error) {
 		// After any other error the removal may still succeed, so the question names the object without its contents.
 		lines = append(lines, fmt.Sprintf("%s %s would be %s%s", r.noun, name, r.done, n.text()))
 	}
-	if len(lines) == 0 && r.alwaysAsks && !isTerminal(c.App.Reader) { // a script that lacks --yes fails, whatever exists
-		return ask(c, c.App.ErrWriter, "Continue?")
+	if len(lines) == 0 && r.alwaysConfirm && !isTerminal(c.App.Reader) { // a script that lacks --yes fails, whatever exists
+		return confirmOn(c, c.App.ErrWriter, "Continue?")
 	}
-	return askToRemove(c, lines)
+	return confirmRemoval(c, lines)
 }

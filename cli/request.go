@@ -47,7 +47,7 @@ func request(c *cli.Context) error {
 		return err
 	}
 	p := wire.Properties{ContentType: c.String("content-type"), ReplyTo: queue.ReplyTo, Headers: headerTable(template.Headers)}
-	lines, err := linesOf(c, template)
+	lines, err := newLineSource(c, template)
 	if err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func request(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	a := &asker{exchange: exchange, key: key, properties: p, answers: make(chan answer, 1), returned: make(chan struct{}, 1)}
+	a := &requester{exchange: exchange, key: key, properties: p, replies: make(chan reply, 1), returned: make(chan struct{}, 1)}
 	a.client, err = connectAMQP(c, client.Options{Delivered: a.delivered, Returned: func(string, *client.Delivery) { a.returned <- struct{}{} }})
 	if err != nil {
 		return err
@@ -65,22 +65,22 @@ func request(c *cli.Context) error {
 	return amqpError(errors.Join(err, closeAfter(a.client, err)))
 }
 
-// asker sends one request after the other.
-type asker struct {
+// requester sends one request after the other.
+type requester struct {
 	client        *client.Client
 	exchange, key string
 	properties    wire.Properties
-	answers       chan answer
+	replies       chan reply
 	returned      chan struct{}
 }
 
-type answer struct {
+type reply struct {
 	id      string // of the request
 	message client.Delivery
 }
 
 // delivered keeps a copy of an answer. One that comes late is not wanted any more, and makes room for the next.
-func (a *asker) delivered(m *client.Delivery) {
+func (a *requester) delivered(m *client.Delivery) {
 	p, err := wire.ReadProperties(m.Properties)
 	if err != nil {
 		return
@@ -90,13 +90,13 @@ func (a *asker) delivered(m *client.Delivery) {
 		*b = append([]byte(nil), *b...)
 	}
 	select {
-	case <-a.answers:
+	case <-a.replies:
 	default:
 	}
-	a.answers <- answer{p.CorrelationID, copied}
+	a.replies <- reply{p.CorrelationID, copied}
 }
 
-func (a *asker) run(c *cli.Context, lines source, show func(*client.Delivery) error) error {
+func (a *requester) run(c *cli.Context, lines source, show func(*client.Delivery) error) error {
 	if _, err := client.Call[*wire.BasicConsumeOk](c.Context, a.client, &wire.BasicConsume{Queue: queue.ReplyTo, NoAck: true}); err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (a *asker) run(c *cli.Context, lines source, show func(*client.Delivery) er
 		if err != nil {
 			return &lineError{line, nil, err}
 		}
-		m, err := a.ask(c.Context, strconv.Itoa(n), r.Value, c.Duration("timeout"))
+		m, err := a.call(c.Context, strconv.Itoa(n), r.Value, c.Duration("timeout"))
 		if err != nil {
 			return err
 		}
@@ -121,8 +121,8 @@ func (a *asker) run(c *cli.Context, lines source, show func(*client.Delivery) er
 	}
 }
 
-// ask sends a request and waits for its answer. Whoever answers gives back the correlation ID; if there is none, it is the answer to this request.
-func (a *asker) ask(ctx context.Context, id string, body []byte, timeout time.Duration) (*client.Delivery, error) {
+// call sends a request and waits for its answer. Whoever answers gives back the correlation ID; if there is none, it is the answer to this request.
+func (a *requester) call(ctx context.Context, id string, body []byte, timeout time.Duration) (*client.Delivery, error) {
 	a.properties.CorrelationID = id
 	if _, err := a.client.Publish(a.exchange, a.key, true, a.properties.Append(nil), body); err != nil {
 		return nil, err
@@ -131,7 +131,7 @@ func (a *asker) ask(ctx context.Context, id string, body []byte, timeout time.Du
 	defer timer.Stop()
 	for {
 		select {
-		case got := <-a.answers:
+		case got := <-a.replies:
 			if got.id == "" || got.id == id {
 				return &got.message, nil
 			}

@@ -26,8 +26,8 @@ func secureFlag() cli.Flag {
 	}
 }
 
-// secure puts the settings of a secured broker under those that are there, so that each of them can be another.
-func secure(dir string, static map[string]string) error {
+// applySecureDefaults puts the settings of a secured broker under those that are there, so that each of them can be another.
+func applySecureDefaults(dir string, static map[string]string) error {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return usagef("--secure %s: there is no such folder; balsa cert create %s --hosts HOST makes it", dir, dir)
 	}
@@ -96,7 +96,7 @@ func ownCertificate(dir string, static map[string]string) (string, error) {
 		if h == "" {
 			continue
 		}
-		if file := filepath.Join(dir, fileName(h)); exists(file) {
+		if file := filepath.Join(dir, certFileName(h)); exists(file) {
 			return file, nil
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 func TestSecureSettings(t *testing.T) {
 	dir := t.TempDir()
-	if _, err := (certificates{hosts: []string{"broker-1", "broker-2"}, days: 1}).create(dir); err != nil {
+	if _, err := (certRequest{hosts: []string{"broker-1", "broker-2"}, days: 1}).create(dir); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
@@ -52,7 +52,7 @@ func TestSecureSettings(t *testing.T) {
 		},
 		{"no name fits", map[string]string{"balsa.cluster.listen": "10.0.0.1:9192"}, nil, "--cluster-advertise HOST:PORT names its host"},
 	} {
-		err := secure(dir, c.static)
+		err := applySecureDefaults(dir, c.static)
 		if (err == nil) != (c.err == "") || err != nil && !strings.Contains(err.Error(), c.err) {
 			t.Errorf("%s: %v", c.name, err)
 		}
@@ -64,14 +64,14 @@ func TestSecureSettings(t *testing.T) {
 	}
 
 	only := t.TempDir()
-	if _, err := (certificates{hosts: []string{"somewhere"}, days: 1}).create(only); err != nil {
+	if _, err := (certRequest{hosts: []string{"somewhere"}, days: 1}).create(only); err != nil {
 		t.Fatal(err)
 	}
 	static := map[string]string{}
-	if err := secure(only, static); err != nil || static["ssl.keystore.location"] != filepath.Join(only, "somewhere.pem") {
+	if err := applySecureDefaults(only, static); err != nil || static["ssl.keystore.location"] != filepath.Join(only, "somewhere.pem") {
 		t.Errorf("of one certificate: %v, %v", static, err)
 	}
-	if err := secure(filepath.Join(dir, "none"), static); err == nil || !strings.Contains(err.Error(), "balsa cert create") {
+	if err := applySecureDefaults(filepath.Join(dir, "none"), static); err == nil || !strings.Contains(err.Error(), "balsa cert create") {
 		t.Error(err)
 	}
 }
@@ -126,11 +126,11 @@ func TestSecuredBroker(t *testing.T) {
 	}
 	at := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", ports[i]) }
 	dir := filepath.Join(t.TempDir(), "secure")
-	if _, err := (certificates{hosts: []string{"localhost"}, brokers: []string{at(0)}, days: 1}).create(dir); err != nil {
+	if _, err := (certRequest{hosts: []string{"localhost"}, brokers: []string{at(0)}, days: 1}).create(dir); err != nil {
 		t.Fatal(err)
 	}
 	set := map[string]string{"listeners": "SASL_SSL://" + at(0), "balsa.amqp.listen": "SASL_SSL://" + at(1), "balsa.http.listen": at(2)}
-	if err := secure(dir, set); err != nil {
+	if err := applySecureDefaults(dir, set); err != nil {
 		t.Fatal(err)
 	}
 	testBroker(t, set)

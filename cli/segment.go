@@ -6,6 +6,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/internal/vfs"
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/segment"
 )
 
@@ -42,7 +43,7 @@ func segmentDump(c *cli.Context) error {
 		}
 	}
 	if len(failures) == 0 && damaged > 0 {
-		return errorf(exitUnhealthy, "%s damaged", plural(damaged, "file"))
+		return errorf(exitUnhealthy, "%s damaged", words.Plural(damaged, "file"))
 	}
 	return errors.Join(failures...)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/units"
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/server"
 )
 
@@ -49,7 +50,7 @@ func serveCommand() *cli.Command {
 		Flags: append(serveFlags(),
 			&cli.BoolFlag{Name: "pprof", Usage: "serve Go's profiles under /debug/pprof/ (balsa.http.pprof.enable)"},
 			&cli.StringFlag{
-				Name: "memory-limit", Usage: "`SIZE` that the broker's memory stays under, such as 1GiB", DefaultText: bytesText(server.MemoryLimit),
+				Name: "memory-limit", Usage: "`SIZE` that the broker's memory stays under, such as 1GiB", DefaultText: words.Bytes(server.MemoryLimit),
 				EnvVars: []string{"BALSA_MEMORY_LIMIT"},
 			},
 		),
@@ -77,7 +78,7 @@ func serve(c *cli.Context) error {
 	if _, err := arguments(c, 0, 0, ""); err != nil {
 		return err
 	}
-	if err := servable(runtime.GOOS); err != nil {
+	if err := checkPlatform(runtime.GOOS); err != nil {
 		return err
 	}
 	o, err := loadServe(c)
@@ -106,9 +107,9 @@ func serve(c *cli.Context) error {
 	}
 }
 
-// servable says whether a broker keeps its promises on a system. On Windows the name of a new file cannot be made durable, so
+// checkPlatform says whether a broker keeps its promises on a system. On Windows the name of a new file cannot be made durable, so
 // what was acknowledged could be gone after a loss of power.
-func servable(system string) error {
+func checkPlatform(system string) error {
 	if system == "windows" {
 		return usagef("balsa serve runs on Linux and macOS: on Windows an acknowledged record may not outlive a loss of power. Here, balsa dev runs a cluster to try things out, and all commands work against brokers elsewhere")
 	}
@@ -171,7 +172,7 @@ func consoleURL(b *config.Broker, httpAddress string) string {
 	if encrypted, _ := b.HTTPSecurity(); encrypted {
 		scheme = "https"
 	}
-	return scheme + "://" + fromHere(httpAddress) + "/"
+	return scheme + "://" + localAddress(httpAddress) + "/"
 }
 
 // consoleText ends the line that says that a broker is ready.
@@ -182,8 +183,8 @@ func consoleText(b *config.Broker, httpAddress string) string {
 	return ", console at " + consoleURL(b, httpAddress)
 }
 
-// fromHere is a listening address as a client on this host writes it: a wildcard becomes loopback.
-func fromHere(address string) string {
+// localAddress is a listening address as a client on this host writes it: a wildcard becomes loopback.
+func localAddress(address string) string {
 	host, port, err := net.SplitHostPort(address)
 	if ip := net.ParseIP(host); err == nil && ip != nil && ip.IsUnspecified() {
 		return net.JoinHostPort("127.0.0.1", port)

@@ -19,7 +19,7 @@ func TestFromHere(t *testing.T) {
 		"not an address":   "not an address",
 		"127.0.0.1:123456": "127.0.0.1:123456",
 	} {
-		if got := fromHere(address); got != want {
+		if got := localAddress(address); got != want {
 			t.Errorf("fromHere(%q) = %q, want %q", address, got, want)
 		}
 	}
@@ -39,11 +39,11 @@ func TestJSONEverywhere(t *testing.T) {
 // A broker is refused where it could lose what it acknowledged, and told what works there.
 func TestServable(t *testing.T) {
 	for _, system := range []string{"linux", "darwin"} {
-		if err := servable(system); err != nil {
+		if err := checkPlatform(system); err != nil {
 			t.Errorf("%s: %v", system, err)
 		}
 	}
-	if err := servable("windows"); err == nil || exitCode(err) != exitUsage || !strings.Contains(err.Error(), "balsa dev") {
+	if err := checkPlatform("windows"); err == nil || exitCode(err) != exitUsage || !strings.Contains(err.Error(), "balsa dev") {
 		t.Errorf("windows: %v", err)
 	}
 }

@@ -95,7 +95,7 @@ func staticSettings(c *cli.Context) (map[string]string, error) {
 		return nil, usagef("%v", err)
 	}
 	if secured != "" {
-		err = secure(secured, static)
+		err = applySecureDefaults(secured, static)
 	}
 	return static, err
 }

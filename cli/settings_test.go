@@ -134,17 +134,17 @@ func TestParseSize(t *testing.T) {
 
 func TestParseFrom(t *testing.T) {
 	now := time.Date(2024, 5, 1, 12, 0, 0, 0, time.UTC)
-	for s, want := range map[string]startAt{
+	for s, want := range map[string]position{
 		"start": {'s', 0}, "end": {'e', 0}, "0": {'o', 0}, "42": {'o', 42}, "-3": {'l', 3},
 		"@1714564800000": {'t', 1714564800000}, "@1714564800": {'t', 1714564800000}, "2h": {'t', now.Add(-2 * time.Hour).UnixMilli()}, "@-15m": {'t', now.Add(-15 * time.Minute).UnixMilli()},
 		"@2024-05-01T12:00:00Z": {'t', now.UnixMilli()}, "@2024-05-01": {'t', now.Add(-12 * time.Hour).UnixMilli()},
 	} {
-		if got, err := parseFrom(s, now); err != nil || got != want {
+		if got, err := parsePosition(s, now); err != nil || got != want {
 			t.Errorf("%s: got %v, %v; want %v", s, got, err, want)
 		}
 	}
 	for _, s := range []string{"", "@", "@tomorrow", "1.5", "middle"} {
-		if got, err := parseFrom(s, now); err == nil {
+		if got, err := parsePosition(s, now); err == nil {
 			t.Errorf("%q was taken as %v", s, got)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/server"
@@ -50,7 +51,7 @@ func topCommand() *cli.Command {
 			if d := c.Duration("interval"); d < 100*time.Millisecond {
 				return usagef("--interval is at least 100ms, not %v", d)
 			}
-			return withBoth(c, func(_ context.Context, adm adminClient) error {
+			return withAdmin(c, func(_ context.Context, adm operations.Client) error {
 				m := &loadMeter{adm: adm, interval: c.Duration("interval")}
 				if !jsonOutput(c) && isTerminal(c.App.Writer) && isTerminal(c.App.Reader) {
 					return liveTop(c, m)
@@ -68,7 +69,7 @@ func topCommand() *cli.Command {
 
 // loadMeter asks the brokers for their counters, and keeps the last answers.
 type loadMeter struct {
-	adm      adminClient
+	adm      operations.Client
 	interval time.Duration
 	last     trafficSample
 	queues   map[string]*operations.TopicQueue // by topic, of the last look
@@ -76,7 +77,7 @@ type loadMeter struct {
 
 // once measures over one interval.
 func (m *loadMeter) once(ctx context.Context) (*clusterLoad, error) {
-	if _, err := m.look(ctx); err != nil {
+	if _, err := m.sample(ctx); err != nil {
 		return nil, err
 	}
 	select {
@@ -84,11 +85,11 @@ func (m *loadMeter) once(ctx context.Context) (*clusterLoad, error) {
 		return nil, context.Cause(ctx)
 	case <-time.After(m.interval):
 	}
-	return m.look(ctx)
+	return m.sample(ctx)
 }
 
-// look returns the rates since the last look.
-func (m *loadMeter) look(ctx context.Context) (*clusterLoad, error) {
+// sample returns the rates since the last look.
+func (m *loadMeter) sample(ctx context.Context) (*clusterLoad, error) {
 	ctx, cancel := context.WithTimeout(ctx, operations.AnswerTime)
 	defer cancel()
 	view, err := operations.ViewNodes(ctx, m.adm)
@@ -204,7 +205,7 @@ func printLoad(w io.Writer, l *clusterLoad, height int) error {
 	for i := range tables {
 		need[i] = len(tables[i].rows)
 	}
-	rows := shareLines(height-2*len(tables)+1, need...) // each has a header, and a blank line stands between two
+	rows := allocateLines(height-2*len(tables)+1, need...) // each has a header, and a blank line stands between two
 	for i, t := range tables {
 		if i > 0 {
 			fmt.Fprintln(w)
@@ -219,8 +220,8 @@ func printLoad(w io.Writer, l *clusterLoad, height int) error {
 	return nil
 }
 
-// shareLines gives each table the lines that it needs, and where they do not suffice an equal share.
-func shareLines(lines int, need ...int) []int {
+// allocateLines gives each table the lines that it needs, and where they do not suffice an equal share.
+func allocateLines(lines int, need ...int) []int {
 	got := make([]int, len(need))
 	for ; lines > 0; lines-- {
 		least := -1
@@ -238,7 +239,7 @@ func shareLines(lines int, need ...int) []int {
 }
 
 func (r *rates) columns() []string {
-	return []string{countText(r.Records), bytesText(int64(r.In)), bytesText(int64(r.Out))}
+	return []string{countText(r.Records), words.Bytes(int64(r.In)), words.Bytes(int64(r.Out))}
 }
 
 func countText(perSecond float64) string {

@@ -33,8 +33,8 @@ func liveTop(c *cli.Context, m *loadMeter) error {
 	defer func() { _, _ = io.WriteString(out, leaveScreen) }()
 	ctx, cancel := context.WithCancel(c.Context)
 	defer cancel()
-	keys := typed(ctx, in)
-	looks := looking(ctx, m)
+	keys := readKeys(ctx, in)
+	looks := sampleLoop(ctx, m)
 	order := c.String("sort")
 	now := topPage{order: order}
 	for {
@@ -61,8 +61,8 @@ func liveTop(c *cli.Context, m *loadMeter) error {
 	}
 }
 
-// typed returns the keys that are typed until ctx ends.
-func typed(ctx context.Context, in io.Reader) <-chan byte {
+// readKeys returns the keys that are typed until ctx ends.
+func readKeys(ctx context.Context, in io.Reader) <-chan byte {
 	keys := make(chan byte)
 	r := interruptible(ctx, in)
 	go func() {
@@ -81,20 +81,20 @@ func typed(ctx context.Context, in io.Reader) <-chan byte {
 	return keys
 }
 
-type measured struct {
+type measurement struct {
 	load *clusterLoad
 	at   time.Time
 	err  error
 }
 
-// looking measures once an interval until ctx ends.
-func looking(ctx context.Context, m *loadMeter) <-chan measured {
-	looks := make(chan measured)
+// sampleLoop measures once an interval until ctx ends.
+func sampleLoop(ctx context.Context, m *loadMeter) <-chan measurement {
+	looks := make(chan measurement)
 	go func() {
 		for {
-			l, err := m.look(ctx)
+			l, err := m.sample(ctx)
 			select {
-			case looks <- measured{l, time.Now(), err}:
+			case looks <- measurement{l, time.Now(), err}:
 			case <-ctx.Done():
 				return
 			}
@@ -110,7 +110,7 @@ func looking(ctx context.Context, m *loadMeter) <-chan measured {
 
 // topPage is what stands on the screen.
 type topPage struct {
-	measured
+	measurement
 	order string
 }
 

@@ -115,10 +115,10 @@ func loadBetween(before, after trafficSample) *clusterLoad {
 // queuesBetween returns the queues. Partitions that have changed their leader between the samples count, too.
 func queuesBetween(before, after trafficSample) []queueLoad {
 	type count struct{ stored, left int64 }
-	old := map[topicPart]count{}
+	old := map[topicPartition]count{}
 	for _, b := range before {
 		for _, q := range b.Queues {
-			old[topicPart{q.Topic, q.Partition}] = count{q.Stored, q.Ready + q.Held + q.Delayed + q.Dead}
+			old[topicPartition{q.Topic, q.Partition}] = count{q.Stored, q.Ready + q.Held + q.Delayed + q.Dead}
 		}
 	}
 	all := map[string]*queueLoad{}
@@ -133,7 +133,7 @@ func queuesBetween(before, after trafficSample) []queueLoad {
 			}
 			l := all[q.Topic]
 			l.Ready, l.Held, l.Consumers = l.Ready+q.Ready, l.Held+q.Held, max(l.Consumers, q.Consumers)
-			if was, ok := old[topicPart{q.Topic, q.Partition}]; ok {
+			if was, ok := old[topicPartition{q.Topic, q.Partition}]; ok {
 				stored := max(q.Stored-was.stored, 0)
 				l.Published += float64(stored) / seconds
 				l.Settled += float64(max(stored+was.left-q.Ready-q.Held-q.Delayed-q.Dead, 0)) / seconds

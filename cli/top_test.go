@@ -54,7 +54,7 @@ func TestTopPageFits(t *testing.T) {
 		l.Topics = append(l.Topics, topicLoad{fmt.Sprintf("topic-%02d-%s", i, strings.Repeat("x", 100)), rates{In: float64(i)}})
 		l.Groups = append(l.Groups, groupLoad{Group: fmt.Sprint("group-", i), Lag: int64(i)})
 	}
-	p := topPage{measured{load: l}, byIn}
+	p := topPage{measurement{load: l}, byIn}
 	for _, size := range [][2]int{{80, 24}, {40, 12}, {200, 70}, {10, 1}} {
 		lines := strings.Split(strings.TrimPrefix(p.draw(size[0], size[1]), clearScreen), "\r\n")
 		if len(lines) > size[1] {

@@ -11,6 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func topicCommand() *cli.Command {
@@ -60,7 +63,7 @@ func topicCreate(c *cli.Context) error {
 	if factor == 0 || factor < -1 || factor > 1<<10 {
 		return usagef("--replication-factor: %d is not a number of replicas", factor)
 	}
-	return withBoth(c, func(ctx context.Context, adm adminClient) error {
+	return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		create := adm.CreateTopics
 		if c.Bool("validate-only") {
 			create = adm.ValidateCreateTopics
@@ -87,7 +90,7 @@ func topicCreate(c *cli.Context) error {
 			case errors.Is(a.Err, kerr.TopicAlreadyExists) && c.Bool("if-not-exists"):
 				r.Status, r.Partitions, r.Factor = "exists", 0, 0
 			case a.Err != nil:
-				failures = append(failures, brokerError(name, a.Err, a.ErrMessage))
+				failures = append(failures, operations.BrokerError(name, a.Err, a.ErrMessage))
 				continue
 			case c.Bool("validate-only"):
 				r.Status = "valid"
@@ -96,14 +99,14 @@ func topicCreate(c *cli.Context) error {
 			}
 			results = append(results, r)
 			if r.Factor == 2 {
-				warnOfTwoReplicas(ctx, c, adm, r.Topic)
+				warnTwoReplicas(ctx, c, adm, r.Topic)
 			}
 		}
 		err = showLines(c, results, func(r result) string {
 			if r.Partitions == 0 {
 				return r.Topic + ": " + r.Status
 			}
-			return fmt.Sprintf("%s: %s, %s, replication factor %d", r.Topic, r.Status, plural(int(r.Partitions), "partition"), r.Factor)
+			return fmt.Sprintf("%s: %s, %s, replication factor %d", r.Topic, r.Status, words.Plural(int(r.Partitions), "partition"), r.Factor)
 		})
 		return errors.Join(append(failures, err)...)
 	})
@@ -121,8 +124,8 @@ func printStatuses(c *cli.Context, all []topicStatus) error {
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
-// joined lists the first ten names, and counts the others.
-func joined(names []string) string {
+// shortList lists the first ten names, and counts the others.
+func shortList(names []string) string {
 	const most = 10
 	if len(names) <= most {
 		return strings.Join(names, ", ")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -15,32 +16,32 @@ func yesFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do it without a question"}
 }
 
-// agreed asks a person for consent. Without a terminal it fails unless --yes is given.
-func agreed(c *cli.Context, what string) (bool, error) {
+// requireConsent asks a person for consent. Without a terminal it fails unless --yes is given.
+func requireConsent(c *cli.Context, what string) (bool, error) {
 	if c.Bool("yes") {
 		return true, nil
 	}
 	if !isTerminal(c.App.Reader) {
 		return false, usagef("%s; --yes does it, as nobody can be asked here. Nothing was changed", what)
 	}
-	return askToRemove(c, []string{what})
+	return confirmRemoval(c, []string{what})
 }
 
-// chosenTopics returns the topics that the arguments name. It asks for consent if a pattern selected them, except in a dry run. Without consent it returns
+// selectTopics returns the topics that the arguments name. It asks for consent if a pattern selected them, except in a dry run. Without consent it returns
 // none.
-func chosenTopics(c *cli.Context, args []string, what string) (topics []string, err error) {
-	names, err := newTopicNames(args, c.Bool("regex"))
+func selectTopics(c *cli.Context, args []string, what string) (topics []string, err error) {
+	names, err := newTopicSelector(args, c.Bool("regex"))
 	if err != nil || !names.hasPatterns() {
 		return args, err
 	}
-	err = withBoth(c, func(ctx context.Context, adm adminClient) error {
+	err = withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		topics, err = names.resolve(ctx, adm.Kafka)
 		return err
 	})
 	if err != nil || c.Bool("dry-run") {
 		return topics, err
 	}
-	ok, err := agreed(c, selectedTopicsText(topics, what))
+	ok, err := requireConsent(c, selectedTopicsText(topics, what))
 	if !ok {
 		return nil, err
 	}
@@ -48,11 +49,11 @@ func chosenTopics(c *cli.Context, args []string, what string) (topics []string, 
 }
 
 func selectedTopicsText(topics []string, what string) string {
-	return fmt.Sprintf("%s %s: %s", plural(len(topics), "topic"), what, strings.Join(topics, " "))
+	return fmt.Sprintf("%s %s: %s", words.Plural(len(topics), "topic"), what, strings.Join(topics, " "))
 }
 
-// warnOfTwoReplicas warns that a partition with two replicas needs both, since they elect a leader by majority. In Kafka one is enough.
-func warnOfTwoReplicas(ctx context.Context, c *cli.Context, adm adminClient, what string) {
+// warnTwoReplicas warns that a partition with two replicas needs both, since they elect a leader by majority. In Kafka one is enough.
+func warnTwoReplicas(ctx context.Context, c *cli.Context, adm operations.Client, what string) {
 	v, err := operations.ViewNodes(ctx, adm)
 	if err != nil || !slices.ContainsFunc(v.Nodes, func(n operations.Node) bool { return n.Version != "" }) {
 		return // only Balsa's brokers report a version

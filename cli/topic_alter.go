@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func topicAlterCommand() *cli.Command {
@@ -52,10 +53,10 @@ func topicAlter(c *cli.Context) error {
 	if len(changes) == 0 && !c.IsSet("partitions") {
 		return usagef("topic alter: nothing to change; give --config, --delete-config or --partitions")
 	}
-	if topics, err = chosenTopics(c, topics, "would be altered"); err != nil || len(topics) == 0 {
+	if topics, err = selectTopics(c, topics, "would be altered"); err != nil || len(topics) == 0 {
 		return err
 	}
-	return withAdmin(c, func(ctx context.Context, adm *kadm.Client) error {
+	return withKadm(c, func(ctx context.Context, adm *kadm.Client) error {
 		alter, grow, status := adm.AlterTopicConfigs, adm.UpdatePartitions, "altered"
 		if c.Bool("dry-run") {
 			alter, grow, status = adm.ValidateAlterTopicConfigs, adm.ValidateUpdatePartitions, "would be altered"
@@ -68,7 +69,7 @@ func topicAlter(c *cli.Context) error {
 			}
 			for _, a := range answers {
 				if a.Err != nil {
-					failures = append(failures, brokerError(a.Name, a.Err, a.ErrMessage))
+					failures = append(failures, operations.BrokerError(a.Name, a.Err, a.ErrMessage))
 				}
 			}
 		}
@@ -79,7 +80,7 @@ func topicAlter(c *cli.Context) error {
 			}
 			for _, a := range answers.Sorted() {
 				if a.Err != nil {
-					failures = append(failures, brokerError(a.Topic, a.Err, a.ErrMessage))
+					failures = append(failures, operations.BrokerError(a.Topic, a.Err, a.ErrMessage))
 				}
 			}
 		}

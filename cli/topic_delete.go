@@ -61,12 +61,12 @@ func topicDelete(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	names, err := newTopicNames(args, c.Bool("regex"))
+	names, err := newTopicSelector(args, c.Bool("regex"))
 	if err != nil {
 		return err
 	}
 	var plan []deletedTopic
-	err = withBoth(c, func(ctx context.Context, adm adminClient) error {
+	err = withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		topics, err := names.resolve(ctx, adm.Kafka)
 		if err == nil {
 			plan, err = planDeletion(ctx, adm, topics)
@@ -82,10 +82,10 @@ func topicDelete(c *cli.Context) error {
 	if c.Bool("dry-run") {
 		return printDeletions(c, plan)
 	}
-	if ok, err := agreedToDelete(c, plan, names.hasPatterns()); !ok {
+	if ok, err := confirmDeletion(c, plan, names.hasPatterns()); !ok {
 		return err
 	}
-	return withBoth(c, func(ctx context.Context, adm adminClient) error {
+	return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		answers, err := adm.DeleteTopics(ctx, plannedTopics(plan)...)
 		if err != nil {
 			return err
@@ -97,7 +97,7 @@ func topicDelete(c *cli.Context) error {
 			if !answered {
 				t.err = fmt.Errorf("%s: the broker did not answer for this topic", t.Topic)
 			} else if a.Err != nil {
-				t.err = brokerError(t.Topic, a.Err, a.ErrMessage)
+				t.err = operations.BrokerError(t.Topic, a.Err, a.ErrMessage)
 			}
 		}
 		return printDeletions(c, plan)
@@ -111,24 +111,24 @@ func plannedTopics(plan []deletedTopic) (topics []string) {
 	return topics
 }
 
-func agreedToDelete(c *cli.Context, plan []deletedTopic, byPattern bool) (bool, error) {
-	if wouldAsk(c) {
+func confirmDeletion(c *cli.Context, plan []deletedTopic, byPattern bool) (bool, error) {
+	if shouldPrompt(c) {
 		var lines []string
 		for _, t := range plan {
 			if !errors.Is(t.err, kerr.UnknownTopicOrPartition) {
 				lines = append(lines, t.line())
 			}
 		}
-		return askToRemove(c, lines)
+		return confirmRemoval(c, lines)
 	}
 	if byPattern {
-		return agreed(c, selectedTopicsText(plannedTopics(plan), "would be deleted with all records"))
+		return requireConsent(c, selectedTopicsText(plannedTopics(plan), "would be deleted with all records"))
 	}
 	return true, nil
 }
 
 // planDeletion describes the topics, sorted by name. It omits counts that are not available soon, so that a broken topic can still be deleted.
-func planDeletion(ctx context.Context, adm adminClient, topics []string) ([]deletedTopic, error) {
+func planDeletion(ctx context.Context, adm operations.Client, topics []string) ([]deletedTopic, error) {
 	details, err := adm.ListTopicsWithInternal(ctx, topics...)
 	if _, refused := errors.AsType[*kadm.AuthError](err); refused { // the deletion says which topics are refused
 		details, err = kadm.TopicDetails{}, nil
@@ -139,7 +139,7 @@ func planDeletion(ctx context.Context, adm adminClient, topics []string) ([]dele
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, sizePatience)
+	ctx, cancel := context.WithTimeout(ctx, sizeTimeout)
 	defer cancel()
 	queues, _ := operations.QueuesOfTopics(ctx, adm, topics...)
 	messages := queueMessages(ctx, adm, queues)
@@ -150,7 +150,7 @@ func planDeletion(ctx context.Context, adm adminClient, topics []string) ([]dele
 		t := deletedTopic{Topic: d.Topic, Status: "would be deleted", Queue: queues[d.Topic]}
 		switch {
 		case d.Err != nil:
-			t.err = brokerError(d.Topic, d.Err, "")
+			t.err = operations.BrokerError(d.Topic, d.Err, "")
 		case t.Queue != nil && !t.Queue.Stream():
 			t.Messages = messages[d.Topic]
 		default:
@@ -162,7 +162,7 @@ func planDeletion(ctx context.Context, adm adminClient, topics []string) ([]dele
 }
 
 // queueMessages counts the messages in queues, by topic.
-func queueMessages(ctx context.Context, adm adminClient, queues map[string]*operations.TopicQueue) map[string]*int64 {
+func queueMessages(ctx context.Context, adm operations.Client, queues map[string]*operations.TopicQueue) map[string]*int64 {
 	if len(queues) == 0 {
 		return nil
 	}

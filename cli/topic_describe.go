@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -33,11 +34,11 @@ func topicDescribeCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			names, err := newTopicNames(args, c.Bool("regex"))
+			names, err := newTopicSelector(args, c.Bool("regex"))
 			if err != nil {
 				return err
 			}
-			return withBoth(c, func(ctx context.Context, adm adminClient) error {
+			return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				topics, err := names.resolve(ctx, adm.Kafka)
 				if err != nil {
 					return err
@@ -79,7 +80,7 @@ type configDescription struct {
 	Sensitive bool   `json:"sensitive,omitempty"`
 }
 
-func topicDescribe(ctx context.Context, c *cli.Context, adm adminClient, topics []string) error {
+func topicDescribe(ctx context.Context, c *cli.Context, adm operations.Client, topics []string) error {
 	details, err := adm.ListTopicsWithInternal(ctx, topics...)
 	if err != nil {
 		return err
@@ -106,7 +107,7 @@ func topicDescribe(ctx context.Context, c *cli.Context, adm adminClient, topics 
 	for _, name := range topics {
 		d := details[name]
 		if d.Err != nil {
-			failures = append(failures, brokerError(name, d.Err, ""))
+			failures = append(failures, operations.BrokerError(name, d.Err, ""))
 			continue
 		}
 		out := topicDescription{Topic: name, ID: topicID(d.ID), Internal: d.IsInternal, Configs: []configDescription{}, Queue: queues[name], Groups: groups[name]}
@@ -129,7 +130,7 @@ func topicDescribe(ctx context.Context, c *cli.Context, adm adminClient, topics 
 		}
 		if rc, err := configs.On(name, nil); err == nil {
 			if rc.Err != nil {
-				configErr = brokerError(name+": configuration", rc.Err, rc.ErrMessage)
+				configErr = operations.BrokerError(name+": configuration", rc.Err, rc.ErrMessage)
 			}
 			for _, k := range rc.Configs {
 				if k.Source.String() == "DEFAULT_CONFIG" && !c.Bool("all-configs") {
@@ -153,7 +154,7 @@ func printDescriptions(c *cli.Context, descriptions []topicDescription) error {
 		if i > 0 {
 			fmt.Fprintln(w)
 		}
-		fmt.Fprintf(w, "topic %s  id %s  %s\n", d.Topic, d.ID, plural(len(d.Partitions), "partition"))
+		fmt.Fprintf(w, "topic %s  id %s  %s\n", d.Topic, d.ID, words.Plural(len(d.Partitions), "partition"))
 		if d.Queue != nil {
 			fmt.Fprintln(w, "stores "+oneLine(queueNote(d.Queue)))
 		}
@@ -170,19 +171,19 @@ func printDescriptions(c *cli.Context, descriptions []topicDescription) error {
 			}
 			size := "-"
 			if p.Bytes != nil {
-				size = bytesText(*p.Bytes)
+				size = words.Bytes(*p.Bytes)
 				total += *p.Bytes
 			}
 			rows = append(rows, []string{
-				strconv.Itoa(int(p.Partition)), leader, strconv.Itoa(int(p.LeaderEpoch)), joinInts(p.Replicas), joinInts(p.InSync),
-				offsetText(p.Start), offsetText(p.End), size, p.Error,
+				strconv.Itoa(int(p.Partition)), leader, strconv.Itoa(int(p.LeaderEpoch)), words.Ints(p.Replicas), words.Ints(p.InSync),
+				optionalNumber(p.Start), optionalNumber(p.End), size, p.Error,
 			})
 		}
 		header := []string{"PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN-SYNC", "START", "END", "SIZE", ""}
 		if err := printTable(w, header, rows); err != nil {
 			return err
 		}
-		fmt.Fprintf(w, "size of the leaders' logs: %s\n", bytesText(total))
+		fmt.Fprintf(w, "size of the leaders' logs: %s\n", words.Bytes(total))
 		rows = nil
 		for _, k := range d.Configs {
 			rows = append(rows, []string{k.Key, k.Value, k.Source})
@@ -201,11 +202,4 @@ func printDescriptions(c *cli.Context, descriptions []topicDescription) error {
 		}
 	}
 	return nil
-}
-
-func offsetText(o *int64) string {
-	if o == nil {
-		return "-"
-	}
-	return strconv.FormatInt(*o, 10)
 }

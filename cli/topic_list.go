@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -49,11 +50,11 @@ func topicList(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	names, err := newTopicNames(args, c.Bool("regex"))
+	names, err := newTopicSelector(args, c.Bool("regex"))
 	if err != nil {
 		return err
 	}
-	return withBoth(c, func(ctx context.Context, adm adminClient) error {
+	return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		topics, err := names.resolve(ctx, adm.Kafka)
 		if err != nil {
 			return err
@@ -67,7 +68,7 @@ func topicList(c *cli.Context) error {
 		rows, table, failures := []listedTopic{}, [][]string{}, []error(nil)
 		for _, d := range details.Sorted() {
 			if d.Err != nil {
-				failures = append(failures, brokerError(d.Topic, d.Err, ""))
+				failures = append(failures, operations.BrokerError(d.Topic, d.Err, ""))
 				continue
 			}
 			if d.IsInternal && !c.Bool("internal") && len(topics) == 0 {
@@ -77,7 +78,7 @@ func topicList(c *cli.Context) error {
 			rows = append(rows, r)
 			size := "-"
 			if r.Bytes != nil {
-				size = bytesText(*r.Bytes)
+				size = words.Bytes(*r.Bytes)
 			}
 			table = append(table, []string{r.Topic, strconv.Itoa(r.Partitions), strconv.Itoa(r.Factor), size, queueNote(r.Queue)})
 		}
@@ -86,7 +87,7 @@ func topicList(c *cli.Context) error {
 }
 
 // queuesOfTopics returns the queues that topics store. A list or a description is shown without them if the broker does not answer soon.
-func queuesOfTopics(ctx context.Context, adm adminClient, topics []string) map[string]*operations.TopicQueue {
+func queuesOfTopics(ctx context.Context, adm operations.Client, topics []string) map[string]*operations.TopicQueue {
 	ctx, cancel := context.WithTimeout(ctx, operations.ControllerWait)
 	defer cancel()
 	queues, _ := operations.QueuesOfTopics(ctx, adm, topics...)
@@ -104,20 +105,20 @@ func queueNote(q *operations.TopicQueue) string {
 	return queueText(q) + "; retention: " + operations.QueueRetention
 }
 
-// sizePatience bounds the wait for sizes, so that a broker that is down does not delay the list.
-const sizePatience = 3 * time.Second
+// sizeTimeout bounds the wait for sizes, so that a broker that is down does not delay the list.
+const sizeTimeout = 3 * time.Second
 
 // leaderSizes returns the size of the leaders' logs of each topic. It omits topics with a log whose size no broker reports.
-func leaderSizes(ctx context.Context, adm adminClient, topics kadm.TopicDetails) map[string]*int64 {
-	ctx, cancel := context.WithTimeout(ctx, sizePatience)
+func leaderSizes(ctx context.Context, adm operations.Client, topics kadm.TopicDetails) map[string]*int64 {
+	ctx, cancel := context.WithTimeout(ctx, sizeTimeout)
 	defer cancel()
 	logs, _ := adm.DescribeAllLogDirs(ctx, nil)
-	found := map[topicPart]int64{}
+	found := map[topicPartition]int64{}
 	logs.Each(func(d kadm.DescribedLogDir) {
 		for name, parts := range d.Topics {
 			for id, p := range parts {
 				if topics[name].Partitions[id].Leader == d.Broker {
-					found[topicPart{name, id}] += p.Size
+					found[topicPartition{name, id}] += p.Size
 				}
 			}
 		}
@@ -126,7 +127,7 @@ func leaderSizes(ctx context.Context, adm adminClient, topics kadm.TopicDetails)
 	for name, t := range topics {
 		sum, all := int64(0), true
 		for id := range t.Partitions {
-			size, ok := found[topicPart{name, id}]
+			size, ok := found[topicPartition{name, id}]
 			sum, all = sum+size, all && ok
 		}
 		if all {

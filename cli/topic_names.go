@@ -13,15 +13,15 @@ import (
 	"github.com/balsa-broker/balsa/internal/pattern"
 )
 
-// topicNames holds the topics of a command line: names, patterns with * and ?, or regular expressions. A pattern never matches an internal topic.
-type topicNames struct {
+// topicSelector holds the topics of a command line: names, patterns with * and ?, or regular expressions. A pattern never matches an internal topic.
+type topicSelector struct {
 	given    []string
 	patterns []func(name string) bool // by given; nil for a name
 }
 
-// newTopicNames reads arguments. With regex, each is a regular expression that must match a whole name.
-func newTopicNames(args []string, regex bool) (*topicNames, error) {
-	n := &topicNames{given: args, patterns: make([]func(string) bool, len(args))}
+// newTopicSelector reads arguments. With regex, each is a regular expression that must match a whole name.
+func newTopicSelector(args []string, regex bool) (*topicSelector, error) {
+	n := &topicSelector{given: args, patterns: make([]func(string) bool, len(args))}
 	for i, a := range args {
 		var re *regexp.Regexp
 		var err error
@@ -42,12 +42,12 @@ func newTopicNames(args []string, regex bool) (*topicNames, error) {
 	return n, nil
 }
 
-func (n *topicNames) hasPatterns() bool {
+func (n *topicSelector) hasPatterns() bool {
 	return slices.ContainsFunc(n.patterns, func(p func(string) bool) bool { return p != nil })
 }
 
 // resolve returns the names of the topics, sorted if there is a pattern. A pattern that matches no topic is an error.
-func (n *topicNames) resolve(ctx context.Context, cl *kgo.Client) ([]string, error) {
+func (n *topicSelector) resolve(ctx context.Context, cl *kgo.Client) ([]string, error) {
 	if !n.hasPatterns() {
 		return n.given, nil
 	}

@@ -13,6 +13,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func topicEmptyCommand() *cli.Command {
@@ -24,7 +26,7 @@ func topicEmptyCommand() *cli.Command {
 			"  balsa topic empty orders\n" +
 			"  balsa topic empty orders --partition 3 --yes",
 		Flags:  trimFlags(),
-		Action: func(c *cli.Context) error { return topicTrim(c, startAt{kind: 'e'}) },
+		Action: func(c *cli.Context) error { return topicTrim(c, position{kind: 'e'}) },
 	}
 }
 
@@ -71,17 +73,17 @@ type trimmed struct {
 	Status    string `json:"status"`
 }
 
-func topicTrim(c *cli.Context, before startAt) error {
+func topicTrim(c *cli.Context, before position) error {
 	args, err := arguments(c, 1, -1, "TOPIC")
 	if err != nil {
 		return err
 	}
-	names, err := newTopicNames(args, c.Bool("regex"))
+	names, err := newTopicSelector(args, c.Bool("regex"))
 	if err != nil {
 		return err
 	}
 	var plan []trimmed
-	if err := withBoth(c, func(ctx context.Context, adm adminClient) error {
+	if err := withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		plan, err = planTrim(ctx, c, adm, names, before)
 		return err
 	}); err != nil {
@@ -96,23 +98,23 @@ func topicTrim(c *cli.Context, before startAt) error {
 	if c.Bool("dry-run") || len(plan) == 0 {
 		return printTrimmed(c, plan)
 	}
-	question := fmt.Sprintf("up to %s of %s would be deleted for good", plural(int(offsets), "record"), joined(sortedKeys(topics)))
-	if ok, err := agreed(c, question); !ok || err != nil {
+	question := fmt.Sprintf("up to %s of %s would be deleted for good", words.Plural(int(offsets), "record"), shortList(sortedKeys(topics)))
+	if ok, err := requireConsent(c, question); !ok || err != nil {
 		return err
 	}
-	return withBoth(c, func(ctx context.Context, adm adminClient) error {
+	return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		failed := trim(ctx, adm, plan)
 		return errors.Join(failed, printTrimmed(c, plan))
 	})
 }
 
 // planTrim returns the partitions that have records before the given position.
-func planTrim(ctx context.Context, c *cli.Context, adm adminClient, names *topicNames, before startAt) ([]trimmed, error) {
+func planTrim(ctx context.Context, c *cli.Context, adm operations.Client, names *topicSelector, before position) ([]trimmed, error) {
 	topics, err := names.resolve(ctx, adm.Kafka)
 	if err != nil {
 		return nil, err
 	}
-	starts, err := listed(adm.ListStartOffsets(ctx, topics...))
+	starts, err := checkOffsets(adm.ListStartOffsets(ctx, topics...))
 	if err != nil {
 		return nil, err
 	}
@@ -124,14 +126,14 @@ func planTrim(ctx context.Context, c *cli.Context, adm adminClient, names *topic
 			return adm.ListOffsetsAfterMilli(ctx, before.value, topics...)
 		}
 	}
-	ends, err := listed(list(ctx, topics...))
+	ends, err := checkOffsets(list(ctx, topics...))
 	if err != nil {
 		return nil, err
 	}
 	only := c.IntSlice("partition")
 	for _, p := range only {
 		if !slices.ContainsFunc(topics, func(t string) bool { _, ok := starts.Lookup(t, int32(p)); return ok }) {
-			return nil, errorf(exitNotFound, "%s has no partition %d", joined(topics), p)
+			return nil, errorf(exitNotFound, "%s has no partition %d", shortList(topics), p)
 		}
 	}
 	plan := []trimmed{}
@@ -143,7 +145,7 @@ func planTrim(ctx context.Context, c *cli.Context, adm adminClient, names *topic
 			t := trimmed{topic, p, starts[topic][p].Offset, ends[topic][p].Offset, "would be deleted"}
 			if before.kind == 'o' {
 				if before.value > t.Start {
-					return nil, fmt.Errorf("%s ends at offset %d, before %d", topicPart{topic, p}, t.Start, before.value)
+					return nil, fmt.Errorf("%s ends at offset %d, before %d", topicPartition{topic, p}, t.Start, before.value)
 				}
 				t.Start = before.value
 			}
@@ -156,7 +158,7 @@ func planTrim(ctx context.Context, c *cli.Context, adm adminClient, names *topic
 }
 
 // trim deletes the records of a plan, and stores the result for each partition in it.
-func trim(ctx context.Context, adm adminClient, plan []trimmed) error {
+func trim(ctx context.Context, adm operations.Client, plan []trimmed) error {
 	offsets := kadm.Offsets{}
 	for _, t := range plan {
 		offsets.AddOffset(t.Topic, t.Partition, t.Start, -1)
@@ -179,7 +181,7 @@ func trim(ctx context.Context, adm adminClient, plan []trimmed) error {
 			if errors.Is(a.Err, kerr.PolicyViolation) {
 				message = whyNotTrimmed(ctx, adm, t.Topic)
 			}
-			failures = append(failures, brokerError(topicPart{t.Topic, t.Partition}.String(), a.Err, message))
+			failures = append(failures, operations.BrokerError(topicPartition{t.Topic, t.Partition}.String(), a.Err, message))
 		default:
 			t.Status, t.Start = "deleted", a.LowWatermark
 		}
@@ -188,7 +190,7 @@ func trim(ctx context.Context, adm adminClient, plan []trimmed) error {
 }
 
 // whyNotTrimmed explains why a topic's policy forbids to delete records.
-func whyNotTrimmed(ctx context.Context, adm adminClient, topic string) string {
+func whyNotTrimmed(ctx context.Context, adm operations.Client, topic string) string {
 	configs, _ := adm.DescribeTopicConfigs(ctx, topic) // without them it is the usual reason
 	for _, r := range configs {
 		for _, c := range r.Configs {

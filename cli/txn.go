@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func txnCommand() *cli.Command {
@@ -35,7 +37,7 @@ func txnListCommand() *cli.Command {
 			if _, err := arguments(c, 0, 0, ""); err != nil {
 				return err
 			}
-			return withAdmin(c, func(ctx context.Context, adm *kadm.Client) error {
+			return withKadm(c, func(ctx context.Context, adm *kadm.Client) error {
 				listed, err := adm.ListTransactions(ctx, nil, c.StringSlice("state"))
 				type row struct {
 					ID          string `json:"transactional_id"`
@@ -78,7 +80,7 @@ func txnDescribeCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return withAdmin(c, func(ctx context.Context, adm *kadm.Client) error {
+			return withKadm(c, func(ctx context.Context, adm *kadm.Client) error {
 				described, err := adm.DescribeTransactions(ctx, ids...)
 				if err != nil && len(described) == 0 {
 					return err
@@ -131,5 +133,5 @@ func txnError(id string, err error) error {
 	if err == nil || errors.Is(err, kerr.TransactionalIDNotFound) {
 		return errorf(exitNotFound, "there is no transactional id %s", id)
 	}
-	return brokerError("transaction "+id, err, "")
+	return operations.BrokerError("transaction "+id, err, "")
 }

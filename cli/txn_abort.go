@@ -51,7 +51,7 @@ func txnAbort(c *cli.Context) error {
 		Producer  int64  `json:"producer_id"`
 		Status    string `json:"status"`
 	}{Status: "aborted"}
-	err = withBoth(c, func(ctx context.Context, adm adminClient) error {
+	err = withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		if byID {
 			result.ID = args[0]
 			result.Producer, result.Status, err = abortByID(ctx, adm, args[0])
@@ -78,7 +78,7 @@ func txnAbort(c *cli.Context) error {
 }
 
 // abortByID asks the coordinator for a new epoch of a transactional id. That aborts an open transaction and fences its producer.
-func abortByID(ctx context.Context, adm adminClient, id string) (producer int64, status string, err error) {
+func abortByID(ctx context.Context, adm operations.Client, id string) (producer int64, status string, err error) {
 	described, err := adm.DescribeTransactions(ctx, id)
 	if err != nil && len(described) == 0 {
 		return 0, "", err
@@ -124,7 +124,7 @@ func abortByID(ctx context.Context, adm adminClient, id string) (producer int64,
 }
 
 // abortHanging writes an abort marker into one partition, with the epochs that the partition knows.
-func abortHanging(ctx context.Context, adm adminClient, topic string, part int32, producer int64) error {
+func abortHanging(ctx context.Context, adm operations.Client, topic string, part int32, producer int64) error {
 	name := fmt.Sprintf("%s:%d", topic, part)
 	p, err := openTransactions(ctx, adm, kadm.TopicsSet{topic: {part: {}}})
 	if err != nil {
@@ -141,7 +141,7 @@ func abortHanging(ctx context.Context, adm adminClient, topic string, part int32
 		return err
 	}
 	if a := answers[producer].Topics[topic].Partitions[part]; a.Err != nil {
-		return brokerError(name, a.Err, "")
+		return operations.BrokerError(name, a.Err, "")
 	}
 	return nil
 }

@@ -11,11 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
 // openTransactions returns the producers that have a transaction open in these partitions. With an error the others are missing.
-func openTransactions(ctx context.Context, adm adminClient, set kadm.TopicsSet) ([]kadm.DescribedProducer, error) {
+func openTransactions(ctx context.Context, adm operations.Client, set kadm.TopicsSet) ([]kadm.DescribedProducer, error) {
 	described, err := adm.DescribeProducers(ctx, set)
 	if err != nil && len(described) == 0 {
 		return nil, err
@@ -24,7 +25,7 @@ func openTransactions(ctx context.Context, adm adminClient, set kadm.TopicsSet) 
 	failures := []error{err} // err tells of brokers that did not answer
 	for _, p := range described.SortedPartitions() {
 		if p.Err != nil {
-			failures = append(failures, brokerError(fmt.Sprintf("%s:%d", p.Topic, p.Partition), p.Err, p.ErrMessage))
+			failures = append(failures, operations.BrokerError(fmt.Sprintf("%s:%d", p.Topic, p.Partition), p.Err, p.ErrMessage))
 		}
 	}
 	for _, p := range described.SortedProducers() {
@@ -75,7 +76,7 @@ func txnFindHanging(c *cli.Context) error {
 			topics = append(topics, topic)
 		}
 	}
-	return withBoth(c, func(ctx context.Context, adm adminClient) error {
+	return withAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		if len(topics) > 0 || len(set) == 0 {
 			details, err := adm.ListTopicsWithInternal(ctx, topics...)
 			if err != nil {
@@ -83,7 +84,7 @@ func txnFindHanging(c *cli.Context) error {
 			}
 			for _, d := range details.Sorted() {
 				if d.Err != nil {
-					return brokerError(d.Topic, d.Err, "")
+					return operations.BrokerError(d.Topic, d.Err, "")
 				}
 				for _, p := range d.Partitions.Sorted() {
 					set.Add(d.Topic, p.Partition)
@@ -96,7 +97,7 @@ func txnFindHanging(c *cli.Context) error {
 		}
 		before := time.Now().Add(-c.Duration("max-transaction-timeout"))
 		open = slices.DeleteFunc(open, func(p kadm.DescribedProducer) bool { return time.UnixMilli(p.LastTimestamp).After(before) })
-		hanging, herr := notCoordinated(ctx, adm, open)
+		hanging, herr := findHanging(ctx, adm, open)
 		err = errors.Join(err, herr)
 		var rows [][]string
 		for _, h := range hanging {
@@ -107,14 +108,14 @@ func txnFindHanging(c *cli.Context) error {
 		}
 		err = errors.Join(show(c, hanging, []string{"TOPIC", "PARTITION", "PRODUCER", "EPOCH", "START", "LAST WRITE", "TO ABORT IT"}, rows), err)
 		if err == nil && len(hanging) > 0 {
-			err = errorf(exitUnhealthy, "%s without a coordinator", plural(len(hanging), "transaction"))
+			err = errorf(exitUnhealthy, "%s without a coordinator", words.Plural(len(hanging), "transaction"))
 		}
 		return err
 	})
 }
 
-// notCoordinated returns the open transactions that no coordinator knows to be open in their partition.
-func notCoordinated(ctx context.Context, adm adminClient, open []kadm.DescribedProducer) ([]hangingTxn, error) {
+// findHanging returns the open transactions that no coordinator knows to be open in their partition.
+func findHanging(ctx context.Context, adm operations.Client, open []kadm.DescribedProducer) ([]hangingTxn, error) {
 	hanging := []hangingTxn{}
 	if len(open) == 0 {
 		return hanging, nil

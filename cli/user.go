@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func userCommand() *cli.Command {
@@ -72,7 +73,7 @@ func userListCommand() *cli.Command {
 func describeUsers(ctx context.Context, adm *kadm.Client, names ...string) (map[string][]string, error) {
 	described, err := adm.DescribeUserSCRAMs(ctx, names...)
 	if err != nil {
-		return nil, brokerError("users", err, "")
+		return nil, operations.BrokerError("users", err, "")
 	}
 	out := map[string][]string{}
 	for _, u := range described.Sorted() {
@@ -80,7 +81,7 @@ func describeUsers(ctx context.Context, adm *kadm.Client, names ...string) (map[
 			return nil, errorf(exitNotFound, "there is no user %s; balsa user list shows those that exist", u.User)
 		}
 		if u.Err != nil {
-			return nil, brokerError(u.User, u.Err, u.ErrMessage)
+			return nil, operations.BrokerError(u.User, u.Err, u.ErrMessage)
 		}
 		for _, info := range u.CredInfos {
 			out[u.User] = append(out[u.User], auth.MechanismName(int8(info.Mechanism)))
@@ -100,12 +101,12 @@ func userDeleteCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			if wouldAsk(c) {
+			if shouldPrompt(c) {
 				var lines []string
 				for _, name := range names {
 					lines = append(lines, "user "+name+" would be deleted, and the user's connections closed")
 				}
-				if ok, err := askToRemove(c, lines); !ok {
+				if ok, err := confirmRemoval(c, lines); !ok {
 					return err
 				}
 			}
@@ -172,12 +173,12 @@ func alterUsers(ctx context.Context, adm *kadm.Client, deletions []kadm.DeleteSC
 	}
 	altered, err := adm.AlterUserSCRAMs(ctx, deletions, upsertions)
 	if err != nil {
-		return brokerError("users", err, "")
+		return operations.BrokerError("users", err, "")
 	}
 	var failures []error
 	for _, u := range altered.Sorted() {
 		if u.Err != nil {
-			failures = append(failures, brokerError("user "+u.User, u.Err, u.ErrMessage))
+			failures = append(failures, operations.BrokerError("user "+u.User, u.Err, u.ErrMessage))
 		}
 	}
 	return errors.Join(failures...)

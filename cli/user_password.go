@@ -17,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/clientconf"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/text"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // passwordFlags say which password a user gets. --password-file is not that of the person who runs the command: --client-config has that one.
@@ -123,13 +124,13 @@ func userCreate(c *cli.Context) error {
 	return withUsers(c, func(ctx context.Context, adm *kadm.Client) error {
 		described, err := adm.DescribeUserSCRAMs(ctx, name)
 		if err != nil {
-			return brokerError("users", err, "")
+			return operations.BrokerError("users", err, "")
 		}
 		switch u := described[name]; {
 		case u.Err == nil:
 			return errorf(exitExists, "user %s is there already; balsa user password %s changes the password", name, name)
 		case !errors.Is(u.Err, kerr.ResourceNotFound):
-			return brokerError("user "+name, u.Err, u.ErrMessage)
+			return operations.BrokerError("user "+name, u.Err, u.ErrMessage)
 		}
 		return setPassword(ctx, c, adm, name, chosen, "created")
 	})
@@ -183,7 +184,7 @@ func newPassword(c *cli.Context, name string) (string, error) {
 	case c.Bool("generate"):
 		return rand.Text(), nil
 	case file == "-":
-		return passwordIn(c)
+		return readPasswordFromStdin(c)
 	case file != "":
 		password, err := clientconf.Secret(file)
 		return password, asUsage("--password-file", err)
@@ -203,8 +204,8 @@ func newPassword(c *cli.Context, name string) (string, error) {
 // maxPassword bounds what is read from standard input.
 const maxPassword = 64 << 10
 
-// passwordIn reads a password from standard input. The end of its line does not belong to it.
-func passwordIn(c *cli.Context) (string, error) {
+// readPasswordFromStdin reads a password from standard input. The end of its line does not belong to it.
+func readPasswordFromStdin(c *cli.Context) (string, error) {
 	b, err := io.ReadAll(io.LimitReader(interruptible(c.Context, c.App.Reader), maxPassword))
 	if err != nil {
 		return "", err

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func vhostCommand() *cli.Command {
@@ -29,7 +31,7 @@ func vhostListCommand() *cli.Command {
 				Ready int64  `json:"messages_ready"`
 				Held  int64  `json:"messages_unacknowledged"`
 			}
-			if _, err := manage(c, http.MethodGet, apiPath("vhosts"), nil, &all); err != nil {
+			if _, err := manage(c, http.MethodGet, operations.APIPath("vhosts"), nil, &all); err != nil {
 				return err
 			}
 			var rows [][]string
@@ -48,7 +50,7 @@ func vhostCreateCommand() *cli.Command {
 		Flags:       operatorFlags(outputFlag()),
 		Action: func(c *cli.Context) error {
 			return eachNamed(c, "VHOST", func(name string) (string, error) {
-				done, err := declaredBy(manage(c, http.MethodPut, apiPath("vhosts", name), nil, nil))
+				done, err := declareStatus(manage(c, http.MethodPut, operations.APIPath("vhosts", name), nil, nil))
 				if done == "declared" {
 					done = "created"
 				}
@@ -65,24 +67,24 @@ func vhostDeleteCommand() *cli.Command {
 			"Examples:\n  balsa vhost delete app --dry-run\n  balsa vhost delete app --yes",
 		Flags: operatorFlags(removalFlags(&cli.BoolFlag{Name: "if-exists", Usage: "a virtual host that is not there is not an error"})...),
 		Action: func(c *cli.Context) error {
-			look := func(name string) (contents, error) { return lookAtVHost(c, name) }
-			return removal{noun: "virtual host", done: "deleted", alwaysAsks: true, look: look, remove: func(name string) (contents, error) {
+			look := func(name string) (contents, error) { return vhostContents(c, name) }
+			return removal{noun: "virtual host", done: "deleted", alwaysConfirm: true, inspect: look, remove: func(name string) (contents, error) {
 				n, _ := look(name) // the deletion reports what is wrong
-				_, err := manage(c, http.MethodDelete, apiPath("vhosts", name), nil, nil)
-				return n, missing(err, "there is no virtual host "+name)
+				_, err := manage(c, http.MethodDelete, operations.APIPath("vhosts", name), nil, nil)
+				return n, replaceNotFound(err, "there is no virtual host "+name)
 			}}.run(c)
 		},
 	}
 }
 
-// lookAtVHost counts the queues of a virtual host, their messages, and the exchanges that clients have declared.
-func lookAtVHost(c *cli.Context, name string) (contents, error) {
+// vhostContents counts the queues of a virtual host, their messages, and the exchanges that clients have declared.
+func vhostContents(c *cli.Context, name string) (contents, error) {
 	queues, err := queuesOfVHost(c, name)
 	if err != nil {
 		return contents{}, err
 	}
 	var exchanges []struct{ Name string }
-	if _, err := manage(c, http.MethodGet, apiPath("exchanges", name)+"?columns=name", nil, &exchanges); err != nil {
+	if _, err := manage(c, http.MethodGet, operations.APIPath("exchanges", name)+"?columns=name", nil, &exchanges); err != nil {
 		return contents{}, err
 	}
 	n := contents{Queues: countOf(queues), Exchanges: new(int64), Messages: new(int64)}

@@ -18,9 +18,9 @@ func watchFlag() cli.Flag {
 // clearScreen moves the cursor home and clears what is below.
 const clearScreen = "\x1b[H\x1b[J"
 
-// repeated runs show once, or with --watch every second until it is interrupted. On a terminal each page replaces the last one. While no
+// showOrWatch runs show once, or with --watch every second until it is interrupted. On a terminal each page replaces the last one. While no
 // broker answers, it says so and goes on.
-func repeated(c *cli.Context, show func(ctx context.Context) error) error {
+func showOrWatch(c *cli.Context, show func(ctx context.Context) error) error {
 	if c.Bool("watch") && jsonOutput(c) {
 		return usagef("--watch is for people; -o json shows it once")
 	}
@@ -56,7 +56,7 @@ func repeated(c *cli.Context, show func(ctx context.Context) error) error {
 		select {
 		case <-c.Context.Done():
 			return context.Cause(c.Context)
-		case <-time.After(watchPause):
+		case <-time.After(watchInterval):
 		}
 	}
 }
