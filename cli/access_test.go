@@ -14,13 +14,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/balsa-broker/balsa/cli/clientconf"
+	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/certs"
 )
-
-func plainAccess(address string) *connector {
-	return &connector{seeds: []string{address}, conf: &clientconf.Config{}}
-}
 
 // signer signs certificates of tests.
 type signer struct {
@@ -86,12 +82,12 @@ func TestLogin(t *testing.T) {
 	t.Run("flags", func(t *testing.T) {
 		c := commands{t, encrypted.addr}
 		c.must("topic list --user alice --ca-file "+ca.file+" --password-file "+password, "orders")
-		c.fails("topic list --ca-file "+ca.file+" --user alice", exitUsage, "the password of alice is missing; --password-file names a file that has it")
-		c.fails("topic list --ca-file "+ca.file+" --password-file "+password, exitUsage, "whose password is it? --user says so")
-		c.fails("topic list --ca-file "+ca.file+" --user bob --password-file "+password, exitRefused, "while bob logs in: wrong user or password")
-		c.fails("topic list --user alice --password-file "+password, exitRefused, "no trusted CA has signed the certificate of 127.0.0.1; its issuer is CN=our-authority; --ca-file")
-		c.fails("topic list --ca-file "+ca.file, exitRefused, "it probably asks for a login; --user logs in")
-		c.fails("topic list", exitRefused, "this port is probably encrypted; --ca-file names the authority to trust")
+		c.fails("topic list --ca-file "+ca.file+" --user alice", base.ExitUsage, "the password of alice is missing; --password-file names a file that has it")
+		c.fails("topic list --ca-file "+ca.file+" --password-file "+password, base.ExitUsage, "whose password is it? --user says so")
+		c.fails("topic list --ca-file "+ca.file+" --user bob --password-file "+password, base.ExitRefused, "while bob logs in: wrong user or password")
+		c.fails("topic list --user alice --password-file "+password, base.ExitRefused, "no trusted CA has signed the certificate of 127.0.0.1; its issuer is CN=our-authority; --ca-file")
+		c.fails("topic list --ca-file "+ca.file, base.ExitRefused, "it probably asks for a login; --user logs in")
+		c.fails("topic list", base.ExitRefused, "this port is probably encrypted; --ca-file names the authority to trust")
 	})
 	t.Run("file", func(t *testing.T) {
 		c := commands{t, encrypted.addr}
@@ -102,7 +98,7 @@ func TestLogin(t *testing.T) {
 		c.must("topic list", "orders")
 		c.must("topic list --user alice --password-file "+password+" --client-config "+writeFile(t, "security.protocol=SASL_SSL\nssl.ca.location="+ca.file), "orders")
 		scram := writeFile(t, "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\nsasl.username=bob\nsasl.password=secret\nssl.ca.location="+ca.file)
-		c.fails("topic list --client-config "+scram, exitRefused, "while bob logs in: wrong user or password")
+		c.fails("topic list --client-config "+scram, base.ExitRefused, "while bob logs in: wrong user or password")
 	})
 }
 
@@ -123,7 +119,7 @@ func TestFaultsOfTLS(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			c.at.t = t
-			c.at.fails("topic list --ca-file "+ours.file, exitRefused, c.want)
+			c.at.fails("topic list --ca-file "+ours.file, base.ExitRefused, c.want)
 		})
 	}
 }
@@ -138,9 +134,9 @@ func TestClientCertificate(t *testing.T) {
 		return writeFile(t, "security.protocol=SSL\nssl.truststore.location="+ca.file+"\nssl.keystore.location="+pair)
 	}
 	c.must("topic list --client-config "+with(ca.sign("alice", time.Now().Add(time.Hour))), "orders")
-	c.fails("topic list --ca-file "+ca.file, exitRefused, "the other side requires a client certificate; ssl.keystore.location in the file of --client-config names one")
-	c.fails("topic list --client-config "+with(ca.sign("alice", time.Now().Add(-time.Minute))), exitRefused, " expired on ")
-	c.fails("topic list --client-config "+with(testAuthority(t, "x").sign("alice", time.Now().Add(time.Hour))), exitRefused, "does not trust the authority that signed ssl.keystore.location")
+	c.fails("topic list --ca-file "+ca.file, base.ExitRefused, "the other side requires a client certificate; ssl.keystore.location in the file of --client-config names one")
+	c.fails("topic list --client-config "+with(ca.sign("alice", time.Now().Add(-time.Minute))), base.ExitRefused, " expired on ")
+	c.fails("topic list --client-config "+with(testAuthority(t, "x").sign("alice", time.Now().Add(time.Hour))), base.ExitRefused, "does not trust the authority that signed ssl.keystore.location")
 }
 
 // The HTTP port gets the login with each request, and only if it is encrypted.
@@ -165,7 +161,7 @@ func TestLoginOverHTTP(t *testing.T) {
 	c.must("health --http "+encrypted.URL+flags, "Basic")
 	c.must("health --http "+encrypted.URL+" --client-config "+writeFile(t, "security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\nssl.ca.location="+ca.file+
 		"\nsasl.oauthbearer.token.endpoint.url=file://"+writeFile(t, "token\n")), "Bearer token")
-	c.fails("health --http "+plain.URL+flags, exitUnhealthy, "")
-	c.fails("health --http "+encrypted.URL, exitRefused, "--ca-file names the file with the authority to trust")
-	c.fails("health --http ftp://h:1", exitUsage, "is not HOST:PORT")
+	c.fails("health --http "+plain.URL+flags, base.ExitUnhealthy, "")
+	c.fails("health --http "+encrypted.URL, base.ExitRefused, "--ca-file names the file with the authority to trust")
+	c.fails("health --http ftp://h:1", base.ExitUsage, "is not HOST:PORT")
 }

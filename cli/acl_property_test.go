@@ -271,8 +271,11 @@ func (s *aclStage) add(rules []drawnRule) {
 		effect, err := kmsg.ParseACLPermissionType(r.effect)
 		s.check(err)
 		c := kmsg.CreateACLsRequestCreation{
-			ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: r.name, ResourcePatternType: patternType(r.prefix),
-			Principal: principal(r.user), Host: r.host, Operation: operation, PermissionType: effect,
+			ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: r.name, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+			Principal: "User:" + r.user, Host: r.host, Operation: operation, PermissionType: effect,
+		}
+		if r.prefix {
+			c.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
 		}
 		if r.name == "" {
 			c.ResourceType, c.ResourceName = kmsg.ACLResourceTypeCluster, auth.ClusterName

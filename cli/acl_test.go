@@ -5,12 +5,13 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 func TestACLs(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("acl list", "USER PERMISSION OPERATION RESOURCE NAME PATTERN HOST")
-	c.fails("acl remove alice", exitNotFound, "there is no such rule")
+	c.fails("acl remove alice", base.ExitNotFound, "there is no such rule")
 	c.must("acl allow shop --producer --topic orders --transactional-id shop --dry-run", "write topic orders literal * would be added")
 	c.must("acl allow shop --producer --topic orders --transactional-id shop",
 		"shop allow write topic orders literal * added", "shop allow create topic orders", "shop allow describe topic orders",
@@ -77,7 +78,7 @@ func TestWrongACLs(t *testing.T) {
 		"acl deny alice read --topic a,b":                  "--topic a --topic b",
 		"acl deny alice write --group g":                   "no request needs write",
 	} {
-		c.fails(line, exitUsage, says)
+		c.fails(line, base.ExitUsage, says)
 	}
 }
 

@@ -1,13 +1,12 @@
 package cli
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/internal/edits"
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 // normalizeArgs rewrites argv so that urfave/cli, which stops reading flags at the first argument, sees every flag before
@@ -43,7 +42,7 @@ func normalizeArgs(app *cli.App, argv []string) ([]string, error) {
 				n = 2
 			}
 			if n > len(words) {
-				return nil, usagef("flag %s needs a value", word)
+				return nil, base.Usagef("flag %s needs a value", word)
 			}
 			early = append(early, words[:n]...)
 			words = words[n:]
@@ -63,7 +62,7 @@ func normalizeArgs(app *cli.App, argv []string) ([]string, error) {
 			}
 		}
 		if command != nil && len(early) == 0 {
-			return nil, usagef("%s needs a command: %s", strings.Join(path[1:], " "), strings.Join(commandNames(commands), ", "))
+			return nil, base.Usagef("%s needs a command: %s", strings.Join(path[1:], " "), strings.Join(commandNames(commands), ", "))
 		}
 		return append(path, early...), nil
 	}
@@ -94,7 +93,7 @@ func splitArgs(command *cli.Command, path, words []string) (flags, args []string
 		if name == "help" || name == "h" {
 			return []string{"--help"}, nil, nil
 		}
-		f := findFlag(command.Flags, name)
+		f := base.FindFlag(command.Flags, name)
 		switch {
 		case f == nil:
 			return nil, nil, unknownFlag(path, word, command)
@@ -104,7 +103,7 @@ func splitArgs(command *cli.Command, path, words []string) (flags, args []string
 		case hasValue:
 			word, _, _ = strings.Cut(word, "=")
 		case i+1 == len(words):
-			return nil, nil, usagef("flag %s needs a value", word)
+			return nil, nil, base.Usagef("flag %s needs a value", word)
 		default:
 			i++
 			value = words[i]
@@ -114,7 +113,7 @@ func splitArgs(command *cli.Command, path, words []string) (flags, args []string
 		}
 		values, err := normalizeValue(f, value)
 		if err != nil {
-			return nil, nil, usagef("%s: %v", word, err)
+			return nil, nil, base.Usagef("%s: %v", word, err)
 		}
 		for _, v := range values {
 			if hasValue {
@@ -136,19 +135,10 @@ func findCommand(commands []*cli.Command, name string) *cli.Command {
 	return nil
 }
 
-func findFlag(flags []cli.Flag, name string) cli.Flag {
-	for _, f := range flags {
-		if slices.Contains(f.Names(), name) {
-			return f
-		}
-	}
-	return nil
-}
-
 // findFlagBelow searches a flag in all subcommands.
 func findFlagBelow(commands []*cli.Command, name string) cli.Flag {
 	for _, c := range commands {
-		if f := findFlag(c.Flags, name); f != nil {
+		if f := base.FindFlag(c.Flags, name); f != nil {
 			return f
 		}
 		if f := findFlagBelow(c.Subcommands, name); f != nil {
@@ -161,7 +151,7 @@ func findFlagBelow(commands []*cli.Command, name string) cli.Flag {
 // flagKindsBelow says whether some of the commands, or of those below them, have a flag of this name that takes a value, and one that does not.
 func flagKindsBelow(commands []*cli.Command, name string) (with, without bool) {
 	for _, c := range commands {
-		if f := findFlag(c.Flags, name); f != nil {
+		if f := base.FindFlag(c.Flags, name); f != nil {
 			with, without = with || takesValue(f), without || !takesValue(f)
 		}
 		w, wo := flagKindsBelow(c.Subcommands, name)
@@ -187,7 +177,7 @@ func commandNames(commands []*cli.Command) []string {
 
 func unknownCommand(path []string, word string, commands []*cli.Command) error {
 	what := strings.Join(append(slices.Clone(path), word), " ")
-	return usagef("unknown command %q%s", what, suggest(word, commandNames(commands)))
+	return base.Usagef("unknown command %q%s", what, base.Suggest(word, commandNames(commands)))
 }
 
 func unknownFlag(path []string, word string, command *cli.Command) error {
@@ -206,23 +196,5 @@ func unknownFlag(path []string, word string, command *cli.Command) error {
 	if len(path) > 0 {
 		where = " for " + strings.Join(path, " ")
 	}
-	return usagef("unknown flag %s%s%s", name, where, suggest(name, known))
-}
-
-// suggest names the nearest known word, or all of a few.
-func suggest(word string, known []string) string {
-	best, bestDistance := "", 3
-	for _, k := range known {
-		d := edits.Distance(word, k)
-		if strings.HasPrefix(k, word) && len(word) > 1 {
-			d = 1
-		}
-		if d < bestDistance {
-			best, bestDistance = k, d
-		}
-	}
-	if best != "" {
-		return fmt.Sprintf("; did you mean %s?", best)
-	}
-	return "; see --help"
+	return base.Usagef("unknown flag %s%s%s", name, where, base.Suggest(name, known))
 }

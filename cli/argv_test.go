@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 func testApp() *cli.App { return newApp(strings.NewReader(""), io.Discard, io.Discard) }
@@ -86,8 +88,8 @@ func TestEveryCommandRefusesWhatItDoesNotKnow(t *testing.T) {
 		for _, words := range [][]string{{"--no-such-flag"}, {"topic", "--no-such-flag=1"}, {"-Q", "topic"}} {
 			var stderr bytes.Buffer
 			args := slices.Concat([]string{"balsa"}, path, words)
-			if code := run(t.Context(), args, strings.NewReader(""), io.Discard, &stderr); code != exitUsage {
-				t.Errorf("%v: exit code %d, want %d", args, code, exitUsage)
+			if code := run(t.Context(), args, strings.NewReader(""), io.Discard, &stderr); code != base.ExitUsage {
+				t.Errorf("%v: exit code %d, want %d", args, code, base.ExitUsage)
 			}
 			if !strings.Contains(stderr.String(), "unknown flag") || strings.Count(stderr.String(), "\n") != 1 {
 				t.Errorf("%v: %q", args, stderr.String())
@@ -104,7 +106,7 @@ func TestEveryCommandHasHelpWithExamples(t *testing.T) {
 			slices.Concat([]string{"balsa"}, path, []string{"arg", "-h"}),
 		} {
 			var stdout, stderr bytes.Buffer
-			if code := run(t.Context(), args, strings.NewReader(""), &stdout, &stderr); code != exitOK {
+			if code := run(t.Context(), args, strings.NewReader(""), &stdout, &stderr); code != base.ExitOK {
 				t.Fatalf("%v: exit code %d: %s", args, code, stderr.String())
 			}
 			if !strings.Contains(stdout.String(), "USAGE:") || command.Usage == "" {
@@ -168,8 +170,8 @@ func TestWrongCommandLines(t *testing.T) {
 		{"balsa serve --kafka-listen 0.0.0.0:9092", "--kafka-advertise"},
 	} {
 		var stdout, stderr bytes.Buffer
-		if code := run(t.Context(), strings.Fields(c.line), strings.NewReader(""), &stdout, &stderr); code != exitUsage {
-			t.Errorf("%s: exit code %d, want %d", c.line, code, exitUsage)
+		if code := run(t.Context(), strings.Fields(c.line), strings.NewReader(""), &stdout, &stderr); code != base.ExitUsage {
+			t.Errorf("%s: exit code %d, want %d", c.line, code, base.ExitUsage)
 		}
 		if !strings.Contains(stderr.String(), c.want) || strings.Count(stderr.String(), "\n") != 1 {
 			t.Errorf("%s: want one line with %q, got %q", c.line, c.want, stderr.String())
@@ -183,7 +185,7 @@ func TestWrongCommandLines(t *testing.T) {
 func TestNobodyAnswers(t *testing.T) {
 	var stderr bytes.Buffer
 	code := run(t.Context(), []string{"balsa", "topic", "list", "-b", "127.0.0.1:1"}, strings.NewReader(""), io.Discard, &stderr)
-	if code != exitUnreachable || !strings.Contains(stderr.String(), "no broker answers at 127.0.0.1:1") {
+	if code != base.ExitUnreachable || !strings.Contains(stderr.String(), "no broker answers at 127.0.0.1:1") {
 		t.Fatalf("exit code %d, %q", code, stderr.String())
 	}
 }

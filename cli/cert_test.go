@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 // cert runs a cert command and returns its exit code with all that it says.
@@ -41,7 +42,7 @@ func TestCertCreate(t *testing.T) {
 		}
 		return string(b)
 	}
-	must(exitOK, "--hosts", "broker-1,broker-2", "--also", "kafka.example.com")
+	must(base.ExitOK, "--hosts", "broker-1,broker-2", "--also", "kafka.example.com")
 	for name, mode := range map[string]os.FileMode{
 		"ca.crt": 0o644, "ca.key": 0o600, "broker-1.pem": 0o600, "broker-2.pem": 0o600, "gossip.keys": 0o600, "users": 0o600, "admin.password": 0o600, "client.properties": 0o600,
 	} {
@@ -55,15 +56,15 @@ func TestCertCreate(t *testing.T) {
 
 	// The authority and the first certificates stay, unless somebody says otherwise.
 	ca, first := read("ca.crt"), read("broker-1.pem")
-	must(exitExists, "--hosts", "broker-3,broker-1")
+	must(base.ExitExists, "--hosts", "broker-3,broker-1")
 	if _, err := os.Stat(filepath.Join(dir, "broker-3.pem")); err == nil {
 		t.Error("a command that was refused has written files")
 	}
-	must(exitOK, "--hosts", "broker-3", "--clients", "alice")
+	must(base.ExitOK, "--hosts", "broker-3", "--clients", "alice")
 	if read("broker-1.pem") != first {
 		t.Error("broker-1.pem was replaced")
 	}
-	must(exitOK, "--hosts", "broker-1", "--force", "--days", "3")
+	must(base.ExitOK, "--hosts", "broker-1", "--force", "--days", "3")
 	if read("broker-1.pem") == first || read("ca.crt") != ca {
 		t.Error("--force replaces the certificate of a host, and not the authority")
 	}
@@ -82,20 +83,20 @@ func TestCertCreate(t *testing.T) {
 			}
 		}
 	}
-	must(exitUsage)
-	must(exitUsage, "--hosts", "broker-1:9092/x")
-	must(exitUsage, "--hosts", "broker-9", "--days", "0")
+	must(base.ExitUsage)
+	must(base.ExitUsage, "--hosts", "broker-1:9092/x")
+	must(base.ExitUsage, "--hosts", "broker-9", "--days", "0")
 	if err := os.Remove(filepath.Join(dir, "ca.key")); err != nil {
 		t.Fatal(err)
 	}
-	if out := must(exitFailed, "--hosts", "broker-4"); !strings.Contains(out, "not ca.key") {
+	if out := must(base.ExitFailed, "--hosts", "broker-4"); !strings.Contains(out, "not ca.key") {
 		t.Error(out)
 	}
 }
 
 func TestCertShow(t *testing.T) {
 	dir := t.TempDir()
-	if code, out := cert(t, "create", dir, "--hosts", "localhost"); code != exitOK {
+	if code, out := cert(t, "create", dir, "--hosts", "localhost"); code != base.ExitOK {
 		t.Fatal(out)
 	}
 	file, ca := filepath.Join(dir, "localhost.pem"), filepath.Join(dir, "ca.crt")
@@ -123,7 +124,7 @@ func TestCertShow(t *testing.T) {
 	encrypted := serve(func(nc net.Conn) net.Conn { return tls.Server(nc, &tls.Config{Certificates: []tls.Certificate{pair}}) })
 	plain := serve(func(nc net.Conn) net.Conn { return nc })
 	late := filepath.Join(dir, "late.pem")
-	if code, out := cert(t, "create", dir, "--hosts", "late", "--days", "3"); code != exitOK {
+	if code, out := cert(t, "create", dir, "--hosts", "late", "--days", "3"); code != base.ExitOK {
 		t.Fatal(out)
 	}
 	for _, c := range []struct {
@@ -131,17 +132,17 @@ func TestCertShow(t *testing.T) {
 		code int
 		want string
 	}{
-		{[]string{file}, exitOK, "localhost, 127.0.0.1"},
-		{[]string{file, "--ca-file", ca}, exitOK, "days left"},
-		{[]string{ca}, exitOK, "signs other certificates"},
-		{[]string{late}, exitUnhealthy, "ends in 2 days"},
-		{[]string{file, "--ca-file", "../auth/testdata/pem/ca.crt"}, exitUnhealthy, "is not in --ca-file"},
-		{[]string{encrypted, "--ca-file", ca, "-o", "json"}, exitOK, `"problems": []`},
-		{[]string{encrypted}, exitUnhealthy, "--ca-file names the file"},
-		{[]string{plain}, exitFailed, "does not speak TLS"},
-		{[]string{"../auth/testdata/pem/pkcs1.key"}, exitFailed, "there is no certificate"},
-		{[]string{filepath.Join(dir, "nowhere")}, exitFailed, "no such file"},
-		{[]string{file, "--ca-file", filepath.Join(dir, "nowhere")}, exitUsage, "no such file"},
+		{[]string{file}, base.ExitOK, "localhost, 127.0.0.1"},
+		{[]string{file, "--ca-file", ca}, base.ExitOK, "days left"},
+		{[]string{ca}, base.ExitOK, "signs other certificates"},
+		{[]string{late}, base.ExitUnhealthy, "ends in 2 days"},
+		{[]string{file, "--ca-file", "../auth/testdata/pem/ca.crt"}, base.ExitUnhealthy, "is not in --ca-file"},
+		{[]string{encrypted, "--ca-file", ca, "-o", "json"}, base.ExitOK, `"problems": []`},
+		{[]string{encrypted}, base.ExitUnhealthy, "--ca-file names the file"},
+		{[]string{plain}, base.ExitFailed, "does not speak TLS"},
+		{[]string{"../auth/testdata/pem/pkcs1.key"}, base.ExitFailed, "there is no certificate"},
+		{[]string{filepath.Join(dir, "nowhere")}, base.ExitFailed, "no such file"},
+		{[]string{file, "--ca-file", filepath.Join(dir, "nowhere")}, base.ExitUsage, "no such file"},
 	} {
 		if code, out := cert(t, append([]string{"show"}, c.args...)...); code != c.code || !strings.Contains(out, c.want) {
 			t.Errorf("%v: exit code %d, want %d and %q:\n%s", c.args, code, c.code, c.want, out)

@@ -1,34 +1,42 @@
-// Package cli holds Balsa's commands and turns configuration into wiring. Nothing else reads flags or files.
+// Package cli assembles the command line from the command packages below it. It parses the arguments, and prints help
+// texts, the manual page and shell completions.
 package cli
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"os"
 	"os/signal"
+	"runtime"
 	"runtime/debug"
-	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/cli/access"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/bench"
+	"github.com/balsa-broker/balsa/cli/cluster"
+	"github.com/balsa-broker/balsa/cli/queue"
+	"github.com/balsa-broker/balsa/cli/records"
+	"github.com/balsa-broker/balsa/cli/serve"
+	"github.com/balsa-broker/balsa/cli/topic"
 	"github.com/balsa-broker/balsa/operations"
 )
 
 // Version and Commit are set by the linker (-X). Without that, buildVersion reads them from the binary.
 var (
-	Version = noVersion
+	Version = base.NoVersion
 	Commit  = ""
 )
 
 func init() { // The linker's values are there before it runs.
-	if info, ok := debug.ReadBuildInfo(); ok && Version == noVersion {
+	if info, ok := debug.ReadBuildInfo(); ok && Version == base.NoVersion {
 		Version, Commit = buildVersion(info)
 	}
+	base.Version, base.Commit = Version, Commit
 	cli.HelpFlag = &helpFlag{cli.HelpFlag.(*cli.BoolFlag)}
 }
 
@@ -49,9 +57,9 @@ func Main(args []string) int {
 
 // run is Main with its context and streams as arguments, for tests.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	out, errOut := &escaper{w: stdout}, &escaper{w: stderr}
-	defer out.flush()
-	defer errOut.flush()
+	out, errOut := base.NewEscaper(stdout), base.NewEscaper(stderr)
+	defer out.Flush()
+	defer errOut.Flush()
 	app := newApp(stdin, out, errOut)
 	args, err := normalizeArgs(app, args)
 	if err == nil {
@@ -60,12 +68,12 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		stop()
 	}
 	if err == nil {
-		return exitOK
+		return base.ExitOK
 	}
 	if msg := operations.Explained(err); msg != "" {
 		fmt.Fprintf(errOut, "balsa: %s\n", msg)
 	}
-	return exitCode(err)
+	return base.ExitCode(err)
 }
 
 // signalContext ends the context at the first SIGINT or SIGTERM; a second one ends the process at once.
@@ -77,13 +85,13 @@ func signalContext(ctx context.Context, _ []string) (context.Context, func()) {
 	go func() {
 		select {
 		case <-signals:
-			cancel(errInterrupted)
+			cancel(base.ErrInterrupted)
 		case <-done:
 			return
 		}
 		select {
 		case <-signals:
-			os.Exit(exitInterrupted)
+			os.Exit(base.ExitInterrupted)
 		case <-done:
 		}
 	}()
@@ -99,19 +107,23 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 		Name:      "balsa",
 		Usage:     "a replicated log broker that speaks the Kafka protocol",
 		UsageText: "balsa COMMAND [FLAGS] [ARGUMENTS]     flags may stand anywhere",
-		Version:   versionString(),
+		Version:   base.VersionString(),
 		Reader:    stdin,
 		Writer:    stdout,
 		ErrWriter: stderr,
 		Commands: []*cli.Command{
-			serveCommand(), devCommand(),
-			topicCommand(), produceCommand(), consumeCommand(),
-			queueCommand(), exchangeCommand(), vhostCommand(), policyCommand(), publishCommand(), getCommand(), requestCommand(), definitionsCommand(),
-			connectionCommand(), groupCommand(), txnCommand(), clusterCommand(), partitionCommand(),
-			configCommand(), quotaCommand(), userCommand(), aclCommand(), featureCommand(), logLevelCommand(), benchCommand(), segmentCommand(),
-			certCommand(), topCommand(), healthCommand(), debugCommand(), versionCommand(), completionCommand(), completeCommand(), manCommand(),
+			serve.Command(), serve.DevCommand(),
+			topic.Command(), records.ProduceCommand(), records.ConsumeCommand(),
+			queue.Command(), queue.ExchangeCommand(), queue.VHostCommand(), queue.PolicyCommand(),
+			queue.PublishCommand(), queue.GetCommand(), queue.RequestCommand(), queue.DefinitionsCommand(),
+			cluster.ConnectionCommand(), records.GroupCommand(), records.TxnCommand(),
+			cluster.Command(), cluster.PartitionCommand(), cluster.ConfigCommand(serve.ConfigCommands()...),
+			access.QuotaCommand(), access.UserCommand(), access.ACLCommand(),
+			cluster.FeatureCommand(), cluster.LogLevelCommand(), bench.Command(), cluster.SegmentCommand(),
+			serve.CertCommand(), cluster.TopCommand(), cluster.HealthCommand(), cluster.DebugCommand(),
+			versionCommand(), completionCommand(), completeCommand(), manCommand(),
 		},
-		Metadata:        map[string]any{connectorKey: &connectorCache{}},
+		Metadata:        base.NewMetadata(),
 		HideHelpCommand: true,
 		HideVersion:     true,
 		// A comma inside -c cleanup.policy=compact,delete belongs to the value.
@@ -119,7 +131,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 		// Errors are printed once, by run; urfave must neither print nor exit.
 		ExitErrHandler: func(*cli.Context, error) {},
 		OnUsageError: func(_ *cli.Context, err error, _ bool) error {
-			return usagef("%v", err)
+			return base.Usagef("%v", err)
 		},
 	}
 	setUsageHandlers(app.Commands)
@@ -132,29 +144,41 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 func setUsageHandlers(commands []*cli.Command) {
 	for _, c := range commands {
 		c.HideHelpCommand = true
-		c.OnUsageError = func(_ *cli.Context, err error, _ bool) error { return usagef("%v", err) }
+		c.OnUsageError = func(_ *cli.Context, err error, _ bool) error { return base.Usagef("%v", err) }
 		setUsageHandlers(c.Subcommands)
 	}
 }
 
-// arguments returns the positional arguments, which must be at least minimum and at most maximum (< 0: any number).
-func arguments(c *cli.Context, minimum, maximum int, what string) ([]string, error) {
-	args := c.Args().Slice()
-	switch {
-	case len(args) < minimum:
-		return nil, usagef("%s: %s is missing; see balsa %s --help", commandPath(c), what, commandPath(c))
-	case maximum == 0 && len(args) > 0:
-		return nil, usagef("%s takes no arguments, got %q", commandPath(c), strings.Join(args, " "))
-	case maximum >= 0 && len(args) > maximum:
-		return nil, usagef("%s: too many arguments: %q", commandPath(c), strings.Join(args[maximum:], " "))
-	case slices.Contains(args, ""):
-		return nil, usagef("%s: an argument is empty; is a variable of the shell not set?", commandPath(c))
+// buildVersion returns the version of the module and the commit that the Go command wrote into the binary. `go install MODULE@VERSION` and a
+// build in a git checkout have them; `make build` leaves them to the linker.
+func buildVersion(info *debug.BuildInfo) (version, commit string) {
+	version = info.Main.Version
+	if version == "" || version == "(devel)" {
+		version = base.NoVersion
 	}
-	return args, nil
+	for _, s := range info.Settings {
+		if s.Key == "vcs.revision" {
+			commit = s.Value[:min(len(s.Value), 12)]
+		}
+	}
+	return version, commit
 }
 
-func commandPath(c *cli.Context) string {
-	return strings.TrimPrefix(c.Command.HelpName, "balsa ")
+func versionCommand() *cli.Command {
+	return &cli.Command{
+		Name: "version", Usage: "print the version",
+		Flags: []cli.Flag{base.OutputFlag()},
+		Action: func(c *cli.Context) error {
+			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
+				return err
+			}
+			build := map[string]string{
+				"version": Version, "commit": Commit, "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,
+			}
+			return base.ShowText(c, build, func(w io.Writer) error {
+				_, err := fmt.Fprintf(w, "balsa %s %s %s/%s\n", base.VersionString(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
+				return err
+			})
+		},
+	}
 }
-
-var errInterrupted = errors.New("interrupted")

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 // front stands before a broker, as a published port or a load balancer does. While the broker is away it takes connections and closes them.
@@ -177,7 +179,7 @@ func TestProduceEndsWhenTheBrokerIsGone(t *testing.T) {
 	if _, err := io.WriteString(lines, "two\n"); err != nil {
 		t.Fatal(err)
 	}
-	if code := <-ended; code != exitUnreachable || !strings.Contains(said.String(), "(1 record acknowledged)") {
+	if code := <-ended; code != base.ExitUnreachable || !strings.Contains(said.String(), "(1 record acknowledged)") {
 		t.Errorf("exit code %d: %s", code, said.String())
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -39,7 +40,7 @@ func TestTransferLeader(t *testing.T) {
 		if code == 0 && !strings.Contains(said, "two stops when one of their brokers fails") {
 			t.Errorf("nothing warns of two replicas: %q", said)
 		}
-		if code == 0 || code == exitExists {
+		if code == 0 || code == base.ExitExists {
 			break
 		}
 		time.Sleep(100 * time.Millisecond) // the second broker is not there yet
@@ -49,7 +50,7 @@ func TestTransferLeader(t *testing.T) {
 		c.must(fmt.Sprintf("partition transfer-leader two:0 --to %d", to))
 		c.must("partition describe two:0", fmt.Sprintf("leader %d", to))
 	}
-	c.fails("partition reassign two --cancel", exitFailed, "none of these partitions is being reassigned")
+	c.fails("partition reassign two --cancel", base.ExitFailed, "none of these partitions is being reassigned")
 
 	// Right after a cancellation the replica that goes is listed still. It does not come back for good.
 	replicas := func() []int32 {

@@ -5,77 +5,15 @@ import (
 	"context"
 	"encoding/json"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/cluster"
 	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 )
-
-// What the brokers tell becomes a plan: drained brokers are left alone, those that leave are emptied, partitions count where they
-// are on their way to, and the file is one that partition reassign reads.
-func TestPlanOfView(t *testing.T) {
-	node := func(id int32, up, drained, leaving bool) operations.Node {
-		return operations.Node{ID: id, Up: up, NodeInfo: kafka.NodeInfo{Drained: drained, Leaving: leaving}}
-	}
-	v := &operations.View{
-		Nodes: []operations.Node{node(1, true, false, false), node(2, true, false, false), node(3, true, true, false), node(4, true, false, true), node(5, false, false, false)},
-		Partitions: []operations.PartitionState{
-			{Topic: "t", Partition: 0, Leader: 1, Replicas: []int32{1}, Sizes: map[int32]int64{1: 10}},
-			{Topic: "t", Partition: 1, Leader: 3, Replicas: []int32{3}},
-			{Topic: "t", Partition: 2, Leader: 4, Replicas: []int32{4}, Sizes: map[int32]int64{4: 30}},
-			{Topic: "t", Partition: 3, Leader: 5, Replicas: []int32{5}},
-			{Topic: "t", Partition: 4, Leader: 1, Replicas: []int32{2, 1}, Adding: []int32{2}, Removing: []int32{1}},
-			{Topic: "t", Partition: 5, Leader: -1, Replicas: []int32{4}},
-			{Topic: "u", Partition: 0, Leader: 4, Replicas: []int32{4}},
-		},
-	}
-	o := operations.PlanOptions{Topics: []string{"t"}}
-	p, err := o.Plan(v)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(p.Moves) != 1 || p.Moves[0].Partition != 2 || p.Moves[0].Bytes != 30 || p.Moves[0].Reasons[0] != "leaving" {
-		t.Errorf("%+v", p.Moves)
-	}
-	file := filepath.Join(t.TempDir(), "plan.json")
-	if err := writePlan(file, p.Moves); err != nil {
-		t.Fatal(err)
-	}
-	moves, err := readMoves(cli.NewContext(cli.NewApp(), nil, nil), file)
-	if err != nil || len(moves) != 1 || moves[0].Name() != "t:2" || !slices.Equal(moves[0].To, p.Moves[0].To) {
-		t.Errorf("%+v, %v", moves, err)
-	}
-	o.Exclude = []int32{4}
-	if p, err := o.Plan(v); err != nil || len(p.Moves) > 0 {
-		t.Errorf("%+v, %v", p.Moves, err)
-	}
-	if _, err := (&operations.PlanOptions{Exclude: []int32{6}}).Plan(v); exitCode(err) != exitUsage {
-		t.Error(err)
-	}
-	if _, err := (&operations.PlanOptions{Topics: []string{"x"}}).Plan(v); exitCode(err) != exitNotFound {
-		t.Error(err)
-	}
-}
-
-func TestPrintNodes(t *testing.T) {
-	now := time.UnixMilli(10_000_000)
-	size := int64(2048)
-	var out bytes.Buffer
-	err := printNodes(&out, []operations.Node{
-		{ID: 1, Address: "a:9092", Rack: "r1", Up: true, NodeInfo: kafka.NodeInfo{Version: "1.2", Drained: true}, Leads: 3, Replicas: 4, Bytes: &size},
-		{ID: 2, Address: "b:9092", NodeInfo: kafka.NodeInfo{Down: now.Add(-90 * time.Second)}},
-	}, now)
-	want := "BROKER ADDRESS RACK VERSION STATE LEADS REPLICAS BYTES FREE 1 a:9092 r1 1.2 up, drained 3 4 2.0 KiB - 2 b:9092 - - down, for 1m30s 0 0 - -"
-	if got := squeezed(out.String()); err != nil || got != want {
-		t.Errorf("%q, %v", got, err)
-	}
-}
 
 // One broker becomes two: a plan shows what would move, a question is asked before it does, and afterwards nothing is left to do.
 func TestRebalanceCommand(t *testing.T) {
@@ -87,8 +25,8 @@ func TestRebalanceCommand(t *testing.T) {
 	c.must("cluster plan", "the cluster is even")
 	c.must("cluster rebalance --wait", "every preferred replica leads")
 	c.must("cluster nodes", "1 "+c.addr+" -", "up 6 6")
-	c.fails("cluster plan --topic none", exitNotFound, `no topic "none"`)
-	c.fails("cluster rebalance --exclude 7", exitUsage, "no broker 7")
+	c.fails("cluster plan --topic none", base.ExitNotFound, `no topic "none"`)
+	c.fails("cluster rebalance --exclude 7", base.ExitUsage, "no broker 7")
 
 	testBroker(t, map[string]string{"node.id": "2", "balsa.join": gossip})
 	deadline := time.Now().Add(time.Minute)
@@ -108,7 +46,7 @@ func TestRebalanceCommand(t *testing.T) {
 	c.must("cluster plan --out "+file, "orders 0 1 2", "replicas", "1 6 -> 3 6 -> 3", "3 replicas of 3 partitions to copy")
 	c.must("partition reassign --dry-run --file "+file, "orders 0 1 2")
 	c.must("cluster plan --exclude 2", "the cluster is even")
-	c.fails("cluster rebalance", exitUsage, "nobody answered; --yes does it without a question")
+	c.fails("cluster rebalance", base.ExitUsage, "nobody answered; --yes does it without a question")
 	c.must("cluster nodes", "up 6 6", "up 0 0")
 	c.must("cluster rebalance --yes --wait --max-moves 2 --throttle 50MB", "3 of 3 partitions done", "every preferred replica leads")
 	c.must("cluster plan", "the cluster is even")
@@ -134,7 +72,7 @@ func TestRebalanceCommand(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	shown := &shownTwice{done: cancel}
 	code := run(ctx, []string{"balsa", "cluster", "status", "--watch", "--brokers", c.addr}, strings.NewReader(""), shown, shown)
-	if code != exitInterrupted || strings.Count(shown.String(), "under-replicated 0") != 2 || strings.Contains(shown.String(), "\x1b") {
+	if code != base.ExitInterrupted || strings.Count(shown.String(), "under-replicated 0") != 2 || strings.Contains(shown.String(), "\x1b") {
 		t.Errorf("exit code %d\n%s", code, shown.String())
 	}
 }
@@ -151,4 +89,25 @@ func (s *shownTwice) Write(b []byte) (int, error) {
 		s.done()
 	}
 	return n, err
+}
+
+// A move that somebody else cancelled, or followed by another, has not done what was asked for.
+func TestMoveThatEndsElsewhere(t *testing.T) {
+	c := commands{t, testBroker(t, nil)}
+	c.must("topic create orders")
+	cl := c.client()
+	adm := operations.NewClient(cl)
+	details, err := adm.ListTopics(t.Context(), "orders")
+	if err != nil {
+		t.Fatal(err)
+	}
+	has := details["orders"].Partitions[0].Replicas
+	for _, plan := range [][]operations.Move{nil, {{Topic: "orders", To: has}}, {{Topic: "orders"}}} {
+		if elsewhere, err := cluster.VerifyMoves(t.Context(), adm, plan); err != nil || elsewhere != nil {
+			t.Errorf("%+v: %v, %v", plan, elsewhere, err)
+		}
+	}
+	if elsewhere, err := cluster.VerifyMoves(t.Context(), adm, []operations.Move{{Topic: "orders", To: []int32{has[0] + 1}}}); err != nil || elsewhere == nil {
+		t.Errorf("%v, %v", elsewhere, err)
+	}
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/cli/access"
+	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/operations"
@@ -27,7 +30,7 @@ func completeCommand() *cli.Command {
 		Action: func(c *cli.Context) error {
 			var out strings.Builder
 			for _, candidate := range complete(c.App.Commands, c.Args().Slice(), clusterLookup(c.Context)) {
-				if oneLine(candidate) == candidate { // the shells read lines, and print them as they are
+				if base.OneLine(candidate) == candidate { // the shells read lines, and print them as they are
 					out.WriteString(candidate + "\n")
 				}
 			}
@@ -62,7 +65,7 @@ func readWords(commands []*cli.Command, words []string) completionState {
 			name, value, given := strings.Cut(strings.TrimLeft(word, "-"), "=")
 			f := findFlagBelow(commands, name)
 			if s.command != nil {
-				f = findFlag(s.command.Flags, name)
+				f = base.FindFlag(s.command.Flags, name)
 			}
 			switch {
 			case f != nil && given:
@@ -98,7 +101,7 @@ func complete(commands []*cli.Command, words []string, ask nameLookup) []string 
 		candidates = s.valuesOf(flagPlaceholder(s.flag), last, ask)
 	case strings.HasPrefix(last, "-") && s.command != nil:
 		name, value, given := strings.Cut(last, "=")
-		if f := findFlag(s.command.Flags, strings.TrimLeft(name, "-")); f != nil && given {
+		if f := base.FindFlag(s.command.Flags, strings.TrimLeft(name, "-")); f != nil && given {
 			before = name + "="
 			candidates = s.valuesOf(flagPlaceholder(f), value, ask)
 			break
@@ -173,7 +176,7 @@ func (s completionState) valuesOf(word, last string, ask nameLookup) []string {
 		}
 		return out
 	case "OPERATION":
-		return operationWords()
+		return access.OperationWords()
 	case "RESOURCE":
 		return append(ask("TOPIC", s.values), "cluster")
 	case "TOPIC", "GROUP", "TRANSACTIONAL-ID", "BROKER", "QUEUE", "EXCHANGE", "VHOST", "USER":
@@ -190,7 +193,7 @@ func (s completionState) settings(withValue bool) []string {
 		scope = config.ScopeTopic
 	case len(s.values["group"]) > 0:
 		scope = config.ScopeGroup
-	case findFlag(s.command.Flags, "set") != nil: // a broker's file
+	case base.FindFlag(s.command.Flags, "set") != nil: // a broker's file
 		dynamic = false
 	}
 	var out []string
@@ -256,16 +259,16 @@ func lastValue(values []string) string {
 func clusterLookup(ctx context.Context) nameLookup {
 	return func(kind string, given map[string][]string) []string {
 		noQuestion := func(string) (string, error) { return "", errNoPrompt }
-		a, err := newConnector(connectorOptions{
-			brokers: orEnvironment("BALSA_BROKERS", given["brokers"]), config: lastValue(orEnvironment("BALSA_CLIENT_CONFIG", given["client-config"])),
-			user: lastValue(given["user"]), passwordFile: lastValue(given["password-file"]), caFile: lastValue(given["ca-file"]), askPassword: noQuestion,
+		a, err := base.NewConnector(base.ConnectorOptions{
+			Brokers: orEnvironment("BALSA_BROKERS", given["brokers"]), Config: lastValue(orEnvironment("BALSA_CLIENT_CONFIG", given["client-config"])),
+			User: lastValue(given["user"]), PasswordFile: lastValue(given["password-file"]), CaFile: lastValue(given["ca-file"]), AskPassword: noQuestion,
 		})
 		if err != nil {
 			return nil
 		}
 		ctx, cancel := context.WithTimeout(ctx, completeTimeout)
 		defer cancel()
-		cl, err := a.dial(ctx, completeTimeout)
+		cl, err := a.Dial(ctx, completeTimeout)
 		if err != nil {
 			return nil
 		}
@@ -285,16 +288,16 @@ func clusterLookup(ctx context.Context) nameLookup {
 			var all []struct {
 				Name string `json:"name"`
 			}
-			_, _ = kafkaOperator(cl).manage(ctx, http.MethodGet, operations.APIPath(strings.ToLower(kind)+"s")+"?columns=name", nil, &all)
+			_, _ = base.KafkaOperator(cl).Manage(ctx, http.MethodGet, operations.APIPath(strings.ToLower(kind)+"s")+"?columns=name", nil, &all)
 			for _, one := range all {
 				out = append(out, one.Name)
 			}
 		case "TRANSACTIONAL-ID":
 			listed, _ := adm.ListTransactions(ctx, nil, nil)
-			out = sortedKeys(listed)
+			out = base.SortedKeys(listed)
 		case "USER":
-			users, _ := describeUsers(ctx, adm.Client)
-			out = sortedKeys(users)
+			users, _ := access.DescribeUsers(ctx, adm.Client)
+			out = base.SortedKeys(users)
 		case "BROKER":
 			m, _ := adm.BrokerMetadata(ctx)
 			for _, id := range m.Brokers.NodeIDs() {
@@ -302,5 +305,67 @@ func clusterLookup(ctx context.Context) nameLookup {
 			}
 		}
 		return out
+	}
+}
+
+// The shells ask `balsa __complete WORD...` for the candidates of the last word; all knowledge is in the binary. A candidate that ends in = or /
+// goes on, so no blank follows it. Names come from the cluster and may hold anything: no shell evaluates them.
+//
+// Bash cuts words at = and : and completes only what follows, so its script cuts the candidates likewise.
+var completionScripts = map[string]string{
+	"bash": `# balsa completion for bash: source <(balsa completion bash)
+_balsa() {
+  local line=${COMP_LINE:0:COMP_POINT} last= prefix candidate
+  local -a words
+  read -ra words <<<"$line"
+  [[ $line == *[[:space:]] ]] && words+=("")
+  last=${words[${#words[@]}-1]}
+  prefix=${last%"${last##*[=:]}"}
+  COMPREPLY=()
+  while IFS= read -r candidate; do
+    printf -v candidate %q "${candidate#"$prefix"}"
+    COMPREPLY+=("$candidate")
+  done < <("$1" __complete "${words[@]:1}" 2>/dev/null)
+  [[ ${COMPREPLY[0]-} == *[=/] ]] && compopt -o nospace 2>/dev/null
+  return 0
+}
+complete -F _balsa balsa
+`,
+	"zsh": `#compdef balsa
+# balsa completion for zsh: source <(balsa completion zsh)
+_balsa() {
+  local -a candidates
+  candidates=(${(f)"$(balsa __complete "${(@Q)words[2,CURRENT]}" 2>/dev/null)"})
+  compadd -S '' -- ${(M)candidates:#(*=|*/)}
+  compadd -- ${candidates:#(*=|*/)}
+}
+compdef _balsa balsa
+if [[ ${funcstack[1]} == _balsa ]]; then _balsa; fi # it is a file of $fpath, and this is its first use
+`,
+	"fish": `# balsa completion for fish: balsa completion fish | source
+complete -c balsa -f -a '(balsa __complete (commandline -opc)[2..-1] (commandline -ct) 2>/dev/null)'
+`,
+}
+
+func completionCommand() *cli.Command {
+	return &cli.Command{
+		Name: "completion", Usage: "print a shell's completion script", ArgsUsage: "bash|zsh|fish",
+		Description: "The scripts complete commands and flags, files, settings, and from the cluster the names of topics, groups and transactions. They ask the\n" +
+			"brokers of --brokers or BALSA_BROKERS.\n\n" +
+			"Examples:\n" +
+			"  source <(balsa completion bash)\n" +
+			"  balsa completion fish > ~/.config/fish/completions/balsa.fish",
+		Action: func(c *cli.Context) error {
+			args, err := base.Arguments(c, 1, 1, "a shell (bash, zsh or fish)")
+			if err != nil {
+				return err
+			}
+			script, ok := completionScripts[args[0]]
+			if !ok {
+				return base.Usagef("completion is there for bash, zsh and fish, not %q", args[0])
+			}
+			_, err = fmt.Fprint(c.App.Writer, script)
+			return err
+		},
 	}
 }

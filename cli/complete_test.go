@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 func TestComplete(t *testing.T) {
@@ -72,7 +74,7 @@ func TestCompleteFromCluster(t *testing.T) {
 		"__complete -b " + silent.Addr().String() + " topic describe o": "",
 	} {
 		code, out, stderr := c.run(line)
-		if code != exitOK || out != want || stderr != "" {
+		if code != base.ExitOK || out != want || stderr != "" {
 			t.Errorf("%s: exit code %d, %q, %q, want %q", line, code, out, stderr, want)
 		}
 	}

@@ -2,10 +2,10 @@ package cli
 
 import (
 	"encoding/json"
-	"slices"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/cluster"
 )
 
 // Settings of a running cluster are changed, previewed, listed with where they come from, and undone.
@@ -21,7 +21,7 @@ func TestClusterSettings(t *testing.T) {
 	c.must("config describe retention.ms --topic orders", "topic orders retention.ms 3600000 broker 86400000")
 	c.must("config set retention.ms=2h --topic orders", "topic orders retention.ms - 7200000 changed")
 	c.must("config set consumer.session.timeout.ms=50000 -g billing", "group billing consumer.session.timeout.ms - 50000 changed")
-	var all []clusterSetting
+	var all []cluster.ClusterSetting
 	if err := json.Unmarshal([]byte(c.must("config list -o json")), &all); err != nil || len(all) != 4 {
 		t.Fatalf("%+v %v", all, err)
 	}
@@ -39,13 +39,13 @@ func TestClusterSettings(t *testing.T) {
 		t.Errorf("all was undone: %s", out)
 	}
 
-	c.fails("config set retention.ms", exitUsage, "SETTING=VALUE")
-	c.fails("config set log.retention.ms=2h", exitFailed, "Not a number")
-	c.fails("config set nothing=1 --topic orders", exitFailed, "Unknown topic config name: nothing")
-	c.fails("config set retention.ms=1 --topic nowhere", exitNotFound, "topic nowhere")
-	c.fails("config unset retension.ms --topic orders", exitUsage, "did you mean retention.ms?")
-	c.fails("config describe retension.ms --topic orders", exitNotFound, "did you mean retention.ms?")
-	c.fails("config describe retention.ms --topic nowhere", exitNotFound, "topic nowhere")
+	c.fails("config set retention.ms", base.ExitUsage, "SETTING=VALUE")
+	c.fails("config set log.retention.ms=2h", base.ExitFailed, "Not a number")
+	c.fails("config set nothing=1 --topic orders", base.ExitFailed, "Unknown topic config name: nothing")
+	c.fails("config set retention.ms=1 --topic nowhere", base.ExitNotFound, "topic nowhere")
+	c.fails("config unset retension.ms --topic orders", base.ExitUsage, "did you mean retention.ms?")
+	c.fails("config describe retension.ms --topic orders", base.ExitNotFound, "did you mean retention.ms?")
+	c.fails("config describe retention.ms --topic nowhere", base.ExitNotFound, "topic nowhere")
 }
 
 func TestQuotaCommands(t *testing.T) {
@@ -62,39 +62,21 @@ func TestQuotaCommands(t *testing.T) {
 	c.must("quota remove producer_byte_rate --client billing", "client billing producer_byte_rate - removed")
 	c.must("quota remove --client billing", "client billing request_percentage - removed")
 	c.must("quota list --client billing", "user ann, client billing producer_byte_rate 5") // that is another one
-	c.fails("quota remove --client billing", exitNotFound, "client billing has no quota")
-	c.fails("quota remove --user ann", exitNotFound, "user ann has no quota")
-	c.fails("quota set producer_byte_rate=1", exitUsage, "say for whom")
-	c.fails("quota set producer_byte_rate=fast --user ann", exitUsage, "producer_byte_rate")
-	c.fails("quota set request_percentage=1MB --user ann", exitUsage, "not a number")
-	c.fails("quota set producer_byte_rat=1 --user ann", exitFailed, "producer_byte_rat")
-	c.fails("quota set x=1 --user ann --ip 127.0.0.1", exitUsage, "for an address")
+	c.fails("quota remove --client billing", base.ExitNotFound, "client billing has no quota")
+	c.fails("quota remove --user ann", base.ExitNotFound, "user ann has no quota")
+	c.fails("quota set producer_byte_rate=1", base.ExitUsage, "say for whom")
+	c.fails("quota set producer_byte_rate=fast --user ann", base.ExitUsage, "producer_byte_rate")
+	c.fails("quota set request_percentage=1MB --user ann", base.ExitUsage, "not a number")
+	c.fails("quota set producer_byte_rat=1 --user ann", base.ExitFailed, "producer_byte_rat")
+	c.fails("quota set x=1 --user ann --ip 127.0.0.1", base.ExitUsage, "for an address")
 }
 
 func TestFeatureCommands(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("feature list", "FEATURE LEVEL NEWEST", "group.version 1 1")
 	c.must("feature upgrade", "Every feature has its newest level.")
-	c.fails("feature upgrade nothing", exitNotFound, "there is no feature nothing")
-	c.fails("feature upgrade group.version=9 --dry-run", exitFailed, "group.version")
-
-	features := []clusterFeature{{Feature: "a", Level: 1, Newest: 3}, {Feature: "b", Level: 2, Newest: 2}, {Feature: "c", Level: 0, Newest: 1}}
-	for _, x := range []struct {
-		args []string
-		want []kadm.FeatureUpdate
-		code int
-	}{
-		{nil, []kadm.FeatureUpdate{{Feature: "a", MaxVersionLevel: 3}, {Feature: "c", MaxVersionLevel: 1}}, exitOK},
-		{[]string{"a", "b"}, []kadm.FeatureUpdate{{Feature: "a", MaxVersionLevel: 3}}, exitOK},
-		{[]string{"a=2"}, []kadm.FeatureUpdate{{Feature: "a", MaxVersionLevel: 2}}, exitOK},
-		{[]string{"b=1"}, nil, exitUsage},
-		{[]string{"b=x"}, nil, exitUsage},
-		{[]string{"d"}, nil, exitNotFound},
-	} {
-		if got, err := planUpgrade(features, x.args); !slices.Equal(got, x.want) || exitCode(err) != x.code {
-			t.Errorf("%v: %v, %v", x.args, got, err)
-		}
-	}
+	c.fails("feature upgrade nothing", base.ExitNotFound, "there is no feature nothing")
+	c.fails("feature upgrade group.version=9 --dry-run", base.ExitFailed, "group.version")
 }
 
 // What a setting would be otherwise has its own unit, also where a broker's setting of another unit decides.

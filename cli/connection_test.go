@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -59,10 +60,10 @@ func TestConnectionsOfAllProtocolsAreListedAndClosed(t *testing.T) {
 		t.Errorf("the filter does not apply:\n%s", out)
 	}
 
-	c.fails("connection close", exitUsage, "give an ADDRESS")
-	c.fails("connection close 192.0.2.7:1", exitNotFound, "there is no connection 192.0.2.7:1")
-	c.fails("connection close --client nobody", exitNotFound, "no connection matches")
-	if code, _, stderr := c.run("connection close --all"); code != exitUsage || !strings.Contains(stderr, "Close 3 connections?") {
+	c.fails("connection close", base.ExitUsage, "give an ADDRESS")
+	c.fails("connection close 192.0.2.7:1", base.ExitNotFound, "there is no connection 192.0.2.7:1")
+	c.fails("connection close --client nobody", base.ExitNotFound, "no connection matches")
+	if code, _, stderr := c.run("connection close --all"); code != base.ExitUsage || !strings.Contains(stderr, "Close 3 connections?") {
 		t.Errorf("without an answer: exit code %d\n%s", code, stderr)
 	}
 	c.must("connection close --client billing --dry-run", "would be closed")

@@ -16,6 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/recordio"
+	"github.com/balsa-broker/balsa/cli/records"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -47,7 +50,7 @@ func TestInterruptedWhileJoining(t *testing.T) {
 	c.must("topic create orders -p 1")
 	c.produce("orders", 0, 1)
 	// This member does not join again, so that the next one waits.
-	opts, err := groupOptions("billing", "classic", []string{"orders"}, position{kind: 's'})
+	opts, err := records.GroupOptions("billing", "classic", []string{"orders"}, recordio.Position{Kind: 's'})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +65,7 @@ func TestInterruptedWhileJoining(t *testing.T) {
 	}()
 	c.membersOf("billing", 2)
 	cancel()
-	if code := <-done; code != exitOK {
+	if code := <-done; code != base.ExitOK {
 		t.Errorf("exit code %d", code)
 	}
 	c.membersOf("billing", 1)
@@ -100,7 +103,7 @@ func TestClosedPipe(t *testing.T) {
 	}
 	_ = out.Close()
 	_ = p.Wait()
-	if code := p.ProcessState.ExitCode(); code != exitPipeClosed || stderr.Len() > 0 {
+	if code := p.ProcessState.ExitCode(); code != records.ExitPipeClosed || stderr.Len() > 0 {
 		t.Errorf("exit code %d: %s", code, stderr.String())
 	}
 	if m := c.membersOf("billing", 0); len(m) != 0 {
@@ -115,7 +118,7 @@ func TestRemoveMember(t *testing.T) {
 	c.produce("orders", 0, 1)
 	for _, protocol := range []string{"classic", "consumer"} {
 		t.Run(protocol, func(t *testing.T) {
-			opts, err := groupOptions(protocol, protocol, []string{"orders"}, position{kind: 's'})
+			opts, err := records.GroupOptions(protocol, protocol, []string{"orders"}, recordio.Position{Kind: 's'})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -125,7 +128,7 @@ func TestRemoveMember(t *testing.T) {
 			}
 			cl.CloseAllowingRebalance() // a static member does not leave
 			c.membersOf(protocol, 1)
-			c.fails("group remove-member "+protocol+" i-2", exitNotFound, "has no member i-2")
+			c.fails("group remove-member "+protocol+" i-2", base.ExitNotFound, "has no member i-2")
 			c.must("group remove-member "+protocol+" i-1 --dry-run", "i-1", "would be removed")
 			c.membersOf(protocol, 1)
 			c.must("group remove-member "+protocol+" i-1", "i-1", "removed")
@@ -139,8 +142,8 @@ func TestMemberKnowsWhatIsLeft(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1")
 	c.produce("orders", 0, 3)
-	start := position{kind: 's'}
-	opts, err := groupOptions("billing", "classic", []string{"orders"}, start)
+	start := recordio.Position{Kind: 's'}
+	opts, err := records.GroupOptions("billing", "classic", []string{"orders"}, start)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -153,7 +156,7 @@ func TestMemberKnowsWhatIsLeft(t *testing.T) {
 	command.Context = t.Context()
 	left := func() (part string) {
 		waitFor(t, "the member has its partitions", func() bool {
-			settled, some, err := remainingRecords(command, cl, []string{"orders"}, start, map[topicPartition]int64{})
+			settled, some, err := records.RemainingRecords(command, cl, []string{"orders"}, start, map[base.TopicPartition]int64{})
 			if err != nil {
 				t.Fatal(err)
 			}

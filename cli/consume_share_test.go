@@ -3,6 +3,8 @@ package cli
 import (
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 func TestShareGroupCommands(t *testing.T) {
@@ -30,18 +32,18 @@ func TestShareGroupCommands(t *testing.T) {
 	c.must("group reset-offsets workers --shift -2 --execute", "jobs 0 6 4")
 	c.must("group reset-offsets copy --share --to-group workers --execute", "jobs 0 - 4")
 	prints("copy", "4,5,")
-	c.fails("group delete-offsets workers --topic jobs:0", exitUsage, "whole topics")
+	c.fails("group delete-offsets workers --topic jobs:0", base.ExitUsage, "whole topics")
 	c.must("group delete-offsets workers --topic jobs", "jobs:0: offset deleted")
-	c.fails("group export-offsets workers", exitNotFound, "no offsets")
+	c.fails("group export-offsets workers", base.ExitNotFound, "no offsets")
 	c.must("group delete copy --dry-run", "with 1 offset")
 	c.must("group delete copy", "deleted")
-	c.fails("group describe copy", exitNotFound, "no group copy")
+	c.fails("group describe copy", base.ExitNotFound, "no group copy")
 
 	c.must("consume jobs --group readers")
 	c.fails("consume jobs --share-group readers", 1, "is a consumer group")
 	c.fails("group reset-offsets readers --share --to-start", 1, "no share group")
-	c.fails("consume jobs --share-group workers --key k", exitUsage, "cannot be together")
-	c.fails("consume jobs --share-group workers --from 3", exitUsage, "start, end or @TIME")
+	c.fails("consume jobs --share-group workers --key k", base.ExitUsage, "cannot be together")
+	c.fails("consume jobs --share-group workers --from 3", base.ExitUsage, "start, end or @TIME")
 }
 
 // A new share group on a queue has no offsets to set.

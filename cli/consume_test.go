@@ -9,6 +9,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/recordio"
 )
 
 // The last record that a plan has may be one that was aborted: the client passes it and says nothing, and what is open behind it
@@ -45,11 +48,11 @@ func TestConsumePlanSkips(t *testing.T) {
 	c.produce("orders", 1, 5)
 	cl := c.client()
 	adm := kadm.NewClient(cl)
-	plan, err := planRead(t.Context(), cl, readRange{topics: []string{"orders"}, from: position{kind: 's'}})
+	plan, err := recordio.PlanRead(t.Context(), cl, recordio.ReadRange{Topics: []string{"orders"}, From: recordio.Position{Kind: 's'}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if plan.skip(t.Context(), cl, false) || len(plan.ends) != 2 {
+	if plan.Skip(t.Context(), cl, false) || len(plan.Ends) != 2 {
 		t.Fatalf("records are skipped: %+v", plan)
 	}
 	gone := kadm.Offsets{}
@@ -60,9 +63,9 @@ func TestConsumePlanSkips(t *testing.T) {
 	}
 	moved := false
 	for try := 0; !moved && try < 10; try++ { // each gives up after three seconds
-		moved = plan.skip(t.Context(), cl, false)
+		moved = plan.Skip(t.Context(), cl, false)
 	}
-	if !moved || len(plan.ends) != 1 || plan.next[topicPartition{"orders", 1}] != 4 {
+	if !moved || len(plan.Ends) != 1 || plan.Next[base.TopicPartition{Topic: "orders", Partition: 1}] != 4 {
 		t.Errorf("one partition is at its end, one has a record left: %+v", plan)
 	}
 }
@@ -109,9 +112,9 @@ func TestConsumeParts(t *testing.T) {
 	if _, _, said := c.run("consume logs-a --from @2h"); !strings.Contains(said, "Z, 2h0m0s ago") {
 		t.Errorf("nothing says which time @2h is: %q", said)
 	}
-	c.fails("consume none-*", exitNotFound, `no topic matches "none-*"`)
-	c.fails("consume logs-a --until start", exitUsage, "--until is end, an offset or @TIME")
-	c.fails("consume logs-a logs-b -p 5", exitNotFound, "has no partition 5")
+	c.fails("consume none-*", base.ExitNotFound, `no topic matches "none-*"`)
+	c.fails("consume logs-a --until start", base.ExitUsage, "--until is end, an offset or @TIME")
+	c.fails("consume logs-a logs-b -p 5", base.ExitNotFound, "has no partition 5")
 	if _, _, said := c.run("consume logs-a --from " + at(0)[1:]); !strings.Contains(said, "a time is written @") {
 		t.Errorf("a time without its @ is an offset, and nothing is said: %q", said)
 	}
@@ -158,5 +161,37 @@ func TestFollowRecreatedTopic(t *testing.T) {
 		if code := <-ended; code != 0 || out.String() != "v0\nv0\n" || !strings.Contains(said.String(), "t was deleted and made again") {
 			t.Errorf("exit code %d, %q, %q", code, out.String(), said.String())
 		}
+	}
+}
+
+func TestConsumeGrep(t *testing.T) {
+	c := commands{t, testBroker(t, nil)}
+	c.must("topic create orders -p 1")
+	c.feed("produce orders --key-separator :", "a:paid\nb:Refund 1\na:refund 2\nrefund:sent\n")
+	for flags, want := range map[string]string{
+		"--grep refund":                 "refund 2\n",
+		"--grep (?i)^refund":            "Refund 1\nrefund 2\n",
+		"--grep efund --count 1":        "Refund 1\n",
+		"--grep efund --key a":          "refund 2\n",
+		"--grep nothing":                "",
+		"--grep sent --group searching": "sent\n",
+	} {
+		if got := c.must("consume orders " + flags); got != want {
+			t.Errorf("%s: %q", flags, got)
+		}
+	}
+	c.fails("consume orders --grep (", base.ExitUsage, "--grep")
+	c.fails("consume orders --grep a --share-group w", base.ExitUsage, "cannot be together")
+}
+
+func TestFromAppliesToATopicThatIsNewToAShareGroup(t *testing.T) {
+	c := commands{t, testBroker(t, nil)}
+	c.must("topic create a b -p 1")
+	c.feed("produce a", "in-a\n")
+	c.feed("produce b", "in-b\n")
+	c.must("consume a --share-group w --count 1", "in-a")
+	code, stdout, stderr := c.run("consume a b --share-group w --from start")
+	if code != 0 || stdout != "in-b\n" || !strings.Contains(stderr, "group w continues at its offsets in a,") {
+		t.Errorf("exit code %d\n%s%s", code, stdout, stderr)
 	}
 }

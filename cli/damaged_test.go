@@ -1,18 +1,14 @@
 package cli
 
 import (
-	"bytes"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 
-	"github.com/urfave/cli/v2"
-
 	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 // statusServer answers with these damaged replicas of broker 2.
@@ -27,25 +23,6 @@ func statusServer(t *testing.T, damaged ...cluster.ReplicaFailure) (address stri
 	}))
 	t.Cleanup(s.Close)
 	return strings.TrimPrefix(s.URL, "http://")
-}
-
-func TestDamagedReplicasAreListed(t *testing.T) {
-	got := operations.DamagedReplicas(&admin.ClusterStatus{Brokers: []admin.BrokerStatus{{ID: 2, Damaged: []cluster.ReplicaFailure{
-		{Topic: "orders", Partition: 3, Replica: 9, Damaged: true, Reason: "a bad frame", Waits: "no leader"},
-	}}}})
-	if len(got) != 1 || got[0] != (operations.DamagedReplica{Broker: 2, Topic: "orders", Partition: 3, Replica: 9, Damaged: true, NeedsRecovery: false, Reason: "a bad frame", Waits: "no leader"}) {
-		t.Fatalf("%+v", got)
-	}
-	var out bytes.Buffer
-	app := &cli.App{Writer: &out}
-	if err := printDamaged(cli.NewContext(app, nil, nil), got); err != nil {
-		t.Fatal(err)
-	}
-	for _, want := range []string{"damaged replicas 1", "orders", "waits: no leader", "a bad frame"} {
-		if !strings.Contains(out.String(), want) {
-			t.Errorf("%q is not in\n%s", want, out.String())
-		}
-	}
 }
 
 // What a replica has, besides being out of sync, stands where the alerts send people.

@@ -12,6 +12,9 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/cluster"
 )
 
 // A bundle has everything of the brokers that answer, the error of those that do not, and nothing that clients wrote.
@@ -68,11 +71,11 @@ func TestDebugBundle(t *testing.T) {
 			t.Errorf("%s does not say %q: %.500s", name, has, content[folder+name])
 		}
 	}
-	var m bundleManifest
+	var m cluster.BundleManifest
 	if err := json.Unmarshal([]byte(content["balsa-bundle/manifest.json"]), &m); err != nil || len(m.Brokers) != 2 {
 		t.Fatalf("%v: %+v", err, m)
 	}
-	if got := m.Brokers[0]; got.Address != r.HTTPAddress() || len(got.Errors) != 0 || len(got.Files) != len(bundleFiles) {
+	if got := m.Brokers[0]; got.Address != r.HTTPAddress() || len(got.Errors) != 0 || len(got.Files) != len(cluster.BundleFiles) {
 		t.Errorf("%+v", got)
 	}
 	if got := m.Brokers[1]; got.Address != nobody || len(got.Files) != 0 || got.Errors["cluster.json"] == "" {
@@ -86,9 +89,9 @@ func TestDebugBundle(t *testing.T) {
 	}
 	h.must("debug bundle --client-config "+config+" --output "+file+"4", "1 of 1 broker answered") // the cluster, also without --brokers
 	c.must("health", "ready")
-	h.fails("debug bundle --http "+r.HTTPAddress()+" --output "+file, exitUsage, "is there already")
-	h.fails("debug bundle --http here --output "+file+"2", exitUsage, "not HOST:PORT")
-	h.fails("debug bundle --http "+nobody+" --output "+file+"2", exitUnreachable, "no broker answers")
+	h.fails("debug bundle --http "+r.HTTPAddress()+" --output "+file, base.ExitUsage, "is there already")
+	h.fails("debug bundle --http here --output "+file+"2", base.ExitUsage, "not HOST:PORT")
+	h.fails("debug bundle --http "+nobody+" --output "+file+"2", base.ExitUnreachable, "no broker answers")
 	if _, err := os.Stat(file + "2"); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("an empty bundle stays: %v", err)
 	}

@@ -6,6 +6,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/queue"
 )
 
 func TestDefinitionsImport(t *testing.T) {
@@ -19,8 +22,8 @@ func TestDefinitionsImport(t *testing.T) {
 		return "definitions import " + file
 	}
 	t.Run("a wrong file is refused", func(*testing.T) {
-		c.fails(importing(`{"error": "not_authorized", "reason": "Login failed"}`), exitUsage, `its keys include ["error" "reason"]`)
-		if code, _, stderr := c.run(importing(`{"queues": {"name": "q"}}`)); code != exitFailed || !strings.Contains(stderr, "not a list") {
+		c.fails(importing(`{"error": "not_authorized", "reason": "Login failed"}`), base.ExitUsage, `its keys include ["error" "reason"]`)
+		if code, _, stderr := c.run(importing(`{"queues": {"name": "q"}}`)); code != base.ExitFailed || !strings.Contains(stderr, "not a list") {
 			t.Errorf("%d %s", code, stderr)
 		}
 	})
@@ -28,7 +31,7 @@ func TestDefinitionsImport(t *testing.T) {
 		for file, want := range map[string]string{
 			`{"password": "hunter2"}`:              `["password"]`,
 			`{"users": [{"password": "hunter2"}]}`: "users[0]: ",
-			`{"exchanges": [` + strings.Repeat(`{"type": "direct"},`, importBatchEntries+1) + `{"password": "hunter2"}]}`: fmt.Sprintf("exchanges[%d]: ", importBatchEntries+1),
+			`{"exchanges": [` + strings.Repeat(`{"type": "direct"},`, queue.ImportBatchEntries+1) + `{"password": "hunter2"}]}`: fmt.Sprintf("exchanges[%d]: ", queue.ImportBatchEntries+1),
 		} {
 			if code, out, stderr := c.run(importing(file)); code == 0 || !strings.Contains(stderr, want) || strings.Contains(out+stderr, "hunter2") {
 				t.Errorf("want %s: %d %s%s", want, code, out, stderr)
@@ -40,13 +43,13 @@ func TestDefinitionsImport(t *testing.T) {
 		if code != 0 || !strings.Contains(out, "1 queues") || !strings.Contains(stderr, "skipped _comment") || strings.Contains(stderr, "rabbit_version") {
 			t.Errorf("%d %s%s", code, out, stderr)
 		}
-		if code, _, stderr := c.run(importing(`{"qeues": [{"name": "a"}], "queues": []}`)); code != exitFailed || !strings.Contains(stderr, "qeues") {
+		if code, _, stderr := c.run(importing(`{"qeues": [{"name": "a"}], "queues": []}`)); code != base.ExitFailed || !strings.Contains(stderr, "qeues") {
 			t.Errorf("%d %s", code, stderr)
 		}
 	})
 	t.Run("the count leaves out what failed", func(t *testing.T) {
 		code, out, stderr := c.run(importing(`{"queues": [{"name": "a", "arguments": []}, {"name": "b", "durable": 7}, {"name": "c"}]}`))
-		if code != exitFailed || !strings.Contains(out, "2 queues") || !strings.Contains(stderr, "queues b: ") {
+		if code != base.ExitFailed || !strings.Contains(out, "2 queues") || !strings.Contains(stderr, "queues b: ") {
 			t.Errorf("%d %s%s", code, out, stderr)
 		}
 	})
@@ -62,7 +65,7 @@ func TestDefinitionsImport(t *testing.T) {
 		}
 		bindings[7] = `{"source": "amq.direct", "destination": "huge", "routing_key": "` + strings.Repeat("x", 600_000) + `"}`
 		code, out, stderr := c.run(importing(`{"bindings": [` + strings.Join(bindings, ",") + `]}`))
-		if code != exitFailed || !strings.Contains(out, "29 bindings") || !strings.Contains(stderr, "larger than the limit") {
+		if code != base.ExitFailed || !strings.Contains(out, "29 bindings") || !strings.Contains(stderr, "larger than the limit") {
 			t.Errorf("%d %s%s", code, out, stderr)
 		}
 	})

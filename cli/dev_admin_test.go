@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/serve"
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
@@ -20,24 +22,24 @@ func TestDevAdminCanLogInWhenOtherUsersExist(t *testing.T) {
 	secured, data, users := filepath.Join(dir, "secure"), filepath.Join(dir, "data"), filepath.Join(dir, "users")
 	local := commands{t, ""}
 	local.must("cert create " + secured + " --hosts localhost --brokers " + address)
-	if err := os.WriteFile(users, userLine("alice", "her password"), 0o600); err != nil {
+	if err := os.WriteFile(users, []byte(local.must("user create alice --generate --print")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	static := map[string]string{"listeners": secureListener + "://" + address, "balsa.amqp.listen": "", "log.dirs": data, "balsa.first.users.location": users}
-	if err := applySecureDefaults(secured, static); err != nil {
+	static := map[string]string{"listeners": serve.SecureListener + "://" + address, "balsa.amqp.listen": "", "log.dirs": data, "balsa.first.users.location": users}
+	if err := serve.ApplySecureDefaults(secured, static); err != nil {
 		t.Fatal(err)
 	}
 	runBroker(t, static)
-	listUsers := "user list --client-config " + filepath.Join(secured, clientProperties)
-	local.fails(listUsers, exitRefused, "wrong user or password")
-	if err := ensureDevAdmin(t.Context(), secured, data); err != nil {
+	listUsers := "user list --client-config " + filepath.Join(secured, serve.ClientProperties)
+	local.fails(listUsers, base.ExitRefused, "wrong user or password")
+	if err := serve.EnsureDevAdmin(t.Context(), secured, data); err != nil {
 		t.Fatal(err)
 	}
 	local.must(listUsers, "admin", "alice")
 
 	// A password that the user has changed stays, and the command in the warning restores the other.
 	local.must("user password admin --generate --local --data-dir " + data)
-	err = ensureDevAdmin(t.Context(), secured, data)
+	err = serve.EnsureDevAdmin(t.Context(), secured, data)
 	_, advised, ok := strings.Cut(fmt.Sprint(err), "run:\n  balsa ")
 	if !ok {
 		t.Fatalf("the warning is %v", err)

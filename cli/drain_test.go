@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
@@ -54,15 +55,15 @@ func TestClusterDrain(t *testing.T) {
 		{"drain 2", 0, "2 1", "broker 2: draining, leads 1 partition, holds 7 replicas; 1 cannot go on, the first: t:3 nobody is in sync", ""},
 		{"drain 2 --wait", 0, "2 1,2 0", "broker 2: drained, leads 0 partitions", ""},
 		{"drain 2 --wait -o json", 0, "2 1,2 0", `"state": "drained"`, ""},
-		{"drain 8 --wait --timeout 1ms", exitFailed, "8 1", "nobody is in sync", "broker 8 is still draining after 1ms"},
+		{"drain 8 --wait --timeout 1ms", base.ExitFailed, "8 1", "nobody is in sync", "broker 8 is still draining after 1ms"},
 		{"undrain 2", 0, "2 2", "broker 2: active", ""},
 		{"decommission 2", 0, "2 3", "broker 2: decommissioning, leads 1 partition, holds 7 replicas (2 on their way out), votes in the controller group", ""},
 		{"decommission 2 --wait", 0, "2 3,2 0", "broker 2: decommissioned", ""},
-		{"decommission 7 --wait", exitFailed, "7 3,7 0", "broker 7: active", "broker 7 is active: that is not what was asked for"},
+		{"decommission 7 --wait", base.ExitFailed, "7 3,7 0", "broker 7: active", "broker 7 is active: that is not what was asked for"},
 		{"decommission 2 --cancel", 0, "2 4", "broker 2: active", ""},
-		{"drain 9", exitFailed, "9 1", "", "broker 9 is not registered"},
-		{"drain x", exitUsage, "", "", `"x" is not the id of a broker`},
-		{"drain", exitUsage, "", "", "BROKER"},
+		{"drain 9", base.ExitFailed, "9 1", "", "broker 9 is not registered"},
+		{"drain x", base.ExitUsage, "", "", `"x" is not the id of a broker`},
+		{"drain", base.ExitUsage, "", "", "BROKER"},
 	} {
 		asked, left = nil, 1
 		var stdout, stderr bytes.Buffer

@@ -3,13 +3,14 @@ package cli
 import (
 	"bytes"
 	"encoding/json"
-	"io"
 	"strings"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 // fakeTerminal is a stream that commands take for a terminal.
@@ -23,21 +24,6 @@ func (c commands) atTerminal(typed string, args ...string) (code int, screen str
 	keyboard.WriteString(typed)
 	code = run(c.t.Context(), append(append([]string{"balsa"}, args...), "--brokers", c.addr), &keyboard, &out, &out)
 	return code, out.String()
-}
-
-func TestEscaperKeepsTextHoweverItIsSplit(t *testing.T) {
-	const text = "größe 日本\t👩\u200d💻\n\x1b[2J\u009b\u202e\x7f\x9b\rx\xe2\x82"
-	const want = "größe 日本\t👩\u200d💻\n" + `\u001b[2J\u009b\u202e\u007f\x9b\u000dx\xe2\x82`
-	for at := range len(text) {
-		var out bytes.Buffer
-		e := &escaper{w: &out}
-		io.WriteString(e, text[:at])
-		io.WriteString(e, text[at:])
-		e.flush()
-		if out.String() != want {
-			t.Errorf("split at %d: %q", at, out.String())
-		}
-	}
 }
 
 func TestClientsCannotControlTheTerminal(t *testing.T) {
@@ -94,7 +80,7 @@ func TestClientsCannotControlTheTerminal(t *testing.T) {
 	if got := c.must("consume orders"); got != evil+"\xff\n" {
 		t.Errorf("a pipe gets %q", got)
 	}
-	var queues []queueRow
+	var queues []base.QueueRow
 	if err := json.Unmarshal([]byte(c.must("queue list -o json")), &queues); err != nil || queues[1].Name != "q"+evil {
 		t.Errorf("%v: %+v", err, queues)
 	}

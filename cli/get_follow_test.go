@@ -6,6 +6,8 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 // The broker pushes messages to get --follow. Those that it has not acknowledged stay in the queue, and have not failed.
@@ -31,7 +33,7 @@ func TestGetFollows(t *testing.T) {
 	c.feed("publish --queue jobs", "e\n")
 	c.awaits("queue list", "jobs classic 0 0 0 1")
 	interrupt()
-	if got := <-code; got != exitOK || out.String() != "c\nd\ne\n" {
+	if got := <-code; got != base.ExitOK || out.String() != "c\nd\ne\n" {
 		t.Errorf("%d %q", got, out.String())
 	}
 
@@ -39,9 +41,9 @@ func TestGetFollows(t *testing.T) {
 	c.feed("publish --queue events --header n=1", "one\n")
 	c.feed("publish --queue events --header n=2", "two\nthree\n")
 	c.must("get events --follow --count 2 --prefetch 1 -a x-stream-offset=first -a x-filter-sql=n>1", "two three")
-	c.fails("get jobs --follow", exitUsage, "add --ack")
-	c.fails("get jobs --prefetch 5", exitUsage, "need --follow")
-	c.fails("get nope --follow --ack", exitNotFound, "no queue")
+	c.fails("get jobs --follow", base.ExitUsage, "add --ack")
+	c.fails("get jobs --prefetch 5", base.ExitUsage, "need --follow")
+	c.fails("get nope --follow --ack", base.ExitNotFound, "no queue")
 }
 
 // One command declares each kind of exchange and queue. Messages go in with and without confirms, and come out by push and by pull.
@@ -67,7 +69,7 @@ func TestKindsOfExchangesAndQueues(t *testing.T) {
 
 	var said bytes.Buffer
 	args := strings.Fields("balsa publish --queue nope --no-confirm --brokers " + address)
-	if code := run(t.Context(), args, strings.NewReader("x\n"), io.Discard, &said); code != exitNotFound || !strings.Contains(said.String(), "(0 messages sent)") {
+	if code := run(t.Context(), args, strings.NewReader("x\n"), io.Discard, &said); code != base.ExitNotFound || !strings.Contains(said.String(), "(0 messages sent)") {
 		t.Errorf("%d %s", code, said.String())
 	}
 }

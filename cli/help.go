@@ -5,8 +5,11 @@ import (
 	"io"
 	"reflect"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 const (
@@ -33,7 +36,7 @@ func appHelp(a *cli.App) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s\n\nUSAGE:\n%s\n\nCOMMANDS:\n", a.Name, a.Usage, wrapExample(helpIndent+a.UsageText))
 	writeCommands(&b, a.VisibleCommands())
-	fmt.Fprintf(&b, "\n%sbalsa COMMAND --help explains one command and shows examples.\n\nEXIT CODES:\n%s", helpIndent, exitCodeHelp)
+	fmt.Fprintf(&b, "\n%sbalsa COMMAND --help explains one command and shows examples.\n\nEXIT CODES:\n%s", helpIndent, base.ExitCodeHelp)
 	return b.String()
 }
 
@@ -46,7 +49,7 @@ func commandHelp(c *cli.Command) string {
 	if len(c.VisibleFlags()) > 0 {
 		usage += " [FLAGS]"
 	}
-	fmt.Fprintf(&b, "%s\n\nUSAGE:\n%s\n", wrapText(c.HelpName+": "+c.Usage, pageWidth, ""), helpIndent+strings.TrimSpace(usage+" "+c.ArgsUsage))
+	fmt.Fprintf(&b, "%s\n\nUSAGE:\n%s\n", base.WrapText(c.HelpName+": "+c.Usage, base.PageWidth, ""), helpIndent+strings.TrimSpace(usage+" "+c.ArgsUsage))
 	if len(c.Subcommands) > 0 {
 		b.WriteString("\nCOMMANDS:\n")
 		writeCommands(&b, c.Subcommands)
@@ -86,7 +89,7 @@ func writeRows(b *strings.Builder, rows [][2]string) {
 	}
 	column := strings.Repeat(" ", len(helpIndent)+wide+2)
 	for _, r := range rows {
-		text := wrapText(r[1], pageWidth, column)
+		text := base.WrapText(r[1], base.PageWidth, column)
 		if len(r[0]) > wide {
 			fmt.Fprintf(b, "%s%s\n%s\n", helpIndent, r[0], text)
 			continue
@@ -146,4 +149,82 @@ func placeholder(usage string) (value, text string) {
 		return "", usage
 	}
 	return value, before + value + after
+}
+
+// wrapDescription lays out the description of a command. Lines that begin with a space are examples or tables, and keep their place if they
+// fit. Other lines are paragraphs.
+func wrapDescription(text, indent string) string {
+	var out, paragraph []string
+	end := func() {
+		if len(paragraph) > 0 {
+			out = append(out, base.WrapText(strings.Join(paragraph, " "), base.PageWidth, indent))
+			paragraph = nil
+		}
+	}
+	for line := range strings.SplitSeq(strings.TrimRight(text, "\n"), "\n") {
+		switch {
+		case strings.HasPrefix(line, " "):
+			end()
+			out = append(out, wrapExample(indent+line))
+		case line == "":
+			end()
+			out = append(out, "")
+		case strings.HasSuffix(line, ":"):
+			paragraph = append(paragraph, line)
+			end()
+		default:
+			paragraph = append(paragraph, line)
+		}
+	}
+	end()
+	return strings.Join(out, "\n")
+}
+
+// wrapExample lays out a command line with a remark behind it, apart by two spaces or more. If they do not fit into one line, the remark
+// goes below. A command that is still too long is continued as a shell takes it.
+func wrapExample(line string) string {
+	if utf8.RuneCountInString(line) <= base.PageWidth {
+		return line
+	}
+	command := strings.TrimLeft(line, " ")
+	indent := line[:len(line)-len(command)]
+	remark := ""
+	if i := strings.Index(command, "  "); i > 0 {
+		command, remark = command[:i], strings.TrimSpace(command[i:])
+	}
+	var b strings.Builder
+	b.WriteString(indent)
+	column := len(indent)
+	for i, word := range shellWords(command) {
+		n := utf8.RuneCountInString(word)
+		switch {
+		case i == 0:
+		case column+1+n > base.PageWidth-len(` \`):
+			b.WriteString(" \\\n" + indent + "  ")
+			column = len(indent) + 2
+		default:
+			b.WriteByte(' ')
+			column++
+		}
+		b.WriteString(word)
+		column += n
+	}
+	if remark != "" {
+		b.WriteString("\n" + base.WrapText(remark, base.PageWidth, indent+"    "))
+	}
+	return b.String()
+}
+
+// shellWords splits a command line at its blanks, but not inside single quotes.
+func shellWords(line string) (words []string) {
+	quoted := false
+	for word := range strings.SplitSeq(line, " ") {
+		if quoted {
+			words[len(words)-1] += " " + word
+		} else {
+			words = append(words, word)
+		}
+		quoted = quoted != (strings.Count(word, "'")%2 == 1)
+	}
+	return words
 }

@@ -8,6 +8,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 // The help of every command fits into a terminal of 80 columns.
@@ -20,7 +22,7 @@ func TestHelpFitsTheTerminal(t *testing.T) {
 			t.Errorf("%v: exit code %d", args, code)
 		}
 		for line := range strings.Lines(out.String()) {
-			if n := utf8.RuneCountInString(strings.TrimRight(line, "\n")); n > pageWidth {
+			if n := utf8.RuneCountInString(strings.TrimRight(line, "\n")); n > base.PageWidth {
 				t.Errorf("%s: %d columns: %s", strings.Join(args, " "), n, line)
 			}
 		}

@@ -13,9 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/urfave/cli/v2"
-
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/clientconf"
 	"github.com/balsa-broker/balsa/internal/neterr"
 )
@@ -58,7 +57,7 @@ func checkConfig(t *testing.T, settings ...string) string {
 		args = append(args, "--set", s)
 	}
 	var out bytes.Buffer
-	if run(t.Context(), args, strings.NewReader(""), &out, &out) == exitOK {
+	if run(t.Context(), args, strings.NewReader(""), &out, &out) == base.ExitOK {
 		return ""
 	}
 	return out.String()
@@ -177,7 +176,7 @@ func TestAdvisedCommandsWork(t *testing.T) {
 		run(t.Context(), check, strings.NewReader(""), &out, &out)
 		advice := regexp.MustCompile(`balsa cert create \S+ --hosts HOST`).FindString(out.String())
 		for _, args := range [][]string{strings.Fields(strings.Replace(advice, "HOST", "localhost", 1)), check} {
-			if len(args) == 0 || run(t.Context(), args, strings.NewReader(""), &out, &out) != exitOK {
+			if len(args) == 0 || run(t.Context(), args, strings.NewReader(""), &out, &out) != base.ExitOK {
 				t.Fatalf("%q failed:\n%s", args, &out)
 			}
 		}
@@ -240,13 +239,5 @@ func TestCertificateWithoutSANIsExplained(t *testing.T) {
 	}
 	if got := neterr.Cause(list[0].VerifyHostname("localhost")).Error(); !strings.Contains(got, "the common name (CN) does not count") {
 		t.Error(got)
-	}
-}
-
-func TestByteOrderMarkIsNoPartOfAPassword(t *testing.T) {
-	app := &cli.App{Reader: strings.NewReader("\uFEFFtulip-42\r\n")}
-	c := cli.NewContext(app, nil, nil)
-	if got, err := readPasswordFromStdin(c); got != "tulip-42" || err != nil {
-		t.Errorf("%q, %v", got, err)
 	}
 }

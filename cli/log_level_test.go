@@ -1,6 +1,10 @@
 package cli
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/balsa-broker/balsa/cli/base"
+)
 
 // Levels are changed on running brokers: of one logger, or of all that have none of their own.
 func TestLogLevelCommands(t *testing.T) {
@@ -13,8 +17,8 @@ func TestLogLevelCommands(t *testing.T) {
 	c.must("log-level list", "1 raft DEBUG", "1 group ERROR", "1 root WARN")
 	c.must("log-level set raft=default", "1 raft default")
 	c.must("log-level list", "1 raft WARN")
-	c.fails("log-level set loud", exitUsage, "is not a level")
-	c.fails("log-level set root=default", exitUsage, "is not a level")
-	c.fails("log-level set nothing=info", exitFailed, "nothing does not exist")
-	c.fails("log-level list --broker 9", exitUnreachable, "broker 9 does not answer")
+	c.fails("log-level set loud", base.ExitUsage, "is not a level")
+	c.fails("log-level set root=default", base.ExitUsage, "is not a level")
+	c.fails("log-level set nothing=info", base.ExitFailed, "nothing does not exist")
+	c.fails("log-level list --broker 9", base.ExitUnreachable, "broker 9 does not answer")
 }

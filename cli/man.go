@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 // manCommand prints balsa.1 for `make man` and `make dist`. All knowledge is in the commands, so the page never goes stale.
@@ -41,7 +43,7 @@ func manPage(app *cli.App) string {
 	b.WriteString(".SH COMMANDS\n")
 	manCommands(&b, "balsa", app.Commands)
 	b.WriteString(".SH EXIT STATUS\n")
-	for code := range strings.SplitSeq(strings.ReplaceAll(exitCodeHelp, "\n", "·"), "·") {
+	for code := range strings.SplitSeq(strings.ReplaceAll(base.ExitCodeHelp, "\n", "·"), "·") {
 		if number, meaning, ok := strings.Cut(strings.TrimSpace(code), " "); ok {
 			fmt.Fprintf(&b, ".TP\n.B %s\n%s\n", number, roff(meaning))
 		}

@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 // Every visible command, flag and exit code stands in the page; a formatter that is here has nothing to complain of.
 func TestManPage(t *testing.T) {
 	var out bytes.Buffer
-	if code := run(t.Context(), []string{"balsa", "__man"}, strings.NewReader(""), &out, &out); code != exitOK {
+	if code := run(t.Context(), []string{"balsa", "__man"}, strings.NewReader(""), &out, &out); code != base.ExitOK {
 		t.Fatalf("exit code %d: %s", code, out.String())
 	}
 	page := out.String()

@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 var updatePage = flag.Bool("update", false, "write docs/metrics.md anew")
@@ -78,7 +80,7 @@ func exercised(t *testing.T) string {
 	c.produce("orders", 0, 5)
 	c.must("consume orders --group billing")
 	c.must("consume orders --group next --group-protocol consumer")
-	c.fails("topic describe nothing", exitNotFound, "nothing")
+	c.fails("topic describe nothing", base.ExitNotFound, "nothing")
 	return "http://" + r.HTTPAddress()
 }
 

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/admin"
-	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 // Operators need one address: the commands work through the Kafka port of a broker without an HTTP server.
@@ -19,9 +18,9 @@ func TestOperatorCommandsThroughKafka(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1 -r 1")
 	c.must("cluster undrain 1", "broker 1: active")
-	c.fails("cluster drain 1", exitFailed, "broker")
+	c.fails("cluster drain 1", base.ExitFailed, "broker")
 	c.must("partition recover --all", "No partition needs it")
-	c.fails("partition rebuild orders:0 --node 1 --dry-run", exitFailed, "not done")
+	c.fails("partition rebuild orders:0 --node 1 --dry-run", base.ExitFailed, "not done")
 }
 
 // A broker that serves no Kafka clients is asked at --http, and --brokers is not looked at.
@@ -42,20 +41,7 @@ func TestClusterStatus(t *testing.T) {
 		t.Errorf("begins with:\n%s", out)
 	}
 	c.must("cluster status -o json", `"healthy": true`, `"free_bytes": `)
-	c.fails("cluster status --wait", exitUsage, "--wait needs --check")
-}
-
-// Journals and container logs get one line, not the first steps for a person.
-func TestReadyInOneLineWithoutTerminal(t *testing.T) {
-	for name, print := range map[string]func(w *bytes.Buffer){
-		"serve": func(w *bytes.Buffer) { printReady(w, config.Default(), "127.0.0.1:9644", "") },
-		"dev":   func(w *bytes.Buffer) { printDevReady(w, nil, "data", "") },
-	} {
-		var out bytes.Buffer
-		if print(&out); strings.Count(out.String(), "\n") != 1 || !strings.Contains(out.String(), "is ready") {
-			t.Errorf("%s:\n%s", name, out.String())
-		}
-	}
+	c.fails("cluster status --wait", base.ExitUsage, "--wait needs --check")
 }
 
 // A broker without a controller takes no Kafka clients. Its HTTP server tells who is missing.
@@ -70,13 +56,13 @@ func TestStatusOfBrokerWithoutController(t *testing.T) {
 	at := " --http " + strings.TrimPrefix(s.URL, "http://")
 	c.must("cluster status"+at, "The controller has no majority: brokers 1, 2 and 3 vote, and 2 and 3 are down.", "next: start 1 of brokers 2 and 3")
 	c.must("cluster nodes"+at, "1 - - - up", "2 - - - down")
-	c.fails("cluster status --check"+at, exitUnhealthy, "The controller has no majority")
-	c.fails("cluster status", exitUnreachable, "no broker answers at 127.0.0.1:1")
+	c.fails("cluster status --check"+at, base.ExitUnhealthy, "The controller has no majority")
+	c.fails("cluster status", base.ExitUnreachable, "no broker answers at 127.0.0.1:1")
 }
 
 // Why a broker is not ready is said once.
 func TestHealthSaysWhyOnce(t *testing.T) {
 	s := httptest.NewServer(admin.New(admin.Options{Ready: func() error { return errors.New("no controller is known") }}).Handler())
 	defer s.Close()
-	commands{t, ""}.fails("health --http "+strings.TrimPrefix(s.URL, "http://"), exitUnhealthy, "balsa: not ready: no controller is known")
+	commands{t, ""}.fails("health --http "+strings.TrimPrefix(s.URL, "http://"), base.ExitUnhealthy, "balsa: not ready: no controller is known")
 }

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 // The command and the broker's HTTP server understand each other: a dry run asks, without it the broker acts, and a refusal is an
@@ -42,9 +42,9 @@ func TestPartitionRebuild(t *testing.T) {
 		{"or.ders:3 --node 2", 0, "or.ders 3 2 true", "is replaced by 12, which is filled from broker 3", ""},
 		{"orders:3 --node 2 --dry-run", 0, "orders 3 2 false", "would hand over first", ""},
 		{"orders:3 --node 2 -o json", 0, "orders 3 2 true", `"successor": 12`, ""},
-		{"orders:8 --node 2", exitFailed, "orders 8 2 true", "", "not done: no majority"},
-		{"orders:8 --node 2 -o json", exitFailed, "orders 8 2 true", `"refused": "no majority"`, "not done: no majority"},
-		{"orders:9 --node 2", exitFailed, "orders 9 2 true", "", "unknown topic or partition"},
+		{"orders:8 --node 2", base.ExitFailed, "orders 8 2 true", "", "not done: no majority"},
+		{"orders:8 --node 2 -o json", base.ExitFailed, "orders 8 2 true", `"refused": "no majority"`, "not done: no majority"},
+		{"orders:9 --node 2", base.ExitFailed, "orders 9 2 true", "", "unknown topic or partition"},
 	} {
 		asked = ""
 		var stdout, stderr bytes.Buffer
@@ -68,9 +68,9 @@ func TestPartitionRecoverNamesATopic(t *testing.T) {
 	c := commands{t, ""}
 	flags := " --http " + strings.TrimPrefix(s.URL, "http://")
 	for _, name := range []string{".", "..", ".:3", "..:3", "a/b", "a/b:3"} {
-		c.fails("partition recover "+name+" --accept-data-loss"+flags, exitUsage, "topic name")
+		c.fails("partition recover "+name+" --accept-data-loss"+flags, base.ExitUsage, "topic name")
 	}
-	c.fails("partition rebuild .:3 --node 2"+flags, exitUsage, "topic name")
+	c.fails("partition rebuild .:3 --node 2"+flags, base.ExitUsage, "topic name")
 	if len(asked) > 0 {
 		t.Errorf("the broker was asked for %v", asked)
 	}
@@ -84,7 +84,7 @@ func TestPartitionRecoverCountsWhatItRefuses(t *testing.T) {
 		"balsa: 2 of 3 partitions cannot be recovered now\n": {{Topic: "orders", Refused: no}, {Topic: "a", Refused: no}, {Topic: "b", Loss: loss}},
 	} {
 		s := httptest.NewServer(admin.New(admin.Options{Recovery: func(context.Context, string, int32, int32, bool) (any, error) { return plans, nil }}).Handler())
-		commands{t, ""}.fails("partition recover --all --http "+strings.TrimPrefix(s.URL, "http://"), exitFailed, want)
+		commands{t, ""}.fails("partition recover --all --http "+strings.TrimPrefix(s.URL, "http://"), base.ExitFailed, want)
 		s.Close()
 	}
 }
@@ -97,29 +97,8 @@ func TestCommandsAreNotRedirected(t *testing.T) {
 		http.Redirect(w, r, "/v1/recovery", http.StatusTemporaryRedirect)
 	}))
 	defer s.Close()
-	commands{t, ""}.fails("partition recover orders --accept-data-loss --http "+strings.TrimPrefix(s.URL, "http://"), exitFailed, "307 Temporary Redirect")
+	commands{t, ""}.fails("partition recover orders --accept-data-loss --http "+strings.TrimPrefix(s.URL, "http://"), base.ExitFailed, "307 Temporary Redirect")
 	if len(asked) != 1 {
 		t.Errorf("the broker was asked for %v", asked)
-	}
-}
-
-// A move that somebody else cancelled, or followed by another, has not done what was asked for.
-func TestMoveThatEndsElsewhere(t *testing.T) {
-	c := commands{t, testBroker(t, nil)}
-	c.must("topic create orders")
-	cl := c.client()
-	adm := operations.NewClient(cl)
-	details, err := adm.ListTopics(t.Context(), "orders")
-	if err != nil {
-		t.Fatal(err)
-	}
-	has := details["orders"].Partitions[0].Replicas
-	for _, plan := range [][]operations.Move{nil, {{Topic: "orders", To: has}}, {{Topic: "orders"}}} {
-		if elsewhere, err := verifyMoves(t.Context(), adm, plan); err != nil || elsewhere != nil {
-			t.Errorf("%+v: %v, %v", plan, elsewhere, err)
-		}
-	}
-	if elsewhere, err := verifyMoves(t.Context(), adm, []operations.Move{{Topic: "orders", To: []int32{has[0] + 1}}}); err != nil || elsewhere == nil {
-		t.Errorf("%v, %v", elsewhere, err)
 	}
 }

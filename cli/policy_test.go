@@ -1,6 +1,10 @@
 package cli
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/balsa-broker/balsa/cli/base"
+)
 
 func TestPolicyCommands(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
@@ -13,12 +17,12 @@ func TestPolicyCommands(t *testing.T) {
 	c.must("policy list", "eu eu all 5 1 message-ttl=3600000000", "short ^jobs all 0 1 max-length=10 overflow=reject-publish")
 	c.must("policy set short --pattern ^none max-length=20", "short: replaced; it applies to no existing queue")
 
-	c.fails("policy set p max-length=1", exitUsage, "--pattern is missing")
-	c.fails("policy set p --pattern x ^jobs", exitUsage, "is not ARGUMENT=VALUE")
-	c.fails("policy set p --pattern x max-length=many", exitFailed, "max-length")
-	c.fails("policy set p --pattern x max-length=many --dry-run", exitFailed, "max-length")
-	c.fails("policy list --vhost nope", exitNotFound, "there is no virtual host nope")
+	c.fails("policy set p max-length=1", base.ExitUsage, "--pattern is missing")
+	c.fails("policy set p --pattern x ^jobs", base.ExitUsage, "is not ARGUMENT=VALUE")
+	c.fails("policy set p --pattern x max-length=many", base.ExitFailed, "max-length")
+	c.fails("policy set p --pattern x max-length=many --dry-run", base.ExitFailed, "max-length")
+	c.fails("policy list --vhost nope", base.ExitNotFound, "there is no virtual host nope")
 	c.must("policy delete short eu", "short: deleted", "eu: deleted")
-	c.fails("policy delete short", exitNotFound, "there is no policy short")
+	c.fails("policy delete short", base.ExitNotFound, "there is no policy short")
 	c.must("policy delete short --if-exists", "short: not there")
 }

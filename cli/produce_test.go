@@ -4,14 +4,10 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
-	"github.com/urfave/cli/v2"
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 // A long input goes out in batches that the topic takes, whatever it takes, and also when the topic is still to be made.
@@ -30,15 +26,6 @@ func TestProduceManyLines(t *testing.T) {
 			t.Errorf("%s: no %q in\n%s", topic, want, e.String())
 		}
 	}
-}
-
-// send runs balsa produce with an input, and returns its exit code and what it says.
-func (c commands) send(line, input string) (code int, said string) {
-	c.t.Helper()
-	var o, e bytes.Buffer
-	args := append([]string{"balsa", "produce", "--brokers", c.addr}, strings.Split(line, " ")...)
-	code = run(c.t.Context(), args, strings.NewReader(input), &o, &e)
-	return code, e.String()
 }
 
 // The records are those of the clean file, however it was saved.
@@ -101,34 +88,17 @@ func TestProduceNamesTheLine(t *testing.T) {
 func TestProduceSaysWhyNothingIsAcknowledged(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create t -p 1 -c min.insync.replicas=2")
-	if code, said := c.send("t --timeout 1s", "a\n"); code != exitUnreachable || !strings.Contains(said, "NOT_ENOUGH_REPLICAS") || !strings.Contains(said, "t needs 2 in sync") {
+	if code, said := c.send("t --timeout 1s", "a\n"); code != base.ExitUnreachable || !strings.Contains(said, "NOT_ENOUGH_REPLICAS") || !strings.Contains(said, "t needs 2 in sync") {
 		t.Errorf("exit code %d: %s", code, said)
 	}
 	c.must("topic create u -p 1")
 	c.must("config set --broker 1 balsa.disk.min.free.bytes=4611686018427387904") // no disk has so much: it counts as full
 	waitFor(t, "the broker to look at its disk", func() bool {
 		code, _, said := c.run("cluster status --check")
-		return code == exitUnhealthy && strings.Contains(said, "disk of broker 1 is full")
+		return code == base.ExitUnhealthy && strings.Contains(said, "disk of broker 1 is full")
 	})
-	if code, said := c.send("u --timeout 1s", "a\n"); code != exitUnreachable || !strings.Contains(said, "its disk may be full, see balsa cluster status") {
+	if code, said := c.send("u --timeout 1s", "a\n"); code != base.ExitUnreachable || !strings.Contains(said, "its disk may be full, see balsa cluster status") {
 		t.Errorf("a full disk: exit code %d: %s", code, said)
-	}
-}
-
-// The progress of a long run is for a person at a terminal. In a log file it would be noise.
-func TestProduceShowsNoProgressInFiles(t *testing.T) {
-	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = file.Close() }()
-	synctest.Test(t, func(t *testing.T) {
-		stop := new(sender).progress(cli.NewContext(newApp(strings.NewReader(""), io.Discard, file), nil, nil))
-		time.Sleep(10 * time.Second) // of the bubble's clock
-		stop()
-	})
-	if said, err := os.ReadFile(file.Name()); err != nil || len(said) > 0 {
-		t.Errorf("%q, %v", said, err)
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 // comes takes a message from a queue as soon as there is one.
@@ -30,8 +32,8 @@ func TestRocketMQFeatureCommands(t *testing.T) {
 	c.must("queue rollback checkout 1", "1: rollback is stored")
 	c.must("queue commit checkout 2 1", "2: commit is stored")
 	c.comes("orders", "yes")
-	c.fails("get checkout", exitFailed, "forwards its messages")
-	c.fails("queue commit nowhere 1", exitNotFound, "there is no queue")
+	c.fails("get checkout", base.ExitFailed, "forwards its messages")
+	c.fails("queue commit nowhere 1", base.ExitNotFound, "there is no queue")
 
 	c.must("topic create audit")
 	c.feed("publish --queue audit --delay 1h --message-id m", "never\n")
@@ -43,6 +45,6 @@ func TestRocketMQFeatureCommands(t *testing.T) {
 	c.feed("publish --queue red --header TAGS=blue", "sky\n")
 	c.feed("publish --queue red --header TAGS=pink", "rose\n")
 	c.comes("red", "rose")
-	c.fails("queue declare wrong --filter a=", exitFailed, "at character 3")
-	c.fails("queue declare wrong --retry-delay 1s", exitUsage, "needs --retries")
+	c.fails("queue declare wrong --filter a=", base.ExitFailed, "at character 3")
+	c.fails("queue declare wrong --retry-delay 1s", base.ExitUsage, "needs --retries")
 }

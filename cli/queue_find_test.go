@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 // A person looks for a message, and learns which client had it.
@@ -42,12 +44,12 @@ func TestFindAndTraceCommands(t *testing.T) {
 		"failed failure 1, the consumer or its connection has ended", "repeated delivery 2 to basic.get at broker 1")
 	c.must("queue trace jobs --offset 0 -o json", `"consumer_tag": "worker-1"`, `"complete": true`)
 	c.must("queue find jobs --since 1h --count 1 -o json", `"message_id": "order-7"`)
-	c.fails("queue find jobs --message-id order-8", exitNotFound, "no such message in jobs, among 2 messages")
-	c.fails("queue find jobs --since someday", exitUsage, "--since")
-	c.fails("queue trace nope", exitNotFound, "there is no queue nope")
+	c.fails("queue find jobs --message-id order-8", base.ExitNotFound, "no such message in jobs, among 2 messages")
+	c.fails("queue find jobs --since someday", base.ExitUsage, "--since")
+	c.fails("queue trace nope", base.ExitNotFound, "there is no queue nope")
 
 	c.must("topic create events --partitions 3")
 	c.feed("produce events --key-separator :", "a:1\nb:2\na:3\n")
 	c.must("queue find events --key a", "- a - 1 1", "- a - 1 3")
-	c.fails("queue trace events", exitFailed, "is a stream")
+	c.fails("queue trace events", base.ExitFailed, "is a stream")
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -32,7 +33,7 @@ func acceptQueueNames(commands []*cli.Command) {
 		if command.Action == nil || (!inArguments && len(flags) == 0) {
 			continue
 		}
-		if findFlag(command.Flags, "vhost") == nil {
+		if base.FindFlag(command.Flags, "vhost") == nil {
 			command.Flags = append(command.Flags, &cli.StringFlag{
 				Name: "vhost", Value: meta.DefaultVHost, Usage: "TOPIC may be the name of a queue, such as %DLQ%mails; this is its virtual host `VHOST`",
 			})
@@ -51,7 +52,7 @@ func acceptQueueNames(commands []*cli.Command) {
 // withTopicNames returns a context in which the arguments and the flags name topics. For all other flags it refers to c.
 func withTopicNames(c *cli.Context, inArguments bool, flags []cli.Flag) (*cli.Context, error) {
 	if c.Bool("regex") && c.String("vhost") != meta.DefaultVHost {
-		return nil, usagef("--regex and --vhost cannot be combined: --regex matches the names of topics, and --vhost needs the name of a queue")
+		return nil, base.Usagef("--regex and --vhost cannot be combined: --regex matches the names of topics, and --vhost needs the name of a queue")
 	}
 	set := flag.NewFlagSet(c.Command.Name, flag.ContinueOnError)
 	for _, f := range flags {
@@ -119,28 +120,28 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 	if name == "" || (!elsewhere && (pattern || ordinary || name == "__consumer_offsets" || name == "__transaction_state")) {
 		return name, nil
 	}
-	var q queueRow
-	_, err := manage(c, http.MethodGet, operations.APIPath("queues", vhost, name), nil, &q)
+	var q base.QueueRow
+	_, err := base.Manage(c, http.MethodGet, operations.APIPath("queues", vhost, name), nil, &q)
 	if err == nil && q.VHost != vhost {
 		// This is the plain topic VHOST.NAME. An older broker returns it even if the virtual host does not exist.
-		if _, absent := manage(c, http.MethodGet, operations.APIPath("vhosts", vhost), nil, nil); exitCode(absent) == exitNotFound {
+		if _, absent := base.Manage(c, http.MethodGet, operations.APIPath("vhosts", vhost), nil, nil); base.ExitCode(absent) == base.ExitNotFound {
 			err = absent
 		}
 	}
-	r, refused := errors.AsType[*refusal](err)
+	r, refused := errors.AsType[*base.Refusal](err)
 	switch {
 	case err == nil && !elsewhere && q.Topic != name && meta.ValidateName(name) == nil:
 		return topicIfExists(c, name, q.Topic)
 	case err == nil:
 		return q.Topic, nil
-	case elsewhere && pattern && exitCode(err) == exitNotFound:
-		return "", usagef("%q is a pattern, and --vhost needs the name of a queue", name)
-	case elsewhere && exitCode(err) == exitNotFound && c.Bool("if-exists"):
+	case elsewhere && pattern && base.ExitCode(err) == base.ExitNotFound:
+		return "", base.Usagef("%q is a pattern, and --vhost needs the name of a queue", name)
+	case elsewhere && base.ExitCode(err) == base.ExitNotFound && c.Bool("if-exists"):
 		// No topic has this name, because it contains a slash. The queue's usual topic name might be that of an unrelated topic.
 		return vhost + "/" + name, nil
 	case elsewhere:
-		return "", replaceNotFound(err, noQueue(c, name))
-	case refused && r.status == http.StatusForbidden && meta.ValidateName(name) != nil:
+		return "", base.ReplaceNotFound(err, base.NoQueue(c, name))
+	case refused && r.Status == http.StatusForbidden && meta.ValidateName(name) != nil:
 		return "", err
 	}
 	return name, nil // the command reports what is wrong with the name or with the connection
@@ -149,15 +150,15 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 // topicIfExists returns name if a topic has that name, and otherwise fallback.
 func topicIfExists(c *cli.Context, name, fallback string) (string, error) {
 	if c.String("http") != "" { // the Kafka port may be out of reach; the list of queues includes plain topics
-		var all []queueRow
-		_, err := manage(c, http.MethodGet, operations.APIPath("queues", meta.DefaultVHost)+"?columns=topic", nil, &all)
-		if slices.ContainsFunc(all, func(q queueRow) bool { return q.Topic == name }) {
+		var all []base.QueueRow
+		_, err := base.Manage(c, http.MethodGet, operations.APIPath("queues", meta.DefaultVHost)+"?columns=topic", nil, &all)
+		if slices.ContainsFunc(all, func(q base.QueueRow) bool { return q.Topic == name }) {
 			return name, nil
 		}
 		return fallback, err
 	}
 	topic := name
-	err := withKadm(c, func(ctx context.Context, adm *kadm.Client) error {
+	err := base.WithKadm(c, func(ctx context.Context, adm *kadm.Client) error {
 		details, err := adm.ListTopicsWithInternal(ctx, name)
 		if errors.Is(details[name].Err, kerr.UnknownTopicOrPartition) {
 			topic = fallback

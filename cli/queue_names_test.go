@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 func TestTopicCommandsKnowQueues(t *testing.T) {
@@ -20,7 +22,7 @@ func TestTopicCommandsKnowQueues(t *testing.T) {
 	c.must("top --interval 100ms", "%DLQ%mails 0", "cart (shop) 0")
 	c.must("topic describe __own", "stores queue __own")
 	c.must("topic describe cart --vhost shop", "topic shop.cart")
-	c.fails("topic describe orders --vhost shop", exitNotFound, "there is no queue orders in virtual host shop")
+	c.fails("topic describe orders --vhost shop", base.ExitNotFound, "there is no queue orders in virtual host shop")
 	c.must("topic delete orders --vhost shop --if-exists", "not there")
 
 	c.feed("produce %DLQ%mails", "hello\n")
@@ -43,12 +45,12 @@ func TestQueueNameNeverSelectsAnUnrelatedTopic(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create shop.orders shop-orders -p 1")
 	for _, command := range []string{"topic delete", "topic empty", "topic describe", "queue delete"} {
-		c.fails(command+" orders --vhost shop", exitNotFound, "there is no queue orders in virtual host shop")
+		c.fails(command+" orders --vhost shop", base.ExitNotFound, "there is no queue orders in virtual host shop")
 	}
 	c.must("topic delete orders --vhost shop --if-exists", "not there")
 
 	c.must("vhost create shop")
-	c.fails("topic delete orders --vhost shop --regex --yes", exitUsage, "cannot be combined")
+	c.fails("topic delete orders --vhost shop --regex --yes", base.ExitUsage, "cannot be combined")
 	c.must("topic describe orders --vhost shop", "topic shop.orders")
 	c.must("topic list", "shop.orders", "shop-orders")
 
@@ -65,7 +67,7 @@ func TestMissingTopicIsNamedAsSuch(t *testing.T) {
 		"consume nope", "consume nope --group g", "consume nope --share-group g", "config describe --topic nope", "partition list nope",
 		"group list --topic nope", "group reset-offsets g --topic nope --to-start",
 	} {
-		c.fails(line, exitNotFound, "there is no such topic")
+		c.fails(line, base.ExitNotFound, "there is no such topic")
 	}
 }
 

@@ -8,17 +8,9 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
-)
 
-// feed runs a command with an input, which must succeed.
-func (c commands) feed(line, input string) {
-	c.t.Helper()
-	var o, e bytes.Buffer
-	args := append(strings.Fields("balsa "+line), "--brokers", c.addr)
-	if code := run(c.t.Context(), args, strings.NewReader(input), &o, &e); code != 0 {
-		c.t.Fatalf("balsa %s: exit code %d\n%s%s", line, code, o.String(), e.String())
-	}
-}
+	"github.com/balsa-broker/balsa/cli/base"
+)
 
 // A person asks a service, and sees the answer.
 func TestRequestCommand(t *testing.T) {
@@ -53,10 +45,10 @@ func TestRequestCommand(t *testing.T) {
 	if code, out := ask("a\nb\n", "--queue double"); code != 0 || out != "aa\nbb\n" {
 		t.Errorf("%d %s", code, out)
 	}
-	if code, out := ask("nothing\n", "--queue double --timeout 100ms"); code != exitUnreachable || !strings.Contains(out, "no answer to request 1") {
+	if code, out := ask("nothing\n", "--queue double --timeout 100ms"); code != base.ExitUnreachable || !strings.Contains(out, "no answer to request 1") {
 		t.Errorf("%d %s", code, out)
 	}
-	if code, out := ask("a\n", "--queue nope"); code != exitNotFound || !strings.Contains(out, "no queue takes the request") {
+	if code, out := ask("a\n", "--queue nope"); code != base.ExitNotFound || !strings.Contains(out, "no queue takes the request") {
 		t.Errorf("%d %s", code, out)
 	}
 }
@@ -67,7 +59,7 @@ func TestQueueCommands(t *testing.T) {
 	c := commands{t, address}
 	c.must("queue declare jobs --argument x-max-length=10", "jobs: declared")
 	c.must("queue declare jobs --argument x-max-length=10", "jobs: was there already")
-	c.fails("queue declare jobs", exitFailed, "inequivalent arg 'x-max-length'")
+	c.fails("queue declare jobs", base.ExitFailed, "inequivalent arg 'x-max-length'")
 	c.feed("publish --queue jobs --header kind=test --content-type text/plain", "one\ntwo\nthree\n")
 	c.must("queue list", "jobs classic 3 0 0")
 	c.must("queue peek jobs --count 2", "one two")
@@ -77,7 +69,7 @@ func TestQueueCommands(t *testing.T) {
 	c.must("cluster status", "queues 1 ready messages 1")
 	c.must("top --interval 100ms", "jobs 0 0 1 0 0")
 	c.must("topic empty jobs --yes", "deleted") // as a purge does
-	c.fails("topic alter jobs --partitions 3", exitFailed, "keeps the 1 partition(s)")
+	c.fails("topic alter jobs --partitions 3", base.ExitFailed, "keeps the 1 partition(s)")
 	c.feed("publish --queue jobs", "four\n")
 	c.must("queue purge jobs", "jobs: purged")
 	if _, stdout, stderr := c.run("get jobs"); stdout != "" || !strings.Contains(stderr, "no message that is ready") {
@@ -90,12 +82,12 @@ func TestQueueCommands(t *testing.T) {
 	c.must("queue describe jobs", "jobs type classic, topic jobs, running, leader 1, replicas on 1 ", "x-max-length=10", "orders eu.#")
 	c.feed("publish orders --key-separator :", "eu.new:four\n")
 	c.must("get jobs --ack --format %t:%k:%v", "orders:eu.new:four")
-	c.fails("publish nowhere --key x", exitOK, "") // no line, no message
-	c.fails("queue describe nope", exitNotFound, "there is no queue nope in virtual host /; balsa queue list")
-	c.fails("exchange bind orders nope", exitNotFound, "does not exist")
-	c.fails("exchange unbind orders jobs --key us", exitNotFound, "no such binding")
+	c.fails("publish nowhere --key x", base.ExitOK, "") // no line, no message
+	c.fails("queue describe nope", base.ExitNotFound, "there is no queue nope in virtual host /; balsa queue list")
+	c.fails("exchange bind orders nope", base.ExitNotFound, "does not exist")
+	c.fails("exchange unbind orders jobs --key us", base.ExitNotFound, "no such binding")
 	c.must("exchange unbind orders jobs --key eu.#", "unbound")
-	c.fails("publish", exitUsage, "name an EXCHANGE")
+	c.fails("publish", base.ExitUsage, "name an EXCHANGE")
 
 	c.must("vhost create app", "app: created")
 	c.must("queue declare jobs --vhost app")
@@ -114,11 +106,21 @@ func TestQueueCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	code, _, stderr := c.run("definitions import " + file)
-	if code != exitFailed || !strings.Contains(stderr, "users me: the file has no password") || !strings.Contains(stderr, "parameters shovel mine") {
+	if code != base.ExitFailed || !strings.Contains(stderr, "users me: the file has no password") || !strings.Contains(stderr, "parameters shovel mine") {
 		t.Errorf("%d %s", code, stderr)
 	}
 
 	c.must("bench publish --messages 2000 --clients 2", "2000 messages")
 	c.must("bench deliver --clients 2 --delete", "2000 messages")
-	c.fails("queue describe balsa-bench", exitNotFound, "there is no queue")
+	c.fails("queue describe balsa-bench", base.ExitNotFound, "there is no queue")
+}
+
+func TestCommandsMarkWhatHasNoEffect(t *testing.T) {
+	c := commands{t, testBroker(t, nil)}
+	c.must("queue declare tasks --argument x-ha-policy=all --argument x-max-length=5")
+	c.must("exchange declare bus --argument x-expires=60000")
+	c.must("policy set mirror --pattern tasks ha-mode=all message-ttl=1000")
+	c.must("queue describe tasks", "no effect: x-ha-policy, ha-mode")
+	c.must("exchange list", "x-expires=60000 (no effect: x-expires)")
+	c.must("policy list", "(no effect: ha-mode)")
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 func TestRemovalsAskAtATerminalAndSayHowMuchTheyRemoved(t *testing.T) {
@@ -51,7 +53,7 @@ func TestRemovalsAskAtATerminalAndSayHowMuchTheyRemoved(t *testing.T) {
 	// Scripts are not asked, and neither is a person who gives --yes.
 	c.must("queue declare a b c")
 	c.feed("publish --queue a", "m\n")
-	c.fails("queue delete a --if-empty --dry-run", exitFailed, "because it has 1 message")
+	c.fails("queue delete a --if-empty --dry-run", base.ExitFailed, "because it has 1 message")
 	c.must("queue delete a -o json", `"name": "a", "status": "deleted", "messages": 1`)
 	c.must("topic delete b", "b: deleted, and with it queue b (0 messages)")
 	if code, screen := c.atTerminal("", "queue", "delete", "c", "--yes"); code != 0 || screen != "c: deleted (0 messages)\n" {
@@ -64,14 +66,14 @@ func TestRemovalsAskAtATerminalAndSayHowMuchTheyRemoved(t *testing.T) {
 		t.Errorf("a stream with a message: %s", out)
 	}
 	c.must("queue delete c --if-exists", "c: not there")
-	c.fails("queue purge c", exitNotFound, "there is no queue c")
+	c.fails("queue purge c", base.ExitNotFound, "there is no queue c")
 }
 
 func TestEveryCommandThatAsksHasADryRun(t *testing.T) {
 	var visit func(path string, commands []*cli.Command)
 	visit = func(path string, commands []*cli.Command) {
 		for _, c := range commands {
-			has := func(name string) bool { return findFlag(c.Flags, name) != nil }
+			has := func(name string) bool { return base.FindFlag(c.Flags, name) != nil }
 			if slices.ContainsFunc([]string{"yes", "execute", "accept-data-loss", "validate-only"}, has) && !has("dry-run") {
 				t.Errorf("%s %s has no --dry-run", path, c.Name)
 			}
@@ -88,5 +90,5 @@ func TestEveryCommandThatAsksHasADryRun(t *testing.T) {
 		t.Errorf("the dry run has changed the topic:\n%s", out)
 	}
 	c.must("cluster rebalance --dry-run -o json", `"moves"`)
-	c.fails("partition recover --all --dry-run --accept-data-loss", exitUsage, "cannot be together")
+	c.fails("partition recover --all --dry-run --accept-data-loss", base.ExitUsage, "cannot be together")
 }

@@ -2,121 +2,13 @@ package cli
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/serve"
 	"github.com/balsa-broker/balsa/integration/harness"
 )
-
-func TestSecureSettings(t *testing.T) {
-	dir := t.TempDir()
-	if _, err := (certRequest{hosts: []string{"broker-1", "broker-2"}, days: 1}).create(dir); err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range []struct {
-		name         string
-		static, want map[string]string
-		err          string
-	}{
-		{
-			"defaults",
-			map[string]string{"ssl.keystore.location": "own.pem"},
-			map[string]string{
-				"listeners": "SASL_SSL://127.0.0.1:9092", "balsa.amqp.listen": "SASL_SSL://127.0.0.1:5671", "balsa.http.security": "login",
-				"balsa.cluster.security": "require", "super.users": "User:admin", "ssl.keystore.location": "own.pem",
-				"ssl.truststore.location": filepath.Join(dir, "ca.crt"), "listener.security.protocol.map": "",
-			},
-			"",
-		},
-		{
-			"what is set stays",
-			map[string]string{"balsa.http.security": "tls", "super.users": "", "listeners": "PLAINTEXT://a:1", "balsa.cluster.advertise": "broker-2:9192"},
-			map[string]string{
-				"balsa.http.security": "tls", "super.users": "", "listeners": "PLAINTEXT://a:1", "listener.security.protocol.map": "",
-				"ssl.keystore.location": filepath.Join(dir, "broker-2.pem"),
-			},
-			"",
-		},
-		{
-			"listeners without a protocol are not plain text",
-			map[string]string{
-				"listeners": "IN://a:1,OUT://a:2,OWN://a:3,PLAINTEXT://a:4", "balsa.amqp.listen": "a:5672", "listener.security.protocol.map": "own:SSL",
-				"advertised.listeners": "IN://broker-1:1",
-			},
-			map[string]string{
-				"listener.security.protocol.map": "own:SSL,IN:SASL_SSL,OUT:SASL_SSL,AMQP:SASL_SSL", "ssl.keystore.location": filepath.Join(dir, "broker-1.pem"),
-			},
-			"",
-		},
-		{"no name fits", map[string]string{"balsa.cluster.listen": "10.0.0.1:9192"}, nil, "--cluster-advertise HOST:PORT names its host"},
-	} {
-		err := applySecureDefaults(dir, c.static)
-		if (err == nil) != (c.err == "") || err != nil && !strings.Contains(err.Error(), c.err) {
-			t.Errorf("%s: %v", c.name, err)
-		}
-		for name, want := range c.want {
-			if got := c.static[name]; got != want {
-				t.Errorf("%s: %s=%s, want %s", c.name, name, got, want)
-			}
-		}
-	}
-
-	only := t.TempDir()
-	if _, err := (certRequest{hosts: []string{"somewhere"}, days: 1}).create(only); err != nil {
-		t.Fatal(err)
-	}
-	static := map[string]string{}
-	if err := applySecureDefaults(only, static); err != nil || static["ssl.keystore.location"] != filepath.Join(only, "somewhere.pem") {
-		t.Errorf("of one certificate: %v, %v", static, err)
-	}
-	if err := applySecureDefaults(filepath.Join(dir, "none"), static); err == nil || !strings.Contains(err.Error(), "balsa cert create") {
-		t.Error(err)
-	}
-}
-
-// The files that people copy have every value in the form that the client wants.
-func TestClientFiles(t *testing.T) {
-	files, err := clientFiles{Brokers: []string{"a:1", "[::1]:2"}, User: "admin", Password: `se"cret`, CA: "/x/ca.crt"}.files()
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := map[string]string{
-		"client.properties": "bootstrap.servers=a:1,[::1]:2\n", "client-librdkafka.conf": "sasl.password=se\"cret\n",
-		"client-franz-go.go": `kgo.SeedBrokers("a:1", "[::1]:2")`, "client-pika.py": "host=\"a\",\n    port=1,",
-	}
-	for _, f := range files {
-		if !strings.Contains(string(f.content), want[f.name]) || f.public {
-			t.Errorf("%s has no %q, or everybody may read it:\n%s", f.name, want[f.name], f.content)
-		}
-		delete(want, f.name)
-	}
-	if len(want) > 0 {
-		t.Errorf("missing: %v", want)
-	}
-}
-
-func TestSecureDevKeepsTheUser(t *testing.T) {
-	data := t.TempDir()
-	read := func(name string) string {
-		b, err := os.ReadFile(filepath.Join(data, "secure", name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(b)
-	}
-	if _, err := secureDev(data, 3); err != nil {
-		t.Fatal(err)
-	}
-	password, certificate := read("admin.password"), read("localhost.pem")
-	if _, err := secureDev(data, 3); err != nil {
-		t.Fatal(err)
-	}
-	if read("admin.password") != password || read("localhost.pem") == certificate {
-		t.Error("a second run keeps the user, and makes a new certificate")
-	}
-}
 
 // The files of cert create and one flag make a broker that lets in nobody without a login, and everybody who copies a configuration.
 func TestSecuredBroker(t *testing.T) {
@@ -126,30 +18,28 @@ func TestSecuredBroker(t *testing.T) {
 	}
 	at := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", ports[i]) }
 	dir := filepath.Join(t.TempDir(), "secure")
-	if _, err := (certRequest{hosts: []string{"localhost"}, brokers: []string{at(0)}, days: 1}).create(dir); err != nil {
-		t.Fatal(err)
-	}
+	commands{t, ""}.must("cert create " + dir + " --hosts localhost --days 1 --brokers " + at(0))
 	set := map[string]string{"listeners": "SASL_SSL://" + at(0), "balsa.amqp.listen": "SASL_SSL://" + at(1), "balsa.http.listen": at(2)}
-	if err := applySecureDefaults(dir, set); err != nil {
+	if err := serve.ApplySecureDefaults(dir, set); err != nil {
 		t.Fatal(err)
 	}
 	testBroker(t, set)
 	stranger := commands{t, at(0)}
-	stranger.fails("topic list", exitRefused, "this port is probably encrypted")
-	stranger.fails("topic list --ca-file "+filepath.Join(dir, "ca.crt"), exitRefused, "it probably asks for a login")
-	stranger.fails("vhost list --http https://"+at(2)+" --ca-file "+filepath.Join(dir, "ca.crt"), exitRefused, "asks for a user")
-	stranger.fails("topic list --user admin --ca-file "+filepath.Join(dir, "ca.crt")+" --password-file "+writeFile(t, "wrong"), exitRefused, "refuses the login of admin: wrong user or password")
+	stranger.fails("topic list", base.ExitRefused, "this port is probably encrypted")
+	stranger.fails("topic list --ca-file "+filepath.Join(dir, "ca.crt"), base.ExitRefused, "it probably asks for a login")
+	stranger.fails("vhost list --http https://"+at(2)+" --ca-file "+filepath.Join(dir, "ca.crt"), base.ExitRefused, "asks for a user")
+	stranger.fails("topic list --user admin --ca-file "+filepath.Join(dir, "ca.crt")+" --password-file "+writeFile(t, "wrong"), base.ExitRefused, "refuses the login of admin: wrong user or password")
 
-	t.Setenv("BALSA_CLIENT_CONFIG", filepath.Join(dir, clientProperties))
+	t.Setenv("BALSA_CLIENT_CONFIG", filepath.Join(dir, serve.ClientProperties))
 	admin := commands{t, at(0)}
 	admin.must("topic create orders -r 1 -p 1")
-	if code, _, out := admin.runWith("hello\n", "produce orders"); code != exitOK {
+	if code, _, out := admin.runWith("hello\n", "produce orders"); code != base.ExitOK {
 		t.Error(out)
 	}
 	admin.must("consume orders", "hello")
 	admin.must("topic list", "orders")
 	admin.must("queue declare jobs")
-	if code, _, out := admin.runWith("hello\n", "publish --queue jobs"); code != exitOK {
+	if code, _, out := admin.runWith("hello\n", "publish --queue jobs"); code != base.ExitOK {
 		t.Error(out)
 	}
 	admin.must("get jobs", "hello")

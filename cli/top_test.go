@@ -2,74 +2,13 @@ package cli
 
 import (
 	"encoding/json"
-	"fmt"
-	"slices"
-	"strings"
 	"testing"
-	"time"
-	"unicode/utf8"
 
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/cluster"
+	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/server"
 )
-
-// Rates are differences of counters over the brokers' own time, added up over brokers. One that was restarted has no rate.
-func TestLoadBetween(t *testing.T) {
-	traffic := func(uptime int64, produced int64, group ...server.GroupTraffic) *server.Traffic {
-		return &server.Traffic{
-			UptimeMillis: uptime, Topics: []topicTraffic{{Topic: "orders", ProducedRecords: produced, ProducedBytes: 10 * produced, FetchedBytes: 20 * produced}},
-			Groups: group,
-		}
-	}
-	before := trafficSample{
-		1: traffic(1000, 100, server.GroupTraffic{Group: "g", Committed: 40}),
-		2: traffic(5000, 0),
-		3: traffic(9000, 1_000_000),
-	}
-	after := trafficSample{
-		1: traffic(3000, 300),
-		2: traffic(7000, 50, server.GroupTraffic{Group: "g", Members: 2, Committed: 60, Lag: 7}), // the group has moved here
-		3: traffic(100, 5),
-		4: traffic(100, 5),
-	}
-	l := loadBetween(before, after)
-	if want := (topicLoad{"orders", rates{125, 1250, 2500}}); len(l.Topics) != 1 || l.Topics[0] != want {
-		t.Errorf("topics %+v", l.Topics)
-	}
-	if want := (groupLoad{"g", 2, 10, 7}); len(l.Groups) != 1 || l.Groups[0] != want {
-		t.Errorf("groups %+v", l.Groups)
-	}
-	var measured []bool
-	for _, b := range l.Brokers {
-		measured = append(measured, b.Measured)
-	}
-	if !slices.Equal(measured, []bool{true, true, false, false}) || l.Brokers[0].Records != 100 {
-		t.Errorf("brokers %+v", l.Brokers)
-	}
-}
-
-// The page fits into terminals of any size, and shows the busiest topics.
-func TestTopPageFits(t *testing.T) {
-	l := &clusterLoad{Brokers: []brokerLoad{{ID: 1, State: "up", Measured: true}}}
-	for i := range 50 {
-		l.Topics = append(l.Topics, topicLoad{fmt.Sprintf("topic-%02d-%s", i, strings.Repeat("x", 100)), rates{In: float64(i)}})
-		l.Groups = append(l.Groups, groupLoad{Group: fmt.Sprint("group-", i), Lag: int64(i)})
-	}
-	p := topPage{measurement{load: l}, byIn}
-	for _, size := range [][2]int{{80, 24}, {40, 12}, {200, 70}, {10, 1}} {
-		lines := strings.Split(strings.TrimPrefix(p.draw(size[0], size[1]), clearScreen), "\r\n")
-		if len(lines) > size[1] {
-			t.Errorf("%v: %d lines", size, len(lines))
-		}
-		for _, line := range lines {
-			if utf8.RuneCountInString(line) > size[0] {
-				t.Errorf("%v: %q", size, line)
-			}
-		}
-		if size[1] >= 12 && !strings.Contains(strings.Join(lines, "\n"), "topic-49") {
-			t.Errorf("%v: the busiest topic is missing:\n%s", size, strings.Join(lines, "\n"))
-		}
-	}
-}
 
 // The brokers count what clients write and read, and the command has a row for each topic and group.
 func TestTopCommand(t *testing.T) {
@@ -77,7 +16,7 @@ func TestTopCommand(t *testing.T) {
 	c.must("topic create orders -p 1 -r 1")
 	c.produce("orders", 0, 100)
 	c.must("consume orders --group readers --count 60")
-	var l clusterLoad
+	var l cluster.ClusterLoad
 	if err := json.Unmarshal([]byte(c.must("top -o json --interval 100ms")), &l); err != nil {
 		t.Fatal(err)
 	}
@@ -85,14 +24,9 @@ func TestTopCommand(t *testing.T) {
 		t.Errorf("%+v", l)
 	}
 	c.must("top --interval 100ms", "BROKER STATE RECORDS/S IN/S OUT/S FREE 1 up 0 0 B 0 B", "readers 0 0 40")
-	c.fails("top --sort size", exitUsage, "--sort is in, out, records or name")
-	cl, err := plainAccess(c.addr).dial(t.Context(), time.Minute)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer cl.Close()
+	c.fails("top --sort size", base.ExitUsage, "--sort is in, out, records or name")
 	var counted server.Traffic
-	if err := kafkaOperator(cl).call(t.Context(), "GET", "/v1/traffic", "", &counted); err != nil {
+	if err := operations.NewClient(c.client()).Get(t.Context(), "/v1/traffic", &counted); err != nil {
 		t.Fatal(err)
 	}
 	if o := counted.Topics[0]; o.ProducedRecords != 100 || o.ProducedBytes == 0 || o.FetchedBytes == 0 {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 func TestTopicPatterns(t *testing.T) {
@@ -19,16 +21,16 @@ func TestTopicPatterns(t *testing.T) {
 	if out := c.must("topic list --regex test.+"); strings.Count(out, "\n") != 4 {
 		t.Error(out)
 	}
-	c.fails("topic delete test-*", exitUsage, "2 topics would be deleted with all records: test-a test-b; --yes does it")
+	c.fails("topic delete test-*", base.ExitUsage, "2 topics would be deleted with all records: test-a test-b; --yes does it")
 	c.must("topic describe test-*", "topic test-a", "topic test-b")
-	c.fails("topic alter test-* -c retention.ms=3600000", exitUsage, "2 topics would be altered: test-a test-b; --yes does it")
+	c.fails("topic alter test-* -c retention.ms=3600000", base.ExitUsage, "2 topics would be altered: test-a test-b; --yes does it")
 	c.must("topic alter test-* -c retention.ms=1h --yes", "test-a: altered", "test-b: altered")
 	c.must("topic delete test-* --dry-run", "test-a: would be deleted", "test-b: would be deleted")
 	c.must("topic list test-a")
 	c.must("topic delete test-* --yes", "test-a: deleted", "test-b: deleted")
-	c.fails("topic delete test-* --yes", exitNotFound, `no topic matches "test-*"`)
+	c.fails("topic delete test-* --yes", base.ExitNotFound, `no topic matches "test-*"`)
 	c.must("topic delete test-* --yes --if-exists")
-	c.fails("topic list --regex (", exitUsage, "not a pattern")
+	c.fails("topic list --regex (", base.ExitUsage, "not a pattern")
 	c.must("topic delete tests", "tests: deleted")
 	if out := c.must("topic list"); strings.Count(out, "\n") != 2 || !strings.Contains(out, "orders") {
 		t.Error(out)
@@ -45,10 +47,10 @@ func TestTopicTrim(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.fails("topic trim t --before 1", exitUsage, "up to 2 records of t would be deleted for good; --yes does it")
-	c.fails("topic trim t --before 9 --yes", exitFailed, "ends at offset 3, before 9")
-	c.fails("topic trim t", exitUsage, "--before is missing")
-	c.fails("topic trim t --before -5 --yes", exitUsage, "not \"-5\"")
+	c.fails("topic trim t --before 1", base.ExitUsage, "up to 2 records of t would be deleted for good; --yes does it")
+	c.fails("topic trim t --before 9 --yes", base.ExitFailed, "ends at offset 3, before 9")
+	c.fails("topic trim t", base.ExitUsage, "--before is missing")
+	c.fails("topic trim t --before -5 --yes", base.ExitUsage, "not \"-5\"")
 	c.must("topic trim t -p 1 --before @90m --dry-run", "t 1 0 2 would be deleted")
 	c.must("topic trim t -p 1 --before @90m --yes", "t 1 0 2 deleted")
 	if out := c.must("consume t --format %v -p 1"); out != "5" {
@@ -63,7 +65,7 @@ func TestTopicTrim(t *testing.T) {
 	if code, said := c.send("compacted -K :", "k:v\n"); code != 0 {
 		t.Fatal(said)
 	}
-	c.fails("topic empty compacted --yes", exitFailed, "cleanup.policy=compact,delete")
+	c.fails("topic empty compacted --yes", base.ExitFailed, "cleanup.policy=compact,delete")
 	c.produce("t", 0, 1)
 	if out := c.must("consume t --format %o"); out != "3" {
 		t.Errorf("the next record has offset %s, not 3", out)
@@ -79,7 +81,7 @@ func TestTopicSettingsWithUnits(t *testing.T) {
 	c.must("topic describe t", "retention.ms 604800000", "retention.bytes 1000000000", "segment.bytes 16777216")
 	c.must("topic alter t -c retention.ms=12h -c retention.bytes=-1")
 	c.must("topic describe t", "retention.ms 43200000", "retention.bytes -1")
-	c.fails("topic alter t -c retention.ms=soon", exitFailed, "retention.ms")
+	c.fails("topic alter t -c retention.ms=soon", base.ExitFailed, "retention.ms")
 }
 
 func TestTopicListSizes(t *testing.T) {

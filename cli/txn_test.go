@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/records"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -47,10 +49,10 @@ func TestTxnCommands(t *testing.T) {
 		t.Errorf("%s", out)
 	}
 	c.must("txn describe billing-1", "transaction billing-1 Ongoing", "timeout 1m0s", "partitions orders:1")
-	c.fails("txn describe nobody", exitNotFound, "there is no transactional id nobody")
-	c.fails("txn abort nobody", exitNotFound, "there is no transactional id nobody")
-	c.fails("txn abort", exitUsage, "txn abort wants")
-	c.fails("txn abort billing-1 --producer 1", exitUsage, "txn abort wants")
+	c.fails("txn describe nobody", base.ExitNotFound, "there is no transactional id nobody")
+	c.fails("txn abort nobody", base.ExitNotFound, "there is no transactional id nobody")
+	c.fails("txn abort", base.ExitUsage, "txn abort wants")
+	c.fails("txn abort billing-1 --producer 1", base.ExitUsage, "txn abort wants")
 
 	// It is known to its coordinator, so it does not hang however old it is.
 	if out := c.must("txn find-hanging --max-transaction-timeout 0s -o json"); out != "[]\n" {
@@ -82,17 +84,17 @@ func TestHangingTransaction(t *testing.T) {
 		t.Fatal(err)
 	}
 	code, stdout, stderr := c.run("txn find-hanging --max-transaction-timeout 0s -o json")
-	var found []hangingTxn
-	if err := json.Unmarshal([]byte(stdout), &found); err != nil || code != exitUnhealthy || len(found) != 1 || found[0].Producer != 4711 || found[0].Start != 0 {
+	var found []records.HangingTxn
+	if err := json.Unmarshal([]byte(stdout), &found); err != nil || code != base.ExitUnhealthy || len(found) != 1 || found[0].Producer != 4711 || found[0].Start != 0 {
 		t.Fatalf("exit code %d\n%s%s", code, stdout, stderr)
 	}
-	if code, stdout, _ := c.run("txn find-hanging orders --max-transaction-timeout 0s"); code != exitUnhealthy || !strings.Contains(stdout, "balsa txn abort --partition orders:0 --producer 4711") {
+	if code, stdout, _ := c.run("txn find-hanging orders --max-transaction-timeout 0s"); code != base.ExitUnhealthy || !strings.Contains(stdout, "balsa txn abort --partition orders:0 --producer 4711") {
 		t.Errorf("exit code %d\n%s", code, stdout)
 	}
 	if out := c.must("txn find-hanging -o json"); out != "[]\n" { // too young
 		t.Errorf("%s", out)
 	}
-	c.fails("txn abort --partition orders:0 --producer 1", exitNotFound, "producer 1 has no open transaction in orders:0")
+	c.fails("txn abort --partition orders:0 --producer 1", base.ExitNotFound, "producer 1 has no open transaction in orders:0")
 	c.must("txn abort --partition orders:0 --producer 4711", "is aborted")
 	if out := c.must("txn find-hanging --max-transaction-timeout 0s -o json"); out != "[]\n" {
 		t.Errorf("%s", out)

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -9,17 +8,10 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cli/access"
+	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
-
-// runWith is run with a text on standard input.
-func (c commands) runWith(stdin, line string) (code int, stdout, stderr string) {
-	c.t.Helper()
-	var o, e bytes.Buffer
-	args := append(strings.Fields("balsa "+line), "--brokers", c.addr)
-	code = run(c.t.Context(), args, strings.NewReader(stdin), &o, &e)
-	return code, o.String(), e.String()
-}
 
 func TestUsers(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
@@ -28,21 +20,21 @@ func TestUsers(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.must("user create alice --password-file "+file, "alice SCRAM-SHA-256,SCRAM-SHA-512 created")
-	c.fails("user create alice --generate", exitExists, "balsa user password alice")
+	c.fails("user create alice --generate", base.ExitExists, "balsa user password alice")
 	if code, out, stderr := c.runWith("secret\n", "user create bob --mechanism scram-sha-256 --password-file -"); code != 0 || !strings.Contains(out, "created") {
 		t.Fatal(code, out, stderr)
 	}
 	c.must("user list", "alice SCRAM-SHA-256,SCRAM-SHA-512 bob SCRAM-SHA-256")
-	var changed []userRow
+	var changed []access.UserRow
 	if err := json.Unmarshal([]byte(c.must("user password bob --generate -o json")), &changed); err != nil {
 		t.Fatal(err)
 	}
 	if len(changed) != 1 || len(changed[0].Password) < 20 || len(changed[0].Mechanisms) != 1 {
 		t.Errorf("a new password for the mechanism that the user has: %+v", changed)
 	}
-	c.fails("user password carol --generate", exitNotFound, "there is no user carol")
-	c.fails("user list carol", exitNotFound, "there is no user carol")
-	c.fails("user delete carol", exitNotFound, "there is no user carol")
+	c.fails("user password carol --generate", base.ExitNotFound, "there is no user carol")
+	c.fails("user list carol", base.ExitNotFound, "there is no user carol")
+	c.fails("user delete carol", base.ExitNotFound, "there is no user carol")
 	c.must("user delete alice carol --if-exists", "alice SCRAM-SHA-256,SCRAM-SHA-512 deleted", "carol not there")
 	c.must("user list", "USER MECHANISMS bob SCRAM-SHA-256")
 	c.must("cluster status", "users 1 ACLs 0 authorizer off")
@@ -61,9 +53,9 @@ func TestWrongUsers(t *testing.T) {
 		"user create a --print --password-file -":       "must have one line",
 		"user list --data-dir x":                        "needs --local",
 	} {
-		c.fails(line, exitUsage, says)
+		c.fails(line, base.ExitUsage, says)
 	}
-	c.fails("user list --local --data-dir "+t.TempDir(), exitUnreachable, "no broker runs in")
+	c.fails("user list --local --data-dir "+t.TempDir(), base.ExitUnreachable, "no broker runs in")
 }
 
 // The lines of --print are what balsa.first.users.location reads: keys that fit the password, and no password.
@@ -73,7 +65,7 @@ func TestPrintUser(t *testing.T) {
 	if code != 0 || len(lines) != 2 || strings.Contains(out, "secret") {
 		t.Fatal(code, out, stderr)
 	}
-	for i, m := range mechanisms {
+	for i, m := range []int8{meta.ScramSHA256, meta.ScramSHA512} {
 		f := strings.Split(lines[i], ":")
 		if len(f) != 6 || f[0] != "admin" || f[1] != auth.MechanismName(m) || f[2] != "4096" {
 			t.Errorf("%q", lines[i])

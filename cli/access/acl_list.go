@@ -1,0 +1,310 @@
+package access
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+func aclListCommand() *cli.Command {
+	return &cli.Command{
+		Name: "list", Aliases: []string{"ls", "describe"}, Usage: "list rules", ArgsUsage: "[USER]",
+		Description: "With the name of a resource, all rules that apply to this name: also those for * and for a prefix of the name.\n\n" +
+			"Examples:\n" +
+			"  balsa acl list\n" +
+			"  balsa acl list billing\n" +
+			"  balsa acl list --topic orders -o json",
+		Flags: base.ClientFlags(append(resourceFlags(), base.OutputFlag())...),
+		Action: func(c *cli.Context) error {
+			args, err := base.Arguments(c, 0, 1, "")
+			if err != nil {
+				return err
+			}
+			about, err := aclResources(c)
+			if err != nil {
+				return err
+			}
+			filters := filtersFor(args, about)
+			for i := range filters {
+				if filters[i].ResourcePatternType == kmsg.ACLResourcePatternTypeLiteral && !c.Bool("prefix") {
+					filters[i].ResourcePatternType = kmsg.ACLResourcePatternTypeMatch
+				}
+			}
+			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+				rules, err := listRules(ctx, c, adm, filters)
+				if err != nil {
+					return err
+				}
+				return showRules(c, rules, "")
+			})
+		},
+	}
+}
+
+// filtersFor finds all rules of a user, or of all, about each resource, or about all.
+func filtersFor(users []string, about []meta.ACLResource) []kmsg.DeleteACLsRequestFilter {
+	every := kmsg.NewDeleteACLsRequestFilter()
+	every.ResourceType, every.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
+	every.Operation, every.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	if len(users) > 0 {
+		every.Principal = new(principal(users[0]))
+	}
+	if len(about) == 0 {
+		return []kmsg.DeleteACLsRequestFilter{every}
+	}
+	var out []kmsg.DeleteACLsRequestFilter
+	for _, r := range about {
+		f := every
+		f.ResourceType, f.ResourceName, f.ResourcePatternType = r.Type, &r.Name, patternType(r.Prefixed)
+		out = append(out, f)
+	}
+	return out
+}
+
+// listRules returns the rules that any of the filters finds.
+func listRules(ctx context.Context, c *cli.Context, adm operations.Client, filters []kmsg.DeleteACLsRequestFilter) ([]meta.ACL, error) {
+	var rules []meta.ACL
+	found := map[meta.ACL]bool{}
+	for _, f := range filters {
+		req := kmsg.NewPtrDescribeACLsRequest()
+		req.ResourceType, req.ResourceName, req.ResourcePatternType = f.ResourceType, f.ResourceName, f.ResourcePatternType
+		req.Principal, req.Host, req.Operation, req.PermissionType = f.Principal, f.Host, f.Operation, f.PermissionType
+		kresp, err := adm.Kafka.Request(ctx, operations.AnyBroker{Request: req, Within: c.Duration("timeout")})
+		if err != nil {
+			return nil, err
+		}
+		resp := kresp.(*kmsg.DescribeACLsResponse)
+		if resp.ErrorCode == kerr.SecurityDisabled.Code {
+			return nil, nil // there are no rules, and nobody would check them
+		}
+		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+			return nil, operations.BrokerError("ACLs", err, operations.TextOf(resp.ErrorMessage))
+		}
+		for _, r := range resp.Resources {
+			resource := meta.ACLResource{Type: r.ResourceType, Name: r.ResourceName, Prefixed: r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed}
+			for _, a := range r.ACLs {
+				rule := meta.ACL{ACLResource: resource, ACLRule: meta.ACLRule{
+					Principal: a.Principal, Host: a.Host, Operation: a.Operation, Allow: a.PermissionType == kmsg.ACLPermissionTypeAllow,
+				}}
+				if !found[rule] {
+					found[rule] = true
+					rules = append(rules, rule)
+				}
+			}
+		}
+	}
+	return rules, nil
+}
+
+func aclRemoveCommand() *cli.Command {
+	return &cli.Command{
+		Name: "remove", Aliases: []string{"rm", "delete"}, Usage: "remove rules, and show which", ArgsUsage: "[USER [OPERATION...]]",
+		Description: "Removes the rules of a user, those about a resource, or both. Each flag and operation leaves more rules as they are. --topic t means\n" +
+			"rules for exactly this name, and with --prefix those for names that begin so.\n\n" +
+			"Examples:\n" +
+			"  balsa acl remove billing --dry-run            all rules of a user\n" +
+			"  balsa acl remove billing write --topic orders\n" +
+			"  balsa acl remove --topic orders",
+		Flags: base.ClientFlags(append(append(resourceFlags(), roleFlags()...),
+			&cli.StringSliceFlag{Name: "host", Usage: "only rules for this IP `ADDRESS`"}, base.DryRunFlag(), base.OutputFlag())...),
+		Action: aclRemove,
+	}
+}
+
+func aclRemove(c *cli.Context) error {
+	args, err := base.Arguments(c, 0, -1, "")
+	if err != nil {
+		return err
+	}
+	ops, err := aclOperations(args[min(1, len(args)):])
+	if err != nil {
+		return err
+	}
+	about, err := aclResources(c)
+	switch {
+	case err != nil:
+		return err
+	case len(args) == 0 && len(about) == 0:
+		return base.Usagef("say which rules: those of a USER, or those about a --topic, --queue, --exchange, --vhost, --group, --transactional-id or --cluster")
+	case len(about) == 0 && (c.Bool("producer") || c.Bool("consumer")):
+		return base.Usagef("--producer and --consumer need --topic, --queue, --exchange, --group or --transactional-id")
+	}
+	filters := narrowFilters(c, filtersFor(args, about), ops)
+	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		if c.Bool("dry-run") {
+			rules, err := listRules(ctx, c, adm, filters)
+			if err != nil {
+				return err
+			}
+			return showRemoved(c, rules, "would be removed")
+		}
+		rules, err := removeRules(ctx, c, adm, filters)
+		if err != nil {
+			return err
+		}
+		return showRemoved(c, rules, "removed")
+	})
+}
+
+func showRemoved(c *cli.Context, rules []meta.ACL, status string) error {
+	if len(rules) == 0 {
+		return base.Errorf(base.ExitNotFound, "there is no such rule; balsa acl list shows those that exist")
+	}
+	return showRules(c, rules, status)
+}
+
+// narrowFilters makes a filter for each operation and host that is named.
+func narrowFilters(c *cli.Context, filters []kmsg.DeleteACLsRequestFilter, ops []kmsg.ACLOperation) (out []kmsg.DeleteACLsRequestFilter) {
+	for _, f := range filters {
+		chosen := chosenOperations(c, f.ResourceType, ops)
+		if len(chosen) == 0 && !c.Bool("producer") && !c.Bool("consumer") {
+			chosen = []kmsg.ACLOperation{kmsg.ACLOperationAny}
+		}
+		for _, f.Operation = range chosen {
+			if len(c.StringSlice("host")) == 0 {
+				out = append(out, f)
+			}
+			for _, host := range c.StringSlice("host") {
+				f.Host = &host
+				out = append(out, f)
+			}
+		}
+	}
+	return out
+}
+
+func removeRules(ctx context.Context, c *cli.Context, adm operations.Client, filters []kmsg.DeleteACLsRequestFilter) ([]meta.ACL, error) {
+	req := kmsg.NewPtrDeleteACLsRequest()
+	req.Filters = filters
+	kresp, err := adm.Kafka.Request(ctx, operations.AnyBroker{Request: req, Within: c.Duration("timeout")})
+	if err != nil {
+		return nil, err
+	}
+	var rules []meta.ACL
+	for _, r := range kresp.(*kmsg.DeleteACLsResponse).Results {
+		if r.ErrorCode == kerr.SecurityDisabled.Code {
+			continue // there are no rules
+		}
+		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
+			return nil, operations.BrokerError("ACLs", err, operations.TextOf(r.ErrorMessage))
+		}
+		for _, m := range r.MatchingACLs {
+			rules = append(rules, meta.ACL{
+				ACLResource: meta.ACLResource{Type: m.ResourceType, Name: m.ResourceName, Prefixed: m.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed},
+				ACLRule:     meta.ACLRule{Principal: m.Principal, Host: m.Host, Operation: m.Operation, Allow: m.PermissionType == kmsg.ACLPermissionTypeAllow},
+			})
+		}
+	}
+	return rules, nil
+}
+
+func aclExplainCommand() *cli.Command {
+	return &cli.Command{
+		Name: "explain", Usage: "say whether a user may do something, and which rule decides", ArgsUsage: "USER OPERATION RESOURCE",
+		Description: "The resource is the name of a topic, queue:NAME, exchange:NAME, group:NAME, transactional-id:NAME or cluster. Writing to a queue or\n" +
+			"an exchange means publishing to it. The broker makes the same decision as for a client, also before authorizer.class.name is set.\n\n" +
+			"Examples:\n" +
+			"  balsa acl explain billing read orders\n" +
+			"  balsa acl explain billing read group:billing --host 10.0.0.7\n" +
+			"  balsa acl explain shop write exchange:orders --routing-key eu.new --vhost shop\n" +
+			"  balsa acl explain ops alter cluster -o json | jq .allowed",
+		Flags: base.OperatorFlags(
+			&cli.StringFlag{Name: "host", Usage: "for a client at this IP `ADDRESS`; without it only rules for all addresses count"},
+			&cli.StringFlag{Name: "vhost", Usage: "the virtual host `VHOST` of the queue or exchange", DefaultText: "/"},
+			&cli.StringFlag{Name: "routing-key", Usage: "the routing `KEY` of a message that is published to the exchange"},
+			base.OutputFlag()),
+		Action: aclExplain,
+	}
+}
+
+func aclExplain(c *cli.Context) error {
+	args, err := base.Arguments(c, 3, 3, "USER OPERATION RESOURCE")
+	if err != nil {
+		return err
+	}
+	ops, err := aclOperations(args[1:2])
+	if err != nil {
+		return err
+	}
+	if len(ops) != 1 || ops[0] == kmsg.ACLOperationAll {
+		return base.Usagef("explain one operation at a time, such as read")
+	}
+	kind, name, err := parseResource(args[2])
+	switch {
+	case err != nil:
+		return err
+	case c.IsSet("vhost") && kind != "queue" && kind != "exchange":
+		return base.Usagef("--vhost applies to queue:NAME and exchange:NAME")
+	case c.IsSet("routing-key") && (kind != "exchange" || ops[0] != kmsg.ACLOperationWrite):
+		return base.Usagef("--routing-key applies to write exchange:NAME")
+	}
+	if _, err := netip.ParseAddr(c.String("host")); err != nil && c.String("host") != "" && c.String("host") != "*" {
+		return base.Usagef("--host is the IP address of one client, such as 127.0.0.1")
+	}
+	user, op := strings.TrimPrefix(args[0], "User:"), admin.Word(ops[0])
+	query := url.Values{"user": {user}, "operation": {op}, "resource": {kind}, "name": {name}, "host": {c.String("host")}}
+	query.Set("vhost", c.String("vhost"))
+	query.Set("key", c.String("routing-key"))
+	var e admin.Explanation
+	if err := base.CallOperator(c, http.MethodGet, "/v1/access?"+query.Encode(), "", &e); err != nil {
+		return err
+	}
+	if base.JSONOutput(c) {
+		return base.PrintJSON(c.App.Writer, e)
+	}
+	may := "may"
+	if !e.Allowed {
+		may = "may not"
+	}
+	what := kind + " " + name
+	if kind == "cluster" {
+		what = "the cluster"
+	}
+	fmt.Fprintf(c.App.Writer, "%s %s %s %s: %s\n", user, may, op, what, e.Reason)
+	switch e.Authorizer {
+	case admin.AuthorizerOff:
+		fmt.Fprintln(c.App.Writer, "No broker checks this before authorizer.class.name is set.")
+	case admin.AuthorizerDryRun:
+		fmt.Fprintln(c.App.Writer, "balsa.authorizer.dry.run is on: refusals are logged, and nobody is refused.")
+	}
+	if e.Rule == nil {
+		return nil
+	}
+	r := e.Rule
+	fmt.Fprintln(c.App.Writer)
+	return base.PrintTable(c.App.Writer, []string{"USER", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"},
+		[][]string{{r.User, r.Permission, r.Operation, r.Resource, r.Name, r.Pattern, r.Host}})
+}
+
+// parseResource reads orders, topic:orders, queue:mails, group:billing or cluster. A name of a topic has no colon.
+func parseResource(s string) (kind, name string, err error) {
+	if s == "cluster" {
+		return s, auth.ClusterName, nil
+	}
+	kind, name, given := strings.Cut(s, ":")
+	if !given {
+		return "topic", s, nil
+	}
+	if (kind == "queue" || kind == "exchange") && name != "" {
+		return kind, name, nil
+	}
+	t, err := kmsg.ParseACLResourceType(kind)
+	if err != nil || t <= kmsg.ACLResourceTypeAny || t == kmsg.ACLResourceTypeCluster || name == "" {
+		return "", "", base.Usagef(
+			"%q is no resource; it is the name of a topic, queue:NAME, exchange:NAME, group:NAME, transactional-id:NAME or cluster", s)
+	}
+	return admin.Word(t), name, nil
+}

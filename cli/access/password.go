@@ -1,0 +1,222 @@
+package access
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/clientconf"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/text"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+// passwordFlags say which password a user gets. --password-file is not that of the person who runs the command: --client-config has that one.
+func passwordFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "password-file", Usage: "`FILE` with the new user's password; - is standard input"},
+		&cli.BoolFlag{Name: "generate", Usage: "make up a password, and print it"},
+		&cli.StringSliceFlag{Name: "mechanism", Usage: "how the user can log in, `SCRAM-SHA-256|SCRAM-SHA-512`", DefaultText: "both"},
+	}
+}
+
+func userCreateCommand() *cli.Command {
+	return &cli.Command{
+		Name: "create", Usage: "create a user", ArgsUsage: "USER",
+		Description: "Asks for the password twice, unless a flag says where it is. The cluster stores keys that check a password, not the password.\n\n" +
+			"The first user of a cluster that asks for a login is created with --local, on the machine of a broker.\n\n" +
+			"Examples:\n" +
+			"  balsa user create admin --local\n" +
+			"  balsa user create billing --generate\n" +
+			"  pass show kafka/billing | balsa user create billing --password-file -\n" +
+			"  balsa user create admin --print >> users     a line for balsa.first.users.location",
+		Flags: base.ClientFlags(append(passwordFlags(),
+			&cli.BoolFlag{Name: "print", Usage: "print lines for the file of balsa.first.users.location, and ask no broker"},
+			localFlag(), dataDirFlag(), base.OutputFlag())...),
+		Action: userCreate,
+	}
+}
+
+func userPasswordCommand() *cli.Command {
+	return &cli.Command{
+		Name: "password", Aliases: []string{"passwd"}, Usage: "change a user's password", ArgsUsage: "USER",
+		Description: "Connections stay open, so clients can get the new password one after the other. Other mechanisms than those of --mechanism keep\n" +
+			"the old password.\n\n" +
+			"Examples:\n" +
+			"  balsa user password billing\n" +
+			"  balsa user password billing --generate -o json | jq -r '.[].password'",
+		Flags: base.ClientFlags(append(passwordFlags(), localFlag(), dataDirFlag(), base.OutputFlag())...),
+		Action: func(c *cli.Context) error {
+			name, chosen, err := userArguments(c)
+			if err != nil {
+				return err
+			}
+			return withUsers(c, func(ctx context.Context, adm *kadm.Client) error {
+				has, err := DescribeUsers(ctx, adm, name)
+				if err != nil {
+					return err
+				}
+				if !c.IsSet("mechanism") && !(UserRow{Mechanisms: has[name]}).has(meta.PlainOnly) { // an imported user gets both
+					chosen = chosen[:0]
+					for _, m := range mechanisms {
+						if (UserRow{Mechanisms: has[name]}).has(m) {
+							chosen = append(chosen, m)
+						}
+					}
+				}
+				return setPassword(ctx, c, adm, name, chosen, "changed")
+			})
+		},
+	}
+}
+
+// userArguments returns the user's name, and the mechanisms that the flags name.
+func userArguments(c *cli.Context) (name string, chosen []int8, err error) {
+	args, err := base.Arguments(c, 1, 1, "USER")
+	if err != nil {
+		return "", nil, err
+	}
+	if err := meta.CheckUserName(args[0]); err != nil {
+		return "", nil, base.Usagef("%v", err)
+	}
+	if c.Bool("generate") && c.IsSet("password-file") {
+		return "", nil, base.Usagef("--generate and --password-file cannot be together")
+	}
+	for _, given := range c.StringSlice("mechanism") {
+		m := mechanismOf(given)
+		if m == 0 {
+			return "", nil, base.Usagef("--mechanism is SCRAM-SHA-256 or SCRAM-SHA-512, not %q", given)
+		}
+		chosen = append(chosen, m)
+	}
+	if len(chosen) == 0 {
+		chosen = append(chosen, mechanisms...)
+	}
+	return args[0], chosen, nil
+}
+
+func mechanismOf(name string) int8 {
+	for _, m := range mechanisms {
+		if strings.EqualFold(name, auth.MechanismName(m)) {
+			return m
+		}
+	}
+	return 0
+}
+
+func userCreate(c *cli.Context) error {
+	name, chosen, err := userArguments(c)
+	if err != nil {
+		return err
+	}
+	if c.Bool("print") {
+		return printUser(c, name, chosen)
+	}
+	return withUsers(c, func(ctx context.Context, adm *kadm.Client) error {
+		described, err := adm.DescribeUserSCRAMs(ctx, name)
+		if err != nil {
+			return operations.BrokerError("users", err, "")
+		}
+		switch u := described[name]; {
+		case u.Err == nil:
+			return base.Errorf(base.ExitExists, "user %s is there already; balsa user password %s changes the password", name, name)
+		case !errors.Is(u.Err, kerr.ResourceNotFound):
+			return operations.BrokerError("user "+name, u.Err, u.ErrMessage)
+		}
+		return setPassword(ctx, c, adm, name, chosen, "created")
+	})
+}
+
+func setPassword(ctx context.Context, c *cli.Context, adm *kadm.Client, name string, chosen []int8, done string) error {
+	password, err := newPassword(c, name)
+	if err != nil {
+		return err
+	}
+	row := UserRow{User: name, Status: done}
+	var upsertions []kadm.UpsertSCRAM
+	for _, m := range chosen {
+		upsertions = append(upsertions, kadm.UpsertSCRAM{User: name, Mechanism: kadm.ScramMechanism(m), Iterations: meta.MinIterations, Password: password})
+		row.Mechanisms = append(row.Mechanisms, auth.MechanismName(m))
+	}
+	if err := base.AlterUsers(ctx, adm, nil, upsertions); err != nil {
+		return err
+	}
+	if c.Bool("generate") {
+		row.Password = password
+	}
+	return showUsers(c, row)
+}
+
+// printUser prints a user as balsa.first.users.location has it. A generated password goes to standard error, because the lines go into a file.
+func printUser(c *cli.Context, name string, chosen []int8) error {
+	if strings.Contains(name, ":") {
+		return base.Usagef("a name in the file of balsa.first.users.location has no colon")
+	}
+	password, err := newPassword(c, name)
+	if err != nil {
+		return err
+	}
+	encode := func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
+	for _, m := range chosen {
+		k := auth.NewCredential(m, password)
+		if _, err := fmt.Fprintf(c.App.Writer, "%s:%s:%d:%s:%s:%s\n", name, auth.MechanismName(m), k.Iterations, encode(k.Salt), encode(k.StoredKey), encode(k.ServerKey)); err != nil {
+			return err
+		}
+	}
+	if c.Bool("generate") {
+		fmt.Fprintf(c.App.ErrWriter, "the password of %s is %s\n", name, password)
+	}
+	return nil
+}
+
+// newPassword makes up a password, reads it, or asks for it twice.
+func newPassword(c *cli.Context, name string) (string, error) {
+	switch file := c.String("password-file"); {
+	case c.Bool("generate"):
+		return rand.Text(), nil
+	case file == "-":
+		return readPasswordFromStdin(c)
+	case file != "":
+		password, err := clientconf.Secret(file)
+		return password, base.AsUsage("--password-file", err)
+	}
+	missing := fmt.Sprintf("the password of %s is missing; --password-file names a file that has it, --generate makes one up", name)
+	first, err := base.AskSecret(c, "New password of "+name, missing)
+	if err != nil {
+		return "", err
+	}
+	second, err := base.AskSecret(c, "Once more", missing)
+	if err == nil && first != second {
+		err = base.Usagef("the two passwords differ; nothing was changed")
+	}
+	return first, err
+}
+
+// maxPassword bounds what is read from standard input.
+const maxPassword = 64 << 10
+
+// readPasswordFromStdin reads a password from standard input. The end of its line does not belong to it.
+func readPasswordFromStdin(c *cli.Context) (string, error) {
+	b, err := io.ReadAll(io.LimitReader(base.Interruptible(c.Context, c.App.Reader), maxPassword))
+	if err != nil {
+		return "", err
+	}
+	if b, err = text.Document(b); err != nil {
+		return "", base.AsUsage("--password-file -", err)
+	}
+	password := strings.TrimSpace(string(b))
+	if password == "" || strings.ContainsAny(password, "\r\n") {
+		return "", base.Usagef("--password-file -: standard input must have one line, the password")
+	}
+	return password, nil
+}

@@ -1,0 +1,178 @@
+package base
+
+import (
+	"context"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
+)
+
+const (
+	DefaultBrokers = "127.0.0.1:9092"
+	dialTimeout    = 3 * time.Second
+)
+
+// ClientFlags are the flags of every command that talks to brokers, before the command's own.
+func ClientFlags(own ...cli.Flag) []cli.Flag {
+	return append(WithConnectFlags(own), &cli.DurationFlag{Name: "timeout", Value: 30 * time.Second, Usage: "how long to wait for an answer"})
+}
+
+func brokersFlag() cli.Flag {
+	return &cli.StringSliceFlag{
+		Name: "brokers", Aliases: []string{"b", "bootstrap-server"}, Usage: "brokers to ask first, `HOST:PORT,...`",
+		DefaultText: DefaultBrokers, EnvVars: []string{"BALSA_BROKERS"},
+	}
+}
+
+// seedBrokers reads the values of --brokers, each a list. The port may be missing.
+func seedBrokers(lists []string) ([]string, error) {
+	var out []string
+	for _, s := range lists {
+		for b := range strings.SplitSeq(s, ",") {
+			if b = strings.TrimSpace(b); b == "" {
+				continue
+			}
+			if _, _, err := net.SplitHostPort(b); err != nil {
+				if strings.ContainsAny(b, "[]/ ") || strings.Count(b, ":") > 1 {
+					return nil, Usagef("--brokers: %q is not HOST:PORT", b)
+				}
+				b = net.JoinHostPort(b, "9092")
+			}
+			out = append(out, b)
+		}
+	}
+	if len(out) == 0 {
+		out = []string{DefaultBrokers}
+	}
+	return out, nil
+}
+
+// Connect returns a client after a broker has answered. If none does, the user hears it at once and in one line. The caller closes
+// the client.
+func Connect(c *cli.Context, opts ...kgo.Opt) (*kgo.Client, error) {
+	a, err := ConnectorOf(c)
+	if err != nil {
+		return nil, err
+	}
+	return a.Dial(c.Context, c.Duration("timeout"), opts...)
+}
+
+// Dial is connect for what is not a command.
+func (a *Connector) Dial(ctx context.Context, timeout time.Duration, opts ...kgo.Opt) (*kgo.Client, error) {
+	dialer := &brokerDialer{connector: a}
+	opts = append(append(a.kafkaOptions(),
+		kgo.ClientID("balsa"),
+		kgo.SoftwareNameAndVersion("balsa", Version),
+		kgo.Dialer(dialer.dial),
+		kgo.RetryTimeout(timeout),
+		kgo.MetadataMinAge(50*time.Millisecond),
+	), opts...)
+	cl, err := kgo.NewClient(opts...)
+	if err != nil {
+		return nil, Usagef("%v", err)
+	}
+	pingCtx, cancel := context.WithTimeout(ctx, min(timeout, 2*dialTimeout))
+	defer cancel()
+	if err := probeSeeds(pingCtx, cl, a.seeds); err != nil {
+		cl.Close()
+		if ctx.Err() != nil {
+			return nil, context.Cause(ctx)
+		}
+		return nil, a.connectError(ctx, err)
+	}
+	dialer.answered.Store(true)
+	return cl, nil
+}
+
+// seedGracePeriod is how long the other brokers have to answer after the first one did.
+const seedGracePeriod = 100 * time.Millisecond
+
+// probeSeeds asks all brokers at once. It removes those from the client that do not answer soon after the first, because a frozen broker would
+// delay every command. If none answers, it returns the last error.
+func probeSeeds(ctx context.Context, cl *kgo.Client, seeds []string) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type answer struct {
+		from string
+		err  error
+	}
+	all := cl.SeedBrokers()
+	answers := make(chan answer, len(all))
+	for i, b := range all {
+		go func() {
+			req := kmsg.NewPtrMetadataRequest()
+			req.Topics = []kmsg.MetadataRequestTopic{} // of none
+			_, err := b.Request(ctx, req)
+			answers <- answer{seeds[i], err}
+		}()
+	}
+	var live []string
+	var err error
+	var enough <-chan time.Time
+	for waiting := len(all); waiting > 0; {
+		select {
+		case a := <-answers:
+			waiting--
+			if a.err != nil {
+				err = a.err
+			} else if live = append(live, a.from); enough == nil {
+				enough = time.After(seedGracePeriod)
+			}
+		case <-enough:
+			waiting = 0
+		}
+	}
+	switch len(live) {
+	case 0:
+		return err
+	case len(all):
+		return nil
+	}
+	return cl.UpdateSeedBrokers(live...)
+}
+
+// WithKadm runs f with an administrative client, under the --timeout.
+func WithKadm(c *cli.Context, f func(ctx context.Context, adm *kadm.Client) error) error {
+	return WithAdmin(c, func(ctx context.Context, adm operations.Client) error { return f(ctx, adm.Client) })
+}
+
+// WithAdmin is withAdmin for commands that need both clients.
+func WithAdmin(c *cli.Context, f func(ctx context.Context, adm operations.Client) error) error {
+	cl, err := Connect(c)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
+	defer cancel()
+	adm := operations.NewClient(cl)
+	adm.SetTimeoutMillis(int32(min(c.Duration("timeout"), time.Hour).Milliseconds()))
+	return f(ctx, adm)
+}
+
+// CommandFormatter makes a command to type next, which reaches the same brokers as this one.
+func CommandFormatter(c *cli.Context) func(command string) string {
+	at := ""
+	if list := strings.Join(c.StringSlice("brokers"), ","); list != os.Getenv("BALSA_BROKERS") {
+		at = " --brokers " + list
+	}
+	at += repeatConnectFlags(c)
+	return func(command string) string { return ProgramName() + " " + command + at }
+}
+
+// ProgramName is how this program was called, so that what it prints can be pasted.
+func ProgramName() string {
+	if name := os.Args[0]; filepath.Base(name) == "balsa" {
+		return name
+	}
+	return "balsa"
+}

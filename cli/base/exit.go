@@ -1,0 +1,97 @@
+package base
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"syscall"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/server"
+)
+
+// Exit codes. They are part of the command line's contract: scripts branch on them.
+const (
+	ExitOK          = 0
+	ExitFailed      = 1   // the command failed
+	ExitUsage       = 2   // wrong flags or arguments, or a configuration that does not check
+	ExitNotFound    = 3   // a topic, partition, group or transactional id that is not there
+	ExitExists      = 4   // a topic that is already there
+	ExitUnreachable = 5   // no broker answered in time
+	ExitUnhealthy   = 6   // a check said no: health, cluster status --check, segment dump, txn find-hanging
+	ExitRefused     = 7   // encryption or login failed, or a right is missing
+	ExitInterrupted = 130 // stopped by a signal
+)
+
+const ExitCodeHelp = `   0 done · 1 failed · 2 wrong usage or configuration · 3 not found
+   4 already there · 5 no broker answered in time · 6 a check said no
+   7 encryption or login failed, or a right is missing · 130 interrupted
+`
+
+// UsageError is a mistake in the command line or in the configuration.
+type UsageError struct{ message string }
+
+func (e UsageError) Error() string { return e.message }
+
+// Usagef formats a usage error. The message keeps no cause, so the exit code is always that of wrong usage.
+func Usagef(format string, args ...any) error { return UsageError{fmt.Sprintf(format, args...)} }
+
+// Errorf formats an error with the given exit code.
+func Errorf(code int, format string, args ...any) error {
+	return WithCode(code, fmt.Errorf(format, args...))
+}
+
+// codedError gives an error its exit code.
+type codedError struct {
+	code int
+	err  error
+}
+
+func (e codedError) Error() string { return e.err.Error() }
+func (e codedError) Unwrap() error { return e.err }
+
+func WithCode(code int, err error) error { return codedError{code, err} }
+
+func ExitCode(err error) int {
+	var usage UsageError
+	var setting *server.SettingError
+	var files *server.FileLimitError
+	var coded codedError
+	var answer *operations.HTTPError
+	switch {
+	case err == nil:
+		return ExitOK
+	case errors.As(err, &coded):
+		return coded.code
+	case errors.As(err, &usage), errors.As(err, &setting), errors.As(err, &files), errors.Is(err, operations.ErrInvalid):
+		return ExitUsage
+	case errors.Is(err, ErrInterrupted), errors.Is(err, context.Canceled):
+		return ExitInterrupted
+	case errors.Is(err, operations.ErrUnreachable):
+		return ExitUnreachable
+	case errors.As(err, &answer):
+		return codeOfStatus(answer.Status)
+	case operations.NotFound(err):
+		return ExitNotFound
+	case errors.Is(err, kerr.TopicAlreadyExists):
+		return ExitExists
+	case operations.Refused(err):
+		return ExitRefused
+	case isUnreachable(err):
+		return ExitUnreachable
+	}
+	return ExitFailed
+}
+
+// isUnreachable says whether an error means that no broker answered, as opposed to one that answered with an error.
+func isUnreachable(err error) bool {
+	var dial *net.OpError
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, syscall.ECONNREFUSED) || errors.As(err, &dial) ||
+		errors.Is(err, kgo.ErrRecordTimeout) || errors.Is(err, kerr.RequestTimedOut)
+}
+
+var ErrInterrupted = errors.New("interrupted")

@@ -1,0 +1,130 @@
+package base
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/internal/edits"
+	"github.com/balsa-broker/balsa/internal/units"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+// Arguments returns the positional arguments, which must be at least minimum and at most maximum (< 0: any number).
+func Arguments(c *cli.Context, minimum, maximum int, what string) ([]string, error) {
+	args := c.Args().Slice()
+	switch {
+	case len(args) < minimum:
+		return nil, Usagef("%s: %s is missing; see balsa %s --help", commandPath(c), what, commandPath(c))
+	case maximum == 0 && len(args) > 0:
+		return nil, Usagef("%s takes no arguments, got %q", commandPath(c), strings.Join(args, " "))
+	case maximum >= 0 && len(args) > maximum:
+		return nil, Usagef("%s: too many arguments: %q", commandPath(c), strings.Join(args[maximum:], " "))
+	case slices.Contains(args, ""):
+		return nil, Usagef("%s: an argument is empty; is a variable of the shell not set?", commandPath(c))
+	}
+	return args, nil
+}
+
+func commandPath(c *cli.Context) string {
+	return strings.TrimPrefix(c.Command.HelpName, "balsa ")
+}
+
+func FindFlag(flags []cli.Flag, name string) cli.Flag {
+	for _, f := range flags {
+		if slices.Contains(f.Names(), name) {
+			return f
+		}
+	}
+	return nil
+}
+
+// DryRunFlag is --dry-run of the commands that else do at once what they are told.
+func DryRunFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "dry-run", Usage: "only say what would be done"}
+}
+
+func RegexFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "regex", Usage: "the topics are regular expressions for whole names"}
+}
+
+func ConfigFlag(usage string) cli.Flag {
+	return &cli.StringSliceFlag{Name: "config", Aliases: []string{"c"}, Usage: usage}
+}
+
+// KeyValues reads k=v flags in the order given.
+func KeyValues(flag string, values []string) ([][2]string, error) {
+	var out [][2]string
+	for _, v := range values {
+		key, value, ok := strings.Cut(v, "=")
+		if !ok || key == "" {
+			return nil, Usagef("--%s wants KEY=VALUE, got %q", flag, v)
+		}
+		out = append(out, [2]string{key, value})
+	}
+	return out, nil
+}
+
+// TopicSettings reads the settings of --config. Times and sizes may have units. It prints the resulting numbers on standard error.
+func TopicSettings(c *cli.Context) ([][2]string, error) {
+	pairs, err := KeyValues("config", c.StringSlice("config"))
+	for i, kv := range pairs {
+		if n, ok := operations.PlainSetting(kv[0], kv[1]); ok {
+			pairs[i][1] = strconv.FormatInt(n, 10)
+			fmt.Fprintf(c.App.ErrWriter, "%s=%s: %d\n", kv[0], kv[1], n)
+		}
+	}
+	return pairs, err
+}
+
+// ReadTime reads the time that a flag gives. It prints the time on standard error as it was understood, because Unix times, 2h and times without a zone
+// have more than one reading.
+func ReadTime(c *cli.Context, flag, value string) (time.Time, error) {
+	now := time.Now()
+	at, err := units.Moment(value, now)
+	if err != nil {
+		return at, Usagef("--%s: %v", flag, err)
+	}
+	EchoTime(c, flag, at, now)
+	return at, nil
+}
+
+func EchoTime(c *cli.Context, flag string, at, now time.Time) {
+	fmt.Fprintf(c.App.ErrWriter, "--%s: %s, %s\n", flag, at.UTC().Format("2006-01-02T15:04:05.999Z07:00"), relativeTime(at, now))
+}
+
+// relativeTime describes how far a time is from now: "2h0m0s ago", "3 days ago", "in 5m0s".
+func relativeTime(at, now time.Time) string {
+	d := now.Sub(at).Round(time.Second)
+	text := d.Abs().String()
+	if days := int(d.Abs() / (24 * time.Hour)); days >= 2 {
+		text = words.Plural(days, "day")
+	}
+	if d < 0 {
+		return "in " + text
+	}
+	return text + " ago"
+}
+
+// Suggest names the nearest known word, or all of a few.
+func Suggest(word string, known []string) string {
+	best, bestDistance := "", 3
+	for _, k := range known {
+		d := edits.Distance(word, k)
+		if strings.HasPrefix(k, word) && len(word) > 1 {
+			d = 1
+		}
+		if d < bestDistance {
+			best, bestDistance = k, d
+		}
+	}
+	if best != "" {
+		return fmt.Sprintf("; did you mean %s?", best)
+	}
+	return "; see --help"
+}

@@ -1,0 +1,71 @@
+package base
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/cli/clientconf"
+	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/server"
+)
+
+// FindSocket returns the socket of the broker with a data folder, or with one of the usual ones.
+func FindSocket(dir string) (string, error) {
+	folders := []string{dir}
+	if dir == "" {
+		folders = []string{"balsa-data", "/var/lib/balsa"}
+	}
+	for _, f := range folders {
+		path := filepath.Join(f, server.LocalSocket)
+		switch _, err := os.Stat(path); {
+		case err == nil:
+			return path, nil
+		case errors.Is(err, fs.ErrPermission):
+			return "", Errorf(ExitFailed, "%s: permission denied; run the command as the broker's user, or as root", path)
+		}
+	}
+	if dir == "" {
+		return "", Errorf(ExitUnreachable, "no broker runs in ./balsa-data or /var/lib/balsa on this machine; --data-dir names its data folder")
+	}
+	return "", Errorf(ExitUnreachable, "no broker runs in %s on this machine", dir)
+}
+
+// DialLocal connects to a broker's socket. The client takes every broker's address for it, so the one broker gets all requests.
+func DialLocal(ctx context.Context, socket string, timeout time.Duration) (*kgo.Client, error) {
+	a := &Connector{seeds: []string{socket}, conf: &clientconf.Config{}}
+	cl, err := a.Dial(ctx, timeout, kgo.SeedBrokers(DefaultBrokers), kgo.Dialer(func(ctx context.Context, _, _ string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+		defer cancel()
+		return server.DialLocal(ctx, socket)
+	}))
+	if ExitCode(err) == ExitUnreachable {
+		err = Errorf(ExitUnreachable, "the broker does not answer at %s; is it running?", socket)
+	}
+	return cl, err
+}
+
+// AlterUsers sets and removes credentials.
+func AlterUsers(ctx context.Context, adm *kadm.Client, deletions []kadm.DeleteSCRAM, upsertions []kadm.UpsertSCRAM) error {
+	if len(deletions)+len(upsertions) == 0 {
+		return nil
+	}
+	altered, err := adm.AlterUserSCRAMs(ctx, deletions, upsertions)
+	if err != nil {
+		return operations.BrokerError("users", err, "")
+	}
+	var failures []error
+	for _, u := range altered.Sorted() {
+		if u.Err != nil {
+			failures = append(failures, operations.BrokerError("user "+u.User, u.Err, u.ErrMessage))
+		}
+	}
+	return errors.Join(failures...)
+}

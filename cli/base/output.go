@@ -1,0 +1,171 @@
+package base
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+	"unicode/utf8"
+
+	"github.com/urfave/cli/v2"
+)
+
+// OutputFlag is -o on every command that prints data.
+func OutputFlag() cli.Flag {
+	return &cli.StringFlag{
+		Name: "output", Aliases: []string{"o"}, Value: "table", Usage: "`FORMAT` of the output: table or json",
+		Action: func(_ *cli.Context, v string) error {
+			if v != "table" && v != "json" {
+				return Usagef("--output is table or json, not %q", v)
+			}
+			return nil
+		},
+	}
+}
+
+func JSONOutput(c *cli.Context) bool { return c.String("output") == "json" }
+
+// Show prints value with -o json, and otherwise rows under their header.
+func Show(c *cli.Context, value any, header []string, rows [][]string) error {
+	return ShowText(c, value, func(w io.Writer) error { return PrintTable(w, header, rows) })
+}
+
+// ShowText prints value with -o json, and otherwise what text writes.
+func ShowText(c *cli.Context, value any, text func(w io.Writer) error) error {
+	if JSONOutput(c) {
+		return PrintJSON(c.App.Writer, value)
+	}
+	return text(c.App.Writer)
+}
+
+// ShowLines prints all with -o json, and otherwise a line for each.
+func ShowLines[T any](c *cli.Context, all []T, line func(T) string) error {
+	return ShowText(c, all, func(w io.Writer) error {
+		for _, one := range all {
+			if _, err := fmt.Fprintln(w, OneLine(line(one))); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// ShowBlocks prints all with -o json, and otherwise each as text with a blank line between.
+func ShowBlocks[T any](c *cli.Context, all []T, text func(io.Writer, T) error) error {
+	return ShowText(c, all, func(w io.Writer) error {
+		for i, one := range all {
+			if i > 0 {
+				fmt.Fprintln(w)
+			}
+			if err := text(w, one); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// ShowWith is show for a command of which a part may have failed. It returns err, and prints no empty table beside it.
+func ShowWith(c *cli.Context, value any, header []string, rows [][]string, err error) error {
+	if err != nil && len(rows) == 0 && !JSONOutput(c) {
+		return err
+	}
+	return errors.Join(err, Show(c, value, header, rows))
+}
+
+// PrintJSON writes v, indented, with a newline.
+func PrintJSON(w io.Writer, v any) error {
+	e := json.NewEncoder(w)
+	e.SetIndent("", "  ")
+	e.SetEscapeHTML(false)
+	return e.Encode(v)
+}
+
+// PrintTable writes rows under a header, in columns, without blanks at the lines' ends.
+func PrintTable(w io.Writer, header []string, rows [][]string) error {
+	var b bytes.Buffer
+	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	if len(header) > 0 {
+		fmt.Fprintln(t, strings.Join(header, "\t"))
+	}
+	for _, row := range rows {
+		cells := make([]string, len(row))
+		for i, cell := range row {
+			cells[i] = OneLine(cell)
+		}
+		fmt.Fprintln(t, strings.Join(cells, "\t"))
+	}
+	if err := t.Flush(); err != nil {
+		return err
+	}
+	for line := range strings.Lines(b.String()) {
+		if _, err := fmt.Fprintln(w, strings.TrimRight(line, " \n")); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func SortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
+
+// ShortList lists the first ten names, and counts the others.
+func ShortList(names []string) string {
+	const most = 10
+	if len(names) <= most {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+}
+
+// OptionalNumber shows a count that may be missing.
+func OptionalNumber(n *int64) string {
+	if n == nil {
+		return "-"
+	}
+	return strconv.FormatInt(*n, 10)
+}
+
+// AgeText shows how long ago a time was, in seconds since 1970.
+func AgeText(seconds *int64) string {
+	if seconds == nil {
+		return "-"
+	}
+	return max(time.Since(time.Unix(*seconds, 0)), 0).Truncate(time.Second).String()
+}
+
+// PageWidth is the width that texts fit into: that of the narrowest common terminal.
+const PageWidth = 80
+
+// WrapText breaks a text between words so that no line is wider than width, and begins each line with indent. Longer words keep a line of
+// their own.
+func WrapText(text string, width int, indent string) string {
+	var b strings.Builder
+	column := 0
+	for word := range strings.FieldsSeq(text) {
+		n := utf8.RuneCountInString(word)
+		switch {
+		case column == 0:
+		case column+1+n > width:
+			b.WriteByte('\n')
+			column = 0
+		default:
+			b.WriteByte(' ')
+			column++
+		}
+		if column == 0 {
+			b.WriteString(indent)
+			column = utf8.RuneCountInString(indent)
+		}
+		b.WriteString(word)
+		column += n
+	}
+	return b.String()
+}

@@ -1,0 +1,72 @@
+package base
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/internal/words"
+)
+
+// RemovalHelp ends the first paragraph of the help of every command that uses removalFlags.
+const RemovalHelp = "At a terminal it shows what would be removed and asks first, unless --yes is given. In a script it does not ask."
+
+// RemovalFlags are those of a command that deletes what its arguments name, after the command's own.
+func RemovalFlags(own ...cli.Flag) []cli.Flag {
+	return append(own, YesFlag(), DryRunFlag(), OutputFlag())
+}
+
+// ShouldPrompt reports whether a command that removes something by name has to ask first: a person can see the question and answer it.
+func ShouldPrompt(c *cli.Context) bool {
+	return !c.Bool("yes") && !c.Bool("dry-run") && IsTerminal(c.App.Reader) && IsTerminal(c.App.ErrWriter)
+}
+
+// ConfirmRemoval lists what would be removed and asks for consent. With nothing to list it does not ask, and the command reports what is missing.
+func ConfirmRemoval(c *cli.Context, lines []string) (bool, error) {
+	if len(lines) == 0 {
+		return true, nil
+	}
+	for _, line := range lines {
+		fmt.Fprintln(c.App.ErrWriter, OneLine(line))
+	}
+	return ConfirmOn(c, c.App.ErrWriter, "Continue?")
+}
+
+// Contents counts what an object holds. Counts that do not apply, or that are not known, are nil.
+type Contents struct {
+	Queues    *int64 `json:"queues,omitempty"`
+	Exchanges *int64 `json:"exchanges,omitempty"`
+	Messages  *int64 `json:"messages,omitempty"`
+	Records   *int64 `json:"records,omitempty"`
+	Consumers *int64 `json:"consumers,omitempty"`
+	Bindings  *int64 `json:"bindings,omitempty"`
+	Offsets   *int64 `json:"offsets,omitempty"`
+}
+
+// Text is " (3 messages, 1 consumer)", or empty if nothing is known.
+func (n Contents) Text() string {
+	var parts []string
+	for _, part := range []struct {
+		count *int64
+		noun  string
+	}{
+		{n.Queues, "queue"},
+		{n.Exchanges, "exchange"},
+		{n.Messages, "message"},
+		{n.Records, "record"},
+		{n.Consumers, "consumer"},
+		{n.Bindings, "binding"},
+		{n.Offsets, "offset"},
+	} {
+		if part.count != nil {
+			parts = append(parts, words.Plural(int(*part.count), part.noun))
+		}
+	}
+	if len(parts) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(parts, ", ") + ")"
+}
+
+func CountOf[T any](list []T) *int64 { return new(int64(len(list))) }

@@ -1,0 +1,269 @@
+package bench
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/amqp/client"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/histogram"
+	"github.com/balsa-broker/balsa/internal/openloop"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
+)
+
+// queueBenchFlags are the flags of the two commands that load queues, before the command's own.
+func queueBenchFlags(own ...cli.Flag) []cli.Flag {
+	return base.ClientFlags(append([]cli.Flag{
+		&cli.StringSliceFlag{Name: "queue", Aliases: []string{"q"}, Value: cli.NewStringSlice("balsa-bench"), Usage: "the `QUEUE`, made if it is not there; with several, the clients take them in turn"},
+		&cli.DurationFlag{Name: "duration", Aliases: []string{"d"}, Usage: "stop after this time"},
+		&cli.IntFlag{Name: "clients", Value: 1, Usage: "`N` clients, each with a connection of its own"},
+		&cli.StringFlag{Name: "queue-type", Usage: "`TYPE` of the queues: classic or quorum, which are the same here, or that of another server"},
+		&cli.BoolFlag{Name: "delete", Usage: "delete the queues at the end"},
+		base.VHostFlag(), base.OutputFlag(),
+	}, own...)...)
+}
+
+func benchPublishCommand() *cli.Command {
+	return &cli.Command{
+		Name: "publish", Usage: "measure publishing to queues, with confirms",
+		Description: "Without --rate each client keeps up to --window messages unconfirmed. With --rate messages are due at fixed times whatever\n" +
+			"the brokers do, and latency counts from the time a message was due.\n\n" +
+			"Examples:\n" +
+			"  balsa bench publish --messages 5000000 --message-size 100\n" +
+			"  balsa bench publish --queue a --queue b --clients 2 --duration 30s -o json\n" +
+			"  balsa bench publish --rate 500 --duration 10s --delete",
+		Flags: queueBenchFlags(
+			&cli.Int64Flag{Name: "messages", Aliases: []string{"n"}, Value: 1_000_000, DefaultText: "1000000, without --duration", Usage: "stop after `N` messages"},
+			&cli.IntFlag{Name: "message-size", Aliases: []string{"s"}, Value: 100, Usage: "`BYTES` of a message's body"},
+			&cli.Float64Flag{Name: "rate", Usage: "`N` messages per second from all clients together"},
+			&cli.IntFlag{Name: "window", Value: 10_000, Usage: "unconfirmed messages per client"},
+		),
+		Action: benchPublish,
+	}
+}
+
+// queueBench prepares a run: it declares the queues and returns them with the run's context. cleanup deletes them if that was asked for.
+func queueBench(c *cli.Context) (ctx context.Context, queues []string, cleanup func(), err error) {
+	if _, err := base.Arguments(c, 0, 0, ""); err != nil {
+		return nil, nil, nil, err
+	}
+	if c.Int("clients") < 1 {
+		return nil, nil, nil, base.Usagef("--clients must be at least 1")
+	}
+	queues = c.StringSlice("queue")
+	each := func(method func(queue string) any) error {
+		cl, err := base.ConnectAMQP(c, client.Options{})
+		if err != nil {
+			return err
+		}
+		for _, q := range queues {
+			if _, err = client.Call[any](c.Context, cl, method(q)); err != nil {
+				break
+			}
+		}
+		return errors.Join(base.AMQPError(err), base.CloseAfter(cl, err))
+	}
+	var kind wire.Table
+	if t := c.String("queue-type"); t != "" {
+		kind = wire.Table{"x-queue-type": t}
+	}
+	if err := each(func(q string) any { return &wire.QueueDeclare{Queue: q, Durable: true, Arguments: kind} }); err != nil {
+		return nil, nil, nil, err
+	}
+	ctx, cancel := c.Context, func() {}
+	if d := c.Duration("duration"); d > 0 {
+		ctx, cancel = context.WithTimeout(ctx, d)
+	}
+	return ctx, queues, func() {
+		cancel()
+		if !c.Bool("delete") {
+			return
+		}
+		if err := each(func(q string) any { return &wire.QueueDelete{Queue: q} }); err != nil {
+			fmt.Fprintf(c.App.ErrWriter, "balsa: queue %s was not deleted: %v\n", strings.Join(queues, ", "), err)
+		}
+	}, nil
+}
+
+func benchPublish(c *cli.Context) error {
+	limit, size, window := c.Int64("messages"), c.Int("message-size"), c.Int("window")
+	if c.IsSet("duration") && !c.IsSet("messages") {
+		limit = 1 << 62
+	}
+	if limit < 1 || size < 0 || window < 1 || c.Float64("rate") < 0 {
+		return base.Usagef("--messages, --message-size, --rate and --window must be positive")
+	}
+	ctx, queues, cleanup, err := queueBench(c)
+	if err != nil {
+		return err
+	}
+	defer cleanup()
+	values, err := newPayloads("random", size)
+	if err != nil {
+		return err
+	}
+	report := &benchReport{
+		Kind: "publish", Loop: "closed", Topic: strings.Join(queues, ","), Clients: c.Int("clients"), RecordSize: size, TargetRate: c.Float64("rate"),
+	}
+	if report.TargetRate > 0 {
+		report.Loop = "open"
+	}
+	loads := make([]*publishLoad, report.Clients)
+	for i := range loads {
+		own := *values
+		loads[i] = &publishLoad{queue: queues[i%len(queues)], values: &own, limit: evenShare(limit, i, len(loads)), rate: report.TargetRate / float64(len(loads))}
+		if err := loads[i].connect(c, window); err != nil {
+			return err
+		}
+	}
+	start := time.Now()
+	var running sync.WaitGroup
+	for _, l := range loads {
+		running.Go(func() { l.run(ctx, c.Context, c.Duration("timeout")) })
+	}
+	running.Wait()
+	elapsed := time.Since(start)
+	var all histogram.Histogram
+	for _, l := range loads {
+		l.err = errors.Join(l.err, base.CloseAfter(l.client, l.err))
+		all.Merge(&l.latency)
+		report.Records += l.stored
+		report.Failed += l.sent - l.stored
+		if l.err != nil && report.FirstError == "" {
+			report.FirstError = l.err.Error()
+		}
+	}
+	report.Bytes = report.Records * int64(size)
+	report.Ack = summaryOf(&all, false)
+	report.rates(elapsed)
+	return report.finish(c)
+}
+
+// finish prints the report of a run with queues. It returns an error if messages failed.
+func (r *benchReport) finish(c *cli.Context) error {
+	if err := r.print(c); err != nil {
+		return err
+	}
+	switch {
+	case r.Failed > 0 || r.FirstError != "":
+		return base.Errorf(base.ExitFailed, "some messages failed: %s", r.FirstError)
+	case c.Context.Err() != nil:
+		return context.Cause(c.Context)
+	}
+	return nil
+}
+
+// publishLoad is one publishing client. latency, stored and refused belong to the client's reader until the client is closed.
+type publishLoad struct {
+	client *client.Client
+	queue  string
+	values *payloads
+	limit  int64
+	rate   float64 // per second; 0: as fast as confirms come
+	stamp  bool    // each body begins with the time at which the message was due, as in bench latency
+
+	start    time.Time
+	due      []atomic.Int64 // when each unconfirmed message was due, in ns since start; its length is the window
+	answered atomic.Int64
+	progress chan struct{} // has one element after confirms
+
+	sent    int64
+	stamped []byte
+	err     error
+	stored  int64
+	latency histogram.Histogram
+}
+
+func (l *publishLoad) connect(c *cli.Context, window int) (err error) {
+	l.due, l.progress, l.start = make([]atomic.Int64, window), make(chan struct{}, 1), time.Now()
+	if l.client, err = base.ConnectAMQP(c, client.Options{Confirmed: l.confirmed, Read: l.read}); err != nil {
+		return err
+	}
+	return l.client.Confirm(c.Context)
+}
+
+func (l *publishLoad) confirmed(tag uint64, ok bool) {
+	if ok {
+		l.stored++
+		l.latency.Record(time.Since(l.start) - time.Duration(l.due[tag%uint64(len(l.due))].Load()))
+	}
+	l.answered.Add(1)
+}
+
+func (l *publishLoad) read() {
+	select {
+	case l.progress <- struct{}{}:
+	default:
+	}
+}
+
+func (l *publishLoad) run(ctx, parent context.Context, timeout time.Duration) {
+	if l.rate > 0 {
+		openloop.Each(ctx, time.Now(), l.rate, 200*time.Microsecond, func(i int64, due time.Time) bool {
+			return i < l.limit && l.publish(parent, due, timeout)
+		})
+	} else {
+		now := time.Now()
+		for i := int64(0); i < l.limit && ctx.Err() == nil; i++ {
+			if i%groupSize == 0 {
+				now = time.Now()
+			}
+			if !l.publish(parent, now, timeout) {
+				break
+			}
+		}
+	}
+	l.wait(parent, 0, timeout)
+}
+
+func (l *publishLoad) publish(ctx context.Context, due time.Time, timeout time.Duration) bool {
+	if !l.wait(ctx, int64(len(l.due))-1, timeout) {
+		return false
+	}
+	l.due[uint64(l.sent+1)%uint64(len(l.due))].Store(int64(due.Sub(l.start)))
+	body := l.values.value()
+	if l.stamp {
+		body = binary.BigEndian.AppendUint64(l.stamped[:0], uint64(due.Sub(l.start)))
+		body = append(body, l.values.value()[dueBytes:]...)
+		l.stamped = body
+	}
+	if _, err := l.client.Publish("", l.queue, false, persistent, body); err != nil {
+		l.err = err
+		return false
+	}
+	l.sent++
+	return true
+}
+
+// persistent are the properties of the messages of a run.
+var persistent = (&wire.Properties{DeliveryMode: 2}).Append(nil)
+
+// wait returns true when at most so many messages are unconfirmed.
+func (l *publishLoad) wait(ctx context.Context, most int64, timeout time.Duration) bool {
+	if l.sent-l.answered.Load() <= most {
+		return l.err == nil
+	}
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+	for l.err == nil && l.sent-l.answered.Load() > most {
+		select {
+		case <-l.progress:
+			timer.Reset(timeout)
+		case <-l.client.Ended():
+			l.err = l.client.Err()
+		case <-ctx.Done():
+			l.err = context.Cause(ctx)
+		case <-timer.C:
+			l.err = fmt.Errorf("no confirm came for %v", timeout)
+		}
+	}
+	return l.err == nil
+}

@@ -1,0 +1,188 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/server"
+)
+
+// testBroker is a whole single broker in this process; the result is its address.
+func testBroker(t *testing.T, set map[string]string) string {
+	t.Helper()
+	addr, _ := runBroker(t, set)
+	return addr
+}
+
+// runBroker is testBroker for those who look inside.
+func runBroker(t *testing.T, set map[string]string) (string, *server.Server) {
+	t.Helper()
+	addr, r := launch(t, set)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	if err := r.WaitReady(ctx); err != nil {
+		t.Fatal(err)
+	}
+	return addr, r
+}
+
+// launch is runBroker that does not wait until the broker is ready.
+func launch(t *testing.T, set map[string]string) (string, *server.Server) {
+	t.Helper()
+	ports, err := harness.FreePorts(1) // the broker listens when it is ready, and others here take ports meanwhile
+	if err != nil {
+		t.Fatal(err)
+	}
+	addr := fmt.Sprint("127.0.0.1:", ports[0])
+	static := map[string]string{
+		"log.dirs": filepath.Join(t.TempDir(), "data"), "listeners": "PLAINTEXT://" + addr, "balsa.cluster.listen": "127.0.0.1:0",
+		"balsa.gossip.listen": "127.0.0.1:0", "balsa.http.listen": "", "group.initial.rebalance.delay.ms": "0",
+		"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1", "balsa.log.level": "error",
+	}
+	maps.Copy(static, set)
+	b, err := config.NewBroker(static)
+	if err != nil {
+		t.Fatal(err)
+	}
+	o := server.Options{Config: b, Version: Version}
+	o.Logger, o.Tail = server.NewLogger(b, t.Output())
+	r, err := server.Start(t.Context(), o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := r.Stop(); err != nil {
+			t.Error(err)
+		}
+	})
+	return addr, r
+}
+
+// commands runs lines of commands against a broker.
+type commands struct {
+	t    *testing.T
+	addr string
+}
+
+func (c commands) run(line string) (code int, stdout, stderr string) {
+	c.t.Helper()
+	var o, e bytes.Buffer
+	args := strings.Fields("balsa " + line)
+	if c.addr != "" {
+		args = append(args, "--brokers", c.addr)
+	}
+	code = run(c.t.Context(), args, strings.NewReader(""), &o, &e)
+	return code, o.String(), e.String()
+}
+
+// runWith is run with a text on standard input.
+func (c commands) runWith(stdin, line string) (code int, stdout, stderr string) {
+	c.t.Helper()
+	var o, e bytes.Buffer
+	args := append(strings.Fields("balsa "+line), "--brokers", c.addr)
+	code = run(c.t.Context(), args, strings.NewReader(stdin), &o, &e)
+	return code, o.String(), e.String()
+}
+
+// must runs a command that succeeds and says these things.
+func (c commands) must(line string, says ...string) string {
+	c.t.Helper()
+	code, stdout, stderr := c.run(line)
+	if code != 0 {
+		c.t.Fatalf("balsa %s: exit code %d\n%s%s", line, code, stdout, stderr)
+	}
+	for _, s := range says {
+		if !strings.Contains(squeezed(stdout), s) {
+			c.t.Errorf("balsa %s does not say %q:\n%s", line, s, stdout)
+		}
+	}
+	return stdout
+}
+
+// fails runs a command that fails with a code, and one line that says this.
+func (c commands) fails(line string, code int, says string) {
+	c.t.Helper()
+	got, stdout, stderr := c.run(line)
+	if got != code || !strings.Contains(stderr, says) || strings.Count(strings.TrimSpace(stderr), "\n") > 0 {
+		c.t.Errorf("balsa %s: exit code %d, want %d and %q\n%s%s", line, got, code, says, stdout, stderr)
+	}
+}
+
+// feed runs a command with an input, which must succeed.
+func (c commands) feed(line, input string) {
+	c.t.Helper()
+	var o, e bytes.Buffer
+	args := append(strings.Fields("balsa "+line), "--brokers", c.addr)
+	if code := run(c.t.Context(), args, strings.NewReader(input), &o, &e); code != 0 {
+		c.t.Fatalf("balsa %s: exit code %d\n%s%s", line, code, o.String(), e.String())
+	}
+}
+
+// send runs balsa produce with an input, and returns its exit code and what it says.
+func (c commands) send(line, input string) (code int, said string) {
+	c.t.Helper()
+	var o, e bytes.Buffer
+	args := append([]string{"balsa", "produce", "--brokers", c.addr}, strings.Split(line, " ")...)
+	code = run(c.t.Context(), args, strings.NewReader(input), &o, &e)
+	return code, e.String()
+}
+
+// awaits runs a command until it prints some words.
+func (c commands) awaits(line, words string) {
+	c.t.Helper()
+	for end := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
+		out := c.must(line)
+		if strings.Contains(strings.Join(strings.Fields(out), " "), words) {
+			return
+		}
+		if time.Now().After(end) {
+			c.t.Fatalf("balsa %s does not print %q:\n%s", line, words, out)
+		}
+	}
+}
+
+// squeezed makes one blank of many.
+func squeezed(s string) string { return strings.Join(strings.Fields(s), " ") }
+
+func (c commands) client(opts ...kgo.Opt) *kgo.Client {
+	c.t.Helper()
+	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.addr), kgo.RecordPartitioner(kgo.ManualPartitioner())}, opts...)...)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(cl.CloseAllowingRebalance)
+	return cl
+}
+
+func (c commands) produce(topic string, partition int32, n int) {
+	c.t.Helper()
+	cl := c.client()
+	for i := range n {
+		if err := cl.ProduceSync(c.t.Context(), &kgo.Record{Topic: topic, Partition: partition, Value: fmt.Append(nil, "v", i)}).FirstErr(); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+}
+
+// A command that prints data prints it as JSON too.
+func TestJSONEverywhere(t *testing.T) {
+	without := []string{"serve", "dev", "completion", "config check", "cert create", "definitions export"} // the last one prints JSON only
+	eachLeaf(testApp().Commands, nil, func(path []string, c *cli.Command) {
+		has := slices.ContainsFunc(c.Flags, func(f cli.Flag) bool { return slices.Contains(f.Names(), "output") })
+		if name := strings.Join(path, " "); has == slices.Contains(without, name) {
+			t.Errorf("%s: has --output: %v", name, has)
+		}
+	})
+}

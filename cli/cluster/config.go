@@ -1,0 +1,268 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+// ConfigCommand returns balsa config. offline are its subcommands that need no running cluster.
+func ConfigCommand(offline ...*cli.Command) *cli.Command {
+	online := []*cli.Command{configListCommand(), configDescribeCommand(), configSetCommand(), configUnsetCommand()}
+	return &cli.Command{
+		Name: "config", Usage: "settings: of a running cluster, and of a broker's file before it starts",
+		Subcommands: append(online, offline...),
+	}
+}
+
+func configListCommand() *cli.Command {
+	return &cli.Command{
+		Name: "list", Aliases: []string{"ls"}, Usage: "list the settings that were changed in a running cluster",
+		Description: "Lists what is set for all brokers, single brokers, topics and groups. With --broker it also lists what the broker's file, environment\n" +
+			"and flags set.\n\n" +
+			"Examples:\n" +
+			"  balsa config list\n" +
+			"  balsa config list --topic orders\n" +
+			"  balsa config list --broker 1 -o json",
+		Flags: base.ClientFlags(append(targetFlags(), base.OutputFlag())...),
+		Action: func(c *cli.Context) error {
+			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
+				return err
+			}
+			targets, err := targetsOf(c)
+			if err != nil {
+				return err
+			}
+			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+				all := len(targets) == 0
+				if all {
+					if targets, err = allTargets(ctx, adm); err != nil {
+						return err
+					}
+				}
+				settings, err := operations.DescribeConfigs(ctx, adm, targets)
+				return showSettings(c, settings, err, func(t operations.ConfigTarget, s *kmsg.DescribeConfigsResponseResourceConfig) bool {
+					return s.Source == t.Own() || (!all && s.Source == kmsg.ConfigSourceStaticBrokerConfig && t.Kind == kmsg.ConfigResourceTypeBroker)
+				})
+			})
+		},
+	}
+}
+
+// allTargets are all brokers, each of them, all topics but the internal ones, and the groups that have settings.
+func allTargets(ctx context.Context, adm operations.Client) ([]operations.ConfigTarget, error) {
+	targets := []operations.ConfigTarget{{Kind: kmsg.ConfigResourceTypeBroker, Name: ""}}
+	view, err := operations.ViewNodes(ctx, adm) // also those that are down: that their settings are missing must not go unnoticed
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range view.Nodes {
+		targets = append(targets, operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeBroker, Name: fmt.Sprint(b.ID)})
+	}
+	topics, err := adm.ListTopics(ctx) // without the internal ones, whose settings the brokers choose
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range topics.Names() {
+		targets = append(targets, operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeTopic, Name: name})
+	}
+	groups, err := adm.ListConfigResources(ctx, kmsg.ConfigResourceTypeGroupConfig)
+	if err == nil { // before Kafka 4.1 nobody can tell
+		err = groups.Err
+	}
+	for _, g := range groups.Resources {
+		if g.Type == kmsg.ConfigResourceTypeGroupConfig {
+			targets = append(targets, operations.ConfigTarget{Kind: g.Type, Name: g.Name})
+		}
+	}
+	if errors.Is(err, kerr.UnsupportedVersion) {
+		err = nil
+	}
+	return targets, err
+}
+
+func configDescribeCommand() *cli.Command {
+	return &cli.Command{
+		Name: "describe", Aliases: []string{"get"}, Usage: "show the settings in force in a running cluster, and where each value comes from", ArgsUsage: "[SETTING...]",
+		Description: "Shows the settings of a topic, group or broker, and without one of them what is set for all brokers. FROM says where the value comes\n" +
+			"from, OTHERWISE what it is without that. With --doc a line explains each.\n\n" +
+			"Examples:\n" +
+			"  balsa config describe --topic orders\n" +
+			"  balsa config describe --topic orders retention.ms --doc\n" +
+			"  balsa config describe --broker 1 -o json | jq '.[] | select(.read_only | not)'",
+		Flags: base.ClientFlags(append(targetFlags(), &cli.BoolFlag{Name: "doc", Usage: "explain each setting"}, base.OutputFlag())...),
+		Action: func(c *cli.Context) error {
+			names, err := base.Arguments(c, 0, -1, "")
+			if err != nil {
+				return err
+			}
+			targets, err := targetsOf(c)
+			if err != nil {
+				return err
+			}
+			if len(targets) == 0 {
+				targets = []operations.ConfigTarget{{Kind: kmsg.ConfigResourceTypeBroker, Name: ""}}
+			}
+			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+				settings, err := operations.DescribeConfigs(ctx, adm, targets)
+				failures := []error{err}
+				for _, s := range settings {
+					for _, name := range names {
+						if s.Find(name) == nil {
+							failures = append(failures, noSetting(s, name))
+						}
+					}
+				}
+				return showSettings(c, settings, errors.Join(failures...), func(_ operations.ConfigTarget, s *kmsg.DescribeConfigsResponseResourceConfig) bool {
+					return len(names) == 0 || slices.Contains(names, s.Name)
+				})
+			})
+		},
+	}
+}
+
+func noSetting(s operations.Described, name string) error {
+	if s.Name == "" {
+		return base.Errorf(base.ExitNotFound, "%s is not set for all brokers; --broker shows what is in force at one", name)
+	}
+	var known []string
+	for _, c := range s.Configs {
+		known = append(known, c.Name)
+	}
+	return base.Errorf(base.ExitNotFound, "%s has no setting %s%s", s, name, strings.TrimSuffix(base.Suggest(name, known), "; see --help"))
+}
+
+// ClusterSetting is a setting of a running cluster as JSON.
+type ClusterSetting struct {
+	Of        string  `json:"of"` // topic, group or broker
+	Name      string  `json:"name"`
+	Setting   string  `json:"setting"`
+	Value     *string `json:"value"` // null: not set, or a secret
+	Source    string  `json:"source"`
+	Otherwise *string `json:"otherwise"` // without the value in force; null: nothing
+	ReadOnly  bool    `json:"read_only"`
+	Doc       string  `json:"doc,omitempty"`
+}
+
+// showSettings shows the wanted ones of the settings that were found. It returns err, which tells of the others.
+func showSettings(c *cli.Context, all []operations.Described, err error, wanted func(operations.ConfigTarget, *kmsg.DescribeConfigsResponseResourceConfig) bool) error {
+	rows, table := []ClusterSetting{}, [][]string(nil)
+	header := []string{"OF", "SETTING", "VALUE", "FROM", "OTHERWISE"}
+	if c.Bool("doc") {
+		header = append(header, "MEANING")
+	}
+	for _, s := range all {
+		for i := range s.Configs {
+			v := &s.Configs[i]
+			if !wanted(s.ConfigTarget, v) {
+				continue
+			}
+			kind, _, _ := strings.Cut(operations.ConfigTarget{Kind: s.Kind, Name: "-"}.String(), " ")
+			r := ClusterSetting{Of: kind, Name: s.Name, Setting: v.Name, Value: v.Value, Source: v.Source.String(), ReadOnly: v.ReadOnly, Doc: operations.TextOf(v.Documentation)}
+			for _, y := range v.ConfigSynonyms {
+				if y.Source != v.Source {
+					r.Otherwise = inUnitOf(v.Name, y.Name, y.Value)
+					break
+				}
+			}
+			rows = append(rows, r)
+			line := []string{s.String(), v.Name, valueText(v.Value, v.IsSensitive), sourceText(v.Source), valueText(r.Otherwise, false)}
+			if c.Bool("doc") {
+				line = append(line, r.Doc)
+			}
+			table = append(table, line)
+		}
+	}
+	return base.ShowWith(c, rows, header, table, err)
+}
+
+// inUnitOf converts the value of another setting that stands in for this one: retention.ms is log.retention.hours unless it is set.
+func inUnitOf(setting, other string, value *string) *string {
+	var millis int64
+	switch {
+	case value == nil || !strings.HasSuffix(setting, ".ms"):
+		return value
+	case strings.HasSuffix(other, ".hours"):
+		millis = time.Hour.Milliseconds()
+	case strings.HasSuffix(other, ".minutes"):
+		millis = time.Minute.Milliseconds()
+	default:
+		return value
+	}
+	n, err := strconv.ParseInt(*value, 10, 64)
+	if err != nil || n <= 0 { // -1 is no limit in every unit
+		return value
+	}
+	return new(strconv.FormatInt(n*millis, 10))
+}
+
+func valueText(v *string, secret bool) string {
+	switch {
+	case secret:
+		return "[hidden]"
+	case v == nil:
+		return "-"
+	case *v == "":
+		return `""`
+	}
+	return *v
+}
+
+// sourceText says where a value comes from.
+func sourceText(s kmsg.ConfigSource) string {
+	switch s {
+	case kmsg.ConfigSourceDynamicTopicConfig:
+		return "topic"
+	case kmsg.ConfigSourceGroupConfig:
+		return "group"
+	case kmsg.ConfigSourceDynamicBrokerConfig:
+		return "broker"
+	case kmsg.ConfigSourceDynamicDefaultBrokerConfig:
+		return "all brokers"
+	case kmsg.ConfigSourceStaticBrokerConfig:
+		return "broker's file" // or its environment or flags
+	case kmsg.ConfigSourceDefaultConfig:
+		return "default"
+	}
+	return strings.ToLower(s.String())
+}
+
+// targetFlags choose what settings belong to.
+func targetFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringSliceFlag{Name: "topic", Aliases: []string{"t"}, Usage: "of `TOPIC`; may be given several times"},
+		&cli.StringSliceFlag{Name: "group", Aliases: []string{"g"}, Usage: "of consumer group `GROUP`; may be given several times"},
+		&cli.IntSliceFlag{Name: "broker", Usage: "of the broker with the id `BROKER`; may be given several times"},
+	}
+}
+
+// targetsOf reads targetFlags. Without one the result is empty.
+func targetsOf(c *cli.Context) ([]operations.ConfigTarget, error) {
+	var out []operations.ConfigTarget
+	for _, f := range []struct {
+		flag string
+		kind kmsg.ConfigResourceType
+	}{{"topic", kmsg.ConfigResourceTypeTopic}, {"group", kmsg.ConfigResourceTypeGroupConfig}} {
+		for _, name := range c.StringSlice(f.flag) {
+			if name == "" {
+				return nil, base.Usagef("--%s is empty", f.flag)
+			}
+			out = append(out, operations.ConfigTarget{Kind: f.kind, Name: name})
+		}
+	}
+	for _, id := range c.IntSlice("broker") {
+		out = append(out, operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeBroker, Name: strconv.Itoa(id)})
+	}
+	return out, nil
+}

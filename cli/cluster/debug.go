@@ -1,0 +1,266 @@
+package cluster
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+// Limits of a bundle.
+const (
+	maxBundleBrokers = 100
+	bundleParallel   = 4        // brokers that are asked at once
+	maxBundleFile    = 16 << 20 // bytes of one file of a broker; it is cut there
+	maxBundleTimeout = 10 * time.Minute
+)
+
+// localHTTP is the default HTTP address of a broker.
+const localHTTP = "127.0.0.1:9644"
+
+// BundleFiles lists the files of each broker, and the path that each comes from.
+var BundleFiles = []struct{ file, path string }{
+	{"healthz.txt", "/healthz"},
+	{"readyz.txt", "/readyz"},
+	{"config.json", "/v1/config"},
+	{"cluster.json", "/v1/cluster"},
+	{"metadata.json", "/v1/metadata"},
+	{"raft.json", "/v1/raft"},
+	{"metrics.txt", "/metrics"},
+	{"goroutines.txt", "/v1/goroutines"},
+	{"log.txt", "/v1/log"},
+}
+
+func DebugCommand() *cli.Command {
+	return &cli.Command{
+		Name: "debug", Usage: "collect what somebody needs who is to find out what is wrong",
+		Subcommands: []*cli.Command{{
+			Name: "bundle", Usage: "write what brokers say of themselves into one file",
+			Description: "Of each broker: its settings (secrets are hidden), health, status, the metadata, how Raft stands, metrics, goroutines and\n" +
+				"the last lines of its log. No records and no keys; names of topics, settings of topics and addresses are in it.\n" +
+				"Of a broker that does not answer, the error. At most 16 MiB of each kind and broker before compression.\n\n" +
+				"It covers every broker of the cluster at --brokers, or with --http those that are named. If the broker on this machine accepts no " +
+				"Kafka clients, for example while it has no controller, the bundle is that of 127.0.0.1:9644.\n\n" +
+				"Examples:\n" +
+				"  balsa debug bundle -o bundle.tar.gz\n" +
+				"  balsa debug bundle --brokers broker-1:9092 -o bundle.tar.gz\n" +
+				"  balsa debug bundle --http broker-1:9644,broker-2:9644 -o bundle.tar.gz\n" +
+				"  balsa debug bundle -o - | tar tz",
+			Flags: append(base.ConnectFlags(),
+				&cli.StringSliceFlag{Name: "http", Usage: "HTTP `ADDRESS,...` of the brokers; may be given several times"},
+				&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "`FILE` to write, which must not be there; - is standard output", Required: true},
+				&cli.DurationFlag{Name: "timeout", Value: 30 * time.Second, Usage: "how long each broker may take"},
+			),
+			Action: debugBundle,
+		}},
+	}
+}
+
+// BundleManifest says what is in a bundle.
+type BundleManifest struct {
+	Version string         `json:"version"` // of the program that made it
+	At      time.Time      `json:"at"`
+	Brokers []bundleBroker `json:"brokers"`
+}
+
+type bundleBroker struct {
+	Address string            `json:"address"`
+	Folder  string            `json:"folder"`
+	Files   map[string]int    `json:"files"` // bytes
+	Cut     []string          `json:"cut,omitempty"`
+	Errors  map[string]string `json:"errors,omitempty"` // by file
+
+	content map[string][]byte
+}
+
+func debugBundle(c *cli.Context) error {
+	if _, err := base.Arguments(c, 0, 0, ""); err != nil {
+		return err
+	}
+	timeout := c.Duration("timeout")
+	if timeout <= 0 || timeout > maxBundleTimeout {
+		return base.Usagef("--timeout: between 0 and %v", maxBundleTimeout)
+	}
+	sources, done, err := bundleSources(c)
+	if err != nil {
+		return err
+	}
+	defer done()
+	if len(sources) > maxBundleBrokers {
+		return base.Usagef("%d brokers; a bundle is of at most %d", len(sources), maxBundleBrokers)
+	}
+	name := c.String("output")
+	w := base.Unescaped(c.App.Writer)
+	finish := func() error { return nil }
+	if name != "-" {
+		f, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+		if errors.Is(err, os.ErrExist) {
+			return base.Usagef("--output: %s is there already", name)
+		}
+		if err != nil {
+			return base.Usagef("--output: %v", err)
+		}
+		w, finish = f, f.Close
+	}
+	answered, err := writeBundle(c.Context, w, sources, timeout)
+	if err = errors.Join(err, finish()); err == nil && answered == 0 {
+		var addresses []string
+		for _, s := range sources {
+			addresses = append(addresses, s.address)
+		}
+		err = base.Errorf(base.ExitUnreachable, "no broker answers at %s", strings.Join(addresses, ", "))
+	}
+	if err != nil {
+		if name != "-" {
+			_ = os.Remove(name)
+		}
+		return err
+	}
+	if name != "-" {
+		fmt.Fprintf(c.App.Writer, "%s: %d of %s answered\n", name, answered, words.Plural(len(sources), "broker"))
+	}
+	return nil
+}
+
+// bundleSource is one broker, and the way to its operator's API.
+type bundleSource struct {
+	base.Operator
+	address string
+}
+
+// bundleSources are the brokers at --http, or all of the cluster at --brokers. done closes the way to them.
+func bundleSources(c *cli.Context) (sources []bundleSource, done func(), err error) {
+	if !c.IsSet("http") {
+		sources, done, err = clusterSources(c)
+		if err == nil || c.IsSet("brokers") || c.Context.Err() != nil || base.ExitCode(err) == base.ExitUsage {
+			return sources, done, err
+		}
+		fmt.Fprintf(c.App.ErrWriter, "balsa: warning: the bundle covers only %s, because the brokers cannot be listed: %v\n", localHTTP, err)
+	}
+	var addresses []string
+	for _, list := range c.StringSlice("http") {
+		addresses = append(addresses, config.SplitList(list)...)
+	}
+	if len(addresses) == 0 {
+		addresses = []string{localHTTP}
+	}
+	a, err := base.ConnectorOf(c)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, address := range addresses {
+		o, err := a.HTTPOperator(address)
+		if err != nil {
+			return nil, nil, err
+		}
+		sources = append(sources, bundleSource{o, address})
+	}
+	return sources, func() {}, nil
+}
+
+func clusterSources(c *cli.Context) (sources []bundleSource, done func(), err error) {
+	a, err := base.ConnectorOf(c)
+	if err != nil {
+		return nil, nil, err
+	}
+	cl, err := a.Dial(c.Context, base.OperatorTimeout)
+	if err != nil {
+		return nil, nil, err
+	}
+	ctx, cancel := context.WithTimeout(c.Context, operations.AnswerTime)
+	defer cancel()
+	view, err := operations.ViewNodes(ctx, operations.Client{Kafka: cl})
+	if err != nil {
+		cl.Close()
+		return nil, nil, err
+	}
+	for _, n := range view.Nodes {
+		o := base.BrokerOperator(cl, strconv.Itoa(int(n.ID)))
+		sources = append(sources, bundleSource{o, n.Address})
+	}
+	return sources, cl.Close, nil
+}
+
+// writeBundle writes the archive and returns how many brokers answered at all.
+func writeBundle(ctx context.Context, w io.Writer, sources []bundleSource, timeout time.Duration) (answered int, err error) {
+	zip := gzip.NewWriter(w)
+	archive := tar.NewWriter(zip)
+	manifest := BundleManifest{Version: base.VersionString(), At: time.Now().UTC()}
+	add := func(name string, content []byte) {
+		if err != nil {
+			return
+		}
+		if err = archive.WriteHeader(&tar.Header{Name: "balsa-bundle/" + name, Mode: 0o600, Size: int64(len(content)), ModTime: manifest.At}); err == nil {
+			_, err = archive.Write(content)
+		}
+	}
+	for some := range slices.Chunk(sources, bundleParallel) { // all of them at once might not fit into memory
+		brokers := make([]bundleBroker, len(some))
+		var wg sync.WaitGroup
+		for i, source := range some {
+			wg.Go(func() { brokers[i] = collectBroker(ctx, source, timeout) })
+		}
+		wg.Wait()
+		for _, b := range brokers {
+			if len(b.content) > 0 {
+				answered++
+			}
+			for _, f := range BundleFiles {
+				if content, ok := b.content[f.file]; ok {
+					add(b.Folder+"/"+f.file, content)
+				}
+			}
+			b.content = nil
+			manifest.Brokers = append(manifest.Brokers, b)
+		}
+	}
+	text, jsonErr := json.MarshalIndent(manifest, "", "  ")
+	add("manifest.json", append(text, '\n'))
+	return answered, errors.Join(err, jsonErr, archive.Close(), zip.Close())
+}
+
+// collectBroker gets the files of one broker one after another. Errors has the reason for each that is missing.
+func collectBroker(ctx context.Context, source bundleSource, timeout time.Duration) bundleBroker {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	b := bundleBroker{
+		Address: source.address, Folder: strings.NewReplacer(":", "_", "[", "", "]", "", "/", "_").Replace(source.address),
+		Files: map[string]int{}, Errors: map[string]string{}, content: map[string][]byte{},
+	}
+	for _, f := range BundleFiles {
+		content, status, err := source.Do(ctx, http.MethodGet, f.path, "", maxBundleFile+1)
+		switch {
+		case err != nil:
+			b.Errors[f.file] = err.Error()
+			if ctx.Err() != nil {
+				return b
+			}
+			continue
+		case status != http.StatusOK && (f.path != "/readyz" || status != http.StatusServiceUnavailable): // 503 from /readyz has the reason, which is wanted
+			b.Errors[f.file] = fmt.Sprintf("HTTP %d: %.200s", status, content)
+			continue
+		}
+		if len(content) > maxBundleFile {
+			content, b.Cut = content[:maxBundleFile], append(b.Cut, f.file)
+		}
+		b.content[f.file], b.Files[f.file] = content, len(content)
+	}
+	return b
+}

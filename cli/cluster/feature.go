@@ -1,0 +1,258 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+func FeatureCommand() *cli.Command {
+	return &cli.Command{
+		Name: "feature", Aliases: []string{"features"}, Usage: "what a cluster may use of a new version",
+		Subcommands: []*cli.Command{featureListCommand(), featureUpgradeCommand()},
+	}
+}
+
+// clusterFeature is a feature of the brokers, and the level that the cluster uses.
+type clusterFeature struct {
+	Feature string `json:"feature"`
+	Level   int16  `json:"level"`  // 0: not used
+	Newest  int16  `json:"newest"` // the highest that all brokers support
+	// Highest is the highest level that any broker supports, and Older has the brokers that do not support it.
+	Highest int16   `json:"highest"`
+	Older   []int32 `json:"older_brokers,omitempty"`
+}
+
+// clusterFeatures asks every broker what it supports. A broker that is down is judged by the cluster when a level is raised.
+func clusterFeatures(ctx context.Context, adm operations.Client) ([]clusterFeature, error) {
+	m, err := adm.BrokerMetadata(ctx)
+	if err != nil {
+		return nil, err
+	}
+	found := map[string]*clusterFeature{}
+	supported := map[string]map[int32]int16{} // by feature and broker
+	for _, id := range m.Brokers.NodeIDs() {
+		req := kmsg.NewPtrApiVersionsRequest()
+		req.ClientSoftwareName, req.ClientSoftwareVersion = "balsa", "1"
+		kresp, err := adm.Kafka.Broker(int(id)).Request(ctx, req)
+		if err != nil {
+			return nil, operations.BrokerError(fmt.Sprintf("broker %d", id), err, "")
+		}
+		resp := kresp.(*kmsg.ApiVersionsResponse)
+		for _, s := range resp.SupportedFeatures {
+			f := found[s.Name]
+			if f == nil {
+				f = &clusterFeature{Feature: s.Name, Newest: s.MaxVersion}
+				found[s.Name], supported[s.Name] = f, map[int32]int16{}
+			}
+			f.Highest = max(f.Highest, s.MaxVersion)
+			supported[s.Name][id] = s.MaxVersion
+		}
+		for _, s := range resp.FinalizedFeatures {
+			if f := found[s.Name]; f != nil {
+				f.Level = max(f.Level, s.MaxVersionLevel)
+			}
+		}
+	}
+	var out []clusterFeature
+	for _, name := range base.SortedKeys(found) {
+		found[name].compare(m.Brokers.NodeIDs(), supported[name])
+		out = append(out, *found[name])
+	}
+	return out, nil
+}
+
+// compare sets Newest and Older from the level that each broker supports. A broker that does not know the feature supports level 0.
+func (f *clusterFeature) compare(brokers []int32, supported map[int32]int16) {
+	f.Newest = f.Highest
+	for _, id := range brokers {
+		if supported[id] < f.Highest {
+			f.Newest, f.Older = min(f.Newest, supported[id]), append(f.Older, id)
+		}
+	}
+}
+
+// printOlderBrokers names the brokers whose older version keeps a feature from its highest level. It reports whether there are any.
+func printOlderBrokers(w io.Writer, features []clusterFeature) (held bool) {
+	for _, f := range features {
+		if len(f.Older) == 0 {
+			continue
+		}
+		held = true
+		older := "broker " + words.Ints(f.Older) + " runs"
+		if len(f.Older) > 1 {
+			older = "brokers " + words.Ints(f.Older) + " run"
+		}
+		fmt.Fprintf(w, "%s cannot be raised to level %d yet, because %s an older version. Upgrade every broker, then run balsa feature upgrade.\n",
+			f.Feature, f.Highest, older)
+	}
+	return held
+}
+
+func featureListCommand() *cli.Command {
+	return &cli.Command{
+		Name: "list", Aliases: []string{"ls", "describe"}, Usage: "list features, the level in use and the newest one",
+		Description: "NEWEST is the highest level that all brokers support: after an upgrade of all brokers it is above LEVEL.\n\n" +
+			"Examples:\n" +
+			"  balsa feature list\n" +
+			"  balsa feature list -o json | jq '.[] | select(.newest > .level)'",
+		Flags: base.ClientFlags(base.OutputFlag()),
+		Action: func(c *cli.Context) error {
+			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
+				return err
+			}
+			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+				features, err := clusterFeatures(ctx, adm)
+				if err != nil {
+					return err
+				}
+				var rows [][]string
+				for _, f := range features {
+					rows = append(rows, []string{f.Feature, strconv.Itoa(int(f.Level)), strconv.Itoa(int(f.Newest))})
+				}
+				defer printOlderBrokers(c.App.ErrWriter, features)
+				return base.Show(c, features, []string{"FEATURE", "LEVEL", "NEWEST"}, rows)
+			})
+		},
+	}
+}
+
+func featureUpgradeCommand() *cli.Command {
+	return &cli.Command{
+		Name: "upgrade", Usage: "use what is new, once all brokers are upgraded", ArgsUsage: "[FEATURE[=LEVEL]...]",
+		Description: "Raises all features to the newest level, or those that are named. Brokers of an older version cannot come back afterwards.\n\n" +
+			"Examples:\n" +
+			"  balsa feature upgrade --dry-run\n" +
+			"  balsa feature upgrade\n" +
+			"  balsa feature upgrade balsa.version=4",
+		Flags:  base.ClientFlags(base.DryRunFlag(), base.OutputFlag()),
+		Action: featureUpgrade,
+	}
+}
+
+func featureUpgrade(c *cli.Context) error {
+	args, err := base.Arguments(c, 0, -1, "")
+	if err != nil {
+		return err
+	}
+	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		features, err := clusterFeatures(ctx, adm)
+		if err != nil {
+			return err
+		}
+		updates, err := planUpgrade(features, args)
+		if err != nil {
+			return err
+		}
+		if len(updates) > 0 {
+			if err := updateFeatures(ctx, adm, updates, c.Bool("dry-run")); err != nil {
+				return err
+			}
+		}
+		type row struct {
+			Feature string `json:"feature"`
+			Before  int16  `json:"before"`
+			After   int16  `json:"after"`
+			Status  string `json:"status"`
+		}
+		status := "raised"
+		if c.Bool("dry-run") {
+			status = "would be raised"
+		}
+		rows, table := []row{}, [][]string(nil)
+		for _, u := range updates {
+			i := slices.IndexFunc(features, func(f clusterFeature) bool { return f.Feature == u.Feature })
+			rows = append(rows, row{u.Feature, features[i].Level, u.MaxVersionLevel, status})
+			table = append(table, []string{u.Feature, strconv.Itoa(int(features[i].Level)), strconv.Itoa(int(u.MaxVersionLevel)), status})
+		}
+		if len(updates) == 0 && !base.JSONOutput(c) {
+			printNothingRaised(c.App.Writer, features)
+			return nil
+		}
+		defer printOlderBrokers(c.App.ErrWriter, features)
+		return base.Show(c, rows, []string{"FEATURE", "BEFORE", "AFTER", "STATUS"}, table)
+	})
+}
+
+// printNothingRaised says why an upgrade had nothing to do.
+func printNothingRaised(w io.Writer, features []clusterFeature) {
+	switch {
+	case printOlderBrokers(w, features):
+	case slices.ContainsFunc(features, func(f clusterFeature) bool { return f.Level < f.Newest }):
+		fmt.Fprintln(w, "The features have the requested levels already; balsa feature list shows newer ones.")
+	default:
+		fmt.Fprintln(w, "Every feature has its newest level.")
+	}
+}
+
+// planUpgrade works out the levels to be raised: of the features that are named, or of all.
+func planUpgrade(features []clusterFeature, names []string) ([]kadm.FeatureUpdate, error) {
+	var updates []kadm.FeatureUpdate
+	if len(names) == 0 {
+		for _, f := range features {
+			if f.Newest > f.Level {
+				updates = append(updates, kadm.FeatureUpdate{Feature: f.Feature, MaxVersionLevel: f.Newest})
+			}
+		}
+		return updates, nil
+	}
+	for _, arg := range names {
+		name, text, given := strings.Cut(arg, "=")
+		i := slices.IndexFunc(features, func(f clusterFeature) bool { return f.Feature == name })
+		if i < 0 {
+			return nil, base.Errorf(base.ExitNotFound, "there is no feature %s; balsa feature list shows all", name)
+		}
+		level := int64(features[i].Newest)
+		if given {
+			var err error
+			if level, err = strconv.ParseInt(text, 10, 16); err != nil || level < 1 {
+				return nil, base.Usagef("%q is not a level of %s", text, name)
+			}
+		}
+		switch {
+		case level < int64(features[i].Level):
+			return nil, base.Usagef("%s has level %d already; an upgrade does not lower it", name, features[i].Level)
+		case level > int64(features[i].Level):
+			updates = append(updates, kadm.FeatureUpdate{Feature: name, MaxVersionLevel: int16(level)})
+		}
+	}
+	return updates, nil
+}
+
+// updateFeatures raises levels: all or none.
+func updateFeatures(ctx context.Context, adm operations.Client, updates []kadm.FeatureUpdate, validateOnly bool) error {
+	req := kmsg.NewPtrUpdateFeaturesRequest()
+	req.ValidateOnly = validateOnly
+	for _, u := range updates {
+		f := kmsg.NewUpdateFeaturesRequestFeatureUpdate()
+		f.Feature, f.MaxVersionLevel, f.UpgradeType = u.Feature, u.MaxVersionLevel, 1
+		req.FeatureUpdates = append(req.FeatureUpdates, f)
+	}
+	resp, err := req.RequestWith(ctx, adm.Kafka)
+	if err != nil {
+		return err
+	}
+	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+		return operations.BrokerError("features", err, operations.TextOf(resp.ErrorMessage))
+	}
+	var failures []error
+	for _, r := range resp.Results {
+		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
+			failures = append(failures, operations.BrokerError(r.Feature, err, operations.TextOf(r.ErrorMessage)))
+		}
+	}
+	return errors.Join(failures...)
+}

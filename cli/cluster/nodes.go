@@ -1,0 +1,148 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/kafka"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+func clusterNodesCommand() *cli.Command {
+	return &cli.Command{
+		Name: "nodes", Usage: "list the brokers: where they are, how they are, what they hold", ArgsUsage: "",
+		Description: "Also those that are down, and since when, if the broker that answers has seen it. Sizes are those of the brokers that are up.\n\n" +
+			"Examples:\n" +
+			"  balsa cluster nodes\n" +
+			"  balsa cluster nodes --watch\n" +
+			"  balsa cluster nodes -o json | jq '.[] | select(.up | not) | .id'",
+		Flags: base.ClientFlags(watchFlag(), base.HTTPFlag(), base.OutputFlag()),
+		Action: func(c *cli.Context) error {
+			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
+				return err
+			}
+			return showOrWatch(c, func(ctx context.Context) error {
+				nodes, err := readNodes(ctx, c)
+				if err != nil {
+					return err
+				}
+				return base.ShowText(c, nodes, func(w io.Writer) error { return printNodes(w, nodes, time.Now()) })
+			})
+		},
+	}
+}
+
+// readNodes asks the brokers at --brokers. If none takes Kafka clients, a broker's HTTP server tells what it knows.
+func readNodes(ctx context.Context, c *cli.Context) (nodes []operations.Node, err error) {
+	err = base.WithAdmin(c, func(_ context.Context, adm operations.Client) error {
+		v, err := operations.ViewCluster(ctx, adm)
+		if err == nil {
+			nodes = v.Nodes
+		}
+		return err
+	})
+	if base.ExitCode(err) != base.ExitUnreachable {
+		return nodes, err
+	}
+	o, ok := base.FallbackOperator(ctx, c)
+	if !ok {
+		return nil, err
+	}
+	var s admin.ClusterStatus
+	if err := o.Call(ctx, http.MethodGet, "/v1/cluster?local=false", "", &s); err != nil {
+		return nil, err
+	}
+	for _, b := range s.Brokers {
+		nodes = append(nodes, operations.Node{
+			ID: b.ID, Address: operations.KafkaAddress(&b), Rack: b.Rack, Up: b.Alive, Leads: b.Leads, Replicas: b.Replicas,
+			NodeInfo: kafka.NodeInfo{Version: b.Version, Drained: b.Drained, Leaving: b.Leaving, Voter: b.Voter, DiskFull: b.DiskFull},
+		})
+	}
+	return nodes, nil
+}
+
+func printNodes(w io.Writer, nodes []operations.Node, now time.Time) error {
+	var rows [][]string
+	for _, n := range nodes {
+		dash := func(s string) string {
+			if s == "" {
+				return "-"
+			}
+			return s
+		}
+		size := "-"
+		if n.Bytes != nil {
+			size = words.Bytes(*n.Bytes)
+		}
+		state := n.State()
+		if !n.Down.IsZero() {
+			state += ", for " + max(0, now.Sub(n.Down)).Truncate(time.Second).String()
+		}
+		rows = append(rows, []string{
+			strconv.Itoa(int(n.ID)), n.Address, dash(n.Rack), dash(n.Version), state, strconv.Itoa(n.Leads), strconv.Itoa(n.Replicas), size, n.FreeText(),
+		})
+	}
+	return base.PrintTable(w, []string{"BROKER", "ADDRESS", "RACK", "VERSION", "STATE", "LEADS", "REPLICAS", "BYTES", "FREE"}, rows)
+}
+
+func watchFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "show it again every second, until interrupted"}
+}
+
+// clearScreen moves the cursor home and clears what is below.
+const clearScreen = "\x1b[H\x1b[J"
+
+// showOrWatch runs show once, or with --watch every second until it is interrupted. On a terminal each page replaces the last one. While no
+// broker answers, it says so and goes on.
+func showOrWatch(c *cli.Context, show func(ctx context.Context) error) error {
+	if c.Bool("watch") && base.JSONOutput(c) {
+		return base.Usagef("--watch is for people; -o json shows it once")
+	}
+	once := func() error {
+		ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
+		defer cancel()
+		return show(ctx)
+	}
+	if !c.Bool("watch") {
+		return once()
+	}
+	w := c.App.Writer
+	defer func() { c.App.Writer = w }()
+	clean := ""
+	if base.IsTerminal(w) {
+		clean = clearScreen
+	}
+	for {
+		var page bytes.Buffer
+		c.App.Writer = &page
+		err := once()
+		var ke *kerr.Error
+		var wrong base.UsageError
+		switch {
+		case c.Context.Err() != nil:
+		case err == nil:
+			fmt.Fprintf(base.Unescaped(w), "%s%s\n%s", clean, time.Now().Format(time.DateTime), base.AppendEscaped(nil, page.Bytes()))
+		case errors.As(err, &ke) && !ke.Retriable, errors.As(err, &wrong):
+			return err
+		default:
+			fmt.Fprintf(w, "%s  no answer: %v\n", time.Now().Format(time.DateTime), err)
+		}
+		select {
+		case <-c.Context.Done():
+			return context.Cause(c.Context)
+		case <-time.After(watchInterval):
+		}
+	}
+}

@@ -1,0 +1,179 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+func partitionElectCommand() *cli.Command {
+	return &cli.Command{
+		Name: "elect-leader", Usage: "hand leaderships to the preferred replicas", ArgsUsage: "[TOPIC[:PARTITION]...]",
+		Description: "The preferred replica is the first of a partition's list. It takes over when it is in sync. Without arguments: of all topics.\n\n" +
+			"Examples:\n" +
+			"  balsa partition elect-leader\n" +
+			"  balsa partition elect-leader orders:3",
+		Flags: base.ClientFlags(base.OutputFlag()),
+		Action: func(c *cli.Context) error {
+			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+				var set kadm.TopicsSet
+				for _, a := range c.Args().Slice() {
+					topic, part, err := operations.TopicPartition(a)
+					if err != nil {
+						return err
+					}
+					if part >= 0 {
+						set.Add(topic, part)
+						continue
+					}
+					details, err := adm.ListTopicsWithInternal(ctx, topic)
+					if err != nil {
+						return err
+					}
+					if d := details[topic]; d.Err != nil {
+						return operations.BrokerError(topic, d.Err, "")
+					}
+					for p := range details[topic].Partitions {
+						set.Add(topic, p)
+					}
+				}
+				return electLeaders(ctx, c, adm, set)
+			})
+		},
+	}
+}
+
+func electLeaders(ctx context.Context, c *cli.Context, adm operations.Client, set kadm.TopicsSet) error {
+	results, err := adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, set)
+	if err != nil {
+		return err
+	}
+	type result struct {
+		Topic     string `json:"topic"`
+		Partition int32  `json:"partition"`
+		Status    string `json:"status"`
+	}
+	list, failures := []result{}, []error(nil)
+	for topic, parts := range results {
+		for p, r := range parts {
+			out := result{topic, p, "elected"}
+			switch {
+			case errors.Is(r.Err, kerr.ElectionNotNeeded):
+				out.Status = "leads already"
+			case r.Err != nil:
+				out.Status = "failed"
+				failures = append(failures, operations.BrokerError(fmt.Sprintf("%s:%d", topic, p), r.Err, r.ErrMessage))
+			}
+			list = append(list, out)
+		}
+	}
+	slices.SortFunc(list, func(a, b result) int {
+		if a.Topic != b.Topic {
+			return strings.Compare(a.Topic, b.Topic)
+		}
+		return int(a.Partition) - int(b.Partition)
+	})
+	err = base.ShowText(c, list, func(w io.Writer) error {
+		var rows [][]string
+		for _, r := range list {
+			rows = append(rows, []string{r.Topic, strconv.Itoa(int(r.Partition)), r.Status})
+		}
+		if len(rows) == 0 {
+			_, err := fmt.Fprintln(w, "every preferred replica leads already")
+			return err
+		}
+		return base.PrintTable(w, []string{"TOPIC", "PARTITION", "PREFERRED LEADER"}, rows)
+	})
+	return errors.Join(append(failures, err)...)
+}
+
+// transferLeadership elects a partition's new preferred replica. The leader answers that no election is needed until it knows that another replica is
+// preferred, and for a moment there is no leader. handOver therefore tries for some seconds. The caller's own election reports what is still wrong then.
+func transferLeadership(ctx context.Context, adm operations.Client, m *operations.Move, set kadm.TopicsSet) error {
+	for until := time.Now().Add(5 * time.Second); time.Now().Before(until); {
+		details, err := adm.ListTopicsWithInternal(ctx, m.Topic)
+		if err != nil {
+			return err
+		}
+		if details[m.Topic].Partitions[m.Partition].Leader == m.To[0] {
+			return nil
+		}
+		if _, err := adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, set); err != nil {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+	return nil
+}
+
+func partitionTransferCommand() *cli.Command {
+	return &cli.Command{
+		Name: "transfer-leader", Usage: "hand a partition's leadership to one of its replicas", ArgsUsage: "TOPIC:PARTITION",
+		Description: "The replica becomes the preferred one, so that the leadership stays there, and takes over.\n\n" +
+			"Examples:\n" +
+			"  balsa partition transfer-leader orders:3 --to 2",
+		Flags: base.ClientFlags(&cli.IntFlag{Name: "to", Value: -1, Required: true, Usage: "the `BROKER` that is to lead"}, base.OutputFlag()),
+		Action: func(c *cli.Context) error {
+			args, err := base.Arguments(c, 1, 1, "TOPIC:PARTITION")
+			if err != nil {
+				return err
+			}
+			topic, part, err := operations.TopicPartition(args[0])
+			if err != nil {
+				return err
+			}
+			if part < 0 {
+				return base.Usagef("%q is not TOPIC:PARTITION", args[0])
+			}
+			to := int32(c.Int("to"))
+			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+				plan, err := operations.CompletePlan(ctx, adm, nil, args, []int32{to})
+				if err != nil {
+					return err
+				}
+				m := &plan[0]
+				i := slices.Index(m.From, to)
+				if i < 0 {
+					return fmt.Errorf("broker %d holds no replica of %s, which is on %s", to, m.Name(), words.Ints(m.From))
+				}
+				moving, err := operations.ListReassignments(ctx, adm)
+				if err != nil {
+					return err
+				}
+				if _, ok := moving[m.Name()]; ok {
+					return fmt.Errorf("%s is being reassigned: its leadership can be handed over when that is done, or cancelled", m.Name())
+				}
+				var set kadm.TopicsSet
+				set.Add(topic, part)
+				if i > 0 {
+					m.To = slices.Concat([]int32{to}, m.From[:i], m.From[i+1:])
+					// A replica that a cancellation takes back is listed until it has gone, and would stay.
+					if err := operations.CarryOut(kadm.ForbidAlterRf(ctx), adm, plan); err != nil {
+						return err
+					}
+					if err := transferLeadership(ctx, adm, m, set); err != nil {
+						return err
+					}
+				}
+				return electLeaders(ctx, c, adm, set)
+			})
+		},
+	}
+}

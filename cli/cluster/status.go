@@ -1,0 +1,214 @@
+// Package cluster implements the commands that operate brokers: cluster, partition, connection, config, feature,
+// log-level, top, health, debug and segment.
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+func Command() *cli.Command {
+	return &cli.Command{
+		Name: "cluster", Usage: "look at the cluster, look after its brokers, and even it out",
+		Subcommands: []*cli.Command{
+			clusterStatusCommand(), clusterNodesCommand(), clusterPlanCommand(), clusterRebalanceCommand(),
+			clusterDrainCommand(), clusterUndrainCommand(), clusterDecommissionCommand(), clusterRecoverCommand(),
+		},
+	}
+}
+
+func clusterStatusCommand() *cli.Command {
+	return &cli.Command{
+		Name: "status", Usage: "say what is wrong and what to do next; list brokers and partitions in trouble",
+		Description: "Any broker answers, also when most of the others are gone. --check is for rolling restarts: it exits with 6 while it is " +
+			"not safe to stop another broker. That is while a partition has no leader or a replica that is not in sync, while a broker " +
+			"that votes for the controller is down, or while a disk is full.\n\n" +
+			"Examples:\n" +
+			"  balsa cluster status\n" +
+			"  balsa cluster status --watch                     again every second\n" +
+			"  balsa cluster status --check --wait              returns when the next broker may be restarted\n" +
+			"  balsa cluster status --check --wait --timeout 10m\n" +
+			"  balsa cluster status -o json | jq -r '.diagnosis[].says'",
+		Flags: base.ClientFlags(
+			&cli.BoolFlag{Name: "check", Usage: "exit with 6 while it is not safe to stop another broker"},
+			&cli.BoolFlag{Name: "wait", Usage: "with --check: wait until it is safe, or until --timeout if that is given"},
+			watchFlag(),
+			base.HTTPFlag(),
+			base.OutputFlag(),
+		),
+		Action: func(c *cli.Context) error {
+			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
+				return err
+			}
+			switch {
+			case c.Bool("watch") && c.Bool("check"):
+				return base.Usagef("--check looks once, --watch goes on")
+			case c.Bool("wait") && !c.Bool("check"):
+				return base.Usagef("--wait needs --check")
+			case c.Bool("wait"):
+				return awaitCluster(c)
+			}
+			return showOrWatch(c, func(ctx context.Context) error {
+				r, err := readStatus(ctx, c)
+				if err != nil {
+					return err
+				}
+				return errors.Join(printStatus(c, r), checkError(c, r))
+			})
+		},
+	}
+}
+
+// checkError is the error of --check.
+func checkError(c *cli.Context, r *operations.Status) error {
+	if r.Healthy || !c.Bool("check") {
+		return nil
+	}
+	return base.Errorf(base.ExitUnhealthy, "%s under-replicated, %d leaderless, %d damaged. %s",
+		words.Plural(len(r.UnderReplicated), "partition"), len(r.Leaderless), len(r.Damaged), r.Diagnosis[0].Says) // the first one is a trouble, see diagnose
+}
+
+// awaitCluster returns when --check says yes. It shows what it waits for whenever that changes, and the whole status at the end.
+func awaitCluster(c *cli.Context) error {
+	ctx := c.Context
+	if c.IsSet("timeout") {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.Duration("timeout"))
+		defer cancel()
+	}
+	shown := ""
+	var last *operations.Status
+	for {
+		r, err := readStatus(ctx, c)
+		if _, wrong := errors.AsType[base.UsageError](err); wrong {
+			return err
+		}
+		waits := ""
+		switch {
+		case err == nil && r.Healthy:
+			return printStatus(c, r)
+		case err == nil:
+			last = r
+			waits = r.Diagnosis[0].Says
+		case ctx.Err() == nil:
+			waits = err.Error()
+		}
+		if waits != "" && waits != shown && !base.JSONOutput(c) {
+			fmt.Fprintf(c.App.Writer, "waiting: %s\n", waits)
+			shown = waits
+		}
+		select {
+		case <-c.Context.Done():
+			return context.Cause(c.Context)
+		case <-ctx.Done():
+			if last == nil {
+				return base.Errorf(base.ExitUnreachable, "no broker answered within %s", c.Duration("timeout"))
+			}
+			return errors.Join(printStatus(c, last), checkError(c, last))
+		case <-time.After(watchInterval):
+		}
+	}
+}
+
+// readStatus asks the brokers at --brokers. If none takes Kafka clients, a broker's HTTP server tells what it knows.
+func readStatus(ctx context.Context, c *cli.Context) (*operations.Status, error) {
+	ctx, cancel := context.WithTimeout(ctx, operations.AnswerTime)
+	defer cancel()
+	var r *operations.Status
+	err := base.WithAdmin(c, func(_ context.Context, adm operations.Client) (err error) {
+		r, err = operations.ReadStatus(ctx, adm)
+		if err == nil && c.String("http") != "" {
+			r.Damaged, err = readDamaged(ctx, c, adm)
+		}
+		return err
+	})
+	if base.ExitCode(err) == base.ExitUnreachable {
+		if o, ok := base.FallbackOperator(ctx, c); ok {
+			var s admin.ClusterStatus
+			if err = o.Call(ctx, http.MethodGet, "/v1/cluster?local=false", "", &s); err == nil {
+				r = operations.StatusOf(&s)
+			}
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	r.Diagnose(time.Now(), base.ProgramName(), base.CommandFormatter(c))
+	return r, nil
+}
+
+// maxListed bounds the partitions that the table lists; -o json lists all.
+const maxListed = 20
+
+func printStatus(c *cli.Context, r *operations.Status) error {
+	if base.JSONOutput(c) {
+		return base.PrintJSON(c.App.Writer, r)
+	}
+	w := c.App.Writer
+	for _, f := range r.Diagnosis {
+		fmt.Fprintln(w, base.WrapText(f.Says, base.PageWidth, ""))
+		label := "  next: "
+		for _, step := range f.Next {
+			fmt.Fprintln(w, label+step)
+			label = "        "
+		}
+	}
+	fmt.Fprintf(w, "\ncluster %s  controller %s  %s  %s\n\n", cmp.Or(r.Cluster, "-"), nodeText(r.Controller), words.Plural(r.Topics, "topic"), words.Plural(r.Partitions, "partition"))
+	var rows [][]string
+	for _, b := range r.Brokers {
+		rack := b.Rack
+		if rack == "" {
+			rack = "-"
+		}
+		rows = append(rows, []string{strconv.Itoa(int(b.ID)), b.Address, b.State(), rack, strconv.Itoa(b.Leads), strconv.Itoa(b.Replicas), b.FreeText()})
+	}
+	if err := base.PrintTable(w, []string{"BROKER", "ADDRESS", "STATE", "RACK", "LEADS", "REPLICAS", "FREE"}, rows); err != nil {
+		return err
+	}
+	fmt.Fprintf(w, "\nunder-replicated %d  leaderless %d  reassigning %d%s\n", len(r.UnderReplicated), len(r.Leaderless), len(r.Reassigning),
+		operations.RaisedText(r.Reassigning))
+	if q := r.Queues; q != nil {
+		fmt.Fprintf(w, "queues %d  ready messages %d  delayed %d  held %d  consumers %d\n", q.Queues, q.Ready, q.Delayed, q.Held, q.Consumers)
+	}
+	if a := r.Access; a != nil && (a.Authorizer != admin.AuthorizerOff || a.Users > 0 || a.ACLs > 0) {
+		fmt.Fprintf(w, "users %d  ACLs %d  authorizer %s\n", a.Users, a.ACLs, a.Authorizer)
+	}
+	if err := printUnhealthy(c, r); err != nil {
+		return err
+	}
+	if len(r.Damaged) > 0 || c.String("http") != "" {
+		return printDamaged(c, r.Damaged)
+	}
+	return nil
+}
+
+func printUnhealthy(c *cli.Context, r *operations.Status) error {
+	list := r.Troubled()
+	if len(list) == 0 {
+		return nil
+	}
+	var rows [][]string
+	for _, p := range list[:min(maxListed, len(list))] {
+		rows = append(rows, []string{p.Topic, strconv.Itoa(int(p.Partition)), nodeText(p.Leader), words.Ints(p.Replicas), words.Ints(p.InSync)})
+	}
+	fmt.Fprintln(c.App.Writer)
+	if err := base.PrintTable(c.App.Writer, []string{"TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN-SYNC"}, rows); err != nil {
+		return err
+	}
+	if rest := len(list) - len(rows); rest > 0 {
+		fmt.Fprintf(c.App.Writer, "... and %d more; -o json lists all\n", rest)
+	}
+	return nil
+}

@@ -1,0 +1,248 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/kafka"
+	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/server"
+)
+
+type topicTraffic = kafka.TopicTraffic
+
+func countsOf(t topicTraffic) rates {
+	return rates{float64(t.ProducedRecords), float64(t.ProducedBytes), float64(t.FetchedBytes)}
+}
+
+func TopCommand() *cli.Command {
+	return &cli.Command{
+		Name: "top", Usage: "show what passes through brokers, topics, groups and queues, live",
+		Description: "Records and bytes a second that clients write and read, offsets that groups commit a second, their lag, and free disk space. " +
+			"What brokers copy among each other is not counted. On a terminal it goes on until q is typed; the keys i, o, r and n sort by bytes in, bytes out, " +
+			"records and name. Otherwise it measures once.\n\n" +
+			"Examples:\n" +
+			"  balsa top\n" +
+			"  balsa top --interval 10s -o json | jq '.topics[:3]'",
+		Flags: base.ClientFlags(
+			&cli.DurationFlag{Name: "interval", Value: 2 * time.Second, Usage: "measure over this `TIME`"},
+			&cli.StringFlag{Name: "sort", Value: byIn, Usage: "`ORDER` of the topics: in, out, records or name"},
+			base.OutputFlag(),
+		),
+		Action: func(c *cli.Context) error {
+			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
+				return err
+			}
+			if order := c.String("sort"); !slices.Contains([]string{byIn, byOut, byRecords, byName}, order) {
+				return base.Usagef("--sort is in, out, records or name, not %q", order)
+			}
+			if d := c.Duration("interval"); d < 100*time.Millisecond {
+				return base.Usagef("--interval is at least 100ms, not %v", d)
+			}
+			return base.WithAdmin(c, func(_ context.Context, adm operations.Client) error {
+				m := &loadMeter{adm: adm, interval: c.Duration("interval")}
+				if !base.JSONOutput(c) && base.IsTerminal(c.App.Writer) && base.IsTerminal(c.App.Reader) {
+					return liveTop(c, m)
+				}
+				l, err := m.once(c.Context)
+				if err != nil {
+					return err
+				}
+				l.sort(c.String("sort"))
+				return base.ShowText(c, l, func(w io.Writer) error { return printLoad(w, l, 0) })
+			})
+		},
+	}
+}
+
+// loadMeter asks the brokers for their counters, and keeps the last answers.
+type loadMeter struct {
+	adm      operations.Client
+	interval time.Duration
+	last     trafficSample
+	queues   map[string]*operations.TopicQueue // by topic, of the last look
+}
+
+// once measures over one interval.
+func (m *loadMeter) once(ctx context.Context) (*ClusterLoad, error) {
+	if _, err := m.sample(ctx); err != nil {
+		return nil, err
+	}
+	select {
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	case <-time.After(m.interval):
+	}
+	return m.sample(ctx)
+}
+
+// sample returns the rates since the last look.
+func (m *loadMeter) sample(ctx context.Context) (*ClusterLoad, error) {
+	ctx, cancel := context.WithTimeout(ctx, operations.AnswerTime)
+	defer cancel()
+	view, err := operations.ViewNodes(ctx, m.adm)
+	if err != nil {
+		return nil, err
+	}
+	r := &operations.Status{}
+	r.AddNodes(view.Nodes)
+	r.AddDisks(ctx, m.adm)
+	sample := trafficSample{}
+	var mu sync.Mutex // guards sample and failure
+	var failure error
+	var wg sync.WaitGroup
+	for _, b := range r.Brokers {
+		if !b.Up {
+			continue
+		}
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, operations.ControllerWait)
+			defer cancel()
+			t := &server.Traffic{}
+			o := base.BrokerOperator(m.adm.Kafka, strconv.Itoa(int(b.ID)))
+			err := o.Call(ctx, http.MethodGet, "/v1/traffic", "", t)
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				failure = err
+				return
+			}
+			sample[b.ID] = t
+		})
+	}
+	wg.Wait()
+	if len(sample) == 0 && failure != nil {
+		return nil, failure
+	}
+	l := loadBetween(m.last, sample)
+	m.last = sample
+	m.nameQueues(ctx, l.Queues)
+	for _, b := range r.Brokers {
+		i := slices.IndexFunc(l.Brokers, func(o brokerLoad) bool { return o.ID == b.ID })
+		if i < 0 {
+			i = len(l.Brokers)
+			l.Brokers = append(l.Brokers, brokerLoad{ID: b.ID})
+		}
+		l.Brokers[i].State, l.Brokers[i].DiskSpace = b.State(), b.DiskSpace
+	}
+	slices.SortFunc(l.Brokers, func(a, b brokerLoad) int { return int(a.ID - b.ID) })
+	return l, nil
+}
+
+// nameQueues adds the queues' own names. It asks only about those that are new since the last look.
+func (m *loadMeter) nameQueues(ctx context.Context, queues []queueLoad) {
+	var unknown []string
+	for _, q := range queues {
+		if _, asked := m.queues[q.Queue]; !asked {
+			unknown = append(unknown, q.Queue)
+		}
+	}
+	names := base.QueuesOfTopics(ctx, m.adm, unknown)
+	for i := range queues {
+		q := &queues[i]
+		names[q.Queue] = cmp.Or(names[q.Queue], m.queues[q.Queue])
+		if own := names[q.Queue]; own != nil {
+			q.Name, q.VHost = own.Name, own.VHost
+		}
+	}
+	m.queues = names
+}
+
+// label is the queue's own name, followed by its virtual host unless that is the default one.
+func (q *queueLoad) label() string {
+	if q.Name != "" && q.VHost != meta.DefaultVHost {
+		return q.Name + " (" + q.VHost + ")"
+	}
+	return cmp.Or(q.Name, q.Queue)
+}
+
+// printLoad prints a table of brokers, one of topics, one of groups and, if there are any, one of queues. They take at most height lines; 0 is
+// no limit.
+func printLoad(w io.Writer, l *ClusterLoad, height int) error {
+	type table struct {
+		header []string
+		rows   [][]string
+	}
+	tables := []table{
+		{header: []string{"BROKER", "STATE", "RECORDS/S", "IN/S", "OUT/S", "FREE"}},
+		{header: []string{"TOPIC", "RECORDS/S", "IN/S", "OUT/S"}},
+		{header: []string{"GROUP", "MEMBERS", "COMMITTED/S", "LAG"}},
+		{header: []string{"QUEUE", "PUBLISHED/S", "SETTLED/S", "READY", "HELD", "CONSUMERS"}},
+	}
+	add := func(i int, row ...string) { tables[i].rows = append(tables[i].rows, row) }
+	for _, b := range l.Brokers {
+		row := []string{strconv.Itoa(int(b.ID)), b.State, "-", "-", "-", b.FreeText()}
+		if b.Measured {
+			copy(row[2:], b.columns())
+		}
+		add(0, row...)
+	}
+	for _, t := range l.Topics {
+		add(1, append([]string{t.Topic}, t.columns()...)...)
+	}
+	for _, g := range l.Groups {
+		add(2, g.Group, strconv.Itoa(g.Members), countText(g.Committed), strconv.FormatInt(g.Lag, 10))
+	}
+	for _, q := range l.Queues {
+		add(3, q.label(), countText(q.Published), countText(q.Settled), strconv.FormatInt(q.Ready, 10), strconv.FormatInt(q.Held, 10), strconv.Itoa(q.Consumers))
+	}
+	if len(l.Queues) == 0 {
+		tables = tables[:3]
+	}
+	need := make([]int, len(tables))
+	for i := range tables {
+		need[i] = len(tables[i].rows)
+	}
+	rows := allocateLines(height-2*len(tables)+1, need...) // each has a header, and a blank line stands between two
+	for i, t := range tables {
+		if i > 0 {
+			fmt.Fprintln(w)
+		}
+		if height > 0 {
+			t.rows = t.rows[:rows[i]]
+		}
+		if err := base.PrintTable(w, t.header, t.rows); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// allocateLines gives each table the lines that it needs, and where they do not suffice an equal share.
+func allocateLines(lines int, need ...int) []int {
+	got := make([]int, len(need))
+	for ; lines > 0; lines-- {
+		least := -1
+		for i := range need {
+			if got[i] < need[i] && (least < 0 || got[i] < got[least]) {
+				least = i
+			}
+		}
+		if least < 0 {
+			break
+		}
+		got[least]++
+	}
+	return got
+}
+
+func (r *rates) columns() []string {
+	return []string{countText(r.Records), words.Bytes(int64(r.In)), words.Bytes(int64(r.Out))}
+}
+
+func countText(perSecond float64) string {
+	return strings.TrimSuffix(strconv.FormatFloat(perSecond, 'f', 1, 64), ".0")
+}

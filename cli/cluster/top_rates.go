@@ -1,0 +1,186 @@
+package cluster
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/server"
+)
+
+// ClusterLoad is what passes through a cluster, in units a second.
+type ClusterLoad struct {
+	Seconds float64      `json:"seconds"` // over which the rates were measured
+	Brokers []brokerLoad `json:"brokers"`
+	Topics  []topicLoad  `json:"topics"`
+	Groups  []groupLoad  `json:"groups"`
+	Queues  []queueLoad  `json:"queues"`
+}
+
+type rates struct {
+	Records float64 `json:"produced_records_per_second"`
+	In      float64 `json:"produced_bytes_per_second"`
+	Out     float64 `json:"fetched_bytes_per_second"`
+}
+
+func (r *rates) add(o rates) {
+	r.Records += o.Records
+	r.In += o.In
+	r.Out += o.Out
+}
+
+type brokerLoad struct {
+	ID    int32  `json:"id"`
+	State string `json:"state"`
+	// Measured is false for a broker that did not answer twice. Its part is missing in the topics' rates.
+	Measured bool `json:"measured"`
+	rates
+	operations.DiskSpace
+}
+
+type topicLoad struct {
+	Topic string `json:"topic"`
+	rates
+}
+
+type groupLoad struct {
+	Group     string  `json:"group"`
+	Members   int     `json:"members"`
+	Committed float64 `json:"committed_offsets_per_second"`
+	Lag       int64   `json:"lag"`
+}
+
+type queueLoad struct {
+	Queue     string  `json:"queue"`          // the name of its topic
+	Name      string  `json:"name,omitempty"` // the queue's own name, if it is known
+	VHost     string  `json:"vhost,omitempty"`
+	Published float64 `json:"published_messages_per_second"`
+	Settled   float64 `json:"settled_messages_per_second"` // acknowledged, expired, or otherwise gone
+	Ready     int64   `json:"ready"`
+	Held      int64   `json:"held"`
+	Consumers int     `json:"consumers"`
+}
+
+// trafficSample is what the brokers answered at one time, by id.
+type trafficSample map[int32]*server.Traffic
+
+// loadBetween turns two samples into rates. A broker that was restarted between them has counters that fell, and is left out.
+func loadBetween(before, after trafficSample) *ClusterLoad {
+	l := &ClusterLoad{Brokers: []brokerLoad{}, Topics: []topicLoad{}, Groups: []groupLoad{}, Queues: queuesBetween(before, after)}
+	topics := map[string]*rates{}
+	committed := map[string]int64{} // a group may have moved to another coordinator
+	for _, b := range before {
+		for _, g := range b.Groups {
+			committed[g.Group] = g.Committed
+		}
+	}
+	for _, id := range base.SortedKeys(after) {
+		a, b := after[id], before[id]
+		if b == nil || a.UptimeMillis <= b.UptimeMillis {
+			l.Brokers = append(l.Brokers, brokerLoad{ID: id})
+			continue
+		}
+		seconds := float64(a.UptimeMillis-b.UptimeMillis) / 1000
+		l.Seconds = max(l.Seconds, seconds)
+		whole := brokerLoad{ID: id, Measured: true}
+		for _, t := range a.Topics {
+			var old rates
+			if i := slices.IndexFunc(b.Topics, func(o topicTraffic) bool { return o.Topic == t.Topic }); i >= 0 {
+				old = countsOf(b.Topics[i])
+			}
+			r := countsOf(t)
+			r = rates{max(0, r.Records-old.Records) / seconds, max(0, r.In-old.In) / seconds, max(0, r.Out-old.Out) / seconds}
+			if topics[t.Topic] == nil {
+				topics[t.Topic] = &rates{}
+			}
+			topics[t.Topic].add(r)
+			whole.add(r)
+		}
+		l.Brokers = append(l.Brokers, whole)
+		for _, g := range a.Groups {
+			row := groupLoad{Group: g.Group, Members: g.Members, Lag: g.Lag}
+			if old, ok := committed[g.Group]; ok {
+				row.Committed = max(0, float64(g.Committed-old)) / seconds
+			}
+			l.Groups = append(l.Groups, row)
+		}
+	}
+	for name, r := range topics {
+		l.Topics = append(l.Topics, topicLoad{name, *r})
+	}
+	return l
+}
+
+// queuesBetween returns the queues. Partitions that have changed their leader between the samples count, too.
+func queuesBetween(before, after trafficSample) []queueLoad {
+	type count struct{ stored, left int64 }
+	old := map[base.TopicPartition]count{}
+	for _, b := range before {
+		for _, q := range b.Queues {
+			old[base.TopicPartition{Topic: q.Topic, Partition: q.Partition}] = count{q.Stored, q.Ready + q.Held + q.Delayed + q.Dead}
+		}
+	}
+	all := map[string]*queueLoad{}
+	for id, a := range after {
+		if before[id] == nil || a.UptimeMillis <= before[id].UptimeMillis {
+			continue
+		}
+		seconds := float64(a.UptimeMillis-before[id].UptimeMillis) / 1000
+		for _, q := range a.Queues {
+			if all[q.Topic] == nil {
+				all[q.Topic] = &queueLoad{Queue: q.Topic}
+			}
+			l := all[q.Topic]
+			l.Ready, l.Held, l.Consumers = l.Ready+q.Ready, l.Held+q.Held, max(l.Consumers, q.Consumers)
+			if was, ok := old[base.TopicPartition{Topic: q.Topic, Partition: q.Partition}]; ok {
+				stored := max(q.Stored-was.stored, 0)
+				l.Published += float64(stored) / seconds
+				l.Settled += float64(max(stored+was.left-q.Ready-q.Held-q.Delayed-q.Dead, 0)) / seconds
+			}
+		}
+	}
+	queues := make([]queueLoad, 0, len(all))
+	for _, name := range base.SortedKeys(all) {
+		queues = append(queues, *all[name])
+	}
+	return queues
+}
+
+// Orders of topics, by the value of --sort.
+const (
+	byIn      = "in"
+	byOut     = "out"
+	byRecords = "records"
+	byName    = "name"
+)
+
+// sort puts the busiest topics first, the groups with most lag, and the queues with most messages.
+func (l *ClusterLoad) sort(order string) {
+	key := func(t *topicLoad) float64 {
+		switch order {
+		case byOut:
+			return t.Out
+		case byRecords:
+			return t.Records
+		case byName:
+			return 0
+		}
+		return t.In
+	}
+	slices.SortFunc(l.Topics, func(a, b topicLoad) int {
+		return cmp.Or(cmp.Compare(key(&b), key(&a)), strings.Compare(a.Topic, b.Topic))
+	})
+	if order != byName {
+		slices.SortStableFunc(l.Queues, func(a, b queueLoad) int {
+			return cmp.Or(cmp.Compare(b.Ready, a.Ready), cmp.Compare(b.Published, a.Published))
+		})
+	}
+	slices.SortFunc(l.Groups, func(a, b groupLoad) int {
+		if order == byName {
+			return strings.Compare(a.Group, b.Group)
+		}
+		return cmp.Or(cmp.Compare(b.Lag, a.Lag), cmp.Compare(b.Committed, a.Committed), strings.Compare(a.Group, b.Group))
+	})
+}

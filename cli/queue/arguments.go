@@ -1,0 +1,92 @@
+package queue
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+)
+
+// Commands for queues, exchanges and virtual hosts use the broker's management API, which is RabbitMQ's: /api/... of the operator's API.
+
+// managementFlags are those of a command that uses the management API, before the command's own.
+func managementFlags(own ...cli.Flag) []cli.Flag {
+	return base.OperatorFlags(append(own, base.VHostFlag())...)
+}
+
+func argumentFlag(usage string) cli.Flag {
+	return &cli.StringSliceFlag{Name: "argument", Aliases: []string{"a"}, KeepSpace: true, Usage: usage}
+}
+
+// amqpArguments reads the values of --argument. A value that is a number, true or false in JSON is sent as such, everything else as text.
+func amqpArguments(c *cli.Context) (map[string]any, error) {
+	pairs, err := base.KeyValues("argument", c.StringSlice("argument"))
+	arguments := map[string]any{}
+	for _, kv := range pairs {
+		d := json.NewDecoder(strings.NewReader(kv[1]))
+		d.UseNumber()
+		var v any
+		if d.Decode(&v) != nil || d.More() {
+			v = kv[1]
+		}
+		switch v.(type) {
+		case json.Number, bool:
+		default:
+			v = kv[1]
+		}
+		arguments[kv[0]] = v
+	}
+	return arguments, err
+}
+
+// withNoEffect adds the names of the arguments that have no effect to the result of argumentsText.
+func withNoEffect(text string, names []string) string {
+	if len(names) == 0 {
+		return text
+	}
+	return text + " (no effect: " + strings.Join(names, ", ") + ")"
+}
+
+// argumentsText shows arguments in one line.
+func argumentsText(arguments map[string]any) string {
+	var parts []string
+	for _, name := range base.SortedKeys(arguments) {
+		value := arguments[name]
+		if number, ok := value.(float64); ok { // %v would print 3.6e+09
+			value = strconv.FormatFloat(number, 'f', -1, 64)
+		}
+		parts = append(parts, fmt.Sprintf("%s=%v", name, value))
+	}
+	if len(parts) == 0 {
+		return "-"
+	}
+	return strings.Join(parts, " ")
+}
+
+// eachNamed does something for each argument of the command, and prints what was done.
+func eachNamed(c *cli.Context, what string, do func(name string) (done string, err error)) error {
+	names, err := base.Arguments(c, 1, -1, what)
+	if err != nil {
+		return err
+	}
+	type result struct {
+		Name   string `json:"name"`
+		Status string `json:"status"`
+	}
+	results := []result{}
+	var failures []error
+	for _, name := range names {
+		done, err := do(name)
+		if err != nil {
+			failures = append(failures, err)
+			continue
+		}
+		results = append(results, result{name, done})
+	}
+	return errors.Join(append(failures, base.ShowLines(c, results, func(r result) string { return r.Name + ": " + r.Status }))...)
+}

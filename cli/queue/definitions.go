@@ -1,0 +1,258 @@
+package queue
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/admin/management"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/text"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+func DefinitionsCommand() *cli.Command {
+	return &cli.Command{
+		Name: "definitions", Usage: "move queues, exchanges, bindings, policies and users between clusters, also from RabbitMQ",
+		Subcommands: []*cli.Command{definitionsExportCommand(), definitionsImportCommand()},
+	}
+}
+
+func definitionsPath(vhost string) string {
+	if vhost != "" {
+		return operations.APIPath("definitions", vhost)
+	}
+	return operations.APIPath("definitions")
+}
+
+func definitionsExportCommand() *cli.Command {
+	return &cli.Command{
+		Name: "export", Usage: "print definitions as RabbitMQ's JSON",
+		Description: "Messages are not part of it, and exclusive queues are not, because they belong to a connection.\n" +
+			"Users are exported with their permissions, but without their passwords.\n\n" +
+			"Examples:\n  balsa definitions export > definitions.json\n  balsa definitions export --vhost app",
+		Flags: base.OperatorFlags(&cli.StringFlag{Name: "vhost", Aliases: []string{"V"}, DefaultText: "all", Usage: "only this virtual host `VHOST`"}),
+		Action: func(c *cli.Context) error {
+			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
+				return err
+			}
+			var all json.RawMessage
+			if _, err := base.Manage(c, http.MethodGet, definitionsPath(c.String("vhost")), nil, &all); err != nil {
+				return base.ReplaceNotFound(err, "there is no virtual host "+c.String("vhost")+"; balsa vhost list shows those that exist")
+			}
+			return base.PrintJSON(c.App.Writer, all)
+		},
+	}
+}
+
+func definitionsImportCommand() *cli.Command {
+	return &cli.Command{
+		Name: "import", Usage: "declare everything in a file of definitions", ArgsUsage: "FILE",
+		Description: "The file is RabbitMQ's JSON, from `rabbitmqctl export_definitions FILE` or from balsa definitions export; - is standard input.\n" +
+			"Queues, exchanges and users that exist stay as they are; policies and permissions are replaced. An entry that cannot be\n" +
+			"imported is named, the others are imported all the same, and the exit code is 1.\n" +
+			"Users keep their RabbitMQ passwords for the mechanism PLAIN, and their permissions become ACLs.\n\n" +
+			"Examples:\n  balsa definitions import definitions.json\n  balsa definitions import app.json --vhost app",
+		Flags: base.OperatorFlags(&cli.StringFlag{
+			Name: "vhost", Aliases: []string{"V"}, Usage: "the virtual host `VHOST` of entries that name none",
+			DefaultText: "the one that the file was exported from, or /",
+		}, base.OutputFlag()),
+		Action: func(c *cli.Context) error {
+			args, err := base.Arguments(c, 1, 1, "FILE")
+			if err != nil {
+				return err
+			}
+			parts, err := readDefinitions(c, args[0])
+			if err != nil {
+				return err
+			}
+			return importDefinitions(c, parts)
+		},
+	}
+}
+
+func readDefinitions(c *cli.Context, file string) (map[string]json.RawMessage, error) {
+	var b []byte
+	var err error
+	if file == "-" {
+		b, err = io.ReadAll(base.Interruptible(c.Context, c.App.Reader))
+	} else {
+		b, err = os.ReadFile(file) //nolint:gosec // the user names the file
+	}
+	if err == nil {
+		b, err = text.Document(b)
+	}
+	if err != nil {
+		return nil, base.Usagef("%v", err)
+	}
+	parts := map[string]json.RawMessage{}
+	if err := json.Unmarshal(b, &parts); err != nil {
+		return nil, base.Usagef("%s is no file of definitions: %v", file, base.WithLocation(b, err))
+	}
+	if !slices.ContainsFunc(management.DefinitionLists, func(list string) bool { return parts[list] != nil }) {
+		keys := base.SortedKeys(parts) // the values may be passwords
+		return nil, base.Usagef("%s is no file of definitions: it has no queues, exchanges, users or other such lists; its keys include %.40q",
+			file, keys[:min(len(keys), 10)])
+	}
+	return parts, nil
+}
+
+// Limits of one request of an import. Few entries keep it short, and the Kafka port accepts requests of up to 512 KiB.
+const (
+	ImportBatchEntries = 200
+	importBatchBytes   = 448 << 10
+)
+
+// definitionsImport sends a file of definitions in pieces, and collects what became of each entry.
+type definitionsImport struct {
+	operator base.Operator
+	vhost    string // of the entries that name none; empty: the default one
+
+	Taken map[string]int `json:"taken"` // entries by list
+	management.ImportReport
+}
+
+func importDefinitions(c *cli.Context, parts map[string]json.RawMessage) error {
+	i := &definitionsImport{
+		vhost: c.String("vhost"), Taken: map[string]int{},
+		ImportReport: management.ImportReport{NotTaken: []string{}, Skipped: []string{}, Notes: []string{}},
+	}
+	err := base.WithOperator(c, func(o base.Operator) error {
+		i.operator = o
+		return i.run(c.Context, parts)
+	})
+	if err != nil {
+		return base.ReplaceNotFound(err, fmt.Sprintf("there is no virtual host %s; balsa vhost create makes it", i.vhost))
+	}
+	for _, line := range i.Skipped {
+		fmt.Fprintln(c.App.ErrWriter, "balsa: skipped "+line)
+	}
+	for _, line := range i.Notes {
+		fmt.Fprintln(c.App.ErrWriter, "balsa: "+line)
+	}
+	if base.JSONOutput(c) {
+		err = base.PrintJSON(c.App.Writer, i)
+	} else {
+		_, err = fmt.Fprintln(c.App.Writer, i.summary())
+	}
+	if len(i.NotTaken) > 0 {
+		err = errors.Join(err, base.Errorf(base.ExitFailed, "not taken:\n  %s", strings.Join(i.NotTaken, "\n  ")))
+	}
+	return err
+}
+
+func (i *definitionsImport) summary() string {
+	var counts []string
+	for _, list := range []string{"vhosts", "policies", "exchanges", "queues", "bindings"} {
+		counts = append(counts, fmt.Sprintf("%d %s", i.Taken[list], list))
+	}
+	for _, list := range []string{"users", "permissions", "parameters"} {
+		if i.Taken[list] > 0 {
+			counts = append(counts, fmt.Sprintf("%d %s", i.Taken[list], list))
+		}
+	}
+	return "declared or there already: " + strings.Join(counts, ", ")
+}
+
+func (i *definitionsImport) run(ctx context.Context, parts map[string]json.RawMessage) error {
+	var original string
+	_ = json.Unmarshal(parts["original_vhost_name"], &original) // only the export of one virtual host has it
+	if i.vhost == "" && original != "" {
+		if _, err := i.operator.Manage(ctx, http.MethodPut, operations.APIPath("vhosts", original), nil, nil); err != nil {
+			return err
+		}
+		i.vhost = original
+		i.Notes = append(i.Notes, "the file is an export of virtual host "+original+" and is imported there; --vhost chooses another one")
+	}
+	rest := maps.Clone(parts)
+	maps.DeleteFunc(rest, func(name string, _ json.RawMessage) bool { return slices.Contains(management.DefinitionLists, name) })
+	for _, name := range base.SortedKeys(rest) {
+		if !management.IsDefinitionField(name) && !hasEntries(rest[name]) {
+			i.Skipped = append(i.Skipped, fmt.Sprintf("%.100s: this field is unknown and has no definitions", name))
+		} else if encodedSize(rest[name]) > importBatchBytes {
+			i.NotTaken = append(i.NotTaken, fmt.Sprintf("%s: it is larger than the limit of %d bytes", name, importBatchBytes))
+		} else if _, err := i.send(ctx, name, 0, rest[name]); err != nil {
+			return err
+		}
+	}
+	for _, list := range management.DefinitionLists {
+		if err := i.sendList(ctx, list, parts[list]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hasEntries reports whether a value is a list that is not empty.
+func hasEntries(value json.RawMessage) bool {
+	var entries []json.RawMessage
+	return json.Unmarshal(value, &entries) == nil && len(entries) > 0
+}
+
+// encodedSize is what a value takes in a request, where it has no white space, and escapes for some characters.
+func encodedSize(value json.RawMessage) int {
+	b, _ := json.Marshal(value) // it was decoded before
+	return len(b) + 1
+}
+
+func (i *definitionsImport) sendList(ctx context.Context, list string, raw json.RawMessage) error {
+	var entries []json.RawMessage
+	if raw != nil && json.Unmarshal(raw, &entries) != nil {
+		i.NotTaken = append(i.NotTaken, list+": it is not a list")
+	}
+	for total := len(entries); len(entries) > 0; {
+		first, n := total-len(entries), 0
+		for size := 0; n < min(len(entries), ImportBatchEntries); n++ {
+			size += encodedSize(entries[n])
+			if size > importBatchBytes {
+				break
+			}
+		}
+		if n == 0 {
+			i.NotTaken = append(i.NotTaken, fmt.Sprintf("%s: it is larger than the limit of %d bytes", management.EntryName(list, first, entries[0]), importBatchBytes))
+			entries = entries[1:]
+			continue
+		}
+		left, err := i.send(ctx, list, first, entries[:n])
+		if err != nil {
+			return err
+		}
+		if left == ignoredByOlderBroker {
+			i.Skipped = append(i.Skipped, fmt.Sprintf("%d %s: the broker's version does not import them", n, list))
+			left = n
+		}
+		i.Taken[list] += n - left
+		entries = entries[n:]
+	}
+	return nil
+}
+
+// ignoredByOlderBroker is what send returns if the broker has passed over all entries without a word.
+const ignoredByOlderBroker = -1
+
+// send imports one part of the file, and returns how many of its entries were not imported. first is the index of its first entry.
+func (i *definitionsImport) send(ctx context.Context, name string, first int, value any) (left int, err error) {
+	var report management.ImportReport
+	path := fmt.Sprintf("%s?report=true&first-index=%d", definitionsPath(i.vhost), first)
+	status, err := i.operator.Manage(ctx, http.MethodPost, path, map[string]any{name: value}, &report)
+	// An older broker sends no report. It answers with 204, or with an error that lists the entries.
+	if r, refused := errors.AsType[*base.Refusal](err); refused && len(r.NotTaken) > 0 {
+		report.NotTaken, err = r.NotTaken, nil
+	}
+	if status == http.StatusNoContent && slices.Contains([]string{"users", "permissions", "topic_permissions"}, name) {
+		return ignoredByOlderBroker, nil
+	}
+	i.NotTaken = append(i.NotTaken, report.NotTaken...)
+	i.Skipped = append(i.Skipped, report.Skipped...)
+	i.Notes = append(i.Notes, report.Notes...)
+	return len(report.NotTaken) + len(report.Skipped), err
+}

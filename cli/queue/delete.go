@@ -1,0 +1,165 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+func queueDeleteCommand() *cli.Command {
+	return &cli.Command{
+		Name: "delete", Aliases: []string{"rm"}, Usage: "delete queues with their messages", ArgsUsage: "QUEUE...",
+		Description: base.RemovalHelp + "\n\n" +
+			"Examples:\n" +
+			"  balsa queue delete orders\n" +
+			"  balsa queue delete orders --dry-run\n" +
+			"  balsa queue delete orders --if-empty --if-unused --yes",
+		Flags: managementFlags(base.RemovalFlags(
+			&cli.BoolFlag{Name: "if-empty", Usage: "only if it has no messages"},
+			&cli.BoolFlag{Name: "if-unused", Usage: "only if it has no consumers"},
+			&cli.BoolFlag{Name: "if-exists", Usage: "a queue that is not there is not an error"},
+		)...),
+		Action: func(c *cli.Context) error {
+			query := url.Values{"if-empty": {strconv.FormatBool(c.Bool("if-empty"))}, "if-unused": {strconv.FormatBool(c.Bool("if-unused"))}}
+			return removal{
+				noun: "queue", done: "deleted",
+				inspect: func(name string) (base.Contents, error) { return queueContents(c, name) },
+				remove:  func(name string) (base.Contents, error) { return removeMessages(c, name, "", query) },
+			}.run(c)
+		},
+	}
+}
+
+func queueContents(c *cli.Context, name string) (base.Contents, error) {
+	q, err := readQueue(c, name)
+	if err != nil || q.Ready == nil { // a stream has only a total
+		return base.Contents{Messages: q.Total}, err
+	}
+	n := base.Contents{Messages: new(q.Waiting() + base.OrZero(q.Held)), Consumers: q.Consumers}
+	switch {
+	case c.Bool("if-empty") && q.Waiting() > 0:
+		err = fmt.Errorf("queue %s would not be deleted, because it has %s", name, words.Plural(int(q.Waiting()), "message"))
+	case c.Bool("if-unused") && base.OrZero(q.Consumers) > 0:
+		err = fmt.Errorf("queue %s would not be deleted, because it has %s", name, words.Plural(int(*q.Consumers), "consumer"))
+	}
+	return n, err
+}
+
+func queuePurgeCommand() *cli.Command {
+	return &cli.Command{
+		Name: "purge", Usage: "remove all messages that no consumer holds", ArgsUsage: "QUEUE...",
+		Description: "Ready and delayed messages are removed. Unacknowledged messages stay. " + base.RemovalHelp + "\n\n" +
+			"Examples:\n" +
+			"  balsa queue purge orders\n" +
+			"  balsa queue purge '%DLQ%mails' --dry-run",
+		Flags: managementFlags(base.RemovalFlags()...),
+		Action: func(c *cli.Context) error {
+			return removal{
+				noun: "queue", done: "purged",
+				inspect: func(name string) (base.Contents, error) {
+					q, err := readQueue(c, name)
+					if err != nil {
+						return base.Contents{}, err
+					}
+					if q.Type == "stream" {
+						return base.Contents{}, fmt.Errorf("%s is a stream or a topic, which cannot be purged; balsa topic empty deletes its records", name)
+					}
+					return base.Contents{Messages: new(q.Waiting())}, nil
+				},
+				remove: func(name string) (base.Contents, error) { return removeMessages(c, name, "/contents", url.Values{}) },
+			}.run(c)
+		},
+	}
+}
+
+func readQueue(c *cli.Context, name string) (q base.QueueRow, err error) {
+	_, err = base.Manage(c, http.MethodGet, operations.APIPath("queues", c.String("vhost"), name), nil, &q)
+	return q, base.ReplaceNotFound(err, base.NoQueue(c, name))
+}
+
+// removeMessages deletes a queue or its contents. The count is missing for a stream, and if the broker has an older version.
+func removeMessages(c *cli.Context, name, below string, query url.Values) (n base.Contents, err error) {
+	query.Set("count", "true")
+	_, err = base.Manage(c, http.MethodDelete, operations.APIPath("queues", c.String("vhost"), name)+below+"?"+query.Encode(), nil, &n)
+	if base.ExitCode(err) == base.ExitNotFound {
+		err = base.Errorf(base.ExitNotFound, "%s", base.NoQueue(c, name))
+	}
+	return n, err
+}
+
+// removal purges or deletes objects of the management API, one for each argument.
+type removal struct {
+	noun string // queue
+	done string // deleted
+	// inspect returns what would be removed with an object. It fails if the object does not exist, or if a flag forbids its removal.
+	inspect func(name string) (base.Contents, error)
+	// remove removes the object, and returns what was removed with it.
+	remove func(name string) (base.Contents, error)
+	// alwaysConfirm makes the command ask without a terminal, too.
+	alwaysConfirm bool
+}
+
+type removed struct {
+	Name   string `json:"name"`
+	Status string `json:"status"`
+	base.Contents
+}
+
+func (r removed) line() string { return r.Name + ": " + r.Status + r.Text() }
+
+func (r removal) run(c *cli.Context) error {
+	names, err := base.Arguments(c, 1, -1, strings.TrimSuffix(c.Command.ArgsUsage, "..."))
+	if err != nil {
+		return err
+	}
+	if base.ShouldPrompt(c) || (r.alwaysConfirm && !c.Bool("yes") && !c.Bool("dry-run")) {
+		if ok, err := r.confirm(c, names); !ok {
+			return err
+		}
+	}
+	do, status := r.remove, r.done
+	if c.Bool("dry-run") {
+		do, status = r.inspect, "would be "+r.done
+	}
+	results := []removed{}
+	var failures []error
+	for _, name := range names {
+		switch n, err := do(name); {
+		case err == nil:
+			results = append(results, removed{name, status, n})
+		case base.ExitCode(err) == base.ExitNotFound && c.Bool("if-exists"):
+			results = append(results, removed{Name: name, Status: "not there"})
+		default:
+			failures = append(failures, err)
+		}
+	}
+	return errors.Join(append(failures, base.ShowLines(c, results, removed.line))...)
+}
+
+func (r removal) confirm(c *cli.Context, names []string) (bool, error) {
+	var lines []string
+	for _, name := range names {
+		n, err := r.inspect(name)
+		switch base.ExitCode(err) {
+		case base.ExitUnreachable, base.ExitInterrupted, base.ExitUsage:
+			return false, err
+		case base.ExitNotFound:
+			continue
+		}
+		// After any other error the removal may still succeed, so the question names the object without its contents.
+		lines = append(lines, fmt.Sprintf("%s %s would be %s%s", r.noun, name, r.done, n.Text()))
+	}
+	if len(lines) == 0 && r.alwaysConfirm && !base.IsTerminal(c.App.Reader) { // a script that lacks --yes fails, whatever exists
+		return base.ConfirmOn(c, c.App.ErrWriter, "Continue?")
+	}
+	return base.ConfirmRemoval(c, lines)
+}

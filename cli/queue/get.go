@@ -1,0 +1,281 @@
+package queue
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/amqp/client"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/recordio"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
+)
+
+func GetCommand() *cli.Command {
+	return &cli.Command{
+		Name: "get", Usage: "take messages from a queue and print them", ArgsUsage: "QUEUE",
+		Description: "Without --ack the messages return to the queue when the command ends.\n\n" +
+			"Examples:\n" +
+			"  balsa get greetings                    one message, which stays in the queue\n" +
+			"  balsa get greetings --ack --count 10\n" +
+			"  balsa get orders --ack --all > orders.txt\n" +
+			"  balsa get orders --ack --follow        as a consumer: waits for messages, until you stop it\n" +
+			"  balsa get events --follow --argument x-stream-offset=first      reads a stream\n" +
+			"  balsa get orders -o json               with routing key, properties and headers\n\n" +
+			messageFormatHelp,
+		Flags: base.ClientFlags(
+			&cli.BoolFlag{Name: "ack", Usage: "remove the messages from the queue"},
+			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Value: 1, Usage: "up to `N` messages"},
+			&cli.BoolFlag{Name: "all", Usage: "until the queue is empty"},
+			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "have the broker push messages as they come, without end or up to --count"},
+			&cli.IntFlag{Name: "prefetch", Value: 100, Usage: "with --follow: up to `N` messages are on their way"},
+			argumentFlag("with --follow: `ARGUMENT=VALUE` of the consumer, such as x-priority=5; may be given several times"),
+			messageFormatFlag(), base.VHostFlag(), base.OutputFlag(),
+		),
+		Action: get,
+	}
+}
+
+const messageFormatHelp = "Format: %v body, %k routing key, %h{%k=%v } headers, %V size, %% a percent sign, \\n \\t."
+
+func messageFormatFlag() cli.Flag {
+	return &cli.StringFlag{Name: "format", Value: `%v\n`, Usage: "how to print a message"}
+}
+
+func get(c *cli.Context) error {
+	args, err := base.Arguments(c, 1, 1, "QUEUE")
+	if err != nil {
+		return err
+	}
+	if c.Int("count") < 1 {
+		return base.Usagef("--count must be at least 1")
+	}
+	out := bufio.NewWriter(recordio.RecordWriter(c))
+	show, err := messagePrinter(c, out)
+	if err != nil {
+		return err
+	}
+	flushed := func(m *client.Delivery) error { return errors.Join(show(m), out.Flush()) }
+	if c.Bool("follow") {
+		return followQueue(c, args[0], flushed)
+	}
+	if c.IsSet("prefetch") || c.IsSet("argument") {
+		return base.Usagef("--prefetch and --argument need --follow")
+	}
+	cl, err := base.ConnectAMQP(c, client.Options{})
+	if err != nil {
+		return err
+	}
+	n, err := getMessages(c, cl, args[0], flushed)
+	if err = errors.Join(err, base.CloseAfter(cl, err)); err != nil {
+		return base.AMQPError(err)
+	}
+	if n == 0 {
+		fmt.Fprintf(c.App.ErrWriter, "balsa: queue %s has no message that is ready\n", args[0])
+	}
+	return nil
+}
+
+// getMessages prints messages and then acknowledges or returns them.
+func getMessages(c *cli.Context, cl *client.Client, queue string, show func(*client.Delivery) error) (n int, err error) {
+	var last uint64
+	for ; c.Bool("all") || n < c.Int("count"); n++ {
+		ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
+		answer, err := client.Call[any](ctx, cl, &wire.BasicGet{Queue: queue})
+		cancel()
+		if err != nil {
+			return n, err
+		}
+		m, ok := answer.(*client.Get)
+		if !ok {
+			break // the queue is empty
+		}
+		if err := show(&m.Delivery); err != nil {
+			cl.Nack(m.Tag, true)
+			return n, err
+		}
+		if last = m.Tag; c.Bool("ack") {
+			cl.Ack(last, false)
+		}
+	}
+	if last > 0 && !c.Bool("ack") {
+		cl.Nack(last, true)
+	}
+	return n, nil
+}
+
+// messagePrinter prints messages by --format, or with -o json one object per line.
+func messagePrinter(c *cli.Context, out *bufio.Writer) (func(*client.Delivery) error, error) {
+	if base.JSONOutput(c) {
+		e := json.NewEncoder(out)
+		e.SetEscapeHTML(false)
+		return func(d *client.Delivery) error {
+			m, err := jsonMessage(d)
+			if err != nil {
+				return err
+			}
+			return e.Encode(m)
+		}, nil
+	}
+	show, err := recordio.RecordPrinter(c, out)
+	if err != nil {
+		return nil, err
+	}
+	return func(d *client.Delivery) error {
+		p, err := wire.ReadProperties(d.Properties)
+		if err != nil {
+			return err
+		}
+		r := &kgo.Record{Topic: string(d.Exchange), Key: d.RoutingKey, Value: d.Body, Timestamp: p.Timestamp}
+		for _, name := range slices.Sorted(maps.Keys(p.Headers)) {
+			r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: fmt.Append(nil, p.Headers[name])})
+		}
+		return show(r)
+	}, nil
+}
+
+// jsonMessage returns a message with its properties. A body that is not UTF-8 is in base64, as body_base64.
+func jsonMessage(d *client.Delivery) (map[string]any, error) {
+	p, err := wire.ReadProperties(d.Properties)
+	if err != nil {
+		return nil, err
+	}
+	m := map[string]any{"exchange": string(d.Exchange), "routing_key": string(d.RoutingKey), "redelivered": d.Redelivered}
+	if d.Body == nil {
+		d.Body = []byte{}
+	}
+	recordio.PutBytes(m, "body", d.Body)
+	for name, value := range map[string]string{
+		"content_type": p.ContentType, "content_encoding": p.ContentEncoding, "correlation_id": p.CorrelationID, "reply_to": p.ReplyTo,
+		"expiration": p.Expiration, "message_id": p.MessageID, "type": p.Type, "user_id": p.UserID, "app_id": p.AppID,
+	} {
+		if value != "" {
+			m[name] = value
+		}
+	}
+	if p.Priority > 0 {
+		m["priority"] = p.Priority
+	}
+	if !p.Timestamp.IsZero() {
+		m["timestamp"] = p.Timestamp
+	}
+	if len(p.Headers) > 0 {
+		m["headers"] = p.Headers
+	}
+	return m, nil
+}
+
+// queueFollower prints what the broker pushes to a consumer.
+type queueFollower struct {
+	show func(*client.Delivery) error
+	ack  bool
+	done chan struct{} // closed when it has printed enough, or cannot print
+
+	mu      sync.Mutex // guards the following
+	client  *client.Client
+	left    int    // messages to print; 0: it has ended
+	unacked uint64 // the last delivery, if that is not acknowledged
+	err     error
+}
+
+func (f *queueFollower) delivered(m *client.Delivery) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.unacked = m.Tag
+	if f.left == 0 {
+		return
+	}
+	f.left--
+	if f.err = f.show(m); f.err != nil {
+		f.left = 0
+	} else if f.ack {
+		f.client.Ack(m.Tag, false)
+		f.unacked = 0
+	}
+	if f.left == 0 {
+		close(f.done)
+	}
+}
+
+// followQueue consumes until it has --count messages, or is interrupted. What it has not acknowledged returns to the queue.
+func followQueue(c *cli.Context, queue string, show func(*client.Delivery) error) error {
+	arguments, err := consumerArguments(c)
+	if err != nil {
+		return err
+	}
+	_, stream := arguments["x-stream-offset"] // there an ack removes nothing
+	f := &queueFollower{show: show, ack: c.Bool("ack") || stream, done: make(chan struct{}), left: math.MaxInt}
+	if c.IsSet("count") {
+		f.left = c.Int("count")
+	}
+	prefetch := min(c.Int("prefetch"), f.left)
+	switch {
+	case c.Bool("all"):
+		return base.Usagef("--all ends when the queue is empty, and --follow waits: use one of them")
+	case prefetch < 1 || prefetch > math.MaxUint16:
+		return base.Usagef("--prefetch is a number from 1 to 65535")
+	case !f.ack && f.left > math.MaxUint16:
+		return base.Usagef("--follow without --ack holds all that it prints: add --ack, or a --count up to 65535")
+	case !f.ack:
+		prefetch = f.left
+	}
+	cl, err := base.ConnectAMQP(c, client.Options{Delivered: f.delivered})
+	if err != nil {
+		return err
+	}
+	f.mu.Lock()
+	f.client = cl
+	f.mu.Unlock()
+	err = f.run(c, cl, prefetch, &wire.BasicConsume{Queue: queue, ConsumerTag: "balsa-get", Arguments: arguments})
+	return base.AMQPError(errors.Join(err, base.CloseAfter(cl, err)))
+}
+
+func (f *queueFollower) run(c *cli.Context, cl *client.Client, prefetch int, consume *wire.BasicConsume) error {
+	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
+	defer cancel()
+	if _, err := client.Call[*wire.BasicQosOk](ctx, cl, &wire.BasicQos{PrefetchCount: uint16(prefetch)}); err != nil {
+		return err
+	}
+	if _, err := client.Call[*wire.BasicConsumeOk](ctx, cl, consume); err != nil {
+		return err
+	}
+	select {
+	case <-f.done:
+	case <-c.Context.Done(): // the usual end of --follow
+	case <-cl.Ended():
+		return cl.Err()
+	}
+	// Messages that a closing connection holds count as failed. So the consumer ends first, and then gives them back.
+	ctx, cancel = context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))
+	defer cancel()
+	_, err := client.Call[*wire.BasicCancelOk](ctx, cl, &wire.BasicCancel{ConsumerTag: consume.ConsumerTag})
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.left = 0; f.unacked > 0 {
+		cl.Nack(f.unacked, true)
+	}
+	return errors.Join(f.err, err)
+}
+
+// consumerArguments are those of --argument, as AMQP has them.
+func consumerArguments(c *cli.Context) (wire.Table, error) {
+	arguments, err := amqpArguments(c)
+	for name, value := range arguments {
+		if n, ok := value.(json.Number); ok {
+			arguments[name] = n.String()
+			if whole, err := n.Int64(); err == nil {
+				arguments[name] = whole
+			}
+		}
+	}
+	return arguments, err
+}

@@ -1,0 +1,307 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/amqp/client"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/recordio"
+	"github.com/balsa-broker/balsa/internal/words"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/queue/message"
+)
+
+func PublishCommand() *cli.Command {
+	return &cli.Command{
+		Name: "publish", Usage: "send the lines of standard input to an exchange or a queue", ArgsUsage: "[EXCHANGE]",
+		Description: "Each line is one message. The command ends when all of them are stored on a majority of their replicas.\n\n" +
+			"Examples:\n" +
+			"  echo hello | balsa publish --queue greetings\n" +
+			"  echo '{\"id\":7}' | balsa publish orders --key eu.new --header source=shop\n" +
+			"  balsa publish orders --key-separator : < orders.txt      each line begins with its routing key\n" +
+			"  echo soon | balsa publish --queue jobs --expiration 60s\n" +
+			"  echo later | balsa publish --queue jobs --delay 5m\n" +
+			"  echo morning | balsa publish --queue jobs --at 2030-01-01T08:00:00Z --message-id alarm-7\n" +
+			"  echo paid | balsa publish --queue checkout --half-id order-7      waits for balsa queue commit",
+		Flags: base.ClientFlags(
+			&cli.StringFlag{Name: "queue", Aliases: []string{"q"}, Usage: "send to this `QUEUE`, instead of an exchange"},
+			&cli.StringFlag{Name: "key", Aliases: []string{"k"}, Usage: "the routing `KEY` of all messages"},
+			&cli.StringFlag{Name: "key-separator", Aliases: []string{"K"}, Usage: "what stands between routing key and message on a line; \\t is a tab"},
+			&cli.StringSliceFlag{Name: "header", Aliases: []string{"H"}, KeepSpace: true, Usage: "`KEY=VALUE` on every message; may be given several times"},
+			&cli.StringFlag{Name: "content-type", Usage: "the `TYPE` of the messages, such as application/json"},
+			&cli.DurationFlag{Name: "expiration", Usage: "drop the messages if they wait longer than this `TIME`"},
+			&cli.DurationFlag{Name: "delay", Usage: "deliver the messages after this `TIME`, at most 8760h"},
+			&cli.StringFlag{Name: "at", Usage: "deliver the messages at this `TIME`"},
+			&cli.StringFlag{Name: "message-id", Usage: "the `ID` of the messages, by which balsa queue cancel finds them"},
+			&cli.StringFlag{Name: "half-id", Usage: "send half messages of the transaction with this `ID`"},
+			&cli.IntFlag{Name: "priority", Usage: "the messages' priority `N`, at most 255"},
+			&cli.BoolFlag{Name: "no-confirm", Usage: "ask for no confirms: the command does not learn whether the messages are stored"},
+			&cli.StringFlag{Name: "encoding", Usage: "`NAME` of the lines' encoding, such as windows-1252, or binary", DefaultText: "UTF-8 or UTF-16"},
+			&cli.IntFlag{Name: "max-line-bytes", Value: 16 << 20, Usage: "a longer line is an error"},
+			base.VHostFlag(), base.OutputFlag(),
+		),
+		Action: publish,
+	}
+}
+
+// publishTarget reads where messages go: to an exchange with a routing key, or to a queue.
+func publishTarget(c *cli.Context) (exchange, key string, err error) {
+	args, err := base.Arguments(c, 0, 1, "")
+	queue := c.String("queue")
+	switch {
+	case err != nil:
+		return "", "", err
+	case queue == "" && len(args) == 0:
+		return "", "", base.Usagef("publish: name an EXCHANGE, or a queue with --queue")
+	case queue != "" && len(args) > 0:
+		return "", "", base.Usagef("publish: an EXCHANGE and --queue cannot be together: a message to a queue passes no exchange")
+	case queue != "" && (c.IsSet("key") || c.IsSet("key-separator")):
+		return "", "", base.Usagef("publish: --queue takes no routing keys: they are for exchanges")
+	case queue != "":
+		return "", queue, nil
+	}
+	return args[0], c.String("key"), nil
+}
+
+// headerTable makes the headers of AMQP of those that --header gives; nil: there are none.
+func headerTable(headers []kgo.RecordHeader) wire.Table {
+	if len(headers) == 0 {
+		return nil
+	}
+	t := wire.Table{}
+	for _, h := range headers {
+		t[h.Key] = string(h.Value)
+	}
+	return t
+}
+
+// publishProperties reads the flags that describe the messages.
+func publishProperties(c *cli.Context, headers []kgo.RecordHeader) ([]byte, error) {
+	p := wire.Properties{ContentType: c.String("content-type"), DeliveryMode: 2, MessageID: c.String("message-id")}
+	if p := c.Int("priority"); p < 0 || p > 255 {
+		return nil, base.Usagef("--priority is a number from 0 to 255")
+	}
+	p.Priority = uint8(c.Int("priority"))
+	if e := c.Duration("expiration"); c.IsSet("expiration") {
+		if e < 0 {
+			return nil, base.Usagef("--expiration is a time such as 30s")
+		}
+		p.Expiration = strconv.FormatInt(e.Milliseconds(), 10)
+	}
+	if c.IsSet("half-id") {
+		headers = append(slices.Clip(headers), kgo.RecordHeader{Key: message.HeaderHalfID, Value: []byte(c.String("half-id"))})
+	}
+	p.Headers = headerTable(headers)
+	if err := addDelay(c, &p); err != nil {
+		return nil, err
+	}
+	return p.Append(nil), nil
+}
+
+// addDelay adds the header for --delay or --at.
+func addDelay(c *cli.Context, p *wire.Properties) error {
+	var name string
+	var value int64
+	switch {
+	case c.IsSet("delay") && c.IsSet("at"):
+		return base.Usagef("--delay and --at cannot be together")
+	case c.IsSet("delay"):
+		if name, value = message.HeaderDelay, c.Duration("delay").Milliseconds(); value < 0 {
+			return base.Usagef("--delay is a time such as 5m")
+		}
+	case c.IsSet("at"):
+		at, err := base.ReadTime(c, "at", c.String("at"))
+		if err != nil {
+			return err
+		}
+		name, value = message.HeaderDeliverAt, at.UnixMilli()
+	default:
+		return nil
+	}
+	if p.Headers == nil {
+		p.Headers = wire.Table{}
+	}
+	p.Headers[name] = value
+	return nil
+}
+
+func publish(c *cli.Context) error {
+	exchange, key, err := publishTarget(c)
+	if err != nil {
+		return err
+	}
+	template, err := recordio.RecordTemplate(c, "")
+	if err != nil {
+		return err
+	}
+	properties, err := publishProperties(c, template.Headers)
+	if err != nil {
+		return err
+	}
+	lines, err := recordio.NewLineSource(c, template)
+	if err != nil {
+		return err
+	}
+	p := newPublisher(c.Duration("timeout"))
+	cl, err := base.ConnectAMQP(c, client.Options{Confirmed: p.confirmed, Returned: p.returned, Blocked: p.setBlocked})
+	if err != nil {
+		return err
+	}
+	confirms, fate := !c.Bool("no-confirm"), "stored"
+	if !confirms {
+		fate = "sent"
+	}
+	send := func(r *kgo.Record) (uint64, error) {
+		routingKey := key
+		if r.Key != nil && c.String("queue") == "" {
+			routingKey = string(r.Key)
+		}
+		tag, err := cl.Publish(exchange, routingKey, true, properties, r.Value)
+		if err == nil && !confirms {
+			p.confirmed(tag, true)
+		}
+		return tag, err
+	}
+	if confirms {
+		err = cl.Confirm(c.Context)
+	}
+	if err == nil {
+		err = p.run(c.Context, cl, lines, c.App.Reader, send)
+	}
+	err = errors.Join(err, base.CloseAfter(cl, err))
+	if err == nil {
+		err = p.wait(c.Context, cl, 0) // without confirms a message may have come back just before the end
+	}
+	if err != nil {
+		return fmt.Errorf("%w (%s %s)", base.AMQPError(err), words.Plural(int(p.stored), "message"), fate)
+	}
+	if note := lines.Warning(); note != "" {
+		fmt.Fprintf(c.App.ErrWriter, "balsa: %s\n", note)
+	}
+	if base.JSONOutput(c) {
+		return base.PrintJSON(c.App.Writer, map[string]any{"exchange": exchange, "messages": p.stored})
+	}
+	fmt.Fprintf(c.App.ErrWriter, "%s published\n", words.Plural(int(p.stored), "message"))
+	return nil
+}
+
+// publisher counts what became of messages.
+type publisher struct {
+	timeout time.Duration
+
+	mu       sync.Mutex // guards what follows
+	sent     int64
+	answered int64
+	stored   int64
+	failure  error         // the first
+	blocked  string        // why the broker takes no messages now
+	changed  chan struct{} // has one element after a change
+}
+
+func newPublisher(timeout time.Duration) *publisher {
+	return &publisher{timeout: timeout, changed: make(chan struct{}, 1)}
+}
+
+func (p *publisher) change(f func()) {
+	p.mu.Lock()
+	f()
+	p.mu.Unlock()
+	select {
+	case p.changed <- struct{}{}:
+	default:
+	}
+}
+
+func (p *publisher) confirmed(tag uint64, ok bool) {
+	p.change(func() {
+		p.answered++
+		if ok {
+			p.stored++
+		} else if p.failure == nil {
+			p.failure = fmt.Errorf("message %d is refused: a queue is full", tag)
+		}
+	})
+}
+
+// returned hears of a message that reached no queue. Its confirm follows.
+func (p *publisher) returned(_ string, m *client.Delivery) {
+	key := string(m.RoutingKey)
+	exchange := string(m.Exchange)
+	p.change(func() {
+		p.stored--
+		if p.failure != nil {
+			return
+		}
+		if exchange == "" {
+			p.failure = base.Errorf(base.ExitNotFound, "there is no queue %q; balsa queue declare makes it", key)
+		} else {
+			p.failure = fmt.Errorf("no queue takes messages of exchange %q with the routing key %q; balsa exchange bind binds one", exchange, key)
+		}
+	})
+}
+
+func (p *publisher) setBlocked(reason string) { p.change(func() { p.blocked = reason }) }
+
+// run sends a message for each record of the input, and waits for the confirms.
+func (p *publisher) run(ctx context.Context, cl *client.Client, from recordio.Source, in io.Reader, send func(*kgo.Record) (uint64, error)) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if err := from.Open(base.Interruptible(ctx, in)); err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	for {
+		r, line, err := from.Next()
+		if errors.Is(err, io.EOF) {
+			return p.wait(ctx, cl, 0)
+		}
+		if err != nil {
+			return errors.Join(&recordio.LineError{Line: line, Record: nil, Err: err}, p.wait(ctx, cl, 0))
+		}
+		if _, err := send(r); err != nil {
+			return err
+		}
+		p.mu.Lock()
+		p.sent++
+		p.mu.Unlock()
+		if err := p.wait(ctx, cl, base.MaxUnconfirmed); err != nil {
+			return err
+		}
+	}
+}
+
+// wait returns when at most so many messages are unconfirmed, or with the first failure.
+func (p *publisher) wait(ctx context.Context, cl *client.Client, most int64) error {
+	timer := time.NewTimer(p.timeout)
+	defer timer.Stop()
+	for {
+		p.mu.Lock()
+		open, failure, blocked := p.sent-p.answered, p.failure, p.blocked
+		p.mu.Unlock()
+		if failure != nil || open <= most {
+			return failure
+		}
+		select {
+		case <-p.changed:
+			timer.Reset(p.timeout)
+		case <-cl.Ended():
+			return cl.Err()
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-timer.C:
+			if blocked != "" {
+				return base.Errorf(base.ExitFailed, "the broker takes no messages: %s", blocked)
+			}
+			return base.Errorf(base.ExitUnreachable, "no message was confirmed for %v, and %s may be lost; balsa cluster status shows what is wrong", p.timeout, words.Plural(int(open), "message"))
+		}
+	}
+}

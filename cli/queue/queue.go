@@ -1,0 +1,154 @@
+// Package queue implements the commands for AMQP objects and messages: queue, exchange, vhost, policy, definitions,
+// publish, get and request.
+package queue
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+func Command() *cli.Command {
+	return &cli.Command{
+		Name: "queue", Usage: "manage queues: messages that each go to one consumer",
+		Subcommands: []*cli.Command{
+			queueListCommand(), queueDescribeCommand(), queueDeclareCommand(), queueDeleteCommand(), queuePurgeCommand(), queuePeekCommand(), queueCancelCommand(),
+			queueFindCommand(), queueTraceCommand(), queueRedriveCommand(),
+			queueCommitCommand(), queueRollbackCommand(),
+		},
+	}
+}
+
+func queueListCommand() *cli.Command {
+	return &cli.Command{
+		Name: "list", Aliases: []string{"ls"}, Usage: "list queues with their messages and consumers",
+		Description: "READY messages can be delivered now. DELAYED messages wait for their time, or for an earlier message with the same key. " +
+			"HELD messages were delivered and are not acknowledged yet. OLDEST is the age of the oldest\n" +
+			"message. Topics are listed with --streams: AMQP clients read them as queues of the type stream.\n\n" +
+			"Examples:\n" +
+			"  balsa queue list\n" +
+			"  balsa queue list --vhost app --streams\n" +
+			"  balsa queue list -o json | jq '.[] | select(.messages_ready > 1000) | .name'",
+		Flags: managementFlags(&cli.BoolFlag{Name: "streams", Usage: "also streams and topics"}, base.OutputFlag()),
+		Action: func(c *cli.Context) error {
+			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
+				return err
+			}
+			var all []base.QueueRow
+			if _, err := base.Manage(c, http.MethodGet, operations.APIPath("queues", c.String("vhost")), nil, &all); err != nil {
+				return base.ReplaceNotFound(err, fmt.Sprintf("there is no virtual host %s; balsa vhost list shows those that exist", c.String("vhost")))
+			}
+			queues, rows := []base.QueueRow{}, [][]string{}
+			for _, q := range all {
+				if q.Type == "stream" && !c.Bool("streams") {
+					continue
+				}
+				queues = append(queues, q)
+				rows = append(rows, []string{q.Name, q.Type, base.OptionalNumber(q.Ready), base.OptionalNumber(q.Delayed), base.OptionalNumber(q.Held), base.OptionalNumber(q.Consumers), base.AgeText(q.Oldest), q.State})
+			}
+			return base.Show(c, queues, []string{"QUEUE", "TYPE", "READY", "DELAYED", "HELD", "CONSUMERS", "OLDEST", "STATE"}, rows)
+		},
+	}
+}
+
+// bindingRow is a binding as the management API describes it.
+type bindingRow struct {
+	Source     string         `json:"source"`
+	Target     string         `json:"destination"`
+	TargetType string         `json:"destination_type"`
+	Key        string         `json:"routing_key"`
+	Arguments  map[string]any `json:"arguments"`
+	Properties string         `json:"properties_key"`
+}
+
+func queueDescribeCommand() *cli.Command {
+	return &cli.Command{
+		Name: "describe", Usage: "show a queue with its bindings, arguments, replicas and consumers", ArgsUsage: "QUEUE...",
+		Description: "Examples:\n  balsa queue describe orders\n  balsa queue describe orders -o json",
+		Flags:       managementFlags(base.OutputFlag()),
+		Action: func(c *cli.Context) error {
+			names, err := base.Arguments(c, 1, -1, "QUEUE")
+			if err != nil {
+				return err
+			}
+			type description struct {
+				base.QueueRow
+				Bindings []bindingRow `json:"bindings"`
+			}
+			var all []description
+			for _, name := range names {
+				d := description{}
+				if _, err := base.Manage(c, http.MethodGet, operations.APIPath("queues", c.String("vhost"), name), nil, &d.QueueRow); err != nil {
+					return base.ReplaceNotFound(err, base.NoQueue(c, name))
+				}
+				if _, err := base.Manage(c, http.MethodGet, operations.APIPath("queues", c.String("vhost"), name, "bindings"), nil, &d.Bindings); err != nil {
+					return err
+				}
+				all = append(all, d)
+			}
+			return base.ShowBlocks(c, all, func(w io.Writer, d description) error { return printQueue(w, &d.QueueRow, d.Bindings) })
+		},
+	}
+}
+
+// nodePrefix begins the names that the management API gives to brokers.
+const nodePrefix = "balsa@"
+
+func printQueue(w io.Writer, q *base.QueueRow, bindings []bindingRow) error {
+	brokers := strings.ReplaceAll(strings.Join(q.Members, ","), nodePrefix, "")
+	fmt.Fprintf(w, "%s  type %s, topic %s, %s, leader %s, replicas on %s\n", base.OneLine(q.Name), q.Type, q.Topic, q.State,
+		cmp.Or(strings.TrimPrefix(q.Leader, nodePrefix), "-"), brokers)
+	for _, flag := range []struct {
+		set  bool
+		text string
+	}{
+		{!q.Durable, "not durable: it goes when its broker restarts"},
+		{q.Exclusive, "exclusive: it goes with the connection that declared it"},
+		{q.AutoDelete, "auto-delete: it goes with its last consumer"},
+	} {
+		if flag.set {
+			fmt.Fprintln(w, flag.text)
+		}
+	}
+	if q.Ready != nil {
+		fmt.Fprintf(w, "messages: %s ready, %s delayed, %s held; consumers: %s; oldest message: %s\n", base.OptionalNumber(q.Ready), base.OptionalNumber(q.Delayed), base.OptionalNumber(q.Held), base.OptionalNumber(q.Consumers), base.AgeText(q.Oldest))
+	}
+	if len(q.Arguments) > 0 {
+		fmt.Fprintf(w, "arguments: %s\n", base.OneLine(argumentsText(q.Arguments)))
+	}
+	if q.Policy != nil {
+		fmt.Fprintf(w, "policy: %s\n", base.OneLine(*q.Policy))
+	}
+	if len(q.NoEffect) > 0 {
+		fmt.Fprintf(w, "no effect: %s\n", base.OneLine(strings.Join(q.NoEffect, ", ")))
+	}
+	var rows [][]string
+	for _, b := range bindings {
+		if b.Source != "" { // every queue has a binding to the default exchange
+			rows = append(rows, []string{b.Source, b.Key, argumentsText(b.Arguments)})
+		}
+	}
+	if len(rows) > 0 {
+		fmt.Fprintln(w)
+		if err := base.PrintTable(w, []string{"BOUND TO", "ROUTING KEY", "ARGUMENTS"}, rows); err != nil {
+			return err
+		}
+	}
+	rows = nil
+	for _, k := range q.Clients {
+		rows = append(rows, []string{k.Tag, k.Channel.Connection, strconv.Itoa(k.Prefetch), strconv.Itoa(k.Held)})
+	}
+	if len(rows) == 0 {
+		return nil
+	}
+	fmt.Fprintln(w)
+	return base.PrintTable(w, []string{"CONSUMER", "CONNECTION", "PREFETCH", "HELD"}, rows)
+}

@@ -1,0 +1,150 @@
+package queue
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"strconv"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/amqp/client"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/recordio"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/queue"
+)
+
+func RequestCommand() *cli.Command {
+	return &cli.Command{
+		Name: "request", Usage: "send requests to an exchange or a queue, and print the answers", ArgsUsage: "[EXCHANGE]",
+		Description: "Each line of standard input is a request. The next one is sent when the answer is there. Whoever answers publishes to the name in\n" +
+			"the property reply-to, through the default exchange.\n\n" +
+			"Examples:\n" +
+			"  echo 21 | balsa request --queue double\n" +
+			"  echo '{\"id\":7}' | balsa request prices --key eu --timeout 5s -o json\n\n" +
+			messageFormatHelp,
+		Flags: base.ClientFlags(
+			&cli.StringFlag{Name: "queue", Aliases: []string{"q"}, Usage: "send to this `QUEUE`, instead of an exchange"},
+			&cli.StringFlag{Name: "key", Aliases: []string{"k"}, Usage: "the routing `KEY` of all requests"},
+			&cli.StringSliceFlag{Name: "header", Aliases: []string{"H"}, KeepSpace: true, Usage: "`KEY=VALUE` on every request; may be given several times"},
+			&cli.StringFlag{Name: "content-type", Usage: "the `TYPE` of the requests, such as application/json"},
+			&cli.StringFlag{Name: "encoding", Usage: "`NAME` of the lines' encoding, such as windows-1252, or binary", DefaultText: "UTF-8 or UTF-16"},
+			&cli.IntFlag{Name: "max-line-bytes", Value: 16 << 20, Usage: "a longer line is an error"},
+			messageFormatFlag(), base.VHostFlag(), base.OutputFlag(),
+		),
+		Action: request,
+	}
+}
+
+func request(c *cli.Context) error {
+	exchange, key, err := publishTarget(c)
+	if err != nil {
+		return err
+	}
+	template, err := recordio.RecordTemplate(c, "")
+	if err != nil {
+		return err
+	}
+	p := wire.Properties{ContentType: c.String("content-type"), ReplyTo: queue.ReplyTo, Headers: headerTable(template.Headers)}
+	lines, err := recordio.NewLineSource(c, template)
+	if err != nil {
+		return err
+	}
+	out := bufio.NewWriter(recordio.RecordWriter(c))
+	show, err := messagePrinter(c, out)
+	if err != nil {
+		return err
+	}
+	a := &requester{exchange: exchange, key: key, properties: p, replies: make(chan reply, 1), returned: make(chan struct{}, 1)}
+	a.client, err = base.ConnectAMQP(c, client.Options{Delivered: a.delivered, Returned: func(string, *client.Delivery) { a.returned <- struct{}{} }})
+	if err != nil {
+		return err
+	}
+	err = a.run(c, lines, func(m *client.Delivery) error { return errors.Join(show(m), out.Flush()) })
+	return base.AMQPError(errors.Join(err, base.CloseAfter(a.client, err)))
+}
+
+// requester sends one request after the other.
+type requester struct {
+	client        *client.Client
+	exchange, key string
+	properties    wire.Properties
+	replies       chan reply
+	returned      chan struct{}
+}
+
+type reply struct {
+	id      string // of the request
+	message client.Delivery
+}
+
+// delivered keeps a copy of an answer. One that comes late is not wanted any more, and makes room for the next.
+func (a *requester) delivered(m *client.Delivery) {
+	p, err := wire.ReadProperties(m.Properties)
+	if err != nil {
+		return
+	}
+	copied := *m
+	for _, b := range []*[]byte{&copied.Exchange, &copied.RoutingKey, &copied.Properties, &copied.Body} {
+		*b = append([]byte(nil), *b...)
+	}
+	select {
+	case <-a.replies:
+	default:
+	}
+	a.replies <- reply{p.CorrelationID, copied}
+}
+
+func (a *requester) run(c *cli.Context, lines recordio.Source, show func(*client.Delivery) error) error {
+	if _, err := client.Call[*wire.BasicConsumeOk](c.Context, a.client, &wire.BasicConsume{Queue: queue.ReplyTo, NoAck: true}); err != nil {
+		return err
+	}
+	if err := lines.Open(base.Interruptible(c.Context, c.App.Reader)); err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	for n := 1; ; n++ {
+		r, line, err := lines.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return &recordio.LineError{Line: line, Record: nil, Err: err}
+		}
+		m, err := a.call(c.Context, strconv.Itoa(n), r.Value, c.Duration("timeout"))
+		if err != nil {
+			return err
+		}
+		if err := show(m); err != nil {
+			return err
+		}
+	}
+}
+
+// call sends a request and waits for its answer. Whoever answers gives back the correlation ID; if there is none, it is the answer to this request.
+func (a *requester) call(ctx context.Context, id string, body []byte, timeout time.Duration) (*client.Delivery, error) {
+	a.properties.CorrelationID = id
+	if _, err := a.client.Publish(a.exchange, a.key, true, a.properties.Append(nil), body); err != nil {
+		return nil, err
+	}
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+	for {
+		select {
+		case got := <-a.replies:
+			if got.id == "" || got.id == id {
+				return &got.message, nil
+			}
+		case <-a.returned:
+			return nil, base.Errorf(base.ExitNotFound, "no queue takes the request; balsa queue list and balsa exchange list show what there is")
+		case <-timer.C:
+			return nil, base.Errorf(base.ExitUnreachable, "no answer to request %s within %v; --timeout waits longer", id, timeout)
+		case <-a.client.Ended():
+			return nil, a.client.Err()
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+}

@@ -1,0 +1,209 @@
+// Package recordio turns input into records, prints records, and resolves positions to offsets. The commands for
+// topics, queues and benchmarks share it. It defines no commands.
+package recordio
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/text"
+)
+
+// Source turns an input into records.
+type Source interface {
+	// Open is called once, before next.
+	Open(in io.Reader) error
+	// Next returns a record in memory of its own and the line where it begins; io.EOF is the end.
+	Next() (r *kgo.Record, line int, err error)
+	// Warning returns a warning about the input for the end of the command, or "".
+	Warning() string
+}
+
+// NewSource returns the source that the flags describe.
+func NewSource(c *cli.Context, template kgo.Record) (Source, error) {
+	switch c.String("input") {
+	case "lines":
+		return NewLineSource(c, template)
+	case "json":
+	default:
+		return nil, base.Usagef("--input is lines or json, not %q", c.String("input"))
+	}
+	for _, flag := range []string{"key", "key-separator", "null", "encoding"} {
+		if c.IsSet(flag) {
+			return nil, base.Usagef("--%s is for lines; with --input json each record says it itself", flag)
+		}
+	}
+	return &jsonSource{template: template, spread: c.IsSet("partition"), limit: c.Int("max-line-bytes")}, nil
+}
+
+// NewLineSource returns the source that makes a record of each line.
+func NewLineSource(c *cli.Context, template kgo.Record) (Source, error) {
+	separator := unescape(c.String("key-separator"))
+	if c.IsSet("key") && separator != "" {
+		return nil, base.Usagef("--key and --key-separator cannot be together: either all lines have one key, or each begins with its own")
+	}
+	if name := c.String("encoding"); name != "" && name != text.Binary {
+		if _, err := text.Named(name); err != nil {
+			return nil, base.Usagef("--encoding: %v", err)
+		}
+	}
+	return &lineSource{
+		template: template, encoding: c.String("encoding"), separator: []byte(separator), null: c.Bool("null"), limit: c.Int("max-line-bytes"),
+	}, nil
+}
+
+var escapes = regexp.MustCompile(`\\(?:t|0|x[0-9A-Fa-f]{2})`)
+
+// unescape replaces \t, \0 and \x1f by the bytes that they stand for, which are hard to type in a shell. It keeps everything else.
+func unescape(s string) string {
+	return escapes.ReplaceAllStringFunc(s, func(e string) string {
+		switch e[1] {
+		case 't':
+			return "\t"
+		case '0':
+			return "\x00"
+		}
+		n, _ := strconv.ParseUint(e[2:], 16, 8)
+		return string([]byte{byte(n)})
+	})
+}
+
+// lineSource makes a record of each line.
+type lineSource struct {
+	template  kgo.Record
+	encoding  string
+	separator []byte
+	null      bool
+	limit     int
+
+	lines   *bufio.Reader
+	number  int
+	blank   int   // the first of the blank lines at the end so far
+	notUTF8 error // the first line that is not UTF-8
+	onlyCR  bool  // the only line holds carriage returns
+}
+
+func (s *lineSource) Open(in io.Reader) error {
+	decoded, err := text.NewReader(in, s.encoding)
+	if _, ok := errors.AsType[*text.NotUTF8](err); ok {
+		return fmt.Errorf("%w; name its encoding, as in --encoding windows-1252, or send the bytes as they are with --encoding binary", err)
+	}
+	s.lines = bufio.NewReaderSize(decoded, 256<<10)
+	return err
+}
+
+func (s *lineSource) Next() (*kgo.Record, int, error) {
+	for {
+		line, err := readLine(s.lines, s.limit)
+		if errors.Is(err, io.EOF) {
+			return nil, 0, err
+		}
+		s.number++
+		if err != nil {
+			return nil, s.number, err
+		}
+		blank := len(bytes.TrimSpace(line)) == 0
+		if blank && len(s.separator) > 0 {
+			continue // neither key nor value
+		}
+		s.inspect(line, blank)
+		r, err := s.record(line)
+		return r, s.number, err
+	}
+}
+
+// inspect collects what note warns of.
+func (s *lineSource) inspect(line []byte, blank bool) {
+	switch {
+	case !blank:
+		s.blank = 0
+	case s.blank == 0 && s.number > 1:
+		s.blank = s.number
+	}
+	s.onlyCR = s.number == 1 && bytes.IndexByte(line, '\r') >= 0
+	if s.notUTF8 == nil && s.encoding == "" && !utf8.Valid(line) {
+		s.notUTF8 = fmt.Errorf("line %d is not UTF-8", s.number)
+	}
+}
+
+func (s *lineSource) Warning() string {
+	switch {
+	case s.onlyCR:
+		return "the input is one line with carriage returns in it, and became one record; if these are its line ends: tr '\\r' '\\n'"
+	case s.blank > 0:
+		return fmt.Sprintf("the input ends in blank lines: line %d and what follows became empty records", s.blank)
+	case s.notUTF8 != nil:
+		return s.notUTF8.Error() + ", and was sent as it is; --encoding names another encoding"
+	}
+	return ""
+}
+
+func (s *lineSource) record(line []byte) (*kgo.Record, error) {
+	r := s.template
+	r.Value = line
+	if len(s.separator) > 0 {
+		key, value, ok := bytes.Cut(line, s.separator)
+		if !ok {
+			return nil, fmt.Errorf("there is no %q (--key-separator) in %q", s.separator, base.Truncate(string(line)))
+		}
+		r.Key, r.Value = key, value
+	}
+	if s.null && len(r.Value) == 0 {
+		r.Value = nil
+	}
+	return &r, nil
+}
+
+// readLine returns the next line without its end (\n or \r\n), in memory of its own; the last line needs no end.
+func readLine(in *bufio.Reader, limit int) ([]byte, error) {
+	var line []byte
+	for {
+		part, err := in.ReadSlice('\n')
+		if len(line)+len(part) > limit+2 {
+			return nil, fmt.Errorf("longer than --max-line-bytes %d", limit)
+		}
+		line = append(line, part...)
+		switch {
+		case errors.Is(err, bufio.ErrBufferFull):
+			continue
+		case errors.Is(err, io.EOF) && len(line) > 0, err == nil:
+			line = bytes.TrimSuffix(line, []byte("\n"))
+			return bytes.TrimSuffix(line, []byte("\r")), nil
+		default:
+			return nil, err
+		}
+	}
+}
+
+// LineError is an error with the line of the record that it is about.
+type LineError struct {
+	Line   int
+	Record *kgo.Record // nil if none could be made of the line
+	Err    error
+}
+
+func (e *LineError) Error() string { return fmt.Sprintf("line %d: %v", e.Line, e.Err) }
+func (e *LineError) Unwrap() error { return e.Err }
+
+// RecordTemplate returns what all records have in common.
+func RecordTemplate(c *cli.Context, topic string) (kgo.Record, error) {
+	r := kgo.Record{Topic: topic, Partition: int32(c.Int("partition"))}
+	headers, err := base.KeyValues("header", c.StringSlice("header"))
+	for _, h := range headers {
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: h[0], Value: []byte(h[1])})
+	}
+	if c.IsSet("key") {
+		r.Key = []byte(c.String("key"))
+	}
+	return r, err
+}

@@ -1,0 +1,125 @@
+package recordio
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/units"
+)
+
+// Position is a position in every partition: the value of --from or --until.
+type Position struct {
+	Kind  byte // 's'tart, 'e'nd, 'o'ffset, 'l'ast, 't'ime
+	Value int64
+}
+
+func parsePosition(s string, now time.Time) (Position, error) {
+	switch s {
+	case "start", "oldest", "beginning", "earliest":
+		return Position{Kind: 's'}, nil
+	case "end", "newest", "latest":
+		return Position{Kind: 'e'}, nil
+	}
+	when, marked := strings.CutPrefix(s, "@")
+	if n, err := strconv.ParseInt(s, 10, 64); err == nil && !marked {
+		if n < 0 {
+			return Position{'l', -n}, nil
+		}
+		return Position{'o', n}, nil
+	}
+	at, err := units.Moment(when, now)
+	if _, number := strconv.ParseFloat(s, 64); !marked && (err != nil || number == nil) { // a number is a time only behind @
+		return Position{}, fmt.Errorf("it is start, end, an offset, -N or @TIME, not %q", s)
+	}
+	return Position{'t', at.UnixMilli()}, err
+}
+
+// ReadPosition reads a flag that is a position in every partition. It prints a time on standard error as it was understood.
+func ReadPosition(c *cli.Context, flag string) (Position, error) {
+	now := time.Now()
+	at, err := parsePosition(c.String(flag), now)
+	if err != nil {
+		return at, base.Usagef("--%s: %v", flag, err)
+	}
+	if at.Kind == 't' {
+		base.EchoTime(c, flag, time.UnixMilli(at.Value), now)
+	}
+	return at, nil
+}
+
+// fetchChunk fetches up to a mebibyte of a partition. It returns the records to print, and the offset after them. If the fetch fails, that offset is at.
+func fetchChunk(ctx context.Context, cl *kgo.Client, topic kadm.TopicDetail, partition int32, at int64, committed bool) ([]*kgo.Record, int64) {
+	req, rt, rp := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
+	opts := kgo.ProcessFetchPartitionOpts{Offset: at}
+	if committed {
+		req.IsolationLevel, opts.IsolationLevel = 1, kgo.ReadCommitted()
+	}
+	rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = partition, at, 1<<20
+	rt.Topic, rt.TopicID, rt.Partitions = topic.Topic, topic.ID, []kmsg.FetchRequestTopicPartition{rp}
+	req.Topics = []kmsg.FetchRequestTopic{rt}
+	resp, err := req.RequestWith(ctx, cl.Broker(int(topic.Partitions[partition].Leader)))
+	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return nil, at
+	}
+	read, next := kgo.ProcessFetchPartition(opts, &resp.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
+	if read.Err != nil {
+		return nil, at
+	}
+	return read.Records, next
+}
+
+// NextRecordOffset returns the offset of the next record to print, or the offset up to which there is none. If the partition cannot be read, it returns at.
+func NextRecordOffset(ctx context.Context, cl *kgo.Client, topic kadm.TopicDetail, partition int32, at int64, committed bool) int64 {
+	records, next := fetchChunk(ctx, cl, topic, partition, at, committed)
+	if len(records) > 0 {
+		return records[0].Offset
+	}
+	return next
+}
+
+// nthLastOffset returns the offset of the n-th last record of a partition. Transaction markers, aborted records and compacted records have offsets too, so
+// it reads further back until it has found enough. If the partition cannot be read, it counts offsets.
+func nthLastOffset(ctx context.Context, cl *kgo.Client, p base.TopicPartition, start, end, n int64, committed bool) int64 {
+	if end-n <= start {
+		return start
+	}
+	begin := end - n
+	topics, err := kadm.NewClient(cl).ListTopics(ctx, p.Topic)
+	if err != nil {
+		return begin
+	}
+	var found []int64 // offsets of records from begin on
+	for upTo := end; ; {
+		var some []int64
+		for at := begin; at < upTo; {
+			records, next := fetchChunk(ctx, cl, topics[p.Topic], p.Partition, at, committed)
+			if next <= at {
+				return begin
+			}
+			for _, r := range records {
+				if r.Offset >= at && r.Offset < upTo && !r.Attrs.IsControl() {
+					some = append(some, r.Offset)
+				}
+			}
+			at = next
+		}
+		found = append(some, found...)
+		lacking := n - int64(len(found))
+		if lacking <= 0 {
+			return found[-lacking]
+		}
+		if begin == start {
+			return start
+		}
+		upTo, begin = begin, max(start, begin-2*max(lacking, end-begin))
+	}
+}

@@ -1,0 +1,98 @@
+package recordio
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"io"
+	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+)
+
+// RecordWriter returns the stream for records and messages. Files and pipes get their exact bytes, and a terminal gets control characters escaped.
+func RecordWriter(c *cli.Context) io.Writer {
+	if styledFormat(c) {
+		return base.Unescaped(c.App.Writer) // recordPrinter escapes the fields instead
+	}
+	return base.DataWriter(c.App.Writer)
+}
+
+// styledFormat reports whether --format itself prints control characters, such as colours. Those are the user's own.
+func styledFormat(c *cli.Context) bool {
+	format, err := kgo.NewRecordFormatter(c.String("format"))
+	if err != nil || base.JSONOutput(c) {
+		return false
+	}
+	own := format.AppendRecord(nil, &kgo.Record{})
+	return !bytes.Equal(own, base.AppendEscaped(nil, own))
+}
+
+func escapedRecord(r *kgo.Record) *kgo.Record {
+	escape := func(s string) string { return string(base.AppendEscaped(nil, []byte(s))) }
+	e := *r
+	e.Topic, e.Key, e.Value, e.Headers = escape(r.Topic), base.AppendEscaped(nil, r.Key), base.AppendEscaped(nil, r.Value), nil
+	for _, h := range r.Headers {
+		e.Headers = append(e.Headers, kgo.RecordHeader{Key: escape(h.Key), Value: base.AppendEscaped(nil, h.Value)})
+	}
+	return &e
+}
+
+// RecordPrinter prints records by --format, or with -o json one object per line.
+func RecordPrinter(c *cli.Context, out *bufio.Writer) (func(*kgo.Record) error, error) {
+	if base.JSONOutput(c) {
+		e := json.NewEncoder(out)
+		e.SetEscapeHTML(false)
+		return func(r *kgo.Record) error { return e.Encode(jsonRecord(r)) }, nil
+	}
+	format, err := kgo.NewRecordFormatter(c.String("format"))
+	if err != nil {
+		return nil, base.Usagef("--format: %v", err)
+	}
+	escapeFields := styledFormat(c) && base.IsTerminal(c.App.Writer)
+	var buf []byte
+	return func(r *kgo.Record) error {
+		if escapeFields {
+			r = escapedRecord(r)
+		}
+		buf = format.AppendRecord(buf[:0], r)
+		_, err := out.Write(buf)
+		return err
+	}, nil
+}
+
+// jsonRecord returns a record in the form that balsa produce --input json reads. Bytes that are not UTF-8 are in base64, as key_base64 and
+// value_base64. Null stays null.
+func jsonRecord(r *kgo.Record) map[string]any {
+	m := map[string]any{
+		"topic": r.Topic, "partition": r.Partition, "offset": r.Offset, "leader_epoch": r.LeaderEpoch,
+		"timestamp": r.Timestamp.UTC().Format("2006-01-02T15:04:05.000Z"),
+	}
+	PutBytes(m, "key", r.Key)
+	PutBytes(m, "value", r.Value)
+	if len(r.Headers) > 0 {
+		headers := make([]map[string]any, 0, len(r.Headers))
+		for _, h := range r.Headers {
+			own := map[string]any{}
+			PutBytes(own, "key", []byte(h.Key))
+			PutBytes(own, "value", h.Value)
+			headers = append(headers, own)
+		}
+		m["headers"] = headers
+	}
+	return m
+}
+
+func PutBytes(m map[string]any, name string, b []byte) {
+	switch {
+	case b == nil:
+		m[name] = nil
+	case utf8.Valid(b):
+		m[name] = string(b)
+	default:
+		m[name+"_base64"] = b
+	}
+}

@@ -1,0 +1,44 @@
+package recordio
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// A partition without a leader is named as such, and not as a part of a request.
+func TestListedSaysThatALeaderIsMissing(t *testing.T) {
+	_, err := CheckOffsets(nil, &kadm.ShardErrors{Name: "ListOffsets", Errs: []kadm.ShardError{{Err: kerr.LeaderNotAvailable}}})
+	if !errors.Is(err, kerr.LeaderNotAvailable) || err.Error() != "a partition has no leader now: balsa partition list --unhealthy shows which (LEADER_NOT_AVAILABLE)" {
+		t.Error(err)
+	}
+}
+
+func TestParseFrom(t *testing.T) {
+	now := time.Date(2024, 5, 1, 12, 0, 0, 0, time.UTC)
+	for s, want := range map[string]Position{
+		"start": {'s', 0}, "end": {'e', 0}, "0": {'o', 0}, "42": {'o', 42}, "-3": {'l', 3},
+		"@1714564800000": {'t', 1714564800000}, "@1714564800": {'t', 1714564800000}, "2h": {'t', now.Add(-2 * time.Hour).UnixMilli()}, "@-15m": {'t', now.Add(-15 * time.Minute).UnixMilli()},
+		"@2024-05-01T12:00:00Z": {'t', now.UnixMilli()}, "@2024-05-01": {'t', now.Add(-12 * time.Hour).UnixMilli()},
+	} {
+		if got, err := parsePosition(s, now); err != nil || got != want {
+			t.Errorf("%s: got %v, %v; want %v", s, got, err, want)
+		}
+	}
+	for _, s := range []string{"", "@", "@tomorrow", "1.5", "middle"} {
+		if got, err := parsePosition(s, now); err == nil {
+			t.Errorf("%q was taken as %v", s, got)
+		}
+	}
+}
+
+func TestJSONRecord(t *testing.T) {
+	r := jsonRecord(&kgo.Record{Value: []byte{0xff, 0x00}, Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("v")}}})
+	if r["key"] != nil || r["value_base64"] == nil || r["headers"] == nil {
+		t.Fatalf("%v", r)
+	}
+}

@@ -1,0 +1,372 @@
+package records
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os/signal"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/recordio"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+// consumeAsMember runs balsa consume --group. It commits records after it has printed them. Without --follow it stops when nothing is
+// left to print in the partitions of this member.
+func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.ReadRange, opts []kgo.Opt, show func(*kgo.Record) error, out *bufio.Writer) error {
+	from := wanted.From
+	if c.String("group") == "" {
+		return base.Usagef("--group is empty: it wants the name of a group")
+	}
+	if len(c.IntSlice("partition")) > 0 {
+		return base.Usagef("--partition and --group cannot be together: the group assigns the partitions")
+	}
+	lives := newTopicTracker(c)
+	topics, err := topicsOfMember(c, names, &lives)
+	if err != nil {
+		return err
+	}
+	own, err := GroupOptions(c.String("group"), c.String("group-protocol"), topics, from)
+	if err != nil {
+		return err
+	}
+	if c.IsSet("from") {
+		_ = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error { // only for the note: joining reports what is wrong
+			_, err := unreadTopics(ctx, c, adm, c.String("group"), topics)
+			return err
+		})
+	}
+	defer handleClosedOutput(c)()
+	cl, err := base.Connect(c, append(opts, own...)...)
+	if err != nil {
+		return err
+	}
+	defer leaveGroup(c, cl)
+	if c.Bool("follow") {
+		go followMember(c, cl, topics, &lives)
+	}
+	remaining := int64(-1)
+	if c.IsSet("count") {
+		remaining = c.Int64("count")
+	}
+	var idle time.Duration                    // how long no record came although there are some
+	looked := map[base.TopicPartition]int64{} // no record before this offset is left to print
+	for {
+		asked := time.Now()
+		records, err := pollMember(c, cl, c.String("group"))
+		if err != nil {
+			return err
+		}
+		var printed []*kgo.Record
+		for _, r := range records {
+			if remaining == 0 {
+				break
+			}
+			if !r.Attrs.IsControl() && wanted.Selects(r) {
+				if err := show(r); err != nil {
+					return quietPipe(err)
+				}
+				remaining--
+			}
+			printed = append(printed, r)
+		}
+		if err := out.Flush(); err != nil {
+			return quietPipe(err)
+		}
+		if err := commitPrinted(c, cl, printed); err != nil {
+			return err
+		}
+		switch {
+		case c.Context.Err() != nil && c.Bool("follow"):
+			return nil
+		case c.Context.Err() != nil:
+			return context.Cause(c.Context)
+		case remaining == 0:
+			return nil
+		case len(records) > 0:
+			idle = 0
+		case !c.Bool("follow"):
+			settled, left, err := RemainingRecords(c, cl, topics, from, looked)
+			if err != nil || (settled && left == "") {
+				return err
+			}
+			if idle += min(time.Since(asked), 2*recordio.PollTime); !settled { // no record can come while it joins
+				idle = 0
+			}
+			if idle > c.Duration("timeout") {
+				return base.Errorf(base.ExitUnreachable, "nothing came for %v, and the end was not reached: %s", c.Duration("timeout"), left)
+			}
+		}
+		cl.AllowRebalance()
+	}
+}
+
+// unreadTopics returns the topics in which a group has no offsets. If --from was given, it says that the flag does not apply to the others.
+func unreadTopics(ctx context.Context, c *cli.Context, adm operations.Client, group string, topics []string) (unread []string, err error) {
+	offsets, err := operations.CommittedOffsets(ctx, adm, group)
+	if err != nil && !operations.NotFound(err) {
+		return nil, err
+	}
+	table := operations.TableOf(offsets)
+	var read []string
+	for _, topic := range topics {
+		if len(table[topic]) == 0 {
+			unread = append(unread, topic)
+		} else {
+			read = append(read, topic)
+		}
+	}
+	if len(read) > 0 && c.IsSet("from") {
+		fmt.Fprintf(c.App.ErrWriter, "balsa: group %s continues at its offsets in %s, whatever --from says; balsa group reset-offsets moves them\n",
+			words.Name(group), base.ShortList(read))
+	}
+	return unread, nil
+}
+
+// pollMember returns after pollTime at the latest, so that the caller notices the end of a topic.
+func pollMember(c *cli.Context, cl *kgo.Client, group string) ([]*kgo.Record, error) {
+	ctx, cancel := context.WithTimeout(c.Context, recordio.PollTime)
+	defer cancel()
+	fetches := cl.PollFetches(ctx)
+	for _, e := range fetches.Errors() {
+		if errors.Is(e.Err, context.DeadlineExceeded) || errors.Is(e.Err, context.Canceled) || kerr.IsRetriable(e.Err) {
+			continue
+		}
+		return nil, operations.GroupError(group, e.Err, "")
+	}
+	return fetches.Records(), nil
+}
+
+// commitPrinted commits records, also after the command was interrupted.
+func commitPrinted(c *cli.Context, cl *kgo.Client, records []*kgo.Record) error {
+	if len(records) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))
+	defer cancel()
+	err := cl.CommitRecords(ctx, records...)
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, kerr.RebalanceInProgress), errors.Is(err, kerr.IllegalGeneration), errors.Is(err, kerr.UnknownMemberID),
+		errors.Is(err, kerr.StaleMemberEpoch):
+		// Another member gets the partitions and reads from the last commit, so some records are printed twice.
+		fmt.Fprintf(c.App.ErrWriter, "balsa: the group was rebalanced before a commit: %v\n", err)
+		return nil
+	}
+	return operations.GroupError(c.String("group"), err, "")
+}
+
+// RemainingRecords looks for records that are still to be printed. settled is false until the member has its partitions. left names the first
+// partition that has some; it is "" if none has. After the last commit there may be only records of aborted transactions, which do not count.
+func RemainingRecords(c *cli.Context, cl *kgo.Client, names []string, from recordio.Position, looked map[base.TopicPartition]int64) (settled bool, left string, err error) {
+	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
+	defer cancel()
+	adm := operations.NewClient(cl)
+	s, err := operations.DescribeGroup(ctx, adm, c.String("group"))
+	if err != nil || s.State != "Stable" {
+		return false, "", ignoreNotFound(err) // the member still joins
+	}
+	id, _ := cl.GroupMetadata()
+	i := slices.IndexFunc(s.Members, func(m operations.GroupMember) bool { return m.Member == id })
+	if i < 0 {
+		return false, "", nil
+	}
+	own := s.Members[i].Partitions
+	if len(own) == 0 {
+		return true, "", nil
+	}
+	committed, err := adm.FetchOffsets(ctx, c.String("group"))
+	if err != nil {
+		return true, "", err
+	}
+	topics, err := adm.ListTopics(ctx, names...)
+	if err != nil {
+		return true, "", err
+	}
+	whole := recordio.ReadRange{Topics: names, From: recordio.Position{Kind: 's'}, Committed: c.Bool("read-committed")}
+	plan, err := recordio.PlanRead(ctx, cl, whole)
+	if kerr.IsRetriable(err) { // a leader is being elected
+		return true, err.Error(), nil
+	}
+	if err != nil {
+		return true, "", err
+	}
+	fresh := plan // begins where a group without offsets does
+	if from.Kind != 's' {
+		whole.From = from
+		if fresh, err = recordio.PlanRead(ctx, cl, whole); kerr.IsRetriable(err) {
+			return true, err.Error(), nil
+		} else if err != nil {
+			return true, "", err
+		}
+	}
+	for topic, parts := range own {
+		for _, p := range parts {
+			part := base.TopicPartition{Topic: topic, Partition: p}
+			end, some := plan.Ends[part]
+			at, begins := fresh.Next[part]
+			if o, ok := committed.Lookup(topic, p); ok && o.At >= 0 {
+				at, begins = max(o.At, plan.Next[part]), true
+			}
+			if !some || !begins {
+				continue
+			}
+			for at = max(at, looked[part]); at < end; looked[part] = at {
+				next := recordio.NextRecordOffset(ctx, cl, topics[topic], p, at, c.Bool("read-committed"))
+				if next <= at {
+					return true, fmt.Sprintf("%s before offset %d", part, end), nil
+				}
+				at = next
+			}
+		}
+	}
+	return true, "", nil
+}
+
+// topicsOfMember returns the topics to subscribe to. They must exist.
+func topicsOfMember(c *cli.Context, names *base.TopicSelector, lives *topicTracker) (topics []string, err error) {
+	err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		if topics, err = names.Resolve(ctx, adm.Kafka); err != nil {
+			return err
+		}
+		details, err := adm.ListTopics(ctx, topics...)
+		if err != nil {
+			return err
+		}
+		for _, d := range details.Sorted() {
+			if d.Err != nil {
+				return operations.BrokerError(d.Topic, d.Err, "")
+			}
+			lives.recreated(d)
+		}
+		return nil
+	})
+	return topics, err
+}
+
+// followMember subscribes again to a topic that was deleted and created again, because the client would wait for the old one for ever.
+func followMember(c *cli.Context, cl *kgo.Client, topics []string, lives *topicTracker) {
+	for {
+		ctx, cancel := context.WithTimeout(c.Context, refreshInterval)
+		details, _ := kadm.NewClient(cl).ListTopics(ctx, topics...)
+		cancel()
+		for _, t := range details {
+			if lives.recreated(t) {
+				cl.PurgeTopicsFromConsuming(t.Topic)
+				cl.AddConsumeTopics(t.Topic)
+			}
+		}
+		select {
+		case <-c.Context.Done():
+			return
+		case <-time.After(refreshInterval):
+		}
+	}
+}
+
+func ignoreNotFound(err error) error {
+	if base.ExitCode(err) == base.ExitNotFound {
+		return nil
+	}
+	return err
+}
+
+// GroupOptions returns the options with which balsa consume joins a group.
+func GroupOptions(group, protocol string, topics []string, from recordio.Position) ([]kgo.Opt, error) {
+	opts := []kgo.Opt{
+		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topics...), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
+	}
+	switch from.Kind {
+	case 's':
+		opts = append(opts, kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	case 'e':
+		opts = append(opts, kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
+	case 't':
+		opts = append(opts, kgo.ConsumeResetOffset(kgo.NewOffset().AfterMilli(from.Value)))
+	default:
+		return nil, base.Usagef("--from with --group is where a group without offsets begins: start, end or @TIME")
+	}
+	switch protocol {
+	case "classic":
+		opts = append(opts, kgo.Balancers(kgo.CooperativeStickyBalancer(), kgo.RangeBalancer()))
+	case "consumer":
+		opts = append(opts, kgo.ServerSideBalancer(), kgo.Balancers(kgo.StickyBalancer())) // the broker's uniform assignor
+	default:
+		return nil, base.Usagef("--group-protocol is classic or consumer, not %q", protocol)
+	}
+	return opts, nil
+}
+
+const (
+	// joinWait is how long a member that goes waits for its client, which waits for a join under way.
+	joinWait = time.Second
+	// leaveTimeout bounds what is done for the group when the coordinator does not answer.
+	leaveTimeout = 5 * time.Second
+)
+
+// leaveGroup ends a membership and closes the client. The group would otherwise wait for the member's session to end, and its partitions
+// would rest. What was printed is committed by then.
+func leaveGroup(c *cli.Context, cl *kgo.Client) {
+	cl.AllowRebalance()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), joinWait)
+	err := cl.LeaveGroupContext(ctx)
+	cancel()
+	if errors.Is(err, context.DeadlineExceeded) {
+		// A join lasts until all members have joined, or until their sessions have ended. It ends at once when the member is put out.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), leaveTimeout)
+		id, epoch := cl.GroupMetadata()
+		if m := (operations.GroupMember{Member: id, Epoch: &epoch, Classic: c.String("group-protocol") == "classic"}); id != "" {
+			_ = removeMember(ctx, operations.NewClient(cl), c.String("group"), m)
+		}
+		cancel()
+	}
+	closeWithTimeout(cl)
+}
+
+// closeWithTimeout closes a client, and waits for that no longer than leaveTimeout.
+func closeWithTimeout(cl *kgo.Client) {
+	closed := make(chan struct{})
+	go func() {
+		cl.Close()
+		close(closed)
+	}()
+	select {
+	case <-closed:
+	case <-time.After(leaveTimeout):
+	}
+}
+
+// handleClosedOutput lets a command end by itself when its pipe or terminal is closed, so that it can leave the group. The result puts the
+// signals back.
+func handleClosedOutput(c *cli.Context) func() {
+	stop := func() {}
+	if !signal.Ignored(syscall.SIGHUP) { // it is under nohup
+		c.Context, stop = signal.NotifyContext(c.Context, syscall.SIGHUP)
+	}
+	signal.Ignore(syscall.SIGPIPE) // the write fails instead
+	return func() {
+		signal.Reset(syscall.SIGPIPE)
+		stop()
+	}
+}
+
+// quietPipe gives a write into a closed pipe the exit code that the signal would have given, and no message: head has what it wants.
+func quietPipe(err error) error {
+	if errors.Is(err, syscall.EPIPE) {
+		return base.Errorf(ExitPipeClosed, "")
+	}
+	return err
+}
+
+const ExitPipeClosed = 128 + int(syscall.SIGPIPE)

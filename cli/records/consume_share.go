@@ -1,0 +1,194 @@
+package records
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/recordio"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+// maxShareRecords is how many records balsa consume --share-group acquires with one fetch, at most.
+const maxShareRecords = 500
+
+// consumeShared runs balsa consume --share-group. It accepts records after it has printed them. Without --follow it stops when the group has
+// settled all records of the topics.
+func consumeShared(c *cli.Context, names *base.TopicSelector, from recordio.Position, show func(*kgo.Record) error, out *bufio.Writer) error {
+	group := c.String("share-group")
+	if group == "" {
+		return base.Usagef("--share-group is empty: it wants the name of a group")
+	}
+	for _, flag := range []string{"group", "partition", "until", "key", "grep", "read-committed"} {
+		if c.IsSet(flag) {
+			return base.Usagef("--%s and --share-group cannot be together: the group and its settings decide which records come", flag)
+		}
+	}
+	lives := newTopicTracker(c)
+	topics, err := topicsOfMember(c, names, &lives)
+	if err != nil {
+		return err
+	}
+	if err := beginShareGroup(c, group, topics, from); err != nil {
+		return err
+	}
+	remaining := int64(-1)
+	opts := []kgo.Opt{
+		kgo.ShareGroup(group), kgo.ConsumeTopics(topics...), kgo.FetchMaxWait(500 * time.Millisecond),
+		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
+			for _, r := range results {
+				if r.Err != nil {
+					fmt.Fprintf(c.App.ErrWriter, "balsa: %s:%d: some records may come again: %v\n", r.Topic, r.Partition, r.Err)
+				}
+			}
+		}),
+	}
+	if c.IsSet("count") { // records that are acquired and not printed count as failed deliveries
+		remaining = c.Int64("count")
+		opts = append(opts, kgo.ShareMaxRecords(int32(min(remaining, maxShareRecords))), kgo.ShareMaxRecordsStrict())
+	}
+	defer handleClosedOutput(c)()
+	cl, err := base.Connect(c, opts...)
+	if err != nil {
+		return err
+	}
+	defer closeWithTimeout(cl)
+	for last := time.Now(); ; {
+		records, err := pollMember(c, cl, group)
+		if errors.Is(err, kerr.InvalidRequest) { // the client drops the broker's words
+			return fmt.Errorf("group %s cannot read these topics. A share group reads no internal topic, and that of a queue only without a filter, "+
+				"after `balsa config set --group %[1]s balsa.queue=TOPIC` (INVALID_REQUEST)", group)
+		}
+		if err != nil {
+			return err
+		}
+		if remaining >= 0 && int64(len(records)) > remaining {
+			cl.MarkAcks(kgo.AckRelease, records[remaining:]...)
+			records = records[:remaining]
+		}
+		if err := printShared(c, cl, records, show, out); err != nil {
+			return err
+		}
+		remaining -= int64(len(records))
+		switch {
+		case c.Context.Err() != nil && !c.Bool("follow"):
+			return context.Cause(c.Context)
+		case c.Context.Err() != nil || remaining == 0:
+			return nil
+		case len(records) > 0:
+			last = time.Now()
+		case !c.Bool("follow"):
+			left, err := unsettledPartition(c, cl, group, topics)
+			if err != nil || left == "" {
+				return err
+			}
+			if time.Since(last) > c.Duration("timeout") {
+				return base.Errorf(base.ExitUnreachable, "nothing came for %v, and %s is not settled: other members may hold its records", c.Duration("timeout"), left)
+			}
+		}
+	}
+}
+
+// printShared prints records and accepts them, also after the command was interrupted. If printing fails, it releases them.
+func printShared(c *cli.Context, cl *kgo.Client, records []*kgo.Record, show func(*kgo.Record) error, out *bufio.Writer) error {
+	var err error
+	for _, r := range records {
+		if err == nil {
+			err = show(r)
+		}
+	}
+	if err == nil {
+		err = out.Flush()
+	}
+	if err != nil {
+		cl.MarkAcks(kgo.AckRelease)
+		return quietPipe(err)
+	}
+	cl.MarkAcks(kgo.AckAccept)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))
+	defer cancel()
+	return cl.FlushAcks(ctx)
+}
+
+// beginShareGroup makes a share group begin at --from in the topics that it has not read yet.
+func beginShareGroup(c *cli.Context, group string, topics []string, from recordio.Position) error {
+	flag := map[byte]string{'s': "to-start", 'e': "to-end", 't': "to-time"}[from.Kind]
+	if flag == "" {
+		return base.Usagef("--from with --share-group is where a new group begins: start, end or @TIME")
+	}
+	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		s, err := operations.DescribeGroup(ctx, adm, group)
+		if err == nil && s.Type != operations.TypeShare {
+			return fmt.Errorf("group %s is a consumer group: read it with --group", group)
+		}
+		if err != nil && !operations.NotFound(err) {
+			return err
+		}
+		unread, err := unreadTopics(ctx, c, adm, group, topics)
+		if err != nil || len(unread) == 0 {
+			return err
+		}
+		if s != nil && len(s.Members) > 0 {
+			warnShareStart(c, s, unread)
+			return nil
+		}
+		wanted := operations.WantedTopics{}
+		for _, t := range unread {
+			wanted[t] = nil
+		}
+		moves, err := operations.PlanReset(ctx, adm, group, operations.ResetTarget{Flag: flag, Number: from.Value, Share: true}, wanted)
+		if err == nil {
+			err = operations.ExecuteReset(ctx, adm, group, moves)
+		}
+		// Another member has begun it meanwhile. Or a topic is that of a queue, in which a group has no offsets.
+		if errors.Is(err, kerr.NonEmptyGroup) || errors.Is(err, kerr.InvalidRequest) {
+			return nil
+		}
+		if s != nil && operations.Refused(err) { // a member needs fewer permissions than a reset does
+			fmt.Fprintf(c.App.ErrWriter, "balsa: --from does not apply: %v\n", err)
+			return nil
+		}
+		return err
+	})
+}
+
+// warnShareStart says that --from cannot apply to topics which are new to an active share group.
+func warnShareStart(c *cli.Context, s *operations.GroupState, unread []string) {
+	// A topic that a member already reads has no offsets if it stores a queue.
+	unread = slices.DeleteFunc(unread, func(topic string) bool {
+		return slices.ContainsFunc(s.Members, func(m operations.GroupMember) bool { return len(m.Partitions[topic]) > 0 })
+	})
+	if len(unread) > 0 {
+		fmt.Fprintf(c.App.ErrWriter, "balsa: --from does not apply, because group %s has members. In %s it begins where its setting share.auto.offset.reset says, "+
+			"by default at the end. To read earlier records, stop the members and use balsa group reset-offsets\n", base.OneLine(s.Group), base.ShortList(unread))
+	}
+}
+
+// unsettledPartition names a topic or partition in which the group has records left; it is "" if there is none.
+func unsettledPartition(c *cli.Context, cl *kgo.Client, group string, topics []string) (string, error) {
+	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
+	defer cancel()
+	lag, err := operations.LagOf(ctx, operations.NewClient(cl), &operations.GroupState{Group: group, Type: operations.TypeShare})
+	if err != nil {
+		return "", err
+	}
+	for _, t := range topics {
+		if !slices.ContainsFunc(lag.Partitions, func(p operations.PartitionLag) bool { return p.Topic == t }) {
+			return t, nil // the member still joins
+		}
+	}
+	for _, p := range lag.Partitions {
+		if slices.Contains(topics, p.Topic) && (p.Lag == nil || *p.Lag > 0) {
+			return fmt.Sprintf("%s:%d", p.Topic, p.Partition), nil
+		}
+	}
+	return "", nil
+}

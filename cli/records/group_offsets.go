@@ -1,0 +1,237 @@
+package records
+
+import (
+	"context"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+func groupResetCommand() *cli.Command {
+	return &cli.Command{
+		Name: "reset-offsets", Usage: "move a group's offsets: to a time, an offset, those of another group or of a file", ArgsUsage: "GROUP",
+		Description: "Shows what would be done; --execute does it. The group must have no members. Without --topic all topics are moved in which it\n" +
+			"has offsets, or those that the other group or the file has. Offsets that lie before the start or behind the end of a partition become\n" +
+			"its start or end.\n\n" +
+			"A file is what balsa group export-offsets writes: JSON, or lines of TOPIC,PARTITION,OFFSET as a spreadsheet saves them.\n\n" +
+			"Examples:\n" +
+			"  balsa group reset-offsets billing --to-start\n" +
+			"  balsa group reset-offsets billing --to-time 2h --topic orders --execute      what came in the last two hours again\n" +
+			"  balsa group reset-offsets billing --to-time 2024-05-01T12:00:00Z --execute\n" +
+			"  balsa group reset-offsets billing --to-offset 4711 --topic orders:3 --execute\n" +
+			"  balsa group reset-offsets billing --shift -100 --execute                     a hundred records again\n" +
+			"  balsa group reset-offsets billing-2 --to-group billing --execute             copies the offsets of billing\n" +
+			"  balsa group reset-offsets billing --to-file offsets.csv --execute",
+		Flags: base.ClientFlags(
+			&cli.BoolFlag{Name: "to-start", Usage: "to the first record"},
+			&cli.BoolFlag{Name: "to-end", Usage: "behind the last record"},
+			&cli.Int64Flag{Name: "to-offset", Usage: "to `OFFSET`"},
+			&cli.StringFlag{Name: "to-time", Usage: "to the first record at or after `TIME` (2h ago, RFC 3339 or Unix time)"},
+			&cli.Int64Flag{Name: "shift", Usage: "by `N` records; negative: back"},
+			&cli.StringFlag{Name: "to-group", Usage: "to where `GROUP` is"},
+			&cli.StringFlag{Name: "to-file", Aliases: []string{"from-file"}, Usage: "to the offsets in `FILE`; - is standard input"},
+			&cli.StringSliceFlag{Name: "topic", Aliases: []string{"t"}, Usage: "only `TOPIC[:PARTITION,...]`; may be given several times"},
+			&cli.BoolFlag{Name: "share", Usage: "a group that does not exist becomes a share group"},
+			&cli.BoolFlag{Name: "execute", Usage: "do it"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "only say what would be done (the default)"},
+			base.OutputFlag(),
+		),
+		Action: groupReset,
+	}
+}
+
+// resetTargets are the flags that say where the offsets go.
+var resetTargets = []string{"to-start", "to-end", "to-offset", "to-time", "shift", "to-group", "to-file"}
+
+func groupReset(c *cli.Context) error {
+	args, err := base.Arguments(c, 1, 1, "GROUP")
+	if err != nil {
+		return err
+	}
+	group := args[0]
+	target, err := readResetTarget(c, group)
+	if err != nil {
+		return err
+	}
+	if c.Bool("execute") && c.Bool("dry-run") {
+		return base.Usagef("--execute and --dry-run cannot be together")
+	}
+	wanted, err := selectedPartitions(c)
+	if err != nil {
+		return err
+	}
+	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		if target.Flag == "to-group" {
+			offsets, err := operations.CommittedOffsets(ctx, adm, c.String("to-group"))
+			if err != nil {
+				return err
+			}
+			if len(offsets) == 0 {
+				return base.Errorf(base.ExitNotFound, "group %s has no offsets", c.String("to-group"))
+			}
+			target.Exact = operations.TableOf(offsets)
+		}
+		moves, err := operations.PlanReset(ctx, adm, group, target, wanted)
+		if err != nil {
+			return err
+		}
+		if c.Bool("execute") {
+			if err := operations.ExecuteReset(ctx, adm, group, moves); err != nil {
+				return err
+			}
+		}
+		return printReset(c, group, moves)
+	})
+}
+
+func printReset(c *cli.Context, group string, moves []operations.OffsetMove) error {
+	result := struct {
+		Group    string                  `json:"group"`
+		Executed bool                    `json:"executed"`
+		Offsets  []operations.OffsetMove `json:"offsets"`
+	}{group, c.Bool("execute"), moves}
+	var rows [][]string
+	for _, m := range moves {
+		rows = append(rows, []string{m.Topic, strconv.Itoa(int(m.Partition)), base.OptionalNumber(m.From), strconv.FormatInt(m.To, 10)})
+	}
+	if err := base.Show(c, result, []string{"TOPIC", "PARTITION", "FROM", "TO"}, rows); err != nil {
+		return err
+	}
+	if !c.Bool("execute") && !base.JSONOutput(c) {
+		fmt.Fprintln(c.App.Writer, "Nothing was changed; --execute does it.")
+	}
+	return nil
+}
+
+// readResetTarget reads the flag that says where to, and the file that it may name.
+func readResetTarget(c *cli.Context, group string) (operations.ResetTarget, error) {
+	t := operations.ResetTarget{Share: c.Bool("share")}
+	for _, name := range resetTargets {
+		if !c.IsSet(name) {
+			continue
+		}
+		if t.Flag != "" {
+			return t, base.Usagef("--%s and --%s cannot be together", t.Flag, name)
+		}
+		t.Flag = name
+	}
+	switch t.Flag {
+	case "":
+		return t, base.Usagef("say where to: --%s", strings.Join(resetTargets, ", --"))
+	case "to-offset", "shift":
+		t.Number = c.Int64(t.Flag)
+	case "to-time":
+		at, err := base.ReadTime(c, t.Flag, c.String(t.Flag))
+		if err != nil {
+			return t, err
+		}
+		t.Number = at.UnixMilli()
+	case "to-group":
+		if c.String("to-group") == "" {
+			return t, base.Usagef("--to-group is empty: it wants the name of a group")
+		}
+	case "to-file":
+		offsets, err := readOffsetFile(c, c.String("to-file"), group)
+		if err != nil {
+			return t, err
+		}
+		t.Exact = operations.TableOf(offsets)
+	}
+	return t, nil
+}
+
+func selectedPartitions(c *cli.Context) (operations.WantedTopics, error) {
+	w := operations.WantedTopics{}
+	for _, s := range c.StringSlice("topic") {
+		name, parts, ok := strings.Cut(s, ":")
+		if name == "" {
+			return nil, base.Usagef("--topic is TOPIC or TOPIC:PARTITION,..., not %q", s)
+		}
+		if !ok {
+			w[name] = []int32{}
+			continue
+		}
+		if had, all := w[name]; all && len(had) == 0 {
+			continue
+		}
+		for p := range strings.SplitSeq(parts, ",") {
+			n, err := strconv.ParseInt(p, 10, 32)
+			if err != nil || n < 0 {
+				return nil, base.Usagef("--topic is TOPIC or TOPIC:PARTITION,..., not %q", s)
+			}
+			w[name] = append(w[name], int32(n))
+		}
+	}
+	return w, nil
+}
+
+func groupExportCommand() *cli.Command {
+	return &cli.Command{
+		Name: "export-offsets", Usage: "print groups' offsets for reset-offsets --to-file", ArgsUsage: "GROUP...",
+		Description: "Prints a line TOPIC,PARTITION,OFFSET for each partition, as kafka-consumer-groups.sh does; of several groups the group stands\n" +
+			"before them.\n\n" +
+			"Examples:\n" +
+			"  balsa group export-offsets billing > offsets.csv\n" +
+			"  balsa group export-offsets billing -o json > offsets.json\n" +
+			"  balsa group reset-offsets billing --to-file offsets.csv --execute",
+		Flags: base.ClientFlags(&cli.StringFlag{
+			Name: "output", Aliases: []string{"o"}, Value: "csv", Usage: "`FORMAT` of the output: csv or json",
+			Action: func(_ *cli.Context, v string) error {
+				if v != "csv" && v != "json" {
+					return base.Usagef("--output is csv or json, not %q", v)
+				}
+				return nil
+			},
+		}),
+		Action: groupExport,
+	}
+}
+
+func groupExport(c *cli.Context) error {
+	groups, err := base.Arguments(c, 1, -1, "GROUP")
+	if err != nil {
+		return err
+	}
+	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		committed, failed := operations.CommittedByGroup(ctx, adm, groups...)
+		rows, failures := []fileOffset{}, []error(nil)
+		for _, name := range groups {
+			if err := failed[name]; err != nil {
+				failures = append(failures, err)
+				continue
+			}
+			if len(committed[name]) == 0 {
+				failures = append(failures, base.Errorf(base.ExitNotFound, "group %s has no offsets", name))
+			}
+			for _, o := range committed[name] {
+				row := fileOffset{Topic: o.Topic, Partition: o.Partition, Offset: o.At, Metadata: o.Metadata}
+				if len(groups) > 1 {
+					row.Group = name
+				}
+				rows = append(rows, row)
+			}
+		}
+		if base.JSONOutput(c) {
+			return errors.Join(append(failures, base.PrintJSON(c.App.Writer, rows))...)
+		}
+		w := csv.NewWriter(base.DataWriter(c.App.Writer))
+		for _, r := range rows {
+			line := []string{r.Topic, strconv.Itoa(int(r.Partition)), strconv.FormatInt(r.Offset, 10)}
+			if r.Group != "" {
+				line = append([]string{r.Group}, line...)
+			}
+			if err := w.Write(line); err != nil {
+				return err
+			}
+		}
+		w.Flush()
+		return errors.Join(append(failures, w.Error())...)
+	})
+}

@@ -1,0 +1,223 @@
+package records
+
+import (
+	"bytes"
+	"encoding/csv"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/text"
+)
+
+// fileOffset is a line of a file of offsets, or an object of a JSON file.
+type fileOffset struct {
+	Group     string `json:"group,omitempty"` // "": the file is about one group
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"`
+	Metadata  string `json:"metadata,omitempty"` // what the group committed with the offset
+
+	location string // in the file
+}
+
+// readOffsetFile reads the offsets of a group. If the file has several groups, only the lines of this one count.
+func readOffsetFile(c *cli.Context, name, group string) ([]kadm.Offset, error) {
+	fail := func(err error) ([]kadm.Offset, error) {
+		return nil, base.Usagef("--to-file %s: %v", name, err)
+	}
+	var b []byte
+	var err error
+	if name == "-" {
+		b, err = io.ReadAll(base.Interruptible(c.Context, c.App.Reader))
+	} else {
+		b, err = os.ReadFile(name)
+	}
+	if err != nil {
+		return fail(err)
+	}
+	if b, err = text.Document(b); err != nil {
+		return fail(err)
+	}
+	rows, err := parseOffsets(b)
+	if err != nil {
+		return fail(err)
+	}
+	var offsets []kadm.Offset
+	groups := map[string]bool{}
+	seen := map[string]string{}
+	for _, r := range rows {
+		groups[r.Group] = true
+		if r.Group != "" && r.Group != group {
+			continue
+		}
+		key := fmt.Sprintf("%s:%d", r.Topic, r.Partition)
+		if first, twice := seen[key]; twice {
+			return fail(fmt.Errorf("%s: %s is there already: %s", r.location, key, first))
+		}
+		seen[key] = r.location
+		offsets = append(offsets, kadm.Offset{Topic: r.Topic, Partition: r.Partition, At: r.Offset, Metadata: r.Metadata})
+	}
+	if len(offsets) == 0 && len(rows) > 0 {
+		return fail(fmt.Errorf("there are no offsets of group %s, only of %s", group, strings.Join(base.SortedKeys(groups), ", ")))
+	}
+	if len(offsets) == 0 {
+		return fail(errors.New("there are no offsets"))
+	}
+	return offsets, nil
+}
+
+// parseOffsets reads JSON if the text begins like it, and else columns.
+func parseOffsets(b []byte) ([]fileOffset, error) {
+	if begin := bytes.TrimSpace(b); len(begin) > 0 && (begin[0] == '[' || begin[0] == '{') {
+		return parseJSONOffsets(b)
+	}
+	return parseColumns(b)
+}
+
+// parseJSONOffsets reads a list of objects with topic, partition and offset. The list may stand alone, or in an object as "offsets" or, as
+// Kafka's tools write it, as "partitions".
+func parseJSONOffsets(b []byte) ([]fileOffset, error) {
+	var list []json.RawMessage
+	var object struct {
+		Offsets    []json.RawMessage `json:"offsets"`
+		Partitions []json.RawMessage `json:"partitions"`
+	}
+	var err error
+	if bytes.TrimSpace(b)[0] == '[' {
+		err = json.Unmarshal(b, &list)
+	} else {
+		err = json.Unmarshal(b, &object)
+		list = slices.Concat(object.Offsets, object.Partitions)
+	}
+	if err != nil {
+		return nil, base.WithLocation(b, err)
+	}
+	var rows []fileOffset
+	at := 0
+	for _, entry := range list {
+		at += bytes.Index(b[at:], entry)
+		var o struct {
+			fileOffset
+			Topic     *string `json:"topic"`
+			Partition *int32  `json:"partition"`
+			Offset    *int64  `json:"offset"`
+		}
+		err := json.Unmarshal(entry, &o)
+		if kind, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+			kind.Offset += int64(at)
+		}
+		switch {
+		case err != nil:
+			return nil, base.WithLocation(b, err)
+		case o.Topic == nil || *o.Topic == "":
+			return nil, fmt.Errorf("%s: topic is missing", base.Location(b, at))
+		case o.Partition == nil || *o.Partition < 0:
+			return nil, fmt.Errorf("%s: partition is missing", base.Location(b, at))
+		case o.Offset == nil || *o.Offset < 0:
+			return nil, fmt.Errorf("%s: offset is missing", base.Location(b, at))
+		}
+		rows = append(rows, fileOffset{o.Group, *o.Topic, *o.Partition, *o.Offset, o.Metadata, base.Location(b, at)})
+		at += len(entry)
+	}
+	return rows, nil
+}
+
+// parseColumns reads lines of TOPIC PARTITION OFFSET, with the group before them if the file is about several. A comma, semicolon, tab or
+// blanks stand between. A first line may name the columns, in any order.
+func parseColumns(b []byte) ([]fileOffset, error) {
+	first := ""
+	for line := range strings.Lines(string(b)) {
+		if first = strings.TrimSpace(line); first != "" {
+			break
+		}
+	}
+	r := csv.NewReader(bytes.NewReader(b))
+	r.FieldsPerRecord, r.TrimLeadingSpace, r.Comma = -1, true, ' '
+	for _, separator := range "\t;," {
+		if strings.ContainsRune(first, separator) {
+			r.Comma = separator
+		}
+	}
+	var rows []fileOffset
+	var columns []string
+	for {
+		fields, err := r.Read()
+		if errors.Is(err, io.EOF) {
+			return rows, nil
+		}
+		if wrong, ok := errors.AsType[*csv.ParseError](err); ok {
+			return nil, fmt.Errorf("line %d, column %d: %w", wrong.Line, wrong.Column, wrong.Err)
+		}
+		if err != nil {
+			return nil, err
+		}
+		for i := range fields {
+			fields[i] = strings.TrimSpace(fields[i])
+		}
+		if !slices.ContainsFunc(fields, func(f string) bool { return f != "" }) || strings.HasPrefix(fields[0], "sep=") {
+			continue // a blank line of a spreadsheet, or its word for the separator
+		}
+		if columns == nil {
+			names := make([]string, len(fields))
+			for i, f := range fields {
+				names[i] = strings.ToLower(f)
+			}
+			if slices.Contains(names, "topic") && slices.Contains(names, "partition") && slices.Contains(names, "offset") {
+				columns = names
+				continue
+			}
+			columns = []string{"topic", "partition", "offset"}
+			if len(fields) > 3 && fields[3] != "" {
+				columns = slices.Insert(columns, 0, "group")
+			}
+		}
+		row, err := parseRow(r, columns, fields)
+		if err != nil {
+			return nil, err
+		}
+		rows = append(rows, row)
+	}
+}
+
+func parseRow(r *csv.Reader, columns, fields []string) (fileOffset, error) {
+	place := func(field int) string {
+		line, column := r.FieldPos(field)
+		return fmt.Sprintf("line %d, column %d", line, column)
+	}
+	row := fileOffset{location: place(0)}
+	for i, name := range columns {
+		if i >= len(fields) {
+			if name != "topic" && name != "partition" && name != "offset" {
+				continue
+			}
+			return row, fmt.Errorf("%s: %s is missing: a line is %s", row.location, name, strings.Join(columns, ","))
+		}
+		var err error
+		switch name {
+		case "group":
+			row.Group = fields[i]
+		case "topic":
+			row.Topic = fields[i]
+		case "partition":
+			var n int64
+			n, err = strconv.ParseInt(fields[i], 10, 32)
+			row.Partition = int32(n)
+		case "offset":
+			row.Offset, err = strconv.ParseInt(fields[i], 10, 64)
+		}
+		if err != nil || row.Partition < 0 || row.Offset < 0 || (name == "topic" && row.Topic == "") {
+			return row, fmt.Errorf("%s: %q is not a valid %s", place(i), fields[i], name)
+		}
+	}
+	return row, nil
+}

@@ -1,0 +1,222 @@
+package records
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/recordio"
+	"github.com/balsa-broker/balsa/internal/words"
+)
+
+// sender sends records and tracks the result of each. The client's Flush does not do that: it ignores records that the client refuses before it buffers
+// them.
+type sender struct {
+	client  *kgo.Client
+	timeout time.Duration // without any acknowledgement, while records wait for one
+
+	mu      sync.Mutex // guards what follows
+	waiting int
+	records int64 // acknowledged
+	bytes   int64
+	changed time.Time // when a record was acknowledged, or the first one began to wait
+	failure error     // the first
+}
+
+func newSender(cl *kgo.Client, timeout time.Duration) *sender {
+	return &sender{client: cl, timeout: timeout}
+}
+
+func (s *sender) acknowledged() (records, bytes int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.records, s.bytes
+}
+
+// run sends every record and waits for the acknowledgements. It stops at the first failure, or when no acknowledgement came for the timeout.
+func (s *sender) run(ctx context.Context, from recordio.Source, in io.Reader) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go s.watch(ctx, cancel)
+	var open sync.WaitGroup
+	readErr := from.Open(base.Interruptible(ctx, in))
+	for readErr == nil && ctx.Err() == nil {
+		r, line, err := from.Next()
+		if err != nil {
+			if readErr = err; !errors.Is(err, io.EOF) {
+				readErr = &recordio.LineError{Line: line, Record: nil, Err: err}
+			}
+			break
+		}
+		s.begin()
+		open.Add(1)
+		s.client.Produce(toPartition(ctx, r), r, func(r *kgo.Record, err error) {
+			defer open.Done()
+			if err := s.end(r, line, err); err != nil {
+				cancel(err)
+			}
+		})
+	}
+	all := make(chan struct{})
+	go func() { open.Wait(); close(all) }()
+	select {
+	case <-all:
+	case <-ctx.Done():
+	}
+	s.mu.Lock()
+	failure := s.failure
+	s.mu.Unlock()
+	switch {
+	case failure != nil:
+		return failure
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case errors.Is(readErr, io.EOF):
+		return nil
+	}
+	return readErr
+}
+
+func (s *sender) begin() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.waiting == 0 {
+		s.changed = time.Now()
+	}
+	s.waiting++
+}
+
+// end stores the result of a record. It returns the failure if it is the first.
+func (s *sender) end(r *kgo.Record, line int, err error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.waiting--
+	switch {
+	case err == nil:
+		s.records++
+		s.bytes += int64(len(r.Key) + len(r.Value))
+		s.changed = time.Now()
+	case s.failure == nil && !errors.Is(err, context.Canceled):
+		s.failure = &recordio.LineError{Line: line, Record: r, Err: err}
+		return s.failure
+	}
+	return nil
+}
+
+// watch cancels the run when no acknowledgement came for the timeout.
+func (s *sender) watch(ctx context.Context, cancel context.CancelCauseFunc) {
+	tick := time.NewTicker(max(min(s.timeout/10, time.Second), time.Millisecond))
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		s.mu.Lock()
+		silent := s.waiting > 0 && time.Since(s.changed) > s.timeout
+		waiting := s.waiting
+		s.mu.Unlock()
+		if silent {
+			cancel(&ackTimeoutError{s.timeout, waiting})
+			return
+		}
+	}
+}
+
+// ackTimeoutError means that no acknowledgement came in time. The records may have been written nevertheless.
+type ackTimeoutError struct {
+	timeout time.Duration
+	waiting int
+}
+
+func (e *ackTimeoutError) Error() string {
+	return fmt.Sprintf("no record was acknowledged for %v, and %s may be lost", e.timeout, words.Plural(e.waiting, "record"))
+}
+func (e *ackTimeoutError) Unwrap() error { return kgo.ErrRecordTimeout }
+
+// progress prints the progress every second on a terminal, after the first two seconds. The returned function stops it.
+func (s *sender) progress(c *cli.Context) func() {
+	if !base.IsTerminal(c.App.ErrWriter) {
+		return func() {}
+	}
+	done, stopped := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(stopped)
+		start, tick := time.Now(), time.NewTicker(time.Second)
+		defer tick.Stop()
+		shown := false
+		for {
+			select {
+			case <-tick.C:
+				if elapsed := time.Since(start); elapsed >= 2*time.Second {
+					n, bytes := s.acknowledged()
+					fmt.Fprintf(base.Unescaped(c.App.ErrWriter), "\r%d records, %s, %.0f records/s   ", n, words.Bytes(bytes), float64(n)/elapsed.Seconds())
+					shown = true
+				}
+			case <-done:
+				if shown {
+					fmt.Fprintf(base.Unescaped(c.App.ErrWriter), "\r%s\r", strings.Repeat(" ", 60))
+				}
+				return
+			}
+		}
+	}()
+	return func() { close(done); <-stopped }
+}
+
+// partitionKey is the key of a record's context under which toPartition keeps the partition.
+type partitionKey struct{}
+
+// toPartition returns the context with which a record is produced to the partition that it names. A record that names none (-1) goes where its
+// key says. The record itself cannot carry the choice to the partitioner, because the client writes its own choice into Record.Partition.
+func toPartition(ctx context.Context, r *kgo.Record) context.Context {
+	if r.Partition < 0 {
+		return ctx
+	}
+	return context.WithValue(ctx, partitionKey{}, r.Partition)
+}
+
+// explicitPartitioner sends records where toPartition says.
+type explicitPartitioner struct{ byKey kgo.Partitioner }
+
+func newExplicitPartitioner() kgo.Partitioner {
+	return explicitPartitioner{kgo.StickyKeyPartitioner(nil)}
+}
+
+func (p explicitPartitioner) ForTopic(topic string) kgo.TopicPartitioner {
+	return &explicitTopicPartitioner{p.byKey.ForTopic(topic)}
+}
+
+type explicitTopicPartitioner struct{ kgo.TopicPartitioner }
+
+func requestedPartition(r *kgo.Record) (partition int32, ok bool) {
+	partition, ok = r.Context.Value(partitionKey{}).(int32)
+	return partition, ok
+}
+
+func (p *explicitTopicPartitioner) RequiresConsistency(r *kgo.Record) bool {
+	_, ok := requestedPartition(r)
+	return ok || p.TopicPartitioner.RequiresConsistency(r)
+}
+
+func (p *explicitTopicPartitioner) Partition(r *kgo.Record, n int) int {
+	if to, ok := requestedPartition(r); ok {
+		return int(to) // the client refuses one that the topic lacks
+	}
+	return p.TopicPartitioner.Partition(r, n)
+}
+
+func (p *explicitTopicPartitioner) OnNewBatch() {
+	if next, ok := p.TopicPartitioner.(kgo.TopicPartitionerOnNewBatch); ok {
+		next.OnNewBatch()
+	}
+}

@@ -1,0 +1,269 @@
+package records
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+func TxnCommand() *cli.Command {
+	return &cli.Command{
+		Name: "txn", Usage: "list, describe and abort transactions, find those that hang",
+		Subcommands: []*cli.Command{txnListCommand(), txnDescribeCommand(), txnAbortCommand(), txnFindHangingCommand()},
+	}
+}
+
+func txnListCommand() *cli.Command {
+	return &cli.Command{
+		Name: "list", Aliases: []string{"ls"}, Usage: "list transactional ids and the state of their transactions",
+		Description: "Examples:\n" +
+			"  balsa txn list\n" +
+			"  balsa txn list --state Ongoing -o json",
+		Flags: base.ClientFlags(
+			&cli.StringSliceFlag{Name: "state", Usage: "only in this `STATE` (Empty, Ongoing, PrepareCommit, CompleteAbort, ...); may be given several times"},
+			base.OutputFlag(),
+		),
+		Action: func(c *cli.Context) error {
+			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
+				return err
+			}
+			return base.WithKadm(c, func(ctx context.Context, adm *kadm.Client) error {
+				listed, err := adm.ListTransactions(ctx, nil, c.StringSlice("state"))
+				type row struct {
+					ID          string `json:"transactional_id"`
+					State       string `json:"state"`
+					Producer    int64  `json:"producer_id"`
+					Coordinator int32  `json:"coordinator"`
+				}
+				rows, table := []row{}, [][]string(nil)
+				for _, t := range listed.Sorted() {
+					rows = append(rows, row{t.TxnID, t.State, t.ProducerID, t.Coordinator})
+					table = append(table, []string{t.TxnID, t.State, strconv.FormatInt(t.ProducerID, 10), strconv.Itoa(int(t.Coordinator))})
+				}
+				return errors.Join(base.Show(c, rows, []string{"TRANSACTIONAL ID", "STATE", "PRODUCER", "COORDINATOR"}, table), err)
+			})
+		},
+	}
+}
+
+// describedTxn is a transaction as txn describe prints it.
+type describedTxn struct {
+	ID          string   `json:"transactional_id"`
+	State       string   `json:"state"`
+	Producer    int64    `json:"producer_id"`
+	Epoch       int16    `json:"producer_epoch"`
+	TimeoutMs   int32    `json:"timeout_ms"`
+	Started     string   `json:"started,omitempty"` // RFC 3339
+	Coordinator int32    `json:"coordinator"`
+	Partitions  []string `json:"partitions"`
+}
+
+func txnDescribeCommand() *cli.Command {
+	return &cli.Command{
+		Name: "describe", Usage: "show transactions: producer, timeout, start and partitions", ArgsUsage: "TRANSACTIONAL-ID...",
+		Description: "Examples:\n" +
+			"  balsa txn describe billing-1\n" +
+			"  balsa txn describe billing-1 -o json | jq '.[0].partitions'",
+		Flags: base.ClientFlags(base.OutputFlag()),
+		Action: func(c *cli.Context) error {
+			ids, err := base.Arguments(c, 1, -1, "TRANSACTIONAL-ID")
+			if err != nil {
+				return err
+			}
+			return base.WithKadm(c, func(ctx context.Context, adm *kadm.Client) error {
+				described, err := adm.DescribeTransactions(ctx, ids...)
+				if err != nil && len(described) == 0 {
+					return err
+				}
+				all, failures := []describedTxn{}, []error(nil)
+				for _, id := range ids {
+					t, ok := described[id]
+					if !ok || t.Err != nil {
+						failures = append(failures, txnError(id, t.Err))
+						continue
+					}
+					d := describedTxn{
+						ID: id, State: t.State, Producer: t.ProducerID, Epoch: t.ProducerEpoch, TimeoutMs: t.TimeoutMillis, Coordinator: t.Coordinator,
+						Partitions: partitionNames(t.Topics),
+					}
+					if t.StartTimestamp >= 0 {
+						d.Started = time.UnixMilli(t.StartTimestamp).UTC().Format(time.RFC3339)
+					}
+					all = append(all, d)
+				}
+				return errors.Join(append(failures, base.ShowBlocks(c, all, printTxn))...)
+			})
+		},
+	}
+}
+
+func printTxn(w io.Writer, d describedTxn) error {
+	_, err := fmt.Fprintf(w, "transaction %s  %s  producer %d, epoch %d  timeout %s  coordinator %d\n", base.OneLine(d.ID), d.State, d.Producer, d.Epoch,
+		time.Duration(d.TimeoutMs)*time.Millisecond, d.Coordinator)
+	if d.Started != "" {
+		fmt.Fprintf(w, "started %s\n", d.Started)
+	}
+	if len(d.Partitions) > 0 {
+		fmt.Fprintf(w, "partitions %s\n", strings.Join(d.Partitions, " "))
+	}
+	return err
+}
+
+func partitionNames(set kadm.TopicsSet) []string {
+	names := []string{}
+	for _, t := range base.SortedKeys(set) {
+		for _, p := range base.SortedKeys(set[t]) {
+			names = append(names, fmt.Sprintf("%s:%d", t, p))
+		}
+	}
+	return names
+}
+
+func txnError(id string, err error) error {
+	if err == nil || errors.Is(err, kerr.TransactionalIDNotFound) {
+		return base.Errorf(base.ExitNotFound, "there is no transactional id %s", id)
+	}
+	return operations.BrokerError("transaction "+id, err, "")
+}
+
+func txnAbortCommand() *cli.Command {
+	return &cli.Command{
+		Name: "abort", Usage: "abort a transaction", ArgsUsage: "[TRANSACTIONAL-ID]",
+		Description: "By its transactional id the open transaction is aborted and its producer fenced: it gets an error with its next request.\n" +
+			"A transaction that hangs, of which no coordinator knows any more, is aborted in one partition by its producer's id, as\n" +
+			"txn find-hanging prints it.\n\n" +
+			"Examples:\n" +
+			"  balsa txn abort billing-1\n" +
+			"  balsa txn abort --partition orders:3 --producer 4711",
+		Flags: base.ClientFlags(
+			&cli.StringFlag{Name: "partition", Aliases: []string{"p"}, Usage: "`TOPIC:PARTITION` in which a transaction hangs"},
+			&cli.Int64Flag{Name: "producer", Value: -1, DefaultText: "none", Usage: "the `ID` of its producer"},
+			base.OutputFlag(),
+		),
+		Action: txnAbort,
+	}
+}
+
+func txnAbort(c *cli.Context) error {
+	args, err := base.Arguments(c, 0, 1, "TRANSACTIONAL-ID")
+	if err != nil {
+		return err
+	}
+	byID := len(args) == 1
+	inPartition := c.IsSet("partition") || c.IsSet("producer")
+	if byID == inPartition || (!byID && (!c.IsSet("partition") || c.Int64("producer") < 0)) {
+		return base.Usagef("txn abort wants a TRANSACTIONAL-ID, or --partition and --producer")
+	}
+	result := struct {
+		ID        string `json:"transactional_id,omitempty"`
+		Partition string `json:"partition,omitempty"`
+		Producer  int64  `json:"producer_id"`
+		Status    string `json:"status"`
+	}{Status: "aborted"}
+	err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		if byID {
+			result.ID = args[0]
+			result.Producer, result.Status, err = abortByID(ctx, adm, args[0])
+			return err
+		}
+		topic, part, err := operations.TopicPartition(c.String("partition"))
+		if err != nil || part < 0 {
+			return base.Usagef("--partition is TOPIC:PARTITION, not %q", c.String("partition"))
+		}
+		result.Partition, result.Producer = c.String("partition"), c.Int64("producer")
+		return abortHanging(ctx, adm, topic, part, c.Int64("producer"))
+	})
+	if err != nil {
+		return err
+	}
+	return base.ShowText(c, result, func(w io.Writer) error {
+		if byID {
+			_, err = fmt.Fprintf(w, "%s: %s, producer %d is fenced\n", result.ID, result.Status, result.Producer)
+		} else {
+			_, err = fmt.Fprintf(w, "%s: the transaction of producer %d is aborted\n", result.Partition, result.Producer)
+		}
+		return err
+	})
+}
+
+// abortByID asks the coordinator for a new epoch of a transactional id. That aborts an open transaction and fences its producer.
+func abortByID(ctx context.Context, adm operations.Client, id string) (producer int64, status string, err error) {
+	described, err := adm.DescribeTransactions(ctx, id)
+	if err != nil && len(described) == 0 {
+		return 0, "", err
+	}
+	t, ok := described[id]
+	if !ok || t.Err != nil {
+		return 0, "", txnError(id, t.Err)
+	}
+	switch {
+	case t.State == "PrepareCommit": // decided; its markers are being written
+		status = "committed"
+	case t.State == "Ongoing", strings.HasPrefix(t.State, "Prepare"):
+		status = "aborted"
+	default:
+		status = "no transaction was open"
+	}
+	req := kmsg.NewPtrInitProducerIDRequest()
+	req.TransactionalID, req.TransactionTimeoutMillis = &id, max(t.TimeoutMillis, 1)
+	req.ProducerID, req.ProducerEpoch = -1, -1
+	for wait := 10 * time.Millisecond; ; wait = min(2*wait, time.Second) {
+		resp, err := req.RequestWith(ctx, adm.Kafka)
+		if err != nil {
+			return 0, "", err
+		}
+		err = kerr.ErrorForCode(resp.ErrorCode)
+		if err == nil {
+			return resp.ProducerID, status, nil
+		}
+		if !errors.Is(err, kerr.ConcurrentTransactions) && !kerr.IsRetriable(err) {
+			return 0, "", txnError(id, err)
+		}
+		// The transaction is ending. Its producer may have committed it just before.
+		now, err := adm.DescribeTransactions(ctx, id)
+		if err == nil && status == "aborted" && strings.HasSuffix(now[id].State, "Commit") {
+			status = "committed"
+		}
+		select {
+		case <-ctx.Done():
+			return 0, "", ctx.Err()
+		case <-time.After(wait):
+		}
+	}
+}
+
+// abortHanging writes an abort marker into one partition, with the epochs that the partition knows.
+func abortHanging(ctx context.Context, adm operations.Client, topic string, part int32, producer int64) error {
+	name := fmt.Sprintf("%s:%d", topic, part)
+	p, err := openTransactions(ctx, adm, kadm.TopicsSet{topic: {part: {}}})
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(p, func(d kadm.DescribedProducer) bool { return d.ProducerID == producer })
+	if i < 0 {
+		return base.Errorf(base.ExitNotFound, "producer %d has no open transaction in %s", producer, name)
+	}
+	answers, err := adm.WriteTxnMarkers(ctx, kadm.TxnMarkers{
+		ProducerID: producer, ProducerEpoch: p[i].ProducerEpoch, CoordinatorEpoch: max(p[i].CoordinatorEpoch, 0), Topics: kadm.TopicsSet{topic: {part: {}}},
+	})
+	if err != nil {
+		return err
+	}
+	if a := answers[producer].Topics[topic].Partitions[part]; a.Err != nil {
+		return operations.BrokerError(name, a.Err, "")
+	}
+	return nil
+}

@@ -1,0 +1,308 @@
+package serve
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/server"
+)
+
+// maxDevNodes keeps the ports of dev's brokers apart: Kafka from 9092, cluster and gossip in pairs from 9192, HTTP
+// from 9644.
+const maxDevNodes = 9
+
+func DevCommand() *cli.Command {
+	return &cli.Command{
+		Name: "dev", Usage: "run a cluster in one process, to try things out",
+		Description: "Kafka on 127.0.0.1:9092, 9093, ...; HTTP on 9644, 9645, ... One process is one fate: for data that must live, run\n" +
+			"balsa serve on several machines.\n\n" +
+			"Examples:\n" +
+			"  balsa dev\n" +
+			"  balsa dev --secure       with certificates, a user and configurations for clients in DIR/secure\n" +
+			"  balsa dev --nodes 5 --data-dir /tmp/five --set num.partitions=6",
+		Flags: append([]cli.Flag{
+			&cli.IntFlag{Name: "nodes", Aliases: []string{"n"}, Value: 3, Usage: fmt.Sprintf("`N` brokers, 1 to %d", maxDevNodes)},
+			&cli.StringFlag{Name: "data-dir", Value: "./balsa-dev", Usage: "`DIR` for the data of all brokers"},
+			&cli.BoolFlag{Name: "secure", Usage: "encrypt everything, ask clients for a login and check their rights"},
+			&cli.StringFlag{Name: "log-level", Value: "warn", Usage: "debug, info, warn or error"},
+			&cli.StringFlag{Name: "memory-limit", Usage: "`SIZE` that all brokers together stay under", DefaultText: words.Bytes(server.MemoryLimit) + " each"},
+		}, configFlags()...),
+		Action: dev,
+	}
+}
+
+func dev(c *cli.Context) error {
+	if _, err := base.Arguments(c, 0, 0, ""); err != nil {
+		return err
+	}
+	n := c.Int("nodes")
+	if n < 1 || n > maxDevNodes {
+		return base.Usagef("--nodes is 1 to %d, not %d", maxDevNodes, n)
+	}
+	secured := ""
+	if c.Bool("secure") {
+		var err error
+		if secured, err = secureDev(c.String("data-dir"), n); err != nil {
+			return err
+		}
+	}
+	all := make([]server.Options, n)
+	for i := range all {
+		s, err := devSettings(c, secured, i, n)
+		if err != nil {
+			return err
+		}
+		all[i] = s
+	}
+	if err := prepareProcess(c, all[0].Logger, n); err != nil {
+		return err
+	}
+	brokers := make([]*server.Server, 0, n)
+	stop := func() error {
+		errs := make(chan error, len(brokers))
+		var stopping sync.WaitGroup
+		for _, r := range brokers {
+			stopping.Go(func() { errs <- r.Stop() })
+		}
+		stopping.Wait()
+		close(errs)
+		for err := range errs {
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	failed := make(chan error, n)
+	for _, s := range all {
+		r, err := server.Start(c.Context, s)
+		if err != nil {
+			_ = stop()
+			return err
+		}
+		brokers = append(brokers, r)
+		go func() {
+			select {
+			case err := <-r.Failed():
+				failed <- err
+			case <-r.Done():
+			}
+		}()
+	}
+	ready := make(chan struct{})
+	go func() {
+		defer close(ready)
+		for _, r := range brokers {
+			_ = r.WaitReady(c.Context) // its error comes through failed
+		}
+	}()
+	select {
+	case <-ready:
+	case err := <-failed:
+		_ = stop()
+		return err
+	case <-c.Context.Done():
+		return stop()
+	}
+	var adminProblem error
+	if secured != "" {
+		adminProblem = EnsureDevAdmin(c.Context, secured, all[0].Config.DataDir())
+	}
+	printDevReady(c.App.Writer, all, c.String("data-dir"), secured)
+	if adminProblem != nil && c.Context.Err() == nil {
+		fmt.Fprintf(c.App.ErrWriter, "\nbalsa: warning: %v\n", adminProblem)
+	}
+	select {
+	case <-c.Context.Done():
+		if !c.IsSet("log-level") {
+			silenceWarnings(all)
+		}
+		return stop()
+	case err := <-failed:
+		_ = stop()
+		return err
+	}
+}
+
+// silenceWarnings keeps warnings out of the log while all brokers stop: each would tell that it misses the others.
+func silenceWarnings(all []server.Options) {
+	for _, o := range all {
+		loglevel.Of(o.Logger).Set(loglevel.Root, "ERROR")
+	}
+}
+
+// printDevReady says where the brokers are. secured is the folder with the files for clients, or empty.
+func printDevReady(w io.Writer, all []server.Options, dir, secured string) {
+	var kafka []string
+	console := "" // that of the first broker
+	for _, o := range all {
+		kafka = append(kafka, clientAddress(o.Config))
+		console = cmp.Or(console, consoleText(o.Config, o.Config.HTTPListen()))
+	}
+	fmt.Fprintf(w, "%s is ready: %s at %s, data in %s%s\n", nameAndVersion(), words.Plural(len(all), "broker"), strings.Join(kafka, ","), dir, console)
+	if secured != "" {
+		printClientFiles(w, secured, all[0].Config.HTTPListen())
+	}
+	if !base.IsTerminal(w) {
+		return
+	}
+	program := base.ProgramName()
+	if secured != "" {
+		fmt.Fprintf(w, "\n  export BALSA_CLIENT_CONFIG=%s", filepath.Join(secured, ClientProperties))
+	}
+	fmt.Fprintf(w, "\n  %s cluster status\n", program)
+	fmt.Fprintf(w, "  %s topic create orders --partitions 6\n", program)
+	fmt.Fprintf(w, "  %s bench produce --create --delete\n", program)
+	fmt.Fprintln(w, "\nCtrl-C stops them.")
+}
+
+// devSettings are those of the i-th of n brokers. secured is the folder of their certificates, or empty.
+func devSettings(c *cli.Context, secured string, i, n int) (server.Options, error) {
+	static, err := staticSettings(c)
+	if err != nil {
+		return server.Options{}, err
+	}
+	at := func(base, step int) string { return "127.0.0.1:" + strconv.Itoa(base+step*i) }
+	static["node.id"] = strconv.Itoa(i + 1)
+	static["log.dirs"] = filepath.Join(c.String("data-dir"), "broker-"+strconv.Itoa(i+1))
+	static["listeners"] = defaultListener + "://" + at(9092, 1)
+	static["balsa.cluster.listen"] = at(9192, 2)
+	static["balsa.gossip.listen"] = at(9193, 2)
+	static["balsa.http.listen"] = at(9644, 1)
+	if i > 0 { // the first has the default port, if nobody else has it
+		static["balsa.amqp.listen"] = ""
+	}
+	static["balsa.bootstrap.expect"] = strconv.Itoa(n)
+	static["balsa.log.level"] = c.String("log-level")
+	var others []string
+	for j := range n {
+		if j != i {
+			others = append(others, "127.0.0.1:"+strconv.Itoa(9193+2*j))
+		}
+	}
+	static["balsa.join"] = strings.Join(others, ",")
+	if secured != "" {
+		static["listeners"] = SecureListener + "://" + at(9092, 1)
+		if i == 0 && !portIsFree(secureAMQP) {
+			static["balsa.amqp.listen"] = ""
+		}
+		if err := ApplySecureDefaults(secured, static); err != nil {
+			return server.Options{}, err
+		}
+	}
+	b, err := config.NewBroker(static)
+	if err != nil {
+		return server.Options{}, base.Usagef("%v", err)
+	}
+	o := serverOptions(b)
+	o.Logger, o.Tail = server.NewLogger(b, c.App.ErrWriter)
+	return o, nil
+}
+
+// secureDev makes the certificates, the user and the configurations of clients for the brokers of dev, and returns their folder. The authority and the
+// user of an earlier run stay.
+func secureDev(dataDir string, brokers int) (string, error) {
+	dir := filepath.Join(dataDir, "secure")
+	w := certRequest{hosts: []string{"localhost"}, days: certificateDays, force: true}
+	for i := range brokers {
+		w.brokers = append(w.brokers, "127.0.0.1:"+strconv.Itoa(9092+i))
+	}
+	_, err := w.create(dir)
+	return dir, err
+}
+
+// printClientFiles names the configurations to copy, and says how a browser gets in. http is the address of an HTTP port.
+func printClientFiles(w io.Writer, dir, http string) {
+	fmt.Fprintf(w, "\nConnections are encrypted, and clients log in. Configurations for the user %s, to copy:\n", firstUser)
+	for _, t := range clientTemplates {
+		fmt.Fprintf(w, "  %-*s  %s\n", len(dir)+len("/client-librdkafka.conf"), filepath.Join(dir, t.name), t.about)
+	}
+	fmt.Fprintf(w, "\nThe console and the manual are at https://%s/. The password of %s is in %s.\n", http, firstUser, filepath.Join(dir, adminPasswordFile))
+}
+
+// portIsFree says whether nobody listens on an address.
+func portIsFree(address string) bool {
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		return false
+	}
+	_ = l.Close()
+	return true
+}
+
+// adminPasswordFile is the file with the first user's password, in the directory of certificates.
+const adminPasswordFile = "admin.password"
+
+// EnsureDevAdmin makes the client configurations in the directory secured work. Brokers create the first user only in a cluster that has never had a
+// user, so it is missing if one was created while the cluster ran without --secure. An existing user's password is never replaced: the error then says
+// how to do that. dataDir is the data directory of a running broker.
+func EnsureDevAdmin(ctx context.Context, secured, dataDir string) error {
+	ctx, cancel := context.WithTimeout(ctx, operations.AnswerTime)
+	defer cancel()
+	passwordFile := filepath.Join(secured, adminPasswordFile)
+	creation := createDevAdmin(ctx, passwordFile, dataDir)
+	a, err := base.NewConnector(base.ConnectorOptions{Config: filepath.Join(secured, ClientProperties)})
+	if err != nil {
+		return err
+	}
+	cl, err := a.Dial(ctx, operations.AnswerTime)
+	switch {
+	case err == nil:
+		cl.Close()
+		return nil
+	case creation != nil:
+		return fmt.Errorf("the user %s cannot be created: %w", firstUser, creation)
+	case base.ExitCode(err) != base.ExitRefused:
+		return err
+	}
+	complete := func(command string) string { return base.ProgramName() + " " + command }
+	return fmt.Errorf("the user %s exists with a password other than that in %s, so the client configurations there do not work. To set that password, run:\n  %s",
+		firstUser, passwordFile, words.Command(complete, "user password", []string{firstUser}, "--local", "--data-dir", dataDir, "--password-file", passwordFile))
+}
+
+// createDevAdmin creates the first user through a broker's local socket, unless the user exists.
+func createDevAdmin(ctx context.Context, passwordFile, dataDir string) error {
+	socket, err := base.FindSocket(dataDir)
+	if err != nil {
+		return err
+	}
+	cl, err := base.DialLocal(ctx, socket, operations.AnswerTime)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	adm := kadm.NewClient(cl)
+	users, err := adm.DescribeUserSCRAMs(ctx, firstUser)
+	if err != nil {
+		return err
+	}
+	if err := users[firstUser].Err; !errors.Is(err, kerr.ResourceNotFound) {
+		return err
+	}
+	password, err := os.ReadFile(passwordFile)
+	if err != nil {
+		return err
+	}
+	return base.AlterUsers(ctx, adm, nil, []kadm.UpsertSCRAM{{
+		User: firstUser, Mechanism: kadm.ScramMechanism(meta.ScramSHA256), Iterations: meta.MinIterations, Password: strings.TrimRight(string(password), "\r\n"),
+	}})
+}

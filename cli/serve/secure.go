@@ -1,0 +1,125 @@
+package serve
+
+import (
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/config"
+)
+
+// SecureListener is the name, and so the protocol, of listeners of a secured broker that have no other name.
+const SecureListener = "SASL_SSL"
+
+// secureAMQP is where AMQP clients expect TLS.
+const secureAMQP = "127.0.0.1:5671"
+
+func secureFlag() cli.Flag {
+	return &cli.StringFlag{
+		Name: "secure", EnvVars: []string{"BALSA_SECURE"}, Usage: "encrypt everything, ask clients for a login and check their rights, with the files of `balsa cert create` in `DIR`; " +
+			"for a new cluster. Other settings win",
+	}
+}
+
+// ApplySecureDefaults puts the settings of a secured broker under those that are there, so that each of them can be another.
+func ApplySecureDefaults(dir string, static map[string]string) error {
+	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+		return base.Usagef("--secure %s: there is no such folder; balsa cert create %s --hosts HOST makes it", dir, dir)
+	}
+	in := func(name string) string { return filepath.Join(dir, name) }
+	for _, s := range [][2]string{
+		{"listeners", SecureListener + "://127.0.0.1:9092"},
+		{"balsa.amqp.listen", SecureListener + "://" + secureAMQP},
+		{"balsa.http.security", "login"},
+		{"balsa.cluster.security", "require"},
+		{"balsa.gossip.keys.location", in("gossip.keys")},
+		{"balsa.first.users.location", in("users")},
+		{"ssl.truststore.location", in("ca.crt")},
+		{"authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"},
+		{"super.users", "User:" + firstUser},
+	} {
+		if _, set := static[s[0]]; !set {
+			static[s[0]] = s[1]
+		}
+	}
+	secureNames(static)
+	if static["ssl.keystore.location"] != "" || static["balsa.ssl.certificate.location"] != "" {
+		return nil
+	}
+	own, err := ownCertificate(dir, static)
+	static["ssl.keystore.location"] = own
+	return err
+}
+
+// secureNames gives a protocol to listeners whose name says none, such as EXTERNAL. They would be plain text otherwise.
+func secureNames(static map[string]string) {
+	protocols := config.SplitList(static["listener.security.protocol.map"])
+	for _, l := range append(config.SplitList(static["listeners"]), config.SplitList(static["balsa.amqp.listen"])...) {
+		name, _, named := strings.Cut(l, "://")
+		if !named {
+			name = config.AMQPName
+		}
+		mapped := slices.ContainsFunc(protocols, func(p string) bool {
+			known, _, _ := strings.Cut(p, ":")
+			return strings.EqualFold(known, name)
+		})
+		if !mapped && !slices.Contains([]string{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}, strings.ToUpper(name)) {
+			protocols = append(protocols, name+":"+SecureListener)
+		}
+	}
+	if len(protocols) > 0 {
+		static["listener.security.protocol.map"] = strings.Join(protocols, ",")
+	}
+}
+
+// ownCertificate finds the file of this broker among those that cert create made: the one for an address that others know, for the name of this machine,
+// or the only one.
+func ownCertificate(dir string, static map[string]string) (string, error) {
+	hosts := []string{hostOf(static["balsa.cluster.advertise"])}
+	for _, l := range append(config.SplitList(static["advertised.listeners"]), static["balsa.cluster.listen"]) {
+		_, address, named := strings.Cut(l, "://")
+		if !named {
+			address = l
+		}
+		hosts = append(hosts, hostOf(address))
+	}
+	if name, err := os.Hostname(); err == nil {
+		short, _, _ := strings.Cut(name, ".")
+		hosts = append(hosts, name, short)
+	}
+	for _, h := range append(hosts, "localhost") {
+		if h == "" {
+			continue
+		}
+		if file := filepath.Join(dir, certFileName(h)); exists(file) {
+			return file, nil
+		}
+	}
+	all, err := filepath.Glob(filepath.Join(dir, "*.pem"))
+	if err != nil {
+		return "", base.Usagef("--secure %s: %v", dir, err)
+	}
+	switch len(all) {
+	case 0:
+		return "", base.Usagef("--secure %s: there is no certificate; balsa cert create %s --hosts HOST makes one", dir, dir)
+	case 1:
+		return all[0], nil
+	}
+	return "", base.Usagef("--secure %s: which certificate is this broker's? --cluster-advertise HOST:PORT names its host, or --set ssl.keystore.location=%s the file", dir, all[0])
+}
+
+func hostOf(address string) string {
+	host, _, _ := net.SplitHostPort(address)
+	return host
+}
+
+func exists(file string) bool {
+	_, err := os.Stat(file)
+	return !errors.Is(err, os.ErrNotExist)
+}

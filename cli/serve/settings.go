@@ -1,0 +1,223 @@
+package serve
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/text"
+	"github.com/balsa-broker/balsa/server"
+)
+
+// settingFlags are the flags that stand for a setting of their own. They win over --set, the environment and the file.
+var settingFlags = []struct{ flag, setting, usage string }{
+	{"node-id", "node.id", "this broker's `N`, unique in the cluster, for ever the same"},
+	{"data-dir", "log.dirs", "`DIR` for the data"},
+	{"kafka-listen", "listeners", "`[NAME://]HOST:PORT,...` for Kafka clients"},
+	{"kafka-advertise", "advertised.listeners", "`[NAME://]HOST:PORT,...` that clients are told, one per listener"},
+	{"cluster-listen", "balsa.cluster.listen", "`HOST:PORT` for the traffic between brokers"},
+	{"cluster-advertise", "balsa.cluster.advertise", "`HOST:PORT` at which the other brokers reach it"},
+	{"gossip-listen", "balsa.gossip.listen", "`HOST:PORT` for membership gossip, TCP and UDP"},
+	{"gossip-advertise", "balsa.gossip.advertise", "`HOST:PORT` at which the other brokers reach it"},
+	{"amqp-listen", "balsa.amqp.listen", "`HOST:PORT` for AMQP clients, who may also use the Kafka listeners"},
+	{"http-listen", "balsa.http.listen", "`HOST:PORT` for health, metrics and status"},
+	{"join", "balsa.join", "gossip `HOST:PORT,...` of brokers to join; tried for ever"},
+	{"bootstrap-expect", "balsa.bootstrap.expect", "found a cluster once `N` brokers have met"},
+	{"rack", "broker.rack", "`NAME` of the rack or zone; replicas are spread over racks"},
+	{"log-level", "balsa.log.level", "debug, info, warn or error"},
+	{"log-format", "balsa.log.format", "text or json, on standard error"},
+}
+
+// configFlags are where configuration comes from.
+func configFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "config-file", Usage: "`FILE` of settings, in YAML or as Java properties", EnvVars: []string{"BALSA_CONFIG_FILE"}},
+		&cli.StringSliceFlag{Name: "set", Usage: "`NAME=VALUE` of a setting; may be given several times"},
+	}
+}
+
+// loadSettings resolves file, environment, --set and the flags of their own, in that order; the later wins.
+func loadSettings(c *cli.Context) (*config.Broker, error) {
+	static, err := staticSettings(c)
+	if err != nil {
+		return nil, err
+	}
+	b, err := config.NewBroker(static)
+	if err != nil {
+		return nil, base.Usagef("%v", err)
+	}
+	return b, nil
+}
+
+func staticSettings(c *cli.Context) (map[string]string, error) {
+	var file []byte
+	if name := c.String("config-file"); name != "" {
+		var err error
+		if file, err = os.ReadFile(name); err != nil {
+			return nil, base.Usagef("--config-file: %v", err)
+		}
+		if file, err = text.Document(file); err != nil {
+			return nil, base.Usagef("--config-file %s: %v", name, err)
+		}
+	}
+	secured := ""
+	if _, ok := base.FindFlag(c.Command.Flags, "secure").(*cli.StringFlag); ok {
+		secured = c.String("secure")
+	}
+	var own []string
+	for _, f := range settingFlags {
+		if !c.IsSet(f.flag) {
+			continue
+		}
+		value := c.String(f.flag)
+		switch f.flag {
+		case "kafka-listen", "kafka-advertise":
+			name := defaultListener
+			if secured != "" {
+				name = SecureListener
+			}
+			var err error
+			if value, err = nameListeners(f.flag, value, name, own); err != nil {
+				return nil, err
+			}
+		case "join", "data-dir", "rack":
+			value = strings.TrimSpace(value)
+		}
+		// The flag's own value is checked alone first, so that the error can name the flag.
+		if _, err := config.Load(nil, nil, []string{f.setting + "=" + value}); err != nil {
+			return nil, base.Usagef("--%s: %s", f.flag, strings.TrimPrefix(err.Error(), "--set: "))
+		}
+		own = append(own, f.setting+"="+value)
+	}
+	static, err := config.Load(file, os.Environ(), append(c.StringSlice("set"), own...))
+	if err != nil {
+		return nil, base.Usagef("%v", err)
+	}
+	if secured != "" {
+		err = ApplySecureDefaults(secured, static)
+	}
+	return static, err
+}
+
+const defaultListener = "PLAINTEXT"
+
+// nameListeners puts names where there are none: a single listener gets this name; of several, each needs one of its own.
+// An advertised address without a name belongs to the only listener.
+func nameListeners(flag, value, name string, own []string) (string, error) {
+	parts := config.SplitList(value)
+	if flag == "kafka-advertise" {
+		for _, kv := range own {
+			if list, ok := strings.CutPrefix(kv, "listeners="); ok && !strings.Contains(list, ",") {
+				name, _, _ = strings.Cut(list, "://")
+			}
+		}
+	}
+	for i, p := range parts {
+		if strings.Contains(p, "://") {
+			continue
+		}
+		if len(parts) > 1 {
+			return "", base.Usagef("--%s: of several listeners each needs a name, NAME://%s", flag, p)
+		}
+		parts[i] = name + "://" + p
+	}
+	return strings.Join(parts, ","), nil
+}
+
+// ConfigCommands returns the subcommands of balsa config that read a broker's configuration without starting it.
+func ConfigCommands() []*cli.Command {
+	return []*cli.Command{
+		{
+			Name: "check", Usage: "check a broker's file, environment and flags; starts nothing",
+			Description: "It also reads the keys, certificates and other files that the settings name.\nExits 0 if everything is valid, and otherwise 2 with a list of the mistakes.\n\n" +
+				"Examples:\n" +
+				"  balsa config check --config-file balsa.yaml\n" +
+				"  balsa config check --set num.partitions=3 --kafka-listen 0.0.0.0:9092 --kafka-advertise broker-1:9092",
+			Flags: serveFlags(),
+			Action: func(c *cli.Context) error {
+				if _, err := base.Arguments(c, 0, 0, ""); err != nil {
+					return err
+				}
+				s, err := loadServe(c)
+				if err != nil {
+					return err
+				}
+				mistakes, unread := server.CheckFiles(s.Config)
+				for _, ignored := range s.Config.Ignored() {
+					mistakes = append(mistakes, ignored)
+				}
+				if len(mistakes) > 0 {
+					return base.Usagef("%v", errors.Join(mistakes...))
+				}
+				for _, err := range unread {
+					fmt.Fprintln(c.App.ErrWriter, "not checked:", err)
+				}
+				for _, name := range s.Config.Unused() {
+					fmt.Fprintf(c.App.ErrWriter, "%s is one of Kafka's settings that have no effect in Balsa\n", name)
+				}
+				for _, warning := range server.LoopbackNames(c.Context, s.Config, net.DefaultResolver.LookupNetIP) {
+					fmt.Fprintln(c.App.ErrWriter, warning)
+				}
+				fmt.Fprintln(c.App.Writer, "sound")
+				return nil
+			},
+		},
+		{
+			Name: "show", Usage: "print what a broker's file, environment and flags set",
+			Description: "With --all it also prints the defaults.\n\n" +
+				"Examples:\n" +
+				"  balsa config show --config-file balsa.yaml\n" +
+				"  balsa config show --all -o json",
+			Flags: append(serveFlags(),
+				&cli.BoolFlag{Name: "all", Aliases: []string{"a"}, Usage: "also settings that have their default"},
+				base.OutputFlag(),
+			),
+			Action: configShow,
+		},
+	}
+}
+
+func configShow(c *cli.Context) error {
+	if _, err := base.Arguments(c, 0, 0, ""); err != nil {
+		return err
+	}
+	b, err := loadSettings(c)
+	if err != nil {
+		return err
+	}
+	type row struct {
+		Name    string  `json:"name"`
+		Value   *string `json:"value"` // null: not set, and no default
+		Type    string  `json:"type"`
+		Default bool    `json:"is_default"`
+		Doc     string  `json:"doc"`
+	}
+	rows, table := []row{}, [][]string{}
+	for _, e := range config.DescribeBroker(b) {
+		r := row{Name: e.Name, Value: &e.Value, Type: e.Type.String(), Default: e.Source == config.SourceDefault, Doc: e.Doc}
+		if (r.Default && !c.Bool("all")) || !e.Listed() {
+			continue
+		}
+		value := e.Value
+		if e.Null {
+			r.Value, value = nil, "-"
+		}
+		if e.Sensitive && !e.Null {
+			hidden := "[hidden]"
+			r.Value, value = &hidden, hidden
+		}
+		source := "set"
+		if r.Default {
+			source = "default"
+		}
+		rows = append(rows, r)
+		table = append(table, []string{e.Name, value, source})
+	}
+	return base.Show(c, rows, []string{"SETTING", "VALUE", "FROM"}, table)
+}

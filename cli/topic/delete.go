@@ -1,0 +1,207 @@
+package topic
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+func topicDeleteCommand() *cli.Command {
+	return &cli.Command{
+		Name: "delete", Aliases: []string{"rm"}, Usage: "delete topics with all their records", ArgsUsage: "TOPIC...",
+		Description: "Deleting the topic of a queue deletes the queue and its messages. " + base.RemovalHelp + "\n\n" +
+			"A pattern in quotes, or an expression with --regex, deletes every topic that matches. In a script, that needs --yes. " +
+			"Internal topics never match.\n\n" +
+			"Examples:\n" +
+			"  balsa topic delete orders\n" +
+			"  balsa topic delete orders --if-exists      exits 0 if there is no such topic\n" +
+			"  balsa topic delete 'test-*' --dry-run      shows what would be deleted",
+		Flags:  base.ClientFlags(base.RemovalFlags(&cli.BoolFlag{Name: "if-exists", Usage: "a topic that is not there is not an error"}, base.RegexFlag())...),
+		Action: topicDelete,
+	}
+}
+
+// deletedTopic is the result of topic delete for one topic.
+type deletedTopic struct {
+	Topic  string                 `json:"topic"`
+	Status string                 `json:"status"`
+	Queue  *operations.TopicQueue `json:"queue,omitempty"`
+	base.Contents
+	err error
+}
+
+func (t deletedTopic) line() string {
+	if t.Queue == nil || t.Queue.Stream() {
+		return t.Topic + ": " + t.Status + t.Text()
+	}
+	return fmt.Sprintf("%s: %s, and with it %s%s", t.Topic, t.Status, queueText(t.Queue), t.Text())
+}
+
+// queueText is "queue jobs", or "stream events of virtual host shop".
+func queueText(q *operations.TopicQueue) string {
+	text := "queue " + q.Name
+	if q.Stream() {
+		text = "stream " + q.Name
+	}
+	if q.VHost != meta.DefaultVHost {
+		text += " of virtual host " + q.VHost
+	}
+	return text
+}
+
+func topicDelete(c *cli.Context) error {
+	args, err := base.Arguments(c, 1, -1, "TOPIC")
+	if err != nil {
+		return err
+	}
+	names, err := base.NewTopicSelector(args, c.Bool("regex"))
+	if err != nil {
+		return err
+	}
+	var plan []deletedTopic
+	err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		topics, err := names.Resolve(ctx, adm.Kafka)
+		if err == nil {
+			plan, err = planDeletion(ctx, adm, topics)
+		}
+		return err
+	})
+	if base.ExitCode(err) == base.ExitNotFound && c.Bool("if-exists") {
+		return printDeletions(c, nil)
+	}
+	if err != nil {
+		return err
+	}
+	if c.Bool("dry-run") {
+		return printDeletions(c, plan)
+	}
+	if ok, err := confirmDeletion(c, plan, names.HasPatterns()); !ok {
+		return err
+	}
+	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		answers, err := adm.DeleteTopics(ctx, plannedTopics(plan)...)
+		if err != nil {
+			return err
+		}
+		for i := range plan {
+			t := &plan[i]
+			a, answered := answers[t.Topic]
+			t.Status, t.err = "deleted", nil
+			if !answered {
+				t.err = fmt.Errorf("%s: the broker did not answer for this topic", t.Topic)
+			} else if a.Err != nil {
+				t.err = operations.BrokerError(t.Topic, a.Err, a.ErrMessage)
+			}
+		}
+		return printDeletions(c, plan)
+	})
+}
+
+func plannedTopics(plan []deletedTopic) (topics []string) {
+	for _, t := range plan {
+		topics = append(topics, t.Topic)
+	}
+	return topics
+}
+
+func confirmDeletion(c *cli.Context, plan []deletedTopic, byPattern bool) (bool, error) {
+	if base.ShouldPrompt(c) {
+		var lines []string
+		for _, t := range plan {
+			if !errors.Is(t.err, kerr.UnknownTopicOrPartition) {
+				lines = append(lines, t.line())
+			}
+		}
+		return base.ConfirmRemoval(c, lines)
+	}
+	if byPattern {
+		return base.RequireConsent(c, selectedTopicsText(plannedTopics(plan), "would be deleted with all records"))
+	}
+	return true, nil
+}
+
+// planDeletion describes the topics, sorted by name. It omits counts that are not available soon, so that a broken topic can still be deleted.
+func planDeletion(ctx context.Context, adm operations.Client, topics []string) ([]deletedTopic, error) {
+	details, err := adm.ListTopicsWithInternal(ctx, topics...)
+	if _, refused := errors.AsType[*kadm.AuthError](err); refused { // the deletion says which topics are refused
+		details, err = kadm.TopicDetails{}, nil
+		for _, name := range topics {
+			details[name] = kadm.TopicDetail{Topic: name, Err: kerr.TopicAuthorizationFailed}
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, sizeTimeout)
+	defer cancel()
+	queues, _ := operations.QueuesOfTopics(ctx, adm, topics...)
+	messages := queueMessages(ctx, adm, queues)
+	starts, _ := adm.ListStartOffsets(ctx, topics...)
+	ends, _ := adm.ListEndOffsets(ctx, topics...)
+	var plan []deletedTopic
+	for _, d := range details.Sorted() {
+		t := deletedTopic{Topic: d.Topic, Status: "would be deleted", Queue: queues[d.Topic]}
+		switch {
+		case d.Err != nil:
+			t.err = operations.BrokerError(d.Topic, d.Err, "")
+		case t.Queue != nil && !t.Queue.Stream():
+			t.Messages = messages[d.Topic]
+		default:
+			t.Records = recordsOf(d, starts, ends)
+		}
+		plan = append(plan, t)
+	}
+	return plan, nil
+}
+
+// queueMessages counts the messages in queues, by topic.
+func queueMessages(ctx context.Context, adm operations.Client, queues map[string]*operations.TopicQueue) map[string]*int64 {
+	if len(queues) == 0 {
+		return nil
+	}
+	var all []base.QueueRow
+	_ = adm.Get(ctx, "/api/queues?columns=topic,messages_ready,messages_delayed,messages_unacknowledged", &all) // the counts are optional
+	counts := map[string]*int64{}
+	for _, q := range all {
+		counts[q.Topic] = new(q.Waiting() + base.OrZero(q.Held))
+	}
+	return counts
+}
+
+// recordsOf counts the offsets in a topic, or returns nil if a partition did not report them. Compaction and transactions make this an upper bound.
+func recordsOf(d kadm.TopicDetail, starts, ends kadm.ListedOffsets) *int64 {
+	var sum int64
+	for p := range d.Partitions {
+		start, end := operations.OffsetOf(starts, d.Topic, p), operations.OffsetOf(ends, d.Topic, p)
+		if start == nil || end == nil {
+			return nil
+		}
+		sum += max(0, *end-*start)
+	}
+	return &sum
+}
+
+func printDeletions(c *cli.Context, plan []deletedTopic) error {
+	var failures []error
+	done := []deletedTopic{}
+	for _, t := range plan {
+		absent := errors.Is(t.err, kerr.UnknownTopicOrPartition) || errors.Is(t.err, kerr.InvalidTopicException)
+		switch {
+		case absent && c.Bool("if-exists"):
+			done = append(done, deletedTopic{Topic: t.Topic, Status: "not there"})
+		case t.err != nil:
+			failures = append(failures, t.err)
+		default:
+			done = append(done, t)
+		}
+	}
+	return errors.Join(append(failures, base.ShowLines(c, done, deletedTopic.line))...)
+}

@@ -1,0 +1,219 @@
+package topic
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/recordio"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+func topicEmptyCommand() *cli.Command {
+	return &cli.Command{
+		Name: "empty", Usage: "delete all records of topics, and keep the topics", ArgsUsage: "TOPIC...",
+		Description: "The settings, the partitions and the offsets stay: the next record goes on where the last one was. It asks first; without a\n" +
+			"terminal it needs --yes.\n\n" +
+			"Examples:\n" +
+			"  balsa topic empty orders\n" +
+			"  balsa topic empty orders --partition 3 --yes",
+		Flags:  trimFlags(),
+		Action: func(c *cli.Context) error { return topicTrim(c, recordio.Position{Kind: 'e'}) },
+	}
+}
+
+func topicTrimCommand() *cli.Command {
+	return &cli.Command{
+		Name: "trim", Aliases: []string{"delete-records"}, Usage: "delete the oldest records of topics, up to an offset or a time", ArgsUsage: "TOPIC...",
+		Description: "The record at the offset, or the first of that time, stays. It asks first; without a terminal it needs --yes.\n\n" +
+			"Examples:\n" +
+			"  balsa topic trim orders --before @2024-05-01T00:00:00Z\n" +
+			"  balsa topic trim orders --before @7d --dry-run      what is older than seven days\n" +
+			"  balsa topic trim orders --partition 3 --before 4711 --yes",
+		Flags: trimFlags(&cli.StringFlag{Name: "before", Usage: "delete what is before this `OFFSET`, @TIME, or end for all"}),
+		Action: func(c *cli.Context) error {
+			if !c.IsSet("before") {
+				return base.Usagef("--before is missing: an offset, @TIME or end")
+			}
+			before, err := recordio.ReadPosition(c, "before")
+			if err == nil && (before.Kind == 's' || before.Kind == 'l') {
+				err = base.Usagef("--before is an offset, @TIME or end, not %q", c.String("before"))
+			}
+			if err != nil {
+				return err
+			}
+			return topicTrim(c, before)
+		},
+	}
+}
+
+func trimFlags(own ...cli.Flag) []cli.Flag {
+	return base.ClientFlags(append(own,
+		&cli.IntSliceFlag{Name: "partition", Aliases: []string{"p"}, Usage: "only partition `N`; may be given several times"},
+		base.RegexFlag(), base.YesFlag(),
+		&cli.BoolFlag{Name: "dry-run", Usage: "say what would be deleted"},
+		base.OutputFlag(),
+	)...)
+}
+
+// trimmed is the range of offsets that a partition loses.
+type trimmed struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	From      int64  `json:"from_offset"`
+	Start     int64  `json:"start_offset"` // the first that stays
+	Status    string `json:"status"`
+}
+
+func topicTrim(c *cli.Context, before recordio.Position) error {
+	args, err := base.Arguments(c, 1, -1, "TOPIC")
+	if err != nil {
+		return err
+	}
+	names, err := base.NewTopicSelector(args, c.Bool("regex"))
+	if err != nil {
+		return err
+	}
+	var plan []trimmed
+	if err := base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		plan, err = planTrim(ctx, c, adm, names, before)
+		return err
+	}); err != nil {
+		return err
+	}
+	offsets := int64(0)
+	topics := map[string]bool{}
+	for _, t := range plan {
+		offsets += t.Start - t.From
+		topics[t.Topic] = true
+	}
+	if c.Bool("dry-run") || len(plan) == 0 {
+		return printTrimmed(c, plan)
+	}
+	question := fmt.Sprintf("up to %s of %s would be deleted for good", words.Plural(int(offsets), "record"), base.ShortList(base.SortedKeys(topics)))
+	if ok, err := base.RequireConsent(c, question); !ok || err != nil {
+		return err
+	}
+	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		failed := trim(ctx, adm, plan)
+		return errors.Join(failed, printTrimmed(c, plan))
+	})
+}
+
+// planTrim returns the partitions that have records before the given position.
+func planTrim(ctx context.Context, c *cli.Context, adm operations.Client, names *base.TopicSelector, before recordio.Position) ([]trimmed, error) {
+	topics, err := names.Resolve(ctx, adm.Kafka)
+	if err != nil {
+		return nil, err
+	}
+	starts, err := recordio.CheckOffsets(adm.ListStartOffsets(ctx, topics...))
+	if err != nil {
+		return nil, err
+	}
+	list := func(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
+		return adm.ListEndOffsets(ctx, topics...)
+	}
+	if before.Kind == 't' {
+		list = func(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
+			return adm.ListOffsetsAfterMilli(ctx, before.Value, topics...)
+		}
+	}
+	ends, err := recordio.CheckOffsets(list(ctx, topics...))
+	if err != nil {
+		return nil, err
+	}
+	only := c.IntSlice("partition")
+	for _, p := range only {
+		if !slices.ContainsFunc(topics, func(t string) bool { _, ok := starts.Lookup(t, int32(p)); return ok }) {
+			return nil, base.Errorf(base.ExitNotFound, "%s has no partition %d", base.ShortList(topics), p)
+		}
+	}
+	plan := []trimmed{}
+	for _, topic := range base.SortedKeys(starts) {
+		for _, p := range base.SortedKeys(starts[topic]) {
+			if len(only) > 0 && !slices.Contains(only, int(p)) {
+				continue
+			}
+			t := trimmed{topic, p, starts[topic][p].Offset, ends[topic][p].Offset, "would be deleted"}
+			if before.Kind == 'o' {
+				if before.Value > t.Start {
+					return nil, fmt.Errorf("%s ends at offset %d, before %d", base.TopicPartition{Topic: topic, Partition: p}, t.Start, before.Value)
+				}
+				t.Start = before.Value
+			}
+			if t.Start > t.From {
+				plan = append(plan, t)
+			}
+		}
+	}
+	return plan, nil
+}
+
+// trim deletes the records of a plan, and stores the result for each partition in it.
+func trim(ctx context.Context, adm operations.Client, plan []trimmed) error {
+	offsets := kadm.Offsets{}
+	for _, t := range plan {
+		offsets.AddOffset(t.Topic, t.Partition, t.Start, -1)
+	}
+	answers, err := adm.DeleteRecords(ctx, offsets)
+	if err != nil {
+		return err
+	}
+	var failures []error
+	for i := range plan {
+		t := &plan[i]
+		a, ok := answers.Lookup(t.Topic, t.Partition)
+		switch {
+		case !ok:
+			t.Status, t.Start = "not known", t.From
+			failures = append(failures, fmt.Errorf("%s/%d: the broker did not answer for it", t.Topic, t.Partition))
+		case a.Err != nil:
+			t.Status, t.Start = "failed", t.From
+			message := ""
+			if errors.Is(a.Err, kerr.PolicyViolation) {
+				message = whyNotTrimmed(ctx, adm, t.Topic)
+			}
+			failures = append(failures, operations.BrokerError(base.TopicPartition{Topic: t.Topic, Partition: t.Partition}.String(), a.Err, message))
+		default:
+			t.Status, t.Start = "deleted", a.LowWatermark
+		}
+	}
+	return errors.Join(failures...)
+}
+
+// whyNotTrimmed explains why a topic's policy forbids to delete records.
+func whyNotTrimmed(ctx context.Context, adm operations.Client, topic string) string {
+	configs, _ := adm.DescribeTopicConfigs(ctx, topic) // without them it is the usual reason
+	for _, r := range configs {
+		for _, c := range r.Configs {
+			if c.Key == meta.QueueConfig && c.MaybeValue() != "" {
+				return "it is a queue, and consumers hold messages in it: try again when they have acknowledged them. The others are deleted"
+			}
+		}
+	}
+	return "its cleanup.policy keeps the newest record of each key: add delete with balsa topic alter " + topic + " -c cleanup.policy=compact,delete"
+}
+
+func printTrimmed(c *cli.Context, plan []trimmed) error {
+	return base.ShowText(c, plan, func(w io.Writer) error {
+		if len(plan) == 0 {
+			_, err := fmt.Fprintln(w, "there is nothing to delete")
+			return err
+		}
+		var rows [][]string
+		for _, t := range plan {
+			rows = append(rows, []string{t.Topic, strconv.Itoa(int(t.Partition)), strconv.FormatInt(t.From, 10), strconv.FormatInt(t.Start, 10), t.Status})
+		}
+		return base.PrintTable(w, []string{"TOPIC", "PARTITION", "FROM", "NEW START", "RECORDS"}, rows)
+	})
+}
