@@ -27,6 +27,7 @@ var floors = [][]string{
 	{"cluster/failover"},
 	{"cluster"}, // the replicas of this broker, and what happens to them
 	{"queue"},
+	{"api"}, // the types and the client of the HTTP API
 	{"coordinator", "auth"},
 	{"listener"}, // what the front doors share: sockets, limits, quotas
 	{"kafka", "amqp", "admin"},
@@ -37,6 +38,10 @@ var floors = [][]string{
 	{""}, // main
 	{"integration", "examples"},
 }
+
+// forClients lists all that the clients api and operations may import. These packages hold data and algorithms, and no
+// part of a running broker.
+var forClients = []string{"api", "cluster/meta", "cluster/plan", "config", "internal", "protocol"}
 
 func floorOf(tree string) int {
 	return slices.IndexFunc(floors, func(f []string) bool { return slices.Contains(f, tree) })
@@ -107,7 +112,7 @@ func refuse(from, imported string) string {
 		return imported + " stands on no floor"
 	case upper == 0 && to == "internal":
 		return "" // internal holds what everyone may use
-	case lower >= upper:
+	case lower >= upper, from == "operations" && !slices.Contains(forClients, to):
 		return "may not import " + imported
 	}
 	return ""
@@ -125,6 +130,9 @@ func TestFloorsRefuse(t *testing.T) {
 		{"config", module + "/protocol/record", true},
 		{"cluster", module + "/kafka", true},
 		{"kafka", module + "/cli", true},
+		{"operations", module + "/kafka", true},
+		{"operations", module + "/cluster", true},
+		{"operations", module + "/api", false},
 		{"cli", module + "/kafka", false},
 		{"cluster", module + "/partition", false},
 		{"cluster", module + "/cluster/failover", false},

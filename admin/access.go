@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/admin/management"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 )
 
@@ -56,7 +57,7 @@ func (m *routes) Handle(pattern string, h http.Handler) {
 	m.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		id := auth.IdentityOfRequest(r)
 		if m.guard.Checks(id) && (!known || !m.guard.Check(id, pattern, op, kmsg.ACLResourceTypeCluster, auth.ClusterName)) {
-			text(w, http.StatusForbidden, strings.TrimPrefix(id.Principal, "User:")+" may not do this; it needs "+Word(op)+" on the cluster\n")
+			text(w, http.StatusForbidden, strings.TrimPrefix(id.Principal, "User:")+" may not do this; it needs "+api.EnumName(op)+" on the cluster\n")
 			return
 		}
 		h.ServeHTTP(w, r)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth/authtest"
 )
 
@@ -22,7 +23,7 @@ func TestStranger(t *testing.T) {
 		Kafka: func() (KafkaNode, Committed, bool) { return nil, nil, false }, Log: strings.NewReader("secret"), Pprof: true,
 		Recovery: func(context.Context, string, int32, int32, bool) (any, error) { return "secret", nil },
 		Rebuild:  func(context.Context, string, int32, int32, bool) (any, error) { return "secret", nil },
-		Broker:   func(context.Context, int32, BrokerAction) (any, error) { return "secret", nil },
+		Broker:   func(context.Context, int32, api.BrokerAction) (any, error) { return "secret", nil },
 		Management: func() http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTeapot) })
 		},
@@ -55,7 +56,7 @@ func TestStranger(t *testing.T) {
 			t.Errorf("%s without rights: %d %s", pattern, w.Code, w.Body)
 		}
 		if op != 0 && !strings.Contains(pattern, "pprof") {
-			rights.Only(t, Word(op)+" cluster kafka-cluster")
+			rights.Only(t, api.EnumName(op)+" cluster kafka-cluster")
 			if w := ask(pattern); strings.Contains(w.Body.String(), "may not do this") {
 				t.Errorf("%s with %s: %s", pattern, op, w.Body)
 			}

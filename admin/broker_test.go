@@ -7,12 +7,14 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/api"
 )
 
 // Who only looks changes nothing, and nothing changes without the header.
 func TestBroker(t *testing.T) {
 	asked := ""
-	s := New(Options{Broker: func(_ context.Context, node int32, do BrokerAction) (any, error) {
+	s := New(Options{Broker: func(_ context.Context, node int32, do api.BrokerAction) (any, error) {
 		asked = fmt.Sprint(node, " ", do)
 		if node == 9 {
 			return nil, errors.New("broker 9 is not registered")
@@ -42,7 +44,7 @@ func TestBroker(t *testing.T) {
 		asked = ""
 		r := httptest.NewRequest(c.method, c.path, nil)
 		if c.header != "" {
-			r.Header.Set(BrokerHeader, c.header)
+			r.Header.Set(api.BrokerHeader, c.header)
 		}
 		w := httptest.NewRecorder()
 		s.Handler().ServeHTTP(w, r)

@@ -7,6 +7,7 @@ import (
 	"runtime/pprof"
 	"slices"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
@@ -37,35 +38,10 @@ func (s *Server) log(w http.ResponseWriter, _ *http.Request) {
 	_, _ = s.o.Log.WriteTo(w) // the client is gone: nobody to tell
 }
 
-// MetadataStatus is the part of the metadata that /v1/metadata shows. Dynamic broker settings, quotas and credentials are not in it.
-type MetadataStatus struct {
-	ClusterID string            `json:"cluster_id"`
-	Version   uint64            `json:"version"`
-	Brokers   []*meta.Broker    `json:"brokers"`
-	Topics    []TopicDefinition `json:"topics"`
-}
-
-// TopicDefinition is a topic in the metadata.
-type TopicDefinition struct {
-	Name       string                `json:"name"`
-	ID         string                `json:"id"`
-	Configs    map[string]string     `json:"configs,omitempty"`
-	Partitions []PartitionDefinition `json:"partitions"`
-}
-
-// PartitionDefinition is a partition in the metadata. Replicas are named "<broker>/<replica id>".
-type PartitionDefinition struct {
-	Replicas []string `json:"replicas"`
-	Removing []string `json:"removing,omitempty"`
-	Adding   []int32  `json:"adding,omitempty"` // brokers that a reassignment brings
-	Epoch    int32    `json:"epoch"`
-	Losses   int32    `json:"losses,omitempty"`
-}
-
 // Metadata returns the metadata that n has, for Options.Metadata.
-func Metadata(n Node) *MetadataStatus {
+func Metadata(n Node) *api.MetadataStatus {
 	img := n.Image()
-	out := &MetadataStatus{ClusterID: img.ClusterID, Version: img.Version}
+	out := &api.MetadataStatus{ClusterID: img.ClusterID, Version: img.Version}
 	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
 		out.Brokers = append(out.Brokers, img.Brokers[id])
 	}
@@ -77,10 +53,10 @@ func Metadata(n Node) *MetadataStatus {
 	}
 	for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
 		t := img.Topics[name]
-		d := TopicDefinition{Name: name, ID: t.ID.String(), Configs: t.Configs}
+		d := api.TopicDefinition{Name: name, ID: t.ID.String(), Configs: t.Configs}
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			d.Partitions = append(d.Partitions, PartitionDefinition{
+			d.Partitions = append(d.Partitions, api.PartitionDefinition{
 				Replicas: names(p.Replicas), Removing: names(p.Removing), Adding: p.AddingNodes(), Epoch: p.Epoch, Losses: p.Losses,
 			})
 		}

@@ -4,13 +4,12 @@ import (
 	"math"
 	"sync"
 	"time"
+
+	"github.com/balsa-broker/balsa/api"
 )
 
-// HistoryStep is the time between two points of a curve.
-const HistoryStep = 10 * time.Second
-
 const (
-	historyPoints = int(time.Hour / HistoryStep)
+	historyPoints = int(time.Hour / api.HistoryStep)
 	// maxSeries bounds the curves of lag that a broker keeps. Each takes 3 KiB at most. Further partitions have no curve.
 	maxSeries = 10_000
 	maxStuck  = 20
@@ -43,13 +42,13 @@ type History struct {
 	mu           sync.Mutex // guards all fields
 	step         uint32     // counts the calls of Record
 	before, last Counters   // of the last two steps
-	curves       Curves
+	curves       api.RateHistory
 	groups       map[string]*groupHistory
 	series       int // in groups
 	queues       map[GroupPartition]standstill
 	queueCharts  map[string]*queueHistory // by topic
-	stuck        []StuckGroup
-	stuckQueues  []StuckQueue
+	stuck        []api.StuckGroup
+	stuckQueues  []api.StuckQueue
 }
 
 // Record adds a point to every curve. The caller calls it once in each HistoryStep. Consumers that stand still for longer than stuckAfter are stuck.
@@ -58,7 +57,7 @@ func (h *History) Record(now Counters, groups []GroupSample, stuckAfter time.Dur
 	defer h.mu.Unlock()
 	if h.step++; h.step > 1 {
 		total, _ := rates(h.last, now)
-		add := func(c *Curve, v float64) { *c = append((*c)[max(0, len(*c)+1-historyPoints):], v) }
+		add := func(c *api.Series, v float64) { *c = append((*c)[max(0, len(*c)+1-historyPoints):], v) }
 		add(&h.curves.RecordsIn, total.RecordsIn)
 		add(&h.curves.BytesIn, total.BytesIn)
 		add(&h.curves.BytesOut, total.BytesOut)
@@ -73,14 +72,14 @@ func (h *History) Record(now Counters, groups []GroupSample, stuckAfter time.Dur
 }
 
 // Pulse returns the rates up to now.
-func (h *History) Pulse(now Counters, curves, topics bool) *Pulse {
+func (h *History) Pulse(now Counters, curves, topics bool) *api.Pulse {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	p := &Pulse{Broker: now.Broker, Connections: now.Connections, Stuck: h.stuck, StuckQueues: h.stuckQueues}
+	p := &api.Pulse{Broker: now.Broker, Connections: now.Connections, Stuck: h.stuck, StuckQueues: h.stuckQueues}
 	for _, q := range now.Queues {
-		p.Backlog = p.Backlog.Plus(Backlog{q.Ready, q.Held})
+		p.Backlog = p.Backlog.Plus(api.Backlog{Ready: q.Ready, Held: q.Held})
 	}
-	var byTopic map[string]Rates
+	var byTopic map[string]api.Rates
 	p.Rates, byTopic = rates(h.before, now)
 	if topics {
 		p.Topics = byTopic
@@ -92,7 +91,7 @@ func (h *History) Pulse(now Counters, curves, topics bool) *Pulse {
 }
 
 // rates compares two readings of the counters.
-func rates(before, now Counters) (total Rates, topics map[string]Rates) {
+func rates(before, now Counters) (total api.Rates, topics map[string]api.Rates) {
 	seconds := now.At.Sub(before.At).Seconds()
 	if before.At.IsZero() || seconds <= 0 {
 		return total, nil
@@ -103,15 +102,15 @@ func rates(before, now Counters) (total Rates, topics map[string]Rates) {
 		}
 		return math.Round(float64(to-from)/seconds*100) / 100
 	}
-	topics = map[string]Rates{}
+	topics = map[string]api.Rates{}
 	for name, c := range now.Topics {
 		if was := before.Topics[name]; was != c {
-			topics[name] = Rates{RecordsIn: rate(was.RecordsIn, c.RecordsIn), BytesIn: rate(was.BytesIn, c.BytesIn), BytesOut: rate(was.BytesOut, c.BytesOut)}
+			topics[name] = api.Rates{RecordsIn: rate(was.RecordsIn, c.RecordsIn), BytesIn: rate(was.BytesIn, c.BytesIn), BytesOut: rate(was.BytesOut, c.BytesOut)}
 			total.Add(topics[name])
 		}
 	}
 	for _, q := range now.Queues {
-		if r := (Rates{Published: q.Published, Delivered: q.Delivered}); r != (Rates{}) {
+		if r := (api.Rates{Published: q.Published, Delivered: q.Delivered}); r != (api.Rates{}) {
 			total.Add(r)
 			r.Add(topics[q.Topic])
 			topics[q.Topic] = r
@@ -141,7 +140,7 @@ func (s *standstill) observe(now time.Time, position int64, waiting bool) time.D
 
 func (h *History) recordQueues(now Counters, stuckAfter time.Duration) {
 	next := map[GroupPartition]standstill{}
-	var stuck []StuckQueue
+	var stuck []api.StuckQueue
 	named := map[string]bool{}
 	for _, q := range now.Queues {
 		if q.Held == 0 {
@@ -151,7 +150,7 @@ func (h *History) recordQueues(now Counters, stuckAfter time.Duration) {
 		s := h.queues[key]
 		if still := s.observe(now.At, int64(q.Acknowledged), true); still > stuckAfter && !named[q.Topic] && len(stuck) < maxStuck {
 			named[q.Topic] = true
-			stuck = append(stuck, StuckQueue{VHost: q.VHost, Queue: q.Name, Held: q.Held, Ready: q.Ready, Seconds: int64(still.Seconds())})
+			stuck = append(stuck, api.StuckQueue{VHost: q.VHost, Queue: q.Name, Held: q.Held, Ready: q.Ready, Seconds: int64(still.Seconds())})
 		}
 		next[key] = s
 	}

@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/balsa-broker/balsa/api"
 )
 
 // GroupPartition names a partition that a group reads.
@@ -90,11 +92,11 @@ func (h *History) forget(s series) {
 }
 
 // curve returns a value for each step.
-func (h *History) curve(s series) Curve {
+func (h *History) curve(s series) api.Series {
 	if s == nil {
 		return nil
 	}
-	var c Curve
+	var c api.Series
 	for step := max(int(s[0].step), int(h.step)-historyPoints+1); step <= int(h.step); step++ {
 		for len(s) > 1 && int(s[1].step) <= step {
 			s = s[1:]
@@ -109,10 +111,10 @@ func (h *History) curve(s series) Curve {
 }
 
 // Lag returns the curves of a group. It has none if another broker coordinates the group.
-func (h *History) Lag(group string, parts []GroupPartition) *LagCurves {
+func (h *History) Lag(group string, parts []GroupPartition) *api.LagHistory {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	out := &LagCurves{Partitions: map[string]Curve{}}
+	out := &api.LagHistory{Partitions: map[string]api.Series{}}
 	g := h.groups[group]
 	if g == nil {
 		return out
@@ -143,7 +145,7 @@ func (h *History) recordGroups(now time.Time, groups []GroupSample, stuckAfter t
 	if h.groups == nil {
 		h.groups = map[string]*groupHistory{}
 	}
-	var stuck []StuckGroup
+	var stuck []api.StuckGroup
 	for _, sample := range groups {
 		g := h.groups[sample.Group]
 		if g == nil {
@@ -151,13 +153,15 @@ func (h *History) recordGroups(now time.Time, groups []GroupSample, stuckAfter t
 			h.groups[sample.Group] = g
 		}
 		if parts := h.recordGroup(now, g, sample, stuckAfter); len(parts) > 0 {
-			slices.SortFunc(parts, func(a, b StuckPartition) int {
+			slices.SortFunc(parts, func(a, b api.StuckPartition) int {
 				return cmp.Or(cmp.Compare(b.Lag, a.Lag), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 			})
-			stuck = append(stuck, StuckGroup{sample.Group, sample.Members, slices.Clone(parts[:min(len(parts), maxStuck)])})
+			stuck = append(stuck, api.StuckGroup{
+				Group: sample.Group, Members: sample.Members, Partitions: slices.Clone(parts[:min(len(parts), maxStuck)]),
+			})
 		}
 	}
-	slices.SortFunc(stuck, func(a, b StuckGroup) int {
+	slices.SortFunc(stuck, func(a, b api.StuckGroup) int {
 		return cmp.Or(cmp.Compare(b.Partitions[0].Lag, a.Partitions[0].Lag), cmp.Compare(a.Group, b.Group))
 	})
 	h.stuck = slices.Clone(stuck[:min(len(stuck), maxStuck)])
@@ -178,7 +182,7 @@ func (h *History) recordGroups(now time.Time, groups []GroupSample, stuckAfter t
 }
 
 // recordGroup adds the points of one group, and returns the partitions in which it is stuck.
-func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample, stuckAfter time.Duration) (stuck []StuckPartition) {
+func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample, stuckAfter time.Duration) (stuck []api.StuckPartition) {
 	known := g.step != 0
 	g.step = h.step
 	g.known = 0
@@ -217,9 +221,11 @@ func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample
 		waiting := watched && s.Lag > 1 && (!sample.Share || s.Lag >= p.last)
 		p.last = s.Lag
 		if still := p.observe(now, s.Committed, waiting); still > stuckAfter {
-			stuck = append(stuck, StuckPartition{s.Topic, s.Partition, s.Committed, s.Lag, int64(still.Seconds())})
+			stuck = append(stuck, api.StuckPartition{
+				Topic: s.Topic, Partition: s.Partition, Committed: s.Committed, Lag: s.Lag, Seconds: int64(still.Seconds()),
+			})
 		}
 	}
 	// A consumer may catch up one partition at a time. While it advances in any of them, it is behind in the others, not stuck.
-	return slices.DeleteFunc(stuck, func(p StuckPartition) bool { return advancing[sample.Owners[GroupPartition{p.Topic, p.Partition}]] })
+	return slices.DeleteFunc(stuck, func(p api.StuckPartition) bool { return advancing[sample.Owners[GroupPartition{p.Topic, p.Partition}]] })
 }

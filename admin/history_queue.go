@@ -3,6 +3,8 @@ package admin
 import (
 	"maps"
 	"math"
+
+	"github.com/balsa-broker/balsa/api"
 )
 
 const (
@@ -11,14 +13,6 @@ const (
 	// rateScale lets a series, which stores whole numbers, keep one decimal of a rate.
 	rateScale = 10
 )
-
-// QueueCurves are the length and the rates of one queue in the last hour, summed over the partitions that a broker leads.
-type QueueCurves struct {
-	Ready          Curve `json:"ready"`
-	Unacknowledged Curve `json:"unacknowledged"`
-	Published      Curve `json:"published"` // per second
-	Delivered      Curve `json:"delivered"` // per second
-}
 
 type queueHistory struct{ ready, unacknowledged, published, delivered series }
 
@@ -57,14 +51,14 @@ func (h *History) recordQueueCharts(partitions []QueueCounters) {
 }
 
 // Queue returns the history of the queue that a topic stores, or nil if this broker has none.
-func (h *History) Queue(topic string) *QueueCurves {
+func (h *History) Queue(topic string) *api.QueueHistory {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	q := h.queueCharts[topic]
 	if q == nil {
 		return nil
 	}
-	rate := func(s series) Curve {
+	rate := func(s series) api.Series {
 		c := h.curve(s)
 		for i, value := range c {
 			if value > 0 {
@@ -73,7 +67,7 @@ func (h *History) Queue(topic string) *QueueCurves {
 		}
 		return c
 	}
-	return &QueueCurves{
+	return &api.QueueHistory{
 		Ready: h.curve(q.ready), Unacknowledged: h.curve(q.unacknowledged), Published: rate(q.published), Delivered: rate(q.delivered),
 	}
 }

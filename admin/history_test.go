@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/balsa-broker/balsa/api"
 )
 
 // clock feeds a history step by step.
@@ -14,8 +16,8 @@ type clock struct {
 	now time.Time
 }
 
-func (c *clock) step(counters Counters, groups ...GroupSample) *Pulse {
-	c.now = cmp.Or(c.now, time.Unix(1, 0)).Add(HistoryStep)
+func (c *clock) step(counters Counters, groups ...GroupSample) *api.Pulse {
+	c.now = cmp.Or(c.now, time.Unix(1, 0)).Add(api.HistoryStep)
 	counters.At = c.now
 	c.Record(counters, groups, time.Minute)
 	return c.Pulse(counters, true, true)
@@ -29,8 +31,8 @@ func billing(members int, committed, lag int64) GroupSample {
 
 func TestHistoryKeepsAnHour(t *testing.T) {
 	var c clock
-	var want Curve
-	var pulse *Pulse
+	var want api.Series
+	var pulse *api.Pulse
 	for i := range int64(3 * historyPoints) {
 		lag := i/7%5 - 1 // it stays the same for a while, and is sometimes not known
 		want = append(want, float64(lag))
@@ -43,7 +45,7 @@ func TestHistoryKeepsAnHour(t *testing.T) {
 	if n := len(c.groups["billing"].total); n > historyPoints/7+2 {
 		t.Errorf("%d points", n)
 	}
-	if pulse.RecordsIn != 3 || pulse.Topics["orders"].RecordsIn != 3 || !slices.Equal(pulse.Curves.RecordsIn, slices.Repeat(Curve{3}, historyPoints)) {
+	if pulse.RecordsIn != 3 || pulse.Topics["orders"].RecordsIn != 3 || !slices.Equal(pulse.Curves.RecordsIn, slices.Repeat(api.Series{3}, historyPoints)) {
 		t.Errorf("%+v", pulse)
 	}
 }
@@ -54,7 +56,7 @@ func TestHistoryHasALimitAndMakesRoom(t *testing.T) {
 	for i := range int32(maxSeries + 5) {
 		wide.Partitions = append(wide.Partitions, PartitionSample{GroupPartition: GroupPartition{"t", i}})
 	}
-	var pulse *Pulse
+	var pulse *api.Pulse
 	for range 8 {
 		pulse = c.step(Counters{}, wide, billing(1, 5, 9))
 	}

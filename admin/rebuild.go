@@ -6,10 +6,9 @@ import (
 	"net/http"
 	"strconv"
 	"time"
-)
 
-// RebuildHeader must be "yes" in a POST to /v1/rebuild. A web page cannot make a browser send it.
-const RebuildHeader = "X-Balsa-Rebuild"
+	"github.com/balsa-broker/balsa/api"
+)
 
 const rebuildTimeout = 30 * time.Second
 
@@ -22,8 +21,8 @@ func (s *Server) rebuild(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	do := r.Method == http.MethodPost
-	if do && r.Header.Get(RebuildHeader) != "yes" {
-		text(w, http.StatusForbidden, "the header "+RebuildHeader+": yes is missing\n")
+	if do && r.Header.Get(api.RebuildHeader) != "yes" {
+		text(w, http.StatusForbidden, "the header "+api.RebuildHeader+": yes is missing\n")
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), rebuildTimeout)

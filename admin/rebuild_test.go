@@ -8,6 +8,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/api"
 )
 
 // A rebuild is judged by GET and done by POST, and only with the header that no web page can send.
@@ -38,7 +40,7 @@ func TestRebuild(t *testing.T) {
 		asked = ""
 		r := httptest.NewRequest(c.method, c.path, nil)
 		if c.header != "" {
-			r.Header.Set(RebuildHeader, c.header)
+			r.Header.Set(api.RebuildHeader, c.header)
 		}
 		w := httptest.NewRecorder()
 		s.Handler().ServeHTTP(w, r)

@@ -5,10 +5,9 @@ import (
 	"net/http"
 	"strconv"
 	"time"
-)
 
-// AcceptHeader must be "yes" in a POST to /v1/recovery. A web page cannot make a browser send it.
-const AcceptHeader = "X-Balsa-Accept-Data-Loss"
+	"github.com/balsa-broker/balsa/api"
+)
 
 const recoveryTimeout = 30 * time.Second
 
@@ -29,8 +28,8 @@ func (s *Server) recovery(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	accept := r.Method == http.MethodPost
-	if accept && r.Header.Get(AcceptHeader) != "yes" {
-		text(w, http.StatusForbidden, "the header "+AcceptHeader+": yes is missing\n")
+	if accept && r.Header.Get(api.AcceptHeader) != "yes" {
+		text(w, http.StatusForbidden, "the header "+api.AcceptHeader+": yes is missing\n")
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), recoveryTimeout)

@@ -8,6 +8,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/api"
 )
 
 // A recovery is asked for by GET and carried out by POST, and only with the header that no web page can send.
@@ -41,7 +43,7 @@ func TestRecovery(t *testing.T) {
 		asked = ""
 		r := httptest.NewRequest(c.method, c.path, nil)
 		if c.header != "" {
-			r.Header.Set(AcceptHeader, c.header)
+			r.Header.Set(api.AcceptHeader, c.header)
 		}
 		w := httptest.NewRecorder()
 		s.Handler().ServeHTTP(w, r)

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/balsa-broker/balsa/admin/management"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/listener"
 )
@@ -51,7 +52,7 @@ type Options struct {
 	// nil: no /v1/rebuild.
 	Rebuild func(ctx context.Context, topic string, partition, node int32, do bool) (any, error)
 	// Broker carries out an action on a broker, and returns how far the broker is. The result is encoded as JSON. nil: no /v1/brokers.
-	Broker func(ctx context.Context, node int32, do BrokerAction) (any, error)
+	Broker func(ctx context.Context, node int32, do api.BrokerAction) (any, error)
 	// Kafka returns the node and the groups for /metrics/kafka, which has metrics under the names of kafka_exporter. ok false: the broker is
 	// starting. nil: no /metrics/kafka.
 	Kafka func() (n KafkaNode, groups Committed, ok bool)
@@ -190,11 +191,9 @@ func (s *Server) routes() http.Handler {
 		mux.HandleFunc("POST /v1/rebuild/{topic}/{partition}/{node}", s.rebuild)
 	}
 	if s.o.Broker != nil {
-		mux.HandleFunc("GET /v1/brokers/{node}", s.broker(Look))
-		mux.HandleFunc("POST /v1/brokers/{node}/drain", s.broker(Drain))
-		mux.HandleFunc("DELETE /v1/brokers/{node}/drain", s.broker(Undrain))
-		mux.HandleFunc("POST /v1/brokers/{node}/decommission", s.broker(Decommission))
-		mux.HandleFunc("DELETE /v1/brokers/{node}/decommission", s.broker(CancelDecommission))
+		for action, route := range api.BrokerRoutes {
+			mux.HandleFunc(route.Method+" /v1/brokers/{node}"+route.Suffix, s.broker(api.BrokerAction(action)))
+		}
 	}
 	if s.o.Management != nil {
 		for _, path := range []string{"/api/", management.LocalQueues, management.LocalQueues + "/", management.LocalConnections, management.LocalConnections + "/"} {

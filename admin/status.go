@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
@@ -23,116 +24,19 @@ type Node interface {
 	Partition(t meta.TopicID, p int32) (*partition.Partition, bool)
 	ReplicaError(t meta.TopicID, p int32) error // why it is not open
 	DiskFull(id int32) bool
-	Security(id int32) cluster.Security
+	Security(id int32) api.Security
 	Voters() []int32 // of the controller
 	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
 	InSync(t meta.TopicID, p int32) []int32
-	Damaged(node int32) []cluster.ReplicaFailure // replicas on a broker that do not work, as it said
+	Damaged(node int32) []api.ReplicaFailure // replicas on a broker that do not work, as it said
 	Clock() (offset time.Duration, distrust error)
 }
 
 // maxNamed bounds the partitions in trouble that a status names. The counts include all.
 const maxNamed = 1000
 
-// ClusterStatus is the cluster as one broker sees it.
-type ClusterStatus struct {
-	ClusterID       string          `json:"cluster_id"`
-	Broker          int32           `json:"broker"`
-	Controller      int32           `json:"controller"` // -1: none
-	MetadataVersion uint64          `json:"metadata_version"`
-	Brokers         []BrokerStatus  `json:"brokers"`
-	Topics          int             `json:"topics"`
-	Partitions      int             `json:"partitions"`
-	UnderReplicated Troubled        `json:"under_replicated"` // fewer in-sync replicas than replicas
-	UnderMinISR     Troubled        `json:"under_min_isr"`    // too few for acks=all
-	Leaderless      Troubled        `json:"leaderless"`
-	Offline         Troubled        `json:"offline"`               // of those: too few replicas live to elect a leader
-	Reassigning     int             `json:"reassigning"`           // partitions that are being moved
-	DataLosses      []LossStatus    `json:"data_losses,omitempty"` // the last of each partition that ever had one
-	Clock           ClockStatus     `json:"clock"`
-	Local           []ReplicaStatus `json:"local_replicas"`
-}
-
-// ClockStatus is how this broker's wall clock stands to those of the others.
-type ClockStatus struct {
-	OffsetMillis int64 `json:"offset_ms"` // the median of the living brokers' minus this one's
-	// Suspended says why nothing is deleted by age; empty: it is.
-	Suspended string `json:"retention_suspended,omitempty"`
-}
-
-// LossStatus describes a partition that went on from one replica's log after too many had lost theirs.
-type LossStatus struct {
-	Topic     string    `json:"topic"`
-	Partition int32     `json:"partition"`
-	Events    int32     `json:"events"`
-	At        time.Time `json:"at"`     // of the last
-	Broker    int32     `json:"broker"` // whose log was chosen
-	cluster.RecoveryLoss
-}
-
-// BrokerStatus is one registered broker.
-type BrokerStatus struct {
-	ID       int32           `json:"id"`
-	Alive    bool            `json:"alive"`  // as gossip has it here
-	Fenced   bool            `json:"fenced"` // as the controller has it
-	Drained  bool            `json:"drained,omitempty"`
-	Leaving  bool            `json:"decommissioning,omitempty"`
-	Voter    bool            `json:"controller_voter,omitempty"`
-	DiskFull bool            `json:"disk_full,omitempty"` // it takes no records
-	Rack     string          `json:"rack,omitempty"`
-	Version  string          `json:"version,omitempty"`
-	Address  string          `json:"cluster_address"`
-	Kafka    []meta.Listener `json:"listeners"`
-	Replicas int             `json:"replicas"`
-	Leads    int             `json:"leads"`
-	// Damaged are the replicas on it that do not open or stopped, as it said a few seconds ago; the first thousand.
-	Damaged []cluster.ReplicaFailure `json:"damaged,omitempty"`
-	cluster.Security
-}
-
-// Troubled counts partitions in trouble, and names the first of them.
-type Troubled struct {
-	Count int             `json:"count"`
-	Named []PartitionName `json:"partitions,omitempty"`
-}
-
-// PartitionName names a partition, its leader and its replicas.
-type PartitionName struct {
-	Topic     string  `json:"topic"`
-	Internal  bool    `json:"internal,omitempty"`
-	Partition int32   `json:"partition"`
-	Leader    int32   `json:"leader"` // -1: none
-	Replicas  []int32 `json:"replicas"`
-	InSync    []int32 `json:"in_sync"`
-}
-
-// ReplicaStatus is one replica on this broker. Replicas are named "<broker>/<replica id>".
-type ReplicaStatus struct {
-	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
-	// partition.Status's; "missing": not open (yet); "failed": it does not open; "damaged": nor before it is rebuilt;
-	// "needs-recovery": power was lost
-	State             string   `json:"state"`
-	Serving           bool     `json:"serving"`
-	Epoch             int32    `json:"leader_epoch"`
-	Leader            string   `json:"leader,omitempty"`
-	FirstIndex        uint64   `json:"first_index"`
-	LastIndex         uint64   `json:"last_index"`
-	CommitIndex       uint64   `json:"commit_index"`
-	LogStart          int64    `json:"log_start"`
-	LastStable        int64    `json:"last_stable"`
-	HighWatermark     int64    `json:"high_watermark"`
-	LogEnd            int64    `json:"log_end"`
-	SizeBytes         int64    `json:"size_bytes"`
-	LastContactMillis int64    `json:"last_contact_ms"`
-	Voters            []string `json:"voters"`
-	Learners          []string `json:"learners,omitempty"`
-	InSync            []string `json:"in_sync,omitempty"` // on the leader only
-	Error             string   `json:"error,omitempty"`
-}
-
-func replicaStatus(topic string, id int32, st partition.Status) ReplicaStatus {
-	r := ReplicaStatus{
+func replicaStatus(topic string, id int32, st partition.Status) api.ReplicaStatus {
+	r := api.ReplicaStatus{
 		Topic: topic, Partition: id, State: st.State, Serving: st.Serving, Epoch: st.Epoch,
 		FirstIndex: st.FirstIndex, LastIndex: st.LastIndex, CommitIndex: st.CommitIndex,
 		LogStart: st.LogStart, LastStable: st.LastStable, HighWatermark: st.HighWatermark, LogEnd: st.LogEnd,
@@ -155,14 +59,15 @@ func replicaNames(rs []partition.Replica) []string {
 	return names
 }
 
-func (t *Troubled) add(name func() PartitionName) {
-	if t.Count++; t.Count <= maxNamed {
+func addAffected(t *api.AffectedPartitions, name func() api.PartitionInfo) {
+	t.Count++
+	if t.Count <= maxNamed {
 		t.Named = append(t.Named, name())
 	}
 }
 
 // Status looks at the cluster from n. minISR gives a topic's min.insync.replicas. It takes a moment per partition.
-func Status(n Node, minISR func(*meta.Topic) int) *ClusterStatus {
+func Status(n Node, minISR func(*meta.Topic) int) *api.ClusterStatus {
 	s := Summary(n, minISR)
 	img := n.Image()
 	for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
@@ -172,7 +77,7 @@ func Status(n Node, minISR func(*meta.Topic) int) *ClusterStatus {
 			if _, here := p.OnNode(n.Self()); !here {
 				continue
 			}
-			r := ReplicaStatus{Topic: name, Partition: p.ID, State: "missing"}
+			r := api.ReplicaStatus{Topic: name, Partition: p.ID, State: "missing"}
 			if local, ok := n.Partition(t.ID, p.ID); ok {
 				r = replicaStatus(name, p.ID, local.Status())
 			} else if err := n.ReplicaError(t.ID, p.ID); err != nil {
@@ -191,11 +96,11 @@ func Status(n Node, minISR func(*meta.Topic) int) *ClusterStatus {
 }
 
 // Summary is Status without the local replicas, which take most of the time.
-func Summary(n Node, minISR func(*meta.Topic) int) *ClusterStatus {
+func Summary(n Node, minISR func(*meta.Topic) int) *api.ClusterStatus {
 	img := n.Image()
-	s := &ClusterStatus{
+	s := &api.ClusterStatus{
 		ClusterID: img.ClusterID, Broker: n.Self(), Controller: n.Controller(), MetadataVersion: img.Version,
-		Topics: len(img.Topics), Local: []ReplicaStatus{},
+		Topics: len(img.Topics), Local: []api.ReplicaStatus{},
 	}
 	offset, distrust := n.Clock()
 	s.Clock.OffsetMillis = offset.Milliseconds()
@@ -211,7 +116,7 @@ func Summary(n Node, minISR func(*meta.Topic) int) *ClusterStatus {
 			b = &meta.Broker{}
 		}
 		at[id] = len(s.Brokers)
-		s.Brokers = append(s.Brokers, BrokerStatus{
+		s.Brokers = append(s.Brokers, api.BrokerStatus{
 			ID: id, Alive: lives(n, id), Fenced: b.Fenced, Drained: b.Drained, Leaving: b.Leaving, Rack: b.Rack, Version: b.Version, Address: b.ClusterAddr, Kafka: b.Listeners,
 			Damaged: n.Damaged(id), Voter: slices.Contains(voters, id), DiskFull: n.DiskFull(id), Security: n.Security(id),
 		})
@@ -224,13 +129,13 @@ func Summary(n Node, minISR func(*meta.Topic) int) *ClusterStatus {
 			p := &t.Partitions[i]
 			h := judge(n, t.ID, p)
 			if l := p.Loss; l != nil && len(s.DataLosses) < maxNamed {
-				s.DataLosses = append(s.DataLosses, LossStatus{
+				s.DataLosses = append(s.DataLosses, api.LossStatus{
 					Topic: name, Partition: p.ID, Events: p.Losses, At: time.UnixMilli(l.At).UTC(), Broker: l.Node,
 					RecoveryLoss: cluster.DescribeLoss(l),
 				})
 			}
-			named := func() PartitionName {
-				f := PartitionName{Topic: name, Internal: t.Internal, Partition: p.ID, Leader: h.leader}
+			named := func() api.PartitionInfo {
+				f := api.PartitionInfo{Topic: name, Internal: t.Internal, Partition: p.ID, Leader: h.leader}
 				for _, id := range n.InSync(t.ID, p.ID) {
 					if lives(n, id) {
 						f.InSync = append(f.InSync, id)
@@ -250,16 +155,16 @@ func Summary(n Node, minISR func(*meta.Topic) int) *ClusterStatus {
 				s.Brokers[k].Leads++
 			}
 			if h.leader < 0 {
-				s.Leaderless.add(named)
+				addAffected(&s.Leaderless, named)
 			}
 			if h.offline() {
-				s.Offline.add(named)
+				addAffected(&s.Offline, named)
 			}
 			if h.inSync < h.replicas {
-				s.UnderReplicated.add(named)
+				addAffected(&s.UnderReplicated, named)
 			}
 			if h.inSync < need {
-				s.UnderMinISR.add(named)
+				addAffected(&s.UnderMinISR, named)
 			}
 			if p.Reassign != nil {
 				s.Reassigning++
@@ -330,27 +235,18 @@ func MinISR(b func() *config.Broker) func(*meta.Topic) int {
 	}
 }
 
-// SettingStatus is one broker setting in force.
-type SettingStatus struct {
-	Name     string  `json:"name"`
-	Value    *string `json:"value"` // null: not set, or secret
-	Secret   bool    `json:"secret,omitempty"`
-	Source   string  `json:"source"`
-	ReadOnly bool    `json:"read_only"`
-}
-
 // Settings lists the settings in force, for Options.Config.
-func Settings(b *config.Broker) []SettingStatus {
+func Settings(b *config.Broker) []api.SettingStatus {
 	sources := map[config.Source]string{
 		config.SourceBroker: "dynamic, this broker", config.SourceClusterDefault: "dynamic, all brokers", config.SourceStatic: "static",
 		config.SourceDefault: "default",
 	}
-	var out []SettingStatus
+	var out []api.SettingStatus
 	for _, e := range config.DescribeBroker(b) {
 		if !e.Listed() {
 			continue
 		}
-		s := SettingStatus{Name: e.Name, Secret: e.Sensitive, Source: sources[e.Source], ReadOnly: e.ReadOnly}
+		s := api.SettingStatus{Name: e.Name, Secret: e.Sensitive, Source: sources[e.Source], ReadOnly: e.ReadOnly}
 		if !e.Null && !e.Sensitive {
 			s.Value = &e.Value
 		}

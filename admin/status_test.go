@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
@@ -23,7 +24,7 @@ func (v view) Self() int32                                                { retu
 func (v view) Image() *meta.Image                                         { return v.img }
 func (v view) Controller() int32                                          { return 1 }
 func (v view) Alive(id int32) bool                                        { return id != 3 }
-func (v view) Security(int32) cluster.Security                            { return cluster.Security{} }
+func (v view) Security(int32) api.Security                                { return api.Security{} }
 func (v view) DiskFull(id int32) bool                                     { return id == 2 }
 func (v view) Voters() []int32                                            { return []int32{1, 3} }
 func (v view) Partition(meta.TopicID, int32) (*partition.Partition, bool) { return nil, false }
@@ -40,11 +41,11 @@ func (v view) ReplicaError(_ meta.TopicID, p int32) error {
 
 func (v view) Clock() (time.Duration, error) { return -time.Hour, errors.New("an hour off") }
 
-func (v view) Damaged(node int32) []cluster.ReplicaFailure {
+func (v view) Damaged(node int32) []api.ReplicaFailure {
 	if node != 2 {
 		return nil
 	}
-	return []cluster.ReplicaFailure{{Topic: "t", Partition: 1, Replica: 3, Damaged: true, Reason: "a bit", Waits: "peers"}}
+	return []api.ReplicaFailure{{Topic: "t", Partition: 1, Replica: 3, Damaged: true, Reason: "a bit", Waits: "peers"}}
 }
 
 func (v view) InSync(_ meta.TopicID, p int32) []int32 {

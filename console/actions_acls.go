@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/words"
@@ -84,7 +84,7 @@ func aclResource(in url.Values) (meta.ACLResource, error) {
 }
 
 // aclFlags returns the flags of the acl commands that name the resource of a rule.
-func aclFlags(a admin.ACL) []string {
+func aclFlags(a api.ACL) []string {
 	flags := []string{"--" + a.Resource, a.Name}
 	if a.Resource == "cluster" {
 		flags = flags[:1]
@@ -96,7 +96,7 @@ func aclFlags(a admin.ACL) []string {
 }
 
 // aclText is the end of a sentence about rules that differ only in their operations.
-func aclText(a admin.ACL, operationNames string) string {
+func aclText(a api.ACL, operationNames string) string {
 	who, what := "the user "+words.Name(a.User), "the "+a.Resource+" "+words.Name(a.Name)
 	if a.User == "*" {
 		who = "every user"
@@ -163,7 +163,7 @@ func addACLs(v *visit, in url.Values) (*Change, error) {
 	req := kmsg.NewPtrCreateACLsRequest()
 	var names []string
 	for _, r := range rules {
-		a := admin.DescribeACL(r)
+		a := api.DescribeACL(r)
 		c.row(a.User, a.Permission, a.Operation, a.Resource, a.Name, a.Pattern, a.Host)
 		names = append(names, a.Operation)
 		req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
@@ -171,7 +171,7 @@ func addACLs(v *visit, in url.Values) (*Change, error) {
 			Principal: r.Principal, Host: r.Host, Operation: r.Operation, PermissionType: permissionType(r.Allow),
 		})
 	}
-	first := admin.DescribeACL(rules[0])
+	first := api.DescribeACL(rules[0])
 	flags := aclFlags(first)
 	if first.Host != "*" {
 		flags = append(flags, "--host", first.Host)
@@ -194,7 +194,7 @@ func addACLs(v *visit, in url.Values) (*Change, error) {
 }
 
 func removeACL(v *visit, in url.Values) (*Change, error) {
-	a := admin.ACL{
+	a := api.ACL{
 		User: in.Get("user"), Permission: in.Get("permission"), Operation: in.Get("operation"), Resource: in.Get("resource"),
 		Name: in.Get("name"), Pattern: in.Get("pattern"), Host: in.Get("host"),
 	}
@@ -202,7 +202,7 @@ func removeACL(v *visit, in url.Values) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(all, func(r meta.ACL) bool { return admin.DescribeACL(r) == a })
+	i := slices.IndexFunc(all, func(r meta.ACL) bool { return api.DescribeACL(r) == a })
 	if i < 0 {
 		return nil, operations.Missing("there is no such ACL")
 	}

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -69,7 +70,7 @@ func (e bindingEnds) text(key string) string {
 
 // existing returns the bindings between the ends. It fails if one of the ends does not exist, and names it.
 func (e bindingEnds) existing(v *visit) (all []Binding, err error) {
-	err = v.adm.Get(v.ctx, operations.APIPath(e.path()...), &all)
+	err = v.adm.API().Get(v.ctx, api.Path(e.path()...), &all)
 	if statusOf(err) == http.StatusNotFound {
 		_, source := v.exchange(e.vhost, e.source)
 		err = cmp.Or(source, missingIn(err, e.vhost, e.kind, e.destination))

@@ -5,16 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net/http"
 	"net/url"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
-	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -27,20 +25,20 @@ func clusterActions() []*action {
 	return []*action{
 		{
 			name: "drain", section: section, title: "Drain a broker", verb: "Drain", fields: ofBroker,
-			prepare: onBroker(http.MethodPost, "drain", "Drain broker %d. It hands its leaderships to other brokers, and keeps its replicas.", "cluster drain"),
+			prepare: onBroker(api.Drain, "Drain broker %d. It hands its leaderships to other brokers, and keeps its replicas.", "cluster drain"),
 		},
 		{
 			name: "undrain", section: section, title: "Undrain a broker", verb: "Undrain", fields: ofBroker,
-			prepare: onBroker(http.MethodDelete, "drain", "Let broker %d lead partitions again.", "cluster undrain"),
+			prepare: onBroker(api.Undrain, "Let broker %d lead partitions again.", "cluster undrain"),
 		},
 		{
 			name: "decommission", section: section, title: "Decommission a broker", verb: "Decommission", danger: true, fields: ofBroker,
-			prepare: onBroker(http.MethodPost, "decommission",
+			prepare: onBroker(api.Decommission,
 				"Move all replicas away from broker %d, and take it out of the cluster. Its data folder is not let in again.", "cluster decommission"),
 		},
 		{
 			name: "cancel-decommission", section: section, title: "Cancel a decommission", verb: "Let it stay", fields: ofBroker,
-			prepare: onBroker(http.MethodDelete, "decommission", "Let broker %d stay. Moves under way go back, and what has moved stays.", "cluster decommission", "--cancel"),
+			prepare: onBroker(api.CancelDecommission, "Let broker %d stay. Moves under way go back, and what has moved stays.", "cluster decommission", "--cancel"),
 		},
 		{
 			name: "reassign", section: section, title: "Move partitions", verb: "Move", prepare: reassign,
@@ -62,24 +60,25 @@ func clusterActions() []*action {
 }
 
 // onBroker returns an action that is a route below /v1/brokers.
-func onBroker(method, route, says, verb string, flags ...string) func(*visit, url.Values) (*Change, error) {
+func onBroker(action api.BrokerAction, says, verb string, flags ...string) func(*visit, url.Values) (*Change, error) {
 	return func(v *visit, in url.Values) (*Change, error) {
 		id, err := number(in, "broker", -1, 0, math.MaxInt32)
 		if err != nil {
 			return nil, err
 		}
-		var s cluster.BrokerState
-		path := fmt.Sprintf("/v1/brokers/%d", id)
-		if err := v.local(path, &s); err != nil {
+		var s api.BrokerState
+		if err := v.local(fmt.Sprintf("/v1/brokers/%d", id), &s); err != nil {
 			return nil, err
 		}
 		c := &Change{
 			Says: fmt.Sprintf(says, id), Command: v.command(verb, []string{fmt.Sprint(id)}, flags...), back: link("operations"),
 			Columns: []string{"Broker", "State now", "Leads", "Replicas"},
 			do: func() (string, error) {
-				var after cluster.BrokerState
-				err := v.adm.Call(v.ctx, method, kafka.AnyBroker, path+"/"+route, nil, &after)
-				return sentence(operations.BrokerLine(&after)), err
+				after, err := v.adm.API().Broker(v.ctx, int32(id), action)
+				if err != nil {
+					return "", err
+				}
+				return sentence(operations.BrokerLine(after)), nil
 			},
 		}
 		c.row(id, s.State, s.Leads, s.Replicas)

@@ -9,9 +9,9 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -64,7 +64,8 @@ func declareActions() []*action {
 
 // call sends a request to the management API, and ignores the body of the answer.
 func (v *visit) call(method string, body any, path ...string) error {
-	return v.adm.Call(v.ctx, method, kafka.AnyBroker, operations.APIPath(path...), body, nil)
+	_, err := v.adm.API().Do(v.ctx, method, api.Path(path...), body, nil)
+	return err
 }
 
 // inVHost names a virtual host in a sentence, unless it is the default one.
@@ -185,8 +186,8 @@ func purgeQueue(v *visit, in url.Values) (*Change, error) {
 		back: link("queue", "vhost", vhost, "queue", name),
 		do: func() (string, error) {
 			var removed struct{ Messages int }
-			path := operations.APIPath("queues", vhost, name, "contents") + "?count=true"
-			err := v.adm.Call(v.ctx, http.MethodDelete, kafka.AnyBroker, path, nil, &removed)
+			path := api.Path("queues", vhost, name, "contents") + "?count=true"
+			_, err := v.adm.API().Do(v.ctx, http.MethodDelete, path, nil, &removed)
 			done := fmt.Sprintf("Removed %s from the queue %s.", pluralText(removed.Messages, "message"), words.Name(name))
 			return done, missingIn(err, vhost, "queue", name)
 		},

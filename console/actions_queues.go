@@ -12,10 +12,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
-	"github.com/balsa-broker/balsa/queue"
 )
 
 func queueActions() []*action {
@@ -73,7 +72,7 @@ func publish(v *visit, in url.Values) (*Change, error) {
 	for _, h := range pairs {
 		headers[h[0]], flags = h[1], append(flags, "--header", h[0]+"="+h[1])
 	}
-	path := operations.APIPath("exchanges", vhost, cmp.Or(exchange, "amq.default"), "publish")
+	path := api.Path("exchanges", vhost, cmp.Or(exchange, "amq.default"), "publish")
 	request := map[string]any{
 		"routing_key": key, "payload": base64.StdEncoding.EncodeToString([]byte(body)), "payload_encoding": "base64",
 		"properties": map[string]any{"delivery_mode": 2, "headers": headers, "content_type": in.Get("content-type")},
@@ -84,7 +83,7 @@ func publish(v *visit, in url.Values) (*Change, error) {
 	}
 	c.do = func() (string, error) {
 		var answer struct{ Routed bool }
-		if err := v.adm.Call(v.ctx, http.MethodPost, kafka.AnyBroker, path, request, &answer); err != nil {
+		if _, err := v.adm.API().Do(v.ctx, http.MethodPost, path, request, &answer); err != nil {
 			return "", missingIn(err, vhost, "exchange", exchange)
 		}
 		if !answer.Routed {
@@ -101,10 +100,11 @@ func redrive(v *visit, in url.Values) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	move := func(dryRun bool) (queue.Redriven, error) {
+	move := func(dryRun bool) (api.RedriveResult, error) {
 		request := map[string]any{"where": in.Get("where"), "to": in.Get("to"), "dry_run": dryRun}
-		all, err := operations.Redrive(count, request, func(_ int64, answer *queue.Redriven) error {
-			return v.adm.Call(v.ctx, http.MethodPost, kafka.AnyBroker, operations.APIPath("queues", vhost, name, "redrive"), request, answer)
+		all, err := operations.Redrive(count, request, func(_ int64, answer *api.RedriveResult) error {
+			_, err := v.adm.API().Do(v.ctx, http.MethodPost, api.Path("queues", vhost, name, "redrive"), request, answer)
+			return err
 		})
 		return all, missingIn(err, vhost, "queue", name)
 	}

@@ -108,7 +108,8 @@ func TestPasswordIsInNoPageAndNoLog(t *testing.T) {
 
 func TestACLsTakeEffectAndOnlyTheChosenOneIsRemoved(t *testing.T) {
 	b := startAsAdmin(t)
-	must(t, operations.NewClient(b.kafka).Call(t.Context(), "PUT", "any", "/api/vhosts/app", nil, nil))
+	_, err := operations.NewClient(b.kafka).API().Do(t.Context(), "PUT", "/api/vhosts/app", nil, nil)
+	must(t, err)
 	declare := func(status int) {
 		t.Helper()
 		b.expect("declare", b.try("declare-exchange", "vhost", "app", "exchange", "sales"), status, "")

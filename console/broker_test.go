@@ -20,7 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/console"
 	"github.com/balsa-broker/balsa/internal/logtail"
@@ -84,7 +84,7 @@ func (b *testBroker) client(opts ...kgo.Opt) *kgo.Client {
 }
 
 // connect opens a Kafka connection that stays idle, and returns it as the console lists it.
-func (b *testBroker) connect(clientID string) admin.Connection {
+func (b *testBroker) connect(clientID string) api.Connection {
 	b.t.Helper()
 	adm := operations.NewClient(b.kafka)
 	brokers, err := adm.ListBrokers(b.t.Context())
@@ -97,7 +97,7 @@ func (b *testBroker) connect(clientID string) admin.Connection {
 	must(b.t, err)
 	all, err := operations.ListConnections(b.t.Context(), adm)
 	must(b.t, err)
-	i := slices.IndexFunc(all, func(c admin.Connection) bool { return c.Client == clientID })
+	i := slices.IndexFunc(all, func(c api.Connection) bool { return c.Client == clientID })
 	if i < 0 {
 		b.t.Fatalf("%s is not among %+v", clientID, all)
 	}
@@ -191,7 +191,8 @@ func (b *testBroker) fill(topic, group, queue, text string) {
 	adm := operations.NewClient(b.kafka)
 	must(b.t, adm.CommitAllOffsets(ctx, group, kadm.OffsetsList{{Topic: topic, At: 1, LeaderEpoch: -1}}.Offsets()))
 	call := func(method string, body object, path ...string) {
-		must(b.t, adm.Call(ctx, method, "any", operations.APIPath(path...), body, nil))
+		_, err := adm.API().Do(ctx, method, api.Path(path...), body, nil)
+		must(b.t, err)
 	}
 	call("PUT", object{"arguments": object{"note": text}}, "queues", "/", queue)
 	call("PUT", object{"type": "direct"}, "exchanges", "/", queue)

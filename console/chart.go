@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 )
 
 // A chart is drawn in a box of this size, which the style sheet stretches.
@@ -26,9 +26,9 @@ type chart struct {
 }
 
 // newChart draws a curve. Values that are not known leave a gap.
-func newChart(c admin.Curve) chart {
+func newChart(c api.Series) chart {
 	steps := max(len(c)-1, leastSteps)
-	out := chart{Span: durationText((time.Duration(steps) * admin.HistoryStep).Round(time.Minute))}
+	out := chart{Span: durationText((time.Duration(steps) * api.HistoryStep).Round(time.Minute))}
 	for _, value := range c {
 		out.Max = max(out.Max, value)
 	}
@@ -37,7 +37,7 @@ func newChart(c admin.Curve) chart {
 }
 
 // trace returns the paths of a curve's line and of the area below it, in a box that is steps wide.
-func trace(c admin.Curve, steps int, scale func(value float64) float64) (linePath, areaPath string) {
+func trace(c api.Series, steps int, scale func(value float64) float64) (linePath, areaPath string) {
 	x := func(i int) float64 { return chartWidth * float64(steps-len(c)+1+i) / float64(steps) }
 	y := func(i int) float64 { return scale(c[i]) }
 	var line, area strings.Builder
@@ -65,7 +65,7 @@ func trace(c admin.Curve, steps int, scale func(value float64) float64) (linePat
 }
 
 // addCurve returns the sum of two curves that end at the same time.
-func addCurve(a, b admin.Curve) admin.Curve {
+func addCurve(a, b api.Series) api.Series {
 	if len(a) < len(b) {
 		a, b = b, a
 	}

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -17,23 +17,23 @@ import (
 type Connections struct {
 	Partial
 	Paging
-	Connections []admin.Connection `json:"connections"`
+	Connections []api.Connection `json:"connections"`
 }
 
-var connectionSorting = sorting[admin.Connection]{
-	ascending("client", func(c admin.Connection) string { return c.Client }),
-	ascending("address", func(c admin.Connection) string { return c.Peer }),
-	ascending("protocol", func(c admin.Connection) string { return c.Protocol }),
-	ascending("user", func(c admin.Connection) string { return c.User }),
-	ascending("broker", func(c admin.Connection) int32 { return c.Broker }),
-	descending("age", func(c admin.Connection) int64 { return -c.Connected.UnixMilli() }),
-	descending("received", func(c admin.Connection) int64 { return c.Received }),
-	descending("sent", func(c admin.Connection) int64 { return c.Sent }),
+var connectionSorting = sorting[api.Connection]{
+	ascending("client", func(c api.Connection) string { return c.Client }),
+	ascending("address", func(c api.Connection) string { return c.Peer }),
+	ascending("protocol", func(c api.Connection) string { return c.Protocol }),
+	ascending("user", func(c api.Connection) string { return c.User }),
+	ascending("broker", func(c api.Connection) int32 { return c.Broker }),
+	descending("age", func(c api.Connection) int64 { return -c.Connected.UnixMilli() }),
+	descending("received", func(c api.Connection) int64 { return c.Received }),
+	descending("sent", func(c api.Connection) int64 { return c.Sent }),
 }
 
 var connectionParams = connectionSorting.params(
 	field{name: "q", help: "Only connections whose client, software, address or user contains this text."},
-	field{name: "protocol", choices: []string{"all", admin.ProtocolKafka, admin.ProtocolAMQP}},
+	field{name: "protocol", choices: []string{"all", api.ProtocolKafka, api.ProtocolAMQP}},
 	pageParam,
 )
 
@@ -45,7 +45,7 @@ func readConnections(v *visit) (*Connections, error) {
 	out := &Connections{}
 	out.note(err)
 	protocol := v.query.Get("protocol")
-	all = slices.DeleteFunc(all, func(c admin.Connection) bool {
+	all = slices.DeleteFunc(all, func(c api.Connection) bool {
 		otherProtocol := protocol != "" && protocol != "all" && protocol != c.Protocol
 		return otherProtocol || !slices.ContainsFunc([]string{c.Client, c.Software, c.Name, c.User}, v.wanted)
 	})
@@ -72,11 +72,11 @@ func closeConnection(v *visit, in url.Values) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	var all []admin.Connection
-	if err := v.adm.Call(v.ctx, http.MethodGet, fmt.Sprint(id), operations.ConnectionsPath, nil, &all); err != nil {
+	all, err := v.adm.API().At(int32(id)).Connections(v.ctx)
+	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(all, func(c admin.Connection) bool { return c.Name == name })
+	i := slices.IndexFunc(all, func(c api.Connection) bool { return c.Name == name })
 	if i < 0 {
 		return nil, operations.Missing("broker %d has no connection %s; it may have ended", id, words.Name(name))
 	}

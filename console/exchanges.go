@@ -3,8 +3,8 @@ package console
 import (
 	"slices"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 // Exchanges is a part of the list of the exchanges of a virtual host.
@@ -48,13 +48,13 @@ var exchangeSorting = sorting[Exchange]{
 
 // listIn reads a list of the management API for a virtual host.
 func (v *visit) listIn(vhost, list string, out any) error {
-	return missingVHost(v.adm.Get(v.ctx, operations.APIPath(list, vhost), out), vhost)
+	return missingVHost(v.adm.API().Get(v.ctx, api.Path(list, vhost), out), vhost)
 }
 
 // vhosts returns the names of the virtual hosts. It takes them from the exchanges, which needs no permission on the cluster.
 func (v *visit) vhosts(problems *Partial) (names []string) {
 	var exchanges []struct{ VHost string }
-	problems.note(v.adm.Get(v.ctx, "/api/exchanges?columns=vhost", &exchanges))
+	problems.note(v.adm.API().Get(v.ctx, "/api/exchanges?columns=vhost", &exchanges))
 	for _, x := range exchanges {
 		names = append(names, x.VHost)
 	}
@@ -101,13 +101,13 @@ var bindingSorting = sorting[Binding]{
 
 // exchange reads the declaration of an exchange.
 func (v *visit) exchange(vhost, name string) (x Exchange, err error) {
-	err = v.adm.Get(v.ctx, operations.APIPath("exchanges", vhost, name), &x)
+	err = v.adm.API().Get(v.ctx, api.Path("exchanges", vhost, name), &x)
 	return x, missingIn(err, vhost, "exchange", name)
 }
 
 // bindingsAt reads the bindings of an exchange. end is "source" or "destination".
 func (v *visit) bindingsAt(vhost, exchange, end string) (all []Binding, err error) {
-	err = v.adm.Get(v.ctx, operations.APIPath("exchanges", vhost, exchange, "bindings", end), &all)
+	err = v.adm.API().Get(v.ctx, api.Path("exchanges", vhost, exchange, "bindings", end), &all)
 	return all, missingIn(err, vhost, "exchange", exchange)
 }
 

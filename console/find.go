@@ -9,8 +9,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/operations"
-	"github.com/balsa-broker/balsa/queue"
 )
 
 const (
@@ -73,7 +73,7 @@ type foundEntry struct {
 	Payload         string
 	Encoding        string `json:"payload_encoding"`
 	Size            int    `json:"payload_bytes"`
-	Events          []queue.Event
+	Events          []api.TraceEvent
 	Complete        *bool
 }
 
@@ -95,7 +95,7 @@ func (v *visit) searchBodies(path string, query url.Values, match func([]byte) b
 	deadline, read := time.Now().Add(readTime), 0
 	for {
 		var step foundAnswer
-		if err := v.adm.Get(v.ctx, path+queryText(query), &step); err != nil {
+		if err := v.adm.API().Get(v.ctx, path+queryText(query), &step); err != nil {
 			return all, err
 		}
 		for _, m := range step.Messages {
@@ -132,11 +132,11 @@ func readFind(v *visit) (*Found, error) {
 	}
 	var answer foundAnswer
 	var err error
-	path := operations.APIPath("queues", out.VHost, out.Queue, route)
+	path := api.Path("queues", out.VHost, out.Queue, route)
 	if match := containing(v.query.Get("contains")); match != nil {
 		answer, err = v.searchBodies(path, query, match)
 	} else {
-		err = v.adm.Get(v.ctx, path+queryText(query), &answer)
+		err = v.adm.API().Get(v.ctx, path+queryText(query), &answer)
 	}
 	if err != nil {
 		return nil, missingIn(err, out.VHost, "queue", out.Queue)

@@ -5,12 +5,10 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -125,14 +123,14 @@ type Group struct {
 	MemberCount int                      `json:"member_count"`
 	Members     []operations.GroupMember `json:"members"` // the first 500
 	Lag         *int64                   `json:"lag"`     // null: not known
-	Curve       admin.Curve              `json:"curve"`   // of the lag; null: there is none yet
+	Curve       api.Series               `json:"curve"`   // of the lag; null: there is none yet
 	Partitions  []GroupPartition         `json:"partitions"`
 }
 
 // GroupPartition is the lag of a group in one partition, now and in the last hour.
 type GroupPartition struct {
 	operations.PartitionLag
-	Curve admin.Curve `json:"curve"`
+	Curve api.Series `json:"curve"`
 }
 
 func readGroup(v *visit) (*Group, error) {
@@ -178,8 +176,8 @@ func (v *visit) addCurves(g *Group, visible int) error {
 	}
 	ctx, cancel := context.WithTimeout(v.ctx, 2*patience)
 	defer cancel()
-	var curves admin.LagCurves
-	if err := adm.Call(ctx, http.MethodGet, strconv.Itoa(int(g.Coordinator)), "/v1/pulse/lag?"+query.Encode(), nil, &curves); err != nil {
+	var curves api.LagHistory
+	if err := adm.API().At(g.Coordinator).Get(ctx, "/v1/pulse/lag?"+query.Encode(), &curves); err != nil {
 		return fmt.Errorf("the curves are missing: %w", err)
 	}
 	for i, p := range g.Partitions {

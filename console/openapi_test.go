@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/console"
 	"github.com/balsa-broker/balsa/docs"
@@ -43,25 +43,25 @@ func query(names ...string) (all []console.Field) {
 // brokerOperations are the paths of package admin. It takes their answers as values of any type, so the types are named here.
 func brokerOperations() []operation {
 	all := []operation{
-		{pattern: "GET /v1/cluster", about: "Brokers, controller, partitions in trouble and local replicas, as this broker sees them.", answers: answer[admin.ClusterStatus](), query: query("local")},
-		{pattern: "GET /v1/config", about: "The settings in force, without secrets.", answers: answer[[]admin.SettingStatus]()},
+		{pattern: "GET /v1/cluster", about: "Brokers, controller, partitions in trouble and local replicas, as this broker sees them.", answers: answer[api.ClusterStatus](), query: query("local")},
+		{pattern: "GET /v1/config", about: "The settings in force, without secrets.", answers: answer[[]api.SettingStatus]()},
 		{pattern: "GET /v1/traffic", about: "Counters of records and bytes, and the lag of the groups that this broker coordinates.", answers: answer[server.Traffic]()},
-		{pattern: "GET /v1/pulse", about: "The rates and the load of this broker, and its stuck consumers.", answers: answer[admin.Pulse](), query: query("curves", "topics", "groups", "queue")},
-		{pattern: "GET /v1/pulse/lag", about: "The lag of a group in the last hour, if this broker coordinates it.", answers: answer[admin.LagCurves](), query: query("group", "partition")},
-		{pattern: "GET /v1/metadata", about: "Brokers and topics in the metadata.", answers: answer[admin.MetadataStatus]()},
+		{pattern: "GET /v1/pulse", about: "The rates and the load of this broker, and its stuck consumers.", answers: answer[api.Pulse](), query: query("curves", "topics", "groups", "queue")},
+		{pattern: "GET /v1/pulse/lag", about: "The lag of a group in the last hour, if this broker coordinates it.", answers: answer[api.LagHistory](), query: query("group", "partition")},
+		{pattern: "GET /v1/metadata", about: "Brokers and topics in the metadata.", answers: answer[api.MetadataStatus]()},
 		{pattern: "GET /v1/raft", about: "The state of Raft.", answers: answer[cluster.RaftStatus]()},
 		{
 			pattern: "GET /v1/access", about: "Whether rights are checked. With a user: whether that user may do something, and why.",
-			answers: append(answer[admin.AccessStatus](), answer[admin.Explanation]()...), query: query("user", "operation", "resource", "name", "host", "vhost", "key"),
+			answers: append(answer[api.AccessStatus](), answer[api.Explanation]()...), query: query("user", "operation", "resource", "name", "host", "vhost", "key"),
 		},
-		{pattern: "GET /v1/clients", about: "The connections of Kafka and AMQP clients to this broker.", answers: answer[[]admin.Connection]()},
+		{pattern: "GET /v1/clients", about: "The connections of Kafka and AMQP clients to this broker.", answers: answer[[]api.Connection]()},
 		{
-			pattern: "DELETE /v1/clients/{name}", about: "Close a client's connection to this broker.", answers: answer[admin.ClosedConnection](),
-			query: query("reason"), consent: admin.BrokerHeader,
+			pattern: "DELETE /v1/clients/{name}", about: "Close a client's connection to this broker.", answers: answer[api.ClosedConnection](),
+			query: query("reason"), consent: api.BrokerHeader,
 		},
 		{pattern: "GET /v1/log", about: "The end of the log, as text."},
 		{pattern: "GET /v1/goroutines", about: "The stacks of all goroutines, as text."},
-		{pattern: "GET /v1/brokers/{node}", about: "What a broker still leads and holds.", answers: answer[cluster.BrokerState]()},
+		{pattern: "GET /v1/brokers/{node}", about: "What a broker still leads and holds.", answers: answer[api.BrokerState]()},
 	}
 	for _, o := range [][2]string{
 		{"POST /v1/brokers/{node}/drain", "Drain a broker."},
@@ -69,16 +69,16 @@ func brokerOperations() []operation {
 		{"POST /v1/brokers/{node}/decommission", "Decommission a broker."},
 		{"DELETE /v1/brokers/{node}/decommission", "Cancel a decommission."},
 	} {
-		all = append(all, operation{pattern: o[0], about: o[1], answers: answer[cluster.BrokerState](), consent: admin.BrokerHeader})
+		all = append(all, operation{pattern: o[0], about: o[1], answers: answer[api.BrokerState](), consent: api.BrokerHeader})
 	}
 	pair := func(path, look, do, consent string, answers []reflect.Type, q ...string) {
 		all = append(all, operation{pattern: "GET " + path, about: look, answers: answers, query: query(q...)},
 			operation{pattern: "POST " + path, about: do, answers: answers, query: query(q...), consent: consent})
 	}
-	pair("/v1/rebuild/{topic}/{partition}/{node}", "Whether a replica can be filled anew.", "Fill it anew.", admin.RebuildHeader, answer[cluster.Rebuild]())
-	pair("/v1/recovery", "What the recovery of all partitions without a majority would lose.", "Recover them.", admin.AcceptHeader, answer[[]*cluster.RecoveryPlan]())
-	pair("/v1/recovery/{topic}", "The same for one topic.", "Recover them.", admin.AcceptHeader, answer[[]*cluster.RecoveryPlan]())
-	pair("/v1/recovery/{topic}/{partition}", "The same for one partition.", "Recover it.", admin.AcceptHeader, answer[cluster.RecoveryPlan](), "node")
+	pair("/v1/rebuild/{topic}/{partition}/{node}", "Whether a replica can be filled anew.", "Fill it anew.", api.RebuildHeader, answer[api.Rebuild]())
+	pair("/v1/recovery", "What the recovery of all partitions without a majority would lose.", "Recover them.", api.AcceptHeader, answer[[]*api.RecoveryPlan]())
+	pair("/v1/recovery/{topic}", "The same for one topic.", "Recover them.", api.AcceptHeader, answer[[]*api.RecoveryPlan]())
+	pair("/v1/recovery/{topic}/{partition}", "The same for one partition.", "Recover it.", api.AcceptHeader, answer[api.RecoveryPlan](), "node")
 	return all
 }
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/plan"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -27,7 +27,7 @@ type Operations struct {
 
 // BrokerChange is a broker, and how far its drain or decommission is.
 type BrokerChange struct {
-	cluster.BrokerState
+	api.BrokerState
 	Address string `json:"address"`
 	Drained bool   `json:"drained"`
 	Leaving bool   `json:"decommissioning"`

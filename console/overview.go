@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -29,9 +29,9 @@ type Overview struct {
 	Reassigning     int                  `json:"reassigning"`
 
 	Brokers  []BrokerLoad                `json:"brokers"`
-	Rates    admin.Rates                 `json:"rates"` // of the brokers that answer
-	Curves   admin.Curves                `json:"curves"`
-	Queues   *admin.Backlog              `json:"queues,omitempty"`
+	Rates    api.Rates                   `json:"rates"` // of the brokers that answer
+	Curves   api.RateHistory             `json:"curves"`
+	Queues   *api.Backlog                `json:"queues,omitempty"`
 	Troubled []operations.Partition      `json:"troubled,omitempty"`
 	Damaged  []operations.DamagedReplica `json:"damaged,omitempty"`
 	Stuck    []operations.StuckGroup     `json:"stuck_groups,omitempty"`
@@ -40,8 +40,8 @@ type Overview struct {
 // BrokerLoad is a broker and how busy it is.
 type BrokerLoad struct {
 	operations.Broker
-	Rates       *admin.Rates `json:"rates"` // null: it does not answer
-	Connections int          `json:"connections"`
+	Rates       *api.Rates `json:"rates"` // null: it does not answer
+	Connections int        `json:"connections"`
 }
 
 // DiskUsed is the share of the disk that is taken.
@@ -75,7 +75,7 @@ func readOverview(v *visit) (*Overview, error) {
 	o.Troubled = troubled[:min(len(troubled), maxTroubled)]
 	for _, b := range s.Brokers {
 		load := BrokerLoad{Broker: b}
-		if i := slices.IndexFunc(s.Pulses, func(p *admin.Pulse) bool { return p.Broker == b.ID }); i >= 0 {
+		if i := slices.IndexFunc(s.Pulses, func(p *api.Pulse) bool { return p.Broker == b.ID }); i >= 0 {
 			load.Rates, load.Connections = &s.Pulses[i].Rates, s.Pulses[i].Connections
 			o.add(s.Pulses[i])
 		}
@@ -90,7 +90,7 @@ func (o *Overview) addSilent(s *operations.Status) {
 		return
 	}
 	for _, b := range s.Brokers {
-		if b.Up && !slices.ContainsFunc(s.Pulses, func(p *admin.Pulse) bool { return p.Broker == b.ID }) {
+		if b.Up && !slices.ContainsFunc(s.Pulses, func(p *api.Pulse) bool { return p.Broker == b.ID }) {
 			o.Diagnosis = slices.DeleteFunc(o.Diagnosis, func(f operations.Finding) bool { return f.Well })
 			o.Diagnosis = append(o.Diagnosis, operations.Finding{
 				Says:    fmt.Sprintf("Broker %d has not answered the console. It is very busy, has just stopped, or has an older version.", b.ID),
@@ -110,13 +110,13 @@ func weight(f operations.Finding) int {
 	return 0
 }
 
-func (o *Overview) add(p *admin.Pulse) {
+func (o *Overview) add(p *api.Pulse) {
 	o.Rates.Add(p.Rates)
 	if p.Backlog != nil {
 		o.Queues = o.Queues.Plus(*p.Backlog)
 	}
 	if c, sum := p.Curves, o.Curves; c != nil {
-		o.Curves = admin.Curves{
+		o.Curves = api.RateHistory{
 			RecordsIn: addCurve(sum.RecordsIn, c.RecordsIn), BytesIn: addCurve(sum.BytesIn, c.BytesIn),
 			BytesOut: addCurve(sum.BytesOut, c.BytesOut), Delivered: addCurve(sum.Delivered, c.Delivered),
 		}
@@ -124,7 +124,7 @@ func (o *Overview) add(p *admin.Pulse) {
 }
 
 // mayDescribe returns an error if the visitor may not describe the cluster. Such a user would see a part of it, and take that for the whole.
-func (v *visit) mayDescribe() error { return v.local("/v1/access", new(admin.AccessStatus)) }
+func (v *visit) mayDescribe() error { return v.local("/v1/access", new(api.AccessStatus)) }
 
 // status reads what balsa cluster status reads. A broker that serves no clients tells what it knows itself.
 func (v *visit) status() (*operations.Status, error) {
@@ -134,7 +134,7 @@ func (v *visit) status() (*operations.Status, error) {
 	if v.serves() {
 		return operations.ReadHealth(v.ctx, v.adm)
 	}
-	known := admin.ClusterStatus{Controller: -1} // it stays so before the node has started
+	known := api.ClusterStatus{Controller: -1} // it stays so before the node has started
 	if err := v.local("/v1/cluster?local=false", &known); err != nil {
 		return nil, err
 	}

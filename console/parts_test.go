@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -57,11 +57,11 @@ func FuzzHighlight(f *testing.F) {
 }
 
 func TestChartLeavesGaps(t *testing.T) {
-	c := newChart(admin.Curve{0, 0, 0, 10, -1, 5})
+	c := newChart(api.Series{0, 0, 0, 10, -1, 5})
 	if want := "M299.0 58.0L300.0 58.0L324.0 58.0L336.0 4.0M359.0 31.0L360.0 31.0"; c.Line != want || c.Max != 10 || c.Span != "5 min" {
 		t.Errorf("%+v, want %s", c, want)
 	}
-	if sum := addCurve(admin.Curve{1}, admin.Curve{2, 3}); !slices.Equal(sum, admin.Curve{2, 4}) {
+	if sum := addCurve(api.Series{1}, api.Series{2, 3}); !slices.Equal(sum, api.Series{2, 4}) {
 		t.Error(sum)
 	}
 }
@@ -69,13 +69,13 @@ func TestChartLeavesGaps(t *testing.T) {
 func TestPlotHasRoundAxes(t *testing.T) {
 	for _, c := range []struct {
 		unit   string
-		curves []admin.Curve
+		curves []api.Series
 		want   string
 	}{
 		{"count", nil, "[2 1 0] [−5 min −2.5 min now] 0"},
-		{"count", []admin.Curve{{3}, {-1, 1234}}, "[2,000 1,000 0] [−5 min −2.5 min now] 1,234"},
-		{"rate", []admin.Curve{append(make(admin.Curve, 60), 4.5)}, "[6/s 3/s 0] [−10 min −5 min now] 4.5/s"},
-		{"bytes", []admin.Curve{append(make(admin.Curve, 359), 3<<20)}, "[4.0 MiB/s 2.0 MiB/s 0] [−1 h −30 min now] 3.0 MiB/s"},
+		{"count", []api.Series{{3}, {-1, 1234}}, "[2,000 1,000 0] [−5 min −2.5 min now] 1,234"},
+		{"rate", []api.Series{append(make(api.Series, 60), 4.5)}, "[6/s 3/s 0] [−10 min −5 min now] 4.5/s"},
+		{"bytes", []api.Series{append(make(api.Series, 359), 3<<20)}, "[4.0 MiB/s 2.0 MiB/s 0] [−1 h −30 min now] 3.0 MiB/s"},
 	} {
 		p := newPlot(c.unit, c.curves...)
 		if got := fmt.Sprint(p.Y, " ", p.X, " ", p.Peak); got != c.want {
@@ -83,7 +83,7 @@ func TestPlotHasRoundAxes(t *testing.T) {
 		}
 	}
 	// Both lines have the scale of the axis: 2 is its middle.
-	if p := newPlot("count", admin.Curve{4}, admin.Curve{2}); p.Lines[0].Line != "M359.0 0.0L360.0 0.0" || p.Lines[1].Line != "M359.0 30.0L360.0 30.0" {
+	if p := newPlot("count", api.Series{4}, api.Series{2}); p.Lines[0].Line != "M359.0 0.0L360.0 0.0" || p.Lines[1].Line != "M359.0 30.0L360.0 30.0" {
 		t.Errorf("%+v", p.Lines)
 	}
 }
@@ -133,7 +133,7 @@ func TestDrawingHasALimit(t *testing.T) {
 }
 
 func TestAllIsNotWellWhileABrokerIsSilent(t *testing.T) {
-	s := &operations.Status{Controller: 1, Brokers: []operations.Broker{{ID: 1, Up: true}, {ID: 2, Up: true}}, Pulses: []*admin.Pulse{{Broker: 1}}}
+	s := &operations.Status{Controller: 1, Brokers: []operations.Broker{{ID: 1, Up: true}, {ID: 2, Up: true}}, Pulses: []*api.Pulse{{Broker: 1}}}
 	s.Diagnose(time.Now(), "balsa", func(command string) string { return command })
 	o := Overview{Diagnosis: s.Diagnosis}
 	if o.addSilent(s); len(o.Diagnosis) != 1 || !strings.HasPrefix(o.Diagnosis[0].Says, "Broker 2 has not answered") {

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
@@ -21,8 +21,8 @@ type plot struct {
 type plotLine struct{ Line, Area string }
 
 // newPlot draws curves whose unit is "count", "rate" (per second) or "bytes" (per second).
-func newPlot(unit string, curves ...admin.Curve) plot {
-	const tenMinutes = int(10 * time.Minute / admin.HistoryStep)
+func newPlot(unit string, curves ...api.Series) plot {
+	const tenMinutes = int(10 * time.Minute / api.HistoryStep)
 	steps, peak := leastSteps, 0.0
 	for _, c := range curves {
 		if len(c)-1 > steps {
@@ -49,7 +49,7 @@ func newPlot(unit string, curves ...admin.Curve) plot {
 		top = axisTop(peak/binary) * binary
 		text = func(n float64) string { return words.Bytes(int64(n)) + "/s" }
 	}
-	span := time.Duration(steps) * admin.HistoryStep
+	span := time.Duration(steps) * api.HistoryStep
 	p := plot{
 		Y: [3]string{text(top), text(top / 2), "0"}, X: [3]string{"−" + durationText(span), fmt.Sprintf("−%g min", span.Minutes()/2), "now"},
 		Span: durationText(span), Peak: text(peak),

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 // Policies is a part of the list of the policies of a virtual host.
@@ -53,7 +53,7 @@ func (p Policy) Lines() string {
 type queuePolicy struct{ Name, Type, Policy string }
 
 func (v *visit) queuePolicies(vhost string) (all []queuePolicy, err error) {
-	err = v.adm.Get(v.ctx, operations.APIPath("queues", vhost)+"?columns=name,type,policy", &all)
+	err = v.adm.API().Get(v.ctx, api.Path("queues", vhost)+"?columns=name,type,policy", &all)
 	return all, missingVHost(err, vhost)
 }
 

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/admin/management"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
@@ -103,7 +103,7 @@ func vhostOf(values url.Values) string { return cmp.Or(values.Get("vhost"), "/")
 
 // missingIn replaces the management API's "Not Found" by what is missing.
 func missingIn(err error, vhost, what, name string) error {
-	if e, ok := errors.AsType[*operations.HTTPError](err); ok && e.Reason == "Not Found" {
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Reason == "Not Found" {
 		return operations.Missing("there is no %s %s in the virtual host %s", what, words.Name(name), words.Name(vhost))
 	}
 	return err
@@ -111,7 +111,7 @@ func missingIn(err error, vhost, what, name string) error {
 
 // missingVHost replaces the management API's "Not Found" where only the virtual host can be missing.
 func missingVHost(err error, vhost string) error {
-	if e, ok := errors.AsType[*operations.HTTPError](err); ok && e.Reason == "Not Found" {
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Reason == "Not Found" {
 		return operations.Missing("there is no virtual host %s", words.Name(vhost))
 	}
 	return err
@@ -171,10 +171,10 @@ func (out *Queues) keep(exchanges []Exchange, bindings []Binding, leaving map[st
 type Queue struct {
 	Partial
 	QueueRow
-	VHost    string            `json:"vhost"`
-	Clients  []Consumer        `json:"consumer_details"` // the first 500
-	Bindings []Binding         `json:"bindings"`
-	Curves   admin.QueueCurves `json:"curves"` // of the last hour; a stream has none
+	VHost    string           `json:"vhost"`
+	Clients  []Consumer       `json:"consumer_details"` // the first 500
+	Bindings []Binding        `json:"bindings"`
+	Curves   api.QueueHistory `json:"curves"` // of the last hour; a stream has none
 	// OperatorPolicy names the operator policy whose limits are part of the effective definition.
 	OperatorPolicy string `json:"operator_policy,omitempty"`
 	// NoEffect names the arguments and the keys of the policy that Balsa stores but does not act on.
@@ -193,10 +193,10 @@ type Consumer struct {
 
 func readQueue(v *visit) (*Queue, error) {
 	out, name := &Queue{VHost: vhostOf(v.query)}, v.query.Get("queue")
-	if err := v.adm.Get(v.ctx, operations.APIPath("queues", out.VHost, name), out); err != nil {
+	if err := v.adm.API().Get(v.ctx, api.Path("queues", out.VHost, name), out); err != nil {
 		return nil, missingIn(err, out.VHost, "queue", name)
 	}
-	out.note(v.adm.Get(v.ctx, operations.APIPath("queues", out.VHost, name, "bindings"), &out.Bindings))
+	out.note(v.adm.API().Get(v.ctx, api.Path("queues", out.VHost, name, "bindings"), &out.Bindings))
 	out.Bindings = slices.DeleteFunc(out.Bindings, func(b Binding) bool { return b.Source == "" })
 	out.Clients, out.Bindings = out.Clients[:min(len(out.Clients), maxMembers)], out.Bindings[:min(len(out.Bindings), maxBindings)]
 	img := v.c.o.Node().Image()
@@ -211,7 +211,7 @@ func readQueue(v *visit) (*Queue, error) {
 
 // queue reads the state of a queue or a stream.
 func (v *visit) queue(vhost, name string) (q QueueRow, err error) {
-	err = v.adm.Get(v.ctx, operations.APIPath("queues", vhost, name), &q)
+	err = v.adm.API().Get(v.ctx, api.Path("queues", vhost, name), &q)
 	return q, missingIn(err, vhost, "queue", name)
 }
 
@@ -235,7 +235,7 @@ func (v *visit) addQueueCurves(q *Queue) error {
 	}
 	for _, p := range operations.Pulses(v.ctx, adm, leaders, url.Values{"queue": {q.Topic}}.Encode()) {
 		sum, c := q.Curves, orZero(p.Queue)
-		q.Curves = admin.QueueCurves{
+		q.Curves = api.QueueHistory{
 			Ready: addCurve(sum.Ready, c.Ready), Unacknowledged: addCurve(sum.Unacknowledged, c.Unacknowledged),
 			Published: addCurve(sum.Published, c.Published), Delivered: addCurve(sum.Delivered, c.Delivered),
 		}
@@ -272,7 +272,7 @@ type peeked struct {
 
 // peek returns up to count messages that a queue delivers next.
 func (v *visit) peek(vhost, name string, count int64) (found []peeked, err error) {
-	if err := v.adm.Get(v.ctx, fmt.Sprintf("%s?count=%d", operations.APIPath("queues", vhost, name, "peek"), count), &found); err != nil {
+	if err := v.adm.API().Get(v.ctx, fmt.Sprintf("%s?count=%d", api.Path("queues", vhost, name, "peek"), count), &found); err != nil {
 		return nil, missingIn(err, vhost, "queue", name)
 	}
 	for i, m := range found {

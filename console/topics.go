@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -34,11 +34,11 @@ type TopicRow struct {
 	Partitions int    `json:"partitions"`
 	Replicas   int    `json:"replication_factor"`
 	// Leaderless and UnderReplicated count partitions.
-	Leaderless      int          `json:"leaderless"`
-	UnderReplicated int          `json:"under_replicated"`
-	Bytes           *int64       `json:"bytes"` // of one replica of each partition
-	Rates           *admin.Rates `json:"rates"`
-	Retention       string       `json:"retention"` // in words
+	Leaderless      int        `json:"leaderless"`
+	UnderReplicated int        `json:"under_replicated"`
+	Bytes           *int64     `json:"bytes"` // of one replica of each partition
+	Rates           *api.Rates `json:"rates"`
+	Retention       string     `json:"retention"` // in words
 	// Queue is the queue or stream that the topic stores.
 	Queue *operations.TopicQueue `json:"queue,omitempty"`
 }
@@ -102,7 +102,7 @@ func (v *visit) topicRows(m kadm.Metadata, sizes func(*operations.PartitionState
 			}
 		}
 		for _, p := range pulses {
-			row.Rates = cmp.Or(row.Rates, &admin.Rates{})
+			row.Rates = cmp.Or(row.Rates, &api.Rates{})
 			row.Rates.Add(p.Topics[t.Topic])
 		}
 		rows = append(rows, row)

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/operations"
@@ -64,16 +64,16 @@ func readUsers(v *visit) (*Users, error) {
 type ACLs struct {
 	Partial
 	Paging
-	Authorizer string      `json:"authorizer"` // off, dry-run or on, at the broker that answers
-	ACLs       []admin.ACL `json:"acls"`
+	Authorizer string    `json:"authorizer"` // off, dry-run or on, at the broker that answers
+	ACLs       []api.ACL `json:"acls"`
 }
 
-var aclSorting = sorting[admin.ACL]{
-	ascending("user", func(a admin.ACL) string { return a.User }),
-	ascending("permission", func(a admin.ACL) string { return a.Permission }),
-	ascending("operation", func(a admin.ACL) string { return a.Operation }),
-	ascending("resource", func(a admin.ACL) string { return a.Resource }),
-	ascending("name", func(a admin.ACL) string { return a.Name }),
+var aclSorting = sorting[api.ACL]{
+	ascending("user", func(a api.ACL) string { return a.User }),
+	ascending("permission", func(a api.ACL) string { return a.Permission }),
+	ascending("operation", func(a api.ACL) string { return a.Operation }),
+	ascending("resource", func(a api.ACL) string { return a.Resource }),
+	ascending("name", func(a api.ACL) string { return a.Name }),
 }
 
 func readACLs(v *visit) (*ACLs, error) {
@@ -82,11 +82,11 @@ func readACLs(v *visit) (*ACLs, error) {
 		return nil, err
 	}
 	out := &ACLs{}
-	var status admin.AccessStatus
+	var status api.AccessStatus
 	out.note(v.local("/v1/access", &status))
 	out.Authorizer = status.Authorizer
 	user := v.query.Get("user")
-	all = slices.DeleteFunc(all, func(a admin.ACL) bool {
+	all = slices.DeleteFunc(all, func(a api.ACL) bool {
 		return (user != "" && a.User != user) || (!v.wanted(a.User) && !v.wanted(a.Name))
 	})
 	aclSorting.apply(v, all)
@@ -95,12 +95,12 @@ func readACLs(v *visit) (*ACLs, error) {
 }
 
 // acls returns all rules as the pages show them, sorted by user and resource.
-func (v *visit) acls() (all []admin.ACL, err error) {
+func (v *visit) acls() (all []api.ACL, err error) {
 	stored, err := v.storedACLs()
 	for _, a := range stored {
-		all = append(all, admin.DescribeACL(a))
+		all = append(all, api.DescribeACL(a))
 	}
-	slices.SortFunc(all, func(a, b admin.ACL) int {
+	slices.SortFunc(all, func(a, b api.ACL) int {
 		return cmp.Or(cmp.Compare(a.User, b.User), cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Operation, b.Operation))
 	})
 	return all, err

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/listener"
 	"github.com/balsa-broker/balsa/operations"
@@ -55,7 +56,7 @@ func statusOf(err error) int {
 	if e, ok := errors.AsType[*statusError](err); ok {
 		return e.status
 	}
-	if e, ok := errors.AsType[*operations.HTTPError](err); ok {
+	if e, ok := errors.AsType[*api.Error](err); ok {
 		return e.Status
 	}
 	answered, isAnswer := errors.AsType[*kerr.Error](err)

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth/authtest"
 	"github.com/balsa-broker/balsa/protocol"
 )
@@ -82,7 +83,7 @@ var strangersRequests = func() map[int16][]strangersRequest {
 		protocol.DescribeCluster: {{want: nil}, {nil, func(req kmsg.Request) {
 			r := req.(*kmsg.DescribeClusterRequest)
 			r.IncludeClusterAuthorizedOperations = true
-			r.UnknownTags.Set(NodeTag, nil)
+			r.UnknownTags.Set(api.NodeTag, nil)
 		}, 0}},
 	}
 }()

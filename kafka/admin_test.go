@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -63,9 +64,9 @@ func (n *metaNode) DownSince(id int32) (time.Time, bool) {
 	return time.UnixMilli(1_000_000), n.Image().Brokers[id].Fenced
 }
 
-func (n *metaNode) Security(int32) cluster.Security { return cluster.Security{} }
-func (n *metaNode) DiskFull(id int32) bool          { return id == 3 }
-func (n *metaNode) Voters() []int32                 { return []int32{1, 2} }
+func (n *metaNode) Security(int32) api.Security { return api.Security{} }
+func (n *metaNode) DiskFull(id int32) bool      { return id == 3 }
+func (n *metaNode) Voters() []int32             { return []int32{1, 2} }
 
 func (n *metaNode) Self() int32         { return 1 }
 func (n *metaNode) Controller() int32   { return n.controller }
@@ -541,7 +542,7 @@ func TestDescribeCluster(t *testing.T) {
 			t.Errorf("told without being asked: broker %d, %s", i, info(&b))
 		}
 	}
-	req.UnknownTags.Set(NodeTag, nil)
+	req.UnknownTags.Set(api.NodeTag, nil)
 	got := call[*kmsg.DescribeClusterResponse](t, s, req, 2)
 	if up, down := info(&got.Brokers[0]), info(&got.Brokers[2]); up != `64400 {"version":"1.2","controller_voter":true}` ||
 		down != `64400 {"version":"1.2","disk_full":true,"down_since":"1970-01-01T00:16:40Z"}` {

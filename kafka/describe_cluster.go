@@ -5,7 +5,7 @@ package kafka
 // Addresses are those of the listener that the client came by. Controllers are brokers, and there is no listener of their
 // own: endpoint type 2 is refused.
 //
-// Two tagged fields are Balsa's own. A client that puts NodeTag into the request gets one with each broker. OperatorTag
+// Two tagged fields are Balsa's own. A client that puts NodeTag into the request gets one with each broker. api.TunnelTag
 // carries an operator's request (operator.go).
 
 import (
@@ -17,32 +17,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
-	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// NodeTag is the number of a tagged field that is empty in a request, and a NodeInfo in JSON with each broker of the answer.
-// Clients that do not know the field do not ask for it.
-const NodeTag = 64_400
-
-// NodeInfo is what Kafka's protocol does not tell of a broker.
-type NodeInfo struct {
-	Version string `json:"version"`
-	Drained bool   `json:"drained,omitempty"`
-	Leaving bool   `json:"decommissioning,omitempty"`
-	// Voter says that the broker votes for the controller.
-	Voter bool `json:"controller_voter,omitempty"`
-	// DiskFull says that the broker takes no records, for want of disk space.
-	DiskFull bool `json:"disk_full,omitempty"`
-	// Down is when the asked broker lost this one. It is zero if the broker is alive, or if nobody saw it go.
-	Down time.Time `json:"down_since,omitzero"`
-	cluster.Security
-}
-
 func (s *Server) nodeInfo(b *meta.Broker) []byte {
-	info := NodeInfo{
+	info := api.NodeInfo{
 		Version: b.Version, Drained: b.Drained, Leaving: b.Leaving, DiskFull: s.node.DiskFull(b.ID),
 		Voter: slices.Contains(s.node.Voters(), b.ID), Security: s.node.Security(b.ID),
 	}
@@ -70,14 +52,14 @@ func handleDescribeCluster(s *Server, r *requestContext, kreq kmsg.Request) (kms
 		resp.ErrorCode, resp.ErrorMessage = code, &msg
 		return resp, nil
 	}
-	if message := tagValue(&req.UnknownTags, OperatorTag); message != nil {
+	if message := api.TagValue(&req.UnknownTags, api.TunnelTag); message != nil {
 		client, err := clientOf(r, req)
 		if err != nil {
 			return nil, err
 		}
-		resp.UnknownTags.Set(OperatorTag, s.operate(r, client, message))
+		resp.UnknownTags.Set(api.TunnelTag, s.operate(r, client, message))
 	}
-	wantsInfo := tagValue(&req.UnknownTags, NodeTag) != nil && s.guard.Allows(r.identity, opDescribe, aCluster, auth.ClusterName)
+	wantsInfo := api.TagValue(&req.UnknownTags, api.NodeTag) != nil && s.guard.Allows(r.identity, opDescribe, aCluster, auth.ClusterName)
 	img := s.node.Image()
 	resp.ClusterID, resp.ControllerID = img.ClusterID, s.node.Controller()
 	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
@@ -92,7 +74,7 @@ func handleDescribeCluster(s *Server, r *requestContext, kreq kmsg.Request) (kms
 			rb.Rack = &b.Rack
 		}
 		if wantsInfo {
-			rb.UnknownTags.Set(NodeTag, s.nodeInfo(b))
+			rb.UnknownTags.Set(api.NodeTag, s.nodeInfo(b))
 		}
 		for _, l := range b.Listeners {
 			if l.Name == r.listener {

@@ -5,7 +5,7 @@ package kafka
 // One directory, with every replica that is open on this broker, or those of the partitions asked for. OffsetLag is how
 // far the log's end is below the high watermark: 0 in a sound replica.
 //
-// From version 2 on a partition that is led here has a tagged field of Balsa's own, LacksTag: what each other replica lacks. Clients
+// From version 2 on a partition that is led here has a tagged field of Balsa's own, api.ReplicaLagTag: what each other replica lacks. Clients
 // pass over tags that they do not know.
 
 import (
@@ -14,17 +14,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
 )
-
-// LacksTag is the tag of a partition in DescribeLogDirs under which its leader tells what the other replicas lack: far from the
-// numbers that Kafka gives.
-//
-//	any number of: broker int32, bytes of the leader's log that its replica does not have int64
-const LacksTag = 0x42414c53 // "BALS"
 
 func encodeLacks(lacks []partition.Lack) []byte {
 	var b []byte
@@ -33,18 +28,6 @@ func encodeLacks(lacks []partition.Lack) []byte {
 		b = binary.BigEndian.AppendUint64(b, uint64(l.Bytes))
 	}
 	return b
-}
-
-// DecodeLacks reads what LacksTag holds: bytes by broker. What is malformed is nothing.
-func DecodeLacks(b []byte) map[int32]int64 {
-	if len(b) == 0 || len(b)%12 != 0 {
-		return nil
-	}
-	out := make(map[int32]int64, len(b)/12)
-	for ; len(b) > 0; b = b[12:] {
-		out[int32(binary.BigEndian.Uint32(b))] = int64(binary.BigEndian.Uint64(b[4:]))
-	}
-	return out
 }
 
 func handleDescribeLogDirs(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
@@ -99,7 +82,7 @@ func (s *Server) addReplicas(to []kmsg.DescribeLogDirsResponseDirTopic, t *meta.
 		rp := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
 		rp.Partition, rp.Size, rp.OffsetLag = id, st.Size, max(0, st.HighWatermark-st.LogEnd)
 		if lacks, err := p.Lacks(); err == nil && len(lacks) > 0 {
-			rp.UnknownTags.Set(LacksTag, encodeLacks(lacks))
+			rp.UnknownTags.Set(api.ReplicaLagTag, encodeLacks(lacks))
 		}
 		rt.Partitions = append(rt.Partitions, rp)
 	}

@@ -3,7 +3,7 @@ package kafka
 // The operator's API inside DescribeCluster
 //
 // An operator's requests that Kafka has no API for (drain a broker, rebuild a replica, show the log) are routes of the
-// broker's HTTP API. A client that reaches only the Kafka port sends the HTTP request in the tagged field OperatorTag, and
+// broker's HTTP API. A client that reaches only the Kafka port sends the HTTP request in the tagged field api.TunnelTag, and
 // gets the HTTP response in the field of the same number. Both are HTTP/1.1 messages. A new route needs no code here.
 //
 // The host of the request says who answers: the id of a broker, or "any" for the broker that the client is connected to. A
@@ -23,16 +23,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 )
 
 const (
-	// OperatorTag is the number of the tagged field, in the request and in the answer.
-	OperatorTag = 64_401
 	// clientTag is the number of the field in which a broker says whose request it forwards. Nobody else is believed.
 	clientTag = 64_402
-	// AnyBroker is the host of a request that the connected broker answers itself.
-	AnyBroker = "any"
 	// maxOperatorPath bounds a path, which is logged before the client's rights are checked. The HTTP port takes no longer ones.
 	maxOperatorPath = 16 << 10
 	// maxOperatorAnswer bounds the body of an answer. Clients read at most 100 MiB.
@@ -41,7 +38,7 @@ const (
 
 // clientOf returns who sends an operator's request.
 func clientOf(r *requestContext, req *kmsg.DescribeClusterRequest) (id auth.Identity, err error) {
-	if client := tagValue(&req.UnknownTags, clientTag); r.forwarded && client != nil {
+	if client := api.TagValue(&req.UnknownTags, clientTag); r.forwarded && client != nil {
 		return id, json.Unmarshal(client, &id)
 	}
 	return r.identity, nil
@@ -56,7 +53,7 @@ func (s *Server) operate(r *requestContext, client auth.Identity, message []byte
 	if len(req.RequestURI) > maxOperatorPath {
 		return refuseOperator(http.StatusRequestURITooLong, fmt.Sprintf("the path has more than %d bytes", maxOperatorPath))
 	}
-	if req.Host != AnyBroker && !r.forwarded {
+	if req.Host != api.AnyHost && !r.forwarded {
 		id, err := strconv.ParseInt(req.Host, 10, 32)
 		if err != nil {
 			return refuseOperator(http.StatusBadRequest, fmt.Sprintf("the host %q is not the id of a broker", req.Host))
@@ -85,7 +82,7 @@ func (s *Server) forwardOperator(r *requestContext, id int32, message []byte) []
 		return refuseOperator(http.StatusNotFound, fmt.Sprintf("broker %d is not registered", id))
 	}
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(OperatorTag, message)
+	req.UnknownTags.Set(api.TunnelTag, message)
 	client, err := json.Marshal(r.identity)
 	if err != nil {
 		panic(err) // a struct of texts
@@ -95,21 +92,11 @@ func (s *Server) forwardOperator(r *requestContext, id int32, message []byte) []
 	if err != nil {
 		return refuseOperator(http.StatusBadGateway, fmt.Sprintf("broker %d does not answer: %v", id, err))
 	}
-	answer := tagValue(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, OperatorTag)
+	answer := api.TagValue(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, api.TunnelTag)
 	if answer == nil {
 		return refuseOperator(http.StatusBadGateway, fmt.Sprintf("broker %d has an older version, which does not know this request", id))
 	}
 	return answer
-}
-
-// tagValue returns the value of a tagged field; nil: the field is not there.
-func tagValue(tags *kmsg.Tags, number uint32) (value []byte) {
-	tags.Each(func(n uint32, b []byte) {
-		if n == number {
-			value = append([]byte{}, b...)
-		}
-	})
-	return value
 }
 
 func refuseOperator(status int, message string) []byte {

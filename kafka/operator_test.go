@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 )
 
@@ -31,7 +32,7 @@ func (n *pairNode) Forward(ctx context.Context, node int32, req kmsg.Request) (k
 
 // An operator's request is answered by the broker that its host names, and by no other.
 func TestOperatorRequests(t *testing.T) {
-	api := func(name string) func(*Options) {
+	serving := func(name string) func(*Options) {
 		return func(o *Options) {
 			o.Operator = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				switch r.URL.Path {
@@ -50,8 +51,8 @@ func TestOperatorRequests(t *testing.T) {
 			})
 		}
 	}
-	second, _ := startServer(t, newMetaNode(1, 2, 3), nil, api("second"))
-	first, _ := startServer(t, &pairNode{newMetaNode(1, 2, 3), second}, nil, api("first"))
+	second, _ := startServer(t, newMetaNode(1, 2, 3), nil, serving("second"))
+	first, _ := startServer(t, &pairNode{newMetaNode(1, 2, 3), second}, nil, serving("first"))
 	for _, c := range []struct {
 		method, url, body string
 		status            int
@@ -89,8 +90,8 @@ func TestOperatorRequests(t *testing.T) {
 func operatorCall(t *testing.T, s *Server, message []byte) (status int, body string) {
 	t.Helper()
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(OperatorTag, message)
-	answer := tagValue(&call[*kmsg.DescribeClusterResponse](t, s, req, 0).UnknownTags, OperatorTag)
+	req.UnknownTags.Set(api.TunnelTag, message)
+	answer := api.TagValue(&call[*kmsg.DescribeClusterResponse](t, s, req, 0).UnknownTags, api.TunnelTag)
 	resp, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(answer)), nil)
 	if err != nil {
 		t.Fatalf("%v: %.100q", err, answer)
@@ -105,20 +106,20 @@ func operatorCall(t *testing.T, s *Server, message []byte) (status int, body str
 
 // The handler hears who sends a request, also when another broker forwards it. What a client says of itself does not count.
 func TestOperatorRequestsHaveAClient(t *testing.T) {
-	api := func(o *Options) {
+	serving := func(o *Options) {
 		o.Operator = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, auth.IdentityOf(r.Context()).Principal) })
 	}
-	second, _ := startServer(t, newMetaNode(1, 2), nil, api)
-	first, _ := startServer(t, &pairNode{newMetaNode(1, 2), second}, nil, api)
+	second, _ := startServer(t, newMetaNode(1, 2), nil, serving)
+	first, _ := startServer(t, &pairNode{newMetaNode(1, 2), second}, nil, serving)
 	for _, host := range []string{"any", "2"} {
 		req := kmsg.NewPtrDescribeClusterRequest()
-		req.UnknownTags.Set(OperatorTag, []byte("GET / HTTP/1.1\r\nHost: "+host+"\r\n\r\n"))
+		req.UnknownTags.Set(api.TunnelTag, []byte("GET / HTTP/1.1\r\nHost: "+host+"\r\n\r\n"))
 		req.UnknownTags.Set(clientTag, []byte(`{"Principal": "User:admin", "Operator": true}`))
 		resp, err := handleDescribeCluster(first, &requestContext{ctx: t.Context(), identity: auth.Identity{Principal: "User:alice"}}, req)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if answer := tagValue(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, OperatorTag); !bytes.HasSuffix(answer, []byte("User:alice")) {
+		if answer := api.TagValue(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, api.TunnelTag); !bytes.HasSuffix(answer, []byte("User:alice")) {
 			t.Errorf("host %s: %q", host, answer)
 		}
 	}

@@ -21,6 +21,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/protocol"
 )
@@ -55,7 +56,7 @@ func (s *Server) Relay(ctx context.Context, node int32, from Relayed, frame []by
 	if err != nil {
 		return nil, err
 	}
-	answer := tagValue(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, relayTag)
+	answer := api.TagValue(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, relayTag)
 	if answer == nil {
 		return nil, fmt.Errorf("broker %d has an older version, which takes no requests of the console", node)
 	}
@@ -65,14 +66,14 @@ func (s *Server) Relay(ctx context.Context, node int32, from Relayed, frame []by
 // ServeBroker answers what another broker sends (cluster.Node.OnForwarded): requests that it relays for a client, and its own.
 func (s *Server) ServeBroker(ctx context.Context, from int32, req kmsg.Request) (kmsg.Response, error) {
 	carrier, ok := req.(*kmsg.DescribeClusterRequest)
-	if !ok || tagValue(&carrier.UnknownTags, relayedTag) == nil {
+	if !ok || api.TagValue(&carrier.UnknownTags, relayedTag) == nil {
 		return s.ServeForwarded(ctx, from, req)
 	}
 	var client Relayed
-	if err := json.Unmarshal(tagValue(&carrier.UnknownTags, relayedTag), &client); err != nil {
+	if err := json.Unmarshal(api.TagValue(&carrier.UnknownTags, relayedTag), &client); err != nil {
 		return nil, err
 	}
-	answer, err := s.answerRelayed(ctx, client, tagValue(&carrier.UnknownTags, relayTag))
+	answer, err := s.answerRelayed(ctx, client, api.TagValue(&carrier.UnknownTags, relayTag))
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 )
 
@@ -32,7 +33,7 @@ func TestRelayKeepsTheIdentity(t *testing.T) {
 	second, _ := startServer(t, newMetaNode(1, 2), nil, whoami("second"))
 	first, _ := startServer(t, &relayNode{newMetaNode(1, 2), second}, nil, whoami("first"))
 	ask := kmsg.NewPtrDescribeClusterRequest()
-	ask.UnknownTags.Set(OperatorTag, []byte("GET / HTTP/1.1\r\nHost: any\r\n\r\n"))
+	ask.UnknownTags.Set(api.TunnelTag, []byte("GET / HTTP/1.1\r\nHost: any\r\n\r\n"))
 	frame := new(kmsg.RequestFormatter).AppendRequest(nil, ask, 7)
 	shop := Relayed{Client: auth.Identity{Principal: "User:shop", Host: "192.0.2.7"}}
 	for node, name := range map[int32]string{1: "first", 2: "second"} {

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -37,7 +38,7 @@ type Node interface {
 	Silent(id int32) bool
 	DownSince(id int32) (at time.Time, known bool)
 	DiskFull(id int32) bool
-	Security(id int32) cluster.Security
+	Security(id int32) api.Security
 	Voters() []int32
 	Partition(t meta.TopicID, p int32) (*partition.Partition, bool)
 	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)

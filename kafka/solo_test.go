@@ -19,6 +19,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
@@ -108,7 +109,7 @@ func (n *soloNode) Controller() int32 { return 1 }
 func (n *soloNode) Alive(int32) bool  { return true }
 func (n *soloNode) Silent(int32) bool { return n.silent.Load() }
 
-func (n *soloNode) Security(int32) cluster.Security   { return cluster.Security{} }
+func (n *soloNode) Security(int32) api.Security       { return api.Security{} }
 func (n *soloNode) DownSince(int32) (time.Time, bool) { return time.Time{}, false }
 func (n *soloNode) DiskFull(int32) bool               { return false }
 func (n *soloNode) Voters() []int32                   { return []int32{1} }

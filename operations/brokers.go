@@ -3,17 +3,17 @@ package operations
 import (
 	"fmt"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
 // BrokerLine describes a state in one line.
-func BrokerLine(s *cluster.BrokerState) string {
+func BrokerLine(s *api.BrokerState) string {
 	line := fmt.Sprintf("broker %d: %s, leads %s, holds %s", s.Broker, s.State, words.Plural(s.Leads, "partition"), words.Plural(s.Replicas, "replica"))
 	switch s.State {
-	case cluster.StateDecommissioned:
+	case api.StateDecommissioned:
 		return fmt.Sprintf("broker %d: %s", s.Broker, s.State)
-	case cluster.StateDecommissioning:
+	case api.StateDecommissioning:
 		line += fmt.Sprintf(" (%d on their way out)", s.Moving)
 		if s.Voter {
 			line += ", votes in the controller group"
@@ -32,7 +32,7 @@ func BrokerLine(s *cluster.BrokerState) string {
 }
 
 // WaitLine says what the i-th of the things that cannot go on waits for.
-func WaitLine(s *cluster.BrokerState, i int) string {
+func WaitLine(s *api.BrokerState, i int) string {
 	w := s.Waits[i]
 	if w.Topic == "" {
 		return w.Reason

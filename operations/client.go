@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/api"
 )
 
 // Client is an administrative client and the client under it, for requests that it cannot make.
@@ -50,6 +52,13 @@ func (a Client) askController(ctx context.Context, req kmsg.Request) (kmsg.Respo
 
 // NewClient makes a Client of a Kafka client, which the caller closes.
 func NewClient(cl *kgo.Client) Client { return Client{Client: kadm.NewClient(cl), Kafka: cl} }
+
+// API returns a client for the HTTP API that sends its requests on the Kafka connection.
+func (a Client) API() api.Client {
+	return api.Tunnel(func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+		return a.Kafka.Request(ctx, AnyBroker{Request: req, Within: api.Timeout})
+	}).Client()
+}
 
 func (a Client) patience() time.Duration { return cmp.Or(a.Patience, ControllerWait) }
 

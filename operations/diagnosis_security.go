@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/api"
 )
 
 // securitySteps are the values of balsa.cluster.security in the order in which a running cluster takes them. Brokers may be one step apart.
-var securitySteps = []string{cluster.SecurityPlain, cluster.SecurityAccept, cluster.SecuritySend, cluster.SecurityRequire}
+var securitySteps = []string{api.SecurityPlain, api.SecurityAccept, api.SecuritySend, api.SecurityRequire}
 
 // securityWords say what a broker at each step does, and what several do.
 var securityWords = [][2]string{
@@ -41,7 +41,7 @@ func (d *diagnosis) open() {
 func (d *diagnosis) security() {
 	at := make([][]int32, len(securitySteps)) // brokers by step
 	for _, b := range d.r.Brokers {
-		step := slices.Index(securitySteps, cmp.Or(b.Cluster, cluster.SecurityPlain))
+		step := slices.Index(securitySteps, cmp.Or(b.Cluster, api.SecurityPlain))
 		if !b.Up || step < 0 {
 			return
 		}

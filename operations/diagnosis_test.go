@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 )
 
 // Each trouble is told with its cause first and with the next command, and --check fails for what makes it unsafe to stop a broker.
@@ -121,7 +121,7 @@ func TestDiagnosis(t *testing.T) {
 }
 
 func TestDiagnosisNamesOpenAddresses(t *testing.T) {
-	r := &Status{Controller: 1, Brokers: []Broker{{ID: 1, Up: true}}, Access: &admin.AccessStatus{Open: "0.0.0.0:9092"}}
+	r := &Status{Controller: 1, Brokers: []Broker{{ID: 1, Up: true}}, Access: &api.AccessStatus{Open: "0.0.0.0:9092"}}
 	r.Diagnose(time.Now(), "balsa", func(s string) string { return s })
 	if last := r.Diagnosis[len(r.Diagnosis)-1]; !r.Healthy || !strings.Contains(last.Says, "0.0.0.0:9092 can read, write and delete without a login") {
 		t.Errorf("%+v", r.Diagnosis)

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/kafka"
 )
 
 // PartitionState is what the brokers tell of one partition.
@@ -167,11 +167,9 @@ func LogSizes(ctx context.Context, adm Client, set kadm.TopicsSet) map[string]Lo
 						out[name] = l
 					}
 					l.Sizes[shard.Meta.NodeID] += p.Size
-					p.UnknownTags.Each(func(tag uint32, b []byte) {
-						if tag == kafka.LacksTag {
-							l.lacks[shard.Meta.NodeID] = kafka.DecodeLacks(b)
-						}
-					})
+					if b := api.TagValue(&p.UnknownTags, api.ReplicaLagTag); b != nil {
+						l.lacks[shard.Meta.NodeID] = api.DecodeReplicaLag(b)
+					}
 				}
 			}
 		}

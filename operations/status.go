@@ -13,17 +13,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/admin"
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/api"
 )
 
 // ReadAccess asks a broker how far the check of rights is switched on. Brokers of older versions do not say.
-func ReadAccess(ctx context.Context, adm Client) *admin.AccessStatus {
-	var s admin.AccessStatus
-	if err := adm.Get(ctx, "/v1/access", &s); err != nil {
-		return nil
-	}
-	return &s
+func ReadAccess(ctx context.Context, adm Client) *api.AccessStatus {
+	s, _ := adm.API().Access(ctx)
+	return s
 }
 
 // State is that of stateText.
@@ -81,11 +77,11 @@ type Status struct {
 	Damaged         []DamagedReplica `json:"damaged,omitempty"`
 	Queues          *QueueTotals     `json:"queues,omitempty"` // nil: there are none, or no broker says
 	// Access says whether rights are checked, as one broker does it; nil: no broker says.
-	Access *admin.AccessStatus `json:"access,omitempty"`
+	Access *api.AccessStatus `json:"access,omitempty"`
 
-	Stuck       []StuckGroup       `json:"stuck_groups,omitempty"`
-	StuckQueues []admin.StuckQueue `json:"stuck_queues,omitempty"`
-	Pulses      []*admin.Pulse     `json:"-"` // of the brokers that answered
+	Stuck       []StuckGroup     `json:"stuck_groups,omitempty"`
+	StuckQueues []api.StuckQueue `json:"stuck_queues,omitempty"`
+	Pulses      []*api.Pulse     `json:"-"` // of the brokers that answered
 }
 
 // QueueTotals counts over all queues.
@@ -108,7 +104,7 @@ func readQueues(ctx context.Context, adm Client) *QueueTotals {
 		Held      *int64 `json:"messages_unacknowledged"`
 		Consumers *int64 `json:"consumers"`
 	}
-	if err := adm.Get(ctx, "/api/queues?columns=type,messages_ready,messages_delayed,messages_unacknowledged,consumers", &all); err != nil {
+	if err := adm.API().Get(ctx, "/api/queues?columns=type,messages_ready,messages_delayed,messages_unacknowledged,consumers", &all); err != nil {
 		return nil
 	}
 	t := &QueueTotals{}
@@ -140,7 +136,7 @@ type Broker struct {
 	Voter   bool `json:"controller_voter,omitempty"`
 	// DiskFull says that it takes no records, for want of disk space.
 	DiskFull bool `json:"disk_full,omitempty"`
-	cluster.Security
+	api.Security
 	DiskSpace
 }
 
@@ -182,9 +178,8 @@ func ReadHealth(ctx context.Context, adm Client) (*Status, error) {
 		r.AddNodes(view.Nodes)
 	}
 	r.Access = ReadAccess(ctx, adm)
-	var s admin.ClusterStatus
-	if err := adm.Get(ctx, "/v1/cluster?local=false", &s); err == nil {
-		r.Damaged = DamagedReplicas(&s)
+	if s, err := adm.API().Cluster(ctx); err == nil {
+		r.Damaged = DamagedReplicas(s)
 	}
 	var up []int32
 	for _, b := range r.Brokers {
@@ -265,7 +260,7 @@ func summarise(m kadm.Metadata, moves Reassignments) *Status {
 }
 
 // StatusOf is the report of a broker that takes no Kafka clients. It does not name reassignments.
-func StatusOf(s *admin.ClusterStatus) *Status {
+func StatusOf(s *api.ClusterStatus) *Status {
 	r := &Status{
 		Cluster: s.ClusterID, Controller: s.Controller, Topics: s.Topics, Partitions: s.Partitions,
 		UnderReplicated: []Partition{}, Leaderless: []Partition{}, Reassigning: []Partition{}, Damaged: DamagedReplicas(s),
@@ -276,7 +271,7 @@ func StatusOf(s *admin.ClusterStatus) *Status {
 			Voter: b.Voter, DiskFull: b.DiskFull, Security: b.Security,
 		})
 	}
-	named := func(list []admin.PartitionName) []Partition {
+	named := func(list []api.PartitionInfo) []Partition {
 		out := []Partition{}
 		for _, p := range list {
 			out = append(out, Partition{Topic: p.Topic, Internal: p.Internal, Partition: p.Partition, Leader: p.Leader, Replicas: p.Replicas, InSync: p.InSync})
@@ -288,7 +283,7 @@ func StatusOf(s *admin.ClusterStatus) *Status {
 }
 
 // KafkaAddress is the first address for clients that a broker has.
-func KafkaAddress(b *admin.BrokerStatus) string {
+func KafkaAddress(b *api.BrokerStatus) string {
 	if len(b.Kafka) == 0 {
 		return "-"
 	}
@@ -309,7 +304,7 @@ type DamagedReplica struct {
 }
 
 // DamagedReplicas lists the damaged replicas of all brokers.
-func DamagedReplicas(s *admin.ClusterStatus) []DamagedReplica {
+func DamagedReplicas(s *api.ClusterStatus) []DamagedReplica {
 	out := []DamagedReplica{}
 	for _, b := range s.Brokers {
 		for _, d := range b.Damaged {

@@ -4,20 +4,19 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
 // StuckGroup is a group that does not advance.
 type StuckGroup struct {
-	admin.StuckGroup
+	api.StuckGroup
 	// Member has the first of the partitions; nil: it is not known, or the group has none.
 	Member *GroupMember `json:"member,omitempty"`
 }
@@ -26,27 +25,22 @@ type StuckGroup struct {
 const maxStuckNamed = 5
 
 // Pulses asks brokers how busy they are. query is that of /v1/pulse. Brokers that do not answer in time are left out.
-func Pulses(ctx context.Context, adm Client, brokers []int32, query string) []*admin.Pulse {
+func Pulses(ctx context.Context, adm Client, brokers []int32, query string) []*api.Pulse {
 	ctx, cancel := context.WithTimeout(ctx, adm.patience())
 	defer cancel()
-	all := make([]*admin.Pulse, len(brokers))
+	all := make([]*api.Pulse, len(brokers))
 	var wg sync.WaitGroup
 	for i, id := range brokers {
-		wg.Go(func() {
-			var p admin.Pulse
-			if adm.Call(ctx, http.MethodGet, strconv.Itoa(int(id)), "/v1/pulse?"+query, nil, &p) == nil {
-				all[i] = &p
-			}
-		})
+		wg.Go(func() { all[i], _ = adm.API().At(id).Pulse(ctx, query) })
 	}
 	wg.Wait()
-	return slices.DeleteFunc(all, func(p *admin.Pulse) bool { return p == nil })
+	return slices.DeleteFunc(all, func(p *api.Pulse) bool { return p == nil })
 }
 
 // addStuck adds the consumers that the pulses name. It leaves out partitions that no member of a stable group has: their offsets are those of a topic
 // that the group read earlier.
 func (r *Status) addStuck(ctx context.Context, adm Client) {
-	var all []admin.StuckGroup
+	var all []api.StuckGroup
 	var names []string
 	for _, p := range r.Pulses {
 		r.StuckQueues = append(r.StuckQueues, p.StuckQueues...)
@@ -74,10 +68,10 @@ func (g *StuckGroup) narrow(s *GroupState) {
 	if g.Members = len(s.Members); s.State != "Stable" {
 		return
 	}
-	owner := func(p admin.StuckPartition) int {
+	owner := func(p api.StuckPartition) int {
 		return slices.IndexFunc(s.Members, func(m GroupMember) bool { return slices.Contains(m.Partitions[p.Topic], p.Partition) })
 	}
-	g.Partitions = slices.DeleteFunc(g.Partitions, func(p admin.StuckPartition) bool { return owner(p) < 0 })
+	g.Partitions = slices.DeleteFunc(g.Partitions, func(p api.StuckPartition) bool { return owner(p) < 0 })
 	if len(g.Partitions) > 0 {
 		g.Member = &s.Members[owner(g.Partitions[0])]
 	}

@@ -5,13 +5,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 )
 
 // Stuck consumers come before the word that the brokers are well, and keep nobody from restarting one.
 func TestDiagnosisOfStuckConsumers(t *testing.T) {
 	stuck := func(name string, state *GroupState) StuckGroup {
-		g := StuckGroup{StuckGroup: admin.StuckGroup{Group: name, Members: 1, Partitions: []admin.StuckPartition{
+		g := StuckGroup{StuckGroup: api.StuckGroup{Group: name, Members: 1, Partitions: []api.StuckPartition{
 			{Topic: "earlier", Lag: 900, Seconds: 600}, {Topic: "orders", Partition: 2, Committed: 7, Lag: 40, Seconds: 70},
 		}}}
 		g.narrow(state)
@@ -21,7 +21,7 @@ func TestDiagnosisOfStuckConsumers(t *testing.T) {
 	r := Status{
 		Controller: 1, Brokers: []Broker{{ID: 1, Up: true, Voter: true}},
 		Stuck:       []StuckGroup{stuck("a; b", &GroupState{State: "Stable", Members: []GroupMember{member}}), stuck("gone", &GroupState{State: "Empty"})},
-		StuckQueues: []admin.StuckQueue{{VHost: "shop", Queue: "jobs", Held: 1, Seconds: 70}},
+		StuckQueues: []api.StuckQueue{{VHost: "shop", Queue: "jobs", Held: 1, Seconds: 70}},
 	}
 	r.Diagnose(time.Now(), "balsa", func(command string) string { return "balsa " + command })
 	var got []string

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
@@ -87,7 +88,7 @@ func addListedQueues(ctx context.Context, adm Client, topics map[string]bool, qu
 		TopicQueue
 		Topic string `json:"topic"`
 	}
-	_ = adm.Get(ctx, "/api/queues?columns=name,vhost,type,topic", &all) // Apache Kafka has neither this API nor queues
+	_ = adm.API().Get(ctx, "/api/queues?columns=name,vhost,type,topic", &all) // Apache Kafka has neither this API nor queues
 	for _, q := range all {
 		if plain := q.Stream() && q.Name == q.Topic; topics[q.Topic] && !plain {
 			queues[q.Topic] = &q.TopicQueue
@@ -100,8 +101,8 @@ func TopicOfQueue(ctx context.Context, adm Client, vhost, name string) (string, 
 	var q struct {
 		Topic string `json:"topic"`
 	}
-	err := adm.Get(ctx, APIPath("queues", vhost, name), &q)
-	if hasStatus(err, http.StatusNotFound) {
+	err := adm.API().Get(ctx, api.Path("queues", vhost, name), &q)
+	if api.HasStatus(err, http.StatusNotFound) {
 		return "", Missing("there is no queue %s in virtual host %s", name, vhost)
 	}
 	return q.Topic, err

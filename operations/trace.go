@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/api"
 )
 
 // eventReasons explains the reasons that do not explain themselves.
@@ -27,7 +27,7 @@ var eventReasons = map[string]string{
 }
 
 // EventText tells the details of an event in the history of a message.
-func EventText(e *queue.Event) string {
+func EventText(e *api.TraceEvent) string {
 	var parts []string
 	if e.Consumer != nil && (e.What == "delivered" || e.What == "repeated") {
 		parts = append(parts, fmt.Sprintf("delivery %d to %s", e.Delivery, holderText(e.Consumer)))
@@ -53,7 +53,7 @@ func EventText(e *queue.Event) string {
 }
 
 // holderText names a consumer as well as its broker remembers it.
-func holderText(h *queue.Holder) string {
+func holderText(h *api.TraceConsumer) string {
 	text := fmt.Sprintf("consumer #%d", h.ID)
 	if h.Get {
 		text = "basic.get"

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/kafka"
 )
 
 // FreeText is the free space, or a dash.
@@ -29,7 +29,7 @@ type Node struct {
 	Address string `json:"address"`
 	Rack    string `json:"rack,omitempty"`
 	Up      bool   `json:"up"`
-	kafka.NodeInfo
+	api.NodeInfo
 	Leads    int `json:"leads"`
 	Replicas int `json:"replicas"`
 	// Bytes is the size of its replicas. Null: it did not answer.
@@ -59,7 +59,7 @@ type View struct {
 func ViewNodes(ctx context.Context, adm Client) (*View, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
-	req.UnknownTags.Set(kafka.NodeTag, nil)
+	req.UnknownTags.Set(api.NodeTag, nil)
 	answer, err := adm.askController(ctx, req)
 	resp, _ := answer.(*kmsg.DescribeClusterResponse)
 	if err == nil {
@@ -74,11 +74,8 @@ func ViewNodes(ctx context.Context, adm Client) (*View, error) {
 		if b.Rack != nil {
 			n.Rack = *b.Rack
 		}
-		b.UnknownTags.Each(func(tag uint32, value []byte) {
-			if tag == kafka.NodeTag {
-				_ = json.Unmarshal(value, &n.NodeInfo) // a broker of another version may tell other fields
-			}
-		})
+		// The field is absent for Apache Kafka, and may differ for another version.
+		_ = json.Unmarshal(api.TagValue(&b.UnknownTags, api.NodeTag), &n.NodeInfo)
 		v.Nodes = append(v.Nodes, n)
 	}
 	slices.SortFunc(v.Nodes, func(a, b Node) int { return int(a.ID - b.ID) })

@@ -3,21 +3,21 @@ package server
 import (
 	"strings"
 
-	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/amqp"
+	"github.com/balsa-broker/balsa/api"
 )
 
 // clients implements admin.Clients for the connections of all protocols.
 type clients struct{ s *Server }
 
 // Connections implements admin.Clients.
-func (c clients) Connections() []admin.Connection {
-	list := []admin.Connection{}
+func (c clients) Connections() []api.Connection {
+	list := []api.Connection{}
 	self := c.s.o.Config.NodeID()
 	if kafka := c.s.kafkaServer(); kafka != nil {
 		for _, i := range kafka.Clients() {
-			list = append(list, admin.Connection{
-				Name: i.Name, Broker: self, Protocol: admin.ProtocolKafka, Peer: i.Peer, User: strings.TrimPrefix(i.Principal, "User:"),
+			list = append(list, api.Connection{
+				Name: i.Name, Broker: self, Protocol: api.ProtocolKafka, Peer: i.Peer, User: strings.TrimPrefix(i.Principal, "User:"),
 				Client: i.ClientID, Software: i.Software, Connected: i.Connected, Received: i.Received, Sent: i.Sent,
 			})
 		}
@@ -30,15 +30,15 @@ func (c clients) Connections() []admin.Connection {
 	return list
 }
 
-func amqpConnection(broker int32, i *amqp.ConnectionInfo) admin.Connection {
+func amqpConnection(broker int32, i *amqp.ConnectionInfo) api.Connection {
 	const maxText = 256 // of what a client says about itself
 	property := func(name string) string {
 		text, _ := i.ClientProperties[name].(string)
 		return text[:min(len(text), maxText)]
 	}
 	peer, _, _ := strings.Cut(i.Name, " -> ")
-	c := admin.Connection{
-		Name: i.Name, Broker: broker, Protocol: admin.ProtocolAMQP, Peer: peer, User: i.User,
+	c := api.Connection{
+		Name: i.Name, Broker: broker, Protocol: api.ProtocolAMQP, Peer: peer, User: i.User,
 		Client: property("connection_name"), Software: strings.TrimSpace(property("product") + " " + property("version")),
 		Connected: i.Connected, Received: int64(i.Received), Sent: int64(i.Sent), VHost: i.VHost, Channels: len(i.Channels), Blocked: i.Blocked,
 	}

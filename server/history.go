@@ -8,13 +8,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/kafka"
 )
 
 // keepHistory adds a point to the broker's curves in every step, until the broker stops.
 func (s *Server) keepHistory(n *cluster.Node) {
-	tick := time.NewTicker(admin.HistoryStep)
+	tick := time.NewTicker(api.HistoryStep)
 	defer tick.Stop()
 	for {
 		s.history.Record(s.counters(), s.groupSamples(n), n.Config().ConsumerStuckAfter())

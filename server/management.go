@@ -1,14 +1,8 @@
 package server
 
 import (
-	"bufio"
-	"bytes"
 	"context"
-	"errors"
-	"fmt"
-	"io"
 	"net"
-	"net/http"
 	"strconv"
 	"strings"
 
@@ -16,8 +10,8 @@ import (
 
 	"github.com/balsa-broker/balsa/admin/management"
 	"github.com/balsa-broker/balsa/amqp"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/kafka"
 )
 
 // serveManagement makes the management API answer, once there are queues.
@@ -29,8 +23,10 @@ func (s *Server) serveManagement(node *cluster.Node) {
 			clients := s.amqpClients()
 			return clients != nil && clients.CloseConnection(name, reason)
 		},
-		Ask: func(ctx context.Context, id int32, method, path string) ([]byte, int, error) {
-			return askBroker(ctx, node, id, method, path)
+		Peer: func(id int32) api.Client {
+			return api.Tunnel(func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+				return node.Forward(ctx, id, req)
+			}).Client().At(id)
 		},
 	})
 	s.management.Store(&h)
@@ -101,38 +97,4 @@ func hostPort(address string) (host string, port int) {
 	host, text, _ := net.SplitHostPort(address)
 	port, _ = strconv.Atoi(text)
 	return host, port
-}
-
-// askBroker sends a request to the HTTP API of another broker, on the connection between the brokers.
-func askBroker(ctx context.Context, node *cluster.Node, id int32, method, path string) (body []byte, status int, err error) {
-	r, err := http.NewRequestWithContext(ctx, method, fmt.Sprintf("http://%d%s", id, path), nil)
-	if err != nil {
-		return nil, 0, err
-	}
-	var message bytes.Buffer
-	if err := r.Write(&message); err != nil {
-		return nil, 0, err
-	}
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(kafka.OperatorTag, message.Bytes())
-	resp, err := node.Forward(ctx, id, req)
-	if err != nil {
-		return nil, 0, err
-	}
-	var answer []byte
-	resp.(*kmsg.DescribeClusterResponse).UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == kafka.OperatorTag {
-			answer = value
-		}
-	})
-	if answer == nil {
-		return nil, 0, errors.New("the broker has an older version")
-	}
-	response, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(answer)), r)
-	if err != nil {
-		return nil, 0, err
-	}
-	defer func() { _ = response.Body.Close() }()
-	body, err = io.ReadAll(response.Body)
-	return body, response.StatusCode, err
 }

@@ -111,7 +111,7 @@ var accessOf = func() map[string]needs {
 	} {
 		all["GET /api/"+path] = onCluster(describe)
 	}
-	for pattern := range new(api).clusterRoutes() {
+	for pattern := range new(handlers).clusterRoutes() {
 		all[pattern] = onCluster(alter)
 		if strings.HasPrefix(pattern, "GET ") {
 			all[pattern] = onCluster(describe)
@@ -121,7 +121,7 @@ var accessOf = func() map[string]needs {
 }()
 
 // lawful carries out a request if the client has the rights for it, and leaves out of its answer what the client may not see.
-func (a *api) lawful(pattern string, f func(*http.Request) (any, error)) func(*http.Request) (any, error) {
+func (a *handlers) lawful(pattern string, f func(*http.Request) (any, error)) func(*http.Request) (any, error) {
 	rights := accessOf[pattern]
 	f = a.audited(pattern, f)
 	return func(r *http.Request) (any, error) {
@@ -160,7 +160,7 @@ func readsMessages(r auth.Right) bool {
 }
 
 // audited writes an audit line for each request that has changed something. Publishing and getting messages are traffic, not changes.
-func (a *api) audited(pattern string, f func(*http.Request) (any, error)) func(*http.Request) (any, error) {
+func (a *handlers) audited(pattern string, f func(*http.Request) (any, error)) func(*http.Request) (any, error) {
 	if strings.HasPrefix(pattern, "GET ") || !strings.Contains(pattern, " /api/") || strings.HasSuffix(pattern, "/publish") || strings.HasSuffix(pattern, "/get") {
 		return f
 	}
@@ -181,7 +181,7 @@ func (a *api) audited(pattern string, f func(*http.Request) (any, error)) func(*
 }
 
 // allowed refuses a request without the permissions that it needs.
-func (a *api) allowed(r *http.Request, rights ...auth.Right) error {
+func (a *handlers) allowed(r *http.Request, rights ...auth.Right) error {
 	if _, ok := a.Guard.Authorize(auth.IdentityOfRequest(r), r.Method+" "+r.URL.Path, rights...); !ok {
 		return accessRefused(r)
 	}
@@ -193,7 +193,7 @@ func accessRefused(r *http.Request) error {
 }
 
 // mayPublish checks where a message goes, and the user that it names.
-func (a *api) mayPublish(r *http.Request, vhost string, m *message.Message) error {
+func (a *handlers) mayPublish(r *http.Request, vhost string, m *message.Message) error {
 	id := auth.IdentityOfRequest(r)
 	if _, ok := new(auth.Publisher).Check(a.Guard, id, r.Method+" "+r.URL.Path, vhost, m); !ok {
 		return accessRefused(r)
@@ -207,7 +207,7 @@ func (a *api) mayPublish(r *http.Request, vhost string, m *message.Message) erro
 }
 
 // visible are the queues, exchanges, bindings and consumers of a list that the client may see. Other things stay.
-func (a *api) visible(r *http.Request, list []object) []object {
+func (a *handlers) visible(r *http.Request, list []object) []object {
 	id := auth.IdentityOfRequest(r)
 	return slices.DeleteFunc(list, func(o object) bool {
 		vhost, _ := o["vhost"].(string)
@@ -235,7 +235,7 @@ func (a *api) visible(r *http.Request, list []object) []object {
 }
 
 // mayForward checks the routes that the declaration of a queue or an exchange sets up.
-func (a *api) mayForward(r *http.Request, d *declaration) error {
+func (a *handlers) mayForward(r *http.Request, d *declaration) error {
 	rights := auth.ToDeclareQueue
 	if strings.HasPrefix(r.URL.Path, "/api/exchanges/") {
 		rights = auth.ToDeclareExchange
@@ -253,7 +253,7 @@ func userOf(r *http.Request) string {
 }
 
 // whoami names the user. Without a login it is the one that RabbitMQ has from the start.
-func (a *api) whoami(r *http.Request) (any, error) {
+func (a *handlers) whoami(r *http.Request) (any, error) {
 	if userOf(r) == "" {
 		return guest, nil
 	}

@@ -44,7 +44,7 @@ func TestStranger(t *testing.T) {
 	_, before := ask(t, server, http.MethodGet, "/api/definitions", "")
 	rights.Only(t)
 	values := strings.NewReplacer("{vhost}", "%2F", "{kind}", "q", "{props}", "k", "{port}", "1", "{protocol}", "amqp")
-	(&api{}).routes(func(pattern string, _ func(*http.Request) (any, error)) {
+	(&handlers{}).routes(func(pattern string, _ func(*http.Request) (any, error)) {
 		if accessOf[pattern] == nil {
 			t.Errorf("%s has no row in the table of rights", pattern)
 		}

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -39,15 +40,15 @@ type Options struct {
 	Close       func(name, reason string) bool
 	// Listeners lists the ports of this broker that the metadata does not have: those for AMQP alone, and for HTTP.
 	Listeners func() []Listener
-	// Ask sends a request to the HTTP API of another broker.
-	Ask     func(ctx context.Context, node int32, method, path string) (body []byte, status int, err error)
+	// Peer returns a client for the HTTP API of another broker.
+	Peer    func(node int32) api.Client
 	Version string
 	Guard   *auth.Guard  // says what clients may do. Nil: everything
 	Logger  *slog.Logger // nil: nothing is logged
 }
 
-// api has the handlers of all paths.
-type api struct {
+// handlers has the handlers of all paths.
+type handlers struct {
 	Options
 	slots chan struct{}
 	// changingACLs is held from reading users and ACLs to storing a change that was derived from them.
@@ -68,7 +69,7 @@ func New(o Options) http.Handler {
 	if o.Listeners == nil {
 		o.Listeners = func() []Listener { return nil }
 	}
-	a := &api{Options: o, slots: make(chan struct{}, maxRequests)}
+	a := &handlers{Options: o, slots: make(chan struct{}, maxRequests)}
 	mux := http.NewServeMux()
 	a.routes(func(pattern string, f func(*http.Request) (any, error)) {
 		mux.Handle(pattern, a.handler(a.lawful(pattern, f)))
@@ -81,7 +82,7 @@ func New(o Options) http.Handler {
 }
 
 // limited lets few requests run at a time. What other brokers ask is always answered: otherwise two of them could wait for each other.
-func (a *api) limited(next http.Handler) http.Handler {
+func (a *handlers) limited(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/api/") {
 			if listener.Acquire(r.Context(), a.slots) != nil {
@@ -145,7 +146,7 @@ var errNotFound = &failure{http.StatusNotFound, "Not Found"}
 func badRequest(reason string) error { return &failure{http.StatusBadRequest, reason} }
 
 // handler answers with what f returns: a status, or something that becomes JSON.
-func (a *api) handler(f func(*http.Request) (any, error)) http.Handler {
+func (a *handlers) handler(f func(*http.Request) (any, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
@@ -172,7 +173,7 @@ func (a *api) handler(f func(*http.Request) (any, error)) http.Handler {
 }
 
 // refuse answers with an error in RabbitMQ's form.
-func (a *api) refuse(w http.ResponseWriter, r *http.Request, err error) {
+func (a *handlers) refuse(w http.ResponseWriter, r *http.Request, err error) {
 	code, reason := http.StatusInternalServerError, err.Error()
 	left, partly := errors.AsType[*notTaken](err)
 	if partly {
@@ -208,7 +209,7 @@ func (a *api) refuse(w http.ResponseWriter, r *http.Request, err error) {
 	a.write(w, code, answer)
 }
 
-func (a *api) write(w http.ResponseWriter, code int, v any) {
+func (a *handlers) write(w http.ResponseWriter, code int, v any) {
 	body, err := json.Marshal(v)
 	if err != nil {
 		a.Logger.Error("An answer of the management API has no JSON", "err", err)

@@ -1,7 +1,6 @@
 package management
 
 import (
-	"context"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -14,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -71,9 +71,9 @@ func startAtLevel(t *testing.T, guard *auth.Guard, level int16) (*httptest.Serve
 			clients = nil
 			return found
 		},
-		Ask: func(context.Context, int32, string, string) ([]byte, int, error) {
+		Peer: func(int32) api.Client {
 			t.Error("there is no other broker to ask")
-			return nil, 0, io.EOF
+			return api.Client{}
 		},
 	}))
 	t.Cleanup(server.Close)

@@ -2,9 +2,6 @@ package management
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -67,7 +64,7 @@ type Consumer struct {
 }
 
 // gather asks every living broker for its part of a list, and joins the answers.
-func gather[T any](ctx context.Context, a *api, path string, own func() []T) []T {
+func gather[T any](ctx context.Context, a *handlers, path string, own func() []T) []T {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -79,14 +76,7 @@ func gather[T any](ctx context.Context, a *api, path string, own func() []T) []T
 		}
 		wg.Go(func() {
 			var part []T
-			body, code, err := a.Ask(ctx, id, http.MethodGet, path)
-			if err == nil && code != http.StatusOK {
-				err = fmt.Errorf("status %d", code)
-			}
-			if err == nil {
-				err = json.Unmarshal(body, &part)
-			}
-			if err != nil {
+			if err := a.Peer(id).Get(ctx, path, &part); err != nil {
 				a.Logger.Warn("A broker does not say how its queues stand", "broker", id, "path", path, "err", err)
 				return
 			}
@@ -102,7 +92,7 @@ func gather[T any](ctx context.Context, a *api, path string, own func() []T) []T
 // reportsByTopic has how the partitions of queues stand.
 type reportsByTopic map[string][]queue.Report
 
-func (a *api) reports(ctx context.Context) reportsByTopic {
+func (a *handlers) reports(ctx context.Context) reportsByTopic {
 	out := reportsByTopic{}
 	for _, r := range gather(ctx, a, LocalQueues, a.Queues.Reports) {
 		out[r.Topic] = append(out[r.Topic], r)
@@ -163,14 +153,14 @@ func messageStats(total, perSecond queue.Traffic) object {
 }
 
 // connections returns the AMQP clients of all brokers, by name.
-func (a *api) connections(ctx context.Context) []Connection {
+func (a *handlers) connections(ctx context.Context) []Connection {
 	all := gather(ctx, a, LocalConnections, a.ownConnections)
 	slices.SortFunc(all, func(a, b Connection) int { return compare(a.Name, b.Name) })
 	return all
 }
 
 // ownConnections returns the AMQP clients of this broker.
-func (a *api) ownConnections() []Connection {
+func (a *handlers) ownConnections() []Connection {
 	own := a.Connections()
 	for i := range own {
 		own[i].Node = nodeName(a.Node.Self())

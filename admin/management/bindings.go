@@ -40,7 +40,7 @@ func propertiesKey(key, arguments string) string {
 }
 
 // bindings calls f for each binding of a virtual host; "": of all. Each queue is bound to the default exchange by its name.
-func (a *api) bindings(vhost string, f func(*binding)) {
+func (a *handlers) bindings(vhost string, f func(*binding)) {
 	img := a.Node.Image()
 	for _, t := range img.Queues {
 		if q := t.Queue; vhost == "" || q.VHost == vhost {
@@ -76,7 +76,7 @@ func (b *binding) object() object {
 }
 
 // selected lists the bindings of a virtual host for which keep returns true.
-func (a *api) selected(vhost string, keep func(*binding) bool) []object {
+func (a *handlers) selected(vhost string, keep func(*binding) bool) []object {
 	list := []object{}
 	a.bindings(vhost, func(b *binding) {
 		if keep(b) {
@@ -87,7 +87,7 @@ func (a *api) selected(vhost string, keep func(*binding) bool) []object {
 	return list
 }
 
-func (a *api) listBindings(r *http.Request) (any, error) {
+func (a *handlers) listBindings(r *http.Request) (any, error) {
 	vhost, err := a.vhostOf(r)
 	if err != nil {
 		return nil, err
@@ -95,7 +95,7 @@ func (a *api) listBindings(r *http.Request) (any, error) {
 	return a.selected(vhost, func(*binding) bool { return true }), nil
 }
 
-func (a *api) bindingsOfQueue(r *http.Request) (any, error) {
+func (a *handlers) bindingsOfQueue(r *http.Request) (any, error) {
 	if _, err := a.queueOf(r); err != nil {
 		return nil, err
 	}
@@ -103,7 +103,7 @@ func (a *api) bindingsOfQueue(r *http.Request) (any, error) {
 	return a.selected(part(r, "vhost"), func(b *binding) bool { return b.TargetType == "queue" && b.Target == name }), nil
 }
 
-func (a *api) bindingsFromExchange(r *http.Request) (any, error) {
+func (a *handlers) bindingsFromExchange(r *http.Request) (any, error) {
 	vhost, name, _, err := a.exchangeOf(r)
 	if err != nil {
 		return nil, err
@@ -111,7 +111,7 @@ func (a *api) bindingsFromExchange(r *http.Request) (any, error) {
 	return a.selected(vhost, func(b *binding) bool { return b.Source == name }), nil
 }
 
-func (a *api) bindingsToExchange(r *http.Request) (any, error) {
+func (a *handlers) bindingsToExchange(r *http.Request) (any, error) {
 	vhost, name, _, err := a.exchangeOf(r)
 	if err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func (a *api) bindingsToExchange(r *http.Request) (any, error) {
 }
 
 // ends reads source and target from the path. The kind of the target is q or e.
-func (a *api) ends(r *http.Request) (*binding, error) {
+func (a *handlers) ends(r *http.Request) (*binding, error) {
 	b := &binding{VHost: part(r, "vhost"), Source: exchangeName(r, "source"), Target: part(r, "target"), TargetType: "queue"}
 	img := a.Node.Image()
 	target := img.Queue(b.VHost, b.Target) != nil
@@ -142,7 +142,7 @@ func (b *binding) sameEnds(o *binding) bool {
 	return b.Source == o.Source && b.Target == o.Target && b.TargetType == o.TargetType
 }
 
-func (a *api) bindingsBetween(r *http.Request) (any, error) {
+func (a *handlers) bindingsBetween(r *http.Request) (any, error) {
 	ends, err := a.ends(r)
 	if err != nil {
 		return nil, err
@@ -151,7 +151,7 @@ func (a *api) bindingsBetween(r *http.Request) (any, error) {
 }
 
 // findBinding returns the binding that the path names by its properties.
-func (a *api) findBinding(r *http.Request) (*binding, error) {
+func (a *handlers) findBinding(r *http.Request) (*binding, error) {
 	ends, err := a.ends(r)
 	if err != nil {
 		return nil, err
@@ -169,7 +169,7 @@ func (a *api) findBinding(r *http.Request) (*binding, error) {
 	return found, nil
 }
 
-func (a *api) getBinding(r *http.Request) (any, error) {
+func (a *handlers) getBinding(r *http.Request) (any, error) {
 	b, err := a.findBinding(r)
 	if err != nil {
 		return nil, err
@@ -177,7 +177,7 @@ func (a *api) getBinding(r *http.Request) (any, error) {
 	return b.object(), nil
 }
 
-func (a *api) bind(r *http.Request) (any, error) {
+func (a *handlers) bind(r *http.Request) (any, error) {
 	b, err := a.ends(r)
 	if err != nil {
 		return nil, err
@@ -198,7 +198,7 @@ func (a *api) bind(r *http.Request) (any, error) {
 	return createdAt(url.PathEscape(b.Target) + "/" + url.QueryEscape(key)), nil
 }
 
-func (a *api) addBinding(ctx context.Context, b *binding) error {
+func (a *handlers) addBinding(ctx context.Context, b *binding) error {
 	if err := wire.CheckShort("the routing key", b.Key); err != nil {
 		return err
 	}
@@ -207,7 +207,7 @@ func (a *api) addBinding(ctx context.Context, b *binding) error {
 	}, "")
 }
 
-func (a *api) unbind(r *http.Request) (any, error) {
+func (a *handlers) unbind(r *http.Request) (any, error) {
 	b, err := a.findBinding(r)
 	if err != nil {
 		return nil, err

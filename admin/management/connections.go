@@ -21,7 +21,7 @@ func toObject(v any) (object, error) {
 	return o, json.Unmarshal(b, &o)
 }
 
-func (a *api) listConnections(r *http.Request) (any, error) {
+func (a *handlers) listConnections(r *http.Request) (any, error) {
 	vhost, err := a.vhostOf(r)
 	if err != nil {
 		return nil, err
@@ -39,7 +39,7 @@ func (a *api) listConnections(r *http.Request) (any, error) {
 	return list, nil
 }
 
-func (a *api) connectionOf(r *http.Request) (*Connection, error) {
+func (a *handlers) connectionOf(r *http.Request) (*Connection, error) {
 	all := a.connections(r.Context())
 	i := slices.IndexFunc(all, func(c Connection) bool { return c.Name == part(r, "name") })
 	if i < 0 {
@@ -48,7 +48,7 @@ func (a *api) connectionOf(r *http.Request) (*Connection, error) {
 	return &all[i], nil
 }
 
-func (a *api) getConnection(r *http.Request) (any, error) {
+func (a *handlers) getConnection(r *http.Request) (any, error) {
 	c, err := a.connectionOf(r)
 	if err != nil {
 		return nil, err
@@ -56,7 +56,7 @@ func (a *api) getConnection(r *http.Request) (any, error) {
 	return c, nil
 }
 
-func (a *api) closeConnection(r *http.Request) (any, error) {
+func (a *handlers) closeConnection(r *http.Request) (any, error) {
 	c, err := a.connectionOf(r)
 	if err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func (a *api) closeConnection(r *http.Request) (any, error) {
 	return noBody, a.disconnect(r, c)
 }
 
-func (a *api) closeConnectionsOfUser(r *http.Request) (any, error) {
+func (a *handlers) closeConnectionsOfUser(r *http.Request) (any, error) {
 	for _, c := range a.connections(r.Context()) {
 		if c.User != part(r, "user") {
 			continue
@@ -82,7 +82,7 @@ func closeReason(r *http.Request) string {
 }
 
 // disconnect has the client's broker close a connection. It is no error if the connection has ended meanwhile.
-func (a *api) disconnect(r *http.Request, c *Connection) error {
+func (a *handlers) disconnect(r *http.Request, c *Connection) error {
 	if c.Node == nodeName(a.Node.Self()) {
 		a.Close(c.Name, closeReason(r))
 		return nil
@@ -92,7 +92,7 @@ func (a *api) disconnect(r *http.Request, c *Connection) error {
 			continue
 		}
 		path := LocalConnections + "/" + url.PathEscape(c.Name) + "?reason=" + url.QueryEscape(closeReason(r))
-		_, code, err := a.Ask(r.Context(), b.ID, http.MethodDelete, path)
+		_, code, err := a.Peer(b.ID).Raw(r.Context(), http.MethodDelete, path, 0)
 		if err == nil && code != http.StatusNoContent && code != http.StatusNotFound {
 			err = fmt.Errorf("broker %d answers with status %d", b.ID, code)
 		}
@@ -102,7 +102,7 @@ func (a *api) disconnect(r *http.Request, c *Connection) error {
 }
 
 // closeOwnConnection closes a connection with this broker.
-func (a *api) closeOwnConnection(r *http.Request) (any, error) {
+func (a *handlers) closeOwnConnection(r *http.Request) (any, error) {
 	if !a.Close(part(r, "name"), closeReason(r)) {
 		return nil, errNotFound
 	}
@@ -110,7 +110,7 @@ func (a *api) closeOwnConnection(r *http.Request) (any, error) {
 }
 
 // channels lists the channels of the connections for which keep returns true.
-func (a *api) channels(ctx context.Context, keep func(*Connection) bool) ([]object, error) {
+func (a *handlers) channels(ctx context.Context, keep func(*Connection) bool) ([]object, error) {
 	list := []object{}
 	for _, c := range a.connections(ctx) {
 		if !keep(&c) {
@@ -129,7 +129,7 @@ func (a *api) channels(ctx context.Context, keep func(*Connection) bool) ([]obje
 	return list, nil
 }
 
-func (a *api) listChannels(r *http.Request) (any, error) {
+func (a *handlers) listChannels(r *http.Request) (any, error) {
 	vhost, err := a.vhostOf(r)
 	if err != nil {
 		return nil, err
@@ -139,14 +139,14 @@ func (a *api) listChannels(r *http.Request) (any, error) {
 
 // channelsOfConnection answers /connections/NAME/channels. The last part is a wildcard of the route, because a literal
 // there would be ambiguous with /connections/username/USER.
-func (a *api) channelsOfConnection(r *http.Request) (any, error) {
+func (a *handlers) channelsOfConnection(r *http.Request) (any, error) {
 	if _, err := a.connectionOf(r); err != nil || part(r, "channels") != "channels" {
 		return nil, errNotFound
 	}
 	return a.channels(r.Context(), func(c *Connection) bool { return c.Name == part(r, "name") })
 }
 
-func (a *api) getChannel(r *http.Request) (any, error) {
+func (a *handlers) getChannel(r *http.Request) (any, error) {
 	name := part(r, "name")
 	list, err := a.channels(r.Context(), func(c *Connection) bool { return strings.HasPrefix(name, c.Name) })
 	if i := slices.IndexFunc(list, func(o object) bool { return o["name"] == name }); i >= 0 {
@@ -156,7 +156,7 @@ func (a *api) getChannel(r *http.Request) (any, error) {
 }
 
 // consumers lists the consumers of a virtual host; "": of all.
-func (a *api) consumers(ctx context.Context, vhost string) []object {
+func (a *handlers) consumers(ctx context.Context, vhost string) []object {
 	list := []object{}
 	for _, c := range a.connections(ctx) {
 		if vhost != "" && c.VHost != vhost {
@@ -178,7 +178,7 @@ func (a *api) consumers(ctx context.Context, vhost string) []object {
 	return list
 }
 
-func (a *api) listConsumers(r *http.Request) (any, error) {
+func (a *handlers) listConsumers(r *http.Request) (any, error) {
 	vhost, err := a.vhostOf(r)
 	if err != nil {
 		return nil, err

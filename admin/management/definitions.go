@@ -11,7 +11,7 @@ import (
 
 // exportDefinitions returns RabbitMQ's file of definitions: what clients have declared, in all virtual hosts or in one. Exclusive queues
 // belong to a connection, and are not part of it. Users are exported without their passwords.
-func (a *api) exportDefinitions(r *http.Request) (any, error) {
+func (a *handlers) exportDefinitions(r *http.Request) (any, error) {
 	only, err := a.vhostOf(r)
 	if err != nil {
 		return nil, err

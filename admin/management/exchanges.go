@@ -19,7 +19,7 @@ func exchangeName(r *http.Request, at string) string {
 	return ""
 }
 
-func (a *api) exchangeOf(r *http.Request) (vhost, name string, x *meta.Exchange, err error) {
+func (a *handlers) exchangeOf(r *http.Request) (vhost, name string, x *meta.Exchange, err error) {
 	vhost, name = part(r, "vhost"), exchangeName(r, "name")
 	if x = a.Node.Image().Exchange(vhost, name); x == nil {
 		err = errNotFound
@@ -27,7 +27,7 @@ func (a *api) exchangeOf(r *http.Request) (vhost, name string, x *meta.Exchange,
 	return vhost, name, x, err
 }
 
-func (a *api) listExchanges(r *http.Request) (any, error) {
+func (a *handlers) listExchanges(r *http.Request) (any, error) {
 	vhost, err := a.vhostOf(r)
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func describeExchange(vhost, name string, x *meta.Exchange) object {
 	}
 }
 
-func (a *api) getExchange(r *http.Request) (any, error) {
+func (a *handlers) getExchange(r *http.Request) (any, error) {
 	vhost, name, x, err := a.exchangeOf(r)
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func (a *api) getExchange(r *http.Request) (any, error) {
 	return describeExchange(vhost, name, x), nil
 }
 
-func (a *api) putExchange(r *http.Request) (any, error) {
+func (a *handlers) putExchange(r *http.Request) (any, error) {
 	d := declaration{Type: "direct"}
 	if err := read(r, &d); err != nil {
 		return nil, err
@@ -76,13 +76,13 @@ func (a *api) putExchange(r *http.Request) (any, error) {
 	return put(missing != nil), nil
 }
 
-func (a *api) declareExchange(ctx context.Context, d *declaration) error {
+func (a *handlers) declareExchange(ctx context.Context, d *declaration) error {
 	return a.Queues.DeclareExchange(ctx, queue.Exchange{
 		VHost: d.VHost, Name: d.Name, Type: d.Type, Durable: d.isDurable(), AutoDelete: bool(d.AutoDelete), Internal: bool(d.Internal), Arguments: table(d.Arguments),
 	})
 }
 
-func (a *api) deleteExchange(r *http.Request) (any, error) {
+func (a *handlers) deleteExchange(r *http.Request) (any, error) {
 	vhost, name, _, err := a.exchangeOf(r)
 	if err == nil {
 		err = a.Queues.DeleteExchange(r.Context(), vhost, name, r.URL.Query().Get("if-unused") == "true")

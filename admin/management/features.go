@@ -50,7 +50,7 @@ func transientQueues() object {
 }
 
 // listDeprecatedFeaturesUsed lists those that show in the metadata.
-func (a *api) listDeprecatedFeaturesUsed(*http.Request) (any, error) {
+func (a *handlers) listDeprecatedFeaturesUsed(*http.Request) (any, error) {
 	for _, t := range a.Node.Image().Queues {
 		if !t.Queue.Durable && !t.Queue.Exclusive {
 			return []object{transientQueues()}, nil

@@ -18,12 +18,12 @@ const (
 )
 
 // find looks for messages of a queue or stream. RabbitMQ has no such request.
-func (a *api) find(r *http.Request) (any, error) { return a.search(r, false, maxFind) }
+func (a *handlers) find(r *http.Request) (any, error) { return a.search(r, false, maxFind) }
 
 // trace is find, and tells what happened to each message.
-func (a *api) trace(r *http.Request) (any, error) { return a.search(r, true, maxTrace) }
+func (a *handlers) trace(r *http.Request) (any, error) { return a.search(r, true, maxTrace) }
 
-func (a *api) search(r *http.Request, trace bool, limit int64) (any, error) {
+func (a *handlers) search(r *http.Request, trace bool, limit int64) (any, error) {
 	if _, err := a.queueOf(r); err != nil {
 		return nil, err
 	}

@@ -139,7 +139,7 @@ func grantsByUser(img *meta.Image) map[string][]grant {
 	return all
 }
 
-// aclChange collects a change of permissions. The caller holds api.changingACLs from its start to its commit.
+// aclChange collects a change of permissions. The caller holds handlers.changingACLs from its start to its commit.
 type aclChange struct {
 	img         *meta.Image
 	remove, add []meta.ACL
@@ -249,7 +249,7 @@ func (c *aclChange) setFences(vhost, user string, needed []kmsg.ACLOperation) {
 }
 
 // commit stores a change, and logs each rule as a change through Kafka's API does.
-func (a *api) commit(r *http.Request, c *aclChange) error {
+func (a *handlers) commit(r *http.Request, c *aclChange) error {
 	var parameters []meta.Parameter
 	for _, key := range slices.SortedFunc(maps.Keys(c.records), func(a, b meta.ParameterKey) int {
 		return cmp.Or(strings.Compare(a.VHost, b.VHost), strings.Compare(a.Name, b.Name))
@@ -277,6 +277,6 @@ func (a *api) commit(r *http.Request, c *aclChange) error {
 }
 
 // audit logs a change of users or ACLs.
-func (a *api) audit(r *http.Request, what string) {
+func (a *handlers) audit(r *http.Request, what string) {
 	a.Guard.Changed(auth.IdentityOfRequest(r), r.Method+" "+r.URL.Path, what)
 }

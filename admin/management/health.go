@@ -14,7 +14,7 @@ func unwell(reason string) error { return &failure{http.StatusServiceUnavailable
 var well = object{"status": "ok"}
 
 // checkAlarms fails while the disk of a broker is full.
-func (a *api) checkAlarms(*http.Request) (any, error) {
+func (a *handlers) checkAlarms(*http.Request) (any, error) {
 	for _, b := range a.brokers() {
 		if a.Node.DiskFull(b.ID) {
 			return nil, unwell("the disk of " + nodeName(b.ID) + " is full")
@@ -24,14 +24,14 @@ func (a *api) checkAlarms(*http.Request) (any, error) {
 }
 
 // checkLocalAlarms fails while the disk of this broker is full.
-func (a *api) checkLocalAlarms(*http.Request) (any, error) {
+func (a *handlers) checkLocalAlarms(*http.Request) (any, error) {
 	if a.Node.DiskFull(a.Node.Self()) {
 		return nil, unwell("the disk of " + nodeName(a.Node.Self()) + " is full")
 	}
 	return well, nil
 }
 
-func (a *api) checkReady(*http.Request) (any, error) {
+func (a *handlers) checkReady(*http.Request) (any, error) {
 	if err := a.Node.Ready(); err != nil {
 		return nil, unwell(err.Error())
 	}
@@ -39,7 +39,7 @@ func (a *api) checkReady(*http.Request) (any, error) {
 }
 
 // checkCritical fails if queues would lose their majority without this broker.
-func (a *api) checkCritical(*http.Request) (any, error) {
+func (a *handlers) checkCritical(*http.Request) (any, error) {
 	img, self := a.Node.Image(), a.Node.Self()
 	if len(img.Brokers) == 1 {
 		return object{"status": "ok", "reason": "single node cluster"}, nil
@@ -69,7 +69,7 @@ func (a *api) checkCritical(*http.Request) (any, error) {
 }
 
 // checkPort fails if no listener of this broker has the port.
-func (a *api) checkPort(r *http.Request) (any, error) {
+func (a *handlers) checkPort(r *http.Request) (any, error) {
 	port, err := strconv.Atoi(part(r, "port"))
 	if err != nil {
 		return nil, badRequest("the port is a number")
@@ -80,7 +80,7 @@ func (a *api) checkPort(r *http.Request) (any, error) {
 	return object{"status": "ok", "port": port}, nil
 }
 
-func (a *api) ownListeners() []Listener {
+func (a *handlers) ownListeners() []Listener {
 	if b := a.Node.Image().Brokers[a.Node.Self()]; b != nil {
 		return a.listenersOf(b)
 	}
@@ -88,7 +88,7 @@ func (a *api) ownListeners() []Listener {
 }
 
 // checkProtocol fails if this broker does not serve a protocol. The names of the encrypted variants ask for TLS.
-func (a *api) checkProtocol(r *http.Request) (any, error) {
+func (a *handlers) checkProtocol(r *http.Request) (any, error) {
 	name := strings.ToLower(part(r, "protocol"))
 	if slices.Contains([]string{"amqp", "amqp091", "amqp0-9-1", "http", "kafka"}, name) {
 		return well, nil
@@ -103,7 +103,7 @@ func (a *api) checkProtocol(r *http.Request) (any, error) {
 }
 
 // checkCertificates fails if the certificate of a listener expires within the time that the path gives.
-func (a *api) checkCertificates(r *http.Request) (any, error) {
+func (a *handlers) checkCertificates(r *http.Request) (any, error) {
 	days := map[string]int{"days": 1, "weeks": 7, "months": 30, "years": 365}[part(r, "unit")]
 	within, err := strconv.ParseUint(part(r, "within"), 10, 16)
 	if err != nil || days == 0 {
@@ -117,7 +117,7 @@ func (a *api) checkCertificates(r *http.Request) (any, error) {
 }
 
 // checkAlive fails if this broker serves no clients of a virtual host.
-func (a *api) checkAlive(r *http.Request) (any, error) {
+func (a *handlers) checkAlive(r *http.Request) (any, error) {
 	if _, err := a.vhostOf(r); err != nil {
 		return nil, err
 	}

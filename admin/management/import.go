@@ -56,7 +56,7 @@ type ImportReport struct {
 }
 
 // importDefinitions declares everything that a file of definitions has. An entry that fails does not stop the others.
-func (a *api) importDefinitions(r *http.Request) (any, error) {
+func (a *handlers) importDefinitions(r *http.Request) (any, error) {
 	vhost, err := a.vhostOf(r)
 	if err != nil {
 		return nil, err
@@ -111,7 +111,7 @@ func (a *api) importDefinitions(r *http.Request) (any, error) {
 
 // importer is one import of definitions.
 type importer struct {
-	a     *api
+	a     *handlers
 	r     *http.Request
 	vhost string                     // of entries that do not name theirs
 	parts map[string]json.RawMessage // still to be imported

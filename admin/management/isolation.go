@@ -24,7 +24,7 @@ func checkIsolation(img *meta.Image, vhost string) error {
 }
 
 // isolateVHost keeps the permissions of other virtual hosts from applying to this one. The caller holds changingACLs.
-func (a *api) isolateVHost(r *http.Request, vhost string) error {
+func (a *handlers) isolateVHost(r *http.Request, vhost string) error {
 	return a.settleFences(r, func(c *aclChange) {
 		if !c.img.HasVHost(vhost) {
 			return
@@ -36,7 +36,7 @@ func (a *api) isolateVHost(r *http.Request, vhost string) error {
 }
 
 // isolateUser keeps each permission of a user within its virtual host. The caller holds changingACLs.
-func (a *api) isolateUser(r *http.Request, user string) error {
+func (a *handlers) isolateUser(r *http.Request, user string) error {
 	return a.settleFences(r, func(c *aclChange) {
 		grants := grantsByUser(c.img)[user]
 		for _, vhost := range c.img.VHostNames() {
@@ -48,7 +48,7 @@ func (a *api) isolateUser(r *http.Request, user string) error {
 // settleFences commits what plan derives from the newest metadata, until that changes nothing. It follows every change of
 // permissions or virtual hosts, because changingACLs does not exclude other brokers. Of two concurrent changes, the one that is
 // later in the metadata log sees both here. It continues if the client disconnects, since the first change is already stored.
-func (a *api) settleFences(r *http.Request, plan func(*aclChange)) error {
+func (a *handlers) settleFences(r *http.Request, plan func(*aclChange)) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), timeout)
 	defer cancel()
 	r = r.WithContext(ctx)

@@ -73,7 +73,7 @@ func (k limitKind) list(img *meta.Image, only string) []object {
 }
 
 // ownerOf returns the virtual host or user in the path, or "" if it has none. It fails if the owner does not exist.
-func (a *api) ownerOf(r *http.Request) (string, error) {
+func (a *handlers) ownerOf(r *http.Request) (string, error) {
 	if name := part(r, "user"); name != "" {
 		_, err := a.getUser(r)
 		return name, err
@@ -81,7 +81,7 @@ func (a *api) ownerOf(r *http.Request) (string, error) {
 	return a.vhostOf(r)
 }
 
-func (a *api) listLimits(k limitKind) func(*http.Request) (any, error) {
+func (a *handlers) listLimits(k limitKind) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
 		owner, err := a.ownerOf(r)
 		if err != nil {
@@ -92,7 +92,7 @@ func (a *api) listLimits(k limitKind) func(*http.Request) (any, error) {
 }
 
 // changeLimit handles PUT and DELETE of one limit.
-func (a *api) changeLimit(k limitKind) func(*http.Request) (any, error) {
+func (a *handlers) changeLimit(k limitKind) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
 		owner, err := a.ownerOf(r)
 		if err != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue"
@@ -87,7 +89,7 @@ type confirm chan error
 
 func (c confirm) Confirmed(_ []uint64, err error) { c <- err }
 
-func (a *api) publish(r *http.Request) (any, error) {
+func (a *handlers) publish(r *http.Request) (any, error) {
 	var body struct {
 		Properties properties `json:"properties"`
 		Key        string     `json:"routing_key"`
@@ -148,7 +150,7 @@ var ackModes = map[string]queue.Outcome{
 	"ack_requeue_true": queue.Returned, "reject_requeue_true": queue.Returned, "ack_requeue_false": queue.Done, "reject_requeue_false": queue.Rejected,
 }
 
-func (a *api) getMessages(r *http.Request) (any, error) {
+func (a *handlers) getMessages(r *http.Request) (any, error) {
 	var body struct {
 		Count    json.Number `json:"count"`
 		AckMode  string      `json:"ackmode"`
@@ -226,7 +228,7 @@ func peekCount(r *http.Request) (int, error) {
 }
 
 // peek returns the messages that a queue delivers next. RabbitMQ has no such request.
-func (a *api) peek(r *http.Request) (any, error) {
+func (a *handlers) peek(r *http.Request) (any, error) {
 	t, err := a.queueOf(r)
 	if err != nil {
 		return nil, err
@@ -248,14 +250,9 @@ func (a *api) peek(r *http.Request) (any, error) {
 		if l.Node == a.Node.Self() {
 			piece, err = a.peekHere(t, int32(i), left)
 		} else {
-			var body []byte
-			var code int
-			body, code, err = a.Ask(r.Context(), l.Node, http.MethodGet, fmt.Sprintf("%s/%s/%d?count=%d", LocalQueues, t.Name, i, left))
-			if err == nil && code != http.StatusOK {
+			err = a.Peer(l.Node).Get(r.Context(), fmt.Sprintf("%s/%s/%d?count=%d", LocalQueues, t.Name, i, left), &piece)
+			if _, refused := errors.AsType[*api.Error](err); refused {
 				err = unwell("the queue has another leader now; try again")
-			}
-			if err == nil {
-				err = json.Unmarshal(body, &piece)
 			}
 		}
 		if err != nil {
@@ -269,7 +266,7 @@ func (a *api) peek(r *http.Request) (any, error) {
 }
 
 // peekOwn answers another broker's peek at a queue that this one leads.
-func (a *api) peekOwn(r *http.Request) (any, error) {
+func (a *handlers) peekOwn(r *http.Request) (any, error) {
 	t := a.Node.Image().Topics[part(r, "topic")]
 	partition, err := strconv.ParseInt(part(r, "partition"), 10, 32)
 	if t == nil || err != nil {
@@ -282,7 +279,7 @@ func (a *api) peekOwn(r *http.Request) (any, error) {
 	return a.peekHere(t, int32(partition), n)
 }
 
-func (a *api) peekHere(t *meta.Topic, partition int32, limit int) ([]peeked, error) {
+func (a *handlers) peekHere(t *meta.Topic, partition int32, limit int) ([]peeked, error) {
 	found, led, err := a.Queues.Peek(meta.PartitionKey{Topic: t.ID, Partition: partition}, limit)
 	if err == nil && !led {
 		err = unwell("the queue has another leader now; try again")

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"slices"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
@@ -18,7 +19,7 @@ var exchangeTypes = []object{
 	{"name": "topic", "description": "messages whose routing key matches the binding's pattern", "enabled": true},
 }
 
-func (a *api) overview(r *http.Request) (any, error) {
+func (a *handlers) overview(r *http.Request) (any, error) {
 	img := a.Node.Image()
 	reports, connections := a.reports(r.Context()), a.connections(r.Context())
 	var all standing
@@ -43,7 +44,7 @@ func (a *api) overview(r *http.Request) (any, error) {
 }
 
 // countQueues counts queues and streams.
-func (a *api) countQueues() (n int) {
+func (a *handlers) countQueues() (n int) {
 	for _, t := range a.Node.Image().Topics {
 		if !t.Internal {
 			n++
@@ -61,7 +62,7 @@ type Listener struct {
 
 // listenersOf lists the ports of a broker. Every Kafka listener also serves AMQP. The ports for AMQP alone and for HTTP
 // are known only to the broker itself.
-func (a *api) listenersOf(b *meta.Broker) (list []Listener) {
+func (a *handlers) listenersOf(b *meta.Broker) (list []Listener) {
 	for _, l := range b.Listeners {
 		list = append(list, Listener{"amqp", l.Host, int(l.Port)}, Listener{"kafka", l.Host, int(l.Port)})
 		if encrypted, _ := a.Node.Config().Protocol(l.Name); encrypted {
@@ -74,7 +75,7 @@ func (a *api) listenersOf(b *meta.Broker) (list []Listener) {
 	return list
 }
 
-func (a *api) listeners() []object {
+func (a *handlers) listeners() []object {
 	list := []object{}
 	for _, b := range a.brokers() {
 		for _, l := range a.listenersOf(b) {
@@ -84,7 +85,7 @@ func (a *api) listeners() []object {
 	return list
 }
 
-func (a *api) brokers() (list []*meta.Broker) {
+func (a *handlers) brokers() (list []*meta.Broker) {
 	for _, b := range a.Node.Image().Brokers {
 		list = append(list, b)
 	}
@@ -92,9 +93,9 @@ func (a *api) brokers() (list []*meta.Broker) {
 	return list
 }
 
-func (a *api) isRunning(id int32) bool { return id == a.Node.Self() || a.Node.Alive(id) }
+func (a *handlers) isRunning(id int32) bool { return id == a.Node.Self() || a.Node.Alive(id) }
 
-func (a *api) listNodes(*http.Request) (any, error) {
+func (a *handlers) listNodes(*http.Request) (any, error) {
 	list := []object{}
 	for _, b := range a.brokers() {
 		list = append(list, a.describeNode(b))
@@ -102,7 +103,7 @@ func (a *api) listNodes(*http.Request) (any, error) {
 	return list, nil
 }
 
-func (a *api) describeNode(b *meta.Broker) object {
+func (a *handlers) describeNode(b *meta.Broker) object {
 	o := object{
 		"name": nodeName(b.ID), "type": "disc", "running": a.isRunning(b.ID), "being_drained": b.Drained || b.Leaving,
 		"disk_free_alarm": a.Node.DiskFull(b.ID), "mem_alarm": false, "partitions": []string{}, "rates_mode": "basic", "version": b.Version,
@@ -117,7 +118,7 @@ func (a *api) describeNode(b *meta.Broker) object {
 }
 
 // brokerOf returns the broker that the path names.
-func (a *api) brokerOf(r *http.Request) (*meta.Broker, error) {
+func (a *handlers) brokerOf(r *http.Request) (*meta.Broker, error) {
 	for _, b := range a.brokers() {
 		if nodeName(b.ID) == part(r, "name") {
 			return b, nil
@@ -126,7 +127,7 @@ func (a *api) brokerOf(r *http.Request) (*meta.Broker, error) {
 	return nil, errNotFound
 }
 
-func (a *api) getNode(r *http.Request) (any, error) {
+func (a *handlers) getNode(r *http.Request) (any, error) {
 	b, err := a.brokerOf(r)
 	if err != nil {
 		return nil, err
@@ -135,7 +136,7 @@ func (a *api) getNode(r *http.Request) (any, error) {
 }
 
 // getNodeMemory answers with the memory of a broker, which is null if the broker does not tell.
-func (a *api) getNodeMemory(r *http.Request) (any, error) {
+func (a *handlers) getNodeMemory(r *http.Request) (any, error) {
 	b, err := a.brokerOf(r)
 	if err != nil {
 		return nil, err
@@ -152,9 +153,9 @@ func (a *api) getNodeMemory(r *http.Request) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), askTimeout)
 	defer cancel()
 	if a.isRunning(b.ID) {
-		body, code, err := a.Ask(ctx, b.ID, http.MethodGet, "/api/nodes/"+nodeName(b.ID)+"/memory")
-		if err == nil && code == http.StatusOK {
-			return json.RawMessage(body), nil
+		var body json.RawMessage
+		if a.Peer(b.ID).Get(ctx, api.Path("nodes", nodeName(b.ID), "memory"), &body) == nil {
+			return body, nil
 		}
 	}
 	return object{"memory": nil}, nil

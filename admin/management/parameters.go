@@ -28,7 +28,7 @@ func parameterValue[T any](img *meta.Image, key meta.ParameterKey) (value T) {
 }
 
 // setParameters stores the parameters that differ from what the cluster has.
-func (a *api) setParameters(ctx context.Context, list ...meta.Parameter) error {
+func (a *handlers) setParameters(ctx context.Context, list ...meta.Parameter) error {
 	stored := a.Node.Image().Parameters
 	list = slices.DeleteFunc(list, func(p meta.Parameter) bool { return stored.Get(p.ParameterKey) == p.Value })
 	const atOnce = 200 // of the largest parameters, this many fit into one command
@@ -68,11 +68,11 @@ func globalParameters(img *meta.Image) []object {
 	return list
 }
 
-func (a *api) listGlobalParameters(*http.Request) (any, error) {
+func (a *handlers) listGlobalParameters(*http.Request) (any, error) {
 	return globalParameters(a.Node.Image()), nil
 }
 
-func (a *api) getGlobalParameter(r *http.Request) (any, error) {
+func (a *handlers) getGlobalParameter(r *http.Request) (any, error) {
 	for _, p := range globalParameters(a.Node.Image()) {
 		if p["name"] == part(r, "name") {
 			return p, nil
@@ -81,7 +81,7 @@ func (a *api) getGlobalParameter(r *http.Request) (any, error) {
 	return nil, errNotFound
 }
 
-func (a *api) putGlobalParameter(r *http.Request) (any, error) {
+func (a *handlers) putGlobalParameter(r *http.Request) (any, error) {
 	var p globalParameter
 	if err := read(r, &p); err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func (a *api) putGlobalParameter(r *http.Request) (any, error) {
 	return put(missing != nil), a.setGlobalParameter(r.Context(), &p)
 }
 
-func (a *api) setGlobalParameter(ctx context.Context, p *globalParameter) error {
+func (a *handlers) setGlobalParameter(ctx context.Context, p *globalParameter) error {
 	var text string
 	switch {
 	case p.Name == "" || p.Value == nil:
@@ -108,18 +108,18 @@ func (a *api) setGlobalParameter(ctx context.Context, p *globalParameter) error 
 	return a.setParameters(ctx, meta.Parameter{ParameterKey: globalKey(p.Name), Value: string(value)})
 }
 
-func (a *api) deleteGlobalParameter(r *http.Request) (any, error) {
+func (a *handlers) deleteGlobalParameter(r *http.Request) (any, error) {
 	if _, err := a.getGlobalParameter(r); err != nil {
 		return nil, err
 	}
 	return noBody, a.setParameters(r.Context(), meta.Parameter{ParameterKey: globalKey(part(r, "name"))})
 }
 
-func (a *api) clusterName(*http.Request) (any, error) {
+func (a *handlers) clusterName(*http.Request) (any, error) {
 	return object{"name": a.Node.Image().ClusterName()}, nil
 }
 
-func (a *api) putClusterName(r *http.Request) (any, error) {
+func (a *handlers) putClusterName(r *http.Request) (any, error) {
 	var body struct {
 		Name json.RawMessage `json:"name"`
 	}
@@ -134,6 +134,6 @@ func errNoPlugin(component string) error {
 	return badRequest("Balsa does not have the plugin that provides the component '" + component + "'")
 }
 
-func (a *api) putComponentParameter(r *http.Request) (any, error) {
+func (a *handlers) putComponentParameter(r *http.Request) (any, error) {
 	return nil, errNoPlugin(part(r, "component"))
 }

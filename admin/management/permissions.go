@@ -66,7 +66,7 @@ func patternsOf(img *meta.Image, key meta.ParameterKey, grants []grant) patterns
 	return patterns{pattern(kmsg.ACLOperationCreate), pattern(kmsg.ACLOperationWrite), pattern(kmsg.ACLOperationRead)}
 }
 
-func (a *api) listPermissions(r *http.Request) (any, error) {
+func (a *handlers) listPermissions(r *http.Request) (any, error) {
 	vhost, err := a.vhostOf(r)
 	if err != nil {
 		return nil, err
@@ -79,7 +79,7 @@ func (a *api) listPermissions(r *http.Request) (any, error) {
 	return list, nil
 }
 
-func (a *api) getPermission(r *http.Request) (any, error) {
+func (a *handlers) getPermission(r *http.Request) (any, error) {
 	list := permissions(a.Node.Image(), part(r, "vhost"), part(r, "user"))
 	if len(list) == 0 {
 		return nil, errNotFound
@@ -87,7 +87,7 @@ func (a *api) getPermission(r *http.Request) (any, error) {
 	return list[0], nil
 }
 
-func (a *api) putPermission(r *http.Request) (any, error) {
+func (a *handlers) putPermission(r *http.Request) (any, error) {
 	var p permission
 	if err := read(r, &p); err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func (a *api) putPermission(r *http.Request) (any, error) {
 }
 
 // setPermission replaces a permission. notes name the patterns that grant less than they do in RabbitMQ.
-func (a *api) setPermission(r *http.Request, p *permission) (notes []string, err error) {
+func (a *handlers) setPermission(r *http.Request, p *permission) (notes []string, err error) {
 	if p.Configure == nil || p.Write == nil || p.Read == nil {
 		return nil, badRequest("key_missing: a permission has the patterns configure, write and read")
 	}
@@ -109,7 +109,7 @@ func (a *api) setPermission(r *http.Request, p *permission) (notes []string, err
 	return a.changePermission(r, p.VHost, p.User, &patterns{*p.Configure, *p.Write, *p.Read})
 }
 
-func (a *api) deletePermission(r *http.Request) (any, error) {
+func (a *handlers) deletePermission(r *http.Request) (any, error) {
 	if _, err := a.getPermission(r); err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func (a *api) deletePermission(r *http.Request) (any, error) {
 }
 
 // changePermission replaces the ACLs of a user in a virtual host. Without patterns it removes them.
-func (a *api) changePermission(r *http.Request, vhost, user string, given *patterns) (notes []string, err error) {
+func (a *handlers) changePermission(r *http.Request, vhost, user string, given *patterns) (notes []string, err error) {
 	a.changingACLs.Lock()
 	defer a.changingACLs.Unlock()
 	img := a.Node.Image()
@@ -146,7 +146,7 @@ func (a *api) changePermission(r *http.Request, vhost, user string, given *patte
 }
 
 // createVHost creates a virtual host, which may exist already, and sets its fences.
-func (a *api) createVHost(r *http.Request, vhost string) error {
+func (a *handlers) createVHost(r *http.Request, vhost string) error {
 	if img := a.Node.Image(); !img.HasVHost(vhost) {
 		if err := checkIsolation(img, vhost); err != nil {
 			return err
@@ -159,7 +159,7 @@ func (a *api) createVHost(r *http.Request, vhost string) error {
 }
 
 // deleteVHostWithPermissions deletes a virtual host, and then the ACLs that this API has created for it.
-func (a *api) deleteVHostWithPermissions(r *http.Request, vhost string) error {
+func (a *handlers) deleteVHostWithPermissions(r *http.Request, vhost string) error {
 	a.changingACLs.Lock()
 	defer a.changingACLs.Unlock()
 	c := newACLChange(a.Node.Image())
@@ -184,7 +184,7 @@ func (a *api) deleteVHostWithPermissions(r *http.Request, vhost string) error {
 }
 
 // revokeAll removes every allow rule of a user, and the fences. The caller holds changingACLs.
-func (a *api) revokeAll(r *http.Request, user string) error {
+func (a *handlers) revokeAll(r *http.Request, user string) error {
 	c := newACLChange(a.Node.Image())
 	for _, p := range c.img.Parameters.Of(permissionsComponent) {
 		if p.Name == user {
@@ -224,7 +224,7 @@ func (p *topicPermission) check() error {
 	return nil
 }
 
-func (a *api) putTopicPermission(r *http.Request) (any, error) {
+func (a *handlers) putTopicPermission(r *http.Request) (any, error) {
 	var p topicPermission
 	if err := read(r, &p); err != nil {
 		return nil, err

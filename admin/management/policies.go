@@ -34,7 +34,7 @@ func describePolicy(p *queue.Policy) object {
 }
 
 // policies lists the policies of a virtual host; "": of all.
-func (a *api) policies(vhost string, operator bool) []object {
+func (a *handlers) policies(vhost string, operator bool) []object {
 	list := []object{}
 	for _, v := range a.Queues.VHosts() {
 		if vhost != "" && v != vhost {
@@ -49,7 +49,7 @@ func (a *api) policies(vhost string, operator bool) []object {
 	return list
 }
 
-func (a *api) listPolicies(r *http.Request) (any, error) {
+func (a *handlers) listPolicies(r *http.Request) (any, error) {
 	vhost, err := a.vhostOf(r)
 	if err != nil {
 		return nil, err
@@ -57,7 +57,7 @@ func (a *api) listPolicies(r *http.Request) (any, error) {
 	return a.policies(vhost, isOperator(r)), nil
 }
 
-func (a *api) getPolicy(r *http.Request) (any, error) {
+func (a *handlers) getPolicy(r *http.Request) (any, error) {
 	for _, p := range a.Queues.Policies(part(r, "vhost")) {
 		if p.Name == part(r, "name") && p.Operator == isOperator(r) {
 			return describePolicy(&p), nil
@@ -66,7 +66,7 @@ func (a *api) getPolicy(r *http.Request) (any, error) {
 	return nil, errNotFound
 }
 
-func (a *api) putPolicy(r *http.Request) (any, error) {
+func (a *handlers) putPolicy(r *http.Request) (any, error) {
 	var p policy
 	if err := read(r, &p); err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func (a *api) putPolicy(r *http.Request) (any, error) {
 	return put(missing != nil), nil
 }
 
-func (a *api) setPolicy(ctx context.Context, p *policy) error {
+func (a *handlers) setPolicy(ctx context.Context, p *policy) error {
 	priority, err := strconv.ParseInt(cmp.Or(p.Priority.String(), "0"), 10, 32)
 	if err != nil {
 		return badRequest("the priority is a whole number")
@@ -93,7 +93,7 @@ func (a *api) setPolicy(ctx context.Context, p *policy) error {
 	})
 }
 
-func (a *api) deletePolicy(r *http.Request) (any, error) {
+func (a *handlers) deletePolicy(r *http.Request) (any, error) {
 	if isOperator(r) {
 		return noBody, a.Queues.DeleteOperatorPolicy(r.Context(), part(r, "vhost"), part(r, "name"))
 	}

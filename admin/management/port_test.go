@@ -16,7 +16,7 @@ import (
 // other paths need, and which the running writes need after each read of their body.
 func TestParallelWritesDoNotBlockTheHTTPPort(t *testing.T) {
 	const writes, portSlots = 200, 128
-	a := &api{slots: make(chan struct{}, maxRequests)}
+	a := &handlers{slots: make(chan struct{}, maxRequests)}
 	entered, proceed := make(chan struct{}, writes+1), make(chan struct{})
 	limited := a.limited(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut {

@@ -13,7 +13,7 @@ import (
 )
 
 // vhostOf returns the virtual host in the path; "" if it has none. It fails if the host does not exist.
-func (a *api) vhostOf(r *http.Request) (string, error) {
+func (a *handlers) vhostOf(r *http.Request) (string, error) {
 	name := part(r, "vhost")
 	if name != "" && !a.Node.Image().HasVHost(name) {
 		return "", errNotFound
@@ -22,7 +22,7 @@ func (a *api) vhostOf(r *http.Request) (string, error) {
 }
 
 // queueOf returns what the path names. The topic shop.orders is the stream orders only if the virtual host shop exists.
-func (a *api) queueOf(r *http.Request) (*meta.Topic, error) {
+func (a *handlers) queueOf(r *http.Request) (*meta.Topic, error) {
 	if _, err := a.vhostOf(r); err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func declared(t *meta.Topic) *meta.Queue {
 	return &meta.Queue{Name: t.Name, VHost: meta.DefaultVHost, Durable: true, Stream: true}
 }
 
-func (a *api) listQueues(r *http.Request) (any, error) {
+func (a *handlers) listQueues(r *http.Request) (any, error) {
 	vhost, err := a.vhostOf(r)
 	if err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func sortBy(list []object, fields ...string) {
 	})
 }
 
-func (a *api) getQueue(r *http.Request) (any, error) {
+func (a *handlers) getQueue(r *http.Request) (any, error) {
 	t, err := a.queueOf(r)
 	if err != nil {
 		return nil, err
@@ -79,7 +79,7 @@ func (a *api) getQueue(r *http.Request) (any, error) {
 }
 
 // describeQueue describes a queue or a stream. A declared stream has only a total count, because reading removes nothing from it.
-func (a *api) describeQueue(ctx context.Context, t *meta.Topic, reports reportsByTopic) object {
+func (a *handlers) describeQueue(ctx context.Context, t *meta.Topic, reports reportsByTopic) object {
 	q := declared(t)
 	o := object{
 		"name": q.Name, "vhost": q.VHost, "type": q.Type(), "durable": q.Durable, "auto_delete": q.AutoDelete, "exclusive": q.Exclusive,
@@ -169,7 +169,7 @@ type declaration struct {
 // isDurable: a queue is durable unless the client says otherwise.
 func (d *declaration) isDurable() bool { return d.Durable == nil || bool(*d.Durable) }
 
-func (a *api) putQueue(r *http.Request) (any, error) {
+func (a *handlers) putQueue(r *http.Request) (any, error) {
 	d := declaration{}
 	if err := read(r, &d); err != nil {
 		return nil, err
@@ -188,14 +188,14 @@ func (a *api) putQueue(r *http.Request) (any, error) {
 	return put(missing != nil), nil
 }
 
-func (a *api) declareQueue(ctx context.Context, d *declaration) error {
+func (a *handlers) declareQueue(ctx context.Context, d *declaration) error {
 	_, err := a.Queues.DeclareQueue(ctx, queue.Declare{
 		VHost: d.VHost, Name: d.Name, Durable: d.isDurable(), AutoDelete: bool(d.AutoDelete), Arguments: table(d.Arguments),
 	})
 	return err
 }
 
-func (a *api) deleteQueue(r *http.Request) (any, error) {
+func (a *handlers) deleteQueue(r *http.Request) (any, error) {
 	t, err := a.queueOf(r)
 	if err != nil {
 		return nil, err
@@ -209,7 +209,7 @@ func (a *api) deleteQueue(r *http.Request) (any, error) {
 }
 
 // cancelDelayed removes delayed messages: that at an offset, or those with a message ID. RabbitMQ has no such request.
-func (a *api) cancelDelayed(r *http.Request) (any, error) {
+func (a *handlers) cancelDelayed(r *http.Request) (any, error) {
 	query := r.URL.Query()
 	id, offset, partition := query.Get("message-id"), int64(-1), int64(0)
 	var err, wrong error
@@ -235,7 +235,7 @@ func (a *api) cancelDelayed(r *http.Request) (any, error) {
 	return object{"cancelled": removed}, err
 }
 
-func (a *api) purgeQueue(r *http.Request) (any, error) {
+func (a *handlers) purgeQueue(r *http.Request) (any, error) {
 	messages, err := a.Queues.PurgeQueue(r.Context(), part(r, "vhost"), part(r, "name"), "")
 	return removed(r, messages), err
 }

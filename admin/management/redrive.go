@@ -10,7 +10,7 @@ import (
 )
 
 // redrive moves dead letters back to the queues in which they died. RabbitMQ has no such request.
-func (a *api) redrive(r *http.Request) (any, error) {
+func (a *handlers) redrive(r *http.Request) (any, error) {
 	var body struct {
 		Count      *int64   `json:"count"`
 		MessageIDs []string `json:"message_ids"`

@@ -3,7 +3,7 @@ package management
 import "net/http"
 
 // routes tells add all paths. A virtual host or a name in them may contain slashes, as %2F.
-func (a *api) routes(add func(pattern string, f func(*http.Request) (any, error))) {
+func (a *handlers) routes(add func(pattern string, f func(*http.Request) (any, error))) {
 	for pattern, f := range map[string]func(*http.Request) (any, error){
 		"GET " + LocalQueues:                     func(*http.Request) (any, error) { return a.Queues.Reports(), nil },
 		"GET " + LocalConnections:                func(*http.Request) (any, error) { return a.ownConnections(), nil },
@@ -91,7 +91,7 @@ func (a *api) routes(add func(pattern string, f func(*http.Request) (any, error)
 }
 
 // clusterRoutes are the paths that need Describe on the cluster for GET, and Alter on the cluster for all other methods.
-func (a *api) clusterRoutes() map[string]func(*http.Request) (any, error) {
+func (a *handlers) clusterRoutes() map[string]func(*http.Request) (any, error) {
 	all := map[string]func(*http.Request) (any, error){
 		"PUT /api/cluster-name":        a.putClusterName,
 		"GET /api/nodes/{name}/memory": a.getNodeMemory,

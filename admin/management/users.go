@@ -100,7 +100,7 @@ func clusterRule(user string, op kmsg.ACLOperation) meta.ACL {
 }
 
 // tagsOf returns the stored tags of a user, corrected by what the ACLs allow.
-func (a *api) tagsOf(img *meta.Image, name string) []string {
+func (a *handlers) tagsOf(img *meta.Image, name string) []string {
 	list := append([]string{}, parameterValue[[]string](img, tagsKey(name))...)
 	rules := newACLChange(img)
 	for _, tag := range slices.Sorted(maps.Keys(tagOperations)) {
@@ -118,7 +118,7 @@ func (a *api) tagsOf(img *meta.Image, name string) []string {
 	return list
 }
 
-func (a *api) describeUser(img *meta.Image, name string) object {
+func (a *handlers) describeUser(img *meta.Image, name string) object {
 	hash := ""
 	if auth.HasPassword(credentialsOf(img, name)) {
 		hash = hiddenHash
@@ -129,7 +129,7 @@ func (a *api) describeUser(img *meta.Image, name string) object {
 	}
 }
 
-func (a *api) users() []object {
+func (a *handlers) users() []object {
 	img, list := a.Node.Image(), []object{}
 	if img.Users != nil {
 		for _, name := range slices.Sorted(maps.Keys(img.Users.ByName)) {
@@ -139,9 +139,9 @@ func (a *api) users() []object {
 	return list
 }
 
-func (a *api) listUsers(*http.Request) (any, error) { return a.users(), nil }
+func (a *handlers) listUsers(*http.Request) (any, error) { return a.users(), nil }
 
-func (a *api) listUsersWithoutPermissions(*http.Request) (any, error) {
+func (a *handlers) listUsersWithoutPermissions(*http.Request) (any, error) {
 	permitted := map[any]bool{}
 	for _, p := range permissions(a.Node.Image(), "", "") {
 		permitted[p["user"]] = true
@@ -149,7 +149,7 @@ func (a *api) listUsersWithoutPermissions(*http.Request) (any, error) {
 	return slices.DeleteFunc(a.users(), func(u object) bool { return permitted[u["name"]] }), nil
 }
 
-func (a *api) getUser(r *http.Request) (any, error) {
+func (a *handlers) getUser(r *http.Request) (any, error) {
 	img, name := a.Node.Image(), part(r, "user")
 	if credentialsOf(img, name) == nil {
 		return nil, errNotFound
@@ -157,7 +157,7 @@ func (a *api) getUser(r *http.Request) (any, error) {
 	return a.describeUser(img, name), nil
 }
 
-func (a *api) putUser(r *http.Request) (any, error) {
+func (a *handlers) putUser(r *http.Request) (any, error) {
 	var u user
 	if err := read(r, &u); err != nil {
 		return nil, err
@@ -168,7 +168,7 @@ func (a *api) putUser(r *http.Request) (any, error) {
 }
 
 // setUser creates or changes a user. It checks everything before it changes anything.
-func (a *api) setUser(r *http.Request, u *user) error {
+func (a *handlers) setUser(r *http.Request, u *user) error {
 	if err := meta.CheckUserName(u.Name); err != nil {
 		return err
 	}
@@ -226,11 +226,11 @@ func (c *aclChange) setTags(user string, list []string) {
 	}
 }
 
-func (a *api) deleteUser(r *http.Request) (any, error) {
+func (a *handlers) deleteUser(r *http.Request) (any, error) {
 	return noBody, a.removeUser(r, part(r, "user"))
 }
 
-func (a *api) deleteUsers(r *http.Request) (any, error) {
+func (a *handlers) deleteUsers(r *http.Request) (any, error) {
 	var body struct {
 		Users []string `json:"users"`
 	}
@@ -246,7 +246,7 @@ func (a *api) deleteUsers(r *http.Request) (any, error) {
 }
 
 // removeUser deletes a user with all permissions, so that a later user of the same name begins without any.
-func (a *api) removeUser(r *http.Request, name string) error {
+func (a *handlers) removeUser(r *http.Request, name string) error {
 	a.changingACLs.Lock()
 	defer a.changingACLs.Unlock()
 	var changes []meta.UserChange

@@ -72,7 +72,7 @@ func settingsParameter(vhost string, s meta.VHostSettings) meta.Parameter {
 
 // setVHost creates a virtual host or changes its properties. Below meta.TrustLevel the cluster cannot store properties and
 // limits, so they are left out, and skipped reports whether v has any.
-func (a *api) setVHost(r *http.Request, v *virtualHost) (skipped bool, err error) {
+func (a *handlers) setVHost(r *http.Request, v *virtualHost) (skipped bool, err error) {
 	img := a.Node.Image()
 	settings, err := v.settings(img)
 	if err != nil {
@@ -104,7 +104,7 @@ func vhostDefinition(img *meta.Image, name string) object {
 	return o
 }
 
-func (a *api) describeVHost(name string, reports reportsByTopic) object {
+func (a *handlers) describeVHost(name string, reports reportsByTopic) object {
 	img := a.Node.Image()
 	var all standing
 	for _, t := range img.Queues {
@@ -125,7 +125,7 @@ func (a *api) describeVHost(name string, reports reportsByTopic) object {
 	return o
 }
 
-func (a *api) listVHosts(r *http.Request) (any, error) {
+func (a *handlers) listVHosts(r *http.Request) (any, error) {
 	list := []object{}
 	reports := a.reports(r.Context())
 	for _, name := range a.Node.Image().VHostNames() {
@@ -134,7 +134,7 @@ func (a *api) listVHosts(r *http.Request) (any, error) {
 	return list, nil
 }
 
-func (a *api) getVHost(r *http.Request) (any, error) {
+func (a *handlers) getVHost(r *http.Request) (any, error) {
 	name, err := a.vhostOf(r)
 	if err != nil {
 		return nil, err
@@ -142,7 +142,7 @@ func (a *api) getVHost(r *http.Request) (any, error) {
 	return a.describeVHost(name, a.reports(r.Context())), nil
 }
 
-func (a *api) putVHost(r *http.Request) (any, error) {
+func (a *handlers) putVHost(r *http.Request) (any, error) {
 	var v virtualHost
 	if err := read(r, &v); err != nil {
 		return nil, err
@@ -153,7 +153,7 @@ func (a *api) putVHost(r *http.Request) (any, error) {
 	return put(missing != nil), err
 }
 
-func (a *api) deleteVHost(r *http.Request) (any, error) {
+func (a *handlers) deleteVHost(r *http.Request) (any, error) {
 	name, err := a.vhostOf(r)
 	if err != nil {
 		return nil, err
@@ -165,7 +165,7 @@ func (a *api) deleteVHost(r *http.Request) (any, error) {
 }
 
 // protectVHost protects a virtual host from deletion with POST, and lifts the protection with DELETE.
-func (a *api) protectVHost(r *http.Request) (any, error) {
+func (a *handlers) protectVHost(r *http.Request) (any, error) {
 	name, err := a.vhostOf(r)
 	if err != nil {
 		return nil, err

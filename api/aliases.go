@@ -1,0 +1,60 @@
+package api
+
+import (
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/queue"
+)
+
+// Temporary: these declarations move here, and then this package imports neither cluster nor queue.
+
+type BrokerState = cluster.BrokerState
+
+const StateActive = cluster.StateActive
+
+const StateDraining = cluster.StateDraining
+
+const StateDrained = cluster.StateDrained
+
+const StateDecommissioning = cluster.StateDecommissioning
+
+const StateDecommissioned = cluster.StateDecommissioned
+
+type Security = cluster.Security
+
+const SecurityPlain = cluster.SecurityPlain
+
+const SecurityAccept = cluster.SecurityAccept
+
+const SecuritySend = cluster.SecuritySend
+
+const SecurityRequire = cluster.SecurityRequire
+
+const SecurityUnknown = cluster.SecurityUnknown
+
+type ReplicaFailure = cluster.ReplicaFailure
+
+type RecoveryLoss = cluster.RecoveryLoss
+
+type RecoveryPlan = cluster.RecoveryPlan
+
+type RecoveryReplica = cluster.RecoveryReplica
+
+type Rebuild = cluster.Rebuild
+
+type Left = queue.Left
+
+const LeftNoOrigin = queue.LeftNoOrigin
+
+const LeftNoQueue = queue.LeftNoQueue
+
+const LeftForbidden = queue.LeftForbidden
+
+const LeftRefused = queue.LeftRefused
+
+type RedriveResult = queue.Redriven
+
+type TraceEvent = queue.Event
+
+type TraceConsumer = queue.Holder
+
+type ConsumerInfo = queue.Client

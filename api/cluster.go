@@ -1,0 +1,146 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// Cluster returns the broker's view of the cluster, without its local replicas.
+func (c Client) Cluster(ctx context.Context) (*ClusterStatus, error) {
+	return fetch[ClusterStatus](ctx, c, http.MethodGet, "/v1/cluster?local=false", "")
+}
+
+// ClusterStatus is one broker's view of the cluster. It is the response of /v1/cluster.
+type ClusterStatus struct {
+	ClusterID       string             `json:"cluster_id"`
+	Broker          int32              `json:"broker"`
+	Controller      int32              `json:"controller"` // -1 if there is none
+	MetadataVersion uint64             `json:"metadata_version"`
+	Brokers         []BrokerStatus     `json:"brokers"`
+	Topics          int                `json:"topics"`
+	Partitions      int                `json:"partitions"`
+	UnderReplicated AffectedPartitions `json:"under_replicated"` // fewer in-sync replicas than replicas
+	UnderMinISR     AffectedPartitions `json:"under_min_isr"`    // too few in-sync replicas for acks=all
+	Leaderless      AffectedPartitions `json:"leaderless"`
+	Offline         AffectedPartitions `json:"offline"`               // leaderless, with too few live replicas to elect
+	Reassigning     int                `json:"reassigning"`           // the number of partitions being reassigned
+	DataLosses      []LossStatus       `json:"data_losses,omitempty"` // the latest data loss of each partition
+	Clock           ClockStatus        `json:"clock"`
+	Local           []ReplicaStatus    `json:"local_replicas"`
+}
+
+// ClockStatus compares this broker's wall clock with those of the other brokers.
+type ClockStatus struct {
+	// OffsetMillis is the median clock of the live brokers minus this broker's clock.
+	OffsetMillis int64 `json:"offset_ms"`
+	// Suspended is the reason why time-based retention is suspended. It is empty while retention runs.
+	Suspended string `json:"retention_suspended,omitempty"`
+}
+
+// LossStatus describes a partition that was recovered from one replica's log after too many replicas had lost theirs.
+type LossStatus struct {
+	Topic     string    `json:"topic"`
+	Partition int32     `json:"partition"`
+	Events    int32     `json:"events"`
+	At        time.Time `json:"at"`     // the time of the latest event
+	Broker    int32     `json:"broker"` // the broker whose log was chosen
+	RecoveryLoss
+}
+
+// BrokerStatus describes one registered broker.
+type BrokerStatus struct {
+	ID       int32           `json:"id"`
+	Alive    bool            `json:"alive"`  // according to gossip on the responding broker
+	Fenced   bool            `json:"fenced"` // according to the controller
+	Drained  bool            `json:"drained,omitempty"`
+	Leaving  bool            `json:"decommissioning,omitempty"`
+	Voter    bool            `json:"controller_voter,omitempty"`
+	DiskFull bool            `json:"disk_full,omitempty"`
+	Rack     string          `json:"rack,omitempty"`
+	Version  string          `json:"version,omitempty"`
+	Address  string          `json:"cluster_address"`
+	Kafka    []meta.Listener `json:"listeners"`
+	Replicas int             `json:"replicas"`
+	Leads    int             `json:"leads"`
+	// Damaged lists the first thousand failed replicas that the broker reported. The report may be a few seconds old.
+	Damaged []ReplicaFailure `json:"damaged,omitempty"`
+	Security
+}
+
+// AffectedPartitions counts the partitions that have some problem, and lists the first of them.
+type AffectedPartitions struct {
+	Count int             `json:"count"`
+	Named []PartitionInfo `json:"partitions,omitempty"`
+}
+
+// PartitionInfo identifies a partition, its leader and its replicas.
+type PartitionInfo struct {
+	Topic     string  `json:"topic"`
+	Internal  bool    `json:"internal,omitempty"`
+	Partition int32   `json:"partition"`
+	Leader    int32   `json:"leader"` // -1 if there is none
+	Replicas  []int32 `json:"replicas"`
+	InSync    []int32 `json:"in_sync"`
+}
+
+// ReplicaStatus describes one replica on the responding broker. Replicas are named "<broker>/<replica id>".
+type ReplicaStatus struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	// State is that of partition.Status for an open replica. Otherwise it is "missing" (not opened yet), "failed" (cannot
+	// be opened), "damaged" (must be rebuilt) or "needs-recovery" (lost power).
+	State             string   `json:"state"`
+	Serving           bool     `json:"serving"`
+	Epoch             int32    `json:"leader_epoch"`
+	Leader            string   `json:"leader,omitempty"`
+	FirstIndex        uint64   `json:"first_index"`
+	LastIndex         uint64   `json:"last_index"`
+	CommitIndex       uint64   `json:"commit_index"`
+	LogStart          int64    `json:"log_start"`
+	LastStable        int64    `json:"last_stable"`
+	HighWatermark     int64    `json:"high_watermark"`
+	LogEnd            int64    `json:"log_end"`
+	SizeBytes         int64    `json:"size_bytes"`
+	LastContactMillis int64    `json:"last_contact_ms"`
+	Voters            []string `json:"voters"`
+	Learners          []string `json:"learners,omitempty"`
+	InSync            []string `json:"in_sync,omitempty"` // set on the leader only
+	Error             string   `json:"error,omitempty"`
+}
+
+// SettingStatus is the effective value of one broker setting. /v1/config returns a list of them.
+type SettingStatus struct {
+	Name     string  `json:"name"`
+	Value    *string `json:"value"` // nil if the setting is unset or secret
+	Secret   bool    `json:"secret,omitempty"`
+	Source   string  `json:"source"`
+	ReadOnly bool    `json:"read_only"`
+}
+
+// MetadataStatus is the response of /v1/metadata. It omits dynamic broker settings, quotas and credentials.
+type MetadataStatus struct {
+	ClusterID string            `json:"cluster_id"`
+	Version   uint64            `json:"version"`
+	Brokers   []*meta.Broker    `json:"brokers"`
+	Topics    []TopicDefinition `json:"topics"`
+}
+
+// TopicDefinition is a topic in the metadata.
+type TopicDefinition struct {
+	Name       string                `json:"name"`
+	ID         string                `json:"id"`
+	Configs    map[string]string     `json:"configs,omitempty"`
+	Partitions []PartitionDefinition `json:"partitions"`
+}
+
+// PartitionDefinition is a partition in the metadata. Replicas are named "<broker>/<replica id>".
+type PartitionDefinition struct {
+	Replicas []string `json:"replicas"`
+	Removing []string `json:"removing,omitempty"`
+	Adding   []int32  `json:"adding,omitempty"` // the brokers that a reassignment adds
+	Epoch    int32    `json:"epoch"`
+	Losses   int32    `json:"losses,omitempty"`
+}

@@ -1,0 +1,106 @@
+package api
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Balsa's tagged fields in the Kafka protocol. Their numbers are far above those that Kafka assigns, and other clients
+// ignore them.
+const (
+	// NodeTag is empty in a DescribeCluster request. Each broker in the response then has it, with a NodeInfo as JSON.
+	NodeTag = 64_400
+	// TunnelTag carries an HTTP/1.1 request in a DescribeCluster request, and the HTTP response in its response.
+	TunnelTag = 64_401
+	// ReplicaLagTag is set on a partition in a DescribeLogDirs response by the partition's leader. It has one entry for
+	// each other replica:
+	//
+	//	broker int32, bytes of the leader's log that the replica does not have int64
+	ReplicaLagTag = 0x42414c53 // "BALS"
+)
+
+// AnyHost is the host of a tunneled request that the connected broker handles itself. Any other host is a broker ID.
+const AnyHost = "any"
+
+// ErrUnsupported means that a broker ignored TunnelTag.
+var ErrUnsupported = errors.New("the broker does not support this request: it runs an older version, or is not Balsa. " +
+	"--http names a broker's HTTP address")
+
+// Tunnel is an http.RoundTripper that sends HTTP requests inside the Kafka protocol, for clients that can reach only a
+// Kafka port. The function sends one Kafka request.
+type Tunnel func(context.Context, kmsg.Request) (kmsg.Response, error)
+
+// Client returns a client for the broker at the other end of the tunnel.
+func (t Tunnel) Client() Client { return Client{Root: "http://" + AnyHost, Transport: t} }
+
+// At returns a client for the broker with this ID. The Transport must be a Tunnel, whose broker forwards the requests.
+func (c Client) At(broker int32) Client {
+	c.Root = "http://" + strconv.Itoa(int(broker))
+	return c
+}
+
+// RoundTrip implements http.RoundTripper.
+func (t Tunnel) RoundTrip(r *http.Request) (*http.Response, error) {
+	var message bytes.Buffer
+	if err := r.Write(&message); err != nil {
+		return nil, err
+	}
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.UnknownTags.Set(TunnelTag, message.Bytes())
+	resp, err := t(r.Context(), req)
+	if err != nil {
+		return nil, err
+	}
+	response := TagValue(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, TunnelTag)
+	if response == nil {
+		return nil, ErrUnsupported
+	}
+	return http.ReadResponse(bufio.NewReader(bytes.NewReader(response)), r)
+}
+
+// TagValue returns the value of a tagged field without copying it. The result is nil only if the field is absent.
+func TagValue(tags *kmsg.Tags, number uint32) (value []byte) {
+	tags.Each(func(n uint32, b []byte) {
+		if n != number {
+			return
+		}
+		value = b
+		if b == nil {
+			value = []byte{}
+		}
+	})
+	return value
+}
+
+// NodeInfo holds the properties of a broker for which the Kafka protocol has no field.
+type NodeInfo struct {
+	Version  string `json:"version"`
+	Drained  bool   `json:"drained,omitempty"`
+	Leaving  bool   `json:"decommissioning,omitempty"`
+	Voter    bool   `json:"controller_voter,omitempty"` // a voting member of the controller quorum
+	DiskFull bool   `json:"disk_full,omitempty"`        // the broker rejects records for lack of disk space
+	// Down is when the responding broker lost contact with this one. It is zero if this broker is alive or the time is
+	// unknown.
+	Down time.Time `json:"down_since,omitzero"`
+	Security
+}
+
+// DecodeReplicaLag decodes the value of ReplicaLagTag into bytes by broker. It returns nil for a malformed value.
+func DecodeReplicaLag(b []byte) map[int32]int64 {
+	if len(b) == 0 || len(b)%12 != 0 {
+		return nil
+	}
+	out := make(map[int32]int64, len(b)/12)
+	for ; len(b) > 0; b = b[12:] {
+		out[int32(binary.BigEndian.Uint32(b))] = int64(binary.BigEndian.Uint64(b[4:]))
+	}
+	return out
+}
