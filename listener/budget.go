@@ -15,8 +15,8 @@ const (
 	// allowance is the partial input that a connection may hold without charge. It keeps small messages away from the budget's lock, and
 	// they never wait.
 	allowance = 16 << 10
-	// patience is how long a connection may hold memory without progress while others wait for it.
-	patience = 400 * time.Millisecond
+	// stallTimeout is how long a connection may hold memory without progress while others wait for it.
+	stallTimeout = 400 * time.Millisecond
 	// progressShare defines progress: the input has grown by this fraction (1/16) of the memory that it holds.
 	progressShare = 16
 	// A connection that makes progress is evicted only if it holds hogFactor times more than a waiting one needs or expects, and hogFactor MiB at least.
@@ -46,10 +46,11 @@ type budget struct {
 	started   time.Time // the origin of clock
 	evictions atomic.Int64
 
-	mu         sync.Mutex // guards all below, and the fields of accounts that say so
-	limit      int64      // the setting when memory was last requested
-	pooled     int64      // bytes charged to all accounts except the overflow
-	holders    list.List  // of *Account: those with a charge, the oldest input first
+	mu         sync.Mutex        // guards all below, and the fields of accounts that say so
+	limit      int64             // the setting when memory was last requested
+	pooled     int64             // bytes charged to all accounts except the overflow
+	holders    list.List         // of *Account: those with a charge, the oldest input first
+	byHost     map[string]*int64 // the sum of the charges of each client address that has any
 	alertUntil time.Time
 	overflow   *Account
 	waiters    []*waiter   // those that need least come first
@@ -68,6 +69,7 @@ type waiter struct {
 // concurrent use.
 type Account struct {
 	b      *budget
+	host   string       // the client's address
 	report func()       // logs an eviction
 	held   atomic.Int64 // bytes that were taken and not released, including the allowance
 
@@ -77,10 +79,12 @@ type Account struct {
 	pausedAt   atomic.Int64 // when the broker began to keep the input waiting; 0 if it does not
 
 	expected atomic.Int64 // see Expect
+	proven   atomic.Bool  // the connection has completed an input that was larger than the allowance
 
 	// b.mu guards the rest.
 	charged int64
 	place   *list.Element // in holders
+	ofHost  *int64        // the entry of byHost, while charged is not 0
 	gained  int64         // growth of the charge since it last counted as progress
 	waiter  *waiter
 	closed  bool
@@ -88,10 +92,12 @@ type Account struct {
 }
 
 func newBudget(setting func() int64) *budget {
-	return &budget{setting: setting, started: time.Now()}
+	return &budget{setting: setting, started: time.Now(), byHost: map[string]*int64{}}
 }
 
-func (b *budget) open(report func()) *Account { return &Account{b: b, report: report} }
+func (b *budget) open(host string, report func()) *Account {
+	return &Account{b: b, host: host, report: report}
+}
 
 func (b *budget) inUse() int64 {
 	b.mu.Lock()
@@ -198,6 +204,9 @@ func (a *Account) Release(n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.charge(a, min(a.charged, a.due()))
+	if a.charged == 0 {
+		a.proven.Store(true)
+	}
 	b.grant()
 }
 
@@ -226,8 +235,16 @@ func (b *budget) charge(a *Account, to int64) {
 	case a.charged == 0:
 		a.place = b.holders.PushBack(a)
 		a.gained = 0
+		if b.byHost[a.host] == nil {
+			b.byHost[a.host] = new(int64)
+		}
+		a.ofHost = b.byHost[a.host]
 	case to == 0:
 		b.holders.Remove(a.place)
+	}
+	*a.ofHost += change
+	if *a.ofHost == 0 {
+		delete(b.byHost, a.host)
 	}
 	a.charged = to
 	a.gain(change)
@@ -286,85 +303,4 @@ func (b *budget) close(a *Account) {
 	a.closed = true
 	b.dismiss(a)
 	b.charge(a, 0)
-}
-
-// evict frees the memory of an account, and ends its connection.
-func (b *budget) evict(a *Account) {
-	b.close(a)
-	b.evictions.Add(1)
-	end := a.evict
-	go func() { // the front end's locks come before the budget's
-		a.report()
-		end()
-	}()
-}
-
-// worthEvicting spares accounts below half the average: evicting a small open transaction would harm a client and free next to nothing.
-func (b *budget) worthEvicting(a *Account) bool {
-	return a == b.overflow || 2*a.charged*int64(b.holders.Len()) >= b.pooled
-}
-
-// makeRoom reports whether the pool has room for an account. On alert, it first evicts older input if that is necessary.
-func (b *budget) makeRoom(a *Account) bool {
-	if b.fits(a, b.limit) {
-		return true
-	}
-	now := time.Now()
-	if now.After(b.alertUntil) {
-		return false
-	}
-	for place := b.holders.Front(); place != nil && place.Value != a; {
-		older := place.Value.(*Account)
-		place = place.Next()
-		if older == b.overflow || older.paused() || !b.worthEvicting(older) {
-			continue
-		}
-		if older.stalled() {
-			b.alertUntil = now.Add(alertTime)
-		}
-		b.evict(older)
-		if b.fits(a, b.limit) {
-			return true
-		}
-	}
-	return false
-}
-
-// arbitrate evicts connections as long as that serves a waiter. It runs periodically while there are waiters.
-func (b *budget) arbitrate() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	now := time.Now()
-	for _, a := range b.candidates() {
-		if len(b.waiters) == 0 {
-			break
-		}
-		next := b.waiters[0]
-		hog := now.Sub(next.since) >= patience && a.charged >= hogFactor*max(next.needs, next.account.expected.Load(), 1<<20)
-		if a.stalled() || hog {
-			b.alertUntil = now.Add(alertTime)
-			b.evict(a)
-			b.grant()
-		}
-	}
-	for _, w := range slices.Clone(b.waiters) {
-		if w.account.waiter == w && b.makeRoom(w.account) {
-			b.admit(w.account)
-		}
-	}
-	b.timer = nil
-	if len(b.waiters) > 0 {
-		b.timer = time.AfterFunc(arbitrationInterval, b.arbitrate)
-	}
-}
-
-// candidates returns the accounts that are worth evicting, the oldest input first.
-func (b *budget) candidates() []*Account {
-	var accounts []*Account
-	for place := b.holders.Front(); place != nil; place = place.Next() {
-		if a := place.Value.(*Account); b.worthEvicting(a) {
-			accounts = append(accounts, a)
-		}
-	}
-	return accounts
 }

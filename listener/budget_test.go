@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 const mib = 1 << 20
@@ -23,7 +25,7 @@ type holder struct {
 
 func hold(t *testing.T, b *budget, bytes int) *holder {
 	t.Helper()
-	h := &holder{Account: b.open(func() {})}
+	h := &holder{Account: b.open("", func() {})}
 	h.OnEvict(func() { h.evicted.Store(true) })
 	if err := h.Take(t.Context(), bytes); err != nil {
 		t.Fatal(err)
@@ -98,7 +100,7 @@ func TestOverloadOnlySlowsClientsDown(t *testing.T) {
 			})
 		}
 		clients.Wait()
-		if b.inUse() != 0 || b.holders.Len() != 0 || b.overflow != nil {
+		if b.inUse() != 0 || b.holders.Len() != 0 || len(b.byHost) != 0 || b.overflow != nil {
 			t.Errorf("%d bytes of %d accounts are left", b.inUse(), b.holders.Len())
 		}
 	})
@@ -125,7 +127,7 @@ func TestRepeatedPartialInputDelaysNobody(t *testing.T) {
 					time.Sleep(time.Duration(i) * time.Second / time.Duration(load.clients))
 					for ctx.Err() == nil {
 						connected, disconnect := context.WithCancel(ctx)
-						a := b.open(func() {})
+						a := b.open("", func() {})
 						a.OnEvict(disconnect)
 						if send(connected, a, load.size) == nil {
 							<-connected.Done()
@@ -144,6 +146,55 @@ func TestRepeatedPartialInputDelaysNobody(t *testing.T) {
 				}
 				other.Release(mib)
 				time.Sleep(200 * time.Millisecond)
+			}
+		})
+	}
+}
+
+// A flood that replaces the whole budget faster than a message arrives does not evict that message, if it comes from
+// another address or on a connection that has completed large messages before.
+func TestFloodDoesNotEvictOtherClients(t *testing.T) {
+	for _, host := range []string{"flood", "other"} {
+		synctest.Test(t, func(t *testing.T) {
+			b := budgetOf(16 * mib)
+			client := b.open(host, func() {})
+			client.OnEvict(func() {})
+			if host == "flood" {
+				testkit.Must(t, client.Take(t.Context(), mib))
+				client.Release(mib)
+			}
+			ctx, cancel := context.WithCancel(t.Context())
+			var flood sync.WaitGroup
+			defer flood.Wait()
+			defer cancel()
+			for i := range 300 {
+				flood.Go(func() {
+					for ctx.Err() == nil {
+						time.Sleep(time.Duration(50+i) * time.Millisecond)
+						connected, disconnect := context.WithCancel(ctx)
+						a := b.open("flood", func() {})
+						a.OnEvict(disconnect)
+						if a.Take(connected, []int{mib / 8, mib / 2, 2 * mib}[i%3]) == nil {
+							<-connected.Done()
+						}
+						disconnect()
+						a.Close()
+					}
+				})
+			}
+			time.Sleep(2 * time.Second)
+			for range 10 {
+				began := time.Now()
+				for range 8 {
+					if err := client.Take(t.Context(), mib/8); err != nil {
+						t.Fatalf("from the address %q: %v", host, err)
+					}
+					time.Sleep(40 * time.Millisecond)
+				}
+				if took := time.Since(began); took >= time.Second {
+					t.Fatalf("from the address %q, a message took %v", host, took)
+				}
+				client.Release(mib)
 			}
 		})
 	}

@@ -22,14 +22,14 @@ type Conn struct {
 	// Memory is the connection's share of the budget for partial input.
 	Memory *Account
 
-	ahead []byte // read from Conn, and not yet returned by Read
-	guest *guest // set until the client has authenticated
+	ahead []byte        // read from Conn, and not yet returned by Read
+	login *pendingLogin // set until the client has authenticated
 }
 
 // Adopt returns a Conn for a connection that did not come through a port. Connection limits do not apply to it, but the memory budget does.
 func (s *Server) Adopt(nc net.Conn, listener string, id auth.Identity) *Conn {
 	c := &Conn{Conn: nc, Socket: nc, Listener: listener, Identity: id}
-	c.Memory = s.budget.open(func() {
+	c.Memory = s.budget.open(id.Host, func() {
 		s.o.Guard.Refused(nc.RemoteAddr(), listener, ErrEvicted)
 	})
 	c.Memory.OnEvict(func() { _ = nc.Close() })
@@ -50,12 +50,12 @@ func (c *Conn) Read(b []byte) (int, error) {
 // EndLogin reports that authentication has ended, so that the limits on unauthenticated connections no longer apply. If one of those limits has
 // already closed the connection, it returns the reason. It must not be called concurrently.
 func (c *Conn) EndLogin() error {
-	guest := c.guest
-	c.guest = nil
-	if guest == nil {
+	login := c.login
+	c.login = nil
+	if login == nil {
 		return nil
 	}
-	return guest.leave()
+	return login.leave()
 }
 
 // encrypt runs the TLS handshake. Afterwards c.Conn is the TLS connection.

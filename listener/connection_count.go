@@ -6,15 +6,15 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// tally counts open connections, in total and by client address. The zero value is empty.
-type tally struct {
+// connectionCount counts open connections, in total and by client address. The zero value is empty.
+type connectionCount struct {
 	mu     sync.Mutex // guards all below
 	total  int
 	byHost map[string]int
 }
 
 // add counts a connection, unless that would exceed a limit. It then returns the name of the setting.
-func (t *tally) add(host string, c *config.Broker) (exceeded string) {
+func (t *connectionCount) add(host string, c *config.Broker) (exceeded string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
@@ -32,7 +32,7 @@ func (t *tally) add(host string, c *config.Broker) (exceeded string) {
 }
 
 // remove undoes a successful add.
-func (t *tally) remove(host string) {
+func (t *connectionCount) remove(host string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.total--
@@ -42,7 +42,7 @@ func (t *tally) remove(host string) {
 	}
 }
 
-func (t *tally) count() int {
+func (t *connectionCount) count() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.total

@@ -42,7 +42,7 @@ type httpPort struct {
 	slots chan struct{} // one element for each request that a handler works on
 	// requests counts connections from their request on. It is separate from that of the other ports, so that monitoring still works when
 	// clients have used up max.connections.
-	requests tally
+	requests connectionCount
 
 	mu    sync.Mutex  // guards conns, and their field working
 	conns []*httpConn // oldest first

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // runHTTP serves /healthz as a probe. Other paths read their body, and count in entered.
@@ -75,7 +77,7 @@ func TestHealthCheckPassesBusyHandlers(t *testing.T) {
 	for range maxHTTPConnections + 10 {
 		_, _ = io.WriteString(dial(t, address), "GET /wait HTTP/1.1\r\nHost: x\r\n\r\n")
 	}
-	eventually(t, "all slots are taken", func() bool { return entered.Load() >= maxHTTPRequests })
+	testkit.Until(t, "all slots are taken", func() bool { return entered.Load() >= maxHTTPRequests })
 	if got := get(t, dial(t, address), "/healthz"); got != "200 OK" {
 		t.Errorf("got %q", got)
 	}
@@ -109,7 +111,7 @@ func TestConnectionLimitsApplyToHTTPExceptProbes(t *testing.T) {
 			var entered atomic.Int32
 			address := runHTTP(t, s, false, &entered)
 			_, _ = io.WriteString(dial(t, address), "GET /wait HTTP/1.1\r\nHost: x\r\n\r\n")
-			eventually(t, "the first request is served", func() bool { return entered.Load() == 1 })
+			testkit.Until(t, "the first request is served", func() bool { return entered.Load() == 1 })
 			for path, want := range map[string]string{"/api": "429 Too Many Requests", "/healthz": "200 OK"} {
 				if got := get(t, dial(t, address), path); got != want {
 					t.Errorf("%s: got %q, want %q", path, got, want)
@@ -130,7 +132,7 @@ func TestHTTPBodiesShareTheBudget(t *testing.T) {
 		nc := dial(t, address)
 		go func() { _, _ = io.WriteString(nc, post(8*mib, 4*mib)) }()
 	}
-	eventually(t, "a stalled upload is evicted", func() bool { return s.budget.evictions.Load() > 0 })
+	testkit.Until(t, "a stalled upload is evicted", func() bool { return s.budget.evictions.Load() > 0 })
 	if got := ask(t, dial(t, address), post(mib/4+1, mib/4)); got != "HTTP/1.1 200 OK" {
 		t.Errorf("a complete upload: %q", got)
 	}

@@ -7,85 +7,88 @@ import (
 	"time"
 )
 
-// Limits of connections whose client has not logged in yet.
+// Limits on connections that have not authenticated yet.
 const (
-	// LoginTime bounds a login, with the TLS handshake before it.
+	// LoginTime limits the duration of the TLS handshake and authentication together.
 	LoginTime = 15 * time.Second
-	// guestsPerHost is how many there are from one address. All together are a tenth of max.connections.
-	guestsPerHost = 100
-	// guestPatience is how long a client may take to log in while others wait for its place.
-	guestPatience = time.Second
+	// maxLoginsPerHost limits the pending logins of one address. The limit for all addresses is a tenth of
+	// max.connections.
+	maxLoginsPerHost = 100
+	// loginGracePeriod is how long a client may take to authenticate while other clients wait for its slot.
+	loginGracePeriod = time.Second
 )
 
-// The reasons why a connection ends before the login does.
+// The reasons why a connection is closed before it has authenticated.
 var (
-	ErrSlowLogin = errors.New("the client did not log in within " + LoginTime.String())
-	ErrManyGuest = errors.New("too many connections that have not logged in")
+	ErrSlowLogin     = errors.New("the client did not log in within " + LoginTime.String())
+	ErrTooManyLogins = errors.New("too many connections that have not logged in")
 )
 
-// gate counts the connections whose clients have not logged in yet. If there are too many, a newcomer takes the place of a connection that does not
-// get on, or of one from an address that has more of them. So a client can log in while others only hold connections.
-type gate struct {
-	mu     sync.Mutex // guards all below, and the guests
-	guests map[string][]*guest
-	count  int
+// loginLimiter limits the connections that have not authenticated yet. At the limit, a new connection replaces one that
+// is too slow, or one from an address that has more pending logins. A client can therefore log in even while others
+// keep idle connections open.
+type loginLimiter struct {
+	mu      sync.Mutex // guards all below, and the fields of each pendingLogin
+	pending map[string][]*pendingLogin
+	count   int
 }
 
-// guest is a connection before its login is over.
-type guest struct {
-	gate  *gate
-	host  string
-	nc    net.Conn
-	since time.Time
-	timer *time.Timer
-	out   error // why the connection was closed
+// pendingLogin is a connection that has not finished authenticating.
+type pendingLogin struct {
+	limiter *loginLimiter
+	host    string
+	nc      net.Conn
+	since   time.Time
+	timer   *time.Timer
+	out     error // why the connection was closed
 }
 
-// enter lets a connection in that must not be used any more when it returns an error.
-func (g *gate) enter(nc net.Conn, host string, limit int) (*guest, error) {
+// enter registers a new connection. If it returns an error, the caller must close the connection.
+func (g *loginLimiter) enter(nc net.Conn, host string, limit int) (*pendingLogin, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.guests == nil {
-		g.guests = map[string][]*guest{}
+	if g.pending == nil {
+		g.pending = map[string][]*pendingLogin{}
 	}
-	mine := len(g.guests[host])
-	if mine >= guestsPerHost || g.count >= limit {
+	mine := len(g.pending[host])
+	if mine >= maxLoginsPerHost || g.count >= limit {
 		rival := host
-		if mine < guestsPerHost {
+		if mine < maxLoginsPerHost {
 			rival = g.busiest()
 		}
 		if !g.displace(rival, mine) {
-			return nil, ErrManyGuest
+			return nil, ErrTooManyLogins
 		}
 	}
-	v := &guest{gate: g, host: host, nc: nc, since: time.Now()}
+	v := &pendingLogin{limiter: g, host: host, nc: nc, since: time.Now()}
 	v.timer = time.AfterFunc(LoginTime, func() { v.close(ErrSlowLogin) })
-	g.guests[host] = append(g.guests[host], v)
+	g.pending[host] = append(g.pending[host], v)
 	g.count++
 	return v, nil
 }
 
-// busiest returns the address with the most guests.
-func (g *gate) busiest() (host string) {
-	for h, list := range g.guests {
-		if host == "" || len(list) > len(g.guests[host]) {
+// busiest returns the address with the most pending logins.
+func (g *loginLimiter) busiest() (host string) {
+	for h, list := range g.pending {
+		if host == "" || len(list) > len(g.pending[host]) {
 			host = h
 		}
 	}
 	return host
 }
 
-// displace closes a connection of an address in favour of a client whose address has so many. The oldest goes if it had time enough. Otherwise the
-// newest goes, so that those before it can finish, but only if that is fair.
-func (g *gate) displace(host string, mine int) bool {
-	list := g.guests[host]
+// displace closes a connection of host to make room for a client whose own address has mine pending logins. It closes
+// the oldest one if its grace period is over. Otherwise it closes the newest one, so that the earlier ones can finish,
+// but only if host still has more pending logins than the client's address afterwards.
+func (g *loginLimiter) displace(host string, mine int) bool {
+	list := g.pending[host]
 	switch {
 	case len(list) == 0:
 		return false
-	case time.Since(list[0].since) >= guestPatience:
-		list[0].endLocked(ErrManyGuest)
+	case time.Since(list[0].since) >= loginGracePeriod:
+		list[0].endLocked(ErrTooManyLogins)
 	case len(list) > mine+1:
-		list[len(list)-1].endLocked(ErrManyGuest)
+		list[len(list)-1].endLocked(ErrTooManyLogins)
 	default:
 		return false
 	}
@@ -93,24 +96,24 @@ func (g *gate) displace(host string, mine int) bool {
 }
 
 // close closes the connection, unless the login is over.
-func (v *guest) close(reason error) {
-	v.gate.mu.Lock()
-	defer v.gate.mu.Unlock()
+func (v *pendingLogin) close(reason error) {
+	v.limiter.mu.Lock()
+	defer v.limiter.mu.Unlock()
 	v.endLocked(reason)
 }
 
-// leave says that the login is over. It returns the error with which the gate has closed the connection before, if it has.
-func (v *guest) leave() error {
-	v.gate.mu.Lock()
-	defer v.gate.mu.Unlock()
+// leave ends the pending login. If the limiter has already closed the connection, it returns the reason.
+func (v *pendingLogin) leave() error {
+	v.limiter.mu.Lock()
+	defer v.limiter.mu.Unlock()
 	v.endLocked(nil)
 	return v.out
 }
 
-// endLocked forgets the guest, and closes its connection if there is a reason. The caller holds gate.mu.
-func (v *guest) endLocked(reason error) {
-	g := v.gate
-	list := g.guests[v.host]
+// endLocked removes the pending login, and closes its connection if reason is not nil. The caller holds limiter.mu.
+func (v *pendingLogin) endLocked(reason error) {
+	g := v.limiter
+	list := g.pending[v.host]
 	for i, other := range list {
 		if other != v {
 			continue
@@ -118,9 +121,9 @@ func (v *guest) endLocked(reason error) {
 		v.timer.Stop()
 		g.count--
 		if len(list) == 1 {
-			delete(g.guests, v.host)
+			delete(g.pending, v.host)
 		} else {
-			g.guests[v.host] = append(list[:i:i], list[i+1:]...)
+			g.pending[v.host] = append(list[:i:i], list[i+1:]...)
 		}
 		if v.out = reason; reason != nil {
 			_ = v.nc.Close()

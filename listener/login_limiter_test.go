@@ -10,7 +10,7 @@ import (
 )
 
 // fill lets connections from a host in, and returns them with what became of them.
-func fill(t *testing.T, g *gate, host string, n, limit int) (list []*guest) {
+func fill(t *testing.T, g *loginLimiter, host string, n, limit int) (list []*pendingLogin) {
 	t.Helper()
 	for range n {
 		nc, _ := net.Pipe()
@@ -23,7 +23,7 @@ func fill(t *testing.T, g *gate, host string, n, limit int) (list []*guest) {
 	return list
 }
 
-func left(list []*guest) (n int) {
+func left(list []*pendingLogin) (n int) {
 	for _, v := range list {
 		if v.out == nil {
 			n++
@@ -34,13 +34,13 @@ func left(list []*guest) (n int) {
 
 func TestGuestsEndInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var g gate
+		var g loginLimiter
 		list := fill(t, &g, "a", 2, 10)
 		if err := list[1].leave(); err != nil {
 			t.Error(err)
 		}
 		time.Sleep(LoginTime + time.Second)
-		if err := list[0].leave(); !errors.Is(err, ErrSlowLogin) || g.count != 0 || len(g.guests) != 0 {
+		if err := list[0].leave(); !errors.Is(err, ErrSlowLogin) || g.count != 0 || len(g.pending) != 0 {
 			t.Errorf("%v, and %d are left", err, g.count)
 		}
 		if err := list[1].leave(); err != nil {
@@ -52,7 +52,7 @@ func TestGuestsEndInTime(t *testing.T) {
 // A client finds a place although others hold all: at once if its address has fewer, and after a moment if they are of the same address.
 func TestNewcomersFindAPlace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var g gate
+		var g loginLimiter
 		crowd := fill(t, &g, "crowd", 60, 100)
 		others := fill(t, &g, "others", 40, 100)
 		fill(t, &g, "alice", 1, 100)
@@ -64,18 +64,18 @@ func TestNewcomersFindAPlace(t *testing.T) {
 			_, _ = g.enter(nc, fmt.Sprint("host", i), 100)
 		}
 		nc, _ := net.Pipe()
-		if _, err := g.enter(nc, "late", 100); !errors.Is(err, ErrManyGuest) || g.count != 100 {
+		if _, err := g.enter(nc, "late", 100); !errors.Is(err, ErrTooManyLogins) || g.count != 100 {
 			t.Errorf("a client displaces one that came just now: %v, %d", err, g.count)
 		}
 
-		var single gate
-		same := fill(t, &single, "same", guestsPerHost, 1000)
-		if _, err := single.enter(nc, "same", 1000); !errors.Is(err, ErrManyGuest) {
+		var single loginLimiter
+		same := fill(t, &single, "same", maxLoginsPerHost, 1000)
+		if _, err := single.enter(nc, "same", 1000); !errors.Is(err, ErrTooManyLogins) {
 			t.Errorf("one too many of an address: %v", err)
 		}
-		time.Sleep(guestPatience)
+		time.Sleep(loginGracePeriod)
 		fill(t, &single, "same", 1, 1000)
-		if same[0].out == nil || left(same) != guestsPerHost-1 {
+		if same[0].out == nil || left(same) != maxLoginsPerHost-1 {
 			t.Errorf("%d are left", left(same))
 		}
 	})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // maxHeld limits the connections that are kept waiting because their address is over its connection rate.
@@ -62,11 +63,11 @@ func (p *Port) Close() {
 
 // accept calls admit for each new connection, until the socket is closed or ctx ends.
 func (s *Server) accept(ctx context.Context, socket net.Listener, name string, admit func(net.Conn)) {
-	delay := time.Millisecond
+	backoff := retry.Backoff{Min: time.Millisecond, Max: time.Second}
 	for {
 		nc, err := socket.Accept()
 		if err == nil {
-			delay = time.Millisecond
+			backoff.Reset()
 			admit(nc)
 			continue
 		}
@@ -75,10 +76,7 @@ func (s *Server) accept(ctx context.Context, socket net.Listener, name string, a
 		}
 		// The process has most likely run out of file descriptors. Wait until some are closed.
 		s.o.Logger.Error("accepting a connection failed", "listener", name, "err", err)
-		select {
-		case <-time.After(delay):
-			delay = min(2*delay, time.Second)
-		case <-ctx.Done():
+		if backoff.Wait(ctx) != nil {
 			return
 		}
 	}
@@ -171,7 +169,7 @@ func (p *Port) prepare(c *Conn) (_ *Protocol, err error) {
 	}()
 	encrypted, sasl := s.o.Guard.Protocol(p.name)
 	if encrypted || sasl {
-		if c.guest, err = s.gate.enter(c.Socket, c.Identity.Host, max(s.o.Config().MaxConnections()/10, 1)); err != nil {
+		if c.login, err = s.logins.enter(c.Socket, c.Identity.Host, max(s.o.Config().MaxConnections()/10, 1)); err != nil {
 			return nil, err
 		}
 	}

@@ -21,6 +21,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/certs"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -97,15 +99,6 @@ func ask(t *testing.T, nc net.Conn, parts ...string) string {
 	return strings.TrimSpace(line)
 }
 
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !done(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("timed out waiting until " + what)
-		}
-	}
-}
-
 func TestProtocolGetsAllBytesOfItsClients(t *testing.T) {
 	keystore, trust := withCertificate(t)
 	s := newServer(map[string]string{"ssl.keystore.location": keystore}, 0)
@@ -176,12 +169,12 @@ func TestCloseEndsConnectionsWithoutAProtocol(t *testing.T) {
 	socket := must(net.Listen("tcp", "127.0.0.1:0"))
 	port := s.Listen(socket, "PLAINTEXT", echo("kafka", ""), echo("amqp", "AMQP"))
 	silent := dial(t, socket.Addr().String())
-	eventually(t, "the connection is counted", func() bool { return s.Connections() == 1 })
+	testkit.Until(t, "the connection is counted", func() bool { return s.Connections() == 1 })
 	port.Close()
 	if got := ask(t, silent); got != "" {
 		t.Errorf("got %q", got)
 	}
-	eventually(t, "its place is free", func() bool { return s.Connections() == 0 })
+	testkit.Until(t, "its place is free", func() bool { return s.Connections() == 0 })
 }
 
 // A front end reads once and closes the connection, because the client speaks another protocol. The client must see the end of the stream, not a reset.

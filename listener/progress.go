@@ -24,6 +24,9 @@ func (a *Account) Received(n int) {
 // complete messages do not count as progress of a stalled one. The deficit is limited to what the account still holds; otherwise a large
 // message would hide the progress of the next one.
 func (a *Account) Consumed(n int) {
+	if n > allowance {
+		a.proven.Store(true)
+	}
 	if floor := -a.held.Load(); n > 0 && a.arrived.Add(-int64(n)) < floor {
 		a.arrived.Store(floor)
 	}
@@ -56,5 +59,5 @@ func (a *Account) gain(n int64) {
 
 // stalled reports whether the client has kept its input waiting for too long. The caller holds b.mu.
 func (a *Account) stalled() bool {
-	return a.waiter == nil && !a.paused() && time.Duration(a.b.clock()-a.progressed.Load()) >= patience
+	return a.waiter == nil && !a.paused() && time.Duration(a.b.clock()-a.progressed.Load()) >= stallTimeout
 }

@@ -32,14 +32,14 @@ func TestReportingProgressTakesNoLock(t *testing.T) {
 func TestPauseStopsTheClockWithoutResettingIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := hold(t, budgetOf(64*mib), mib)
-		time.Sleep(patience / 2)
+		time.Sleep(stallTimeout / 2)
 		a.Pause(true)
 		time.Sleep(time.Hour)
 		a.Pause(false)
 		if a.stalled() {
 			t.Error("the pause counts against the client")
 		}
-		time.Sleep(patience / 2)
+		time.Sleep(stallTimeout / 2)
 		if !a.stalled() {
 			t.Error("the pause counts as progress")
 		}
@@ -54,7 +54,7 @@ func TestLargeMessageDoesNotHideTheProgressOfTheNext(t *testing.T) {
 				t.Fatal(err)
 			}
 			for range 16 {
-				time.Sleep(patience / 4)
+				time.Sleep(stallTimeout / 4)
 				a.Received(mib)
 				if a.stalled() {
 					t.Fatalf("message %d counts as stalled", message)
@@ -75,7 +75,7 @@ func TestStaggeredSendersOfLargeMessagesAreNotEvicted(t *testing.T) {
 			b := budgetOf(128 * mib)
 			var senders sync.WaitGroup
 			for range 20 {
-				a := b.open(func() {})
+				a := b.open("", func() {})
 				a.OnEvict(func() {})
 				senders.Go(func() {
 					defer a.Close()

@@ -39,9 +39,9 @@ type Server struct {
 	quotas *quota.Quotas
 	budget *budget
 
-	clients tally        // open connections of all ports except HTTP
-	gate    gate         // those among them that have not authenticated yet
-	held    atomic.Int32 // connections that are kept waiting because their address is over its connection rate
+	clients connectionCount // open connections of all ports except HTTP
+	logins  loginLimiter    // those among them that have not authenticated yet
+	held    atomic.Int32    // connections that are kept waiting because their address is over its connection rate
 }
 
 // New returns a Server without ports. Listen and RunHTTP add them.

@@ -12,28 +12,28 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// Quotas measures clients against the quotas of the metadata. A quota is this broker's alone, as in Kafka: a client that
-// talks to three brokers has it three times. What is over is answered with a throttle time, and the connection is not
-// read for that long (KIP-219).
+// Quotas measures clients against the quotas in the metadata. As in Kafka, each broker enforces a quota separately, so
+// a client that uses three brokers gets it three times. A client that exceeds its quota receives a throttle time, and
+// the broker does not read its connection for that long (KIP-219).
 //
-// Without any quota nothing is measured: a request costs a comparison with nil. With quotas there is a meter for each
-// user and client that one applies to, maxMeters at most.
+// If no quota is set, nothing is measured. Otherwise each user and client to which a quota applies has a meter.
 type Quotas struct {
-	image  func() *meta.Image
-	config func() *config.Broker
-	now    func() time.Time
-	log    *slog.Logger // nil: nothing is said
-	told   sync.Once    // of a quota of 0
+	image    func() *meta.Image
+	config   func() *config.Broker
+	now      func() time.Time
+	log      *slog.Logger // nil disables logging
+	warnZero sync.Once    // logs the warning about a quota of 0
 
 	mu     sync.Mutex
 	meters map[meterKey]*meter
 }
 
-// maxMeters bounds the bookkeeping: beyond it those that were idle for a whole window go, then any.
+// maxMeters limits the number of meters. At the limit, meters that were idle for a whole window are evicted first, and
+// then arbitrary ones.
 const maxMeters = 20_000
 
-// meterKey says what is measured: a quota's key, and who shares it. A quota for a user is shared by its clients, one for a
-// client id by its users; a default is everybody's own.
+// meterKey identifies a meter: the name of the quota, and the clients that share it. All clients of a user share a user
+// quota, and all users of a client ID share a client ID quota. A default quota is not shared.
 type meterKey struct{ quota, user, client string }
 
 // New returns quotas that follow the metadata. log may be nil.
@@ -41,17 +41,17 @@ func New(image func() *meta.Image, config func() *config.Broker, now func() time
 	return &Quotas{image: image, config: config, now: now, log: log, meters: map[meterKey]*meter{}}
 }
 
-// Client is who a quota applies to.
+// Client identifies the client to which a quota applies.
 type Client struct {
 	Principal string // User:NAME
 	ID        string // Kafka's client.id, or the connection_name of an AMQP client
 }
 
-// None says that no client has a quota.
+// None reports whether no quota is set.
 func (q *Quotas) None() bool { return q.image().ClientQuotas == nil }
 
-// limit finds the quota that applies, in Kafka's order: user and client id (each by name before the default, the user
-// counting more), user, client id.
+// limit finds the quota that applies, in Kafka's order of precedence: the named user, the default user, and no user;
+// and for each of these the named client ID, the default client ID, and no client ID.
 func (q *Quotas) limit(quota, user, client string) (limit float64, key meterKey, ok bool) {
 	set := q.image().ClientQuotas
 	if set == nil {
@@ -86,19 +86,19 @@ func (q *Quotas) limit(quota, user, client string) (limit float64, key meterKey,
 	return 0, key, false
 }
 
-// of is an entity's quota; 0: it has none. Older versions took quotas of 0, which stalled their clients: they count as none.
+// of returns an entity's quota, or 0 if it has none. A stored quota of 0 is ignored, because it would stall the client.
 func (q *Quotas) of(set *meta.Quotas, e meta.QuotaEntity, quota string) float64 {
 	limit, ok := set.Values[e][quota]
 	if ok && limit <= 0 && q.log != nil {
-		q.told.Do(func() { q.log.Warn("client quotas of 0 are ignored, they must be greater", "quota", quota) })
+		q.warnZero.Do(func() { q.log.Warn("client quotas of 0 are ignored, they must be greater", "quota", quota) })
 	}
 	return max(limit, 0)
 }
 
-// quotaUser is the name of a principal that quotas know.
+// quotaUser returns the user name under which the quotas of a principal are stored.
 func quotaUser(principal string) string { return strings.TrimPrefix(principal, "User:") }
 
-// Record counts an amount for a client, and says for how long it is over its quota.
+// Record adds an amount to a client's meter, and returns how long the client must be throttled.
 func (q *Quotas) Record(quota string, r Client, amount float64) time.Duration {
 	if q.None() {
 		return 0
@@ -112,9 +112,9 @@ func (q *Quotas) Record(quota string, r Client, amount float64) time.Duration {
 	return q.meter(key, now, num, size).record(now, amount, limit, num, size)
 }
 
-// RecordFetch is record for the bytes of a fetch, which are counted only when they are sent: send is false when the client
-// has to ask again. Of a client that got nothing lately the first fetch is always sent, so that a batch larger than the
-// whole quota gets through.
+// RecordFetch is Record for the bytes of a fetch response. If send is false, the bytes are not counted and the client
+// must fetch again. The first response after an idle window is always sent, so that a batch larger than the whole quota
+// can be delivered.
 func (q *Quotas) RecordFetch(r Client, bytes int) (send bool, throttle time.Duration) {
 	if q.None() {
 		return true, 0
@@ -137,7 +137,7 @@ func (q *Quotas) RecordFetch(r Client, bytes int) (send bool, throttle time.Dura
 	return true, throttle
 }
 
-// FetchBytes is the most that one fetch may bring: a larger one would be over the quota, with what others of the same quota have had.
+// FetchBytes limits the size of a fetch response to what is left of the client's quota in the current window.
 func (q *Quotas) FetchBytes(r Client, asked int) int {
 	if q.None() {
 		return asked
@@ -152,11 +152,11 @@ func (q *Quotas) FetchBytes(r Client, asked int) int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	left := limit*max(1, float64(num-1))*size.Seconds() - m.total(now, num, size)
-	return int(min(float64(asked), max(left, 1))) // a first batch comes however large it is
+	return int(min(float64(asked), max(left, 1))) // the first batch is returned regardless of its size
 }
 
-// Connection counts a new connection from an address, and says how long it is over its quota. One that is over does not
-// count.
+// Connection counts a new connection from an address, and returns its throttle time. A throttled connection is not
+// counted.
 func (q *Quotas) Connection(ip string) time.Duration { return q.connection(ip, "") }
 
 // HTTPConnection is Connection for the HTTP port. It has its own meter, so that monitoring does not use up the quota of applications.
@@ -225,14 +225,14 @@ func (q *Quotas) Len() int {
 	return len(q.meters)
 }
 
-// meter is a rate over samples, as Kafka's: num samples of a size each, the newest of them still growing. Of
-// controller_mutation_rate it is a bucket of tokens.
+// meter measures a rate as Kafka does, over a fixed number of time windows (samples), of which the newest is still
+// open. For controller_mutation_rate it is a token bucket instead.
 type meter struct {
 	mu      sync.Mutex
 	samples []sample // oldest first
 
 	tokens float64
-	filled time.Time // when tokens was last worked out; zero: a full bucket
+	filled time.Time // when tokens was last updated; zero means a full bucket
 }
 
 type sample struct {
@@ -266,7 +266,7 @@ func (m *meter) recordLocked(now time.Time, amount, limit float64, num int, size
 	}
 	m.samples[len(m.samples)-1].sum += amount
 	sum := m.total(now, num, size)
-	// A client that has just begun is measured over a whole window all the same, so that it may begin with a burst.
+	// The rate of a new client is also averaged over all windows, which allows an initial burst.
 	elapsed := now.Sub(m.samples[0].start)
 	if full := int(elapsed / size); full < num-1 {
 		elapsed += time.Duration(num-1-full) * size
@@ -274,8 +274,8 @@ func (m *meter) recordLocked(now time.Time, amount, limit float64, num int, size
 	return throttleTime(sum/max(elapsed, size).Seconds(), limit, max(elapsed, size))
 }
 
-// throttleTime is how long it takes until a rate that was measured over a time has come down to the limit, if nothing is
-// added.
+// throttleTime returns how long a client must pause until its rate, measured over the given duration, falls to the
+// limit.
 func throttleTime(rate, limit float64, over time.Duration) time.Duration {
 	if rate <= limit {
 		return 0
@@ -284,24 +284,23 @@ func throttleTime(rate, limit float64, over time.Duration) time.Duration {
 	return max(time.Millisecond, time.Duration(min(t, float64(maxThrottle))))
 }
 
-// maxThrottle bounds a throttle time. Kafka's has no bound; a client that sent a hundred times its quota in one request
-// waits ten minutes there and here.
+// maxThrottle limits the throttle time. Kafka has no such limit.
 const maxThrottle = 10 * time.Minute
 
 func (m *meter) bucketBusy() bool { return !m.filled.IsZero() && m.tokens < 0 }
 
-// Mutations is what a request may change of topics and partitions (KIP-599). The zero value has no limit.
+// Mutations limits how many partitions a request may create or delete (KIP-599). The zero value has no limit.
 type Mutations struct {
 	m      *meter // nil: no quota
 	limit  float64
 	burst  float64
 	now    time.Time
-	strict bool // refuse what is over; otherwise the client is only made to wait
+	strict bool // refuse mutations over the quota, instead of only throttling the client
 	over   bool
 }
 
-// Mutations is the quota of a request that creates or deletes partitions. Clients before KIP-599 do not know the error:
-// strict false.
+// Mutations returns the quota of a request that creates or deletes partitions. strict must be false for request
+// versions before KIP-599, which do not know the error.
 func (q *Quotas) Mutations(r Client, strict bool) *Mutations {
 	c := &Mutations{strict: strict}
 	if q.None() {
@@ -317,7 +316,8 @@ func (q *Quotas) Mutations(r Client, strict bool) *Mutations {
 	return c
 }
 
-// Take takes n tokens; false: refused. The last that fits may overdraw the bucket, as in Kafka.
+// Take takes n tokens, and returns false if the mutation is refused. As in Kafka, the last accepted mutation may
+// overdraw the bucket.
 func (c *Mutations) Take(n int) bool {
 	if c.m == nil {
 		return true
@@ -343,8 +343,8 @@ func (c *Mutations) refill() {
 	c.m.filled = c.now
 }
 
-// Throttle is how long the client shall wait: until the bucket is no longer overdrawn. A strict request waits only when
-// something of it was refused.
+// Throttle returns the time until the bucket is no longer overdrawn. A strict request is throttled only if one of its
+// mutations was refused.
 func (c *Mutations) Throttle() time.Duration {
 	if c.m == nil || c.strict && !c.over {
 		return 0
