@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
@@ -171,8 +172,17 @@ func delay(e *environment, s step, n *harness.Node) (func() error, string, error
 	return func() error { delete(e.delayed, n.ID); return undo() }, fmt.Sprintf("what %d sends by %v (%s)", n.ID, by.Round(time.Millisecond), how), nil
 }
 
+// fullClusters limits how many clusters have all their disks full at once. The disks are in memory, and sixteen full
+// clusters would take 18 GiB and stall the whole machine.
+var fullClusters = make(chan struct{}, 3)
+
 func full(count int) func(*environment, step, *harness.Node) (func() error, string, error) {
 	return func(e *environment, _ step, n *harness.Node) (func() error, string, error) {
+		release := func() {}
+		if count > 1 { // such a fault never overlaps another one of its cluster, so waiting cannot deadlock
+			fullClusters <- struct{}{}
+			release = sync.OnceFunc(func() { <-fullClusters })
+		}
 		var files []string
 		var did []int
 		var errs []error
@@ -181,6 +191,9 @@ func full(count int) func(*environment, step, *harness.Node) (func() error, stri
 			file, err := m.Fill(0)
 			files, did, errs = append(files, file), append(did, m.ID), append(errs, err)
 		}
+		if errors.Join(errs...) != nil {
+			release() // the round ends without undoing the fault
+		}
 		return func() error {
 			var errs []error
 			for _, file := range files {
@@ -188,6 +201,7 @@ func full(count int) func(*environment, step, *harness.Node) (func() error, stri
 					errs = append(errs, err)
 				}
 			}
+			release()
 			return errors.Join(errs...)
 		}, fmt.Sprint("disks of ", did), errors.Join(errs...)
 	}

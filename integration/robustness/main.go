@@ -253,12 +253,24 @@ func attackCluster(ctx, begin context.Context, o options, sum *summary, dir, bin
 		e.bundle(bin)
 		e.c.Close()
 		if to, kerr := keep(); kerr == nil {
-			err = errors.Join(v, os.CopyFS(filepath.Join(to, filepath.Base(dir)), os.DirFS(dir)))
+			err = errors.Join(v, copyEvidence(filepath.Join(to, filepath.Base(dir)), dir))
 		}
 	} else if ctx.Err() != nil {
 		err = nil // ended from outside
 	}
 	return errors.Join(err, done())
+}
+
+// copyEvidence copies the directory of a stopped cluster. It first removes the sockets that killed brokers have left,
+// at which os.CopyFS would stop.
+func copyEvidence(to, dir string) error {
+	err := filepath.WalkDir(dir, func(path string, entry os.DirEntry, err error) error {
+		if err == nil && entry.Type()&os.ModeSocket != 0 {
+			return os.Remove(path)
+		}
+		return err
+	})
+	return errors.Join(err, os.CopyFS(to, os.DirFS(dir)))
 }
 
 func (e *environment) rounds(begin context.Context, o options, use []*kind, first bool) error {
