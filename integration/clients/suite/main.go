@@ -32,6 +32,7 @@ type options struct {
 	timeout, moves             time.Duration
 	short                      bool
 	set                        []string
+	modfile                    string // for go test; set if the suite has a patch
 }
 
 // suite is a published package of tests.
@@ -41,6 +42,8 @@ type suite struct {
 	// module is the directory of the module that requires pkg; "": the current one.
 	module string
 	env    func(c *harness.Cluster, o options) []string
+	// patch, if set, is applied to the client library.
+	patch *patch
 	// secured suites run against brokers that encrypt, ask for a login and check rights (secure.go).
 	secured bool
 	// apart are tests that cannot run with env: they run with envApart.
@@ -96,8 +99,9 @@ var suites = map[string]suite{
 		hasty: regexp.MustCompile(`^TestCtxValuesAfterRetry$`),
 	},
 	"amqp091": {
-		pkg:  "github.com/rabbitmq/amqp091-go",
-		tags: "integration",
+		pkg:   "github.com/rabbitmq/amqp091-go",
+		tags:  "integration",
+		patch: amqp091CallRace,
 		env: func(c *harness.Cluster, _ options) []string {
 			return []string{"AMQP_URL=amqp://guest:guest@" + c.Bootstrap()[0] + "/"}
 		},
@@ -166,6 +170,11 @@ func run(ctx context.Context, s suite, o options) (failed bool, err error) {
 		return true, err
 	}
 	defer func() { _ = os.RemoveAll(data) }()
+	if s.patch != nil {
+		if o.modfile, err = s.patch.apply(ctx, filepath.Join(data, "client")); err != nil {
+			return true, err
+		}
+	}
 	keep := o.keep
 	if keep == "" {
 		if keep, err = os.MkdirTemp("", "balsa-suite-logs-"); err != nil {
@@ -361,6 +370,9 @@ func goTest(ctx context.Context, s suite, c *harness.Cluster, o options, file st
 	args := []string{"test", "-json", "-count=1", "-timeout", o.timeout.String()}
 	if s.tags != "" {
 		args = append(args, "-tags", s.tags)
+	}
+	if o.modfile != "" {
+		args = append(args, "-modfile", o.modfile)
 	}
 	if o.short {
 		args = append(args, "-short")
