@@ -189,3 +189,28 @@ func TestNobodyAnswers(t *testing.T) {
 		t.Fatalf("exit code %d, %q", code, stderr.String())
 	}
 }
+
+// A command runs only with the arguments that its help shows, and none of them may be empty.
+func TestArgumentsAreCheckedAgainstTheHelp(t *testing.T) {
+	for _, c := range []struct {
+		args []string
+		want string
+	}{
+		{[]string{"partition", "list", ""}, "an argument is empty"},
+		{[]string{"partition", "elect-leader", ""}, "an argument is empty"},
+		{[]string{"partition", "reassign", "", "--to", "1"}, "an argument is empty"},
+		{[]string{"txn", "find-hanging", ""}, "an argument is empty"},
+		{[]string{"exchange", "bind", "orders"}, "QUEUE is missing"},
+		{[]string{"log-level", "set"}, "LEVEL is missing"},
+		{[]string{"queue", "cancel", "jobs", "1", "2"}, `too many arguments: "2"`},
+		{[]string{"partition", "recover"}, "give TOPIC"},
+		{[]string{"partition", "recover", "orders", "--all"}, "give TOPIC"},
+	} {
+		var stderr bytes.Buffer
+		args := slices.Concat([]string{"balsa", "--brokers", "127.0.0.1:1"}, c.args)
+		code := run(t.Context(), args, strings.NewReader(""), io.Discard, &stderr)
+		if code != base.ExitUsage || !strings.Contains(stderr.String(), c.want) {
+			t.Errorf("%q: exit code %d, want %q in %q", c.args, code, c.want, stderr.String())
+		}
+	}
+}

@@ -11,6 +11,8 @@ import (
 	"os/signal"
 	"runtime"
 	"runtime/debug"
+	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/urfave/cli/v2"
@@ -130,23 +132,52 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 		DisableSliceFlagSeparator: true,
 		// Errors are printed once, by run; urfave must neither print nor exit.
 		ExitErrHandler: func(*cli.Context, error) {},
-		OnUsageError: func(_ *cli.Context, err error, _ bool) error {
-			return base.Usagef("%v", err)
-		},
+		OnUsageError:   onUsageError,
 	}
-	setUsageHandlers(app.Commands)
+	prepareCommands(app.Commands)
 	acceptQueueNames(app.Commands)
 	return app
 }
 
-// setUsageHandlers makes every command's flag errors usage errors, and hides urfave's help subcommand, which would
-// otherwise swallow an argument called "help".
-func setUsageHandlers(commands []*cli.Command) {
-	for _, c := range commands {
-		c.HideHelpCommand = true
-		c.OnUsageError = func(_ *cli.Context, err error, _ bool) error { return base.Usagef("%v", err) }
-		setUsageHandlers(c.Subcommands)
+// prepareCommands makes every command check its arguments and report flag errors as usage errors. It also hides
+// urfave's help subcommand, which would swallow an argument called "help".
+func prepareCommands(commands []*cli.Command) {
+	for _, command := range commands {
+		command.HideHelpCommand, command.OnUsageError = true, onUsageError
+		prepareCommands(command.Subcommands)
+		if action := command.Action; action != nil && !command.Hidden {
+			command.Action = func(c *cli.Context) error {
+				if err := checkArguments(c); err != nil {
+					return err
+				}
+				return action(c)
+			}
+		}
 	}
+}
+
+func onUsageError(_ *cli.Context, err error, _ bool) error { return base.Usagef("%v", err) }
+
+// checkArguments checks the positional arguments against the command's ArgsUsage. There, words from the first opening
+// bracket on are optional, and "..." allows any number of further arguments.
+func checkArguments(c *cli.Context) error {
+	args, path, usage := c.Args().Slice(), base.CommandPath(c), strings.Fields(c.Command.ArgsUsage)
+	required := slices.IndexFunc(usage, func(word string) bool { return word[0] == '[' && !strings.Contains(word, "=]") })
+	if required < 0 {
+		required = len(usage)
+	}
+	switch {
+	case len(args) < required:
+		missing := strings.TrimSuffix(usage[len(args)], "...")
+		return base.Usagef("%s: %s is missing; see balsa %[1]s --help", path, missing)
+	case len(usage) == 0 && len(args) > 0:
+		return base.Usagef("%s takes no arguments, got %q", path, strings.Join(args, " "))
+	case len(args) > len(usage) && !strings.Contains(c.Command.ArgsUsage, "..."):
+		return base.Usagef("%s: too many arguments: %q", path, strings.Join(args[len(usage):], " "))
+	case slices.Contains(args, ""):
+		return base.Usagef("%s: an argument is empty; check whether a shell variable is unset", path)
+	}
+	return nil
 }
 
 // buildVersion returns the version of the module and the commit that the Go command wrote into the binary. `go install MODULE@VERSION` and a
@@ -169,9 +200,6 @@ func versionCommand() *cli.Command {
 		Name: "version", Usage: "print the version",
 		Flags: []cli.Flag{base.OutputFlag()},
 		Action: func(c *cli.Context) error {
-			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-				return err
-			}
 			build := map[string]string{
 				"version": Version, "commit": Commit, "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,
 			}

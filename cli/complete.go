@@ -356,15 +356,12 @@ func completionCommand() *cli.Command {
 			"  source <(balsa completion bash)\n" +
 			"  balsa completion fish > ~/.config/fish/completions/balsa.fish",
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 1, 1, "a shell (bash, zsh or fish)")
-			if err != nil {
-				return err
-			}
+			args := c.Args().Slice()
 			script, ok := completionScripts[args[0]]
 			if !ok {
 				return base.Usagef("completion is there for bash, zsh and fish, not %q", args[0])
 			}
-			_, err = fmt.Fprint(c.App.Writer, script)
+			_, err := fmt.Fprint(c.App.Writer, script)
 			return err
 		},
 	}

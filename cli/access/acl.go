@@ -205,10 +205,7 @@ func aclAddCommand(name string, allow bool) *cli.Command {
 
 // newRules are those that the arguments and flags describe.
 func newRules(c *cli.Context, allow bool) ([]meta.ACL, error) {
-	args, err := base.Arguments(c, 1, -1, "USER")
-	if err != nil {
-		return nil, err
-	}
+	args := c.Args().Slice()
 	ops, err := aclOperations(args[1:])
 	if err != nil {
 		return nil, err

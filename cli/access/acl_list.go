@@ -29,10 +29,7 @@ func aclListCommand() *cli.Command {
 			"  balsa acl list --topic orders -o json",
 		Flags: base.ClientFlags(append(resourceFlags(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 0, 1, "")
-			if err != nil {
-				return err
-			}
+			args := c.Args().Slice()
 			about, err := aclResources(c)
 			if err != nil {
 				return err
@@ -125,10 +122,7 @@ func aclRemoveCommand() *cli.Command {
 }
 
 func aclRemove(c *cli.Context) error {
-	args, err := base.Arguments(c, 0, -1, "")
-	if err != nil {
-		return err
-	}
+	args := c.Args().Slice()
 	ops, err := aclOperations(args[min(1, len(args)):])
 	if err != nil {
 		return err
@@ -231,10 +225,7 @@ func aclExplainCommand() *cli.Command {
 }
 
 func aclExplain(c *cli.Context) error {
-	args, err := base.Arguments(c, 3, 3, "USER OPERATION RESOURCE")
-	if err != nil {
-		return err
-	}
+	args := c.Args().Slice()
 	ops, err := aclOperations(args[1:2])
 	if err != nil {
 		return err

@@ -82,10 +82,7 @@ func userPasswordCommand() *cli.Command {
 
 // userArguments returns the user's name, and the mechanisms that the flags name.
 func userArguments(c *cli.Context) (name string, chosen []int8, err error) {
-	args, err := base.Arguments(c, 1, 1, "USER")
-	if err != nil {
-		return "", nil, err
-	}
+	args := c.Args().Slice()
 	if err := meta.CheckUserName(args[0]); err != nil {
 		return "", nil, base.Usagef("%v", err)
 	}

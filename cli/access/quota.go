@@ -80,9 +80,6 @@ func quotaListCommand() *cli.Command {
 			"  balsa quota list --client billing -o json",
 		Flags: base.ClientFlags(append(quotaFlags(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
-			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-				return err
-			}
 			entity, err := quotaEntity(c)
 			if err != nil {
 				return err
@@ -116,12 +113,8 @@ func quotaSetCommand() *cli.Command {
 			"  balsa quota set connection_creation_rate=20 --ip 10.0.0.7",
 		Flags: base.ClientFlags(append(quotaFlags(), base.DryRunFlag(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 1, -1, "QUOTA=VALUE")
-			if err != nil {
-				return err
-			}
 			var ops []kadm.AlterClientQuotaOp
-			for _, a := range args {
+			for _, a := range c.Args().Slice() {
 				key, text, ok := strings.Cut(a, "=")
 				if !ok || key == "" {
 					return base.Usagef("quota set wants QUOTA=VALUE, got %q", a)
@@ -146,12 +139,8 @@ func quotaRemoveCommand() *cli.Command {
 			"  balsa quota remove producer_byte_rate --client billing --dry-run",
 		Flags: base.ClientFlags(append(quotaFlags(), base.DryRunFlag(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
-			keys, err := base.Arguments(c, 0, -1, "")
-			if err != nil {
-				return err
-			}
 			var ops []kadm.AlterClientQuotaOp
-			for _, key := range keys {
+			for _, key := range c.Args().Slice() {
 				ops = append(ops, kadm.AlterClientQuotaOp{Key: key, Remove: true})
 			}
 			return changeQuotas(c, ops)

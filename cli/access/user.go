@@ -50,10 +50,7 @@ func userListCommand() *cli.Command {
 		Description: "Examples:\n  balsa user list\n  balsa user list alice -o json",
 		Flags:       base.ClientFlags(localFlag(), dataDirFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			names, err := base.Arguments(c, 0, -1, "")
-			if err != nil {
-				return err
-			}
+			names := c.Args().Slice()
 			return withUsers(c, func(ctx context.Context, adm *kadm.Client) error {
 				users, err := DescribeUsers(ctx, adm, names...)
 				if err != nil {
@@ -98,10 +95,7 @@ func userDeleteCommand() *cli.Command {
 			"Examples:\n  balsa user delete alice\n  balsa user delete alice bob --if-exists",
 		Flags: base.ClientFlags(base.RemovalFlags(&cli.BoolFlag{Name: "if-exists", Usage: "a user who is not there is not an error"}, localFlag(), dataDirFlag())...),
 		Action: func(c *cli.Context) error {
-			names, err := base.Arguments(c, 1, -1, "USER")
-			if err != nil {
-				return err
-			}
+			names := c.Args().Slice()
 			if base.ShouldPrompt(c) {
 				var lines []string
 				for _, name := range names {

@@ -29,7 +29,7 @@ func ConnectAMQP(c *cli.Context, o client.Options) (*client.Client, error) {
 	if err := a.setAMQPCredentials(&o); err != nil {
 		return nil, err
 	}
-	o.VHost, o.Name = c.String("vhost"), "balsa "+commandPath(c)
+	o.VHost, o.Name = c.String("vhost"), "balsa "+CommandPath(c)
 	var last error
 	for _, address := range a.seeds {
 		cl, err := a.dialAMQP(c.Context, address, o)

@@ -15,23 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// Arguments returns the positional arguments, which must be at least minimum and at most maximum (< 0: any number).
-func Arguments(c *cli.Context, minimum, maximum int, what string) ([]string, error) {
-	args := c.Args().Slice()
-	switch {
-	case len(args) < minimum:
-		return nil, Usagef("%s: %s is missing; see balsa %s --help", commandPath(c), what, commandPath(c))
-	case maximum == 0 && len(args) > 0:
-		return nil, Usagef("%s takes no arguments, got %q", commandPath(c), strings.Join(args, " "))
-	case maximum >= 0 && len(args) > maximum:
-		return nil, Usagef("%s: too many arguments: %q", commandPath(c), strings.Join(args[maximum:], " "))
-	case slices.Contains(args, ""):
-		return nil, Usagef("%s: an argument is empty; is a variable of the shell not set?", commandPath(c))
-	}
-	return args, nil
-}
-
-func commandPath(c *cli.Context) string {
+func CommandPath(c *cli.Context) string {
 	return strings.TrimPrefix(c.Command.HelpName, "balsa ")
 }
 

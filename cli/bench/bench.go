@@ -140,9 +140,6 @@ func (r *benchReport) print(c *cli.Context) error {
 
 // benchSetup checks the common flags and makes the topic when asked; the returned function removes it when asked.
 func benchSetup(c *cli.Context) (cleanup func(), err error) {
-	if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-		return nil, err
-	}
 	for _, name := range []string{"clients", "record-size", "batch-bytes"} {
 		if c.Int(name) < 1 && c.Command.Name != "consume" {
 			return nil, base.Usagef("--%s must be at least 1", name)

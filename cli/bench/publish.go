@@ -52,9 +52,6 @@ func benchPublishCommand() *cli.Command {
 
 // queueBench prepares a run: it declares the queues and returns them with the run's context. cleanup deletes them if that was asked for.
 func queueBench(c *cli.Context) (ctx context.Context, queues []string, cleanup func(), err error) {
-	if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-		return nil, nil, nil, err
-	}
 	if c.Int("clients") < 1 {
 		return nil, nil, nil, base.Usagef("--clients must be at least 1")
 	}

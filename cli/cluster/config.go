@@ -37,9 +37,6 @@ func configListCommand() *cli.Command {
 			"  balsa config list --broker 1 -o json",
 		Flags: base.ClientFlags(append(targetFlags(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
-			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-				return err
-			}
 			targets, err := targetsOf(c)
 			if err != nil {
 				return err
@@ -103,10 +100,7 @@ func configDescribeCommand() *cli.Command {
 			"  balsa config describe --broker 1 -o json | jq '.[] | select(.read_only | not)'",
 		Flags: base.ClientFlags(append(targetFlags(), &cli.BoolFlag{Name: "doc", Usage: "explain each setting"}, base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
-			names, err := base.Arguments(c, 0, -1, "")
-			if err != nil {
-				return err
-			}
+			names := c.Args().Slice()
 			targets, err := targetsOf(c)
 			if err != nil {
 				return err

@@ -26,17 +26,13 @@ func configSetCommand() *cli.Command {
 			"  balsa config set consumer.session.timeout.ms=60000 --group billing",
 		Flags: base.ClientFlags(append(targetFlags(), base.DryRunFlag(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 1, -1, "SETTING=VALUE")
-			if err != nil {
-				return err
-			}
 			targets, err := targetsOf(c)
 			if err != nil {
 				return err
 			}
 			ofBrokers := len(targets) == 0 || slices.ContainsFunc(targets, func(t operations.ConfigTarget) bool { return t.Kind == kmsg.ConfigResourceTypeBroker })
 			var changes []operations.SettingChange
-			for _, a := range args {
+			for _, a := range c.Args().Slice() {
 				name, value, ok := strings.Cut(a, "=")
 				if !ok || name == "" {
 					return base.Usagef("config set wants SETTING=VALUE, got %q", a)
@@ -61,16 +57,12 @@ func configUnsetCommand() *cli.Command {
 			"  balsa config unset retention.ms --topic orders --dry-run",
 		Flags: base.ClientFlags(append(targetFlags(), base.DryRunFlag(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
-			names, err := base.Arguments(c, 1, -1, "SETTING")
-			if err != nil {
-				return err
-			}
 			targets, err := targetsOf(c)
 			if err != nil {
 				return err
 			}
 			var changes []operations.SettingChange
-			for _, name := range names {
+			for _, name := range c.Args().Slice() {
 				for _, t := range append(targets, operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeBroker})[:max(len(targets), 1)] {
 					if err := config.Known(scopeOf(t), name); err != nil { // brokers take the removal of what is not there
 						return base.Usagef("config unset: %v", err)

@@ -130,9 +130,6 @@ func connectionListCommand() *cli.Command {
 			"  balsa connection list --of-user billing -o json",
 		Flags: connectionFlags(),
 		Action: func(c *cli.Context) error {
-			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-				return err
-			}
 			return withConnections(c, func(s connections) error {
 				all, err := s.selected(c)
 				return base.ShowWith(c, all, connectionHeader, connectionRows(all), err)
@@ -174,10 +171,8 @@ func connectionCloseCommand() *cli.Command {
 			base.YesFlag(), &cli.BoolFlag{Name: "dry-run", Usage: "show the connections, and close none"},
 		),
 		Action: func(c *cli.Context) error {
-			names, err := base.Arguments(c, 0, -1, "")
+			names := c.Args().Slice()
 			switch {
-			case err != nil:
-				return err
 			case len(names) > 0 && c.Bool("all"):
 				return base.Usagef("connection close: give either addresses or --all")
 			case len(names) == 0 && !c.Bool("all") && !slices.ContainsFunc(connectionFilters, c.IsSet):

@@ -91,9 +91,6 @@ type bundleBroker struct {
 }
 
 func debugBundle(c *cli.Context) error {
-	if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-		return err
-	}
 	timeout := c.Duration("timeout")
 	if timeout <= 0 || timeout > maxBundleTimeout {
 		return base.Usagef("--timeout: between 0 and %v", maxBundleTimeout)

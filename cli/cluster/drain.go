@@ -77,10 +77,7 @@ func clusterDecommissionCommand() *cli.Command {
 
 // brokerAction asks any broker to drain, decommission or take back the broker in the argument. With --wait it returns when that is done.
 func brokerAction(c *cli.Context, method, what string) error {
-	args, err := base.Arguments(c, 1, 1, "BROKER")
-	if err != nil {
-		return err
-	}
+	args := c.Args().Slice()
 	node, err := strconv.ParseInt(args[0], 10, 32)
 	if err != nil || node < 0 {
 		return base.Usagef("%q is not the id of a broker", args[0])

@@ -111,9 +111,6 @@ func featureListCommand() *cli.Command {
 			"  balsa feature list -o json | jq '.[] | select(.newest > .level)'",
 		Flags: base.ClientFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-				return err
-			}
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				features, err := clusterFeatures(ctx, adm)
 				if err != nil {
@@ -144,10 +141,7 @@ func featureUpgradeCommand() *cli.Command {
 }
 
 func featureUpgrade(c *cli.Context) error {
-	args, err := base.Arguments(c, 0, -1, "")
-	if err != nil {
-		return err
-	}
+	args := c.Args().Slice()
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		features, err := clusterFeatures(ctx, adm)
 		if err != nil {

@@ -30,9 +30,6 @@ func HealthCommand() *cli.Command {
 			base.OutputFlag(),
 		}),
 		Action: func(c *cli.Context) error {
-			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-				return err
-			}
 			a, err := base.ConnectorOf(c)
 			if err != nil {
 				return err
@@ -97,13 +94,9 @@ func SegmentCommand() *cli.Command {
 }
 
 func segmentDump(c *cli.Context) error {
-	files, err := base.Arguments(c, 1, -1, "FILE")
-	if err != nil {
-		return err
-	}
 	damaged := 0
 	var failures []error
-	for _, name := range files {
+	for _, name := range c.Args().Slice() {
 		sound, err := segment.Dump(c.App.Writer, vfs.OS(), name, base.JSONOutput(c))
 		switch {
 		case err != nil:

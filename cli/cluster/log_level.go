@@ -68,9 +68,6 @@ func logLevelListCommand() *cli.Command {
 			"  balsa log-level list --broker 1 -o json",
 		Flags: base.ClientFlags(loggerFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-				return err
-			}
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				targets, err := loggerTargets(ctx, c, adm)
 				if err != nil {
@@ -100,12 +97,8 @@ func logLevelSetCommand() *cli.Command {
 			"  balsa log-level set raft=default",
 		Flags: base.ClientFlags(loggerFlag(), base.DryRunFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 1, -1, "LEVEL")
-			if err != nil {
-				return err
-			}
 			var changes []operations.SettingChange
-			for _, a := range args {
+			for _, a := range c.Args().Slice() {
 				logger, level, named := strings.Cut(a, "=")
 				if !named {
 					logger, level = rootLogger, a

@@ -22,7 +22,7 @@ import (
 
 func clusterNodesCommand() *cli.Command {
 	return &cli.Command{
-		Name: "nodes", Usage: "list the brokers: where they are, how they are, what they hold", ArgsUsage: "",
+		Name: "nodes", Usage: "list the brokers: where they are, how they are, what they hold",
 		Description: "Also those that are down, and since when, if the broker that answers has seen it. Sizes are those of the brokers that are up.\n\n" +
 			"Examples:\n" +
 			"  balsa cluster nodes\n" +
@@ -30,9 +30,6 @@ func clusterNodesCommand() *cli.Command {
 			"  balsa cluster nodes -o json | jq '.[] | select(.up | not) | .id'",
 		Flags: base.ClientFlags(watchFlag(), base.HTTPFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-				return err
-			}
 			return showOrWatch(c, func(ctx context.Context) error {
 				nodes, err := readNodes(ctx, c)
 				if err != nil {

@@ -25,7 +25,7 @@ func PartitionCommand() *cli.Command {
 			partitionListCommand(), partitionDescribeCommand(), partitionReassignCommand(), partitionReassignmentsCommand(),
 			partitionElectCommand(), partitionTransferCommand(),
 			{
-				Name: "recover", Usage: "let partitions that lost too many replicas go on from one of them", ArgsUsage: "TOPIC[:PARTITION]",
+				Name: "recover", Usage: "let partitions that lost too many replicas go on from one of them", ArgsUsage: "[TOPIC[:PARTITION]]",
 				Description: "For a partition whose replicas can elect no leader any more and will not come back. Says from which replica's log it\n" +
 					"would go on and what that loses; with --accept-data-loss it is done, and the other replicas start empty. With a topic: for all\n" +
 					"of its partitions that need it; with --all: for those of all topics, internal ones too. One of which no log is left begins\n" +
@@ -45,7 +45,7 @@ func PartitionCommand() *cli.Command {
 				Action: recoverPartition,
 			},
 			{
-				Name: "rebuild", Usage: "fill one replica of a partition anew from the others", ArgsUsage: "TOPIC:PARTITION --node BROKER",
+				Name: "rebuild", Usage: "fill one replica of a partition anew from the others", ArgsUsage: "TOPIC:PARTITION",
 				Description: "For a replica that is not to be trusted though its broker found nothing, or that does not come back by itself (damaged ones\n" +
 					"do). It gets a successor on the same broker, which copies the log and votes when it has it; the old files go then. Nothing\n" +
 					"is lost: it is refused unless a majority of the partition's replicas without this one votes and is in sync.\n\n" +
@@ -65,10 +65,7 @@ func PartitionCommand() *cli.Command {
 
 // partitionPath is the path in the operator's API for the partition named by the argument.
 func partitionPath(c *cli.Context, what string) (string, error) {
-	args, err := base.Arguments(c, 1, 1, "TOPIC:PARTITION")
-	if err != nil {
-		return "", err
-	}
+	args := c.Args().Slice()
 	i := strings.LastIndexByte(args[0], ':')
 	part, perr := strconv.ParseInt(args[0][i+1:], 10, 32)
 	if i <= 0 || perr != nil || part < 0 {
@@ -122,7 +119,10 @@ func rebuildReplica(c *cli.Context) error {
 }
 
 func recoverPartition(c *cli.Context) error {
-	if c.Bool("all") || c.Args().Len() == 1 && !strings.Contains(c.Args().First(), ":") {
+	if c.Bool("all") == c.Args().Present() {
+		return base.Usagef("partition recover: give TOPIC, TOPIC:PARTITION or --all")
+	}
+	if c.Bool("all") || !strings.Contains(c.Args().First(), ":") {
 		return recoverPartitions(c)
 	}
 	at, err := partitionPath(c, "recovery")
@@ -153,14 +153,7 @@ func callRecovery(c *cli.Context, path string, out any) error {
 
 // recoverPartitions is recoverPartition for a topic, or for all of them.
 func recoverPartitions(c *cli.Context) error {
-	most := 1
-	if c.Bool("all") {
-		most = 0
-	}
-	topic, err := base.Arguments(c, most, most, "TOPIC")
-	if err != nil {
-		return err
-	}
+	topic := c.Args().Slice()
 	if c.Int("node") >= 0 {
 		return base.Usagef("--node is for one partition: TOPIC:PARTITION")
 	}
@@ -175,7 +168,7 @@ func recoverPartitions(c *cli.Context) error {
 	if err := callRecovery(c, at, &plans); err != nil {
 		return err
 	}
-	err = base.ShowText(c, plans, func(io.Writer) error { return printPlans(c, plans) })
+	err := base.ShowText(c, plans, func(io.Writer) error { return printPlans(c, plans) })
 	refused := 0
 	for _, p := range plans {
 		if p.Refused != "" {

@@ -131,10 +131,7 @@ func partitionTransferCommand() *cli.Command {
 			"  balsa partition transfer-leader orders:3 --to 2",
 		Flags: base.ClientFlags(&cli.IntFlag{Name: "to", Value: -1, Required: true, Usage: "the `BROKER` that is to lead"}, base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 1, 1, "TOPIC:PARTITION")
-			if err != nil {
-				return err
-			}
+			args := c.Args().Slice()
 			topic, part, err := operations.TopicPartition(args[0])
 			if err != nil {
 				return err

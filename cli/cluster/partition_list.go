@@ -54,13 +54,9 @@ func partitionDescribeCommand() *cli.Command {
 			"  balsa partition describe orders:3",
 		Flags: base.ClientFlags(damagedFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 1, -1, "TOPIC:PARTITION")
-			if err != nil {
-				return err
-			}
 			var topics []string
 			wanted := map[string]bool{}
-			for _, a := range args {
+			for _, a := range c.Args().Slice() {
 				topic, part, err := operations.TopicPartition(a)
 				if err != nil {
 					return err

@@ -29,7 +29,7 @@ func planFlags(own ...cli.Flag) []cli.Flag {
 
 func clusterPlanCommand() *cli.Command {
 	return &cli.Command{
-		Name: "plan", Usage: "show what would have to move so that the cluster is even", ArgsUsage: "",
+		Name: "plan", Usage: "show what would have to move so that the cluster is even",
 		Description: "The fewest moves after which every broker has as many replicas and leaders as the others, no two replicas of a partition share " +
 			"a rack that need not, bytes are even, and so is each topic with a hundredth of all bytes or more. With --topic, only that topic is made even. " +
 			"Brokers that are down or drained are left alone. Nothing is changed: balsa cluster rebalance does it, or balsa partition reassign with the file. " +
@@ -71,9 +71,6 @@ func clusterPlanCommand() *cli.Command {
 }
 
 func readPlanOptions(c *cli.Context) (o operations.PlanOptions, err error) {
-	if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-		return o, err
-	}
 	o.Topics = c.StringSlice("topic")
 	if o.Exclude, err = operations.NodeIDs("--exclude", strings.Join(c.StringSlice("exclude"), ",")); err != nil {
 		return o, err
@@ -160,7 +157,7 @@ func changeText(before, after string) string {
 
 func clusterRebalanceCommand() *cli.Command {
 	return &cli.Command{
-		Name: "rebalance", Usage: "move replicas and leaders until the cluster is even", ArgsUsage: "",
+		Name: "rebalance", Usage: "move replicas and leaders until the cluster is even",
 		Description: "Shows the plan (see balsa cluster plan), asks, and carries it out as reassignments, a few partitions at a time. Clients go on\n" +
 			"meanwhile. It may be interrupted at any time: what is under way goes on, and the next run plans anew. It returns when\n" +
 			"the last move has begun; with --wait when all are done and the preferred replicas lead.\n\n" +

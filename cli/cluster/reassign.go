@@ -22,7 +22,7 @@ import (
 
 func partitionReassignCommand() *cli.Command {
 	return &cli.Command{
-		Name: "reassign", Usage: "move partitions to other brokers", ArgsUsage: "TOPIC[:PARTITION]...",
+		Name: "reassign", Usage: "move partitions to other brokers", ArgsUsage: "[TOPIC[:PARTITION]...]",
 		Description: "Every new replica copies the log first and votes when it has caught up; only then are old ones taken out, one at a time.\n" +
 			"Clients go on meanwhile. It survives crashes of brokers, and can be cancelled (--cancel) until it is done. A whole topic's\n" +
 			"partitions get the same brokers, each beginning with another one, so that the leaders are spread.\n\n" +
@@ -181,16 +181,13 @@ func printPlanOfMoves(c *cli.Context, plan []operations.Move) error {
 
 func partitionReassignmentsCommand() *cli.Command {
 	return &cli.Command{
-		Name: "reassignments", Usage: "show the reassignments under way", ArgsUsage: "",
+		Name: "reassignments", Usage: "show the reassignments under way",
 		Description: "Examples:\n" +
 			"  balsa partition reassignments\n" +
 			"  balsa partition reassignments --watch              until none is left, with rates and the time that is left\n" +
 			"  balsa partition reassignments --watch -o json      a line of JSON each second",
 		Flags: base.ClientFlags(&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "show it again every second until all are done"}, base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-				return err
-			}
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				if c.Bool("watch") {
 					return watchReassignments(c, adm, nil)

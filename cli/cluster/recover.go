@@ -39,9 +39,6 @@ func clusterRecoverCommand() *cli.Command {
 }
 
 func recoverCluster(c *cli.Context) error {
-	if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-		return err
-	}
 	dir := c.String("data-dir")
 	if dir == "" {
 		return base.Usagef("--data-dir FOLDER is missing: from which broker's data is the cluster to go on?")

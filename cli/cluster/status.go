@@ -49,9 +49,6 @@ func clusterStatusCommand() *cli.Command {
 			base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
-			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-				return err
-			}
 			switch {
 			case c.Bool("watch") && c.Bool("check"):
 				return base.Usagef("--check looks once, --watch goes on")

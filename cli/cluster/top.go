@@ -43,9 +43,6 @@ func TopCommand() *cli.Command {
 			base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
-			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-				return err
-			}
 			if order := c.String("sort"); !slices.Contains([]string{byIn, byOut, byRecords, byName}, order) {
 				return base.Usagef("--sort is in, out, records or name, not %q", order)
 			}

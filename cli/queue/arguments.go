@@ -69,18 +69,14 @@ func argumentsText(arguments map[string]any) string {
 }
 
 // eachNamed does something for each argument of the command, and prints what was done.
-func eachNamed(c *cli.Context, what string, do func(name string) (done string, err error)) error {
-	names, err := base.Arguments(c, 1, -1, what)
-	if err != nil {
-		return err
-	}
+func eachNamed(c *cli.Context, do func(name string) (done string, err error)) error {
 	type result struct {
 		Name   string `json:"name"`
 		Status string `json:"status"`
 	}
 	results := []result{}
 	var failures []error
-	for _, name := range names {
+	for _, name := range c.Args().Slice() {
 		done, err := do(name)
 		if err != nil {
 			failures = append(failures, err)

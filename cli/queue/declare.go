@@ -56,7 +56,7 @@ func queueDeclareCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return eachNamed(c, "QUEUE", func(name string) (string, error) {
+			return eachNamed(c, func(name string) (string, error) {
 				body := map[string]any{"durable": !c.Bool("transient"), "auto_delete": c.Bool("auto-delete"), "arguments": arguments}
 				return declareStatus(base.Manage(c, http.MethodPut, operations.APIPath("queues", c.String("vhost"), name), body, nil))
 			})
@@ -111,10 +111,7 @@ func queuePeekCommand() *cli.Command {
 			messageFormatFlag(), base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 1, 1, "QUEUE")
-			if err != nil {
-				return err
-			}
+			args := c.Args().Slice()
 			if n := c.Int("count"); n < 1 || n > 1000 {
 				return base.Usagef("--count is a number from 1 to 1000")
 			}
@@ -154,10 +151,7 @@ func queueCancelCommand() *cli.Command {
 			base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 1, 2, "QUEUE")
-			if err != nil {
-				return err
-			}
+			args := c.Args().Slice()
 			id := c.String("message-id")
 			query := url.Values{}
 			switch {
@@ -208,10 +202,7 @@ func decisionCommand(decision, usage string) *cli.Command {
 			"  balsa queue " + decision + " checkout order-7",
 		Flags: base.ClientFlags(base.VHostFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 2, -1, "QUEUE and ID")
-			if err != nil {
-				return err
-			}
+			args := c.Args().Slice()
 			if err := publishDecisions(c, args[0], args[1:], decision); err != nil {
 				return base.AMQPError(err)
 			}

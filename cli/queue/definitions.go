@@ -42,9 +42,6 @@ func definitionsExportCommand() *cli.Command {
 			"Examples:\n  balsa definitions export > definitions.json\n  balsa definitions export --vhost app",
 		Flags: base.OperatorFlags(&cli.StringFlag{Name: "vhost", Aliases: []string{"V"}, DefaultText: "all", Usage: "only this virtual host `VHOST`"}),
 		Action: func(c *cli.Context) error {
-			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-				return err
-			}
 			var all json.RawMessage
 			if _, err := base.Manage(c, http.MethodGet, definitionsPath(c.String("vhost")), nil, &all); err != nil {
 				return base.ReplaceNotFound(err, "there is no virtual host "+c.String("vhost")+"; balsa vhost list shows those that exist")
@@ -67,11 +64,7 @@ func definitionsImportCommand() *cli.Command {
 			DefaultText: "the one that the file was exported from, or /",
 		}, base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 1, 1, "FILE")
-			if err != nil {
-				return err
-			}
-			parts, err := readDefinitions(c, args[0])
+			parts, err := readDefinitions(c, c.Args().First())
 			if err != nil {
 				return err
 			}

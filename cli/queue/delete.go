@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -117,10 +116,7 @@ type removed struct {
 func (r removed) line() string { return r.Name + ": " + r.Status + r.Text() }
 
 func (r removal) run(c *cli.Context) error {
-	names, err := base.Arguments(c, 1, -1, strings.TrimSuffix(c.Command.ArgsUsage, "..."))
-	if err != nil {
-		return err
-	}
+	names := c.Args().Slice()
 	if base.ShouldPrompt(c) || (r.alwaysConfirm && !c.Bool("yes") && !c.Bool("dry-run")) {
 		if ok, err := r.confirm(c, names); !ok {
 			return err

@@ -30,10 +30,7 @@ func exchangeListCommand() *cli.Command {
 		Description: "Examples:\n  balsa exchange list\n  balsa exchange list orders      its bindings",
 		Flags:       managementFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 0, 1, "")
-			if err != nil {
-				return err
-			}
+			args := c.Args().Slice()
 			if len(args) == 1 {
 				return listBindings(c, args[0])
 			}
@@ -90,7 +87,7 @@ func exchangeDeclareCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return eachNamed(c, "EXCHANGE", func(name string) (string, error) {
+			return eachNamed(c, func(name string) (string, error) {
 				return declareStatus(base.Manage(c, http.MethodPut, operations.APIPath("exchanges", c.String("vhost"), name), map[string]any{
 					"type": c.String("type"), "durable": true, "auto_delete": c.Bool("auto-delete"), "internal": c.Bool("internal"), "arguments": arguments,
 				}, nil))
@@ -169,10 +166,7 @@ func exchangeBindCommand() *cli.Command {
 			"  balsa exchange bind orders audit --to-exchange --key '#'",
 		Flags: bindFlags(),
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 2, 2, "EXCHANGE or QUEUE")
-			if err != nil {
-				return err
-			}
+			args := c.Args().Slice()
 			arguments, err := amqpArguments(c)
 			if err != nil {
 				return err
@@ -193,10 +187,7 @@ func exchangeUnbindCommand() *cli.Command {
 			"Examples:\n  balsa exchange unbind orders eu-orders --key 'eu.#'",
 		Flags: bindFlags(),
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 2, 2, "EXCHANGE or QUEUE")
-			if err != nil {
-				return err
-			}
+			args := c.Args().Slice()
 			wanted, err := amqpArguments(c)
 			if err != nil {
 				return err

@@ -100,10 +100,7 @@ func searchQuery(c *cli.Context) (url.Values, error) {
 
 // searchQueue asks until it has all messages or enough, and prints them. A request returns up to atOnce.
 func searchQueue(c *cli.Context, route string, atOnce int, text func(io.Writer, []foundRow) error) error {
-	args, err := base.Arguments(c, 1, 1, "QUEUE")
-	if err != nil {
-		return err
-	}
+	args := c.Args().Slice()
 	query, err := searchQuery(c)
 	if err != nil {
 		return err

@@ -52,10 +52,7 @@ func messageFormatFlag() cli.Flag {
 }
 
 func get(c *cli.Context) error {
-	args, err := base.Arguments(c, 1, 1, "QUEUE")
-	if err != nil {
-		return err
-	}
+	args := c.Args().Slice()
 	if c.Int("count") < 1 {
 		return base.Usagef("--count must be at least 1")
 	}

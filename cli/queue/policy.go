@@ -46,9 +46,6 @@ func policyListCommand() *cli.Command {
 			"Examples:\n  balsa policy list\n  balsa policy list --vhost shop -o json",
 		Flags: managementFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-				return err
-			}
 			type listed struct {
 				policyRow
 				Queues []string `json:"queues"`
@@ -112,10 +109,7 @@ func policySetCommand() *cli.Command {
 }
 
 func policySet(c *cli.Context) error {
-	args, err := base.Arguments(c, 2, -1, "POLICY or ARGUMENT=VALUE")
-	if err != nil {
-		return err
-	}
+	args := c.Args().Slice()
 	if !c.IsSet("pattern") {
 		return base.Usagef("policy set: --pattern is missing; --pattern '.*' matches all names")
 	}
@@ -123,6 +117,7 @@ func policySet(c *cli.Context) error {
 	if p.Priority < math.MinInt32 || p.Priority > math.MaxInt32 {
 		return base.Usagef("policy set: --priority must fit into 32 bits")
 	}
+	var err error
 	if p.Definition, err = policyDefinition(args[1:]); err != nil {
 		return err
 	}

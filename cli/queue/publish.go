@@ -56,11 +56,9 @@ func PublishCommand() *cli.Command {
 
 // publishTarget reads where messages go: to an exchange with a routing key, or to a queue.
 func publishTarget(c *cli.Context) (exchange, key string, err error) {
-	args, err := base.Arguments(c, 0, 1, "")
+	args := c.Args().Slice()
 	queue := c.String("queue")
 	switch {
-	case err != nil:
-		return "", "", err
 	case queue == "" && len(args) == 0:
 		return "", "", base.Usagef("publish: name an EXCHANGE, or a queue with --queue")
 	case queue != "" && len(args) > 0:

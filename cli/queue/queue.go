@@ -39,9 +39,6 @@ func queueListCommand() *cli.Command {
 			"  balsa queue list -o json | jq '.[] | select(.messages_ready > 1000) | .name'",
 		Flags: managementFlags(&cli.BoolFlag{Name: "streams", Usage: "also streams and topics"}, base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-				return err
-			}
 			var all []base.QueueRow
 			if _, err := base.Manage(c, http.MethodGet, operations.APIPath("queues", c.String("vhost")), nil, &all); err != nil {
 				return base.ReplaceNotFound(err, fmt.Sprintf("there is no virtual host %s; balsa vhost list shows those that exist", c.String("vhost")))
@@ -75,16 +72,12 @@ func queueDescribeCommand() *cli.Command {
 		Description: "Examples:\n  balsa queue describe orders\n  balsa queue describe orders -o json",
 		Flags:       managementFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			names, err := base.Arguments(c, 1, -1, "QUEUE")
-			if err != nil {
-				return err
-			}
 			type description struct {
 				base.QueueRow
 				Bindings []bindingRow `json:"bindings"`
 			}
 			var all []description
-			for _, name := range names {
+			for _, name := range c.Args().Slice() {
 				d := description{}
 				if _, err := base.Manage(c, http.MethodGet, operations.APIPath("queues", c.String("vhost"), name), nil, &d.QueueRow); err != nil {
 					return base.ReplaceNotFound(err, base.NoQueue(c, name))

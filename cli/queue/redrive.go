@@ -45,10 +45,7 @@ func whereFlag() cli.Flag {
 }
 
 func redrive(c *cli.Context) error {
-	args, err := base.Arguments(c, 1, 1, "QUEUE")
-	if err != nil {
-		return err
-	}
+	args := c.Args().Slice()
 	if c.IsSet("count") && c.Int64("count") < 1 {
 		return base.Usagef("--count must be at least 1")
 	}
@@ -62,7 +59,7 @@ func redrive(c *cli.Context) error {
 		request["message_ids"] = c.StringSlice("message-id")
 	}
 	all := queue.Redriven{}
-	err = base.WithOperator(c, func(o base.Operator) (err error) {
+	err := base.WithOperator(c, func(o base.Operator) (err error) {
 		all, err = operations.Redrive(c.Int64("count"), request, func(moved int64, answer *queue.Redriven) error {
 			if request["cursor"] != nil {
 				fmt.Fprintf(c.App.ErrWriter, "%s so far\n", words.Plural(int(moved), "message"))

@@ -24,9 +24,6 @@ func vhostListCommand() *cli.Command {
 		Description: "Examples:\n  balsa vhost list",
 		Flags:       base.OperatorFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-				return err
-			}
 			var all []struct {
 				Name  string `json:"name"`
 				Ready int64  `json:"messages_ready"`
@@ -50,7 +47,7 @@ func vhostCreateCommand() *cli.Command {
 		Description: "Clients name it behind the address: amqp://host/app.\n\nExamples:\n  balsa vhost create app",
 		Flags:       base.OperatorFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			return eachNamed(c, "VHOST", func(name string) (string, error) {
+			return eachNamed(c, func(name string) (string, error) {
 				done, err := declareStatus(base.Manage(c, http.MethodPut, operations.APIPath("vhosts", name), nil, nil))
 				if done == "declared" {
 					done = "created"

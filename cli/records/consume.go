@@ -97,10 +97,7 @@ func consumeFlags(c *cli.Context) (r recordio.ReadRange, err error) {
 }
 
 func consume(c *cli.Context) error {
-	args, err := base.Arguments(c, 1, -1, "TOPIC")
-	if err != nil {
-		return err
-	}
+	args := c.Args().Slice()
 	wanted, err := consumeFlags(c)
 	if err != nil {
 		return err

@@ -45,9 +45,6 @@ func groupListCommand() *cli.Command {
 			base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
-			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-				return err
-			}
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				if c.IsSet("topic") {
 					return listGroupsOfTopic(ctx, c, adm)
@@ -88,10 +85,7 @@ func groupDescribeCommand() *cli.Command {
 			"  balsa group describe billing -o json | jq '.[0].members[].client'",
 		Flags: base.ClientFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			names, err := base.Arguments(c, 1, -1, "GROUP")
-			if err != nil {
-				return err
-			}
+			names := c.Args().Slice()
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				found, errs := operations.DescribeGroups(ctx, adm, names...)
 				maps.Copy(errs, operations.LagsOf(ctx, adm, found))
@@ -145,10 +139,7 @@ func groupRemoveMemberCommand() *cli.Command {
 }
 
 func groupRemoveMember(c *cli.Context) error {
-	args, err := base.Arguments(c, 2, -1, "GROUP MEMBER")
-	if err != nil {
-		return err
-	}
+	args := c.Args().Slice()
 	group, names := args[0], args[1:]
 	type row struct {
 		Member     string             `json:"member"`

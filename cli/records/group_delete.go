@@ -28,10 +28,7 @@ func groupDeleteCommand() *cli.Command {
 }
 
 func groupDelete(c *cli.Context) error {
-	names, err := base.Arguments(c, 1, -1, "GROUP")
-	if err != nil {
-		return err
-	}
+	names := c.Args().Slice()
 	var plan []groupStatus
 	var refusals error
 	if err := base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
@@ -130,10 +127,7 @@ func groupDeleteOffsetsCommand() *cli.Command {
 			base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 1, 1, "GROUP")
-			if err != nil {
-				return err
-			}
+			args := c.Args().Slice()
 			wanted, err := selectedPartitions(c)
 			if err != nil {
 				return err

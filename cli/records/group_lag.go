@@ -69,10 +69,7 @@ type lagReport struct {
 }
 
 func groupLagAction(c *cli.Context) error {
-	groups, err := base.Arguments(c, 0, -1, "GROUP")
-	if err != nil {
-		return err
-	}
+	groups := c.Args().Slice()
 	if c.Duration("interval") <= 0 {
 		return base.Usagef("--interval must be more than 0")
 	}

@@ -51,11 +51,7 @@ func groupResetCommand() *cli.Command {
 var resetTargets = []string{"to-start", "to-end", "to-offset", "to-time", "shift", "to-group", "to-file"}
 
 func groupReset(c *cli.Context) error {
-	args, err := base.Arguments(c, 1, 1, "GROUP")
-	if err != nil {
-		return err
-	}
-	group := args[0]
+	group := c.Args().First()
 	target, err := readResetTarget(c, group)
 	if err != nil {
 		return err
@@ -195,10 +191,7 @@ func groupExportCommand() *cli.Command {
 }
 
 func groupExport(c *cli.Context) error {
-	groups, err := base.Arguments(c, 1, -1, "GROUP")
-	if err != nil {
-		return err
-	}
+	groups := c.Args().Slice()
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		committed, failed := operations.CommittedByGroup(ctx, adm, groups...)
 		rows, failures := []fileOffset{}, []error(nil)

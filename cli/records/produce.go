@@ -53,10 +53,7 @@ func ProduceCommand() *cli.Command {
 }
 
 func produce(c *cli.Context) error {
-	args, err := base.Arguments(c, 1, 1, "TOPIC")
-	if err != nil {
-		return err
-	}
+	args := c.Args().Slice()
 	opts, err := recordio.ProducerOptions(c.String("compression"), c.String("acks"))
 	if err != nil {
 		return err

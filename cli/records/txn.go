@@ -37,9 +37,6 @@ func txnListCommand() *cli.Command {
 			base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
-			if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-				return err
-			}
 			return base.WithKadm(c, func(ctx context.Context, adm *kadm.Client) error {
 				listed, err := adm.ListTransactions(ctx, nil, c.StringSlice("state"))
 				type row struct {
@@ -79,10 +76,7 @@ func txnDescribeCommand() *cli.Command {
 			"  balsa txn describe billing-1 -o json | jq '.[0].partitions'",
 		Flags: base.ClientFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			ids, err := base.Arguments(c, 1, -1, "TRANSACTIONAL-ID")
-			if err != nil {
-				return err
-			}
+			ids := c.Args().Slice()
 			return base.WithKadm(c, func(ctx context.Context, adm *kadm.Client) error {
 				described, err := adm.DescribeTransactions(ctx, ids...)
 				if err != nil && len(described) == 0 {
@@ -158,10 +152,7 @@ func txnAbortCommand() *cli.Command {
 }
 
 func txnAbort(c *cli.Context) error {
-	args, err := base.Arguments(c, 0, 1, "TRANSACTIONAL-ID")
-	if err != nil {
-		return err
-	}
+	args := c.Args().Slice()
 	byID := len(args) == 1
 	inPartition := c.IsSet("partition") || c.IsSet("producer")
 	if byID == inPartition || (!byID && (!c.IsSet("partition") || c.Int64("producer") < 0)) {
@@ -173,7 +164,7 @@ func txnAbort(c *cli.Context) error {
 		Producer  int64  `json:"producer_id"`
 		Status    string `json:"status"`
 	}{Status: "aborted"}
-	err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+	err := base.WithAdmin(c, func(ctx context.Context, adm operations.Client) (err error) {
 		if byID {
 			result.ID = args[0]
 			result.Producer, result.Status, err = abortByID(ctx, adm, args[0])

@@ -59,11 +59,7 @@ func certCreateCommand() *cli.Command {
 			&cli.BoolFlag{Name: "force", Usage: "replace files that exist; the authority stays"},
 		},
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 1, 1, "DIR")
-			if err != nil {
-				return err
-			}
-			return createCertificates(c, args[0])
+			return createCertificates(c, c.Args().First())
 		},
 	}
 }

@@ -39,11 +39,7 @@ func certShowCommand() *cli.Command {
 			base.OutputFlag(),
 		},
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 1, 1, "FILE or HOST:PORT")
-			if err != nil {
-				return err
-			}
-			return showCertificates(c, args[0])
+			return showCertificates(c, c.Args().First())
 		},
 	}
 }

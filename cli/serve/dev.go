@@ -51,9 +51,6 @@ func DevCommand() *cli.Command {
 }
 
 func dev(c *cli.Context) error {
-	if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-		return err
-	}
 	n := c.Int("nodes")
 	if n < 1 || n > maxDevNodes {
 		return base.Usagef("--nodes is 1 to %d, not %d", maxDevNodes, n)

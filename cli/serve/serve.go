@@ -78,9 +78,6 @@ func serverOptions(b *config.Broker) server.Options {
 }
 
 func serve(c *cli.Context) error {
-	if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-		return err
-	}
 	if err := checkPlatform(runtime.GOOS); err != nil {
 		return err
 	}

@@ -141,9 +141,6 @@ func ConfigCommands() []*cli.Command {
 				"  balsa config check --set num.partitions=3 --kafka-listen 0.0.0.0:9092 --kafka-advertise broker-1:9092",
 			Flags: serveFlags(),
 			Action: func(c *cli.Context) error {
-				if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-					return err
-				}
 				s, err := loadServe(c)
 				if err != nil {
 					return err
@@ -184,9 +181,6 @@ func ConfigCommands() []*cli.Command {
 }
 
 func configShow(c *cli.Context) error {
-	if _, err := base.Arguments(c, 0, 0, ""); err != nil {
-		return err
-	}
 	b, err := loadSettings(c)
 	if err != nil {
 		return err

@@ -58,10 +58,7 @@ func queueText(q *operations.TopicQueue) string {
 }
 
 func topicDelete(c *cli.Context) error {
-	args, err := base.Arguments(c, 1, -1, "TOPIC")
-	if err != nil {
-		return err
-	}
+	args := c.Args().Slice()
 	names, err := base.NewTopicSelector(args, c.Bool("regex"))
 	if err != nil {
 		return err

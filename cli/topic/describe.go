@@ -31,10 +31,7 @@ func topicDescribeCommand() *cli.Command {
 			base.RegexFlag(), base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
-			args, err := base.Arguments(c, 1, -1, "TOPIC")
-			if err != nil {
-				return err
-			}
+			args := c.Args().Slice()
 			names, err := base.NewTopicSelector(args, c.Bool("regex"))
 			if err != nil {
 				return err

@@ -43,10 +43,7 @@ type listedTopic struct {
 }
 
 func topicList(c *cli.Context) error {
-	args, err := base.Arguments(c, 0, -1, "")
-	if err != nil {
-		return err
-	}
+	args := c.Args().Slice()
 	names, err := base.NewTopicSelector(args, c.Bool("regex"))
 	if err != nil {
 		return err

@@ -46,10 +46,7 @@ func topicCreateCommand() *cli.Command {
 }
 
 func topicCreate(c *cli.Context) error {
-	topics, err := base.Arguments(c, 1, -1, "TOPIC")
-	if err != nil {
-		return err
-	}
+	topics := c.Args().Slice()
 	pairs, err := base.TopicSettings(c)
 	if err != nil {
 		return err
@@ -173,10 +170,7 @@ func topicAlterCommand() *cli.Command {
 }
 
 func topicAlter(c *cli.Context) error {
-	topics, err := base.Arguments(c, 1, -1, "TOPIC")
-	if err != nil {
-		return err
-	}
+	topics := c.Args().Slice()
 	pairs, err := base.TopicSettings(c)
 	if err != nil {
 		return err

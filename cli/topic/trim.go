@@ -76,10 +76,7 @@ type trimmed struct {
 }
 
 func topicTrim(c *cli.Context, before recordio.Position) error {
-	args, err := base.Arguments(c, 1, -1, "TOPIC")
-	if err != nil {
-		return err
-	}
+	args := c.Args().Slice()
 	names, err := base.NewTopicSelector(args, c.Bool("regex"))
 	if err != nil {
 		return err
