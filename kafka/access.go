@@ -1,12 +1,13 @@
 package kafka
 
-// Rights of Kafka's requests
+// Authorization of Kafka requests
 //
-// Every API has a row in the table accessOf (access_table.go): the rules that a request must pass before its handler sees it. A rule refuses the
-// request as a whole, or takes out of it what the client may not name, and completes the answer. So handlers know nothing of rights. Some do
-// look for themselves: Produce, Fetch, ShareFetch and ShareAcknowledge, which have no row of that kind, and what lists topics in pages.
+// Every API has a row in accessOf (access_table.go) with the rules that a request must pass before its handler runs. A
+// rule either rejects the whole request, or removes the unauthorized entries and adds their errors to the response
+// afterwards. Most handlers therefore contain no authorization code. The exceptions are Produce, Fetch, ShareFetch,
+// ShareAcknowledge and paginated topic listings.
 //
-// Requests of other brokers and of super users are not checked, and nothing is while there is no authorizer.
+// Nothing is checked for other brokers, for super users, or if no authorizer is configured.
 
 import (
 	"reflect"
@@ -19,24 +20,24 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// rule is one of the checks of an API.
+// accessRule is one authorization check of an API.
 type rule struct {
-	needs string // the right, for the manual
+	needs string // the required permission, as the manual states it
 	check func(q *inquiry)
 }
 
-// inquiry is a request while its rights are checked.
+// accessCheck holds the state of a request during authorization.
 type inquiry struct {
 	s   *Server
 	r   *requestContext
 	req kmsg.Request
-	// done says that nothing is left for the handler. The answer is refusal, or an empty one, completed by after.
+	// done means that the handler is skipped. The response is then refusal, or else an empty one, as edited by after.
 	done    bool
 	refusal kmsg.Response
 	after   []func(kmsg.Response)
 }
 
-// carryOut answers a request with what the client may do and see, and writes the audit lines of its changes.
+// dispatch authorizes and handles a request, and writes audit log entries for its changes.
 func (s *Server) carryOut(h *apiHandler, r *requestContext, req kmsg.Request) (kmsg.Response, error) {
 	resp, err := s.authorized(h, r, req)
 	if err == nil && resp != nil {
@@ -71,29 +72,30 @@ func (s *Server) authorized(h *apiHandler, r *requestContext, req kmsg.Request) 
 	return resp, nil
 }
 
-// may says whether the client has a right. If not, the refusal is logged.
+// may reports whether the client has a permission, and logs a denial.
 func (q *inquiry) may(op kmsg.ACLOperation, t kmsg.ACLResourceType, name string) bool {
 	return q.s.guard.Check(q.r.identity, kmsg.NameForKey(q.req.Key()), op, t, name)
 }
 
-// mayAny is may for what any of several rights allows.
+// mayAny is like may, but any one of the permissions is enough.
 func (q *inquiry) mayAny(rights ...auth.Right) bool {
 	return q.s.guard.CheckAny(q.r.identity, kmsg.NameForKey(q.req.Key()), rights...)
 }
 
-// sees is may for lists, which leave out what the client may not see. Nothing is logged.
+// canDescribe reports whether a listing may include a resource. It logs nothing.
 func (q *inquiry) sees(t kmsg.ACLResourceType, name string) bool {
 	return q.s.guard.Allows(q.r.identity, kmsg.ACLOperationDescribe, t, name)
 }
 
-// refuse answers the whole request with an error.
+// refuse rejects the whole request with an error code.
 func (q *inquiry) refuse(code int16) {
 	q.s.m.failed(code)
 	q.done, q.after, q.refusal = true, nil, refusalOf(q.req, code)
 }
 
-// each takes the entries out of a list of the request that the client may not name, as code says (0: it may). The answer has them in the list
-// into, with their code. The handler is not called for an empty list, which may mean "all".
+// filterList removes the entries for which code returns an error from the request's field named list, and arranges for
+// the response's field named into to report them. If no entry remains, the handler is skipped, because an empty list
+// may mean "all".
 func (q *inquiry) each(list, into string, code func(entry reflect.Value) int16) {
 	all := reflect.ValueOf(q.req).Elem().FieldByName(list)
 	kept, refused := q.split(all, code)
@@ -138,8 +140,8 @@ func (q *inquiry) topicName(entry reflect.Value) (name string, known bool) {
 	return entry.FieldByName("Topic").String(), true
 }
 
-// refusalOf is the answer to a request that is refused as a whole: the code stands wherever the answer has room for one, and the answer repeats
-// what the request names.
+// errorResponse builds the response to a rejected request. It echoes the resources that the request names, and sets
+// code in every error field.
 func refusalOf(req kmsg.Request, code int16) kmsg.Response {
 	resp := req.ResponseKind()
 	from, to := reflect.ValueOf(req).Elem(), reflect.ValueOf(resp).Elem()
@@ -154,14 +156,15 @@ func refusalOf(req kmsg.Request, code int16) kmsg.Response {
 	return resp
 }
 
-// repeated are the lists of answers that repeat lists of requests, by the names that kmsg gives them.
+// echoedLists maps a list field of a kmsg response to the request fields whose entries it echoes.
 var repeated = map[string][]string{
 	"Topics": {"Topics"}, "Partitions": {"Partitions"}, "Members": {"Members"}, "Groups": {"Groups"}, "Resources": {"Resources"}, "Markers": {"Markers"},
 	"Transactions": {"Transactions"}, "Entries": {"Entries"}, "Entity": {"Entity"}, "Coordinators": {"CoordinatorKeys"},
 	"Results": {"Creations", "Filters", "Users", "Deletions", "Upsertions"},
 }
 
-// identifying are the fields by which a client finds the entry of an answer. Others of the same name mean something else in an answer.
+// identifying lists the fields that identify a response entry to the client. Other fields are not echoed, because the
+// same name can mean something else in a response.
 var identifying = []string{"Topic", "TopicID", "Partition", "Group", "GroupID", "MemberID", "InstanceID", "ProducerID", "ResourceType", "ResourceName", "TransactionalID", "Type", "Name"}
 
 func repeatAll(from, to reflect.Value, code int16) {
@@ -175,7 +178,7 @@ func repeatAll(from, to reflect.Value, code int16) {
 	repeat(entries, to)
 }
 
-// repeat appends refused entries of a request to a list of the answer.
+// echoEntries appends rejected request entries to a list in the response.
 func repeat(refused []refusedEntry, to reflect.Value) {
 	for _, r := range refused {
 		entry := reflect.New(to.Type().Elem())
@@ -198,13 +201,13 @@ func repeatFields(r refusedEntry, to reflect.Value) {
 	for _, name := range identifying {
 		from, field := r.entry.FieldByName(name), to.FieldByName(name)
 		if name == "Name" && !field.IsValid() {
-			field = to.FieldByName("User") // of SCRAM credentials
+			field = to.FieldByName("User") // SCRAM credentials
 		}
 		switch {
 		case !from.IsValid() || !field.IsValid():
 		case from.Type() == field.Type():
 			field.Set(from)
-		case from.Kind() == reflect.String && field.Type() == reflect.TypeFor[*string](): // nullable only in the answer
+		case from.Kind() == reflect.String && field.Type() == reflect.TypeFor[*string](): // nullable only in the response
 			field.Set(reflect.ValueOf(new(from.String())))
 		case from.Type() == reflect.TypeFor[*string]() && field.Kind() == reflect.String && !from.IsNil():
 			field.SetString(from.Elem().String())
@@ -217,7 +220,7 @@ func repeatFields(r refusedEntry, to reflect.Value) {
 	}
 }
 
-// repeatScalar puts a name or a number of the request into the field of the answer's entry that is there for it.
+// echoScalar copies a name or number from the request into the first field of that type in the response entry.
 func repeatScalar(from, to reflect.Value) {
 	for i := range to.NumField() {
 		if f := to.Type().Field(i); f.Type == from.Type() && f.Name != "ErrorCode" {
@@ -227,7 +230,7 @@ func repeatScalar(from, to reflect.Value) {
 	}
 }
 
-// setCode fills in an error, and takes back the numbers that mean something without one.
+// setCode sets the error code and message, and sets fields that are valid only on success to -1.
 func setCode(to reflect.Value, code int16) {
 	if f := to.FieldByName("ErrorCode"); f.IsValid() {
 		f.SetInt(int64(code))
@@ -242,7 +245,7 @@ func setCode(to reflect.Value, code int16) {
 	}
 }
 
-// authorizationFailed is the code of a refusal by the type of the resource.
+// authorizationFailed returns the authorization error code for a resource type.
 func authorizationFailed(t kmsg.ACLResourceType) int16 {
 	switch t {
 	case kmsg.ACLResourceTypeTopic:

@@ -11,11 +11,11 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// change describes the audit lines of an API. list is the field of the answer that has an entry for each changed resource. Without
-// one, the request as a whole is the change.
+// change describes the audit log entries of an API. list names the response field that has an entry for each changed
+// resource. If list is empty, the whole request is one change.
 type change struct{ did, list string }
 
-// changes are the APIs that leave audit lines. The handlers of ACLs and users write their own, which say more.
+// changes lists the audited APIs. The ACL and user handlers write their own, more detailed entries.
 var changes = map[int16]change{
 	protocol.CreateTopics:            {"created topic", "Topics"},
 	protocol.DeleteTopics:            {"deleted topic", "Topics"},
@@ -38,7 +38,8 @@ var changes = map[int16]change{
 // namesInLine bounds the resources in one audit line.
 const namesInLine = 50
 
-// audit logs what a request has changed, according to its answer. Values of settings are not logged, because some are secrets.
+// audit logs the changes that the response reports as successful. It omits the values of settings, because some are
+// secret.
 func (s *Server) audit(r *requestContext, req kmsg.Request, resp kmsg.Response) {
 	c, audited := changes[req.Key()]
 	if !audited {
@@ -67,7 +68,8 @@ func (s *Server) audit(r *requestContext, req kmsg.Request, resp kmsg.Response) 
 	}
 }
 
-// succeeded reports whether a part of an answer has no error, and at least one of the topics or partitions in it has none either.
+// succeeded reports whether a part of a response has no error and, if it lists topics or partitions, at least one of
+// those succeeded.
 func succeeded(v reflect.Value) bool {
 	if code := v.FieldByName("ErrorCode"); code.IsValid() && code.Int() != 0 {
 		return false
@@ -85,7 +87,7 @@ func succeeded(v reflect.Value) bool {
 	return true
 }
 
-// describeEntry joins the fields that identify what a request or an entry of an answer is about.
+// describeEntry joins the fields that identify the subject of a request or of a response entry.
 func describeEntry(v reflect.Value) string {
 	var words []string
 	for _, name := range []string{"ResourceType", "ResourceName", "Topic", "Group", "GroupID", "BrokerID", "ProducerID", "Entity", "FeatureUpdates", "Feature", "MaxVersionLevel", "Type", "Name"} {

@@ -1,6 +1,6 @@
 package kafka
 
-// Kafka clients share topics with AMQP clients. These checks keep them from doing there what AMQP would refuse.
+// Kafka clients share topics with AMQP clients. These checks prevent them from bypassing AMQP's authorization.
 
 import (
 	"errors"
@@ -19,11 +19,12 @@ import (
 // amqpHeader is the first header of a record that stores an AMQP message, with its routing key and properties.
 const amqpHeader = "amqp"
 
-// leastInspected is the size up to which a compressed record is always inspected, whatever max.message.bytes says.
+// minInspectBytes is the decompressed record size that can always be inspected, even if max.message.bytes is lower.
 const leastInspected = 17 << 20
 
-// checkMessages inspects the records of a batch as AMQP consumers will see them, if that matters for this client. A record must not
-// claim the user_id of somebody else, nor carry a routing key that leads its dead letter to a queue that the client is denied.
+// checkMessages checks the records of a batch as AMQP consumers will see them. A record must not claim another user's
+// user_id, or have a routing key that would dead-letter it to a queue that the client is denied. The batch is read only
+// if one of these checks applies to the client.
 func (s *Server) checkMessages(id auth.Identity, t *meta.Topic, tc *config.Topic, batch record.Batch, hasAMQPHeader bool) error {
 	claims, routes := hasAMQPHeader && !s.guard.MayCopy(id), s.guard.ChecksRecords(id, t)
 	if !claims && !routes {
@@ -53,7 +54,8 @@ func (s *Server) checkMessages(id auth.Identity, t *meta.Topic, tc *config.Topic
 
 var errDeniedTarget = errors.New("the queue can pass the record on to a topic that the client is denied")
 
-// checkShadowing refuses a queue or stream that takes the AMQP name of an existing topic. It would receive that topic's messages.
+// checkShadowing rejects a queue or stream with the AMQP name of an existing topic, because it would receive that
+// topic's messages.
 func checkShadowing(img *meta.Image, spec *cluster.TopicSpec) error {
 	q, _ := meta.ParseQueue(spec.Name, spec.Configs) // a malformed setting is refused when the topic is created
 	if q == nil {

@@ -12,9 +12,9 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// The checks that only one API has.
+// Authorization checks that are specific to one API.
 
-// afterwards has f complete the answer.
+// editResponse registers f to edit the response after the handler has run.
 func afterwards[Resp kmsg.Response](q *inquiry, f func(Resp)) {
 	q.after = append(q.after, func(resp kmsg.Response) { f(resp.(Resp)) })
 }
@@ -60,8 +60,9 @@ func checkMetadata(q *inquiry) {
 
 func (q *inquiry) mayCreate(topic string) bool { return q.may(opCreate, aTopic, topic) }
 
-// mayDeclare checks a topic that the request makes a queue or a stream. That needs what an AMQP declaration needs. The rules about the
-// topic's name will apply to the queue, so a client must not gain a permission by choosing that name.
+// mayDeclare checks a new topic that is a queue or a stream, which requires the same permissions as an AMQP
+// declaration. ACLs on the topic's name will apply to the queue, so the client must not gain a permission by choosing
+// that name.
 func (q *inquiry) mayDeclare(t kmsg.CreateTopicsRequestTopic) bool {
 	configs := map[string]string{}
 	for _, c := range t.Configs {
@@ -71,7 +72,7 @@ func (q *inquiry) mayDeclare(t kmsg.CreateTopicsRequestTopic) bool {
 	}
 	queue, err := meta.ParseQueue(t.Topic, configs)
 	if err != nil || queue == nil {
-		return true // the handler refuses what is malformed
+		return true // the handler rejects a malformed declaration
 	}
 	g, id := q.s.guard, q.r.identity
 	if _, ok := g.Authorize(id, kmsg.NameForKey(q.req.Key()), auth.ToDeclareQueue(queue.VHost, queue.Name, queue.Arguments)...); !ok {
@@ -83,10 +84,11 @@ func (q *inquiry) mayDeclare(t kmsg.CreateTopicsRequestTopic) bool {
 	return q.may(opAlter, aCluster, auth.ClusterName)
 }
 
-// rightsSettings are the settings with which somebody could give all rights to himself.
+// privilegeSettings are the settings with which a user could grant themselves all permissions.
 var rightsSettings = []string{"super.users", "allow.everyone.if.no.acl.found", "balsa.authorizer.dry.run"}
 
-// checkRightsSettings wants for these settings the right that changing ACLs needs. AlterConfigs also removes the settings that it does not name.
+// checkPrivilegeSettings requires Alter on the cluster, like an ACL change, for changes to privilegeSettings. That
+// includes an AlterConfigs request that would remove them by not naming them.
 func checkRightsSettings(q *inquiry) {
 	_, replaces := q.req.(*kmsg.AlterConfigsRequest)
 	q.each("Resources", "Resources", func(entry reflect.Value) int16 {
@@ -104,14 +106,15 @@ func checkRightsSettings(q *inquiry) {
 	})
 }
 
-// hasRightsSettings says whether one of rightsSettings was set for a broker, or with an empty name for all.
+// hasPrivilegeSettings reports whether any of privilegeSettings is set for a broker or, if broker is empty, for the
+// cluster.
 func (s *Server) hasRightsSettings(broker string) bool {
 	img := s.image()
 	set := img.ClusterConfig
 	if broker != "" {
 		id, err := strconv.ParseInt(broker, 10, 32)
 		if err != nil {
-			return false // the handler refuses it
+			return false // the handler rejects the id
 		}
 		set = img.BrokerConfig[int32(id)]
 	}
@@ -135,7 +138,7 @@ func checkCreateTopics(q *inquiry) {
 	})
 }
 
-// checkDeleteTopics answers without the name of a topic that was asked for by its ID, unless the client may describe it.
+// checkDeleteTopics reveals the name of a topic requested by ID only if the client may describe the topic.
 func checkDeleteTopics(q *inquiry) {
 	req := q.req.(*kmsg.DeleteTopicsRequest)
 	img := q.s.image()
@@ -175,7 +178,7 @@ func checkInitProducerID(q *inquiry) {
 	}
 }
 
-// checkAddPartitions adds all partitions of a client's request or none. From version 4 on the request is one that brokers send each other.
+// checkAddPartitions authorizes all partitions of a request or none. Versions 4 and later are inter-broker requests.
 func checkAddPartitions(q *inquiry) {
 	req := q.req.(*kmsg.AddPartitionsToTxnRequest)
 	if req.Version >= 4 {
@@ -227,8 +230,8 @@ func hideGroups(q *inquiry) {
 	})
 }
 
-// checkOffsetFetch refuses single groups and topics. If a group's offsets are asked for without naming topics, it leaves those topics out that the
-// client may not see.
+// checkOffsetFetch rejects individual groups and topics. If the request asks for all topics of a group, the response
+// omits those that the client may not describe.
 func checkOffsetFetch(q *inquiry) {
 	req := q.req.(*kmsg.OffsetFetchRequest)
 	if req.Version < 8 {

@@ -30,7 +30,8 @@ const (
 	aTxn     = kmsg.ACLResourceTypeTransactionalId
 )
 
-// accessOf are the rights that each API needs, as Apache Kafka has them. The manual's page docs/access.md is made of it.
+// accessOf lists the permissions that each API requires, as in Apache Kafka. The table in docs/access.md is generated
+// from it.
 var accessOf = map[int16][]rule{
 	protocol.Produce:                 {inHandler("Write on each topic; Write on the transactional id, if there is one")},
 	protocol.Fetch:                   {inHandler("Read on each topic")},
@@ -44,7 +45,8 @@ var accessOf = map[int16][]rule{
 	protocol.WriteTxnMarkers:         {onCluster(opAlter, opClusterAction)},
 	protocol.DescribeProducers:       {onTopics(opRead)},
 	protocol.OffsetForLeaderEpoch:    {onTopics(opDescribe, auth.Right{Operation: opClusterAction, Type: aCluster, Name: auth.ClusterName})},
-	protocol.DescribeTopicPartitions: {onTopics(opDescribe)}, // without topics in the request the handler leaves out what the client may not see
+	// If the request names no topics, the handler omits those that the client may not describe.
+	protocol.DescribeTopicPartitions: {onTopics(opDescribe)},
 
 	protocol.AddPartitionsToTxn:   {{"Write on the transactional id and each topic", checkAddPartitions}},
 	protocol.AddOffsetsToTxn:      {onTxn(opWrite), onGroup(opRead)},
@@ -100,10 +102,10 @@ var accessOf = map[int16][]rule{
 	protocol.ListConfigResources:  {onCluster(opDescribeConfigs)},
 }
 
-// inHandler is the row of an API that looks for itself.
+// inHandler is the rule of an API whose handler does its own authorization.
 func inHandler(needs string) rule { return rule{needs, func(*inquiry) {}} }
 
-// opName is an operation as the manual has it: DescribeConfigs.
+// opName spells an operation as the manual does: DescribeConfigs.
 func opName(op kmsg.ACLOperation) string {
 	var b strings.Builder
 	for word := range strings.SplitSeq(op.String(), "_") {
@@ -112,7 +114,7 @@ func opName(op kmsg.ACLOperation) string {
 	return b.String()
 }
 
-// onCluster wants one of several rights on the cluster.
+// onCluster requires any one of the operations on the cluster.
 func onCluster(ops ...kmsg.ACLOperation) rule {
 	var rights []auth.Right
 	var names []string
@@ -126,7 +128,7 @@ func onCluster(ops ...kmsg.ACLOperation) rule {
 	}}
 }
 
-// onOne wants a right on the one resource that a field of the request names.
+// onOne requires op on the resource that a field of the request names.
 func onOne(field, what string, t kmsg.ACLResourceType, op kmsg.ACLOperation) rule {
 	return rule{opName(op) + " on the " + what, func(q *inquiry) {
 		if !q.may(op, t, reflect.ValueOf(q.req).Elem().FieldByName(field).String()) {
@@ -138,7 +140,7 @@ func onOne(field, what string, t kmsg.ACLResourceType, op kmsg.ACLOperation) rul
 func onGroup(op kmsg.ACLOperation) rule { return onOne("Group", "group", aGroup, op) }
 func onTxn(op kmsg.ACLOperation) rule   { return onOne("TransactionalID", "transactional id", aTxn, op) }
 
-// onNamed wants a right on each resource of a list of names.
+// onNamed requires op on each resource in a list of names.
 func onNamed(list, into string, t kmsg.ACLResourceType, op kmsg.ACLOperation) rule {
 	what := map[kmsg.ACLResourceType]string{aGroup: "group", aTxn: "transactional id"}[t]
 	return rule{opName(op) + " on each " + what, func(q *inquiry) {
@@ -151,7 +153,8 @@ func onNamed(list, into string, t kmsg.ACLResourceType, op kmsg.ACLOperation) ru
 	}}
 }
 
-// onTopics wants a right on each topic, or one of the others. Whether a topic exists does not matter, unless the request has only its ID.
+// onTopics requires op on each topic, or else one of the permissions in or. It also checks topics that do not exist,
+// unless they are requested by ID.
 func onTopics(op kmsg.ACLOperation, or ...auth.Right) rule {
 	return rule{opName(op) + " on each topic", func(q *inquiry) {
 		q.each("Topics", "Topics", func(entry reflect.Value) int16 {
@@ -164,7 +167,8 @@ func onTopics(op kmsg.ACLOperation, or ...auth.Right) rule {
 	}}
 }
 
-// onResources wants a right on each resource whose settings are asked for. Those that are no topics and no groups belong to the cluster.
+// onResources requires op on each config resource. Resources other than topics and groups are checked against the
+// cluster.
 func onResources(op kmsg.ACLOperation) rule {
 	return rule{opName(op) + " on the topic, the group or, for other settings, the cluster", func(q *inquiry) {
 		q.each("Resources", "Resources", func(entry reflect.Value) int16 {

@@ -10,11 +10,11 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// aclFilter says which ACLs a request is about. A null field and ANY fit everything.
+// aclFilter selects ACLs. A nil field and ANY match everything.
 type aclFilter struct {
 	t          kmsg.ACLResourceType
 	name       *string
-	pattern    kmsg.ACLResourcePatternType // MATCH: all rules that count for the name
+	pattern    kmsg.ACLResourcePatternType // MATCH selects all ACLs that apply to the name
 	principal  *string
 	host       *string
 	operation  kmsg.ACLOperation
@@ -31,7 +31,7 @@ func newACLFilter(f kmsg.DeleteACLsRequestFilter) (aclFilter, error) {
 		return aclFilter{}, refusal(protocol.InvalidRequest, "Unknown entryFilter: the operation or the permission is unknown.")
 	}
 	if f.ResourceName != nil {
-		f.ResourceName = new(keep(*f.ResourceName)) // it goes into answers and commands
+		f.ResourceName = new(keep(*f.ResourceName)) // it outlives the request frame
 	}
 	if f.Host != nil {
 		f.Host = new(auth.NormalHost(*f.Host))
@@ -39,7 +39,7 @@ func newACLFilter(f kmsg.DeleteACLsRequestFilter) (aclFilter, error) {
 	return aclFilter{f.ResourceType, f.ResourceName, f.ResourcePatternType, f.Principal, f.Host, f.Operation, f.PermissionType}, nil
 }
 
-// resources returns those that the filter fits, in order. One that names a resource does not look at all rules.
+// resources returns the matching resources, sorted. A filter with a name avoids scanning all ACLs.
 func (f aclFilter) resources(acls *meta.ACLs) []meta.ACLResource {
 	if acls == nil {
 		return nil

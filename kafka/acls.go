@@ -2,8 +2,9 @@ package kafka
 
 // DescribeAcls (key 29), CreateAcls (key 30) and DeleteAcls (key 31), versions 1 to 3
 //
-// Any broker answers for the cluster. Without an authorizer, Kafka answers all three with SECURITY_DISABLED. Balsa does so as long as there is no ACL,
-// so that MirrorMaker and consoles go on, but takes new ones: they can be complete before an authorizer is switched on.
+// Any broker can serve them. Without an authorizer, Kafka returns SECURITY_DISABLED for all three. Balsa does so only
+// while no ACLs exist, which MirrorMaker and UIs expect. It always accepts CreateAcls, so that ACLs can be prepared
+// before the authorizer is enabled.
 
 import (
 	"slices"
@@ -18,7 +19,7 @@ import (
 
 const noAuthorizer = "No Authorizer is configured on the broker"
 
-// withoutACLs returns the refusal of a broker that has neither an authorizer nor ACLs.
+// withoutACLs returns SECURITY_DISABLED if the broker has neither an authorizer nor ACLs.
 func (s *Server) withoutACLs() error {
 	if on, _ := s.config().Authorizer(); on || s.node.Image().ACLs != nil {
 		return nil
@@ -72,7 +73,7 @@ func permissionOf(r meta.ACLRule) kmsg.ACLPermissionType {
 	return kmsg.ACLPermissionTypeDeny
 }
 
-// handleCreateACLs adds the rules that are valid, together. The others get their errors.
+// handleCreateACLs adds all valid ACLs in one change, and returns an error for each invalid one.
 func handleCreateACLs(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
 	req := kreq.(*kmsg.CreateACLsRequest)
 	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
@@ -154,12 +155,13 @@ func matchingACL(a meta.ACL) kmsg.DeleteACLsResponseResultMatchingACL {
 	return m
 }
 
-// deletion gathers what the filters of one request find. A rule belongs to the first filter that finds it, so the answer is never larger than all rules.
+// deletion collects the ACLs that the filters of one request match. Each ACL is reported only for the first matching
+// filter, which bounds the size of the response.
 type deletion struct {
 	acls    *meta.ACLs
 	claimed map[meta.ACL]bool
 	all     []meta.ACL
-	walks   int // filters without a name, which look at every rule
+	walks   int // filters without a name, which scan all ACLs
 }
 
 // maxWalks bounds the filters without a name in one request.
@@ -187,7 +189,7 @@ func (d *deletion) match(filter kmsg.DeleteACLsRequestFilter) ([]meta.ACL, error
 	return d.all[first:], nil
 }
 
-// changeACLs changes rules for a client, and logs each.
+// changeACLs applies a client's ACL changes and audits them.
 func (s *Server) changeACLs(r *requestContext, api string, remove, add []meta.ACL) error {
 	if len(remove)+len(add) == 0 {
 		return nil
@@ -202,7 +204,7 @@ func (s *Server) changeACLs(r *requestContext, api string, remove, add []meta.AC
 	return nil
 }
 
-// aclsInLine is how many rules stand in one line of the log: a hundred thousand lines would take longer than the change.
+// aclsInLine is the number of ACLs per audit log line. Logging 100,000 lines would take longer than the change itself.
 const aclsInLine = 50
 
 func (s *Server) logACLs(r *requestContext, api, done string, rules []meta.ACL) {
@@ -215,8 +217,9 @@ func (s *Server) logACLs(r *requestContext, api, done string, rules []meta.ACL) 
 	}
 }
 
-// withoutLevel gives the refusal of an older cluster the code of a broker without an authorizer, if there is none: clients that go on after it did so
-// before the brokers were upgraded. The text names the command that helps.
+// withoutLevel reports an error caused by a low feature level as SECURITY_DISABLED if there is no authorizer. Clients
+// tolerate that code, which they also received before the upgrade. The message still names the command that raises the
+// level.
 func (s *Server) withoutLevel(err error) error {
 	if disabled := s.withoutACLs(); disabled != nil && s.node.Image().NeedsSecurityLevel() != nil {
 		return refusal(protocol.SecurityDisabled, disabled.Error()+". "+err.Error())

@@ -8,18 +8,19 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// offsetsTopic is where the groups' offsets are.
 const offsetsTopic = "__consumer_offsets"
 
-// AddOffsetsToTxn, versions 0-4: adds the partition of __consumer_offsets that has the group's offsets; it makes the topic
-// if need be, for clients that look for the group's coordinator only afterwards.
+// AddOffsetsToTxn (key 25, versions 0 to 4)
+//
+// Adds the group's partition of __consumer_offsets to the transaction. It creates that topic if needed, because some
+// clients look up the group coordinator only afterwards.
 
 func handleAddOffsetsToTxn(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
 	req := kreq.(*kmsg.AddOffsetsToTxnRequest)
 	resp := req.ResponseKind().(*kmsg.AddOffsetsToTxnResponse)
 	part, ok := s.offsetsPartition(req.Group)
 	if !ok && req.Group != "" && s.txn != nil {
-		_, _ = s.groups.Find(r.ctx, req.Group) // whether it has a leader does not matter yet
+		_, _ = s.groups.Find(r.ctx, req.Group) // only to create the topic; it needs no leader yet
 		part, ok = s.offsetsPartition(req.Group)
 	}
 	switch {
@@ -37,7 +38,7 @@ func handleAddOffsetsToTxn(s *Server, r *requestContext, kreq kmsg.Request) (kms
 	return resp, nil
 }
 
-// offsetsPartition is where a group's offsets are; ok false while the topic is not there.
+// offsetsPartition returns the partition that stores a group's offsets, or false if the topic does not exist yet.
 func (s *Server) offsetsPartition(group string) (p txn.TopicPartition, ok bool) {
 	t := s.image().Topics[offsetsTopic]
 	if t == nil || len(t.Partitions) == 0 {

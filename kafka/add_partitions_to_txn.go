@@ -9,8 +9,10 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// AddPartitionsToTxn, versions 0-5. Clients send versions 0 to 3, with one transaction. Brokers send the others (KIP-890), with many
-// transactions, to add to or only to verify.
+// AddPartitionsToTxn (key 24, versions 0 to 5)
+//
+// Clients send versions 0 to 3, for one transaction. Brokers send later versions (KIP-890), which add or only verify
+// the partitions of many transactions.
 
 func handleAddPartitionsToTxn(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
 	req := kreq.(*kmsg.AddPartitionsToTxnRequest)

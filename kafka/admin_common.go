@@ -11,12 +11,12 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// What the administrative APIs share. A request's strings may alias its frame: whatever goes to the node, which keeps
-// it, is cloned first.
+// Helpers of the administrative APIs. A request's strings may alias its frame, so handlers clone whatever they pass to
+// the node.
 
 const (
-	// defaultAdminTimeout stands for a timeout_ms of zero or less: "at once" is no answer when a topic is usable only
-	// once its partitions have leaders (and clients that send 0 mean "whatever").
+	// defaultAdminTimeout replaces a timeout_ms of zero or less. An immediate response would be useless, because a
+	// topic is usable only once its partitions have leaders, and clients that send 0 have no preference.
 	defaultAdminTimeout = 30 * time.Second
 	// maxAdminTimeout bounds how long a request may hold its connection.
 	maxAdminTimeout = 5 * time.Minute
@@ -30,10 +30,10 @@ func (r *requestContext) adminTimeout(timeoutMillis int32) (context.Context, con
 	return context.WithTimeout(r.ctx, min(d, maxAdminTimeout))
 }
 
-// refusal is an answer that this broker gives by itself.
+// apiError returns an error with a Kafka error code and message.
 func refusal(code int16, msg string) error { return &meta.Error{Code: code, Message: msg} }
 
-// adminError is the code and message for an administrative error; nil gives 0 and nil.
+// adminError returns the Kafka code and message for err, or 0 and nil if err is nil.
 func adminError(err error) (int16, *string) {
 	if err == nil {
 		return 0, nil
@@ -52,20 +52,20 @@ func adminError(err error) (int16, *string) {
 	return codeOf(err), &msg
 }
 
-// keep clones a string that may alias the request's frame.
+// detach clones a string that may alias the request's frame.
 func keep(s string) string { return strings.Clone(s) }
 
-// once keeps the first of the items with the same key: what is asked twice is answered once, or a small request with one name again and again
-// would have an answer that fills the memory.
+// dedupe keeps the first item for each key. Without it, a small request that repeats one name could produce a response
+// that exhausts memory.
 func once[T any, K comparable](items []T, key func(T) K) []T {
 	asked := seen[K]{}
 	return slices.DeleteFunc(items, func(it T) bool { return asked.again(key(it)) })
 }
 
-// seen are the keys that have come up.
+// seen is a set of keys.
 type seen[K comparable] map[K]bool
 
-// again notes a key, and says whether it had come up before.
+// again adds a key and reports whether it was already present.
 func (s seen[K]) again(k K) bool {
 	was := s[k]
 	s[k] = true
@@ -74,7 +74,7 @@ func (s seen[K]) again(k K) bool {
 
 func itself[T any](v T) T { return v }
 
-// duplicates gives the keys that occur more than once.
+// duplicates returns the keys that occur more than once.
 func duplicates[T any, K comparable](items []T, key func(T) K) map[K]bool {
 	named, twice := seen[K]{}, map[K]bool{}
 	for _, it := range items {

@@ -1,12 +1,13 @@
 package kafka
 
-// AlterConfigs (key 33, versions 0 to 2) replaces all settings of a resource; IncrementalAlterConfigs (key 44, versions 0
-// to 1) sets, deletes, appends to and subtracts from single ones.
+// AlterConfigs (key 33, versions 0 to 2) and IncrementalAlterConfigs (key 44, versions 0 to 1)
 //
-// The resources are topics, groups and client metrics (which need not exist), and the dynamic settings of one broker (by id) or of
-// all (""). Any broker answers for any. Log levels: loggers.go. Append and subtract read this broker's metadata: two at once for one list may lose one.
-// Deviations: unknown broker settings are refused (Kafka keeps them), with INVALID_CONFIG as unknown topic settings. Of a secret
-// only a placeholder is stored: no such setting has an effect yet.
+// AlterConfigs replaces all settings of a resource. IncrementalAlterConfigs sets, deletes, appends to or subtracts from
+// individual ones. A resource is a topic, a group or client metrics subscription (which need not exist), a broker id,
+// or "" for all brokers. Any broker serves any resource. For log levels, see loggers.go.
+//
+// Deviations from Kafka: unknown broker settings are rejected with INVALID_CONFIG. Only a placeholder is stored for a
+// secret. Append and subtract read this broker's metadata, so one of two concurrent changes to a list may be lost.
 
 import (
 	"context"
@@ -92,15 +93,15 @@ type resource struct {
 // target is a resource whose settings are to be altered.
 type target struct {
 	scope     config.Scope
-	broker    *config.Broker    // what topics and groups inherit from, and what bounds them
-	current   map[string]string // what is set on it now
+	broker    *config.Broker    // supplies the defaults and bounds of topics and groups
+	current   map[string]string // the resource's current overrides
 	inherited func(name string) string
 	image     *meta.Image // for a group's settings, which may name topics
-	// together says of a broker's settings whether they can be in force with all others.
+	// together checks a broker's changed settings against all its other settings.
 	together func(next map[string]string, changed func(name string) bool) error
 }
 
-// alter checks and carries out the change that want works out.
+// alter validates and applies the change that want computes.
 func (s *Server) alter(ctx context.Context, res resource, twice, validateOnly, replaceAll bool, want func(target) (map[string]*string, error)) error {
 	if twice {
 		return refusal(protocol.InvalidRequest, "Each resource must appear at most once.")
@@ -183,13 +184,13 @@ func (s *Server) target(res resource) (target, error) {
 			inherited: func(name string) string { return config.Lookup(config.ScopeClientMetrics, name).Default },
 		}, nil
 	}
-	if res.kind == kmsg.ConfigResourceTypeBrokerLogger { // IncrementalAlterConfigs: alterLoggers
+	if res.kind == kmsg.ConfigResourceTypeBrokerLogger { // IncrementalAlterConfigs uses alterLoggers
 		return target{}, refusal(protocol.InvalidRequest, "AlterConfigs is deprecated and does not support the resource type BROKER_LOGGER.")
 	}
 	return target{}, refusal(protocol.InvalidRequest, fmt.Sprintf("Unsupported resource type: %d", res.kind))
 }
 
-// incremental turns operations into new values (nil: removed).
+// incremental turns operations into new values; nil deletes a setting.
 func (t target) incremental(ops []kmsg.IncrementalAlterConfigsRequestResourceConfig) (map[string]*string, error) {
 	set := make(map[string]*string, len(ops))
 	for _, op := range ops {
@@ -225,7 +226,7 @@ func (t target) incremental(ops []kmsg.IncrementalAlterConfigsRequestResourceCon
 	return set, nil
 }
 
-// edited adds the elements of a list to another, or takes them out.
+// edited adds elems to a comma-separated list, or removes them from it.
 func edited(list, elems string, add bool) string {
 	have, change := config.SplitList(list), config.SplitList(elems)
 	if !add {
@@ -240,8 +241,8 @@ func edited(list, elems string, add bool) string {
 	return strings.Join(have, ",")
 }
 
-// check says whether the target may be changed so. What is set already and stays is not judged again, unless it now
-// contradicts: another version may have set it.
+// check validates a change to the target. Unchanged settings, which another version may have written, cause an error
+// only if they conflict with the change.
 func (t target) check(set map[string]*string, replaceAll bool) error {
 	next := map[string]string{}
 	if !replaceAll {
@@ -254,7 +255,8 @@ func (t target) check(set map[string]*string, replaceAll bool) error {
 	for _, name := range slices.Sorted(maps.Keys(set)) {
 		value := set[name]
 		if value == nil {
-			// As in Kafka an unknown name is none to be removed: MirrorMaker removes all that its source has at the default.
+			// As in Kafka, deleting an unknown name is not an error. MirrorMaker deletes every setting that has its
+			// default value on the source.
 			delete(next, name)
 			continue
 		}

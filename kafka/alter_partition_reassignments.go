@@ -1,8 +1,8 @@
 package kafka
 
-// AlterPartitionReassignments (key 45, versions 0 and 1; KIP-455)
+// AlterPartitionReassignments (key 45, versions 0 to 1; KIP-455)
 //
-// The decision is taken when this is answered; see ListPartitionReassignments for what is under way.
+// The response is sent once the reassignment is recorded. ListPartitionReassignments shows its progress.
 
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"

@@ -12,15 +12,16 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// ApiVersions, versions 0-5. A version that is not known is answered in version 0 with UNSUPPORTED_VERSION and the same
-// table (conn.answer), so that the client can choose again.
+// ApiVersions (key 18, versions 0 to 5)
 //
-// From version 3 on it names the features: those that this broker supports, and those that are finalized for the cluster,
-// with the epoch of the latter, which only grows. Version 3 leaves out what is supported from level 0 on, as Kafka
-// does: older Java clients cannot read that.
+// An unknown version gets a version 0 response with UNSUPPORTED_VERSION and the table of APIs, so that the client can
+// retry (see conn.handle).
 //
-// From version 5 on (KIP-1242) a client says which cluster and broker it believes to reach. One that is elsewhere, as addresses were given
-// to others, is told to begin with its bootstrap servers again.
+// From version 3, the response lists this broker's supported features, and the cluster's finalized features with their
+// epoch. As in Kafka, version 3 omits features whose minimum level is 0, which older Java clients cannot parse.
+//
+// From version 5 (KIP-1242), the client names the cluster and broker that it expects. If the address now belongs to
+// another one, the client gets REBOOTSTRAP_REQUIRED.
 
 func handleAPIVersions(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
 	req := kreq.(*kmsg.ApiVersionsRequest)
@@ -30,7 +31,7 @@ func handleAPIVersions(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Re
 		resp.ErrorCode, resp.ApiKeys = protocol.InvalidRequest, nil
 		return resp, nil
 	}
-	// A client of the local socket uses it for every broker, on purpose.
+	// A client of the local socket deliberately uses it for every broker.
 	if code := s.misrouted(req); code != 0 && r.listener != LocalListener {
 		resp.ErrorCode, resp.ApiKeys = code, nil
 		return resp, nil
@@ -55,7 +56,7 @@ func (s *Server) misrouted(req *kmsg.ApiVersionsRequest) int16 {
 	return 0
 }
 
-// software is what a client may call itself (KIP-511).
+// software matches a valid client software name or version (KIP-511).
 var software = regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$`)
 
 func apiVersions() *kmsg.ApiVersionsResponse {
@@ -97,8 +98,8 @@ func describeFeatures(resp *kmsg.ApiVersionsResponse, img *meta.Image, version i
 	}
 }
 
-// Features that this front door supports, for the broker's registration: what it serves decides. metadata.version is the
-// cluster's own.
+// Features returns the feature levels that the served APIs support, for the broker's registration. It omits
+// metadata.version, which the cluster manages.
 func Features() map[string]meta.FeatureRange { return maps.Clone(served()) }
 
 var served = sync.OnceValue(func() map[string]meta.FeatureRange {

@@ -16,52 +16,54 @@ import (
 type requestContext struct {
 	// ctx ends when the connection does; handlers add the request's own timeout.
 	ctx       context.Context
-	calm      context.Context // for waits that have no end of their own: it also ends when the broker stops
+	calm      context.Context // for unbounded waits: like ctx, but it also ends when the broker stops
 	header    protocol.Header
 	clientID  string
-	listener  string        // name of the listener that the client came by
-	identity  auth.Identity // who the client is, and where it comes from
-	forwarded bool          // another broker sends it
-	// park gives back what the request holds of the memory for requests, before a long wait: the handler keeps nothing
-	// that aliases the frame. nil for a request that holds none.
+	listener  string        // the listener that the client connected to
+	identity  auth.Identity
+	forwarded bool          // sent by another broker
+	// release returns the request's frame and memory budget before a long wait. The handler must not keep anything that
+	// aliases the frame. It is nil if the request holds no memory.
 	park func()
-	// throttle is for how long the handler found the client over a quota.
+	// throttle is the throttle time that the handler has computed from a quota.
 	throttle time.Duration
 }
 
-// apiHandler serves one API in versions min to max. Requests of one connection are handled one after the other, in
-// order, but for Produce, which is started when it is read.
+// apiHandler serves one API in versions min to max. A connection's requests are handled one at a time, in order, except
+// that Produce starts as soon as it is read.
 type apiHandler struct {
 	key, min, max int16
-	// handle answers a request. A nil response without an error sends none; an error closes the connection and is
-	// logged, so what a client should hear goes into the response. r and what it points to may be kept; the request
-	// may not: it can alias the frame.
+	// handle serves a request. If it returns nil and no error, no response is sent. An error is logged and closes the
+	// connection, so errors for the client belong in the response. The handler may retain r, but not req, which can
+	// alias the frame.
 	handle func(s *Server, r *requestContext, req kmsg.Request) (kmsg.Response, error)
-	// maxBytes bounds the frame (0: defaultMaxBytes), because a decoded array takes many times its bytes.
+	// maxBytes limits the frame size, because a decoded array is many times larger than its encoding. 0 means
+	// defaultMaxBytes.
 	maxBytes int
 
 	advertised int16 // see protocol.Range
 }
 
 const (
-	// defaultMaxBytes of a request that carries no records.
+	// defaultMaxBytes limits a request that carries no records.
 	defaultMaxBytes = 512 << 10
-	// decodedFactor is what such a request is charged of the memory for requests, for each of its bytes: an array that
-	// is claimed by a few bytes is decoded to that many times more.
+	// decodedFactor multiplies such a request's size when it is charged to the memory budget, because a few bytes can
+	// declare an array that decodes to that many times more.
 	decodedFactor = 64
 )
 
-// handlers is the table of what is served. Filled by init from the lists: dataAPIs here, the others in apis_*.go.
+// handlers maps each served API key to its handler. init fills it from the lists here, in apis_*.go and in
+// share_groups.go.
 var handlers = map[int16]*apiHandler{}
 
 var dataAPIs = []apiHandler{
 	{key: protocol.Produce, maxBytes: math.MaxInt32},                          // decoded by hand, see produce.go
-	{key: protocol.Fetch, maxBytes: 8 << 20},                                  // likewise, fetch_request.go
+	{key: protocol.Fetch, maxBytes: 8 << 20},                                  // decoded by hand, see fetch_request.go
 	{key: protocol.ListOffsets, handle: handleListOffsets, maxBytes: 4 << 20}, // tools name every partition
 	{key: protocol.Metadata, handle: withOperations(handleMetadata)},
 	{key: protocol.ApiVersions, handle: handleAPIVersions},
-	{key: protocol.SaslHandshake, handle: refuseLogin},    // login.go has the logins
-	{key: protocol.SaslAuthenticate, handle: refuseLogin}, // likewise
+	{key: protocol.SaslHandshake, handle: refuseLogin},    // expected logins are in login.go
+	{key: protocol.SaslAuthenticate, handle: refuseLogin},
 	{key: protocol.DeleteRecords, handle: handleDeleteRecords},
 	{key: protocol.InitProducerID, handle: handleInitProducerID},
 	{key: protocol.OffsetForLeaderEpoch, handle: handleOffsetForLeaderEpoch},
@@ -70,7 +72,7 @@ var dataAPIs = []apiHandler{
 	{key: protocol.DescribeTopicPartitions, handle: withOperations(handleDescribeTopicPartitions)},
 }
 
-// txnAPIs are those of the transaction coordinator.
+// txnAPIs are the APIs of the transaction coordinator.
 var txnAPIs = []apiHandler{
 	{key: protocol.AddPartitionsToTxn, handle: handleAddPartitionsToTxn},
 	{key: protocol.AddOffsetsToTxn, handle: handleAddOffsetsToTxn},

@@ -8,7 +8,7 @@ var adminAPIs = []apiHandler{
 	{key: protocol.DeleteTopics, handle: handleDeleteTopics},
 	{key: protocol.CreatePartitions, handle: handleCreatePartitions},
 	{key: protocol.DescribeACLs, handle: handleDescribeACLs},
-	{key: protocol.CreateACLs, handle: handleCreateACLs, maxBytes: 8 << 20}, // all that a cluster may have
+	{key: protocol.CreateACLs, handle: handleCreateACLs, maxBytes: 8 << 20}, // fits the maximum number of ACLs
 	{key: protocol.DeleteACLs, handle: handleDeleteACLs},
 	{key: protocol.DescribeConfigs, handle: handleDescribeConfigs},
 	{key: protocol.AlterConfigs, handle: handleAlterConfigs, maxBytes: 2 << 20},

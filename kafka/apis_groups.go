@@ -9,7 +9,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// groupAPIs are those of consumer groups and committed offsets. An API with work for the broker has a file of its own.
+// groupAPIs are the APIs of consumer groups and committed offsets. Those that do more than call the coordinator have
+// their own files.
 var groupAPIs = []apiHandler{
 	// From version 10 on the topics are named by ID. A commit is as durable as any record.
 	{key: protocol.OffsetCommit, handle: byGroups((*group.Coordinator).OffsetCommit), maxBytes: 1 << 20},
@@ -18,7 +19,7 @@ var groupAPIs = []apiHandler{
 	{key: protocol.JoinGroup, handle: handleJoinGroup, maxBytes: 2 << 20}, // a member names its topics several times
 	{key: protocol.Heartbeat, handle: byGroups((*group.Coordinator).Heartbeat)},
 	{key: protocol.LeaveGroup, handle: byGroups((*group.Coordinator).LeaveGroup)},
-	{key: protocol.SyncGroup, handle: handleSyncGroup, maxBytes: 4 << 20}, // a leader brings the assignments of all members
+	{key: protocol.SyncGroup, handle: handleSyncGroup, maxBytes: 4 << 20}, // the leader sends all members' assignments
 	// Up to version 4 the client has added the group to the transaction (AddOffsetsToTxn), and the coordinator verifies that. From
 	// version 5 on (KIP-890) the coordinator adds it.
 	{key: protocol.TxnOffsetCommit, handle: byGroups((*group.Coordinator).TxnOffsetCommit), maxBytes: 1 << 20},

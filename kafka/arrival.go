@@ -11,13 +11,14 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// A request passes through two budgets. While it arrives, the client decides how long that takes, so its memory comes from the budget for partial
-// input, which evicts clients that stall. Only a complete request is charged to queued.max.request.bytes, for which other clients wait.
+// A request passes through two memory budgets. While it is arriving, the client controls how long that takes, so it
+// uses the budget for partial input, which evicts stalled clients. Only a complete request is charged to
+// queued.max.request.bytes, for which other clients wait.
 
 // firstStep is the memory with which a large frame starts when the budget for partial input is tight.
 const firstStep = 2 * readBuffer
 
-// progressReader tells the connection's account how much arrives.
+// progressReader reports received bytes to the connection's memory account.
 type progressReader struct{ *listener.Conn }
 
 func (r progressReader) Read(b []byte) (int, error) {
@@ -28,12 +29,13 @@ func (r progressReader) Read(b []byte) (int, error) {
 
 // receive reads the frame of a request, and charges cost to the request's budget. After an error nothing is charged.
 func (k *conn) receive(r *request, size int, cost int64, lastWord bool) (*protocol.Frame, error) {
-	// A length that is only claimed takes nothing from other clients: a small frame must be here completely, and the start of a large one.
+	// A declared length alone must not take memory from other clients, so wait for all of a small frame or the start of
+	// a large one.
 	if _, err := k.br.Peek(min(size, readBuffer)); err != nil {
 		return nil, err
 	}
 	if size <= readBuffer {
-		// Last words are read ahead, so that they are seen even if the client disconnects meanwhile.
+		// Read these requests ahead, so that they are handled even if the client disconnects meanwhile.
 		readAhead := lastWord && size <= chargeAny/32 && r.budget.TryAcquire(cost)
 		if !readAhead {
 			if err := k.charge(r.budget, cost); err != nil {
@@ -46,7 +48,7 @@ func (k *conn) receive(r *request, size int, cost int64, lastWord bool) (*protoc
 		}
 		return frame, err
 	}
-	// As long as the budget has no room for the request, the request waits in the socket.
+	// Leave the request in the socket until the budget has room for it.
 	if err := k.charge(r.budget, cost); err != nil {
 		return nil, err
 	}
@@ -72,8 +74,9 @@ func (k *conn) chargeArrived(budget *semaphore.Weighted, cost int64) error {
 	return nil
 }
 
-// readLarge reads a frame that does not fit the connection's buffer. The caller releases taken bytes of the connection's account, even after an
-// error. While the budget has plenty of room, a frame of the usual size is allocated at once. Otherwise its memory follows what arrives.
+// readLarge reads a frame that does not fit the connection's buffer. The caller must release taken bytes from the
+// connection's account, even after an error. If the budget has plenty of room, a frame of normal size is allocated at
+// once. Otherwise the buffer grows as data arrives.
 func (k *conn) readLarge(size int) (frame *protocol.Frame, taken int, err error) {
 	memory := k.link.Memory
 	memory.Expect(size)
@@ -91,7 +94,7 @@ func (k *conn) readLarge(size int) (frame *protocol.Frame, taken int, err error)
 			return err
 		}
 		taken = capacity
-		return k.allowTimeFor(size) // the wait was the broker's, not the client's
+		return k.allowTimeFor(size) // the wait for memory must not count against the client
 	})
 	return frame, taken, err
 }

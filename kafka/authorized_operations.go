@@ -1,7 +1,7 @@
 package kafka
 
-// Authorised operations: what the client may do with a topic, a group and the cluster, as Metadata, DescribeTopicPartitions,
-// DescribeCluster, DescribeGroups, ConsumerGroupDescribe and ShareGroupDescribe tell it on request (KIP-430).
+// Authorized operations (KIP-430) tell a client what it may do with a topic, a group or the cluster. They are part of
+// Metadata, DescribeTopicPartitions, DescribeCluster, DescribeGroups, ConsumerGroupDescribe and ShareGroupDescribe.
 
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -9,7 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/auth"
 )
 
-// Bits of the operations, by their numbers in Kafka's protocol.
+// The operations that apply to each resource type, as bit masks of Kafka's operation codes.
 const (
 	common = 1<<kmsg.ACLOperationDescribe | 1<<kmsg.ACLOperationDescribeConfigs | 1<<kmsg.ACLOperationAlterConfigs
 
@@ -22,7 +22,7 @@ const (
 
 type handler func(s *Server, r *requestContext, req kmsg.Request) (kmsg.Response, error)
 
-// withOperations adds the authorised operations to the answers of an API, where the request asks for them.
+// withOperations wraps a handler to add the authorized operations to its response, if the request asks for them.
 func withOperations(handle handler) handler {
 	return func(s *Server, r *requestContext, req kmsg.Request) (kmsg.Response, error) {
 		resp, err := handle(s, r, req)
@@ -33,7 +33,8 @@ func withOperations(handle handler) handler {
 	}
 }
 
-// operations returns what the client may do with a resource, of all that its type knows. Nobody is told of the cluster without Describe on it.
+// operations returns the subset of all that the client may perform on a resource. For the cluster, it returns none
+// unless the client has Describe.
 func (s *Server) operations(r *requestContext, t kmsg.ACLResourceType, name string, all auth.Operations) int32 {
 	allowed := s.guard.Allowed(r.identity, t, name)
 	if t == aCluster && !allowed.Has(opDescribe) {

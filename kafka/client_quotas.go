@@ -2,8 +2,8 @@ package kafka
 
 // DescribeClientQuotas (key 48, versions 0 to 1) and AlterClientQuotas (key 49, versions 0 to 1)
 //
-// Entities: user, client-id, both, or ip, each by name or as the default (null). Any broker answers for the cluster. Each
-// entry of an alteration is carried out by itself. How quotas are enforced: quotas.go.
+// An entity is a user, a client-id, both, or an ip, each either named or the default (null). Any broker can serve them.
+// Each entry of an alteration succeeds or fails independently. throttle.go enforces the quotas.
 
 import (
 	"fmt"
@@ -79,7 +79,7 @@ func handleDescribeClientQuotas(s *Server, _ *requestContext, kreq kmsg.Request)
 	return resp, nil
 }
 
-// quotaFilter of a DescribeClientQuotas: what is asked of each component.
+// quotaFilter holds the conditions of a DescribeClientQuotas request, by entity type.
 type quotaFilter struct {
 	want   map[string]kmsg.DescribeClientQuotasRequestComponent
 	strict bool // components that are not named must be absent
@@ -173,7 +173,7 @@ func handleAlterClientQuotas(s *Server, r *requestContext, kreq kmsg.Request) (k
 	return resp, nil
 }
 
-// quotaChange copies an alteration out of the request; the metadata judges the rest.
+// quotaChange copies an alteration out of the request. Package meta does the remaining validation.
 func quotaChange(entry *kmsg.AlterClientQuotasRequestEntry) (meta.SetClientQuotas, error) {
 	c := meta.SetClientQuotas{Set: map[string]*float64{}}
 	for _, e := range entry.Entity {

@@ -25,67 +25,67 @@ import (
 )
 
 const (
-	readBuffer = 16 << 10 // of each connection, also idle ones
+	readBuffer = 16 << 10 // per connection, even if idle
 	flushAt    = 64 << 10
 	keepOut    = 128 << 10        // largest response buffer that a connection keeps
-	frameTime  = 30 * time.Second // for a frame to arrive once its length did, plus a second per MiB
-	writeTime  = 30 * time.Second // for a client to take some of an answer
-	chargeAny  = 32 << 10         // bytes of a budget that a request takes whatever stands before it on its connection
+	frameTime  = 30 * time.Second // to receive a frame after its length, plus a second per MiB
+	writeTime  = 30 * time.Second // for a client to read one chunk of a response
+	chargeAny  = 32 << 10         // requests up to this cost never wait for earlier ones; see charge
 )
 
-// conn is one client connection: a reader goroutine that decodes frames and starts produces, and a writer goroutine
-// that handles everything else and answers strictly in the order of the requests. Between them stands a queue whose
-// length bounds the requests in flight.
+// conn is one client connection. Its reader goroutine decodes frames and starts Produce requests. Its writer goroutine
+// handles all other requests and sends the responses in request order. The queue between them limits the requests in
+// flight.
 type conn struct {
 	s        *Server
 	link     *listener.Conn
-	socket   net.Conn // any goroutine may close it, or end a read
-	nc       net.Conn // the same, or what encrypts it: for the reader and the writer
+	socket   net.Conn // any goroutine may close it or interrupt a read
+	nc       net.Conn // socket, or its TLS wrapper; only for the reader and the writer
 	listener string
-	identity auth.Identity // it does not change while requests are read
+	identity auth.Identity // constant once requests are being read
 	session  session
 	activity activity
 	log      *slog.Logger
 
-	ctx    context.Context // ends when the client is gone, or the server gives up
+	ctx    context.Context // ends when the client disconnects or Server.Close times out
 	cancel context.CancelFunc
-	calm   context.Context // ends with ctx, or when the connection is to stop
+	calm   context.Context // like ctx, but also ends at stopReading
 	hurry  context.CancelFunc
 
-	br       *bufio.Reader    // set by enter: a connection that is refused takes no memory for it
-	sender   partition.Sender // the reader's own
+	br       *bufio.Reader    // allocated by setUp, so that a rejected connection needs none
+	sender   partition.Sender // used only by the reader
 	queue    chan *request
 	inFlight atomic.Int32
-	others   atomic.Int32  // of those in flight, the ones that are no Produce
-	answered chan struct{} // told when others has come to zero
-	muted    atomic.Int64  // until when nothing is read or handled, by Server.running; 0: not
-	stop     chan struct{} // closed by stopReading: finish what was read, then leave
+	others   atomic.Int32  // requests in flight other than Produce
+	answered chan struct{} // signaled when nonProduce drops to zero
+	muted    atomic.Int64  // the Server.uptime until which no request is read, or 0
+	stop     chan struct{} // closed by stopReading
 	stopOnce sync.Once
 
-	// The writer's own.
-	out    []byte // answers not written yet
+	// Used only by the writer.
+	out    []byte // buffered responses
 	broken bool   // nothing more can be written
 	timer  *time.Timer
-	// sentAway are the partitions for which the client was sent to another replica, and when (fetch_follower.go).
+	// redirected records when the client was redirected to another replica, by partition (fetch_follower.go).
 	sentAway map[fetchKey]time.Time
-	sharing  bool // it has opened a share session
+	sharing  bool // the connection has opened a share session
 }
 
-// request that was read, on its way to the writer.
+// request is a request that the reader passes to the writer.
 type request struct {
 	requestContext
 	h       *apiHandler
 	body    []byte // aliases frame
 	frame   *protocol.Frame
-	charged int64               // of the server's budget
-	budget  *semaphore.Weighted // from which it was taken
-	asked   time.Time           // its first bytes were seen
-	start   time.Time           // it was there
+	charged int64               // bytes charged to budget
+	budget  *semaphore.Weighted
+	asked   time.Time           // when its first bytes arrived
+	start   time.Time           // when it was fully read
 	produce *produceCall        // set for Produce
-	sender  *partition.Sender   // the connection, as partitions know it
-	idle    chan struct{}       // this is no request: the writer closes it when all before it are answered
-	work    time.Duration       // that Produce took of the reader; measured when there are quotas
-	// unsupported: an ApiVersions request of a version that is not known.
+	sender  *partition.Sender   // identifies the connection to partitions
+	idle    chan struct{}       // set for a barrier, which the writer closes after all earlier responses
+	work    time.Duration       // the reader's time spent on a Produce; measured only with quotas
+	// unsupported marks an ApiVersions request of an unknown version.
 	unsupported bool
 }
 
@@ -101,7 +101,7 @@ func newConn(s *Server, c *listener.Conn) *conn {
 	return k
 }
 
-// serve runs the connection; both goroutines are gone and the socket is closed when it returns.
+// serve runs the connection. When it returns, both goroutines have ended and the socket is closed.
 func (k *conn) serve() {
 	defer func() {
 		k.cancel()
@@ -126,7 +126,7 @@ func (k *conn) serve() {
 	err := k.read()
 	close(k.queue)
 	select {
-	case <-k.stop: // a graceful stop: what was read is answered
+	case <-k.stop: // graceful stop: finish the requests already read
 	default:
 		k.refuse(err)
 		k.cancel()
@@ -136,7 +136,7 @@ func (k *conn) serve() {
 	_ = k.nc.Close()
 }
 
-// refuse notes why the connection is closed, if that is the client's fault.
+// logClientError logs and counts the reason for closing the connection, if it is the client's fault.
 func (k *conn) refuse(err error) {
 	switch {
 	case err == nil || gone(err):
@@ -149,15 +149,15 @@ func (k *conn) refuse(err error) {
 	k.s.m.malformed.Inc()
 }
 
-// gone says that a connection ended by itself, or because the broker stops.
+// isDisconnect reports whether err means that the connection was closed, by the client or by a shutdown.
 func gone(err error) bool {
 	var ne net.Error
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) ||
 		errors.Is(err, context.Canceled) || (errors.As(err, &ne) && !ne.Timeout())
 }
 
-// enter makes the connection ready for requests: the client has logged in, if the listener asks for that. Nothing else runs on the
-// connection meanwhile, so no request is carried out before the client is known. The guard has logged the errors.
+// setUp prepares the connection and authenticates the client if the listener requires it. Nothing else runs on the
+// connection meanwhile, so no request is handled before authentication. Its errors are already logged.
 func (k *conn) enter() (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -180,13 +180,13 @@ func (k *conn) enter() (err error) {
 	return err
 }
 
-// stopReading makes the connection answer what was read and close. May be called from any goroutine.
+// stopReading makes the connection finish the requests already read and then close. Any goroutine may call it.
 func (k *conn) stopReading() {
 	k.stopOnce.Do(func() { close(k.stop); k.hurry() })
 	_ = k.socket.SetReadDeadline(time.Unix(1, 0))
 }
 
-// kill cuts the connection.
+// kill closes the connection immediately.
 func (k *conn) kill() {
 	k.cancel()
 	_ = k.socket.Close()
@@ -201,8 +201,8 @@ func (k *conn) stopping() bool {
 	}
 }
 
-// read reads requests until the client goes, the connection stops, or an error that is the client's fault: only that
-// is returned.
+// read reads requests until the client disconnects or the connection stops. It returns an error only if the client is
+// at fault.
 func (k *conn) read() (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -233,7 +233,7 @@ func (k *conn) read() (err error) {
 		if r.produce == nil {
 			k.others.Add(1)
 		}
-		select { // also when the client has gone: the writer carries its last words out
+		select { // even if the client has disconnected; see completeAfterClose
 		case k.queue <- r:
 		case <-k.s.ctx.Done():
 			k.finish(r, false)
@@ -242,7 +242,8 @@ func (k *conn) read() (err error) {
 	}
 }
 
-// awaitFrame waits for the first bytes of the next frame, at most connections.max.idle.ms when nothing is under way.
+// awaitFrame waits for the first bytes of the next frame. If no request is in flight, it gives up after
+// connections.max.idle.ms.
 func (k *conn) awaitFrame() error {
 	for {
 		idle := k.s.config().ConnectionsMaxIdle()
@@ -251,7 +252,7 @@ func (k *conn) awaitFrame() error {
 		} else {
 			_ = k.nc.SetReadDeadline(time.Now().Add(idle))
 		}
-		if k.stopping() { // after the deadline was set: stopReading sets its own after closing stop
+		if k.stopping() { // must follow SetReadDeadline, which could overwrite the deadline of stopReading
 			return net.ErrClosed
 		}
 		_, err := k.br.Peek(protocol.FrameLenSize)
@@ -259,7 +260,7 @@ func (k *conn) awaitFrame() error {
 			return nil
 		}
 		if errors.Is(err, os.ErrDeadlineExceeded) && !k.stopping() && k.inFlight.Load() > 0 {
-			continue // a long poll is not idleness
+			continue // a connection with a long poll is not idle
 		}
 		return err
 	}
@@ -298,7 +299,7 @@ func (k *conn) readRequest() (*request, error) {
 		r.budget = k.s.budget
 	}
 	if h.handle != nil || hd.Key == protocol.ShareFetch {
-		cost = min(decodedFactor*cost, k.s.budgetMax/4) // one client alone does not take all
+		cost = min(decodedFactor*cost, k.s.budgetMax/4) // one client must not take the whole budget
 	}
 	known := hd.Version >= h.min && hd.Version <= h.max
 	if !known {
@@ -323,9 +324,9 @@ func (k *conn) readRequest() (*request, error) {
 	r.frame = frame
 	if err := k.s.guard.AwaitLeaseFor(k.ctx, k.identity); err != nil {
 		k.finish(r, true)
-		return nil, net.ErrClosed // the node has logged why, and the client asks another broker
+		return nil, net.ErrClosed // the node has logged the reason; the client tries another broker
 	}
-	if err := k.session.over(); err != nil { // it took time until the whole request was there
+	if err := k.session.over(); err != nil { // the session may have expired while the request arrived
 		k.finish(r, true)
 		return nil, err
 	}
@@ -355,9 +356,9 @@ func (k *conn) readRequest() (*request, error) {
 	return r, nil
 }
 
-// charge takes n bytes from one of the server's budgets; it waits for others to be answered, while this client is not read.
-// Much is taken only when nothing but Produces is before it: a Fetch waits for as long as its client says, and what stood behind
-// it would be missing to all other clients.
+// charge takes n bytes from one of the server's budgets. While it waits for room, nothing is read from this client. A
+// large request first waits until only Produce requests precede it on the connection. Otherwise it would hold memory
+// that all clients need for as long as the client lets an earlier Fetch wait.
 func (k *conn) charge(budget *semaphore.Weighted, n int64) error {
 	if (n <= chargeAny || k.others.Load() == 0) && budget.TryAcquire(n) {
 		return nil
@@ -372,7 +373,7 @@ func (k *conn) charge(budget *semaphore.Weighted, n int64) error {
 	if err := budget.Acquire(k.s.ctx, n); err != nil {
 		return context.Canceled
 	}
-	// The wait was ours, not the client's.
+	// The wait for memory must not count against the client.
 	if k.allowTimeFor(int(n)) != nil {
 		budget.Release(n)
 		return context.Canceled
@@ -380,7 +381,8 @@ func (k *conn) charge(budget *semaphore.Weighted, n int64) error {
 	return nil
 }
 
-// finish gives back what the request held. reuse says that nothing points into its frame any more.
+// finish releases the request's budget. If reuse is true, nothing references the frame any more, and it returns to the
+// pool.
 func (k *conn) finish(r *request, reuse bool) {
 	if r.frame != nil && reuse {
 		r.frame.Release()
@@ -411,7 +413,7 @@ var flexible = func() map[int16]int16 {
 
 func flexibleRequest(key, version int16) bool { return version >= flexible[key] }
 
-// write answers the requests of the queue, in order, until the reader closes it.
+// write serves the queued requests in order until the reader closes the queue.
 func (k *conn) write() {
 	defer func() {
 		if k.timer != nil {
@@ -427,8 +429,8 @@ func (k *conn) write() {
 			close(r.idle)
 			continue
 		}
-		// Also while the connection is muted: behind this one a Produce may wait that is in the log already. A late answer would hold its
-		// memory, and have the client send it again.
+		// Respond even while the connection is muted. A later Produce may already be in the log, and delaying its
+		// response would hold its memory and make the client resend it.
 		k.answer(r)
 		if len(k.queue) == 0 || len(k.out) >= flushAt {
 			k.flush()
@@ -444,19 +446,20 @@ func (k *conn) write() {
 	k.flush()
 }
 
-// lastWords are requests for whose answers some clients do not wait when they close: a member that is thought to be there would keep its
-// partitions from the others for as long as a session. As in Kafka they are carried out, unless they have waited here for longer than this:
-// the client may have said something newer on another connection since.
+// completeAfterClose lists the requests that some clients send just before disconnecting, without waiting for the
+// response. As in Kafka, they are still handled; otherwise a departed member would keep its partitions until its
+// session timed out. The value is the maximum age of such a request, because the client may since have sent a newer one
+// on another connection.
 var lastWords = map[kmsg.Key]time.Duration{
 	kmsg.LeaveGroup: time.Minute, kmsg.ConsumerGroupHeartbeat: time.Minute, kmsg.ShareGroupHeartbeat: time.Minute,
 	kmsg.ShareAcknowledge: time.Minute,
 	kmsg.OffsetCommit:     time.Second, kmsg.TxnOffsetCommit: time.Second, kmsg.EndTxn: time.Second,
 }
 
-// lastWordTime bounds what is done for a client that may be gone.
+// afterCloseTimeout limits the handling of those requests.
 const lastWordTime = 30 * time.Second
 
-// answer handles one request and puts its answer into k.out, or on the wire.
+// handle serves one request, and buffers its response in k.out or sends it.
 func (k *conn) answer(r *request) {
 	reuse := true
 	defer func() {
@@ -527,7 +530,8 @@ func (k *conn) answer(r *request) {
 	k.s.m.done(r.header.Key, r.start)
 }
 
-// begin starts a response in k.out and returns where it starts; end fills in its length, plus what follows out of file.
+// begin writes a response header to k.out and returns its position. end then fills in the length, including the bytes
+// that will be sent from files.
 //
 //	length int32, correlation id int32, tagged fields (flexible versions, but never ApiVersions), body
 func (k *conn) begin(r *request, flexible bool) int {
@@ -554,7 +558,7 @@ func (k *conn) append(r *request, resp kmsg.Response, version int16) {
 	k.end(at, 0)
 }
 
-// flush writes what stands in k.out.
+// flush writes the buffered responses.
 func (k *conn) flush() {
 	if len(k.out) == 0 {
 		return
@@ -568,7 +572,7 @@ func (k *conn) flush() {
 	k.out = k.out[:0]
 }
 
-// writeAll writes b, giving the client writeTime for each part that it takes.
+// writeAll writes b, allowing the client writeTime to read each MiB.
 func (k *conn) writeAll(b []byte) {
 	for len(b) > 0 && !k.broken {
 		n := min(len(b), 1<<20)
@@ -581,7 +585,7 @@ func (k *conn) writeAll(b []byte) {
 	}
 }
 
-// breakOff ends the connection: nothing is written any more, and the reader stops.
+// abort closes the connection: nothing more is written, and the reader stops.
 func (k *conn) breakOff() {
 	k.broken = true
 	k.kill()

@@ -71,9 +71,9 @@ func loadText(p *atomic.Pointer[string]) string {
 
 // clientList holds the connections of authenticated Kafka clients, for operators. The zero value is empty.
 type clientList struct {
-	mu    sync.Mutex           // guards the following
+	mu    sync.Mutex           // guards conns and local
 	conns map[*conn]ClientInfo // the fields that never change
-	local int                  // counts connections to the local socket, which have no address to be named by
+	local int                  // numbers the connections to the local socket, which have no address
 }
 
 // add lists a connection. Only the connection's reader may call it.

@@ -29,7 +29,7 @@ func handleCreatePartitions(s *Server, r *requestContext, kreq kmsg.Request) (km
 		}
 		rt := kmsg.NewCreatePartitionsResponseTopic()
 		rt.Topic = name
-		var assignment [][]int32 // nil leaves the choice to the cluster; an empty one is an assignment, too short
+		var assignment [][]int32 // nil lets the cluster choose; an empty assignment is an error
 		if t.Assignment != nil {
 			assignment = make([][]int32, 0, len(t.Assignment))
 		}

@@ -2,10 +2,11 @@ package kafka
 
 // CreateTopics (key 19, versions 2 to 7)
 //
-// The answer comes when every partition has a leader that all live brokers know, so that a client's next produce works;
-// else REQUEST_TIMED_OUT, and the topic may still appear. Deviations: timeout_ms <= 0 waits 30 s; -1 partitions or
-// replicas are the defaults in every version; unclean.leader.election.enable=true and
-// remote.storage.enable=true are INVALID_CONFIG.
+// The response is sent once all live brokers know a leader for every partition, so that the client can produce
+// immediately. After REQUEST_TIMED_OUT the topic may still appear.
+//
+// Deviations from Kafka: timeout_ms <= 0 waits 30 s. -1 selects the default partition count or replication factor in
+// every version. unclean.leader.election.enable=true and remote.storage.enable=true are INVALID_CONFIG.
 
 import (
 	"fmt"
@@ -18,7 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// maxPartitionsPerRequest is Kafka's bound too.
+// maxPartitionsPerRequest is the same limit as in Kafka.
 const maxPartitionsPerRequest = 10_000
 
 func handleCreateTopics(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
@@ -99,7 +100,7 @@ func askedOf(t *kmsg.CreateTopicsRequestTopic, c *config.Broker) int64 {
 	return max(0, int64(t.NumPartitions))
 }
 
-// topicSpec checks what needs no metadata and copies the topic out of the request.
+// topicSpec copies a topic out of the request and performs the checks that need no metadata.
 func topicSpec(t *kmsg.CreateTopicsRequestTopic, b *config.Broker) (cluster.TopicSpec, error) {
 	spec := cluster.TopicSpec{Name: keep(t.Topic), Partitions: t.NumPartitions, ReplicationFactor: t.ReplicationFactor}
 	if err := meta.ValidateName(spec.Name); err != nil {
@@ -137,7 +138,7 @@ func topicSpec(t *kmsg.CreateTopicsRequestTopic, b *config.Broker) (cluster.Topi
 	return spec, config.ValidateTopic(spec.Configs, b)
 }
 
-// createdTopic fills in the answer for a topic that was created, or could be.
+// createdTopic fills in the response for a topic that was created or validated.
 func (s *Server) createdTopic(rt *kmsg.CreateTopicsResponseTopic, spec *cluster.TopicSpec, t *meta.Topic, validateOnly bool) {
 	rt.NumPartitions, rt.ReplicationFactor = max(spec.Partitions, int32(len(spec.Assignment))), spec.ReplicationFactor
 	if t != nil && len(t.Partitions) > 0 {
@@ -157,7 +158,7 @@ func (s *Server) createdTopic(rt *kmsg.CreateTopicsResponseTopic, spec *cluster.
 	}
 }
 
-// shownValue of a setting: null when it is not set, or secret.
+// shownValue returns a setting's value for a response, or nil if it is unset or secret.
 func shownValue(e *config.Entry) *string {
 	if e.Null || e.Sensitive {
 		return nil

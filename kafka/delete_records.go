@@ -8,10 +8,13 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// DeleteRecords, versions 0-2: moves a partition's log start, to the high watermark for offset -1. The answer comes when
-// the command that does it is committed.
+// DeleteRecords (key 21, versions 0 to 2)
+//
+// Advances a partition's log start offset; -1 means the high watermark. The response is sent once the change is
+// committed.
 
-// onlyCompacted says that a topic lets records go by their key alone. Without any policy DeleteRecords is the only way (KIP-1161).
+// onlyCompacted reports whether cleanup.policy is only compact, which forbids DeleteRecords. An empty policy allows it
+// (KIP-1161).
 func onlyCompacted(c *config.Topic) bool { return c.CleanupCompact && !c.CleanupDelete }
 
 func handleDeleteRecords(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {

@@ -2,8 +2,8 @@ package kafka
 
 // DeleteTopics (key 20, versions 1 to 6)
 //
-// By name, or from version 6 by topic ID. The metadata forgets the topics before the answer; the brokers delete the
-// files afterwards.
+// Topics are given by name or, from version 6, by ID. They are removed from the metadata before the response, and the
+// brokers delete the files afterwards.
 
 import (
 	"fmt"
@@ -25,7 +25,7 @@ func handleDeleteTopics(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.R
 		asked = append(asked, kmsg.DeleteTopicsRequestTopic{Topic: &req.TopicNames[i]})
 	}
 	img := s.node.Image()
-	// What is asked for, by the topic that it means: a name and an ID may mean the same.
+	// Resolve each entry first, because a name and an ID may refer to the same topic.
 	found := make([]*meta.Topic, len(asked))
 	meant := map[meta.TopicID]int{}
 	for i := range asked {

@@ -2,9 +2,12 @@ package kafka
 
 // DescribeConfigs (key 32, versions 1 to 4)
 //
-// Topics, brokers ("" are the settings for all brokers; the static ones of a broker only that broker knows, so the request
-// goes to it, as in Kafka), groups and client metrics (also those that do not exist). Settings that are accepted and not acted on
-// are read_only, and their documentation says so. An answer has a bound: resources beyond it get POLICY_VIOLATION.
+// Describes topics, brokers, groups and client metrics subscriptions; the last two need not exist. The broker name ""
+// means the cluster-wide settings. As in Kafka, a broker describes only itself, because only it knows its static
+// settings.
+//
+// Deviations from Kafka: settings without effect are read-only, and their documentation says so. Resources that do not
+// fit into the response get POLICY_VIOLATION.
 
 import (
 	"fmt"
@@ -18,7 +21,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// maxDescribedBytes bounds the answer, roughly: a small request may name every topic, with documentation.
+// maxDescribedBytes roughly limits the response, because a small request can ask for the documented settings of every
+// topic.
 const maxDescribedBytes = 64 << 20
 
 func handleDescribeConfigs(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
@@ -105,7 +109,7 @@ func (s *Server) isSelf(name string) error {
 	return nil
 }
 
-// describedConfig encodes an entry, and says about how many bytes it takes.
+// describedConfig converts an entry for the response and estimates its encoded size.
 func describedConfig(e *config.Entry, synonyms, documentation bool) (kmsg.DescribeConfigsResponseResourceConfig, int) {
 	c := kmsg.NewDescribeConfigsResponseResourceConfig()
 	c.Name, c.Value, c.ReadOnly, c.IsSensitive = e.Name, shownValue(e), e.ReadOnly, e.Sensitive

@@ -7,8 +7,10 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// DescribeProducers, version 0 (KIP-664): the producers that a partition knows, and where their open transactions begin.
-// Every replica answers, as in Kafka: its tools ask a broker for all that it has. A partition that is named twice: INVALID_REQUEST.
+// DescribeProducers (key 61, version 0; KIP-664)
+//
+// Lists a partition's producers and the start offsets of their open transactions. As in Kafka, any replica responds,
+// because tools query all replicas on a broker. A duplicate partition gets INVALID_REQUEST.
 
 func handleDescribeProducers(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
 	req := kreq.(*kmsg.DescribeProducersRequest)
@@ -38,7 +40,7 @@ func handleDescribeProducers(s *Server, _ *requestContext, kreq kmsg.Request) (k
 				s.m.failed(op.ErrorCode)
 				continue
 			}
-			err := partition.ErrNotLeader // no replica of it is here
+			err := partition.ErrNotLeader // unless this broker has a replica
 			if p, ok := s.node.Partition(t.ID, number); ok {
 				states, serr := p.Producers()
 				err = serr

@@ -2,9 +2,9 @@ package kafka
 
 // DescribeQuorum (key 55, versions 0 to 2)
 //
-// The quorum is the controller group, which Kafka shows as the topic __cluster_metadata with one partition. Offsets are
-// indexes of its log. Members without a vote are observers. Members tell how far they are when they are asked, so the time of
-// the answer stands for that of the last fetch.
+// Describes the controller's Raft group as partition 0 of __cluster_metadata, as Kafka does. Offsets are Raft log
+// indexes, and non-voters are observers. Members are polled for their progress, so the last fetch time is the time of
+// their reply.
 
 import (
 	"maps"

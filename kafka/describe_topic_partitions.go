@@ -10,11 +10,11 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// DescribeTopicPartitions, version 0.
+// DescribeTopicPartitions (key 75, version 0)
 //
-// Topics come in the order of their names, at most the smaller of the request's limit and
-// max.request.partition.size.limit partitions; the cursor says where to go on. There are no eligible leader replicas
-// beside the in-sync ones: a leader always has every acknowledged record.
+// Topics are sorted by name. A page is limited by the request and by max.request.partition.size.limit, and the cursor
+// marks the next page. The list of eligible leader replicas is always empty, because a leader always has every
+// acknowledged record.
 
 func handleDescribeTopicPartitions(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
 	req := kreq.(*kmsg.DescribeTopicPartitionsRequest)
@@ -36,14 +36,14 @@ func handleDescribeTopicPartitions(s *Server, r *requestContext, kreq kmsg.Reque
 	return resp, nil
 }
 
-// describeTopicPartitions fills in resp, and returns the partitions that are about to elect a leader.
+// describeTopicPartitions fills in resp and returns the partitions that are electing a leader.
 func (s *Server) describeTopicPartitions(r *requestContext, req *kmsg.DescribeTopicPartitionsRequest, resp *kmsg.DescribeTopicPartitionsResponse) (electing []partitionKey) {
 	resp.Topics, resp.NextCursor = nil, nil
 	img := s.image()
 	var names []string
 	if len(req.Topics) == 0 {
 		names = slices.Sorted(maps.Keys(img.Topics))
-		if !s.guard.Everything(r.identity) { // here and not behind the handler: pages are full, and the cursor names no topic that is hidden
+		if !s.guard.Everything(r.identity) { // filter before paging, so that pages are full and the cursor reveals no topic
 			names = slices.DeleteFunc(names, func(name string) bool { return !s.guard.Allows(r.identity, opDescribe, aTopic, name) })
 		}
 	} else {

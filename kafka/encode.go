@@ -2,7 +2,7 @@ package kafka
 
 import "encoding/binary"
 
-// encoder appends fields of a response that is encoded by hand, in the flexible form or the old one.
+// encoder appends the fields of a hand-encoded response, in the flexible or the older encoding.
 type encoder struct {
 	b    []byte
 	flex bool
@@ -14,7 +14,7 @@ func (e *encoder) i64(v int64) { e.b = binary.BigEndian.AppendUint64(e.b, uint64
 
 func (e *encoder) uvarint(v int) { e.b = binary.AppendUvarint(e.b, uint64(v)) }
 
-// tags appends no tagged fields.
+// tags appends an empty list of tagged fields.
 func (e *encoder) tags() {
 	if e.flex {
 		e.b = append(e.b, 0)

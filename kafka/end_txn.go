@@ -7,8 +7,10 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// EndTxn, versions 0-5. From version 5 on (KIP-890) each transaction has an epoch of its own: the answer gives the identity
-// for the next. The answer comes when the decision is committed; the markers follow.
+// EndTxn (key 26, versions 0 to 5)
+//
+// The response is sent once the decision is committed; the markers are written afterwards. From version 5 (KIP-890),
+// each transaction has its own epoch, and the response carries the producer id and epoch for the next one.
 
 func handleEndTxn(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
 	req := kreq.(*kmsg.EndTxnRequest)

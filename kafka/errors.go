@@ -12,7 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// errorCodes in the order in which they are tried.
+// errorCodes maps internal errors to Kafka codes. The first match wins.
 var errorCodes = []struct {
 	err  error
 	code int16
@@ -31,7 +31,7 @@ var errorCodes = []struct {
 	{partition.ErrNotEnoughReplicas, protocol.NotEnoughReplicas},
 	{partition.ErrNotEnoughAfterAppend, protocol.NotEnoughReplicasAfterAppend},
 	{partition.ErrTimedOut, protocol.RequestTimedOut},
-	// Retriable, and clients do not ask for metadata first. The answer's message tells what it is about.
+	// Clients retry this code without refreshing metadata. The error message gives the real cause.
 	{partition.ErrUnknownProducer, protocol.NotEnoughReplicas},
 	{partition.ErrOutOfOrderSequence, protocol.OutOfOrderSequenceNumber},
 	{partition.ErrDuplicateSequence, protocol.DuplicateSequenceNumber},
@@ -39,7 +39,7 @@ var errorCodes = []struct {
 	{partition.ErrInvalidTxnState, protocol.InvalidTxnState},
 	{partition.ErrCoordinatorFenced, protocol.TransactionCoordinatorFenced},
 	{partition.ErrUnknownCoordinator, protocol.InvalidRequest},
-	// Retriable, and clients back off: there is no code for "busy".
+	// For ErrOverloaded: Kafka has no code for "busy", but clients retry a timeout with backoff.
 	{partition.ErrUnsettled, protocol.PolicyViolation},
 	{partition.ErrOverloaded, protocol.RequestTimedOut},
 	{partition.ErrDiskFull, protocol.KafkaStorageError},
@@ -55,7 +55,7 @@ var errorCodes = []struct {
 	{record.ErrCodec, protocol.UnsupportedCompressionType},
 	{record.ErrInvalid, protocol.InvalidRecord},
 	{record.ErrShort, protocol.InvalidRecord},
-	// Where a member of a share group is to try again, these are codes at which Java's consumer does.
+	// Where a share consumer should retry, these are codes that Java's consumer retries.
 	{share.ErrNotHeld, protocol.InvalidRecordState},
 	{queue.ErrTakerEnded, protocol.InvalidRecordState},
 	{share.ErrNoRenew, protocol.InvalidRecordState},
@@ -68,7 +68,7 @@ var errorCodes = []struct {
 	{context.Canceled, protocol.RequestTimedOut},
 }
 
-// codeOf maps an error of the lower floors to Kafka's code for it.
+// codeOf returns the Kafka error code for an error from a lower package.
 func codeOf(err error) int16 {
 	if err == nil {
 		return 0

@@ -16,15 +16,15 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// Fetch, versions 4-18.
+// Fetch (key 1, versions 4 to 18)
 //
-// Consumers that name their rack read from a follower in it, if replica.selector.class says so (fetch_follower.go). Deviation
-// from Kafka: otherwise only a leader answers, whatever version and replica id the client gives.
+// The response is encoded by hand, and the records are ranges of segment files that are sent with sendfile.
 //
-// The answer's fields are encoded by hand; the records are stretches of segment files, sent from file to socket.
+// Deviation from Kafka: only the leader serves a fetch, whatever its version and replica id, unless
+// replica.selector.class enables reading from followers (fetch_follower.go).
 
-// maxFetchWait bounds how long a fetch waits, whatever its client says: what is behind it on the connection waits too, and while the
-// reader holds that back it does not notice that the client went.
+// maxFetchWait caps the client's max wait. Later requests on the connection wait behind the fetch, and while the reader
+// is blocked on them it cannot detect a disconnect.
 const maxFetchWait = 5 * time.Minute
 
 // fetchResult is the outcome for one partition.
@@ -33,14 +33,14 @@ type fetchResult struct {
 	session *sessionPart // nil without a session
 	read    partition.ReadResult
 	code    int16
-	missing bool // code says that there is no such topic or partition, or that the client may not read it
+	missing bool // the topic or partition does not exist, or the client may not read it
 	leader  cluster.Leader
 	hasHint bool
-	prefer  int32  // the broker to read from instead; -1: this one
-	copied  []byte // the records of a small answer
+	prefer  int32  // the preferred read replica, or -1
+	copied  []byte // the records, if the response is small enough to copy
 }
 
-// fetchCall is one fetch under way.
+// fetchCall is the state of one Fetch request.
 type fetchCall struct {
 	s        *Server
 	k        *conn
@@ -51,9 +51,9 @@ type fetchCall struct {
 	results  []fetchResult
 	hints    hintSet
 	session  *fetchSession
-	full     bool // answer every partition, news or not
+	full     bool // respond for every partition, even if unchanged
 	racks    bool // the client may read from followers
-	checked  bool // the client's rights count
+	checked  bool // the client's ACLs must be checked
 	code     int16
 	waited   time.Duration
 	throttle time.Duration
@@ -64,7 +64,7 @@ func (k *conn) answerFetch(r *request) error {
 	if err != nil {
 		return err
 	}
-	k.finish(r, true) // nothing aliases the frame: a long poll does not hold it
+	k.finish(r, true) // nothing aliases the frame, so a long poll need not hold it
 	c := &fetchCall{
 		s: k.s, k: k, req: req, version: r.header.Version, full: true,
 		deadline: r.start.Add(min(time.Duration(max(req.maxWaitMillis, 0))*time.Millisecond, maxFetchWait)),
@@ -92,8 +92,9 @@ func (c *fetchCall) limit(r *requestContext) {
 	c.req.minBytes = min(c.req.minBytes, int32(c.maxBytes))
 }
 
-// charge counts what is about to be sent. A client that is over its quota is told to wait, and gets nothing, as in Kafka:
-// no new session either, since clients take none from an empty answer, and ask for another.
+// charge records the response's size against the client's quota. As in Kafka, a client over its quota gets an empty
+// response with a throttle time. A new session is dropped too, because clients ignore the session of an empty response
+// and request another.
 func (c *fetchCall) charge(r *request, took time.Duration) {
 	if c.s.quotas.None() {
 		return
@@ -122,7 +123,7 @@ func (c *fetchCall) close() {
 	}
 }
 
-// openSession finds the partitions of the fetch.
+// openSession creates or updates the fetch session and determines which partitions to read.
 func (c *fetchCall) openSession() {
 	f := c.req
 	byID := c.version >= 13
@@ -155,7 +156,7 @@ func (c *fetchCall) openSession() {
 	}
 }
 
-// poll reads until there is enough to answer or time is up.
+// poll reads until there is enough data or the deadline passes.
 func (c *fetchCall) poll(ctx context.Context) {
 	w := waiter{deadline: c.deadline}
 	defer w.stop()
@@ -171,7 +172,7 @@ func (c *fetchCall) poll(ctx context.Context) {
 		}
 		c.releaseRanges() // nothing stays pinned while waiting
 		began := time.Now()
-		if look > 0 { // woken for too little, which every append may do
+		if look > 0 { // woken with too little data, which can happen on every append
 			w.rest(ctx, c.k.stop, min(restFactor*began.Sub(looked), maxRest))
 		}
 		w.wait(ctx, c.k.stop)
@@ -189,13 +190,13 @@ func (c *fetchCall) releaseRanges() {
 	}
 }
 
-// readAll reads every partition once, in order, until the bytes of the answer are used up. answer says that there is
-// something to tell beside records, or that there are more records than the answer may hold: whole batches seldom fill it
-// to the byte, and waiting for min_bytes would not. What is not there is told with the rest, and at once only when there is
-// no rest: a client that still asks for a deleted topic would spin.
+// readAll reads each partition once, in order, until the response is full. answer is true if the response should be
+// sent regardless of min_bytes: there is an error or a redirect to report, or more records exist than fit (whole
+// batches rarely fill a response exactly). Missing partitions trigger a response only if there are no other partitions,
+// because a client that keeps fetching a deleted topic would otherwise spin.
 func (c *fetchCall) readAll(w *waiter) (bytes int, answer bool) {
 	img := c.s.image()
-	c.checked = c.s.guard.Checks(c.k.identity) // each time: a right may be taken away while the client waits
+	c.checked = c.s.guard.Checks(c.k.identity) // on every pass, because ACLs can change during the wait
 	more := false
 	for i := range c.results {
 		r := &c.results[i]
@@ -240,12 +241,12 @@ func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, w *waiter, used int
 		r.leader, r.hasHint = c.hints.add(t.ID, p.partition)
 		return
 	}
-	w.add(local.Changed()) // before Read: a change between the two is seen
+	w.add(local.Changed()) // before Read, so that no change is missed
 	read, err := local.Read(c.readRequest(p, used))
 	c.took(t, r, local, read, err)
 }
 
-// readRequest asks a partition for what of the answer's bytes is left.
+// readRequest builds a partition read that is limited to the remaining space in the response.
 func (c *fetchCall) readRequest(p *fetchPart, used int) partition.ReadRequest {
 	return partition.ReadRequest{
 		Offset: p.offset, CurrentEpoch: p.currentEpoch, LastFetchedEpoch: p.lastFetchedEpoch,
@@ -254,7 +255,7 @@ func (c *fetchCall) readRequest(p *fetchPart, used int) partition.ReadRequest {
 	}
 }
 
-// took makes the partition's result of what reading it gave.
+// setResult stores the outcome of a partition read in r.
 func (c *fetchCall) took(t *meta.Topic, r *fetchResult, local *partition.Partition, read partition.ReadResult, err error) {
 	p := r.part
 	if err == nil && c.version < 10 && hasZstd(read.Ranges) {
@@ -269,13 +270,14 @@ func (c *fetchCall) took(t *meta.Topic, r *fetchResult, local *partition.Partiti
 	r.read.Release()
 	r.read = partition.ReadResult{}
 	if r.code = codeOf(err); r.code == protocol.RequestTimedOut {
-		// No majority confirmed the leader: for readers it is none. Java's consumer throws for a timeout here.
+		// A majority did not confirm the leader. Report that as lost leadership, because Java's consumer throws on a
+		// timeout.
 		r.code = protocol.NotLeaderOrFollower
 	}
 	switch r.code {
 	case protocol.NotLeaderOrFollower, protocol.FencedLeaderEpoch:
 		r.leader, r.hasHint = c.hints.add(t.ID, p.partition)
-	case protocol.OffsetOutOfRange: // told, so that the client can choose another
+	case protocol.OffsetOutOfRange: // include the valid range, so that the client can reset
 		r.read.HighWatermark, r.read.LogStartOffset = local.HighWatermark(), local.LogStart()
 		r.read.LastStableOffset = local.LastStableOffset()
 	case protocol.KafkaStorageError, protocol.UnknownServerError:
@@ -283,13 +285,13 @@ func (c *fetchCall) took(t *meta.Topic, r *fetchResult, local *partition.Partiti
 	}
 }
 
-// hasZstd says whether a batch of the ranges is compressed with zstd; only asked for clients from before zstd.
+// hasZstd reports whether any batch in the ranges uses zstd. It is needed only for clients that predate zstd.
 func hasZstd(ranges []segment.Range) bool {
 	var h [record.HeaderSize]byte
 	for _, r := range ranges {
 		for pos, end := r.Pos, r.Pos+int64(r.Len); pos+record.HeaderSize <= end; {
 			if _, err := r.File.ReadAt(h[:], pos); err != nil {
-				return false // the read for the answer will meet it
+				return false // sending the response will hit the same error
 			}
 			b := record.Batch(h[:])
 			if b.Codec() == record.CodecZstd {
@@ -304,12 +306,13 @@ func hasZstd(ranges []segment.Range) bool {
 	return false
 }
 
-// news says whether an incremental answer names the partition, and notes what it tells.
+// changed reports whether an incremental response must include the partition, and records the offsets that it will
+// report.
 func (r *fetchResult) news() bool {
 	sp := r.session
 	hw, start := r.read.HighWatermark, r.read.LogStartOffset
 	if r.code != 0 {
-		sp.highWatermark = -1 // tell it again once it is well
+		sp.highWatermark = -1 // report the partition again once the error clears
 		return true
 	}
 	changed := r.read.Bytes > 0 || r.read.Diverging || r.prefer >= 0 || hw != sp.highWatermark || start != sp.logStart
@@ -317,7 +320,7 @@ func (r *fetchResult) news() bool {
 	return changed
 }
 
-// sendFetch encodes and sends the answer:
+// sendFetch encodes and sends the response:
 //
 //	throttle ms int32 · error int16, session id int32 (v7) · topics: name or id (v13)
 //	  partitions: index int32, error int16, high watermark, last stable offset int64, log start int64 (v5),
@@ -351,7 +354,7 @@ func (k *conn) sendFetch(r *request, c *fetchCall) error {
 		sessionID = c.session.id
 	}
 	if c.session != nil {
-		// Partitions of one topic stand together; sessions shuffle them.
+		// Group the partitions by topic, because sessions reorder them.
 		slices.SortStableFunc(told, func(a, b *fetchResult) int {
 			if d := slices.Compare(a.part.id[:], b.part.id[:]); d != 0 {
 				return d
@@ -417,8 +420,8 @@ func (k *conn) sendFetch(r *request, c *fetchCall) error {
 	return nil
 }
 
-// copyRecords reads the records of a small answer into buf, before anything of it is sent: what cannot be read is the
-// error of its partition.
+// copyRecords reads the records of a small response into buf. Nothing has been sent yet, so a read error fails only its
+// partition.
 func (k *conn) copyRecords(told []*fetchResult, buf []byte) {
 	for _, res := range told {
 		from := len(buf)
@@ -524,14 +527,14 @@ type waiter struct {
 
 const fewChans = 8
 
-// A fetch that waits for many bytes of many partitions would look at all of them after each append to one. It rests for
-// restFactor times as long as a look took, maxRest at most.
+// A fetch with a large min_bytes on many partitions would rescan all of them after every append. So it backs off for
+// backoffFactor times the duration of the last scan, up to maxBackoff.
 const (
 	restFactor = 9
 	maxRest    = 20 * time.Millisecond
 )
 
-// rest returns after d, at the deadline, or when ctx or stop end.
+// backOff returns after d, at the deadline, or when ctx or stop ends.
 func (w *waiter) rest(ctx context.Context, stop <-chan struct{}, d time.Duration) {
 	t := time.NewTimer(min(d, time.Until(w.deadline)))
 	defer t.Stop()

@@ -10,25 +10,26 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// Consumers read from a replica in their rack (KIP-392): Fetch from version 11 on, with a rack id, while replica.selector.class
-// names the rack-aware selector.
+// Fetching from followers (KIP-392)
 //
-// The leader answers with the preferred read replica, and no records, when an in-sync follower on a living broker of the client's
-// rack, and none of the leader's own, has everything up to the offset. The follower answers from what it knows to be committed.
-// What it cannot answer, as it is not in sync or follows nobody, it sends back to the leader in the same way, without an error: not
-// all clients leave a follower because of one.
+// It applies to Fetch version 11 and later with a rack id, if replica.selector.class is the rack-aware selector.
 //
-// Deviations from Kafka: followers answer only when the selector says so; one that is out of sync sends its readers back; a client that
-// comes back to the leader within sentAwayFor could not read from the follower, and is served by the leader for that long.
+// A leader outside the client's rack responds with a preferred read replica and no records, if a live, in-sync follower
+// in that rack has the log up to the fetch offset. The follower serves the records that it knows are committed. If it
+// is out of sync or has no leader, it redirects the client in the same way. It returns no error, because some clients
+// stay with a follower despite errors.
+//
+// Deviations from Kafka: followers serve fetches only if the selector is set. An out-of-sync follower redirects its
+// consumers. A client that returns to the leader within redirectCooldown is served by the leader for that long.
 
 const (
 	sentAwayFor = 30 * time.Second
-	// maxSentAway bounds what a connection remembers; beyond it all is forgotten.
+	// maxRedirected limits the redirects that a connection remembers. At the limit, all are forgotten.
 	maxSentAway = maxFetchParts
 )
 
-// elsewhere decides about a partition for a client that names its rack: the leader may send it to a follower, a follower reads, or
-// sends it to the leader. It returns false when the partition is to be read as without a rack. local may be nil.
+// routeByRack handles a partition for a client that names its rack. A leader may redirect to a follower, and a follower
+// reads or redirects to the leader. It returns false if the partition should be read normally. local may be nil.
 func (c *fetchCall) elsewhere(img *meta.Image, t *meta.Topic, r *fetchResult, local *partition.Partition, w *waiter, used int) bool {
 	p := r.part
 	if local != nil {
@@ -40,9 +41,9 @@ func (c *fetchCall) elsewhere(img *meta.Image, t *meta.Topic, r *fetchResult, lo
 	switch {
 	case leader.Node == c.s.node.Self():
 		return false
-	case !known: // this broker may be cut off: another one knows more
+	case !known: // this broker may be isolated, and another may know the leader
 		return c.sendOn(img, t, r)
-	case p.currentEpoch >= 0 && p.currentEpoch < leader.Epoch: // -1: older clients do not know it
+	case p.currentEpoch >= 0 && p.currentEpoch < leader.Epoch: // older clients send -1
 		r.code = protocol.FencedLeaderEpoch
 		r.leader, r.hasHint = c.hints.add(t.ID, p.partition)
 		return true
@@ -51,7 +52,7 @@ func (c *fetchCall) elsewhere(img *meta.Image, t *meta.Topic, r *fetchResult, lo
 		return true
 	}
 	if local != nil && slices.Contains(c.s.node.InSync(t.ID, p.partition), c.s.node.Self()) {
-		w.add(local.Changed()) // before the read: a change between the two is seen
+		w.add(local.Changed()) // before the read, so that no change is missed
 		read, err := local.ReadFollower(c.readRequest(p, used))
 		if !errors.Is(err, partition.ErrNotServing) {
 			c.took(t, r, local, read, err)
@@ -63,7 +64,7 @@ func (c *fetchCall) elsewhere(img *meta.Image, t *meta.Topic, r *fetchResult, lo
 	return true
 }
 
-// sendAway chooses a follower for the client, if there is a better one than this leader.
+// redirectToFollower redirects the client to a follower in its rack, if one is suitable.
 func (c *fetchCall) sendAway(img *meta.Image, t *meta.Topic, r *fetchResult, local *partition.Partition) bool {
 	p := r.part
 	if self := img.Brokers[c.s.node.Self()]; self != nil && self.Rack == c.req.rack {
@@ -72,7 +73,7 @@ func (c *fetchCall) sendAway(img *meta.Image, t *meta.Topic, r *fetchResult, loc
 	if c.sentLately(p) {
 		return false
 	}
-	// Brokers first: mostly there is none in the rack, and then nothing else is to be looked at.
+	// Check the racks first: usually no replica is in the client's rack, which saves querying the partition.
 	_, mp, ok := img.Lookup(t.ID, p.partition)
 	if !ok || !slices.ContainsFunc(mp.Replicas, func(x meta.Replica) bool { return c.inRack(img, x.Node) }) {
 		return false
@@ -91,7 +92,7 @@ func (c *fetchCall) sendAway(img *meta.Image, t *meta.Topic, r *fetchResult, loc
 	return true
 }
 
-// sendOn sends the client to another replica, no matter which: it leads, or knows who does.
+// redirectToAnyReplica redirects the client to any other replica, which is the leader or may know it.
 func (c *fetchCall) sendOn(img *meta.Image, t *meta.Topic, r *fetchResult) bool {
 	_, mp, ok := img.Lookup(t.ID, r.part.partition)
 	if !ok || c.sentLately(r.part) {
@@ -108,13 +109,13 @@ func (c *fetchCall) sendOn(img *meta.Image, t *meta.Topic, r *fetchResult) bool 
 	return false
 }
 
-// sentLately says whether the client was sent away for the partition, and is back already.
+// recentlyRedirected reports whether the client has come back soon after a redirect for the partition.
 func (c *fetchCall) sentLately(p *fetchPart) bool {
 	at, ok := c.k.sentAway[p.fetchKey]
 	return ok && c.s.now().Sub(at) < sentAwayFor
 }
 
-// send answers with another broker, and no records.
+// redirect responds with a preferred read replica and no records.
 func (c *fetchCall) send(r *fetchResult, offsets partition.ReadResult, to int32) {
 	if c.k.sentAway == nil || len(c.k.sentAway) >= maxSentAway {
 		c.k.sentAway = map[fetchKey]time.Time{}
@@ -123,10 +124,10 @@ func (c *fetchCall) send(r *fetchResult, offsets partition.ReadResult, to int32)
 	r.read, r.prefer = offsets, to
 }
 
-// nothing is what a broker tells that cannot tell anything of a partition.
+// unknownOffsets is the result from a broker that has no information about a partition.
 var nothing = partition.ReadResult{HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1}
 
-// inRack says whether a broker is alive in the client's rack, and can be reached by the client's listener.
+// inRack reports whether another broker is alive, is in the client's rack and has the client's listener.
 func (c *fetchCall) inRack(img *meta.Image, node int32) bool {
 	b := img.Brokers[node]
 	if b == nil || b.Rack != c.req.rack || node == c.s.node.Self() || !c.s.alive(img, node) {

@@ -10,14 +10,14 @@ import (
 // maxFetchParts bounds the partitions of one request.
 const maxFetchParts = 50_000
 
-// fetchRequest decoded; nothing of it aliases the frame.
+// fetchRequest is a decoded Fetch request. It does not alias the frame.
 type fetchRequest struct {
 	maxWaitMillis, minBytes, maxBytes int32
 	readCommitted                     bool
 	sessionID, sessionEpoch           int32
 	parts                             []fetchPart
 	forgotten                         []fetchKey
-	rack                              string // of the client; "": not told
+	rack                              string // the client's rack, if given
 }
 
 // fetchKey names a partition as the request did: by topic id from v13 on, by name before.
@@ -36,7 +36,7 @@ type fetchPart struct {
 	maxBytes         int32
 }
 
-// decodeFetch decodes versions 4 to 18 (fields as they stand in v18, with the version that brought or dropped them):
+// decodeFetch decodes versions 4 to 18. In the layout, (vN) is the first and (-vN) the last version with a field:
 //
 //	replica id int32 (-v14) · max wait ms, min bytes, max bytes int32 · isolation int8 · session id, epoch int32 (v7)
 //	topics: name (-v12) or id (v13) · partitions: index int32, current leader epoch int32 (v9), fetch offset int64,

@@ -9,16 +9,18 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// Incremental fetch sessions (KIP-227): the broker remembers which partitions a client asks for and what it was told
-// last, so that a fetch names only changes and an answer only partitions with news.
+// Incremental fetch sessions (KIP-227)
+//
+// The broker remembers a client's partitions and the offsets that it last reported, so that requests and responses
+// contain only the partitions that changed.
 //
 //	session id, epoch     meaning
-//	any,  -1              a full fetch; the session, if there is one, ends
-//	any,   0              a full fetch that asks for a new session; the old one ends
+//	any,  -1              a full fetch that ends the session, if there is one
+//	any,   0              a full fetch that replaces the session with a new one
 //	id,   the next one    an incremental fetch
 //
-// The cache is bounded in sessions and in partitions. A full one evicts the session that was idle longest, if that is
-// evictAfter or more; otherwise the client gets session 0, and goes on with full fetches.
+// The cache limits the number of sessions and of partitions. When it is full, it evicts the least recently used session
+// if that has been idle for evictAfter. Otherwise the client gets session id 0 and continues with full fetches.
 
 const (
 	evictAfter       = 2 * time.Minute // Kafka's min.incremental.fetch.session.eviction.ms
@@ -32,12 +34,13 @@ const (
 // sessionPart is what a session knows of one partition.
 type sessionPart struct {
 	fetchPart
-	// As last told to the client.
+	// The values last reported to the client.
 	highWatermark, logStart int64
 	elem                    *list.Element
 }
 
-// fetchSession. The fields below mu belong to the fetch that holds it; last and lru to the cache.
+// fetchSession is one incremental fetch session. The cache's lock guards last, lru and size. mu guards the other
+// mutable fields and is held for the duration of a fetch.
 type fetchSession struct {
 	id   int32
 	byID bool // partitions are named by topic id
@@ -47,7 +50,7 @@ type fetchSession struct {
 	mu    sync.Mutex
 	epoch int32 // expected next
 	parts map[fetchKey]*sessionPart
-	order *list.List // of *sessionPart: those that gave data last go to the end, so that partitions take turns
+	order *list.List // of *sessionPart; a partition that returned data moves to the end, for fairness
 	size  int        // len(parts) as counted by the cache
 }
 
@@ -85,7 +88,7 @@ func (c *sessionCache) remove(id int32) {
 	}
 }
 
-// create makes a session of these partitions; nil when the cache is full. The session is locked.
+// create returns a new, locked session for the partitions, or nil if the cache is full.
 func (c *sessionCache) create(parts []fetchPart, byID bool, now time.Time) *fetchSession {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -118,7 +121,7 @@ func (c *sessionCache) create(parts []fetchPart, byID bool, now time.Time) *fetc
 	return s
 }
 
-// put adds a partition, or changes what is asked of it.
+// put adds a partition or updates its fetch parameters.
 func (s *fetchSession) put(p *fetchPart) {
 	if old := s.parts[p.fetchKey]; old != nil {
 		old.fetchPart = *p
@@ -129,8 +132,8 @@ func (s *fetchSession) put(p *fetchPart) {
 	s.parts[p.fetchKey] = sp
 }
 
-// use finds the session of an incremental fetch, takes over the request's changes and locks it. A session that is in
-// use by another connection counts as one with the wrong epoch: the client starts anew.
+// use finds and locks the session of an incremental fetch, and applies the request's changes. If another connection is
+// using the session, the client gets INVALID_FETCH_SESSION_EPOCH and starts a new one.
 func (c *sessionCache) use(f *fetchRequest, byID bool, now time.Time) (*fetchSession, int16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -165,7 +168,7 @@ func (c *sessionCache) use(f *fetchRequest, byID bool, now time.Time) (*fetchSes
 	c.parts += len(s.parts) - s.size
 	s.size = len(s.parts)
 	if len(s.parts) == 0 || c.parts > maxSessionParts {
-		// Nothing left to remember, or too much: this fetch is answered with session 0, the next one is full.
+		// The session is empty or too large. The response has session id 0, so the next fetch is a full one.
 		c.removeLocked(s)
 	}
 	s.last = now

@@ -2,10 +2,12 @@ package kafka
 
 // FindCoordinator (key 10, versions 0 to 6)
 //
-// Which broker coordinates a group (type 0) or a transactional id (type 1); from version 4 of several keys at once. The first
-// call creates the internal topic. While the partition of the key has no leader that is alive the answer waits for half a second,
-// and is then COORDINATOR_NOT_AVAILABLE. There is no share coordinator (type 2, version 6), which only Kafka's brokers ask for:
-// INVALID_REQUEST. Share groups have coordinators of type 0.
+// Returns the coordinator of a group (type 0, including share groups) or a transactional id (type 1); from version 4,
+// for several keys. The first request creates the internal topic. If the key's partition has no live leader, the broker
+// waits up to coordinatorWait and then returns COORDINATOR_NOT_AVAILABLE.
+//
+// Deviation from Kafka: there is no share coordinator (type 2), which only Kafka's brokers look up. That type is
+// INVALID_REQUEST.
 
 import (
 	"context"
@@ -24,9 +26,9 @@ const (
 	coordinatorOfTxn   = 1
 )
 
-// coordinatorPatience bounds the wait for a coordinator. Another one is there in less, as a rule; a client that is sent away comes
-// again when its own pause is over, and asks the next broker, which may be the one that died: after two of those in a row some
-// clients give their group up.
+// coordinatorWait limits the wait for a coordinator; a failover usually takes less. Waiting is better than an error,
+// after which the client backs off and may ask the dead broker next. Some clients abandon their group after two such
+// failures in a row.
 const coordinatorPatience = 500 * time.Millisecond
 
 func handleFindCoordinator(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
@@ -45,7 +47,7 @@ func handleFindCoordinator(s *Server, r *requestContext, kreq kmsg.Request) (kms
 	return resp, nil
 }
 
-// findCoordinator answers for one key, and waits for a coordinator until wait ends.
+// findCoordinator looks up the coordinator of one key, retrying until wait ends.
 func (s *Server) findCoordinator(r *requestContext, wait context.Context, kind int8, key string) kmsg.FindCoordinatorResponseCoordinator {
 	for pause := 5 * time.Millisecond; ; pause += pause / 4 {
 		out := s.lookForCoordinator(r, kind, key)

@@ -11,8 +11,8 @@ import (
 	"github.com/balsa-broker/balsa/auth"
 )
 
-// ServeForwarded runs a request that another broker forwarded (cluster.Node.OnForwarded), from the table that clients are
-// served from. It must have been decoded: Produce and Fetch are not forwarded.
+// ServeForwarded serves a request from another broker (cluster.Node.OnForwarded) with the same handlers as for clients.
+// Produce and Fetch cannot be forwarded.
 func (s *Server) ServeForwarded(ctx context.Context, from int32, req kmsg.Request) (resp kmsg.Response, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -24,7 +24,8 @@ func (s *Server) ServeForwarded(ctx context.Context, from int32, req kmsg.Reques
 	if !ok || h.handle == nil || req.GetVersion() < h.min || req.GetVersion() > h.max {
 		return nil, fmt.Errorf("broker: forwarded %s version %d is not served here", kmsg.NameForKey(req.Key()), req.GetVersion())
 	}
-	// The answer has to be there before its caller gives up: when a part of the request hangs, the rest is told all the same.
+	// Finish before the caller's deadline, so that if part of the request hangs, the caller still gets the other
+	// results.
 	if d, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Until(d)*4/5)

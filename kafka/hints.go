@@ -5,7 +5,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// endpoint of a broker on the listener by which a client came.
+// endpoint is a broker's address on the client's listener.
 type endpoint struct {
 	id   int32
 	host string
@@ -13,7 +13,8 @@ type endpoint struct {
 	rack *string
 }
 
-// endpointOf gives the address of a broker under a listener's name; ok false when it has none. For clients of the local socket any address does.
+// endpointOf returns a broker's address on a listener, or false if it has none. For clients of the local socket, any
+// address will do.
 func endpointOf(b *meta.Broker, listener string) (endpoint, bool) {
 	for i := range b.Listeners {
 		if l := &b.Listeners[i]; l.Name == listener || listener == LocalListener {
@@ -27,15 +28,15 @@ func endpointOf(b *meta.Broker, listener string) (endpoint, bool) {
 	return endpoint{}, false
 }
 
-// hintSet collects the leaders that an answer names because the client asked the wrong broker (KIP-951).
+// hintSet collects the current leaders that a response reports to a client that asked the wrong broker (KIP-951).
 type hintSet struct {
 	s        *Server
 	listener string
-	on       bool // the request's version has room for hints
+	on       bool // the request's version supports leader hints
 	brokers  []endpoint
 }
 
-// add says who leads a partition, and remembers the leader's address; ok false when it is not known.
+// add returns a partition's leader and records its address, or returns false if either is unknown.
 func (h *hintSet) add(t meta.TopicID, p int32) (cluster.Leader, bool) {
 	if !h.on {
 		return cluster.Leader{}, false

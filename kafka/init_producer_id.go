@@ -11,8 +11,12 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// InitProducerId, versions 0-5. With a transactional id it is the coordinator's decision. An idempotent producer that
-// names its id and epoch gets the next epoch, or a new id after the last; Kafka gives a new id.
+// InitProducerId (key 22, versions 0 to 5)
+//
+// The transaction coordinator handles requests with a transactional id.
+//
+// Deviation from Kafka: an idempotent producer that sends its id and epoch gets the next epoch, and a new id only when
+// the epochs run out. Kafka always assigns a new id.
 
 // producerIDTime bounds the wait for a block of ids.
 const producerIDTime = 10 * time.Second
@@ -44,7 +48,8 @@ func handleInitProducerID(s *Server, r *requestContext, kreq kmsg.Request) (kmsg
 	default:
 		id, err := s.ids.Take(ctx)
 		if err != nil {
-			// As Kafka: clients come again. After COORDINATOR_NOT_AVAILABLE Java's look for the coordinator of a null id.
+			// As in Kafka. Clients retry this code, whereas COORDINATOR_NOT_AVAILABLE makes Java's client look up the
+			// coordinator of a null id.
 			resp.ErrorCode = protocol.CoordinatorLoadInProgress
 			s.log.Warn("no producer ids from the controller", "err", err)
 			break
@@ -55,7 +60,7 @@ func handleInitProducerID(s *Server, r *requestContext, kreq kmsg.Request) (kmsg
 	return resp, nil
 }
 
-// fencedCode is PRODUCER_FENCED for clients that know it, and what it was called before for the others.
+// fencedCode replaces PRODUCER_FENCED with the older INVALID_PRODUCER_EPOCH for clients that do not know it.
 func fencedCode(code int16, known bool) int16 {
 	if code == protocol.ProducerFenced && !known {
 		return protocol.InvalidProducerEpoch

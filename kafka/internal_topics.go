@@ -7,9 +7,9 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// internalTopics are made by the brokers when they are first needed. Clients read them; they do not write, make, grow or
-// delete them: which partition coordinates a key follows from their number. __cluster_metadata does not exist here, but in Kafka it
-// is the controller's log, and tools take a topic of that name for it.
+// internalTopics are created by the brokers on first use. Clients may read them, but not write, create, expand or
+// delete them, because the partition count determines each key's coordinator. __cluster_metadata does not exist in
+// Balsa, but is reserved because tools would mistake it for Kafka's metadata log.
 var internalTopics = map[string]bool{group.Topic: true, "__transaction_state": true, "__cluster_metadata": true}
 
 // refuseInternal is the error for a client that would change an internal topic.

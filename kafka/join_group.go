@@ -2,8 +2,8 @@ package kafka
 
 // JoinGroup (key 11, versions 0 to 9)
 //
-// The answer comes when the generation begins: the connection waits for it (as in Kafka, it is muted meanwhile), and its end
-// ends the wait.
+// The response is sent when the new generation starts. As in Kafka, later requests on the connection wait until then.
+// Closing the connection ends the wait.
 
 import (
 	"bytes"
@@ -22,7 +22,7 @@ func handleJoinGroup(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Resp
 	return s.groups.JoinGroup(r.calm, group.Client{ID: r.clientID, Host: "/" + r.identity.Host}, req), nil
 }
 
-// leaveFrame is park, if there is anything to park.
+// releaseFrame calls r.release if it is set.
 func (r *requestContext) leaveFrame() {
 	if r.park != nil {
 		r.park()

@@ -10,11 +10,11 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// Between the death of a leader and the election of the next one, some tenths of a second, a partition has no leader. Kafka's
-// controller names the next one in the same step, so clients never read of such a partition, and librdkafka keeps what it
-// reads for five minutes: it calls the partition unknown. So answers about partitions wait for their leaders.
+// After a leader fails, its partition is leaderless for some tenths of a second. Kafka's controller names the next
+// leader in the same step, so clients do not expect that state: librdkafka caches it for five minutes and reports the
+// partition as unknown. Responses that describe partitions therefore wait for elections.
 
-// leaderTime is how long an answer waits for elections.
+// leaderTime is how long a response waits for elections.
 const leaderTime = 2 * time.Second
 
 type partitionKey struct {
@@ -22,14 +22,15 @@ type partitionKey struct {
 	partition int32
 }
 
-// leaderless are partitions without a leader though a majority of their replicas lives.
+// leaderless tracks partitions that have no leader although a majority of their replicas is alive.
 type leaderless struct {
 	mu sync.Mutex
-	// vain are those that an answer waited for in vain. No other answer waits for them until they have had a leader.
+	// timedOut holds the partitions for which a wait timed out. No response waits for them again until they have had a
+	// leader.
 	vain map[partitionKey]struct{}
 }
 
-// pending leaves those of parts that are worth a wait.
+// pending removes the timed-out partitions from parts.
 func (l *leaderless) pending(parts []partitionKey) []partitionKey {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -50,15 +51,15 @@ func (l *leaderless) gaveUp(parts []partitionKey) {
 	}
 }
 
-// forget drops the partitions that have a leader again, or are gone.
+// forget drops the partitions that have a leader again or were deleted.
 func (l *leaderless) forget(gone func(partitionKey) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	maps.DeleteFunc(l.vain, func(p partitionKey, _ struct{}) bool { return gone(p) })
 }
 
-// withLeaders calls answer, which makes an answer about partitions and returns those that are about to elect a leader. If
-// there are any it waits until they have one, and calls answer again.
+// withLeaders calls answer, which builds a response and returns the partitions that are electing a leader. If there are
+// any, it waits for the elections and calls answer again.
 func (s *Server) withLeaders(ctx context.Context, answer func() []partitionKey) {
 	led := func(p partitionKey) bool {
 		l, known := s.node.Leader(p.topic, p.partition)

@@ -2,8 +2,8 @@ package kafka
 
 // ListConfigResources (key 74, versions 0 to 1)
 //
-// Version 0 lists client metrics; version 1 the types that are asked for, all of them when none is. Groups
-// are those that have settings of their own, as in Kafka. An unknown type: UNSUPPORTED_VERSION.
+// Version 0 lists client metrics subscriptions. Version 1 lists the requested resource types, or all of them. As in
+// Kafka, only groups with overrides are listed. An unknown type is UNSUPPORTED_VERSION.
 
 import (
 	"maps"

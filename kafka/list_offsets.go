@@ -13,11 +13,13 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// ListOffsets, versions 1-11.
+// ListOffsets (key 2, versions 1 to 11)
 //
-// Only leaders answer. Without tiered storage -4 (earliest local) is the log start, -5 (latest tiered) and -6 (earliest
-// pending upload) have no offset. With each offset goes the leader epoch of its record, or of the one to come. For read_committed
-// latest is the last stable offset, and what is found by time lies below it or is not found.
+// Only leaders respond. Each offset comes with the leader epoch of its record, or with the current epoch at the log
+// end. With read_committed, latest is the last stable offset, and lookups by time return only offsets below it.
+//
+// Deviation from Kafka: there is no tiered storage, so -4 (earliest local) is the log start offset, and -5 (latest
+// tiered) and -6 (earliest pending upload) return no offset.
 
 const (
 	latestTimestamp          = -1
@@ -31,13 +33,13 @@ const (
 // lookupsAtOnce bounds the partitions of one request that are looked up at the same time.
 const lookupsAtOnce = 16
 
-// minListOffsetsVersion of the special timestamps.
+// minListOffsetsVersion is the first version that supports each special timestamp.
 var minListOffsetsVersion = map[int64]int16{
 	maxTimestamp: 7, earliestLocalTimestamp: 8, latestTieredTimestamp: 9, earliestPendingTimestamp: 11,
 }
 
-// leaderOf finds the local replica of a partition and checks that it leads, in the epoch that the client believes in
-// (-1: any).
+// leaderOf returns the local replica of a partition if it is the leader in the client's epoch. An epoch of -1 matches
+// any.
 func (s *Server) leaderOf(t *meta.Topic, p, epoch int32) (*partition.Partition, int32, error) {
 	local, ok := s.node.Partition(t.ID, p)
 	if !ok {
@@ -135,7 +137,7 @@ func (s *Server) listOffset(ctx context.Context, t *meta.Topic, rp *kmsg.ListOff
 	}
 	switch rp.Timestamp {
 	case latestTimestamp:
-		// Clients start from this answer and never look behind it, so a deposed leader must not give it (rule 16).
+		// Clients start from this offset and never read earlier ones, so a deposed leader must not respond (rule 16).
 		if err := p.VerifyLeader(ctx); err != nil {
 			return code(err)
 		}

@@ -2,7 +2,7 @@ package kafka
 
 // ListPartitionReassignments (key 46, version 0; KIP-455)
 //
-// From the metadata that this broker follows.
+// It is served from this broker's copy of the metadata.
 
 import (
 	"maps"

@@ -11,10 +11,12 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// ListTransactions, versions 0-2, and DescribeTransactions, version 0. Each broker knows the transactional ids that it
-// coordinates. The pattern of version 2 is Go's RE2, of which Kafka's RE2J is a port.
+// ListTransactions (key 66, versions 0 to 2) and DescribeTransactions (key 65, version 0)
+//
+// Each broker reports the transactional ids that it coordinates. The pattern of version 2 has RE2 syntax, like Kafka's
+// RE2J.
 
-// maxPattern bounds the pattern.
+// maxPattern limits the length of the pattern.
 const maxPattern = 4 << 10
 
 func handleListTransactions(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
@@ -31,7 +33,7 @@ func handleListTransactions(s *Server, r *requestContext, kreq kmsg.Request) (km
 	var ids *regexp.Regexp
 	if p := req.TransactionalIDPattern; req.Version >= 2 && p != nil && *p != "" {
 		if len(*p) <= maxPattern {
-			ids, _ = pattern.Compile(*p) // nil: it is none
+			ids, _ = pattern.Compile(*p) // nil if the pattern is invalid
 		}
 		if ids == nil {
 			resp.ErrorCode = protocol.InvalidRegularExpression

@@ -1,10 +1,10 @@
 package kafka
 
-// Loggers (resource type BROKER_LOGGER of DescribeConfigs and IncrementalAlterConfigs)
+// Loggers (resource type BROKER_LOGGER in DescribeConfigs and IncrementalAlterConfigs)
 //
-// The loggers of the broker that is asked, by the parts of Balsa (internal/loglevel), with the levels in force. A level holds until
-// the broker stops. As in Kafka, other brokers' loggers are refused (clients turn to the right one), AlterConfigs does not know them, and
-// deleting a level lets the logger follow the root again.
+// There is one logger per component (internal/loglevel). A changed level lasts until the broker stops. As in Kafka, a
+// broker serves only its own loggers, AlterConfigs does not support them, and deleting a level makes the logger follow
+// the root again.
 
 import (
 	"fmt"
@@ -32,7 +32,7 @@ func (s *Server) describeLoggers() []config.Entry {
 	return out
 }
 
-// alterLoggers checks all operations before it carries out the first.
+// alterLoggers validates all operations before it applies any.
 func (s *Server) alterLoggers(broker string, ops []kmsg.IncrementalAlterConfigsRequestResourceConfig, validateOnly bool) error {
 	if err := s.isSelf(broker); err != nil {
 		return err

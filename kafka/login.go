@@ -18,25 +18,26 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// SaslHandshake (key 17, versions 0 and 1) and SaslAuthenticate (key 36, versions 0 to 2)
+// SaslHandshake (key 17, versions 0 to 1) and SaslAuthenticate (key 36, versions 0 to 2)
 //
-// The login runs alone on the connection, before the goroutines that carry out requests, or while they have nothing to do. So nothing that stands
-// behind a login is looked at before the client is known. As in Kafka, only ApiVersions is answered before the handshake, and nothing but
-// SaslAuthenticate after it. After a handshake of version 0 the messages of the mechanism come without Kafka's header.
+// Authentication has the connection to itself: it runs before the reader and writer start, or while the writer is idle.
+// No later request is decoded until it has finished. As in Kafka, only ApiVersions is served before the handshake, and
+// only SaslAuthenticate after it. After a version 0 handshake, the SASL messages have no Kafka header.
 //
-// If a session has an end (connections.max.reauth.ms, or that of a token), the client logs in again before that (KIP-368), as the same user and with the
-// same mechanism. Elsewhere a second handshake is answered with ILLEGAL_SASL_STATE.
+// If the session expires (connections.max.reauth.ms, or a token's lifetime), the client must re-authenticate in time
+// (KIP-368), as the same user and with the same mechanism. On other connections, a second handshake gets
+// ILLEGAL_SASL_STATE.
 
-// session is what a connection keeps of its login. Its zero value is that of a listener without SASL.
+// session is a connection's SASL state. It is the zero value on a listener without SASL.
 type session struct {
 	mechanism string
-	until     time.Time   // zero: it has no end
-	forget    func()      // nil: the session does not end with a user
-	deleted   atomic.Bool // the user is gone, and the session with it
-	unleased  bool        // a step of the present login ran without the metadata lease
+	until     time.Time   // expiry time, or zero
+	forget    func()      // stops watching for the user's deletion; may be nil
+	deleted   atomic.Bool // the user was deleted, which ends the session
+	unleased  bool        // a step of the current authentication ran without the metadata lease
 }
 
-// over returns an error if the session has ended. What the client has sent is not carried out any more.
+// checkExpiry returns an error if the session has ended, after which no request may be handled.
 func (s *session) over() error {
 	switch {
 	case s.deleted.Load():
@@ -49,7 +50,7 @@ func (s *session) over() error {
 
 var errSessionOver = errors.New("the login has expired, and the client did not log in again")
 
-// login lets the client log in.
+// login performs the initial authentication.
 func (k *conn) login() error {
 	return k.within(listener.LoginTime, func(ctx context.Context) error {
 		for {
@@ -72,7 +73,8 @@ func (k *conn) login() error {
 	})
 }
 
-// loginAgain reads a login that stands before the next request. It returns false if there is none, and an error if there must be one.
+// reauthenticate performs a re-authentication if the next request is a SaslHandshake. Otherwise it returns false, and
+// an error if the session has expired.
 func (k *conn) loginAgain() (again bool, err error) {
 	_ = k.nc.SetReadDeadline(time.Now().Add(frameTime))
 	head, err := k.br.Peek(protocol.FrameLenSize + 2)
@@ -107,7 +109,7 @@ func (k *conn) within(limit time.Duration, f func(context.Context) error) error 
 	ctx, cancel := context.WithTimeout(k.ctx, limit)
 	defer cancel()
 	_ = k.nc.SetReadDeadline(time.Now().Add(limit))
-	if k.stopping() { // after the deadline was set, as in awaitFrame
+	if k.stopping() { // must follow SetReadDeadline, as in awaitFrame
 		return net.ErrClosed
 	}
 	err := f(ctx)
@@ -122,7 +124,7 @@ func (k *conn) within(limit time.Duration, f func(context.Context) error) error 
 	return err
 }
 
-// loginRequest is one of the three requests that a client may send before it has logged in.
+// loginRequest is an ApiVersions, SaslHandshake or SaslAuthenticate request during authentication.
 type loginRequest struct {
 	request
 	req kmsg.Request
@@ -167,7 +169,7 @@ func (k *conn) readLogin() (*loginRequest, error) {
 	return l, nil
 }
 
-// readLoginFrame reads a frame of at least that many bytes.
+// readLoginFrame reads a frame whose size must be between least and sasl.server.max.receive.size.
 func (k *conn) readLoginFrame(least int) ([]byte, error) {
 	head, err := k.br.Peek(protocol.FrameLenSize)
 	if err != nil {
@@ -187,7 +189,7 @@ func (k *conn) readLoginFrame(least int) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		return frame.B, nil // it does not go back to the pool, because the login may keep parts of it
+		return frame.B, nil // not returned to the pool, because the mechanism may retain parts of it
 	}
 	peeked, err := k.br.Peek(size)
 	if err != nil {
@@ -198,7 +200,7 @@ func (k *conn) readLoginFrame(least int) ([]byte, error) {
 	return b, nil
 }
 
-// tellVersions answers ApiVersions.
+// replyVersions responds to ApiVersions before authentication.
 func (k *conn) tellVersions(l *loginRequest, req *kmsg.ApiVersionsRequest) error {
 	if l.unsupported {
 		resp := apiVersions()
@@ -212,7 +214,7 @@ func (k *conn) tellVersions(l *loginRequest, req *kmsg.ApiVersionsRequest) error
 	return k.reply(l, resp, l.header.Version)
 }
 
-// reply writes an answer. The writer is not there, or waits.
+// reply writes a response directly. That is safe because the writer has not started or is idle.
 func (k *conn) reply(l *loginRequest, resp kmsg.Response, version int16) error {
 	k.append(&l.request, resp, version)
 	return k.replied(l)
@@ -227,7 +229,7 @@ func (k *conn) replied(l *loginRequest) error {
 	return nil
 }
 
-// authenticate runs the login from the handshake on. The client is known when it returns nil.
+// authenticate runs the SASL exchange from the handshake on. If it returns nil, the client is authenticated.
 func (k *conn) authenticate(ctx context.Context, l *loginRequest, req *kmsg.SASLHandshakeRequest) error {
 	k.session.unleased = false
 	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
@@ -262,7 +264,7 @@ func (k *conn) authenticate(ctx context.Context, l *loginRequest, req *kmsg.SASL
 	}
 }
 
-// loggedIn begins the session, or goes on with it.
+// loggedIn starts the session or extends it.
 func (k *conn) loggedIn(login *auth.Login, id auth.Identity, until time.Time) error {
 	if k.session.mechanism == "" {
 		k.identity = id
@@ -315,8 +317,9 @@ func (k *conn) answerStep(ctx context.Context, l *loginRequest, login *auth.Logi
 	return k.reply(l, resp, l.header.Version)
 }
 
-// stepLogin passes one message to the mechanism. An isolated broker may have outdated passwords, so it admits only super users. It closes other
-// connections without an answer: clients then try another broker, whereas a failed authentication is final for them.
+// stepLogin passes one message to the mechanism. An isolated broker may have outdated passwords, so it admits only
+// super users. It closes other connections without a response, because clients then try another broker, whereas they
+// treat an authentication error as fatal.
 func (k *conn) stepLogin(ctx context.Context, login *auth.Login, message []byte) ([]byte, error) {
 	if k.s.guard.AwaitLease(ctx) != nil {
 		k.session.unleased = true
@@ -331,7 +334,7 @@ func (k *conn) stepLogin(ctx context.Context, login *auth.Login, message []byte)
 	return answer, k.sameUser(login)
 }
 
-// bareStep reads and answers a message of the mechanism without Kafka's headers. The answer to a failed login is that the connection is closed.
+// rawStep exchanges one SASL message without Kafka headers. It reports a failure by closing the connection.
 func (k *conn) bareStep(ctx context.Context, login *auth.Login) error {
 	message, err := k.readLoginFrame(0)
 	if err != nil {
@@ -348,7 +351,7 @@ func (k *conn) bareStep(ctx context.Context, login *auth.Login) error {
 	return k.replied(l)
 }
 
-// sameUser refuses another user in a session that has begun: what the client has started would go on in the name of both.
+// sameUser rejects re-authentication as another user, who would inherit the work that the first user started.
 func (k *conn) sameUser(login *auth.Login) error {
 	if id, _, ok := login.Identity(); ok && k.session.mechanism != "" && id.Principal != k.identity.Principal {
 		return fmt.Errorf("the connection belongs to %s, not to %s", k.identity.Principal, id.Principal)
@@ -356,7 +359,7 @@ func (k *conn) sameUser(login *auth.Login) error {
 	return nil
 }
 
-// refuseLogin answers a login where none is expected.
+// refuseLogin responds to a SASL request that arrives when none is expected.
 func refuseLogin(_ *Server, _ *requestContext, req kmsg.Request) (kmsg.Response, error) {
 	resp := req.ResponseKind()
 	switch resp := resp.(type) {

@@ -15,20 +15,22 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// Metadata, versions 0-13.
+// Metadata (key 3, versions 0 to 13)
 //
-// Addresses are those of the listener by which the client came. Topics that are not there are created if the broker
-// (auto.create.topics.enable) and the client allow it; Kafka answers LEADER_NOT_AVAILABLE meanwhile, here the answer
-// waits a moment for the leaders and then mostly has them.
+// Addresses are those of the client's listener. Missing topics are created if auto.create.topics.enable and the client
+// allow it.
+//
+// Deviation from Kafka: the response waits briefly for the leaders of a new topic, where Kafka returns
+// LEADER_NOT_AVAILABLE.
 
 const (
-	// autoCreateTime is how long an answer waits for topics that it creates.
+	// autoCreateTime is how long a response waits for the topics that it creates.
 	autoCreateTime = 5 * time.Second
 	// maxAutoCreate bounds the topics that one request creates.
 	maxAutoCreate = 100
 )
 
-// image is the newest metadata; empty before there is any.
+// image returns the latest metadata, or an empty image if there is none yet.
 func (s *Server) image() *meta.Image {
 	if img := s.node.Image(); img != nil {
 		return img
@@ -36,8 +38,8 @@ func (s *Server) image() *meta.Image {
 	return &meta.Image{}
 }
 
-// alive says whether clients are to turn to a broker. Not to one that has just fallen silent: whoever gave up on it
-// would wait for it once more, instead of asking the others until there is another leader.
+// alive reports whether clients should be directed to a broker. That excludes a broker that has just stopped
+// responding: a client that timed out on it would wait for it again, instead of polling the others for a new leader.
 func (s *Server) alive(img *meta.Image, id int32) bool {
 	if id == s.node.Self() {
 		return true
@@ -45,8 +47,9 @@ func (s *Server) alive(img *meta.Image, id int32) bool {
 	return img.Brokers[id] != nil && s.node.Alive(id) && !s.node.Silent(id)
 }
 
-// shown are the brokers that clients are told of, by id: those alive. A broker that hears fewer than half of all is rather cut off itself
-// and names them all: clients take their list from each answer, and would never again ask those that still serve.
+// advertisedBrokers returns the sorted ids of the live brokers. If fewer than half appear alive, this broker is
+// probably the isolated one and returns all of them. Clients replace their broker list with each response, and would
+// otherwise never contact the working brokers again.
 func (s *Server) shown(img *meta.Image) []int32 {
 	all := slices.Sorted(maps.Keys(img.Brokers))
 	heard := slices.DeleteFunc(slices.Clone(all), func(id int32) bool { return !s.alive(img, id) })
@@ -111,22 +114,23 @@ func handleMetadata(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Respo
 	return resp, nil
 }
 
-// metadataAnswer is what all topics of an answer share.
+// metadataAnswer holds the state that all topics of a response share.
 type metadataAnswer struct {
 	s        *Server
 	img      *meta.Image
 	listener string
 	version  int16
-	created  map[string]int16 // codes of the topics that were to be created for the request
-	electing []partitionKey   // partitions that are about to have a leader
+	created  map[string]int16 // error codes of the topics that the request tried to auto-create
+	electing []partitionKey   // partitions that are electing a leader
 }
 
-// asked answers one topic of a request. It goes by the ID if there is one: Java sends an empty name beside it, others null.
+// requested describes one requested topic. An ID takes precedence, because Java's client sends an empty name with it
+// and others send null.
 func (a *metadataAnswer) asked(rt *kmsg.MetadataRequestTopic) kmsg.MetadataResponseTopic {
 	out := kmsg.NewMetadataResponseTopic()
 	out.AuthorizedOperations = math.MinInt32
 	byID := rt.TopicID != (meta.TopicID{})
-	if a.version < 12 && (byID || rt.Topic == nil) { // the answer's name may not be null
+	if a.version < 12 && (byID || rt.Topic == nil) { // these versions cannot return a null name
 		out.Topic, out.TopicID, out.ErrorCode = new(""), rt.TopicID, protocol.InvalidRequest
 		if rt.Topic != nil {
 			out.Topic = rt.Topic
@@ -156,7 +160,8 @@ func (a *metadataAnswer) asked(rt *kmsg.MetadataRequestTopic) kmsg.MetadataRespo
 	return out
 }
 
-// autoCreate creates the topics that are missing and gives the code to answer for those that still are.
+// autoCreate creates the missing topics. It returns the error code to report for each of them that is still missing
+// afterwards.
 func (s *Server) autoCreate(ctx context.Context, req *kmsg.MetadataRequest) map[string]int16 {
 	img := s.image()
 	var specs []cluster.TopicSpec
@@ -195,17 +200,17 @@ func (s *Server) autoCreate(ctx context.Context, req *kmsg.MetadataRequest) map[
 	return codes
 }
 
-// leadership of a partition as clients are told: what Metadata and DescribeTopicPartitions share.
+// leadership is a partition's state as Metadata and DescribeTopicPartitions report it.
 type leadership struct {
 	code          int16
 	leader, epoch int32
 	replicas      []int32
 	isr, offline  []int32
-	electing      bool // there is no leader, and a majority that elects one
+	electing      bool // there is no leader, but a majority is alive to elect one
 }
 
-// shownReplicas are the brokers that clients are told to hold a partition. What a cancelled reassignment leaves behind goes within a second
-// and is not among them: tools write down what they read as the assignment to go back to.
+// advertisedReplicas returns the replica list for clients. It omits the leftovers of a cancelled reassignment, which
+// are removed within a second, because tools save this list as the assignment to roll back to.
 func shownReplicas(p *meta.Partition, leader int32) []int32 {
 	all := p.Members()
 	if left := all[len(p.Replicas):]; p.Reassign == nil && !slices.Contains(left, leader) {

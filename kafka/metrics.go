@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// metrics of the front door. Labels are API and error names only: what clients name never becomes a label.
+// metrics holds the Kafka metrics. Labels come from fixed sets; a name that a client chooses never becomes a label.
 type metrics struct {
 	requests, errs                 *prometheus.CounterVec
 	latency                        *prometheus.HistogramVec
@@ -61,7 +61,7 @@ func newMetrics() *metrics {
 		followerReads:   counter("follower_reads_total", "Looks at a partition for a consumer in this broker's rack, led elsewhere."),
 	}
 	for _, quota := range []string{throttleProduce, throttleFetch, throttleRequest, throttleMutation, throttleConnection} {
-		m.throttles.WithLabelValues(quota) // there from the start, as zero
+		m.throttles.WithLabelValues(quota) // export the series from the start
 		m.throttleSeconds.WithLabelValues(quota)
 	}
 	return m
@@ -103,7 +103,7 @@ const (
 	throttleConnection = "connection"
 )
 
-// throttled counts a throttle time; 0 is none.
+// throttled counts a throttle time, unless it is 0.
 func (m *metrics) throttled(quota string, d time.Duration) {
 	if d > 0 {
 		m.throttles.WithLabelValues(quota).Inc()

@@ -2,8 +2,8 @@ package kafka
 
 // OffsetFetch (key 9, versions 1 to 10)
 //
-// Reads committed offsets; from version 8 of several groups, from 10 by topic id. Version 0, of the times of
-// ZooKeeper, is not served, as in Kafka 4.
+// Reads committed offsets: from version 8 for several groups, and from version 10 by topic id. As in Kafka 4, version 0
+// (offsets in ZooKeeper) is not served.
 
 import (
 	"slices"
@@ -16,9 +16,9 @@ func handleOffsetFetch(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Re
 	type offset struct {
 		group, topic string
 		id           [16]byte
-		partition    int32 // -1: all of the group
+		partition    int32 // -1: all partitions of the group
 	}
-	asked := seen[offset]{} // what is asked twice is answered once, see once
+	asked := seen[offset]{} // duplicates are answered once; see dedupe
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		t.Partitions = slices.DeleteFunc(t.Partitions, func(p int32) bool { return asked.again(offset{topic: t.Topic, partition: p}) })

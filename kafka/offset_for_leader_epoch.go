@@ -10,8 +10,9 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// OffsetForLeaderEpoch, versions 2-4: where a leader epoch ended, by which a consumer notices that what it read was
-// replaced. Only leaders answer.
+// OffsetForLeaderEpoch (key 23, versions 2 to 4)
+//
+// Returns the end offset of a leader epoch, with which consumers detect log truncation. Only leaders respond.
 
 // epochTimeout bounds the wait for majorities to confirm their leaders.
 const epochTimeout = 10 * time.Second

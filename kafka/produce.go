@@ -16,31 +16,31 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// Produce, versions 3-13 (0-2 are advertised, see protocol.Range).
+// Produce (key 0, versions 3 to 13; versions 0 to 2 are only advertised, see protocol.Range)
 //
-// Deviations from Kafka: acks=1 waits for a majority as acks=all does. Batches of transactions: produce_txn.go.
+// The reader goroutine decodes the request, validates the batches and appends them, so a connection's batches enter a
+// partition in the order sent. The writer waits for the results. The records stay in the request's frame, which is
+// reused only if every append is known to have succeeded. For transactional batches, see produce_txn.go.
 //
-// The reader goroutine decodes the request, validates the batches and appends them, so that batches of one connection
-// enter a partition in the order in which they were sent; the writer waits for the outcome. The records stay in the
-// request's frame: it is given back only when every append of it is known to have succeeded.
+// Deviation from Kafka: acks=1 waits for a majority, like acks=all.
 
 // maxProduceParts bounds the partitions of one request.
 const maxProduceParts = 20_000
 
-// Kafka minds a produce's timeout with acks=all only, and many clients leave it at zero for others.
+// Kafka applies the produce timeout only with acks=all, and many clients leave it at zero otherwise.
 const (
-	produceTime = 30 * time.Second // with acks=0, or without a timeout
-	leastForOne = 5 * time.Second  // with acks=1, however short it is: the client still listens
+	produceTime = 30 * time.Second // the timeout with acks=0, or if none is given
+	leastForOne = 5 * time.Second  // the minimum timeout with acks=1
 )
 
-// produceCall is a produce request under way.
+// produceCall is the state of one Produce request.
 type produceCall struct {
 	acks     int16
 	sender   *partition.Sender
 	deadline time.Time
 	topics   []producedTopic
 	parts    []producedPart // of all topics, in order
-	// reuse: no append of this request may still point into its frame.
+	// reuse is true if no append can still reference the request's frame.
 	reuse bool
 }
 
@@ -53,7 +53,7 @@ type producedTopic struct {
 type producedPart struct {
 	partition int32
 	topic     *meta.Topic
-	pending   *partition.Pending // nil: code says why
+	pending   *partition.Pending // nil if the append was not started; see code
 	size      int
 	records   int32
 	code      int16
@@ -136,7 +136,7 @@ func (s *Server) startProduce(r *request) (*produceCall, error) {
 	if b.Bad {
 		return nil, fmt.Errorf("%w: produce", protocol.ErrMalformed)
 	}
-	// Only now, with the whole request sound, is anything appended.
+	// Append only now that the whole request has been decoded.
 	code, message := s.checkTransactional(r, txn, all)
 	t := txnProduce{id: string(txn), version: r.header.Version}
 	for i := range c.parts {
@@ -150,7 +150,7 @@ func (s *Server) startProduce(r *request) (*produceCall, error) {
 		case code != 0:
 			p.code, p.message = code, message
 		case p.code != 0:
-		case p.topic.Internal: // brokers write there
+		case p.topic.Internal: // only brokers may write to it
 			p.code = protocol.InvalidTopicException
 		default:
 			s.startAppend(r.identity, c, p, s.topicConfig(img, p.topic), all[i], &t)
@@ -162,7 +162,7 @@ func (s *Server) startProduce(r *request) (*produceCall, error) {
 	return c, nil
 }
 
-// nameOf is the name of a topic that was found, or the one that was asked for.
+// nameOf returns the name of the found topic, or the requested name if found is nil.
 func nameOf(found *meta.Topic, asked string) string {
 	if found != nil {
 		return found.Name
@@ -170,8 +170,7 @@ func nameOf(found *meta.Topic, asked string) string {
 	return asked
 }
 
-// startAppend validates one partition's records and hands them to the partition, or, when they belong to a transaction,
-// to t.
+// startAppend validates one partition's records and starts their append. It adds a transactional batch to t instead.
 func (s *Server) startAppend(id auth.Identity, c *produceCall, p *producedPart, tc *config.Topic, records []byte, t *txnProduce) {
 	part, ok := s.node.Partition(p.topic.ID, p.partition)
 	if !ok {
@@ -199,11 +198,12 @@ func (s *Server) startAppend(id auth.Identity, c *produceCall, p *producedPart, 
 		t.parts = append(t.parts, txnPart{p: p, part: part, batch: batch})
 		return
 	}
-	// Back-pressure may block here: all partitions of the request share its time.
+	// Back-pressure may block here. All partitions of the request share its deadline.
 	p.pending = part.AppendFrom(c.sender, batch, c.acks, partition.TxnGuard{}, max(time.Until(c.deadline), time.Millisecond))
 }
 
-// checkBatch makes the batch that is appended: the client's bytes, but for LogAppendTime and another compression type.
+// checkBatch validates a batch and returns the bytes to append. They are the client's bytes, unless the topic uses
+// LogAppendTime or another compression type.
 func (s *Server) checkBatch(id auth.Identity, topic *meta.Topic, tc *config.Topic, records []byte, version int16) (record.Batch, error) {
 	batch, err := record.Check(records)
 	if err != nil {
@@ -212,7 +212,7 @@ func (s *Server) checkBatch(id auth.Identity, topic *meta.Topic, tc *config.Topi
 	if len(batch) != len(records) {
 		return nil, fmt.Errorf("%w: more than one batch", record.ErrInvalid)
 	}
-	if at := batch.BaseOffset(); at != 0 { // the broker gives the offsets
+	if at := batch.BaseOffset(); at != 0 { // the broker assigns offsets
 		return nil, fmt.Errorf("%w: the base offset of the record batch should be 0, but it is %d", record.ErrInvalid, at)
 	}
 	var limits record.Limits
@@ -266,7 +266,7 @@ func (s *Server) checkBatch(id auth.Identity, topic *meta.Topic, tc *config.Topi
 	return batch, nil
 }
 
-// codecOf a topic's compression.type; given is false for "producer".
+// codecOf returns the codec for a topic's compression.type, or false for "producer".
 func codecOf(name string) (codec int8, given bool) {
 	switch name {
 	case "uncompressed":
@@ -283,7 +283,7 @@ func codecOf(name string) (codec int8, given bool) {
 	return 0, false
 }
 
-// answerProduce waits for the appends and puts the answer into k.out. reuse says whether the frame may be used again.
+// serveProduce waits for the appends and buffers the response in k.out. It reports whether the frame may be reused.
 func (k *conn) answerProduce(r *request) (reuse bool, err error) {
 	c := r.produce
 	resp := kmsg.ProduceResponse{Topics: make([]kmsg.ProduceResponseTopic, len(c.topics))}
@@ -348,7 +348,7 @@ func (k *conn) awaitAppend(c *produceCall, p *producedPart, out *kmsg.ProduceRes
 	select {
 	case <-p.pending.Done():
 	default:
-		k.flush() // earlier answers do not wait for this one
+		k.flush() // earlier responses must not wait for this one
 		if !k.wait(p.pending.Done(), time.Until(c.deadline)) {
 			c.reuse = false
 			p.code = protocol.RequestTimedOut
@@ -357,7 +357,7 @@ func (k *conn) awaitAppend(c *produceCall, p *producedPart, out *kmsg.ProduceRes
 	}
 	res := p.pending.Result()
 	if res.Err != nil {
-		// Some of these are ambiguous: the entry may still be on its way to a follower.
+		// After some errors the entry may still be being sent to a follower.
 		c.reuse = false
 		p.code, p.message = codeOf(res.Err), res.Err.Error()
 		return
@@ -370,7 +370,7 @@ func (k *conn) awaitAppend(c *produceCall, p *producedPart, out *kmsg.ProduceRes
 	t.producedRecords.Add(int64(p.records))
 }
 
-// wait waits for done at most d; false when it was not done, or the client went.
+// wait waits up to d for done. It returns false on a timeout or if the client disconnects.
 func (k *conn) wait(done <-chan struct{}, d time.Duration) bool {
 	if k.timer == nil {
 		k.timer = time.NewTimer(d)

@@ -9,27 +9,28 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// Produce with batches of a transaction (KIP-98, KIP-890).
+// Produce with transactional batches (KIP-98, KIP-890)
 //
-// Before the first batch of a transaction enters a partition its coordinator is asked: up to Produce 11 whether the client has
-// added the partition, from 12 on to add it. The reader goroutine waits for the answer, so the batches of a connection keep
-// their order; nothing else of this client is read meanwhile, as in Kafka. One request asks once, for all its partitions.
+// Before a transaction's first batch enters a partition, the broker calls the coordinator, once per request for all its
+// partitions. Up to version 11 it verifies that the client has added the partition, and from version 12 it adds the
+// partition. The reader goroutine waits for the result, so the connection's batches keep their order. As in Kafka,
+// nothing else is read from the client meanwhile.
 
-// Transactions is the side of the transaction coordinators that a Produce needs.
+// Transactions is the part of the transaction coordinator that Produce needs.
 type Transactions interface {
-	// AddPartitions asks the coordinator of txnID to add partitions to its producer's transaction, or (verifyOnly) whether they
-	// are part of it. It answers a Kafka error code for each, and returns when ctx ends.
+	// AddPartitions asks the coordinator of txnID to add partitions to the producer's transaction or, with verifyOnly,
+	// to check that they belong to it. It returns a Kafka error code for each partition, at the latest when ctx ends.
 	AddPartitions(ctx context.Context, txnID string, producerID int64, epoch int16, verifyOnly bool, parts map[string][]int32) map[string]map[int32]int16
 }
 
 const (
 	// lastOldErrors is the last version of clients that do not know TRANSACTION_ABORTABLE.
 	lastOldErrors = 10
-	// firstImplicit is the first version that adds partitions to a transaction by itself.
+	// firstImplicit is the first version that adds partitions to a transaction implicitly.
 	firstImplicit = 12
 )
 
-// txnProduce is what of one request belongs to a transaction.
+// txnProduce holds the transactional batches of one request.
 type txnProduce struct {
 	id      string
 	version int16
@@ -44,7 +45,7 @@ type txnPart struct {
 	asked bool
 }
 
-// checkTransactional checks what Kafka checks of a request as a whole; the batches may not be sound yet.
+// checkTransactional performs Kafka's request-level checks on transactional batches, which are not validated yet.
 func (s *Server) checkTransactional(r *request, id []byte, all [][]byte) (code int16, message string) {
 	var first record.Batch
 	for _, b := range all {
@@ -72,14 +73,16 @@ func (s *Server) checkTransactional(r *request, id []byte, all [][]byte) (code i
 	return 0, ""
 }
 
-// maxVerifications bounds how often one batch is asked about.
+// maxVerifications limits the coordinator calls for one batch.
 const maxVerifications = 16
 
-// startTxn appends the batches of a transaction, after the coordinator was asked where they begin it. A client of KIP-890
-// goes on as soon as the end of its last transaction is decided, so that one's marker may come in between: it voids what was
-// asked, and the coordinator is asked again. (Before KIP-890 the next transaction can have the same epoch: a late batch
-// would get into it, so there a void verification is the end of it.) While the last transaction is still being ended the
-// coordinator is asked again for a while, as Kafka does: the client could do no better.
+// startTxn appends transactional batches, after consulting the coordinator about those that are the first in their
+// partition.
+//
+// A KIP-890 client starts its next transaction as soon as the previous one is decided. The previous marker can
+// therefore arrive during the verification and void it, and the broker then asks again. For older clients a voided
+// verification is final, because their next transaction can have the same epoch and a late batch would join it. As in
+// Kafka, the broker also retries for a while if the previous transaction is still completing.
 func (s *Server) startTxn(ctx context.Context, c *produceCall, t *txnProduce) {
 	pause, limit := s.config().AddPartitionsRetry()
 	patience := time.Now().Add(limit)
@@ -95,8 +98,8 @@ func (s *Server) startTxn(ctx context.Context, c *produceCall, t *txnProduce) {
 	}
 }
 
-// tryTxn returns the parts that are to be asked about again; none the last time. busy: some because the transaction before is
-// still being ended, which is waited for only while patient.
+// tryTxn makes one attempt and returns the parts to retry, which are none if last is set. busy means that the previous
+// transaction is still completing; that is retried only if patient is set.
 func (s *Server) tryTxn(ctx context.Context, c *produceCall, t *txnProduce, last, patient bool) (again []txnPart, busy bool) {
 	verifyOnly := t.version < firstImplicit
 	ask := map[string][]int32{}
@@ -144,20 +147,20 @@ func (s *Server) tryTxn(ctx context.Context, c *produceCall, t *txnProduce, last
 	return again, busy
 }
 
-// txnCode is what a client of that Produce version is told when the coordinator answered code. NOT_ENOUGH_REPLICAS makes
-// every client try again, without asking for metadata first.
+// txnCode translates a coordinator's error code for a client of the given Produce version. Every client retries
+// NOT_ENOUGH_REPLICAS without refreshing its metadata.
 func txnCode(code, version int16) (int16, string) {
 	retry := "the partition could not be added to the transaction or verified: " + protocol.ErrorName(code)
 	switch code {
 	case protocol.NetworkException, protocol.RequestTimedOut, protocol.CoordinatorLoadInProgress, protocol.CoordinatorNotAvailable,
 		protocol.NotCoordinator,
-		protocol.OperationNotAttempted: // another partition of the request is not known to the coordinator, or no more
+		protocol.OperationNotAttempted: // the coordinator does not know another partition of the request
 		return protocol.NotEnoughReplicas, retry
 	case protocol.ConcurrentTransactions:
 		if version < firstImplicit {
 			return protocol.NotEnoughReplicas, retry
 		}
-	case protocol.ProducerFenced: // Produce knows the milder one: abort and go on
+	case protocol.ProducerFenced: // Produce uses the older code, after which the client can abort and continue
 		return protocol.InvalidProducerEpoch, ""
 	case protocol.TransactionAbortable:
 		if version <= lastOldErrors {

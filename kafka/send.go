@@ -12,26 +12,26 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// piece is where ranges of files go into a response: after its first upTo bytes.
+// piece is a list of file ranges to insert into a response after its first upTo bytes.
 type piece struct {
 	upTo   int
 	ranges []segment.Range
 }
 
 const (
-	// copyBelow: answers with at most so many bytes of records are copied into one write; larger ones go from file to socket.
+	// A response with at most copyBelow bytes of records is copied into one write. Larger ones use sendfile.
 	copyBelow = 64 << 10
-	// gatherBelow: of a larger answer ranges of at most so many bytes are sent with their neighbours: a consumer of many partitions gets a
-	// little of each.
+	// In a larger response, ranges of at most gatherBelow bytes are copied and written with their neighbors. That helps
+	// consumers that get a little data from many partitions.
 	gatherBelow = 16 << 10
-	// sendChunk is what a client must take within writeTime.
+	// sendChunk is how much a client must read within writeTime.
 	sendChunk = 1 << 20
 )
 
 var copyBuffers = sync.Pool{New: func() any { b := make([]byte, copyBelow); return &b }}
 
-// sendPieces sends b with the pieces in their places, small ones gathered with what is around them. The length of the answer is promised
-// already, so a range that cannot be read costs the connection.
+// sendPieces sends b with the pieces inserted. The response's length is already fixed, so a range that cannot be read
+// closes the connection.
 func (k *conn) sendPieces(b []byte, pieces []piece) {
 	defer k.keep(b)
 	if len(pieces) == 0 {
@@ -41,7 +41,7 @@ func (k *conn) sendPieces(b []byte, pieces []piece) {
 	bp := copyBuffers.Get().(*[]byte)
 	defer copyBuffers.Put(bp)
 	buf := (*bp)[:0]
-	room := func(n int) []byte { // for n more bytes, at most the buffer's
+	room := func(n int) []byte { // reserves n bytes, at most cap(buf)
 		if len(buf)+n > cap(buf) {
 			k.writeAll(buf)
 			buf = buf[:0]
@@ -84,14 +84,14 @@ func readFull(f io.ReaderAt, b []byte, pos int64) error {
 	return err
 }
 
-// keep takes b back as the buffer for answers.
+// keep retains b as the response buffer, unless it is too large.
 func (k *conn) keep(b []byte) {
 	if cap(b) <= keepOut {
 		k.out = b[:0]
 	}
 }
 
-// sendRange sends a range from file to socket where the system can do that, by way of a buffer elsewhere.
+// sendRange sends a range with sendfile if possible, and otherwise through a buffer.
 func (k *conn) sendRange(r segment.Range) {
 	if f := r.File.OS(); f != nil && canSendfile {
 		if tc, ok := k.nc.(*net.TCPConn); ok {
@@ -103,7 +103,7 @@ func (k *conn) sendRange(r segment.Range) {
 				k.sendFailed(r, err)
 				return
 			}
-			r.Pos, r.Len = r.Pos+int64(sent), r.Len-sent // this file system cannot do it
+			r.Pos, r.Len = r.Pos+int64(sent), r.Len-sent // the file system does not support sendfile
 		}
 	}
 	bp := copyBuffers.Get().(*[]byte)
@@ -140,7 +140,7 @@ func (k *conn) sendfile(tc *net.TCPConn, f *os.File, pos int64, n int) (sent int
 	return sent, nil
 }
 
-// sendFailed ends the connection. Mostly the client went; a file that is too short is ours.
+// sendFailed closes the connection. Usually the client has disconnected, so only a truncated file is logged.
 func (k *conn) sendFailed(r segment.Range, err error) {
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		k.unreadable(r, err)

@@ -9,8 +9,8 @@ import (
 
 const canSendfile = true
 
-// sendfile sends up to n bytes of f from pos on; it waits, within the write deadline, until the socket takes some. The
-// file's own offset is not used: many answers read one file at once.
+// sendfile sends up to n bytes of f starting at pos. It waits until the socket is writable or the write deadline
+// passes. It does not use the file position, because many responses read one file concurrently.
 func sendfile(to syscall.RawConn, f *os.File, pos int64, n int) (sent int, err error) {
 	from, err := f.SyscallConn()
 	if err != nil {

@@ -2,12 +2,13 @@ package kafka
 
 // ShareFetch (key 78, versions 1 to 2)
 //
-// A member of a share group acknowledges records, and acquires more from the partitions of its share session. The answer has whole batches,
-// sent from file to socket, and says which of their records the member holds. It comes when the acquisition is committed.
+// A share consumer acknowledges records and acquires more from the partitions of its share session. The response
+// contains whole batches, sent with sendfile, and lists the acquired offsets in them. It is sent once the acquisition
+// is committed.
 //
-// Deviations from Kafka: the answer comes with the first records, whatever MinBytes says. A client that is over its quota gets its records,
-// and is throttled afterwards: they are locked for it already. In record_limit mode, a fetch ends without records when some are ready
-// for the member at another broker.
+// Deviations from Kafka: MinBytes is ignored. A client over its quota still gets its records, which are already locked
+// for it, and is throttled afterwards. In record_limit mode, a fetch returns empty if records are ready for the member
+// on another broker.
 
 import (
 	"context"
@@ -29,20 +30,20 @@ import (
 var openTime = 3 * time.Second
 
 const (
-	// opensAtOnce bounds the partitions that a fetch opens side by side.
+	// opensAtOnce limits the partitions that a fetch opens concurrently.
 	opensAtOnce = 16
-	// errorWait bounds how long a fetch waits for records while it has an error to tell that is not urgent. Without any wait a client would
-	// spin on a partition that stays as it is.
+	// errorWait is how long a fetch still waits for records when it has a non-urgent error to report. Without the wait,
+	// a client would spin on a persistent error.
 	errorWait = 500 * time.Millisecond
-	// recordLimitMode is the ShareAcquireMode in which MaxRecords counts also in the middle of a batch (KIP-1206).
+	// recordLimitMode is the ShareAcquireMode in which MaxRecords is a strict limit, even within a batch (KIP-1206).
 	recordLimitMode = 1
 )
 
-// shareFetchCall is one ShareFetch under way.
+// shareFetchCall is the state of one ShareFetch request.
 type shareFetchCall struct {
 	shareCall
 	k        *conn
-	wanted   []*sharePart // those to acquire from, in order
+	wanted   []*sharePart // the partitions to acquire from, in order
 	limits   share.Limits
 	deadline time.Time
 }
@@ -73,7 +74,7 @@ func (k *conn) answerShareFetch(r *request) error {
 	return nil
 }
 
-// begin finds the session and its partitions, and decides on the acknowledgements.
+// begin finds the session and its partitions, and starts applying the acknowledgements.
 func (c *shareFetchCall) begin(req *kmsg.ShareFetchRequest, start time.Time) error {
 	key, err := c.admit(req.GroupID, req.MemberID)
 	if err != nil {
@@ -142,7 +143,7 @@ func (c *shareFetchCall) begin(req *kmsg.ShareFetchRequest, start time.Time) err
 	return nil
 }
 
-// poll acquires records, and waits for some until the deadline. It returns for how long it has worked.
+// poll acquires records, waiting for some until the deadline. It returns the time spent working, for the request quota.
 func (c *shareFetchCall) poll() (work time.Duration) {
 	w := waiter{deadline: c.deadline}
 	defer w.stop()
@@ -191,8 +192,8 @@ func isClosed(ch <-chan struct{}) bool {
 	}
 }
 
-// open checks the partitions, and opens those that are new to the session or have a new lead. Rights are checked each time: one may be taken
-// away while the client waits.
+// open checks the partitions, and opens those that are new to the session or whose leadership has changed. It checks
+// ACLs on every call, because they can change during the wait.
 func (c *shareFetchCall) open() {
 	img := c.s.image()
 	var closed []*sharePart
@@ -217,10 +218,10 @@ func (c *shareFetchCall) open() {
 			return nil
 		})
 	}
-	_ = g.Wait() // the errors are with their partitions
+	_ = g.Wait() // errors are stored in p.err
 }
 
-// acquire tries each partition once, until the limits are reached. It returns true if there is something to tell at once.
+// acquire tries each partition once, until the limits are reached. It reports whether to respond immediately.
 func (c *shareFetchCall) acquire(w *waiter) (answer bool) {
 	left := c.limits
 	for _, p := range c.wanted {
@@ -244,7 +245,7 @@ func (c *shareFetchCall) acquire(w *waiter) (answer bool) {
 	return answer
 }
 
-// acquireFrom tries one partition. It opens it again if the group's ledger there has just gone.
+// acquireFrom acquires records from one partition. It reopens the partition if the group's state there was just closed.
 func (c *shareFetchCall) acquireFrom(p *sharePart, limits share.Limits) {
 	if p.delivery, p.err = c.session.Acquire(p.key, limits); !errors.Is(p.err, share.ErrNotOpen) {
 		return
@@ -256,7 +257,7 @@ func (c *shareFetchCall) acquireFrom(p *sharePart, limits share.Limits) {
 	}
 }
 
-// elsewhere says that another broker is known to lead a partition.
+// ledElsewhere reports whether another broker is known to lead a partition.
 func (c *shareFetchCall) elsewhere(key meta.PartitionKey) bool {
 	l, ok := c.s.node.Leader(key.Topic, key.Partition)
 	return ok && l.Node != c.s.node.Self()
@@ -286,7 +287,7 @@ func (c *shareFetchCall) await() {
 	c.finish(ctx)
 }
 
-// send encodes and sends the answer:
+// send encodes and sends the response:
 //
 //	throttle ms int32, error int16, message, lock ms int32, topics: id
 //	  partitions: index int32, error int16, message, the same two for the acknowledgements, leader: id, epoch int32,
@@ -342,7 +343,7 @@ func (c *shareFetchCall) appendError(e *encoder, err error) int16 {
 }
 
 func (c *shareFetchCall) appendPartition(e *encoder, p *sharePart, pieces []piece) []piece {
-	if shareCode(p.err) == protocol.RequestTimedOut { // Java's consumer throws for that
+	if shareCode(p.err) == protocol.RequestTimedOut { // Java's consumer throws on a timeout
 		p.err = share.ErrNotLeader
 	}
 	e.i32(p.key.Partition)

@@ -1,9 +1,9 @@
 package kafka
 
-// ShareGroupHeartbeat (key 76, version 1), ShareGroupDescribe (key 77, version 1), DescribeShareGroupOffsets (key 90, versions 0 to 1),
-// AlterShareGroupOffsets (key 91, version 0), DeleteShareGroupOffsets (key 92, version 0)
+// ShareGroupHeartbeat (key 76, version 1), ShareGroupDescribe (key 77, version 1), DescribeShareGroupOffsets (key 90,
+// versions 0 to 1), AlterShareGroupOffsets (key 91, version 0) and DeleteShareGroupOffsets (key 92, version 0)
 //
-// The group coordinator answers them. Deviation from Kafka: each member gets all partitions of its topics.
+// The group coordinator serves them. Deviation from Kafka: each member is assigned all partitions of its topics.
 
 import (
 	"reflect"
@@ -17,11 +17,11 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// shareAPIs are those of share groups (KIP-932).
+// shareAPIs are the APIs of share groups (KIP-932).
 var shareAPIs = []apiHandler{
 	{key: protocol.ShareGroupHeartbeat, handle: handleShareGroupHeartbeat},
 	{key: protocol.ShareGroupDescribe, handle: withOperations(handleShareGroupDescribe)},
-	{key: protocol.ShareFetch, maxBytes: 1 << 20}, // answered by hand, see share_fetch.go
+	{key: protocol.ShareFetch, maxBytes: 1 << 20}, // encoded by hand, see share_fetch.go
 	{key: protocol.ShareAcknowledge, handle: handleShareAcknowledge, maxBytes: 1 << 20},
 	{key: protocol.DescribeShareOffsets, handle: handleDescribeShareOffsets},
 	{key: protocol.AlterShareOffsets, handle: byGroups((*group.Coordinator).AlterShareGroupOffsets)},
@@ -47,7 +47,8 @@ func handleDescribeShareOffsets(s *Server, r *requestContext, kreq kmsg.Request)
 
 func onShareGroup(op kmsg.ACLOperation) rule { return onOne("GroupID", "group", aGroup, op) }
 
-// onLetterTopic guards the topic that a request names for a group's dead letters. The brokers write and create it without a client.
+// onDeadLetterTopic authorizes a change of a group's dead-letter topic. The check happens here because the brokers
+// later create and write that topic without a client.
 var onLetterTopic = rule{"Write on a new dead-letter topic of a group, and Create if it is missing", func(q *inquiry) {
 	img := q.s.image()
 	q.each("Resources", "Resources", func(entry reflect.Value) int16 {
@@ -85,7 +86,8 @@ func hideShareAssignments(q *inquiry) {
 	})
 }
 
-// checkShareOffsets refuses the topics that a client names and may not describe. If it names none, it is not told of those.
+// checkShareOffsets rejects the named topics that the client may not describe. If the request names none, the response
+// omits such topics.
 func checkShareOffsets(q *inquiry) {
 	q.each("Groups", "Groups", func(g reflect.Value) int16 {
 		if q.may(opDescribe, aGroup, g.FieldByName("GroupID").String()) {
@@ -94,7 +96,7 @@ func checkShareOffsets(q *inquiry) {
 		return protocol.GroupAuthorizationFailed
 	})
 	named := map[string]bool{}
-	for _, g := range slices.Backward(q.req.(*kmsg.DescribeShareGroupOffsetsRequest).Groups) { // the first entry of a group counts
+	for _, g := range slices.Backward(q.req.(*kmsg.DescribeShareGroupOffsetsRequest).Groups) { // a group's first entry wins
 		named[g.GroupID] = g.Topics != nil
 	}
 	afterwards(q, func(resp *kmsg.DescribeShareGroupOffsetsResponse) {

@@ -10,9 +10,9 @@ import (
 	"github.com/balsa-broker/balsa/queue/share"
 )
 
-// A share session is what a broker keeps of one member of a share group: its partitions, and the epoch of its next request. Epoch 0 opens
-// a session, and -1 closes it. It also ends with the connection that opened it, and when its member opens another. Then the records that it
-// holds are ready for others at once.
+// A share session is a broker's state for one member of a share group: its partitions and the epoch of its next
+// request. Epoch 0 opens a session and -1 closes it. A session also ends when its connection closes or its member opens
+// another one. Its acquired records are then released immediately.
 
 // maxSharePartitions bounds the partitions of a share session.
 const maxSharePartitions = 10_000
@@ -22,15 +22,15 @@ type shareSession struct {
 	key   shareMember
 	owner *conn
 
-	// Guarded by the mu of shareSessions.
+	// Guarded by shareSessions.mu.
 	epoch      int32
 	partitions []meta.PartitionKey // never changed in place
-	turn       int                 // counts fetches: each begins with another partition
+	turn       int                 // counts fetches, so that each starts with a different partition
 }
 
 type shareMember struct{ group, member string }
 
-// shareSessions are those of a broker. Its methods may be called concurrently.
+// shareSessions holds a broker's share sessions. It is safe for concurrent use.
 type shareSessions struct {
 	mu  sync.Mutex
 	all map[shareMember]*shareSession
@@ -63,7 +63,7 @@ func (t *shareSessions) open(k *conn, key shareMember) (*shareSession, error) {
 	return session, nil
 }
 
-// use finds the session of a request, and counts the request. After the final epoch the caller has to close the session.
+// use finds a request's session and advances its epoch. After the final epoch, the caller must close the session.
 func (t *shareSessions) use(key shareMember, epoch int32) (*shareSession, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

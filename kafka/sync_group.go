@@ -2,7 +2,7 @@ package kafka
 
 // SyncGroup (key 14, versions 0 to 5)
 //
-// The leader of a generation brings the assignments, the others wait for theirs, as in JoinGroup.
+// The group leader sends the assignments. The other members wait for theirs, as in JoinGroup.
 
 import (
 	"bytes"

@@ -10,8 +10,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// waits are the APIs whose handlers wait for others (replicas, the controller, members of a group). Of their time
-// request_percentage counts waitShare at most: what is meant is the broker's work.
+// blockingAPIs lists the APIs whose handlers wait for replicas, the controller or group members. request_percentage is
+// meant to measure the broker's work, so each such request is charged at most maxBlockingCharge.
 var waits = map[kmsg.Key]bool{
 	kmsg.JoinGroup: true, kmsg.SyncGroup: true, kmsg.Heartbeat: true, kmsg.LeaveGroup: true, kmsg.OffsetCommit: true, kmsg.OffsetFetch: true,
 	kmsg.OffsetDelete: true, kmsg.DeleteGroups: true, kmsg.ConsumerGroupHeartbeat: true, kmsg.TxnOffsetCommit: true, kmsg.FindCoordinator: true,
@@ -24,8 +24,8 @@ var waits = map[kmsg.Key]bool{
 
 const waitShare = time.Millisecond
 
-// throttled counts the work that a request was, and gives the time for which its client is throttled: the longest of what
-// its handler found and of this.
+// throttled charges a request's work to request_percentage. It returns the resulting throttle time or the handler's,
+// whichever is longer.
 func (k *conn) throttled(r *request, work time.Duration) time.Duration {
 	q := k.s.quotas
 	if q.None() {
@@ -35,22 +35,22 @@ func (k *conn) throttled(r *request, work time.Duration) time.Duration {
 		work = min(work, waitShare)
 	}
 	_, size := k.s.config().QuotaWindows()
-	byWork := min(q.Record(meta.QuotaRequestPercent, r.quotaClient(), work.Seconds()*100), size) // as Kafka: one sample at most
+	byWork := min(q.Record(meta.QuotaRequestPercent, r.quotaClient(), work.Seconds()*100), size) // at most one sample, as in Kafka
 	k.s.m.throttled(throttleRequest, byWork)
-	if byWork > 0 && r.produce == nil { // of many that were read already each adds its own
+	if byWork > 0 && r.produce == nil { // the times of requests that were already read add up
 		k.muted.Store(max(k.muted.Load(), k.s.running()) + int64(byWork))
 	}
 	return max(byWork, r.throttle)
 }
 
-// mute keeps the connection from being read for a time from now on.
+// mute stops reading from the connection for d.
 func (k *conn) mute(d time.Duration) {
 	if d > 0 {
 		k.muted.Store(max(k.muted.Load(), k.s.running()+int64(d)))
 	}
 }
 
-// awaitUnmuted waits until the connection may go on, ends, or is to stop.
+// awaitUnmuted waits until the connection is unmuted, closed or stopping.
 func (k *conn) awaitUnmuted() {
 	for {
 		until := k.muted.Load()
@@ -78,12 +78,12 @@ func setThrottle(resp kmsg.Response, d time.Duration) {
 	}
 }
 
-// throttleMillis rounds up: a client that waits so long is not throttled again.
+// throttleMillis rounds up, so that a client that waits that long is not throttled again.
 func throttleMillis(d time.Duration) int32 {
 	return int32((d + time.Millisecond - 1) / time.Millisecond)
 }
 
-// quotaClient is who the quotas of a request apply to.
+// quotaClient identifies the request's client for quotas.
 func (r *requestContext) quotaClient() quota.Client {
 	return quota.Client{Principal: r.identity.Principal, ID: r.clientID}
 }
@@ -96,12 +96,12 @@ func (s *Server) mutations(r *requestContext, strict bool) *quota.Mutations {
 	return s.quotas.Mutations(r.quotaClient(), strict)
 }
 
-// mutationRefused is the error of an operation that the quota of mutations forbids now.
+// mutationRefused is the error for an operation that exceeds controller_mutation_rate.
 func mutationRefused() error {
 	return refusal(protocol.ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
 }
 
-// mutated notes for how long the client of a request that changes topics is throttled.
+// mutated records the throttle time that a request has incurred under controller_mutation_rate.
 func (s *Server) mutated(r *requestContext, c *quota.Mutations) {
 	if d := c.Throttle(); d > 0 {
 		r.throttle = max(r.throttle, d)

@@ -17,8 +17,8 @@ type TopicTraffic struct {
 	FetchedBytes    int64  `json:"fetched_bytes"`
 }
 
-// traffic has a counter for each topic that clients have used. They are no metrics, because clients could grow the registry by
-// creating topics.
+// traffic holds the counters of each topic that clients have used. They are not Prometheus metrics, because clients
+// could grow the registry by creating topics.
 type traffic struct{ topics sync.Map } // meta.TopicID -> *topicCounters
 
 type topicCounters struct{ producedRecords, producedBytes, fetchedBytes atomic.Int64 }
@@ -31,7 +31,8 @@ func (t *traffic) of(id meta.TopicID) *topicCounters {
 	return c.(*topicCounters)
 }
 
-// countFetched counts bytes of batches on their way to a client. Old versions of Fetch name topics, newer ones have IDs.
+// countFetched counts the record bytes sent to a client. Older Fetch versions identify the topic by name, and newer
+// ones by ID.
 func (s *Server) countFetched(p *fetchPart, bytes int) {
 	s.m.fetchedBytes.Add(float64(bytes))
 	id := p.id
@@ -45,7 +46,7 @@ func (s *Server) countFetched(p *fetchPart, bytes int) {
 	s.traffic.of(id).fetchedBytes.Add(int64(bytes))
 }
 
-// Traffic returns the counters by the topics' names, and forgets those of topics that were deleted.
+// Traffic returns the counters sorted by topic name, and drops those of deleted topics.
 func (s *Server) Traffic() []TopicTraffic {
 	img := s.node.Image()
 	list := []TopicTraffic{}

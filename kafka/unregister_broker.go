@@ -2,9 +2,10 @@ package kafka
 
 // UnregisterBroker (key 64, version 0)
 //
-// Forgets a broker that is gone for good. Kafka leaves partitions with replicas that no broker has; here the broker is
-// decommissioned: its replicas go to others first, which may take longer than a client waits. REQUEST_TIMED_OUT says that it goes on,
-// and the same request again waits on. A broker that is alive is not unregistered: it would come back at once.
+// Removes a broker that is permanently down. A live broker is rejected, because it would register again immediately.
+//
+// Deviation from Kafka: the broker is decommissioned, so its replicas first move to other brokers. If that takes too
+// long, the response is REQUEST_TIMED_OUT and the move continues. Repeating the request resumes the wait.
 
 import (
 	"context"
@@ -18,7 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// unregisterTime is below the 30 s that clients wait for an answer.
+// unregisterTime is below the 30 s that clients wait for a response.
 const unregisterTime = 20 * time.Second
 
 func handleUnregisterBroker(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {

@@ -2,9 +2,9 @@ package kafka
 
 // UpdateFeatures (key 57, versions 0 to 2)
 //
-// As Kafka 4 does, all updates are made or none: the first that is refused is the error of the whole request, at the top
-// of the answer. Versions 0 and 1 name each feature when all went well, version 2 none. Any broker answers. Any level
-// that every registered broker supports can be gone back to (metadata.version has only one).
+// As in Kafka 4, the updates are atomic, and the first rejected one becomes the top-level error. On success, versions 0
+// and 1 list each feature. Any broker can serve it. A feature can be downgraded to any level that all registered
+// brokers support; metadata.version has only one level.
 
 import (
 	"errors"

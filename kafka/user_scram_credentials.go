@@ -2,7 +2,7 @@ package kafka
 
 // DescribeUserScramCredentials (key 50, version 0) and AlterUserScramCredentials (key 51, version 0)
 //
-// Any broker answers for the cluster. Unlike Kafka, a request may change both mechanisms of a user.
+// Any broker can serve them. Deviation from Kafka: one request may change both mechanisms of a user.
 
 import (
 	"fmt"
@@ -58,7 +58,7 @@ func describedUser(users *meta.Users, name string) kmsg.DescribeUserSCRAMCredent
 	return r
 }
 
-// handleAlterUserScramCredentials changes the users whose changes are all valid, together. The others get their errors.
+// handleAlterUserScramCredentials updates, in one step, all users whose changes are valid. The other users get errors.
 func handleAlterUserScramCredentials(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
 	req := kreq.(*kmsg.AlterUserSCRAMCredentialsRequest)
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
@@ -79,8 +79,8 @@ func handleAlterUserScramCredentials(s *Server, r *requestContext, kreq kmsg.Req
 	return resp, nil
 }
 
-// userChanges copies the changes out of a request. The salted passwords, with which anybody could log in, become keys that only check one. The request
-// loses them.
+// userChanges copies the changes out of a request. A salted password is enough to log in, so it is converted to SCRAM
+// verification keys and erased from the request.
 func userChanges(req *kmsg.AlterUserSCRAMCredentialsRequest) []meta.UserChange {
 	var changes []meta.UserChange
 	for _, d := range req.Deletions {
@@ -107,7 +107,7 @@ func deletePlainOnly(users *meta.Users, changes []meta.UserChange) {
 	}
 }
 
-// checkUserChanges returns the changes of users that are valid, and an error for each of the other users.
+// checkUserChanges returns the changes of the users whose changes are all valid, and an error for each other user.
 func (s *Server) checkUserChanges(changes []meta.UserChange) (valid []meta.UserChange, errs map[string]error) {
 	type credential struct {
 		name      string

@@ -11,17 +11,19 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// WriteTxnMarkers, versions 1-2: ends transactions in partitions. Coordinators send it to the leaders, and administration
-// tools to abort a transaction that hangs. The answer comes when the markers are committed and applied.
+// WriteTxnMarkers (key 27, versions 1 to 2)
 //
-// Deviations from Kafka: a marker that would change nothing is answered without being written again, also with transaction
-// version 2, where Kafka answers INVALID_PRODUCER_EPOCH. A marker of a producer id or epoch below 0: INVALID_REQUEST.
+// Coordinators send it to partition leaders to end transactions, and tools send it to abort a hanging one. The response
+// is sent once the markers are committed and applied.
+//
+// Deviations from Kafka: a marker that would change nothing succeeds without being written, even with transaction
+// version 2, where Kafka returns INVALID_PRODUCER_EPOCH. A negative producer id or epoch is INVALID_REQUEST.
 
 const (
-	// markerTime bounds the wait for a marker; coordinators come again.
+	// markerTime limits the wait for a marker. Coordinators retry.
 	markerTime = 15 * time.Second
-	// markersAtOnce bounds the markers of one request that are under way. It is what a coordinator sends at most: those that hang
-	// keep no other from its turn.
+	// markersAtOnce limits the concurrent markers of one request. A coordinator never sends more, so a hanging marker
+	// cannot delay the others.
 	markersAtOnce = 5000
 )
 
@@ -80,7 +82,7 @@ func handleWriteTxnMarkers(s *Server, r *requestContext, kreq kmsg.Request) (kms
 	return resp, nil
 }
 
-// writeMarker waits for the marker, or for ctx, which leaves open whether one that is under way will be written.
+// writeMarker appends a marker and waits for it. If ctx ends first, the marker may still be written.
 func writeMarker(ctx context.Context, p *partition.Partition, m partition.Marker) error {
 	deadline, _ := ctx.Deadline()
 	w := p.AppendMarker(ctx, m, max(time.Until(deadline), time.Millisecond))
