@@ -77,6 +77,14 @@ func (q *inquiry) may(op kmsg.ACLOperation, t kmsg.ACLResourceType, name string)
 	return q.s.guard.Check(q.r.identity, kmsg.NameForKey(q.req.Key()), op, t, name)
 }
 
+// codeFor is like may, but returns 0 or the authorization error code.
+func (q *inquiry) codeFor(op kmsg.ACLOperation, t kmsg.ACLResourceType, name string) int16 {
+	if q.may(op, t, name) {
+		return 0
+	}
+	return authorizationFailed(t)
+}
+
 // mayAny is like may, but any one of the permissions is enough.
 func (q *inquiry) mayAny(rights ...auth.Right) bool {
 	return q.s.guard.CheckAny(q.r.identity, kmsg.NameForKey(q.req.Key()), rights...)

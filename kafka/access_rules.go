@@ -248,10 +248,7 @@ func checkOffsetFetch(q *inquiry) {
 		return
 	}
 	q.each("Groups", "Groups", func(g reflect.Value) int16 {
-		if q.may(opDescribe, aGroup, g.FieldByName("Group").String()) {
-			return 0
-		}
-		return protocol.GroupAuthorizationFailed
+		return q.codeFor(opDescribe, aGroup, g.FieldByName("Group").String())
 	})
 	refused := map[string][]refusedEntry{}
 	for i := range req.Groups {

@@ -33,18 +33,18 @@ const (
 // accessOf lists the permissions that each API requires, as in Apache Kafka. The table in docs/access.md is generated
 // from it.
 var accessOf = map[int16][]rule{
-	protocol.Produce:                 {inHandler("Write on each topic; Write on the transactional id, if there is one")},
-	protocol.Fetch:                   {inHandler("Read on each topic")},
-	protocol.ListOffsets:             {onTopics(opDescribe)},
-	protocol.Metadata:                {{"Describe on each topic; Create on the cluster or the topic, to create it", checkMetadata}},
-	protocol.ApiVersions:             {},
-	protocol.SaslHandshake:           {},
-	protocol.SaslAuthenticate:        {},
-	protocol.DeleteRecords:           {onTopics(opDelete)},
-	protocol.InitProducerID:          {{"Write on the transactional id; without one, Write on any topic or IdempotentWrite on the cluster", checkInitProducerID}},
-	protocol.WriteTxnMarkers:         {onCluster(opAlter, opClusterAction)},
-	protocol.DescribeProducers:       {onTopics(opRead)},
-	protocol.OffsetForLeaderEpoch:    {onTopics(opDescribe, auth.Right{Operation: opClusterAction, Type: aCluster, Name: auth.ClusterName})},
+	protocol.Produce:              {inHandler("Write on each topic; Write on the transactional id, if there is one")},
+	protocol.Fetch:                {inHandler("Read on each topic")},
+	protocol.ListOffsets:          {onTopics(opDescribe)},
+	protocol.Metadata:             {{"Describe on each topic; Create on the cluster or the topic, to create it", checkMetadata}},
+	protocol.ApiVersions:          {},
+	protocol.SaslHandshake:        {},
+	protocol.SaslAuthenticate:     {},
+	protocol.DeleteRecords:        {onTopics(opDelete)},
+	protocol.InitProducerID:       {{"Write on the transactional id; without one, Write on any topic or IdempotentWrite on the cluster", checkInitProducerID}},
+	protocol.WriteTxnMarkers:      {onCluster(opAlter, opClusterAction)},
+	protocol.DescribeProducers:    {onTopics(opRead)},
+	protocol.OffsetForLeaderEpoch: {onTopics(opDescribe, auth.Right{Operation: opClusterAction, Type: aCluster, Name: auth.ClusterName})},
 	// If the request names no topics, the handler omits those that the client may not describe.
 	protocol.DescribeTopicPartitions: {onTopics(opDescribe)},
 
@@ -145,10 +145,7 @@ func onNamed(list, into string, t kmsg.ACLResourceType, op kmsg.ACLOperation) ru
 	what := map[kmsg.ACLResourceType]string{aGroup: "group", aTxn: "transactional id"}[t]
 	return rule{opName(op) + " on each " + what, func(q *inquiry) {
 		q.each(list, into, func(name reflect.Value) int16 {
-			if q.may(op, t, name.String()) {
-				return 0
-			}
-			return authorizationFailed(t)
+			return q.codeFor(op, t, name.String())
 		})
 	}}
 }
@@ -179,10 +176,7 @@ func onResources(op kmsg.ACLOperation) rule {
 			case kmsg.ConfigResourceTypeGroupConfig:
 				t, name = aGroup, entry.FieldByName("ResourceName").String()
 			}
-			if q.may(op, t, name) {
-				return 0
-			}
-			return authorizationFailed(t)
+			return q.codeFor(op, t, name)
 		})
 	}}
 }

@@ -27,9 +27,7 @@ func (s *Server) withoutACLs() error {
 	return refusal(protocol.SecurityDisabled, noAuthorizer)
 }
 
-func handleDescribeACLs(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.DescribeACLsRequest)
-	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
+func handleDescribeACLs(s *Server, _ *requestContext, req *kmsg.DescribeACLsRequest, resp *kmsg.DescribeACLsResponse) {
 	f, err := newACLFilter(kmsg.DeleteACLsRequestFilter{
 		ResourceType: req.ResourceType, ResourceName: req.ResourceName, ResourcePatternType: req.ResourcePatternType,
 		Principal: req.Principal, Host: req.Host, Operation: req.Operation, PermissionType: req.PermissionType,
@@ -39,7 +37,7 @@ func handleDescribeACLs(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.R
 	}
 	if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = adminError(err)
-		return resp, nil
+		return
 	}
 	acls := s.node.Image().ACLs
 	for _, resource := range f.resources(acls) {
@@ -56,7 +54,6 @@ func handleDescribeACLs(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.R
 			resp.Resources = append(resp.Resources, out)
 		}
 	}
-	return resp, nil
 }
 
 func patternOf(r meta.ACLResource) kmsg.ACLResourcePatternType {
@@ -74,9 +71,7 @@ func permissionOf(r meta.ACLRule) kmsg.ACLPermissionType {
 }
 
 // handleCreateACLs adds all valid ACLs in one change, and returns an error for each invalid one.
-func handleCreateACLs(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.CreateACLsRequest)
-	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
+func handleCreateACLs(s *Server, r *requestContext, req *kmsg.CreateACLsRequest, resp *kmsg.CreateACLsResponse) {
 	var add []meta.ACL
 	errs := make([]error, len(req.Creations))
 	for i, c := range req.Creations {
@@ -97,7 +92,6 @@ func handleCreateACLs(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Res
 		result.ErrorCode, result.ErrorMessage = adminError(errs[i])
 		resp.Results = append(resp.Results, result)
 	}
-	return resp, nil
 }
 
 // newACL copies a rule out of the request.
@@ -117,9 +111,7 @@ func newACL(c kmsg.CreateACLsRequestCreation) (meta.ACL, error) {
 	return a, a.CheckNew()
 }
 
-func handleDeleteACLs(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.DeleteACLsRequest)
-	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
+func handleDeleteACLs(s *Server, r *requestContext, req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse) {
 	disabled := s.withoutACLs()
 	d := deletion{acls: s.node.Image().ACLs, claimed: map[meta.ACL]bool{}}
 	found := make([][]meta.ACL, len(req.Filters))
@@ -145,7 +137,6 @@ func handleDeleteACLs(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Res
 		}
 		resp.Results = append(resp.Results, result)
 	}
-	return resp, nil
 }
 
 func matchingACL(a meta.ACL) kmsg.DeleteACLsResponseResultMatchingACL {
@@ -174,7 +165,7 @@ func (d *deletion) match(filter kmsg.DeleteACLsRequestFilter) ([]meta.ACL, error
 	}
 	if f.name == nil {
 		if d.walks++; d.walks > maxWalks {
-			return nil, refusal(protocol.InvalidRequest, "A request deletes with at most 100 filters that name no resource. Send the others in a request of their own.")
+			return nil, refusal(protocol.InvalidRequest, "A request may have at most 100 filters without a resource name. Send the others separately.")
 		}
 	}
 	first := len(d.all)

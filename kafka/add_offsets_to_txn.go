@@ -4,20 +4,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/coordinator"
+	"github.com/balsa-broker/balsa/coordinator/group"
 	"github.com/balsa-broker/balsa/coordinator/txn"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-const offsetsTopic = "__consumer_offsets"
+const offsetsTopic = group.Topic
 
 // AddOffsetsToTxn (key 25, versions 0 to 4)
 //
 // Adds the group's partition of __consumer_offsets to the transaction. It creates that topic if needed, because some
 // clients look up the group coordinator only afterwards.
 
-func handleAddOffsetsToTxn(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.AddOffsetsToTxnRequest)
-	resp := req.ResponseKind().(*kmsg.AddOffsetsToTxnResponse)
+func handleAddOffsetsToTxn(s *Server, r *requestContext, req *kmsg.AddOffsetsToTxnRequest, resp *kmsg.AddOffsetsToTxnResponse) {
 	part, ok := s.offsetsPartition(req.Group)
 	if !ok && req.Group != "" && s.txn != nil {
 		_, _ = s.groups.Find(r.ctx, req.Group) // only to create the topic; it needs no leader yet
@@ -35,7 +34,6 @@ func handleAddOffsetsToTxn(s *Server, r *requestContext, kreq kmsg.Request) (kms
 		resp.ErrorCode = fencedCode(s.txn.Add(r.ctx, req.TransactionalID, who, []txn.TopicPartition{part}, 0), req.Version >= 2)
 	}
 	s.m.failed(resp.ErrorCode)
-	return resp, nil
 }
 
 // offsetsPartition returns the partition that stores a group's offsets, or false if the topic does not exist yet.

@@ -14,9 +14,7 @@ import (
 // Clients send versions 0 to 3, for one transaction. Brokers send later versions (KIP-890), which add or only verify
 // the partitions of many transactions.
 
-func handleAddPartitionsToTxn(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.AddPartitionsToTxnRequest)
-	resp := req.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
+func handleAddPartitionsToTxn(s *Server, r *requestContext, req *kmsg.AddPartitionsToTxnRequest, resp *kmsg.AddPartitionsToTxnResponse) {
 	if req.Version >= 4 {
 		if resp.ErrorCode = protocol.CoordinatorNotAvailable; s.txn != nil {
 			resp.ErrorCode = 0
@@ -33,7 +31,7 @@ func handleAddPartitionsToTxn(s *Server, r *requestContext, kreq kmsg.Request) (
 			wg.Wait()
 		}
 		s.m.failed(resp.ErrorCode)
-		return resp, nil
+		return
 	}
 	var parts []txn.TopicPartition
 	for i := range req.Topics {
@@ -58,5 +56,4 @@ func handleAddPartitionsToTxn(s *Server, r *requestContext, kreq kmsg.Request) (
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return resp, nil
 }

@@ -47,7 +47,7 @@ func adminError(err error) (int16, *string) {
 	case errors.As(err, &invalid):
 		return invalid.Code(), &msg
 	case errors.Is(err, context.DeadlineExceeded):
-		msg = "The request timed out; it may still be carried out."
+		msg = "The request timed out; it may still take effect."
 	}
 	return codeOf(err), &msg
 }
@@ -60,6 +60,12 @@ func keep(s string) string { return strings.Clone(s) }
 func once[T any, K comparable](items []T, key func(T) K) []T {
 	asked := seen[K]{}
 	return slices.DeleteFunc(items, func(it T) bool { return asked.again(key(it)) })
+}
+
+// topicPartition identifies a partition by its topic's name.
+type topicPartition struct {
+	topic string
+	id    int32
 }
 
 // seen is a set of keys.

@@ -25,9 +25,7 @@ import (
 	"github.com/balsa-broker/balsa/queue/share"
 )
 
-func handleAlterConfigs(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.AlterConfigsRequest)
-	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
+func handleAlterConfigs(s *Server, r *requestContext, req *kmsg.AlterConfigsRequest, resp *kmsg.AlterConfigsResponse) {
 	ctx, cancel := r.adminTimeout(0)
 	defer cancel()
 	twice := duplicates(req.Resources, func(a kmsg.AlterConfigsRequestResource) resource {
@@ -55,12 +53,9 @@ func handleAlterConfigs(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.R
 		ra.ErrorCode, ra.ErrorMessage = adminError(err)
 		resp.Resources = append(resp.Resources, ra)
 	}
-	return resp, nil
 }
 
-func handleIncrementalAlterConfigs(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.IncrementalAlterConfigsRequest)
-	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
+func handleIncrementalAlterConfigs(s *Server, r *requestContext, req *kmsg.IncrementalAlterConfigsRequest, resp *kmsg.IncrementalAlterConfigsResponse) {
 	ctx, cancel := r.adminTimeout(0)
 	defer cancel()
 	twice := duplicates(req.Resources, func(a kmsg.IncrementalAlterConfigsRequestResource) resource {
@@ -82,7 +77,6 @@ func handleIncrementalAlterConfigs(s *Server, r *requestContext, kreq kmsg.Reque
 		ra.ErrorCode, ra.ErrorMessage = adminError(err)
 		resp.Resources = append(resp.Resources, ra)
 	}
-	return resp, nil
 }
 
 type resource struct {
@@ -228,17 +222,12 @@ func (t target) incremental(ops []kmsg.IncrementalAlterConfigsRequestResourceCon
 
 // edited adds elems to a comma-separated list, or removes them from it.
 func edited(list, elems string, add bool) string {
-	have, change := config.SplitList(list), config.SplitList(elems)
-	if !add {
-		have = slices.DeleteFunc(have, func(e string) bool { return slices.Contains(change, e) })
-		return strings.Join(have, ",")
+	if add {
+		return strings.Join(config.SplitList(list+","+elems), ",") // SplitList drops duplicates
 	}
-	for _, e := range change {
-		if !slices.Contains(have, e) {
-			have = append(have, e)
-		}
-	}
-	return strings.Join(have, ",")
+	remove := config.SplitList(elems)
+	kept := slices.DeleteFunc(config.SplitList(list), func(e string) bool { return slices.Contains(remove, e) })
+	return strings.Join(kept, ",")
 }
 
 // check validates a change to the target. Unchanged settings, which another version may have written, cause an error

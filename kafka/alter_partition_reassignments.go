@@ -11,16 +11,10 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-func handleAlterPartitionReassignments(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.AlterPartitionAssignmentsRequest)
-	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
+func handleAlterPartitionReassignments(s *Server, r *requestContext, req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse) {
 	ctx, cancel := r.adminTimeout(req.TimeoutMillis)
 	defer cancel()
-	type key struct {
-		topic string
-		id    int32
-	}
-	answered := seen[key]{}
+	answered := seen[topicPartition]{}
 	mayChange := req.Version < 1 || req.AllowReplicationFactorChange
 	for i := range req.Topics {
 		t := &req.Topics[i]
@@ -29,10 +23,9 @@ func handleAlterPartitionReassignments(s *Server, r *requestContext, kreq kmsg.R
 		for _, p := range t.Partitions {
 			rp := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
 			rp.Partition = p.Partition
-			k := key{rt.Topic, p.Partition}
 			var err error
 			switch {
-			case answered.again(k):
+			case answered.again(topicPartition{rt.Topic, p.Partition}):
 				err = refusal(protocol.InvalidRequest, "Duplicate partition.")
 			case ctx.Err() != nil:
 				err = ctx.Err()
@@ -45,5 +38,4 @@ func handleAlterPartitionReassignments(s *Server, r *requestContext, kreq kmsg.R
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return resp, nil
 }

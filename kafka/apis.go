@@ -19,9 +19,9 @@ type requestContext struct {
 	calm      context.Context // for unbounded waits: like ctx, but it also ends when the broker stops
 	header    protocol.Header
 	clientID  string
-	listener  string        // the listener that the client connected to
+	listener  string // the listener that the client connected to
 	identity  auth.Identity
-	forwarded bool          // sent by another broker
+	forwarded bool // sent by another broker
 	// release returns the request's frame and memory budget before a long wait. The handler must not keep anything that
 	// aliases the frame. It is nil if the request holds no memory.
 	park func()
@@ -36,12 +36,23 @@ type apiHandler struct {
 	// handle serves a request. If it returns nil and no error, no response is sent. An error is logged and closes the
 	// connection, so errors for the client belong in the response. The handler may retain r, but not req, which can
 	// alias the frame.
-	handle func(s *Server, r *requestContext, req kmsg.Request) (kmsg.Response, error)
+	handle handler
 	// maxBytes limits the frame size, because a decoded array is many times larger than its encoding. 0 means
 	// defaultMaxBytes.
 	maxBytes int
 
 	advertised int16 // see protocol.Range
+}
+
+type handler func(s *Server, r *requestContext, req kmsg.Request) (kmsg.Response, error)
+
+// typed turns a function that fills in an API's empty response into a handler.
+func typed[Req kmsg.Request, Resp kmsg.Response](fill func(*Server, *requestContext, Req, Resp)) handler {
+	return func(s *Server, r *requestContext, req kmsg.Request) (kmsg.Response, error) {
+		resp := req.ResponseKind().(Resp)
+		fill(s, r, req.(Req), resp)
+		return resp, nil
+	}
 }
 
 const (
@@ -57,28 +68,28 @@ const (
 var handlers = map[int16]*apiHandler{}
 
 var dataAPIs = []apiHandler{
-	{key: protocol.Produce, maxBytes: math.MaxInt32},                          // decoded by hand, see produce.go
-	{key: protocol.Fetch, maxBytes: 8 << 20},                                  // decoded by hand, see fetch_request.go
-	{key: protocol.ListOffsets, handle: handleListOffsets, maxBytes: 4 << 20}, // tools name every partition
-	{key: protocol.Metadata, handle: withOperations(handleMetadata)},
+	{key: protocol.Produce, maxBytes: math.MaxInt32},                                 // decoded by hand, see produce.go
+	{key: protocol.Fetch, maxBytes: 8 << 20},                                         // decoded by hand, see fetch_request.go
+	{key: protocol.ListOffsets, handle: typed(handleListOffsets), maxBytes: 4 << 20}, // tools name every partition
+	{key: protocol.Metadata, handle: withOperations(typed(handleMetadata))},
 	{key: protocol.ApiVersions, handle: handleAPIVersions},
-	{key: protocol.SaslHandshake, handle: refuseLogin},    // expected logins are in login.go
+	{key: protocol.SaslHandshake, handle: refuseLogin}, // expected logins are in login.go
 	{key: protocol.SaslAuthenticate, handle: refuseLogin},
-	{key: protocol.DeleteRecords, handle: handleDeleteRecords},
-	{key: protocol.InitProducerID, handle: handleInitProducerID},
-	{key: protocol.OffsetForLeaderEpoch, handle: handleOffsetForLeaderEpoch},
-	{key: protocol.WriteTxnMarkers, handle: handleWriteTxnMarkers},
-	{key: protocol.DescribeProducers, handle: handleDescribeProducers},
-	{key: protocol.DescribeTopicPartitions, handle: withOperations(handleDescribeTopicPartitions)},
+	{key: protocol.DeleteRecords, handle: typed(handleDeleteRecords)},
+	{key: protocol.InitProducerID, handle: typed(handleInitProducerID)},
+	{key: protocol.OffsetForLeaderEpoch, handle: typed(handleOffsetForLeaderEpoch)},
+	{key: protocol.WriteTxnMarkers, handle: typed(handleWriteTxnMarkers)},
+	{key: protocol.DescribeProducers, handle: typed(handleDescribeProducers)},
+	{key: protocol.DescribeTopicPartitions, handle: withOperations(typed(handleDescribeTopicPartitions))},
 }
 
 // txnAPIs are the APIs of the transaction coordinator.
 var txnAPIs = []apiHandler{
-	{key: protocol.AddPartitionsToTxn, handle: handleAddPartitionsToTxn},
-	{key: protocol.AddOffsetsToTxn, handle: handleAddOffsetsToTxn},
-	{key: protocol.EndTxn, handle: handleEndTxn},
-	{key: protocol.DescribeTransactions, handle: handleDescribeTransactions},
-	{key: protocol.ListTransactions, handle: handleListTransactions},
+	{key: protocol.AddPartitionsToTxn, handle: typed(handleAddPartitionsToTxn)},
+	{key: protocol.AddOffsetsToTxn, handle: typed(handleAddOffsetsToTxn)},
+	{key: protocol.EndTxn, handle: typed(handleEndTxn)},
+	{key: protocol.DescribeTransactions, handle: typed(handleDescribeTransactions)},
+	{key: protocol.ListTransactions, handle: typed(handleListTransactions)},
 }
 
 func init() {
@@ -86,13 +97,13 @@ func init() {
 		for _, h := range list {
 			v, ok := protocol.Versions[h.key]
 			if !ok {
-				panic(fmt.Sprintf("broker: api %d has no versions", h.key))
+				panic(fmt.Sprintf("kafka: api %d has no versions", h.key))
 			}
 			if _, twice := handlers[h.key]; twice {
-				panic(fmt.Sprintf("broker: api %d registered twice", h.key))
+				panic(fmt.Sprintf("kafka: api %d registered twice", h.key))
 			}
 			if _, ok := accessOf[h.key]; !ok {
-				panic(fmt.Sprintf("broker: api %d has no row in the table of rights", h.key))
+				panic(fmt.Sprintf("kafka: api %d has no row in the table of permissions", h.key))
 			}
 			h.min, h.max, h.advertised = v.Min, v.Max, v.Advertised
 			if h.maxBytes == 0 {

@@ -15,7 +15,7 @@ var groupAPIs = []apiHandler{
 	// From version 10 on the topics are named by ID. A commit is as durable as any record.
 	{key: protocol.OffsetCommit, handle: byGroups((*group.Coordinator).OffsetCommit), maxBytes: 1 << 20},
 	{key: protocol.OffsetFetch, handle: handleOffsetFetch},
-	{key: protocol.FindCoordinator, handle: handleFindCoordinator},
+	{key: protocol.FindCoordinator, handle: typed(handleFindCoordinator)},
 	{key: protocol.JoinGroup, handle: handleJoinGroup, maxBytes: 2 << 20}, // a member names its topics several times
 	{key: protocol.Heartbeat, handle: byGroups((*group.Coordinator).Heartbeat)},
 	{key: protocol.LeaveGroup, handle: byGroups((*group.Coordinator).LeaveGroup)},
@@ -35,7 +35,7 @@ var groupAPIs = []apiHandler{
 // byGroups returns a handler that passes the request to a method of the group coordinator.
 func byGroups[Req kmsg.Request, Resp kmsg.Response](
 	answer func(*group.Coordinator, context.Context, Req) Resp,
-) func(*Server, *requestContext, kmsg.Request) (kmsg.Response, error) {
+) handler {
 	return func(s *Server, r *requestContext, req kmsg.Request) (kmsg.Response, error) {
 		return answer(s.groups, r.ctx, req.(Req)), nil
 	}

@@ -20,8 +20,6 @@ const (
 		1<<kmsg.ACLOperationIdempotentWrite
 )
 
-type handler func(s *Server, r *requestContext, req kmsg.Request) (kmsg.Response, error)
-
 // withOperations wraps a handler to add the authorized operations to its response, if the request asks for them.
 func withOperations(handle handler) handler {
 	return func(s *Server, r *requestContext, req kmsg.Request) (kmsg.Response, error) {

@@ -38,18 +38,16 @@ func component(e *meta.QuotaEntity, kind string) *meta.QuotaName {
 
 var entityTypes = []string{entityUser, entityClientID, entityIP}
 
-func handleDescribeClientQuotas(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.DescribeClientQuotasRequest)
-	resp := req.ResponseKind().(*kmsg.DescribeClientQuotasResponse)
+func handleDescribeClientQuotas(s *Server, _ *requestContext, req *kmsg.DescribeClientQuotasRequest, resp *kmsg.DescribeClientQuotasResponse) {
 	filter, err := newQuotaFilter(req)
 	if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = adminError(err)
-		return resp, nil
+		return
 	}
 	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
 	quotas := s.node.Image().ClientQuotas
 	if quotas == nil {
-		return resp, nil
+		return
 	}
 	for _, e := range slices.SortedFunc(maps.Keys(quotas.Values), meta.CompareQuotaEntities) {
 		if !filter.matches(e) {
@@ -76,7 +74,6 @@ func handleDescribeClientQuotas(s *Server, _ *requestContext, kreq kmsg.Request)
 		}
 		resp.Entries = append(resp.Entries, entry)
 	}
-	return resp, nil
 }
 
 // quotaFilter holds the conditions of a DescribeClientQuotas request, by entity type.
@@ -138,9 +135,7 @@ func (f quotaFilter) matches(e meta.QuotaEntity) bool {
 	return true
 }
 
-func handleAlterClientQuotas(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.AlterClientQuotasRequest)
-	resp := req.ResponseKind().(*kmsg.AlterClientQuotasResponse)
+func handleAlterClientQuotas(s *Server, r *requestContext, req *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse) {
 	ctx, cancel := r.adminTimeout(0)
 	defer cancel()
 	var changes []meta.SetClientQuotas
@@ -170,7 +165,6 @@ func handleAlterClientQuotas(s *Server, r *requestContext, kreq kmsg.Request) (k
 	for i, err := range s.node.AlterClientQuotas(ctx, changes, req.ValidateOnly) {
 		resp.Entries[at[i]].ErrorCode, resp.Entries[at[i]].ErrorMessage = adminError(err)
 	}
-	return resp, nil
 }
 
 // quotaChange copies an alteration out of the request. Package meta does the remaining validation.

@@ -77,14 +77,14 @@ type request struct {
 	h       *apiHandler
 	body    []byte // aliases frame
 	frame   *protocol.Frame
-	charged int64               // bytes charged to budget
+	charged int64 // bytes charged to budget
 	budget  *semaphore.Weighted
-	asked   time.Time           // when its first bytes arrived
-	start   time.Time           // when it was fully read
-	produce *produceCall        // set for Produce
-	sender  *partition.Sender   // identifies the connection to partitions
-	idle    chan struct{}       // set for a barrier, which the writer closes after all earlier responses
-	work    time.Duration       // the reader's time spent on a Produce; measured only with quotas
+	asked   time.Time         // when its first bytes arrived
+	start   time.Time         // when it was fully read
+	produce *produceCall      // set for Produce
+	sender  *partition.Sender // identifies the connection to partitions
+	idle    chan struct{}     // set for a barrier, which the writer closes after all earlier responses
+	work    time.Duration     // the reader's time spent on a Produce; measured only with quotas
 	// unsupported marks an ApiVersions request of an unknown version.
 	unsupported bool
 }
@@ -192,14 +192,7 @@ func (k *conn) kill() {
 	_ = k.socket.Close()
 }
 
-func (k *conn) stopping() bool {
-	select {
-	case <-k.stop:
-		return true
-	default:
-		return false
-	}
-}
+func (k *conn) stopping() bool { return isClosed(k.stop) }
 
 // read reads requests until the client disconnects or the connection stops. It returns an error only if the client is
 // at fault.

@@ -10,9 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-func handleCreatePartitions(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.CreatePartitionsRequest)
-	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
+func handleCreatePartitions(s *Server, r *requestContext, req *kmsg.CreatePartitionsRequest, resp *kmsg.CreatePartitionsResponse) {
 	ctx, cancel := r.adminTimeout(req.TimeoutMillis)
 	defer cancel()
 
@@ -61,5 +59,4 @@ func handleCreatePartitions(s *Server, r *requestContext, kreq kmsg.Request) (km
 		resp.Topics = append(resp.Topics, rt)
 	}
 	s.mutated(r, quota)
-	return resp, nil
 }

@@ -22,9 +22,7 @@ import (
 // maxPartitionsPerRequest is the same limit as in Kafka.
 const maxPartitionsPerRequest = 10_000
 
-func handleCreateTopics(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.CreateTopicsRequest)
-	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
+func handleCreateTopics(s *Server, r *requestContext, req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopicsResponse) {
 	ctx, cancel := r.adminTimeout(req.TimeoutMillis)
 	defer cancel()
 
@@ -69,7 +67,7 @@ func handleCreateTopics(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.R
 	}
 	s.mutated(r, quota)
 	if len(specs) == 0 {
-		return resp, nil
+		return
 	}
 	topics, errs := s.node.CreateTopics(ctx, specs, req.ValidateOnly)
 	for i := range specs {
@@ -80,7 +78,6 @@ func handleCreateTopics(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.R
 		}
 		s.createdTopic(rt, &specs[i], topics[i], req.ValidateOnly)
 	}
-	return resp, nil
 }
 
 func partitionsAsked(req *kmsg.CreateTopicsRequest, c *config.Broker) (n int64) {

@@ -17,9 +17,7 @@ import (
 // (KIP-1161).
 func onlyCompacted(c *config.Topic) bool { return c.CleanupCompact && !c.CleanupDelete }
 
-func handleDeleteRecords(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.DeleteRecordsRequest)
-	resp := req.ResponseKind().(*kmsg.DeleteRecordsResponse)
+func handleDeleteRecords(s *Server, r *requestContext, req *kmsg.DeleteRecordsRequest, resp *kmsg.DeleteRecordsResponse) {
 	ctx, cancel := r.adminTimeout(req.TimeoutMillis)
 	defer cancel()
 	img := s.image()
@@ -63,5 +61,4 @@ func handleDeleteRecords(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.
 			s.m.failed(resp.Topics[i].Partitions[j].ErrorCode)
 		}
 	}
-	return resp, nil
 }

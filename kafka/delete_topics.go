@@ -14,9 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-func handleDeleteTopics(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.DeleteTopicsRequest)
-	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
+func handleDeleteTopics(s *Server, r *requestContext, req *kmsg.DeleteTopicsRequest, resp *kmsg.DeleteTopicsResponse) {
 	ctx, cancel := r.adminTimeout(req.TimeoutMillis)
 	defer cancel()
 
@@ -84,7 +82,7 @@ func handleDeleteTopics(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.R
 	}
 	s.mutated(r, quota)
 	if len(ids) == 0 {
-		return resp, nil
+		return
 	}
 	for i, err := range s.node.DeleteTopics(ctx, ids) {
 		rt := &resp.Topics[at[i]]
@@ -93,7 +91,6 @@ func handleDeleteTopics(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.R
 			rt.ErrorCode = protocol.UnknownTopicOrPartition // deleted meanwhile
 		}
 	}
-	return resp, nil
 }
 
 func topicOf(img *meta.Image, a *kmsg.DeleteTopicsRequestTopic) *meta.Topic {

@@ -25,13 +25,7 @@ import (
 // topic.
 const maxDescribedBytes = 64 << 20
 
-func handleDescribeConfigs(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.DescribeConfigsRequest)
-	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
-	type resource struct {
-		kind kmsg.ConfigResourceType
-		name string
-	}
+func handleDescribeConfigs(s *Server, _ *requestContext, req *kmsg.DescribeConfigsRequest, resp *kmsg.DescribeConfigsResponse) {
 	req.Resources = once(req.Resources, func(r kmsg.DescribeConfigsRequestResource) resource { return resource{r.ResourceType, r.ResourceName} })
 	size := 0
 	for i := range req.Resources {
@@ -39,7 +33,7 @@ func handleDescribeConfigs(s *Server, _ *requestContext, kreq kmsg.Request) (kms
 		rr := kmsg.NewDescribeConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName = res.ResourceType, keep(res.ResourceName)
 		var entries []config.Entry
-		err := refusal(protocol.PolicyViolation, fmt.Sprintf("The answer would exceed %d MiB: ask for fewer resources at once.", maxDescribedBytes>>20))
+		err := refusal(protocol.PolicyViolation, fmt.Sprintf("The response would exceed %d MiB: ask for fewer resources at once.", maxDescribedBytes>>20))
 		if size < maxDescribedBytes {
 			entries, err = s.describe(rr.ResourceType, rr.ResourceName)
 		}
@@ -55,7 +49,6 @@ func handleDescribeConfigs(s *Server, _ *requestContext, kreq kmsg.Request) (kms
 		}
 		resp.Resources = append(resp.Resources, rr)
 	}
-	return resp, nil
 }
 
 func (s *Server) describe(t kmsg.ConfigResourceType, name string) ([]config.Entry, error) {

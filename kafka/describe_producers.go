@@ -12,15 +12,9 @@ import (
 // Lists a partition's producers and the start offsets of their open transactions. As in Kafka, any replica responds,
 // because tools query all replicas on a broker. A duplicate partition gets INVALID_REQUEST.
 
-func handleDescribeProducers(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.DescribeProducersRequest)
-	resp := req.ResponseKind().(*kmsg.DescribeProducersResponse)
+func handleDescribeProducers(s *Server, _ *requestContext, req *kmsg.DescribeProducersRequest, resp *kmsg.DescribeProducersResponse) {
 	img := s.image()
-	type key struct {
-		topic  string
-		number int32
-	}
-	asked := seen[key]{}
+	asked := seen[topicPartition]{}
 	resp.Topics = make([]kmsg.DescribeProducersResponseTopic, len(req.Topics))
 	for i := range req.Topics {
 		rt, out := &req.Topics[i], &resp.Topics[i]
@@ -33,7 +27,7 @@ func handleDescribeProducers(s *Server, _ *requestContext, kreq kmsg.Request) (k
 			switch {
 			case !knownPartition(t, number):
 				op.ErrorCode = protocol.UnknownTopicOrPartition
-			case asked.again(key{rt.Topic, number}):
+			case asked.again(topicPartition{rt.Topic, number}):
 				op.ErrorCode = protocol.InvalidRequest
 			}
 			if op.ErrorCode != 0 {
@@ -58,5 +52,4 @@ func handleDescribeProducers(s *Server, _ *requestContext, kreq kmsg.Request) (k
 			s.m.failed(op.ErrorCode)
 		}
 	}
-	return resp, nil
 }

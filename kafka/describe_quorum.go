@@ -17,9 +17,7 @@ import (
 
 const metadataTopic = "__cluster_metadata"
 
-func handleDescribeQuorum(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.DescribeQuorumRequest)
-	resp := req.ResponseKind().(*kmsg.DescribeQuorumResponse)
+func handleDescribeQuorum(s *Server, r *requestContext, req *kmsg.DescribeQuorumRequest, resp *kmsg.DescribeQuorumResponse) {
 	for i := range req.Topics {
 		rt := kmsg.NewDescribeQuorumResponseTopic()
 		rt.Topic = req.Topics[i].Topic
@@ -48,7 +46,6 @@ func handleDescribeQuorum(s *Server, r *requestContext, kreq kmsg.Request) (kmsg
 		}
 		resp.Nodes = append(resp.Nodes, n)
 	}
-	return resp, nil
 }
 
 func (s *Server) describeQuorum(r *requestContext, rp *kmsg.DescribeQuorumResponseTopicPartition) {

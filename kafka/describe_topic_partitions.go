@@ -16,9 +16,7 @@ import (
 // marks the next page. The list of eligible leader replicas is always empty, because a leader always has every
 // acknowledged record.
 
-func handleDescribeTopicPartitions(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.DescribeTopicPartitionsRequest)
-	resp := req.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
+func handleDescribeTopicPartitions(s *Server, r *requestContext, req *kmsg.DescribeTopicPartitionsRequest, resp *kmsg.DescribeTopicPartitionsResponse) {
 	if c := req.Cursor; c != nil && (c.Partition < 0 || len(req.Topics) > 0 && !slices.ContainsFunc(req.Topics,
 		func(t kmsg.DescribeTopicPartitionsRequestTopic) bool { return t.Topic == c.Topic })) {
 		for i := range req.Topics {
@@ -27,13 +25,12 @@ func handleDescribeTopicPartitions(s *Server, r *requestContext, kreq kmsg.Reque
 			resp.Topics = append(resp.Topics, out)
 		}
 		s.m.failed(protocol.InvalidRequest)
-		return resp, nil
+		return
 	}
 	s.withLeaders(r.calm, func() []partitionKey { return s.describeTopicPartitions(r, req, resp) })
 	for i := range resp.Topics {
 		s.m.failed(resp.Topics[i].ErrorCode)
 	}
-	return resp, nil
 }
 
 // describeTopicPartitions fills in resp and returns the partitions that are electing a leader.

@@ -12,9 +12,7 @@ import (
 // The response is sent once the decision is committed; the markers are written afterwards. From version 5 (KIP-890),
 // each transaction has its own epoch, and the response carries the producer id and epoch for the next one.
 
-func handleEndTxn(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.EndTxnRequest)
-	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
+func handleEndTxn(s *Server, r *requestContext, req *kmsg.EndTxnRequest, resp *kmsg.EndTxnResponse) {
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
 	if s.txn == nil {
 		resp.ErrorCode = protocol.CoordinatorNotAvailable
@@ -27,5 +25,4 @@ func handleEndTxn(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Respons
 		}
 	}
 	s.m.failed(resp.ErrorCode)
-	return resp, nil
 }

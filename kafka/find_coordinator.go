@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/coordinator"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
@@ -31,35 +32,27 @@ const (
 // failures in a row.
 const coordinatorPatience = 500 * time.Millisecond
 
-func handleFindCoordinator(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.FindCoordinatorRequest)
-	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
+func handleFindCoordinator(s *Server, r *requestContext, req *kmsg.FindCoordinatorRequest, resp *kmsg.FindCoordinatorResponse) {
 	wait, cancel := context.WithTimeout(r.calm, coordinatorPatience) // for all keys together
 	defer cancel()
 	if req.Version < 4 {
 		c := s.findCoordinator(r, wait, req.CoordinatorType, req.CoordinatorKey)
 		resp.ErrorCode, resp.ErrorMessage, resp.NodeID, resp.Host, resp.Port = c.ErrorCode, c.ErrorMessage, c.NodeID, c.Host, c.Port
-		return resp, nil
+		return
 	}
 	for _, key := range req.CoordinatorKeys {
 		resp.Coordinators = append(resp.Coordinators, s.findCoordinator(r, wait, req.CoordinatorType, key))
 	}
-	return resp, nil
 }
 
 // findCoordinator looks up the coordinator of one key, retrying until wait ends.
 func (s *Server) findCoordinator(r *requestContext, wait context.Context, kind int8, key string) kmsg.FindCoordinatorResponseCoordinator {
 	for pause := 5 * time.Millisecond; ; pause += pause / 4 {
 		out := s.lookForCoordinator(r, kind, key)
-		if out.ErrorCode == protocol.CoordinatorNotAvailable {
-			select {
-			case <-time.After(pause):
-				continue
-			case <-wait.Done():
-			}
+		if out.ErrorCode != protocol.CoordinatorNotAvailable || retry.Sleep(wait, pause) != nil {
+			s.m.failed(out.ErrorCode)
+			return out
 		}
-		s.m.failed(out.ErrorCode)
-		return out
 	}
 }
 
@@ -88,7 +81,7 @@ func (s *Server) lookForCoordinator(r *requestContext, kind int8, key string) km
 	}
 	e, ok := endpointOf(b, r.listener)
 	if !ok {
-		return refuse(protocol.CoordinatorNotAvailable, "The coordinator does not listen where this client came by.")
+		return refuse(protocol.CoordinatorNotAvailable, "The coordinator does not have the listener that this client connected to.")
 	}
 	out.NodeID, out.Host, out.Port = e.id, e.host, e.port
 	return out

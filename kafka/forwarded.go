@@ -17,12 +17,12 @@ func (s *Server) ServeForwarded(ctx context.Context, from int32, req kmsg.Reques
 	defer func() {
 		if p := recover(); p != nil {
 			s.log.Error("panic while handling a forwarded request", "api", kmsg.NameForKey(req.Key()), "from", from, "panic", p, "stack", string(debug.Stack()))
-			err = fmt.Errorf("broker: panic: %v", p)
+			err = fmt.Errorf("kafka: panic: %v", p)
 		}
 	}()
 	h, ok := handlers[req.Key()]
 	if !ok || h.handle == nil || req.GetVersion() < h.min || req.GetVersion() > h.max {
-		return nil, fmt.Errorf("broker: forwarded %s version %d is not served here", kmsg.NameForKey(req.Key()), req.GetVersion())
+		return nil, fmt.Errorf("kafka: forwarded %s version %d is not served here", kmsg.NameForKey(req.Key()), req.GetVersion())
 	}
 	// Finish before the caller's deadline, so that if part of the request hangs, the caller still gets the other
 	// results.
@@ -35,7 +35,7 @@ func (s *Server) ServeForwarded(ctx context.Context, from int32, req kmsg.Reques
 	r.header.Key, r.header.Version = req.Key(), req.GetVersion()
 	resp, err = h.handle(s, r, req)
 	if err == nil && resp == nil {
-		err = fmt.Errorf("broker: forwarded %s has no answer", kmsg.NameForKey(req.Key()))
+		err = fmt.Errorf("kafka: forwarded %s has no answer", kmsg.NameForKey(req.Key()))
 	}
 	return resp, err
 }

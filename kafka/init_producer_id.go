@@ -21,9 +21,7 @@ import (
 // producerIDTime bounds the wait for a block of ids.
 const producerIDTime = 10 * time.Second
 
-func handleInitProducerID(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.InitProducerIDRequest)
-	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
+func handleInitProducerID(s *Server, r *requestContext, req *kmsg.InitProducerIDRequest, resp *kmsg.InitProducerIDResponse) {
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
 	known := txn.None
 	if req.Version >= 3 {
@@ -57,7 +55,6 @@ func handleInitProducerID(s *Server, r *requestContext, kreq kmsg.Request) (kmsg
 		resp.ProducerID, resp.ProducerEpoch = id, 0
 	}
 	s.m.failed(resp.ErrorCode)
-	return resp, nil
 }
 
 // fencedCode replaces PRODUCER_FENCED with the older INVALID_PRODUCER_EPOCH for clients that do not know it.

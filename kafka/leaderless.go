@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // After a leader fails, its partition is leaderless for some tenths of a second. Kafka's controller names the next
@@ -71,10 +72,9 @@ func (s *Server) withLeaders(ctx context.Context, answer func() []partitionKey) 
 		return
 	}
 	until := time.Now().Add(leaderTime)
-	for pause := 5 * time.Millisecond; len(parts) > 0; pause = min(2*pause, 50*time.Millisecond) {
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+	backoff := retry.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond}
+	for len(parts) > 0 {
+		if backoff.Wait(ctx) != nil {
 			return
 		}
 		parts = slices.DeleteFunc(parts, led)

@@ -15,9 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-func handleListConfigResources(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.ListConfigResourcesRequest)
-	resp := req.ResponseKind().(*kmsg.ListConfigResourcesResponse)
+func handleListConfigResources(s *Server, _ *requestContext, req *kmsg.ListConfigResourcesRequest, resp *kmsg.ListConfigResourcesResponse) {
 	img := s.node.Image()
 	groups, subscriptions := img.ConfiguredGroups()
 	if req.Version == 0 {
@@ -30,7 +28,7 @@ func handleListConfigResources(s *Server, _ *requestContext, kreq kmsg.Request) 
 	for _, t := range req.ResourceTypes {
 		if !slices.Contains(known, kmsg.ConfigResourceType(t)) {
 			resp.ErrorCode = protocol.UnsupportedVersion
-			return resp, nil
+			return
 		}
 	}
 	add := func(t kmsg.ConfigResourceType, names []string) {
@@ -52,5 +50,4 @@ func handleListConfigResources(s *Server, _ *requestContext, kreq kmsg.Request) 
 	add(kmsg.ConfigResourceTypeBrokerLogger, brokers)
 	add(kmsg.ConfigResourceTypeClientMetrics, subscriptions)
 	add(kmsg.ConfigResourceTypeGroupConfig, groups)
-	return resp, nil
 }

@@ -66,9 +66,7 @@ func knownPartition(t *meta.Topic, p int32) bool {
 	return t != nil && p >= 0 && int(p) < len(t.Partitions)
 }
 
-func handleListOffsets(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.ListOffsetsRequest)
-	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
+func handleListOffsets(s *Server, r *requestContext, req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse) {
 	timeout := 30 * time.Second
 	if req.TimeoutMillis > 0 {
 		timeout = min(timeout, time.Duration(req.TimeoutMillis)*time.Millisecond)
@@ -76,13 +74,10 @@ func handleListOffsets(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Re
 	ctx, cancel := context.WithTimeout(r.ctx, timeout)
 	defer cancel()
 	img := s.image()
-	seen := map[string]map[int32]int{}
-	for i := range req.Topics {
-		for _, p := range req.Topics[i].Partitions {
-			if seen[req.Topics[i].Topic] == nil {
-				seen[req.Topics[i].Topic] = map[int32]int{}
-			}
-			seen[req.Topics[i].Topic][p.Partition]++
+	named := map[topicPartition]int{}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			named[topicPartition{t.Topic, p.Partition}]++
 		}
 	}
 	var g errgroup.Group
@@ -98,7 +93,7 @@ func handleListOffsets(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Re
 			rp, op := &rt.Partitions[j], &out.Partitions[j]
 			*op = kmsg.ListOffsetsResponseTopicPartition{Partition: rp.Partition, Timestamp: -1, Offset: -1, LeaderEpoch: -1}
 			switch {
-			case seen[rt.Topic][rp.Partition] > 1:
+			case named[topicPartition{rt.Topic, rp.Partition}] > 1:
 				op.ErrorCode = protocol.InvalidRequest
 			case !knownPartition(t, rp.Partition):
 				op.ErrorCode = protocol.UnknownTopicOrPartition
@@ -118,7 +113,6 @@ func handleListOffsets(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Re
 			s.m.failed(resp.Topics[i].Partitions[j].ErrorCode)
 		}
 	}
-	return resp, nil
 }
 
 func (s *Server) listOffset(ctx context.Context, t *meta.Topic, rp *kmsg.ListOffsetsRequestTopicPartition, out *kmsg.ListOffsetsResponseTopicPartition, committed bool, version int16) int16 {

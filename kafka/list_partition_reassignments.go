@@ -13,9 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-func handleListPartitionReassignments(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.ListPartitionReassignmentsRequest)
-	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
+func handleListPartitionReassignments(s *Server, _ *requestContext, req *kmsg.ListPartitionReassignmentsRequest, resp *kmsg.ListPartitionReassignmentsResponse) {
 	img := s.node.Image()
 	add := func(t *meta.Topic, wanted func(int32) bool) {
 		rt := kmsg.NewListPartitionReassignmentsResponseTopic()
@@ -38,7 +36,7 @@ func handleListPartitionReassignments(s *Server, _ *requestContext, kreq kmsg.Re
 		for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
 			add(img.Topics[name], func(int32) bool { return true })
 		}
-		return resp, nil
+		return
 	}
 	named := seen[string]{}
 	for i := range req.Topics {
@@ -51,5 +49,4 @@ func handleListPartitionReassignments(s *Server, _ *requestContext, kreq kmsg.Re
 			add(t, func(p int32) bool { return wanted[p] })
 		}
 	}
-	return resp, nil
 }

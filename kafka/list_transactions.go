@@ -19,9 +19,7 @@ import (
 // maxPattern limits the length of the pattern.
 const maxPattern = 4 << 10
 
-func handleListTransactions(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.ListTransactionsRequest)
-	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
+func handleListTransactions(s *Server, r *requestContext, req *kmsg.ListTransactionsRequest, resp *kmsg.ListTransactionsResponse) {
 	states := map[txn.Status]bool{}
 	for _, name := range req.StateFilters {
 		if i := slices.Index(kmsg.TransactionStateStrings(), name); i >= 0 {
@@ -38,7 +36,7 @@ func handleListTransactions(s *Server, r *requestContext, kreq kmsg.Request) (km
 		if ids == nil {
 			resp.ErrorCode = protocol.InvalidRegularExpression
 			s.m.failed(resp.ErrorCode)
-			return resp, nil
+			return
 		}
 	}
 	longer := int64(-1)
@@ -48,7 +46,7 @@ func handleListTransactions(s *Server, r *requestContext, kreq kmsg.Request) (km
 	resp.TransactionStates = []kmsg.ListTransactionsResponseTransactionState{}
 	if s.txn == nil {
 		resp.ErrorCode = protocol.CoordinatorNotAvailable
-		return resp, nil
+		return
 	}
 	now := s.now().UnixMilli()
 	list, code := s.txn.List(r.ctx, func(t *txn.Txn) bool {
@@ -68,12 +66,9 @@ func handleListTransactions(s *Server, r *requestContext, kreq kmsg.Request) (km
 	}
 	resp.ErrorCode = code
 	s.m.failed(code)
-	return resp, nil
 }
 
-func handleDescribeTransactions(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.DescribeTransactionsRequest)
-	resp := req.ResponseKind().(*kmsg.DescribeTransactionsResponse)
+func handleDescribeTransactions(s *Server, r *requestContext, req *kmsg.DescribeTransactionsRequest, resp *kmsg.DescribeTransactionsResponse) {
 	for _, id := range once(req.TransactionalIDs, itself) {
 		out := kmsg.NewDescribeTransactionsResponseTransactionState()
 		out.TransactionalID = id
@@ -95,5 +90,4 @@ func handleDescribeTransactions(s *Server, r *requestContext, kreq kmsg.Request)
 		s.m.failed(out.ErrorCode)
 		resp.TransactionStates = append(resp.TransactionStates, out)
 	}
-	return resp, nil
 }

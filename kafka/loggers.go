@@ -26,7 +26,7 @@ func (s *Server) describeLoggers() []config.Entry {
 	for _, name := range loglevel.Names() {
 		out = append(out, config.Entry{
 			Name: name, Value: s.levels.Get(name), Type: config.String, Source: config.SourceLogger,
-			Doc: "The least level that this part of the broker logs: " + strings.Join(loglevel.LevelNames(), ", ") + ".",
+			Doc: "The log level of this component: " + strings.Join(loglevel.LevelNames(), ", ") + ".",
 		})
 	}
 	return out

@@ -59,9 +59,7 @@ func (s *Server) shown(img *meta.Image) []int32 {
 	return heard
 }
 
-func handleMetadata(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.MetadataRequest)
-	resp := req.ResponseKind().(*kmsg.MetadataResponse)
+func handleMetadata(s *Server, r *requestContext, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) {
 	resp.AuthorizedOperations = math.MinInt32
 	// Version 0 asks for all topics by an empty array, later ones by null.
 	all := req.Topics == nil || req.Version == 0 && len(req.Topics) == 0
@@ -111,7 +109,6 @@ func handleMetadata(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Respo
 			s.m.failed(t.Partitions[j].ErrorCode)
 		}
 	}
-	return resp, nil
 }
 
 // metadataAnswer holds the state that all topics of a response share.
@@ -194,7 +191,7 @@ func (s *Server) autoCreate(ctx context.Context, req *kmsg.MetadataRequest) map[
 			codes[specs[i].Name] = refused.Code
 			s.log.Warn("creating a topic that a client asked for was refused", "topic", specs[i].Name, "err", err)
 		case !errors.As(err, &refused):
-			s.log.Warn("creating a topic that a client asked for did not end well", "topic", specs[i].Name, "err", err)
+			s.log.Warn("creating a topic that a client asked for failed", "topic", specs[i].Name, "err", err)
 		}
 	}
 	return codes

@@ -34,31 +34,28 @@ func newMetrics() *metrics {
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Namespace: "balsa", Subsystem: "kafka", Name: name, Help: help})
 	}
+	counters := func(name, help, label string) *prometheus.CounterVec {
+		o := prometheus.CounterOpts{Namespace: "balsa", Subsystem: "kafka", Name: name, Help: help}
+		return prometheus.NewCounterVec(o, []string{label})
+	}
 	m := &metrics{
-		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Namespace: "balsa", Subsystem: "kafka", Name: "requests_total", Help: "Requests by API.",
-		}, []string{"api"}),
-		errs: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Namespace: "balsa", Subsystem: "kafka", Name: "errors_total", Help: "Errors in responses, by Kafka's name.",
-		}, []string{"error"}),
+		requests: counters("requests_total", "Requests by API.", "api"),
+		errs:     counters("errors_total", "Errors in responses, by Kafka error name.", "error"),
 		latency: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Namespace: "balsa", Subsystem: "kafka", Name: "request_duration_seconds", Help: "From a request's last byte read to its answer written, by API; of a Fetch with the wait for records.",
+			Namespace: "balsa", Subsystem: "kafka", Name: "request_duration_seconds",
+			Help:    "Time from reading a request to writing its response, by API. Includes a Fetch's wait for records.",
 			Buckets: prometheus.ExponentialBuckets(0.00025, 4, 9),
 		}, []string{"api"}),
-		throttles: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Namespace: "balsa", Subsystem: "kafka", Name: "throttled_total", Help: "Requests and connections over a client quota, by kind of quota.",
-		}, []string{"quota"}),
-		throttleSeconds: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Namespace: "balsa", Subsystem: "kafka", Name: "throttle_seconds_total", Help: "For how long clients were throttled, by kind of quota.",
-		}, []string{"quota"}),
-		bytesIn:         counter("bytes_in_total", "Bytes of requests."),
-		bytesOut:        counter("bytes_out_total", "Bytes of responses."),
+		throttles:       counters("throttled_total", "Throttled requests and connections, by quota.", "quota"),
+		throttleSeconds: counters("throttle_seconds_total", "Time that clients were throttled, by quota.", "quota"),
+		bytesIn:         counter("bytes_in_total", "Bytes received in requests."),
+		bytesOut:        counter("bytes_out_total", "Bytes sent in responses."),
 		refused:         counter("connections_refused_total", "Connections refused by a limit."),
-		malformed:       counter("malformed_requests_total", "Connections closed because of what the client sent."),
+		malformed:       counter("malformed_requests_total", "Connections closed because of an invalid request."),
 		producedBytes:   counter("produced_bytes_total", "Bytes of batches appended for producers."),
 		producedBatches: counter("produced_batches_total", "Batches appended for producers."),
 		fetchedBytes:    counter("fetched_bytes_total", "Bytes of batches sent to consumers."),
-		followerReads:   counter("follower_reads_total", "Looks at a partition for a consumer in this broker's rack, led elsewhere."),
+		followerReads:   counter("follower_reads_total", "Partition reads that this broker served as a follower."),
 	}
 	for _, quota := range []string{throttleProduce, throttleFetch, throttleRequest, throttleMutation, throttleConnection} {
 		m.throttles.WithLabelValues(quota) // export the series from the start
@@ -68,24 +65,18 @@ func newMetrics() *metrics {
 }
 
 func (m *metrics) register(r prometheus.Registerer, s *Server) error {
-	connections := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "balsa", Subsystem: "kafka", Name: "connections", Help: "Open client connections.",
-	}, func() float64 { return float64(s.Connections()) })
-	limit := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "balsa", Subsystem: "kafka", Name: "max_connections", Help: "Client connections above which more are refused (max.connections).",
-	}, func() float64 { return float64(s.config().MaxConnections()) })
-	sessions := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "balsa", Subsystem: "kafka", Name: "fetch_sessions", Help: "Incremental fetch sessions.",
-	}, func() float64 { return float64(s.sessions.len()) })
-	shareSessions := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "balsa", Subsystem: "kafka", Name: "share_sessions", Help: "Share sessions: one for each member of a share group that reads from this broker.",
-	}, func() float64 { return float64(s.shareSessions.count()) })
-	meters := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "balsa", Subsystem: "kafka", Name: "quota_meters", Help: "Clients that are measured against quotas.",
-	}, func() float64 { return float64(s.quotas.Len()) })
+	gauge := func(name, help string, value func() int) prometheus.Collector {
+		o := prometheus.GaugeOpts{Namespace: "balsa", Subsystem: "kafka", Name: name, Help: help}
+		return prometheus.NewGaugeFunc(o, func() float64 { return float64(value()) })
+	}
 	for _, c := range []prometheus.Collector{
 		m.requests, m.errs, m.latency, m.bytesIn, m.bytesOut, m.refused, m.malformed, m.producedBytes, m.producedBatches,
-		m.fetchedBytes, m.followerReads, m.throttles, m.throttleSeconds, connections, limit, sessions, shareSessions, meters,
+		m.fetchedBytes, m.followerReads, m.throttles, m.throttleSeconds,
+		gauge("connections", "Open client connections.", s.Connections),
+		gauge("max_connections", "The value of max.connections.", func() int { return s.config().MaxConnections() }),
+		gauge("fetch_sessions", "Incremental fetch sessions.", s.sessions.len),
+		gauge("share_sessions", "Share sessions, one per share consumer of this broker.", s.shareSessions.count),
+		gauge("quota_meters", "Clients whose usage is tracked for quotas.", s.quotas.Len),
 	} {
 		if err := r.Register(c); err != nil {
 			return err

@@ -17,9 +17,7 @@ import (
 // epochTimeout bounds the wait for majorities to confirm their leaders.
 const epochTimeout = 10 * time.Second
 
-func handleOffsetForLeaderEpoch(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.OffsetForLeaderEpochRequest)
-	resp := req.ResponseKind().(*kmsg.OffsetForLeaderEpochResponse)
+func handleOffsetForLeaderEpoch(s *Server, r *requestContext, req *kmsg.OffsetForLeaderEpochRequest, resp *kmsg.OffsetForLeaderEpochResponse) {
 	img := s.image()
 	ctx, cancel := context.WithTimeout(r.ctx, epochTimeout)
 	defer cancel()
@@ -54,5 +52,4 @@ func handleOffsetForLeaderEpoch(s *Server, r *requestContext, kreq kmsg.Request)
 			s.m.failed(resp.Topics[i].Partitions[j].ErrorCode)
 		}
 	}
-	return resp, nil
 }

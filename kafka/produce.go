@@ -247,7 +247,7 @@ func (s *Server) checkBatch(id auth.Identity, topic *meta.Topic, tc *config.Topi
 			return nil, err
 		}
 		if len(batch) > tc.MaxMessageBytes {
-			return nil, fmt.Errorf("%w: %d bytes as %s, the topic takes %d", record.ErrTooLarge, len(batch), tc.CompressionType, tc.MaxMessageBytes)
+			return nil, fmt.Errorf("%w: %d bytes as %s, the topic's limit is %d", record.ErrTooLarge, len(batch), tc.CompressionType, tc.MaxMessageBytes)
 		}
 	}
 	if tc.LogAppendTime {

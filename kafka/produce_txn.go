@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -90,10 +91,7 @@ func (s *Server) startTxn(ctx context.Context, c *produceCall, t *txnProduce) {
 		last := try == maxVerifications || ctx.Err() != nil
 		var busy bool
 		if t.parts, busy = s.tryTxn(ctx, c, t, last, time.Now().Before(patience)); busy {
-			select {
-			case <-time.After(pause):
-			case <-ctx.Done():
-			}
+			_ = retry.Sleep(ctx, pause) // if ctx has ended, the next attempt is the last
 		}
 	}
 }

@@ -100,13 +100,13 @@ func (c *shareFetchCall) begin(req *kmsg.ShareFetchRequest, start time.Time) err
 	case req.ShareAcquireMode < 0 || req.ShareAcquireMode > recordLimitMode:
 		err = refusal(protocol.InvalidRequest, "The acquire mode is not known.")
 	case req.IsRenewAck && (req.MaxBytes != 0 || req.MinBytes != 0 || req.MaxRecords != 0 || req.MaxWaitMillis != 0):
-		err = refusal(protocol.InvalidRequest, "A ShareFetch that renews locks fetches nothing: its limits and its wait must be 0.")
+		err = refusal(protocol.InvalidRequest, "A ShareFetch that renews locks must set its limits and its wait to 0.")
 	case len(c.parts) > maxSharePartitions:
-		err = refusal(protocol.InvalidRequest, fmt.Sprintf("A ShareFetch names %d partitions at most.", maxSharePartitions))
+		err = refusal(protocol.InvalidRequest, fmt.Sprintf("A ShareFetch may name at most %d partitions.", maxSharePartitions))
 	case req.ShareSessionEpoch != initialEpoch:
 		c.session, err = c.s.shareSessions.use(key, req.ShareSessionEpoch)
 	case acks:
-		err = refusal(protocol.InvalidRequest, "A request that opens a share session acknowledges nothing.")
+		err = refusal(protocol.InvalidRequest, "A request that opens a share session must not contain acknowledgements.")
 	default:
 		c.session, err = c.s.shareSessions.open(c.k, key)
 	}
@@ -120,7 +120,7 @@ func (c *shareFetchCall) begin(req *kmsg.ShareFetchRequest, start time.Time) err
 	}
 	keys, ok := c.s.shareSessions.update(c.session, add, forget)
 	if !ok {
-		return refusal(protocol.InvalidRequest, fmt.Sprintf("A share session has %d partitions at most.", maxSharePartitions))
+		return refusal(protocol.InvalidRequest, fmt.Sprintf("A share session may have at most %d partitions.", maxSharePartitions))
 	}
 	if req.ShareAcquireMode == recordLimitMode {
 		c.session.Announce(key.member, keys)

@@ -90,10 +90,7 @@ func hideShareAssignments(q *inquiry) {
 // omits such topics.
 func checkShareOffsets(q *inquiry) {
 	q.each("Groups", "Groups", func(g reflect.Value) int16 {
-		if q.may(opDescribe, aGroup, g.FieldByName("GroupID").String()) {
-			return 0
-		}
-		return protocol.GroupAuthorizationFailed
+		return q.codeFor(opDescribe, aGroup, g.FieldByName("GroupID").String())
 	})
 	named := map[string]bool{}
 	for _, g := range slices.Backward(q.req.(*kmsg.DescribeShareGroupOffsetsRequest).Groups) { // a group's first entry wins

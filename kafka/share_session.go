@@ -86,15 +86,11 @@ func (t *shareSessions) update(session *shareSession, add, forget []meta.Partiti
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(add)+len(forget) > 0 {
-		seen := make(map[meta.PartitionKey]bool, len(session.partitions)+len(add))
+		skip := make(seen[meta.PartitionKey], len(session.partitions)+len(add))
 		for _, key := range forget {
-			seen[key] = true
+			skip[key] = true
 		}
-		next := slices.DeleteFunc(slices.Concat(session.partitions, add), func(key meta.PartitionKey) bool {
-			twice := seen[key]
-			seen[key] = true
-			return twice
-		})
+		next := slices.DeleteFunc(slices.Concat(session.partitions, add), skip.again)
 		if len(next) > maxSharePartitions {
 			return nil, false
 		}

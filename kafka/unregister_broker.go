@@ -16,19 +16,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
 // unregisterTime is below the 30 s that clients wait for a response.
 const unregisterTime = 20 * time.Second
 
-func handleUnregisterBroker(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.UnregisterBrokerRequest)
-	resp := req.ResponseKind().(*kmsg.UnregisterBrokerResponse)
+func handleUnregisterBroker(s *Server, r *requestContext, req *kmsg.UnregisterBrokerRequest, resp *kmsg.UnregisterBrokerResponse) {
 	ctx, cancel := context.WithTimeout(r.calm, unregisterTime)
 	defer cancel()
 	resp.ErrorCode, resp.ErrorMessage = adminError(s.unregister(ctx, req.BrokerID))
-	return resp, nil
 }
 
 func (s *Server) unregister(ctx context.Context, id int32) error {
@@ -42,10 +40,8 @@ func (s *Server) unregister(ctx context.Context, id int32) error {
 		return err
 	}
 	for s.image().Brokers[id] != nil {
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-ctx.Done():
-			return refusal(protocol.RequestTimedOut, fmt.Sprintf("Broker %d is being decommissioned: its replicas go to other brokers.", id))
+		if retry.Sleep(ctx, 50*time.Millisecond) != nil {
+			return refusal(protocol.RequestTimedOut, fmt.Sprintf("Broker %d is being decommissioned: its replicas are moving to other brokers.", id))
 		}
 	}
 	return nil

@@ -15,9 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-func handleUpdateFeatures(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.UpdateFeaturesRequest)
-	resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
+func handleUpdateFeatures(s *Server, r *requestContext, req *kmsg.UpdateFeaturesRequest, resp *kmsg.UpdateFeaturesResponse) {
 	ctx, cancel := r.adminTimeout(req.TimeoutMillis)
 	defer cancel()
 	updates := make([]meta.FeatureUpdate, len(req.FeatureUpdates))
@@ -47,5 +45,4 @@ func handleUpdateFeatures(s *Server, r *requestContext, kreq kmsg.Request) (kmsg
 			resp.Results = append(resp.Results, f)
 		}
 	}
-	return resp, nil
 }

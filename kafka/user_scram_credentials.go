@@ -16,15 +16,13 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-func handleDescribeUserScramCredentials(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.DescribeUserSCRAMCredentialsRequest)
-	resp := req.ResponseKind().(*kmsg.DescribeUserSCRAMCredentialsResponse)
+func handleDescribeUserScramCredentials(s *Server, _ *requestContext, req *kmsg.DescribeUserSCRAMCredentialsRequest, resp *kmsg.DescribeUserSCRAMCredentialsResponse) {
 	users := s.node.Image().Users
 	if len(req.Users) == 0 && users != nil {
 		for _, name := range slices.Sorted(maps.Keys(users.ByName)) {
 			resp.Results = append(resp.Results, describedUser(users, name))
 		}
-		return resp, nil
+		return
 	}
 	name := func(u kmsg.DescribeUserSCRAMCredentialsRequestUser) string { return u.Name }
 	twice := duplicates(req.Users, name)
@@ -36,7 +34,6 @@ func handleDescribeUserScramCredentials(s *Server, _ *requestContext, kreq kmsg.
 		}
 		resp.Results = append(resp.Results, r)
 	}
-	return resp, nil
 }
 
 func describedUser(users *meta.Users, name string) kmsg.DescribeUserSCRAMCredentialsResponseResult {
@@ -59,9 +56,7 @@ func describedUser(users *meta.Users, name string) kmsg.DescribeUserSCRAMCredent
 }
 
 // handleAlterUserScramCredentials updates, in one step, all users whose changes are valid. The other users get errors.
-func handleAlterUserScramCredentials(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.AlterUserSCRAMCredentialsRequest)
-	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
+func handleAlterUserScramCredentials(s *Server, r *requestContext, req *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse) {
 	changes := userChanges(req)
 	deletePlainOnly(s.node.Image().Users, changes)
 	valid, errs := s.checkUserChanges(changes)
@@ -76,7 +71,6 @@ func handleAlterUserScramCredentials(s *Server, r *requestContext, kreq kmsg.Req
 		result.ErrorCode, result.ErrorMessage = adminError(refused)
 		resp.Results = append(resp.Results, result)
 	}
-	return resp, nil
 }
 
 // userChanges copies the changes out of a request. A salted password is enough to log in, so it is converted to SCRAM

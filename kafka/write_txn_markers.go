@@ -27,9 +27,7 @@ const (
 	markersAtOnce = 5000
 )
 
-func handleWriteTxnMarkers(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.WriteTxnMarkersRequest)
-	resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
+func handleWriteTxnMarkers(s *Server, r *requestContext, req *kmsg.WriteTxnMarkersRequest, resp *kmsg.WriteTxnMarkersResponse) {
 	ctx, cancel := context.WithTimeout(r.ctx, markerTime)
 	defer cancel()
 	img := s.image()
@@ -79,7 +77,6 @@ func handleWriteTxnMarkers(s *Server, r *requestContext, kreq kmsg.Request) (kms
 			}
 		}
 	}
-	return resp, nil
 }
 
 // writeMarker appends a marker and waits for it. If ctx ends first, the marker may still be written.
