@@ -26,8 +26,8 @@ var floors = [][]string{
 	{"cluster/leaders"},
 	{"cluster/failover"},
 	{"cluster"}, // the replicas of this broker, and what happens to them
+	{"api"},     // the types and the client of the HTTP API
 	{"queue"},
-	{"api"}, // the types and the client of the HTTP API
 	{"coordinator", "auth"},
 	{"listener"}, // what the front doors share: sockets, limits, quotas
 	{"kafka", "amqp", "admin"},

@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/protocol"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue"
@@ -67,7 +68,7 @@ func (c *conn) failedHandshake(err error) error {
 // named returns the connection's context with who the client is. Traces of messages tell it.
 func (c *conn) named() context.Context {
 	label, _ := c.properties["connection_name"].(string)
-	return queue.WithClient(c.ctx, queue.Client{Connection: c.name(), Label: label, User: c.user})
+	return queue.WithClient(c.ctx, api.ConsumerInfo{Connection: c.name(), Label: label, User: c.user})
 }
 
 // preamble09 is how some clients begin that speak 0-9-1 all the same, such as AnyEvent::RabbitMQ.

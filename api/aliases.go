@@ -1,9 +1,6 @@
 package api
 
-import (
-	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/queue"
-)
+import "github.com/balsa-broker/balsa/cluster"
 
 // Temporary: these declarations move here, and then this package imports neither cluster nor queue.
 
@@ -40,21 +37,3 @@ type RecoveryPlan = cluster.RecoveryPlan
 type RecoveryReplica = cluster.RecoveryReplica
 
 type Rebuild = cluster.Rebuild
-
-type Left = queue.Left
-
-const LeftNoOrigin = queue.LeftNoOrigin
-
-const LeftNoQueue = queue.LeftNoQueue
-
-const LeftForbidden = queue.LeftForbidden
-
-const LeftRefused = queue.LeftRefused
-
-type RedriveResult = queue.Redriven
-
-type TraceEvent = queue.Event
-
-type TraceConsumer = queue.Holder
-
-type ConsumerInfo = queue.Client

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/partition"
@@ -22,21 +23,21 @@ import (
 
 // lookupQuestion has one of its fields.
 type lookupQuestion struct {
-	End   bool          `json:"end,omitempty"` // where does the partition end?
-	Scan  *scanQuestion `json:"scan,omitempty"`
-	Drop  *dropQuestion `json:"drop,omitempty"`
-	Trace *int64        `json:"trace,omitempty"` // what happened to the message at this offset?
-	Names []Holder      `json:"names,omitempty"` // for their broker, not for the leader: who were these consumers?
+	End   bool                `json:"end,omitempty"` // where does the partition end?
+	Scan  *scanQuestion       `json:"scan,omitempty"`
+	Drop  *dropQuestion       `json:"drop,omitempty"`
+	Trace *int64              `json:"trace,omitempty"` // what happened to the message at this offset?
+	Names []api.TraceConsumer `json:"names,omitempty"` // for their broker, not for the leader: who were these consumers?
 }
 
 // lookupAnswer has Refused, or what belongs to the question.
 type lookupAnswer struct {
-	Refused *wire.Error `json:"refused,omitempty"` // to ask again does not help
-	End     int64       `json:"end,omitempty"`
-	Scan    scanAnswer  `json:"scan,omitzero"`
-	Dropped int64       `json:"dropped,omitempty"`
-	History *History    `json:"history,omitempty"`
-	Names   []Client    `json:"names,omitempty"`
+	Refused *wire.Error        `json:"refused,omitempty"` // to ask again does not help
+	End     int64              `json:"end,omitempty"`
+	Scan    scanAnswer         `json:"scan,omitzero"`
+	Dropped int64              `json:"dropped,omitempty"`
+	History *History           `json:"history,omitempty"`
+	Names   []api.ConsumerInfo `json:"names,omitempty"`
 }
 
 const (

@@ -4,10 +4,10 @@ import (
 	"context"
 	"math"
 	"math/rand/v2"
-	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/deadletter"
@@ -26,59 +26,17 @@ type Redrive struct {
 	MayWrite     func(queue string) bool // says whether the client may publish to a queue. It may be called after Redrive has returned
 }
 
-// Redriven tells what one Redrive did, or would do.
-type Redriven struct {
-	Moved   int64            `json:"moved"`
-	Targets map[string]int64 `json:"targets"` // of Moved, by queue
-	Left    []Left           `json:"left"`
-	// Doubled counts the moved letters that were not waiting any more when they were to be removed. A consumer may have got them, too.
-	Doubled int64  `json:"doubled"`
-	Cursor  string `json:"cursor,omitempty"` // time is up: a Redrive with this cursor goes on
-}
-
-// Left counts chosen letters that stay in the dead-letter queue.
-type Left struct {
-	Target string `json:"target"` // "": it has none, or there are too many to name them
-	Reason string `json:"reason"`
-	Count  int64  `json:"count"`
-}
-
-// Why a letter stays.
-const (
-	LeftNoOrigin  = "no_origin"      // it is no dead letter, or it died in the dead-letter queue itself
-	LeftNoQueue   = "no_queue"       // its target does not exist
-	LeftForbidden = "access_refused" // the client may not write to its target
-	LeftRefused   = "refused"        // its target is full, or takes no such message: it is too large, or no half message
-)
-
-// maxLeft bounds the targets that Redriven.Left names.
-const maxLeft = 100
-
-// Leave counts letters that stay.
-func (r *Redriven) Leave(l Left) {
-	if len(r.Left) >= maxLeft && !slices.ContainsFunc(r.Left, l.like) {
-		l.Target = ""
-	}
-	if i := slices.IndexFunc(r.Left, l.like); i >= 0 {
-		r.Left[i].Count += l.Count
-	} else {
-		r.Left = append(r.Left, l)
-	}
-}
-
-func (l Left) like(other Left) bool { return l.Target == other.Target && l.Reason == other.Reason }
-
 // Redrive moves the chosen letters that wait in a queue now, the oldest of each partition first. A letter leaves the queue after its target has
 // confirmed it. Letters that are on their way when ctx ends are still removed when they are confirmed.
-func (s *Service) Redrive(ctx context.Context, o Redrive) (Redriven, error) {
+func (s *Service) Redrive(ctx context.Context, o Redrive) (api.RedriveResult, error) {
 	t, err := s.redriveFrom(&o)
 	if err != nil {
-		return Redriven{}, err
+		return api.RedriveResult{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupPatience)
 	defer cancel()
 	m := &mover{s: s, o: o, topic: t, id: rand.Uint64() | 1, began: time.Now(), refusing: map[string]bool{}}
-	m.done = Redriven{Targets: map[string]int64{}, Left: []Left{}}
+	m.done = api.RedriveResult{Targets: map[string]int64{}, Left: []api.Left{}}
 	over := make(chan error, 1)
 	s.wg.Go(func() { over <- m.run(ctx) })
 	select {
@@ -95,7 +53,7 @@ func (s *Service) Redrive(ctx context.Context, o Redrive) (Redriven, error) {
 	if moved := m.moved.Load(); moved > 0 {
 		err = wire.Errorf(wire.InternalError, "%v (after %d messages were moved)", err, moved)
 	}
-	return Redriven{}, err
+	return api.RedriveResult{}, err
 }
 
 // redriveFrom checks a request, and returns the dead-letter queue.
@@ -129,7 +87,7 @@ type mover struct {
 	began time.Time
 
 	refusing map[string]bool // targets that have refused a letter. They get no later one, so the letters keep their order
-	done     Redriven
+	done     api.RedriveResult
 	moved    atomic.Int64
 }
 
@@ -209,7 +167,7 @@ func (m *mover) step(key meta.PartitionKey, found []Found) error {
 		for ; len(found) > 0 && int64(len(list)) < m.wanted(); found = found[1:] {
 			letter, reason := m.address(&found[0], allowed)
 			if reason != "" {
-				m.done.Leave(Left{letter.target, reason, 1})
+				m.done.Leave(api.Left{Target: letter.target, Reason: reason, Count: 1})
 			} else {
 				list = append(list, letter)
 			}
@@ -240,7 +198,7 @@ func (m *mover) address(f *Found, allowed map[string]bool) (letter moving, reaso
 		letter.target = origin
 	}
 	if err != nil || letter.target == "" {
-		return letter, LeftNoOrigin
+		return letter, api.LeftNoOrigin
 	}
 	if _, asked := allowed[letter.target]; !asked {
 		allowed[letter.target] = m.o.MayWrite(letter.target)
@@ -249,16 +207,16 @@ func (m *mover) address(f *Found, allowed map[string]bool) (letter moving, reaso
 	letter.topic = img.Queue(m.o.VHost, letter.target)
 	switch {
 	case !allowed[letter.target]:
-		return letter, LeftForbidden
+		return letter, api.LeftForbidden
 	case letter.topic == nil:
-		return letter, LeftNoQueue
+		return letter, api.LeftNoQueue
 	case m.refusing[letter.target]:
-		return letter, LeftRefused
+		return letter, api.LeftRefused
 	}
 	if letter.topic.Queue.Half() {
 		half, err := checkHalf(&revived)
 		if err != nil {
-			return letter, LeftRefused
+			return letter, api.LeftRefused
 		}
 		letter.message = *half
 	}
@@ -328,10 +286,10 @@ func (m *mover) move(key meta.PartitionKey, list []moving) error {
 	for i, l := range list {
 		switch {
 		case m.s.node.Image().TopicsByID[l.topic.ID] == nil: // a pipe confirms what it has for a queue that was deleted
-			m.done.Leave(Left{l.target, LeftNoQueue, 1})
+			m.done.Leave(api.Left{Target: l.target, Reason: api.LeftNoQueue, Count: 1})
 		case heard.errs[i] != nil:
 			m.refusing[l.target] = true
-			m.done.Leave(Left{l.target, LeftRefused, 1})
+			m.done.Leave(api.Left{Target: l.target, Reason: api.LeftRefused, Count: 1})
 		default:
 			m.count(list[i : i+1])
 			drop.Offsets = append(drop.Offsets, l.offset)

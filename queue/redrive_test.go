@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/message"
@@ -43,7 +44,7 @@ func redriven(t *testing.T, s *Service, o Redrive) string {
 	if o.MayWrite == nil {
 		o.MayWrite = func(string) bool { return true }
 	}
-	all := Redriven{Targets: map[string]int64{}}
+	all := api.RedriveResult{Targets: map[string]int64{}}
 	for more := true; more; more = o.Cursor != "" {
 		some, err := s.Redrive(t.Context(), o)
 		if err != nil {

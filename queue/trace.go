@@ -8,6 +8,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/partition"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -21,8 +22,8 @@ import (
 
 // History is what happened to a message, the oldest event first.
 type History struct {
-	Events   []Event `json:"events"`
-	Complete bool    `json:"complete"` // otherwise a limit has ended the trace, and later events are missing
+	Events   []api.TraceEvent `json:"events"`
+	Complete bool             `json:"complete"` // otherwise a limit has ended the trace, and later events are missing
 }
 
 // A trace ends when it has so many events, or has replayed for so long.
@@ -48,7 +49,7 @@ func (at *site) trace(ctx context.Context, offset int64) (*History, error) {
 	}
 	defer at.s.lookups.leave()
 	t := &tracer{at: at, tracker: ledger.Tracker{Offset: offset}, end: time.Now().Add(traceTime)}
-	t.Events = []Event{}
+	t.Events = []api.TraceEvent{}
 	err := t.run(ctx)
 	if err != nil && offset < at.log.LogStart() {
 		return &t.History, nil // retention has deleted the message meanwhile

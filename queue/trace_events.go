@@ -1,19 +1,9 @@
 package queue
 
-import "github.com/balsa-broker/balsa/queue/ledger"
-
-// Event is one thing that happened to a message. docs/queue-messages.md lists them with their reasons.
-type Event struct {
-	Time     int64   `json:"time"` // in ms since 1970
-	What     string  `json:"event"`
-	Reason   string  `json:"reason,omitempty"`
-	Consumer *Holder `json:"consumer,omitempty"` // who got the message, or had it
-	Delivery uint32  `json:"delivery,omitempty"` // 1 is the first one
-	Failures uint32  `json:"failures,omitempty"` // so far
-	Until    int64   `json:"until,omitempty"`    // the end of a delay, in ms since 1970
-	Question int64   `json:"question,omitempty"` // about a half message: 1 is the first one
-	Offset   int64   `json:"offset,omitempty"`   // of the copy that has replaced the message
-}
+import (
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/queue/ledger"
+)
 
 // move is what one entry of the log did to a message. It may have passed other places between the two.
 type move struct {
@@ -34,8 +24,8 @@ var (
 )
 
 // appendEvents tells how the message left one place, and how it came to the other.
-func appendEvents(events []Event, m move) []Event {
-	for _, e := range []Event{m.leaving(), m.arriving()} {
+func appendEvents(events []api.TraceEvent, m move) []api.TraceEvent {
+	for _, e := range []api.TraceEvent{m.leaving(), m.arriving()} {
 		if e.Time = m.time; e.What != "" {
 			events = append(events, e)
 		}
@@ -43,36 +33,36 @@ func appendEvents(events []Event, m move) []Event {
 	return events
 }
 
-func (m *move) leaving() Event {
+func (m *move) leaving() api.TraceEvent {
 	switch m.from.State {
 	case ledger.StateAbsent:
-		return Event{What: "stored"}
+		return api.TraceEvent{What: "stored"}
 	case ledger.StateUnacked:
 		return m.deliveryEnded()
 	case ledger.StateDead:
 		if m.to.State != ledger.StateSettled {
-			return Event{}
+			return api.TraceEvent{}
 		}
 		if m.from.Reason == ledger.ReasonForward {
-			return Event{What: "forwarded"}
+			return api.TraceEvent{What: "forwarded"}
 		}
-		return Event{What: "settled", Reason: "dead_letter"}
+		return api.TraceEvent{What: "settled", Reason: "dead_letter"}
 	}
 	switch c := &m.cause; {
 	case c.Kind == ledger.EndDelay && !c.Discard:
-		return Event{What: "ready", Reason: "committed"}
+		return api.TraceEvent{What: "ready", Reason: "committed"}
 	case c.Kind == ledger.Remove && c.Reason == ledger.ReasonExpired:
-		return Event{What: "expired"}
+		return api.TraceEvent{What: "expired"}
 	case c.Kind == 0 && (m.from.State == ledger.StateDelayed || m.from.State == ledger.StateBlocked) && m.to.State != ledger.StateDelayed:
-		return Event{What: "ready"}
+		return api.TraceEvent{What: "ready"}
 	}
-	return Event{}
+	return api.TraceEvent{}
 }
 
 // deliveryEnded tells why a consumer does not hold the message any more.
-func (m *move) deliveryEnded() Event {
+func (m *move) deliveryEnded() api.TraceEvent {
 	c := &m.cause
-	e := Event{What: outcomeEvents[c.Outcome], Consumer: holderOf(m.from.Consumer), Delivery: m.from.Count}
+	e := api.TraceEvent{What: outcomeEvents[c.Outcome], Consumer: holderOf(m.from.Consumer), Delivery: m.from.Count}
 	switch {
 	case c.Kind == ledger.Settle:
 	case c.Kind == ledger.Detach && c.Consumer > 0:
@@ -90,10 +80,10 @@ func (m *move) deliveryEnded() Event {
 	return e
 }
 
-func (m *move) arriving() Event {
+func (m *move) arriving() api.TraceEvent {
 	switch to := &m.to; to.State {
 	case ledger.StateUnacked:
-		e := Event{What: "delivered", Consumer: holderOf(to.Consumer), Delivery: to.Count, Failures: to.Failures}
+		e := api.TraceEvent{What: "delivered", Consumer: holderOf(to.Consumer), Delivery: to.Count, Failures: to.Failures}
 		if to.Count > 1 {
 			e.What = "repeated"
 		}
@@ -101,42 +91,42 @@ func (m *move) arriving() Event {
 	case ledger.StateDelayed:
 		switch {
 		case to.Due > undecided:
-			return Event{What: "asked", Question: to.Due - undecided}
+			return api.TraceEvent{What: "asked", Question: to.Due - undecided}
 		case to.Due == undecided:
-			return Event{What: "waiting", Reason: "decision"}
+			return api.TraceEvent{What: "waiting", Reason: "decision"}
 		}
-		return Event{What: "delayed", Until: to.Due}
+		return api.TraceEvent{What: "delayed", Until: to.Due}
 	case ledger.StateBlocked:
-		return Event{What: "waiting", Reason: "key"}
+		return api.TraceEvent{What: "waiting", Reason: "key"}
 	case ledger.StateDead:
 		if to.Reason != ledger.ReasonForward {
-			return Event{What: "dead", Reason: deathReasons[to.Reason]}
+			return api.TraceEvent{What: "dead", Reason: deathReasons[to.Reason]}
 		}
 	case ledger.StateSettled:
 		return m.gone()
 	}
-	return Event{}
+	return api.TraceEvent{}
 }
 
 // gone tells why a message is settled that no consumer has acknowledged, and that has no dead letter.
-func (m *move) gone() Event {
+func (m *move) gone() api.TraceEvent {
 	if m.cause.Kind == ledger.Relocate {
-		return Event{What: "copied", Offset: m.cause.Copy}
+		return api.TraceEvent{What: "copied", Offset: m.cause.Copy}
 	}
 	c, dropped := &m.cause, ledger.ReasonMaxLength // which needs no command
 	held := m.from.State == ledger.StateUnacked
 	switch {
 	case m.from.State == ledger.StateDead, c.Kind == ledger.Settle && c.Outcome == ledger.Acked:
-		return Event{}
+		return api.TraceEvent{}
 	case c.Kind == ledger.Admit:
-		return Event{What: "removed", Reason: "filtered"}
+		return api.TraceEvent{What: "removed", Reason: "filtered"}
 	case c.Kind == ledger.EndDelay && c.Discard:
 		if m.from.Due >= undecided {
-			return Event{What: "removed", Reason: "decided"} // a half message that was rolled back, or a decision
+			return api.TraceEvent{What: "removed", Reason: "decided"} // a half message that was rolled back, or a decision
 		}
-		return Event{What: "removed", Reason: "cancelled"}
+		return api.TraceEvent{What: "removed", Reason: "cancelled"}
 	case c.Kind == ledger.Remove && c.Reason == ledger.ReasonPurged, c.Kind == ledger.Set && c.Setting == ledger.Start:
-		return Event{What: "removed", Reason: "purged"}
+		return api.TraceEvent{What: "removed", Reason: "purged"}
 	case c.Kind == ledger.Remove:
 		dropped = c.Reason
 	case c.Kind == ledger.DeadLetterDelayed:
@@ -150,5 +140,5 @@ func (m *move) gone() Event {
 			dropped = ledger.ReasonDeliveryLimit
 		}
 	}
-	return Event{What: "dropped", Reason: deathReasons[dropped]}
+	return api.TraceEvent{What: "dropped", Reason: deathReasons[dropped]}
 }

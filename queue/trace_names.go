@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/queue/ledger"
@@ -14,31 +15,14 @@ import (
 
 // A ledger knows a consumer by its broker and a number. That broker remembers in memory who its latest consumers were.
 
-// Client is who a consumer was.
-type Client struct {
-	Tag        string `json:"consumer_tag,omitempty"`
-	Get        bool   `json:"get,omitempty"`        // it was a basic.get
-	Connection string `json:"connection,omitempty"` // its addresses
-	Label      string `json:"connection_name,omitempty"`
-	User       string `json:"user,omitempty"`
-}
-
-// Holder is a consumer in a trace. Its Client is empty if its broker does not remember it, or does not answer.
-type Holder struct {
-	Broker  int32  `json:"broker"`
-	Session uint64 `json:"session,string"`
-	ID      uint64 `json:"id"`
-	Client
-}
-
-func holderOf(c ledger.Consumer) *Holder {
-	return &Holder{Broker: c.Broker, Session: c.Number, ID: c.ID}
+func holderOf(c ledger.Consumer) *api.TraceConsumer {
+	return &api.TraceConsumer{Broker: c.Broker, Session: c.Number, ID: c.ID}
 }
 
 type clientKey struct{}
 
 // WithClient returns a context for Consume and Get that says who calls them.
-func WithClient(ctx context.Context, c Client) context.Context {
+func WithClient(ctx context.Context, c api.ConsumerInfo) context.Context {
 	return context.WithValue(ctx, clientKey{}, c)
 }
 
@@ -67,7 +51,7 @@ type nameKey struct {
 }
 
 type named struct {
-	Client
+	api.ConsumerInfo
 	run uint64
 }
 
@@ -80,7 +64,7 @@ func (g *generations) put(k nameKey, n named) {
 
 // remember notes who a new consumer is.
 func (s *Service) remember(ctx context.Context, p *part) {
-	c, _ := ctx.Value(clientKey{}).(Client)
+	c, _ := ctx.Value(clientKey{}).(api.ConsumerInfo)
 	c.Tag, c.Get = p.consumer.o.Tag, p.once
 	if len(c.Label) > maxLabel {
 		c.Label = strings.Clone(c.Label[:maxLabel])
@@ -96,8 +80,8 @@ func (s *Service) remember(ctx context.Context, p *part) {
 }
 
 // clientsOf returns who consumers of this broker were.
-func (s *Service) clientsOf(key meta.PartitionKey, holders []Holder) []Client {
-	clients := make([]Client, len(holders))
+func (s *Service) clientsOf(key meta.PartitionKey, holders []api.TraceConsumer) []api.ConsumerInfo {
+	clients := make([]api.ConsumerInfo, len(holders))
 	if session := s.knownSession(key); session != nil { // a consumer may outlive its name
 		session.mu.Lock()
 		for i, h := range holders {
@@ -114,7 +98,7 @@ func (s *Service) clientsOf(key meta.PartitionKey, holders []Holder) []Client {
 		for _, m := range []map[nameKey]named{x.consumers.newer, x.consumers.older, x.gets.newer, x.gets.older} {
 			// An earlier process has given the same IDs to others.
 			if n, ok := m[nameKey{key, h.ID}]; ok && (runOf(h.Session) == n.run || runOf(h.Session) == s.run.Load()) {
-				clients[i] = n.Client
+				clients[i] = n.ConsumerInfo
 			}
 		}
 	}
@@ -130,7 +114,7 @@ func (s *Service) history(ctx context.Context, key meta.PartitionKey, offset int
 	if a.History == nil {
 		return nil, clusterwire.ErrMalformed
 	}
-	byBroker := map[int32][]*Holder{}
+	byBroker := map[int32][]*api.TraceConsumer{}
 	for _, e := range a.History.Events {
 		if h := e.Consumer; h != nil && s.node.Alive(h.Broker) {
 			byBroker[h.Broker] = append(byBroker[h.Broker], h)
@@ -145,7 +129,7 @@ func (s *Service) history(ctx context.Context, key meta.PartitionKey, offset int
 }
 
 // askNames sets the Client of consumers of one broker. Without an answer they stay numbers.
-func (s *Service) askNames(ctx context.Context, broker int32, key meta.PartitionKey, holders []*Holder) {
+func (s *Service) askNames(ctx context.Context, broker int32, key meta.PartitionKey, holders []*api.TraceConsumer) {
 	ctx, cancel := context.WithTimeout(ctx, namesTime)
 	defer cancel()
 	var q lookupQuestion
@@ -159,6 +143,6 @@ func (s *Service) askNames(ctx context.Context, broker int32, key meta.Partition
 		return
 	}
 	for i, h := range holders {
-		h.Client = a.Names[i]
+		h.ConsumerInfo = a.Names[i]
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
@@ -54,7 +55,7 @@ func tracedInTime(t *testing.T, s *Service, queue string, offset int64, want str
 		if told := story(h); told == want || names.ReplaceAllString(told, "") != names.ReplaceAllString(want, "") {
 			return true
 		}
-		return time.Since(began) < namesTime && !slices.ContainsFunc(h.Events, func(e Event) bool {
+		return time.Since(began) < namesTime && !slices.ContainsFunc(h.Events, func(e api.TraceEvent) bool {
 			return e.Consumer != nil && (silent[e.Consumer.Broker] || !s.node.Alive(e.Consumer.Broker))
 		})
 	})
@@ -75,7 +76,7 @@ func awaitStory(t *testing.T, s *Service, queue string, offset int64, want strin
 
 func tagged(t *testing.T, s *Service, queue, tag string) (*member, <-chan struct{}) {
 	t.Helper()
-	return consumingAs(WithClient(t.Context(), Client{Connection: "here -> there", User: "ann"}), t, s, Consume{Queue: queue, Tag: tag})
+	return consumingAs(WithClient(t.Context(), api.ConsumerInfo{Connection: "here -> there", User: "ann"}), t, s, Consume{Queue: queue, Tag: tag})
 }
 
 // Each entry that ends a delivery also assigns the message again, to the same consumer: the trace has both.
@@ -92,7 +93,7 @@ func TestTraceOfRetries(t *testing.T) {
 	got(t, s, "work", Failed)
 	h := awaitStory(t, s, "work", 0, "stored delivered@1/first returned repeated@1/first failed repeated@1/first failed:consumer_gone repeated failed "+
 		"dead:delivery_limit settled:dead_letter")
-	if e := h.Events[5]; e.Delivery != 3 || e.Failures != 1 || e.Consumer.Client != (Client{Tag: "first", Connection: "here -> there", User: "ann"}) {
+	if e := h.Events[5]; e.Delivery != 3 || e.Failures != 1 || e.Consumer.ConsumerInfo != (api.ConsumerInfo{Tag: "first", Connection: "here -> there", User: "ann"}) {
 		t.Errorf("%+v to %+v", e, e.Consumer)
 	}
 	for _, e := range h.Events {
@@ -244,7 +245,7 @@ func TestTraceOutlivesSegmentsLeadersAndProcesses(t *testing.T) {
 	}
 	for _, e := range first.Events {
 		if e.Consumer != nil {
-			e.Consumer.Client = Client{}
+			e.Consumer.ConsumerInfo = api.ConsumerInfo{}
 		}
 	}
 	same("after restarts", gateway)

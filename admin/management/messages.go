@@ -165,7 +165,7 @@ func (a *handlers) getMessages(r *http.Request) (any, error) {
 	if err != nil || count < 0 || count > maxGet || !known || !slices.Contains([]string{"auto", "base64"}, body.Encoding) {
 		return nil, badRequest("count is a number up to 10000, ackmode one such as ack_requeue_true, and encoding auto or base64")
 	}
-	ctx := queue.WithClient(r.Context(), queue.Client{Connection: r.RemoteAddr, Label: "management API", User: userOf(r)})
+	ctx := queue.WithClient(r.Context(), api.ConsumerInfo{Connection: r.RemoteAddr, Label: "management API", User: userOf(r)})
 	list, taken := []object{}, 0
 	for range count {
 		if taken >= maxGetBytes {

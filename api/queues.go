@@ -1,0 +1,78 @@
+package api
+
+import "slices"
+
+// RedriveResult describes what one redrive request did, or would do in a dry run.
+type RedriveResult struct {
+	Moved   int64            `json:"moved"`
+	Targets map[string]int64 `json:"targets"` // Moved, by target queue
+	Left    []Left           `json:"left"`
+	// Doubled counts the moved messages that were no longer ready when they were to be removed from the dead-letter queue.
+	// A consumer of that queue may have received them too.
+	Doubled int64 `json:"doubled"`
+	// Cursor is set if the request ran out of time. A request with this cursor continues the redrive.
+	Cursor string `json:"cursor,omitempty"`
+}
+
+// Left counts selected messages that a redrive left in the dead-letter queue.
+type Left struct {
+	Target string `json:"target"` // empty if the messages have no target, or if there are too many targets to list
+	Reason string `json:"reason"`
+	Count  int64  `json:"count"`
+}
+
+// The values of Left.Reason.
+const (
+	LeftNoOrigin  = "no_origin"      // the message was not dead-lettered from another queue
+	LeftNoQueue   = "no_queue"       // the target does not exist
+	LeftForbidden = "access_refused" // the client may not write to the target
+	LeftRefused   = "refused"        // the target is full, or rejects the message as too large or not a half message
+)
+
+// maxLeft bounds the targets that RedriveResult.Left lists.
+const maxLeft = 100
+
+// Leave adds l to r.Left.
+func (r *RedriveResult) Leave(l Left) {
+	if len(r.Left) >= maxLeft && !slices.ContainsFunc(r.Left, l.sameCause) {
+		l.Target = ""
+	}
+	if i := slices.IndexFunc(r.Left, l.sameCause); i >= 0 {
+		r.Left[i].Count += l.Count
+	} else {
+		r.Left = append(r.Left, l)
+	}
+}
+
+func (l Left) sameCause(other Left) bool { return l.Target == other.Target && l.Reason == other.Reason }
+
+// TraceEvent is one event in the history of a message. docs/queue-messages.md lists the events and their reasons.
+type TraceEvent struct {
+	Time     int64          `json:"time"` // Unix milliseconds
+	What     string         `json:"event"`
+	Reason   string         `json:"reason,omitempty"`
+	Consumer *TraceConsumer `json:"consumer,omitempty"` // the consumer that received the message
+	Delivery uint32         `json:"delivery,omitempty"` // the number of the delivery, from 1
+	Failures uint32         `json:"failures,omitempty"` // failed deliveries so far
+	Until    int64          `json:"until,omitempty"`    // the end of a delay, in Unix milliseconds
+	Question int64          `json:"question,omitempty"` // the number of the status check of a half message, from 1
+	Offset   int64          `json:"offset,omitempty"`   // the offset of the copy that replaced the message
+}
+
+// TraceConsumer identifies a consumer in a trace. ConsumerInfo is empty if the consumer's broker no longer remembers it
+// or does not respond.
+type TraceConsumer struct {
+	Broker  int32  `json:"broker"`
+	Session uint64 `json:"session,string"`
+	ID      uint64 `json:"id"`
+	ConsumerInfo
+}
+
+// ConsumerInfo describes the client behind a consumer.
+type ConsumerInfo struct {
+	Tag        string `json:"consumer_tag,omitempty"`
+	Get        bool   `json:"get,omitempty"`        // the delivery was a basic.get
+	Connection string `json:"connection,omitempty"` // the addresses of both ends
+	Label      string `json:"connection_name,omitempty"`
+	User       string `json:"user,omitempty"`
+}
