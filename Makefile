@@ -26,7 +26,7 @@ export GOFLAGS ?= -trimpath
 # v1.2.3: tools/dist tells what is in a release and what makes it the same bytes each time.
 DIST ?= dist
 
-.PHONY: run build demo man cross dist dist-check deploy-check test verify robustness robustness-ci crash flips ledger rules race lint lint-fast fmt fuzz bench integration clients runtimes browser console-picture console-bench alerts kgo kgo-share watermill amqp091 watermill-amqp rabbit-hole image up down clean help
+.PHONY: run build demo man cross dist dist-check deploy-check test verify figures robustness robustness-ci crash flips ledger rules race lint lint-fast fmt fuzz bench integration clients runtimes browser console-picture console-bench alerts kgo kgo-share watermill amqp091 watermill-amqp rabbit-hole image up down clean help
 
 run: build ## build and run a single broker on 127.0.0.1:9092, data in ./balsa-data
 	exec $(BALSA) serve
@@ -125,8 +125,12 @@ watermill-amqp: build ## watermill-amqp's own test suite (WATERMILL=-short: with
 rabbit-hole: build ## rabbit-hole's own test suite, for RabbitMQ's management API (ports 5672 and 15672 must be free)
 	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite $(RABBIT_HOLE) rabbit-hole
 
-verify: build ## measure the promised figures against real processes; fails on a miss, writes docs/benchmarks/
-	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags verify ./integration/verify -out docs/benchmarks $(VERIFY)
+# Both need Linux. Kafka needs java and mvn, and RabbitMQ needs micromamba; a product that cannot be installed is skipped.
+verify: build ## compare Balsa with Kafka and RabbitMQ, and check its performance targets; writes docs/benchmarks* (over an hour; VERIFY=-list)
+	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags verify ./integration/verify $(or $(VERIFY),-out docs)
+
+figures: build ## the part of verify that fits into WITHIN (11m): the comparison, the sizing figures, then other checks
+	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags verify ./integration/verify -out docs -within $(or $(WITHIN),11m) $(VERIFY)
 
 robustness: ## an hour of faults against real processes, and the suites of safety.md; fails on a violation (docs/design/robustness.md)
 	$(GO) run -tags robustness ./integration/robustness $(ROBUSTNESS)

@@ -15,6 +15,8 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/integration/harness"
 )
 
 var replicas = flag.String("replicas", "3", "the replication factor of the benchmark's 3,000 partitions; a busy machine may not carry 3")
@@ -113,9 +115,9 @@ func costOf(c *cluster, url string) (own, all float64) {
 	const rounds, round = 4, 1500 * time.Millisecond
 	requests := 0
 	add := func(sign float64) {
-		own += sign * c.Node(1).CPUSeconds()
+		own += sign * harness.CPUSeconds(c.Node(1).Pid())
 		for _, n := range c.Nodes {
-			all += sign * n.CPUSeconds()
+			all += sign * harness.CPUSeconds(n.Pid())
 		}
 	}
 	for range rounds {

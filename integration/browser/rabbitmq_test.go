@@ -12,7 +12,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/integration/peers"
 )
 
 // BenchmarkBesideRabbitMQ opens the same three pages in the console and in RabbitMQ's management page. Each cluster has three nodes and 1,000
@@ -29,13 +29,13 @@ func BenchmarkBesideRabbitMQ(b *testing.B) {
 	b.Run("RabbitMQ", func(b *testing.B) {
 		ctx, cancel := context.WithTimeout(b.Context(), 2*patience)
 		defer cancel()
-		rabbit, err := harness.StartRabbitMQ(ctx, b.TempDir(), true)
-		if errors.Is(err, harness.ErrNoRabbitMQ) {
+		rabbit, err := peers.StartRabbitMQ(ctx, b.TempDir(), true)
+		if errors.Is(err, peers.ErrUnavailable) {
 			b.Skip(err)
 		}
 		must(b, err)
 		defer rabbit.Close()
-		root := "http://" + rabbit.HTTP[0]
+		root := "http://" + rabbit.Nodes[0].HTTPAddr
 		declareQueues(b, root)
 		window := newTab(b, root, lightWide)
 		window.open("/")

@@ -9,8 +9,6 @@ import (
 
 func ownGroup(*exec.Cmd) {}
 
-func killGroup(cmd *exec.Cmd) { _ = cmd.Process.Kill() }
-
 // Pause and Resume need signals that this system does not have.
 func (n *Node) Pause() error  { return errors.ErrUnsupported }
 func (n *Node) Resume() error { return errors.ErrUnsupported }

@@ -10,9 +10,6 @@ import (
 // ownGroup puts a broker into a process group of its own: Ctrl-C at the terminal reaches the test, which ends its brokers.
 func ownGroup(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }
 
-// killGroup kills a process that has a group of its own, and its children.
-func killGroup(cmd *exec.Cmd) { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-
 // Pause freezes the process (SIGSTOP); Resume lets it go on.
 func (n *Node) Pause() error  { return n.signal(syscall.SIGSTOP) }
 func (n *Node) Resume() error { return n.signal(syscall.SIGCONT) }

@@ -207,9 +207,9 @@ func (n *Node) TrimLog(max int64) error {
 	return os.Truncate(n.Log, 0)
 }
 
-// CPUSeconds is the user and system time of the broker's process on Linux; -1: it is not known.
-func (n *Node) CPUSeconds() float64 {
-	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.Pid()))
+// CPUSeconds returns the user and system time of a process on Linux, or -1 if it is unknown.
+func CPUSeconds(pid int) float64 {
+	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	_, rest, _ := strings.Cut(string(b), ") ")
 	f := strings.Fields(rest)
 	if len(f) < 13 {

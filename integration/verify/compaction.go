@@ -27,7 +27,7 @@ const (
 	compactedValue = 100 // bytes
 )
 
-// overwrites is what was written: the last acknowledged record of each key.
+// overwrites records the last acknowledged record of each key.
 type overwrites struct {
 	mu   sync.Mutex
 	last map[string]harness.LastRecord
@@ -50,8 +50,8 @@ func (o *overwrites) acked(r *kgo.Record, err error) {
 	o.end = max(o.end, r.Offset+1)
 }
 
-// compaction overwrites 1,000 keys again and again while brokers are killed, and looks at what is left: on disk, and with
-// three clients that read to the end.
+// compaction repeatedly overwrites 1,000 keys while brokers are killed. It then checks the remaining records on disk,
+// and with three clients that read the topic to its end.
 func compaction(r *Run) error {
 	records := r.rounds(100_000_000, 2_000_000)
 	if r.records > 0 {
@@ -95,9 +95,9 @@ func compaction(r *Run) error {
 	if err != nil {
 		return fmt.Errorf("produce: %w", err)
 	}
-	r.info("records written over 1,000 keys", "records", float64(records), nil)
-	r.info("records per second, with the kills", "records/s", float64(records)/time.Since(start).Seconds(), nil)
-	r.info("brokers killed meanwhile", "kills", float64(n), nil)
+	r.info("Records written", "", float64(records), nil)
+	r.info("Produce rate", "records/s", float64(records)/time.Since(start).Seconds(), nil)
+	r.info("Brokers killed", "", float64(n), nil)
 	if err := c.WaitWhole(r.timeout(2*time.Minute), compactedTopic, 1); err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func compaction(r *Run) error {
 	if err := tombstones(r, c, cl, o); err != nil {
 		return err
 	}
-	// A replica that is fed from compacted logs.
+	// A wiped broker must rebuild its replica from the compacted logs of the others.
 	fresh := c.Nodes[2]
 	if err := errors.Join(fresh.Stop(), fresh.Wipe(), fresh.Start()); err != nil {
 		return err
@@ -116,7 +116,7 @@ func compaction(r *Run) error {
 	if err := errors.Join(fresh.WaitReady(r.timeout(time.Minute)), c.WaitWhole(r.timeout(3*time.Minute), compactedTopic, 1)); err != nil {
 		return err
 	}
-	r.info("a wiped broker has the topic again", "s", time.Since(start).Seconds(), nil)
+	r.info("Time until a wiped broker has the topic again", "s", time.Since(start).Seconds(), nil)
 	for client, read := range map[string]func(context.Context, *harness.Cluster, int64) (map[string]harness.LastRecord, error){
 		"franz-go": readFranz, "sarama": readSarama, "kcat": readKcat,
 	} {
@@ -124,7 +124,7 @@ func compaction(r *Run) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", client, err)
 		}
-		r.most("keys that "+client+" reads otherwise than written", "keys", float64(o.differ(got)), 0, nil)
+		r.atMost("Keys that "+client+" reads incorrectly", "", float64(o.differ(got)), 0, nil)
 	}
 	for _, n := range c.Nodes {
 		if err := n.Stop(); err != nil {
@@ -137,7 +137,7 @@ func compaction(r *Run) error {
 		if next < o.end {
 			return fmt.Errorf("broker %d ends at offset %d of %d", n.ID, next, o.end)
 		}
-		r.most(fmt.Sprintf("keys that broker %d holds otherwise than written", n.ID), "keys", float64(o.differ(got)), 0, nil)
+		r.atMost(fmt.Sprintf("Keys that broker %d stores incorrectly", n.ID), "", float64(o.differ(got)), 0, nil)
 	}
 	return nil
 }
@@ -159,7 +159,7 @@ func (o *overwrites) differ(got map[string]harness.LastRecord) int {
 	return n + max(len(got)-len(o.last), 0)
 }
 
-// killSome kills a broker now and then and starts it again, until stop is closed; all run when it returns.
+// killSome kills and restarts random brokers until stop is closed. All brokers are running when it returns.
 func killSome(c *harness.Cluster, stop <-chan struct{}) (kills int) {
 	for {
 		select {
@@ -178,7 +178,7 @@ func killSome(c *harness.Cluster, stop <-chan struct{}) (kills int) {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		_ = n.WaitReady(ctx)
-		_ = c.WaitWhole(ctx, compactedTopic, 1) // two at once would be another test
+		_ = c.WaitWhole(ctx, compactedTopic, 1) // Only one broker fails at a time.
 		cancel()
 	}
 }
@@ -202,8 +202,8 @@ func closedSegments(r *Run, c *harness.Cluster, o *overwrites) error {
 			worst = max(worst, float64(size)/float64(live))
 		}
 		if worst < 3 || time.Now().After(deadline) {
-			r.most("closed segments, of the live data", "times", worst, 3, ratios)
-			r.info("closed segments", "files", percentile(files, 1), files)
+			r.atMost("Size of the closed segments, relative to the live data", "times", worst, 3, ratios)
+			r.info("Closed segments", "", percentile(files, 1), files)
 			return nil
 		}
 	}
@@ -238,7 +238,7 @@ func tombstones(r *Run, c *harness.Cluster, cl *kgo.Client, o *overwrites) error
 			}
 		}
 		if left == 0 {
-			r.info("tombstones are gone after", "s", time.Since(start).Seconds(), nil)
+			r.info("Time until tombstones are removed", "s", time.Since(start).Seconds(), nil)
 			return nil
 		}
 	}

@@ -14,18 +14,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// committer is a member of a group that reads and commits all the time.
+// committer is a group member that continuously consumes and commits.
 type committer struct {
 	cl    *kgo.Client
 	mu    sync.Mutex
 	acked map[int32]int64 // partition -> highest acknowledged commit
-	// mark is a moment, first when the first commit that began after it was acknowledged; zero until then.
+	// first is when the first commit that began after mark was acknowledged. It is zero until then.
 	mark, first time.Time
 }
 
-// after says when the first commit that began after a moment was acknowledged.
+// after returns when the first commit that began after the given time was acknowledged, if there is one yet.
 func (m *committer) after(at time.Time) (time.Time, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -63,8 +64,8 @@ func (m *committer) run(ctx context.Context) {
 	}
 }
 
-// coordinatorKills kills the coordinator of a group under load again and again and measures how long its members go
-// without an acknowledged commit.
+// coordinatorKills repeatedly kills the coordinator of a group under load, and measures the time until every member has
+// committed again.
 func coordinatorKills(r *Run, name string, opts ...kgo.Opt) error {
 	const partitions, members = 12, 4
 	c, err := r.cluster(3, "cluster-"+strings.ReplaceAll(name, " ", "-"))
@@ -98,7 +99,7 @@ func coordinatorKills(r *Run, name string, opts ...kgo.Opt) error {
 		all = append(all, m)
 		wg.Go(func() { m.run(ctx) })
 	}
-	// since waits until each member had a commit acknowledged that began after a moment, and says how long after it.
+	// since waits until every member has completed a commit that began after the given time, and returns the delay.
 	since := func(ctx context.Context, at time.Time) (time.Duration, error) {
 		for {
 			worst, ok := time.Duration(0), true
@@ -110,10 +111,8 @@ func coordinatorKills(r *Run, name string, opts ...kgo.Opt) error {
 			if ok {
 				return worst, nil
 			}
-			select {
-			case <-ctx.Done():
+			if retry.Sleep(ctx, 2*time.Millisecond) != nil {
 				return 0, fmt.Errorf("members do not commit: %w", ctx.Err())
-			case <-time.After(2 * time.Millisecond):
 			}
 		}
 	}
@@ -136,7 +135,7 @@ func coordinatorKills(r *Run, name string, opts ...kgo.Opt) error {
 			if _, err := since(r.timeout(30*time.Second), time.Now()); err != nil {
 				return err
 			}
-			// What began after the broker was gone can only have been acknowledged by the next coordinator.
+			// Only the new coordinator can acknowledge a commit that began after the broker had exited.
 			at := time.Now()
 			if err := n.Kill(); err != nil {
 				return err
@@ -153,8 +152,8 @@ func coordinatorKills(r *Run, name string, opts ...kgo.Opt) error {
 			if err := c.WaitReady(r.timeout(60 * time.Second)); err != nil {
 				return err
 			}
-			// All three have everything again, the groups too: else the next kill would find a log with one replica that is
-			// up to date, and wait for the other.
+			// All replicas must catch up, including those of the offsets topic. Otherwise the next kill could leave a single
+			// up-to-date replica, and the measurement would include the wait for a second one.
 			for _, topic := range []struct {
 				name       string
 				partitions int32
@@ -164,13 +163,13 @@ func coordinatorKills(r *Run, name string, opts ...kgo.Opt) error {
 				}
 			}
 		}
-		r.most(name+": every member commits again after the coordinator was killed, median", "ms", percentile(gaps, 0.5), 500, gaps)
-		r.most(name+": the same, 99th percentile", "ms", percentile(gaps, 0.99), 2000, nil)
+		r.atMost(name+": time until every member commits again, median", "ms", median(gaps), 500, gaps)
+		r.atMost(name+": time until every member commits again, 99th percentile", "ms", percentile(gaps, 0.99), 2000, nil)
 		return nil
 	}()
 	stop()
 	wg.Wait()
-	looks, last, back := watch.Stop(r.timeout(30 * time.Second))
+	checks, last, back := watch.Stop(r.timeout(30 * time.Second))
 	acked := map[int32]int64{}
 	for _, m := range all {
 		for p, at := range m.acked {
@@ -193,18 +192,18 @@ func coordinatorKills(r *Run, name string, opts ...kgo.Opt) error {
 			err = errors.Join(err, fmt.Errorf("partition %d: %d was acknowledged as committed, %d is there (last seen %d)", p, at, o.At, last[group]["read"][p]))
 		}
 	}
-	r.most(fmt.Sprintf("%s: committed offsets lost (looked %d times)", name, looks), "offsets", float64(lost), 0, nil)
+	r.atMost(fmt.Sprintf("%s: committed offsets lost, in %d checks", name, checks), "", float64(lost), 0, nil)
 	for _, m := range all {
 		m.cl.Close()
 	}
 	return errors.Join(err, back, load.Stop(30*time.Second))
 }
 
-// coordinator measures members of both protocols, with the heartbeats that clients have unless told otherwise. Their pauses between tries
-// are 10 ms: docs/benchmarks.md says what a client with franz-go's own sees.
+// coordinator measures both group protocols with the default heartbeat intervals. The clients retry after 10 ms, so a
+// client with franz-go's default backoff sees longer pauses.
 func coordinator(r *Run) error {
 	return errors.Join(
-		coordinatorKills(r, "classic", kgo.Balancers(kgo.CooperativeStickyBalancer())),
+		coordinatorKills(r, "Classic", kgo.Balancers(kgo.CooperativeStickyBalancer())),
 		coordinatorKills(r, "KIP-848", kgo.Balancers(kgo.StickyBalancer()), kgo.ServerSideBalancer()),
 	)
 }

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/balsa-broker/balsa/amqp/client"
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
@@ -23,17 +23,18 @@ const (
 	duePerSecond = 5000
 )
 
-// delayRun is a queue of delayed messages. Message i is due i/duePerSecond seconds after first, and they are published in a random order.
+// delayRun is the state of the section delays. Message i is due i/duePerSecond seconds after first. The messages are
+// published in random order.
 type delayRun struct {
 	*Run
 	c     *harness.Cluster
 	count int
 	first time.Time
 
-	mu           sync.Mutex // guards the following
-	late         []float64  // ms, by message
-	came         []bool
-	got, doubled int
+	mu              sync.Mutex // guards the following
+	late            []float64  // ms, by message
+	received        []bool
+	got, duplicated int
 }
 
 // delays fills a queue with a million delayed messages, and kills its leader meanwhile. Then it kills all brokers. The first four fifths of the
@@ -45,9 +46,9 @@ func delays(r *Run) error {
 	}
 	defer c.Close()
 	d := &delayRun{Run: r, c: c, count: r.rounds(1_000_000, 200_000)}
-	d.late, d.came = make([]float64, d.count), make([]bool, d.count)
+	d.late, d.received = make([]float64, d.count), make([]bool, d.count)
 	d.first = time.Now().Add(time.Duration(r.rounds(60, 30)) * time.Second)
-	empty, err := d.heaps()
+	empty, err := d.largestHeap()
 	if err != nil {
 		return err
 	}
@@ -66,7 +67,7 @@ func delays(r *Run) error {
 	if err != nil {
 		return err
 	}
-	full, err := d.heaps()
+	full, err := d.largestHeap()
 	if err != nil {
 		return err
 	}
@@ -93,8 +94,8 @@ func (d *delayRun) due(i int) time.Time {
 	return time.UnixMilli(d.first.UnixMilli() + int64(i)*1000/duePerSecond)
 }
 
-// heaps returns the largest heap of a broker after a collection, in bytes.
-func (d *delayRun) heaps() (most float64, err error) {
+// largestHeap returns the largest heap of a broker after a garbage collection, in bytes.
+func (d *delayRun) largestHeap() (most float64, err error) {
 	for _, n := range d.c.Nodes {
 		response, err := http.Get("http://" + n.HTTPAddr + "/debug/pprof/heap?gc=1")
 		if err != nil {
@@ -174,7 +175,7 @@ func (d *delayRun) publish() error {
 	}), c.Close(ctx))
 }
 
-// consume begins a consumer at a broker that does not lead the queue.
+// consume starts a consumer at a broker that does not lead the queue.
 func (d *delayRun) consume() (c *client.Client, at *harness.Node, err error) {
 	if _, at, err = d.leader(); err != nil {
 		return nil, nil, err
@@ -187,11 +188,11 @@ func (d *delayRun) consume() (c *client.Client, at *harness.Node, err error) {
 			last = m.Tag
 			d.mu.Lock()
 			defer d.mu.Unlock()
-			if d.came[i] {
-				d.doubled++
+			if d.received[i] {
+				d.duplicated++
 				return
 			}
-			d.came[i], d.late[i] = true, float64(time.Since(d.due(i)))/float64(time.Millisecond)
+			d.received[i], d.late[i] = true, float64(time.Since(d.due(i)))/float64(time.Millisecond)
 			d.got++
 		},
 		Read: func() {
@@ -202,7 +203,7 @@ func (d *delayRun) consume() (c *client.Client, at *harness.Node, err error) {
 		},
 	})
 	if err == nil {
-		_, err = client.Call[*wire.QueueDeclareOk](ctx, c, &wire.QueueDeclare{Queue: delayedQueue, Passive: true}) // the ledger has all messages then
+		_, err = client.Call[*wire.QueueDeclareOk](ctx, c, &wire.QueueDeclare{Queue: delayedQueue, Passive: true}) // It returns once the ledger is loaded.
 	}
 	if err == nil {
 		_, err = client.Call[*wire.BasicConsumeOk](ctx, c, &wire.BasicConsume{Queue: delayedQueue})
@@ -213,10 +214,8 @@ func (d *delayRun) consume() (c *client.Client, at *harness.Node, err error) {
 // killWhileDue kills the leader three times while the last fifth of the messages becomes due. It spares the consumer's broker.
 func (d *delayRun) killWhileDue(spared *harness.Node) error {
 	for round := range 3 {
-		select {
-		case <-time.After(time.Until(d.due(d.count*4/5 + d.count/20*(round+1)))):
-		case <-d.ctx.Done():
-			return context.Cause(d.ctx)
+		if err := retry.Sleep(d.ctx, time.Until(d.due(d.count*4/5+d.count/20*(round+1)))); err != nil {
+			return err
 		}
 		victim, other, err := d.leader()
 		if victim == spared {
@@ -242,12 +241,12 @@ func (d *delayRun) report(bytesEach float64) {
 		}
 	}
 	calm, faults := d.late[:d.count*4/5], d.late[d.count*4/5:]
-	d.info("delayed messages in one queue", "messages", float64(d.count), nil)
-	d.most("early", "messages", float64(early), 0, nil)
-	d.most("lost", "messages", float64(d.count-d.got), 0, nil)
-	d.most("doubled", "messages", float64(d.doubled), 0, nil)
-	d.info("late at 5,000 due each second, median", "ms", percentile(calm, 0.5), nil)
-	d.most("late at 5,000 due each second, 99th percentile", "ms", percentile(calm, 0.99), 100, nil)
-	d.info("late while brokers are killed, 99th percentile", "ms", percentile(faults, 0.99), nil)
-	d.most("heap of a broker for a million delayed messages", "MB", bytesEach, 34, nil)
+	d.info("Delayed messages in the queue", "", float64(d.count), nil)
+	d.atMost("Messages delivered early", "", float64(early), 0, nil)
+	d.atMost("Messages lost", "", float64(d.count-d.got), 0, nil)
+	d.atMost("Messages duplicated", "", float64(d.duplicated), 0, nil)
+	d.info("Lateness with 5,000 messages due per second, median", "ms", median(calm), nil)
+	d.atMost("Lateness with 5,000 messages due per second, 99th percentile", "ms", percentile(calm, 0.99), 100, nil)
+	d.info("Lateness while brokers are killed, 99th percentile", "ms", percentile(faults, 0.99), nil)
+	d.atMost("Heap of a broker per delayed message", "B", bytesEach, 34, nil)
 }

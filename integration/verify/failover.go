@@ -29,7 +29,7 @@ func ready(r *Run) error {
 			return err
 		}
 	}
-	r.most("start to ready, worst", "s", percentile(s, 1), 3, s)
+	r.atMost("Time from start until ready, maximum", "s", percentile(s, 1), 3, s)
 	return nil
 }
 
@@ -50,22 +50,19 @@ func stopAll(r *Run) error {
 		}
 		s = append(s, time.Since(start).Seconds())
 	}
-	r.most("SIGTERM to exit, worst of three in turn", "s", percentile(s, 1), 3, s)
+	r.atMost("Time from SIGTERM until exit, maximum", "s", percentile(s, 1), 3, s)
 	return nil
 }
 
-// faultGaps kills or freezes the leader's broker again and again under load and returns the longest time, in
-// milliseconds, without an acknowledgement on a partition that it led. net, if there is one, is what the brokers and clients use.
+// faultGaps repeatedly applies a fault to the leader of a partition under load. For each round it returns the longest
+// time without an acknowledgement on that partition, in milliseconds. If net is nil, the brokers run on loopback.
 func faultGaps(r *Run, rounds int, net *harness.Network, fault func(n *harness.Node) error, undo func(n *harness.Node) error) ([]float64, error) {
 	const partitions = 6
-	c, err := harness.New(harness.Options{Nodes: 3, Dir: filepath.Join(r.dir, "cluster"), Net: net})
+	c, err := r.start(harness.Options{Nodes: 3, Dir: filepath.Join(r.dir, "cluster"), Net: net})
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
-	if err := c.Start(r.timeout(30 * time.Second)); err != nil {
-		return nil, err
-	}
 	if err := c.CreateTopic(r.timeout(30*time.Second), "gap", partitions, 3, nil); err != nil {
 		return nil, err
 	}
@@ -107,7 +104,7 @@ func faultGaps(r *Run, rounds int, net *harness.Network, fault func(n *harness.N
 	if _, err := load.Finish(r.timeout(3 * time.Minute)); err != nil {
 		return gaps, err
 	}
-	r.info("acknowledged records checked, none lost or doubled", "records", float64(load.History.Count()), nil)
+	r.info("Acknowledged records checked, none lost or duplicated", "", float64(load.History.Count()), nil)
 	return gaps, nil
 }
 
@@ -115,8 +112,8 @@ func failover(r *Run) error {
 	gaps, err := faultGaps(r, r.rounds(50, 5), nil,
 		func(n *harness.Node) error { return n.Kill() },
 		func(n *harness.Node) error { return n.Start() })
-	r.most("write gap after kill -9, median", "ms", percentile(gaps, 0.5), 200, gaps)
-	r.most("write gap after kill -9, 99th percentile", "ms", percentile(gaps, 0.99), 1000, nil)
+	r.atMost("Write pause, median", "ms", median(gaps), 200, gaps)
+	r.atMost("Write pause, 99th percentile", "ms", percentile(gaps, 0.99), 1000, nil)
 	return err
 }
 
@@ -124,11 +121,11 @@ func frozen(r *Run) error {
 	gaps, err := faultGaps(r, r.rounds(10, 2), nil,
 		func(n *harness.Node) error { return n.Pause() },
 		func(n *harness.Node) error { return n.Resume() })
-	r.most("write gap after SIGSTOP, worst", "ms", percentile(gaps, 1), 5000, gaps)
+	r.atMost("Write pause including the client's timeout of 1.5 s, maximum", "ms", percentile(gaps, 1), 5000, gaps)
 	return err
 }
 
-// cut needs root: the broker has a network namespace of its own, and nobody reaches it, nor it anybody.
+// cut isolates the leader from the other brokers and from the clients. It needs root for the network namespaces.
 func cut(r *Run) error {
 	if err := harness.NetworkUnavailable(); err != nil {
 		return err
@@ -141,7 +138,7 @@ func cut(r *Run) error {
 	gaps, err := faultGaps(r, r.rounds(10, 2), net,
 		func(n *harness.Node) error { return net.Isolate(n.ID) },
 		func(*harness.Node) error { return net.Heal() })
-	r.most("write gap after the leader's broker is cut off from everybody, worst", "ms", percentile(gaps, 1), 5000, gaps)
+	r.atMost("Write pause including the client's timeout of 1.5 s, maximum", "ms", percentile(gaps, 1), 5000, gaps)
 	return err
 }
 
@@ -161,7 +158,7 @@ func (r *Run) slowLoad(c *harness.Cluster) (load *harness.Load, before kadm.Part
 	return load, before, err
 }
 
-// slowLeader takes most of the CPU from a leader for a while; its term must not move.
+// slowLeader freezes a leader for nine tenths of the time. No election may follow.
 func slowLeader(r *Run) error {
 	c, err := r.cluster(3, "cluster")
 	if err != nil {
@@ -174,7 +171,7 @@ func slowLeader(r *Run) error {
 	}
 	n := c.Node(before.Leader)
 	end := time.Now().Add(time.Duration(r.rounds(60, 10)) * time.Second)
-	for time.Now().Before(end) { // runs one tenth of the time
+	for time.Now().Before(end) {
 		if err := syscall.Kill(n.Pid(), syscall.SIGSTOP); err != nil {
 			return err
 		}
@@ -188,27 +185,24 @@ func slowLeader(r *Run) error {
 	if err != nil {
 		return err
 	}
-	r.most("terms begun while the leader ran a tenth of the time", "terms", float64(after.LeaderEpoch-before.LeaderEpoch), 0, nil)
+	r.atMost("Leader elections", "", float64(after.LeaderEpoch-before.LeaderEpoch), 0, nil)
 	if before.Leader != after.Leader {
 		return fmt.Errorf("leadership moved from %d to %d", before.Leader, after.Leader)
 	}
 	return load.Stop(30 * time.Second)
 }
 
-// slowDisk adds two seconds to each sync of a leader's broker for a while; its term must not move, and writes go on.
+// slowDisk adds two seconds to each fsync of a leader. Writes must continue, and no election may follow.
 func slowDisk(r *Run) error {
 	bin, err := harness.BuildFaulty(r.dir)
 	if err != nil {
 		return err
 	}
-	c, err := harness.New(harness.Options{Nodes: 3, Dir: filepath.Join(r.dir, "cluster"), Binary: bin})
+	c, err := r.start(harness.Options{Nodes: 3, Dir: filepath.Join(r.dir, "cluster"), Binary: bin})
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	if err := c.Start(r.timeout(30 * time.Second)); err != nil {
-		return err
-	}
 	load, before, err := r.slowLoad(c)
 	if err != nil {
 		return err
@@ -225,9 +219,9 @@ func slowDisk(r *Run) error {
 	if err != nil {
 		return err
 	}
-	r.info("acknowledged while each sync of the leader took 2 s longer", "records", float64(load.History.Count()-acked), nil)
-	r.most("longest write gap meanwhile", "s", load.Gap(0).Seconds(), 10, nil)
-	r.most(fmt.Sprintf("terms begun in %d s of such syncs", seconds), "terms", float64(after.LeaderEpoch-before.LeaderEpoch), 0, nil)
+	r.info("Records acknowledged", "", float64(load.History.Count()-acked), nil)
+	r.atMost("Write pause, maximum", "s", load.Gap(0).Seconds(), 10, nil)
+	r.atMost(fmt.Sprintf("Leader elections in %d s", seconds), "", float64(after.LeaderEpoch-before.LeaderEpoch), 0, nil)
 	if err := n.SetFaults(harness.Faults{}); err != nil {
 		return err
 	}

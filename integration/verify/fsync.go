@@ -21,42 +21,40 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// syncTrace runs three brokers under strace, produces marked records one at a time and checks for each one that before
-// the client's acknowledgement, on two brokers at least, the write of its bytes to a segment file, or to the journal, was
-// followed by a completed fdatasync of that file. Then the same with 64 records at a time, to as many partitions: most
-// of them go through the journal.
+// syncTrace runs three brokers under strace and produces marked records one at a time. Before a record is acknowledged,
+// at least two brokers must have written it to a segment or to the journal and completed an fdatasync of that file. The
+// check is repeated with 64 partitions at once, where most records pass through the journal.
 //
-// The same is then done with a build from which the syncs of files were taken out: it must fail, or the trace shows
-// nothing.
+// Finally, a build without syncs must fail the check, which proves that the trace can detect a missing sync.
 func syncTrace(r *Run) error {
 	count := r.rounds(200, 40)
-	short, _, err := traceSyncs(r, "cluster", "", count, 1)
+	unsynced, _, err := traceSyncs(r, "cluster", "", count, 1)
 	if err != nil {
 		return err
 	}
-	r.most(fmt.Sprintf("of %d batches, acknowledged before synced on two brokers", count), "batches", float64(short), 0, nil)
+	r.atMost(fmt.Sprintf("%d batches to one partition: acknowledged before two syncs", count), "", float64(unsynced), 0, nil)
 	count = r.rounds(3200, 640)
-	short, journaled, err := traceSyncs(r, "many", "", count, 64)
+	unsynced, journaled, err := traceSyncs(r, "many", "", count, 64)
 	if err != nil {
 		return err
 	}
-	r.most(fmt.Sprintf("the same of %d, 64 partitions at once", count), "batches", float64(short), 0, nil)
-	r.least("of these, synced in the journal first on some broker", "batches", float64(journaled), float64(count)/4, nil)
+	r.atMost(fmt.Sprintf("%d batches to 64 partitions: acknowledged before two syncs", count), "", float64(unsynced), 0, nil)
+	r.atLeast("Batches to 64 partitions that were first synced in a journal", "", float64(journaled), float64(count)/4, nil)
 	bin, err := harness.BuildWithoutSyncs(r.dir)
 	if err != nil {
 		return err
 	}
-	short, _, err = traceSyncs(r, "without", bin, 20, 1)
+	unsynced, _, err = traceSyncs(r, "without", bin, 20, 1)
 	if err != nil {
 		return err
 	}
-	r.least("the same of 20, with the syncs taken out of the build", "batches", float64(short), 20, nil)
+	r.atLeast("20 batches to a build without syncs: acknowledged before two syncs", "", float64(unsynced), 20, nil)
 	return nil
 }
 
-// traceSyncs returns how many of count batches, sent to so many partitions at once, were acknowledged before they were
-// synced on two brokers, and how many were synced in a journal first.
-func traceSyncs(r *Run, name, bin string, count, partitions int) (short, journaled int, err error) {
+// traceSyncs sends count batches to the partitions concurrently. It returns how many were acknowledged before two
+// brokers had synced them, and how many were first synced in a journal.
+func traceSyncs(r *Run, name, bin string, count, partitions int) (unsynced, journaled int, err error) {
 	if _, err := exec.LookPath("strace"); err != nil {
 		return 0, 0, errors.New("needs strace (Debian: apt-get install strace)")
 	}
@@ -138,13 +136,13 @@ func traceSyncs(r *Run, name, bin string, count, partitions int) (short, journal
 	}
 	for i, d := range durable {
 		if d < 2 {
-			short++
+			unsynced++
 		}
 		if inJournal[i] {
 			journaled++
 		}
 	}
-	return short, journaled, nil
+	return unsynced, journaled, nil
 }
 
 func marker(i int) string { return fmt.Sprintf("marker-%06d-end", i) }
@@ -167,8 +165,8 @@ var (
 	markerText = regexp.MustCompile(`marker-(\d{6})-end`)
 )
 
-// took reads how long a call took, which strace -T puts at the line's end.
-func took(line string) float64 {
+// callSeconds returns the duration of a system call, which strace -T prints at the end of the line.
+func callSeconds(line string) float64 {
 	i := strings.LastIndexByte(line, '<')
 	if i < 0 {
 		return 0
@@ -177,8 +175,8 @@ func took(line string) float64 {
 	return d
 }
 
-// durableTimes reads a trace: for each marker, when the first completed sync that began after the completed write of
-// its bytes to a .log file or a journal ended (0 when none did), and that file.
+// durableTimes reads a trace. For each marker it returns when the marker became durable (0 if never), and in which file.
+// A marker is durable at the end of the first successful sync that began after its write to a segment or journal.
 func durableTimes(path string, count int) (out []float64, files []string, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -248,7 +246,7 @@ func durableTimes(path string, count int) (out []float64, files []string, err er
 			wrote(line)
 			if syncCall.MatchString(line) {
 				begin(thread, line)
-				finish(thread, at+took(line), strings.Contains(line, "= 0"))
+				finish(thread, at+callSeconds(line), strings.Contains(line, "= 0"))
 			}
 		}
 	}

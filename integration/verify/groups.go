@@ -19,16 +19,17 @@ import (
 
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/openloop"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// crowd is many members of one group in this process; it knows who has which partition.
-type crowd struct {
+// largeGroup tracks which partitions are assigned to the members of one group, all of which run in this process.
+type largeGroup struct {
 	mu      sync.Mutex
 	owned   map[int32]int // partition -> members that have it
 	members map[*kgo.Client]map[int32]bool
 }
 
-func (w *crowd) change(cl *kgo.Client, topic string, parts map[string][]int32, by int) {
+func (w *largeGroup) change(cl *kgo.Client, topic string, parts map[string][]int32, by int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range parts[topic] {
@@ -44,8 +45,8 @@ func (w *crowd) change(cl *kgo.Client, topic string, parts map[string][]int32, b
 	}
 }
 
-// settled: each partition has exactly one member, and no member has more than its share.
-func (w *crowd) settled(partitions, members int) bool {
+// balanced reports whether each partition has exactly one owner, and no member has more than its share.
+func (w *largeGroup) balanced(partitions, members int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for p := range int32(partitions) {
@@ -65,7 +66,7 @@ func (w *crowd) settled(partitions, members int) bool {
 	return n == members
 }
 
-func (w *crowd) join(c *harness.Cluster, group, topic string, opts ...kgo.Opt) (*kgo.Client, error) {
+func (w *largeGroup) join(c *harness.Cluster, group, topic string, opts ...kgo.Opt) (*kgo.Client, error) {
 	ready := make(chan struct{})
 	var cl *kgo.Client
 	change := func(by int) func(context.Context, *kgo.Client, map[string][]int32) {
@@ -82,10 +83,9 @@ func (w *crowd) join(c *harness.Cluster, group, topic string, opts ...kgo.Opt) (
 	return cl, err
 }
 
-func (w *crowd) wait(ctx context.Context, partitions, members int) error {
-	for !w.settled(partitions, members) {
-		select {
-		case <-ctx.Done():
+func (w *largeGroup) wait(ctx context.Context, partitions, members int) error {
+	for !w.balanced(partitions, members) {
+		if retry.Sleep(ctx, 5*time.Millisecond) != nil {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			have := 0
@@ -95,19 +95,18 @@ func (w *crowd) wait(ctx context.Context, partitions, members int) error {
 				}
 			}
 			return fmt.Errorf("%d of %d partitions have one member: %w", have, partitions, ctx.Err())
-		case <-time.After(5 * time.Millisecond):
 		}
 	}
 	return nil
 }
 
-// rebalances measures how long a big group takes until every partition has its member again, after one left and after
-// one came, by what the clients' callbacks say. The members are in this process: on a busy machine their time is in it.
-// Each change begins at any moment between two heartbeats: after the one before all members send theirs at the same time.
-// bound 0: nothing is promised, and ten changes say enough.
-func rebalances(r *Run, c *harness.Cluster, name string, bound float64, heartbeat time.Duration, opts ...kgo.Opt) error {
-	const members, partitions = crowdMembers, crowdPartitions
-	w := &crowd{owned: map[int32]int{}, members: map[*kgo.Client]map[int32]bool{}}
+// rebalances measures the time from a member leaving or joining until every partition is assigned again, as reported by
+// the clients' callbacks. The members run in this process, so their CPU time is included. A rebalance aligns all
+// heartbeats, so each change is delayed by a random part of the interval. If target is 0, there is no target and only
+// ten changes are measured.
+func rebalances(r *Run, c *harness.Cluster, name string, target float64, heartbeat time.Duration, opts ...kgo.Opt) error {
+	const members, partitions = groupMembers, groupPartitions
+	w := &largeGroup{owned: map[int32]int{}, members: map[*kgo.Client]map[int32]bool{}}
 	var all []*kgo.Client
 	defer func() {
 		var wg sync.WaitGroup
@@ -117,7 +116,7 @@ func rebalances(r *Run, c *harness.Cluster, name string, bound float64, heartbea
 		wg.Wait()
 	}()
 	for range members {
-		cl, err := w.join(c, "crowd-"+name, "crowd", opts...)
+		cl, err := w.join(c, "large-"+name, "large", opts...)
 		if err != nil {
 			return err
 		}
@@ -128,7 +127,7 @@ func rebalances(r *Run, c *harness.Cluster, name string, bound float64, heartbea
 	}
 	var samples []float64
 	changes := r.rounds(50, 5)
-	if bound == 0 {
+	if target == 0 {
 		changes = 5
 	}
 	for range changes {
@@ -143,7 +142,7 @@ func rebalances(r *Run, c *harness.Cluster, name string, bound float64, heartbea
 		samples = append(samples, time.Since(start).Seconds())
 		time.Sleep(rand.N(heartbeat))
 		start = time.Now()
-		cl, err := w.join(c, "crowd-"+name, "crowd", opts...)
+		cl, err := w.join(c, "large-"+name, "large", opts...)
 		if err != nil {
 			return err
 		}
@@ -153,46 +152,45 @@ func rebalances(r *Run, c *harness.Cluster, name string, bound float64, heartbea
 		}
 		samples = append(samples, time.Since(start).Seconds())
 	}
-	r.info(fmt.Sprintf("%s: %d members, %d partitions, rebalance, median", name, members, partitions), "s", percentile(samples, 0.5), nil)
-	of := fmt.Sprintf("%s: %d members, %d partitions, rebalance, 99th percentile", name, members, partitions)
-	if bound > 0 {
-		r.most(of, "s", percentile(samples, 0.99), bound, samples)
+	r.info(name+": median", "s", median(samples), nil)
+	of := name + ": 99th percentile"
+	if target > 0 {
+		r.atMost(of, "s", percentile(samples, 0.99), target, samples)
 	} else {
 		r.info(of, "s", percentile(samples, 0.99), samples)
 	}
 	return nil
 }
 
-// groups measures all with the settings that a cluster has when nobody sets any. Members of KIP-848 hear of a change with their
-// next heartbeat, which the protocol has them send every group.consumer.heartbeat.interval.ms, 5 s unless set: one gives up what
-// another is to get in its heartbeat, and the other gets it in its own, so a change takes up to two. What the
-// coordinator takes of that shows with an interval of 500 ms, which it is promised for.
+// groups measures rebalances with the default settings. A KIP-848 member learns of a change only with its next
+// heartbeat, every 5 s by default. Moving a partition takes up to two intervals: one to revoke it and one to assign it.
+// The target therefore applies to an interval of 500 ms, at which the coordinator's own share becomes visible.
 func groups(r *Run) error {
 	kip848 := []kgo.Opt{kgo.Balancers(kgo.StickyBalancer()), kgo.ServerSideBalancer()}
 	return errors.Join(
-		crowds(r, "as-installed", nil, func(c *harness.Cluster) error {
+		withGroupTopic(r, "as-installed", nil, func(c *harness.Cluster) error {
 			return errors.Join(
-				rebalances(r, c, "classic", 5, 3*time.Second, kgo.Balancers(kgo.CooperativeStickyBalancer())),
-				rebalances(r, c, "classic, eager", 5, 3*time.Second, kgo.Balancers(kgo.RangeBalancer())),
+				rebalances(r, c, "Classic, cooperative", 5, 3*time.Second, kgo.Balancers(kgo.CooperativeStickyBalancer())),
+				rebalances(r, c, "Classic, eager", 5, 3*time.Second, kgo.Balancers(kgo.RangeBalancer())),
 				rebalances(r, c, "KIP-848, heartbeats every 5 s (default)", 0, 5*time.Second, kip848...),
 			)
 		}),
-		crowds(r, "frequent", []string{"group.consumer.min.heartbeat.interval.ms=500", "group.consumer.heartbeat.interval.ms=500"}, func(c *harness.Cluster) error {
-			return rebalances(r, c, "KIP-848, heartbeats every 500 ms (set)", 2, 500*time.Millisecond, kip848...)
+		withGroupTopic(r, "frequent", []string{"group.consumer.min.heartbeat.interval.ms=500", "group.consumer.heartbeat.interval.ms=500"}, func(c *harness.Cluster) error {
+			return rebalances(r, c, "KIP-848, heartbeats every 500 ms", 2, 500*time.Millisecond, kip848...)
 		}),
 	)
 }
 
-const crowdMembers, crowdPartitions = 200, 400
+const groupMembers, groupPartitions = 200, 400
 
-// crowds runs f on a cluster with the topic of a crowd.
-func crowds(r *Run, name string, set []string, f func(*harness.Cluster) error) error {
+// withGroupTopic runs f on a new cluster that has the topic of the large group.
+func withGroupTopic(r *Run, name string, set []string, f func(*harness.Cluster) error) error {
 	c, err := r.cluster(3, name, set...)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	if err := c.CreateTopic(r.timeout(60*time.Second), "crowd", crowdPartitions, 3, nil); err != nil {
+	if err := c.CreateTopic(r.timeout(60*time.Second), "large", groupPartitions, 3, nil); err != nil {
 		return err
 	}
 	return f(c)
@@ -200,8 +198,8 @@ func crowds(r *Run, name string, set []string, f func(*harness.Cluster) error) e
 
 func commits(r *Run) error { return errors.Join(committers(r, 1), committers(r, 8)) }
 
-// committers has a thousand groups commit once a second, each for so many partitions and each by a client of its own: a broker
-// answers a connection's requests one after another, and groups that share one would wait for each other.
+// committers makes 1,000 groups commit the offsets of some partitions once a second. Each group has its own client,
+// because a broker answers the requests of a connection in order.
 func committers(r *Run, partitions int32) error {
 	c, err := r.cluster(3, fmt.Sprintf("committers-%d", partitions))
 	if err != nil {
@@ -225,7 +223,7 @@ func committers(r *Run, partitions int32) error {
 	if err != nil {
 		return err
 	}
-	var commits, failed, waited atomic.Int64 // waited: nanoseconds for answers
+	var commits, failed, waited atomic.Int64 // waited is the sum of the latencies, in nanoseconds
 	var wg sync.WaitGroup
 	ctx, stop := context.WithCancel(r.ctx)
 	for g := range n {
@@ -260,10 +258,10 @@ func committers(r *Run, partitions int32) error {
 	}
 	defer wg.Wait()
 	defer stop()
-	time.Sleep(15 * time.Second) // all coordinators found, all groups there
+	time.Sleep(15 * time.Second) // until every group exists and has found its coordinator
 	seconds := r.rounds(300, 30)
 	failed.Store(0)
-	before, done, wait, start := cpu(c), commits.Load(), waited.Load(), time.Now()
+	before, done, wait, start := cpuSeconds(c.Nodes), commits.Load(), waited.Load(), time.Now()
 	var disk []float64
 	for range seconds / 10 {
 		time.Sleep(10 * time.Second)
@@ -272,18 +270,18 @@ func committers(r *Run, partitions int32) error {
 		}
 	}
 	took := time.Since(start).Seconds()
-	used, done, wait := (cpu(c)-before)/took, commits.Load()-done, waited.Load()-wait
-	of := fmt.Sprintf("1,000 groups, %d partitions each: ", partitions)
-	r.least(of+"commits per second", "commits/s", float64(done)/took, 950, nil)
-	r.most(of+"commits that failed", "commits", float64(failed.Load()), 0, nil)
-	r.info(of+"a commit, mean", "ms", float64(wait)/float64(max(done, 1))/1e6, nil)
-	r.most(of+"CPU, three brokers together", "cores", used, 0.3, nil)
-	r.info(of+"CPU of the brokers for a commit", "us", used*took/float64(max(done, 1))*1e6, nil)
-	r.most(of+"__consumer_offsets on disk, one broker, most", "MiB", percentile(disk, 1), 50, disk)
+	used, done, wait := (cpuSeconds(c.Nodes)-before)/took, commits.Load()-done, waited.Load()-wait
+	of := fmt.Sprintf("Commits of %d partitions: ", partitions)
+	r.atLeast(of+"rate", "commits/s", float64(done)/took, 950, nil)
+	r.atMost(of+"failures", "", float64(failed.Load()), 0, nil)
+	r.info(of+"latency, mean", "ms", float64(wait)/float64(max(done, 1))/1e6, nil)
+	r.atMost(of+"CPU", "cores", used, 0.3, nil)
+	r.info(of+"CPU time per commit", "µs", used*took/float64(max(done, 1))*1e6, nil)
+	r.atMost(of+"disk space of `__consumer_offsets` on one broker, maximum", "MiB", percentile(disk, 1), 50, disk)
 	return nil
 }
 
-// offsetsSize is what a broker's replicas of __consumer_offsets take on its disk.
+// offsetsSize returns the disk space of a broker's replicas of __consumer_offsets.
 func offsetsSize(n *harness.Node) (sum int64) {
 	dirs, _ := filepath.Glob(filepath.Join(n.Dir, "topics", "__consumer_offsets-*"))
 	for _, d := range dirs {

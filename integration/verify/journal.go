@@ -10,24 +10,25 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/balsa-broker/balsa/integration/verify/report"
 	"github.com/balsa-broker/balsa/internal/openloop"
 )
 
-// journal sends small batches to a thousand partitions at a steady rate, with the shared journal and with every
-// partition syncing its own file, and takes the time from when a record was due to its acknowledgement.
+// journal measures the latency of small batches to 1,000 partitions at a steady rate, first with the shared journal and
+// then with every partition syncing its own file.
 func journal(r *Run) error {
 	for _, mode := range []struct {
 		name, bytes string
-		promised    bool
-	}{{"journal", "33554432", true}, {"per-file sync", "0", false}} {
-		if err := steady(r, mode.name, mode.bytes, mode.promised); err != nil {
+		hasTargets  bool
+	}{{"With the journal", "33554432", true}, {"Without the journal", "0", false}} {
+		if err := steady(r, mode.name, mode.bytes, mode.hasTargets); err != nil {
 			return fmt.Errorf("%s: %w", mode.name, err)
 		}
 	}
 	return nil
 }
 
-func steady(r *Run, name, bytes string, promised bool) error {
+func steady(r *Run, name, bytes string, hasTargets bool) error {
 	c, err := r.cluster(3, "journal-"+bytes, "balsa.journal.bytes="+bytes)
 	if err != nil {
 		return err
@@ -37,7 +38,7 @@ func steady(r *Run, name, bytes string, promised bool) error {
 	if err := c.CreateTopic(r.timeout(60*time.Second), "small", partitions, 3, nil); err != nil {
 		return err
 	}
-	// Each record is a batch of its own: a partition gets its next one long after.
+	// Each record is a batch of its own: the next record for the same partition comes much later.
 	cl, err := c.Client(kgo.DefaultProduceTopic("small"), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(50_000))
 	if err != nil {
@@ -46,41 +47,37 @@ func steady(r *Run, name, bytes string, promised bool) error {
 	defer cl.Close()
 	for _, rate := range []int{500, 2000, 5000} {
 		seconds := r.rounds(20, 6)
-		if _, _, err := pace(r.timeout(time.Minute), cl, rate, 3, partitions); err != nil { // warm
+		if _, _, err := produceAtRate(r.timeout(time.Minute), cl, rate, 3, partitions); err != nil { // warm-up
 			return err
 		}
-		before := cpu(c)
-		times, took, err := pace(r.timeout(2*time.Minute), cl, rate, seconds, partitions)
+		before := cpuSeconds(c.Nodes)
+		times, took, err := produceAtRate(r.timeout(2*time.Minute), cl, rate, seconds, partitions)
 		if err != nil {
 			return err
 		}
-		used := cpu(c) - before
-		of := fmt.Sprintf("%s, %d batches/s over 1,000 partitions: ", name, rate)
+		used := cpuSeconds(c.Nodes) - before
+		of := name + ", " + report.Quantity(float64(rate), "batches/s") + ": "
 		p99 := percentile(times, 0.99)
-		thin := times[:0:0]
-		for i := 0; i < len(times); i += max(1, len(times)/1000) {
-			thin = append(thin, times[i])
-		}
-		if promised && rate == 2000 {
-			r.most(of+"ack, p99", "ms", p99, 25, thin)
+		if hasTargets && rate == 2000 {
+			r.atMost(of+"latency, 99th percentile", "ms", p99, 25, nil)
 		} else {
-			r.info(of+"ack, p99", "ms", p99, thin)
+			r.info(of+"latency, 99th percentile", "ms", p99, nil)
 		}
-		r.info(of+"ack, median", "ms", percentile(times, 0.5), nil)
-		r.info(of+"CPU, three brokers together", "cores", used/took.Seconds(), nil)
-		held := float64(len(times)) / took.Seconds()
-		if promised && rate == 5000 {
-			r.least(of+"held", "batches/s", held, 0.97*float64(rate), nil)
+		r.info(of+"latency, median", "ms", median(times), nil)
+		r.info(of+"CPU", "cores", used/took.Seconds(), nil)
+		achieved := float64(len(times)) / took.Seconds()
+		if hasTargets && rate == 5000 {
+			r.atLeast(of+"achieved rate", "batches/s", achieved, 0.97*float64(rate), nil)
 		} else {
-			r.info(of+"held", "batches/s", held, nil)
+			r.info(of+"achieved rate", "batches/s", achieved, nil)
 		}
 	}
 	return nil
 }
 
-// pace sends rate records of 1 KiB a second, each due at its time, and returns how long after that each was acknowledged,
-// in ms, and the time from the first one due to the last acknowledgement.
-func pace(ctx context.Context, cl *kgo.Client, rate, seconds, partitions int) (times []float64, took time.Duration, err error) {
+// produceAtRate sends rate records of 1,000 bytes per second. It returns the milliseconds from the time each record was
+// due until its acknowledgement, and the duration of the whole load.
+func produceAtRate(ctx context.Context, cl *kgo.Client, rate, seconds, partitions int) (times []float64, took time.Duration, err error) {
 	var mu sync.Mutex
 	value := make([]byte, 1000)
 	start := time.Now()

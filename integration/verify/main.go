@@ -1,238 +1,216 @@
 //go:build verify
 
-// Command verify measures, against real processes, every figure that Balsa promises, writes the distributions as JSON
-// and fails when one is missed. Nothing here runs in `make test`.
+// Command verify compares Balsa with Apache Kafka and RabbitMQ, and measures Balsa against its performance targets. It
+// runs real processes, and fails if a section fails or a target is missed. docs/benchmarks.md describes the method.
 package main
 
 import (
 	"context"
-	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/signal"
-	"path/filepath"
-	"runtime"
-	"sort"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/integration/peers"
+	"github.com/balsa-broker/balsa/integration/verify/report"
 )
 
-// Figure is one measured figure with its bound and its distribution.
-type Figure struct {
-	Name    string    `json:"name"`
-	Unit    string    `json:"unit"`
-	Value   float64   `json:"value"`
-	Bound   string    `json:"bound,omitempty"` // "" when nothing is promised
-	Met     bool      `json:"met"`
-	Samples []float64 `json:"samples,omitempty"`
-	Note    string    `json:"note,omitempty"`
+type section struct {
+	report.Section
+	seconds int // the usual duration on two cores, by which -within decides whether the section still fits
+	measure func(r *Run) error
 }
 
-// Run is what one section needs: a folder, and where its figures go.
-type Run struct {
-	ctx     context.Context
-	dir     string
-	short   bool
-	records int // of the pipeline and of compaction; 0: the section's own choice
-	moved   int // MiB that the section move moves; 0: its own choice
-	figures []Figure
+func column(table, name, title string, seconds int, measure func(*Run) error) section {
+	return section{report.Section{Name: name, Title: title, Table: table}, seconds, measure}
 }
 
-var sections = []struct {
-	name string
-	what string
-	f    func(r *Run) error
-}{
-	{"ready", "a single broker from start to ready", ready},
-	{"stop", "a whole cluster stopped gracefully, one broker after the other", stopAll},
-	{"rolling", "write gap of each restart when brokers are restarted in turn", rolling},
-	{"failover", "write gap after kill -9 of a leader's broker", failover},
-	{"frozen", "write gap after a leader's broker freezes", frozen},
-	{"cut", "write gap after a leader's broker is cut off from the others and the clients", cut},
-	{"slow", "a slow leader keeps its term", slowLeader},
-	{"slowdisk", "a leader whose disk is slow keeps its term", slowDisk},
-	{"many", "1,000 partitions: creation, idle load, disk", manyPartitions},
-	{"thousands", "3,000 partitions: created, idle, lightly loaded, a broker killed and restarted, deleted", thousands},
-	{"topics", "1,000 topics: created and deleted, 100 in each request", manyTopics},
-	{"idle", "2,000 replicas on each broker that nobody uses", idleReplicas},
-	{"tail", "the slowest acknowledgements at a light load, beside the raw disk", tail},
-	{"journal", "small batches to a thousand partitions at a steady rate, with the journal and without", journal},
-	{"throughput", "records per second on three local brokers", throughput},
-	{"bytes", "bytes written to disk per byte produced", diskBytes},
-	{"tls", "clients that encrypt beside clients that do not, at the same brokers", encrypted},
-	{"queues", "messages per second through queues, beside RabbitMQ, and idle queues", queues},
-	{"delays", "a million delayed messages in one queue, while brokers are killed", delays},
-	{"memory", "resident memory after 1 GiB and after more", memory},
-	{"restart", "what a restart reads", restart},
-	{"groups", "big groups rebalance", groups},
-	{"commits", "a thousand groups commit once a second", commits},
-	{"coordinator", "members go on after kill -9 of their group's coordinator", coordinator},
-	{"pipeline", "exactly once through three stages while brokers are killed", pipeline},
-	{"compaction", "a topic whose keys are overwritten stays small, and readable to its end", compaction},
-	{"move", "partitions move to another broker under a throttle while producers write", move},
-	{"fsync", "every acknowledged batch was synced on two brokers first", syncTrace},
+func check(name, title string, seconds int, measure func(*Run) error) section {
+	return column("", name, title, seconds, measure)
+}
+
+// sections run in this order, so that a run with a time limit measures the most useful figures first.
+var sections = []section{
+	column(report.KafkaTable, "balsa-topics", "Balsa", 65, balsaTopics),
+	column(report.KafkaTable, "kafka", "Kafka", 100, apacheKafka()),
+	column(report.KafkaTable, "kafka-flush", "Kafka with flush", 110, apacheKafka("log.flush.interval.messages=1")),
+	column(report.RabbitMQTable, "balsa-queues", "Balsa", 35, balsaQueues),
+	column(report.RabbitMQTable, "rabbitmq", "RabbitMQ", 85, rabbitMQ),
+	column(report.SizingTable, "sizing", "Balsa", 175, sizing),
+	check("ready", "Startup of a single broker", 2, ready),
+	check("stop", "Graceful shutdown of all brokers in turn", 4, stopAll),
+	check("bytes", "Write amplification", 8, diskBytes),
+	check("frozen", "Failover when the leader is frozen with SIGSTOP", 35, frozen),
+	check("rolling", "Rolling restart under load", 50, rolling),
+	check("many", "A topic with 1,000 partitions", 50, manyPartitions),
+	check("failover", "Failover after kill -9 of the leader, 50 times", 105, failover),
+	check("cut", "Failover when the leader is cut off from the network", 45, cut),
+	check("thousands", "A topic with 3,000 partitions", 115, thousands),
+	check("slow", "A leader that gets a tenth of the CPU time", 65, slowLeader),
+	check("slowdisk", "A leader whose every fsync takes 2 s longer", 120, slowDisk),
+	check("throughput", "Throughput with large records and with one partition", 80, throughput),
+	check("queues", "Throughput of a queue with `balsa bench`", 70, queues),
+	check("tls", "The cost of TLS for clients", 135, tlsCost),
+	check("journal", "Small batches to 1,000 partitions, with and without the journal", 155, journal),
+	check("delays", "A million delayed messages while brokers are killed", 265, delays),
+	check("memory", "Memory of a single broker as its log grows", 125, memory),
+	check("restart", "Restart of a single broker with 1,000 partitions and 10 GiB", 110, restart),
+	check("groups", "Rebalances of a group with 200 members and 400 partitions", 800, groups),
+	check("commits", "1,000 groups that each commit once a second", 640, commits),
+	check("coordinator", "Failover after kill -9 of a group's coordinator", 140, coordinator),
+	check("pipeline", "Exactly-once processing in three stages while brokers are killed", 155, pipeline),
+	check("compaction", "Compaction of 1,000 overwritten keys while brokers are killed", 260, compaction),
+	check("move", "Throttled reassignment under load", 160, move),
+	check("fsync", "Proof by strace that batches are synced before they are acknowledged", 75, syncTrace),
+}
+
+type options struct {
+	out, only, dir string
+	within         time.Duration
+	short          bool
+	records        int // for the sections pipeline and compaction; 0 selects their defaults
+	movedMiB       int // for the section move; 0 selects its default
 }
 
 func main() {
-	out := flag.String("out", "docs/benchmarks", "folder for the JSON files")
-	only := flag.String("only", "", "comma-separated sections; empty: all")
-	short := flag.Bool("short", false, "fewer rounds and less data")
-	records := flag.Int("records", 0, "records of the pipeline (0: 500,000, or 50,000 with -short) and of compaction (0: 100,000,000, or 2,000,000)")
-	moved := flag.Int("move-mib", 0, "MiB that the section move moves (0: 5120, or 512 with -short)")
-	dir := flag.String("dir", "", "folder for data (default: a temporary one)")
+	var o options
+	flag.StringVar(&o.out, "out", "", "the docs directory whose tables are replaced (default: only print the figures)")
+	flag.StringVar(&o.only, "only", "", "comma-separated sections to run (default: all)")
+	flag.StringVar(&o.dir, "dir", "", "directory for the brokers' data (default: a temporary one)")
+	flag.DurationVar(&o.within, "within", 24*time.Hour, "time limit; sections that would exceed it are skipped")
+	flag.BoolVar(&o.short, "short", false, "a trial run with fewer rounds and less data")
+	flag.IntVar(&o.records, "records", 0, "number of records for the sections pipeline and compaction")
+	flag.IntVar(&o.movedMiB, "move-mib", 0, "MiB to reassign in the section move")
+	list := flag.Bool("list", false, "list the sections")
 	flag.Parse()
+	if *list {
+		for _, s := range sections {
+			fmt.Printf("%-13s %4d s  %s\n", s.Name, s.seconds, s.description())
+		}
+		return
+	}
+	if err := verify(o); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func (s section) description() string {
+	if s.Table == "" {
+		return s.Title
+	}
+	return s.Table + ": " + s.Title
+}
+
+// selected returns the sections that -only names.
+func (o options) selected() ([]section, error) {
+	if o.only == "" {
+		return sections, nil
+	}
+	var selected []section
+	for name := range strings.SplitSeq(o.only, ",") {
+		i := slices.IndexFunc(sections, func(s section) bool { return s.Name == name })
+		if i < 0 {
+			return nil, fmt.Errorf("there is no section %q; -list shows them", name)
+		}
+		selected = append(selected, sections[i])
+	}
+	return selected, nil
+}
+
+var started = time.Now()
+
+// progress prints a line with the time since the start.
+func progress(format string, args ...any) {
+	seconds := int(time.Since(started).Seconds())
+	fmt.Printf("%2d:%02d  %s\n", seconds/60, seconds%60, fmt.Sprintf(format, args...))
+}
+
+// verify runs the selected sections. It writes the pages after each one, so that a failure loses no earlier figure.
+func verify(o options) error {
+	selected, err := o.selected()
+	if err != nil {
+		return err
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	deadline := started.Add(o.within)
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
 	if _, err := harness.Build(); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
+		return err
 	}
 	defer harness.RemoveBuild()
-	failed := false
-	for _, s := range sections {
-		if *only != "" && !strings.Contains(","+*only+",", ","+s.name+",") {
-			continue
-		}
-		fmt.Printf("== %s: %s\n", s.name, s.what)
-		tmp, err := os.MkdirTemp(*dir, "balsa-verify-")
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		r := &Run{ctx: ctx, dir: tmp, short: *short, records: *records, moved: *moved}
-		start := time.Now()
-		err = s.f(r)
-		_ = os.RemoveAll(tmp)
-		for _, f := range r.figures {
-			mark := "ok  "
-			if f.Bound == "" {
-				mark = "    "
-			} else if !f.Met {
-				mark, failed = "MISS", true
-			}
-			fmt.Printf("%s %-58s %12.3f %-12s %-14s %s\n", mark, f.Name, f.Value, f.Unit, f.Bound, f.Note)
-		}
-		if err != nil {
-			failed = true
-			fmt.Printf("FAIL %s: %v\n", s.name, err)
-		}
-		doc := map[string]any{
-			"section": s.name, "what": s.what, "figures": r.figures, "cpus": runtime.NumCPU(), "short": *short,
-			"date": start.UTC().Format(time.DateOnly), "took_seconds": time.Since(start).Seconds(),
-		}
-		if err != nil {
-			doc["error"] = err.Error()
-		}
-		b, _ := json.MarshalIndent(doc, "", " ")
-		if err := os.MkdirAll(*out, 0o755); err == nil {
-			err = os.WriteFile(filepath.Join(*out, s.name+".json"), append(b, '\n'), 0o644)
-			if err != nil {
-				fmt.Fprintln(os.Stderr, err)
-			}
-		}
-		if ctx.Err() != nil {
-			break
-		}
-	}
-	if err := writeTable(*out); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-	}
-	if failed {
-		os.Exit(1)
-	}
-}
-
-// writeTable puts the figures of all sections, of this and of earlier runs, into one page.
-func writeTable(dir string) error {
-	var b strings.Builder
-	b.WriteString("# Measured figures\n\nWritten by `make verify`; the distributions are in the JSON files beside this page.\n")
-	for _, s := range sections {
-		raw, err := os.ReadFile(filepath.Join(dir, s.name+".json"))
-		if err != nil {
-			continue
-		}
-		var doc struct {
-			Date    string
-			CPUs    int
-			Short   bool
-			Error   string
-			Figures []Figure
-		}
-		if err := json.Unmarshal(raw, &doc); err != nil {
-			return err
-		}
-		kind := ""
-		if doc.Short {
-			kind = ", short run"
-		}
-		fmt.Fprintf(&b, "\n## %s: %s\n\n%s, %d CPUs%s\n\n| figure | value | unit | spread | promised | met |\n|---|---|---|---|---|---|\n",
-			s.name, s.what, doc.Date, doc.CPUs, kind)
-		for _, f := range doc.Figures {
-			spread, met := "", ""
-			if len(f.Samples) > 1 {
-				spread = fmt.Sprintf("%.4g to %.4g of %d", percentile(f.Samples, 0), percentile(f.Samples, 1), len(f.Samples))
-			}
-			if f.Bound != "" {
-				met = map[bool]string{true: "yes", false: "**no**"}[f.Met]
-			}
-			fmt.Fprintf(&b, "| %s | %.5g | %s | %s | %s | %s |\n", f.Name, f.Value, f.Unit, spread, f.Bound, met)
-		}
-		if doc.Error != "" {
-			fmt.Fprintf(&b, "\nFailed: %s\n", doc.Error)
-		}
-	}
-	return os.WriteFile(filepath.Join(dir, "figures.md"), []byte(b.String()), 0o644)
-}
-
-// most notes a figure that must be at most bound.
-func (r *Run) most(name, unit string, value, bound float64, samples []float64) {
-	r.figures = append(r.figures, Figure{Name: name, Unit: unit, Value: value, Bound: fmt.Sprintf("<= %g", bound), Met: value <= bound, Samples: samples})
-}
-
-// least notes a figure that must be at least bound.
-func (r *Run) least(name, unit string, value, bound float64, samples []float64) {
-	r.figures = append(r.figures, Figure{Name: name, Unit: unit, Value: value, Bound: fmt.Sprintf(">= %g", bound), Met: value >= bound, Samples: samples})
-}
-
-// info notes a figure without a bound.
-func (r *Run) info(name, unit string, value float64, samples []float64) {
-	r.figures = append(r.figures, Figure{Name: name, Unit: unit, Value: value, Met: true, Samples: samples})
-}
-
-func percentile(samples []float64, p float64) float64 {
-	if len(samples) == 0 {
-		return -1
-	}
-	s := append([]float64(nil), samples...)
-	sort.Float64s(s)
-	return s[int(p*float64(len(s)-1)+0.5)]
-}
-
-func (r *Run) timeout(d time.Duration) context.Context {
-	ctx, cancel := context.WithTimeout(r.ctx, d)
-	context.AfterFunc(ctx, cancel)
-	return ctx
-}
-
-func (r *Run) cluster(nodes int, name string, set ...string) (*harness.Cluster, error) {
-	c, err := harness.New(harness.Options{Nodes: nodes, Dir: filepath.Join(r.dir, name), Set: set})
+	results, err := openResults(o)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if err := c.Start(r.timeout(30 * time.Second)); err != nil {
-		c.Close()
-		return nil, err
+	var layout []report.Section
+	for _, s := range sections {
+		layout = append(layout, s.Section)
 	}
-	return c, nil
+	var problems []error
+	var skipped []string
+	for _, s := range selected {
+		if ctx.Err() != nil || time.Until(deadline) < time.Duration(s.seconds)*time.Second {
+			skipped = append(skipped, s.Name)
+			continue
+		}
+		result, err := s.run(ctx, o)
+		problems = append(problems, err)
+		if result.Problem == report.Interrupted && s.Table == "" {
+			continue // The figures of a check summarize all of its rounds.
+		}
+		results.Sections[s.Name] = result
+		if o.out != "" {
+			if err := results.Write(o.out, layout); err != nil {
+				return err
+			}
+		}
+	}
+	if len(skipped) > 0 {
+		progress("not run for lack of time: %s", strings.Join(skipped, ","))
+	}
+	return errors.Join(problems...)
 }
 
-func (r *Run) rounds(full, short int) int {
-	if r.short {
-		return short
+// run measures the section in a temporary directory. The error lists its failure and the targets that it missed.
+func (s section) run(ctx context.Context, o options) (*report.Result, error) {
+	progress("== %s (%s)", s.Name, s.description())
+	dir, err := os.MkdirTemp(o.dir, "balsa-verify-")
+	if err != nil {
+		return &report.Result{Problem: report.Failed}, err
 	}
-	return full
+	defer func() { _ = os.RemoveAll(dir) }()
+	r := &Run{ctx: ctx, dir: dir, options: o}
+	if s.Table != "" { // A product that hangs must not use up the time of the others.
+		r.ctx = r.timeout(max(2*time.Duration(s.seconds)*time.Second, min(o.within/4, 20*time.Minute)))
+	}
+	var problems []error
+	switch err := s.measure(r); {
+	case err == nil:
+	case errors.Is(err, peers.ErrUnavailable):
+		r.result.Problem = report.NotInstalled
+		progress("SKIP %s: %v", s.Name, err)
+	case ctx.Err() != nil:
+		r.result.Problem = report.Interrupted
+		return &r.result, fmt.Errorf("%s was interrupted: %w", s.Name, context.Cause(ctx))
+	default:
+		r.result.Problem = report.Failed
+		progress("FAIL %s: %v", s.Name, err)
+		problems = append(problems, fmt.Errorf("%s failed: %w", s.Name, err))
+	}
+	for _, f := range r.result.Figures {
+		if f.Missed() {
+			problems = append(problems, fmt.Errorf("%s missed a target: %s: %s, should be %s",
+				s.Name, f.Name, report.Quantity(f.Value, f.Unit), f.Target()))
+		}
+	}
+	return &r.result, errors.Join(problems...)
 }

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"math"
 	"os/exec"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -26,13 +25,13 @@ const (
 	movedTopic      = "moved"
 	movedPartitions = 6
 	movedRecord     = 16 << 10 // bytes
-	// liveEvery is the pace of each producer that goes on while the topic moves, movedLive how many there are.
+	// While the topic moves, movedLive producers each write one record every liveEvery.
 	liveEvery = 10 * time.Millisecond
 	movedLive = 4
 	movedIdle = 10 * time.Second
 )
 
-// balsa runs the command line against the cluster; its standard output goes to read, line by line.
+// balsa runs a balsa command against the cluster, and passes each line of its standard output to read.
 func balsa(ctx context.Context, c *harness.Cluster, read func(line []byte) error, args ...string) error {
 	bin, err := harness.Build()
 	if err != nil {
@@ -64,7 +63,7 @@ func balsa(ctx context.Context, c *harness.Cluster, read func(line []byte) error
 	return err
 }
 
-// live produces one record after another at a pace, and keeps how long each took from the time it was due.
+// live is a steady load. It records the latency of each record from the time the record was due.
 type live struct {
 	cl   *kgo.Client
 	stop context.CancelFunc
@@ -101,7 +100,7 @@ func startLive(r *Run, c *harness.Cluster) (*live, error) {
 	return l, nil
 }
 
-// taken are the times since the last call.
+// taken returns the latencies recorded since the last call.
 func (l *live) taken() ([]float64, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -116,7 +115,7 @@ func (l *live) close() {
 	l.cl.Close()
 }
 
-// reported is one look at what is under way, as `partition reassignments --watch -o json` prints it.
+// reported is one progress report of `balsa partition reassignments --watch -o json`.
 type reported struct {
 	at    time.Time
 	parts []struct {
@@ -134,8 +133,8 @@ type reported struct {
 // move moves a topic's replicas to a fourth broker under a throttle, while producers write to it.
 func move(r *Run) error {
 	size := int64(r.rounds(5<<10, 512)) << 20
-	if r.moved > 0 {
-		size = int64(r.moved) << 20
+	if r.movedMiB > 0 {
+		size = int64(r.movedMiB) << 20
 	}
 	seconds := int64(r.rounds(100, 40))
 	throttle := size / seconds // bytes per second
@@ -165,7 +164,7 @@ func move(r *Run) error {
 	}
 	defer l.close()
 	time.Sleep(movedIdle / 2)
-	if _, err := l.taken(); err != nil { // connections are made, batches warm
+	if _, err := l.taken(); err != nil { // discard the warm-up
 		return err
 	}
 	time.Sleep(movedIdle)
@@ -177,11 +176,11 @@ func move(r *Run) error {
 	if err := balsa(ctx, c, nil, "partition", "reassign", movedTopic, "--to", "2,3,4", "--throttle", fmt.Sprint(throttle)); err != nil {
 		return err
 	}
-	var looks []reported
+	var reports []reported
 	err = balsa(ctx, c, func(line []byte) error {
-		look := reported{at: time.Now()}
-		looks = append(looks, look)
-		return json.Unmarshal(line, &looks[len(looks)-1].parts)
+		status := reported{at: time.Now()}
+		reports = append(reports, status)
+		return json.Unmarshal(line, &reports[len(reports)-1].parts)
 	}, "partition", "reassignments", "--watch", "-o", "json")
 	if err != nil {
 		return err
@@ -193,20 +192,20 @@ func move(r *Run) error {
 	if err := balsa(ctx, c, nil, "partition", "reassign", "--remove-throttle"); err != nil {
 		return err
 	}
-	r.info("moved", "MiB", float64(size>>20), nil)
-	r.info("throttle", "MB/s", float64(throttle)/1e6, nil)
-	if err := r.judgeMove(looks, float64(throttle)); err != nil {
+	r.info("Data moved", "MiB", float64(size>>20), nil)
+	r.info("Throttle", "MB/s", float64(throttle)/1e6, nil)
+	if err := r.judgeMove(reports, float64(throttle)); err != nil {
 		return err
 	}
 	p99 := percentile(idle, 0.99)
-	r.info("producers' p99 before", "ms", p99, thin(idle))
-	r.info("producers' p50 before", "ms", percentile(idle, 0.5), nil)
-	r.info("producers' p50 while it moved", "ms", percentile(busy, 0.5), nil)
-	r.most("producers' p99 while it moved", "ms", percentile(busy, 0.99), 2*p99, thin(busy))
+	r.info("Produce latency before the move, 99th percentile", "ms", p99, nil)
+	r.info("Produce latency before the move, median", "ms", median(idle), nil)
+	r.info("Produce latency during the move, median", "ms", median(busy), nil)
+	r.atMost("Produce latency during the move, 99th percentile", "ms", percentile(busy, 0.99), 2*p99, nil)
 	return nil
 }
 
-// fillMoved writes so many bytes to the topic, evenly.
+// fillMoved writes size bytes, spread evenly over the partitions.
 func fillMoved(ctx context.Context, c *harness.Cluster, size int64) error {
 	cl, err := c.Client(kgo.DefaultProduceTopic(movedTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedBytes(64<<20))
@@ -233,21 +232,21 @@ func fillMoved(ctx context.Context, c *harness.Cluster, size int64) error {
 	return errors.Join(cl.Flush(ctx), failed)
 }
 
-// judgeMove compares what was reported with what became of it.
-func (r *Run) judgeMove(looks []reported, throttle float64) error {
+// judgeMove compares the reported progress and time estimates with the actual course of the move.
+func (r *Run) judgeMove(reports []reported, throttle float64) error {
 	type point struct {
 		at           time.Time
 		copied, left float64
 	}
-	var sum []point // over all partitions; one that is done has copied what it had last
+	var sum []point // totals; a finished partition counts with its last reported size
 	last := map[int32]float64{}
-	ends := map[int32]time.Time{} // of the copying of each partition: the first look at which nothing was left
+	ends := map[int32]time.Time{} // the first report that no longer lists each partition
 	var end time.Time
-	var off []float64 // of the reported share from what the new broker's disk holds, in parts of all
-	for _, look := range looks {
-		p := point{at: look.at}
+	var off []float64 // error of the reported bytes against the new broker's disk, as a fraction of the total
+	for _, status := range reports {
+		p := point{at: status.at}
 		seen := map[int32]bool{}
-		for _, x := range look.parts {
+		for _, x := range status.parts {
 			if len(x.Adding) == 0 {
 				continue
 			}
@@ -261,23 +260,22 @@ func (r *Run) judgeMove(looks []reported, throttle float64) error {
 		for part, n := range last {
 			p.copied += n
 			if _, ok := ends[part]; !ok && !seen[part] {
-				ends[part] = look.at
+				ends[part] = status.at
 			}
 		}
 		sum = append(sum, p)
 		if len(seen) > 0 {
-			end = look.at
+			end = status.at
 		}
 	}
 	if len(sum) < 10 || len(ends) < movedPartitions {
-		return fmt.Errorf("%d looks at the move, and the end of %d partitions, are too few to judge", len(sum), len(ends))
+		return fmt.Errorf("%d reports of the move, and the end of %d partitions, are too few to judge", len(sum), len(ends))
 	}
 	all := 0.0
 	for _, n := range last {
 		all += n
 	}
 	var from, to point
-	var windows []float64
 	for _, p := range sum {
 		share := p.copied / all
 		switch {
@@ -287,23 +285,18 @@ func (r *Run) judgeMove(looks []reported, throttle float64) error {
 			to = p
 		}
 	}
-	for i := 5; i < len(sum); i++ { // over five looks
-		if sum[i].copied/all <= 0.9 && sum[i-5].copied/all >= 0.1 {
-			windows = append(windows, (sum[i].copied-sum[i-5].copied)/sum[i].at.Sub(sum[i-5].at).Seconds()/1e6)
-		}
-	}
 	rate := (to.copied - from.copied) / to.at.Sub(from.at).Seconds()
-	r.most("rate over the throttle, from a tenth to nine tenths", "of it", rate/throttle, 1.1, windows)
-	r.least("rate over the throttle, the same", "of it", rate/throttle, 0.9, nil)
-	// Reported times left, after a tenth and until a tenth is left (of a last second nothing can be told from looks a second apart).
+	r.atMost("Copy rate relative to the throttle (upper limit)", "%", 100*rate/throttle, 110, nil)
+	r.atLeast("Copy rate relative to the throttle (lower limit)", "%", 100*rate/throttle, 90, nil)
+	// Like the rate, estimates count only between 10 % and 90 %: reports a second apart are too coarse near the end.
 	var wrong []float64
-	for _, look := range looks {
-		for _, x := range look.parts {
+	for _, status := range reports {
+		for _, x := range status.parts {
 			done := float64(x.Copied) / float64(max(x.Copied+x.Left, 1))
 			if len(x.Adding) == 0 || done < 0.1 || done > 0.9 {
 				continue
 			}
-			real := ends[x.Partition].Sub(look.at).Seconds()
+			real := ends[x.Partition].Sub(status.at).Seconds()
 			if x.ETA == nil {
 				wrong = append(wrong, 1)
 				continue
@@ -311,22 +304,8 @@ func (r *Run) judgeMove(looks []reported, throttle float64) error {
 			wrong = append(wrong, math.Abs(*x.ETA-real)/real)
 		}
 	}
-	r.info("copied after", "s", end.Sub(looks[0].at).Seconds(), nil)
-	r.most("reported time left is wrong by, 95th percentile", "of it", percentile(wrong, 0.95), 0.2, wrong)
-	r.most("reported progress is off by, at most", "of all", percentile(off, 1), 0.2, thin(off))
+	r.info("Duration of the copy", "s", end.Sub(reports[0].at).Seconds(), nil)
+	r.atMost("Error of the estimated time left, 95th percentile", "%", 100*percentile(wrong, 0.95), 20, nil)
+	r.atMost("Error of the reported progress, maximum", "%", 100*percentile(off, 1), 20, nil)
 	return nil
-}
-
-// thin keeps a distribution's shape in at most a thousand samples.
-func thin(samples []float64) []float64 {
-	const most = 1000
-	if len(samples) <= most {
-		return samples
-	}
-	s := slices.Sorted(slices.Values(samples))
-	out := make([]float64, most)
-	for i := range out {
-		out[i] = s[i*(len(s)-1)/(most-1)]
-	}
-	return out
 }

@@ -3,13 +3,12 @@
 package main
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// pipeline takes records through three stages of consume, transform, produce while brokers are killed.
+// pipeline passes records through three transactional consume-transform-produce stages while brokers are killed.
 func pipeline(r *Run) error {
 	c, err := r.cluster(3, "cluster", harness.PipelineSettings...)
 	if err != nil {
@@ -22,19 +21,17 @@ func pipeline(r *Run) error {
 	}
 	got, err := c.RunPipeline(r.timeout(40*time.Minute), harness.PipelineOptions{
 		Records: records, Rate: 4000, KillEvery: 4 * time.Second,
-		Logf: func(f string, args ...any) {
-			fmt.Printf("   %s %s\n", time.Now().UTC().Format("15:04:05"), fmt.Sprintf(f, args...))
-		},
+		Logf: progress,
 	})
-	r.info("records through three stages", "records", float64(records), nil)
-	r.info("took", "s", got.Took.Seconds(), nil)
-	r.info("brokers killed meanwhile", "kills", float64(got.Kills), nil)
-	r.info("transactions committed", "txns", float64(got.Committed), nil)
-	r.info("transactions aborted", "txns", float64(got.Aborted), nil)
-	r.info("applications started anew", "times", float64(got.Restarted), nil)
-	r.info("looks at committed offsets", "looks", float64(got.Looks), nil)
+	r.info("Records processed", "", float64(records), nil)
+	r.info("Duration", "s", got.Took.Seconds(), nil)
+	r.info("Brokers killed", "", float64(got.Kills), nil)
+	r.info("Transactions committed", "", float64(got.Committed), nil)
+	r.info("Transactions aborted", "", float64(got.Aborted), nil)
+	r.info("Application restarts", "", float64(got.Restarted), nil)
+	r.info("Checks of the committed offsets", "", float64(got.Looks), nil)
 	if err == nil {
-		r.most("records missing or more than once, at any stage", "records", 0, 0, nil)
+		r.atMost("Records missing or duplicated at any stage", "", 0, 0, nil)
 	}
 	return err
 }

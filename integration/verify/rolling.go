@@ -14,9 +14,8 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// rolling restarts three brokers in turn by SIGTERM, again and again, under producers with acks=all and a reader. The gap of a restart
-// is the longest time without an acknowledgement on any of the partitions that the broker led, from SIGTERM until it is back and in
-// sync.
+// rolling repeatedly restarts three brokers in turn with SIGTERM, under load. The write pause of a restart is the longest
+// time without an acknowledgement on any partition that the broker led, from SIGTERM until it is in sync again.
 func rolling(r *Run) error {
 	const partitions = 6
 	c, err := r.cluster(3, "cluster")
@@ -34,10 +33,10 @@ func rolling(r *Run) error {
 	if err := load.WaitAcks(r.timeout(20 * time.Second)); err != nil {
 		return err
 	}
-	var gaps, calm []float64
+	var gaps, baseline []float64
 	for range r.rounds(7, 2) {
 		for _, n := range c.Nodes {
-			if err := preferred(r.timeout(60*time.Second), c, "rolling"); err != nil {
+			if err := electPreferredLeaders(r.timeout(60*time.Second), c, "rolling"); err != nil {
 				return err
 			}
 			var led []int32
@@ -59,10 +58,10 @@ func rolling(r *Run) error {
 				}
 				return gap
 			}
-			// What the machine itself does to the producers in the time of a restart.
+			// The baseline: the pauses that occur in a second without a restart.
 			load.ResetGaps()
 			time.Sleep(time.Second)
-			calm = append(calm, longest())
+			baseline = append(baseline, longest())
 			load.ResetGaps()
 			if err := n.Stop(); err != nil {
 				return err
@@ -82,18 +81,18 @@ func rolling(r *Run) error {
 			gaps = append(gaps, longest())
 		}
 	}
-	r.most("write gap of a restart, median", "ms", percentile(gaps, 0.5), 100, gaps)
-	r.most("write gap of a restart, worst", "ms", percentile(gaps, 1), 2000, nil)
-	r.info("longest wait for an acknowledgement in a calm second, median", "ms", percentile(calm, 0.5), calm)
+	r.atMost("Write pause per restart, median", "ms", median(gaps), 100, gaps)
+	r.atMost("Write pause per restart, maximum", "ms", percentile(gaps, 1), 2000, nil)
+	r.info("Longest pause in a second without a restart, median", "ms", median(baseline), baseline)
 	if _, err := load.Finish(r.timeout(3 * time.Minute)); err != nil {
 		return err
 	}
-	r.info("acknowledged records checked, none lost or doubled, no client error", "records", float64(load.History.Count()), nil)
+	r.info("Acknowledged records checked, none lost or duplicated, no client error", "", float64(load.History.Count()), nil)
 	return nil
 }
 
-// preferred hands every partition of a topic to its preferred leader, so that each broker leads its share.
-func preferred(ctx context.Context, c *harness.Cluster, topic string) error {
+// electPreferredLeaders moves every partition of a topic to its preferred leader, so that each broker leads its share.
+func electPreferredLeaders(ctx context.Context, c *harness.Cluster, topic string) error {
 	cl, err := c.Client()
 	if err != nil {
 		return err

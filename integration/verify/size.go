@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -18,21 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// proc reads a broker's figures from /proc.
-func proc(n *harness.Node, file, key string) float64 {
-	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", n.Pid(), file))
-	for line := range strings.SplitSeq(string(b), "\n") {
-		if f := strings.Fields(line); len(f) >= 2 && f[0] == key {
-			v, _ := strconv.ParseFloat(f[1], 64)
-			return v
-		}
-	}
-	return -1
-}
-
-func rssMiB(n *harness.Node) float64 { return proc(n, "status", "VmRSS:") / 1024 }
-
-// fill produces total bytes in batches of about batch bytes, incompressible, round robin over the partitions.
+// fill produces total bytes in uncompressed batches of about batch bytes, round robin over the partitions.
 func fill(ctx context.Context, c *harness.Cluster, topic string, partitions int, total, batch int) error {
 	cl, err := c.Client(kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
 		kgo.ProducerBatchMaxBytes(int32(batch+1024)), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(64))
@@ -70,15 +54,17 @@ func manyPartitions(r *Run) error {
 	if err := c.CreateTopic(r.timeout(60*time.Second), "many", 1000, 3, nil); err != nil {
 		return err
 	}
-	r.most("1,000 partitions with RF 3 created", "s", time.Since(start).Seconds(), 5, nil)
-	r.most("idle, three brokers together", "cores", idle(c, time.Duration(r.rounds(30, 10))*time.Second), 0.2, nil)
-	var disk, rss []float64
+	r.atMost("Time to create the topic", "s", time.Since(start).Seconds(), 5, nil)
+	cores, err := r.idleCores(time.Duration(r.rounds(30, 10))*time.Second, c)
+	if err != nil {
+		return err
+	}
+	r.atMost("CPU while idle", "cores", cores[0], 0.2, nil)
+	var disk []float64
 	for _, n := range c.Nodes {
 		disk = append(disk, float64(dirSize(n.Dir))/(1<<20))
-		rss = append(rss, rssMiB(n))
 	}
-	r.most("disk of 1,000 empty partitions, one broker", "MiB", percentile(disk, 1), 200, disk)
-	r.info("resident memory with 1,000 partitions, one broker", "MiB", percentile(rss, 1), rss)
+	r.atMost("Disk space of one broker", "MiB", percentile(disk, 1), 200, disk)
 	return nil
 }
 
@@ -94,18 +80,15 @@ func diskBytes(r *Run) error {
 	total := r.rounds(1<<30, 1<<28)
 	sum := func() (w float64) {
 		for _, n := range c.Nodes {
-			w += proc(n, "io", "write_bytes:")
+			w += ioBytes(n, "write_bytes")
 		}
 		return w
 	}
 	before := sum()
-	start := time.Now()
 	if err := fill(r.timeout(5*time.Minute), c, "bytes", 4, total, 256<<10); err != nil {
 		return err
 	}
-	took := time.Since(start)
-	r.most("bytes written / (bytes produced x RF)", "ratio", (sum()-before)/float64(total)/3, 1.05, nil)
-	r.info("produced in batches of 256 KiB, RF 3", "MiB/s", float64(total)/(1<<20)/took.Seconds(), nil)
+	r.atMost("Bytes written per replica, relative to the bytes produced", "%", 100*(sum()-before)/float64(total)/3, 105, nil)
 	return nil
 }
 
@@ -119,7 +102,7 @@ func memory(r *Run) error {
 		return err
 	}
 	write := func(gib int) error { return fill(r.timeout(30*time.Minute), c, "memory", 4, gib<<30, 64<<10) }
-	// The mean while another GiB is written: one moment may be before a collection of garbage or after it.
+	// Memory is averaged while another GiB is written, because a single sample depends on the last garbage collection.
 	during := func() (float64, error) {
 		done := make(chan error, 1)
 		go func() { done <- write(1) }()
@@ -148,8 +131,8 @@ func memory(r *Run) error {
 	if err != nil {
 		return err
 	}
-	r.most(fmt.Sprintf("RSS after %d GiB", gib), "MiB", all, 512, []float64{one, all})
-	r.most(fmt.Sprintf("RSS after %d GiB / after 1 GiB", gib), "ratio", all/one, 1.1, nil)
+	r.atMost(fmt.Sprintf("Memory after %d GiB", gib), "MiB", all, 512, nil)
+	r.atMost(fmt.Sprintf("Memory after %d GiB, relative to 1 GiB", gib), "%", 100*all/one, 110, nil)
 	return nil
 }
 
@@ -176,16 +159,16 @@ func restart(r *Run) error {
 			return err
 		}
 		took := time.Since(start).Seconds()
-		read := proc(n, "io", "rchar:")
-		if kind == "clean stop" {
-			r.most("read to be ready after a clean stop, share of the log", "%", 100*read/float64(total), 1, nil)
+		read := ioBytes(n, "rchar")
+		if kind == "a clean stop" {
+			r.atMost("Share of the log that is read after a clean stop", "%", 100*read/float64(total), 1, nil)
 		} else {
-			r.most("read to be ready after kill -9, share of the log", "%", 100*read/float64(total), 10, nil) // the tails
+			r.atMost("Share of the log that is read after kill -9", "%", 100*read/float64(total), 10, nil)
 		}
-		r.info("ready after a "+kind, "s", took, nil)
+		r.info("Time until ready after "+kind, "s", took, nil)
 		return nil
 	}
-	if err := again("clean stop", n.Stop); err != nil {
+	if err := again("a clean stop", n.Stop); err != nil {
 		return err
 	}
 	if err := fill(r.timeout(5*time.Minute), c, "restart", 1000, 64<<20, 64<<10); err != nil {

@@ -14,23 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// cpu is user and system time of all brokers, in seconds.
-func cpu(c *harness.Cluster) (sum float64) {
-	for _, n := range c.Nodes {
-		sum += n.CPUSeconds()
-	}
-	return sum
-}
-
-// idle is what the brokers take of the processors together while nothing is asked of them.
-func idle(c *harness.Cluster, d time.Duration) float64 {
-	time.Sleep(10 * time.Second) // what a new topic causes is over
-	before := cpu(c)
-	time.Sleep(d)
-	return (cpu(c) - before) / d.Seconds()
-}
-
-// thousands walks through the life of a topic with 3,000 partitions.
+// thousands creates a topic with 3,000 partitions, loads it lightLoad, kills and restarts a broker, and deletes the topic.
 func thousands(r *Run) error {
 	const partitions = 3000
 	c, err := r.cluster(3, "cluster")
@@ -38,18 +22,16 @@ func thousands(r *Run) error {
 		return err
 	}
 	defer c.Close()
-	empty := rssMiB(c.Nodes[0])
 	start := time.Now()
 	if err := c.CreateTopic(r.timeout(2*time.Minute), "thousands", partitions, 3, nil); err != nil {
 		return err
 	}
-	r.most("3,000 partitions with RF 3 created", "s", time.Since(start).Seconds(), 15, nil)
-	r.most("idle, three brokers together", "cores", idle(c, time.Duration(r.rounds(30, 10))*time.Second), 0.35, nil)
-	var each []float64
-	for _, n := range c.Nodes {
-		each = append(each, (rssMiB(n)-empty)*1024/partitions)
+	r.atMost("Time to create the topic", "s", time.Since(start).Seconds(), 15, nil)
+	cores, err := r.idleCores(time.Duration(r.rounds(30, 10))*time.Second, c)
+	if err != nil {
+		return err
 	}
-	r.info("resident memory for each partition, one broker", "KiB", percentile(each, 1), each)
+	r.atMost("CPU while idle", "cores", cores[0], 0.35, nil)
 
 	cl, err := c.Client(kgo.DefaultProduceTopic("thousands"), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(100_000))
@@ -57,13 +39,13 @@ func thousands(r *Run) error {
 		return err
 	}
 	defer cl.Close()
-	if err := lightly(r, c, cl, "", partitions, nil); err != nil {
+	if err := lightLoad(r, c, cl, "", partitions, nil); err != nil {
 		return err
 	}
 	victim := c.Nodes[1]
-	if err := lightly(r, c, cl, ", a broker killed", partitions, func() error {
-		waits, err := successors(r.timeout(time.Minute), cl, victim, "thousands")
-		r.most(fmt.Sprintf("leaders found for the %d partitions of a killed broker, 99th percentile", len(waits)), "s", percentile(waits, 0.99), 3, waits)
+	if err := lightLoad(r, c, cl, " while a broker is killed", partitions, func() error {
+		waits, err := failoverTimes(r.timeout(time.Minute), cl, victim, "thousands")
+		r.atMost("Time until a partition of the killed broker has a new leader, 99th percentile", "s", percentile(waits, 0.99), 3, waits)
 		return err
 	}); err != nil {
 		return err
@@ -75,22 +57,22 @@ func thousands(r *Run) error {
 	if err := victim.WaitReady(r.timeout(2 * time.Minute)); err != nil {
 		return err
 	}
-	r.most("the killed broker started again until ready", "s", time.Since(start).Seconds(), 10, nil)
+	r.atMost("Time until the restarted broker is ready", "s", time.Since(start).Seconds(), 10, nil)
 	if err := c.WaitWhole(r.timeout(2*time.Minute), "thousands", partitions); err != nil {
 		return err
 	}
-	r.info("the same until every replica is in sync", "s", time.Since(start).Seconds(), nil)
+	r.info("Time until all of its replicas are in sync", "s", time.Since(start).Seconds(), nil)
 	start = time.Now()
 	if _, err := kadm.NewClient(cl).DeleteTopic(r.timeout(2*time.Minute), "thousands"); err != nil {
 		return err
 	}
-	r.info("the topic deleted", "s", time.Since(start).Seconds(), nil)
+	r.info("Time to delete the topic", "s", time.Since(start).Seconds(), nil)
 	return nil
 }
 
-// lightly gives each partition one batch a second, and in the middle of that does what meanwhile says.
-func lightly(r *Run, c *harness.Cluster, cl *kgo.Client, what string, partitions int, meanwhile func() error) error {
-	if _, _, err := pace(r.timeout(time.Minute), cl, partitions, 2, partitions); err != nil { // warm
+// lightLoad writes one batch a second to each partition. After a quarter of the time it calls meanwhile, if set.
+func lightLoad(r *Run, c *harness.Cluster, cl *kgo.Client, what string, partitions int, meanwhile func() error) error {
+	if _, _, err := produceAtRate(r.timeout(time.Minute), cl, partitions, 2, partitions); err != nil { // warm-up
 		return err
 	}
 	seconds := r.rounds(20, 8)
@@ -103,24 +85,25 @@ func lightly(r *Run, c *harness.Cluster, cl *kgo.Client, what string, partitions
 	} else {
 		done <- nil
 	}
-	before := cpu(c)
-	times, took, err := pace(r.timeout(2*time.Minute), cl, partitions, seconds, partitions)
-	used := cpu(c) - before
+	before := cpuSeconds(c.Nodes)
+	times, took, err := produceAtRate(r.timeout(2*time.Minute), cl, partitions, seconds, partitions)
+	used := cpuSeconds(c.Nodes) - before
 	if err := errors.Join(err, <-done); err != nil {
 		return err
 	}
-	of := "one batch a second each" + what + ": "
-	r.info(of+"ack, median", "ms", percentile(times, 0.5), nil)
-	r.info(of+"ack, p99", "ms", percentile(times, 0.99), nil)
-	r.info(of+"ack, worst", "ms", percentile(times, 1), nil)
+	of := "One batch a second per partition" + what + ": "
+	r.info(of+"latency, median", "ms", median(times), nil)
+	r.info(of+"latency, 99th percentile", "ms", percentile(times, 0.99), nil)
+	r.info(of+"latency, maximum", "ms", percentile(times, 1), nil)
 	if meanwhile == nil {
-		r.info(of+"CPU, three brokers together", "cores", used/took.Seconds(), nil)
+		r.info(of+"CPU", "cores", used/took.Seconds(), nil)
 	}
 	return nil
 }
 
-// successors kills a broker and returns for each partition that it led after how many seconds the others name another leader.
-func successors(ctx context.Context, cl *kgo.Client, victim *harness.Node, topic string) (waits []float64, err error) {
+// failoverTimes kills a broker. For each partition that the broker led, it returns the seconds until the metadata names
+// another leader.
+func failoverTimes(ctx context.Context, cl *kgo.Client, victim *harness.Node, topic string) (waits []float64, err error) {
 	admin := kadm.NewClient(cl)
 	leaders := func() (map[int32]int32, error) {
 		m, err := admin.Metadata(ctx, topic)
@@ -152,7 +135,7 @@ func successors(ctx context.Context, cl *kgo.Client, victim *harness.Node, topic
 			return waits, fmt.Errorf("%d partitions have no leader: %w", len(orphans), ctx.Err())
 		}
 		if err != nil {
-			continue // the client asked the dead one
+			continue // The request went to the killed broker.
 		}
 		for p := range orphans {
 			if id := now[p]; id >= 0 && id != int32(victim.ID) {

@@ -3,26 +3,16 @@
 package main
 
 import (
-	"encoding/json"
-	"errors"
 	"fmt"
 	"os/exec"
 	"path/filepath"
-	"strconv"
-	"strings"
-	"time"
+	"slices"
 
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// door is one of the two listeners that the same brokers have.
-type door struct {
-	name  string
-	flags []string // of the commands that use it
-}
-
-// encrypted measures clients that encrypt beside clients that do not, in turns, at the same brokers.
-func encrypted(r *Run) error {
+// tlsCost runs the same loads alternately through a plaintext listener and a TLS listener of the same brokers.
+func tlsCost(r *Run) error {
 	bin, err := harness.Build()
 	if err != nil {
 		return err
@@ -31,7 +21,7 @@ func encrypted(r *Run) error {
 	if out, err := exec.Command(bin, "cert", "create", secure, "--hosts", "localhost").CombinedOutput(); err != nil {
 		return fmt.Errorf("balsa cert create: %w: %s", err, out)
 	}
-	c, err := harness.New(harness.Options{
+	c, err := r.start(harness.Options{
 		Nodes: 3, Dir: filepath.Join(r.dir, "cluster"), Listeners: []string{"PLAINTEXT", "SSL"},
 		Set: []string{"ssl.keystore.location=" + filepath.Join(secure, "localhost.pem")},
 	})
@@ -39,63 +29,42 @@ func encrypted(r *Run) error {
 		return err
 	}
 	defer c.Close()
-	if err := c.Start(r.timeout(time.Minute)); err != nil {
+	listeners := [2]struct {
+		name  string
+		flags []any
+	}{{"PLAINTEXT", nil}, {"SSL", []any{"--ca-file", filepath.Join(secure, "ca.crt")}}}
+	fill := func(topic string, size, records int, more ...any) []any {
+		return append(more, "--create", "--topic", topic, "--partitions", 16, "--replication-factor", 3,
+			"--record-size", size, "--records", records)
+	}
+	if _, err := r.bench(c.Bootstrap(), "produce", fill("read", 1024, r.rounds(2_000_000, 50_000))...); err != nil {
 		return err
 	}
-	doors := [2]door{
-		{"plain", []string{"--brokers", strings.Join(c.Addresses("PLAINTEXT"), ",")}},
-		{"TLS", []string{"--brokers", strings.Join(c.Addresses("SSL"), ","), "--ca-file", filepath.Join(secure, "ca.crt")}},
-	}
-	// The first topic is filled once, and read through both doors.
-	if _, err := r.benchDoor(bin, doors[0], "produce", "--create", "--topic", "read", "--partitions", "16", "--replication-factor", "3", "--record-size", "1024",
-		"--records", strconv.Itoa(r.rounds(2_000_000, 300_000))); err != nil {
-		return err
-	}
-	large, small := strconv.Itoa(r.rounds(1_000_000, 200_000)), strconv.Itoa(r.rounds(5_000_000, 500_000))
-	for _, m := range []struct {
-		what  string
-		least float64 // of the plain rate; 0: processor time is measured
-		args  []string
+	for _, load := range []struct {
+		name, command string
+		args          []any
+		compareCPU    bool // compare the brokers' CPU time instead of the rate
 	}{
-		{"produce, 1 KiB records", 0.6, []string{"produce", "--create", "--delete", "--topic", "write", "--partitions", "16", "--replication-factor", "3", "--record-size", "1024", "--records", large}},
-		{"consume, 1 KiB records", 0.6, []string{"consume", "--topic", "read"}},
-		{"produce, 100 B records", 0, []string{"produce", "--create", "--delete", "--topic", "write", "--partitions", "16", "--replication-factor", "3", "--record-size", "100", "--records", small}},
+		{"Produce, 1 KiB", "produce", fill("write", 1024, r.rounds(1_000_000, 50_000), "--delete"), false},
+		{"Consume, 1 KiB", "consume", []any{"--topic", "read"}, false},
+		{"Produce, 100 B", "produce", fill("write", 100, r.rounds(5_000_000, 200_000), "--delete"), true},
 	} {
-		var rates, used [2][]float64
-		for range r.rounds(5, 2) {
-			for i, d := range doors {
-				before := cpu(c)
-				rate, err := r.benchDoor(bin, d, m.args...)
+		var rates, cpu [2][]float64
+		for range r.rounds(5, 1) {
+			for i, listener := range listeners {
+				before := cpuSeconds(c.Nodes)
+				result, err := r.bench(c.Addresses(listener.name), load.command, slices.Concat(load.args, listener.flags)...)
 				if err != nil {
-					return err
+					return fmt.Errorf("%s: %w", listener.name, err)
 				}
-				rates[i], used[i] = append(rates[i], rate), append(used[i], cpu(c)-before)
+				rates[i], cpu[i] = append(rates[i], result.Rate), append(cpu[i], cpuSeconds(c.Nodes)-before)
 			}
 		}
-		for i, d := range doors {
-			r.info(m.what+", "+d.name, "records/s", percentile(rates[i], 0.5), rates[i])
-		}
-		if m.least > 0 {
-			r.least(m.what+": TLS beside plain", "ratio", percentile(rates[1], 0.5)/percentile(rates[0], 0.5), m.least, nil)
+		if load.compareCPU {
+			r.atMost(load.name+": CPU time with TLS, relative to plaintext", "%", 100*median(cpu[1])/median(cpu[0]), 120, nil)
 		} else {
-			r.most(m.what+": the brokers' processor time, TLS beside plain", "ratio", percentile(used[1], 0.5)/percentile(used[0], 0.5), 1.2, nil)
+			r.atLeast(load.name+": rate with TLS, relative to plaintext", "%", 100*median(rates[1])/median(rates[0]), 60, nil)
 		}
 	}
 	return nil
-}
-
-// benchDoor runs `balsa bench` and returns the records per second.
-func (r *Run) benchDoor(bin string, d door, args ...string) (float64, error) {
-	args = append(append([]string{"bench", args[0], "-o", "json"}, args[1:]...), d.flags...)
-	out, err := exec.CommandContext(r.timeout(5*time.Minute), bin, args...).Output()
-	if err != nil {
-		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-			err = fmt.Errorf("%w: %s", err, exit.Stderr)
-		}
-		return 0, fmt.Errorf("balsa bench %s, %s: %w", args[1], d.name, err)
-	}
-	var report struct {
-		Rate float64 `json:"records_per_second"`
-	}
-	return report.Rate, json.Unmarshal(out, &report)
 }

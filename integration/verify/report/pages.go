@@ -1,0 +1,170 @@
+package report
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// The headings in benchmarks.md whose first table Write replaces.
+const (
+	KafkaTable    = "Compared with Apache Kafka"
+	RabbitMQTable = "Compared with RabbitMQ"
+	SizingTable   = "Sizing"
+	setupTable    = "Hardware and versions"
+)
+
+// Section describes a part of `make verify`, and where its figures appear.
+type Section struct {
+	Name, Title string
+	// Table is the table of benchmarks.md in which the section is the column with the heading Title. If it is empty,
+	// the section gets a table of its own in checks.md.
+	Table string
+}
+
+const notMeasured = "not measured"
+
+// Write stores the results in the docs directory, replaces the tables of benchmarks.md, and rewrites checks.md.
+func (r *Results) Write(docs string, sections []Section) error {
+	stored, err := json.MarshalIndent(r, "", " ")
+	if err != nil {
+		return err
+	}
+	// The results are stored first, so that they survive a page that cannot be updated.
+	if err := os.WriteFile(filepath.Join(docs, resultsFile), append(stored, '\n'), 0o644); err != nil {
+		return err
+	}
+	path := filepath.Join(docs, "benchmarks.md")
+	page, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	tables := map[string]string{setupTable: r.setup(sections)}
+	for _, heading := range []string{KafkaTable, RabbitMQTable, SizingTable} {
+		tables[heading] = r.columns(slices.DeleteFunc(slices.Clone(sections), func(s Section) bool { return s.Table != heading }))
+	}
+	for heading, table := range tables {
+		// The heading, lines that are neither a heading nor a table row, and then the table.
+		at := regexp.MustCompile(`(?m)^#+ ` + heading + `\n(?:\n|[^#|\n].*\n)*((?:\|.*\n)+)`).FindSubmatchIndex(page)
+		if at == nil {
+			return fmt.Errorf("%s has no table under the heading %q", path, heading)
+		}
+		page = slices.Concat(page[:at[2]], []byte(table), page[at[3]:])
+	}
+	return errors.Join(os.WriteFile(path, page, 0o644),
+		os.WriteFile(filepath.Join(docs, "benchmarks", "checks.md"), []byte(r.checks(sections)), 0o644))
+}
+
+func row(cells ...string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
+
+func header(cells ...string) string {
+	return row(cells...) + strings.Repeat("|---", len(cells)) + "|\n"
+}
+
+// columns returns a table with a column for each section and a row for each figure that any of them has.
+func (r *Results) columns(sections []Section) string {
+	titles := []string{"Measurement"}
+	var names []string
+	results := make([]*Result, len(sections))
+	for i, s := range sections {
+		titles = append(titles, s.Title)
+		results[i] = cmp.Or(r.Sections[s.Name], &Result{})
+		for _, f := range results[i].Figures {
+			if !slices.Contains(names, f.Name) {
+				names = append(names, f.Name)
+			}
+		}
+	}
+	if len(names) == 0 {
+		names = []string{"All"}
+	}
+	var b strings.Builder
+	b.WriteString(header(titles...))
+	for _, name := range names {
+		cells := []string{name}
+		for _, result := range results {
+			cell := cmp.Or(string(result.Problem), notMeasured)
+			if i := slices.IndexFunc(result.Figures, func(f Figure) bool { return f.Name == name }); i >= 0 {
+				cell = Quantity(result.Figures[i].Value, result.Figures[i].Unit)
+			}
+			cells = append(cells, cell)
+		}
+		b.WriteString(row(cells...))
+	}
+	return b.String()
+}
+
+func (r *Results) setup(sections []Section) string {
+	software := []string{r.Software}
+	for _, s := range sections {
+		if result := r.Sections[s.Name]; result != nil && result.Version != "" && !slices.Contains(software, result.Version) {
+			software = append(software, result.Version)
+		}
+	}
+	run := fmt.Sprintf("commit %s, measured on %s", r.Commit, r.Date)
+	if r.Short {
+		run += "; **a shortened trial run, whose figures are not comparable**"
+	}
+	return header("Item", "Value") + row("Balsa", run) + row("Other software", strings.Join(software, "; ")) +
+		row("Machine", r.Machine) + row("Disk and network", r.Hardware)
+}
+
+// checks returns the page checks.md.
+func (r *Results) checks(sections []Section) string {
+	var b, targets strings.Builder
+	b.WriteString("# Performance checks\n\n`make verify` measures Balsa against the targets below, and writes this page. " +
+		"All figures come from the commit and the\nmachine that [Benchmarks](../benchmarks.md#hardware-and-versions) " +
+		"names. Unless stated otherwise, a cluster has three brokers and\nthree replicas, and CPU use is the sum over " +
+		"the brokers.\n")
+	var missing []string
+	for _, s := range sections {
+		result := r.Sections[s.Name]
+		switch {
+		case s.Table != "" && result != nil:
+			for _, f := range result.Figures {
+				if f.Target() != "" {
+					targets.WriteString(row(f.Name, f.Target(), verdict(f)))
+				}
+			}
+		case s.Table != "":
+		case result == nil:
+			missing = append(missing, row("`"+s.Name+"`", s.Title))
+		default:
+			fmt.Fprintf(&b, "\n## %s\n\nSection `%s`.\n\n", s.Title, s.Name)
+			b.WriteString(header("Measurement", "Value", "Range of the samples", "Target", "Result"))
+			for _, f := range result.Figures {
+				spread := ""
+				if f.Samples > 1 {
+					spread = Quantity(f.Min, "") + " to " + Quantity(f.Max, f.Unit)
+				}
+				b.WriteString(row(f.Name, Quantity(f.Value, f.Unit), spread, f.Target(), verdict(f)))
+			}
+			if result.Problem != "" {
+				fmt.Fprintf(&b, "\n**This section did not complete: %s.**\n", result.Problem)
+			}
+		}
+	}
+	if targets.Len() > 0 {
+		b.WriteString("\n## Targets for the figures in Benchmarks\n\n" + header("Measurement", "Target", "Result") + targets.String())
+	}
+	if len(missing) > 0 {
+		b.WriteString("\n## Not measured at this commit\n\n" + header("Section", "What it measures") + strings.Join(missing, ""))
+	}
+	return b.String()
+}
+
+func verdict(f Figure) string {
+	switch {
+	case f.Missed():
+		return "**missed**"
+	case f.Target() != "":
+		return "met"
+	}
+	return ""
+}

@@ -1,0 +1,119 @@
+// Package report stores the figures that `make verify` measures, and writes them as the tables of docs/benchmarks.md
+// and docs/benchmarks/checks.md.
+package report
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+)
+
+// Figure is one measured value. It has at most one of the two targets.
+type Figure struct {
+	Name    string   `json:"name"`
+	Unit    string   `json:"unit,omitempty"`
+	Value   float64  `json:"value"`
+	AtMost  *float64 `json:"at_most,omitempty"`
+	AtLeast *float64 `json:"at_least,omitempty"`
+
+	// The number and the range of the samples from which Value was computed.
+	Samples int     `json:"samples,omitempty"`
+	Min     float64 `json:"min,omitempty"`
+	Max     float64 `json:"max,omitempty"`
+}
+
+// Missed reports whether the figure has a target and misses it.
+func (f Figure) Missed() bool {
+	return (f.AtMost != nil && f.Value > *f.AtMost) || (f.AtLeast != nil && f.Value < *f.AtLeast)
+}
+
+// Target describes the figure's target, or returns "" if it has none.
+func (f Figure) Target() string {
+	switch {
+	case f.AtMost != nil && *f.AtMost == 0:
+		return "0"
+	case f.AtMost != nil:
+		return "at most " + Quantity(*f.AtMost, f.Unit)
+	case f.AtLeast != nil:
+		return "at least " + Quantity(*f.AtLeast, f.Unit)
+	}
+	return ""
+}
+
+// Quantity rounds a value to three significant digits, groups its thousands, and appends the unit.
+func Quantity(value float64, unit string) string {
+	rounded, _ := strconv.ParseFloat(strconv.FormatFloat(math.Abs(value), 'g', 3, 64), 64)
+	text := strconv.FormatFloat(rounded, 'f', -1, 64)
+	whole, _, _ := strings.Cut(text, ".")
+	for i := len(whole) - 3; i > 0; i -= 3 {
+		text = text[:i] + "," + text[i:]
+	}
+	if value < 0 {
+		text = "-" + text
+	}
+	return strings.TrimSpace(text + " " + unit)
+}
+
+// Result is the outcome of one section.
+type Result struct {
+	Figures []Figure `json:"figures,omitempty"`
+	Version string   `json:"version,omitempty"` // of the peer, if the section measured one
+	Problem Problem  `json:"problem,omitempty"`
+}
+
+// Problem says why a section has fewer figures than usual. It takes the place of the missing figures in the tables.
+type Problem string
+
+const (
+	Failed       Problem = "failed"
+	Interrupted  Problem = "interrupted"
+	NotInstalled Problem = "not installed"
+)
+
+// Setup identifies the code and the machine that were measured. Figures are only ever shown with others of the same
+// Setup.
+type Setup struct {
+	Commit  string `json:"commit"`
+	Date    string `json:"date"`
+	Machine string `json:"machine"`
+	Short   bool   `json:"short,omitempty"`
+}
+
+// Results holds the figures of one Setup.
+type Results struct {
+	Setup
+	Hardware string             `json:"hardware"` // the measured speed of the disk and of loopback
+	Software string             `json:"software"` // the versions of Go and of the clients
+	Sections map[string]*Result `json:"sections"`
+}
+
+const resultsFile = "benchmarks/results.json"
+
+// Load returns the results stored in the docs directory if they have the given setup, so that a run can add to them.
+// Otherwise, or if docs is "", it returns empty results, and Write will then remove all earlier figures.
+func Load(docs string, setup Setup) (*Results, error) {
+	empty := &Results{Setup: setup, Sections: map[string]*Result{}}
+	if docs == "" {
+		return empty, nil
+	}
+	text, err := os.ReadFile(filepath.Join(docs, resultsFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return empty, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	var stored Results
+	if err := json.Unmarshal(text, &stored); err != nil {
+		return nil, err
+	}
+	if stored.Setup != setup {
+		return empty, nil
+	}
+	return &stored, nil
+}
