@@ -47,19 +47,19 @@ func kinds() []*kind {
 		{name: "kill-all", what: "kill -9 of all brokers at once", least: ms, most: 500 * ms, alone: true, begin: kill(3)},
 		{name: "restart", what: "a broker is stopped (SIGTERM) and started", least: ms, most: 200 * ms, begin: restart},
 		{name: "freeze", what: "SIGSTOP of one broker", least: 20 * ms, most: 8000 * ms, begin: freeze},
-		{name: "isolate", what: "a broker is cut off from everybody", least: 20 * ms, most: 6000 * ms, needs: needsNet, begin: cut((*harness.Network).IsolateRules)},
-		{name: "mute", what: "a broker hears and is not heard", least: 20 * ms, most: 6000 * ms, needs: needsNet, begin: cut((*harness.Network).MuteRules)},
-		{name: "cut", what: "one link is cut, both ways", least: 20 * ms, most: 6000 * ms, needs: needsNet, begin: cutLink((*harness.Network).LinkRules)},
-		{name: "one-way", what: "one link is cut, one way", least: 20 * ms, most: 6000 * ms, needs: needsNet, begin: cutLink((*harness.Network).OneWayRules)},
+		{name: "isolate", what: "a broker is cut off from all brokers and clients", least: 20 * ms, most: 6000 * ms, needs: needsNet, begin: cut((*harness.Network).IsolateRules)},
+		{name: "mute", what: "a broker can receive packets but cannot send any", least: 20 * ms, most: 6000 * ms, needs: needsNet, begin: cut((*harness.Network).MuteRules)},
+		{name: "cut", what: "the link between two brokers is cut in both directions", least: 20 * ms, most: 6000 * ms, needs: needsNet, begin: cutLink((*harness.Network).LinkRules)},
+		{name: "one-way", what: "the link between two brokers is cut in one direction", least: 20 * ms, most: 6000 * ms, needs: needsNet, begin: cutLink((*harness.Network).OneWayRules)},
 		{name: "drop", what: "a broker's packets are lost at random", least: 100 * ms, most: 4000 * ms, needs: needsNet, begin: drop},
 		{name: "delay", what: "a broker's packets are delayed", least: 100 * ms, most: 4000 * ms, needs: needsNet, begin: delay},
 		{name: "full", what: "a broker's disk is full", least: 50 * ms, most: 2000 * ms, needs: needsDisk, begin: full(1)},
 		{name: "full-all", what: "all brokers' disks are full", least: 50 * ms, most: 2000 * ms, alone: true, needs: needsDisk, begin: full(3)},
-		{name: "slow-sync", what: "a broker's syncs are late", least: 100 * ms, most: 5000 * ms, begin: slowSync},
+		{name: "slow-sync", what: "a broker's syncs are slow", least: 100 * ms, most: 5000 * ms, begin: slowSync},
 		{name: "fail-sync", what: "a broker's syncs fail, then it is restarted", least: 20 * ms, most: 500 * ms, alone: true, damages: true, begin: failSync},
 		{name: "clock", what: "a broker's clock jumps", least: 200 * ms, most: 4000 * ms, rolled: true, begin: jump},
 		{name: "wipe", what: "a broker's disk is replaced by an empty one", least: ms, most: 200 * ms, alone: true, damages: true, begin: wipe},
-		{name: "addresses", what: "all brokers come back under new addresses", least: ms, most: 100 * ms, alone: true, begin: addresses},
+		{name: "addresses", what: "all brokers restart with new addresses", least: ms, most: 100 * ms, alone: true, begin: addresses},
 	}
 	for _, f := range harness.FileKinds() {
 		rolled := f == "closed" || f == "checkpoint" || f == "state"
@@ -69,7 +69,7 @@ func kinds() []*kind {
 				begin: damage(f, harness.FlipBit),
 			},
 			&kind{
-				name: "truncate-" + f, what: "a file is cut off while the broker is down: " + f, least: ms, most: 50 * ms, alone: true, damages: true, rolled: rolled,
+				name: "truncate-" + f, what: "a file is truncated while the broker is down: " + f, least: ms, most: 50 * ms, alone: true, damages: true, rolled: rolled,
 				begin: damage(f, harness.Truncate),
 			},
 			&kind{

@@ -37,21 +37,22 @@ type options struct {
 
 func main() {
 	var o options
-	flag.DurationVar(&o.duration, "duration", time.Hour, "how long to run in all")
-	flag.DurationVar(&o.round, "round-length", 12*time.Second, "how long the faults of a round go on")
-	flag.Uint64Var(&o.seed, "seed", rand.Uint64N(1<<53), "of everything random; default: a new one")
-	flag.StringVar(&o.only, "only", "", "comma-separated kinds of faults and names of suites; default: all")
-	flag.StringVar(&o.skip, "skip", "", "comma-separated kinds of faults and suites that are left out")
-	flag.IntVar(&o.replay, "round", -1, "run this round of the seed and nothing else")
-	flag.IntVar(&o.clusters, "clusters", 1, "how many clusters to attack side by side, each under a load that is as much smaller")
-	flag.IntVar(&o.each, "each", math.MaxInt, "leave out kinds of faults that were injected that often, in all runs that -out holds; end when all were")
-	flag.BoolVar(&o.suites, "suites", true, "run the suites that are Go tests too")
-	flag.BoolVar(&o.shares, "shares", true, "let a share group work beside the other loads")
-	flag.StringVar(&o.disk, "disk", "tmpfs", "brokers' disks: tmpfs or ext4 (small ones, root), plain (a folder that is never filled)")
-	flag.StringVar(&o.out, "out", "", "folder for robustness.json and robustness.md, to which this run is added; default: printed only")
-	flag.StringVar(&o.dir, "dir", os.TempDir(), "where clusters live meanwhile")
-	flag.StringVar(&o.keep, "keep", "", "where brokers' data and logs go after a violation; default: a new folder in dir")
+	flag.DurationVar(&o.duration, "duration", time.Hour, "total duration of the run")
+	flag.DurationVar(&o.round, "round-length", 12*time.Second, "how long a round injects faults")
+	flag.Uint64Var(&o.seed, "seed", rand.Uint64N(1<<53), "seed for all random choices (default: a new one)")
+	flag.StringVar(&o.only, "only", "", "comma-separated kinds of faults and suites to run (default: all)")
+	flag.StringVar(&o.skip, "skip", "", "comma-separated kinds of faults and suites to leave out")
+	flag.IntVar(&o.replay, "round", -1, "run only this round of the seed")
+	flag.IntVar(&o.clusters, "clusters", 1, "number of clusters to run at once; they share the load")
+	flag.IntVar(&o.each, "each", math.MaxInt, "stop when each kind of fault has been injected this often, counting the result in -out")
+	flag.BoolVar(&o.suites, "suites", true, "also run the suites of Go tests")
+	flag.BoolVar(&o.shares, "shares", true, "add a share group to the load")
+	flag.StringVar(&o.disk, "disk", "tmpfs", "the brokers' disks: tmpfs or ext4 (small disks, which need root), or plain (a directory that is never filled)")
+	flag.StringVar(&o.out, "out", "", "directory for robustness.json and robustness.md; a result of the same commit is continued (default: only print)")
+	flag.StringVar(&o.dir, "dir", os.TempDir(), "directory for the clusters' data")
+	flag.StringVar(&o.keep, "keep", "", "directory for the brokers' data and logs after a violation (default: a new one in -dir)")
 	list := flag.Bool("list", false, "list the kinds of faults and the suites")
+	reportOnly := flag.Bool("report", false, "run nothing; write robustness.md again from the robustness.json in -out")
 	flag.Parse()
 	if o.replay >= 0 {
 		o.clusters = 1
@@ -62,6 +63,13 @@ func main() {
 		}
 		for _, s := range suites() {
 			fmt.Printf("%-24s %s\n", s.name, s.what)
+		}
+		return
+	}
+	if *reportOnly {
+		if err := rewritePage(o.out); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(2)
 		}
 		return
 	}
@@ -115,20 +123,17 @@ func run(ctx context.Context, o options) (err error) {
 	})
 	err = attack(ctx, o, sum, work, keep)
 	for _, v := range sum.found {
-		sum.now().Violations = append(sum.now().Violations, v.what)
+		sum.current().Violations = append(sum.current().Violations, v.what)
 		report(o, sum, v, faults.Name(), keep)
 	}
 	if ctx.Err() != nil && len(sum.found) == 0 {
 		err = nil // interrupted: what was done is reported
 	}
-	table := sum.table()
+	sum.current().Seconds = time.Since(sum.started).Seconds()
 	if o.out != "" {
-		var werr error
-		if table, werr = sum.write(o.out); werr != nil {
-			err = errors.Join(err, werr)
-		}
+		err = errors.Join(err, sum.write(o.out))
 	}
-	fmt.Println(table)
+	fmt.Println(sum.page())
 	return err
 }
 
@@ -301,7 +306,7 @@ func (e *environment) rounds(begin context.Context, o options, use []*kind, firs
 			return nil
 		}
 		var p plan
-		e.sum.update(func() { p = newPlan(o.seed, e.sum.now().Rounds, left); e.sum.now().Rounds++ })
+		e.sum.update(func() { p = newPlan(o.seed, e.sum.current().Rounds, left); e.sum.current().Rounds++ })
 		if err := e.run(p, min(o.round, time.Until(end))); err != nil {
 			if v, ok := errors.AsType[*violation](err); ok && len(left) < len(use) {
 				v.only = names(left)

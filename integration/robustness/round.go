@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // environment is one cluster that lives through many rounds.
@@ -280,7 +281,7 @@ func (e *environment) settle(flush func() error, s step, together int, damaged *
 	if together > 0 {
 		name := s.kind.name
 		if together > 1 {
-			name = "several at once"
+			name = overlapping
 		}
 		e.sum.gap(name, gap)
 		e.log("    longest write gap %v", gap.Round(time.Millisecond))
@@ -335,10 +336,7 @@ func (e *environment) target(s step) *harness.Node {
 }
 
 func (e *environment) sleep(d time.Duration) {
-	select {
-	case <-e.ctx.Done():
-	case <-time.After(d):
-	}
+	_ = retry.Sleep(e.ctx, d)
 }
 
 // heal ends everything that may still be in force and waits until all brokers are ready.

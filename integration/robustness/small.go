@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/balsa-broker/balsa/integration/history"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -73,7 +74,7 @@ func (s *small) produce(ctx context.Context, cl *kgo.Client, producer int) {
 			return
 		}
 		sent.OK(r.Offset)
-		pause(ctx, 50*time.Millisecond)
+		_ = retry.Sleep(ctx, 50*time.Millisecond)
 	}
 }
 
@@ -98,7 +99,7 @@ func (s *small) damage(ctx context.Context, cl *kgo.Client) {
 		sent := s.h.Send(producer, seq, 0)
 		_, _ = req.RequestWith(ctx, cl)
 		sent.Failed()
-		pause(ctx, 100*time.Millisecond)
+		_ = retry.Sleep(ctx, 100*time.Millisecond)
 	}
 }
 
@@ -124,14 +125,7 @@ func (s *small) ask(ctx context.Context, admin *kadm.Client) {
 		} else {
 			asked.Failed()
 		}
-		pause(ctx, 100*time.Millisecond)
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
+		_ = retry.Sleep(ctx, 100*time.Millisecond)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -25,12 +26,12 @@ type gaps struct {
 	Millis []int `json:"gap_millis,omitempty"`
 }
 
-// summary is what the runs did and found: this one, and those that -out holds already. All clusters write it: its own methods take the
-// lock, others use update.
+// summary is the result for one commit. It consists of several runs if the command was stopped and resumed with the same
+// -out. All clusters write to it: its own methods take the lock, and other code uses update.
 type summary struct {
-	mu sync.Mutex
+	mu sync.Mutex // guards all fields
 
-	Runs       []*ran           `json:"runs"` // this one is the last
+	Runs       []*runInfo       `json:"runs"` // the current run is the last
 	Kinds      map[string]*gaps `json:"kinds"`
 	Operations int              `json:"operations_checked"`
 	Acked      int              `json:"acknowledged_records_checked"`
@@ -47,8 +48,8 @@ type summary struct {
 	faults  io.Writer // what was done when
 }
 
-// ran is one run.
-type ran struct {
+// runInfo describes one invocation of the command.
+type runInfo struct {
 	Date       string   `json:"date"`
 	Commit     string   `json:"commit"`
 	Seed       uint64   `json:"seed"`
@@ -60,29 +61,49 @@ type ran struct {
 	Violations []string `json:"violations"`
 }
 
-// newSummary begins a run. What runs before it did is read from dir; "": nothing.
-func newSummary(o options) (*summary, error) {
-	s := &summary{Kinds: map[string]*gaps{}, started: time.Now()}
-	if o.out != "" {
-		b, err := os.ReadFile(filepath.Join(o.out, "robustness.json"))
-		if err == nil {
-			err = json.Unmarshal(b, s)
-		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, err
-		}
+// readSummary returns the summary stored in dir. It returns an empty one if dir is "" or has none.
+func readSummary(dir string) (*summary, error) {
+	s := &summary{Kinds: map[string]*gaps{}}
+	if dir == "" {
+		return s, nil
 	}
-	commit, _ := exec.Command("git", "describe", "--always", "--dirty").Output() // "" outside of a repository
-	s.Runs = append(s.Runs, &ran{
-		Date: time.Now().UTC().Format(time.DateOnly), Commit: strings.TrimSpace(string(commit)), Seed: o.seed,
+	b, err := os.ReadFile(filepath.Join(dir, "robustness.json"))
+	if errors.Is(err, fs.ErrNotExist) {
+		return s, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s, json.Unmarshal(b, s)
+}
+
+// newSummary starts a run. It continues the result in -out if that belongs to the same commit, and otherwise replaces it.
+func newSummary(o options) (*summary, error) {
+	s, err := readSummary(o.out)
+	if err != nil {
+		return nil, err
+	}
+	out, _ := exec.Command("git", "rev-parse", "--short", "HEAD").Output() // "" outside a repository
+	commit := strings.TrimSpace(string(out))
+	// An earlier run may have changed the pages in docs.
+	if changes, _ := exec.Command("git", "status", "--porcelain", "--", ":/", ":/!docs").Output(); len(changes) > 0 {
+		commit += "-dirty"
+	}
+	if len(s.Runs) > 0 && s.current().Commit != commit {
+		s = &summary{Kinds: map[string]*gaps{}}
+	}
+	s.Runs = append(s.Runs, &runInfo{
+		Date: time.Now().UTC().Format(time.DateOnly), Commit: commit, Seed: o.seed,
 		CPUs: runtime.NumCPU(), Clusters: o.clusters, Violations: []string{},
 	})
-	s.Skipped = nil
+	s.Skipped, s.started = nil, time.Now()
 	return s, nil
 }
 
-// now is this run.
-func (s *summary) now() *ran { return s.Runs[len(s.Runs)-1] }
+func (s *summary) current() *runInfo { return s.Runs[len(s.Runs)-1] }
+
+// overlapping is the name under which faults that overlap are counted.
+const overlapping = "several at once"
 
 // maxGaps bounds the gaps that are kept of one kind: the first ones.
 const maxGaps = 1000
@@ -104,7 +125,7 @@ func (s *summary) update(f func()) {
 func (s *summary) fault(kind string) {
 	s.update(func() {
 		s.kind(kind).Faults++
-		s.now().Faults++
+		s.current().Faults++
 	})
 }
 
@@ -128,7 +149,7 @@ func (s *summary) gap(kind string, d time.Duration) {
 	if len(k.Millis) < maxGaps {
 		k.Millis = append(k.Millis, int(d.Round(time.Millisecond).Milliseconds()))
 	}
-	if kind == "several at once" {
+	if kind == overlapping {
 		k.Faults++
 	}
 }
@@ -142,79 +163,114 @@ func (s *summary) log(round, format string, args ...any) {
 
 func (s *summary) total() (n int) {
 	for name, k := range s.Kinds {
-		if name != "several at once" {
+		if name != overlapping {
 			n += k.Faults
 		}
 	}
 	return n
 }
 
-// write puts the summary into dir, as JSON and as a table, and returns the table.
-func (s *summary) write(dir string) (string, error) {
-	table := s.table()
+// write stores the summary in dir, as JSON and as a page.
+func (s *summary) write(dir string) error {
 	b, err := json.Marshal(s)
 	if err != nil {
-		return "", err
+		return err
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return "", err
+		return err
 	}
-	if err := os.WriteFile(filepath.Join(dir, "robustness.json"), append(b, '\n'), 0o644); err != nil {
-		return "", err
-	}
-	return table, os.WriteFile(filepath.Join(dir, "robustness.md"), []byte(table), 0o644)
+	return errors.Join(os.WriteFile(filepath.Join(dir, "robustness.json"), append(b, '\n'), 0o644),
+		os.WriteFile(filepath.Join(dir, "robustness.md"), []byte(s.page()), 0o644))
 }
 
-func (s *summary) table() string {
-	s.now().Seconds = time.Since(s.started).Seconds()
-	var b strings.Builder
-	b.WriteString("# Robustness runs\n\nWritten by `make robustness`.\n\n" +
-		"| date | commit | seed | clusters | seconds | rounds | faults | violations |\n|---|---|---|---|---|---|---|---|\n")
-	violations := 0
+// rewritePage writes robustness.md again from the robustness.json in dir.
+func rewritePage(dir string) error {
+	s, err := readSummary(dir)
+	if err != nil {
+		return err
+	}
+	if len(s.Runs) == 0 {
+		return errors.New("-report needs -out with a directory that has robustness.json")
+	}
+	return s.write(dir)
+}
+
+// count formats an exact number with its thousands grouped.
+func count(n int) string {
+	if n < 1000 {
+		return strconv.Itoa(n)
+	}
+	return fmt.Sprintf("%s,%03d", count(n/1000), n%1000)
+}
+
+// page returns the summary as Markdown. It adds the runs up to one result.
+func (s *summary) page() string {
+	var commits, seeds []string
+	var seconds float64
+	clusters, violations := 0, 0
+	found := map[string]int{}
 	for _, r := range s.Runs {
-		fmt.Fprintf(&b, "| %s | %s | %d | %d | %.0f | %d | %d | %d |\n", r.Date, r.Commit, r.Seed, r.Clusters, r.Seconds, r.Rounds, r.Faults, len(r.Violations))
-		violations += len(r.Violations)
+		commits, seeds = append(commits, r.Commit), append(seeds, strconv.FormatUint(r.Seed, 10))
+		seconds, clusters, violations = seconds+r.Seconds, max(clusters, r.Clusters), violations+len(r.Violations)
+		for _, v := range r.Violations {
+			found[v]++
+		}
 	}
-	fmt.Fprintf(&b, "\n| together | |\n|---|---|\n| faults injected | %d |\n| operations checked | %d |\n| acknowledged records checked | %d |\n| confirmed messages of queues checked | %d |\n",
-		s.total(), s.Operations, s.Acked, s.Messages)
-	fmt.Fprintf(&b, "| histories checked for linearizability | %d (%d undecided) |\n| violations | %d |\n| stuck partitions | %d |\n",
-		s.Linear, s.Undecided, violations, s.Stuck)
+	var b strings.Builder
+	row := func(cells ...string) { b.WriteString("| " + strings.Join(cells, " | ") + " |\n") }
+	b.WriteString("# Fault injection results\n\n`make robustness` injects faults into clusters of three brokers under load, " +
+		"checks everything that the clients saw, and\nwrites this page.\n\n| Item | Value |\n|---|---|\n")
+	row("Commit", strings.Join(slices.Compact(commits), ", ")+", tested on "+s.current().Date)
+	row("Test", fmt.Sprintf("%.0f minutes with up to %d clusters at once on %d cores", seconds/60, clusters, s.current().CPUs))
+	row("Seed", strings.Join(seeds, ", "))
+	row("Faults injected", count(s.total()))
+	row("Client operations checked", count(s.Operations))
+	row("Acknowledged records checked", count(s.Acked))
+	row("Confirmed queue messages checked", count(s.Messages))
+	row("Histories checked for linearizability", fmt.Sprintf("%s (%d undecided)", count(s.Linear), s.Undecided))
 	if f := s.Flap; f != nil {
-		fmt.Fprintf(&b, "| terms begun under a single cut link | %d in %.0f s on %d partitions: %.0f an hour |\n", f.Terms, f.Seconds, f.Partitions, f.PerHour)
+		row("Leader elections while one link was cut", fmt.Sprintf("%d in %.0f s on %d partitions", f.Terms, f.Seconds, f.Partitions))
 	}
-	if len(s.Kinds) > 0 {
-		b.WriteString("\nThe longest time without an acknowledgement on any partition, from the fault's begin until all take writes again; it\n" +
-			"contains the time for which the fault was held.\n\n| fault | injected | median ms | 99 % ms | worst ms |\n|---|---|---|---|---|\n")
-		for _, name := range slices.Sorted(maps.Keys(s.Kinds)) {
-			k := s.Kinds[name]
-			if len(k.Millis) == 0 { // only together with others
-				fmt.Fprintf(&b, "| %s | %d | - | - | - |\n", name, k.Faults)
+	row("Stuck partitions", count(s.Stuck))
+	row("Violations", count(violations))
+	if violations > 0 {
+		b.WriteString("\n## Violations\n\n| Violation | Times reported |\n|---|---|\n")
+		for _, v := range slices.Sorted(maps.Keys(found)) {
+			row(v, count(found[v]))
+		}
+	}
+	if s.total() > 0 {
+		b.WriteString("\n## Faults\n\nThe write pause is the longest time without an acknowledgement on any partition. It includes " +
+			"the duration of the fault\n(up to 8 s) and the client's timeout (1.5 s). All clusters share the machine, so " +
+			"these are not failover benchmarks.\n\n" +
+			"| Fault | Description | Injected | Write pause, median | Write pause, maximum |\n|---|---|---|---|---|\n")
+		for _, k := range append(kinds(), &kind{name: overlapping, what: "some of the faults above overlap"}) {
+			g := s.Kinds[k.name]
+			if g == nil || g.Faults == 0 {
 				continue
 			}
-			fmt.Fprintf(&b, "| %s | %d | %d | %d | %d |\n", name, k.Faults, percentile(k.Millis, 0.5), percentile(k.Millis, 0.99), percentile(k.Millis, 1))
+			pause := func(p float64) string {
+				if len(g.Millis) == 0 { // The fault only occurred together with others.
+					return "-"
+				}
+				return fmt.Sprintf("%.1f s", float64(percentile(g.Millis, p))/1000)
+			}
+			row(k.name, k.what, count(g.Faults), pause(0.5), pause(1))
 		}
 	}
 	if len(s.Suites) > 0 {
-		b.WriteString("\n| suite | passes | seconds | result |\n|---|---|---|---|\n")
+		b.WriteString("\n## Test suites\n\n| Suite | Passes | Duration | Result |\n|---|---|---|---|\n")
 		for _, r := range s.Suites {
-			fmt.Fprintf(&b, "| %s | %d | %.0f | %s |\n", r.Name, r.Passes, r.Seconds, r.Result)
+			row(r.Name, count(r.Passes), fmt.Sprintf("%.0f s", r.Seconds), r.Result)
 		}
 	}
 	for _, line := range s.Skipped {
-		fmt.Fprintf(&b, "\nNot here: %s\n", line)
-	}
-	for _, r := range s.Runs {
-		for _, v := range r.Violations {
-			fmt.Fprintf(&b, "\nVIOLATION (%s, %s): %s\n", r.Date, r.Commit, v)
-		}
+		fmt.Fprintf(&b, "\nSkipped on this machine: %s\n", line)
 	}
 	return b.String()
 }
 
 func percentile(samples []int, p float64) int {
-	if len(samples) == 0 {
-		return 0
-	}
 	s := slices.Sorted(slices.Values(samples))
 	return s[int(p*float64(len(s)-1)+0.5)]
 }
