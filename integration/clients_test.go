@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -40,7 +41,7 @@ func sample() []*kgo.Record {
 func checkSample(t *testing.T, c *harness.Cluster, topic string, want []*kgo.Record) {
 	t.Helper()
 	cl, err := c.Client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(0)}}))
-	must(t, err)
+	testkit.Must(t, err)
 	defer cl.Close()
 	ctx := deadline(t, 20*time.Second)
 	var got []*kgo.Record
@@ -82,7 +83,7 @@ const maxValue = 1_048_588 - record.HeaderSize - 11
 
 func TestClients(t *testing.T) {
 	t.Parallel()
-	c := start(t, harness.Options{Nodes: 1})
+	c := harness.StartForTest(t, harness.Options{Nodes: 1})
 	ctx := deadline(t, 120*time.Second)
 	checks := map[string][]*kgo.Record{}
 
@@ -91,10 +92,10 @@ func TestClients(t *testing.T) {
 		"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 	} {
 		topic := "kgo-" + name
-		must(t, c.CreateTopic(ctx, topic, 1, 1, nil))
+		testkit.Must(t, c.CreateTopic(ctx, topic, 1, 1, nil))
 		cl, err := c.Client(kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(codec), kgo.ProducerBatchMaxBytes(1<<20))
-		must(t, err)
-		must(t, cl.ProduceSync(ctx, sample()...).FirstErr())
+		testkit.Must(t, err)
+		testkit.Must(t, cl.ProduceSync(ctx, sample()...).FirstErr())
 		cl.Close()
 		checks[topic] = sample()
 	}
@@ -104,7 +105,7 @@ func TestClients(t *testing.T) {
 		"lz4": sarama.CompressionLZ4, "zstd": sarama.CompressionZSTD,
 	} {
 		topic := "sarama-" + name
-		must(t, c.CreateTopic(ctx, topic, 1, 1, nil))
+		testkit.Must(t, c.CreateTopic(ctx, topic, 1, 1, nil))
 		produceSarama(t, c, topic, codec)
 		checks[topic] = sample()
 		consumeSarama(t, c, topic, len(sample()))
@@ -115,7 +116,7 @@ func TestClients(t *testing.T) {
 	} else {
 		for _, codec := range []string{"none", "gzip", "snappy", "lz4", "zstd"} {
 			topic := "kcat-" + codec
-			must(t, c.CreateTopic(ctx, topic, 1, 1, nil))
+			testkit.Must(t, c.CreateTopic(ctx, topic, 1, 1, nil))
 			kcat(t, c, "k0=one\nk1=two\nk2=three\n", "-P", "-t", topic, "-K", "=", "-z", codec, "-H", "h=v")
 			h := []kgo.RecordHeader{{Key: "h", Value: []byte("v")}}
 			checks[topic] = []*kgo.Record{
@@ -132,7 +133,7 @@ func TestClients(t *testing.T) {
 		checks["kcat-auto"] = []*kgo.Record{{Key: []byte("gone"), Value: nil}}
 		// A record as large as the topic takes.
 		large := strings.Repeat("x", maxValue)
-		must(t, c.CreateTopic(ctx, "kcat-large", 1, 1, nil))
+		testkit.Must(t, c.CreateTopic(ctx, "kcat-large", 1, 1, nil))
 		kcat(t, c, large+"\n", "-P", "-t", "kcat-large", "-X", "message.max.bytes=2000000")
 		checks["kcat-large"] = []*kgo.Record{{Value: []byte(large)}}
 		if got := kcat(t, c, "", "-C", "-t", "kcat-large", "-e", "-q", "-f", "%s"); got != large {
@@ -141,12 +142,12 @@ func TestClients(t *testing.T) {
 	}
 
 	// A batch of exactly max.message.bytes is taken, one with a byte more is refused.
-	must(t, c.CreateTopic(ctx, "limit", 1, 1, nil))
+	testkit.Must(t, c.CreateTopic(ctx, "limit", 1, 1, nil))
 	cl, err := c.Client(kgo.DefaultProduceTopic("limit"), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(2<<20))
-	must(t, err)
+	testkit.Must(t, err)
 	defer cl.Close()
 	largest := bytes.Repeat([]byte("x"), maxValue)
-	must(t, cl.ProduceSync(ctx, &kgo.Record{Value: largest}).FirstErr())
+	testkit.Must(t, cl.ProduceSync(ctx, &kgo.Record{Value: largest}).FirstErr())
 	if err := cl.ProduceSync(ctx, &kgo.Record{Value: append(largest, 'x')}).FirstErr(); !errors.Is(err, kerr.MessageTooLarge) {
 		t.Errorf("a batch a byte above max.message.bytes: %v", err)
 	}
@@ -156,10 +157,10 @@ func TestClients(t *testing.T) {
 		t.Run(topic, func(t *testing.T) { checkSample(t, c, topic, want) })
 	}
 	// All of it survives a restart, graceful and not.
-	must(t, c.Nodes[0].Stop())
-	must(t, c.Start(deadline(t, 20*time.Second)))
-	must(t, c.Nodes[0].Kill())
-	must(t, c.Start(deadline(t, 20*time.Second)))
+	testkit.Must(t, c.Nodes[0].Stop())
+	testkit.Must(t, c.Start(deadline(t, 20*time.Second)))
+	testkit.Must(t, c.Nodes[0].Kill())
+	testkit.Must(t, c.Start(deadline(t, 20*time.Second)))
 	for topic, want := range checks {
 		t.Run(topic+"-after-restart", func(t *testing.T) { checkSample(t, c, topic, want) })
 	}
@@ -174,7 +175,7 @@ func produceSarama(t *testing.T, c *harness.Cluster, topic string, codec sarama.
 	cfg.Producer.Compression = codec
 	cfg.Producer.MaxMessageBytes = 1_048_588
 	p, err := sarama.NewSyncProducer(c.Bootstrap(), cfg)
-	must(t, err)
+	testkit.Must(t, err)
 	defer p.Close()
 	for i, r := range sample() {
 		m := &sarama.ProducerMessage{Topic: topic}
@@ -188,7 +189,7 @@ func produceSarama(t *testing.T, c *harness.Cluster, topic string, codec sarama.
 			m.Headers = append(m.Headers, sarama.RecordHeader{Key: []byte(h.Key), Value: h.Value})
 		}
 		_, off, err := p.SendMessage(m)
-		must(t, err)
+		testkit.Must(t, err)
 		if off != int64(i) {
 			t.Fatalf("sarama: record %d got offset %d", i, off)
 		}
@@ -200,10 +201,10 @@ func consumeSarama(t *testing.T, c *harness.Cluster, topic string, n int) {
 	cfg := sarama.NewConfig()
 	cfg.Version = sarama.MaxVersion
 	cons, err := sarama.NewConsumer(c.Bootstrap(), cfg)
-	must(t, err)
+	testkit.Must(t, err)
 	defer cons.Close()
 	pc, err := cons.ConsumePartition(topic, 0, sarama.OffsetOldest)
-	must(t, err)
+	testkit.Must(t, err)
 	defer pc.Close()
 	ctx := deadline(t, 20*time.Second)
 	for i := range n {
@@ -237,11 +238,11 @@ func kcat(t *testing.T, c *harness.Cluster, stdin string, args ...string) string
 // leader epoch.
 func TestSegmentHoldsTheBytesSent(t *testing.T) {
 	t.Parallel()
-	c := start(t, harness.Options{Nodes: 1})
+	c := harness.StartForTest(t, harness.Options{Nodes: 1})
 	ctx := deadline(t, 30*time.Second)
-	must(t, c.CreateTopic(ctx, "raw", 1, 1, nil))
+	testkit.Must(t, c.CreateTopic(ctx, "raw", 1, 1, nil))
 	cl, err := c.Client(kgo.MaxVersions(kversion.V3_7_0())) // later ones name topics by ID
-	must(t, err)
+	testkit.Must(t, err)
 	defer cl.Close()
 	var sent [][]byte
 	for i := range 5 {
@@ -274,19 +275,19 @@ func TestSegmentHoldsTheBytesSent(t *testing.T) {
 		rt.Partitions = append(rt.Partitions, rp)
 		req.Topics = append(req.Topics, rt)
 		resp, err := cl.Broker(1).Request(ctx, req)
-		must(t, err)
+		testkit.Must(t, err)
 		if p := resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0]; p.ErrorCode != 0 {
 			t.Fatalf("batch %d: error code %d %v", i, p.ErrorCode, p.ErrorMessage)
 		}
 	}
-	must(t, c.Nodes[0].Stop())
+	testkit.Must(t, c.Nodes[0].Stop())
 	files, err := filepath.Glob(filepath.Join(c.Nodes[0].Dir, "topics", "raw-0-*", "*.log"))
-	must(t, err)
+	testkit.Must(t, err)
 	if len(files) != 1 {
 		t.Fatalf("segment files: %v", files)
 	}
 	b, err := os.ReadFile(files[0])
-	must(t, err)
+	testkit.Must(t, err)
 	var found [][]byte
 	for len(b) >= 17 {
 		size := 12 + int(record.Batch(b).Length())
@@ -295,7 +296,7 @@ func TestSegmentHoldsTheBytesSent(t *testing.T) {
 		}
 		if b[16] == 2 {
 			var k kmsg.RecordBatch
-			must(t, k.ReadFrom(b[:size]))
+			testkit.Must(t, k.ReadFrom(b[:size]))
 			if want := int64(len(found) * (len(found) + 1) / 2); k.FirstOffset != want {
 				t.Errorf("batch %d has base offset %d, want %d", len(found), k.FirstOffset, want)
 			}

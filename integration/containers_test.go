@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // containers is the cluster of docker-compose.yml under names and on ports of its own, so that it doesn't meet what
@@ -75,7 +76,7 @@ func startContainers(t *testing.T) *containers {
 		t.Skipf("the container tests need a docker engine and docker compose: %v", err)
 	}
 	ports, err := harness.FreePorts(8)
-	must(t, err)
+	testkit.Must(t, err)
 	c := &containers{project: fmt.Sprintf("balsa-test-%d-%d", os.Getpid(), time.Now().UnixMilli()), compose: compose}
 	image := c.project + ":latest"
 	c.env = []string{"CLUSTER_NAME=" + c.project, "CLUSTER_IMAGE=" + image, "COMPOSE_PROJECT_NAME=" + c.project}
@@ -115,8 +116,8 @@ func startContainers(t *testing.T) *containers {
 		}
 	}()
 	buildImage(t, image)
-	must(t, c.run("up", "-d"))
-	must(t, c.ready(t))
+	testkit.Must(t, c.run("up", "-d"))
+	testkit.Must(t, c.ready(t))
 	return c
 }
 
@@ -124,18 +125,18 @@ func startContainers(t *testing.T) *containers {
 func buildImage(t *testing.T, image string) {
 	t.Helper()
 	binary, err := harness.Build()
-	must(t, err)
+	testkit.Must(t, err)
 	dir := t.TempDir()
-	must(t, os.Mkdir(filepath.Join(dir, "data"), 0o755))
+	testkit.Must(t, os.Mkdir(filepath.Join(dir, "data"), 0o755))
 	from, err := os.Open(binary)
-	must(t, err)
+	testkit.Must(t, err)
 	defer from.Close()
 	to, err := os.OpenFile(filepath.Join(dir, "balsa"), os.O_CREATE|os.O_WRONLY, 0o755)
-	must(t, err)
+	testkit.Must(t, err)
 	_, err = io.Copy(to, from)
-	must(t, err)
-	must(t, to.Close())
-	must(t, docker("build", "--quiet", "--tag", image, "--file", filepath.Join("..", "Dockerfile"), dir))
+	testkit.Must(t, err)
+	testkit.Must(t, to.Close())
+	testkit.Must(t, docker("build", "--quiet", "--tag", image, "--file", filepath.Join("..", "Dockerfile"), dir))
 }
 
 // containerNetwork is where the brokers of harness.Options.Containers run, for the length of the test.
@@ -146,10 +147,10 @@ func containerNetwork(t *testing.T) *harness.Containers {
 	}
 	image := fmt.Sprintf("balsa-test-%d:latest", os.Getpid())
 	buildImage(t, image)
-	t.Cleanup(func() { must(t, docker("image", "rm", "--force", image)) })
+	t.Cleanup(func() { testkit.Must(t, docker("image", "rm", "--force", image)) })
 	c, err := harness.NewContainers(image)
-	must(t, err)
-	t.Cleanup(func() { must(t, c.Close()) })
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, c.Close()) })
 	return c
 }
 
@@ -199,15 +200,15 @@ func TestContainers(t *testing.T) {
 	c := startContainers(t)
 	for _, n := range c.Nodes {
 		out, err := command(nil, "docker", "inspect", "--format", "{{.Config.User}}", c.container(n))
-		must(t, err)
+		testkit.Must(t, err)
 		if user := strings.TrimSpace(out); user == "" || user == "0" || strings.HasPrefix(user, "0:") || strings.HasPrefix(user, "root") {
 			t.Errorf("broker %d runs as %q", n.ID, user)
 		}
 	}
-	must(t, c.CreateTopic(deadline(t, 30*time.Second), topic, partitions, 3, nil))
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), topic, partitions, 3, nil))
 	load, err := c.StartLoad(topic, partitions, harness.LoadOptions{Readers: 1, Pace: time.Millisecond})
-	must(t, err)
-	must(t, load.WaitAcks(deadline(t, 30*time.Second)))
+	testkit.Must(t, err)
+	testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
 
 	leader := func(partition int32) (int32, error) { return c.Leader(deadline(t, 30*time.Second), topic, partition) }
 	kill := func(n *harness.Node) error { return docker("kill", "--signal", "KILL", c.container(n)) }
@@ -251,17 +252,17 @@ func TestContainers(t *testing.T) {
 		for i, f := range faults {
 			partition := int32((round + i) % partitions)
 			id, err := f.victim(partition)
-			must(t, err)
+			testkit.Must(t, err)
 			n, begin := c.Node(id), time.Now()
 			load.ResetGaps()
-			must(t, f.inject(n))
-			must(t, c.WaitTakenOver(deadline(t, 30*time.Second), n, topic, partition))
+			testkit.Must(t, f.inject(n))
+			testkit.Must(t, c.WaitTakenOver(deadline(t, 30*time.Second), n, topic, partition))
 			if err := load.WaitAcks(deadline(t, 30*time.Second)); err != nil {
 				t.Fatalf("round %d, %s of broker %d: %v", round, f.name, n.ID, err)
 			}
 			gap := load.Gap(partition)
-			must(t, f.heal(n))
-			must(t, c.ready(t))
+			testkit.Must(t, f.heal(n))
+			testkit.Must(t, c.ready(t))
 			if err := load.WaitAcks(deadline(t, 30*time.Second)); err != nil {
 				t.Fatalf("round %d, after %s of broker %d: %v", round, f.name, n.ID, err)
 			}
@@ -277,19 +278,19 @@ func TestContainers(t *testing.T) {
 	waitReplicasEqual(t, c.Cluster, topic, partitions)
 
 	// The profile with a fourth broker: it joins, and leaves the others as they are.
-	must(t, c.run("--profile", "scale", "up", "-d"))
-	must(t, c.fourth.WaitReady(deadline(t, 60*time.Second)))
+	testkit.Must(t, c.run("--profile", "scale", "up", "-d"))
+	testkit.Must(t, c.fourth.WaitReady(deadline(t, 60*time.Second)))
 	ids, err := c.Brokers(deadline(t, 30*time.Second))
-	must(t, err)
+	testkit.Must(t, err)
 	if len(ids) != 4 {
 		t.Errorf("brokers %v after the fourth joined", ids)
 	}
-	must(t, c.ready(t))
+	testkit.Must(t, c.ready(t))
 
-	must(t, c.run("--profile", "scale", "stop"))
+	testkit.Must(t, c.run("--profile", "scale", "stop"))
 	for _, n := range c.Nodes {
 		n.Dir = t.TempDir()
-		must(t, docker("cp", c.container(n)+":/var/lib/balsa/topics", n.Dir))
+		testkit.Must(t, docker("cp", c.container(n)+":/var/lib/balsa/topics", n.Dir))
 	}
 	for p, records := range final {
 		if err := c.CompareReplicas(topic, p, int64(len(records))); err != nil {

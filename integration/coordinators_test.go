@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // TestCoordinatorsOnCompactedLogs uses groups of both kinds, offsets and transactions on internal topics whose segments are
@@ -25,7 +26,7 @@ import (
 // moved, after all brokers were restarted, and when every replica was made anew from what compaction had left.
 func TestCoordinatorsOnCompactedLogs(t *testing.T) {
 	t.Parallel()
-	c := start(t, harness.Options{Nodes: 3, Set: []string{
+	c := harness.StartForTest(t, harness.Options{Nodes: 3, Set: []string{
 		"offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2",
 		"log.cleaner.backoff.ms=100", "log.cleaner.max.compaction.lag.ms=300", "log.cleaner.min.cleanable.ratio=0.01", "log.cleaner.delete.retention.ms=200",
 		"group.initial.rebalance.delay.ms=0",
@@ -33,9 +34,9 @@ func TestCoordinatorsOnCompactedLogs(t *testing.T) {
 		"group.consumer.max.session.timeout.ms=600000", "group.consumer.session.timeout.ms=600000",
 	}})
 	internal := []string{"__consumer_offsets", "__transaction_state"}
-	must(t, c.CreateTopic(deadline(t, 30*time.Second), "read", 4, 3, nil))
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "read", 4, 3, nil))
 	cl, err := c.Client()
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(cl.Close)
 	k := &coordinated{t: t, c: c, cl: cl}
 	k.topic = [16]byte(k.topics("read")["read"].ID)
@@ -93,29 +94,29 @@ func TestCoordinatorsOnCompactedLogs(t *testing.T) {
 		}
 	}
 	for _, n := range c.Nodes { // each leadership moves at least once
-		must(t, n.Kill())
+		testkit.Must(t, n.Kill())
 		same(fmt.Sprintf("without broker %d", n.ID))
-		must(t, n.Start())
-		must(t, n.WaitReady(deadline(t, 60*time.Second)))
+		testkit.Must(t, n.Start())
+		testkit.Must(t, n.WaitReady(deadline(t, 60*time.Second)))
 		for _, topic := range internal {
-			must(t, c.WaitWhole(deadline(t, 60*time.Second), topic, 2))
+			testkit.Must(t, c.WaitWhole(deadline(t, 60*time.Second), topic, 2))
 		}
 	}
 	for _, n := range c.Nodes {
-		must(t, n.Kill())
+		testkit.Must(t, n.Kill())
 	}
 	for _, n := range c.Nodes {
-		must(t, n.Start())
+		testkit.Must(t, n.Start())
 	}
-	must(t, c.WaitReady(deadline(t, 60*time.Second)))
+	testkit.Must(t, c.WaitReady(deadline(t, 60*time.Second)))
 	same("after all were restarted")
 	for _, n := range c.Nodes {
-		must(t, n.Kill())
+		testkit.Must(t, n.Kill())
 		for _, topic := range internal {
 			records, tombstones, offsets := 0, 0, int64(0)
 			for p := range int32(2) {
 				r, gone, next, err := n.Records(topic, p)
-				must(t, err)
+				testkit.Must(t, err)
 				records, tombstones, offsets = records+r, tombstones+gone, offsets+next
 			}
 			t.Logf("broker %d has %d records of %d offsets in %s, %d tombstones", n.ID, records, offsets, topic, tombstones)
@@ -123,11 +124,11 @@ func TestCoordinatorsOnCompactedLogs(t *testing.T) {
 				t.Errorf("%s was not compacted", topic)
 			}
 		}
-		must(t, n.Wipe())
-		must(t, n.Start())
-		must(t, n.WaitReady(deadline(t, 60*time.Second)))
+		testkit.Must(t, n.Wipe())
+		testkit.Must(t, n.Start())
+		testkit.Must(t, n.WaitReady(deadline(t, 60*time.Second)))
 		for _, topic := range internal {
-			must(t, c.WaitWhole(deadline(t, 60*time.Second), topic, 2))
+			testkit.Must(t, c.WaitWhole(deadline(t, 60*time.Second), topic, 2))
 		}
 		same(fmt.Sprintf("after broker %d was made anew", n.ID))
 	}
@@ -143,7 +144,7 @@ type coordinated struct {
 
 func (k *coordinated) topics(names ...string) kadm.TopicDetails {
 	ts, err := kadm.NewClient(k.cl).ListTopics(deadline(k.t, 30*time.Second), names...)
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	return ts
 }
 
@@ -195,7 +196,7 @@ func (k *coordinated) delete(group string) {
 // holds up all others of its connection: each has one of its own.
 func (k *coordinated) join(group, id string, instance *string) *kmsg.JoinGroupResponse {
 	cl, err := k.c.Client()
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	defer cl.Close()
 	sub := kmsg.NewConsumerMemberMetadata()
 	sub.Topics = []string{"read"}
@@ -369,7 +370,7 @@ func (k *coordinated) transaction(id, group string, offset int64, commit bool) {
 	defer cl.Close()
 	ctx := deadline(k.t, 60*time.Second)
 	producer, epoch, err := cl.ProducerID(ctx)
-	must(k.t, err)
+	testkit.Must(k.t, err)
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
 	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch = id, group, producer, epoch
 	rp := kmsg.NewTxnOffsetCommitRequestTopicPartition()
@@ -382,15 +383,15 @@ func (k *coordinated) transaction(id, group string, offset int64, commit bool) {
 		}
 		return nil, resp.Topics[0].Partitions[0].ErrorCode, nil
 	})
-	must(k.t, cl.EndTransaction(ctx, kgo.TransactionEndTry(commit)))
+	testkit.Must(k.t, cl.EndTransaction(ctx, kgo.TransactionEndTry(commit)))
 }
 
 // begin begins a transaction with a record.
 func (k *coordinated) begin(id string) *kgo.Client {
 	cl, err := k.c.Client(kgo.TransactionalID(id), kgo.TransactionTimeout(10*time.Minute), kgo.DefaultProduceTopic("read"), kgo.ProducerLinger(0))
-	must(k.t, err)
-	must(k.t, cl.BeginTransaction())
-	must(k.t, cl.ProduceSync(deadline(k.t, 60*time.Second), kgo.StringRecord(id)).FirstErr())
+	testkit.Must(k.t, err)
+	testkit.Must(k.t, cl.BeginTransaction())
+	testkit.Must(k.t, cl.ProduceSync(deadline(k.t, 60*time.Second), kgo.StringRecord(id)).FirstErr())
 	return cl
 }
 
@@ -426,7 +427,7 @@ func (k *coordinated) say(ctx context.Context) (string, error) {
 	var b strings.Builder
 	add := func(what string, v any) {
 		j, err := json.Marshal(v)
-		must(k.t, err)
+		testkit.Must(k.t, err)
 		fmt.Fprintf(&b, "%s %s\n", what, j)
 	}
 	a := kadm.NewClient(k.cl)

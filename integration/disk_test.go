@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -26,42 +27,31 @@ func startOnSmallDisks(t *testing.T, o harness.Options, sizeMiB int, nodes ...in
 	if os.Geteuid() != 0 {
 		t.Skip("a small disk needs root (mount)")
 	}
-	o.Dir = t.TempDir()
-	c, err := harness.New(o)
-	must(t, err)
-	for _, id := range nodes {
-		dir := c.Node(int32(id)).Dir
-		kind := "tmpfs"
-		if k := os.Getenv("BALSA_DISK"); k != "" {
-			kind = k
-		}
-		unmount, err := harness.SmallDisk(dir, kind, sizeMiB)
-		if err != nil {
-			t.Skipf("no small disk can be made here: %v", err)
-		}
-		t.Cleanup(func() {
-			if err := unmount(); err != nil {
-				t.Error(err)
+	return harness.StartForTest(t, o, func(c *harness.Cluster) {
+		for _, id := range nodes {
+			dir := c.Node(int32(id)).Dir
+			kind := "tmpfs"
+			if k := os.Getenv("BALSA_DISK"); k != "" {
+				kind = k
 			}
-		})
-	}
-	t.Cleanup(func() {
-		c.Close()
-		if t.Failed() {
-			for _, n := range c.Nodes {
-				t.Logf("--- broker %d\n%s", n.ID, n.Tail(20000))
+			unmount, err := harness.SmallDisk(dir, kind, sizeMiB)
+			if err != nil {
+				t.Skipf("no small disk can be made here: %v", err)
 			}
+			t.Cleanup(func() {
+				if err := unmount(); err != nil {
+					t.Error(err)
+				}
+			})
 		}
 	})
-	must(t, c.Start(deadline(t, 30*time.Second)))
-	return c
 }
 
 // fill writes a file into the broker's data folder until the disk is full, or has that much left.
 func fill(t *testing.T, n *harness.Node, leave int64) (path string) {
 	t.Helper()
 	path, err := n.Fill(leave)
-	must(t, err)
+	testkit.Must(t, err)
 	return path
 }
 
@@ -78,7 +68,7 @@ type raw struct {
 func newRaw(t *testing.T, c *harness.Cluster, topic string) *raw {
 	t.Helper()
 	cl, err := c.Client()
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(cl.Close)
 	return &raw{t: t, cl: cl, topic: topic, rng: rand.New(rand.NewPCG(1, 1))}
 }
@@ -106,7 +96,7 @@ func (r *raw) produce(ctx context.Context, node int32, size int) (int16, error) 
 func (r *raw) settle(c *harness.Cluster) {
 	r.t.Helper()
 	got, err := c.ReadAll(deadline(r.t, 20*time.Second), r.topic, 1)
-	must(r.t, err)
+	testkit.Must(r.t, err)
 	if n := len(r.acked); len(got[0]) == n+1 && string(got[0][n].Value) == string(r.last) {
 		r.acked = append(r.acked, r.last)
 	}
@@ -158,7 +148,7 @@ func (r *raw) untilFull(ctx context.Context, node int32, size int) {
 	r.t.Helper()
 	for {
 		code, err := r.produce(ctx, node, size)
-		must(r.t, err)
+		testkit.Must(r.t, err)
 		if code == protocol.KafkaStorageError {
 			return
 		}
@@ -176,7 +166,7 @@ func (r *raw) untilTaken(ctx context.Context, c *harness.Cluster) {
 	r.t.Helper()
 	for {
 		node, err := c.Leader(ctx, r.topic, 0)
-		must(r.t, err)
+		testkit.Must(r.t, err)
 		code, err := r.produce(ctx, node, 1000)
 		if err == nil && code == 0 {
 			return
@@ -198,7 +188,7 @@ func (r *raw) untilTaken(ctx context.Context, c *harness.Cluster) {
 func (r *raw) check(c *harness.Cluster) {
 	r.t.Helper()
 	got, err := c.ReadAll(deadline(r.t, 20*time.Second), r.topic, 1)
-	must(r.t, err)
+	testkit.Must(r.t, err)
 	if len(got[0]) != len(r.acked) {
 		r.t.Fatalf("%d records, %d were acknowledged", len(got[0]), len(r.acked))
 	}
@@ -216,18 +206,18 @@ func TestNearlyFullDisk(t *testing.T) {
 	ctx := deadline(t, 28*time.Second)
 	n := c.Nodes[0]
 	filler := fill(t, n, 40<<20)
-	must(t, c.CreateTopic(ctx, "small", 1, 1, nil))
+	testkit.Must(t, c.CreateTopic(ctx, "small", 1, 1, nil))
 	r := newRaw(t, c, "small")
 	r.untilFull(ctx, 1, 200_000)
 	t.Logf("refused after %d records", len(r.acked))
 	r.check(c)
 	// What is not a produce is done still.
-	must(t, c.CreateTopic(ctx, "another", 1, 1, nil))
-	must(t, os.Remove(filler))
+	testkit.Must(t, c.CreateTopic(ctx, "another", 1, 1, nil))
+	testkit.Must(t, os.Remove(filler))
 	r.untilTaken(ctx, c)
 	r.check(c)
-	must(t, n.Stop())
-	must(t, c.Start(ctx))
+	testkit.Must(t, n.Stop())
+	testkit.Must(t, c.Start(ctx))
 	r.check(c)
 }
 
@@ -238,7 +228,7 @@ func TestFullDisk(t *testing.T) {
 	c := startOnSmallDisks(t, harness.Options{Nodes: 1, Set: []string{"balsa.disk.min.free.bytes=0"}}, 128, 1)
 	ctx := deadline(t, 28*time.Second)
 	n := c.Nodes[0]
-	must(t, c.CreateTopic(ctx, "small", 1, 1, nil))
+	testkit.Must(t, c.CreateTopic(ctx, "small", 1, 1, nil))
 	r := newRaw(t, c, "small")
 	for range 20 {
 		if code, err := r.produce(ctx, 1, 50_000); err != nil || code != 0 {
@@ -276,27 +266,27 @@ func TestFullDisk(t *testing.T) {
 		resp, err := adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{
 			{Op: kadm.SetConfig, Name: "leader.replication.throttled.replicas", Value: &list},
 		}, "small")
-		must(t, err)
+		testkit.Must(t, err)
 		if resp[0].Err != nil {
 			t.Fatalf("change %d of a config on a full disk: %v", i, resp[0].Err)
 		}
 	}
 	r.check(c)
 
-	must(t, n.Kill())
-	must(t, n.Start())
-	must(t, n.WaitReady(ctx))
+	testkit.Must(t, n.Kill())
+	testkit.Must(t, n.Start())
+	testkit.Must(t, n.WaitReady(ctx))
 	if id, err := c.Leader(ctx, "small", 0); err != nil || id != 1 {
 		t.Fatal(id, err)
 	}
 	r.check(c)
-	must(t, os.Remove(filler))
+	testkit.Must(t, os.Remove(filler))
 	r.untilTaken(ctx, c)
 	r.check(c)
-	must(t, n.Stop())
-	must(t, c.Start(ctx))
+	testkit.Must(t, n.Stop())
+	testkit.Must(t, c.Start(ctx))
 	r.check(c)
-	must(t, c.CreateTopic(ctx, "third", 1, 1, nil))
+	testkit.Must(t, c.CreateTopic(ctx, "third", 1, 1, nil))
 }
 
 // TestFullDiskOfOne: one broker's disk of three is full to the last byte; the others go on, and it catches up when it has
@@ -306,20 +296,20 @@ func TestFullDiskOfOne(t *testing.T) {
 	const full = 3
 	c := startOnSmallDisks(t, harness.Options{Nodes: 3, Set: []string{"balsa.disk.min.free.bytes=0"}}, 96, full)
 	ctx := deadline(t, 55*time.Second)
-	must(t, c.CreateTopic(ctx, "small", 1, 3, nil))
+	testkit.Must(t, c.CreateTopic(ctx, "small", 1, 3, nil))
 	r := newRaw(t, c, "small")
 	leader := func() int32 {
 		id, err := c.Leader(ctx, "small", 0)
-		must(t, err)
+		testkit.Must(t, err)
 		return id
 	}
 	if leader() == full { // its follower is what this is about
-		must(t, c.Node(full).Stop())
-		must(t, c.WaitTakenOver(ctx, c.Node(full), "small", 0))
-		must(t, c.Node(full).Start())
-		must(t, c.WaitReady(ctx))
+		testkit.Must(t, c.Node(full).Stop())
+		testkit.Must(t, c.WaitTakenOver(ctx, c.Node(full), "small", 0))
+		testkit.Must(t, c.Node(full).Start())
+		testkit.Must(t, c.WaitReady(ctx))
 	}
-	must(t, c.WaitInSync(ctx, "small", 0))
+	testkit.Must(t, c.WaitInSync(ctx, "small", 0))
 	r.untilTaken(ctx, c)
 	filler := fill(t, c.Node(full), 0)
 	id := leader()
@@ -343,7 +333,7 @@ func TestFullDiskOfOne(t *testing.T) {
 	}
 	// With one more broker dead the partition waits: two of three can't store anything. The full broker votes, though,
 	// in partitions as in the controller's group, and the controller can be reached.
-	must(t, c.Node(id).Kill())
+	testkit.Must(t, c.Node(id).Kill())
 	until(t, "there is another controller", func(ctx context.Context) error {
 		got, err := c.Controller(ctx)
 		if got == id {
@@ -354,16 +344,16 @@ func TestFullDiskOfOne(t *testing.T) {
 	if !c.Node(full).Running() {
 		t.Fatal("the broker with the full disk died in an election")
 	}
-	must(t, c.Node(id).Start())
+	testkit.Must(t, c.Node(id).Start())
 	r.untilTaken(ctx, c)
 	if got := leader(); got == full {
 		t.Fatalf("broker %d leads without the acknowledged records", full)
 	}
-	must(t, os.Remove(filler))
-	must(t, c.WaitReplicated(ctx, "small", 1))
+	testkit.Must(t, os.Remove(filler))
+	testkit.Must(t, c.WaitReplicated(ctx, "small", 1))
 	r.check(c)
 	for _, n := range c.Nodes {
-		must(t, n.Stop())
+		testkit.Must(t, n.Stop())
 	}
-	must(t, c.CompareReplicas("small", 0, int64(len(r.acked))))
+	testkit.Must(t, c.CompareReplicas("small", 0, int64(len(r.acked))))
 }

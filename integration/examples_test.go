@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // The examples of docs/clients.md and docs/queues.md write three records and read them, each on a cluster of its own as a user would start it. Those
@@ -18,7 +19,7 @@ import (
 func TestExamples(t *testing.T) {
 	t.Parallel()
 	examples, err := filepath.Abs(filepath.Join("..", "examples"))
-	must(t, err)
+	testkit.Must(t, err)
 	kafka := []string{"wrote hello to partition 0 at offset 0\n", "read hello\n", "read bonjour\n", "read hallo\n"}
 	queues := []string{"published tea\n", "took tea\n", "took milk\n", "took bread\n"}
 	for _, c := range []struct {
@@ -56,7 +57,7 @@ func TestExamples(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			args := c.args(t)
-			cluster := start(t, harness.Options{Nodes: 1})
+			cluster := harness.StartForTest(t, harness.Options{Nodes: 1})
 			args = append(args, c.scheme+cluster.Bootstrap()[0])
 			out, err := exec.CommandContext(deadline(t, 2*time.Minute), args[0], args[1:]...).CombinedOutput()
 			if err != nil {

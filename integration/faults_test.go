@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 const faultPartitions = 4
@@ -23,19 +24,19 @@ const faultPartitions = 4
 func underLoad(t *testing.T, net *harness.Network, n int, fault func(t *testing.T, c *harness.Cluster, round int)) {
 	t.Helper()
 	begin := time.Now()
-	c := start(t, harness.Options{Nodes: 3, Net: net})
-	must(t, c.CreateTopic(deadline(t, 30*time.Second), "faults", faultPartitions, 3, nil))
+	c := harness.StartForTest(t, harness.Options{Nodes: 3, Net: net})
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "faults", faultPartitions, 3, nil))
 	load, err := c.StartLoad("faults", faultPartitions, harness.LoadOptions{Readers: 1, Pace: 200 * time.Microsecond})
-	must(t, err)
-	must(t, load.WaitAcks(deadline(t, 20*time.Second)))
+	testkit.Must(t, err)
+	testkit.Must(t, load.WaitAcks(deadline(t, 20*time.Second)))
 	for round := range n {
 		fault(t, c, round)
 		for _, node := range c.Nodes {
 			if !node.Running() {
-				must(t, node.Start())
+				testkit.Must(t, node.Start())
 			}
 		}
-		must(t, c.WaitReady(deadline(t, 30*time.Second)))
+		testkit.Must(t, c.WaitReady(deadline(t, 30*time.Second)))
 		if err := load.WaitAcks(deadline(t, 30*time.Second)); err != nil {
 			t.Fatalf("round %d: %v", round, err)
 		}
@@ -64,7 +65,7 @@ func verifyHistory(t *testing.T, c *harness.Cluster, loads ...*harness.Load) {
 		}
 	}
 	for _, n := range c.Nodes {
-		must(t, n.Stop())
+		testkit.Must(t, n.Stop())
 	}
 	for load, end := range ends {
 		for p := range load.Partitions {
@@ -80,22 +81,22 @@ func waitReplicasEqual(t *testing.T, c *harness.Cluster, topic string, partition
 	t.Helper()
 	ctx := deadline(t, 60*time.Second)
 	for p := range partitions {
-		must(t, c.WaitInSync(ctx, topic, p))
+		testkit.Must(t, c.WaitInSync(ctx, topic, p))
 	}
-	must(t, c.WaitReplicated(ctx, topic, partitions))
+	testkit.Must(t, c.WaitReplicated(ctx, topic, partitions))
 }
 
 func leaderNode(t *testing.T, c *harness.Cluster, p int32) *harness.Node {
 	t.Helper()
 	id, err := c.Leader(deadline(t, 20*time.Second), "faults", p)
-	must(t, err)
+	testkit.Must(t, err)
 	return c.Node(id)
 }
 
 func TestKillLeader(t *testing.T) {
 	t.Parallel()
 	underLoad(t, nil, rounds(3), func(t *testing.T, c *harness.Cluster, round int) {
-		must(t, leaderNode(t, c, int32(round%faultPartitions)).Kill())
+		testkit.Must(t, leaderNode(t, c, int32(round%faultPartitions)).Kill())
 		time.Sleep(500 * time.Millisecond) // the load goes on without it
 	})
 }
@@ -106,7 +107,7 @@ func TestKillFollower(t *testing.T) {
 		leader := leaderNode(t, c, 0)
 		for _, n := range c.Nodes {
 			if n != leader {
-				must(t, n.Kill())
+				testkit.Must(t, n.Kill())
 				break
 			}
 		}
@@ -118,8 +119,8 @@ func TestKillController(t *testing.T) {
 	t.Parallel()
 	underLoad(t, nil, rounds(2), func(t *testing.T, c *harness.Cluster, _ int) {
 		id, err := c.Controller(deadline(t, 20*time.Second))
-		must(t, err)
-		must(t, c.Node(id).Kill())
+		testkit.Must(t, err)
+		testkit.Must(t, c.Node(id).Kill())
 		if _, err := c.Controller(deadline(t, 20*time.Second)); err != nil {
 			t.Fatal(err)
 		}
@@ -142,20 +143,20 @@ func TestFrozenLeader(t *testing.T) {
 	t.Parallel()
 	underLoad(t, nil, rounds(1), func(t *testing.T, c *harness.Cluster, round int) {
 		n := leaderNode(t, c, int32(round%faultPartitions))
-		must(t, n.Pause())
+		testkit.Must(t, n.Pause())
 		// The others take over while it is frozen.
-		must(t, c.WaitTakenOver(deadline(t, 20*time.Second), n, "faults", int32(round%faultPartitions)))
+		testkit.Must(t, c.WaitTakenOver(deadline(t, 20*time.Second), n, "faults", int32(round%faultPartitions)))
 		if d, err := time.ParseDuration(os.Getenv("BALSA_FREEZE")); err == nil { // longer than it takes the others
 			time.Sleep(d)
 		}
-		must(t, n.Resume())
+		testkit.Must(t, n.Resume())
 	})
 }
 
 func TestGracefulRestart(t *testing.T) {
 	t.Parallel()
 	underLoad(t, nil, rounds(1)*3, func(t *testing.T, c *harness.Cluster, round int) {
-		must(t, c.Nodes[round%3].Stop())
+		testkit.Must(t, c.Nodes[round%3].Stop())
 	})
 }
 
@@ -167,23 +168,23 @@ func TestCutNetwork(t *testing.T) {
 	for _, kind := range []string{"isolated", "link", "one-way", "mute"} {
 		t.Run(kind, func(t *testing.T) {
 			net, err := harness.NewNetwork()
-			must(t, err)
+			testkit.Must(t, err)
 			t.Cleanup(net.Close)
 			underLoad(t, net, rounds(1), func(t *testing.T, c *harness.Cluster, round int) {
 				n := leaderNode(t, c, int32(round%faultPartitions))
 				other := c.Nodes[n.ID%3]
 				switch kind {
 				case "isolated":
-					must(t, net.Isolate(n.ID))
+					testkit.Must(t, net.Isolate(n.ID))
 				case "link":
-					must(t, net.Cut(n.ID, other.ID))
+					testkit.Must(t, net.Cut(n.ID, other.ID))
 				case "one-way":
-					must(t, net.CutOneWay(n.ID, other.ID))
+					testkit.Must(t, net.CutOneWay(n.ID, other.ID))
 				case "mute":
-					must(t, net.Mute(n.ID))
+					testkit.Must(t, net.Mute(n.ID))
 				}
 				time.Sleep(8 * time.Second)
-				must(t, net.Heal())
+				testkit.Must(t, net.Heal())
 			})
 		})
 	}
@@ -191,33 +192,33 @@ func TestCutNetwork(t *testing.T) {
 
 func TestAllAddressesChange(t *testing.T) {
 	t.Parallel()
-	c := start(t, harness.Options{Nodes: 3})
-	must(t, c.CreateTopic(deadline(t, 30*time.Second), "faults", 2, 3, nil))
+	c := harness.StartForTest(t, harness.Options{Nodes: 3})
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "faults", 2, 3, nil))
 	load, err := c.StartLoad("faults", 2, harness.LoadOptions{Pace: time.Millisecond})
-	must(t, err)
-	must(t, load.WaitAcks(deadline(t, 20*time.Second)))
-	must(t, load.Stop(2*time.Minute))
+	testkit.Must(t, err)
+	testkit.Must(t, load.WaitAcks(deadline(t, 20*time.Second)))
+	testkit.Must(t, load.Stop(2*time.Minute))
 	for _, n := range c.Nodes {
-		must(t, n.Stop())
-		must(t, n.NewAddresses())
+		testkit.Must(t, n.Stop())
+		testkit.Must(t, n.NewAddresses())
 	}
 	c.Rejoin()
-	must(t, c.Start(deadline(t, 30*time.Second)))
+	testkit.Must(t, c.Start(deadline(t, 30*time.Second)))
 	verifyHistory(t, c, load)
 }
 
 func TestLateBrokerTakesPart(t *testing.T) {
 	t.Parallel()
-	c := start(t, harness.Options{Nodes: 3})
+	c := harness.StartForTest(t, harness.Options{Nodes: 3})
 	n, err := c.Add(4)
-	must(t, err)
-	must(t, n.Start())
-	must(t, n.WaitReady(deadline(t, 20*time.Second)))
+	testkit.Must(t, err)
+	testkit.Must(t, n.Start())
+	testkit.Must(t, n.WaitReady(deadline(t, 20*time.Second)))
 	for try := 1; ; try++ { // a broker that stands still for a moment gets none
 		topic := fmt.Sprint("late-", try)
-		must(t, c.CreateTopic(deadline(t, 30*time.Second), topic, 8, 3, nil))
+		testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), topic, 8, 3, nil))
 		m, err := c.Metadata(deadline(t, 10*time.Second), []string{topic})
-		must(t, err)
+		testkit.Must(t, err)
 		placed := slices.ContainsFunc(m.Topics[topic].Partitions.Sorted(), func(p kadm.PartitionDetail) bool {
 			return slices.Contains(p.Replicas, 4)
 		})
@@ -250,10 +251,10 @@ func members(ctx context.Context, c *harness.Cluster, count int) error {
 
 func TestStrangersAreRefused(t *testing.T) {
 	t.Parallel()
-	a := start(t, harness.Options{Nodes: 1})
-	b := start(t, harness.Options{Nodes: 3})
+	a := harness.StartForTest(t, harness.Options{Nodes: 1})
+	b := harness.StartForTest(t, harness.Options{Nodes: 3})
 	// A broker of the one-broker cluster that is told to join the other cluster must say both IDs and not mix.
-	must(t, a.Nodes[0].Stop())
+	testkit.Must(t, a.Nodes[0].Stop())
 	if err := a.Nodes[0].StartJoining(b.Nodes[0].GossipAddr); err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // batchesFrom counts the batches that a client read, by broker.
@@ -50,7 +51,7 @@ func newRackReader(t *testing.T, c *harness.Cluster, rack string, recheck time.D
 	cl, err := c.Client(kgo.ConsumeTopics("near"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.Rack(rack), kgo.WithHooks(r.from),
 		kgo.FetchMaxWait(500*time.Millisecond), kgo.RequestTimeoutOverhead(3*time.Second),
 		kgo.RecheckPreferredReplicaInterval(recheck)) // franz-go leaves a follower that is gone for no other reason
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(cl.Close)
 	r.cl = cl
 	return r
@@ -84,20 +85,20 @@ func (r *rackReader) until(what string, offset int64) {
 func TestReadFromFollower(t *testing.T) {
 	t.Parallel()
 	racks := []string{"a", "b", "c"}
-	c := start(t, harness.Options{Nodes: 3, Racks: racks, Set: []string{
+	c := harness.StartForTest(t, harness.Options{Nodes: 3, Racks: racks, Set: []string{
 		"replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector", "leader.imbalance.check.interval.seconds=3600",
 		"balsa.raft.commit.timeout.ms=200", // followers hear of the last commit that soon
 	}})
-	must(t, c.CreateTopic(deadline(t, 30*time.Second), "near", 1, 3, nil))
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "near", 1, 3, nil))
 	w, err := c.Client(kgo.DefaultProduceTopic("near"), kgo.ProducerLinger(0))
-	must(t, err)
+	testkit.Must(t, err)
 	defer w.Close()
 	end := int64(0)
 	produce := func(n int) int64 {
 		t.Helper()
 		for range n {
 			r := &kgo.Record{Value: fmt.Append(nil, "value ", end)}
-			must(t, w.ProduceSync(deadline(t, 60*time.Second), r).FirstErr())
+			testkit.Must(t, w.ProduceSync(deadline(t, 60*time.Second), r).FirstErr())
 			if r.Offset != end {
 				t.Fatalf("offset %d, expected %d", r.Offset, end)
 			}
@@ -119,7 +120,7 @@ func TestReadFromFollower(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 	}
-	whole := func() { t.Helper(); must(t, c.WaitInSync(deadline(t, 60*time.Second), "near", 0)) }
+	whole := func() { t.Helper(); testkit.Must(t, c.WaitInSync(deadline(t, 60*time.Second), "near", 0)) }
 	onlyFrom := func(what string, r *rackReader, node int32) error {
 		n := r.from.take()
 		if n[node] == 0 || len(n) > 1 {
@@ -180,19 +181,19 @@ func TestReadFromFollower(t *testing.T) {
 	}
 
 	r := anew(near, 5*time.Second)
-	must(t, c.Node(near).Kill())
+	testkit.Must(t, c.Node(near).Kill())
 	r.until("its broker was killed", produce(50))
-	must(t, c.Node(near).Start())
-	must(t, c.WaitReady(deadline(t, 30*time.Second)))
+	testkit.Must(t, c.Node(near).Start())
+	testkit.Must(t, c.WaitReady(deadline(t, 30*time.Second)))
 	whole()
 	r.until("it is back", produce(20))
 	r.cl.Close()
 
 	if rounds(1) > 1 { // it takes the client's timeouts
 		r = anew(near, 5*time.Second)
-		must(t, c.Node(near).Pause())
+		testkit.Must(t, c.Node(near).Pause())
 		r.until("its broker is frozen", produce(50))
-		must(t, c.Node(near).Resume())
+		testkit.Must(t, c.Node(near).Resume())
 		whole()
 		r.until("it goes on", produce(20))
 		r.cl.Close()
@@ -200,10 +201,10 @@ func TestReadFromFollower(t *testing.T) {
 
 	r = anew(near, 5*time.Second)
 	l = leader()
-	must(t, c.Node(l).Kill())
+	testkit.Must(t, c.Node(l).Kill())
 	r.until("the leader was killed", produce(50))
-	must(t, c.Node(l).Start())
-	must(t, c.WaitReady(deadline(t, 30*time.Second)))
+	testkit.Must(t, c.Node(l).Start())
+	testkit.Must(t, c.WaitReady(deadline(t, 30*time.Second)))
 	whole()
 	until(t, "the preferred broker is elected", func(ctx context.Context) error { // refused while its broker stands still
 		out, err := balsa(ctx, c, "partition", "transfer-leader", "near:0", "--to", fmt.Sprint(near))

@@ -20,6 +20,7 @@ import (
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // firstUser writes a file for balsa.first.users.location.
@@ -28,14 +29,14 @@ func firstUser(t *testing.T, name, password string) string {
 	c := auth.NewCredential(meta.ScramSHA256, password)
 	encode := func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 	file := filepath.Join(t.TempDir(), "users")
-	must(t, os.WriteFile(file, fmt.Appendf(nil, "%s:SCRAM-SHA-256:%d:%s:%s:%s\n", name, c.Iterations, encode(c.Salt), encode(c.StoredKey), encode(c.ServerKey)), 0o600))
+	testkit.Must(t, os.WriteFile(file, fmt.Appendf(nil, "%s:SCRAM-SHA-256:%d:%s:%s:%s\n", name, c.Iterations, encode(c.Salt), encode(c.StoredKey), encode(c.ServerKey)), 0o600))
 	return file
 }
 
 // TestGuests: 10,000 connections from 100 addresses that never log in take little memory, and nobody else's place.
 func TestGuests(t *testing.T) {
 	const addresses, each = 100, 100
-	c := start(t, harness.Options{
+	c := harness.StartForTest(t, harness.Options{
 		Nodes: 1, Set: []string{"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT", "balsa.first.users.location=" + firstUser(t, "alice", "right")},
 	})
 	n := c.Nodes[0]
@@ -45,7 +46,7 @@ func TestGuests(t *testing.T) {
 		t.Helper()
 		began := time.Now()
 		cl, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr), kgo.SASL(scram.Auth{User: "alice", Pass: "right"}.AsSha256Mechanism()), kgo.RequestRetries(0))
-		must(t, err)
+		testkit.Must(t, err)
 		defer cl.Close()
 		if err := cl.Ping(deadline(t, time.Minute)); err != nil {
 			t.Errorf("a client that logs in: %v", err)

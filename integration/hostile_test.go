@@ -28,6 +28,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -36,10 +38,10 @@ import (
 func rssMiB(t *testing.T, n *harness.Node) int {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Pid()))
-	must(t, err)
+	testkit.Must(t, err)
 	_, rest, _ := strings.Cut(string(b), "VmRSS:")
 	kib, err := strconv.Atoi(strings.Fields(rest)[0])
-	must(t, err)
+	testkit.Must(t, err)
 	return kib >> 10
 }
 
@@ -47,10 +49,10 @@ func rssMiB(t *testing.T, n *harness.Node) int {
 // memory is watched all along.
 func besides(t *testing.T, c *harness.Cluster, attack func(ctx context.Context)) {
 	t.Helper()
-	must(t, c.CreateTopic(deadline(t, 20*time.Second), "neighbour", 1, 1, nil))
+	testkit.Must(t, c.CreateTopic(deadline(t, 20*time.Second), "neighbour", 1, 1, nil))
 	load, err := c.StartLoad("neighbour", 1, harness.LoadOptions{Producers: 1, Readers: 1, Pace: time.Millisecond})
-	must(t, err)
-	must(t, load.WaitAcks(deadline(t, 20*time.Second)))
+	testkit.Must(t, err)
+	testkit.Must(t, load.WaitAcks(deadline(t, 20*time.Second)))
 	n := c.Nodes[0]
 	before, peak := rssMiB(t, n), 0
 	ctx := deadline(t, 20*time.Second)
@@ -71,7 +73,7 @@ func besides(t *testing.T, c *harness.Cluster, attack func(ctx context.Context))
 	}()
 	load.ResetGaps()
 	attack(ctx)
-	must(t, load.WaitAcks(deadline(t, 10*time.Second)))
+	testkit.Must(t, load.WaitAcks(deadline(t, 10*time.Second)))
 	gap := load.Gap(0)
 	close(stop)
 	<-stopped
@@ -128,19 +130,19 @@ func bombs(t *testing.T, mib int) map[int8][]byte {
 		var buf bytes.Buffer
 		w := open(&buf)
 		_, err := w.Write(head)
-		must(t, err)
+		testkit.Must(t, err)
 		for range mib {
 			_, err := w.Write(zeros)
-			must(t, err)
+			testkit.Must(t, err)
 		}
-		must(t, w.Close())
+		testkit.Must(t, w.Close())
 		out[codec] = buf.Bytes()
 	}
 	pack(record.CodecGzip, func(w io.Writer) io.WriteCloser { return gzip.NewWriter(w) })
 	pack(record.CodecLZ4, func(w io.Writer) io.WriteCloser { return lz4.NewWriter(w) })
 	pack(record.CodecZstd, func(w io.Writer) io.WriteCloser {
 		z, err := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(8<<20))
-		must(t, err)
+		testkit.Must(t, err)
 		return z
 	})
 	// Snappy gains a factor of 21 at most: a raw block that claims 4 GiB, and xerial blocks of a megabyte each.
@@ -157,9 +159,9 @@ func bombs(t *testing.T, mib int) map[int8][]byte {
 // TestHostileBatches: every malformed batch and payload is answered with Kafka's error code, and no bomb goes off.
 func TestHostileBatches(t *testing.T) {
 	t.Parallel()
-	c := start(t, harness.Options{Nodes: 1})
+	c := harness.StartForTest(t, harness.Options{Nodes: 1})
 	ctx := deadline(t, 28*time.Second)
-	must(t, c.CreateTopic(ctx, "target", 1, 1, nil))
+	testkit.Must(t, c.CreateTopic(ctx, "target", 1, 1, nil))
 	r := newRaw(t, c, "target")
 	type attempt struct {
 		name  string
@@ -316,7 +318,7 @@ func poke(addr string, b []byte, halfOpen bool) error {
 // TestHostileFrames: malformed requests in every API and version, and noise on every port of a broker.
 func TestHostileFrames(t *testing.T) {
 	t.Parallel()
-	c := start(t, harness.Options{Nodes: 1})
+	c := harness.StartForTest(t, harness.Options{Nodes: 1})
 	n := c.Nodes[0]
 	besides(t, c, func(ctx context.Context) {
 		var mu sync.Mutex
@@ -359,7 +361,7 @@ func TestHostileFrames(t *testing.T) {
 		t.Logf("%d hostile connections", sent)
 	})
 	resp, err := http.Get("http://" + n.HTTPAddr + "/readyz")
-	must(t, err)
+	testkit.Must(t, err)
 	_ = resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
 		t.Error(resp.Status)
@@ -370,7 +372,7 @@ func TestHostileFrames(t *testing.T) {
 // and then. The neighbour, who was there before, does not notice.
 func TestManyConnections(t *testing.T) {
 	t.Parallel()
-	c := start(t, harness.Options{Nodes: 1, Set: []string{"max.connections=300"}})
+	c := harness.StartForTest(t, harness.Options{Nodes: 1, Set: []string{"max.connections=300"}})
 	n := c.Nodes[0]
 	besides(t, c, func(ctx context.Context) {
 		var open []net.Conn
@@ -397,10 +399,7 @@ func TestManyConnections(t *testing.T) {
 				_ = nc.SetWriteDeadline(time.Now().Add(time.Second))
 				_, _ = nc.Write([]byte{0})
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(50 * time.Millisecond):
-			}
+			_ = retry.Sleep(ctx, 50*time.Millisecond)
 		}
 		for {
 			closed := 0
@@ -425,7 +424,7 @@ func TestManyConnections(t *testing.T) {
 	ctx := deadline(t, 10*time.Second)
 	for {
 		cl, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr))
-		must(t, err)
+		testkit.Must(t, err)
 		pctx, cancel := context.WithTimeout(ctx, time.Second)
 		err = cl.Ping(pctx)
 		cancel()

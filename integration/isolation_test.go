@@ -14,6 +14,7 @@ import (
 
 	"github.com/balsa-broker/balsa/amqp/client"
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
@@ -44,17 +45,17 @@ func httpStatus(ctx context.Context, n *harness.Node, path string) (int, error) 
 // Two of three brokers fall silent. The third cannot know whether its ACLs and bindings are current, so it serves no protocol by them.
 func TestIsolatedBrokerSendsItsClientsAway(t *testing.T) {
 	t.Parallel()
-	c := start(t, harness.Options{Nodes: 3, Set: []string{
+	c := harness.StartForTest(t, harness.Options{Nodes: 3, Set: []string{
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true",
 	}})
 	n := c.Nodes[0]
 	idle, err := c.DialAMQP(deadline(t, time.Minute), n, client.Options{})
-	must(t, err)
+	testkit.Must(t, err)
 	kafka, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr), kgo.RequestRetries(0))
-	must(t, err)
+	testkit.Must(t, err)
 	defer kafka.Close()
 
-	must(t, errors.Join(c.Nodes[1].Pause(), c.Nodes[2].Pause()))
+	testkit.Must(t, errors.Join(c.Nodes[1].Pause(), c.Nodes[2].Pause()))
 	expectForcedClose(t, idle)
 	if _, err := c.DialAMQP(deadline(t, time.Minute), n, client.Options{}); err == nil {
 		t.Error("a new AMQP connection is accepted")
@@ -68,7 +69,7 @@ func TestIsolatedBrokerSendsItsClientsAway(t *testing.T) {
 		}
 	}
 
-	must(t, errors.Join(c.Nodes[1].Resume(), c.Nodes[2].Resume()))
+	testkit.Must(t, errors.Join(c.Nodes[1].Resume(), c.Nodes[2].Resume()))
 	until(t, "the broker serves again", func(ctx context.Context) error {
 		again, err := c.DialAMQP(ctx, n, client.Options{})
 		if err != nil {
@@ -81,19 +82,19 @@ func TestIsolatedBrokerSendsItsClientsAway(t *testing.T) {
 // The controller deletes the exclusive queues of a broker that is paused for long. Their connections are closed when it resumes.
 func TestConnectionEndsWithItsLostExclusiveQueue(t *testing.T) {
 	t.Parallel()
-	c := start(t, harness.Options{Nodes: 3})
+	c := harness.StartForTest(t, harness.Options{Nodes: 3})
 	paused, other := c.Nodes[0], c.Nodes[1]
 	owner, err := c.DialAMQP(deadline(t, time.Minute), paused, client.Options{})
-	must(t, err)
+	testkit.Must(t, err)
 	_, err = client.Call[*wire.QueueDeclareOk](deadline(t, time.Minute), owner, &wire.QueueDeclare{Queue: "mine", Exclusive: true})
-	must(t, err)
-	must(t, paused.Pause())
+	testkit.Must(t, err)
+	testkit.Must(t, paused.Pause())
 	until(t, "the queue is deleted", func(ctx context.Context) error {
 		if status, err := httpStatus(ctx, other, "/api/queues/%2F/mine"); status != http.StatusNotFound {
 			return errors.Join(fmt.Errorf("status %d", status), err)
 		}
 		return nil
 	})
-	must(t, paused.Resume())
+	testkit.Must(t, paused.Resume())
 	expectForcedClose(t, owner)
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // life is a cluster to which its operator does one thing after another, under load, while brokers die.
@@ -40,13 +41,13 @@ func TestLifeCycle(t *testing.T) {
 	l := &life{T: t, old: buildOld(t, cmp.Or(os.Getenv("BALSA_UPGRADE_FROM"), released))}
 	var err error
 	l.new, err = harness.Build()
-	must(t, err)
+	testkit.Must(t, err)
 	drawn := seed(t)
 	o := harness.Options{Nodes: 3, Binary: l.old} // what the newest version founds the older one may not know
 	if os.Getenv("BALSA_CONTAINERS") != "" {
 		o.Containers = containerNetwork(t)
 	}
-	l.Cluster = start(t, o)
+	l.Cluster = harness.StartForTest(t, o)
 	l.roll(l.new)
 	for round := range rounds(1) {
 		l.rng = rand.New(rand.NewPCG(drawn, uint64(round)))
@@ -68,7 +69,7 @@ func (l *life) round(round int) {
 		begin := time.Now()
 		l.whileKilling(steps[name])
 		for _, load := range l.loads {
-			must(l.T, load.WaitAcks(deadline(l.T, time.Minute)))
+			testkit.Must(l.T, load.WaitAcks(deadline(l.T, time.Minute)))
 		}
 		l.Logf("round %d: %s took %v", round, name, time.Since(begin).Round(time.Millisecond))
 	}
@@ -80,7 +81,7 @@ func (l *life) round(round int) {
 		l.FailNow()
 	}
 	l.loads = nil
-	must(l.T, l.Start(deadline(l.T, time.Minute)))
+	testkit.Must(l.T, l.Start(deadline(l.T, time.Minute)))
 	l.command("topic", "delete", whole, single)
 	l.Logf("round %d took %v", round, time.Since(began).Round(time.Millisecond))
 }
@@ -100,11 +101,11 @@ func (l *life) order() []string {
 
 func (l *life) load(topic string, partitions int32, replicas int16) {
 	l.Helper()
-	must(l.T, l.CreateTopic(deadline(l.T, 30*time.Second), topic, partitions, replicas, nil))
+	testkit.Must(l.T, l.CreateTopic(deadline(l.T, 30*time.Second), topic, partitions, replicas, nil))
 	load, err := l.StartLoad(topic, partitions, harness.LoadOptions{Readers: 1, Pace: 12 * time.Millisecond})
-	must(l.T, err)
+	testkit.Must(l.T, err)
 	l.loads = append(l.loads, load)
-	must(l.T, load.WaitAcks(deadline(l.T, 30*time.Second)))
+	testkit.Must(l.T, load.WaitAcks(deadline(l.T, 30*time.Second)))
 }
 
 // strike is the death of a broker: any, or the controller.
@@ -178,7 +179,7 @@ func (l *life) grow() {
 			err = n.Start()
 		}
 		l.down.Unlock()
-		must(l.T, err)
+		testkit.Must(l.T, err)
 	}
 	until(l.T, "there are five brokers", func(ctx context.Context) error { return members(ctx, l.Cluster, 5) })
 	l.rebalance()
@@ -204,8 +205,8 @@ func (l *life) retire(drained bool) {
 	l.down.Lock()
 	defer l.down.Unlock()
 	l.leaving = nil
-	must(l.T, gone.Stop())
-	must(l.T, gone.Wipe())
+	testkit.Must(l.T, gone.Stop())
+	testkit.Must(l.T, gone.Wipe())
 	l.Remove(gone)
 	l.Rejoin()
 }
@@ -233,10 +234,10 @@ func (l *life) emptyDisk() {
 	l.down.Lock()
 	defer l.down.Unlock()
 	n := l.Nodes[l.rng.IntN(len(l.Nodes))]
-	must(l.T, n.Kill())
-	must(l.T, n.Wipe())
-	must(l.T, n.Start())
-	must(l.T, n.WaitReady(deadline(l.T, time.Minute)))
+	testkit.Must(l.T, n.Kill())
+	testkit.Must(l.T, n.Wipe())
+	testkit.Must(l.T, n.Start())
+	testkit.Must(l.T, n.WaitReady(deadline(l.T, time.Minute)))
 }
 
 // roll restarts every broker in turn, with a binary, as docs/upgrade.md says.
@@ -253,7 +254,7 @@ func (l *life) roll(to string) {
 			err = n.WaitReady(deadline(l.T, time.Minute))
 		}
 		l.down.Unlock()
-		must(l.T, err)
+		testkit.Must(l.T, err)
 	}
 }
 

@@ -7,18 +7,19 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A broker that took records and never answers leaves them undecided, and an idempotent producer does not give them up when it is
 // cancelled: the load says so, and ends.
 func TestLoadEndsUndecided(t *testing.T) {
 	t.Parallel()
-	c := start(t, harness.Options{Nodes: 1})
-	must(t, c.CreateTopic(deadline(t, 0), "load", 1, 1, nil))
+	c := harness.StartForTest(t, harness.Options{Nodes: 1})
+	testkit.Must(t, c.CreateTopic(deadline(t, 0), "load", 1, 1, nil))
 	load, err := c.StartLoad("load", 1, harness.LoadOptions{})
-	must(t, err)
-	must(t, load.WaitAcks(deadline(t, 0)))
-	must(t, c.Nodes[0].Kill())
+	testkit.Must(t, err)
+	testkit.Must(t, load.WaitAcks(deadline(t, 0)))
+	testkit.Must(t, c.Nodes[0].Kill())
 	ended := make(chan error, 1)
 	go func() { ended <- load.Stop(time.Second) }()
 	select {

@@ -17,13 +17,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // offline runs a command that asks no broker.
 func offline(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	bin, err := harness.Build()
-	must(t, err)
+	testkit.Must(t, err)
 	out, err := exec.CommandContext(deadline(t, time.Minute), bin, args...).CombinedOutput()
 	return string(out), err
 }
@@ -33,11 +34,11 @@ func offline(t *testing.T, args ...string) (string, error) {
 func TestTwoOfThreeDestroyed(t *testing.T) {
 	t.Parallel()
 	const topic, partitions = "kept", int32(3)
-	c := start(t, harness.Options{Nodes: 3})
+	c := harness.StartForTest(t, harness.Options{Nodes: 3})
 	retention := "123456789"
-	must(t, c.CreateTopic(deadline(t, 30*time.Second), topic, partitions, 3, map[string]*string{"retention.ms": &retention}))
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), topic, partitions, 3, map[string]*string{"retention.ms": &retention}))
 	cl, err := c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
-	must(t, err)
+	testkit.Must(t, err)
 	committed := kadm.Offsets{}
 	committed.AddOffset(topic, 1, 42, -1)
 	until(t, "the group has offsets", func(ctx context.Context) error { return kadm.NewClient(cl).CommitAllOffsets(ctx, "readers", committed) })
@@ -76,8 +77,8 @@ func TestTwoOfThreeDestroyed(t *testing.T) {
 	})
 	last := c.Nodes[2]
 	for _, n := range c.Nodes[:2] {
-		must(t, n.Kill())
-		must(t, os.RemoveAll(n.Dir))
+		testkit.Must(t, n.Kill())
+		testkit.Must(t, os.RemoveAll(n.Dir))
 	}
 	time.Sleep(time.Second) // the producers go on, in vain
 	cancel()
@@ -86,7 +87,7 @@ func TestTwoOfThreeDestroyed(t *testing.T) {
 	if out, err := offline(t, "cluster", "recover", "--data-dir", last.Dir); err == nil || !strings.Contains(out, "stop the broker first") {
 		t.Fatalf("on a broker that runs: %v\n%s", err, out)
 	}
-	must(t, last.Stop())
+	testkit.Must(t, last.Stop())
 	type log struct {
 		batches map[int64][32]byte
 		end     int64
@@ -94,7 +95,7 @@ func TestTwoOfThreeDestroyed(t *testing.T) {
 	before := make([]log, partitions)
 	for p := range before {
 		before[p].batches, before[p].end, err = last.Batches(topic, int32(p))
-		must(t, err)
+		testkit.Must(t, err)
 	}
 
 	out, err := offline(t, "cluster", "recover", "--data-dir", last.Dir)
@@ -110,20 +111,20 @@ func TestTwoOfThreeDestroyed(t *testing.T) {
 	if err != nil || json.Unmarshal([]byte(out), &done) != nil || !done.Done || done.Next == "" {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	must(t, last.Start())
-	must(t, last.WaitReady(deadline(t, time.Minute)))
+	testkit.Must(t, last.Start())
+	testkit.Must(t, last.WaitReady(deadline(t, time.Minute)))
 	out, err = operate(deadline(t, time.Minute), last, "partition", "recover", "--all")
 	if err != nil || !strings.Contains(out, topic) || !strings.Contains(out, "__consumer_offsets") {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	out, err = operate(deadline(t, time.Minute), last, "partition", "recover", "--all", "--accept-data-loss")
-	must(t, err)
+	testkit.Must(t, err)
 	t.Log(out[:min(len(out), 2000)])
 
 	check := func() {
 		t.Helper()
 		final, err := c.ReadAll(deadline(t, time.Minute), topic, partitions)
-		must(t, err)
+		testkit.Must(t, err)
 		lost := 0
 		for p := range partitions {
 			got := make(map[int64]string)
@@ -142,14 +143,14 @@ func TestTwoOfThreeDestroyed(t *testing.T) {
 	}
 	for p := range partitions {
 		_, err := c.Leader(deadline(t, time.Minute), topic, p)
-		must(t, err)
+		testkit.Must(t, err)
 	}
 	check()
 	cl, err = c.Client(kgo.DefaultProduceTopic(topic))
-	must(t, err)
+	testkit.Must(t, err)
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
-	must(t, cl.ProduceSync(deadline(t, time.Minute), kgo.StringRecord("after")).FirstErr())
+	testkit.Must(t, cl.ProduceSync(deadline(t, time.Minute), kgo.StringRecord("after")).FirstErr())
 	var configs kadm.ResourceConfigs
 	var offsets kadm.OffsetResponses
 	until(t, "offsets and configurations are known", func(ctx context.Context) (err error) { // the client still tries addresses where nobody is
@@ -167,26 +168,26 @@ func TestTwoOfThreeDestroyed(t *testing.T) {
 
 	// New brokers under the old ids, with empty disks.
 	for _, n := range c.Nodes[:2] {
-		must(t, os.MkdirAll(n.Dir, 0o755))
-		must(t, n.Start())
+		testkit.Must(t, os.MkdirAll(n.Dir, 0o755))
+		testkit.Must(t, n.Start())
 	}
-	must(t, c.WaitReady(deadline(t, 2*time.Minute)))
+	testkit.Must(t, c.WaitReady(deadline(t, 2*time.Minute)))
 	waitReplicasEqual(t, c, topic, partitions)
 	check()
 	until(t, "the cluster is whole", func(ctx context.Context) error { // internal topics too
 		return says(ctx, c, "", "cluster", "status", "--check")
 	})
-	must(t, last.Kill()) // nothing rests on it alone any more
+	testkit.Must(t, last.Kill()) // nothing rests on it alone any more
 	cl2, err := c.Client(kgo.DefaultProduceTopic(topic))
-	must(t, err)
+	testkit.Must(t, err)
 	defer cl2.Close()
-	must(t, cl2.ProduceSync(deadline(t, time.Minute), kgo.StringRecord("without the survivor")).FirstErr())
-	must(t, c.CreateTopic(deadline(t, time.Minute), "new", 1, 2, nil))
-	must(t, last.Start())
-	must(t, c.WaitReady(deadline(t, time.Minute)))
+	testkit.Must(t, cl2.ProduceSync(deadline(t, time.Minute), kgo.StringRecord("without the survivor")).FirstErr())
+	testkit.Must(t, c.CreateTopic(deadline(t, time.Minute), "new", 1, 2, nil))
+	testkit.Must(t, last.Start())
+	testkit.Must(t, c.WaitReady(deadline(t, time.Minute)))
 	for p := range partitions {
 		now, _, err := last.Batches(topic, p)
-		must(t, err)
+		testkit.Must(t, err)
 		for offset, sum := range before[p].batches {
 			if now[offset] != sum {
 				t.Errorf("partition %d: the survivor's batch at offset %d is another one, or gone", p, offset)

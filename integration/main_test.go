@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"strconv"
 	"testing"
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func TestMain(m *testing.M) {
@@ -58,46 +58,9 @@ func deadline(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-// start runs a cluster for the length of the test; what the brokers printed is shown when the test failed.
-func start(t *testing.T, o harness.Options) *harness.Cluster {
-	t.Helper()
-	if o.Dir == "" {
-		o.Dir = t.TempDir()
-	}
-	c, err := harness.New(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		c.Close()
-		if dir := os.Getenv("BALSA_LOGS"); dir != "" { // keep what the brokers printed, also of tests that pass
-			for _, n := range c.Nodes {
-				b, _ := os.ReadFile(n.Log)
-				_ = os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%d.log", filepath.Base(t.Name()), n.ID)), b, 0o644)
-			}
-		}
-		if t.Failed() {
-			for _, n := range c.Nodes {
-				t.Logf("--- broker %d\n%s", n.ID, n.Tail(8000))
-			}
-		}
-	})
-	if err := c.Start(deadline(t, 30*time.Second)); err != nil {
-		t.Fatal(err)
-	}
-	return c
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // until repeats f until it returns nil. It fails the test if that takes minutes.
 func until(t *testing.T, what string, f func(ctx context.Context) error) {
 	t.Helper()
 	ctx := deadline(t, 2*time.Minute)
-	must(t, harness.Until(ctx, 100*time.Millisecond, what, func() error { return f(ctx) }))
+	testkit.Must(t, harness.Until(ctx, 100*time.Millisecond, what, func() error { return f(ctx) }))
 }

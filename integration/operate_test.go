@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // operate runs a command that asks a broker over HTTP, and returns what it printed.
@@ -33,7 +34,7 @@ func ledBy(t *testing.T, c *harness.Cluster, topic string, partitions int32) (id
 	t.Helper()
 	for p := range partitions {
 		id, err := c.Leader(deadline(t, 30*time.Second), topic, p)
-		must(t, err)
+		testkit.Must(t, err)
 		ids = append(ids, id)
 	}
 	return ids
@@ -44,23 +45,23 @@ func ledBy(t *testing.T, c *harness.Cluster, topic string, partitions int32) (id
 func TestOperateUnderLoad(t *testing.T) {
 	t.Parallel()
 	const partitions = 6
-	c := start(t, harness.Options{Nodes: 3})
-	must(t, c.CreateTopic(deadline(t, 30*time.Second), "operated", partitions, 3, nil))
+	c := harness.StartForTest(t, harness.Options{Nodes: 3})
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "operated", partitions, 3, nil))
 	load, err := c.StartLoad("operated", partitions, harness.LoadOptions{Readers: 1, Pace: 300 * time.Microsecond})
-	must(t, err)
-	must(t, load.WaitAcks(deadline(t, 20*time.Second)))
+	testkit.Must(t, err)
+	testkit.Must(t, load.WaitAcks(deadline(t, 20*time.Second)))
 
 	_, err = operate(deadline(t, 30*time.Second), c.Nodes[0], "cluster", "decommission", "2")
 	if err == nil || !strings.Contains(err.Error(), "Add a broker") {
 		t.Fatalf("three replicas on two brokers: %v", err)
 	}
 	fourth, err := c.Add(4)
-	must(t, err)
-	must(t, fourth.Start())
-	must(t, c.WaitReady(deadline(t, 60*time.Second)))
+	testkit.Must(t, err)
+	testkit.Must(t, fourth.Start())
+	testkit.Must(t, c.WaitReady(deadline(t, 60*time.Second)))
 
 	out, err := operate(deadline(t, 60*time.Second), fourth, "cluster", "drain", "2", "--wait")
-	must(t, err)
+	testkit.Must(t, err)
 	t.Log(out)
 	leads := func(want bool) func(context.Context) error {
 		return func(context.Context) error {
@@ -74,30 +75,30 @@ func TestOperateUnderLoad(t *testing.T) {
 	until(t, "the status says who is drained", func(ctx context.Context) error {
 		return says(ctx, c, "up, drained", "cluster", "status")
 	})
-	must(t, load.WaitAcks(deadline(t, 30*time.Second)))
+	testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
 	_, err = operate(deadline(t, 30*time.Second), c.Nodes[0], "cluster", "undrain", "2")
-	must(t, err)
+	testkit.Must(t, err)
 	until(t, "the broker has a leadership again", leads(true))
 
 	// The broker that goes is any of those with replicas; the controller, maybe that very one, dies on the way.
 	gone := c.Nodes[rand.IntN(3)]
 	ask := fourth
 	out, err = operate(deadline(t, 30*time.Second), ask, "cluster", "decommission", fmt.Sprint(gone.ID))
-	must(t, err)
+	testkit.Must(t, err)
 	t.Log(out)
 	time.Sleep(time.Duration(rand.IntN(1500)) * time.Millisecond)
 	id, err := c.Controller(deadline(t, 20*time.Second))
-	must(t, err)
+	testkit.Must(t, err)
 	t.Logf("controller %d is killed", id)
 	victim := c.Node(id)
-	must(t, victim.Kill())
-	must(t, load.WaitAcks(deadline(t, 30*time.Second)))
-	must(t, victim.Start())
+	testkit.Must(t, victim.Kill())
+	testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
+	testkit.Must(t, victim.Start())
 	if id == 4 {
-		must(t, victim.WaitReady(deadline(t, 60*time.Second)))
+		testkit.Must(t, victim.WaitReady(deadline(t, 60*time.Second)))
 	}
 	out, err = operate(deadline(t, 150*time.Second), ask, "cluster", "decommission", fmt.Sprint(gone.ID), "--wait", "--timeout", "140s")
-	must(t, err)
+	testkit.Must(t, err)
 	t.Log(out)
 	until(t, "all know that the broker is gone", func(ctx context.Context) error {
 		brokers, err := c.Brokers(ctx)
@@ -106,16 +107,16 @@ func TestOperateUnderLoad(t *testing.T) {
 		}
 		return err
 	})
-	must(t, load.WaitAcks(deadline(t, 30*time.Second)))
+	testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
 	// It knows, and is not let in again with what it has; on an empty disk it is another broker.
-	must(t, gone.Stop())
-	must(t, gone.Start())
+	testkit.Must(t, gone.Stop())
+	testkit.Must(t, gone.Start())
 	until(t, "the broker says why it is kept out", func(context.Context) error {
 		return printed(gone, "was decommissioned and is not let in again")
 	})
-	must(t, gone.Stop())
+	testkit.Must(t, gone.Stop())
 	c.Remove(gone)
-	must(t, c.WaitReady(deadline(t, 30*time.Second)))
+	testkit.Must(t, c.WaitReady(deadline(t, 30*time.Second)))
 	verifyHistory(t, c, load)
 }
 
@@ -124,23 +125,23 @@ func TestOperateUnderLoad(t *testing.T) {
 func TestRollingRestart(t *testing.T) {
 	t.Parallel()
 	const partitions = 6
-	c := start(t, harness.Options{Nodes: 3})
-	must(t, c.CreateTopic(deadline(t, 30*time.Second), "rolled", partitions, 3, nil))
+	c := harness.StartForTest(t, harness.Options{Nodes: 3})
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "rolled", partitions, 3, nil))
 	load, err := c.StartLoad("rolled", partitions, harness.LoadOptions{Readers: 1, Pace: time.Millisecond})
-	must(t, err)
-	must(t, load.WaitAcks(deadline(t, 20*time.Second)))
+	testkit.Must(t, err)
+	testkit.Must(t, load.WaitAcks(deadline(t, 20*time.Second)))
 	for round := range rounds(1) {
 		for _, n := range c.Nodes {
 			load.ResetGaps()
-			must(t, n.Stop())
-			must(t, load.WaitAcks(deadline(t, 30*time.Second)))
+			testkit.Must(t, n.Stop())
+			testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
 			gap := time.Duration(0)
 			for p := range int32(partitions) {
 				gap = max(gap, load.Gap(p))
 			}
-			must(t, n.Start())
-			must(t, c.WaitReady(deadline(t, 60*time.Second)))
-			must(t, c.WaitWhole(deadline(t, 60*time.Second), "rolled", partitions))
+			testkit.Must(t, n.Start())
+			testkit.Must(t, c.WaitReady(deadline(t, 60*time.Second)))
+			testkit.Must(t, c.WaitWhole(deadline(t, 60*time.Second), "rolled", partitions))
 			t.Logf("round %d: broker %d restarted, longest gap %v", round, n.ID, gap.Round(time.Millisecond))
 		}
 	}
@@ -152,20 +153,20 @@ func TestRollingRestart(t *testing.T) {
 func TestBrokerOnAnEmptyDisk(t *testing.T) {
 	t.Parallel()
 	const partitions = 4
-	c := start(t, harness.Options{Nodes: 3})
-	must(t, c.CreateTopic(deadline(t, 30*time.Second), "refilled", partitions, 3, nil))
+	c := harness.StartForTest(t, harness.Options{Nodes: 3})
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "refilled", partitions, 3, nil))
 	load, err := c.StartLoad("refilled", partitions, harness.LoadOptions{Readers: 1, Pace: 300 * time.Microsecond})
-	must(t, err)
-	must(t, load.WaitAcks(deadline(t, 20*time.Second)))
+	testkit.Must(t, err)
+	testkit.Must(t, load.WaitAcks(deadline(t, 20*time.Second)))
 	for round := range rounds(1) {
 		n := c.Nodes[round%3]
 		before := voterNames(t, c.Nodes[(round+1)%3])
-		must(t, n.Kill())
-		must(t, n.Wipe())
-		must(t, load.WaitAcks(deadline(t, 30*time.Second)))
-		must(t, n.Start())
-		must(t, c.WaitReady(deadline(t, 60*time.Second)))
-		must(t, c.WaitWhole(deadline(t, 90*time.Second), "refilled", partitions))
+		testkit.Must(t, n.Kill())
+		testkit.Must(t, n.Wipe())
+		testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
+		testkit.Must(t, n.Start())
+		testkit.Must(t, c.WaitReady(deadline(t, 60*time.Second)))
+		testkit.Must(t, c.WaitWhole(deadline(t, 90*time.Second), "refilled", partitions))
 		after := voterNames(t, c.Nodes[(round+1)%3])
 		for p, names := range after {
 			for _, name := range names {
@@ -177,7 +178,7 @@ func TestBrokerOnAnEmptyDisk(t *testing.T) {
 				t.Errorf("%s: the voters are %v", p, names)
 			}
 		}
-		must(t, load.WaitAcks(deadline(t, 30*time.Second)))
+		testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
 	}
 	verifyHistory(t, c, load)
 }
@@ -190,7 +191,7 @@ func voterNames(t *testing.T, n *harness.Node) map[string][]string {
 	for err != nil && ctx.Err() == nil { // one question waits for a second only
 		replicas, err = n.Replicas(ctx)
 	}
-	must(t, err)
+	testkit.Must(t, err)
 	names := map[string][]string{}
 	for _, r := range replicas {
 		names[fmt.Sprintf("%s-%d", r.Topic, r.Partition)] = r.Voters

@@ -15,7 +15,7 @@ import (
 // all styles: priorities, delays, keys, retries, filters and half messages.
 func TestQueues(t *testing.T) {
 	t.Parallel()
-	c := start(t, harness.Options{Nodes: 3})
+	c := harness.StartForTest(t, harness.Options{Nodes: 3})
 	ctx := deadline(t, 10*time.Minute)
 	load, err := c.StartQueueLoad(ctx, harness.QueueLoadOptions{Prefix: "work", Styles: deliveries.Styles, Pace: 5 * time.Millisecond})
 	if err != nil {

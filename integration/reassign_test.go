@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // balsa runs the command line against a cluster and returns what it printed. A busy machine may keep it from an answer for longer than
@@ -70,36 +71,36 @@ func says(ctx context.Context, c *harness.Cluster, text string, args ...string) 
 func TestReassignUnderLoad(t *testing.T) {
 	t.Parallel()
 	const partitions = 3
-	c := start(t, harness.Options{Nodes: 4})
-	must(t, c.CreateTopic(deadline(t, 30*time.Second), "moved", partitions, 3, nil))
+	c := harness.StartForTest(t, harness.Options{Nodes: 4})
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "moved", partitions, 3, nil))
 	load, err := c.StartLoad("moved", partitions, harness.LoadOptions{Readers: 1, Pace: 300 * time.Microsecond})
-	must(t, err)
-	must(t, load.WaitAcks(deadline(t, 20*time.Second)))
+	testkit.Must(t, err)
+	testkit.Must(t, load.WaitAcks(deadline(t, 20*time.Second)))
 	rnd := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 1))
 	for round := range rounds(3) {
 		to := rnd.Perm(4)[:3]
 		list := fmt.Sprintf("%d,%d,%d", to[0]+1, to[1]+1, to[2]+1)
 		out, err := reassign(deadline(t, 30*time.Second), c, "moved", "--to", list)
-		must(t, err)
+		testkit.Must(t, err)
 		t.Logf("round %d\n%s", round, out)
 		victim := c.Nodes[rnd.IntN(4)]
 		if round%2 == 0 { // what drives the metadata
 			id, err := c.Controller(deadline(t, 20*time.Second))
-			must(t, err)
+			testkit.Must(t, err)
 			victim = c.Node(id)
 		}
 		time.Sleep(time.Duration(rnd.IntN(1500)) * time.Millisecond)
 		t.Logf("broker %d is killed", victim.ID)
 		victim.Kill()
 		time.Sleep(time.Duration(rnd.IntN(1500)) * time.Millisecond)
-		must(t, victim.Start())
-		must(t, c.WaitReady(deadline(t, 30*time.Second)))
+		testkit.Must(t, victim.Start())
+		testkit.Must(t, c.WaitReady(deadline(t, 30*time.Second)))
 		reassigned(t, c)
-		must(t, load.WaitAcks(deadline(t, 30*time.Second)))
+		testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
 	}
 	// Back to all of the brokers, so that the replicas can be compared.
 	_, err = reassign(deadline(t, 100*time.Second), c, "moved", "--to", "1,2,3,4", "--wait", "--timeout", "90s")
-	must(t, err)
+	testkit.Must(t, err)
 	var out string
 	until(t, "the preferred brokers are elected", func(ctx context.Context) (err error) { // refused while the preferred broker stands still
 		out, err = balsa(ctx, c, "partition", "elect-leader", "moved")
@@ -126,15 +127,15 @@ func TestReassignUnderCutAndKill(t *testing.T) {
 		t.Skip(err)
 	}
 	net, err := harness.NewNetwork()
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(net.Close)
 	const partitions = 3
 	drawn := seed(t)
-	c := start(t, harness.Options{Nodes: 4, Net: net})
-	must(t, c.CreateTopic(deadline(t, 30*time.Second), "moved", partitions, 3, nil))
+	c := harness.StartForTest(t, harness.Options{Nodes: 4, Net: net})
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "moved", partitions, 3, nil))
 	load, err := c.StartLoad("moved", partitions, harness.LoadOptions{Readers: 1, Pace: 2 * time.Millisecond})
-	must(t, err)
-	must(t, load.WaitAcks(deadline(t, 20*time.Second)))
+	testkit.Must(t, err)
+	testkit.Must(t, load.WaitAcks(deadline(t, 20*time.Second)))
 	cuts := []struct {
 		name string
 		cut  func(a, b int) error
@@ -150,12 +151,12 @@ func TestReassignUnderCutAndKill(t *testing.T) {
 		brokers := rng.Perm(4)
 		to := fmt.Sprintf("%d,%d,%d", brokers[0]+1, brokers[1]+1, brokers[2]+1)
 		_, err := reassign(deadline(t, 30*time.Second), c, "moved", "--to", to)
-		must(t, err)
+		testkit.Must(t, err)
 		who, how := rng.Perm(4), cuts[rng.IntN(len(cuts))]
 		cut, victim := who[0]+1, c.Nodes[who[1]]
 		if rng.IntN(2) == 0 {
 			id, err := c.Controller(deadline(t, 20*time.Second))
-			must(t, err)
+			testkit.Must(t, err)
 			if int(id) != cut {
 				victim = c.Node(id)
 			}
@@ -163,15 +164,15 @@ func TestReassignUnderCutAndKill(t *testing.T) {
 		other := who[1+rng.IntN(3)] + 1
 		t.Logf("%s round %d: to %s; %d %s %d; %d is killed", time.Now().UTC().Format("15:04:05.000"), round, to, cut, how.name, other, victim.ID)
 		faults := []func(){
-			func() { must(t, how.cut(cut, other)) },
-			func() { must(t, victim.Kill()); pause(); must(t, victim.Start()) },
+			func() { testkit.Must(t, how.cut(cut, other)) },
+			func() { testkit.Must(t, victim.Kill()); pause(); testkit.Must(t, victim.Start()) },
 		}
 		for _, i := range rng.Perm(2) {
 			pause()
 			faults[i]()
 		}
 		pause()
-		must(t, net.Heal())
+		testkit.Must(t, net.Heal())
 		if rng.IntN(4) == 0 {
 			out, err := balsa(deadline(t, 30*time.Second), c, "partition", "reassign", "--cancel")
 			if err != nil && !strings.Contains(out, "under way") { // they were faster
@@ -179,12 +180,12 @@ func TestReassignUnderCutAndKill(t *testing.T) {
 			}
 			t.Log(out)
 		}
-		must(t, c.WaitReady(deadline(t, time.Minute)))
+		testkit.Must(t, c.WaitReady(deadline(t, time.Minute)))
 		reassigned(t, c)
-		must(t, load.WaitAcks(deadline(t, 30*time.Second)))
+		testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
 	}
 	_, err = reassign(deadline(t, 100*time.Second), c, "moved", "--to", "1,2,3,4", "--wait")
-	must(t, err)
+	testkit.Must(t, err)
 	verifyHistory(t, c, load)
 }
 
@@ -193,12 +194,12 @@ func TestReassignUnderCutAndKill(t *testing.T) {
 func TestReassignThrottled(t *testing.T) {
 	t.Parallel()
 	const size = 24 << 20
-	c := start(t, harness.Options{Nodes: 4})
-	must(t, c.CreateTopic(deadline(t, 30*time.Second), "slow", 2, 3, nil))
+	c := harness.StartForTest(t, harness.Options{Nodes: 4})
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "slow", 2, 3, nil))
 	_, err := reassign(deadline(t, 60*time.Second), c, "slow", "--to", "1,2,3", "--wait")
-	must(t, err)
+	testkit.Must(t, err)
 	cl, err := c.Client(kgo.DefaultProduceTopic("slow"), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	must(t, err)
+	testkit.Must(t, err)
 	defer cl.Close()
 	for i := range size >> 18 {
 		cl.Produce(deadline(t, time.Minute), &kgo.Record{Partition: int32(i % 2), Value: make([]byte, 1<<18)}, func(_ *kgo.Record, err error) {
@@ -207,22 +208,22 @@ func TestReassignThrottled(t *testing.T) {
 			}
 		})
 	}
-	must(t, cl.Flush(deadline(t, time.Minute)))
+	testkit.Must(t, cl.Flush(deadline(t, time.Minute)))
 	began := time.Now()
 	out, err := reassign(deadline(t, 30*time.Second), c, "slow", "--to", "2,3,4", "--throttle", "250KB") // 100 seconds
-	must(t, err)
+	testkit.Must(t, err)
 	if !strings.Contains(out, "--remove-throttle") {
 		t.Errorf("nothing is said of the rates that stay:\n%s", out)
 	}
 	ctx := deadline(t, 30*time.Second)
 	for { // until a part is copied
 		out, err = balsa(ctx, c, "partition", "reassignments", "-o", "json")
-		must(t, err)
+		testkit.Must(t, err)
 		var moves []struct {
 			Copied int64 `json:"bytes_copied"`
 			Left   int64 `json:"bytes_left"`
 		}
-		must(t, json.Unmarshal([]byte(out), &moves))
+		testkit.Must(t, json.Unmarshal([]byte(out), &moves))
 		if len(moves) != 2 {
 			t.Fatalf("at 250 KB/s it cannot be done after %v:\n%s", time.Since(began), out)
 		}
@@ -235,14 +236,14 @@ func TestReassignThrottled(t *testing.T) {
 		time.Sleep(200 * time.Millisecond)
 	}
 	out, err = balsa(deadline(t, 30*time.Second), c, "topic", "describe", "slow")
-	must(t, err)
+	testkit.Must(t, err)
 	if !strings.Contains(out, "follower.replication.throttled.replicas") {
 		t.Errorf("the topic is not throttled:\n%s", out)
 	}
 	out, err = reassign(deadline(t, 30*time.Second), c, "--throttle", "500MB")
-	must(t, err)
+	testkit.Must(t, err)
 	out2, err := balsa(deadline(t, 60*time.Second), c, "partition", "reassignments", "--watch")
-	must(t, err)
+	testkit.Must(t, err)
 	t.Logf("%s%s", out, out2)
 	if took := time.Since(began); took > 80*time.Second {
 		t.Errorf("it took %v, as if the rate had not been changed", took)
@@ -265,11 +266,11 @@ func TestReassignThrottled(t *testing.T) {
 	}
 	unthrottled()
 	out, err = reassign(deadline(t, 60*time.Second), c, "slow", "--to", "1,2,3", "--throttle", "100MB", "--wait")
-	must(t, err)
+	testkit.Must(t, err)
 	t.Log(out)
 	if strings.Contains(out, "--remove-throttle") || !strings.Contains(out, "all reassignments are done") {
 		t.Error(out)
 	}
-	must(t, c.Node(4).Kill())
+	testkit.Must(t, c.Node(4).Kill())
 	unthrottled() // of who is down, too
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/plan"
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // grow starts more brokers and waits until all know them.
@@ -22,10 +23,10 @@ func grow(t *testing.T, c *harness.Cluster, to int) {
 	t.Helper()
 	for len(c.Nodes) < to {
 		n, err := c.Add(len(c.Nodes) + 1)
-		must(t, err)
-		must(t, n.Start())
+		testkit.Must(t, err)
+		testkit.Must(t, n.Start())
 	}
-	must(t, c.WaitReady(deadline(t, 30*time.Second)))
+	testkit.Must(t, c.WaitReady(deadline(t, 30*time.Second)))
 	until(t, "all know the new brokers", func(ctx context.Context) error { return members(ctx, c, to) })
 }
 
@@ -33,18 +34,18 @@ func grow(t *testing.T, c *harness.Cluster, to int) {
 func killController(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	id, err := c.Controller(deadline(t, 20*time.Second))
-	must(t, err)
+	testkit.Must(t, err)
 	t.Logf("broker %d, the controller, is killed", id)
-	must(t, c.Node(id).Kill())
+	testkit.Must(t, c.Node(id).Kill())
 	time.Sleep(time.Second)
-	must(t, c.Node(id).Start())
+	testkit.Must(t, c.Node(id).Start())
 }
 
 // even waits until a plan has nothing to do and every broker holds its share. Not all brokers hear of the last change at once.
 func even(ctx context.Context, t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	was := givenUp(c)
-	must(t, harness.Until(ctx, 300*time.Millisecond, "wait for an even cluster", func() error {
+	testkit.Must(t, harness.Until(ctx, 300*time.Millisecond, "wait for an even cluster", func() error {
 		err := uneven(ctx, c)
 		// A broker that others gave up has lost its leaderships, and gets them back only every five minutes.
 		if now := givenUp(c); err != nil && now > was {
@@ -107,14 +108,14 @@ type partitionList []struct {
 func TestGrowUnderLoad(t *testing.T) {
 	t.Parallel()
 	const partitions = 6
-	c := start(t, harness.Options{Nodes: 1, Set: []string{"offsets.topic.num.partitions=6"}})
-	must(t, c.CreateTopic(deadline(t, 30*time.Second), "load", partitions, -1, nil))
-	must(t, c.CreateTopic(deadline(t, 30*time.Second), "asked", 2, 1, nil))
+	c := harness.StartForTest(t, harness.Options{Nodes: 1, Set: []string{"offsets.topic.num.partitions=6"}})
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "load", partitions, -1, nil))
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "asked", 2, 1, nil))
 	load, err := c.StartLoad("load", partitions, harness.LoadOptions{Readers: 1, RecordSize: 1000, Pace: 300 * time.Microsecond})
-	must(t, err)
-	must(t, load.WaitAcks(deadline(t, 20*time.Second)))
+	testkit.Must(t, err)
+	testkit.Must(t, load.WaitAcks(deadline(t, 20*time.Second)))
 	cl, err := c.Client()
-	must(t, err)
+	testkit.Must(t, err)
 	defer cl.Close()
 	var offsets kadm.Offsets
 	offsets.AddOffset("load", 0, 7, -1)
@@ -123,14 +124,14 @@ func TestGrowUnderLoad(t *testing.T) {
 	grow(t, c, 3)
 	time.Sleep(500 * time.Millisecond)
 	killController(t, c)
-	must(t, c.WaitReady(deadline(t, 30*time.Second)))
+	testkit.Must(t, c.WaitReady(deadline(t, 30*time.Second)))
 	until(t, "all partitions have three replicas", func(ctx context.Context) error {
 		out, err := balsa(ctx, c, "partition", "list", "-o", "json")
 		if err != nil {
 			return err
 		}
 		var list partitionList
-		must(t, json.Unmarshal([]byte(out), &list))
+		testkit.Must(t, json.Unmarshal([]byte(out), &list))
 		done, leads := map[string]int{}, map[int32]int{}
 		for _, p := range list {
 			want := 3
@@ -148,7 +149,7 @@ func TestGrowUnderLoad(t *testing.T) {
 		t.Logf("preferred leaders: %v", leads)
 		return nil
 	})
-	must(t, load.WaitAcks(deadline(t, 30*time.Second)))
+	testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
 	var committed kadm.OffsetResponses
 	until(t, "the offsets are known", func(ctx context.Context) (err error) {
 		committed, err = kadm.NewClient(cl).FetchOffsets(ctx, "g")
@@ -166,15 +167,15 @@ func TestGrowUnderLoad(t *testing.T) {
 func TestRebalanceUnderLoad(t *testing.T) {
 	t.Parallel()
 	const partitions = 9
-	c := start(t, harness.Options{Nodes: 3})
-	must(t, c.CreateTopic(deadline(t, 30*time.Second), "load", partitions, 3, nil))
-	must(t, c.CreateTopic(deadline(t, 30*time.Second), "single", 10, 1, nil))
+	c := harness.StartForTest(t, harness.Options{Nodes: 3})
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "load", partitions, 3, nil))
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "single", 10, 1, nil))
 	load, err := c.StartLoad("load", partitions, harness.LoadOptions{Readers: 1, RecordSize: 1000, Pace: 300 * time.Microsecond})
-	must(t, err)
-	must(t, load.WaitAcks(deadline(t, 20*time.Second)))
+	testkit.Must(t, err)
+	testkit.Must(t, load.WaitAcks(deadline(t, 20*time.Second)))
 	grow(t, c, 5)
 	out, err := balsa(deadline(t, 30*time.Second), c, "cluster", "plan")
-	must(t, err)
+	testkit.Must(t, err)
 	t.Log(out)
 
 	// The first run is killed after some moves: the second one goes on from where they are.
@@ -194,13 +195,13 @@ func TestRebalanceUnderLoad(t *testing.T) {
 	}()
 	time.Sleep(1500 * time.Millisecond)
 	killController(t, c)
-	must(t, <-result)
-	must(t, c.WaitReady(deadline(t, 30*time.Second)))
+	testkit.Must(t, <-result)
+	testkit.Must(t, c.WaitReady(deadline(t, 30*time.Second)))
 	even(deadline(t, 60*time.Second), t, c)
 
 	// Onto all of the brokers, so that the replicas can be compared.
 	_, err = reassign(deadline(t, 150*time.Second), c, "load", "--to", "1,2,3,4,5", "--wait", "--timeout", "120s")
-	must(t, err)
-	must(t, load.WaitAcks(deadline(t, 30*time.Second)))
+	testkit.Must(t, err)
+	testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
 	verifyHistory(t, c, load)
 }

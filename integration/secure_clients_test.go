@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // clientsMove is a running cluster whose clients move to a port with encryption and login, and back.
@@ -34,16 +35,16 @@ type clientsMove struct {
 // lost. TestSecureARunningCluster has the steps between brokers.
 func TestMoveClientsToLogin(t *testing.T) {
 	t.Parallel()
-	m := clientsMove{T: t, c: start(t, harness.Options{Nodes: 3}), dir: filepath.Join(t.TempDir(), "secure")}
+	m := clientsMove{T: t, c: harness.StartForTest(t, harness.Options{Nodes: 3}), dir: filepath.Join(t.TempDir(), "secure")}
 	var err error
 	m.bin, err = harness.Build()
-	must(t, err)
+	testkit.Must(t, err)
 	ports, err := harness.FreePorts(len(m.c.Nodes))
-	must(t, err)
+	testkit.Must(t, err)
 	for i, n := range m.c.Nodes {
 		m.plain, m.secure = append(m.plain, n.KafkaAddr), append(m.secure, fmt.Sprintf("127.0.0.1:%d", ports[i]))
 	}
-	must(t, m.c.CreateTopic(deadline(t, time.Minute), "orders", 3, 3, nil))
+	testkit.Must(t, m.c.CreateTopic(deadline(t, time.Minute), "orders", 3, 3, nil))
 	old := m.client(m.plain)
 
 	m.balsa("cert create " + m.dir + " --hosts localhost --brokers " + strings.Join(m.secure, ","))
@@ -77,7 +78,7 @@ func TestMoveClientsToLogin(t *testing.T) {
 	m.roll(plain, true, false)
 	m.stop(again)
 	records, err := m.c.ReadAll(deadline(t, time.Minute), "orders", 3)
-	must(t, err)
+	testkit.Must(t, err)
 	stored := 0
 	for _, p := range records {
 		stored += len(p)
@@ -106,9 +107,9 @@ func (m *clientsMove) roll(access string, plain, secure bool, settings ...string
 		if secure {
 			listeners = append(listeners, "SASL_SSL://"+m.secure[i])
 		}
-		must(m.T, n.Stop())
+		testkit.Must(m.T, n.Stop())
 		n.KafkaAddr, n.Set = strings.Join(listeners, ","), settings
-		must(m.T, n.Start())
+		testkit.Must(m.T, n.Start())
 		m.balsa("cluster status --check --wait --timeout 100s" + access)
 		n.KafkaAddr = m.plain[i]
 	}
@@ -118,9 +119,9 @@ func (m *clientsMove) roll(access string, plain, secure bool, settings ...string
 func (m *clientsMove) shop() []kgo.Opt {
 	m.Helper()
 	authority, err := os.ReadFile(filepath.Join(m.dir, "ca.crt"))
-	must(m.T, err)
+	testkit.Must(m.T, err)
 	password, err := os.ReadFile(filepath.Join(m.dir, "admin.password"))
-	must(m.T, err)
+	testkit.Must(m.T, err)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(authority)
 	return []kgo.Opt{
@@ -138,7 +139,7 @@ type moving struct {
 func (m *clientsMove) client(brokers []string, opts ...kgo.Opt) *moving {
 	m.Helper()
 	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(brokers...), kgo.DefaultProduceTopic("orders"), kgo.ConsumeTopics("orders"), kgo.AlwaysRetryEOF())...)
-	must(m.T, err)
+	testkit.Must(m.T, err)
 	ctx, stop := context.WithCancel(m.Context())
 	l := &moving{stop: stop}
 	first := make(chan struct{})

@@ -19,6 +19,7 @@ import (
 
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/certs"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // secrets is a folder with what encrypts the traffic between brokers on this machine.
@@ -48,7 +49,7 @@ func gossipKey() string {
 func (s *secrets) authority(name string) *certs.Authority {
 	s.Helper()
 	a, err := certs.NewAuthority(name, time.Now().Add(-time.Hour), time.Now().Add(24*time.Hour))
-	must(s.T, err)
+	testkit.Must(s.T, err)
 	return a
 }
 
@@ -60,7 +61,7 @@ func (s *secrets) certificate(a *certs.Authority) string {
 func (s *secrets) issue(a *certs.Authority, d time.Duration, host string) string {
 	s.Helper()
 	pem, err := a.Issue(pkix.Name{CommonName: host}, []string{host}, time.Now().Add(-time.Hour), time.Now().Add(d))
-	must(s.T, err)
+	testkit.Must(s.T, err)
 	return string(pem)
 }
 
@@ -68,8 +69,8 @@ func (s *secrets) issue(a *certs.Authority, d time.Duration, host string) string
 func (s *secrets) write(name, content string) {
 	s.Helper()
 	at := filepath.Join(s.dir, name)
-	must(s.T, os.WriteFile(at+".new", []byte(content), 0o600))
-	must(s.T, os.Rename(at+".new", at))
+	testkit.Must(s.T, os.WriteFile(at+".new", []byte(content), 0o600))
+	testkit.Must(s.T, os.Rename(at+".new", at))
 }
 
 // settings are those of a broker. More of them, as name=value, are put over these.
@@ -86,30 +87,30 @@ const securedPartitions = 6
 // startSecured runs three brokers under load.
 func startSecured(t *testing.T, settings []string) (*harness.Cluster, *harness.Load) {
 	t.Helper()
-	c := start(t, harness.Options{Nodes: 3, Set: settings})
-	must(t, c.CreateTopic(deadline(t, 30*time.Second), "secured", securedPartitions, 3, nil))
+	c := harness.StartForTest(t, harness.Options{Nodes: 3, Set: settings})
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "secured", securedPartitions, 3, nil))
 	load, err := c.StartLoad("secured", securedPartitions, harness.LoadOptions{Readers: 1, Pace: time.Millisecond})
-	must(t, err)
-	must(t, load.WaitAcks(deadline(t, 20*time.Second)))
+	testkit.Must(t, err)
+	testkit.Must(t, load.WaitAcks(deadline(t, 20*time.Second)))
 	return c, load
 }
 
 func restartWith(t *testing.T, c *harness.Cluster, n *harness.Node, settings []string) {
 	t.Helper()
 	if n.Running() {
-		must(t, n.Stop())
+		testkit.Must(t, n.Stop())
 	}
 	n.Set = settings
-	must(t, n.Start())
-	must(t, c.WaitReady(deadline(t, time.Minute)))
-	must(t, c.WaitWhole(deadline(t, time.Minute), "secured", securedPartitions))
+	testkit.Must(t, n.Start())
+	testkit.Must(t, c.WaitReady(deadline(t, time.Minute)))
+	testkit.Must(t, c.WaitWhole(deadline(t, time.Minute), "secured", securedPartitions))
 }
 
 // statusSays waits until `balsa cluster status` says a text, whatever the width of its lines.
 func statusSays(t *testing.T, n *harness.Node, want string) {
 	t.Helper()
 	bin, err := harness.Build()
-	must(t, err)
+	testkit.Must(t, err)
 	until(t, "the status says "+want, func(ctx context.Context) error {
 		out, err := exec.CommandContext(ctx, bin, "cluster", "status", "--brokers", n.KafkaAddr).CombinedOutput()
 		if err != nil || !strings.Contains(strings.Join(strings.Fields(string(out)), " "), want) {
@@ -126,7 +127,7 @@ func nobodyRefused(t *testing.T, c *harness.Cluster) {
 	interrupted := regexp.MustCompile(`does not know the address|took too long|or it has just stopped|EOF|connection reset|broken pipe|i/o timeout`)
 	for _, n := range c.Nodes {
 		log, err := os.ReadFile(n.Log)
-		must(t, err)
+		testkit.Must(t, err)
 		for line := range strings.Lines(string(log)) {
 			if refused.MatchString(line) && !interrupted.MatchString(line) {
 				t.Errorf("broker %d says %s", n.ID, line)
@@ -154,7 +155,7 @@ func TestSecureARunningCluster(t *testing.T) {
 				statusSays(t, c.Nodes[1], step.says)
 			}
 		}
-		must(t, load.WaitAcks(deadline(t, 30*time.Second)))
+		testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
 		t.Logf("all brokers: %s", step.value)
 	}
 	nobodyRefused(t, c)
@@ -189,7 +190,7 @@ func TestRotateSecretsUnderLoad(t *testing.T) {
 				return err
 			})
 		}
-		must(t, load.WaitAcks(deadline(t, 30*time.Second)))
+		testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
 	}
 	restartWith(t, c, c.Nodes[0], nil)
 	nobodyRefused(t, c)
@@ -212,20 +213,20 @@ func TestInsecureBrokerIsRefused(t *testing.T) {
 		{"ssl.keystore.location=other-authority.pem", "an authority that ssl.truststore.location here does not contain", "it refuses the certificate of this broker"},
 		{"ssl.keystore.location=other-host.pem", "is not for 127.0.0.1", "the certificate of broker 3 is for broker-9"},
 	} {
-		must(t, last.Stop())
+		testkit.Must(t, last.Stop())
 		name, file, _ := strings.Cut(wrong.set, "=")
 		last.Set = []string{name + "=" + filepath.Join(s.dir, file)}
-		must(t, last.Start())
+		testkit.Must(t, last.Start())
 		until(t, "both say why", func(context.Context) error {
 			return errors.Join(printed(c.Nodes[0], wrong.here), printed(last, wrong.there))
 		})
 		statusSays(t, c.Nodes[0], wrong.here)
-		must(t, load.WaitAcks(deadline(t, 30*time.Second)))
+		testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
 		restartWith(t, c, last, nil)
 	}
-	must(t, last.Stop())
+	testkit.Must(t, last.Stop())
 	last.Set = []string{"ssl.keystore.location=" + filepath.Join(s.dir, "expired.pem")}
-	must(t, last.Start())
+	testkit.Must(t, last.Start())
 	until(t, "a broker with an expired certificate does not start", func(context.Context) error {
 		if last.Running() {
 			return errors.New("it runs")
@@ -246,11 +247,11 @@ func TestFailoverThroughTLS(t *testing.T) {
 			c, load := startSecured(t, s.settings(security))
 			for range rounds(3) {
 				id, err := c.Leader(deadline(t, 30*time.Second), "secured", 0)
-				must(t, err)
+				testkit.Must(t, err)
 				leader := c.Node(id)
 				load.ResetGaps()
-				must(t, leader.Kill())
-				must(t, load.WaitAcks(deadline(t, 30*time.Second)))
+				testkit.Must(t, leader.Kill())
+				testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
 				t.Logf("broker %d killed: writes paused for %v", id, load.Gap(0).Round(time.Millisecond))
 				restartWith(t, c, leader, nil)
 			}

@@ -8,19 +8,20 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // TestShareGroupUnderKills loses brokers in three ways, and then all of them at once, while records are written and a share group works on
 // them. The segments are small, so brokers come back from checkpoints.
 func TestShareGroupUnderKills(t *testing.T) {
 	t.Parallel()
-	c := start(t, harness.Options{Nodes: 3, Set: []string{"offsets.topic.num.partitions=3"}})
+	c := harness.StartForTest(t, harness.Options{Nodes: 3, Set: []string{"offsets.topic.num.partitions=3"}})
 	ctx := deadline(t, 10*time.Minute)
-	must(t, c.CreateTopic(ctx, "jobs", harness.SharePartitions, 3, map[string]*string{"segment.bytes": new("1048576")}))
+	testkit.Must(t, c.CreateTopic(ctx, "jobs", harness.SharePartitions, 3, map[string]*string{"segment.bytes": new("1048576")}))
 	load, err := c.StartShareLoad(ctx, "jobs", 10*time.Millisecond, seed(t))
-	must(t, err)
+	testkit.Must(t, err)
 	defer load.Stop()
-	must(t, load.WaitMoving(ctx, 300))
+	testkit.Must(t, load.WaitMoving(ctx, 300))
 	for round := range rounds(1) {
 		for i, fault := range []func(*harness.Node) error{
 			func(n *harness.Node) error { return errors.Join(n.Kill(), n.Start()) },
@@ -36,13 +37,13 @@ func TestShareGroupUnderKills(t *testing.T) {
 			},
 		} {
 			leader, err := c.Leader(ctx, "jobs", int32((round+i)%harness.SharePartitions))
-			must(t, err)
-			must(t, fault(c.Node(leader)))
-			must(t, c.WaitReady(ctx))
-			must(t, load.WaitMoving(ctx, 300))
+			testkit.Must(t, err)
+			testkit.Must(t, fault(c.Node(leader)))
+			testkit.Must(t, c.WaitReady(ctx))
+			testkit.Must(t, load.WaitMoving(ctx, 300))
 		}
 	}
 	written, err := load.Finish(ctx)
-	must(t, err)
+	testkit.Must(t, err)
 	t.Logf("%d records", written)
 }

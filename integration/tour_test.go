@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A step of README's tour: a command, and what the page says that it prints ("" when it says nothing).
@@ -22,7 +23,7 @@ type tourStep struct{ command, prints string }
 func tour(t *testing.T) (steps []tourStep) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "README.md"))
-	must(t, err)
+	testkit.Must(t, err)
 	_, section, ok := strings.Cut(string(text), "\n## Tour\n")
 	section, _, ok2 := strings.Cut(section, "\n## ")
 	if !ok || !ok2 {
@@ -48,13 +49,13 @@ func tour(t *testing.T) (steps []tourStep) {
 // README's tour, command by command as it stands there: each succeeds and prints what the page says.
 func TestTour(t *testing.T) {
 	t.Parallel()
-	c := start(t, harness.Options{Nodes: 1})
+	c := harness.StartForTest(t, harness.Options{Nodes: 1})
 	bin, err := harness.Build()
-	must(t, err)
+	testkit.Must(t, err)
 	path := t.TempDir()
 	bin, err = filepath.Abs(bin)
-	must(t, err)
-	must(t, os.Symlink(bin, filepath.Join(path, "balsa")))
+	testkit.Must(t, err)
+	testkit.Must(t, os.Symlink(bin, filepath.Join(path, "balsa")))
 	checked := 0
 	for _, step := range tour(t) {
 		if strings.Contains(step.command, "kcat") {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // TestTransactionsUnderKills lets producers do transactions over two partitions and an offset while the brokers of coordinators
@@ -30,10 +31,10 @@ func transactUnderKills(t *testing.T, queue bool) {
 	if err != nil {
 		d = 20 * time.Second
 	}
-	c := start(t, harness.Options{Nodes: 3, Set: []string{"transaction.abort.timed.out.transaction.cleanup.interval.ms=1000"}})
+	c := harness.StartForTest(t, harness.Options{Nodes: 3, Set: []string{"transaction.abort.timed.out.transaction.cleanup.interval.ms=1000"}})
 	r, err := c.RunTransactions(deadline(t, d+4*time.Minute), harness.TransactionsOptions{Duration: d, Queue: queue, Logf: t.Logf})
 	t.Logf("%+v", r)
-	must(t, err)
+	testkit.Must(t, err)
 	if r.Kills == 0 || r.Freezes == 0 || r.Committed < 10 || r.Aborted == 0 {
 		t.Errorf("too little was tried: %+v", r)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/amqp/client"
 	"github.com/balsa-broker/balsa/integration/deliveries"
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
@@ -24,17 +25,17 @@ func TestUpgradeToQueues(t *testing.T) {
 	u.roll(u.new)
 	u.run(u.refusedQueue(nil))
 	load, err := u.StartQueueLoad(deadline(t, time.Minute), harness.QueueLoadOptions{Prefix: "after", Queues: 3, Pace: 5 * time.Millisecond})
-	must(t, err)
-	must(t, load.WaitMoving(deadline(t, time.Minute)))
+	testkit.Must(t, err)
+	testkit.Must(t, load.WaitMoving(deadline(t, time.Minute)))
 	u.restart(u.Nodes[1], u.new)
-	must(t, load.WaitMoving(deadline(t, time.Minute)))
+	testkit.Must(t, load.WaitMoving(deadline(t, time.Minute)))
 
 	old := u.Nodes[2]
-	must(t, old.Stop())
+	testkit.Must(t, old.Stop())
 	old.Binary = u.old
 	_ = old.Start() // it ends by itself, or waits for ever
 	reason := regexp.MustCompile(`has format \d+, this version reads|UNSUPPORTED_VERSION`)
-	must(t, harness.Until(deadline(t, time.Minute), 50*time.Millisecond, "the older broker says why it is refused", func() error {
+	testkit.Must(t, harness.Until(deadline(t, time.Minute), 50*time.Millisecond, "the older broker says why it is refused", func() error {
 		if !reason.MatchString(old.Tail(1 << 20)) {
 			return context.DeadlineExceeded
 		}
@@ -44,7 +45,7 @@ func TestUpgradeToQueues(t *testing.T) {
 	_ = old.Kill()
 	u.restart(old, u.new)
 	confirmed, err := load.Finish(deadline(t, 10*time.Minute))
-	must(t, err)
+	testkit.Must(t, err)
 	if confirmed == 0 {
 		t.Error("no message was confirmed")
 	}
@@ -61,23 +62,23 @@ func TestUpgradeWithQueues(t *testing.T) {
 	u := startUpgrade(t, beforeRetries)
 	options := harness.QueueLoadOptions{Prefix: "before", Queues: int(deliveries.OlderStyles), Styles: deliveries.OlderStyles, Pace: 5 * time.Millisecond}
 	before, err := u.StartQueueLoad(deadline(t, time.Minute), options)
-	must(t, err)
+	testkit.Must(t, err)
 	defer before.Stop()
 	for _, n := range u.Nodes {
-		must(t, before.WaitMoving(deadline(t, time.Minute)))
+		testkit.Must(t, before.WaitMoving(deadline(t, time.Minute)))
 		u.restart(n, u.new)
 	}
 	u.run(u.refusedQueue(wire.Table{"x-retries": int32(3)}))
 	options.Prefix, options.FirstStyle, options.Styles = "after", deliveries.OlderStyles, deliveries.Styles
 	after, err := u.StartQueueLoad(deadline(t, time.Minute), options)
-	must(t, err)
+	testkit.Must(t, err)
 	defer after.Stop()
-	must(t, after.WaitMoving(deadline(t, time.Minute)))
+	testkit.Must(t, after.WaitMoving(deadline(t, time.Minute)))
 	u.restart(u.Nodes[0], u.new)
 	for _, load := range []*harness.QueueLoad{before, after} {
-		must(t, load.WaitMoving(deadline(t, time.Minute)))
+		testkit.Must(t, load.WaitMoving(deadline(t, time.Minute)))
 		_, err := load.Finish(deadline(t, 10*time.Minute))
-		must(t, err)
+		testkit.Must(t, err)
 	}
 	u.finish()
 }
@@ -97,7 +98,7 @@ func (u *upgrade) refusedQueue(arguments wire.Table) string {
 	u.Helper()
 	ctx := deadline(u.T, time.Minute)
 	c, err := u.DialAMQP(ctx, u.Nodes[0], client.Options{})
-	must(u.T, err)
+	testkit.Must(u.T, err)
 	_, err = client.Call[*wire.QueueDeclareOk](ctx, c, &wire.QueueDeclare{Queue: "early", Durable: true, Arguments: arguments})
 	if err == nil {
 		u.Fatal("a queue was made before the feature level was raised")

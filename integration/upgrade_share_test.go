@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 const shareTopic, shareGroup = "jobs", "workers"
@@ -23,13 +24,13 @@ func TestUpgradeToShareGroups(t *testing.T) {
 	t.Parallel()
 	u := startUpgrade(t, beforeRetries)
 	ctx := deadline(t, 5*time.Minute)
-	must(t, u.CreateTopic(ctx, shareTopic, 1, 3, nil))
+	testkit.Must(t, u.CreateTopic(ctx, shareTopic, 1, 3, nil))
 	balsa := func(binary, input string, args ...string) string {
 		t.Helper()
 		cmd := exec.CommandContext(ctx, binary, append(args, "--brokers", strings.Join(u.Bootstrap(), ","))...)
 		cmd.Stdin = strings.NewReader(input)
 		out, err := cmd.Output()
-		must(t, err)
+		testkit.Must(t, err)
 		return string(out)
 	}
 	balsa(u.old, "a\nb\nc\n", "produce", shareTopic)
@@ -37,7 +38,7 @@ func TestUpgradeToShareGroups(t *testing.T) {
 		u.restart(n, u.new)
 	}
 	cl, err := u.Client()
-	must(t, err)
+	testkit.Must(t, err)
 	defer cl.Close()
 	if _, err := kadm.NewClient(cl).AlterShareGroupOffsets(ctx, shareGroup, kadm.Offsets{shareTopic: {0: {}}}); !errors.Is(err, kerr.UnsupportedVersion) {
 		t.Fatalf("before the feature level was raised: %v", err)
@@ -48,14 +49,14 @@ func TestUpgradeToShareGroups(t *testing.T) {
 		t.Errorf("the group gets %q", got)
 	}
 
-	must(t, u.WaitInSync(ctx, shareTopic, 0))
+	testkit.Must(t, u.WaitInSync(ctx, shareTopic, 0))
 	leader, err := u.Leader(ctx, shareTopic, 0)
-	must(t, err)
+	testkit.Must(t, err)
 	old := u.Node(leader)
-	must(t, old.Stop())
+	testkit.Must(t, old.Stop())
 	old.Binary = u.old
 	_ = old.Start() // it ends by itself
-	must(t, harness.Until(ctx, 50*time.Millisecond, "the older broker refuses the folder", func() error {
+	testkit.Must(t, harness.Until(ctx, 50*time.Millisecond, "the older broker refuses the folder", func() error {
 		if !old.Printed("has format 4, this version reads 1 to 3") {
 			return context.DeadlineExceeded
 		}

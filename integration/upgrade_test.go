@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // released is the commit of the first release: its brokers are upgraded, and taken back, while they work (docs/upgrade.md).
@@ -49,7 +50,7 @@ func buildOld(t *testing.T, commit string) string {
 	if errors.Is(err, harness.ErrNoCommit) {
 		t.Skipf("needs the history of the repository (git fetch --unshallow): %v", err)
 	}
-	must(t, err)
+	testkit.Must(t, err)
 	oldBuilds.binary[commit] = bin
 	return bin
 }
@@ -61,14 +62,14 @@ func startUpgrade(t *testing.T, commit string) *upgrade {
 	u := &upgrade{T: t, old: buildOld(t, commit)}
 	var err error
 	u.new, err = harness.Build()
-	must(t, err)
-	u.Cluster = start(t, harness.Options{Nodes: 3, Binary: u.old})
-	must(t, u.CreateTopic(deadline(t, 30*time.Second), upgraded, upgradedPartitions, 3, map[string]*string{
+	testkit.Must(t, err)
+	u.Cluster = harness.StartForTest(t, harness.Options{Nodes: 3, Binary: u.old})
+	testkit.Must(t, u.CreateTopic(deadline(t, 30*time.Second), upgraded, upgradedPartitions, 3, map[string]*string{
 		"segment.bytes": new("1048576"), // rolls, so that checkpoints are written and read
 	}))
 	u.load, err = u.StartLoad(upgraded, upgradedPartitions, harness.LoadOptions{Readers: 1, Pace: time.Millisecond, RecordSize: 2000})
-	must(t, err)
-	must(t, u.load.WaitAcks(deadline(t, 30*time.Second)))
+	testkit.Must(t, err)
+	testkit.Must(t, u.load.WaitAcks(deadline(t, 30*time.Second)))
 	return u
 }
 
@@ -84,13 +85,13 @@ func (u *upgrade) restart(n *harness.Node, to string) {
 	u.Helper()
 	u.load.ResetGaps()
 	if n.Running() {
-		must(u.T, n.Stop())
+		testkit.Must(u.T, n.Stop())
 	}
 	n.Binary = to
-	must(u.T, n.Start())
-	must(u.T, n.WaitReady(deadline(u.T, 30*time.Second)))
-	must(u.T, u.load.WaitAcks(deadline(u.T, 30*time.Second)))
-	must(u.T, u.WaitWhole(deadline(u.T, 60*time.Second), upgraded, upgradedPartitions))
+	testkit.Must(u.T, n.Start())
+	testkit.Must(u.T, n.WaitReady(deadline(u.T, 30*time.Second)))
+	testkit.Must(u.T, u.load.WaitAcks(deadline(u.T, 30*time.Second)))
+	testkit.Must(u.T, u.WaitWhole(deadline(u.T, 60*time.Second), upgraded, upgradedPartitions))
 	var gap time.Duration
 	for p := range int32(upgradedPartitions) {
 		gap = max(gap, u.load.Gap(p))
@@ -114,7 +115,7 @@ func TestUpgradeAndDowngrade(t *testing.T) {
 	t.Parallel()
 	u := startUpgrade(t, cmp.Or(os.Getenv("BALSA_UPGRADE_FROM"), released))
 	cl, err := u.Client()
-	must(t, err)
+	testkit.Must(t, err)
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
 	u.commitOffset(adm, 7)

@@ -17,44 +17,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// start runs a cluster for the length of the test.
-func start(t *testing.T, o harness.Options, prepare ...func(*harness.Cluster)) *harness.Cluster {
-	t.Helper()
-	if o.Dir == "" {
-		o.Dir = t.TempDir()
-	}
-	c, err := harness.New(o)
-	must(t, err)
-	for _, f := range prepare {
-		f(c)
-	}
-	t.Cleanup(func() {
-		c.Close()
-		if t.Failed() {
-			for _, n := range c.Nodes {
-				t.Logf("--- broker %d\n%s", n.ID, n.Tail(3000))
-			}
-		}
-	})
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	must(t, c.Start(ctx))
-	return c
-}
 
 func kafka(t *testing.T, c *harness.Cluster, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.Bootstrap()...), kgo.RecordPartitioner(kgo.ManualPartitioner())}, opts...)...)
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(cl.Close)
 	return cl
 }
@@ -65,7 +34,7 @@ func create(t *testing.T, cl *kgo.Client, topic string, partitions int32, replic
 	if err == nil {
 		err = r.Err
 	}
-	must(t, err)
+	testkit.Must(t, err)
 }
 
 func produce(t *testing.T, cl *kgo.Client, topic string, part int32, n int) {
@@ -74,14 +43,14 @@ func produce(t *testing.T, cl *kgo.Client, topic string, part int32, n int) {
 	for i := range records {
 		records[i] = &kgo.Record{Topic: topic, Partition: part, Key: []byte(strconv.Itoa(i % 10)), Value: []byte("v")}
 	}
-	must(t, cl.ProduceSync(t.Context(), records...).FirstErr())
+	testkit.Must(t, cl.ProduceSync(t.Context(), records...).FirstErr())
 }
 
 // leader of a partition.
 func leader(t *testing.T, c *harness.Cluster, cl *kgo.Client, topic string, part int32) *harness.Node {
 	t.Helper()
 	m, err := kadm.NewClient(cl).Metadata(t.Context(), topic)
-	must(t, err)
+	testkit.Must(t, err)
 	n := c.Node(m.Topics[topic].Partitions[part].Leader)
 	if n == nil {
 		t.Fatalf("%s-%d has no leader", topic, part)
@@ -92,15 +61,15 @@ func leader(t *testing.T, c *harness.Cluster, cl *kgo.Client, topic string, part
 func setBroker(t *testing.T, cl *kgo.Client, node int32, name, value string) {
 	t.Helper()
 	rs, err := kadm.NewClient(cl).AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: name, Value: &value}}, node)
-	must(t, err)
+	testkit.Must(t, err)
 	for _, r := range rs {
-		must(t, r.Err)
+		testkit.Must(t, r.Err)
 	}
 }
 
 // Nothing fires while all is well. Then brokers are killed: one, and then so many that no majority is left.
 func TestBrokersAreGone(t *testing.T) {
-	c := start(t, harness.Options{Nodes: 3})
+	c := harness.StartForTest(t, harness.Options{Nodes: 3})
 	cl := kafka(t, c)
 	create(t, cl, "three", 6, 3, nil)
 	create(t, cl, "one", 6, 1, nil)
@@ -118,21 +87,21 @@ func TestBrokersAreGone(t *testing.T) {
 		}
 	}
 
-	must(t, c.Node(3).Kill())
+	testkit.Must(t, c.Node(3).Kill())
 	w.expect(nil, "BalsaBrokerDown", "BalsaBrokerMissing", "BalsaUnderReplicated", "BalsaUnderMinISR", "BalsaLeaderlessPartitions", "BalsaOfflinePartitions")
 	for _, name := range w.firing() {
 		if name == "BalsaNoController" || name == "BalsaBrokerNotReady" {
 			t.Errorf("%s fires though a majority is left", name)
 		}
 	}
-	must(t, c.Node(2).Kill())
+	testkit.Must(t, c.Node(2).Kill())
 	w.expect(nil, "BalsaNoController", "BalsaBrokerNotReady")
 
-	must(t, c.Node(2).Start())
-	must(t, c.Node(3).Start())
+	testkit.Must(t, c.Node(2).Start())
+	testkit.Must(t, c.Node(3).Start())
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	must(t, c.WaitReady(ctx))
+	testkit.Must(t, c.WaitReady(ctx))
 	w.calm("BalsaBrokerDown", "BalsaBrokerMissing", "BalsaUnderReplicated", "BalsaUnderMinISR", "BalsaLeaderlessPartitions", "BalsaOfflinePartitions",
 		"BalsaNoController", "BalsaBrokerNotReady")
 }
@@ -140,8 +109,8 @@ func TestBrokersAreGone(t *testing.T) {
 // Disks that are slow, that fail, and a clock that is off.
 func TestDiskAndClock(t *testing.T) {
 	binary, err := harness.BuildFaulty(t.TempDir())
-	must(t, err)
-	c := start(t, harness.Options{Nodes: 3, Binary: binary, Set: []string{"log.cleaner.backoff.ms=50"}})
+	testkit.Must(t, err)
+	c := harness.StartForTest(t, harness.Options{Nodes: 3, Binary: binary, Set: []string{"log.cleaner.backoff.ms=50"}})
 	cl := kafka(t, c)
 	create(t, cl, "orders", 3, 3, nil)
 	create(t, cl, "compacted", 1, 3, map[string]*string{
@@ -149,16 +118,16 @@ func TestDiskAndClock(t *testing.T) {
 	})
 	w := watch(t, c)
 
-	must(t, c.Node(1).SetFaults(harness.Faults{SyncFails: ".cleaned"}))
+	testkit.Must(t, c.Node(1).SetFaults(harness.Faults{SyncFails: ".cleaned"}))
 	w.expect(func() {
 		produce(t, cl, "compacted", 0, 5)
 		time.Sleep(50 * time.Millisecond)
 	}, "BalsaCompactionFails")
-	must(t, c.Node(1).SetFaults(harness.Faults{ClockOffset: time.Hour}))
+	testkit.Must(t, c.Node(1).SetFaults(harness.Faults{ClockOffset: time.Hour}))
 	w.expect(nil, "BalsaClockOff")
 
 	for _, n := range c.Nodes {
-		must(t, n.SetFaults(harness.Faults{SyncDelay: 1200 * time.Millisecond}))
+		testkit.Must(t, n.SetFaults(harness.Faults{SyncDelay: 1200 * time.Millisecond}))
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
@@ -176,9 +145,9 @@ func TestDiskAndClock(t *testing.T) {
 
 	n := leader(t, c, cl, "orders", 0)
 	for _, x := range c.Nodes {
-		must(t, x.SetFaults(harness.Faults{}))
+		testkit.Must(t, x.SetFaults(harness.Faults{}))
 	}
-	must(t, n.SetFaults(harness.Faults{SyncFails: "/topics/orders"}))
+	testkit.Must(t, n.SetFaults(harness.Faults{SyncFails: "/topics/orders"}))
 	w.expect(func() {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -191,7 +160,7 @@ func TestDiskFills(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("a small disk needs root (mount)")
 	}
-	c := start(t, harness.Options{Nodes: 1}, func(c *harness.Cluster) {
+	c := harness.StartForTest(t, harness.Options{Nodes: 1}, func(c *harness.Cluster) {
 		unmount, err := harness.SmallDisk(c.Nodes[0].Dir, "tmpfs", 256)
 		if err != nil {
 			t.Skipf("no small disk can be made here: %v", err)
@@ -205,44 +174,44 @@ func TestDiskFills(t *testing.T) {
 	n := c.Nodes[0]
 	w.step = 10 * time.Minute
 	file, err := os.Create(filepath.Join(n.Dir, "filler"))
-	must(t, err)
+	testkit.Must(t, err)
 	defer file.Close()
 	grow := func() {
 		_, err := file.Write(make([]byte, 2<<20))
-		must(t, err)
+		testkit.Must(t, err)
 		time.Sleep(1100 * time.Millisecond) // the broker looks at the disk every second
 	}
 	w.expect(grow, "BalsaDiskFillsUp")
 	w.step = 30 * time.Second
 	_, err = n.Fill(50 << 20)
-	must(t, err)
+	testkit.Must(t, err)
 	w.expect(func() { time.Sleep(100 * time.Millisecond) }, "BalsaDiskNearlyFull")
 	_, err = n.Fill(10 << 20)
-	must(t, err)
+	testkit.Must(t, err)
 	w.expect(func() { time.Sleep(100 * time.Millisecond) }, "BalsaDiskFull")
 }
 
 // A bit flips in the only replica of a partition: there is nothing to rebuild it from.
 func TestReplicaIsDamaged(t *testing.T) {
-	c := start(t, harness.Options{Nodes: 1})
+	c := harness.StartForTest(t, harness.Options{Nodes: 1})
 	cl := kafka(t, c)
 	create(t, cl, "orders", 1, 1, nil)
 	for range 50 {
 		produce(t, cl, "orders", 0, 10)
 	}
 	n := c.Nodes[0]
-	must(t, n.Kill())
+	testkit.Must(t, n.Kill())
 	files, err := n.Files("active", "orders")
-	must(t, err)
+	testkit.Must(t, err)
 	b, err := os.ReadFile(files[0])
-	must(t, err)
+	testkit.Must(t, err)
 	at := len(bytes.TrimRight(b, "\x00")) / 2 // sound batches follow
 	b[at] ^= 4
-	must(t, os.WriteFile(files[0], b, 0o644))
-	must(t, n.Start())
+	testkit.Must(t, os.WriteFile(files[0], b, 0o644))
+	testkit.Must(t, n.Start())
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	must(t, n.WaitReady(ctx))
+	testkit.Must(t, n.WaitReady(ctx))
 	watch(t, c).expect(nil, "BalsaReplicasDamaged")
 }
 
@@ -250,12 +219,12 @@ func TestReplicaIsDamaged(t *testing.T) {
 // decides to go on without.
 func TestPowerIsLost(t *testing.T) {
 	boot := filepath.Join(t.TempDir(), "boot_id")
-	must(t, os.WriteFile(boot, []byte("00000000-0000-4000-8000-000000000001\n"), 0o644))
+	testkit.Must(t, os.WriteFile(boot, []byte("00000000-0000-4000-8000-000000000001\n"), 0o644))
 	wrap := []string{"unshare", "--mount", "sh", "-c", "mount --bind " + boot + ` /proc/sys/kernel/random/boot_id && exec "$@"`, "sh"}
 	if out, err := exec.Command(wrap[0], append(wrap[1:], "true")...).CombinedOutput(); err != nil {
 		t.Skipf("another boot id needs root and unshare: %s", out)
 	}
-	c := start(t, harness.Options{Nodes: 3}, func(c *harness.Cluster) {
+	c := harness.StartForTest(t, harness.Options{Nodes: 3}, func(c *harness.Cluster) {
 		for _, n := range c.Nodes {
 			n.Wrap = wrap
 		}
@@ -266,15 +235,15 @@ func TestPowerIsLost(t *testing.T) {
 	w := watch(t, c)
 	w.tick()
 	for _, n := range c.Nodes {
-		must(t, n.Kill())
+		testkit.Must(t, n.Kill())
 	}
 	w.tick()
-	must(t, os.WriteFile(boot, []byte("00000000-0000-4000-8000-000000000002\n"), 0o644))
-	must(t, c.Node(1).Start())
-	must(t, c.Node(2).Start())
+	testkit.Must(t, os.WriteFile(boot, []byte("00000000-0000-4000-8000-000000000002\n"), 0o644))
+	testkit.Must(t, c.Node(1).Start())
+	testkit.Must(t, c.Node(2).Start())
 	w.expect(nil, "BalsaReplicasNeedRecovery")
 	binary, err := harness.Build()
-	must(t, err)
+	testkit.Must(t, err)
 	out, err := exec.Command(binary, "partition", "recover", "cached:0", "--http", c.Node(1).HTTPAddr, "--accept-data-loss").CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
@@ -284,7 +253,7 @@ func TestPowerIsLost(t *testing.T) {
 
 // Leaders change again and again; a reassignment cannot end; a transaction's marker cannot be written.
 func TestPartitionsInTrouble(t *testing.T) {
-	c := start(t, harness.Options{Nodes: 4, Set: []string{"offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"}})
+	c := harness.StartForTest(t, harness.Options{Nodes: 4, Set: []string{"offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"}})
 	cl := kafka(t, c)
 	adm := kadm.NewClient(cl)
 	create(t, cl, "orders", 1, 3, nil)
@@ -292,7 +261,7 @@ func TestPartitionsInTrouble(t *testing.T) {
 	w.tick()
 
 	m, err := adm.Metadata(t.Context(), "orders")
-	must(t, err)
+	testkit.Must(t, err)
 	replicas := m.Topics["orders"].Partitions[0].Replicas
 	w.expect(func() {
 		for range 6 {
@@ -307,21 +276,21 @@ func TestPartitionsInTrouble(t *testing.T) {
 	// The transaction's partition goes with its only broker; the coordinator stays.
 	create(t, cl, "lost", 8, 1, nil)
 	producer := kafka(t, c, kgo.TransactionalID("t"))
-	must(t, producer.BeginTransaction())
+	testkit.Must(t, producer.BeginTransaction())
 	for part := range int32(8) {
 		produce(t, producer, "lost", part, 1)
 	}
 	coordinator := adm.FindTxnCoordinators(t.Context(), "t")["t"]
-	must(t, coordinator.Err)
+	testkit.Must(t, coordinator.Err)
 	var victim *harness.Node
 	m, err = adm.Metadata(t.Context(), "lost")
-	must(t, err)
+	testkit.Must(t, err)
 	for _, p := range m.Topics["lost"].Partitions.Sorted() {
 		if p.Leader != coordinator.NodeID {
 			victim = c.Node(p.Leader)
 		}
 	}
-	must(t, victim.Kill())
+	testkit.Must(t, victim.Kill())
 	ended := make(chan struct{})
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -332,10 +301,10 @@ func TestPartitionsInTrouble(t *testing.T) {
 	w.expect(nil, "BalsaTransactionsStuck")
 	cancel()
 	<-ended
-	must(t, victim.Start())
+	testkit.Must(t, victim.Start())
 	ready, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
-	must(t, victim.WaitReady(ready))
+	testkit.Must(t, victim.WaitReady(ready))
 
 	// A broker stands still, is still held for alive, and dies: what is moved to it never gets there.
 	create(t, cl, "move", 1, 1, nil)
@@ -346,20 +315,20 @@ func TestPartitionsInTrouble(t *testing.T) {
 			to = n
 		}
 	}
-	must(t, to.Pause())
+	testkit.Must(t, to.Pause())
 	var req kadm.AlterPartitionAssignmentsReq
 	req.Assign("move", 0, []int32{int32(to.ID)})
 	r, err := adm.AlterPartitionAssignments(t.Context(), req)
-	must(t, err)
-	must(t, r.Error())
-	must(t, to.Kill())
+	testkit.Must(t, err)
+	testkit.Must(t, r.Error())
+	testkit.Must(t, to.Kill())
 	w.step = 4 * time.Minute
 	w.expect(nil, "BalsaReassignmentStuck")
 }
 
 // Clients: too many of them, files that run out, a group that falls behind.
 func TestClients(t *testing.T) {
-	c := start(t, harness.Options{Nodes: 1, Set: []string{"max.connections=10"}}, func(c *harness.Cluster) {
+	c := harness.StartForTest(t, harness.Options{Nodes: 1, Set: []string{"max.connections=10"}}, func(c *harness.Cluster) {
 		c.Nodes[0].Wrap = []string{"sh", "-c", `ulimit -n 300 && exec "$@"`, "sh"}
 	})
 	cl := kafka(t, c)
@@ -392,16 +361,16 @@ func TestClients(t *testing.T) {
 	offsets.AddOffset("orders", 1, 0, -1)
 	adm := kadm.NewClient(cl)
 	rs, err := adm.CommitOffsets(t.Context(), "slow", offsets)
-	must(t, err)
-	must(t, rs.Error())
+	testkit.Must(t, err)
+	testkit.Must(t, rs.Error())
 	produce(t, cl, "orders", 0, 6000)
 	produce(t, cl, "orders", 1, 6000)
 	w.expect(nil, "BalsaGroupLag")
 	offsets = kadm.Offsets{}
 	offsets.AddOffset("orders", 0, 6000, -1)
 	rs, err = adm.CommitOffsets(t.Context(), "slow", offsets)
-	must(t, err)
-	must(t, rs.Error())
+	testkit.Must(t, err)
+	testkit.Must(t, rs.Error())
 	w.calm("BalsaGroupLag")
 
 	for i := 0; i < 40; i++ {
@@ -423,21 +392,21 @@ func TestLinkIsCut(t *testing.T) {
 		t.Skip(err)
 	}
 	network, err := harness.NewNetwork()
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(network.Close)
-	c := start(t, harness.Options{Nodes: 3, Net: network})
+	c := harness.StartForTest(t, harness.Options{Nodes: 3, Net: network})
 	w := watch(t, c)
-	must(t, network.Cut(1, 2))
+	testkit.Must(t, network.Cut(1, 2))
 	w.expect(func() { time.Sleep(100 * time.Millisecond) }, "BalsaLinkDown")
-	must(t, network.Heal())
+	testkit.Must(t, network.Heal())
 	w.calm("BalsaLinkDown")
 }
 
 // Messages pile up in a queue without consumers. Then the queue has no leader, and publishers wait.
 func TestQueues(t *testing.T) {
-	c := start(t, harness.Options{Nodes: 3})
+	c := harness.StartForTest(t, harness.Options{Nodes: 3})
 	binary, err := harness.Build()
-	must(t, err)
+	testkit.Must(t, err)
 	balsa := func(args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(t.Context(), binary, args...)
 		cmd.Env = append(os.Environ(), "BALSA_BROKERS="+strings.Join(c.Bootstrap(), ","))
@@ -476,7 +445,7 @@ func TestQueues(t *testing.T) {
 	}
 	before := published()
 	publisher := balsa("bench", "publish", "--queue", "jobs", "--duration", "10m", "--rate", "10", "--timeout", "10m", "--brokers", c.Node(1).KafkaAddr)
-	must(t, publisher.Start())
+	testkit.Must(t, publisher.Start())
 	defer func() {
 		_ = publisher.Process.Kill()
 		_ = publisher.Wait()
@@ -484,21 +453,21 @@ func TestQueues(t *testing.T) {
 	for published() == before {
 		time.Sleep(100 * time.Millisecond)
 	}
-	must(t, c.Node(2).Kill())
-	must(t, c.Node(3).Kill())
+	testkit.Must(t, c.Node(2).Kill())
+	testkit.Must(t, c.Node(3).Kill())
 	w.expect(func() { time.Sleep(time.Second) }, "BalsaPublishersWait")
 }
 
 // The certificate of a listener ends soon.
 func TestCertificateEnds(t *testing.T) {
 	binary, err := harness.Build()
-	must(t, err)
+	testkit.Must(t, err)
 	dir := t.TempDir()
 	out, err := exec.CommandContext(t.Context(), binary, "cert", "create", dir, "--hosts", "localhost", "--days", "3").CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	c := start(t, harness.Options{Nodes: 1, Set: []string{
+	c := harness.StartForTest(t, harness.Options{Nodes: 1, Set: []string{
 		"listener.security.protocol.map=AMQP:SSL", "balsa.amqp.listen=127.0.0.1:0", "ssl.keystore.location=" + filepath.Join(dir, "localhost.pem"),
 	}})
 	watch(t, c).expect(nil, "BalsaCertificateEnds")

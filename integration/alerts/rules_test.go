@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // Each alert is fired by a fault here and by promtool's unit tests, and the operator's guide says what to do about it; neither
@@ -14,7 +16,7 @@ func TestEveryAlertIsProvedAndExplained(t *testing.T) {
 	root := filepath.Join("..", "..")
 	read := func(elem ...string) string {
 		b, err := os.ReadFile(filepath.Join(elem...))
-		must(t, err)
+		testkit.Must(t, err)
 		return string(b)
 	}
 	faults, units, guide := read("faults_test.go"), read(root, "deploy", "prometheus", "alerts_test.yml"), read(root, "docs", "alerts.md")

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 var replicas = flag.String("replicas", "3", "the replication factor of the benchmark's 3,000 partitions; a busy machine may not carry 3")
@@ -86,7 +87,7 @@ func fillLarge(c *cluster) {
 	for i := range 3 * partitions {
 		records = append(records, &kgo.Record{Topic: "wide", Partition: int32(i % partitions), Key: fmt.Append(nil, i), Value: []byte(item)})
 	}
-	must(c.t, cl.ProduceSync(ctx, records...).FirstErr())
+	testkit.Must(c.t, cl.ProduceSync(ctx, records...).FirstErr())
 	for g := range int32(groups) {
 		var offsets kadm.Offsets
 		for p := range int32(3) {
@@ -100,9 +101,9 @@ func fillLarge(c *cluster) {
 func get(c *cluster, url string) *http.Response {
 	c.t.Helper()
 	r, err := http.NewRequestWithContext(c.t.Context(), http.MethodGet, url, nil)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	response, err := http.DefaultClient.Do(r)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	if response.StatusCode != http.StatusOK {
 		c.t.Fatalf("%s: %s", url, response.Status)
 	}
@@ -126,7 +127,7 @@ func costOf(c *cluster, url string) (own, all float64) {
 		for ; time.Since(began) < round; requests++ {
 			response := get(c, url)
 			_, err := io.Copy(io.Discard, response.Body)
-			must(c.t, errors.Join(err, response.Body.Close()))
+			testkit.Must(c.t, errors.Join(err, response.Body.Close()))
 		}
 		add(2)
 		time.Sleep(time.Since(began))
@@ -142,7 +143,7 @@ func pauseOf(c *cluster, url string) time.Duration {
 	var times []time.Time
 	for lines := bufio.NewReader(response.Body); len(times) < 7; { // the first event is no update
 		line, err := lines.ReadString('\n')
-		must(c.t, err)
+		testkit.Must(c.t, err)
 		if strings.HasPrefix(line, "event:") {
 			times = append(times, time.Now())
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 var (
@@ -53,19 +54,12 @@ func enterOwnNetwork() {
 	fmt.Fprintln(os.Stderr, "the tests stay in the machine's network:", err)
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // until waits for f to return nil.
 func until(t testing.TB, what string, f func() error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	must(t, harness.Until(ctx, 250*time.Millisecond, what, f))
+	testkit.Must(t, harness.Until(ctx, 250*time.Millisecond, what, f))
 }
 
 // cluster is three brokers, and a shell that reaches them.
@@ -83,29 +77,16 @@ func start(t testing.TB, secured bool, prepare func(*harness.Cluster), set ...st
 	c := &cluster{t: t, scheme: "http://", env: append(os.Environ(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"))}
 	if secured {
 		o.Listeners, c.scheme = []string{"SASL_SSL"}, "https://"
-		must(t, o.Secure(t.Context()))
+		testkit.Must(t, o.Secure(t.Context()))
 		set = append(set, "balsa.http.security=login")
 		c.env = append(c.env, "BALSA_CLIENT_CONFIG="+filepath.Join(o.SecureDir(), "client.properties"), "KCAT_CONFIG="+filepath.Join(o.SecureDir(), "client-librdkafka.conf"))
 	}
 	// Leaders stay where the test has put them.
 	o.Set = slices.Concat(o.Set, []string{"balsa.amqp.listen=", "offsets.topic.num.partitions=3", "group.initial.rebalance.delay.ms=0", "auto.leader.rebalance.enable=false"}, set)
-	var err error
-	c.Cluster, err = harness.New(o)
-	must(t, err)
-	if prepare != nil {
-		prepare(c.Cluster)
-	}
-	t.Cleanup(func() {
-		c.Close()
-		for _, n := range c.Nodes {
-			if t.Failed() {
-				t.Logf("--- broker %d\n%s", n.ID, n.Tail(1500))
-			}
-		}
-	})
+	c.Cluster = harness.NewForTest(t, o, prepare)
 	c.env = append(c.env, "BALSA_BROKERS="+strings.Join(c.Bootstrap(), ","))
 	for _, n := range c.Nodes {
-		must(t, n.Start())
+		testkit.Must(t, n.Start())
 	}
 	until(t, "the brokers are ready", func() error {
 		if slices.ContainsFunc(c.Nodes, func(n *harness.Node) bool { return !n.Printed(" is ready: ") }) {
@@ -120,7 +101,7 @@ func start(t testing.TB, secured bool, prepare func(*harness.Cluster), set ...st
 func (c *cluster) console(id int32) string {
 	c.t.Helper()
 	log, err := os.ReadFile(c.Node(id).Log)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	found := regexp.MustCompile(`console at (` + c.scheme + `\S+)/\n`).FindSubmatch(log)
 	if found == nil {
 		c.t.Fatalf("broker %d has printed no address of its console", id)
@@ -161,7 +142,7 @@ func (c *cluster) shows(script, pattern string, args ...string) {
 func (c *cluster) background(command string, args ...string) *exec.Cmd {
 	c.t.Helper()
 	cmd := c.shell("exec "+command, args...)
-	must(c.t, cmd.Start())
+	testkit.Must(c.t, cmd.Start())
 	c.t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context has killed it
 	return cmd
 }
@@ -170,7 +151,7 @@ func (c *cluster) background(command string, args ...string) *exec.Cmd {
 func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
 	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.Bootstrap()...))...)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	c.t.Cleanup(cl.Close)
 	return cl
 }

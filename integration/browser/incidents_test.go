@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // incident is a fault, and what the overview says during it.
@@ -40,7 +41,7 @@ var incidents = []incident{
 		name: "a killed broker that is lost for good",
 		cause: func(c *cluster) func() {
 			spare, err := c.Add(4)
-			must(c.t, errors.Join(err, spare.Start()))
+			testkit.Must(c.t, errors.Join(err, spare.Start()))
 			c.shows("balsa cluster nodes", `(?m)^4 .* up`)
 			c.kill(3)
 			return nil
@@ -63,7 +64,7 @@ var incidents = []incident{
 			if err != nil {
 				t.Skipf("a small disk needs root: %v", err)
 			}
-			t.Cleanup(func() { must(t, unmount()) })
+			t.Cleanup(func() { testkit.Must(t, unmount()) })
 			c.Node(2).Set = []string{"balsa.disk.min.free.bytes=48000000"}
 			for _, n := range c.Nodes { // by default the room comes after up to six minutes
 				n.Set = append(n.Set, "log.retention.check.interval.ms=500", "log.segment.delete.delay.ms=0")
@@ -74,11 +75,11 @@ var incidents = []incident{
 			c.run("balsa topic alter orders -c segment.bytes=4MiB")
 			cl := c.client(kgo.ProducerBatchCompression(kgo.NoCompression()))
 			for range 80 {
-				must(c.t, cl.ProduceSync(c.t.Context(), &kgo.Record{Topic: "orders", Value: make([]byte, 500_000), Timestamp: time.Now().Add(-2 * time.Hour)}).FirstErr())
+				testkit.Must(c.t, cl.ProduceSync(c.t.Context(), &kgo.Record{Topic: "orders", Value: make([]byte, 500_000), Timestamp: time.Now().Add(-2 * time.Hour)}).FirstErr())
 			}
 			c.shows("balsa partition describe orders:0", `(?m)^2 .*in sync +3\d\.\d MiB +0 B`)
 			_, err := c.Node(2).Fill(44_000_000)
-			must(c.t, err)
+			testkit.Must(c.t, err)
 			return nil
 		},
 		says: `^The disk of broker 2 is full \(.* free\)\.\nIt takes no records`, step: `^Find what is large:`,
@@ -91,8 +92,8 @@ var incidents = []incident{
 			c.run("balsa config set balsa.consumer.stuck.ms=1000; echo first | balsa produce orders")
 			cl := c.client(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ClientID("invoicer"), kgo.DisableAutoCommit())
 			work := func() {
-				must(c.t, cl.PollFetches(c.t.Context()).Err())
-				must(c.t, cl.CommitUncommittedOffsets(c.t.Context()))
+				testkit.Must(c.t, cl.PollFetches(c.t.Context()).Err())
+				testkit.Must(c.t, cl.CommitUncommittedOffsets(c.t.Context()))
 			}
 			work()
 			c.run(`printf 'poison\nsecond\nthird\n' | balsa produce orders`)
@@ -106,8 +107,8 @@ var incidents = []incident{
 
 // kill kills a broker, and returns a function that starts it again.
 func (c *cluster) kill(id int32) func() {
-	must(c.t, c.Node(id).Kill())
-	return func() { must(c.t, c.Node(id).Start()) }
+	testkit.Must(c.t, c.Node(id).Kill())
+	return func() { testkit.Must(c.t, c.Node(id).Start()) }
 }
 
 // TestIncidents keeps the overview open while a fault comes and goes. The page is never loaded again.
@@ -143,7 +144,7 @@ func TestIncidents(t *testing.T) {
 			}
 			if fault.then != "" {
 				b.shows("h1", fault.then)
-				must(t, c.Node(3).Start())
+				testkit.Must(t, c.Node(3).Start())
 			}
 			c.run("balsa cluster status --check --wait --timeout " + patience.String())
 			b.shows("h1", "^All is well")

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // Text that looks like markup, a script or a link shows as text, wherever a client can put it. A command that has such a name does what it says.
@@ -23,17 +25,17 @@ func TestMarkupStaysText(t *testing.T) {
 		balsa exchange declare -- "$1"; balsa queue declare --argument "note=$1" -- "$1"; balsa exchange bind --key="$1" -- "$1" "$1"
 		echo "$1" | balsa publish --key="$1" --header "note=$1" --message-id="$1" -- "$1"`, markup, topic)
 	quoted, err := json.Marshal(markup)
-	must(t, err)
+	testkit.Must(t, err)
 	producer := c.client()
 	produce := func(values ...string) {
 		for _, value := range values {
 			r := &kgo.Record{Topic: topic, Key: []byte(markup), Value: []byte(value), Headers: []kgo.RecordHeader{{Key: markup, Value: []byte(markup)}}}
-			must(t, producer.ProduceSync(t.Context(), r).FirstErr())
+			testkit.Must(t, producer.ProduceSync(t.Context(), r).FirstErr())
 		}
 	}
 	produce(markup)
 	member := c.client(kgo.ConsumerGroup(markup), kgo.ClientID(markup), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())
-	must(t, errors.Join(member.PollFetches(t.Context()).Err(), member.CommitUncommittedOffsets(t.Context())))
+	testkit.Must(t, errors.Join(member.PollFetches(t.Context()).Err(), member.CommitUncommittedOffsets(t.Context())))
 	inJSON := strings.NewReplacer(`\u003c`, "<", `\u003e`, ">", `\u0026`, "&").Replace(string(quoted))
 	produce("["+inJSON+"]", "\xff"+markup)
 

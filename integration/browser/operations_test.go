@@ -1,6 +1,10 @@
 package browser
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
+)
 
 // moves makes the cluster uneven, and even again.
 func (v *tour) moves() {
@@ -38,7 +42,7 @@ func (v *tour) moves() {
 // brokers drains and decommissions a fourth broker: each of the three has a replica that no other could take.
 func (v *tour) brokers() {
 	fourth, err := v.c.Add(4)
-	must(v.t, errors.Join(err, fourth.Start()))
+	testkit.Must(v.t, errors.Join(err, fourth.Start()))
 	v.c.shows("balsa cluster nodes", `(?m)^4 .* up`)
 	v.c.run(`balsa partition reassign bulk:0 --to 4 --wait; balsa config set leader.replication.throttled.rate=1000 --broker 4
 		balsa topic alter bulk -c 'leader.replication.throttled.replicas=*'`)

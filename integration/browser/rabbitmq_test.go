@@ -13,6 +13,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/balsa-broker/balsa/integration/peers"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // BenchmarkBesideRabbitMQ opens the same three pages in the console and in RabbitMQ's management page. Each cluster has three nodes and 1,000
@@ -33,7 +34,7 @@ func BenchmarkBesideRabbitMQ(b *testing.B) {
 		if errors.Is(err, peers.ErrUnavailable) {
 			b.Skip(err)
 		}
-		must(b, err)
+		testkit.Must(b, err)
 		defer rabbit.Close()
 		root := "http://" + rabbit.Nodes[0].HTTPAddr
 		declareQueues(b, root)
@@ -52,12 +53,12 @@ func declareQueues(b *testing.B, root string) {
 	for i := range 1000 {
 		r, err := http.NewRequestWithContext(b.Context(), http.MethodPut, fmt.Sprintf("%s/api/queues/%%2F/queue-%03d", root, i),
 			strings.NewReader(`{"durable": true, "arguments": {"x-queue-type": "quorum"}}`))
-		must(b, err)
+		testkit.Must(b, err)
 		r.SetBasicAuth("guest", "guest")
 		r.Header.Set("Content-Type", "application/json")
 		response, err := http.DefaultClient.Do(r)
-		must(b, err)
-		must(b, response.Body.Close())
+		testkit.Must(b, err)
+		testkit.Must(b, response.Body.Close())
 		if response.StatusCode != http.StatusCreated {
 			b.Fatalf("%s: %s", r.URL, response.Status)
 		}

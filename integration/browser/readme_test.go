@@ -17,6 +17,8 @@ import (
 
 	"github.com/chromedp/chromedp"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 var readme = flag.String("readme", "", "the file for the picture of the README")
@@ -48,10 +50,10 @@ func TestPictureOfTheReadme(t *testing.T) {
 	var shot []byte
 	b.run(chromedp.CaptureScreenshot(&shot))
 	picture, err := png.Decode(bytes.NewReader(shot))
-	must(t, err)
+	testkit.Must(t, err)
 	var small bytes.Buffer
-	must(t, (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&small, withFewColours(picture)))
-	must(t, os.WriteFile(*readme, small.Bytes(), 0o644))
+	testkit.Must(t, (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&small, withFewColours(picture)))
+	testkit.Must(t, os.WriteFile(*readme, small.Bytes(), 0o644))
 }
 
 // withFewColours keeps the most frequent colours of a picture that are not alike. Its file is then a third as large.

@@ -22,6 +22,8 @@ import (
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/cdproto/target"
 	"github.com/chromedp/chromedp"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 var closeChromium = func() {}
@@ -72,12 +74,12 @@ func newTab(t testing.TB, root string, l look) *tab {
 		}
 	}
 	browser, err := chromium()
-	must(t, err)
+	testkit.Must(t, err)
 	executor := cdp.WithExecutor(browser, chromedp.FromContext(browser).Browser)
 	profile, err := target.CreateBrowserContext().Do(executor)
-	must(t, err)
+	testkit.Must(t, err)
 	window, err := target.CreateTarget("about:blank").WithBrowserContextID(profile).WithNewWindow(true).Do(executor)
-	must(t, err)
+	testkit.Must(t, err)
 	ctx, cancel := chromedp.NewContext(browser, chromedp.WithTargetID(window))
 	b := &tab{t: t, ctx: ctx, root: root}
 	t.Cleanup(func() {
@@ -92,7 +94,7 @@ func newTab(t testing.TB, root string, l look) *tab {
 		}
 	})
 	chromedp.ListenTarget(ctx, b.listen)
-	must(t, chromedp.Run(ctx, emulation.SetFocusEmulationEnabled(true)))
+	testkit.Must(t, chromedp.Run(ctx, emulation.SetFocusEmulationEnabled(true)))
 	b.setLook(l)
 	return b
 }
@@ -129,7 +131,7 @@ func (b *tab) try(actions ...chromedp.Action) error {
 
 func (b *tab) run(actions ...chromedp.Action) {
 	b.t.Helper()
-	must(b.t, b.try(actions...))
+	testkit.Must(b.t, b.try(actions...))
 }
 
 func (b *tab) setLook(l look) {
@@ -143,7 +145,7 @@ func (b *tab) setLook(l look) {
 func eval[T any](b *tab, function string, args ...any) (result T) {
 	b.t.Helper()
 	j, err := json.Marshal(append([]any{}, args...))
-	must(b.t, err)
+	testkit.Must(b.t, err)
 	b.run(chromedp.Evaluate(fmt.Sprintf("(%s)(...%s)", function, j), &result))
 	return result
 }
@@ -154,7 +156,7 @@ func (b *tab) navigate(action chromedp.Action) int64 {
 	ctx, cancel := context.WithTimeout(b.ctx, patience)
 	defer cancel()
 	response, err := chromedp.RunResponse(ctx, action)
-	must(b.t, err)
+	testkit.Must(b.t, err)
 	return response.Status
 }
 

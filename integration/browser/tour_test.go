@@ -12,6 +12,8 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // tour is a visitor who uses every page and every action. It notes which, so that a new one cannot be left out.
@@ -95,7 +97,7 @@ func (v *tour) act(fields ...string) string {
 func (v *tour) checkComplete() {
 	v.open("/v1/console/openapi.json")
 	var description struct{ Paths map[string]any }
-	must(v.t, json.Unmarshal([]byte(v.text("pre")), &description))
+	testkit.Must(v.t, json.Unmarshal([]byte(v.text("pre")), &description))
 	v.used["openapi.json"] = true
 	for at := range description.Paths {
 		if name, ok := strings.CutPrefix(at, "/v1/console/"); ok && !v.used[name] {

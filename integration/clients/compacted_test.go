@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 var compactedBy = flag.String("compacted-by", "", "an older balsa binary that writes and compacts the log which kafka-go reads")
@@ -20,25 +21,23 @@ var compactedBy = flag.String("compacted-by", "", "an older balsa binary that wr
 func TestSegmentioReadsACompactedTopic(t *testing.T) {
 	t.Parallel()
 	ctx := deadline(t, patience)
-	c, err := harness.New(harness.Options{Nodes: 1, Dir: t.TempDir(), Set: []string{"log.cleaner.backoff.ms=100"}})
-	must(t, err)
-	t.Cleanup(c.Close)
+	c := harness.StartForTest(t, harness.Options{Nodes: 1, Set: []string{"log.cleaner.backoff.ms=100"}}, func(c *harness.Cluster) {
+		c.Nodes[0].Binary = *compactedBy
+	})
 	broker := c.Nodes[0]
-	broker.Binary = *compactedBy
-	must(t, c.Start(ctx))
 	const name = "compacted"
-	must(t, c.CreateTopic(ctx, name, 1, 1, map[string]*string{
+	testkit.Must(t, c.CreateTopic(ctx, name, 1, 1, map[string]*string{
 		"cleanup.policy": new("compact"), "max.compaction.lag.ms": new("100"),
 	}))
 	for _, keys := range []string{"kkkkkkkk", "kj"} {
 		producer, err := c.Client(kgo.DefaultProduceTopic(name))
-		must(t, err)
+		testkit.Must(t, err)
 		for _, key := range keys {
-			must(t, producer.ProduceSync(ctx, kgo.KeyStringRecord(string(key), "value")).FirstErr())
+			testkit.Must(t, producer.ProduceSync(ctx, kgo.KeyStringRecord(string(key), "value")).FirstErr())
 		}
 		producer.Close()
 	}
-	eventually(t, patience, "the topic is compacted", func() (bool, string) {
+	eventually(t, "the topic is compacted", func() (bool, string) {
 		left, err := c.ReadAll(ctx, name, 1)
 		return err == nil && len(left[0]) == 2, fmt.Sprint(len(left[0]), " records, ", err)
 	})
@@ -47,9 +46,9 @@ func TestSegmentioReadsACompactedTopic(t *testing.T) {
 	}
 
 	// After a restart the broker only knows what is on its disk.
-	must(t, broker.Stop())
+	testkit.Must(t, broker.Stop())
 	broker.Binary = ""
-	must(t, c.Start(ctx))
+	testkit.Must(t, c.Start(ctx))
 	readCompacted(ctx, t, c, name)
 }
 
@@ -60,7 +59,7 @@ func readCompacted(ctx context.Context, t *testing.T, c *harness.Cluster, name s
 	var got []string
 	for range 2 {
 		m, err := reader.ReadMessage(ctx)
-		must(t, err)
+		testkit.Must(t, err)
 		got = append(got, fmt.Sprintf("%s at %d", m.Key, m.Offset))
 	}
 	if want := []string{"k at 8", "j at 9"}; !slices.Equal(got, want) {

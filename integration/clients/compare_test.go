@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // TestCompare runs one script of requests against Balsa and against kfake and compares all that is answered, except for
@@ -25,7 +27,7 @@ import (
 func TestCompare(t *testing.T) {
 	t.Parallel()
 	fake, err := kfake.NewCluster(kfake.NumBrokers(3))
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(fake.Close)
 	longSession(t, "next", "60000")
 	ours, theirs := play(t, brokers(t)), play(t, fake.ListenAddrs())
@@ -86,11 +88,11 @@ func (s *stage) say(name string, resp any, err error) {
 		answer = "error: " + err.Error()
 	} else {
 		b, err := json.Marshal(resp)
-		must(s.t, err)
+		testkit.Must(s.t, err)
 		var v any
-		must(s.t, json.Unmarshal(b, &v))
+		testkit.Must(s.t, json.Unmarshal(b, &v))
 		b, err = json.Marshal(s.clean(v))
-		must(s.t, err)
+		testkit.Must(s.t, err)
 		answer = string(b)
 	}
 	s.steps = append(s.steps, step{name, answer})
@@ -157,7 +159,7 @@ func play(t *testing.T, seeds []string) []step {
 	t.Helper()
 	open := func(opts ...kgo.Opt) *kgo.Client {
 		cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(seeds...), kgo.AlwaysRetryEOF())...)
-		must(t, err)
+		testkit.Must(t, err)
 		t.Cleanup(cl.Close)
 		return cl
 	}
@@ -166,7 +168,7 @@ func play(t *testing.T, seeds []string) []step {
 	a := kadm.NewClient(s.now)
 	create(t, a, 2, s.topic)
 	l, err := a.ListTopics(ctx, s.topic)
-	must(t, err)
+	testkit.Must(t, err)
 	s.topicID = [16]byte(l[s.topic].ID)
 	s.offsets()
 	s.classic()
@@ -174,7 +176,7 @@ func play(t *testing.T, seeds []string) []step {
 	s.nextGen()
 	s.transactions()
 	_, err = a.DeleteTopic(context.Background(), s.topic)
-	must(t, err)
+	testkit.Must(t, err)
 	return s.steps
 }
 
@@ -310,7 +312,7 @@ func leaveReq(group string, members ...string) *kmsg.LeaveGroupRequest {
 // enter joins a dynamic member: the id first, then the group. It returns the id.
 func (s *stage) enter(name string, req *kmsg.JoinGroupRequest) (string, *kmsg.JoinGroupResponse) {
 	first, err := s.now.Request(deadline(s.t, 20*time.Second), req)
-	must(s.t, err)
+	testkit.Must(s.t, err)
 	id := first.(*kmsg.JoinGroupResponse).MemberID
 	s.names[id] = "<" + name + ">"
 	s.say("join: "+name+" is given an id", first, nil)
@@ -391,7 +393,7 @@ func (s *stage) static() {
 		return req
 	}
 	first, err := s.now.Request(deadline(s.t, 20*time.Second), join(""))
-	must(s.t, err)
+	testkit.Must(s.t, err)
 	a := first.(*kmsg.JoinGroupResponse).MemberID
 	s.names[a] = "<static>"
 	s.say("static: join", first, nil)
@@ -399,7 +401,7 @@ func (s *stage) static() {
 	sync.InstanceID = &instance
 	s.call("static: sync", s.now, sync)
 	second, err := s.now.Request(deadline(s.t, 20*time.Second), join(""))
-	must(s.t, err)
+	testkit.Must(s.t, err)
 	b := second.(*kmsg.JoinGroupResponse).MemberID
 	s.names[b] = "<static, again>"
 	s.say("static: join again", second, nil)

@@ -12,6 +12,8 @@ import (
 
 	"github.com/confluentinc/confluent-kafka-go/v2/kafka"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func init() { txnLibraries["confluent"] = newConfluentTxn }
@@ -77,7 +79,7 @@ func TestProducerOfARecreatedTopic(t *testing.T) {
 	p, err := kafka.NewProducer(&kafka.ConfigMap{
 		"bootstrap.servers": strings.Join(brokers(t), ","), "enable.idempotence": true, "linger.ms": 0, "batch.num.messages": 10,
 	})
-	must(t, err)
+	testkit.Must(t, err)
 	defer p.Close()
 	for _, prefix := range []string{"a", "b", "c"} {
 		if prefix != "a" {
@@ -88,10 +90,10 @@ func TestProducerOfARecreatedTopic(t *testing.T) {
 		stored := make(chan kafka.Event, n)
 		for i := range n {
 			want = append(want, fmt.Sprint(prefix, i))
-			must(t, p.Produce(&kafka.Message{TopicPartition: kafka.TopicPartition{Topic: &name, Partition: 0}, Value: []byte(want[i])}, stored))
+			testkit.Must(t, p.Produce(&kafka.Message{TopicPartition: kafka.TopicPartition{Topic: &name, Partition: 0}, Value: []byte(want[i])}, stored))
 		}
 		for range n {
-			must(t, (<-stored).(*kafka.Message).TopicPartition.Error)
+			testkit.Must(t, (<-stored).(*kafka.Message).TopicPartition.Error)
 		}
 		if got := values(t, name, kgo.ReadUncommitted()); !slices.Equal(got, want) {
 			t.Fatalf("%d records, wanted %d in order: %q", len(got), n, got)
@@ -107,11 +109,11 @@ func TestAdminConfluent(t *testing.T) {
 			t.Parallel()
 			name, group := topic(t, 4), unique(t)
 			a, err := kafka.NewAdminClient(&kafka.ConfigMap{"bootstrap.servers": strings.Join(brokers(t), ",")})
-			must(t, err)
+			testkit.Must(t, err)
 			defer a.Close()
 			m := (&ledger{}).join(t, "member", memberOptions{Library: "confluent", Brokers: brokers(t), Group: group, Topic: name, Protocol: protocol})
 			fill(t, name, 4, 0, 40)
-			eventually(t, 30*time.Second, "all is committed", func() (bool, string) {
+			eventually(t, "all is committed", func() (bool, string) {
 				sum := int64(0)
 				for _, at := range committed(t, group, name) {
 					sum += at
@@ -119,14 +121,14 @@ func TestAdminConfluent(t *testing.T) {
 				return sum == 40, ""
 			})
 			ctx := deadline(t, 60*time.Second)
-			eventually(t, 10*time.Second, "the group is stable", func() (bool, string) {
+			eventually(t, "the group is stable", func() (bool, string) {
 				groups, err := admin(t).ListGroups(ctx)
-				must(t, err)
+				testkit.Must(t, err)
 				return groups[group].State == "Stable", groups[group].State
 			})
 
 			list, err := a.ListConsumerGroups(ctx)
-			must(t, err)
+			testkit.Must(t, err)
 			if len(list.Errors) > 0 {
 				t.Error(list.Errors)
 			}
@@ -151,7 +153,7 @@ func TestAdminConfluent(t *testing.T) {
 			}
 
 			desc, err := a.DescribeConsumerGroups(ctx, []string{group})
-			must(t, err)
+			testkit.Must(t, err)
 			d := desc.ConsumerGroupDescriptions[0]
 			if d.Error.Code() != kafka.ErrNoError || d.State != kafka.ConsumerGroupStateStable || len(d.Members) != 1 || len(d.Members[0].Assignment.TopicPartitions) != 4 {
 				t.Errorf("described as %+v", d)
@@ -159,7 +161,7 @@ func TestAdminConfluent(t *testing.T) {
 
 			// A live group is not deleted, nor are its offsets altered.
 			del, err := a.DeleteConsumerGroups(ctx, []string{group})
-			must(t, err)
+			testkit.Must(t, err)
 			if got := del.ConsumerGroupResults[0].Error.Code(); got != kafka.ErrNonEmptyGroup {
 				t.Errorf("delete of a live group: %v", got)
 			}
@@ -167,7 +169,7 @@ func TestAdminConfluent(t *testing.T) {
 				res, err := a.AlterConsumerGroupOffsets(ctx, []kafka.ConsumerGroupTopicPartitions{
 					{Group: group, Partitions: []kafka.TopicPartition{{Topic: &name, Partition: 0, Offset: 3}}},
 				})
-				must(t, err)
+				testkit.Must(t, err)
 				if e := res.ConsumerGroupsTopicPartitions[0].Partitions[0].Error; e != nil {
 					return e.(kafka.Error).Code() //nolint:errorlint // it is one
 				}
@@ -177,19 +179,19 @@ func TestAdminConfluent(t *testing.T) {
 				t.Errorf("alter offsets of a live group: %v", got)
 			}
 			m.leave(t)
-			eventually(t, 20*time.Second, "offsets of an empty group are altered", func() (bool, string) {
+			eventually(t, "offsets of an empty group are altered", func() (bool, string) {
 				got := alter()
 				return got == kafka.ErrNoError, got.String()
 			})
 			offsets, err := a.ListConsumerGroupOffsets(ctx, []kafka.ConsumerGroupTopicPartitions{
 				{Group: group, Partitions: []kafka.TopicPartition{{Topic: &name, Partition: 0}, {Topic: &name, Partition: 1}}},
 			})
-			must(t, err)
+			testkit.Must(t, err)
 			if p := offsets.ConsumerGroupsTopicPartitions[0].Partitions; p[0].Offset != 3 || p[1].Offset != 10 {
 				t.Errorf("offsets %v", p)
 			}
 			del, err = a.DeleteConsumerGroups(ctx, []string{group, group + "-none"})
-			must(t, err)
+			testkit.Must(t, err)
 			for _, r := range del.ConsumerGroupResults {
 				want := kafka.ErrNoError
 				if r.Group != group {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 const groupPartitions = 12
@@ -55,10 +57,7 @@ func begin(t *testing.T, o memberOptions) *run {
 				return
 			}
 			n += len(rs)
-			select {
-			case <-ctx.Done():
-			case <-time.After(50 * time.Millisecond):
-			}
+			_ = retry.Sleep(ctx, 50*time.Millisecond)
 		}
 	}()
 	r.stop = func() int { cancel(); return <-produced }
@@ -86,10 +85,10 @@ func (r *run) join(t *testing.T, name string) *member {
 
 // share waits until members read every partition, each some of them and none two members. It looks back further the longer it takes:
 // on a busy machine it takes a while until each partition has its turn.
-func (r *run) share(t *testing.T, within time.Duration, members ...*member) {
+func (r *run) share(t *testing.T, members ...*member) {
 	t.Helper()
 	began := time.Now()
-	eventually(t, within, "members share the partitions", func() (bool, string) {
+	eventually(t, "members share the partitions", func() (bool, string) {
 		since, got, sum := time.Now().Add(-400*time.Millisecond-time.Since(began)/8), "", 0
 		ok, read := true, map[int32]bool{}
 		for _, m := range members {
@@ -109,11 +108,11 @@ func (r *run) share(t *testing.T, within time.Duration, members ...*member) {
 func (r *run) finish(t *testing.T, members ...*member) {
 	t.Helper()
 	n := r.stop()
-	eventually(t, 30*time.Second, "everything is processed", func() (bool, string) {
+	eventually(t, "everything is processed", func() (bool, string) {
 		return r.processed() == n, fmt.Sprintf("%d of %d records", r.processed(), n)
 	})
 	end := ends(t, r.o.Topic)
-	eventually(t, 30*time.Second, "everything is committed", func() (bool, string) {
+	eventually(t, "everything is committed", func() (bool, string) {
 		at := committed(t, r.o.Group, r.o.Topic)
 		return maps.Equal(at, end), fmt.Sprintf("%v of %v", at, end)
 	})
@@ -163,20 +162,20 @@ func TestGroups(t *testing.T) {
 			t.Parallel()
 			r := begin(t, o)
 			a := r.join(t, "a")
-			r.share(t, 30*time.Second, a)
+			r.share(t, a)
 			b, c := r.join(t, "b"), r.join(t, "c")
-			r.share(t, 30*time.Second, a, b, c)
+			r.share(t, a, b, c)
 			b.leave(t)
-			r.share(t, 15*time.Second, a, c)
+			r.share(t, a, c)
 			c.crash(t)
-			r.share(t, 30*time.Second, a)
+			r.share(t, a)
 			d := r.join(t, "d")
-			r.share(t, 30*time.Second, a, d)
+			r.share(t, a, d)
 			// All leave; the group is empty; one that comes later goes on where they were.
 			a.leave(t)
 			d.leave(t)
 			e := r.join(t, "e")
-			r.share(t, 30*time.Second, e)
+			r.share(t, e)
 			r.finish(t, e)
 		})
 	}
@@ -197,12 +196,12 @@ func TestFrozenMember(t *testing.T) {
 			t.Parallel()
 			r := begin(t, o)
 			a, b := r.join(t, "a"), r.join(t, "b")
-			r.share(t, 30*time.Second, a, b)
+			r.share(t, a, b)
 			b.freeze(t)
 			r.zombies[b] = true
-			r.share(t, 30*time.Second, a)
+			r.share(t, a)
 			b.thaw(t)
-			r.share(t, 30*time.Second, a, b)
+			r.share(t, a, b)
 			r.finish(t, a, b)
 		})
 	}
@@ -231,19 +230,19 @@ func TestStaticMembers(t *testing.T) {
 				longSession(t, r.o.Group, "20000")
 			}
 			a, b := r.join(t, "a"), r.join(t, "b")
-			r.share(t, 30*time.Second, a, b)
+			r.share(t, a, b)
 			moved := func() int { return a.count("assigned") + a.count("revoked") + a.count("lost") }
 			before := moved()
 			if !nextGen || o.Library != "franz-go" {
 				// kgo 1.22 leaves for a while without saying which instance does, which KIP-848 refuses: see below.
 				b.leave(t)
 				b = r.join(t, "b")
-				r.share(t, 15*time.Second, a, b)
+				r.share(t, a, b)
 			}
 			if !nextGen {
 				b.crash(t)
 				b = r.join(t, "b")
-				r.share(t, 15*time.Second, a, b)
+				r.share(t, a, b)
 			}
 			if now := moved(); now != before {
 				t.Errorf("%d partitions of the other member moved while a static member restarted", now-before)
@@ -251,9 +250,9 @@ func TestStaticMembers(t *testing.T) {
 			if nextGen {
 				// The name of one that crashed stays taken until its session ends.
 				b.crash(t)
-				r.share(t, 30*time.Second, a)
+				r.share(t, a)
 				b = r.join(t, "b")
-				r.share(t, 30*time.Second, a, b)
+				r.share(t, a, b)
 			}
 			r.finish(t, a, b)
 		})

@@ -11,6 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // ledger is told what the members of a group did with one topic, and looks at the group's committed offsets all the
@@ -43,7 +46,7 @@ func (l *ledger) note(e event) {
 func (l *ledger) watch(t *testing.T, group, topic string) {
 	t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(brokers(t)...), kgo.AlwaysRetryEOF())
-	must(t, err)
+	testkit.Must(t, err)
 	a := kadm.NewClient(cl)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -77,10 +80,7 @@ func (l *ledger) watch(t *testing.T, group, topic string) {
 				}
 				l.mu.Unlock()
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(100 * time.Millisecond):
-			}
+			_ = retry.Sleep(ctx, 100*time.Millisecond)
 		}
 	}()
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // -kfake proves the tests themselves: they pass against another implementation of the protocol too.
@@ -133,17 +134,10 @@ func deadline(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func client(t *testing.T, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(brokers(t)...), kgo.AlwaysRetryEOF()}, opts...)...)
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(cl.Close)
 	return cl
 }
@@ -190,7 +184,7 @@ func create(t *testing.T, a *kadm.Client, partitions int32, name string) {
 	for ctx := deadline(t, 30*time.Second); ; time.Sleep(50 * time.Millisecond) {
 		_, err := a.CreateTopic(ctx, partitions, 3, nil, name)
 		if !errors.Is(err, kerr.InvalidReplicationFactor) || ctx.Err() != nil {
-			must(t, err)
+			testkit.Must(t, err)
 			return
 		}
 	}
@@ -201,7 +195,7 @@ func recreate(t *testing.T, name string, partitions int32) {
 	t.Helper()
 	a := admin(t)
 	r, err := a.DeleteTopic(deadline(t, 30*time.Second), name)
-	must(t, errors.Join(err, r.Err))
+	testkit.Must(t, errors.Join(err, r.Err))
 	create(t, a, partitions, name)
 }
 
@@ -214,7 +208,7 @@ func fill(t *testing.T, name string, partitions int32, first, n int) {
 	for i := first; i < first+n; i++ {
 		rs = append(rs, &kgo.Record{Partition: int32(i) % partitions, Key: fmt.Appendf(nil, "%d", i), Value: fmt.Appendf(nil, "value-%d", i)})
 	}
-	must(t, cl.ProduceSync(deadline(t, 30*time.Second), rs...).FirstErr())
+	testkit.Must(t, cl.ProduceSync(deadline(t, 30*time.Second), rs...).FirstErr())
 }
 
 // ask repeats a question until it is answered: kadm gives up at once on a partition or group whose broker has just fallen silent.
@@ -222,7 +216,7 @@ func ask(t *testing.T, f func(ctx context.Context, a *kadm.Client) error) {
 	t.Helper()
 	for ctx := deadline(t, 30*time.Second); ; time.Sleep(50 * time.Millisecond) {
 		if err := f(ctx, admin(t)); err == nil || ctx.Err() != nil {
-			must(t, err)
+			testkit.Must(t, err)
 			return
 		}
 	}
@@ -270,21 +264,15 @@ func fetchOffsets(t *testing.T, group string) map[string]map[int32]kadm.Offset {
 	return out
 }
 
-// eventually waits until a condition holds.
-func eventually(t *testing.T, d time.Duration, what string, f func() (bool, string)) {
+// eventually is testkit.UntilOK for a condition that also describes the present state.
+func eventually(t *testing.T, what string, condition func() (ok bool, state string)) {
 	t.Helper()
-	d = max(d, patience)
-	end := time.Now().Add(d)
-	for {
-		ok, got := f()
-		if ok {
-			return
+	testkit.UntilOK(t, what, func() error {
+		if ok, state := condition(); !ok {
+			return errors.New(state)
 		}
-		if time.Now().After(end) {
-			t.Fatalf("%s: not within %v: %s", what, d, got)
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
+		return nil
+	})
 }
 
 func wantErr(t *testing.T, what string, err error, want *kerr.Error) {
@@ -308,6 +296,6 @@ func longSession(t *testing.T, group, millis string) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = append(req.Resources, r)
 	resp, err := req.RequestWith(deadline(t, 30*time.Second), client(t))
-	must(t, err)
-	must(t, kerr.ErrorForCode(resp.Resources[0].ErrorCode))
+	testkit.Must(t, err)
+	testkit.Must(t, kerr.ErrorForCode(resp.Resources[0].ErrorCode))
 }

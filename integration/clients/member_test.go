@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // memberEnv holds, in the process of a member, its options as JSON.
@@ -104,17 +106,17 @@ type member struct {
 func (l *ledger) join(t *testing.T, name string, o memberOptions) *member {
 	t.Helper()
 	self, err := os.Executable()
-	must(t, err)
+	testkit.Must(t, err)
 	b, err := json.Marshal(o)
-	must(t, err)
+	testkit.Must(t, err)
 	m := &member{name: name, cmd: exec.Command(self), done: make(chan struct{}), lastRead: map[int32]int64{}}
 	m.cmd.Env = append(os.Environ(), memberEnv+"="+string(b))
 	m.cmd.Stderr = os.Stderr
 	m.stdin, err = m.cmd.StdinPipe()
-	must(t, err)
+	testkit.Must(t, err)
 	out, err := m.cmd.StdoutPipe()
-	must(t, err)
-	must(t, m.cmd.Start())
+	testkit.Must(t, err)
+	testkit.Must(t, m.cmd.Start())
 	go func() {
 		for s := bufio.NewScanner(out); s.Scan(); {
 			var e event
@@ -206,9 +208,16 @@ func (m *member) leave(t *testing.T) {
 // crash ends the member's process without a word to the group.
 func (m *member) crash(t *testing.T) {
 	t.Helper()
-	must(t, m.cmd.Process.Kill())
+	testkit.Must(t, m.cmd.Process.Kill())
 	<-m.done
 }
 
-func (m *member) freeze(t *testing.T) { t.Helper(); must(t, m.cmd.Process.Signal(syscall.SIGSTOP)) }
-func (m *member) thaw(t *testing.T)   { t.Helper(); must(t, m.cmd.Process.Signal(syscall.SIGCONT)) }
+func (m *member) freeze(t *testing.T) {
+	t.Helper()
+	testkit.Must(t, m.cmd.Process.Signal(syscall.SIGSTOP))
+}
+
+func (m *member) thaw(t *testing.T) {
+	t.Helper()
+	testkit.Must(t, m.cmd.Process.Signal(syscall.SIGCONT))
+}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/IBM/sarama"
+
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 func saramaConfig() *sarama.Config {
@@ -48,10 +50,7 @@ func saramaMember(ctx context.Context, o memberOptions, r *reporter) error {
 	for ctx.Err() == nil {
 		if err := g.Consume(ctx, []string{o.Topic}, &saramaHandler{o, r}); err != nil && !errors.Is(err, sarama.ErrClosedConsumerGroup) {
 			r.fail(fmt.Errorf("consume: %w", err))
-			select {
-			case <-ctx.Done():
-			case <-time.After(100 * time.Millisecond):
-			}
+			_ = retry.Sleep(ctx, 100*time.Millisecond)
 		}
 	}
 	err = g.Close()

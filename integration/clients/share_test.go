@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // The test sends what the Java client sends with share.acquire.mode=record_limit: it asks one broker at a time for one record.
@@ -48,11 +50,11 @@ func TestShareFetchDoesNotWaitAtAnIdleBroker(t *testing.T) {
 			MaxWaitMillis: waitMillis, MaxBytes: 1 << 20, MaxRecords: 1,
 			Topics: []kmsg.ShareFetchRequestTopic{{TopicID: described.ID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{Partition: partition}}}},
 		}).RequestWith(ctx, cl.Broker(int(described.Partitions[partition].Leader)))
-		must(t, err)
-		must(t, kerr.ErrorForCode(resp.ErrorCode))
+		testkit.Must(t, err)
+		testkit.Must(t, kerr.ErrorForCode(resp.ErrorCode))
 		epochs[partition]++
 		p := resp.Topics[0].Partitions[0]
-		must(t, kerr.ErrorForCode(p.ErrorCode))
+		testkit.Must(t, kerr.ErrorForCode(p.ErrorCode))
 		return len(p.AcquiredRecords)
 	}
 	fetch(0, 0) // the group starts at the end of the log

@@ -15,6 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A producer of a library within transactions, as much of it as the tests need.
@@ -91,25 +94,25 @@ func TestTransactionsOfARecreatedTopic(t *testing.T) {
 			t.Parallel()
 			name := topic(t, 1)
 			p, err := newProducer(t, unique(t))
-			must(t, err)
+			testkit.Must(t, err)
 			t.Cleanup(p.close)
 			transaction := func(within func(), values ...string) error {
-				must(t, p.begin())
+				testkit.Must(t, p.begin())
 				for _, v := range values {
-					must(t, p.produce(name, 0, v))
+					testkit.Must(t, p.produce(name, 0, v))
 				}
 				within()
 				return p.end(true)
 			}
-			must(t, transaction(func() {}, "a1", "a2", "a3"))
+			testkit.Must(t, transaction(func() {}, "a1", "a2", "a3"))
 			recreate(t, name, 1)
-			must(t, transaction(func() {}, "b1", "b2"))
+			testkit.Must(t, transaction(func() {}, "b1", "b2"))
 			sees(t, name, []string{"b1", "b2"})
 			if err := transaction(func() { recreate(t, name, 1) }, "c1"); err != nil {
 				t.Logf("the transaction whose topic went: %v", err)
-				must(t, p.end(false))
+				testkit.Must(t, p.end(false))
 			}
-			must(t, transaction(func() {}, "d1", "d2"))
+			testkit.Must(t, transaction(func() {}, "d1", "d2"))
 			sees(t, name, []string{"d1", "d2"})
 		})
 	}
@@ -122,33 +125,33 @@ func TestTransactions(t *testing.T) {
 			in, out, group, id := topic(t, 1), topic(t, 1), unique(t), unique(t)
 			fill(t, in, 1, 0, 10)
 			p, err := newProducer(t, id)
-			must(t, err)
+			testkit.Must(t, err)
 			t.Cleanup(p.close)
 
 			// Nothing of a transaction is to be seen before it is committed.
-			must(t, p.begin())
-			must(t, p.produce(out, 0, "a1"))
-			must(t, p.produce(out, 0, "a2"))
-			must(t, p.offsets(in, 0, 3, group))
+			testkit.Must(t, p.begin())
+			testkit.Must(t, p.produce(out, 0, "a1"))
+			testkit.Must(t, p.produce(out, 0, "a2"))
+			testkit.Must(t, p.offsets(in, 0, 3, group))
 			if got := values(t, out, kgo.ReadCommitted()); len(got) != 0 {
 				t.Errorf("read_committed sees %q of an open transaction", got)
 			}
 			if got := committed(t, group, in); len(got) != 0 {
 				t.Errorf("offsets of an open transaction: %v", got)
 			}
-			must(t, p.end(true))
+			testkit.Must(t, p.end(true))
 			committedOffset(t, group, in, 3)
 			sees(t, out, []string{"a1", "a2"})
 
 			// What is aborted is never seen, and its offsets never count.
-			must(t, p.begin())
-			must(t, p.produce(out, 0, "b1"))
-			must(t, p.offsets(in, 0, 7, group))
-			must(t, p.end(false))
-			must(t, p.begin())
-			must(t, p.produce(out, 0, "c1"))
-			must(t, p.offsets(in, 0, 5, group))
-			must(t, p.end(true))
+			testkit.Must(t, p.begin())
+			testkit.Must(t, p.produce(out, 0, "b1"))
+			testkit.Must(t, p.offsets(in, 0, 7, group))
+			testkit.Must(t, p.end(false))
+			testkit.Must(t, p.begin())
+			testkit.Must(t, p.produce(out, 0, "c1"))
+			testkit.Must(t, p.offsets(in, 0, 5, group))
+			testkit.Must(t, p.end(true))
 			committedOffset(t, group, in, 5)
 			sees(t, out, []string{"a1", "a2", "c1"})
 			if got, want := values(t, out, kgo.ReadUncommitted()), []string{"a1", "a2", "b1", "c1"}; !slices.Equal(got, want) {
@@ -156,14 +159,14 @@ func TestTransactions(t *testing.T) {
 			}
 
 			// A second producer with the same id ends the first one's transaction and fences it.
-			must(t, p.begin())
-			must(t, p.produce(out, 0, "d1"))
+			testkit.Must(t, p.begin())
+			testkit.Must(t, p.produce(out, 0, "d1"))
 			q, err := newProducer(t, id)
-			must(t, err)
+			testkit.Must(t, err)
 			t.Cleanup(q.close)
-			must(t, q.begin())
-			must(t, q.produce(out, 0, "e1"))
-			must(t, q.end(true))
+			testkit.Must(t, q.begin())
+			testkit.Must(t, q.produce(out, 0, "e1"))
+			testkit.Must(t, q.end(true))
 			err = p.produce(out, 0, "d2")
 			if err == nil {
 				err = p.end(true)
@@ -175,7 +178,7 @@ func TestTransactions(t *testing.T) {
 
 			// The administration tools know the transactional id. The older EndTxn is answered before the markers are out.
 			a := admin(t)
-			eventually(t, 20*time.Second, "the transaction is over", func() (bool, string) {
+			eventually(t, "the transaction is over", func() (bool, string) {
 				ds, err := a.DescribeTransactions(deadline(t, 30*time.Second), id)
 				if err != nil {
 					return false, err.Error()
@@ -194,7 +197,7 @@ func TestTransactions(t *testing.T) {
 // written.
 func sees(t *testing.T, name string, want []string) {
 	t.Helper()
-	eventually(t, 20*time.Second, "read_committed sees what was committed", func() (bool, string) {
+	eventually(t, "read_committed sees what was committed", func() (bool, string) {
 		got := values(t, name, kgo.ReadCommitted())
 		return slices.Equal(got, want), fmt.Sprintf("%q, want %q", got, want)
 	})
@@ -202,7 +205,7 @@ func sees(t *testing.T, name string, want []string) {
 
 func committedOffset(t *testing.T, group, name string, want int64) {
 	t.Helper()
-	eventually(t, 20*time.Second, "the transaction's offset is committed", func() (bool, string) {
+	eventually(t, "the transaction's offset is committed", func() (bool, string) {
 		got, ok := committed(t, group, name)[0]
 		return ok && got == want, fmt.Sprintf("%d, want %d", got, want)
 	})
@@ -319,10 +322,8 @@ func retryConcurrent(ctx context.Context, ask func() (int16, error)) error {
 		if !errors.Is(err, kerr.ConcurrentTransactions) && !errors.Is(err, kerr.CoordinatorLoadInProgress) && !errors.Is(err, kerr.NotCoordinator) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 20*time.Millisecond) != nil {
 			return err
-		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }

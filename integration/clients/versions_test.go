@@ -12,6 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // TestVersions produces and consumes in a group as a client of each Kafka since 0.11 speaks; the second half by a second
@@ -54,7 +56,7 @@ func halves(t *testing.T, name, group string, opts []kgo.Opt) {
 		for i := range 30 {
 			rs = append(rs, &kgo.Record{Key: fmt.Appendf(nil, "%d", i), Value: fmt.Appendf(nil, "%d-%d", half, i)})
 		}
-		must(t, p.ProduceSync(deadline(t, 30*time.Second), rs...).FirstErr())
+		testkit.Must(t, p.ProduceSync(deadline(t, 30*time.Second), rs...).FirstErr())
 		c := client(t, append(opts, kgo.ConsumerGroup(group), kgo.ConsumeTopics(name), kgo.DisableAutoCommit(), kgo.FetchMaxWait(250*time.Millisecond),
 			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
 		for ctx := deadline(t, 30*time.Second); len(got) < 30*(half+1); {
@@ -67,7 +69,7 @@ func halves(t *testing.T, name, group string, opts []kgo.Opt) {
 			}
 			fs.EachRecord(func(r *kgo.Record) { got[string(r.Value)]++ })
 		}
-		must(t, c.CommitUncommittedOffsets(deadline(t, 30*time.Second)))
+		testkit.Must(t, c.CommitUncommittedOffsets(deadline(t, 30*time.Second)))
 		c.Close()
 	}
 	for v, n := range got {
@@ -93,7 +95,7 @@ func TestKcatGroup(t *testing.T) {
 		cmd := exec.CommandContext(ctx, "kcat", "-b", strings.Join(brokers(t), ","), "-G", group, "-q", "-u", "-f", "%s\n",
 			"-X", "auto.offset.reset=earliest", "-X", "session.timeout.ms=6000", "-X", "heartbeat.interval.ms=500", "-X", "auto.commit.interval.ms=200", name)
 		cmd.Stdout = out
-		must(t, cmd.Start())
+		testkit.Must(t, cmd.Start())
 		outs = append(outs, out)
 		t.Cleanup(func() { cancel(); _ = cmd.Wait() })
 		return cmd
@@ -107,12 +109,12 @@ func TestKcatGroup(t *testing.T) {
 	}
 	reach := func(n int64) {
 		t.Helper()
-		eventually(t, 40*time.Second, "all is committed", func() (bool, string) { return sum() == n, fmt.Sprintf("%d of %d", sum(), n) })
+		eventually(t, "all is committed", func() (bool, string) { return sum() == n, fmt.Sprintf("%d of %d", sum(), n) })
 	}
 	a := start()
 	reach(40)
 	b := start()
-	eventually(t, 30*time.Second, "two members", func() (bool, string) {
+	eventually(t, "two members", func() (bool, string) {
 		ds, err := admin(t).DescribeGroups(deadline(t, 10*time.Second), group)
 		if err != nil {
 			return false, err.Error()
@@ -122,16 +124,16 @@ func TestKcatGroup(t *testing.T) {
 	})
 	fill(t, name, 4, 40, 40)
 	reach(80)
-	must(t, a.Process.Signal(syscall.SIGTERM))
+	testkit.Must(t, a.Process.Signal(syscall.SIGTERM))
 	_ = a.Wait()
 	fill(t, name, 4, 80, 40)
 	reach(120)
-	must(t, b.Process.Kill())
+	testkit.Must(t, b.Process.Kill())
 	_ = b.Wait()
 	c := start()
 	fill(t, name, 4, 120, 40)
 	reach(160)
-	must(t, c.Process.Signal(syscall.SIGTERM))
+	testkit.Must(t, c.Process.Signal(syscall.SIGTERM))
 	_ = c.Wait()
 	seen := map[string]int{}
 	for _, out := range outs {

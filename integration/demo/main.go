@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 const (
@@ -168,10 +169,7 @@ func (d *demo) begun() error {
 
 // pause lets the load run.
 func (d *demo) pause() {
-	select {
-	case <-time.After(d.work):
-	case <-d.ctx.Done():
-	}
+	_ = retry.Sleep(d.ctx, d.work)
 }
 
 // writes waits until every partition acknowledges again.

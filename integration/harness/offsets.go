@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // OffsetsWatch looks at the committed offsets of groups, as a client that is no member of them, and notes what must not
@@ -45,10 +47,7 @@ func (c *Cluster) WatchOffsets(groups ...string) (*OffsetsWatch, error) {
 					w.see(g, rs.Offsets())
 				}
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(100 * time.Millisecond):
-			}
+			_ = retry.Sleep(ctx, 100*time.Millisecond)
 		}
 	}()
 	return w, nil

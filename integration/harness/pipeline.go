@@ -13,6 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // PipelineOptions shape a pipeline. Zero values: 4 partitions, 2 members per stage, no kills.
@@ -150,10 +152,8 @@ func (p *pipeline) source(ctx context.Context) {
 	began := time.Now()
 	for i := range p.o.Records {
 		if p.o.Rate > 0 && i%100 == 0 {
-			select {
-			case <-ctx.Done():
+			if retry.Sleep(ctx, time.Until(began.Add(time.Duration(i)*time.Second/time.Duration(p.o.Rate)))) != nil {
 				return
-			case <-time.After(time.Until(began.Add(time.Duration(i) * time.Second / time.Duration(p.o.Rate)))):
 			}
 		}
 		cl.Produce(ctx, &kgo.Record{Partition: int32(i) % p.o.Partitions, Value: fmt.Appendf(nil, "%d", i)}, func(_ *kgo.Record, err error) {

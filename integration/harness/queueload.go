@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/amqp/client"
 	"github.com/balsa-broker/balsa/integration/deliveries"
+	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
@@ -136,7 +137,7 @@ func (l *QueueLoad) connect(ctx context.Context, o client.Options) (*client.Clie
 			return c, n
 		}
 		l.unexpected(err)
-		sleep(ctx, 20*time.Millisecond)
+		_ = retry.Sleep(ctx, 20*time.Millisecond)
 	}
 	return nil, nil
 }
@@ -145,13 +146,6 @@ func (l *QueueLoad) connect(ctx context.Context, o client.Options) (*client.Clie
 func keepAlive(conn net.Conn) {
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 15})
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
 
@@ -216,7 +210,7 @@ func (l *QueueLoad) publishWith(c *client.Client, q *loadedQueue, publisher int,
 		}
 		_, err = c.Publish(q.Exchange, q.Key, false, q.history.Sent(publisher, seq), value(publisher, seq, l.o.Size))
 		if l.o.Pace > 0 {
-			sleep(l.publish, l.o.Pace)
+			_ = retry.Sleep(l.publish, l.o.Pace)
 		}
 	}
 	return err

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/amqp/client"
+	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
@@ -40,7 +41,7 @@ func (c *Cluster) StartRoutingLoad(prefix string, pause time.Duration) *RoutingL
 				ctx, cancel := context.WithTimeout(l.ctx, subscriptionLimit)
 				_ = l.subscribe(ctx, n) // a fault may end any request
 				cancel()
-				sleep(l.ctx, pause)
+				_ = retry.Sleep(l.ctx, pause)
 			}
 		})
 	}

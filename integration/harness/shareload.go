@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // SharePartitions is how many partitions the topic of a ShareLoad has.
@@ -65,7 +67,7 @@ func background(ctx context.Context, n int, f func(ctx context.Context, i int)) 
 
 func (h *ShareLoad) write(whole context.Context) (stop func()) {
 	return background(whole, 1, func(ctx context.Context, _ int) {
-		for n := 0; ctx.Err() == nil; sleep(ctx, h.pace) {
+		for n := 0; ctx.Err() == nil; _ = retry.Sleep(ctx, h.pace) {
 			for range 20 {
 				n++
 				h.cl.TryProduce(whole, kgo.StringRecord(fmt.Sprintf("%0500d", n)), func(r *kgo.Record, err error) {
@@ -90,7 +92,7 @@ func (h *ShareLoad) read(ctx context.Context, seed uint64) (stop func()) {
 			return
 		}
 		defer cl.Close()
-		for ; ctx.Err() == nil; sleep(ctx, max(h.pace, 50*time.Millisecond)) {
+		for ; ctx.Err() == nil; _ = retry.Sleep(ctx, max(h.pace, 50*time.Millisecond)) {
 			h.session(ctx, cl.Broker(h.c.Nodes[i/2].ID), strconv.Itoa(i), rnd)
 		}
 	})
@@ -122,7 +124,7 @@ func (h *ShareLoad) session(ctx context.Context, broker *kgo.Broker, member stri
 			idle = idle && len(p.AcquiredRecords) == 0
 		}
 		if idle {
-			sleep(ctx, h.pace) // the answer comes at once, for the partitions that the broker does not lead
+			_ = retry.Sleep(ctx, h.pace) // the answer comes at once, for the partitions that the broker does not lead
 		}
 	}
 }

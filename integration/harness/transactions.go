@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // TransactionsOptions shape a run of transactions under faults. Zero values: 4 producers, 6 partitions, 30 seconds.
@@ -298,12 +300,7 @@ func (x *transactions) harm(ctx context.Context) error {
 		return err
 	}
 	defer admin.Close()
-	pause := func(d time.Duration) {
-		select {
-		case <-ctx.Done():
-		case <-time.After(d):
-		}
-	}
+	pause := func(d time.Duration) { _ = retry.Sleep(ctx, d) }
 	end := time.Now().Add(x.o.Duration)
 	for pause(2 * time.Second); ctx.Err() == nil && (time.Now().Before(end) || x.r.Freezes == 0); pause(time.Duration(1000+rand.IntN(2000)) * time.Millisecond) {
 		n := x.c.Nodes[rand.IntN(len(x.c.Nodes))]

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // Until calls f until it returns nil, with a pause between two calls. If ctx ends first, Until returns an error that begins
@@ -19,10 +21,8 @@ func Until(ctx context.Context, every time.Duration, what string, f func() error
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, every) != nil {
 			return fmt.Errorf("%s: %w", what, errors.Join(last, ctx.Err()))
-		case <-time.After(every):
 		}
 	}
 }

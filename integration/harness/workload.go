@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/integration/history"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // Load is idempotent producers with acks=all and readers from the start, on one topic.
@@ -182,10 +183,8 @@ func definite(err error) bool {
 func (l *Load) deleteRecords(ctx context.Context, admin *kadm.Client, every time.Duration) {
 	defer l.wg.Done()
 	for p := int32(0); ; p = (p + 1) % l.Partitions {
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, every) != nil {
 			return
-		case <-time.After(every):
 		}
 		below := l.read[p].Load() / 2
 		if below == 0 {

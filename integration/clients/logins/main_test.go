@@ -17,6 +17,7 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // patience is how long a test waits for what must come: the machine may be busy.
@@ -26,13 +27,6 @@ func TestMain(m *testing.M) {
 	code := m.Run()
 	harness.RemoveBuild()
 	os.Exit(code)
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // The users of the tests: one has a password, one a token, one a certificate.
@@ -57,30 +51,20 @@ func secure(t *testing.T, brokers int, set ...string) *secured {
 	s := &secured{}
 	var err error
 	s.key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	must(t, err)
+	testkit.Must(t, err)
 	keys, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: s.key.Public(), KeyID: "test", Algorithm: string(jose.ES256)}}})
-	must(t, err)
+	testkit.Must(t, err)
 	o := harness.Options{Nodes: brokers, Dir: t.TempDir(), Listeners: []string{"SASL_SSL", "SSL", "PLAINTEXT", steady}}
 	jwks := filepath.Join(o.Dir, "keys.json")
-	must(t, os.WriteFile(jwks, keys, 0o600))
+	testkit.Must(t, os.WriteFile(jwks, keys, 0o600))
 	o.Set = append([]string{
 		"sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,PLAIN,OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url=file://" + jwks,
 		"sasl.oauthbearer.expected.issuer=test", "sasl.oauthbearer.expected.audience=balsa",
 		"listener.name.ssl.ssl.client.auth=required", "listener.name.sasl_ssl.ssl.client.auth=requested",
 		"listener.name.steady.connections.max.reauth.ms=0",
 	}, set...)
-	must(t, o.Secure(ctx, certificateUser))
-	s.Cluster, err = harness.New(o)
-	must(t, err)
-	t.Cleanup(func() {
-		s.Close()
-		if t.Failed() {
-			for _, n := range s.Nodes {
-				t.Logf("--- broker %d\n%s", n.ID, n.Tail(4000))
-			}
-		}
-	})
-	must(t, s.Start(ctx))
+	testkit.Must(t, o.Secure(ctx, certificateUser))
+	s.Cluster = harness.StartForTest(t, o)
 	s.admin(t, password, "user", "create", passwordUser, "--password-file", "-")
 	for user, prefix := range map[string]string{passwordUser: passwordUser, tokenUser: tokenUser, "CN=" + certificateUser: certificateUser} {
 		s.admin(t, "", "acl", "allow", user, "--producer", "--consumer", "--topic", prefix+"-", "--group", prefix+"-", "--prefix")
@@ -93,7 +77,7 @@ func (s *secured) admin(t *testing.T, input string, args ...string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	out, err := s.AsAdmin(ctx, input, args...)
-	must(t, err)
+	testkit.Must(t, err)
 	return out
 }
 

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // partitions of each topic: every broker leads one.
@@ -116,16 +118,16 @@ func TestLogins(t *testing.T) {
 	goOn(t, talks, "after the start")
 	for i, n := range s.Nodes {
 		if i == 0 {
-			must(t, n.Kill())
+			testkit.Must(t, n.Kill())
 			goOn(t, talks, "without broker 1, which was killed")
 		} else {
-			must(t, n.Stop())
+			testkit.Must(t, n.Stop())
 		}
-		must(t, n.Start())
+		testkit.Must(t, n.Start())
 		ready, cancel := context.WithTimeout(t.Context(), patience)
 		err := n.WaitReady(ready)
 		cancel()
-		must(t, err)
+		testkit.Must(t, err)
 		goOn(t, talks, fmt.Sprintf("after the restart of broker %d", n.ID))
 	}
 }

@@ -21,6 +21,8 @@ import (
 
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/certs"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // mistake is something that a user gets wrong, with what each client must say of it, and what the broker must log.
@@ -38,9 +40,9 @@ func TestMistakes(t *testing.T) {
 	dir := t.TempDir()
 	now := time.Now()
 	strangers, err := certs.NewAuthority("strangers", now.Add(-time.Hour), now.Add(time.Hour))
-	must(t, err)
+	testkit.Must(t, err)
 	wrongCA, _ := strangers.PEM()
-	must(t, os.WriteFile(filepath.Join(dir, "wrong.crt"), wrongCA, 0o600))
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, "wrong.crt"), wrongCA, 0o600))
 	s := secure(t, 1, "sasl.enabled.mechanisms=SCRAM-SHA-256")
 
 	const refused = "Authentication with SASL mechanism SCRAM-SHA-256 failed: invalid credentials"
@@ -109,7 +111,7 @@ func (m mistake) make(t *testing.T, s *secured) {
 		lines = append(lines, name+"="+c[name])
 	}
 	file := filepath.Join(t.TempDir(), "client.properties")
-	must(t, os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o600))
+	testkit.Must(t, os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o600))
 
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -121,10 +123,8 @@ func (m mistake) make(t *testing.T, s *secured) {
 	}
 	says(t, "kcat", m.kcat, kcat)
 	for !s.Nodes[0].Printed(m.log) {
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 20*time.Millisecond) != nil {
 			t.Fatalf("the broker does not log %q", m.log)
-		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }
@@ -152,7 +152,7 @@ func pingFranz(ctx context.Context, t *testing.T, c map[string]string) string {
 	opts := []kgo.Opt{kgo.SeedBrokers(strings.Split(c["bootstrap.servers"], ",")...), kgo.RequestRetries(0)}
 	if strings.HasSuffix(c["security.protocol"], "SSL") {
 		authority, err := os.ReadFile(c["ssl.ca.location"])
-		must(t, err)
+		testkit.Must(t, err)
 		roots := x509.NewCertPool()
 		roots.AppendCertsFromPEM(authority)
 		opts = append(opts, kgo.DialTLSConfig(&tls.Config{RootCAs: roots}))
@@ -166,7 +166,7 @@ func pingFranz(ctx context.Context, t *testing.T, c map[string]string) string {
 		opts = append(opts, kgo.SASL(login))
 	}
 	cl, err := kgo.NewClient(opts...)
-	must(t, err)
+	testkit.Must(t, err)
 	defer cl.Close()
 	return fmt.Sprint(cl.Ping(ctx))
 }
@@ -180,23 +180,20 @@ func TestWrongCertificates(t *testing.T) {
 		"listener.name.elsewhere.ssl.keystore.location=" + file("elsewhere.pem"),
 		"listener.name.expired.ssl.keystore.location=" + file("expired.pem"),
 	}
-	must(t, o.Secure(t.Context()))
-	var err error
-	s.Cluster, err = harness.New(o)
-	must(t, err)
-	t.Cleanup(s.Close)
+	testkit.Must(t, o.Secure(t.Context()))
+	s.Cluster = harness.NewForTest(t, o)
 
 	pub, err := os.ReadFile(s.file("ca.crt"))
-	must(t, err)
+	testkit.Must(t, err)
 	key, err := os.ReadFile(s.file("ca.key"))
-	must(t, err)
+	testkit.Must(t, err)
 	authority, err := certs.ReadAuthority(pub, key)
-	must(t, err)
+	testkit.Must(t, err)
 	issue := func(name, host string, until time.Time) {
 		t.Helper()
 		b, err := authority.Issue(pkix.Name{CommonName: host}, []string{host}, time.Now().Add(-time.Minute), until)
-		must(t, err)
-		must(t, os.WriteFile(file(name), b, 0o600))
+		testkit.Must(t, err)
+		testkit.Must(t, os.WriteFile(file(name), b, 0o600))
 	}
 	issue("elsewhere.pem", "broker-9", time.Now().Add(time.Hour))
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -211,7 +208,7 @@ func TestWrongCertificates(t *testing.T) {
 		}
 		s.Close()
 	}
-	must(t, err)
+	testkit.Must(t, err)
 	t.Run("wrong host", func(t *testing.T) {
 		mistake{
 			listener: "ELSEWHERE",

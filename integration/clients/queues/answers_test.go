@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // answer is what the server says to a client that does something: an AMQP reply code, or 0 if it is fine.
@@ -38,7 +40,7 @@ func TestAnswers(t *testing.T) {
 
 func (a answer) check(t *testing.T, c *client, err error) {
 	if a.code == 0 {
-		must(t, err)
+		testkit.Must(t, err)
 		return
 	}
 	refused, ok := errors.AsType[*amqp.Error](err)
@@ -46,7 +48,7 @@ func (a answer) check(t *testing.T, c *client, err error) {
 		t.Fatalf("the answer is %v, want %d", err, a.code)
 	}
 	if closesChannel(a.code) {
-		must(t, c.sibling().sync())
+		testkit.Must(t, c.sibling().sync())
 		return
 	}
 	if why := next(t, "the end of the connection", c.ended); why.Code != a.code {
@@ -175,7 +177,7 @@ var declaring = []answer{
 // exclusive returns the exclusive queue of another connection.
 func exclusive(c *client) string {
 	q, err := connect(c.t).QueueDeclare(unique(c.t), false, false, true, false, nil)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	return q.Name
 }
 
@@ -228,7 +230,7 @@ var publishing = []answer{
 	{about: "publish", what: "a missing exchange", code: 404, do: func(c *client) error { return publish(c, unique(c.t), false, amqp.Publishing{}) }},
 	{about: "publish", what: "an internal exchange", code: 403, do: func(c *client) error {
 		x := unique(c.t)
-		must(c.t, c.ExchangeDeclare(x, "fanout", true, false, true, false, nil))
+		testkit.Must(c.t, c.ExchangeDeclare(x, "fanout", true, false, true, false, nil))
 		c.atEnd(func(ch *amqp.Channel) error { return ch.ExchangeDelete(x, false, false) })
 		return publish(c, x, false, amqp.Publishing{})
 	}},

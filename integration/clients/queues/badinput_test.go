@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // TestBadInput: whatever a client sends, the answer is an AMQP error or the end of its connection, and others notice nothing.
@@ -88,7 +90,7 @@ func TestWrongGreeting(t *testing.T) {
 	for _, greeting := range []string{"AMQP\x00\x01\x00\x00", "AMQP\x01\x01\x00\x0a", "AMQP\x00\x00\x09\x09"} {
 		conn := dialTCP(t)
 		_, err := conn.Write([]byte(greeting))
-		must(t, err)
+		testkit.Must(t, err)
 		if got, _ := io.ReadAll(conn); !bytes.Equal(got, []byte("AMQP\x00\x00\x09\x01")) {
 			t.Errorf("%q gives %q", greeting, got)
 		}
@@ -114,9 +116,9 @@ func TestClientThatNeverReads(t *testing.T) {
 	other := c.queue(nil)
 	for range 100 {
 		c.publish("", other, bodies("m")...)
-		must(t, c.take(other, "m").Ack(false))
+		testkit.Must(t, c.take(other, "m").Ack(false))
 	}
-	must(t, deaf.Close())
+	testkit.Must(t, deaf.Close())
 	got := c.consume(q, true)
 	for i := range many {
 		if d := next(t, "a message that the deaf client had", got); len(d.Body) != len(large) {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // client is a channel of an AMQP connection, with what the server says when it closes them. One goroutine uses it.
@@ -51,13 +53,6 @@ func open(t testing.TB, conn *amqp.Connection, ended chan *amqp.Error) *client {
 	return &client{Channel: ch, t: t, conn: conn, closed: ch.NotifyClose(make(chan *amqp.Error, 1)), ended: ended}
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // unique makes a name that no other test has.
 func unique(t testing.TB) string {
 	return strings.NewReplacer("/", "-", " ", "-", "#", "", "*", "").Replace(t.Name()) + "-" + rand.Text()[:6]
@@ -68,7 +63,7 @@ func (c *client) queue(args amqp.Table) string {
 	c.t.Helper()
 	name := unique(c.t)
 	_, err := c.QueueDeclare(name, true, false, false, false, args)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	c.atEnd(func(ch *amqp.Channel) error { _, err := ch.QueueDelete(name, false, false, false); return err })
 	return name
 }
@@ -77,7 +72,7 @@ func (c *client) queue(args amqp.Table) string {
 func (c *client) exchange(kind string, args amqp.Table) string {
 	c.t.Helper()
 	name := unique(c.t)
-	must(c.t, c.ExchangeDeclare(name, kind, true, false, false, false, args))
+	testkit.Must(c.t, c.ExchangeDeclare(name, kind, true, false, false, false, args))
 	c.atEnd(func(ch *amqp.Channel) error { return ch.ExchangeDelete(name, false, false) })
 	return name
 }
@@ -104,17 +99,17 @@ func (c *client) atEnd(f func(*amqp.Channel) error) {
 // bind binds a queue to an exchange.
 func (c *client) bind(queue, key, exchange string, args amqp.Table) {
 	c.t.Helper()
-	must(c.t, c.QueueBind(queue, key, exchange, false, args))
+	testkit.Must(c.t, c.QueueBind(queue, key, exchange, false, args))
 }
 
 // publish sends messages and returns when the server has confirmed them all.
 func (c *client) publish(exchange, key string, messages ...amqp.Publishing) {
 	c.t.Helper()
-	must(c.t, c.Confirm(false))
+	testkit.Must(c.t, c.Confirm(false))
 	var sent []*amqp.DeferredConfirmation
 	for _, m := range messages {
 		d, err := c.PublishWithDeferredConfirm(exchange, key, false, false, m)
-		must(c.t, err)
+		testkit.Must(c.t, err)
 		sent = append(sent, d)
 	}
 	c.confirmed(sent...)
@@ -144,7 +139,7 @@ func bodies(texts ...string) (out []amqp.Publishing) {
 func (c *client) take(queue, body string) amqp.Delivery {
 	c.t.Helper()
 	d, ok, err := c.Get(queue, false)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	if !ok {
 		c.t.Fatalf("%s is empty, want %q", queue, body)
 	}
@@ -159,7 +154,7 @@ func (c *client) comes(queue, body string) amqp.Delivery {
 	c.t.Helper()
 	for end := time.Now().Add(patience); ; {
 		d, ok, err := c.Get(queue, false)
-		must(c.t, err)
+		testkit.Must(c.t, err)
 		if ok && string(d.Body) == body {
 			return d
 		}
@@ -174,7 +169,7 @@ func (c *client) ready(queue string, n int) {
 	c.t.Helper()
 	for end := time.Now().Add(patience); ; time.Sleep(time.Millisecond) {
 		q, err := c.QueueDeclarePassive(queue, false, false, false, false, nil)
-		must(c.t, err)
+		testkit.Must(c.t, err)
 		if q.Messages == n {
 			return
 		}
@@ -188,7 +183,7 @@ func (c *client) ready(queue string, n int) {
 func (c *client) empty(queue string) {
 	c.t.Helper()
 	d, ok, err := c.Get(queue, false)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	if ok {
 		c.t.Fatalf("got %q, want nothing", d.Body)
 	}
@@ -200,7 +195,7 @@ func (c *client) drain(queue string) string {
 	var out []string
 	for {
 		d, ok, err := c.Get(queue, true)
-		must(c.t, err)
+		testkit.Must(c.t, err)
 		if !ok {
 			return strings.Join(out, " ")
 		}
@@ -212,7 +207,7 @@ func (c *client) drain(queue string) string {
 func (c *client) consume(queue string, autoAck bool) <-chan amqp.Delivery {
 	c.t.Helper()
 	d, err := c.Consume(queue, "c", autoAck, false, false, false, nil)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	return d
 }
 

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func TestArgumentsWithoutEffect(t *testing.T) {
@@ -20,13 +22,13 @@ func TestLineBreaksAreRemovedFromNames(t *testing.T) {
 	c := connect(t)
 	name, x := unique(t), c.exchange("direct", nil)
 	q, err := c.QueueDeclare(name+"\r\n", true, false, false, false, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	if strings.TrimSpace(q.Name) != name {
 		t.Errorf("the queue is called %q", q.Name)
 	}
 	_, err = c.QueueDeclarePassive(name, true, false, false, false, nil)
-	must(t, err)
-	must(t, c.ExchangeDeclarePassive(x+"\n", "direct", true, false, false, false, nil))
+	testkit.Must(t, err)
+	testkit.Must(t, c.ExchangeDeclarePassive(x+"\n", "direct", true, false, false, false, nil))
 	c.bind(name+"\n", "key", x+"\r", nil)
 	c.publish(x, "key", bodies("routed")...)
 	if n, err := c.QueueDelete(name+"\n", false, false, false); n != 1 || err != nil {
@@ -40,7 +42,7 @@ func TestNameWithLineBreakWorksInEveryMethod(t *testing.T) {
 	c := connect(t)
 	name, x := unique(t)+"\nsecond line\r\n", c.exchange("direct", nil)+"\n"
 	q, err := c.QueueDeclare(name, true, false, false, false, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	if q.Name != name {
 		t.Errorf("declare-ok names %q", q.Name)
 	}
@@ -53,7 +55,7 @@ func TestNameWithLineBreakWorksInEveryMethod(t *testing.T) {
 	}
 	c.consume(name, true)
 	_, err = c.QueueDelete(name, false, false, false)
-	must(t, err)
+	testkit.Must(t, err)
 }
 
 func TestReplyToCanBeDeclared(t *testing.T) {

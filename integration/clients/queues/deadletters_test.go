@@ -6,6 +6,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // deaths returns the entries of a message's x-death header, or one that is empty.
@@ -39,13 +41,13 @@ func TestDeaths(t *testing.T) {
 	_, err := c.QueueDeclare(name, true, false, false, false, amqp.Table{
 		"x-dead-letter-exchange": "", "x-dead-letter-routing-key": q, "x-message-ttl": int32(1),
 	})
-	must(t, err)
+	testkit.Must(t, err)
 	c.atEnd(func(ch *amqp.Channel) error { _, err := ch.QueueDelete(name, false, false, false); return err })
 	got := c.consume(q, false)
 	c.publish("", q, amqp.Publishing{Body: []byte("m"), Expiration: "3600000", Headers: amqp.Table{"mine": "kept"}})
 	d := next(t, "the message", got)
 	for round := 1; round <= 3; round++ {
-		must(t, d.Reject(false))
+		testkit.Must(t, d.Reject(false))
 		d = next(t, "the message again", got)
 		if want := fmt.Sprintf("expired %d  [%s]; rejected %d  [%s]; ", round, name, round, q); shown(d) != want {
 			t.Errorf("x-death is %s, want %s", shown(d), want)
@@ -84,7 +86,7 @@ func TestDeadLetterKeys(t *testing.T) {
 			}
 			q := c.queue(args)
 			c.publish("", q, amqp.Publishing{Body: []byte("m"), Headers: amqp.Table{"CC": []any{"cc"}, "BCC": []any{"bcc"}}})
-			must(t, c.take(q, "m").Reject(false))
+			testkit.Must(t, c.take(q, "m").Reject(false))
 			want := map[string]string{"cc": "m", "bcc": "m", "dead": ""}
 			if key != "" {
 				want = map[string]string{"cc": "", "bcc": "", "dead": "m"}
@@ -134,13 +136,13 @@ func TestExpiry(t *testing.T) {
 		expiration := fmt.Sprint(ttl.Milliseconds())
 		c.publish("", q, amqp.Publishing{Body: []byte("held"), Expiration: expiration})
 		d, ok, err := c.Get(q, false)
-		must(t, err)
+		testkit.Must(t, err)
 		if ok {
 			if string(d.Body) != "held" {
 				t.Fatalf("got %q, want held", d.Body)
 			}
 			expired(c, expiration)
-			must(t, d.Nack(false, true))
+			testkit.Must(t, d.Nack(false, true))
 			c.empty(q)
 			return
 		}
@@ -214,7 +216,7 @@ func TestRejectPublish(t *testing.T) {
 	nacked := false
 	for range 100 { // what was in flight may go beyond the limit
 		d, err := c.PublishWithDeferredConfirm("", q, false, false, bodies("3")[0])
-		must(t, err)
+		testkit.Must(t, err)
 		if nacked = !d.Wait(); nacked {
 			break
 		}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // TestRequeue: a returned message is the next one again at its old place, and says from then on that it was delivered before.
@@ -24,11 +26,11 @@ func TestRequeue(t *testing.T) {
 			if first.Redelivered || first.Headers["x-delivery-count"] != nil {
 				t.Errorf("first delivery: redelivered %v, headers %v", first.Redelivered, first.Headers)
 			}
-			must(t, back(first))
+			testkit.Must(t, back(first))
 			if again := c.take(q, "1"); !again.Redelivered {
 				t.Error("second delivery: redelivered=false")
 			}
-			must(t, back(second))
+			testkit.Must(t, back(second))
 			c.take(q, "2")
 			if third := c.take(q, "3"); third.Redelivered {
 				t.Error("a message that was never delivered: redelivered=true")
@@ -54,7 +56,7 @@ func TestReturnedTogether(t *testing.T) {
 		holder.take(q, "2")
 		holder.take(q, "3")
 		if i == 0 { // a nack has no reply
-			must(t, back(holder))
+			testkit.Must(t, back(holder))
 			c.ready(q, 4)
 		} else {
 			c.readyAtReply(q, 4, func() error { return back(holder) })
@@ -84,13 +86,13 @@ func TestDeliveryCount(t *testing.T) {
 		{func(_ amqp.Delivery, holder *client) error { return holder.conn.Close() }, 3},
 	} {
 		holder := connect(t)
-		must(t, back.how(holder.comes(q, "m"), holder))
+		testkit.Must(t, back.how(holder.comes(q, "m"), holder))
 		d := c.comes(q, "m")
 		if got := d.Headers["x-delivery-count"]; got != back.count {
 			t.Errorf("after return %d: x-delivery-count is %v (%T), want %d", i, got, got, back.count)
 		}
-		must(t, d.Nack(false, true))
-		must(t, c.sync())
+		testkit.Must(t, d.Nack(false, true))
+		testkit.Must(t, c.sync())
 	}
 }
 
@@ -110,10 +112,10 @@ func TestDeliveryLimit(t *testing.T) {
 			q := c.queue(args)
 			c.publish("", q, bodies("m")...)
 			for range limit + 5 {
-				must(t, c.take(q, "m").Nack(false, true)) // these do not count
+				testkit.Must(t, c.take(q, "m").Nack(false, true)) // these do not count
 			}
 			for range limit + 1 {
-				must(t, c.take(q, "m").Reject(true))
+				testkit.Must(t, c.take(q, "m").Reject(true))
 			}
 			c.empty(q)
 			if d := next(t, "the dead letter", c.consume(dead, true)); deaths(d)[0]["reason"] != "delivery_limit" {
@@ -132,13 +134,13 @@ func TestMultiple(t *testing.T) {
 	for _, body := range []string{"1", "2", "3", "4", "5"} {
 		c.take(q, body)
 	}
-	must(t, c.Ack(2, true))
-	must(t, c.Ack(4, false))
+	testkit.Must(t, c.Ack(2, true))
+	testkit.Must(t, c.Ack(4, false))
 	other := c.sibling()
 	other.take(q, "6")
-	must(t, c.Ack(0, true)) // 3 and 5, but not what another channel holds
-	must(t, c.sync())
-	must(t, c.Ack(0, true)) // nothing is left: no error
+	testkit.Must(t, c.Ack(0, true)) // 3 and 5, but not what another channel holds
+	testkit.Must(t, c.sync())
+	testkit.Must(t, c.Ack(0, true)) // nothing is left: no error
 	next := connect(t)
 	next.readyAtReply(q, 1, c.conn.Close)
 	if got := next.drain(q); got != "6" {
@@ -151,12 +153,12 @@ func TestMultiple(t *testing.T) {
 func (c *client) readyAtReply(queue string, n int, giveBack func() error) {
 	c.t.Helper()
 	began := time.Now()
-	must(c.t, giveBack())
+	testkit.Must(c.t, giveBack())
 	if time.Since(began) >= time.Second {
 		c.ready(queue, n)
 	}
 	q, err := c.QueueDeclarePassive(queue, false, false, false, false, nil)
-	must(c.t, err)
+	testkit.Must(c.t, err)
 	if q.Messages != n {
 		c.t.Fatalf("%s has %d ready messages after the reply, want %d", queue, q.Messages, n)
 	}
@@ -167,18 +169,18 @@ func TestCancel(t *testing.T) {
 	t.Parallel()
 	c, other := connect(t), connect(t)
 	q := c.queue(nil)
-	must(t, c.Qos(2, 0, false))
+	testkit.Must(t, c.Qos(2, 0, false))
 	got := c.consume(q, false)
 	other.publish("", q, bodies("1", "2", "3")...)
 	first, second := next(t, "a delivery", got), next(t, "a delivery", got)
-	must(t, c.Cancel("c", false))
+	testkit.Must(t, c.Cancel("c", false))
 	if d, open := <-got; open {
 		t.Errorf("%q came although the prefetch was 2", d.Body)
 	}
 	other.take(q, "3")
 	other.empty(q)
-	must(t, first.Ack(false))
-	must(t, second.Reject(true))
+	testkit.Must(t, first.Ack(false))
+	testkit.Must(t, second.Reject(true))
 	if d := next(t, "the returned message", other.consume(q, true)); string(d.Body) != "2" {
 		t.Errorf("got %q", d.Body)
 	}
@@ -193,12 +195,12 @@ func TestCancelledByServer(t *testing.T) {
 	got := c.consume(q, false)
 	other.publish("", q, bodies("m")...)
 	d := next(t, "a delivery", got)
-	must(t, remove(other, q, false, false))
+	testkit.Must(t, remove(other, q, false, false))
 	if tag := next(t, "basic.cancel", cancelled); tag != "c" {
 		t.Errorf("cancelled is %q", tag)
 	}
-	must(t, d.Ack(false)) // the message is gone, and its tag is still good
-	must(t, c.sync())
+	testkit.Must(t, d.Ack(false)) // the message is gone, and its tag is still good
+	testkit.Must(t, c.sync())
 }
 
 // TestQos: each later consumer of the channel gets as much as basic.qos said before it began. Neither basic.get nor consumers without
@@ -210,9 +212,9 @@ func TestQos(t *testing.T) {
 	var got []<-chan amqp.Delivery
 	for i, q := range queues {
 		c.publish("", q, bodies("1", "2", "3", "4", "5")...)
-		must(t, c.Qos(i+1, 0, false))
+		testkit.Must(t, c.Qos(i+1, 0, false))
 		d, err := c.Consume(q, q, false, false, false, false, nil)
-		must(t, err)
+		testkit.Must(t, err)
 		got = append(got, d)
 	}
 	for i, q := range queues {
@@ -222,7 +224,7 @@ func TestQos(t *testing.T) {
 			}
 		}
 		c.take(q, fmt.Sprint(i+2)) // get goes beyond the prefetch
-		must(t, c.Cancel(q, false))
+		testkit.Must(t, c.Cancel(q, false))
 		if d, open := <-got[i]; open {
 			t.Errorf("%q came beyond a prefetch of %d", d.Body, i+1)
 		}
@@ -241,11 +243,11 @@ func TestQosGlobal(t *testing.T) {
 	c := connect(t)
 	q := c.queue(nil)
 	c.publish("", q, bodies("1", "2", "3", "4", "5", "6")...)
-	must(t, c.Qos(3, 0, true))
+	testkit.Must(t, c.Qos(3, 0, true))
 	both := make(chan amqp.Delivery)
 	for _, tag := range []string{"a", "b"} {
 		got, err := c.Consume(q, tag, false, false, false, false, nil)
-		must(t, err)
+		testkit.Must(t, err)
 		go func() {
 			for d := range got {
 				both <- d
@@ -258,15 +260,15 @@ func TestQosGlobal(t *testing.T) {
 		for range 3 {
 			last = next(t, "a delivery", both)
 		}
-		must(t, c.ExchangeDeclarePassive("amq.direct", "direct", true, false, false, false, nil)) // what was under way has come
+		testkit.Must(t, c.ExchangeDeclarePassive("amq.direct", "direct", true, false, false, false, nil)) // what was under way has come
 		select {
 		case d := <-both:
 			t.Fatalf("%q came beyond the prefetch", d.Body)
 		default:
 		}
-		must(t, last.Ack(true))
+		testkit.Must(t, last.Ack(true))
 	}
-	must(t, errors.Join(c.Cancel("a", false), c.Cancel("b", false)))
+	testkit.Must(t, errors.Join(c.Cancel("a", false), c.Cancel("b", false)))
 }
 
 // TestNoLocal: a consumer gets what its own connection publishes, whatever no_local says.
@@ -275,7 +277,7 @@ func TestNoLocal(t *testing.T) {
 	c := connect(t)
 	q := c.queue(nil)
 	got, err := c.Consume(q, "", true, false, true, false, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	c.publish("", q, bodies("m")...)
 	next(t, "a delivery", got)
 }
@@ -285,10 +287,10 @@ func TestExclusiveQueue(t *testing.T) {
 	t.Parallel()
 	c, other := connect(t), connect(t)
 	q, err := c.QueueDeclare(unique(t), false, false, true, false, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	other.publish("", q.Name, bodies("m")...) // everybody may publish
 	c.take(q.Name, "m")
-	must(t, c.conn.Close())
+	testkit.Must(t, c.conn.Close())
 	gone(t, q.Name)
 }
 
@@ -311,15 +313,15 @@ func TestAutoDelete(t *testing.T) {
 	t.Parallel()
 	c := connect(t)
 	name := unique(t)
-	must(t, declare(c, name, true, true, nil))
+	testkit.Must(t, declare(c, name, true, true, nil))
 	c.publish("", name, bodies("m")...)
 	a, b := c.sibling(), c.sibling()
-	must(t, errors.Join(consumeAs(a, name, "a", false), consumeAs(b, name, "b", false)))
-	must(t, a.Cancel("a", false))
+	testkit.Must(t, errors.Join(consumeAs(a, name, "a", false), consumeAs(b, name, "b", false)))
+	testkit.Must(t, a.Cancel("a", false))
 	if q, err := c.QueueInspect(name); err != nil || q.Consumers != 1 {
 		t.Fatalf("%+v, %v", q, err)
 	}
-	must(t, b.Cancel("b", false))
+	testkit.Must(t, b.Cancel("b", false))
 	gone(t, name)
 }
 
@@ -341,8 +343,8 @@ func TestDeclared(t *testing.T) {
 		t.Errorf("purged %d, %v", n, err)
 	}
 	counts(0, 0)
-	must(t, c.Nack(0, true, true)) // what was held is not purged
-	must(t, c.sync())
+	testkit.Must(t, c.Nack(0, true, true)) // what was held is not purged
+	testkit.Must(t, c.sync())
 	counts(1, 0)
 	if n, err := c.QueueDelete(q, false, false, false); err != nil || n != 1 {
 		t.Errorf("deleted with %d messages, %v", n, err)

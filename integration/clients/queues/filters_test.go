@@ -10,6 +10,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A filter that matches one message of a hundred, at each place where the broker can have it, against a client that gets all and filters by itself.
@@ -91,15 +93,15 @@ func takeMatches(t testing.TB, queue string, arguments amqp.Table, matches int) 
 		c, err := net.Dial(network, address)
 		return countedConn{c, &read}, err
 	}})
-	must(t, err)
+	testkit.Must(t, err)
 	defer conn.Close()
 	defer time.AfterFunc(5*patience, func() { _ = conn.Close() }).Stop()
 	ch, err := conn.Channel()
-	must(t, err)
-	must(t, ch.Qos(2000, 0, false))
+	testkit.Must(t, err)
+	testkit.Must(t, ch.Qos(2000, 0, false))
 	before, began := read.Load(), time.Now()
 	deliveries, err := ch.Consume(queue, "c", false, false, false, false, arguments)
-	must(t, err)
+	testkit.Must(t, err)
 	for matches > 0 {
 		d, open := <-deliveries
 		if !open {
@@ -109,7 +111,7 @@ func takeMatches(t testing.TB, queue string, arguments amqp.Table, matches int) 
 			matches--
 		}
 		if run.messages++; run.messages%500 == 0 || matches == 0 {
-			must(t, d.Ack(true))
+			testkit.Must(t, d.Ack(true))
 		}
 	}
 	run.bytes, run.reading = read.Load()-before, time.Since(began)

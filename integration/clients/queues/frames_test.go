@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // TestTuneOk: a client may ask for less than the server offers, never for more.
@@ -67,7 +69,7 @@ func TestHeartbeat(t *testing.T) {
 	r.begin(r.frameMax, 1)
 	for range 4 { // two seconds, in which the silent connection would have been given up
 		f, err := r.read()
-		must(t, err)
+		testkit.Must(t, err)
 		if f.kind != heartbeatFrame || f.channel != 0 || len(f.payload) > 0 {
 			t.Fatalf("%v; want a heartbeat", f)
 		}
@@ -89,7 +91,7 @@ func TestSilentClient(t *testing.T) {
 		if errors.Is(err, io.EOF) || err != nil && strings.Contains(err.Error(), "reset") {
 			return
 		}
-		must(t, err)
+		testkit.Must(t, err)
 		if f.kind != heartbeatFrame {
 			t.Fatal(f)
 		}
@@ -195,7 +197,7 @@ func TestUntoldCancel(t *testing.T) {
 		r.call(1, 60, 20, number(uint16(0)), short(q), short("c"), []byte{0}, long(nil))
 		r.want(1, 60, 21)
 	}
-	must(t, remove(c, q, false, false))
+	testkit.Must(t, remove(c, q, false, false))
 	told.want(1, 60, 30)
 	untold.call(1, 60, 10, number(uint32(0)), number(uint16(0)), []byte{0})
 	untold.want(1, 60, 11)

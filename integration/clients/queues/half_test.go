@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func halfMessage(id string) amqp.Publishing {
@@ -52,7 +53,7 @@ func TestHalfMessagesOfKafkaClients(t *testing.T) {
 	target, checks := c.queue(amqp.Table{"x-queue-type": "stream"}), c.queue(amqp.Table{"x-queue-type": "stream"})
 	q := c.queue(amqp.Table{"x-forward-exchange": "", "x-forward-routing-key": target, "x-half-check": checks, "x-half-check-after": 1})
 	c.atEnd(func(ch *amqp.Channel) error { _, err := ch.QueueDelete("%DLQ%"+q, false, false, false); return err })
-	must(t, producer.ProduceSync(t.Context(),
+	testkit.Must(t, producer.ProduceSync(t.Context(),
 		withHeaders(q, "no", []byte("x"), "balsa-half-id", "1"),
 		withHeaders(q, "gone", nil, "balsa-half-id", "2", "binary", "\xff"),
 	).FirstErr())
@@ -66,7 +67,7 @@ func TestHalfMessagesOfKafkaClients(t *testing.T) {
 	}; !slices.Equal(asked, want) {
 		t.Errorf("the questions are %q", asked)
 	}
-	must(t, producer.ProduceSync(t.Context(),
+	testkit.Must(t, producer.ProduceSync(t.Context(),
 		withHeaders(q, "", nil, "balsa-half-id", "1", "balsa-half-decision", "rollback"),
 		withHeaders(q, "", nil, "balsa-half-id", "2", "balsa-half-decision", "commit"),
 	).FirstErr())
@@ -77,8 +78,8 @@ func TestHalfMessagesOfKafkaClients(t *testing.T) {
 	// No gateway refuses a record without the header. It becomes a dead letter.
 	dead := "%DLQ%" + q
 	_, err := c.QueueDeclare(dead, true, false, false, false, nil)
-	must(t, err)
-	must(t, producer.ProduceSync(t.Context(), withHeaders(q, "", []byte("nameless"))).FirstErr())
+	testkit.Must(t, err)
+	testkit.Must(t, producer.ProduceSync(t.Context(), withHeaders(q, "", []byte("nameless"))).FirstErr())
 	c.comes(dead, "nameless")
 }
 
@@ -97,7 +98,7 @@ func TestDelayedMessagesForTopics(t *testing.T) {
 	began := time.Now()
 	c.publish(x, "customer-7", amqp.Publishing{Body: []byte("never"), Headers: amqp.Table{"balsa-delay": 3_600_000}},
 		amqp.Publishing{Body: []byte("amqp"), Headers: amqp.Table{"balsa-delay": 700}})
-	must(t, producer.ProduceSync(t.Context(), withHeaders(later, "customer-7", []byte("kafka"), "balsa-delay", "700"),
+	testkit.Must(t, producer.ProduceSync(t.Context(), withHeaders(later, "customer-7", []byte("kafka"), "balsa-delay", "700"),
 		withHeaders(topic, "customer-7", []byte("at once"))).FirstErr())
 	records := readTopic(t, topic, 3)
 	var values []string
@@ -138,8 +139,8 @@ func halfMessagesSurvive(t *testing.T, victims string) {
 	leader, other := leaderOf(t, q)
 	way := newProxy(t, url(other))
 	sender := connectTo(t, "amqp://guest:guest@"+way.listener.Addr().String())
-	must(t, sender.Confirm(false))
-	unconfirmed := func(m amqp.Publishing) { must(t, sender.PublishWithContext(ctx, "", q, false, false, m)) }
+	testkit.Must(t, sender.Confirm(false))
+	unconfirmed := func(m amqp.Publishing) { testkit.Must(t, sender.PublishWithContext(ctx, "", q, false, false, m)) }
 
 	committed := map[string]bool{} // the sender's database
 	for i := range 20 {
@@ -156,13 +157,13 @@ func halfMessagesSurvive(t *testing.T, victims string) {
 			break
 		}
 	}
-	must(t, sender.Cancel("c", false))
+	testkit.Must(t, sender.Cancel("c", false))
 	for i := range 20 {
 		unconfirmed(decision("telling-"+strconv.Itoa(i), i%2 == 0))
 		unconfirmed(halfMessage("sending-" + strconv.Itoa(i)))
 	}
 	if strings.Contains(victims, "leader") {
-		must(t, leader.Kill())
+		testkit.Must(t, leader.Kill())
 		defer restart(t, leader)
 	}
 	if strings.Contains(victims, "sender") {
@@ -172,7 +173,7 @@ func halfMessagesSurvive(t *testing.T, victims string) {
 
 	// The sender answers from its database until nothing waits any more.
 	questions := sender.consume(checks, true)
-	must(t, harness.Until(ctx, time.Millisecond, "every half message is decided", func() error {
+	testkit.Must(t, harness.Until(ctx, time.Millisecond, "every half message is decided", func() error {
 		for more := true; more; {
 			select {
 			case d := <-questions:

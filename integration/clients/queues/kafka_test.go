@@ -10,6 +10,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // kafka returns a Kafka client of the same brokers.
@@ -18,7 +20,7 @@ func kafka(t *testing.T, opts ...kgo.Opt) *kgo.Client {
 	differs(t, "it does not speak Kafka")
 	server(t)
 	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(shared.cluster.Bootstrap()...), kgo.AlwaysRetryEOF()}, opts...)...)
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(cl.Close)
 	return cl
 }
@@ -80,11 +82,11 @@ func TestAMQPReadsRecords(t *testing.T) {
 	q := c.queue(nil)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	must(t, cl.ProduceSync(ctx, &kgo.Record{
+	testkit.Must(t, cl.ProduceSync(ctx, &kgo.Record{
 		Topic: q, Key: []byte("k"), Value: []byte("from kafka"),
 		Headers: []kgo.RecordHeader{{Key: "trace", Value: []byte("abc")}, {Key: "raw", Value: []byte{0xff}}, {Key: "priority", Value: []byte("7")}},
 	}).FirstErr())
-	must(t, cl.ProduceSync(ctx, &kgo.Record{Topic: q, Key: []byte("gone")}).FirstErr())
+	testkit.Must(t, cl.ProduceSync(ctx, &kgo.Record{Topic: q, Key: []byte("gone")}).FirstErr())
 	d := c.take(q, "from kafka")
 	for name, want := range map[string]any{"trace": "abc", "x-kafka-key": "k", "x-kafka-partition": int32(0), "x-kafka-offset": int64(0)} {
 		if d.Headers[name] != want {
@@ -106,7 +108,7 @@ func TestSamePartition(t *testing.T) {
 	topic := unique(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	must(t, shared.cluster.CreateTopic(ctx, topic, 7, 3, nil))
+	testkit.Must(t, shared.cluster.CreateTopic(ctx, topic, 7, 3, nil))
 	c := connect(t)
 	c.atEnd(func(ch *amqp.Channel) error { _, err := ch.QueueDelete(topic, false, false, false); return err })
 	byKey, byHeader := c.exchange("fanout", nil), c.exchange("fanout", nil)
@@ -115,7 +117,7 @@ func TestSamePartition(t *testing.T) {
 	const keys = 50
 	for i := range keys {
 		key := fmt.Sprintf("customer-%d", i)
-		must(t, cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Key: []byte(key), Value: []byte("kafka")}).FirstErr())
+		testkit.Must(t, cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Key: []byte(key), Value: []byte("kafka")}).FirstErr())
 		c.publish(byKey, key, bodies("amqp")...)
 		c.publish(byHeader, "whatever", amqp.Publishing{Body: []byte("amqp"), Headers: amqp.Table{"customer": key}})
 	}
@@ -140,20 +142,20 @@ func TestTopicIsStream(t *testing.T) {
 	topic := unique(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	must(t, shared.cluster.CreateTopic(ctx, topic, 1, 3, nil))
-	must(t, cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte("old")}).FirstErr())
+	testkit.Must(t, shared.cluster.CreateTopic(ctx, topic, 1, 3, nil))
+	testkit.Must(t, cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte("old")}).FirstErr())
 	c := connect(t)
 	_, err := c.QueueDeclare(topic, true, false, false, false, amqp.Table{"x-queue-type": "stream"})
-	must(t, err)
+	testkit.Must(t, err)
 	c.atEnd(func(ch *amqp.Channel) error { _, err := ch.QueueDelete(topic, false, false, false); return err })
 	got, err := c.readFrom(topic, "first")
-	must(t, err)
+	testkit.Must(t, err)
 	c.sibling().publish("", topic, bodies("new")...)
 	for offset, want := range []string{"old", "new"} {
 		d := next(t, want, got)
 		if string(d.Body) != want || d.Headers["x-stream-offset"] != int64(offset) {
 			t.Errorf("%q with %v, want %s at %d", d.Body, d.Headers, want, offset)
 		}
-		must(t, d.Ack(false))
+		testkit.Must(t, d.Ack(false))
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 var otherServer = flag.String("amqp", "", "run against the AMQP server at this URL instead of Balsa")
@@ -71,11 +72,11 @@ func server(t testing.TB) string {
 // restart starts a broker of the shared cluster that was killed. It returns when all brokers trust their clocks again: messages do not expire before.
 func restart(t testing.TB, n *harness.Node) {
 	t.Helper()
-	must(t, n.Start())
+	testkit.Must(t, n.Start())
 	ctx, cancel := context.WithTimeout(context.Background(), patience) // also after the test
 	defer cancel()
-	must(t, n.WaitReady(ctx))
-	must(t, harness.Until(ctx, 50*time.Millisecond, "the brokers know each other's clocks", func() error {
+	testkit.Must(t, n.WaitReady(ctx))
+	testkit.Must(t, harness.Until(ctx, 50*time.Millisecond, "the brokers know each other's clocks", func() error {
 		for _, n := range shared.cluster.Nodes {
 			if !n.Running() {
 				continue

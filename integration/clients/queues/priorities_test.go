@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func withPriority(body string, priority uint8) amqp.Publishing {
@@ -25,7 +26,7 @@ func TestPriorities(t *testing.T) {
 	q := c.queue(amqp.Table{"x-max-priority": 10})
 	c.publish("", q, withPriority("1", 1), withPriority("9", 9), withPriority("0", 0), withPriority("200", 200), withPriority("10", 10))
 	for _, want := range []string{"200", "10", "9", "1", "0"} {
-		must(t, c.take(q, want).Ack(false))
+		testkit.Must(t, c.take(q, want).Ack(false))
 	}
 }
 
@@ -34,11 +35,11 @@ func TestConsumerPriorities(t *testing.T) {
 	t.Parallel()
 	c := connect(t)
 	q := c.queue(nil)
-	must(t, c.Qos(1, 0, false))
+	testkit.Must(t, c.Qos(1, 0, false))
 	low, err := c.Consume(q, "low", false, false, false, false, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	high, err := c.Consume(q, "high", false, false, false, false, amqp.Table{"x-priority": 10})
-	must(t, err)
+	testkit.Must(t, err)
 	c.publish("", q, bodies("first", "second")...)
 	if d := next(t, "a delivery", high); string(d.Body) != "first" {
 		t.Errorf("%s", d.Body)
@@ -53,11 +54,11 @@ func TestSingleActiveConsumer(t *testing.T) {
 	t.Parallel()
 	c := connect(t)
 	q := c.queue(amqp.Table{"x-single-active-consumer": true})
-	must(t, c.Qos(1, 0, false))
+	testkit.Must(t, c.Qos(1, 0, false))
 	first, err := c.Consume(q, "first", false, false, false, false, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	second, err := c.Consume(q, "second", false, false, false, false, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	c.publish("", q, bodies("a", "b", "c")...)
 	for _, want := range []string{"a", "b"} {
 		d := next(t, "a delivery", first)
@@ -65,9 +66,9 @@ func TestSingleActiveConsumer(t *testing.T) {
 			t.Errorf("%s, want %s", d.Body, want)
 		}
 		if want == "b" {
-			must(t, c.Cancel("first", false))
+			testkit.Must(t, c.Cancel("first", false))
 		}
-		must(t, d.Ack(false))
+		testkit.Must(t, d.Ack(false))
 	}
 	if d := next(t, "a delivery", second); string(d.Body) != "c" {
 		t.Errorf("%s", d.Body)
@@ -83,9 +84,9 @@ func TestPrioritiesWhileLeadersDie(t *testing.T) {
 	for range 3 {
 		leader, other := leaderOf(t, q)
 		conn, err := amqp.Dial(url(other))
-		must(t, err)
+		testkit.Must(t, err)
 		c := open(t, conn, nil)
-		must(t, c.Confirm(false))
+		testkit.Must(t, c.Confirm(false))
 		var want [4][]string
 		var sent []*amqp.DeferredConfirmation
 		for i := range 3000 {
@@ -93,26 +94,26 @@ func TestPrioritiesWhileLeadersDie(t *testing.T) {
 			body := fmt.Sprintf("%d-%d", priority, i)
 			want[3-priority] = append(want[3-priority], body)
 			d, err := c.PublishWithDeferredConfirm("", q, false, false, withPriority(body, priority))
-			must(t, err)
+			testkit.Must(t, err)
 			if sent = append(sent, d); i == 1500 {
-				must(t, leader.Kill())
+				testkit.Must(t, leader.Kill())
 			}
 		}
 		c.confirmed(sent...)
 		if info, err := c.QueueDeclarePassive(q, true, false, false, false, nil); err != nil || info.Messages != len(sent) {
 			t.Fatalf("%d messages, %v", info.Messages, err)
 		}
-		must(t, c.Qos(100, 0, false))
+		testkit.Must(t, c.Qos(100, 0, false))
 		messages, err := c.Consume(q, "", false, false, false, false, nil)
-		must(t, err)
+		testkit.Must(t, err)
 		for i, body := range slices.Concat(want[:]...) {
 			d := next(t, "a delivery", messages)
 			if string(d.Body) != body || d.Redelivered {
 				t.Fatalf("message %d is %q, redelivered %v; want %q", i, d.Body, d.Redelivered, body)
 			}
-			must(t, d.Ack(false))
+			testkit.Must(t, d.Ack(false))
 		}
-		must(t, conn.Close())
+		testkit.Must(t, conn.Close())
 		restart(t, leader)
 	}
 }
@@ -125,19 +126,19 @@ func TestDelaysWhileLeadersDie(t *testing.T) {
 	q := connect(t).queue(nil) // declared without delays
 	victim, other := leaderOf(t, q)
 	conn, err := amqp.Dial(url(other))
-	must(t, err)
+	testkit.Must(t, err)
 	defer conn.Close()
 	c := open(t, conn, nil)
-	must(t, c.Confirm(false))
+	testkit.Must(t, c.Confirm(false))
 	const count = 3000
 	var sent []*amqp.DeferredConfirmation
 	for i := range count {
 		d, err := c.PublishWithDeferredConfirm("", q, false, false, amqp.Publishing{
 			MessageId: strconv.Itoa(i), Headers: amqp.Table{"balsa-delay": 1 + rand.IntN(10_000)},
 		})
-		must(t, err)
+		testkit.Must(t, err)
 		if sent = append(sent, d); i == count/2 {
-			must(t, victim.Kill())
+			testkit.Must(t, victim.Kill())
 		}
 	}
 	c.confirmed(sent...)
@@ -153,10 +154,10 @@ func TestDelaysWhileLeadersDie(t *testing.T) {
 			t.Fatalf("message %s came twice, redelivered %v", d.MessageId, d.Redelivered)
 		}
 		came[d.MessageId] = true
-		must(t, d.Ack(false))
+		testkit.Must(t, d.Ack(false))
 		if len(came) == count/2 {
 			if victim, _ = leaderOf(t, q); url(victim) != url(other) { // the client stays connected
-				must(t, victim.Kill())
+				testkit.Must(t, victim.Kill())
 				defer restart(t, victim)
 			}
 		}
@@ -169,7 +170,7 @@ func leaderOf(t *testing.T, queue string) (leader, other *harness.Node) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	id, err := shared.cluster.Leader(ctx, queue, 0)
-	must(t, err)
+	testkit.Must(t, err)
 	for _, n := range shared.cluster.Nodes {
 		if int32(n.ID) == id {
 			leader = n

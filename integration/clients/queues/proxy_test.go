@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // proxy is a way to a server whose connections can be cut. When the tests run against one other server, it stands for a broker that can be killed.
@@ -23,9 +25,9 @@ type proxy struct {
 func newProxy(t testing.TB, url string) *proxy {
 	t.Helper()
 	uri, err := amqp.ParseURI(url)
-	must(t, err)
+	testkit.Must(t, err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	testkit.Must(t, err)
 	p := &proxy{listener: l, to: fmt.Sprintf("%s:%d", uri.Host, uri.Port)}
 	t.Cleanup(p.kill)
 	go func() {

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // TestTopicExchange: words are what stands between dots, "*" is one word and "#" any number of them. "" has no words.
@@ -98,7 +100,7 @@ func TestStandardExchanges(t *testing.T) {
 	one, all := c.queue(nil), c.queue(nil)
 	c.bind(one, "k", direct, nil)
 	c.bind(all, "whatever", fanout, nil)
-	must(t, c.ExchangeBind(fanout, "f", direct, false, nil))
+	testkit.Must(t, c.ExchangeBind(fanout, "f", direct, false, nil))
 	for _, key := range []string{"k", "K", "f", "k.f", ""} {
 		c.publish(direct, key, bodies("direct-"+key)...)
 		c.publish(fanout, key, bodies("fanout-"+key)...)
@@ -109,13 +111,13 @@ func TestStandardExchanges(t *testing.T) {
 	if got := c.drain(all); got != "fanout-k fanout-K direct-f fanout-f fanout-k.f fanout-" {
 		t.Errorf("the queue behind two exchanges has %s", got)
 	}
-	must(t, c.ExchangeUnbind(fanout, "f", direct, false, nil))
+	testkit.Must(t, c.ExchangeUnbind(fanout, "f", direct, false, nil))
 	c.publish(direct, "f", bodies("late")...)
 	if got := c.drain(all); got != "" {
 		t.Errorf("after unbind it has %s", got)
 	}
 	for name, kind := range map[string]string{"amq.direct": "direct", "amq.fanout": "fanout", "amq.topic": "topic", "amq.headers": "headers", "amq.match": "headers"} {
-		must(t, c.ExchangeDeclarePassive(name, kind, true, false, false, false, nil))
+		testkit.Must(t, c.ExchangeDeclarePassive(name, kind, true, false, false, false, nil))
 	}
 }
 
@@ -148,7 +150,7 @@ func TestReturn(t *testing.T) {
 	spare, q := c.exchange("fanout", nil), c.queue(nil)
 	c.bind(q, "", spare, nil)
 	plain, guarded := c.exchange("direct", nil), c.exchange("direct", amqp.Table{"alternate-exchange": spare})
-	must(t, c.Confirm(false))
+	testkit.Must(t, c.Confirm(false))
 	events := make(chan string, 10)
 	returned, confirmed := c.NotifyReturn(make(chan amqp.Return)), c.NotifyPublish(make(chan amqp.Confirmation))
 	go func() { // both channels have no buffer, so this sees the server's order
@@ -176,7 +178,7 @@ func TestReturn(t *testing.T) {
 		{plain, true, []string{"return 312 k m", "ack 2 true"}},
 		{guarded, true, []string{"ack 3 true"}},
 	} {
-		must(t, c.Publish(m.exchange, "k", m.mandatory, false, amqp.Publishing{Body: []byte("m")}))
+		testkit.Must(t, c.Publish(m.exchange, "k", m.mandatory, false, amqp.Publishing{Body: []byte("m")}))
 		for _, want := range m.want {
 			if got := next(t, want, events); got != want {
 				t.Errorf("%s, want %s", got, want)
@@ -192,20 +194,20 @@ func TestConfirms(t *testing.T) {
 	c := connect(t)
 	q := c.queue(nil)
 	for range 3 {
-		must(t, c.Publish("", q, false, false, amqp.Publishing{}))
+		testkit.Must(t, c.Publish("", q, false, false, amqp.Publishing{}))
 	}
-	must(t, c.Confirm(false))
+	testkit.Must(t, c.Confirm(false))
 	const many = 500
 	answers := c.NotifyPublish(make(chan amqp.Confirmation, 2*many))
 	for range many {
-		must(t, c.Publish("", q, false, false, amqp.Publishing{}))
+		testkit.Must(t, c.Publish("", q, false, false, amqp.Publishing{}))
 	}
 	for tag := range uint64(many) { // the client sorts them and opens "multiple"
 		if a := next(t, "a confirm", answers); a.DeliveryTag != tag+1 || !a.Ack {
 			t.Fatalf("%+v, want %d", a, tag+1)
 		}
 	}
-	must(t, c.sync())
+	testkit.Must(t, c.sync())
 	if len(answers) > 0 {
 		t.Errorf("one more answer: %+v", <-answers)
 	}
@@ -220,21 +222,21 @@ func TestTransaction(t *testing.T) {
 	c, other := connect(t), connect(t)
 	q := c.queue(nil)
 	other.publish("", q, bodies("old")...)
-	must(t, c.Tx())
+	testkit.Must(t, c.Tx())
 	for _, commit := range []bool{false, true} {
 		d := c.take(q, "old")
-		must(t, c.Publish("", q, false, false, bodies("new")[0]))
-		must(t, d.Ack(false))
+		testkit.Must(t, c.Publish("", q, false, false, bodies("new")[0]))
+		testkit.Must(t, d.Ack(false))
 		other.empty(q)
 		if !commit {
-			must(t, c.TxRollback())
-			must(t, d.Nack(false, true)) // it is held again
-			must(t, c.TxCommit())
+			testkit.Must(t, c.TxRollback())
+			testkit.Must(t, d.Nack(false, true)) // it is held again
+			testkit.Must(t, c.TxCommit())
 			continue
 		}
-		must(t, c.TxCommit())
+		testkit.Must(t, c.TxCommit())
 	}
-	must(t, c.conn.Close())
+	testkit.Must(t, c.conn.Close())
 	if got := other.drain(q); got != "new" {
 		t.Errorf("the queue has %q", got)
 	}

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // Other languages' clients, as Debian has them. Each script works with three brokers, says to which it is connected, and goes on when that
@@ -44,7 +46,7 @@ func trio(t *testing.T) (addresses []string, kill func(port string)) {
 		for _, n := range shared.cluster.Nodes {
 			addresses = append(addresses, n.KafkaAddr)
 			byPort[port(addresses)] = func() {
-				must(t, n.Kill())
+				testkit.Must(t, n.Kill())
 				t.Cleanup(func() { restart(t, n) })
 			}
 		}
@@ -109,17 +111,17 @@ func runScript(t *testing.T, command ...string) {
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	in, err := cmd.StdinPipe()
-	must(t, err)
+	testkit.Must(t, err)
 	out, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
+	testkit.Must(t, err)
+	testkit.Must(t, cmd.Start())
 	killed, complete := false, false
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		if port, ok := strings.CutPrefix(lines.Text(), "kill "); ok {
 			kill(port)
 			killed = true
 			_, err := fmt.Fprintln(in)
-			must(t, err)
+			testkit.Must(t, err)
 		}
 		complete = complete || lines.Text() == "complete"
 	}
@@ -205,8 +207,8 @@ func TestCelery(t *testing.T) {
 	worker.Cancel = func() error { return worker.Process.Signal(os.Interrupt) }
 	worker.WaitDelay = 10 * time.Second
 	log, err := worker.StderrPipe()
-	must(t, err)
-	must(t, worker.Start())
+	testkit.Must(t, err)
+	testkit.Must(t, worker.Start())
 	connected := make(chan string, 100)
 	printed := make(chan string, 1)
 	go func() {

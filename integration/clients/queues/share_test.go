@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // sharer is a member of a share group that has the name of its queue. It takes one message at a time.
@@ -28,8 +30,8 @@ func allowShare(t *testing.T, queue string) {
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: queue,
 		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "balsa.queue", Value: &queue}},
 	}}}).RequestWith(t.Context(), kafka(t))
-	must(t, err)
-	must(t, kerr.ErrorForCode(resp.Resources[0].ErrorCode))
+	testkit.Must(t, err)
+	testkit.Must(t, kerr.ErrorForCode(resp.Resources[0].ErrorCode))
 }
 
 func share(t *testing.T, queue string) *sharer {
@@ -47,7 +49,7 @@ func (s *sharer) gets(body string, delivery int32) *kgo.Record {
 	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
 	defer cancel()
 	fetches := s.PollFetches(ctx)
-	must(s.t, fetches.Err())
+	testkit.Must(s.t, fetches.Err())
 	if r := fetches.Records(); len(r) != 1 || string(r[0].Value) != body || r[0].DeliveryCount() != delivery {
 		s.t.Fatalf("%d records, the first %q in delivery %d; want %q in delivery %d", len(r), r[0].Value, r[0].DeliveryCount(), body, delivery)
 	}
@@ -58,7 +60,7 @@ func (s *sharer) gets(body string, delivery int32) *kgo.Record {
 func (s *sharer) says(r *kgo.Record, status kgo.AckStatus) {
 	s.t.Helper()
 	r.Ack(status)
-	must(s.t, next(s.t, "the answer to an acknowledgement", s.acks))
+	testkit.Must(s.t, next(s.t, "the answer to an acknowledgement", s.acks))
 }
 
 // A share group gets the messages of a queue by its priorities and delays, and what it settles is gone for AMQP clients.
@@ -81,7 +83,7 @@ func TestShareGroupOnAQueue(t *testing.T) {
 	s.gets("held", 1)
 	c.empty(q)
 	lag, err := kadm.NewClient(s.Client).DescribeShareGroupOffsets(t.Context(), q)
-	must(t, err)
+	testkit.Must(t, err)
 	if o, _ := lag[q].Offsets.Lookup(q, 0); o.StartOffset != 0 || o.Lag != 2 {
 		t.Errorf("%+v", o)
 	}
@@ -105,10 +107,10 @@ func TestShareGroupGetsAReleasedMessageByItsPriority(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	joined, err := (&kmsg.ShareGroupHeartbeatRequest{GroupID: q, MemberID: "m", SubscribedTopicNames: []string{q}}).RequestWith(ctx, cl)
-	must(t, err)
-	must(t, kerr.ErrorForCode(joined.ErrorCode))
+	testkit.Must(t, err)
+	testkit.Must(t, kerr.ErrorForCode(joined.ErrorCode))
 	topics, err := kadm.NewClient(cl).ListTopics(ctx, q)
-	must(t, err)
+	testkit.Must(t, err)
 	leader := cl.Broker(int(topics[q].Partitions[0].Leader))
 
 	var acks []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch
@@ -121,10 +123,10 @@ func TestShareGroupGetsAReleasedMessageByItsPriority(t *testing.T) {
 			GroupID: &q, MemberID: new("m"), ShareSessionEpoch: int32(epoch), MaxWaitMillis: 60_000, MaxBytes: 1 << 20, MaxRecords: 1,
 			Topics: []kmsg.ShareFetchRequestTopic{{TopicID: topics[q].ID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{AcknowledgementBatches: acks}}}},
 		}).RequestWith(ctx, leader)
-		must(t, err)
-		must(t, kerr.ErrorForCode(resp.ErrorCode))
+		testkit.Must(t, err)
+		testkit.Must(t, kerr.ErrorForCode(resp.ErrorCode))
 		p := resp.Topics[0].Partitions[0]
-		must(t, errors.Join(kerr.ErrorForCode(p.ErrorCode), kerr.ErrorForCode(p.AcknowledgeErrorCode)))
+		testkit.Must(t, errors.Join(kerr.ErrorForCode(p.ErrorCode), kerr.ErrorForCode(p.AcknowledgeErrorCode)))
 		if got := p.AcquiredRecords; len(got) != 1 || got[0].FirstOffset != want.offset || got[0].DeliveryCount != want.delivery {
 			t.Fatalf("fetch %d acquires %+v, want offset %d in delivery %d", epoch, got, want.offset, want.delivery)
 		}
@@ -157,7 +159,7 @@ func TestShareGroupMustNameItsQueue(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	resp, err := (&kmsg.ShareGroupHeartbeatRequest{GroupID: q, MemberID: "m", SubscribedTopicNames: []string{q}}).RequestWith(ctx, kafka(t))
-	must(t, err)
+	testkit.Must(t, err)
 	if !errors.Is(kerr.ErrorForCode(resp.ErrorCode), kerr.InvalidRequest) || !strings.Contains(*resp.ErrorMessage, "balsa.queue") {
 		t.Errorf("%+v", resp)
 	}
@@ -173,13 +175,13 @@ func TestShareFetchDoesNotWaitWhileAQueueHasMessages(t *testing.T) {
 	allowShare(t, q)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	must(t, shared.cluster.CreateTopic(ctx, idle, 3, 3, nil))
+	testkit.Must(t, shared.cluster.CreateTopic(ctx, idle, 3, 3, nil))
 	c.atEnd(func(ch *amqp.Channel) error { _, err := ch.QueueDelete(idle, false, false, false); return err })
 	joined, err := (&kmsg.ShareGroupHeartbeatRequest{GroupID: q, MemberID: "m", SubscribedTopicNames: []string{q, idle}}).RequestWith(ctx, cl)
-	must(t, err)
-	must(t, kerr.ErrorForCode(joined.ErrorCode))
+	testkit.Must(t, err)
+	testkit.Must(t, kerr.ErrorForCode(joined.ErrorCode))
 	topics, err := kadm.NewClient(cl).ListTopics(ctx, q, idle)
-	must(t, err)
+	testkit.Must(t, err)
 	busy, elsewhere := topics[q].Partitions[0], topics[idle].Partitions[0]
 	for _, p := range topics[idle].Partitions {
 		if p.Leader != busy.Leader {
@@ -196,10 +198,10 @@ func TestShareFetchDoesNotWaitWhileAQueueHasMessages(t *testing.T) {
 			MaxWaitMillis: waitMillis, MaxBytes: 1 << 20, MaxRecords: 1,
 			Topics: []kmsg.ShareFetchRequestTopic{{TopicID: topics[p.Topic].ID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{Partition: p.Partition}}}},
 		}).RequestWith(ctx, cl.Broker(int(p.Leader)))
-		must(t, err)
-		must(t, kerr.ErrorForCode(resp.ErrorCode))
+		testkit.Must(t, err)
+		testkit.Must(t, kerr.ErrorForCode(resp.ErrorCode))
 		epochs[p.Leader]++
-		must(t, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
+		testkit.Must(t, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
 		return len(resp.Topics[0].Partitions[0].AcquiredRecords)
 	}
 	fetch(busy, 0) // the member becomes a consumer of the queue

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // stream declares a stream with five messages: 0 to 4.
@@ -47,15 +49,15 @@ func TestStreamOffsets(t *testing.T) {
 	} {
 		r := connect(t)
 		got, err := r.readFrom(q, place.from)
-		must(t, err)
+		testkit.Must(t, err)
 		for offset := place.first; offset < 5; offset++ {
 			d := next(t, fmt.Sprintf("message %d from %v", offset, place.from), got)
 			if string(d.Body) != fmt.Sprint(offset) || d.Headers["x-stream-offset"] != int64(offset) || d.Redelivered {
 				t.Errorf("from %v: %q, %v, redelivered %v; want %d", place.from, d.Body, d.Headers, d.Redelivered, offset)
 			}
-			must(t, d.Ack(false))
+			testkit.Must(t, d.Ack(false))
 		}
-		must(t, r.conn.Close())
+		testkit.Must(t, r.conn.Close())
 	}
 }
 
@@ -67,7 +69,7 @@ func TestStreamNext(t *testing.T) {
 	var readers []<-chan amqp.Delivery
 	for _, from := range []any{nil, "next"} {
 		got, err := connect(t).readFrom(q, from)
-		must(t, err)
+		testkit.Must(t, err)
 		readers = append(readers, got)
 	}
 	c.publish("", q, bodies("new")...)
@@ -82,7 +84,7 @@ var streamAnswers = []answer{
 	{about: "stream", what: "consume without a prefetch", code: 406, do: func(c *client) error { return consumeAs(c, c.stream(), "", false) }},
 	{about: "stream", what: "consume without acks", code: 540, do: func(c *client) error {
 		q := c.stream()
-		must(c.t, c.Qos(1, 0, false))
+		testkit.Must(c.t, c.Qos(1, 0, false))
 		_, err := c.Consume(q, "", true, false, false, false, nil)
 		return err
 	}},
@@ -112,12 +114,12 @@ func TestStreamConsumerLeaves(t *testing.T) {
 	for range 2 {
 		r := connect(t)
 		got, err := r.readFrom(q, "first")
-		must(t, err)
+		testkit.Must(t, err)
 		first, second := next(t, "a message", got), next(t, "a message", got)
-		must(t, errors.Join(first.Ack(false), second.Ack(false)))
+		testkit.Must(t, errors.Join(first.Ack(false), second.Ack(false)))
 		if third := next(t, "a message", got); string(third.Body) != "2" {
 			t.Errorf("got %q", third.Body)
 		}
-		must(t, r.conn.Close())
+		testkit.Must(t, r.conn.Close())
 	}
 }

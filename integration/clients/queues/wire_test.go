@@ -13,6 +13,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // Types of frames.
@@ -47,11 +49,11 @@ func (f frame) String() string {
 func dialTCP(t testing.TB) net.Conn {
 	t.Helper()
 	uri, err := amqp.ParseURI(server(t))
-	must(t, err)
+	testkit.Must(t, err)
 	conn, err := net.Dial("tcp", net.JoinHostPort(uri.Host, strconv.Itoa(uri.Port)))
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
-	must(t, conn.SetDeadline(time.Now().Add(patience)))
+	testkit.Must(t, conn.SetDeadline(time.Now().Add(patience)))
 	return conn
 }
 
@@ -61,7 +63,7 @@ func dialRaw(t testing.TB, capabilities ...string) *raw {
 	conn := dialTCP(t)
 	r := &raw{t: t, Conn: conn, r: bufio.NewReader(conn)}
 	_, err := conn.Write([]byte("AMQP\x00\x00\x09\x01"))
-	must(t, err)
+	testkit.Must(t, err)
 	r.want(0, 10, 10)
 	var able []byte
 	for _, c := range capabilities {
@@ -106,7 +108,7 @@ func (r *raw) call(channel, class, method uint16, arguments ...[]byte) {
 func (r *raw) send(kind byte, channel uint16, payload []byte) {
 	r.t.Helper()
 	_, err := r.Write(slices.Concat([]byte{kind}, number(channel), long(payload), []byte{0xce}))
-	must(r.t, err)
+	testkit.Must(r.t, err)
 }
 
 // publish sends a message to a queue. properties are the flags and the list as they stand in the header frame.
@@ -157,7 +159,7 @@ func (r *raw) next() frame {
 	r.t.Helper()
 	for {
 		f, err := r.read()
-		must(r.t, err)
+		testkit.Must(r.t, err)
 		if f.kind != heartbeatFrame {
 			return f
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 const (
@@ -29,13 +30,6 @@ func TestMain(m *testing.M) {
 	code := m.Run()
 	harness.RemoveBuild()
 	os.Exit(code)
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func deadline(t *testing.T) context.Context {
@@ -67,20 +61,9 @@ func newCluster(t *testing.T, secure bool) *cluster {
 	o := harness.Options{Nodes: 3, Dir: t.TempDir(), Set: []string{"group.initial.rebalance.delay.ms=0"}}
 	if secure {
 		o.Listeners = []string{"SASL_SSL"}
-		must(t, o.Secure(deadline(t)))
+		testkit.Must(t, o.Secure(deadline(t)))
 	}
-	brokers, err := harness.New(o)
-	must(t, err)
-	c := &cluster{brokers, secure}
-	t.Cleanup(func() {
-		c.Close()
-		if t.Failed() {
-			for _, n := range c.Nodes {
-				t.Logf("--- %s broker %d\n%s", c, n.ID, n.Tail(3000))
-			}
-		}
-	})
-	return c
+	return &cluster{harness.NewForTest(t, o), secure}
 }
 
 func (c *cluster) String() string {
@@ -96,10 +79,10 @@ func (c *cluster) caFile() string { return filepath.Join(c.SecureDir(), "ca.crt"
 
 // start starts the brokers. A secure cluster gets a user who may use topics, queues and groups, but not administer the cluster.
 func (c *cluster) start(t *testing.T) {
-	must(t, c.Start(deadline(t)))
+	testkit.Must(t, c.Start(deadline(t)))
 	if c.secure {
 		_, err := c.AsAdmin(deadline(t), password, "user", "create", user, "--password-file", "-")
-		must(t, err)
+		testkit.Must(t, err)
 		c.balsa(t, "acl", "allow", user, "--producer", "--consumer", "--topic", "*", "--group", "*")
 	}
 }
@@ -109,7 +92,7 @@ func (c *cluster) balsa(t *testing.T, args ...string) {
 	t.Helper()
 	if c.secure {
 		_, err := c.AsAdmin(deadline(t), "", args...)
-		must(t, err)
+		testkit.Must(t, err)
 		return
 	}
 	run(t, nil, append(append([]string{c.Binary()}, args...), "--brokers", c.addresses())...)
@@ -120,13 +103,13 @@ func (c *cluster) reader(t *testing.T, topic string) *kgo.Client {
 	opts := []kgo.Opt{kgo.SeedBrokers(c.Bootstrap()...), kgo.ConsumeTopics(topic), kgo.MetadataMinAge(100 * time.Millisecond)}
 	if c.secure {
 		ca, err := os.ReadFile(c.caFile())
-		must(t, err)
+		testkit.Must(t, err)
 		roots := x509.NewCertPool()
 		roots.AppendCertsFromPEM(ca)
 		opts = append(opts, kgo.DialTLSConfig(&tls.Config{RootCAs: roots}), kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism()))
 	}
 	cl, err := kgo.NewClient(opts...)
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(cl.Close)
 	return cl
 }

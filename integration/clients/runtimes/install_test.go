@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"testing"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // installTime bounds a download on a machine with empty caches.
@@ -66,7 +68,7 @@ func installJava(t *testing.T, caFile string) language {
 	javac := []string{"javac", "-J" + quickJIT, "-J" + serialGC, "-Xlint:all", "-Werror", "-proc:none", "-cp", classPath, "-d", classes}
 	for _, sources := range []string{"java", filepath.Join(examples, "java")} {
 		files, err := filepath.Glob(filepath.Join(sources, "*.java"))
-		must(t, err)
+		testkit.Must(t, err)
 		javac = append(javac, files...)
 	}
 	run(t, nil, javac...)
@@ -87,8 +89,8 @@ func installJava(t *testing.T, caFile string) language {
 func installNode(t *testing.T, caFile string) language {
 	need(t, "nodejs npm", "node", "npm")
 	dir := t.TempDir()
-	must(t, os.CopyFS(dir, os.DirFS("node")))
-	must(t, os.CopyFS(dir, os.DirFS(filepath.Join(examples, "node"))))
+	testkit.Must(t, os.CopyFS(dir, os.DirFS("node")))
+	testkit.Must(t, os.CopyFS(dir, os.DirFS(filepath.Join(examples, "node"))))
 	download(t, dir, "npm", "ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=1")
 	script := map[string]string{"clients": "clients.js", "kafka": "example.js", "queues": "queues.js"}
 	return language{

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // client is one library that publishes to and consumes from one topic or queue of one cluster.
@@ -92,15 +94,15 @@ func startProcess(t *testing.T, l language, clients []*client) *process {
 	cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
 	cmd.Env = slices.Concat(os.Environ(), l.env, []string{"TEST_USER=" + user, "TEST_PASSWORD=" + password})
 	log, err := os.Create(filepath.Join(t.TempDir(), "stderr"))
-	must(t, err)
+	testkit.Must(t, err)
 	defer log.Close()
 	cmd.Stderr = log
 	p := &process{clients: clients, exited: make(chan struct{})}
 	p.input, err = cmd.StdinPipe()
-	must(t, err)
+	testkit.Must(t, err)
 	output, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
+	testkit.Must(t, err)
+	testkit.Must(t, cmd.Start())
 	go func() {
 		defer close(p.exited)
 		for lines := bufio.NewScanner(output); lines.Scan(); {
@@ -160,9 +162,9 @@ func (p *process) awaitProgress(t *testing.T, when string) {
 func (p *process) finish(t *testing.T) {
 	t.Helper()
 	_, err := io.WriteString(p.input, "stop\n")
-	must(t, err)
+	testkit.Must(t, err)
 	p.await(t, "after the producers have stopped", (*client).drained)
-	must(t, p.input.Close())
+	testkit.Must(t, p.input.Close())
 	select {
 	case <-p.exited:
 		if p.err != nil {

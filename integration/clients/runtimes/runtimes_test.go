@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // partitions is the number of partitions of each topic. The programs have the same constant.
@@ -51,17 +53,17 @@ func testLanguage(t *testing.T, install func(t *testing.T, caFile string) langua
 	last := len(plain.Nodes) - 1
 	for i := range last + 1 {
 		for _, c := range clusters {
-			must(t, c.Nodes[i].Kill())
+			testkit.Must(t, c.Nodes[i].Kill())
 		}
 		p.awaitProgress(t, fmt.Sprintf("after broker %d was killed", i+1))
 		if i == last {
 			break
 		}
 		for _, c := range clusters {
-			must(t, c.Nodes[i].Start())
+			testkit.Must(t, c.Nodes[i].Start())
 		}
 		for _, c := range clusters {
-			must(t, c.Nodes[i].WaitReady(deadline(t)))
+			testkit.Must(t, c.Nodes[i].WaitReady(deadline(t)))
 		}
 	}
 	p.finish(t)
@@ -88,7 +90,7 @@ func checkLog(t *testing.T, c *client) {
 		}
 		for _, r := range reader.PollFetches(ctx).Records() {
 			number, err := strconv.Atoi(string(r.Value))
-			must(t, err)
+			testkit.Must(t, err)
 			i := slices.Index(missing, number)
 			if i < 0 {
 				t.Fatalf("%s: record %d is in the log twice, or was never acknowledged", c.name(), number)
@@ -106,7 +108,7 @@ func testExamples(t *testing.T, l language, c *cluster) {
 		url = fmt.Sprintf("amqps://%s:%s@%s", user, password, address)
 		// The Java example reads a client file, and the Node.js example reads its environment.
 		file := filepath.Join(t.TempDir(), "client.properties")
-		must(t, os.WriteFile(file, fmt.Appendf(nil, "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n"+
+		testkit.Must(t, os.WriteFile(file, fmt.Appendf(nil, "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n"+
 			"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=%q password=%q;\n",
 			user, password), 0o600))
 		kafka = append(kafka, file)

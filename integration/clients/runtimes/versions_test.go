@@ -5,12 +5,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func TestManualNamesThePinnedVersions(t *testing.T) {
 	read := func(path string) string {
 		text, err := os.ReadFile(path)
-		must(t, err)
+		testkit.Must(t, err)
 		return string(text)
 	}
 	page, pins := read("../../../docs/ecosystem.md"), read("java/pom.xml")+read("node/package.json")

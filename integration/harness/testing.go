@@ -1,0 +1,53 @@
+package harness
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
+)
+
+// NewForTest prepares a cluster without starting it. The cluster is closed when the test ends, before any cleanup that
+// prepare registers. If o.Dir is empty, the cluster uses a temporary directory.
+//
+// A failed test prints the end of each broker's log. If $BALSA_LOGS names a directory, every test saves its logs there.
+func NewForTest(t testing.TB, o Options, prepare ...func(*Cluster)) *Cluster {
+	t.Helper()
+	if o.Dir == "" {
+		o.Dir = t.TempDir()
+	}
+	c, err := New(o)
+	testkit.Must(t, err)
+	for _, f := range prepare {
+		if f != nil {
+			f(c)
+		}
+	}
+	t.Cleanup(func() {
+		c.Close()
+		for _, n := range c.Nodes {
+			if dir := os.Getenv("BALSA_LOGS"); dir != "" {
+				log, _ := os.ReadFile(n.Log)
+				_ = os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%d.log", filepath.Base(t.Name()), n.ID)), log, 0o644)
+			}
+			if t.Failed() {
+				t.Logf("--- broker %d\n%s", n.ID, n.Tail(8000))
+			}
+		}
+	})
+	return c
+}
+
+// StartForTest is like NewForTest, but also starts the brokers and waits until they are ready.
+func StartForTest(t testing.TB, o Options, prepare ...func(*Cluster)) *Cluster {
+	t.Helper()
+	c := NewForTest(t, o, prepare...)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	testkit.Must(t, c.Start(ctx))
+	return c
+}
