@@ -113,7 +113,7 @@ var faultyPatches = slices.Concat(
 	disturbed("internal/vfs/syncall_linux.go", `return control(w.f, "syncfs", unix.Syncfs)`,
 		"if err := faulty.Sync(w.f.Name()); err != nil {\n\t\treturn err\n\t}\n\treturn control(w.f, \"syncfs\", unix.Syncfs)"),
 	disturbed("cluster/options.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
-	disturbed("broker/server.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
+	disturbed("kafka/server.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
 	disturbed("coordinator/group/coordinator.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
 	disturbed("coordinator/txn/coordinator.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
 	// bbolt keeps the votes and the metadata log.
