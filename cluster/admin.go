@@ -17,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // TopicSpec asks for a topic. Partitions or ReplicationFactor -1: the defaults. Assignment, when set, wins.
@@ -121,7 +122,7 @@ func (d *newTopicsDraft) renew(ctx context.Context) bool {
 		d.deadline = time.Now().Add(registrationGrace)
 	}
 	img := d.Image()
-	if !slices.ContainsFunc(d.n.alive.List(), func(id int32) bool { return !img.Unfenced(id) }) || time.Now().After(d.deadline) || !sleep(ctx, 20*time.Millisecond) {
+	if !slices.ContainsFunc(d.n.alive.List(), func(id int32) bool { return !img.Unfenced(id) }) || time.Now().After(d.deadline) || retry.Sleep(ctx, 20*time.Millisecond) != nil {
 		return false
 	}
 	d.Draft = meta.NewDraft(d.n.Image())
@@ -133,7 +134,7 @@ func (d *newTopicsDraft) renew(ctx context.Context) bool {
 
 // placeable says which brokers are alive, both as the controller and as this broker sees it.
 func (n *Node) placeable(img *meta.Image) func(int32) bool {
-	return func(id int32) bool { return img.Unfenced(id) && n.alive.IsAlive(id) }
+	return func(id int32) bool { return img.Unfenced(id) && n.Alive(id) }
 }
 
 // defaultFactor is how many replicas a topic has, brokers allowing, when nobody says and default.replication.factor does not.
@@ -165,7 +166,7 @@ const confirmGrace = 5 * time.Second
 func (n *Node) waitLed(ctx context.Context, topics []*meta.Topic) []error {
 	errs := make([]error, len(topics))
 	waiting := topics
-	for wait := 5 * time.Millisecond; ; wait = min(2*wait, 50*time.Millisecond) {
+	for pause := (retry.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond}); ; {
 		waiting = slices.DeleteFunc(slices.Clone(waiting), func(t *meta.Topic) bool {
 			// One that is not in the image was deleted meanwhile: this broker has known it.
 			return n.ledHere(t.ID, len(t.Partitions)) == len(t.Partitions) || n.Image().TopicsByID[t.ID] == nil
@@ -173,7 +174,7 @@ func (n *Node) waitLed(ctx context.Context, topics []*meta.Topic) []error {
 		if len(waiting) == 0 {
 			break
 		}
-		if !sleep(ctx, wait) {
+		if pause.Wait(ctx) != nil {
 			for i, t := range topics {
 				if slices.Contains(waiting, t) {
 					errs[i] = fmt.Errorf("cluster: topic %s was created, but only %d of its %d partitions have a leader: %w",
@@ -189,8 +190,8 @@ func (n *Node) waitLed(ctx context.Context, topics []*meta.Topic) []error {
 	for _, node := range n.alive.Peers() {
 		wg.Go(func() {
 			rest := topics
-			for wait := 5 * time.Millisecond; ; wait = min(2*wait, 50*time.Millisecond) {
-				if rest = n.notLedAt(ctx, node, rest); len(rest) == 0 || !sleep(ctx, wait) {
+			for pause := (retry.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond}); ; {
+				if rest = n.notLedAt(ctx, node, rest); len(rest) == 0 || pause.Wait(ctx) != nil {
 					return
 				}
 			}
@@ -204,8 +205,8 @@ func (n *Node) waitLed(ctx context.Context, topics []*meta.Topic) []error {
 func (n *Node) notLedAt(ctx context.Context, node int32, topics []*meta.Topic) []*meta.Topic {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	missing, err := askLed(topics, func(question []byte) ([]byte, error) { return n.call(ctx, node, wire.KindConfirm, question) })
-	if err != nil || !n.alive.IsAlive(node) {
+	missing, err := askLed(topics, func(question []byte) ([]byte, error) { return n.Call(ctx, node, wire.KindConfirm, question) })
+	if err != nil || !n.Alive(node) {
 		return nil
 	}
 	return missing

@@ -32,7 +32,7 @@ func (n *Node) askEach(ctx context.Context, timeout time.Duration, k wire.Kind, 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	askEach(questions, func(node int32, question []byte) ([]byte, error) {
-		answer, err := n.call(ctx, node, k, question)
+		answer, err := n.Call(ctx, node, k, question)
 		if err != nil {
 			n.log.Debug("Asking a broker", "node", node, "kind", k, "err", err)
 		}

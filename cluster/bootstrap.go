@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // Founding a cluster (safety rule 3): N brokers with empty disks see each other by gossip, all of them say so and name
@@ -192,7 +193,7 @@ func (f *founding) agree(list []controller.Member, views map[int32]foundingView)
 
 // foundingView answers a peer.
 func (n *Node) foundingView() foundingView {
-	v := foundingView{HasState: n.ctl.HasState(), ClusterID: n.clusterID(), Proposal: n.founding.proposal, Expect: n.founding.expect, Features: n.features}
+	v := foundingView{HasState: n.ctl.HasState(), ClusterID: n.ClusterID(), Proposal: n.founding.proposal, Expect: n.founding.expect, Features: n.features}
 	if v.HasState {
 		for _, m := range n.ctl.Members() {
 			v.Founders = append(v.Founders, m.Member)
@@ -205,8 +206,6 @@ func (n *Node) foundingView() foundingView {
 	}
 	return v
 }
-
-func (n *Node) answerFounding() ([]byte, error) { return json.Marshal(n.foundingView()) }
 
 // bootstrapLoop founds the cluster if that is this broker's part, and ends when there is one. Before that everybody whom this broker
 // is to join was asked once (see gossip.asked): one that is reachable and knows a cluster is joined, also by a broker that would found one
@@ -221,7 +220,7 @@ func (n *Node) bootstrapLoop(ctx context.Context) {
 		return
 	}
 	told := 0
-	for !n.ctl.HasState() && n.clusterID() == "" {
+	for !n.ctl.HasState() && n.ClusterID() == "" {
 		if here, of := n.founders(); here != told && here < of {
 			told = here
 			n.log.Info("Waiting for the others to found a cluster with", "here", here, "of", of, "looking_for", n.gossip.Targets())
@@ -231,7 +230,7 @@ func (n *Node) bootstrapLoop(ctx context.Context) {
 		views := n.askFounders(ctx, n.founding.others(known, list))
 		n.founding.follow(views)
 		if named {
-			if id, ok := n.founding.agree(list, views); ok && !n.founding.rivals(list, views) && n.clusterID() == "" && !n.ctl.HasState() {
+			if id, ok := n.founding.agree(list, views); ok && !n.founding.rivals(list, views) && n.ClusterID() == "" && !n.ctl.HasState() {
 				n.log.Info("Founding a cluster", "cluster", id, "brokers", nodesOf(list))
 				if len(list) > 1 && list[0] == n.founding.self {
 					n.wg.Go(func() { n.firstController(ctx, list) })
@@ -241,7 +240,7 @@ func (n *Node) bootstrapLoop(ctx context.Context) {
 				}
 			}
 		}
-		if !sleep(ctx, 100*time.Millisecond) {
+		if retry.Sleep(ctx, 100*time.Millisecond) != nil {
 			return
 		}
 	}
@@ -258,7 +257,7 @@ func (n *Node) firstController(ctx context.Context, list []controller.Member) {
 				ready = false
 			}
 		}
-		if n.clusterID() != "" {
+		if n.ClusterID() != "" {
 			return
 		}
 		if ready {
@@ -267,7 +266,7 @@ func (n *Node) firstController(ctx context.Context, list []controller.Member) {
 			}
 			return
 		}
-		if !sleep(ctx, 20*time.Millisecond) {
+		if retry.Sleep(ctx, 20*time.Millisecond) != nil {
 			return
 		}
 	}
@@ -283,7 +282,7 @@ func nodesOf(list []controller.Member) []int32 {
 
 func (n *Node) askFounders(ctx context.Context, list []controller.Member) map[int32]foundingView {
 	return n.founding.ask(ctx, list, func(ctx context.Context, node int32) ([]byte, error) {
-		b, err := n.call(ctx, node, wire.KindBootstrap, nil)
+		b, err := n.Call(ctx, node, wire.KindBootstrap, nil)
 		if err != nil {
 			n.log.Debug("Asking about a new cluster", "node", node, "err", err)
 		}
@@ -311,16 +310,4 @@ func (f *founding) ask(ctx context.Context, list []controller.Member, call func(
 		}
 	})
 	return views
-}
-
-// sleep waits; false when ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
 }

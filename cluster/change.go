@@ -8,6 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // Change has commands applied to the metadata that do not depend on each other's order. It returns an error for each when this broker's image
@@ -120,7 +121,7 @@ func (n *Node) tellVersion(ctx context.Context, node int32, version uint64, answ
 			answers <- a
 			return
 		}
-		if !sleep(ctx, n.timing.LeaseRenewal/10) {
+		if retry.Sleep(ctx, n.timing.LeaseRenewal/10) != nil {
 			return
 		}
 	}

@@ -9,16 +9,26 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
+
+type cleanerHost interface {
+	Config() *config.Broker
+	askEach(context.Context, time.Duration, wire.Kind, map[int32][]byte, func(node int32, answer []byte))
+}
 
 // cleaner compacts the logs of the replicas here (docs/design/compaction.md): always the dirtiest first, a few at a time, at
 // most so many bytes per second.
 type cleaner struct {
+	local
+	node cleanerHost
+
 	runs, failures, bytes, reclaimed atomic.Uint64
 	running                          atomic.Int64
 	due                              atomic.Int64
-	dirtiest                         atomic.Uint64 // ratio of the dirtiest log in a million
+	maxRatio                         atomic.Uint64 // ratio of the dirtiest log in a million
 
 	mu      sync.Mutex
 	next    time.Time // when what was read and written up to now was worth its time
@@ -34,27 +44,26 @@ const (
 	cleanerLeaves = 64 << 20    // bytes on the disk that no compaction takes
 )
 
-// cleanerLoop looks for work, and waits log.cleaner.backoff.ms when there is none. By settings from before this run nothing is
+// run looks for work, and waits log.cleaner.backoff.ms when there is none. By settings from before this run nothing is
 // compacted: a topic may keep every record since.
-func (n *Node) cleanerLoop(ctx context.Context) {
-	c := &n.cleaner
+func (c *cleaner) run(ctx context.Context) {
 	c.waits, c.at, c.changed = map[uint64]time.Time{}, map[uint64]bool{}, make(chan struct{}, 1)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	if !n.Config().CleanerEnabled() {
+	if !c.node.Config().CleanerEnabled() {
 		return
 	}
 	wg.Go(func() {
-		for sleep(ctx, max(n.Config().CleanerBackoff(), 100*time.Millisecond)) {
-			if n.current.Load() {
-				n.cleanerChores(ctx)
+		for retry.Sleep(ctx, max(c.node.Config().CleanerBackoff(), 100*time.Millisecond)) == nil {
+			if c.replicas.current.Load() {
+				c.cleanerChores(ctx)
 			}
 		}
 	})
 	for ctx.Err() == nil {
-		backoff := max(n.Config().CleanerBackoff(), 100*time.Millisecond)
-		r := n.dirtiest()
-		if r == nil || int(c.running.Load()) >= n.Config().CleanerThreads() {
+		backoff := max(c.node.Config().CleanerBackoff(), 100*time.Millisecond)
+		r := c.dirtiest()
+		if r == nil || int(c.running.Load()) >= c.node.Config().CleanerThreads() {
 			select {
 			case <-ctx.Done():
 			case <-c.changed:
@@ -67,28 +76,24 @@ func (n *Node) cleanerLoop(ctx context.Context) {
 		c.mu.Unlock()
 		c.running.Add(1)
 		wg.Go(func() {
-			n.clean(ctx, r, backoff)
+			c.clean(ctx, r, backoff)
 			c.running.Add(-1)
-			select {
-			case c.changed <- struct{}{}:
-			default:
-			}
+			signal(c.changed)
 		})
 	}
 }
 
 // dirtiest is the replica to be compacted next: one that is overdue, else the one with the largest part that is not
 // compacted; nil when none is due.
-func (n *Node) dirtiest() *replica {
-	if !n.current.Load() {
+func (c *cleaner) dirtiest() *replica {
+	if !c.replicas.current.Load() {
 		return nil
 	}
-	c := &n.cleaner
 	var best *replica
 	var most float64
 	due := int64(0)
 	ratio := 0.0
-	for _, r := range n.replicas.open() {
+	for _, r := range c.replicas.open() {
 		p := r.Partition()
 		if p == nil {
 			continue
@@ -111,20 +116,19 @@ func (n *Node) dirtiest() *replica {
 		}
 	}
 	c.due.Store(due)
-	c.dirtiest.Store(uint64(ratio * 1e6))
+	c.maxRatio.Store(uint64(ratio * 1e6))
 	return best
 }
 
 // clean compacts one replica.
-func (n *Node) clean(ctx context.Context, r *replica, backoff time.Duration) {
-	c := &n.cleaner
+func (c *cleaner) clean(ctx context.Context, r *replica, backoff time.Duration) {
 	wait := backoff
 	begin := time.Now()
 	p := r.Partition()
 	if p != nil {
-		conf := n.Config()
+		conf := c.node.Config()
 		done, err := p.Clean(partition.Cleaner{
-			BufferBytes: conf.CleanerBufferBytes() / int64(conf.CleanerThreads()), Load: conf.CleanerLoad(), Pace: n.cleanerPace(ctx),
+			BufferBytes: conf.CleanerBufferBytes() / int64(conf.CleanerThreads()), Load: conf.CleanerLoad(), Pace: c.pacer(ctx),
 		})
 		c.runs.Add(1)
 		c.reclaimed.Add(uint64(max(done.BytesBefore-done.BytesAfter, 0)))
@@ -132,9 +136,9 @@ func (n *Node) clean(ctx context.Context, r *replica, backoff time.Duration) {
 		case err != nil && ctx.Err() == nil && !errors.Is(err, partition.ErrClosed):
 			c.failures.Add(1)
 			wait = max(wait, cleanerRetry)
-			n.log.Warn("Compacting a replica", "topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "err", err)
+			c.log.Warn("Compacting a replica", "topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "err", err)
 		case err == nil:
-			n.log.Debug("Compacted", "topic", r.topic, "partition", r.key.Partition, "before", done.BytesBefore, "after", done.BytesAfter,
+			c.log.Debug("Compacted", "topic", r.topic, "partition", r.key.Partition, "before", done.BytesBefore, "after", done.BytesAfter,
 				"segments", done.SegmentsBefore, "now", done.SegmentsAfter, "passes", done.Passes, "took", time.Since(begin))
 		}
 	}
@@ -149,16 +153,15 @@ func (n *Node) clean(ctx context.Context, r *replica, backoff time.Duration) {
 	c.mu.Unlock()
 }
 
-// cleanerPace keeps all compactions together to log.cleaner.io.max.bytes.per.second.
-func (n *Node) cleanerPace(ctx context.Context) func(int, <-chan struct{}) error {
-	c := &n.cleaner
+// pacer keeps all compactions together to log.cleaner.io.max.bytes.per.second.
+func (c *cleaner) pacer(ctx context.Context) func(int, <-chan struct{}) error {
 	return func(bytes int, stop <-chan struct{}) error {
 		// Compaction makes room, but not with the last of it: that is for what has to go on (safety rule 14).
-		if n.disk.isFull() && n.disk.free.Load() < min(n.disk.mark.Load()/2, cleanerLeaves) {
+		if c.disk.isFull() && c.disk.free.Load() < min(c.disk.mark.Load()/2, cleanerLeaves) {
 			return errNoRoom
 		}
 		c.bytes.Add(uint64(bytes))
-		took := float64(bytes) / n.Config().CleanerBytesPerSecond() * float64(time.Second)
+		took := float64(bytes) / c.node.Config().CleanerBytesPerSecond() * float64(time.Second)
 		c.mu.Lock()
 		now := time.Now()
 		if c.next.Before(now) {
@@ -180,16 +183,16 @@ func (n *Node) cleanerPace(ctx context.Context) func(int, <-chan struct{}) error
 
 // cleanerChores closes segments that must not stay uncompacted, and lets the leaders here find out how far all replicas of
 // their partitions are compacted (safety rule 20).
-func (n *Node) cleanerChores(ctx context.Context) {
+func (c *cleaner) cleanerChores(ctx context.Context) {
 	asks := map[int32][]partition.Replica{}
 	var leaders []*replica
-	for _, r := range n.replicas.open() {
+	for _, r := range c.replicas.open() {
 		p := r.Partition()
 		if p == nil {
 			continue
 		}
 		if err := p.RollForCompaction(); err != nil {
-			n.log.Warn("Closing a segment to be compacted", "topic", r.topic, "partition", r.key.Partition, "err", err)
+			c.log.Warn("Closing a segment to be compacted", "topic", r.topic, "partition", r.key.Partition, "err", err)
 		}
 		if _, leads := p.Leading(); !leads {
 			continue
@@ -199,7 +202,7 @@ func (n *Node) cleanerChores(ctx context.Context) {
 			asks[other.Node] = append(asks[other.Node], other)
 		}
 	}
-	cleaned := n.askCleaned(ctx, asks)
+	cleaned := c.askCleaned(ctx, asks)
 	for _, r := range leaders {
 		p := r.Partition()
 		if p == nil {
@@ -212,14 +215,14 @@ func (n *Node) cleanerChores(ctx context.Context) {
 		})
 		cancel()
 		if err != nil && ctx.Err() == nil && !errors.Is(err, partition.ErrNotLeader) {
-			n.log.Warn("Letting tombstones go", "topic", r.topic, "partition", r.key.Partition, "err", err)
+			c.log.Warn("Letting tombstones go", "topic", r.topic, "partition", r.key.Partition, "err", err)
 		}
 	}
 }
 
 // askCleaned asks the brokers how far these replicas of theirs are compacted. If a broker does not answer, its replicas are missing, and
 // no tombstone of theirs goes until the broker is back or replaced.
-func (n *Node) askCleaned(ctx context.Context, asks map[int32][]partition.Replica) map[partition.Replica]int64 {
+func (c *cleaner) askCleaned(ctx context.Context, asks map[int32][]partition.Replica) map[partition.Replica]int64 {
 	out := map[partition.Replica]int64{}
 	questions := map[int32][]byte{}
 	for node, replicas := range asks {
@@ -227,7 +230,7 @@ func (n *Node) askCleaned(ctx context.Context, asks map[int32][]partition.Replic
 			questions[node] = binary.AppendUvarint(questions[node], r.ID)
 		}
 	}
-	n.askEach(ctx, recoveryCall, wire.KindCleaned, questions, func(node int32, b []byte) {
+	c.node.askEach(ctx, recoveryCall, wire.KindCleaned, questions, func(node int32, b []byte) {
 		answer := wire.Reader{Rest: b}
 		for _, r := range asks[node] {
 			if at := answer.Uvarint(); !answer.Bad && at > 0 {
@@ -240,7 +243,7 @@ func (n *Node) askCleaned(ctx context.Context, asks map[int32][]partition.Replic
 
 // answerCleaned: for each replica of this broker that is asked for, the offset up to which it is compacted plus one; 0 when
 // it is not open here.
-func (n *Node) answerCleaned(payload []byte) ([]byte, error) {
+func (c *cleaner) answerCleaned(payload []byte) ([]byte, error) {
 	var out []byte
 	for r := (&wire.Reader{Rest: payload}); len(r.Rest) > 0; {
 		id := r.Uvarint()
@@ -248,20 +251,10 @@ func (n *Node) answerCleaned(payload []byte) ([]byte, error) {
 			return nil, wire.ErrMalformed
 		}
 		at := uint64(0)
-		if p := n.replicas.byReplica(id); p != nil && p.Err() == nil {
+		if p := c.replicas.byReplica(id); p != nil && p.Err() == nil {
 			at = uint64(p.CleanedOffset()) + 1
 		}
 		out = binary.AppendUvarint(out, at)
 	}
 	return out, nil
-}
-
-// byReplica is the open partition of a replica id; nil when there is none.
-func (rs *replicas) byReplica(id uint64) *partition.Partition {
-	rs.mu.RLock()
-	defer rs.mu.RUnlock()
-	if r := rs.byID[id]; r != nil && !r.busy {
-		return r.Partition()
-	}
-	return nil
 }

@@ -6,72 +6,70 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// clockGuard compares this broker's wall clock with its peers' (safety rule 19). What deletes by age must not trust a clock
+// clusterClock compares this broker's wall clock with its peers' (safety rule 19). What deletes by age must not trust a clock
 // that has jumped: it asks trusted with the very time that it is about to use.
 //
 // A peer's clock is known from a ping that carries it, with half the round trip as the error, and goes on by this broker's
 // monotonic clock: a jump of the own wall clock shows at once, one of a peer's at the next ping.
-type clockGuard struct {
+type clusterClock struct {
+	origin   time.Time                  // reference point on the monotonic clock
+	estimate atomic.Pointer[clockRange] // the median; nil until the first estimate
+	doubts   int                        // rounds that gave no first estimate; used only by update
+
 	limit func() time.Duration // how far from the others a clock may be; 0: anything goes
 	alive func() []int32       // the peers held for alive
 
 	mu        sync.Mutex
-	peers     map[int32]clockSample
+	peers     map[int32]clockRange
 	suspended bool
 }
 
-type clockSample struct {
-	wall time.Time     // of the peer
-	at   time.Time     // here, for its monotonic reading
-	err  time.Duration // of wall
+// offsetOf returns a peer's clock minus now. It counts only the part that exceeds the measurement error.
+func (c *clusterClock) offsetOf(peer clockRange, now time.Time) time.Duration {
+	own := time.Duration(now.UnixNano()) - time.Since(c.origin)
+	return min(max(own, peer.earliest), peer.latest) - own
 }
 
-// offset is one peer's clock minus this one's, at least (no more than the error of its measurement is doubted).
-func (s clockSample) offset(now time.Time) (offset, sure time.Duration) {
-	offset = s.wall.Add(time.Since(s.at)).Sub(now)
-	return offset, max(offset.Abs()-s.err, 0)
-}
-
-// heard keeps what a peer answered to a ping that was sent at (monotonic) sent.
-func (g *clockGuard) heard(node int32, answer []byte, sent time.Time) error {
+// record stores the clock in a peer's response to a ping that was sent at the given time, and returns it.
+func (c *clusterClock) record(node int32, answer []byte, sent time.Time) (clockRange, error) {
 	if len(answer) != 8 {
-		return wire.ErrMalformed
+		return clockRange{}, wire.ErrMalformed
 	}
-	at := time.Now()
-	half := at.Sub(sent) / 2
-	wall := time.UnixMicro(int64(binary.BigEndian.Uint64(answer))).Add(half)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.peers[node] = clockSample{wall: wall, at: at, err: half}
-	return nil
+	r := c.reading(time.UnixMicro(int64(binary.BigEndian.Uint64(answer))), sent, time.Now())
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.peers[node] = r
+	return r, nil
 }
 
 // trusted is nil when a majority of the living brokers, this one among them, has a clock within the limit of now, which
 // is this broker's. A peer that was not asked yet counts as one that differs.
-func (g *clockGuard) trusted(now time.Time) error {
-	limit := g.limit()
+func (c *clusterClock) trusted(now time.Time) error {
+	limit := c.limit()
 	if limit <= 0 {
 		return nil
 	}
-	peers := g.alive()
+	peers := c.alive()
 	agree, asked := 1, 0
-	g.mu.Lock()
+	c.mu.Lock()
 	for _, node := range peers {
-		s, ok := g.peers[node]
+		s, ok := c.peers[node]
 		if !ok {
 			continue
 		}
 		asked++
-		if _, sure := s.offset(now); sure <= limit {
+		if c.offsetOf(s, now).Abs() <= limit {
 			agree++
 		}
 	}
-	g.mu.Unlock()
+	c.mu.Unlock()
 	if n := len(peers) + 1; 2*agree <= n {
 		return fmt.Errorf("the clock is within %v of %d of %d other living brokers (%d were asked)", limit, agree-1, n-1, asked)
 	}
@@ -80,55 +78,48 @@ func (g *clockGuard) trusted(now time.Time) error {
 
 // offset is the median of the living peers' clocks minus this one's, 0 without peers. Of each difference only what is sure counts: otherwise the
 // median would jump with each measurement on a busy machine.
-func (g *clockGuard) offset(now time.Time) time.Duration {
-	peers := g.alive()
+func (c *clusterClock) offset(now time.Time) time.Duration {
+	peers := c.alive()
 	all := []time.Duration{0}
-	g.mu.Lock()
+	c.mu.Lock()
 	for _, node := range peers {
-		if s, ok := g.peers[node]; ok {
-			o, sure := s.offset(now)
-			if o < 0 {
-				sure = -sure
-			}
-			all = append(all, sure)
+		if s, ok := c.peers[node]; ok {
+			all = append(all, c.offsetOf(s, now))
 		}
 	}
-	g.mu.Unlock()
+	c.mu.Unlock()
 	slices.Sort(all)
 	return all[(len(all)-1)/2] // of two in the middle the earlier one
 }
 
 // askedAll says whether the clock of every living peer is known.
-func (g *clockGuard) askedAll() bool {
-	peers := g.alive()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return !slices.ContainsFunc(peers, func(node int32) bool { return g.peers[node].at.IsZero() })
+func (c *clusterClock) askedAll() bool {
+	peers := c.alive()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !slices.ContainsFunc(peers, func(node int32) bool { _, ok := c.peers[node]; return !ok })
 }
 
 // changed says whether trust was lost or came back since the last call.
-func (g *clockGuard) changed(err error) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	was := g.suspended
-	g.suspended = err != nil
-	return was != g.suspended
-}
-
-// answerClock is a ping's answer: this broker's wall clock, microseconds since 1970.
-func (n *Node) answerClock() ([]byte, error) {
-	return binary.BigEndian.AppendUint64(nil, uint64(n.opt.Now().UnixMicro())), nil
+func (c *clusterClock) changed(err error) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	was := c.suspended
+	c.suspended = err != nil
+	return was != c.suspended
 }
 
 // clockLoop measures the peers' clocks, and says when this one is not to be trusted.
 func (n *Node) clockLoop(ctx context.Context) {
-	for early := 100 * time.Millisecond; ; early = min(2*early, n.timing.Clock) { // a broker that has just started finds its peers one by one
+	// A broker that has just started finds its peers one by one, so the first rounds follow each other quickly.
+	early := retry.Backoff{Min: 100 * time.Millisecond, Max: n.timing.Clock}
+	for {
 		n.measureClocks(ctx)
-		wait, err := min(early, n.timing.Clock), n.clock.trusted(n.opt.Now())
+		wait, err := early.Next(), n.clock.trusted(n.opt.Now())
 		switch {
 		case ctx.Err() != nil:
 			return
-		case !n.clock.askedAll() || n.median.estimate.Load() == nil:
+		case !n.clock.askedAll() || n.clock.estimate.Load() == nil:
 			wait = min(wait, 100*time.Millisecond) // queues store nothing before
 		case n.clock.changed(err):
 			if err != nil {
@@ -138,7 +129,7 @@ func (n *Node) clockLoop(ctx context.Context) {
 				n.log.Info("This broker's clock agrees with the others': retention by time goes on")
 			}
 		}
-		if !sleep(ctx, wait) {
+		if retry.Sleep(ctx, wait) != nil {
 			return
 		}
 	}
@@ -151,11 +142,12 @@ func (n *Node) measureClocks(ctx context.Context) {
 	}
 	sent, round := time.Now(), map[int32]clockRange{}
 	n.askEach(ctx, n.timing.Silence, wire.KindPing, questions, func(node int32, answer []byte) {
-		if err := n.clock.heard(node, answer, sent); err != nil {
+		r, err := n.clock.record(node, answer, sent)
+		if err != nil {
 			n.log.Warn("Asking for a clock", "node", node, "err", err)
 			return
 		}
-		round[node] = n.median.reading(time.UnixMicro(int64(binary.BigEndian.Uint64(answer))), sent, time.Now())
+		round[node] = r
 	})
 	n.updateMedian(round)
 }

@@ -30,17 +30,18 @@ func TestRule19ClockOfAMajority(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var peers []int32
-			g := &clockGuard{limit: func() time.Duration { return 5 * time.Minute }, alive: func() []int32 { return peers }, peers: make(map[int32]clockSample)}
+			g := &clusterClock{origin: time.Now(), limit: func() time.Duration { return 5 * time.Minute }, alive: func() []int32 { return peers }, peers: make(map[int32]clockRange)}
 			for i, o := range c.offsets {
 				sent := time.Now()
 				time.Sleep(40 * time.Millisecond) // there
 				answer := binary.BigEndian.AppendUint64(nil, uint64(time.Now().Add(o).UnixMicro()))
 				time.Sleep(40 * time.Millisecond) // and back
-				if err := g.heard(int32(i), answer, sent); err != nil {
+				if _, err := g.record(int32(i), answer, sent); err != nil {
 					t.Fatal(err)
 				}
 				peers = append(peers, int32(i))
-				if got, _ := g.peers[int32(i)].offset(time.Now()); (got - o).Abs() > time.Millisecond {
+				r := g.peers[int32(i)]
+				if got := r.earliest + (r.latest-r.earliest)/2 - time.Duration(g.origin.UnixNano()); (got - o).Abs() > time.Millisecond {
 					t.Errorf("%s: offset %v measured as %v", c.what, o, got)
 				}
 			}
@@ -73,8 +74,9 @@ func TestMedianOfClocksDoesNotJump(t *testing.T) {
 		{time.Hour, time.Second, time.Hour - time.Second},
 		{-time.Hour, time.Second, time.Second - time.Hour},
 	} {
-		sample := clockSample{wall: now.Add(c.offset), at: now, err: c.err}
-		g := &clockGuard{alive: func() []int32 { return []int32{2, 3} }, peers: map[int32]clockSample{2: sample, 3: sample}}
+		wall := time.Duration(now.Add(c.offset).UnixNano())
+		sample := clockRange{wall - c.err, wall + c.err}
+		g := &clusterClock{origin: now, alive: func() []int32 { return []int32{2, 3} }, peers: map[int32]clockRange{2: sample, 3: sample}}
 		if got := g.offset(time.Now()); (got-c.want).Abs() > 100*time.Millisecond || c.want == 0 && got != 0 {
 			t.Errorf("clocks that are off by %v, measured to %v: %v, want %v", c.offset, c.err, got, c.want)
 		}

@@ -15,7 +15,7 @@ import (
 func (n *Node) startController() (*controller.Controller, error) {
 	return controller.Open(controller.Options{
 		Dir: filepath.Join(n.opt.DataDir, datadir.ControllerDir), Node: n.self, Incarnation: n.identity.Member().Incarnation, Mux: n.mux,
-		WasMember: n.clusterID() != "", ReserveBytes: n.opt.ReserveBytes, OnStore: n.opt.ControllerStore, Timing: n.timing.Controller, Logger: n.log,
+		WasMember: n.ClusterID() != "", ReserveBytes: n.opt.ReserveBytes, OnStore: n.opt.ControllerStore, Timing: n.timing.Controller, Logger: n.log,
 		Voters:       func() int { return n.Config().ControllerVoters() },
 		VoterTimeout: func() time.Duration { return n.Config().ControllerVoterTimeout() },
 		Peers: func() []int32 {
@@ -27,26 +27,32 @@ func (n *Node) startController() (*controller.Controller, error) {
 	})
 }
 
-func (n *Node) isStarted() bool {
-	select {
-	case <-n.started:
-		return true
-	default:
-		return false
-	}
-}
-
 // Controller is the broker that leads the controller group. It is -1 if none is known.
 func (n *Node) Controller() int32 {
-	id, _ := n.controllerNode()
-	return id
+	if id, ok := n.ctl.Leader(); ok && n.Alive(id) {
+		return id
+	}
+	return -1
 }
 
-func (n *Node) controllerNode() (int32, bool) {
-	if id, ok := n.ctl.Leader(); ok && !n.gone(id) {
-		return id, true
+// HandOver hands over every leadership held here, also that of the controller. The broker goes on serving meanwhile. A graceful
+// stop begins with it.
+func (n *Node) HandOver(ctx context.Context) {
+	n.Balancer.handOver(ctx, n.Balancer.heirOf)
+	img := n.Image()
+	for _, drained := range []bool{false, true} {
+		for _, m := range n.ctl.Members() {
+			if !m.Voter || m.Node == n.self || !n.Alive(m.Node) || !n.ctl.Follows(m.Member) || img.Draining(m.Node) != drained {
+				continue
+			}
+			ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+			defer cancel()
+			if err := n.ctl.HandOver(ctx, m.Member); err != nil {
+				n.log.Debug("Handing the controller over", "err", err)
+			}
+			return
+		}
 	}
-	return -1, false
 }
 
 // reconcileController is the controller's duty towards its own group.
@@ -64,7 +70,7 @@ func (n *Node) reconcileController(ctx context.Context, img *meta.Image) error {
 func (n *Node) aliveMembers() []controller.Member {
 	list := []controller.Member{n.founding.self}
 	for id, m := range n.gossip.Known() {
-		if n.alive.IsAlive(id) {
+		if n.Alive(id) {
 			list = append(list, controller.MemberOf(id, m.Incarnation, m.Generation))
 		}
 	}
@@ -85,7 +91,7 @@ func (n *Node) replaceController(gone int32) {
 			continue
 		}
 		voters++
-		if n.alive.IsAlive(m.Node) {
+		if n.Alive(m.Node) {
 			living++
 			if d, e := img.Draining(m.Node), img.Draining(lowest); lowest < 0 || e && !d || d == e && m.Node < lowest {
 				lowest = m.Node

@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
@@ -76,13 +77,13 @@ func TestControllerGoesOnWithoutItsMajority(t *testing.T) {
 	}
 	sameFrames(t, []*Node{nodes[3], nodes[0], nodes[1]}, falls, 0)
 	sameFrames(t, []*Node{nodes[3], nodes[4], nodes[2]}, early, 0)
-	until(t, "all know all topics", func() bool { return len(nodes[3].Image().Topics) == 5 && len(nodes[4].Image().Topics) == 5 })
+	testkit.Until(t, "all know all topics", func() bool { return len(nodes[3].Image().Topics) == 5 && len(nodes[4].Image().Topics) == 5 })
 	old := nodes[0].ClusterID()
 	if _, err := datadir.Recover(datadir.RecoverOptions{DataDir: dirs[3]}); !errors.Is(err, datadir.ErrLocked) {
 		t.Fatalf("while the broker runs: %v", err)
 	}
 	nodes[4].Kill() // the other survivor ends first, so that broker 4 has most
-	until(t, "broker 4 knows that broker 5 is gone", func() bool { return nodes[3].Image().Brokers[5].Fenced })
+	testkit.Until(t, "broker 4 knows that broker 5 is gone", func() bool { return nodes[3].Image().Brokers[5].Fenced })
 	for _, n := range nodes[:4] {
 		n.Kill()
 	}
@@ -107,20 +108,20 @@ func TestControllerGoesOnWithoutItsMajority(t *testing.T) {
 	}
 
 	four := testNode(t, 4, dirs[3], 0)
-	until(t, "the survivor is the controller", four.ctl.IsLeader)
+	testkit.Until(t, "the survivor is the controller", four.ctl.IsLeader)
 	waitReady(t, four)
 	if four.ClusterID() != done.Next || four.Image().ClusterID != done.Next || len(four.Image().Topics) != 5 {
 		t.Fatalf("cluster %s, %d topics", four.ClusterID(), len(four.Image().Topics))
 	}
 	_, at := four.Addresses()
-	until(t, "an operator's word", func() bool {
-		plan, err := four.RecoverPartition(ctxFor(t), "early", 0, -1, true)
+	testkit.Until(t, "an operator's word", func() bool {
+		plan, err := four.Recovery.RecoverPartition(ctxFor(t), "early", 0, -1, true)
 		return err == nil && plan.Chosen
 	})
 
 	// The other survivor as it is: it is kept out, and says what to do.
 	five := testNode(t, 5, dirs[4], 0, at)
-	until(t, "it says how it is taken in", func() bool {
+	testkit.Until(t, "it says how it is taken in", func() bool {
 		err := five.Ready()
 		return err != nil && strings.Contains(err.Error(), "--join "+done.Next)
 	})
@@ -159,15 +160,15 @@ func TestControllerGoesOnWithoutItsMajority(t *testing.T) {
 
 	// Partitions without a majority, by one word.
 	var plans []*RecoveryPlan
-	until(t, "what is led is not to be recovered", func() bool {
-		plans, err = four.RecoverPartitions(ctxFor(t), "", false)
+	testkit.Until(t, "what is led is not to be recovered", func() bool {
+		plans, err = four.Recovery.RecoverPartitions(ctxFor(t), "", false)
 		return err == nil && !slices.ContainsFunc(plans, func(p *RecoveryPlan) bool { return p.Topic == "survives" || p.Topic == "alone" })
 	})
 	if !slices.ContainsFunc(plans, func(p *RecoveryPlan) bool { return p.Topic == "falls" && p.Choice == 4 && !p.Chosen }) {
 		t.Fatalf("%+v", plans)
 	}
-	until(t, "all are chosen", func() bool { // a busy broker's answer may come too late
-		plans, err = four.RecoverPartitions(ctxFor(t), "", true)
+	testkit.Until(t, "all are chosen", func() bool { // a busy broker's answer may come too late
+		plans, err = four.Recovery.RecoverPartitions(ctxFor(t), "", true)
 		return err == nil && !slices.ContainsFunc(plans, func(p *RecoveryPlan) bool { return !p.Chosen && p.Choice >= 0 })
 	})
 	check(left, falls)
@@ -179,13 +180,13 @@ func TestControllerGoesOnWithoutItsMajority(t *testing.T) {
 	}
 	waitReady(t, nodes...)
 	for _, topic := range []*meta.Topic{survives, falls, early} {
-		until(t, topic.Name+" is whole", func() bool {
+		testkit.Until(t, topic.Name+" is whole", func() bool {
 			_, p := leaderOf(t, nodes, topic, 0)
 			return len(p.Status().Voters) == 3 && len(p.InSync()) == 3
 		})
 		check(nodes, topic)
 	}
-	until(t, "three vote again", func() bool { return controllerVoters(four) == 3 })
+	testkit.Until(t, "three vote again", func() bool { return controllerVoters(four) == 3 })
 	produce(t, nodes, falls, 0, 1)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -45,13 +46,13 @@ const (
 // It is refused unless a majority of the partition's replicas, not counting this one, votes, runs, is in sync and answers the
 // leader. Then all acknowledged records are there. The old replica is deleted when its successor votes. A replica that leads
 // hands over first, and ctx bounds the wait for that.
-func (n *Node) RebuildReplica(ctx context.Context, topic string, part, node int32, do bool) (*Rebuild, error) {
-	t := n.Image().Topics[topic]
+func (rp *Repairer) RebuildReplica(ctx context.Context, topic string, part, node int32, do bool) (*Rebuild, error) {
+	t := rp.node.Image().Topics[topic]
 	if t == nil || part < 0 || int(part) >= len(t.Partitions) {
 		return nil, meta.ErrUnknownTopic
 	}
 	b, err := rebuildSteps(ctx, do, func() (*Rebuild, error) {
-		return n.askToRebuild(ctx, rebuildRequest{Topic: t.ID, Partition: part, Node: node, Do: do})
+		return rp.askToRebuild(ctx, rebuildRequest{Topic: t.ID, Partition: part, Node: node, Do: do})
 	})
 	if err != nil {
 		return nil, err
@@ -75,47 +76,37 @@ func rebuildSteps(ctx context.Context, do bool, ask func() (*Rebuild, error)) (*
 		case b.Refused == "" || !time.Now().Before(settled):
 			return b, nil
 		}
-		if !sleep(ctx, rebuildPause) {
+		if retry.Sleep(ctx, rebuildPause) != nil {
 			return b, nil
 		}
 	}
 }
 
 // askToRebuild asks the leader, wherever it is.
-func (n *Node) askToRebuild(ctx context.Context, q rebuildRequest) (*Rebuild, error) {
-	l, ok := n.Leader(q.Topic, q.Partition)
+func (rp *Repairer) askToRebuild(ctx context.Context, q rebuildRequest) (*Rebuild, error) {
+	l, ok := rp.node.Leader(q.Topic, q.Partition)
 	switch {
 	case !ok:
 		return &Rebuild{Partition: q.Partition, Node: q.Node, Refused: noLeaderKnown}, nil
-	case l.Node == n.self:
-		return n.rebuild(ctx, q)
-	}
-	payload, err := json.Marshal(q)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, 2*repairTimeout)
-	defer cancel()
-	answer, err := n.call(ctx, l.Node, wire.KindRebuild, payload)
-	if err != nil {
-		return nil, fmt.Errorf("the leader, broker %d, cannot be asked: %w", l.Node, err)
+	case l.Node == rp.self:
+		return rp.rebuild(ctx, q)
 	}
 	b := &Rebuild{}
-	if err := json.Unmarshal(answer, b); err != nil {
-		return nil, fmt.Errorf("the leader, broker %d, gave no answer: %w", l.Node, err)
+	if err := rp.callLeader(ctx, 2*repairTimeout, l.Node, wire.KindRebuild, q, b); err != nil {
+		return nil, err
 	}
 	return b, nil
 }
 
 // answerRebuild is the leader's side.
-func (n *Node) answerRebuild(_ int32, payload []byte) ([]byte, error) {
+func (rp *Repairer) answerRebuild(ctx context.Context, payload []byte) ([]byte, error) {
 	var q rebuildRequest
 	if err := json.Unmarshal(payload, &q); err != nil {
 		return nil, wire.ErrMalformed
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, repairTimeout)
+	ctx, cancel := context.WithTimeout(ctx, repairTimeout)
 	defer cancel()
-	b, err := n.rebuild(ctx, q)
+	b, err := rp.rebuild(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -124,9 +115,9 @@ func (n *Node) answerRebuild(_ int32, payload []byte) ([]byte, error) {
 
 // rebuild judges and, with Do, takes the next step: the handing over of leadership, or the successor. An error means that
 // it is not known what came of it.
-func (n *Node) rebuild(ctx context.Context, q rebuildRequest) (*Rebuild, error) {
+func (rp *Repairer) rebuild(ctx context.Context, q rebuildRequest) (*Rebuild, error) {
 	b := &Rebuild{Partition: q.Partition, Node: q.Node}
-	p, mp, err := n.judgeRebuild(ctx, q, b)
+	p, mp, err := rp.judgeRebuild(ctx, q, b)
 	if err != nil {
 		b.Refused = err.Error()
 		return b, nil
@@ -136,17 +127,17 @@ func (n *Node) rebuild(ctx context.Context, q rebuildRequest) (*Rebuild, error) 
 	}
 	if b.HandsOver {
 		to, _ := mp.OnNode(b.Others[0])
-		if err := p.TransferLeadership(ctx, partition.Replica{Node: to.Node, ID: to.ID}); err != nil {
+		if err := p.TransferLeadership(ctx, raftReplica(to)); err != nil {
 			b.Refused = fmt.Sprintf("its leadership cannot be handed to broker %d: %v", to.Node, err)
 		}
 		return b, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, repairTimeout)
 	defer cancel()
-	result, err := n.operate(ctx, meta.ReplaceReplica{Topic: q.Topic, Partition: q.Partition, ID: b.Replica, Epoch: mp.Epoch})
+	result, err := rp.node.operate(ctx, meta.ReplaceReplica{Topic: q.Topic, Partition: q.Partition, ID: b.Replica, Epoch: mp.Epoch})
 	if _, refused := errors.AsType[*meta.Error](err); refused {
 		// Also when an attempt that had no answer did it.
-		if _, now, ok := n.Image().Lookup(q.Topic, q.Partition); ok {
+		if _, now, ok := rp.node.Image().Lookup(q.Topic, q.Partition); ok {
 			if s, ok := now.OnNode(q.Node); ok && s.ID != b.Replica {
 				result, err = s, nil
 			}
@@ -164,22 +155,17 @@ func (n *Node) rebuild(ctx context.Context, q rebuildRequest) (*Rebuild, error) 
 		return nil, fmt.Errorf("cluster: the controller answers a replacement with %T", result)
 	}
 	b.Successor = successor.ID
-	n.log.Warn("Replica that works gets a successor, as was asked for", "partition", q.Partition, "topic_id", q.Topic, "node", q.Node, "replica", b.Replica, "successor", b.Successor)
+	rp.log.Warn("Replica that works gets a successor, as was asked for", "partition", q.Partition, "topic_id", q.Topic, "node", q.Node, "replica", b.Replica, "successor", b.Successor)
 	return b, nil
 }
 
 // judgeRebuild fills b in; the error says why the replica cannot be replaced now.
-func (n *Node) judgeRebuild(ctx context.Context, q rebuildRequest, b *Rebuild) (*partition.Partition, *meta.Partition, error) {
-	notLed := fmt.Errorf("broker %d does not lead the partition any more, ask again", n.self)
-	r, ok := n.replicas.find(meta.PartitionKey{Topic: q.Topic, Partition: q.Partition})
+func (rp *Repairer) judgeRebuild(ctx context.Context, q rebuildRequest, b *Rebuild) (*partition.Partition, *meta.Partition, error) {
+	_, p, ok := rp.replicas.led(meta.PartitionKey{Topic: q.Topic, Partition: q.Partition})
 	if !ok {
-		return nil, nil, notLed
+		return nil, nil, fmt.Errorf("broker %d does not lead the partition any more, ask again", rp.self)
 	}
-	p, leads := r.led()
-	if !leads {
-		return nil, nil, notLed
-	}
-	_, mp, ok := n.Image().Lookup(q.Topic, q.Partition)
+	_, mp, ok := rp.node.Image().Lookup(q.Topic, q.Partition)
 	if !ok {
 		return nil, nil, errors.New("the partition is not known")
 	}
@@ -193,10 +179,10 @@ func (n *Node) judgeRebuild(ctx context.Context, q rebuildRequest, b *Rebuild) (
 		return nil, nil, fmt.Errorf("replica %s is on its way out: one is rebuilt or moved at a time", mp.Removing[0])
 	case len(mp.Replicas) == 1:
 		return nil, nil, errors.New(onlyReplica)
-	case old.Node != n.self && !n.alive.IsAlive(old.Node):
+	case old.Node != rp.self && !rp.node.Alive(old.Node):
 		return nil, nil, fmt.Errorf("broker %d is gone: nothing could be filled there", old.Node)
 	}
-	b.Replica, b.HandsOver = old.ID, old.Node == n.self
+	b.Replica, b.HandsOver = old.ID, old.Node == rp.self
 	f := p.Raft().GetConfiguration()
 	if err := f.Error(); err != nil {
 		return nil, nil, err
@@ -209,11 +195,11 @@ func (n *Node) judgeRebuild(ctx context.Context, q rebuildRequest, b *Rebuild) (
 		if x.ID == old.ID {
 			continue
 		}
-		w := partition.Replica{Node: x.Node, ID: x.ID}
+		w := raftReplica(x)
 		switch {
-		case !slices.Contains(inSync, w) || !n.runs(ctx, w):
+		case !slices.Contains(inSync, w) || !rp.probe.runs(ctx, w):
 			return nil, nil, fmt.Errorf("replica %s is not in sync: too little would be left to rebuild from", x)
-		case x.Node == n.self:
+		case x.Node == rp.self:
 			b.Others = slices.Insert(b.Others, 0, x.Node)
 		default:
 			b.Others = append(b.Others, x.Node)

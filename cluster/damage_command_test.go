@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // An operator has a replica rebuilt that nothing is wrong with as far as its broker knows: a follower, then the leader, asked at
@@ -33,7 +34,7 @@ func TestRebuildByCommand(t *testing.T) {
 		old := replicaOn(before, node)
 		for _, asked := range nodes {
 			var b *Rebuild
-			until(t, "the same broker leads", func() bool { // a busy one may have lost its lease
+			testkit.Until(t, "the same broker leads", func() bool { // a busy one may have lost its lease
 				if b = rebuildBy(t, asked, node, false); b.HandsOver == leads {
 					return true
 				}
@@ -53,7 +54,7 @@ func TestRebuildByCommand(t *testing.T) {
 			t.Fatalf("%+v", b)
 		}
 		want = append(want, produce(t, nodes, topic, 0, 2)...)
-		until(t, "the successor is known", func() bool {
+		testkit.Until(t, "the successor is known", func() bool {
 			return !slices.ContainsFunc(nodes, func(n *Node) bool {
 				_, now, _ := n.Image().Lookup(topic.ID, 0)
 				return replicaOn(now, node).ID != b.Successor
@@ -94,9 +95,9 @@ func TestRebuildGoesOnAfterHandingOver(t *testing.T) {
 // rebuildBy has a broker rebuild a replica, once all that it needs for that answers.
 func rebuildBy(t *testing.T, asked *Node, node int32, accept bool) (b *Rebuild) {
 	t.Helper()
-	until(t, "the others answer", func() (ok bool) {
+	testkit.Until(t, "the others answer", func() (ok bool) {
 		var err error
-		b, err = asked.RebuildReplica(ctxFor(t), "orders", 0, node, accept)
+		b, err = asked.Repair.RebuildReplica(ctxFor(t), "orders", 0, node, accept)
 		return err == nil && b.Refused == ""
 	})
 	return b
@@ -112,8 +113,8 @@ func TestRebuildIsRefused(t *testing.T) {
 	refused := func(asked *Node, topic *meta.Topic, node int32, why string) {
 		t.Helper()
 		_, before, _ := asked.Image().Lookup(topic.ID, 0)
-		until(t, fmt.Sprintf("%s on broker %d is refused: %s", topic.Name, node, why), func() bool { // a busy broker's answer may come too late
-			b, err := asked.RebuildReplica(ctxFor(t), topic.Name, 0, node, true)
+		testkit.Until(t, fmt.Sprintf("%s on broker %d is refused: %s", topic.Name, node, why), func() bool { // a busy broker's answer may come too late
+			b, err := asked.Repair.RebuildReplica(ctxFor(t), topic.Name, 0, node, true)
 			if err == nil && b.Refused == "" {
 				t.Fatalf("%s on broker %d: %+v; want a refusal because %q", topic.Name, node, b, why)
 			}
@@ -124,7 +125,7 @@ func TestRebuildIsRefused(t *testing.T) {
 		}
 	}
 	on := func(topic *meta.Topic) int32 { return topic.Partitions[0].Replicas[0].Node }
-	until(t, "all know the topics", func() bool { return led(one, nodes...) && led(two, nodes...) && led(three, nodes...) })
+	testkit.Until(t, "all know the topics", func() bool { return led(one, nodes...) && led(two, nodes...) && led(three, nodes...) })
 	refused(nodes[1], one, on(one), "the only replica")
 	refused(nodes[1], one, on(one)%3+1, "no replica of the partition")
 	refused(nodes[1], two, on(two), "no majority")
@@ -132,7 +133,7 @@ func TestRebuildIsRefused(t *testing.T) {
 		topic string
 		part  int32
 	}{{"none", 0}, {"three", 1}, {"three", -1}} {
-		if b, err := nodes[2].RebuildReplica(ctxFor(t), c.topic, c.part, 1, true); !errors.Is(err, meta.ErrUnknownTopic) {
+		if b, err := nodes[2].Repair.RebuildReplica(ctxFor(t), c.topic, c.part, 1, true); !errors.Is(err, meta.ErrUnknownTopic) {
 			t.Fatalf("%v: %+v, %v", c, b, err)
 		}
 	}
@@ -142,7 +143,7 @@ func TestRebuildIsRefused(t *testing.T) {
 	if err := nodes[gone-1].Close(ctxFor(t)); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the broker is missed", func() bool { return !leader.alive.IsAlive(gone) && !nodes[other-1].alive.IsAlive(gone) })
+	testkit.Until(t, "the broker is missed", func() bool { return !leader.alive.IsAlive(gone) && !nodes[other-1].alive.IsAlive(gone) })
 	refused(leader, three, gone, "is gone")
 	refused(nodes[other-1], three, other, "is not in sync")
 	refused(nodes[other-1], three, leader.self, "is not in sync")
@@ -168,8 +169,8 @@ func TestRebuildAsksWhetherTheOthersRun(t *testing.T) {
 	if err := p.Close(); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "it is refused", func() bool { // for a busy broker's sake first, perhaps
-		b, err := leader.RebuildReplica(ctxFor(t), "t", 0, other, true)
+	testkit.Until(t, "it is refused", func() bool { // for a busy broker's sake first, perhaps
+		b, err := leader.Repair.RebuildReplica(ctxFor(t), "t", 0, other, true)
 		if err == nil && b.Successor != 0 {
 			t.Fatalf("%+v", b)
 		}
@@ -195,9 +196,9 @@ func TestRebuildKeepsTheOldFolder(t *testing.T) {
 	leader, _ := leaderOf(t, nodes, topic, 0)
 	node := leader.self%3 + 1
 	var b *Rebuild
-	until(t, "the others answer", func() bool {
+	testkit.Until(t, "the others answer", func() bool {
 		var err error
-		b, err = leader.RebuildReplica(ctxFor(t), "t", 0, node, true)
+		b, err = leader.Repair.RebuildReplica(ctxFor(t), "t", 0, node, true)
 		return err == nil && b.Successor != 0
 	})
 	kept := func() bool {
@@ -207,7 +208,7 @@ func TestRebuildKeepsTheOldFolder(t *testing.T) {
 		}
 		return len(old) > 0
 	}
-	until(t, "the successor is there", func() bool {
+	testkit.Until(t, "the successor is there", func() bool {
 		r, ok := nodes[node-1].replicas.get(b.Successor)
 		_, old := nodes[node-1].replicas.get(b.Replica)
 		return ok && r.Partition() != nil && !old
@@ -216,9 +217,9 @@ func TestRebuildKeepsTheOldFolder(t *testing.T) {
 	if !kept() {
 		t.Fatal("the folder was deleted before there is another copy")
 	}
-	until(t, "it goes when the successor votes", func() bool {
+	testkit.Until(t, "it goes when the successor votes", func() bool {
 		for _, n := range nodes {
-			n.changeMembers(t.Context())
+			n.reassigner.changeMembers(t.Context())
 		}
 		return !kept()
 	})

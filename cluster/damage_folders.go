@@ -25,7 +25,7 @@ func asideKey(name string, id uint64) string {
 }
 
 // foundAside remembers a folder that an earlier run put aside. Of two the older replica's goes.
-func (rs *replicas) foundAside(name string) {
+func (rs *replicaTable) foundAside(name string) {
 	base := strings.TrimSuffix(name, damagedSuffix)
 	id, err := strconv.ParseUint(base[strings.LastIndexByte(base, '-')+1:], 10, 64)
 	if err != nil {
@@ -42,7 +42,7 @@ func (rs *replicas) foundAside(name string) {
 }
 
 // putAside keeps the folder of a replica that has a successor here, and deletes its votes.
-func (rs *replicas) putAside(r *replica) {
+func (rs *replicaTable) putAside(r *replica) {
 	name := filepath.Base(r.dir)
 	switch err := rs.fs.Rename(r.dir, r.dir+damagedSuffix); {
 	case errors.Is(err, fs.ErrNotExist): // it was lost
@@ -69,7 +69,7 @@ func (rs *replicas) putAside(r *replica) {
 }
 
 // clearAside removes the folders put aside of partitions whose replica here is whole again, or that have none here.
-func (rs *replicas) clearAside(whole func(*replica) bool) {
+func (rs *replicaTable) clearAside(whole func(*replica) bool) {
 	rs.mu.RLock()
 	here := make(map[string]*replica, len(rs.aside))
 	if len(rs.aside) > 0 {
@@ -95,7 +95,7 @@ func (rs *replicas) clearAside(whole func(*replica) bool) {
 
 // stopFailed closes a replica that stopped by itself. A damaged one stays closed until it has a successor. One whose store
 // failed is opened again, later each time. Opening writes and syncs again all that may not be durable (safety rule 8).
-func (rs *replicas) stopFailed(r *replica, p *partition.Partition) {
+func (rs *replicaTable) stopFailed(r *replica, p *partition.Partition) {
 	rs.mu.Lock()
 	if rs.closed || r.busy || r.Running.Load() != p {
 		rs.mu.Unlock()
@@ -127,19 +127,19 @@ func (r *replica) storeFailed(now time.Time) {
 }
 
 // failedLocked keeps the reason why a replica is not open.
-func (rs *replicas) failedLocked(r *replica, err error) {
+func (rs *replicaTable) failedLocked(r *replica, err error) {
 	if r.err == nil || r.err.Error() != err.Error() {
 		rs.log.Error("Replica does not work", "topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "err", err)
 	}
 	r.err = err
 	if partition.IsDamage(err) && !r.damaged {
 		r.damaged = true
-		rs.host.replicaDamaged()
+		rs.foundDamaged.Add(1)
 	}
 }
 
 // damagedNow lists the damaged replicas whose leader is to be asked now, and puts off the next time.
-func (rs *replicas) damagedNow(now time.Time) (out []*replica) {
+func (rs *replicaTable) damagedNow(now time.Time) (out []*replica) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	for _, r := range rs.byID {
@@ -151,7 +151,7 @@ func (rs *replicas) damagedNow(now time.Time) (out []*replica) {
 	return out
 }
 
-func (rs *replicas) setWaits(r *replica, waits string) {
+func (rs *replicaTable) setWaits(r *replica, waits string) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if waits != r.waits && waits != "" {
@@ -160,14 +160,14 @@ func (rs *replicas) setWaits(r *replica, waits string) {
 	r.waits = waits
 }
 
-func (rs *replicas) errOf(r *replica) error {
+func (rs *replicaTable) errOf(r *replica) error {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
 	return r.err
 }
 
 // failures lists the replicas that do not open or are damaged, in order.
-func (rs *replicas) failures() []ReplicaFailure {
+func (rs *replicaTable) failures() []ReplicaFailure {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
 	var out []ReplicaFailure

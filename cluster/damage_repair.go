@@ -15,8 +15,10 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/votes"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -26,9 +28,14 @@ import (
 // of members like any other (nextStep). The dead replica leaves the group, and the new one joins as a learner, catches up and
 // votes.
 
-// repair is what this broker remembers of repairs.
-type repair struct {
-	damaged atomic.Uint64 // replicas found damaged in this run
+// Repairer replaces damaged replicas. It acts both for the broker that has the replica and for the partition's leader.
+type Repairer struct {
+	local
+	node  clusterClient
+	probe prober
+	mux   *transport.Mux
+	peers func() []int32 // the other live brokers
+
 	rebuilt atomic.Uint64 // of those replaced here: successors that vote again
 
 	mu       sync.Mutex
@@ -74,11 +81,11 @@ const (
 	noLeaderKnown  = "the partition has no leader: a majority of its replicas has to answer first"
 )
 
-// repairLoop looks after replicas that stopped or do not open. It also finds replicas that work, but from which no other can be
+// run looks after replicas that stopped or do not open. It also finds replicas that work, but from which no other can be
 // filled.
-func (n *Node) repairLoop(ctx context.Context) {
+func (rp *Repairer) run(ctx context.Context) {
 	var refilled time.Time
-	for sleep(ctx, n.timing.Repair) {
+	for retry.Sleep(ctx, rp.timing.Repair) == nil {
 		var asks errgroup.Group
 		asks.SetLimit(parallelMembers)
 		ask := func(r *replica, f func(context.Context, *replica)) {
@@ -91,46 +98,46 @@ func (n *Node) repairLoop(ctx context.Context) {
 		if refill {
 			refilled = time.Now()
 		}
-		for _, r := range n.replicas.open() {
+		for _, r := range rp.replicas.open() {
 			switch p := r.Partition(); {
 			case p == nil:
 			case p.Err() != nil:
 				if !errors.Is(p.Err(), votes.ErrFailed) {
-					n.replicas.stopFailed(r, p)
+					rp.replicas.stopFailed(r, p)
 				}
 			case refill && p.FillsNone():
-				ask(r, n.askToRefill)
+				ask(r, rp.askToRefill)
 			}
 		}
-		for _, r := range n.replicas.damagedNow(time.Now()) {
-			ask(r, n.askForRebuild)
+		for _, r := range rp.replicas.damagedNow(time.Now()) {
+			ask(r, rp.askForRebuild)
 		}
 		_ = asks.Wait()
-		n.noteRebuilt()
-		n.tellDamages()
+		rp.noteRebuilt()
+		rp.tellDamages()
 	}
 }
 
 // askToRefill has a working replica rebuilt if the others are sound. They may need to be filled from it one day.
-func (n *Node) askToRefill(ctx context.Context, r *replica) {
-	if n.disk.isFull() {
+func (rp *Repairer) askToRefill(ctx context.Context, r *replica) {
+	if rp.disk.isFull() {
 		return // its successor would not be filled
 	}
-	if _, stays := n.stays(r); !stays {
+	if _, stays := rp.stays(r); !stays {
 		return // it has a successor
 	}
-	b, err := n.askToRebuild(ctx, rebuildRequest{Topic: r.key.Topic, Partition: r.key.Partition, Node: n.self, Do: true})
+	b, err := rp.askToRebuild(ctx, rebuildRequest{Topic: r.key.Topic, Partition: r.key.Partition, Node: rp.self, Do: true})
 	if err == nil && b.Refused != "" {
 		err = errors.New(b.Refused)
 	}
 	if err != nil {
-		n.log.Debug("Replica that fills no other is not rebuilt yet", "topic", r.topic, "partition", r.key.Partition, "err", err)
+		rp.log.Debug("Replica that fills no other is not rebuilt yet", "topic", r.topic, "partition", r.key.Partition, "err", err)
 	}
 }
 
 // stays says whether a replica here is one of its partition's, and is not to go.
-func (n *Node) stays(r *replica) (*meta.Partition, bool) {
-	_, mp, ok := n.Image().Lookup(r.key.Topic, r.key.Partition)
+func (rp *Repairer) stays(r *replica) (*meta.Partition, bool) {
+	_, mp, ok := rp.node.Image().Lookup(r.key.Topic, r.key.Partition)
 	if !ok {
 		return nil, false
 	}
@@ -139,55 +146,63 @@ func (n *Node) stays(r *replica) (*meta.Partition, bool) {
 }
 
 // askForRebuild tells the leader that a replica here is damaged, and keeps the reason if the leader has it wait.
-func (n *Node) askForRebuild(ctx context.Context, r *replica) {
-	mp, stays := n.stays(r)
+func (rp *Repairer) askForRebuild(ctx context.Context, r *replica) {
+	mp, stays := rp.stays(r)
 	if !stays {
 		return // replaced already: reconcile puts it aside
 	}
-	n.repair.mu.Lock()
-	n.repair.under[r.key] = rebuilding{r.Self.ID, time.Now()} // the answer may be lost
-	n.repair.mu.Unlock()
-	n.replicas.setWaits(r, n.askLeader(ctx, r, mp))
+	rp.mu.Lock()
+	rp.under[r.key] = rebuilding{r.Self.ID, time.Now()} // the answer may be lost
+	rp.mu.Unlock()
+	rp.replicas.setWaits(r, rp.askLeader(ctx, r, mp))
 }
 
-func (n *Node) askLeader(ctx context.Context, r *replica, mp *meta.Partition) (waits string) {
+func (rp *Repairer) askLeader(ctx context.Context, r *replica, mp *meta.Partition) (waits string) {
 	if len(mp.Replicas) == 1 && len(mp.Removing) == 0 { // what it is to replace may have the log
 		return onlyReplica
 	}
-	l, ok := n.Leader(r.key.Topic, r.key.Partition)
-	if !ok || l.Node == n.self {
+	l, ok := rp.node.Leader(r.key.Topic, r.key.Partition)
+	if !ok || l.Node == rp.self {
 		return noLeaderKnown
 	}
-	reason := n.replicas.errOf(r).Error()
-	payload, err := json.Marshal(damageReport{
-		Topic: r.key.Topic, Partition: r.key.Partition, Replica: r.Self.ID, Reason: reason[:min(len(reason), maxReasonBytes)],
-	})
-	if err != nil {
-		return err.Error()
-	}
-	ctx, cancel := context.WithTimeout(ctx, repairTimeout)
-	defer cancel()
-	b, err := n.call(ctx, l.Node, wire.KindDamaged, payload)
-	if err != nil {
-		return fmt.Sprintf("the leader, broker %d, cannot be asked: %v", l.Node, err)
-	}
+	reason := rp.replicas.errOf(r).Error()
+	report := damageReport{Topic: r.key.Topic, Partition: r.key.Partition, Replica: r.Self.ID}
+	report.Reason = reason[:min(len(reason), maxReasonBytes)]
 	var a damageAnswer
-	if err := json.Unmarshal(b, &a); err != nil {
-		return fmt.Sprintf("the leader, broker %d, gave no answer: %v", l.Node, err)
+	if err := rp.callLeader(ctx, repairTimeout, l.Node, wire.KindDamaged, report, &a); err != nil {
+		return err.Error()
 	}
 	return a.Waits
 }
 
+// callLeader sends a JSON request to a partition's leader and decodes the response.
+func (rp *Repairer) callLeader(ctx context.Context, limit time.Duration, leader int32, k wire.Kind, in, out any) error {
+	payload, err := json.Marshal(in)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	answer, err := rp.node.Call(ctx, leader, k, payload)
+	if err != nil {
+		return fmt.Errorf("the leader, broker %d, cannot be asked: %w", leader, err)
+	}
+	if err := json.Unmarshal(answer, out); err != nil {
+		return fmt.Errorf("the leader, broker %d, gave no answer: %w", leader, err)
+	}
+	return nil
+}
+
 // answerDamaged answers askForRebuild on the leader.
-func (n *Node) answerDamaged(from int32, payload []byte) ([]byte, error) {
+func (rp *Repairer) answerDamaged(ctx context.Context, from int32, payload []byte) ([]byte, error) {
 	var d damageReport
 	if err := json.Unmarshal(payload, &d); err != nil {
 		return nil, wire.ErrMalformed
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, repairTimeout)
+	ctx, cancel := context.WithTimeout(ctx, repairTimeout)
 	defer cancel()
 	var a damageAnswer
-	if err := n.replaceDamaged(ctx, from, d); err != nil {
+	if err := rp.replaceDamaged(ctx, from, d); err != nil {
 		a.Waits = err.Error()
 	}
 	return json.Marshal(a)
@@ -195,16 +210,16 @@ func (n *Node) answerDamaged(from int32, payload []byte) ([]byte, error) {
 
 // replaceDamaged gives a damaged replica a successor. This broker must lead the group with a majority of the voters, and every
 // other replica of the partition must vote. So two are never replaced at once.
-func (n *Node) replaceDamaged(ctx context.Context, from int32, d damageReport) error {
-	r, ok := n.replicas.find(meta.PartitionKey{Topic: d.Topic, Partition: d.Partition})
+func (rp *Repairer) replaceDamaged(ctx context.Context, from int32, d damageReport) error {
+	r, ok := rp.replicas.find(meta.PartitionKey{Topic: d.Topic, Partition: d.Partition})
 	if !ok {
-		return fmt.Errorf("broker %d has no replica of it", n.self)
+		return fmt.Errorf("broker %d has no replica of it", rp.self)
 	}
 	p, leads := r.led()
 	if !leads {
-		return fmt.Errorf("broker %d does not lead it", n.self)
+		return fmt.Errorf("broker %d does not lead it", rp.self)
 	}
-	_, mp, ok := n.Image().Lookup(d.Topic, d.Partition)
+	_, mp, ok := rp.node.Image().Lookup(d.Topic, d.Partition)
 	if !ok {
 		return errors.New("the partition is not known")
 	}
@@ -228,13 +243,13 @@ func (n *Node) replaceDamaged(ctx context.Context, from int32, d damageReport) e
 	if err := p.VerifyLeader(ctx); err != nil {
 		return fmt.Errorf("no majority of the replicas answers: %w", err)
 	}
-	err := n.propose(ctx, repairTimeout, meta.ReplaceReplica{
+	err := rp.node.propose(ctx, repairTimeout, meta.ReplaceReplica{
 		Topic: d.Topic, Partition: d.Partition, ID: d.Replica, Epoch: mp.Epoch,
 	})
 	if err != nil {
 		return err
 	}
-	n.log.Warn("Replica is damaged and gets a successor", "topic", r.topic, "partition", d.Partition, "replica", old.String(), "reason", d.Reason)
+	rp.log.Warn("Replica is damaged and gets a successor", "topic", r.topic, "partition", d.Partition, "replica", old.String(), "reason", d.Reason)
 	return nil
 }
 
@@ -260,86 +275,86 @@ func notVoting(target []meta.Replica, but uint64, servers []raft.Server) (r meta
 // isVoter says whether a replica is a voter of the group.
 func isVoter(r meta.Replica, servers []raft.Server) bool {
 	return slices.ContainsFunc(servers, func(s raft.Server) bool {
-		return s.Suffrage == raft.Voter && partition.ReplicaOf(s.ID) == partition.Replica{Node: r.Node, ID: r.ID}
+		return s.Suffrage == raft.Voter && partition.ReplicaOf(s.ID) == raftReplica(r)
 	})
 }
 
 // noteRebuilt counts the successors that vote, and removes what was kept of their predecessors.
-func (n *Node) noteRebuilt() {
-	img := n.Image()
+func (rp *Repairer) noteRebuilt() {
+	img := rp.node.Image()
 	whole := func(r *replica) bool { // it votes, and no predecessor of its broker is left
 		p := r.Partition()
 		_, mp, ok := img.Lookup(r.key.Topic, r.key.Partition)
 		return ok && p != nil && p.Err() == nil && failover.IsVoter(p.Raft(), r.Self) &&
-			!slices.ContainsFunc(mp.Removing, func(x meta.Replica) bool { return x.Node == n.self })
+			!slices.ContainsFunc(mp.Removing, func(x meta.Replica) bool { return x.Node == rp.self })
 	}
-	n.repair.mu.Lock()
-	for k, u := range n.repair.under {
-		r, ok := n.replicas.find(k)
+	rp.mu.Lock()
+	for k, u := range rp.under {
+		r, ok := rp.replicas.find(k)
 		_, mp, stays := img.Lookup(k.Topic, k.Partition)
 		if stays {
-			_, stays = mp.OnNode(n.self)
+			_, stays = mp.OnNode(rp.self)
 		}
 		switch {
 		case !stays:
-			delete(n.repair.under, k) // the topic was deleted, or the replica moved
+			delete(rp.under, k) // the topic was deleted, or the replica moved
 		case ok && r.Self.ID != u.id && whole(r):
-			delete(n.repair.under, k)
-			n.repair.rebuilt.Add(1)
-			n.log.Info("Replica was rebuilt", "topic", r.topic, "partition", k.Partition, "replica", r.Self.String(), "after", time.Since(u.since).Round(time.Millisecond))
+			delete(rp.under, k)
+			rp.rebuilt.Add(1)
+			rp.log.Info("Replica was rebuilt", "topic", r.topic, "partition", k.Partition, "replica", r.Self.String(), "after", time.Since(u.since).Round(time.Millisecond))
 		}
 	}
-	n.repair.mu.Unlock()
-	if n.disk.isFull() { // the successors need the room, and a majority has what they are filled with
+	rp.mu.Unlock()
+	if rp.disk.isFull() { // the successors need the room, and a majority has what they are filled with
 		whole = func(*replica) bool { return true }
 	}
-	if n.current.Load() { // older metadata may lack the topic
-		n.replicas.clearAside(whole)
+	if rp.replicas.current.Load() { // older metadata may lack the topic
+		rp.replicas.clearAside(whole)
 	}
 }
 
 // tellDamages tells the other brokers which replicas here are damaged, so that each of them can say so.
-func (n *Node) tellDamages() {
+func (rp *Repairer) tellDamages() {
 	now := time.Now()
-	n.repair.mu.Lock()
-	defer n.repair.mu.Unlock()
-	for id, l := range n.repair.others {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	for id, l := range rp.others {
 		if now.Sub(l.at) > damageForgets {
-			delete(n.repair.others, id)
+			delete(rp.others, id)
 		}
 	}
-	failures := n.replicas.failures()
-	if now.Before(n.repair.nextTell) || len(failures) == 0 && !n.repair.told {
+	failures := rp.replicas.failures()
+	if now.Before(rp.nextTell) || len(failures) == 0 && !rp.told {
 		return
 	}
-	n.repair.told, n.repair.nextTell = len(failures) > 0, now.Add(tellDamage)
+	rp.told, rp.nextTell = len(failures) > 0, now.Add(tellDamage)
 	payload, err := json.Marshal(failures[:min(len(failures), maxToldDamages)])
 	if err != nil {
 		return
 	}
-	for _, id := range n.alive.Peers() {
-		n.mux.Notify(id, wire.KindDamages, payload)
+	for _, id := range rp.peers() {
+		rp.mux.Notify(id, wire.KindDamages, payload)
 	}
 }
 
-func (n *Node) hearDamages(from int32, payload []byte) ([]byte, error) {
+func (rp *Repairer) hearDamages(from int32, payload []byte) ([]byte, error) {
 	var l damageList
 	if err := json.Unmarshal(payload, &l.failures); err != nil {
 		return nil, wire.ErrMalformed
 	}
 	l.at = time.Now()
-	n.repair.mu.Lock()
-	defer n.repair.mu.Unlock()
-	n.repair.others[from] = l
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	rp.others[from] = l
 	return nil, nil
 }
 
 // Damaged lists the replicas on a broker that are damaged or do not open. Another broker's list is the one that it told last.
-func (n *Node) Damaged(node int32) []ReplicaFailure {
-	if node == n.self {
-		return n.replicas.failures()
+func (rp *Repairer) Damaged(node int32) []ReplicaFailure {
+	if node == rp.self {
+		return rp.replicas.failures()
 	}
-	n.repair.mu.Lock()
-	defer n.repair.mu.Unlock()
-	return n.repair.others[node].failures
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	return rp.others[node].failures
 }

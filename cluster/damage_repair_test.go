@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -23,7 +24,7 @@ import (
 // leaderOf waits until one of the nodes serves the partition.
 func leaderOf(t *testing.T, nodes []*Node, topic *meta.Topic, part int32) (n *Node, p *partition.Partition) {
 	t.Helper()
-	until(t, fmt.Sprintf("partition %d is led", part), func() bool {
+	testkit.Until(t, fmt.Sprintf("partition %d is led", part), func() bool {
 		for _, n = range nodes {
 			if q, ok := n.Partition(topic.ID, part); ok {
 				if _, ok := q.Leading(); ok {
@@ -56,7 +57,7 @@ var producers atomic.Int64
 func produceOne(t *testing.T, nodes []*Node, topic *meta.Topic, part int32, value string) {
 	t.Helper()
 	id := producers.Add(1)
-	until(t, "produced", func() bool {
+	testkit.Until(t, "produced", func() bool {
 		b := record.Builder{HasProducer: true, ProducerID: id}
 		b.Add(time.Now().UnixMilli(), nil, []byte(value)) // retention would delete an old record if the test took five minutes
 		_, p := leaderOf(t, nodes, topic, part)
@@ -107,7 +108,7 @@ func lostLead(err error) bool {
 // holds checks that whoever leads a partition gives a consumer exactly these values.
 func holds(t *testing.T, nodes []*Node, topic *meta.Topic, part int32, want []string) {
 	t.Helper()
-	until(t, "read", func() bool {
+	testkit.Until(t, "read", func() bool {
 		_, p := leaderOf(t, nodes, topic, part)
 		got, err := consume(p)
 		if lostLead(err) {
@@ -124,7 +125,7 @@ func holds(t *testing.T, nodes []*Node, topic *meta.Topic, part int32, want []st
 // put aside.
 func whole(t *testing.T, nodes []*Node, topic *meta.Topic) {
 	t.Helper()
-	until(t, "all replicas are whole", func() bool {
+	testkit.Until(t, "all replicas are whole", func() bool {
 		for _, n := range nodes {
 			now := n.Image().TopicsByID[topic.ID]
 			if now == nil || len(n.Status().Failed) > 0 {
@@ -159,7 +160,7 @@ func sameFrames(t *testing.T, nodes []*Node, topic *meta.Topic, part int32) {
 	for _, n := range nodes {
 		var p, leader *partition.Partition
 		var last uint64 // the next leader may begin with another entry at any time
-		until(t, "caught up", func() bool {
+		testkit.Until(t, "caught up", func() bool {
 			var open bool
 			if p, open = n.Partition(topic.ID, part); !open { // two of three are enough to lead
 				return false
@@ -264,7 +265,7 @@ func TestReplicaThatFillsNoneIsRebuilt(t *testing.T) {
 	want := produce(t, nodes, topic, 0, 10)[5:]
 	sameFrames(t, nodes, topic, 0)
 	var leader *Node
-	until(t, "records are deleted", func() bool {
+	testkit.Until(t, "records are deleted", func() bool {
 		var p *partition.Partition
 		leader, p = leaderOf(t, nodes, topic, 0)
 		_, err := p.DeleteRecords(ctxFor(t), 5)
@@ -272,7 +273,7 @@ func TestReplicaThatFillsNoneIsRebuilt(t *testing.T) {
 	})
 	n := nodes[leader.self%3]
 	q, _ := n.Partition(topic.ID, 0)
-	until(t, "the log begins later", func() bool { return q.FirstIndex() > 1 })
+	testkit.Until(t, "the log begins later", func() bool { return q.FirstIndex() > 1 })
 	old := replicaOn(&topic.Partitions[0], n.self)
 	replaced := func() bool {
 		return slices.ContainsFunc(nodes, func(o *Node) bool { // the controller knows first
@@ -286,19 +287,19 @@ func TestReplicaThatFillsNoneIsRebuilt(t *testing.T) {
 	if err := os.Remove(filepath.Join(n.opt.DataDir, datadir.TopicsDir, replicaDirName("t", 0, old.ID), first)); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.scrubPass(ctxFor(t)); err != nil || q.Err() != nil {
+	if err := n.scrubber.pass(ctxFor(t)); err != nil || q.Err() != nil {
 		t.Fatal(err, q.Err())
 	}
-	until(t, "the others are well", func() bool {
-		b, err := n.askToRebuild(ctxFor(t), rebuildRequest{Topic: topic.ID, Node: n.self})
+	testkit.Until(t, "the others are well", func() bool {
+		b, err := n.Repair.askToRebuild(ctxFor(t), rebuildRequest{Topic: topic.ID, Node: n.self})
 		return err == nil && b.Refused == ""
 	})
 	r, _ := n.replicas.find(meta.PartitionKey{Topic: topic.ID, Partition: 0})
-	if n.askToRefill(ctxFor(t), r); replaced() {
+	if n.Repair.askToRefill(ctxFor(t), r); replaced() {
 		t.Error("it has a successor that could not be filled")
 	}
 	disks[n.self-1].free.Store(muchRoom)
-	until(t, "it has a successor", replaced)
+	testkit.Until(t, "it has a successor", replaced)
 	whole(t, nodes, topic)
 	sameFrames(t, nodes, topic, 0)
 	holds(t, nodes, topic, 0, want)
@@ -337,7 +338,7 @@ func TestReplicaDamagedAtStartIsRebuilt(t *testing.T) {
 			}
 			damage(t, dirs[2], old.ID)
 			restart(t, nodes, 2)
-			until(t, "rebuilt", func() bool { return nodes[2].Status().Rebuilt == 1 })
+			testkit.Until(t, "rebuilt", func() bool { return nodes[2].Status().Rebuilt == 1 })
 			whole(t, nodes, topic)
 			_, mp, _ := nodes[2].Image().Lookup(topic.ID, 0)
 			if now := replicaOn(mp, 3); now == old {
@@ -364,17 +365,17 @@ func TestRebuiltThoughTheAnswerIsLost(t *testing.T) {
 	_, join := nodes[0].Addresses()
 	n := timedNode(t, 3, dirs[2], 0, timing.Settings{Repair: time.Hour}, join) // the test takes the steps
 	var damaged []*replica
-	until(t, "the damage is found", func() bool { damaged = n.replicas.damagedNow(time.Now()); return len(damaged) == 1 })
+	testkit.Until(t, "the damage is found", func() bool { damaged = n.replicas.damagedNow(time.Now()); return len(damaged) == 1 })
 	lost, cancel := context.WithCancel(t.Context())
 	cancel()
-	n.askForRebuild(lost, damaged[0])
-	until(t, "it is replaced", func() bool {
+	n.Repair.askForRebuild(lost, damaged[0])
+	testkit.Until(t, "it is replaced", func() bool {
 		leader, _ := leaderOf(t, nodes[:2], topic, 0)
-		_ = leader.replaceDamaged(ctxFor(t), 3, damageReport{Topic: topic.ID, Replica: old.ID})
+		_ = leader.Repair.replaceDamaged(ctxFor(t), 3, damageReport{Topic: topic.ID, Replica: old.ID})
 		_, mp, _ := leader.Image().Lookup(topic.ID, 0)
 		return replicaOn(mp, 3) != old
 	})
-	until(t, "rebuilt", func() bool { n.noteRebuilt(); return n.Status().Rebuilt == 1 })
+	testkit.Until(t, "rebuilt", func() bool { n.Repair.noteRebuilt(); return n.Status().Rebuilt == 1 })
 }
 
 // A leader that meets a flipped bit in its log, for a consumer or for a follower, passes nothing of it on: it stops,
@@ -398,7 +399,7 @@ func TestLeaderWithAFlippedBitIsRebuilt(t *testing.T) {
 			// In a batch of a closed segment, which nothing has read since the start.
 			file := replicaFiles(t, on.opt.DataDir, replicaOn(&topic.Partitions[0], on.self).ID, ".log")[1]
 			flipBit(t, file, batchAt(t, file, 1)+pos, 2)
-			until(t, "it is read there", func() bool {
+			testkit.Until(t, "it is read there", func() bool {
 				got, err := consume(p)
 				if lostLead(err) {
 					_, leader := leaderOf(t, nodes, topic, 0)
@@ -413,7 +414,7 @@ func TestLeaderWithAFlippedBitIsRebuilt(t *testing.T) {
 			if !partition.IsDamage(p.Err()) {
 				t.Fatalf("the leader goes on: %v", p.Err())
 			}
-			until(t, "rebuilt", func() bool { return on.Status().Rebuilt == 1 })
+			testkit.Until(t, "rebuilt", func() bool { return on.Status().Rebuilt == 1 })
 			whole(t, nodes, topic)
 			sameFrames(t, nodes, topic, 0)
 			holds(t, nodes, topic, 0, want)
@@ -432,7 +433,7 @@ func TestLeaderWithoutASegmentIsRebuilt(t *testing.T) {
 	if err := os.Remove(replicaFiles(t, on.opt.DataDir, replicaOn(&topic.Partitions[0], on.self).ID, ".log")[1]); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "it is read there", func() bool {
+	testkit.Until(t, "it is read there", func() bool {
 		_, err := consume(p)
 		if lostLead(err) {
 			_, leader := leaderOf(t, nodes, topic, 0)
@@ -444,7 +445,7 @@ func TestLeaderWithoutASegmentIsRebuilt(t *testing.T) {
 		}
 		return true
 	})
-	until(t, "rebuilt", func() bool { return on.Status().Rebuilt == 1 })
+	testkit.Until(t, "rebuilt", func() bool { return on.Status().Rebuilt == 1 })
 	whole(t, nodes, topic)
 	sameFrames(t, nodes, topic, 0)
 	holds(t, nodes, topic, 0, want)
@@ -489,31 +490,31 @@ func TestNothingIsRebuiltWithoutAMajority(t *testing.T) {
 	nodes = startAll(t, dirs, 0)
 	for _, r := range topic.Partitions[0].Replicas[1:] {
 		n := nodes[r.Node-1]
-		until(t, "reported", func() bool {
-			f := n.Damaged(n.self)
+		testkit.Until(t, "reported", func() bool {
+			f := n.Repair.Damaged(n.self)
 			return len(f) == 1 && f[0].Damaged && f[0].Waits != "" && f[0].Replica == r.ID
 		})
-		until(t, "the others hear", func() bool { return len(nodes[r.Node%3].Damaged(n.self)) == 1 })
+		testkit.Until(t, "the others hear", func() bool { return len(nodes[r.Node%3].Repair.Damaged(n.self)) == 1 })
 	}
 	_, mp, _ := nodes[0].Image().Lookup(topic.ID, 0)
 	if !slices.Equal(mp.Replicas, topic.Partitions[0].Replicas) || len(mp.Removing) > 0 {
 		t.Fatalf("replicas are %v, were %v", mp.Replicas, topic.Partitions[0].Replicas)
 	}
 	damaged := topic.Partitions[0].Replicas[1].Node
-	if b, err := nodes[0].RebuildReplica(ctxFor(t), "orders", 0, damaged, true); err != nil || b.Refused == "" || b.Successor != 0 {
+	if b, err := nodes[0].Repair.RebuildReplica(ctxFor(t), "orders", 0, damaged, true); err != nil || b.Refused == "" || b.Successor != 0 {
 		t.Fatalf("rebuilt without a majority: %+v, %v", b, err)
 	}
 	sound := topic.Partitions[0].Replicas[0].Node
 	var plan *RecoveryPlan
-	until(t, "an operator's word", func() bool { // a busy broker's answer may come too late
+	testkit.Until(t, "an operator's word", func() bool { // a busy broker's answer may come too late
 		var err error
-		plan, err = nodes[damaged-1].RecoverPartition(ctxFor(t), "orders", 0, -1, true)
+		plan, err = nodes[damaged-1].Recovery.RecoverPartition(ctxFor(t), "orders", 0, -1, true)
 		return err == nil && plan.Chosen
 	})
 	if plan.Choice != sound || plan.Loss.Unheard != 2 {
 		t.Fatalf("%+v", plan)
 	}
-	until(t, "the others get successors", func() bool {
+	testkit.Until(t, "the others get successors", func() bool {
 		_, mp, _ := nodes[0].Image().Lookup(topic.ID, 0)
 		return mp.Recovery == nil && mp.Losses == 1
 	})
@@ -532,8 +533,8 @@ func TestScrubFindsDamage(t *testing.T) {
 	leader, _ := leaderOf(t, nodes, topic, 0)
 	i := int(leader.self) % 3 // a follower
 	n, old := nodes[i], replicaOn(&topic.Partitions[0], nodes[i].self)
-	if err := n.scrubPass(ctxFor(t)); err != nil || n.scrub.bytes.Load() < 14*250_000 {
-		t.Fatalf("%d bytes scrubbed (%v)", n.scrub.bytes.Load(), err)
+	if err := n.scrubber.pass(ctxFor(t)); err != nil || n.scrubber.bytes.Load() < 14*250_000 {
+		t.Fatalf("%d bytes scrubbed (%v)", n.scrubber.bytes.Load(), err)
 	}
 	index := replicaFiles(t, dirs[i], old.ID, ".index")[0]
 	flipBit(t, index, 60, 1)
@@ -543,7 +544,7 @@ func TestScrubFindsDamage(t *testing.T) {
 	}
 	identity := replicaFiles(t, dirs[i], old.ID, "replica")[0]
 	flipBit(t, identity, 44, 1)
-	if err := n.scrubPass(ctxFor(t)); err != nil {
+	if err := n.scrubber.pass(ctxFor(t)); err != nil {
 		t.Fatal(err)
 	}
 	if after, err := os.ReadFile(index); err != nil || bytes.Equal(before, after) {
@@ -554,10 +555,10 @@ func TestScrubFindsDamage(t *testing.T) {
 	}
 	file := replicaFiles(t, dirs[i], old.ID, ".log")[0]
 	flipBit(t, file, batchAt(t, file, 2)+100_000, 7)
-	if err := n.scrubPass(ctxFor(t)); err != nil {
+	if err := n.scrubber.pass(ctxFor(t)); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "rebuilt", func() bool { return n.Status().Rebuilt == 1 })
+	testkit.Until(t, "rebuilt", func() bool { return n.Status().Rebuilt == 1 })
 	whole(t, nodes, topic)
 	sameFrames(t, nodes, topic, 0)
 	holds(t, nodes, topic, 0, want)

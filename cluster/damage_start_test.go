@@ -18,6 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 	"github.com/balsa-broker/balsa/segment"
 )
@@ -34,7 +35,7 @@ func TestDamagedVotesAreRebuilt(t *testing.T) {
 	}
 	flipBit(t, filepath.Join(dirs[1], datadir.VotesFile), 20, 1)
 	restart(t, nodes, 1)
-	until(t, "rebuilt", func() bool { return nodes[1].Status().Rebuilt == 4 })
+	testkit.Until(t, "rebuilt", func() bool { return nodes[1].Status().Rebuilt == 4 })
 	whole(t, nodes, topic)
 	for p := range topic.Partitions {
 		_, mp, _ := nodes[1].Image().Lookup(topic.ID, int32(p))
@@ -132,8 +133,8 @@ func TestDamagedJournalsOfAllBrokers(t *testing.T) {
 	}
 	check(idle)
 	check(single)
-	until(t, "an operator's word", func() bool {
-		plan, err := nodes[0].RecoverPartition(ctxFor(t), "written", 0, -1, true)
+	testkit.Until(t, "an operator's word", func() bool {
+		plan, err := nodes[0].Recovery.RecoverPartition(ctxFor(t), "written", 0, -1, true)
 		return err == nil && plan.Chosen
 	})
 	check(written)
@@ -154,7 +155,7 @@ func TestDamagedControllerMemberComesBack(t *testing.T) {
 	if n.identity.Generation != 1 {
 		t.Fatalf("generation %d", n.identity.Generation)
 	}
-	until(t, "the new member votes, the old one is gone", func() bool {
+	testkit.Until(t, "the new member votes, the old one is gone", func() bool {
 		now := nodes[(i+1)%3].ctl.Members()
 		votes := 0
 		for _, m := range now {
@@ -194,7 +195,7 @@ func TestOldIdentityIsPutBack(t *testing.T) {
 	nodes[i].Kill()
 	flipBit(t, filepath.Join(dirs[i], datadir.ControllerDir, "raft.db"), 20, 1)
 	restart(t, nodes, i)
-	until(t, "three vote", func() bool { return controllerVoters(nodes[i]) == 3 })
+	testkit.Until(t, "three vote", func() bool { return controllerVoters(nodes[i]) == 3 })
 	nodes[i].Kill()
 	for k, f := range files {
 		if err := os.WriteFile(f, old[k], 0o644); err != nil {
@@ -205,7 +206,7 @@ func TestOldIdentityIsPutBack(t *testing.T) {
 	if g := nodes[i].identity.Generation; g != 2 {
 		t.Fatalf("generation %d", g)
 	}
-	until(t, "three vote again", func() bool { return controllerVoters(nodes[0]) == 3 })
+	testkit.Until(t, "three vote again", func() bool { return controllerVoters(nodes[0]) == 3 })
 }
 
 // The journal is switched off for the next start, at which the disk does not yet take what it left of a log. The log opens with it
@@ -213,17 +214,16 @@ func TestOldIdentityIsPutBack(t *testing.T) {
 func TestRule10JournalSwitchedOff(t *testing.T) {
 	for seed := range uint64(8) {
 		fs := crashfs.New(seed)
-		start := func(bytes string) (*Node, error) {
+		start := func(bytes string) (*storage, error) {
 			cfg, err := config.NewBroker(map[string]string{"balsa.journal.bytes": bytes})
 			if err != nil {
 				t.Fatal(err)
 			}
-			n := &Node{opt: Options{FS: fs, DataDir: "/data", JournalFrom: 1}, log: testLogger(), syncer: segment.NewSyncer(1)}
-			n.config.Store(cfg)
-			n.journal, err = n.openJournal()
+			n := &storage{opt: &Options{FS: fs, DataDir: "/data", JournalFrom: 1}, log: testLogger(), syncer: segment.NewSyncer(1)}
+			n.journal, err = n.openJournal(cfg.JournalBytes())
 			return n, err
 		}
-		open := func(n *Node, boot string) (*segment.Log, error) {
+		open := func(n *storage, boot string) (*segment.Log, error) {
 			return segment.Open(segment.Options{FS: fs, Dir: "/data/topics/t", Sync: n.syncer, BootID: boot, Logger: n.log})
 		}
 		if err := errors.Join(fs.MkdirAll("/data/topics", 0o755), fs.SyncDir("/data"), fs.SyncDir("/")); err != nil {
@@ -304,7 +304,7 @@ func TestRecoveryEndsThoughTheAnswerIsLate(t *testing.T) {
 
 // A replica that refused a choice, for it had lost more by then, is chosen anew in a term that it has not refused.
 func TestChoiceAnewHasAnotherTerm(t *testing.T) {
-	n := &Node{leaders: leaders.NewTable(), opt: Options{Now: time.Now}}
+	n := &Recoverer{leaders: leaders.NewTable(), now: time.Now}
 	q := &inquiry{t: &meta.Topic{}, p: &meta.Partition{Recovery: &meta.Recovery{Term: 8}}}
 	if c := n.choice(q, judgement{term: 8}); c.Term != 9 {
 		t.Errorf("term %d", c.Term)

@@ -21,6 +21,6 @@ type RaftStatus struct {
 func (n *Node) RaftStatus() RaftStatus {
 	return RaftStatus{
 		Controller: n.ctl.Raft(), Transport: n.mux.Stats(), Leaderless: n.failover.Leaderless(), Elections: n.failover.Stood.Load(),
-		Terms: n.votes.TermChanges(), Won: n.won.Load(), Lost: n.lost.Load(),
+		Terms: n.store.votes.TermChanges(), Won: n.won.Load(), Lost: n.lost.Load(),
 	}
 }

@@ -11,35 +11,50 @@ import (
 // Emptying the brokers that are leaving is the controller's duty (docs/design/operate.md). All that it knows stands in the
 // metadata: who is leaving, where each replica is and goes. So whoever is the controller goes on with it.
 
+// planner runs on the controller and decides which replicas move: off brokers that are leaving, onto new brokers, and
+// to raise replication factors. It has no state of its own, so a new controller continues where the old one stopped.
+type planner struct {
+	local
+	node         plannerHost
+	isController func() bool
+}
+
+type plannerHost interface {
+	clusterClient
+	Voters() []int32
+	DeleteTopics(ctx context.Context, ids []meta.TopicID) []error
+	placeable(img *meta.Image) func(int32) bool
+}
+
 // evacuate takes the next steps: moves begin, a few at a time, those to brokers that are lost go elsewhere, and a broker on
 // which nothing is left is retired.
-func (n *Node) evacuate(ctx context.Context, img *meta.Image, lost func(int32) bool) {
+func (pl *planner) evacuate(ctx context.Context, img *meta.Image, lost func(int32) bool) {
 	for _, b := range img.Brokers {
 		if !b.Leaving || ctx.Err() != nil {
 			continue
 		}
-		ev := meta.Evacuate(img, b.ID, n.placeable(img), lost)
+		ev := meta.Evacuate(img, b.ID, pl.node.placeable(img), lost)
 		if ev.Replicas == 0 {
-			n.retire(ctx, b)
+			pl.retire(ctx, b)
 			continue
 		}
 		begin, copied := ev.Again, 0
 		for _, m := range ev.Moving {
-			if t := img.Topics[m.Topic]; n.copying(t, &t.Partitions[m.Partition]) {
+			if t := img.Topics[m.Topic]; pl.copying(t, &t.Partitions[m.Partition]) {
 				copied++
 			}
 		}
 		for _, c := range ev.Next {
-			if copied+len(begin)-len(ev.Again) >= n.Config().DecommissionMoves() {
+			if copied+len(begin)-len(ev.Again) >= pl.node.Config().DecommissionMoves() {
 				break
 			}
-			if _, led := n.Leader(c.Topic, c.Partition); led { // else nothing can be copied, and it would stand in the way
+			if _, led := pl.node.Leader(c.Topic, c.Partition); led { // else nothing can be copied, and it would stand in the way
 				begin = append(begin, c)
 			}
 		}
 		for _, c := range begin {
-			if err := n.propose(ctx, 2*time.Second, c); err != nil && ctx.Err() == nil {
-				n.log.Debug("Moving a replica from a broker that is leaving", "node", b.ID, "err", err)
+			if err := pl.node.propose(ctx, 2*time.Second, c); err != nil && ctx.Err() == nil {
+				pl.log.Debug("Moving a replica from a broker that is leaving", "node", b.ID, "err", err)
 			}
 		}
 	}
@@ -47,26 +62,24 @@ func (n *Node) evacuate(ctx context.Context, img *meta.Image, lost func(int32) b
 
 // copying says that a new replica of a partition is being filled. One that waits for a leader or for its broker, maybe for good,
 // takes nobody's place.
-func (n *Node) copying(t *meta.Topic, p *meta.Partition) bool {
-	_, led := n.Leader(t.ID, p.ID)
-	return led && slices.ContainsFunc(p.AddingNodes(), n.Alive)
+func (pl *planner) copying(t *meta.Topic, p *meta.Partition) bool {
+	_, led := pl.node.Leader(t.ID, p.ID)
+	return led && slices.ContainsFunc(p.AddingNodes(), pl.node.Alive)
 }
 
 // retire takes a broker without replicas out of the cluster, once it has no vote in the controller group.
-func (n *Node) retire(ctx context.Context, b *meta.Broker) {
-	for _, m := range n.ctl.Members() {
-		if m.Node == b.ID && m.Voter {
-			return
-		}
+func (pl *planner) retire(ctx context.Context, b *meta.Broker) {
+	if slices.Contains(pl.node.Voters(), b.ID) {
+		return
 	}
 	deleting, cancel := context.WithTimeout(ctx, 2*time.Second)
-	n.DeleteTopics(deleting, n.Image().TemporaryOn(b.ID)) // if one remains, the retirement is refused and tried again
+	pl.node.DeleteTopics(deleting, pl.node.Image().TemporaryOn(b.ID)) // if one remains, the retirement is refused and tried again
 	cancel()
-	if err := n.propose(ctx, 2*time.Second, meta.RetireBroker{ID: b.ID, Incarnation: b.Incarnation}); err != nil {
+	if err := pl.node.propose(ctx, 2*time.Second, meta.RetireBroker{ID: b.ID, Incarnation: b.Incarnation}); err != nil {
 		if ctx.Err() == nil {
-			n.log.Debug("Retiring a broker", "node", b.ID, "err", err)
+			pl.log.Debug("Retiring a broker", "node", b.ID, "err", err)
 		}
 		return
 	}
-	n.log.Info("Broker decommissioned", "node", b.ID)
+	pl.log.Info("Broker decommissioned", "node", b.ID)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func voters(n *Node) (list []int32) {
@@ -24,7 +25,7 @@ func voters(n *Node) (list []int32) {
 
 func controllerOf(t *testing.T, nodes []*Node) (at int32) {
 	t.Helper()
-	until(t, "there is a controller", func() bool {
+	testkit.Until(t, "there is a controller", func() bool {
 		for _, n := range nodes {
 			if n.ctl.IsLeader() {
 				at = n.self
@@ -61,14 +62,14 @@ func TestDecommission(t *testing.T) {
 		t.Fatal(err)
 	}
 	rest := slices.DeleteFunc(slices.Clone(nodes), func(n *Node) bool { return n.self == id })
-	until(t, "it is gone from the metadata", func() bool {
+	testkit.Until(t, "it is gone from the metadata", func() bool {
 		s, err := rest[0].BrokerState(id)
 		return err == nil && s.State == StateDecommissioned
 	})
-	until(t, "the others vote", func() bool {
+	testkit.Until(t, "the others vote", func() bool {
 		return !slices.Contains(voters(rest[0]), id) && len(voters(rest[0])) == 3 && rest[0].Controller() != id
 	})
-	until(t, "all is led", func() bool { return led(topic, rest...) && led(alone, rest...) })
+	testkit.Until(t, "all is led", func() bool { return led(topic, rest...) && led(alone, rest...) })
 	for p := range topic.Partitions {
 		if nodes := replicaNodes(rest[0], topic, int32(p)); slices.Contains(nodes, id) || len(nodes) != 3 {
 			t.Errorf("partition %d lies on %v", p, nodes)
@@ -82,17 +83,17 @@ func TestDecommission(t *testing.T) {
 	}
 	// It notices while it runs, and is told when it comes again.
 	old := nodes[id-1]
-	until(t, "it says what became of it", func() bool {
+	testkit.Until(t, "it says what became of it", func() bool {
 		err := old.Ready()
 		return err != nil && strings.Contains(err.Error(), "was decommissioned")
 	})
 	old.Kill()
-	until(t, "nobody looks for it", func() bool {
+	testkit.Until(t, "nobody looks for it", func() bool {
 		_, known := rest[0].resolve(id)
 		return !known
 	})
 	again := testNode(t, id, dirs[id-1], 0, join)
-	until(t, "it is refused", func() bool {
+	testkit.Until(t, "it is refused", func() bool {
 		err := again.Ready()
 		return err != nil && strings.Contains(err.Error(), "was decommissioned")
 	})
@@ -116,7 +117,7 @@ func TestDecommissionDead(t *testing.T) {
 		dirs = append(dirs, t.TempDir())
 	}
 	nodes := startAll(t, dirs, 3)
-	until(t, "all are registered", func() bool { return len(nodes[0].Image().Brokers) == 5 })
+	testkit.Until(t, "all are registered", func() bool { return len(nodes[0].Image().Brokers) == 5 })
 	topic := createTopic(t, nodes[0], TopicSpec{
 		Name: "t", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {4, 1, 2}, 1: {1, 4, 2}, 2: {2, 1, 4}},
 	})
@@ -124,7 +125,7 @@ func TestDecommissionDead(t *testing.T) {
 	want := produce(t, nodes, topic, 0, 10)
 	nodes[3].Kill()
 	rest := []*Node{nodes[0], nodes[1], nodes[2], nodes[4]}
-	until(t, "it is known to be dead", func() bool { return !nodes[0].Image().Unfenced(4) && led(topic, rest...) })
+	testkit.Until(t, "it is known to be dead", func() bool { return !nodes[0].Image().Unfenced(4) && led(topic, rest...) })
 	if err := nodes[4].Decommission(ctxFor(t), 4, false); err != nil {
 		t.Fatal(err)
 	}
@@ -134,14 +135,14 @@ func TestDecommissionDead(t *testing.T) {
 	nodes[id-1] = testNode(t, id, dirs[id-1], 0, join)
 	rest = []*Node{nodes[0], nodes[1], nodes[2], nodes[4]}
 	waitReady(t, rest...)
-	until(t, "only what nobody else has is left", func() bool {
+	testkit.Until(t, "only what nobody else has is left", func() bool {
 		s, err := nodes[4].BrokerState(4)
 		return err == nil && s.State == StateDecommissioning && s.Replicas == 1 && s.Waiting == 1 && s.Waits[0].Topic == "alone" &&
 			strings.Contains(s.Waits[0].Reason, "no leader")
 	})
 	for _, n := range rest {
 		for p := range topic.Partitions {
-			until(t, fmt.Sprint("moved ", p), func() bool {
+			testkit.Until(t, fmt.Sprint("moved ", p), func() bool {
 				at := replicaNodes(n, topic, int32(p))
 				return !slices.Contains(at, 4) && len(at) == 3
 			})
@@ -159,7 +160,7 @@ func TestDecommissionDead(t *testing.T) {
 	if err := errors.Join(nodes[0].DeleteTopics(ctxFor(t), []meta.TopicID{alone.ID})...); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "it is gone", func() bool { return nodes[0].Image().Brokers[4] == nil })
+	testkit.Until(t, "it is gone", func() bool { return nodes[0].Image().Brokers[4] == nil })
 	holds(t, rest, topic, 0, want)
 }
 
@@ -182,7 +183,7 @@ func TestDecommissionGoesOnWithoutTheLost(t *testing.T) {
 	if _, err := nodes[0].ctl.Propose(ctxFor(t), meta.SetBrokerConfigs{Node: -1, Set: map[string]*string{"balsa.decommission.moves": &one}}); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "all know that one moves at a time", func() bool {
+	testkit.Until(t, "all know that one moves at a time", func() bool {
 		return !slices.ContainsFunc(nodes, func(n *Node) bool { return n.Config().DecommissionMoves() != 1 })
 	})
 	topics := []*meta.Topic{placed(t, nodes[0], "a", 4), placed(t, nodes[0], "b", 4, 1, 2)}
@@ -193,10 +194,10 @@ func TestDecommissionGoesOnWithoutTheLost(t *testing.T) {
 	if err := nodes[0].Decommission(ctxFor(t), 4, false); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the first one moves", func() bool { return moves(topics[0]) })
+	testkit.Until(t, "the first one moves", func() bool { return moves(topics[0]) })
 	if moves(topics[1]) {
 		t.Fatal("two move at a time")
 	}
 	nodes[3].Kill()
-	until(t, "the second one moves", func() bool { return moves(topics[1]) })
+	testkit.Until(t, "the second one moves", func() bool { return moves(topics[1]) })
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -103,7 +104,7 @@ func (d *diskGuard) watch(ctx context.Context, idle time.Duration) {
 		if d.tight.Load() {
 			wait = min(idle, diskCheckTight)
 		}
-		if !sleep(ctx, wait) {
+		if retry.Sleep(ctx, wait) != nil {
 			return
 		}
 		if d.tight.Load() {
@@ -132,11 +133,8 @@ func (d *diskGuard) hear(node int32, ping []byte) {
 	}
 }
 
-// DiskFull says whether a broker takes no records for want of disk space, as far as is known here.
-func (n *Node) DiskFull(id int32) bool { return n.fullAt(id) }
-
-// fullAt says whether a broker's disk is full, as far as is known here.
-func (n *Node) fullAt(node int32) bool {
+// DiskFull says whether a broker's disk is full, as far as is known here.
+func (n *Node) DiskFull(node int32) bool {
 	if node == n.self {
 		return n.disk.isFull()
 	}
@@ -145,19 +143,19 @@ func (n *Node) fullAt(node int32) bool {
 }
 
 // roomFor says which voters' disks are full, and whether a majority of the voters lives, has what is committed and room for more.
-func (n *Node) roomFor(r *replica) (full []int32, enough bool) {
+func (d *diskGuard) roomFor(node clusterView, r *replica) (full []int32, enough bool) {
 	p := r.Partition()
-	if p == nil || !n.disk.isFull() && n.disk.othersFull.Load() == 0 {
+	if p == nil || !d.isFull() && d.othersFull.Load() == 0 {
 		return nil, true
 	}
 	voters, room := r.Voters(), 0
 	for _, v := range voters {
-		if n.fullAt(v.Node) {
+		if node.DiskFull(v.Node) {
 			full = append(full, v.Node)
 			continue
 		}
-		match, heard := n.progress(r, v)
-		if v == r.Self || !n.gone(v.Node) && heard && match+nearEntries >= p.Committed() {
+		match, _, heard := r.progress(v.ID)
+		if v == r.Self || node.Alive(v.Node) && heard && match+nearEntries >= p.Committed() {
 			room++
 		}
 	}
@@ -167,7 +165,7 @@ func (n *Node) roomFor(r *replica) (full []int32, enough bool) {
 // diskFull says why a partition that is led here takes no produce. Without a majority that has room it would use up what the
 // full disks keep for commands: nothing could be committed any more, not even retention, which makes room.
 func (n *Node) diskFull(r *replica) error {
-	full, enough := n.roomFor(r)
+	full, enough := n.disk.roomFor(n, r)
 	if enough && !slices.Contains(full, n.self) {
 		return nil
 	}
@@ -191,7 +189,7 @@ func (n *Node) followStarts(ctx context.Context) {
 // forgetRemoved forgets the disks and the addresses of brokers that were taken out of the cluster. One that is merely gone comes back.
 func (n *Node) forgetRemoved() {
 	brokers := n.Image().Brokers
-	if n.current.Load() { // older metadata may lack brokers that have joined since
+	if n.replicas.current.Load() { // older metadata may lack brokers that have joined since
 		n.gossip.Forget(func(node int32) bool { return brokers[node] == nil })
 	}
 	n.disk.others.Range(func(node, _ any) bool {
@@ -206,7 +204,7 @@ func (n *Node) forgetRemoved() {
 func (n *Node) diskLoop(ctx context.Context) {
 	failed, was := false, false
 	for {
-		if err := n.folder.Check(n.opt.FS); err != nil {
+		if err := n.store.folder.Check(n.opt.FS); err != nil {
 			n.log.Error("The broker stops: its data folder is gone", "err", err)
 			go n.opt.OnFailure(err) // it may close the node, which waits for this
 			return
@@ -226,7 +224,7 @@ func (n *Node) diskLoop(ctx context.Context) {
 		if n.disk.reserved.Load() {
 			n.followStarts(ctx)
 		}
-		if !sleep(ctx, n.timing.Disk) {
+		if retry.Sleep(ctx, n.timing.Disk) != nil {
 			return
 		}
 	}

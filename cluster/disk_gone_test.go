@@ -8,6 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A broker whose data folder is deleted beneath it ends, and names the reason. It would go on acknowledging records that nobody finds later.
@@ -31,7 +32,7 @@ func TestDeletedDataFolderEndsTheBroker(t *testing.T) {
 		if !errors.Is(err, datadir.ErrGone) {
 			t.Error(err)
 		}
-	case <-time.After(hangs):
+	case <-time.After(testkit.Timeout):
 		t.Fatal("the broker goes on")
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -75,9 +76,9 @@ func smallDisks(t *testing.T) (nodes []*Node, disks []*smallDisk) {
 // known waits until every broker knows whose disk is full.
 func known(t *testing.T, nodes []*Node, full ...int32) {
 	t.Helper()
-	until(t, "all know whose disk is full", func() bool {
+	testkit.Until(t, "all know whose disk is full", func() bool {
 		return !slices.ContainsFunc(nodes, func(n *Node) bool {
-			return slices.ContainsFunc(nodes, func(o *Node) bool { return n.fullAt(o.self) != slices.Contains(full, o.self) })
+			return slices.ContainsFunc(nodes, func(o *Node) bool { return n.DiskFull(o.self) != slices.Contains(full, o.self) })
 		})
 	})
 }
@@ -85,7 +86,7 @@ func known(t *testing.T, nodes []*Node, full ...int32) {
 // deleteRecords of partition 0 below an offset, by whoever leads it.
 func deleteRecords(t *testing.T, nodes []*Node, topic *meta.Topic, below int64) {
 	t.Helper()
-	until(t, topic.Name+": records are deleted", func() bool {
+	testkit.Until(t, topic.Name+": records are deleted", func() bool {
 		_, p := leaderOf(t, nodes, topic, 0)
 		start, err := p.DeleteRecords(ctxFor(t), below)
 		return err == nil && start == below
@@ -104,14 +105,14 @@ func TestRule14FullLeaderHandsOver(t *testing.T) {
 	t.Parallel()
 	nodes, disks := smallDisks(t)
 	topic := create(t, nodes[0], "t", 6, 3)
-	until(t, "broker 1 leads its part", func() bool { return leads(nodes[1], topic, 1) == 2 })
+	testkit.Until(t, "broker 1 leads its part", func() bool { return leads(nodes[1], topic, 1) == 2 })
 	disks[0].free.Store(noRoom)
 	known(t, nodes, 1)
 	for part := range int32(6) {
 		produceOne(t, nodes, topic, part, "x")
 	}
 	elsewhere := func() bool { return leads(nodes[1], topic, 1) == 0 && led(topic, nodes...) }
-	until(t, "others lead", elsewhere)
+	testkit.Until(t, "others lead", elsewhere)
 	disks[0].free.Store(littleRoom)
 	stood := nodes[0].failover.Stood.Load()
 	for range 100 { // ten rounds of balancing
@@ -122,12 +123,12 @@ func TestRule14FullLeaderHandsOver(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	part := slices.IndexFunc(topic.Partitions, func(p meta.Partition) bool { return p.Replicas[0].Node == 1 })
-	until(t, "the full broker is not elected", func() bool {
+	testkit.Until(t, "the full broker is not elected", func() bool {
 		l, ok := nodes[0].Leader(topic.ID, int32(part))
 		if !ok {
 			return false
 		}
-		err := nodes[l.Node-1].ElectPreferred(ctxFor(t), topic, int32(part))
+		err := nodes[l.Node-1].Balancer.ElectPreferred(ctxFor(t), topic, int32(part))
 		if err == nil {
 			t.Fatal("the full broker was elected")
 		}
@@ -135,13 +136,13 @@ func TestRule14FullLeaderHandsOver(t *testing.T) {
 		return errors.As(err, &e) && e.Code == kerr.PreferredLeaderNotAvailable.Code
 	})
 	disks[0].free.Store(muchRoom)
-	until(t, "broker 1 leads its part again", func() bool { return leads(nodes[1], topic, 1) == 2 && led(topic, nodes...) })
+	testkit.Until(t, "broker 1 leads its part again", func() bool { return leads(nodes[1], topic, 1) == 2 && led(topic, nodes...) })
 
 	for _, d := range disks {
 		d.free.Store(noRoom)
 	}
 	known(t, nodes, 1, 2, 3)
-	until(t, "leaderships stay where they are", func() bool { // what had begun before has ended
+	testkit.Until(t, "leaderships stay where they are", func() bool { // what had begun before has ended
 		won := func() (sum uint64) {
 			for _, n := range nodes {
 				sum += n.won.Load()
@@ -150,15 +151,15 @@ func TestRule14FullLeaderHandsOver(t *testing.T) {
 		}
 		before := won()
 		for _, n := range nodes {
-			n.drainOnce(ctxFor(t), map[meta.PartitionKey]time.Time{})
+			n.Balancer.drainOnce(ctxFor(t), map[meta.PartitionKey]time.Time{})
 		}
 		return won() == before
 	})
 	nodes[2].Kill()
-	until(t, "broker 3 is missed", func() bool { return !nodes[0].Alive(3) })
+	testkit.Until(t, "broker 3 is missed", func() bool { return !nodes[0].Alive(3) })
 	nodes[0].disk.hear(9, []byte{1})
-	until(t, "one that was decommissioned is forgotten", func() bool { return !nodes[0].fullAt(9) })
-	if !nodes[0].fullAt(3) {
+	testkit.Until(t, "one that was decommissioned is forgotten", func() bool { return !nodes[0].DiskFull(9) })
+	if !nodes[0].DiskFull(3) {
 		t.Error("a broker that is gone has room")
 	}
 }
@@ -168,7 +169,7 @@ func TestRule14FullFollowers(t *testing.T) {
 	t.Parallel()
 	nodes, disks := smallDisks(t)
 	topic := placed(t, nodes[0], "t", 1, 2, 3)
-	until(t, "broker 1 leads", func() bool { l, _ := nodes[0].Leader(topic.ID, 0); return l.Node == 1 })
+	testkit.Until(t, "broker 1 leads", func() bool { l, _ := nodes[0].Leader(topic.ID, 0); return l.Node == 1 })
 	for range 5 {
 		produceOne(t, nodes, topic, 0, "x")
 	}
@@ -189,7 +190,7 @@ func TestRule14FullFollowers(t *testing.T) {
 	}
 	deleteRecords(t, nodes, topic, 2)
 	setConfigs(t, nodes[0], "t", "retention.ms", "1")
-	until(t, "retention makes room everywhere", func() bool {
+	testkit.Until(t, "retention makes room everywhere", func() bool {
 		if _, err := p.Retain(ctxFor(t)); err != nil {
 			t.Fatal(err)
 		}
@@ -202,7 +203,7 @@ func TestRule14FullFollowers(t *testing.T) {
 	known(t, nodes, 3)
 	produceOne(t, nodes, topic, 0, "there is room again")
 	nodes[1].Kill()
-	until(t, "broker 2 is missed", func() bool { return !nodes[0].Alive(2) })
+	testkit.Until(t, "broker 2 is missed", func() bool { return !nodes[0].Alive(2) })
 	if err := appendTo(p); !errors.Is(err, partition.ErrDiskFull) {
 		t.Errorf("of three, one is dead and one full: %v", err)
 	}
@@ -222,14 +223,14 @@ func TestRule14FullFollowerMakesRoom(t *testing.T) {
 	sameFrames(t, nodes, topic, 0)
 	disks[2].free.Store(lastRoom)
 	known(t, nodes, 3)
-	until(t, "what is left is for commands", nodes[2].disk.reserved.Load)
-	until(t, "another leads", func() bool { return leads(nodes[2], topic, 3) == 0 && led(topic, nodes...) })
+	testkit.Until(t, "what is left is for commands", nodes[2].disk.reserved.Load)
+	testkit.Until(t, "another leads", func() bool { return leads(nodes[2], topic, 3) == 0 && led(topic, nodes...) })
 	sameFrames(t, nodes, topic, 0)
 	q, _ := nodes[2].Partition(topic.ID, 0)
 	had := q.Status().LogEnd // an election adds entries without records
 	want = append(want, produce(t, nodes, topic, 0, 1)...)
 	deleteRecords(t, nodes, topic, 10)
-	until(t, "the full follower has room", func() bool { return q.FirstIndex() > 1 })
+	testkit.Until(t, "the full follower has room", func() bool { return q.FirstIndex() > 1 })
 	if start, end := q.LogStart(), q.Status().LogEnd; start > 10 || end != had {
 		t.Errorf("its log begins at offset %d and went on from offset %d to %d", start, had, end)
 	}
@@ -246,24 +247,24 @@ func TestRule14FullFollowerKeepsRoom(t *testing.T) {
 	busy, idle, internal := placed(t, nodes[0], "busy", 2, 1, 3), placed(t, nodes[0], "idle", 2, 1, 3), placed(t, nodes[0], "internal", 2, 1, 3)
 	topics := []*meta.Topic{busy, idle, internal}
 	for _, topic := range topics {
-		until(t, "broker 2 leads", func() bool { l, _ := nodes[0].Leader(topic.ID, 0); return l.Node == 2 })
+		testkit.Until(t, "broker 2 leads", func() bool { l, _ := nodes[0].Leader(topic.ID, 0); return l.Node == 2 })
 		produceOne(t, nodes, topic, 0, "x")
 		sameFrames(t, nodes, topic, 0)
 	}
 	disks[2].free.Store(lastRoom)
 	known(t, nodes, 3)
-	until(t, "what is left is for commands", nodes[2].disk.reserved.Load)
+	testkit.Until(t, "what is left is for commands", nodes[2].disk.reserved.Load)
 	_, p := leaderOf(t, nodes, busy, 0)
 	q, _ := nodes[2].Partition(busy.ID, 0)
 	had := q.Status().LogEnd // an election adds entries without records
 	want := append([]string{"x"}, produce(t, nodes, busy, 0, 5)...)
-	until(t, "the other follower has it", func() bool { o, _ := nodes[0].Partition(busy.ID, 0); return o.LastIndex() == p.LastIndex() })
+	testkit.Until(t, "the other follower has it", func() bool { o, _ := nodes[0].Partition(busy.ID, 0); return o.LastIndex() == p.LastIndex() })
 	nodes[1].Kill()
 	left := []*Node{nodes[0], nodes[2]}
 	for _, topic := range topics[1:] {
 		deleteRecords(t, left, topic, 1) // it goes on
 	}
-	until(t, "a coordinator's decision is taken", func() bool {
+	testkit.Until(t, "a coordinator's decision is taken", func() bool {
 		_, p := leaderOf(t, left, internal, 0)
 		epoch, _ := p.Leading()
 		var b record.Builder

@@ -18,8 +18,11 @@ import (
 // A broker with a full disk takes no produce. It hands its leaderships over to brokers with room. Balancing brings them back
 // later.
 
-// drainState is what the broker remembers for that.
-type drainState struct {
+// Balancer moves partition leadership: away from a broker that is drained, full or stopping, and back to the preferred
+// replicas.
+type Balancer struct {
+	local
+	node clusterView
 	wake chan struct{}
 
 	mu        sync.Mutex
@@ -34,124 +37,101 @@ const (
 )
 
 // wakeDrain makes the drain look at once. It does not block.
-func (n *Node) wakeDrain(img *meta.Image) {
-	if !img.Draining(n.self) {
+func (b *Balancer) wakeDrain(img *meta.Image) {
+	if !img.Draining(b.self) {
 		return
 	}
-	select {
-	case n.drain.wake <- struct{}{}:
-	default:
-	}
+	signal(b.wake)
 }
 
 // noteUndrained remembers the brokers that are drained in the old image and not in the next.
-func (n *Node) noteUndrained(old, next *meta.Image) {
-	n.drain.mu.Lock()
-	defer n.drain.mu.Unlock()
+func (b *Balancer) noteUndrained(old, next *meta.Image) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	for id := range next.Brokers {
 		if next.Draining(id) {
-			delete(n.drain.undrained, id)
+			delete(b.undrained, id)
 		}
 	}
 	for id := range old.Brokers {
 		if old.Draining(id) && !next.Draining(id) {
-			n.drain.undrained[id] = time.Now().Add(giveBackFor)
+			b.undrained[id] = time.Now().Add(giveBackFor)
 		}
 	}
 }
 
 // isUndrained says that a broker was undrained a moment ago, so that it gets back what it prefers to lead.
-func (n *Node) isUndrained(id int32) bool {
-	n.drain.mu.Lock()
-	defer n.drain.mu.Unlock()
-	_, ok := n.drain.undrained[id]
+func (b *Balancer) isUndrained(id int32) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	_, ok := b.undrained[id]
 	return ok
 }
 
-func (n *Node) drainLoop(ctx context.Context) {
-	tick := time.NewTicker(n.timing.Members)
+func (b *Balancer) drainLoop(ctx context.Context) {
+	tick := time.NewTicker(b.timing.Members)
 	defer tick.Stop()
-	retry := make(map[meta.PartitionKey]time.Time)
+	retryAt := make(map[meta.PartitionKey]time.Time)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		case <-n.drain.wake:
+		case <-b.wake:
 		}
-		if n.Image().Draining(n.self) || n.disk.isFull() {
-			n.drainOnce(ctx, retry)
+		if b.node.Image().Draining(b.self) || b.disk.isFull() {
+			b.drainOnce(ctx, retryAt)
 		} else {
-			clear(retry)
+			clear(retryAt)
 		}
-		n.drain.mu.Lock()
+		b.mu.Lock()
 		now, some := time.Now(), false
-		for id, until := range n.drain.undrained {
+		for id, until := range b.undrained {
 			if now.After(until) {
-				delete(n.drain.undrained, id)
+				delete(b.undrained, id)
 			}
 			some = true
 		}
-		n.drain.mu.Unlock()
+		b.mu.Unlock()
 		if some {
-			n.rebalance(ctx, rebalanceStep, n.isUndrained)
+			b.rebalance(ctx, rebalanceStep, b.isUndrained)
 		}
 	}
 }
 
-// drainOnce hands over what it can. retry has the partitions that are left alone for a while.
-func (n *Node) drainOnce(ctx context.Context, retry map[meta.PartitionKey]time.Time) {
-	img, now := n.Image(), time.Now()
-	n.handOver(ctx, func(r *replica, p *partition.Partition) (heir partition.Replica, ok bool) {
-		if now.Before(retry[r.key]) {
+// drainOnce hands over what it can. retryAt has the partitions that are left alone for a while.
+func (b *Balancer) drainOnce(ctx context.Context, retryAt map[meta.PartitionKey]time.Time) {
+	img, now := b.node.Image(), time.Now()
+	b.handOver(ctx, func(r *replica, p *partition.Partition) (heir partition.Replica, ok bool) {
+		if now.Before(retryAt[r.key]) {
 			return heir, false
 		}
-		among := n.ranked(p.InSync())[:2]
-		if !img.Draining(n.self) {
-			if _, enough := n.roomFor(r); !enough {
+		among := ranked(b.node, p.InSync())[:2]
+		if !img.Draining(b.self) {
+			if _, enough := b.disk.roomFor(b.node, r); !enough {
 				return heir, false // nobody could take produce
 			}
 			among = among[:1]
 		}
-		if heir, ok = n.firstHeir(r, among...); ok {
-			retry[r.key] = now.Add(drainRetry)
+		if heir, ok = firstHeir(b.node, r, among...); ok {
+			retryAt[r.key] = now.Add(drainRetry)
 		}
 		return heir, ok
 	})
-	for k, at := range retry {
+	for k, at := range retryAt {
 		if !now.Before(at) {
-			delete(retry, k)
-		}
-	}
-}
-
-// HandOver hands over every leadership held here, also that of the controller. The broker goes on serving meanwhile. A graceful
-// stop begins with it.
-func (n *Node) HandOver(ctx context.Context) {
-	n.handOver(ctx, n.heirOf)
-	img := n.Image()
-	for _, drained := range []bool{false, true} {
-		for _, m := range n.ctl.Members() {
-			if !m.Voter || m.Node == n.self || !n.alive.IsAlive(m.Node) || !n.ctl.Follows(m.Member) || img.Draining(m.Node) != drained {
-				continue
-			}
-			ctx, cancel := context.WithTimeout(ctx, memberTimeout)
-			defer cancel()
-			if err := n.ctl.HandOver(ctx, m.Member); err != nil {
-				n.log.Debug("Handing the controller over", "err", err)
-			}
-			return
+			delete(retryAt, k)
 		}
 	}
 }
 
 // handOver hands over every leadership held here, many at a time. heir names the next leader. It is called from one goroutine.
-func (n *Node) handOver(ctx context.Context, heir func(*replica, *partition.Partition) (partition.Replica, bool)) {
+func (b *Balancer) handOver(ctx context.Context, heir func(*replica, *partition.Partition) (partition.Replica, bool)) {
 	ctx, cancel := context.WithTimeout(ctx, closeAllTimeout)
 	defer cancel()
 	var transfers errgroup.Group
 	transfers.SetLimit(parallelOpens)
-	for _, r := range n.replicas.open() {
+	for _, r := range b.replicas.open() {
 		p, leads := r.led()
 		if !leads {
 			continue
@@ -162,7 +142,7 @@ func (n *Node) handOver(ctx context.Context, heir func(*replica, *partition.Part
 		}
 		transfers.Go(func() error {
 			if err := p.TransferLeadership(ctx, to); err != nil {
-				n.log.Debug("Handing leadership over", "topic", r.topic, "partition", r.key.Partition, "err", err)
+				b.log.Debug("Handing leadership over", "topic", r.topic, "partition", r.key.Partition, "err", err)
 			}
 			return nil
 		})
@@ -177,42 +157,42 @@ func undrained(img *meta.Image, list []partition.Replica) []partition.Replica {
 
 // ranked are those of some replicas that are to lead rather than others: on brokers that are not drained and have room, on brokers
 // that are not drained, all.
-func (n *Node) ranked(list []partition.Replica) [][]partition.Replica {
-	free := undrained(n.Image(), list)
-	fit := slices.DeleteFunc(slices.Clone(free), func(x partition.Replica) bool { return n.fullAt(x.Node) })
+func ranked(node clusterView, list []partition.Replica) [][]partition.Replica {
+	free := undrained(node.Image(), list)
+	fit := slices.DeleteFunc(slices.Clone(free), func(x partition.Replica) bool { return node.DiskFull(x.Node) })
 	return [][]partition.Replica{fit, free, list}
 }
 
 // heirOf is who takes over from a replica that stops: best one that is in sync.
-func (n *Node) heirOf(r *replica, p *partition.Partition) (partition.Replica, bool) {
-	return n.firstHeir(r, append(n.ranked(p.InSync()), r.Voters())...)
+func (b *Balancer) heirOf(r *replica, p *partition.Partition) (partition.Replica, bool) {
+	return firstHeir(b.node, r, append(ranked(b.node, p.InSync()), r.Voters())...)
 }
 
 // firstHeir is the heir among the first replicas that have one.
-func (n *Node) firstHeir(r *replica, lists ...[]partition.Replica) (partition.Replica, bool) {
+func firstHeir(node clusterView, r *replica, lists ...[]partition.Replica) (partition.Replica, bool) {
 	for _, among := range lists {
-		if heir, ok := n.heir(r, among); ok {
+		if heir, ok := bestHeir(node, r, among); ok {
 			return heir, true
 		}
 	}
 	return partition.Replica{}, false
 }
 
-// heir is the voter among some, on a living broker, that has most of the log; none when the living voters are no
+// bestHeir is the voter among some, on a living broker, that has most of the log; none when the living voters are no
 // majority, with whom nobody could be elected.
-func (n *Node) heir(r *replica, among []partition.Replica) (heir partition.Replica, ok bool) {
+func bestHeir(node clusterView, r *replica, among []partition.Replica) (heir partition.Replica, ok bool) {
 	voters := r.Voters()
 	living := 0
 	var most uint64
 	for _, v := range voters {
-		if n.gone(v.Node) {
+		if !node.Alive(v.Node) {
 			continue
 		}
 		living++
 		if v == r.Self || !slices.Contains(among, v) {
 			continue
 		}
-		if match, _ := n.progress(r, v); !ok || match > most {
+		if match, _, _ := r.progress(v.ID); !ok || match > most {
 			heir, most, ok = v, match, true
 		}
 	}

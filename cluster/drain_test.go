@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func leads(n *Node, topic *meta.Topic, node int32) (count int) {
@@ -27,9 +28,9 @@ func TestDrain(t *testing.T) {
 	nodes, _ := testCluster(t)
 	topic := create(t, nodes[0], "t", 6, 3)
 	alone := placed(t, nodes[0], "alone", 2)
-	until(t, "broker 2 leads its part", func() bool { // at once, unless it was late
+	testkit.Until(t, "broker 2 leads its part", func() bool { // at once, unless it was late
 		for _, n := range nodes {
-			n.rebalance(ctxFor(t), 100, func(int32) bool { return true })
+			n.Balancer.rebalance(ctxFor(t), 100, func(int32) bool { return true })
 		}
 		return leads(nodes[0], topic, 2) == 2
 	})
@@ -37,10 +38,10 @@ func TestDrain(t *testing.T) {
 	if err := nodes[2].Drain(ctxFor(t), 2, true); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "broker 2 leads only what nobody else can", func() bool {
+	testkit.Until(t, "broker 2 leads only what nobody else can", func() bool {
 		return slices.IndexFunc(nodes, func(n *Node) bool { return leads(n, topic, 2) > 0 || !led(topic, n) }) < 0
 	})
-	until(t, "the state says so", func() bool {
+	testkit.Until(t, "the state says so", func() bool {
 		s, err := nodes[0].BrokerState(2)
 		return err == nil && s.State == StateDraining && s.Leads == 1 && s.Waiting == 1 && s.Waits[0].Topic == "alone" && s.Replicas == 7
 	})
@@ -59,7 +60,7 @@ func TestDrain(t *testing.T) {
 	}
 	// Nobody prefers it: neither balancing nor a preferred election brings leaderships back.
 	for _, n := range nodes {
-		if n.rebalance(ctxFor(t), 100, func(id int32) bool { return id == 2 }) != 0 {
+		if n.Balancer.rebalance(ctxFor(t), 100, func(id int32) bool { return id == 2 }) != 0 {
 			t.Error("a leadership went to the drained broker")
 		}
 	}
@@ -67,23 +68,23 @@ func TestDrain(t *testing.T) {
 		if replicaNodes(nodes[0], topic, int32(p))[0] != 2 {
 			continue
 		}
-		until(t, "the drained broker is not elected", func() bool {
+		testkit.Until(t, "the drained broker is not elected", func() bool {
 			l, ok := nodes[0].Leader(topic.ID, int32(p))
 			if !ok {
 				return false
 			}
 			var e *meta.Error
-			err := nodes[l.Node-1].ElectPreferred(ctxFor(t), topic, int32(p))
+			err := nodes[l.Node-1].Balancer.ElectPreferred(ctxFor(t), topic, int32(p))
 			return errors.As(err, &e) && e.Code == kerr.PreferredLeaderNotAvailable.Code && strings.Contains(e.Message, "drained")
 		})
 	}
 	// Another one dies: its leaderships go to the third.
 	nodes[0].Kill()
-	until(t, "broker 3 leads all", func() bool { return leads(nodes[2], topic, 3) == 6 })
+	testkit.Until(t, "broker 3 leads all", func() bool { return leads(nodes[2], topic, 3) == 6 })
 	if err := nodes[2].Drain(ctxFor(t), 2, false); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "broker 2 has got back what it prefers", func() bool {
+	testkit.Until(t, "broker 2 has got back what it prefers", func() bool {
 		s, err := nodes[2].BrokerState(2)
 		return err == nil && s.State == StateActive && leads(nodes[2], topic, 2) >= 2
 	})
@@ -99,13 +100,13 @@ func TestDrainGoesOnTrying(t *testing.T) {
 	if err := nodes[0].Drain(ctxFor(t), 3, true); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "broker 3 leads nothing", func() bool { return leads(nodes[0], topic, 3) == 0 && led(topic, nodes[0]) })
+	testkit.Until(t, "broker 3 leads nothing", func() bool { return leads(nodes[0], topic, 3) == 0 && led(topic, nodes[0]) })
 	// With a replication factor of two nothing can be led when one of the two has gone; back, it is not broker 3 that leads.
 	_, join := nodes[0].Addresses()
 	nodes[2].Kill()
 	nodes[2] = testNode(t, 3, dirs[2], 3, join)
 	waitReady(t, nodes...)
-	until(t, "all is led, by others", func() bool { return led(topic, nodes[0]) && leads(nodes[0], topic, 3) == 0 })
+	testkit.Until(t, "all is led, by others", func() bool { return led(topic, nodes[0]) && leads(nodes[0], topic, 3) == 0 })
 	if err := nodes[1].Drain(ctxFor(t), 1, true); err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // A registration is answered when the disks of a majority have it. Slow ones get more time with each attempt: with the same the next
@@ -21,7 +22,7 @@ const (
 // someone took it for dead. It registers once in every run, also when the entry is right: the metadata on disk may be
 // old, and a proposal is answered when this broker's image includes it.
 func (n *Node) registerLoop(ctx context.Context) {
-	wait, limit := 50*time.Millisecond, registerLimit
+	pause, limit := retry.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second}, registerLimit
 	last := ""
 	asked := false // the cluster wants to know what this broker supports
 	for {
@@ -35,8 +36,9 @@ func (n *Node) registerLoop(ctx context.Context) {
 			switch {
 			case err == nil:
 				n.registered.Store(true)
-				n.reconcileSoon() // from now on replicas are made
-				wait, limit, last = 50*time.Millisecond, registerLimit, ""
+				n.replicas.reconcileSoon() // from now on replicas are made
+				pause.Reset()
+				limit, last = registerLimit, ""
 			case ctx.Err() != nil:
 				return
 			case errors.Is(err, meta.ErrUnsupported) && cmd.Broker.Features == nil:
@@ -52,10 +54,10 @@ func (n *Node) registerLoop(ctx context.Context) {
 					level("Registering this broker", "err", err)
 				}
 				n.setRefused(err)
-				if !sleep(ctx, wait) {
+				if pause.Wait(ctx) != nil {
 					return
 				}
-				wait, limit = min(2*wait, 2*time.Second), min(2*limit, registerLimitMax)
+				limit = min(2*limit, registerLimitMax)
 				continue
 			}
 			n.setRefused(nil)
@@ -89,8 +91,9 @@ func (n *Node) registeredAs(a *meta.Broker, img *meta.Image) bool {
 // dutiesLoop is what the controller's leader does: it fences the dead, takes the living back, empties brokers that are
 // leaving, raises replication factors, and keeps the controller group's members to those alive.
 func (n *Node) dutiesLoop(ctx context.Context) {
+	var featuresAgain time.Time
 	deadSince := make(map[int32]time.Time)
-	for sleep(ctx, n.timing.Duties) {
+	for retry.Sleep(ctx, n.timing.Duties) == nil {
 		if !n.ctl.IsLeader() {
 			clear(deadSince)
 			continue
@@ -119,14 +122,15 @@ func (n *Node) dutiesLoop(ctx context.Context) {
 				n.log.Warn("Broker fenced", "node", id)
 			}
 		}
-		if img.Features.Epoch == 0 {
+		if img.Features.Epoch == 0 && len(img.Brokers) > 0 && !time.Now().Before(featuresAgain) {
+			featuresAgain = time.Now().Add(featuresEvery)
 			n.firstFeatures(ctx, img)
 		}
-		n.evacuate(ctx, n.Image(), func(id int32) bool {
+		n.planner.evacuate(ctx, n.Image(), func(id int32) bool {
 			since := deadSince[id]
 			return !since.IsZero() && now.Sub(since) >= n.Config().ControllerVoterTimeout()
 		})
-		n.raiseFactors(ctx, img)
+		n.planner.raiseFactors(ctx, img)
 		if err := n.reconcileController(ctx, img); err != nil && ctx.Err() == nil {
 			n.log.Debug("Controller members", "err", err)
 		}
@@ -138,7 +142,7 @@ func (n *Node) aliveAs(id int32, incarnation uint64) bool {
 	if id == n.self {
 		return incarnation == n.identity.Incarnation
 	}
-	if !n.alive.IsAlive(id) {
+	if !n.Alive(id) {
 		return false
 	}
 	m, ok := n.gossip.Member(id)

@@ -54,7 +54,7 @@ func TestCompactionLeavesTheLastRoom(t *testing.T) {
 	}
 	n := &Node{disk: &diskGuard{}}
 	n.config.Store(cfg)
-	pace := n.cleanerPace(t.Context())
+	pace := (&cleaner{local: local{disk: n.disk}, node: n}).pacer(t.Context())
 	n.disk.mark.Store(1 << 30)
 	for _, c := range []struct {
 		free int64

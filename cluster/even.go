@@ -8,6 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/plan"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 const (
@@ -20,45 +21,45 @@ const (
 // evenLoop is what the controller does where balsa.rebalance.enable is set: when a broker has come, or others hold much more than it,
 // replicas move, a few partitions at a time, until all hold the same number. It plans anew for each step (package plan), from the
 // metadata alone; bytes are not looked at. A controller that takes over goes on while the brokers are too far apart.
-func (n *Node) evenLoop(ctx context.Context) {
+func (pl *planner) evenLoop(ctx context.Context) {
 	begun := false
-	for sleep(ctx, n.timing.Even) {
-		if !n.ctl.IsLeader() || !n.Config().AutoRebalance() {
+	for retry.Sleep(ctx, pl.timing.Even) == nil {
+		if !pl.isController() || !pl.node.Config().AutoRebalance() {
 			begun = false
 			continue
 		}
-		img := n.Image()
-		next, left, uneven := n.evenMoves(img)
+		img := pl.node.Image()
+		next, left, uneven := pl.evenMoves(img)
 		if begun && left == 0 {
-			n.log.Info("The brokers hold the same number of replicas")
+			pl.log.Info("The brokers hold the same number of replicas")
 		}
 		if begun = left > 0 && (begun || uneven); !begun {
 			continue
 		}
 		for _, c := range next {
-			if err := n.propose(ctx, 2*time.Second, c); err != nil {
-				n.log.Debug("Evening brokers out", "err", err)
+			if err := pl.node.propose(ctx, 2*time.Second, c); err != nil {
+				pl.log.Debug("Evening brokers out", "err", err)
 				break
 			}
-			n.log.Info("Moving a partition to even brokers out", "topic", img.TopicsByID[c.Topic].Name, "partition", c.Partition, "brokers", c.Nodes)
+			pl.log.Info("Moving a partition to even brokers out", "topic", img.TopicsByID[c.Topic].Name, "partition", c.Partition, "brokers", c.Nodes)
 		}
 	}
 }
 
 // evenMoves are the next moves towards brokers that hold the same number of replicas, how many there are in all, and whether the
 // brokers are too far apart. What is under way counts where it goes, and makes the next ones wait.
-func (n *Node) evenMoves(img *meta.Image) (next []meta.SetReplicas, left int, uneven bool) {
+func (pl *planner) evenMoves(img *meta.Image) (next []meta.SetReplicas, left int, uneven bool) {
 	var brokers []plan.Broker
 	for id, b := range img.Brokers {
-		brokers = append(brokers, plan.Broker{ID: id, Rack: b.Rack, Alive: n.placeable(img)(id) && !img.Draining(id)})
+		brokers = append(brokers, plan.Broker{ID: id, Rack: b.Rack, Alive: pl.node.placeable(img)(id) && !img.Draining(id)})
 	}
 	var parts []plan.Partition
 	room := evenAtOnce
 	for name, t := range img.Topics {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			_, led := n.Leader(t.ID, p.ID)
-			if n.copying(t, p) {
+			_, led := pl.node.Leader(t.ID, p.ID)
+			if pl.copying(t, p) {
 				room--
 			}
 			nodes := make([]int32, len(p.Replicas))

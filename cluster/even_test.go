@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A broker joins a cluster that evens itself out: it gets its share, a few partitions at a time, and records stay. A cluster that
@@ -27,9 +28,9 @@ func TestEvenLoop(t *testing.T) {
 		}
 		return counts
 	}
-	until(t, "both know all leaders", func() bool { return led(topic, nodes...) })
+	testkit.Until(t, "both know all leaders", func() bool { return led(topic, nodes...) })
 	for _, x := range nodes {
-		if next, left, uneven := x.evenMoves(x.Image()); left != 4 || !uneven || len(next) != 4 {
+		if next, left, uneven := x.planner.evenMoves(x.Image()); left != 4 || !uneven || len(next) != 4 {
 			t.Errorf("%+v, %d, %v", next, left, uneven)
 		}
 	}
@@ -40,14 +41,14 @@ func TestEvenLoop(t *testing.T) {
 	if err := n.AlterConfigs(ctxFor(t), ResourceBroker, "", map[string]*string{"balsa.rebalance.enable": &on}, false); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "two hold about as much", func() bool { h := held(); return h[1] >= 4 && h[2] == 0 })
+	testkit.Until(t, "two hold about as much", func() bool { h := held(); return h[1] >= 4 && h[2] == 0 })
 	nodes = append(nodes, testNode(t, 3, dirs[2], 0, gossip))
 	waitReady(t, nodes...)
-	until(t, "three hold the same", func() bool { return held() == [3]int{3, 3, 3} })
-	until(t, "nothing is under way", func() bool {
+	testkit.Until(t, "three hold the same", func() bool { return held() == [3]int{3, 3, 3} })
+	testkit.Until(t, "nothing is under way", func() bool {
 		return !slices.ContainsFunc(n.Image().TopicsByID[topic.ID].Partitions, func(p meta.Partition) bool { return p.Reassign != nil })
 	})
-	if _, left, uneven := n.evenMoves(n.Image()); left > 0 || uneven {
+	if _, left, uneven := n.planner.evenMoves(n.Image()); left > 0 || uneven {
 		t.Errorf("%d moves are left", left)
 	}
 	holds(t, nodes, topic, 0, want)

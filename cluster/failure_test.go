@@ -14,6 +14,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A broker whose votes cannot be written any more says so: none of its replicas would follow the next leader. When it starts again it
@@ -37,13 +38,13 @@ func TestFailedVotesEndTheBroker(t *testing.T) {
 	select {
 	case err := <-failed:
 		t.Log(err)
-	case <-time.After(hangs):
+	case <-time.After(testkit.Timeout):
 		t.Fatal("nobody was told")
 	}
 	n.Kill()
 	n = testNode(t, 1, dir, 1)
 	waitReady(t, n)
-	until(t, "the partition is led", func() bool {
+	testkit.Until(t, "the partition is led", func() bool {
 		_, ok := n.Leader(n.Image().Topics["t"].ID, 0)
 		return ok
 	})

@@ -35,11 +35,6 @@ func (n *Node) commonFeatures(list []controller.Member, views map[int32]founding
 
 // firstFeatures is the controller's duty while nothing is finalized.
 func (n *Node) firstFeatures(ctx context.Context, img *meta.Image) {
-	now := time.Now()
-	if now.Before(n.featuresAgain) || len(img.Brokers) == 0 {
-		return
-	}
-	n.featuresAgain = now.Add(featuresEvery)
 	var list []controller.Member
 	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
 		b := img.Brokers[id]

@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // featureNode starts a broker that supports these features; nil: one that is older than features.
@@ -43,7 +44,7 @@ func TestFeaturesOfANewCluster(t *testing.T) {
 	if img.Feature(meta.FeatureMetadata) != meta.MetadataLevel || img.Feature(meta.FeatureTransaction) != 2 || img.Feature(meta.FeatureGroup) != 1 {
 		t.Fatalf("a ready broker does not know the features: %+v", img.Features)
 	}
-	until(t, "registered with its features", func() bool { return len(n.Image().Brokers[1].Features) == 4 })
+	testkit.Until(t, "registered with its features", func() bool { return len(n.Image().Brokers[1].Features) == 4 })
 	down := []meta.FeatureUpdate{{Name: meta.FeatureTransaction, Level: 1, Type: meta.SafeDowngrade}}
 	if err := n.UpdateFeatures(ctxFor(t), down, true); err != nil || n.Image().Feature(meta.FeatureTransaction) != 2 {
 		t.Fatal(err, n.Image().Features)
@@ -78,7 +79,7 @@ func TestFeaturesOfMixedBrokers(t *testing.T) {
 			t.Fatalf("%+v", n.Image().Features)
 		}
 	}
-	until(t, "both registered with their features", func() bool {
+	testkit.Until(t, "both registered with their features", func() bool {
 		img := a.Image()
 		return len(img.Brokers[1].Features) > 0 && len(img.Brokers[2].Features) > 0
 	})
@@ -88,9 +89,9 @@ func TestFeaturesOfMixedBrokers(t *testing.T) {
 	}
 	// A broker with the newest is let in, an older one is told why not.
 	c := featureNode(t, 3, t.TempDir(), 0, newest(), join)
-	until(t, "broker 3 ready", func() bool { return c.Ready() == nil })
+	testkit.Until(t, "broker 3 ready", func() bool { return c.Ready() == nil })
 	d := featureNode(t, 4, t.TempDir(), 0, map[string]meta.FeatureRange{meta.FeatureTransaction: {Max: 2}}, join)
-	until(t, "broker 4 refused", func() bool {
+	testkit.Until(t, "broker 4 refused", func() bool {
 		err := d.Ready()
 		return err != nil && strings.Contains(err.Error(), "does not support finalized version 1 of group.version")
 	})
@@ -108,7 +109,7 @@ func TestAllBrokersKnowANewLevel(t *testing.T) {
 	waitReady(t, nodes...)
 	for i := range 12 {
 		n := nodes[i%3]
-		until(t, "the broker hears the others", func() bool { return len(n.alive.Peers()) == 2 })
+		testkit.Until(t, "the broker hears the others", func() bool { return len(n.alive.Peers()) == 2 })
 		update := []meta.FeatureUpdate{
 			{Name: meta.FeatureTransaction, Level: 1, Type: meta.SafeDowngrade}, {Name: meta.FeatureTransaction, Level: 2, Type: meta.Upgrade},
 		}[i%2]
@@ -120,7 +121,7 @@ func TestAllBrokersKnowANewLevel(t *testing.T) {
 			continue // the machine is busy, and a broker that does not answer is not waited for
 		}
 		for _, other := range nodes {
-			if level := other.Image().Feature(update.Name); level != update.Level && n.alive.IsAlive(other.self) {
+			if level := other.Image().Feature(update.Name); level != update.Level && n.Alive(other.self) {
 				t.Fatalf("broker %d has level %d after broker %d has answered for level %d", other.self, level, n.self, update.Level)
 			}
 		}
@@ -156,9 +157,9 @@ func TestFeaturesWaitForTheLastBroker(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := featureNode(t, 2, dir, 2, newest(), join)
-	until(t, "features finalized", func() bool { return b.Image().Feature(meta.FeatureTransaction) == 2 })
-	until(t, "broker 2 ready", func() bool { return b.Ready() == nil })
-	until(t, "registered with their features", func() bool {
+	testkit.Until(t, "features finalized", func() bool { return b.Image().Feature(meta.FeatureTransaction) == 2 })
+	testkit.Until(t, "broker 2 ready", func() bool { return b.Ready() == nil })
+	testkit.Until(t, "registered with their features", func() bool {
 		img := b.Image()
 		return len(img.Brokers[1].Features) == 4 && len(img.Brokers[2].Features) == 4
 	})
@@ -223,7 +224,7 @@ func TestUpgradeDoesNotChangeTheRetentionOfStreams(t *testing.T) {
 	}
 	n = featureNode(t, 1, dir, 1, map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.TrustLevel}})
 	waitReady(t, n)
-	until(t, "registered with the new level", func() bool { return n.Image().Brokers[1].Features[meta.FeatureBalsa].Max == meta.TrustLevel })
+	testkit.Until(t, "registered with the new level", func() bool { return n.Image().Brokers[1].Features[meta.FeatureBalsa].Max == meta.TrustLevel })
 
 	upgrade := []meta.FeatureUpdate{{Name: meta.FeatureBalsa, Level: meta.TrustLevel, Type: meta.Upgrade}}
 	for _, validateOnly := range []bool{true, false} {

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // flipKinds are the files of one replica: their suffix, and which of several; nil: any.
@@ -71,7 +73,7 @@ func TestFlips(t *testing.T) {
 		}
 		restart(t, nodes, i)
 		verifyAll(t, nodes, topic.ID, want, places) // what is served before all was found
-		if err := nodes[i].scrubPass(ctxFor(t)); err != nil {
+		if err := nodes[i].scrubber.pass(ctxFor(t)); err != nil {
 			t.Fatal(err)
 		}
 		wholeOrSay(t, nodes, topic.ID, places)
@@ -124,7 +126,7 @@ func verifyAll(t *testing.T, nodes []*Node, id [16]byte, want [][]string, places
 	t.Helper()
 	topic := nodes[0].Image().TopicsByID[id]
 	for p := range want {
-		until(t, "read: "+strings.Join(places, ", "), func() bool {
+		testkit.Until(t, "read: "+strings.Join(places, ", "), func() bool {
 			_, leader := leaderOf(t, nodes, topic, int32(p))
 			got, err := consume(leader)
 			if !slices.Equal(got, want[p][:min(len(got), len(want[p]))]) || len(got) > len(want[p]) {
@@ -141,7 +143,7 @@ func wholeOrSay(t *testing.T, nodes []*Node, id [16]byte, places []string) {
 		if t.Failed() {
 			t.Log(strings.Join(places, "\n"))
 			for _, n := range nodes {
-				t.Logf("broker %d: %+v", n.self, n.Damaged(n.self))
+				t.Logf("broker %d: %+v", n.self, n.Repair.Damaged(n.self))
 			}
 		}
 	})

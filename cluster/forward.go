@@ -29,7 +29,7 @@ func (n *Node) OnForwarded(f ServeForwarded) { n.kafka.Store(&f) }
 func (n *Node) Forward(ctx context.Context, node int32, req kmsg.Request) (kmsg.Response, error) {
 	b := binary.BigEndian.AppendUint16(nil, uint16(req.Key()))
 	b = binary.BigEndian.AppendUint16(b, uint16(req.GetVersion()))
-	out, err := n.call(ctx, node, wire.KindKafka, req.AppendTo(b))
+	out, err := n.Call(ctx, node, wire.KindKafka, req.AppendTo(b))
 	if err != nil {
 		return nil, fmt.Errorf("cluster: %s to broker %d: %w", kmsg.NameForKey(req.Key()), node, err)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // pruneAfter is how long the leaders of deleted topics are remembered. Their replicas resign first. Topics that this broker's
@@ -17,8 +18,8 @@ const pruneAfter = 10 * time.Second
 func (n *Node) imageLoop(ctx context.Context) {
 	var seen *meta.Image
 	var deleted deletions
-	retry := time.NewTicker(replicaRetry)
-	defer retry.Stop()
+	tick := time.NewTicker(replicaRetry)
+	defer tick.Stop()
 	for {
 		changed := n.ctl.Changed()
 		current := n.registered.Load() // asked first: the image is as new, or newer
@@ -31,7 +32,7 @@ func (n *Node) imageLoop(ctx context.Context) {
 			n.followSettings()
 			policies := old.Policies != img.Policies || old.Features.Epoch != img.Features.Epoch // they set the retention of streams
 			n.replicas.configsChanged(old, img, policies || n.settingsDiffer(old, img))
-			n.noteUndrained(old, img)
+			n.Balancer.noteUndrained(old, img)
 			if lacksTopics(old, img) {
 				deleted.add(time.Now())
 			}
@@ -41,21 +42,21 @@ func (n *Node) imageLoop(ctx context.Context) {
 			n.leaders.Prune(func(k meta.PartitionKey) bool { return img.TopicsByID[k.Topic] != nil })
 		}
 		if seen != nil {
-			n.replicas.reconcile(seen, current && n.votesKnown(seen))
-			n.followed.Store(true)
+			n.replicas.reconcile(seen, current && n.store.votesKnown(seen))
+			n.replicas.reconciled.Store(true)
 			if current {
-				n.current.Store(true)
+				n.replicas.current.Store(true)
 			}
-			n.wakeDrain(seen)
+			n.Balancer.wakeDrain(seen)
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
-		case <-n.again:
+		case <-n.replicas.again:
 			// A thousand replicas that are opened each ask for another pass, which looks at all of them.
-			sleep(ctx, reconcilePause)
-		case <-retry.C:
+			_ = retry.Sleep(ctx, reconcilePause)
+		case <-tick.C:
 		}
 	}
 }
@@ -94,20 +95,13 @@ func lacksTopics(old, next *meta.Image) bool {
 	return false
 }
 
-func (n *Node) reconcileSoon() {
-	select {
-	case n.again <- struct{}{}:
-	default:
-	}
-}
-
 // adopt takes over the cluster ID of the metadata, once and durably. It returns false for metadata of another cluster, which
 // this broker does not follow.
 func (n *Node) adopt(img *meta.Image) bool {
 	if img.ClusterID == "" {
 		return false
 	}
-	switch id := n.clusterID(); id {
+	switch id := n.ClusterID(); id {
 	case img.ClusterID:
 		return true
 	case "":

@@ -9,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A broker is restarted, with its disk or with an empty one. That its replicas were in sync a moment ago says nothing of those that it
@@ -51,16 +52,16 @@ func TestInSyncAfterARestart(t *testing.T) {
 				}
 				return count
 			}
-			until(t, "all are in sync", func() bool { return inSync() == 8 })
+			testkit.Until(t, "all are in sync", func() bool { return inSync() == 8 })
 			if err := nodes[2].Close(ctxFor(t)); err != nil {
 				t.Fatal(err)
 			}
-			until(t, "the others lead, and say that they are alone", func() bool { return led(topic, nodes[:2]...) && inSync() == 0 })
+			testkit.Until(t, "the others lead, and say that they are alone", func() bool { return led(topic, nodes[:2]...) && inSync() == 0 })
 			if c.empty {
 				dir = t.TempDir()
 			}
 			nodes[2] = start(3, dir, join)
-			until(t, "all are in sync again", func() bool { return inSync() == 8 })
+			testkit.Until(t, "all are in sync again", func() bool { return inSync() == 8 })
 			for part := range topic.Partitions {
 				_, mp, _ := one.Image().Lookup(topic.ID, int32(part))
 				if _, p := leaderOf(t, nodes, topic, int32(part)); !slices.Contains(p.Status().Voters, replicaOn(mp, 3)) {
@@ -85,13 +86,13 @@ func TestNewLeaderKnowsWhoVotes(t *testing.T) {
 	waitReady(t, nodes...)
 	topic := placed(t, nodes[0], "t", 1, 2, 3)
 	nodes[2].Kill()
-	until(t, "fenced", func() bool { return !nodes[0].Image().Unfenced(3) })
+	testkit.Until(t, "fenced", func() bool { return !nodes[0].Image().Unfenced(3) })
 	produce(t, nodes[:2], topic, 0, 3) // its old replica inherits nothing
 	nodes[2] = timedNode(t, 3, t.TempDir(), 0, timing.Settings{Members: time.Hour}, join[0])
 	waitReady(t, nodes...)
 	old, _ := leaderOf(t, nodes, topic, 0)
 	next := nodes[2-old.self]
-	until(t, "the other one leads", func() bool {
+	testkit.Until(t, "the other one leads", func() bool {
 		old.HandOver(ctxFor(t))
 		l, ok := next.Leader(topic.ID, 0)
 		return ok && l.Node == next.self

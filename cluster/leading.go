@@ -26,7 +26,7 @@ func (n *Node) onLeader(r *replica, p *partition.Partition, leading bool, epoch 
 	n.announce.Announce(l)
 	n.failover.Kick()
 	if leading {
-		n.wakeDrain(n.Image())
+		n.Balancer.wakeDrain(n.Image())
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // ErrIsolated means that this broker has been without a metadata lease for so long that its clients should use another broker.
@@ -127,7 +128,7 @@ func (n *Node) leaseLoop(ctx context.Context) {
 		if n.registered.Load() && usesLeases(n.Image()) {
 			n.wg.Go(func() { n.renewLease(ctx) }) // an attempt that waits for a dead connection must not delay the next one
 		}
-		if !sleep(ctx, step) {
+		if retry.Sleep(ctx, step) != nil {
 			return
 		}
 	}

@@ -28,7 +28,7 @@ type versionAnswer struct {
 }
 
 func (n *Node) askVersion(ctx context.Context, node int32, version uint64) versionAnswer {
-	b, err := n.call(ctx, node, wire.KindVersion, binary.AppendUvarint(nil, version))
+	b, err := n.Call(ctx, node, wire.KindVersion, binary.AppendUvarint(nil, version))
 	a := versionAnswer{node: node, err: err, stopped: transport.NotListening(err)}
 	if err == nil && len(b) > 0 {
 		r := wire.Reader{Rest: b}
@@ -47,9 +47,7 @@ func (n *Node) answerVersion(ctx context.Context, _ int32, payload []byte) ([]by
 	if r.Bad {
 		return nil, wire.ErrMalformed
 	}
-	select {
-	case <-n.started:
-	case <-n.ctx.Done():
+	if !n.awaitStart() {
 		return nil, transport.ErrClosed
 	}
 	if version > 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -103,7 +104,7 @@ func TestRuleQ14FolderIsMarkedFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	n = queueNode(t, fsys, fsys.dir)
-	until(t, "led again", func() bool { return led(queue, n) })
+	testkit.Until(t, "led again", func() bool { return led(queue, n) })
 	format(datadir.QueuesFormat)
 }
 
@@ -126,7 +127,7 @@ func TestSettledSegmentsGoAtOnce(t *testing.T) {
 			t.Fatal(r.Err)
 		}
 	}
-	until(t, "settled", func() bool {
+	testkit.Until(t, "settled", func() bool {
 		epoch, _ := p.Leading()
 		err := p.ProposeIn(epoch, binary.BigEndian.AppendUint64(nil, 12), time.Minute).Result().Err
 		if err != nil && !errors.Is(err, partition.ErrNotLeader) {
@@ -134,7 +135,7 @@ func TestSettledSegmentsGoAtOnce(t *testing.T) {
 		}
 		return err == nil
 	})
-	until(t, "two segments are gone", func() bool { return p.FirstIndex() > 10 })
+	testkit.Until(t, "two segments are gone", func() bool { return p.FirstIndex() > 10 })
 	if at := p.LogStart(); at < 8 || at > 12 {
 		t.Errorf("the log begins at %d", at)
 	}

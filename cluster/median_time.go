@@ -2,18 +2,8 @@ package cluster
 
 import (
 	"slices"
-	"sync/atomic"
 	"time"
 )
-
-// medianClock is the time by which queues delay and expire messages (rule Q16): the median of all brokers' wall clocks. It is estimated from one
-// round of measurements at a time, and runs on the monotonic clock in between. So neither a step of this broker's wall clock nor the loss of its
-// peers changes it, and measurements from different moments never form a majority.
-type medianClock struct {
-	origin   time.Time // of the monotonic clock
-	estimate atomic.Pointer[clockRange]
-	doubts   int // rounds that gave no first estimate; only update uses it
-}
 
 const (
 	// firstEstimateRounds is how many rounds a broker that has just started waits for the missing clocks while the measured ones disagree.
@@ -22,7 +12,7 @@ const (
 	disagreement = time.Second
 )
 
-// clockRange bounds what a wall clock showed at medianClock.origin, as the time since 1970.
+// clockRange bounds what a wall clock showed at clusterClock.origin, as the time since 1970.
 type clockRange struct{ earliest, latest time.Duration }
 
 func (r clockRange) overlaps(o clockRange, tolerance time.Duration) bool {
@@ -35,13 +25,13 @@ func (r clockRange) within(limit time.Duration) bool {
 }
 
 // reading converts a wall clock that was read at some moment between two times of this broker.
-func (c *medianClock) reading(wall, from, to time.Time) clockRange {
+func (c *clusterClock) reading(wall, from, to time.Time) clockRange {
 	t := time.Duration(wall.UnixNano())
 	return clockRange{t - to.Sub(c.origin), t - from.Sub(c.origin)}
 }
 
 // update takes one round of measurements, of which the first is this broker's own clock. The cluster has so many brokers.
-func (c *medianClock) update(clocks []clockRange, brokers int, limit time.Duration) {
+func (c *clusterClock) update(clocks []clockRange, brokers int, limit time.Duration) {
 	previous, own := c.estimate.Load(), clocks[0]
 	median, certain := medianRange(clocks, brokers, limit)
 	switch {
@@ -98,12 +88,12 @@ type TimeRange struct {
 
 // MedianTime returns the cluster's time. It takes no lock.
 func (n *Node) MedianTime() TimeRange {
-	e := n.median.estimate.Load()
+	e := n.clock.estimate.Load()
 	if e == nil {
 		now := n.opt.Now()
 		return TimeRange{Earliest: now, Latest: now}
 	}
-	since := time.Since(n.median.origin)
+	since := time.Since(n.clock.origin)
 	return TimeRange{
 		Earliest: time.Unix(0, int64(e.earliest+since)), Latest: time.Unix(0, int64(e.latest+since)),
 		Known: true, Trusted: e.within(n.Config().ClockMaxOffset()),
@@ -114,7 +104,7 @@ func (n *Node) MedianTime() TimeRange {
 func (n *Node) updateMedian(peers map[int32]clockRange) {
 	from := time.Now()
 	wall := n.opt.Now()
-	clocks := []clockRange{n.median.reading(wall, from, time.Now())}
+	clocks := []clockRange{n.clock.reading(wall, from, time.Now())}
 	img, voters := n.Image(), len(n.Voters())
 	for id, r := range peers {
 		if img.Brokers[id] != nil {
@@ -122,6 +112,6 @@ func (n *Node) updateMedian(peers map[int32]clockRange) {
 		}
 	}
 	if n.registered.Load() && voters > 0 && len(clocks) > voters/2 {
-		n.median.update(clocks, max(len(img.Brokers), voters, len(clocks)), n.Config().ClockMaxOffset())
+		n.clock.update(clocks, max(len(img.Brokers), voters, len(clocks)), n.Config().ClockMaxOffset())
 	}
 }

@@ -2,15 +2,14 @@ package cluster
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -47,7 +46,7 @@ func nextStep(img *meta.Image, self partition.Replica, p *meta.Partition, server
 		if own, _, member := p.Find(self.ID); !member || own.Incarnation == 0 {
 			return memberStep{} // the leader of a group that is past: the choice stands
 		}
-		return memberStep{do: memberDrop, replica: partition.Replica{Node: r.Node, ID: r.ID}, unwanted: leaving, epoch: p.Epoch}
+		return memberStep{do: memberDrop, replica: raftReplica(r), unwanted: leaving, epoch: p.Epoch}
 	}
 	in := make(map[partition.Replica]raft.ServerSuffrage, len(servers))
 	for _, s := range servers {
@@ -55,7 +54,7 @@ func nextStep(img *meta.Image, self partition.Replica, p *meta.Partition, server
 	}
 	var gone []uint64
 	for _, r := range p.Removing {
-		if _, ok := in[partition.Replica{Node: r.Node, ID: r.ID}]; !ok {
+		if _, ok := in[raftReplica(r)]; !ok {
 			gone = append(gone, r.ID)
 		}
 	}
@@ -65,7 +64,7 @@ func nextStep(img *meta.Image, self partition.Replica, p *meta.Partition, server
 	wanted := make(map[partition.Replica]bool, len(p.Replicas))
 	nodes := make(map[int32]partition.Replica)
 	for _, r := range p.Replicas {
-		w := partition.Replica{Node: r.Node, ID: r.ID}
+		w := raftReplica(r)
 		wanted[w] = true
 		nodes[r.Node] = w
 	}
@@ -82,14 +81,14 @@ func nextStep(img *meta.Image, self partition.Replica, p *meta.Partition, server
 		}
 	}
 	for _, r := range p.Replicas {
-		w := partition.Replica{Node: r.Node, ID: r.ID}
+		w := raftReplica(r)
 		if _, ok := in[w]; !ok {
 			return memberStep{do: memberAddLearner, replica: w}
 		}
 	}
 	var learners []partition.Replica
 	for _, r := range p.Replicas {
-		if w := (partition.Replica{Node: r.Node, ID: r.ID}); in[w] != raft.Voter {
+		if w := raftReplica(r); in[w] != raft.Voter {
 			learners = append(learners, w)
 		}
 	}
@@ -105,7 +104,7 @@ func nextStep(img *meta.Image, self partition.Replica, p *meta.Partition, server
 	}
 	if len(leaving) > 0 { // this replica itself
 		for _, r := range p.Replicas {
-			if w := (partition.Replica{Node: r.Node, ID: r.ID}); w != self {
+			if w := raftReplica(r); w != self {
 				return memberStep{do: memberTransfer, replica: w}
 			}
 		}
@@ -127,24 +126,31 @@ const (
 	memberTimeout   = 10 * time.Second
 )
 
-// membersLoop drives the groups led here towards the metadata. Every step is repeated until it took, so a crash at any
+// reassigner changes the Raft configuration of the partitions that this broker leads until it matches the metadata.
+type reassigner struct {
+	local
+	node  clusterClient
+	probe prober
+}
+
+// run drives the groups led here towards the metadata. Every step is repeated until it took, so a crash at any
 // point only means that the next leader goes on.
-func (n *Node) membersLoop(ctx context.Context) {
-	for sleep(ctx, n.timing.Members) {
-		n.changeMembers(ctx)
+func (m *reassigner) run(ctx context.Context) {
+	for retry.Sleep(ctx, m.timing.Members) == nil {
+		m.changeMembers(ctx)
 	}
 }
 
 // changeMembers takes the next step of each group led here, by metadata of this run only: that of an earlier one may want
 // replicas that are deleted.
-func (n *Node) changeMembers(ctx context.Context) {
-	if !n.registered.Load() {
+func (m *reassigner) changeMembers(ctx context.Context) {
+	img, err := m.node.currentImage()
+	if err != nil {
 		return
 	}
-	img := n.Image()
-	c := crew{slots: make(chan struct{}, parallelMembers), patience: memberTimeout}
+	c := newCrew(memberTimeout)
 	defer c.wg.Wait()
-	for _, r := range n.replicas.open() {
+	for _, r := range m.replicas.open() {
 		// A majority that does not answer may never do: the others do not wait for it. Asked first: the configuration has a change
 		// that is under way, and when that fails it is none.
 		if r.stepping.Load() {
@@ -171,38 +177,13 @@ func (n *Node) changeMembers(ctx context.Context) {
 			continue
 		}
 		r.stepping.Store(true)
-		c.run(&n.wg, func() {
+		c.run(m.tasks, func() {
 			defer r.stepping.Store(false)
-			if err := n.takeStep(ctx, r, p, step, index); err != nil && ctx.Err() == nil {
-				n.log.Debug("Changing a group's members", "topic", r.topic, "partition", r.key.Partition, "err", err)
+			if err := m.takeStep(ctx, r, p, step, index); err != nil && ctx.Err() == nil {
+				m.log.Debug("Changing a group's members", "topic", r.topic, "partition", r.key.Partition, "err", err)
 			}
 		})
 	}
-}
-
-// crew does things beside one another, as many at once as it has slots. What has not ended after patience, for a majority may
-// never answer, goes on without keeping the rest waiting.
-type crew struct {
-	slots    chan struct{}
-	patience time.Duration
-	wg       sync.WaitGroup // of those that are waited for
-}
-
-// run starts f, which all counts, as soon as there is a slot.
-func (c *crew) run(all *sync.WaitGroup, f func()) {
-	c.slots <- struct{}{}
-	done := make(chan struct{})
-	all.Go(func() {
-		defer close(done)
-		f()
-	})
-	c.wg.Go(func() {
-		defer func() { <-c.slots }()
-		select {
-		case <-done:
-		case <-time.After(c.patience):
-		}
-	})
 }
 
 var (
@@ -219,30 +200,9 @@ const (
 	runsAnswer   = time.Second
 )
 
-// runs asks whether a replica runs now, and is clean. That its broker is gone may be known only seconds later; that it was lost
-// while its broker lives, not at all; and a group's in-sync set tells of the last half minute. So whatever makes a majority
-// depend on a replica asks first.
-func (n *Node) runs(ctx context.Context, r partition.Replica) bool {
-	if n.gone(r.Node) {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, runsAnswer)
-	defer cancel()
-	b, err := n.standingsOf(ctx, r.Node, binary.AppendUvarint(nil, r.ID))
-	if err != nil {
-		return false
-	}
-	s, err := decodeStands(b)
-	return err == nil && len(s) == 1 && s[0].clean()
-}
-
 // caughtUp says whether a learner of a group led here may become a voter, and a voter the leader.
-func (n *Node) caughtUp(r *replica, p *partition.Partition, learner partition.Replica) bool {
-	e := r.endpoint.Load()
-	if e == nil {
-		return false
-	}
-	match, whole, ok := e.Progress(learner.ID)
+func caughtUp(r *replica, p *partition.Partition, learner partition.Replica) bool {
+	match, whole, ok := r.progress(learner.ID)
 	return ok && lacksLittle(match, p.Raft().LastIndex(), whole, p.SizeFrom)
 }
 
@@ -259,17 +219,17 @@ func lacksLittle(match, last uint64, whole time.Time, sizeFrom func(index uint64
 	return err == nil && lacks <= catchUpBytes
 }
 
-func (n *Node) takeStep(ctx context.Context, r *replica, p *partition.Partition, s memberStep, index uint64) error {
+func (m *reassigner) takeStep(ctx context.Context, r *replica, p *partition.Partition, s memberStep, index uint64) error {
 	id, addr := s.replica.ServerID(), raft.ServerAddress(s.replica.String())
-	log := n.log.With("topic", r.topic, "partition", r.key.Partition)
-	runs := func(x partition.Replica) bool { return n.runs(ctx, x) }
+	log := m.log.With("topic", r.topic, "partition", r.key.Partition)
+	runs := func(x partition.Replica) bool { return m.probe.runs(ctx, x) }
 	change := func(f func(ra *raft.Raft) raft.IndexFuture) error { return p.ChangeMembers(ctx, f) }
 	switch s.do {
 	case memberAddLearner:
 		log.Info("Adding a replica", "replica", id)
 		return change(func(ra *raft.Raft) raft.IndexFuture { return ra.AddNonvoter(id, addr, index, memberTimeout) })
 	case memberPromote:
-		ready := func(l partition.Replica) bool { return n.caughtUp(r, p, l) && runs(l) }
+		ready := func(l partition.Replica) bool { return caughtUp(r, p, l) && runs(l) }
 		i := slices.IndexFunc(s.learners, ready) // not always the first: its broker may be gone
 		if i < 0 {
 			return errBehind
@@ -281,7 +241,7 @@ func (n *Node) takeStep(ctx context.Context, r *replica, p *partition.Partition,
 		log.Info("Replica has caught up", "replica", id)
 		return change(func(ra *raft.Raft) raft.IndexFuture { return ra.AddVoter(id, addr, index, memberTimeout) })
 	case memberTransfer:
-		heir, ok := n.firstHeir(r, n.ranked(*r.Order.Load())...)
+		heir, ok := firstHeir(m.node, r, ranked(m.node, *r.Order.Load())...)
 		if !ok || !staysSound(p.Status(), r.Self, runs) {
 			return errFragile
 		}
@@ -291,7 +251,7 @@ func (n *Node) takeStep(ctx context.Context, r *replica, p *partition.Partition,
 	case memberRemove:
 		// Not always the first: without one that lives, those that died may be too many.
 		status := p.Status()
-		i := slices.IndexFunc(s.leaving, func(x partition.Replica) bool { return n.gone(x.Node) || staysSound(status, x, runs) })
+		i := slices.IndexFunc(s.leaving, func(x partition.Replica) bool { return !m.node.Alive(x.Node) || staysSound(status, x, runs) })
 		if i < 0 {
 			return errFragile
 		}
@@ -312,19 +272,19 @@ func (n *Node) takeStep(ctx context.Context, r *replica, p *partition.Partition,
 		if s.unwanted {
 			c = meta.DropChoice(drop)
 		}
-		err := n.propose(ctx, memberTimeout, c)
+		err := m.node.propose(ctx, memberTimeout, c)
 		if err == nil {
 			log.Warn("The partition has a leader again: it does not go on from the log that was chosen", "replica", id)
 		}
 		return err
 	case memberReport:
-		if n.Image().Feature(meta.FeatureBalsa) < 2 {
+		if m.node.Image().Feature(meta.FeatureBalsa) < 2 {
 			s.epoch = 0 // not every broker could read it
 		}
 		if len(s.added) > 0 {
-			return n.propose(ctx, memberTimeout, meta.ReplicasAdded{Topic: r.key.Topic, Partition: r.key.Partition, IDs: s.added, Epoch: s.epoch})
+			return m.node.propose(ctx, memberTimeout, meta.ReplicasAdded{Topic: r.key.Topic, Partition: r.key.Partition, IDs: s.added, Epoch: s.epoch})
 		}
-		return n.propose(ctx, memberTimeout, meta.ReplicasRemoved{Topic: r.key.Topic, Partition: r.key.Partition, IDs: s.removed, Epoch: s.epoch})
+		return m.node.propose(ctx, memberTimeout, meta.ReplicasRemoved{Topic: r.key.Topic, Partition: r.key.Partition, IDs: s.removed, Epoch: s.epoch})
 	}
 	return nil
 }
@@ -346,57 +306,4 @@ func staysSound(s partition.Status, going partition.Replica, runs func(partition
 		}
 	}
 	return inSync > voters/2
-}
-
-// rebalanceLoop hands leadership back to the preferred replicas, some at a time (auto.leader.rebalance.enable): after
-// a restart a broker would otherwise lead nothing for ever.
-func (n *Node) rebalanceLoop(ctx context.Context) {
-	for sleep(ctx, n.timing.Rebalance) {
-		if !n.Config().AutoLeaderRebalance() {
-			continue
-		}
-		n.rebalance(ctx, rebalanceStep, n.alive.IsAlive)
-	}
-}
-
-const rebalanceStep = 1000
-
-// rebalance offers up to limit leaderships to their preferred replicas, where those are on a broker that is wanted, one after
-// another, and returns how many moved.
-func (n *Node) rebalance(ctx context.Context, limit int, wanted func(node int32) bool) (moved int) {
-	for _, r := range n.replicas.open() {
-		if moved >= limit || ctx.Err() != nil {
-			return moved
-		}
-		p, leads := r.led()
-		order := r.Order.Load()
-		if !leads || order == nil || len(*order) == 0 {
-			continue
-		}
-		to := (*order)[0]
-		if to == r.Self || !wanted(to.Node) || !n.alive.IsAlive(to.Node) || n.fullAt(to.Node) {
-			continue
-		}
-		if !takesBack(p.Status(), to, func() bool { return n.caughtUp(r, p, to) }) {
-			continue
-		}
-		tctx, cancel := context.WithTimeout(ctx, memberTimeout)
-		err := p.TransferLeadership(tctx, to)
-		cancel()
-		if err != nil {
-			n.log.Debug("Handing leadership back", "topic", r.topic, "partition", r.key.Partition, "to", to.Node, "err", err)
-			if !sleep(ctx, 50*time.Millisecond) {
-				return moved
-			}
-			continue
-		}
-		moved++
-	}
-	return moved
-}
-
-// takesBack says whether leadership may go back to a replica. It is in sync for half a minute after its broker left, so it must have caught
-// up, too: appends would wait for what it lacks.
-func takesBack(s partition.Status, to partition.Replica, caughtUp func() bool) bool {
-	return slices.Contains(s.InSync, to) && slices.Contains(s.Voters, to) && caughtUp()
 }

@@ -15,6 +15,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -165,7 +167,7 @@ func TestMoreFoundersThanExpected(t *testing.T) {
 		t.Fatal(err)
 	}
 	one := testNode(t, 1, t.TempDir(), 3, g)
-	until(t, "the first one is known", func() bool { return three.gossip.Known()[1].Alive })
+	testkit.Until(t, "the first one is known", func() bool { return three.gossip.Known()[1].Alive })
 	waitReady(t, one, two, three, testNode(t, 4, dir, 3, g))
 }
 
@@ -234,7 +236,7 @@ func TestSlowFoundersAreHeard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := func(n int32) controller.Member { return controller.Member{Node: n, Incarnation: uint64(n) * 10} }
 		views := newFounding(m(2), 5).ask(t.Context(), []controller.Member{m(1), m(2), m(3), m(4), m(5)}, func(ctx context.Context, node int32) ([]byte, error) {
-			if !sleep(ctx, foundingCall*2/3) || node == 4 {
+			if retry.Sleep(ctx, foundingCall*2/3) != nil || node == 4 {
 				return nil, errors.New("it is gone")
 			}
 			return fmt.Appendf(nil, `{"proposal":"%d"}`, node), nil

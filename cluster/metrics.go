@@ -87,7 +87,7 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range ownDescs {
 		ch <- d
 	}
-	c.n.syncTimes.Describe(ch)
+	c.n.store.syncTimes.Describe(ch)
 }
 
 func (c collector) Collect(ch chan<- prometheus.Metric) {
@@ -117,7 +117,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	gauge(descMarked, float64(drained), "drained")
 	gauge(descMarked, float64(leaving), "leaving")
-	if n.current.Load() { // before, the image may be older than the last scrape
+	if n.replicas.current.Load() { // before, the image may be older than the last scrape
 		counter(descLosses, losses(n.Image()))
 	}
 
@@ -140,7 +140,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(descSuspended, flag(s.ClockErr != nil))
 
 	counter(descStood, n.failover.Stood.Load())
-	counter(descTerms, n.votes.TermChanges())
+	counter(descTerms, n.store.votes.TermChanges())
 	counter(descWon, n.won.Load())
 	counter(descLost, n.lost.Load())
 	gauge(descUncommitted, float64(s.Uncommitted))
@@ -150,18 +150,18 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(descFree, float64(n.disk.free.Load()))
 	gauge(descSize, float64(n.disk.total.Load()))
 	gauge(descMark, float64(n.disk.mark.Load()))
-	syncs := n.syncer.Stats()
+	syncs := n.store.syncer.Stats()
 	counter(descSyncRequests, syncs.Requests)
 	counter(descSyncFailures, syncs.Failures)
 	counter(descJournaled, syncs.Journaled)
 	counter(descJournalSyncs, syncs.JournalSyncs)
 	counter(descJournalBytes, syncs.JournalBytes)
-	n.syncTimes.Collect(ch)
+	n.store.syncTimes.Collect(ch)
 
-	counter(descScrubbed, n.scrub.bytes.Load())
-	counter(descPasses, n.scrub.passes.Load())
-	gauge(descScrubDone, float64(n.scrub.done.Load()))
-	gauge(descScrubLast, float64(n.scrub.last.Load()))
+	counter(descScrubbed, n.scrubber.bytes.Load())
+	counter(descPasses, n.scrubber.passes.Load())
+	gauge(descScrubDone, float64(n.scrubber.done.Load()))
+	gauge(descScrubLast, float64(n.scrubber.last.Load()))
 
 	counter(descCleaned, n.cleaner.bytes.Load())
 	counter(descReclaimed, n.cleaner.reclaimed.Load())
@@ -169,7 +169,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	counter(descCleanFails, n.cleaner.failures.Load())
 	gauge(descCleaning, float64(n.cleaner.running.Load()))
 	gauge(descCleanDue, float64(n.cleaner.due.Load()))
-	gauge(descDirtiest, float64(n.cleaner.dirtiest.Load())/1e6)
+	gauge(descDirtiest, float64(n.cleaner.maxRatio.Load())/1e6)
 
 	t := n.mux.Stats()
 	gauge(descConnected, float64(t.Connected))
@@ -182,8 +182,8 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	counter(descTimeouts, t.Timeouts)
 	counter(descOverloads, t.Overloads)
 	gauge(descWaiting, float64(t.WaitingBytes))
-	counter(descThrottled, n.throttles.leader.given.Load(), "leader")
-	counter(descThrottled, n.throttles.follower.given.Load(), "follower")
+	counter(descThrottled, n.throttler.leader.given.Load(), "leader")
+	counter(descThrottled, n.throttler.follower.given.Load(), "follower")
 	gauge(descCalls, float64(t.Calls))
 }
 

@@ -7,6 +7,8 @@ package cluster
 
 import (
 	"context"
+	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -16,8 +18,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/failover"
@@ -26,7 +26,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/transport"
-	"github.com/balsa-broker/balsa/cluster/votes"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
@@ -36,62 +35,57 @@ import (
 
 // Node is this broker's part of the cluster. There may be several in one process.
 type Node struct {
+	// Components that carry out an operator's commands.
+	Repair   *Repairer
+	Recovery *Recoverer
+	Balancer *Balancer
+
 	opt      Options
 	self     int32
 	log      *slog.Logger
 	timing   timing.Settings
-	identity datadir.Identity // but for the cluster id, see below
-	folder   *datadir.Held
-
-	cluster  atomic.Pointer[string] // the cluster id, once known
+	identity datadir.Identity       // its ClusterID is not updated; see cluster
+	cluster  atomic.Pointer[string] // the cluster ID, once known
 	config   atomic.Pointer[config.Broker]
 	settings followedSettings
 
-	mux       *transport.Mux
-	votes     *votes.Store
-	ctl       *controller.Controller
-	syncer    *segment.Syncer
-	journal   *segment.Journal
-	gossip    *gossip.Membership
-	alive     *gossip.Liveness
-	leaders   *leaders.Table
-	announce  *leaders.Announcer
-	failover  *failover.Driver
-	replicas  *replicas
-	founding  *founding
-	disk      *diskGuard
-	opens     *openSync
-	clock     *clockGuard
-	median    medianClock
-	settled   chan *replica // see retainSoon
-	repair    repair
-	scrub     scrub
-	cleaner   cleaner
-	throttles throttleState
-	kafka     atomic.Pointer[ServeForwarded]
-	lease     metadataLease
-	holders   leaseHolders
-	onChange  atomic.Pointer[func(context.Context)]
+	store    storage
+	mux      *transport.Mux
+	ctl      *controller.Controller
+	gossip   *gossip.Membership
+	alive    *gossip.Liveness
+	leaders  *leaders.Table
+	announce *leaders.Announcer
+	failover *failover.Driver
+	replicas *replicaTable
+	founding *founding
+	disk     *diskGuard
+	clock    clusterClock
+	lease    metadataLease
+	holders  leaseHolders
 
-	syncTimes prometheus.Histogram // of the logs' syncs
-	won, lost atomic.Uint64        // leaderships of partitions, in this run
+	reassigner *reassigner
+	planner    *planner
+	retention  *retention
+	scrubber   *scrubber
+	cleaner    *cleaner
+	throttler  *throttler
+
+	kafka     atomic.Pointer[ServeForwarded]
+	onChange  atomic.Pointer[func(context.Context)]
+	won, lost atomic.Uint64 // partition leaderships since the start
 
 	registration meta.Broker
-	features     map[string]meta.FeatureRange // that this broker supports
-	// featuresAgain is when the brokers are asked again for what they support; of the loop of duties.
-	featuresAgain time.Time
-	registered    atomic.Bool
-	followed      atomic.Bool   // the replicas of an image have been looked at
-	current       atomic.Bool   // and the settings are those of metadata of this run: what they let go may be deleted
-	started       chan struct{} // closed when all of the above is set: handlers and callbacks wait for it
-	again         chan struct{} // another reconciliation is due
-	links         sync.Map      // broker -> when the connection to it was last lost or made
-	ended         sync.Map      // broker whose process has ended -> the *meta.Image of that moment: see Ended
-	linked        chan struct{} // that has changed
-	drain         drainState
+	features     map[string]meta.FeatureRange // supported by this broker
+	registered   atomic.Bool                  // the controller has accepted this process's registration
 
-	mu       sync.Mutex
-	refused  error // the last registration
+	started chan struct{} // closed when the fields above are set; handlers and callbacks wait for it
+	links   sync.Map      // broker ID -> when its connection was last lost or established
+	ended   sync.Map      // broker ID -> the *meta.Image when its process was found to have ended
+	linked  chan struct{} // signals a change of links
+
+	mu       sync.Mutex // guards refused and imageErr
+	refused  error      // result of the last registration
 	imageErr error
 
 	ctx    context.Context
@@ -114,21 +108,24 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		return nil, err
 	}
 	n := &Node{
-		opt: o, self: o.NodeID, log: o.Logger, timing: o.Timing, leaders: leaders.NewTable(), syncer: segment.NewSyncer(0),
-		started: make(chan struct{}), again: make(chan struct{}, 1), linked: make(chan struct{}, 1), settled: make(chan *replica, 64),
-		drain: drainState{wake: make(chan struct{}, 1), undrained: make(map[int32]time.Time)},
+		opt: o, self: o.NodeID, log: o.Logger, timing: o.Timing, leaders: leaders.NewTable(),
+		started: make(chan struct{}), linked: make(chan struct{}, 1),
 	}
-	n.lease.origin, n.median.origin = time.Now(), time.Now()
-	n.syncTimes = newSyncTimes()
-	n.syncer.OnSync = func(d time.Duration) { n.syncTimes.Observe(d.Seconds()) }
-	n.repair.under, n.repair.others = make(map[meta.PartitionKey]rebuilding), make(map[int32]damageList)
+	n.lease.origin, n.clock.origin, n.clock.peers = time.Now(), time.Now(), map[int32]clockRange{}
+	n.clock.limit = func() time.Duration { return n.Config().ClockMaxOffset() }
+	n.clock.alive = func() []int32 { return n.alive.Peers() }
+	topics := filepath.Join(o.DataDir, datadir.TopicsDir)
+	n.store = storage{
+		opt: &n.opt, log: n.log, syncer: segment.NewSyncer(0), syncTimes: newSyncTimes(),
+		opens: &openSync{fs: o.FS, dir: topics},
+	}
+	n.store.syncer.OnSync = func(d time.Duration) { n.store.syncTimes.Observe(d.Seconds()) }
 	n.ctx, n.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	n.config.Store(o.Config)
-	n.throttles.init(n.Config)
 	if err := o.FS.MkdirAll(o.DataDir, 0o755); err != nil {
 		return nil, fmt.Errorf("cluster: --data-dir %s: %w", o.DataDir, err)
 	}
-	if n.folder, err = datadir.Lock(o.DataDir); err != nil {
+	if n.store.folder, err = datadir.Lock(o.DataDir); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -143,32 +140,32 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		n.cluster.Store(&id)
 	}
 	n.disk = &diskGuard{fs: o.FS, dir: o.DataDir, minFree: func(total int64) int64 { return n.Config().DiskMinFree(total) }}
-	n.clock = &clockGuard{limit: func() time.Duration { return n.Config().ClockMaxOffset() }, alive: func() []int32 { return n.alive.Peers() }, peers: make(map[int32]clockSample)}
-	n.opens = &openSync{fs: o.FS, dir: filepath.Join(o.DataDir, datadir.TopicsDir)}
 	if err = n.listen(); err != nil {
 		return nil, err
 	}
-	if n.journal, err = n.openJournal(); err != nil {
+	if n.store.journal, err = n.store.openJournal(o.Config.JournalBytes()); err != nil {
 		return nil, err
 	}
-	if n.votes, err = n.openVotes(); err != nil {
+	if n.store.votes, err = n.store.openVotes(n.ClusterID() != ""); err != nil {
 		return nil, err
 	}
-	if n.replicas, err = newReplicas(n, o.FS, filepath.Join(o.DataDir, datadir.TopicsDir), n.self, n.identity.Incarnation, n.log); err != nil {
+	if n.replicas, err = newReplicaTable(n, o.FS, topics, n.self, n.identity.Incarnation, n.log); err != nil {
 		return nil, err
 	}
 	n.failover = failover.New(n.mux, n.alive, electable{n.replicas}, n.self, n.timing, n.log)
 	if n.ctl, err = n.openController(); err != nil {
 		return nil, err
 	}
+	n.newComponents()
 	if err = n.join(ctx); err != nil {
 		return nil, err
 	}
 	close(n.started)
 	for _, loop := range []func(context.Context){
-		n.bootstrapLoop, n.imageLoop, n.registerLoop, n.dutiesLoop, n.pingLoop, n.leadersLoop, n.membersLoop, n.rebalanceLoop, n.evenLoop,
-		n.drainLoop, n.retentionLoop, n.diskLoop, n.overruleLoop, n.repairLoop, n.scrubLoop, n.cleanerLoop, n.recoveryLoop, n.clockLoop,
-		n.leaseLoop, n.failover.Run,
+		n.bootstrapLoop, n.imageLoop, n.registerLoop, n.dutiesLoop, n.pingLoop, n.leadersLoop, n.reassigner.run,
+		n.Balancer.rebalanceLoop, n.planner.evenLoop, n.Balancer.drainLoop, n.retention.run, n.diskLoop,
+		n.Recovery.overruleLoop, n.Repair.run, n.scrubber.run, n.cleaner.run, n.Recovery.run, n.clockLoop, n.leaseLoop,
+		n.failover.Run,
 	} {
 		n.wg.Go(func() { loop(n.ctx) })
 	}
@@ -200,7 +197,7 @@ func (n *Node) listen() error {
 	maps.Copy(n.features, n.opt.Features)
 	n.alive = gossip.NewLiveness(n.self, n.timing.Silence, n.knownMembers, n.onAlive)
 	to := transport.Options{
-		Node: n.self, Incarnation: n.identity.Incarnation, ClusterID: n.clusterID, Version: n.opt.Version, Listener: l,
+		Node: n.self, Incarnation: n.identity.Incarnation, ClusterID: n.ClusterID, Version: n.opt.Version, Listener: l,
 		Resolve: n.resolve, Dial: n.opt.Dial, OnPeer: n.onPeer, Relay: n.mayRelay, Logger: n.log,
 		VitalKinds: []wire.Kind{wire.KindVersion, wire.KindPing},
 		Heartbeat:  n.timing.Gather, Repeat: n.timing.Repeat, PingInterval: n.timing.ConnPing, SilenceTimeout: n.timing.ConnSilence,
@@ -213,32 +210,26 @@ func (n *Node) listen() error {
 	}
 	n.announce = leaders.NewAnnouncer(n.ctx, n.mux, n.alive, n.leaders, n.self, n.timing, n.resigned, n.log)
 	handle := func(k wire.Kind, f func(from int32, payload []byte) ([]byte, error)) {
-		n.mux.Handle(k, func(ctx context.Context, from int32, payload []byte) ([]byte, error) {
-			select {
-			case <-n.started:
-			case <-n.ctx.Done():
-				return nil, transport.ErrClosed
-			}
-			n.alive.Hear(from)
-			return f(from, payload)
-		})
+		n.OnCall(k, func(_ context.Context, from int32, payload []byte) ([]byte, error) { return f(from, payload) })
 	}
 	handle(wire.KindPing, func(from int32, b []byte) ([]byte, error) {
 		n.disk.hear(from, b)
-		return n.answerClock()
+		return binary.BigEndian.AppendUint64(nil, uint64(n.opt.Now().UnixMicro())), nil
 	})
 	handle(wire.KindRound, func(_ int32, b []byte) ([]byte, error) { return n.failover.Answer(b) })
 	handle(wire.KindAnnounce, func(_ int32, b []byte) ([]byte, error) { return n.announce.Receive(b) })
 	handle(wire.KindPull, func(_ int32, b []byte) ([]byte, error) { return n.announce.AnswerPull(b) })
 	handle(wire.KindDigest, n.announce.AnswerDigest)
-	handle(wire.KindDamaged, n.answerDamaged)
-	handle(wire.KindDamages, n.hearDamages)
-	handle(wire.KindRebuild, n.answerRebuild)
-	handle(wire.KindBootstrap, func(int32, []byte) ([]byte, error) { return n.answerFounding() })
-	handle(wire.KindRecovery, func(_ int32, b []byte) ([]byte, error) { return n.answerStandings(b) })
+	handle(wire.KindDamaged, func(from int32, b []byte) ([]byte, error) {
+		return n.Repair.answerDamaged(n.ctx, from, b)
+	})
+	handle(wire.KindDamages, func(from int32, b []byte) ([]byte, error) { return n.Repair.hearDamages(from, b) })
+	handle(wire.KindRebuild, func(_ int32, b []byte) ([]byte, error) { return n.Repair.answerRebuild(n.ctx, b) })
+	handle(wire.KindBootstrap, func(int32, []byte) ([]byte, error) { return json.Marshal(n.foundingView()) })
+	handle(wire.KindRecovery, func(_ int32, b []byte) ([]byte, error) { return n.replicas.answerStandings(b) })
 	handle(wire.KindConfirm, func(_ int32, b []byte) ([]byte, error) { return n.answerConfirm(b) })
-	handle(wire.KindCleaned, func(_ int32, b []byte) ([]byte, error) { return n.answerCleaned(b) })
-	handle(wire.KindThrottle, func(_ int32, b []byte) ([]byte, error) { return n.answerThrottle(b) })
+	handle(wire.KindCleaned, func(_ int32, b []byte) ([]byte, error) { return n.cleaner.answerCleaned(b) })
+	handle(wire.KindThrottle, func(_ int32, b []byte) ([]byte, error) { return n.throttler.answerThrottle(b) })
 	handle(wire.KindOffsets, func(_ int32, b []byte) ([]byte, error) { return n.answerOffsets(b) })
 	n.mux.Handle(wire.KindKafka, n.answerForwarded)
 	n.mux.Handle(wire.KindVersion, n.answerVersion)
@@ -251,16 +242,14 @@ func (n *Node) join(ctx context.Context) error {
 	g, err := gossip.Start(ctx, gossip.Options{
 		Self: gossip.Member{
 			Node: n.self, Incarnation: n.identity.Incarnation, Generation: n.identity.Generation, Run: gossip.NewRun(), ClusterAddr: n.registration.ClusterAddr,
-			Rack: n.opt.Rack, Version: n.opt.Version, ClusterID: n.clusterID(), Expect: n.opt.BootstrapExpect, HasState: n.ctl.HasState(),
+			Rack: n.opt.Rack, Version: n.opt.Version, ClusterID: n.ClusterID(), Expect: n.opt.BootstrapExpect, HasState: n.ctl.HasState(),
 			Security: securityTag(n.opt.Config),
 		},
 		Listen: n.opt.GossipListen, Advertise: n.opt.GossipAdvertise, Join: n.opt.Join, Hints: gossip.LoadHints(n.opt.FS, n.opt.DataDir),
 		Timing: n.timing, Logger: loglevel.For(n.log, loglevel.Gossip), Transport: n.opt.GossipTransport, Encryption: gossipEncryption(n.opt.Config, n.log),
 		OnChange: func(int32) {
-			select {
-			case <-n.started:
+			if n.isStarted() {
 				n.alive.Update()
-			default:
 			}
 		},
 		OnHints: func(h map[int32]gossip.Hint) {
@@ -325,14 +314,14 @@ func (n *Node) release() error {
 	if n.mux != nil {
 		errs = append(errs, n.mux.Close())
 	}
-	if n.journal != nil {
-		errs = append(errs, n.journal.Close())
+	if n.store.journal != nil {
+		errs = append(errs, n.store.journal.Close())
 	}
-	if n.votes != nil {
-		errs = append(errs, n.votes.Close())
+	if n.store.votes != nil {
+		errs = append(errs, n.store.votes.Close())
 	}
-	if n.folder != nil {
-		n.folder.Release()
+	if n.store.folder != nil {
+		n.store.folder.Release()
 	}
 	return errors.Join(errs...)
 }
@@ -340,11 +329,19 @@ func (n *Node) release() error {
 // Self is this broker's id.
 func (n *Node) Self() int32 { return n.self }
 
-// ClusterID is "" until the broker belongs to a cluster.
-func (n *Node) ClusterID() string { return n.clusterID() }
-
 // Image is the newest metadata this broker has; Controller is -1 when there is none.
 func (n *Node) Image() *meta.Image { return n.ctl.Image() }
+
+var errOldMetadata = errors.New("this broker has not heard from the controller since it started: try again, or ask another one")
+
+// currentImage returns the newest image, or errOldMetadata until the broker has registered. Before the registration,
+// the image may be older than the start of this process.
+func (n *Node) currentImage() (*meta.Image, error) {
+	if !n.registered.Load() {
+		return nil, errOldMetadata
+	}
+	return n.Image(), nil
+}
 
 // Config is the broker's configuration, with the settings that were changed while it runs. It is immutable. Ask again for the
 // newest one.
@@ -384,7 +381,7 @@ func (n *Node) ReplicaError(t meta.TopicID, p int32) error {
 // Leader returns the leader of a partition. ok is false if none is known, or if its broker is gone.
 func (n *Node) Leader(t meta.TopicID, p int32) (Leader, bool) {
 	l, ok := n.leaders.Get(meta.PartitionKey{Topic: t, Partition: p})
-	if !ok || l.Resigned || n.gone(l.Node) {
+	if !ok || l.Resigned || !n.Alive(l.Node) {
 		return Leader{Node: -1, Epoch: -1}, false
 	}
 	return Leader{Node: l.Node, Epoch: l.Epoch}, true
@@ -398,9 +395,18 @@ func (n *Node) InSync(t meta.TopicID, p int32) []int32 {
 	return nil
 }
 
-func (n *Node) clusterID() string {
+// ClusterID is "" until the broker belongs to a cluster.
+func (n *Node) ClusterID() string {
 	if id := n.cluster.Load(); id != nil {
 		return *id
 	}
 	return ""
+}
+
+// Damaged is Repairer.Damaged, for the front ends.
+func (n *Node) Damaged(node int32) []ReplicaFailure { return n.Repair.Damaged(node) }
+
+// ElectPreferred is Balancer.ElectPreferred, for the front ends.
+func (n *Node) ElectPreferred(ctx context.Context, t *meta.Topic, part int32) error {
+	return n.Balancer.ElectPreferred(ctx, t, part)
 }

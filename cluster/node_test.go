@@ -19,6 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func testLogger() *slog.Logger {
@@ -92,17 +93,17 @@ func waitReady(t *testing.T, nodes ...*Node) {
 		}
 	}()
 	for _, n := range nodes {
-		until(t, fmt.Sprintf("broker %d ready", n.self), func() bool { return n.Ready() == nil })
+		testkit.Until(t, fmt.Sprintf("broker %d ready", n.self), func() bool { return n.Ready() == nil })
 	}
 	for _, n := range nodes {
 		for _, o := range nodes {
-			until(t, "all know all", func() bool { return n.Image().Unfenced(o.self) && n.Alive(o.self) })
+			testkit.Until(t, "all know all", func() bool { return n.Image().Unfenced(o.self) && n.Alive(o.self) })
 		}
 	}
 }
 
 func ctxFor(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), hangs)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -125,7 +126,7 @@ func createTopic(t *testing.T, n *Node, spec TopicSpec) (topic *meta.Topic) {
 // accepted repeats a request that brokers refuse while one that they need has not been heard for a moment: the machine may be busy.
 func accepted(t *testing.T, request func() error) {
 	t.Helper()
-	until(t, "accepted", func() bool {
+	testkit.Until(t, "accepted", func() bool {
 		err := request()
 		if errors.Is(err, meta.ErrInvalidFactor) || errors.Is(err, meta.ErrInvalidAssignment) {
 			return false
@@ -175,14 +176,14 @@ func TestSingleBroker(t *testing.T) {
 	}
 	n = testNode(t, 1, dir, 1)
 	waitReady(t, n)
-	until(t, "led again", func() bool { return led(topic, n) })
+	testkit.Until(t, "led again", func() bool { return led(topic, n) })
 	if n.ClusterID() != id {
 		t.Fatalf("cluster %q became %q", id, n.ClusterID())
 	}
 	if errs := n.DeleteTopics(ctxFor(t), []meta.TopicID{topic.ID}); errs[0] != nil {
 		t.Fatal(errs)
 	}
-	until(t, "the folders go", func() bool {
+	testkit.Until(t, "the folders go", func() bool {
 		e, err := os.ReadDir(dir + "/" + datadir.TopicsDir)
 		return err == nil && len(e) == 0
 	})
@@ -205,11 +206,11 @@ func TestThreeBrokersFailOver(t *testing.T) {
 	}
 	t.Logf("leaders: %v", leads)
 	for _, n := range nodes {
-		until(t, "in sync", func() bool { return len(n.InSync(topic.ID, 0)) == 3 })
+		testkit.Until(t, "in sync", func() bool { return len(n.InSync(topic.ID, 0)) == 3 })
 	}
 	start := time.Now()
 	nodes[2].Kill()
-	until(t, "the dead broker's partitions are led", func() bool {
+	testkit.Until(t, "the dead broker's partitions are led", func() bool {
 		return !nodes[0].Alive(3) && !nodes[1].Alive(3) && led(topic, nodes[:2]...)
 	})
 	t.Logf("all led again after %v", time.Since(start))
@@ -218,8 +219,8 @@ func TestThreeBrokersFailOver(t *testing.T) {
 			t.Fatalf("partition %d: %+v", p, l)
 		}
 	}
-	until(t, "the dead broker is fenced", func() bool { return !nodes[0].Image().Unfenced(3) })
-	until(t, "a controller", func() bool { return nodes[0].Controller() != 3 && nodes[0].Controller() > 0 })
+	testkit.Until(t, "the dead broker is fenced", func() bool { return !nodes[0].Image().Unfenced(3) })
+	testkit.Until(t, "a controller", func() bool { return nodes[0].Controller() != 3 && nodes[0].Controller() > 0 })
 }
 
 func TestAllAddressesNew(t *testing.T) {
@@ -231,7 +232,7 @@ func TestAllAddressesNew(t *testing.T) {
 		n.Kill()
 	}
 	nodes = startAll(t, dirs, 0)
-	until(t, "led again", func() bool { return led(topic, nodes...) })
+	testkit.Until(t, "led again", func() bool { return led(topic, nodes...) })
 	if nodes[0].ClusterID() != id {
 		t.Fatal("another cluster")
 	}
@@ -243,9 +244,9 @@ func TestBrokerJoinsLater(t *testing.T) {
 	_, g := nodes[0].Addresses()
 	four := testNode(t, 4, t.TempDir(), 0, g)
 	waitReady(t, four)
-	until(t, "all unfenced as seen by the first", func() bool { return nodes[0].Image().Unfenced(4) && nodes[0].Alive(4) })
+	testkit.Until(t, "all unfenced as seen by the first", func() bool { return nodes[0].Image().Unfenced(4) && nodes[0].Alive(4) })
 	topic := create(t, nodes[0], "wide", 8, 3)
-	until(t, "a replica on the broker that joined", func() bool {
+	testkit.Until(t, "a replica on the broker that joined", func() bool {
 		return slices.ContainsFunc(topic.Partitions, func(p meta.Partition) bool { _, ok := four.Partition(topic.ID, p.ID); return ok })
 	})
 }
@@ -260,12 +261,12 @@ func TestForeignBrokersAreRefused(t *testing.T) {
 	dir := b.opt.DataDir
 	b.Kill()
 	b = testNode(t, 2, dir, 0, g) // of another cluster
-	until(t, "refused", func() bool { return errors.Is(b.gossip.RefusedLately(), datadir.ErrWrongCluster) })
+	testkit.Until(t, "refused", func() bool { return errors.Is(b.gossip.RefusedLately(), datadir.ErrWrongCluster) })
 	if a.Alive(2) {
 		t.Fatal("a broker of another cluster is alive here")
 	}
 	twin := testNode(t, 1, t.TempDir(), 0, g)
-	until(t, "second node 1 is refused", func() bool { return twin.gossip.RefusedLately() != nil })
+	testkit.Until(t, "second node 1 is refused", func() bool { return twin.gossip.RefusedLately() != nil })
 	if twin.Ready() == nil {
 		t.Fatal("ready")
 	}
@@ -277,11 +278,11 @@ func TestWipedBrokerIsRebuilt(t *testing.T) {
 	nodes, _ := testCluster(t)
 	topic := create(t, nodes[0], "orders", 3, 3)
 	nodes[2].Kill()
-	until(t, "fenced", func() bool { return !nodes[0].Image().Unfenced(3) })
+	testkit.Until(t, "fenced", func() bool { return !nodes[0].Image().Unfenced(3) })
 	_, g := nodes[0].Addresses()
 	wiped := testNode(t, 3, t.TempDir(), 0, g)
 	waitReady(t, wiped)
-	until(t, "every replica votes again", func() bool {
+	testkit.Until(t, "every replica votes again", func() bool {
 		for p := range topic.Partitions {
 			l, ok := nodes[0].Leader(topic.ID, int32(p))
 			if !ok {
@@ -312,7 +313,7 @@ func TestGracefulCloseHandsOver(t *testing.T) {
 	if err := nodes[0].Close(ctxFor(t)); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "led by the others", func() bool { return led(topic, nodes[1:]...) })
+	testkit.Until(t, "led by the others", func() bool { return led(topic, nodes[1:]...) })
 }
 
 func TestManyPartitions(t *testing.T) {
@@ -326,7 +327,7 @@ func TestManyPartitions(t *testing.T) {
 	t.Logf("%d partitions with three replicas led after %v", len(topic.Partitions), time.Since(start))
 	start = time.Now()
 	nodes[0].Kill()
-	until(t, "led", func() bool { return led(topic, nodes[1:]...) })
+	testkit.Until(t, "led", func() bool { return led(topic, nodes[1:]...) })
 	t.Logf("all led again after %v", time.Since(start))
 }
 
@@ -344,9 +345,9 @@ func TestJoiningComesBeforeFounding(t *testing.T) {
 	waitReady(t, first)
 	_, gossip := first.Addresses()
 	second := timedNode(t, 2, t.TempDir(), 1, timing.Settings{}, "127.0.0.1:1", gossip)
-	until(t, "both are in one cluster", func() bool {
-		if id := second.clusterID(); id != "" && id != first.clusterID() {
-			t.Fatalf("broker 2 founded cluster %s beside %s", id, first.clusterID())
+	testkit.Until(t, "both are in one cluster", func() bool {
+		if id := second.ClusterID(); id != "" && id != first.ClusterID() {
+			t.Fatalf("broker 2 founded cluster %s beside %s", id, first.ClusterID())
 		}
 		return first.Image().Brokers[2] != nil
 	})
@@ -386,13 +387,13 @@ func TestJoiningWaitsForAnAnswer(t *testing.T) {
 		}
 	}()
 	second := timedNode(t, 2, t.TempDir(), 1, timing.Settings{}, way.Addr().String())
-	until(t, "it has tried again", func() bool { return refused.Load() > 1 })
+	testkit.Until(t, "it has tried again", func() bool { return refused.Load() > 1 })
 	if second.ctl.HasState() {
-		t.Fatalf("broker 2 founded cluster %q before anybody answered", second.clusterID())
+		t.Fatalf("broker 2 founded cluster %q before anybody answered", second.ClusterID())
 	}
 	first := timedNode(t, 1, t.TempDir(), 1, timing.Settings{})
 	waitReady(t, first)
 	_, addr := first.Addresses()
 	gossip.Store(&addr)
-	until(t, "both are in one cluster", func() bool { return first.Image().Brokers[2] != nil && second.clusterID() == first.clusterID() })
+	testkit.Until(t, "both are in one cluster", func() bool { return first.Image().Brokers[2] != nil && second.ClusterID() == first.ClusterID() })
 }

@@ -80,10 +80,8 @@ func (n *Node) answerOffsets(payload []byte) ([]byte, error) {
 			return nil, wire.ErrMalformed
 		}
 		start, mark := uint64(0), uint64(0)
-		if x, ok := n.replicas.find(k); ok {
-			if p, leads := x.led(); leads {
-				start, mark = uint64(p.LogStart())+1, uint64(p.HighWatermark())
-			}
+		if _, p, ok := n.replicas.led(k); ok {
+			start, mark = uint64(p.LogStart())+1, uint64(p.HighWatermark())
 		}
 		out = binary.AppendUvarint(binary.AppendUvarint(out, start), mark)
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // Any broker learns from the leaders where the logs of partitions begin and end; what nobody leads is missing.
@@ -22,7 +23,7 @@ func TestOffsetsAreAskedOfTheLeaders(t *testing.T) {
 	asked = append(asked, meta.PartitionKey{Topic: topic.ID, Partition: 6}, meta.PartitionKey{Topic: meta.TopicID{1}, Partition: 0})
 	for _, n := range nodes {
 		var got map[meta.PartitionKey]Offsets
-		until(t, fmt.Sprintf("broker %d knows of six partitions", n.Self()), func() bool { // a leader's answer may come too late
+		testkit.Until(t, fmt.Sprintf("broker %d knows of six partitions", n.Self()), func() bool { // a leader's answer may come too late
 			got = n.Offsets(t.Context(), asked)
 			return len(got) == 6
 		})

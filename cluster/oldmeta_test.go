@@ -8,6 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // onOldMetadata starts three brokers, has change do something, and starts the first one again by itself: the metadata on its disk
@@ -28,7 +29,7 @@ func onOldMetadata(t *testing.T, spec TopicSpec, settings timing.Settings, chang
 		n.Kill()
 	}
 	one = timedNode(t, 1, dir, 3, settings)
-	until(t, "the metadata of the disk is followed", one.followed.Load)
+	testkit.Until(t, "the metadata of the disk is followed", one.replicas.reconciled.Load)
 	return one, topic
 }
 
@@ -83,7 +84,7 @@ func TestOldMetadataDeletesNothing(t *testing.T) {
 func snapshotted(t *testing.T, n *Node) {
 	t.Helper()
 	version := n.Image().Version
-	until(t, "a snapshot of the metadata", func() bool {
+	testkit.Until(t, "a snapshot of the metadata", func() bool {
 		if s := n.ctl.Raft(); s.LastIndex >= s.Snapshot+100 { // it is being written: few entries meanwhile
 			time.Sleep(100 * time.Millisecond)
 		}

@@ -102,10 +102,10 @@ func (n *Node) Drain(ctx context.Context, node int32, on bool) error {
 // Decommission begins to empty a broker, alive or dead, and to take it out of the cluster; with cancel it ends that. It is
 // refused when there is a partition whose replica no other broker could take.
 func (n *Node) Decommission(ctx context.Context, node int32, cancel bool) error {
-	if !n.registered.Load() {
-		return errOldMetadata
+	img, err := n.currentImage()
+	if err != nil {
+		return err
 	}
-	img := n.Image()
 	if b := img.Brokers[node]; !cancel && b != nil && !b.Leaving {
 		if ev := meta.Evacuate(img, node, n.placeable(img), func(int32) bool { return false }); len(ev.Nowhere) > 0 {
 			w := ev.Nowhere[0]
@@ -114,7 +114,7 @@ func (n *Node) Decommission(ctx context.Context, node int32, cancel bool) error 
 				node, w.Topic, w.Partition, len(ev.Nowhere))
 		}
 	}
-	_, err := n.operate(ctx, meta.DecommissionBroker{ID: node, Cancel: cancel})
+	_, err = n.operate(ctx, meta.DecommissionBroker{ID: node, Cancel: cancel})
 	if !cancel && errors.Is(err, meta.ErrUnknownBroker) && wasRetired(n.Image(), node) {
 		return nil // the same again. The controller says so: by now another broker may have this id
 	}
@@ -124,10 +124,10 @@ func (n *Node) Decommission(ctx context.Context, node int32, cancel bool) error 
 // BrokerState of a registered broker, or of one that was decommissioned. By metadata of this run only: in that of an earlier one the
 // broker may have no mark yet, and whoever waits for the end of its decommission would wipe its disk.
 func (n *Node) BrokerState(node int32) (*BrokerState, error) {
-	if !n.registered.Load() {
-		return nil, errOldMetadata
+	img, err := n.currentImage()
+	if err != nil {
+		return nil, err
 	}
-	img := n.Image()
 	b := img.Brokers[node]
 	if b == nil {
 		if wasRetired(img, node) {
@@ -136,9 +136,7 @@ func (n *Node) BrokerState(node int32) (*BrokerState, error) {
 		return nil, refused(kerr.BrokerIDNotRegistered, "broker %d is not registered", node)
 	}
 	s := &BrokerState{Broker: node, State: StateActive, Alive: n.Alive(node), Controller: n.Controller() == node}
-	for _, m := range n.ctl.Members() {
-		s.Voter = s.Voter || m.Node == node && m.Voter
-	}
+	s.Voter = slices.Contains(n.Voters(), node)
 	wait := func(w meta.Waiting) {
 		if s.Waiting++; s.Waiting <= maxWaits {
 			s.Waits = append(s.Waits, w)

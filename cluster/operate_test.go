@@ -3,6 +3,8 @@ package cluster
 import (
 	"errors"
 	"testing"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // An operator hears that the controller has no majority, and which voters are down, while the command still has time.
@@ -14,7 +16,7 @@ func TestOperatorHearsOfLostMajority(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	until(t, "the others are down", func() bool { return !nodes[0].Alive(2) && !nodes[0].Alive(3) })
+	testkit.Until(t, "the others are down", func() bool { return !nodes[0].Alive(2) && !nodes[0].Alive(3) })
 	ctx := ctxFor(t)
 	if err := nodes[0].Drain(ctx, 2, true); !errors.Is(err, ErrNoMajority) || ctx.Err() != nil {
 		t.Errorf("%v, with the command's time over: %v", err, ctx.Err() != nil)

@@ -10,9 +10,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/balsa-broker/balsa/cluster/controller"
+	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -25,20 +27,38 @@ const (
 	proposalsOnce = 64              // under way at a time
 )
 
-// recoveryLoop recovers partitions whose replicas lost power before they had synced. Each broker asks about its own unclean
+// Recoverer brings back partitions whose replicas lost unsynced entries in a power loss (docs/design/recovery.md).
+type Recoverer struct {
+	local
+	node     recoveryHost
+	probe    prober
+	ctl      *controller.Controller
+	leaders  *leaders.Table
+	failures func(node int32) []ReplicaFailure
+	now      func() time.Time
+	ends     chan struct{} // semaphore for FinishRecovery proposals
+}
+
+type recoveryHost interface {
+	clusterClient
+	topicConfig(t *meta.Topic) config.Topic
+	recoverPartition(r *replica, t *meta.Topic, c *meta.Recovery, cfg func() config.Topic) error
+}
+
+// run recovers partitions whose replicas lost power before they had synced. Each broker asks about its own unclean
 // replicas, and proposes commands. The metadata decides. Every step is repeated until it succeeds. The loop uses only metadata
 // of this run: older metadata may have a choice that was carried out since.
-func (n *Node) recoveryLoop(ctx context.Context) {
-	for sleep(ctx, n.timing.Recovery) {
-		if !n.registered.Load() {
+func (rc *Recoverer) run(ctx context.Context) {
+	for retry.Sleep(ctx, rc.timing.Recovery) == nil {
+		img, err := rc.node.currentImage()
+		if err != nil {
 			continue
 		}
-		img := n.Image()
-		n.carryOut(img)
-		resting := n.replicas.resting(img)
-		n.ask(ctx, resting)
+		rc.carryOut(ctx, img)
+		resting := rc.replicas.resting(img)
+		rc.ask(ctx, resting)
 		if ctx.Err() == nil {
-			n.settle(ctx, resting)
+			rc.settle(ctx, resting)
 		}
 	}
 }
@@ -57,7 +77,7 @@ func newInquiry(img *meta.Image, r *replica, t *meta.Topic, p *meta.Partition) *
 }
 
 // resting lists the local replicas that are unclean.
-func (rs *replicas) resting(img *meta.Image) (out []*inquiry) {
+func (rs *replicaTable) resting(img *meta.Image) (out []*inquiry) {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
 	for _, r := range rs.byID {
@@ -72,7 +92,7 @@ func (rs *replicas) resting(img *meta.Image) (out []*inquiry) {
 }
 
 // ask asks the brokers about the partitions' other replicas, with one call to each broker.
-func (n *Node) ask(ctx context.Context, all []*inquiry) {
+func (rc *Recoverer) ask(ctx context.Context, all []*inquiry) {
 	type asked struct {
 		id uint64
 		of *inquiry
@@ -84,10 +104,10 @@ func (n *Node) ask(ctx context.Context, all []*inquiry) {
 			questions[r.Node] = binary.AppendUvarint(questions[r.Node], r.ID)
 		}
 	}
-	askEach(questions, func(node int32, question []byte) ([]byte, error) { return n.standingsOf(ctx, node, question) }, func(node int32, answer []byte) {
+	askEach(questions, func(node int32, question []byte) ([]byte, error) { return rc.probe.standingsOf(ctx, node, question) }, func(node int32, answer []byte) {
 		stands, err := decodeStands(answer)
 		if err != nil || len(stands) != len(asks[node]) {
-			n.log.Warn("Asking how replicas stand", "node", node, "err", err)
+			rc.log.Warn("Asking how replicas stand", "node", node, "err", err)
 			return
 		}
 		for i, s := range stands {
@@ -96,67 +116,20 @@ func (n *Node) ask(ctx context.Context, all []*inquiry) {
 	})
 }
 
-func (n *Node) standingsOf(ctx context.Context, node int32, payload []byte) ([]byte, error) {
-	if node == n.self {
-		return n.answerStandings(payload)
-	}
-	ctx, cancel := context.WithTimeout(ctx, recoveryCall)
-	defer cancel()
-	return n.call(ctx, node, wire.KindRecovery, payload)
-}
-
-// answerStandings answers with the state of local replicas.
-func (n *Node) answerStandings(payload []byte) ([]byte, error) {
-	var out []byte
-	for r := (&wire.Reader{Rest: payload}); len(r.Rest) > 0; {
-		id := r.Uvarint()
-		if r.Bad {
-			return nil, wire.ErrMalformed
-		}
-		out = n.replicas.stand(id).encode(out)
-	}
-	return out, nil
-}
-
-func (rs *replicas) stand(id uint64) stand {
-	rs.mu.RLock()
-	r := rs.byID[id]
-	if r == nil || r.busy {
-		rs.mu.RUnlock()
-		return stand{}
-	}
-	unclean := r.unclean
-	rs.mu.RUnlock()
-	if unclean != nil {
-		return stand{state: standRests, Standing: *unclean}
-	}
-	p := r.Partition()
-	if p == nil {
-		return stand{}
-	}
-	switch p.Status().State {
-	case "leader":
-		return stand{state: standLeads, Standing: p.Standing()}
-	case "follower", "candidate":
-		return stand{state: standRuns, Standing: p.Standing()}
-	}
-	return stand{}
-}
-
 // settle proposes what follows from the answers. It keeps in each replica's error what the replica waits for.
-func (n *Node) settle(ctx context.Context, asked []*inquiry) {
+func (rc *Recoverer) settle(ctx context.Context, asked []*inquiry) {
 	var proposals errgroup.Group
 	proposals.SetLimit(proposalsOnce)
 	for _, q := range asked {
 		j := judge(q.present, q.heard)
-		cmd, why := n.conclude(q, j)
-		n.replicas.needsRecovery(q.r, why)
+		cmd, why := rc.conclude(q, j)
+		rc.replicas.needsRecovery(q.r, why)
 		if cmd == nil {
 			continue
 		}
 		proposals.Go(func() error {
-			if err := n.propose(ctx, memberTimeout, cmd); err != nil && ctx.Err() == nil {
-				n.log.Info("Bringing back a partition after a loss of power", "topic", q.t.Name, "partition", q.p.ID, "err", err)
+			if err := rc.node.propose(ctx, memberTimeout, cmd); err != nil && ctx.Err() == nil {
+				rc.log.Info("Bringing back a partition after a loss of power", "topic", q.t.Name, "partition", q.p.ID, "err", err)
 			}
 			return nil
 		})
@@ -171,7 +144,7 @@ func (q *inquiry) lostMore() bool {
 }
 
 // conclude returns the command that this broker proposes for a partition, and what its replica waits for.
-func (n *Node) conclude(q *inquiry, j judgement) (meta.Command, string) {
+func (rc *Recoverer) conclude(q *inquiry, j judgement) (meta.Command, string) {
 	if c := q.p.Recovery; c != nil && !q.lostMore() {
 		return nil, fmt.Sprintf("the partition goes on from the log of broker %d, which is not ready", c.Loss.Node)
 	}
@@ -185,9 +158,9 @@ func (n *Node) conclude(q *inquiry, j judgement) (meta.Command, string) {
 	case recoveryElect:
 		return nil, "the others are whole and elect a leader"
 	case recoveryWait:
-		return nil, waitsFor(n.Image(), j)
+		return nil, waitsFor(rc.node.Image(), j)
 	}
-	if n.topicConfig(q.t).Fsync && len(q.p.Replicas)+len(q.p.Removing) > 1 { // of one there is nothing to choose
+	if rc.node.topicConfig(q.t).Fsync && len(q.p.Replicas)+len(q.p.Removing) > 1 { // of one there is nothing to choose
 		return nil, "too few replicas are whole, and the topic is not `replicated`: an operator decides, see `balsa partition recover`"
 	}
 	for id, s := range q.heard { // one proposes
@@ -195,7 +168,7 @@ func (n *Node) conclude(q *inquiry, j judgement) (meta.Command, string) {
 			return nil, "too few replicas are whole, the best log is being chosen"
 		}
 	}
-	return n.choice(q, j), "too few replicas are whole, the best log is being chosen"
+	return rc.choice(q, j), "too few replicas are whole, the best log is being chosen"
 }
 
 func waitsFor(img *meta.Image, j judgement) string {
@@ -213,21 +186,21 @@ func waitsFor(img *meta.Image, j judgement) string {
 }
 
 // choice is the command to go on from the best log.
-func (n *Node) choice(q *inquiry, j judgement) meta.ChooseReplica {
+func (rc *Recoverer) choice(q *inquiry, j judgement) meta.ChooseReplica {
 	term := j.term
-	if l, ok := n.leaders.Get(meta.PartitionKey{Topic: q.t.ID, Partition: q.p.ID}); ok && l.Epoch >= 0 {
+	if l, ok := rc.leaders.Get(meta.PartitionKey{Topic: q.t.ID, Partition: q.p.ID}); ok && l.Epoch >= 0 {
 		term = max(term, uint64(l.Epoch)+1)
 	}
 	if c := q.p.Recovery; c != nil {
 		term = max(term, c.Term+1) // the replica may have refused that one, and takes this one
 	}
 	loss := j.loss
-	loss.At = n.opt.Now().UnixMilli()
+	loss.At = rc.now().UnixMilli()
 	return meta.ChooseReplica{Topic: q.t.ID, Partition: q.p.ID, Epoch: q.p.Epoch, ID: j.best.ID, Term: term, Last: j.last, Loss: loss}
 }
 
 // needsRecovery keeps what an unclean replica waits for.
-func (rs *replicas) needsRecovery(r *replica, why string) {
+func (rs *replicaTable) needsRecovery(r *replica, why string) {
 	rs.mu.Lock()
 	changed := r.unclean != nil && r.waits != why
 	if changed {
@@ -241,8 +214,8 @@ func (rs *replicas) needsRecovery(r *replica, why string) {
 }
 
 // carryOut starts the recovery of the local replicas that were chosen.
-func (n *Node) carryOut(img *meta.Image) {
-	rs := n.replicas
+func (rc *Recoverer) carryOut(ctx context.Context, img *meta.Image) {
+	rs := rc.replicas
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if rs.closed {
@@ -255,7 +228,7 @@ func (n *Node) carryOut(img *meta.Image) {
 		}
 		r.busy = true
 		cfg := rs.configLocked(t)
-		rs.wg.Go(func() { n.recoverReplica(r, t, p.Recovery, func() config.Topic { return *cfg.Load() }) })
+		rs.wg.Go(func() { rc.recoverReplica(ctx, r, t, p.Recovery, func() config.Topic { return *cfg.Load() }) })
 	}
 }
 
@@ -275,7 +248,7 @@ func overruled(img *meta.Image, r *replica) bool {
 
 // overrule sets the flags of some replicas, or of all, as the newest metadata has it. The lock is held from reading the metadata on, so
 // that an older image never undoes what a newer one said.
-func (rs *replicas) overrule(newest func() *meta.Image, some ...*replica) {
+func (rs *replicaTable) overrule(newest func() *meta.Image, some ...*replica) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	img := newest()
@@ -290,10 +263,10 @@ func (rs *replicas) overrule(newest func() *meta.Image, some ...*replica) {
 }
 
 // overruleLoop sets the flags at each change of the metadata. It does nothing else, so that no append slips in meanwhile.
-func (n *Node) overruleLoop(ctx context.Context) {
+func (rc *Recoverer) overruleLoop(ctx context.Context) {
 	for {
-		changed := n.ctl.Changed()
-		n.replicas.overrule(n.Image)
+		changed := rc.ctl.Changed()
+		rc.replicas.overrule(rc.node.Image)
 		select {
 		case <-ctx.Done():
 			return
@@ -304,29 +277,29 @@ func (n *Node) overruleLoop(ctx context.Context) {
 
 // recoverReplica makes a chosen replica the only voter of its group, and reports that. Every step can be repeated. The replica
 // is not opened before the metadata has the report.
-func (n *Node) recoverReplica(r *replica, t *meta.Topic, c *meta.Recovery, cfg func() config.Topic) {
-	log := n.log.With("topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String())
+func (rc *Recoverer) recoverReplica(
+	ctx context.Context, r *replica, t *meta.Topic, c *meta.Recovery, cfg func() config.Topic,
+) {
+	log := rc.log.With("topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String())
 	err := func() error {
-		n.replicas.slots <- struct{}{}
-		defer func() { <-n.replicas.slots }()
+		rc.replicas.slots <- struct{}{}
+		defer func() { <-rc.replicas.slots }()
 		if p := r.Running.Swap(nil); p != nil { // it ran, without a majority
 			if err := p.Close(); err != nil {
 				return err
 			}
 		}
-		fsys, done := n.opens.begin()
-		defer done()
-		return partition.Recover(n.partitionOptions(r, t, fsys, cfg), c.Term, c.Last.Term, c.Last.Index)
+		return rc.node.recoverPartition(r, t, c, cfg)
 	}()
 	if err == nil {
-		n.replicas.ends <- struct{}{} // not a slot: others are opened while there is no controller
+		rc.ends <- struct{}{} // not a slot: others are opened while there is no controller
 		// For as long as it takes: were it applied and the answer given up, nobody would ask again, and the replica rest for ever.
-		_, err = n.ctl.Propose(n.ctx, meta.FinishRecovery{
+		_, err = rc.ctl.Propose(ctx, meta.FinishRecovery{
 			Topic: r.key.Topic, Partition: r.key.Partition, ID: c.Replica, Term: c.Term,
 		})
-		<-n.replicas.ends
+		<-rc.ends
 	}
-	n.replicas.mu.Lock()
+	rc.replicas.mu.Lock()
 	r.busy = false
 	switch {
 	case err == nil:
@@ -336,13 +309,13 @@ func (n *Node) recoverReplica(r *replica, t *meta.Topic, c *meta.Recovery, cfg f
 	default:
 		r.err, r.retryAt = err, time.Now().Add(replicaRetry)
 	}
-	n.replicas.mu.Unlock()
+	rc.replicas.mu.Unlock()
 	if err == nil {
 		log.Error("Data may be lost: the partition goes on from what this replica has", lossAttrs(&c.Loss)...)
-	} else if n.ctx.Err() == nil {
+	} else if ctx.Err() == nil {
 		log.Error("Recovering a partition", "err", err)
 	}
-	n.reconcileSoon()
+	rc.replicas.reconcileSoon()
 }
 
 // lossAttrs says how much is lost, as far as that is known.

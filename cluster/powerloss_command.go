@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -58,34 +57,32 @@ func DescribeLoss(l *meta.Loss) RecoveryLoss {
 // replicas how they stand and plans to go on from the best log of those that were heard, or from that of node (-1: the best).
 // With accept the plan is carried out, whatever the other replicas may have had: they start empty. It is refused while
 // the partition has, or can elect, a leader. A choice that is being carried out stands, unless another node is asked for.
-func (n *Node) RecoverPartition(ctx context.Context, topic string, part, node int32, accept bool) (*RecoveryPlan, error) {
-	if !n.registered.Load() {
-		return nil, errOldMetadata
+func (rc *Recoverer) RecoverPartition(ctx context.Context, topic string, part, node int32, accept bool) (*RecoveryPlan, error) {
+	img, err := rc.node.currentImage()
+	if err != nil {
+		return nil, err
 	}
-	img := n.Image()
 	t := img.Topics[topic]
 	if t == nil || part < 0 || int(part) >= len(t.Partitions) {
 		return nil, meta.ErrUnknownTopic
 	}
 	q := newInquiry(img, nil, t, &t.Partitions[part])
-	n.ask(ctx, []*inquiry{q})
-	plan, j := n.planRecovery(q, node)
+	rc.ask(ctx, []*inquiry{q})
+	plan, j := rc.planRecovery(q, node)
 	if !accept || plan.Refused != "" || plan.Chosen {
 		return plan, nil
 	}
-	return plan, n.choose(ctx, q, j, plan)
+	return plan, rc.choose(ctx, q, j, plan)
 }
-
-var errOldMetadata = errors.New("this broker has not heard from the controller since it started: try again, or ask another one")
 
 // RecoverPartitions is RecoverPartition, each from its best log, for all partitions of a topic ("": of all topics, internal ones
 // too) that can elect nobody. Those that are led, or will be, are not in the answer. Refused are those of which a broker that is alive
 // has a replica that is not open yet, and may have more.
-func (n *Node) RecoverPartitions(ctx context.Context, topic string, accept bool) ([]*RecoveryPlan, error) {
-	if !n.registered.Load() {
-		return nil, errOldMetadata
+func (rc *Recoverer) RecoverPartitions(ctx context.Context, topic string, accept bool) ([]*RecoveryPlan, error) {
+	img, err := rc.node.currentImage()
+	if err != nil {
+		return nil, err
 	}
-	img := n.Image()
 	if topic != "" && img.Topics[topic] == nil {
 		return nil, meta.ErrUnknownTopic
 	}
@@ -98,12 +95,12 @@ func (n *Node) RecoverPartitions(ctx context.Context, topic string, accept bool)
 			}
 		}
 	}
-	n.ask(ctx, asked)
+	rc.ask(ctx, asked)
 	plans := []*RecoveryPlan{}
 	var choices errgroup.Group
 	choices.SetLimit(proposalsOnce)
 	for _, q := range asked {
-		plan, j := n.planRecovery(q, -1)
+		plan, j := rc.planRecovery(q, -1)
 		if j.do == recoveryReplace || j.do == recoveryElect {
 			continue
 		}
@@ -115,7 +112,7 @@ func (n *Node) RecoverPartitions(ctx context.Context, topic string, accept bool)
 			continue
 		}
 		choices.Go(func() error {
-			if err := n.choose(ctx, q, j, plan); err != nil {
+			if err := rc.choose(ctx, q, j, plan); err != nil {
 				plan.Refused = err.Error()
 			}
 			return nil
@@ -128,32 +125,32 @@ func (n *Node) RecoverPartitions(ctx context.Context, topic string, accept bool)
 const stateNotOpen = "not open yet"
 
 // replicaState says how a replica stands, for people.
-func (n *Node) replicaState(r meta.Replica, s stand) string {
-	if s.state != standUnheard || !n.Alive(r.Node) {
+func (rc *Recoverer) replicaState(r meta.Replica, s stand) string {
+	if s.state != standUnheard || !rc.node.Alive(r.Node) {
 		return s.state.String()
 	}
-	if formerDisk(n.Image(), r) {
+	if formerDisk(rc.node.Image(), r) {
 		return "its disk was replaced"
 	}
-	if slices.ContainsFunc(n.Damaged(r.Node), func(f ReplicaFailure) bool { return f.Replica == r.ID && f.Damaged }) {
+	if slices.ContainsFunc(rc.failures(r.Node), func(f ReplicaFailure) bool { return f.Replica == r.ID && f.Damaged }) {
 		return "damaged"
 	}
 	return stateNotOpen
 }
 
 // underWay says whether the choice that the metadata has is being carried out: its broker lives, and the log has not lost more since.
-func (n *Node) underWay(q *inquiry) bool {
+func (rc *Recoverer) underWay(q *inquiry) bool {
 	c := q.p.Recovery
-	return c != nil && !q.lostMore() && (q.heard[c.Replica].state != standUnheard || n.Alive(c.Loss.Node))
+	return c != nil && !q.lostMore() && (q.heard[c.Replica].state != standUnheard || rc.node.Alive(c.Loss.Node))
 }
 
 // planRecovery says from which log a partition would go on, by the answers of its replicas, or goes on.
-func (n *Node) planRecovery(q *inquiry, node int32) (*RecoveryPlan, judgement) {
+func (rc *Recoverer) planRecovery(q *inquiry, node int32) (*RecoveryPlan, judgement) {
 	plan := &RecoveryPlan{Topic: q.t.Name, Partition: q.p.ID, Choice: -1}
 	for _, r := range q.present {
 		s := q.heard[r.ID]
 		plan.Replicas = append(plan.Replicas, RecoveryReplica{
-			Node: r.Node, ID: r.ID, State: n.replicaState(r, s), LastTerm: s.LastTerm, LastIndex: s.LastIndex, LogEnd: s.LogEnd,
+			Node: r.Node, ID: r.ID, State: rc.replicaState(r, s), LastTerm: s.LastTerm, LastIndex: s.LastIndex, LogEnd: s.LogEnd,
 		})
 	}
 	j := judge(q.present, q.heard)
@@ -161,13 +158,13 @@ func (n *Node) planRecovery(q *inquiry, node int32) (*RecoveryPlan, judgement) {
 		plan.Refused = "a majority of the replicas is whole: nothing needs to be given up"
 		return plan, j
 	}
-	if c := q.p.Recovery; n.underWay(q) && (node < 0 || node == c.Loss.Node) {
+	if c := q.p.Recovery; rc.underWay(q) && (node < 0 || node == c.Loss.Node) {
 		loss := DescribeLoss(&c.Loss)
 		plan.Choice, plan.Loss, plan.Chosen = c.Loss.Node, &loss, true
 		return plan, j
 	}
 	if j.best.ID == 0 {
-		if j.best, plan.Refused = n.beginsAnew(q, j.missing, node); plan.Refused != "" {
+		if j.best, plan.Refused = rc.beginsAnew(q, j.missing, node); plan.Refused != "" {
 			return plan, j
 		}
 		j.loss.Node, j.loss.Replica = j.best.Node, j.best.ID
@@ -190,12 +187,12 @@ func (n *Node) planRecovery(q *inquiry, node int32) (*RecoveryPlan, judgement) {
 
 // beginsAnew is the replica from which a partition goes on when nobody who was heard has a log: one that runs, and is empty. Has
 // somebody else a log, on a disk that was not replaced, an operator has to name the broker of the empty one.
-func (n *Node) beginsAnew(q *inquiry, missing []meta.Replica, node int32) (r meta.Replica, refused string) {
+func (rc *Recoverer) beginsAnew(q *inquiry, missing []meta.Replica, node int32) (r meta.Replica, refused string) {
 	i := slices.IndexFunc(q.p.Replicas, func(r meta.Replica) bool { return (node < 0 || node == r.Node) && q.heard[r.ID].clean() })
 	if i < 0 {
 		return r, "no log of the partition was heard of"
 	}
-	r, img := q.p.Replicas[i], n.Image()
+	r, img := q.p.Replicas[i], rc.node.Image()
 	if i := slices.IndexFunc(missing, func(m meta.Replica) bool { return !formerDisk(img, m) }); i >= 0 && node < 0 {
 		return meta.Replica{}, fmt.Sprintf("no log of the partition was heard of, and broker %d may have one: bring it back, or name broker %d to begin anew there, without any record",
 			missing[i].Node, r.Node)
@@ -204,11 +201,11 @@ func (n *Node) beginsAnew(q *inquiry, missing []meta.Replica, node int32) (r met
 }
 
 // choose has the metadata take the choice.
-func (n *Node) choose(ctx context.Context, q *inquiry, j judgement, plan *RecoveryPlan) error {
-	if _, err := n.operate(ctx, n.choice(q, j)); err != nil {
+func (rc *Recoverer) choose(ctx context.Context, q *inquiry, j judgement, plan *RecoveryPlan) error {
+	if _, err := rc.node.operate(ctx, rc.choice(q, j)); err != nil {
 		return err
 	}
 	plan.Chosen = true
-	n.log.Warn("An operator chose the log from which a partition goes on", "topic", plan.Topic, "partition", plan.Partition, "node", plan.Choice)
+	rc.log.Warn("An operator chose the log from which a partition goes on", "topic", plan.Topic, "partition", plan.Partition, "node", plan.Choice)
 	return nil
 }

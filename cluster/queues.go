@@ -15,9 +15,7 @@ type ServeCall func(ctx context.Context, from int32, payload []byte) ([]byte, er
 // OnCall sets what answers the calls of one kind. Package queue brings the kinds for queues.
 func (n *Node) OnCall(k wire.Kind, f ServeCall) {
 	n.mux.Handle(k, func(ctx context.Context, from int32, payload []byte) ([]byte, error) {
-		select {
-		case <-n.started:
-		case <-n.ctx.Done():
+		if !n.awaitStart() {
 			return nil, transport.ErrClosed
 		}
 		if from != n.self {
@@ -29,7 +27,7 @@ func (n *Node) OnCall(k wire.Kind, f ServeCall) {
 
 // Call asks a broker, this one included, and waits for its answer. The payload may be reused when Call returns.
 func (n *Node) Call(ctx context.Context, node int32, k wire.Kind, payload []byte) ([]byte, error) {
-	return n.call(ctx, node, k, payload)
+	return n.mux.Call(ctx, node, k, payload)
 }
 
 // Ended says that a broker's process has ended, as far as this one knows. A broker that is only silent may go on serving its clients.

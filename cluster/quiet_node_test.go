@@ -7,6 +7,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // quietNode is a cluster of one broker whose periodic duties do not run during a test.
@@ -50,7 +51,7 @@ func TestServesWhileReplicasAreOpened(t *testing.T) {
 	n := quietNode(t)
 	orders := create(t, n, "orders", 1, 1)
 	groups := createTopic(t, n, TopicSpec{Name: "__consumer_offsets", Partitions: 1, ReplicationFactor: 1, Internal: true})
-	until(t, "all replicas are open", func() bool { return n.Ready() == nil })
+	testkit.Until(t, "all replicas are open", func() bool { return n.Ready() == nil })
 	opened := openAgain(t, n, orders)
 	if n.Ready() == nil {
 		t.Fatal("no replica is being opened")
@@ -81,12 +82,12 @@ func TestFullDiskKeepsNoDamagedFolders(t *testing.T) {
 		return len(n.replicas.aside)
 	}
 	aside(true)
-	n.noteRebuilt()
+	n.Repair.noteRebuilt()
 	if aside(false) != 1 {
 		t.Error("what the successor may be compared with is gone")
 	}
 	n.disk.full.Store(true)
-	n.noteRebuilt()
+	n.Repair.noteRebuilt()
 	if aside(false) != 0 {
 		t.Error("a full disk keeps what the successor needs the room of")
 	}

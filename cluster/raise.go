@@ -13,8 +13,8 @@ const raiseAtOnce = 4
 // raiseFactors is the controller's duty towards topics whose number of replicas nobody chose: a cluster that has grown holds them
 // as often as it would if they were made now (meta.Raise). It only decides; the partitions' leaders do it, as any reassignment.
 // What is left to do follows from the metadata alone, so that the next controller goes on.
-func (n *Node) raiseFactors(ctx context.Context, img *meta.Image) {
-	c := n.Config()
+func (pl *planner) raiseFactors(ctx context.Context, img *meta.Image) {
+	c := pl.node.Config()
 	if !c.RaiseReplicationFactor() {
 		return
 	}
@@ -22,14 +22,14 @@ func (n *Node) raiseFactors(ctx context.Context, img *meta.Image) {
 	if factor <= 0 {
 		factor = defaultFactor
 	}
-	led := func(t meta.TopicID, p int32) bool { _, ok := n.Leader(t, p); return ok }
-	for _, cmd := range meta.Raise(img, factor, raiseAtOnce, n.placeable(img), led) {
+	led := func(t meta.TopicID, p int32) bool { _, ok := pl.node.Leader(t, p); return ok }
+	for _, cmd := range meta.Raise(img, factor, raiseAtOnce, pl.node.placeable(img), led) {
 		t := img.TopicsByID[cmd.Topic]
-		if err := n.propose(ctx, 2*time.Second, cmd); err != nil {
-			n.log.Debug("Raising a replication factor", "topic", t.Name, "partition", cmd.Partition, "err", err)
+		if err := pl.node.propose(ctx, 2*time.Second, cmd); err != nil {
+			pl.log.Debug("Raising a replication factor", "topic", t.Name, "partition", cmd.Partition, "err", err)
 			return
 		}
-		n.log.Info("Raising the replication factor", "topic", t.Name, "partition", cmd.Partition,
+		pl.log.Info("Raising the replication factor", "topic", t.Name, "partition", cmd.Partition,
 			"from", len(t.Partitions[cmd.Partition].Replicas), "brokers", cmd.Nodes)
 	}
 }

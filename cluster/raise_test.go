@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // factorOf is how many replicas of each partition of a topic vote, none more being under way; -1: they differ, or some are.
@@ -37,12 +38,12 @@ func TestRaiseFactors(t *testing.T) {
 	_, gossip := nodes[0].Addresses()
 	nodes = append(nodes, testNode(t, 2, dirs[1], 0, gossip))
 	waitReady(t, nodes...)
-	until(t, "a topic is placed on both", func() bool { return len(nodes[0].Image().Brokers) == 2 })
+	testkit.Until(t, "a topic is placed on both", func() bool { return len(nodes[0].Image().Brokers) == 2 })
 	if later := create(t, nodes[0], "later", 1, -1); len(later.Partitions[0].Replicas) != 2 {
 		t.Fatalf("%+v", later)
 	}
 	for _, n := range nodes { // two replicas would survive no more than one
-		n.raiseFactors(ctxFor(t), n.Image())
+		n.planner.raiseFactors(ctxFor(t), n.Image())
 	}
 	if f := factorOf(nodes[0], auto); f != 1 {
 		t.Fatalf("%d replicas on two brokers", f)
@@ -50,17 +51,17 @@ func TestRaiseFactors(t *testing.T) {
 
 	nodes = append(nodes, testNode(t, 3, dirs[2], 0, gossip))
 	waitReady(t, nodes...)
-	until(t, "all know three voters", func() bool { // what the leader alone knows would go with it
+	testkit.Until(t, "all know three voters", func() bool { // what the leader alone knows would go with it
 		return !slices.ContainsFunc(nodes, func(n *Node) bool { return controllerVoters(n) != 3 })
 	})
-	until(t, "it has begun again", func() bool {
+	testkit.Until(t, "it has begun again", func() bool {
 		img := nodes[1].Image()
 		return slices.ContainsFunc(img.TopicsByID[auto.ID].Partitions, func(p meta.Partition) bool { return len(p.Replicas) == 3 })
 	})
 	first := nodes[controllerOf(t, nodes)-1]
 	first.Kill()
 	others := slices.DeleteFunc(slices.Clone(nodes), func(n *Node) bool { return n == first })
-	until(t, "another controller", func() bool { c := others[0].Controller(); return c >= 0 && c != first.self })
+	testkit.Until(t, "another controller", func() bool { c := others[0].Controller(); return c >= 0 && c != first.self })
 	var join []string
 	for _, n := range others {
 		_, g := n.Addresses()
@@ -68,8 +69,8 @@ func TestRaiseFactors(t *testing.T) {
 	}
 	nodes[first.self-1] = testNode(t, first.self, dirs[first.self-1], 0, join...)
 	waitReady(t, nodes...)
-	until(t, "three replicas", func() bool { return factorOf(nodes[0], auto) == 3 })
-	until(t, "all of them in sync", func() bool {
+	testkit.Until(t, "three replicas", func() bool { return factorOf(nodes[0], auto) == 3 })
+	testkit.Until(t, "all of them in sync", func() bool {
 		for i := range auto.Partitions {
 			if len(nodes[0].InSync(auto.ID, int32(i))) != 3 {
 				return false
@@ -110,7 +111,7 @@ func TestRaiseFactorsOff(t *testing.T) {
 	if err := n.AlterConfigs(ctxFor(t), ResourceBroker, "", map[string]*string{setting: &off}, false); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "it is off", func() bool { return !n.Config().RaiseReplicationFactor() })
+	testkit.Until(t, "it is off", func() bool { return !n.Config().RaiseReplicationFactor() })
 	topic := create(t, n, "t", 1, -1)
 	_, gossip := n.Addresses()
 	nodes := []*Node{n, testNode(t, 2, t.TempDir(), 0, gossip), testNode(t, 3, t.TempDir(), 0, gossip)}
@@ -119,8 +120,8 @@ func TestRaiseFactorsOff(t *testing.T) {
 		t.Fatalf("%+v", later) // the others can hold replicas
 	}
 	for _, x := range nodes {
-		until(t, "every broker knows that it is off", func() bool { return !x.Config().RaiseReplicationFactor() })
-		x.raiseFactors(ctxFor(t), x.Image())
+		testkit.Until(t, "every broker knows that it is off", func() bool { return !x.Config().RaiseReplicationFactor() })
+		x.planner.raiseFactors(ctxFor(t), x.Image())
 	}
 	if f := factorOf(n, topic); f != 1 {
 		t.Fatalf("%d replicas", f)
@@ -128,5 +129,5 @@ func TestRaiseFactorsOff(t *testing.T) {
 	if err := n.AlterConfigs(ctxFor(t), ResourceBroker, "", map[string]*string{setting: &on}, false); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "three replicas", func() bool { return factorOf(n, topic) == 3 })
+	testkit.Until(t, "three replicas", func() bool { return factorOf(n, topic) == 3 })
 }

@@ -51,7 +51,7 @@ func (n *Node) Joined() error {
 	if err := n.ctl.Err(); err != nil {
 		return fmt.Errorf("this broker's member of the controller group has stopped, start the broker again: %w", err)
 	}
-	if _, ok := n.controllerNode(); !ok || n.clusterID() == "" || !n.followed.Load() {
+	if n.Controller() < 0 || n.ClusterID() == "" || !n.replicas.reconciled.Load() {
 		if err := n.gossip.RefusedLately(); err != nil {
 			return err
 		}
@@ -80,7 +80,7 @@ func (n *Node) Joined() error {
 // founders returns how many of the brokers that are to found a cluster are alive, this one among them, and how many it takes. Both are 0 if there is
 // a cluster, or this broker founds none.
 func (n *Node) founders() (here, of int) {
-	if n.clusterID() != "" || n.ctl.HasState() {
+	if n.ClusterID() != "" || n.ctl.HasState() {
 		return 0, 0
 	}
 	here = 1

@@ -19,6 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -55,7 +56,7 @@ func reassign(t *testing.T, n *Node, r Reassignment, factorMayChange bool) {
 // reassigned waits until the partition lies on exactly these brokers, every replica votes, and nothing is under way.
 func reassigned(t *testing.T, nodes []*Node, topic *meta.Topic, part int32, want ...int32) {
 	t.Helper()
-	until(t, "the partition lies where it is to", func() bool {
+	testkit.Until(t, "the partition lies where it is to", func() bool {
 		for _, n := range nodes {
 			_, mp, ok := n.Image().Lookup(topic.ID, part)
 			if !ok || mp.Reassign != nil || len(mp.Removing) > 0 || !slices.Equal(replicaNodes(n, topic, part), want) {
@@ -79,11 +80,11 @@ func TestReassign(t *testing.T) {
 	t.Parallel()
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()}
 	nodes := startAll(t, dirs, 3)
-	until(t, "all are registered", func() bool { return len(nodes[0].Image().Brokers) == 5 })
+	testkit.Until(t, "all are registered", func() bool { return len(nodes[0].Image().Brokers) == 5 })
 	topic := placed(t, nodes[0], "t", 1, 2, 3)
 	want := produce(t, nodes, topic, 0, 20)
 
-	until(t, "all know the topic", func() bool { return led(topic, nodes...) })
+	testkit.Until(t, "all know the topic", func() bool { return led(topic, nodes...) })
 	refusedAs := func(code *kerr.Error, r Reassignment, mayChange bool) {
 		t.Helper()
 		var e *meta.Error
@@ -114,12 +115,12 @@ func TestReassign(t *testing.T) {
 	holds(t, now, topic, 0, want)
 
 	// The preferred replica takes the leadership over when it is asked to.
-	until(t, "the preferred replica leads", func() bool {
+	testkit.Until(t, "the preferred replica leads", func() bool {
 		l, ok := nodes[0].Leader(topic.ID, 0)
 		if !ok {
 			return false
 		}
-		err := nodes[l.Node-1].ElectPreferred(ctxFor(t), topic, 0)
+		err := nodes[l.Node-1].Balancer.ElectPreferred(ctxFor(t), topic, 0)
 		var e *meta.Error
 		return errors.As(err, &e) && e.Code == kerr.ElectionNotNeeded.Code && l.Node == 4
 	})
@@ -140,7 +141,7 @@ func TestReassignToTheDead(t *testing.T) {
 	t.Parallel()
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()}
 	nodes := startAll(t, dirs, 3)
-	until(t, "all are registered", func() bool { return len(nodes[0].Image().Brokers) == 5 })
+	testkit.Until(t, "all are registered", func() bool { return len(nodes[0].Image().Brokers) == 5 })
 	topic := placed(t, nodes[0], "t", 1, 2, 3)
 	want := produce(t, nodes, topic, 0, 3)
 	setConfigs(t, nodes[0], "t", config.LeaderThrottledReplicas, "*")
@@ -149,7 +150,7 @@ func TestReassignToTheDead(t *testing.T) {
 	nodes[3].Kill()
 	nodes[4].Kill()
 	living := nodes[:3]
-	until(t, "they are known to be dead", func() bool { return !nodes[0].Alive(4) && !nodes[0].Alive(5) })
+	testkit.Until(t, "they are known to be dead", func() bool { return !nodes[0].Alive(4) && !nodes[0].Alive(5) })
 	want = append(want, produce(t, living, topic, 0, 3)...)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
@@ -202,14 +203,14 @@ func TestMovedReplicaStaysGone(t *testing.T) {
 	snapshotted(t, one)
 	reassign(t, one, Reassignment{Topic: "t", Nodes: []int32{2}}, false)
 	reassigned(t, nodes, topic, 0, 2)
-	until(t, "its folder is gone", func() bool {
+	testkit.Until(t, "its folder is gone", func() bool {
 		e, err := os.ReadDir(filepath.Join(dirs[0], datadir.TopicsDir))
 		return err == nil && len(e) == 0
 	})
 	one.Kill()
 	two.Kill()
 	one = start(1, dirs[0])
-	until(t, "the metadata of the disk is followed", one.followed.Load)
+	testkit.Until(t, "the metadata of the disk is followed", one.replicas.reconciled.Load)
 	if got := replicaNodes(one, topic, 0); !slices.Equal(got, []int32{1}) {
 		t.Fatalf("the metadata is not from before the move: %v", got)
 	}
@@ -246,17 +247,17 @@ func TestReassignStepsAfterADeath(t *testing.T) {
 			one := nodes[0]
 			topic := placed(t, one, "t", c.from...)
 			produce(t, nodes, topic, 0, 3)
-			until(t, "the first broker leads", func() bool {
+			testkit.Until(t, "the first broker leads", func() bool {
 				l, ok := one.Leader(topic.ID, 0)
 				if ok && l.Node == 2 {
-					nodes[1].rebalance(ctxFor(t), 1, func(int32) bool { return true })
+					nodes[1].Balancer.rebalance(ctxFor(t), 1, func(int32) bool { return true })
 				}
 				return ok && l.Node == 1
 			})
 			r, _ := one.replicas.find(meta.PartitionKey{Topic: topic.ID, Partition: 0})
 			p := r.Partition()
 			reassign(t, one, Reassignment{Topic: "t", Nodes: c.to}, true)
-			until(t, "it dies", func() bool {
+			testkit.Until(t, "it dies", func() bool {
 				_, mp, _ := one.Image().Lookup(topic.ID, 0)
 				added, s := replicaOn(mp, 3), p.Status()
 				learns := slices.Contains(s.Learners, added)
@@ -267,25 +268,25 @@ func TestReassignStepsAfterADeath(t *testing.T) {
 					}
 				case "has caught up":
 					if learns { // without a further step, or it would vote
-						return one.caughtUp(r, p, added)
+						return caughtUp(r, p, added)
 					}
 				case "votes":
 					if slices.Contains(s.InSync, added) && len(mp.AddingNodes()) == 0 {
 						return true
 					}
 				}
-				one.changeMembers(t.Context())
+				one.reassigner.changeMembers(t.Context())
 				return false
 			})
 			nodes[2].Kill()
 			if c.name == "learns" {
-				until(t, "the other one has caught up", func() bool {
+				testkit.Until(t, "the other one has caught up", func() bool {
 					_, mp, _ := one.Image().Lookup(topic.ID, 0)
-					return one.caughtUp(r, p, replicaOn(mp, 2))
+					return caughtUp(r, p, replicaOn(mp, 2))
 				})
 			}
 			for range 3 {
-				one.changeMembers(t.Context())
+				one.reassigner.changeMembers(t.Context())
 			}
 			if s := p.Status(); len(s.Voters) != c.voters { // that it serves is seen below: a lease may have ended
 				t.Fatalf("%+v", s)
@@ -306,13 +307,13 @@ func TestReassignOfOneAndALostReplica(t *testing.T) {
 	topic := placed(t, one, "t", 1)
 	want := produce(t, nodes, topic, 0, 3)
 	reassign(t, one, Reassignment{Topic: "t", Nodes: []int32{2}}, false)
-	until(t, "the new replica has the log", func() bool {
+	testkit.Until(t, "the new replica has the log", func() bool {
 		p, ok := two.Partition(topic.ID, 0)
 		if ok && p.HighWatermark() == 3 {
 			return true
 		}
 		if _, q := leaderOf(t, nodes, topic, 0); len(q.Status().Learners) == 0 {
-			one.changeMembers(t.Context())
+			one.reassigner.changeMembers(t.Context())
 		}
 		return false
 	})
@@ -324,8 +325,8 @@ func TestReassignOfOneAndALostReplica(t *testing.T) {
 		}
 	}
 	nodes[1] = timedNode(t, 2, dir, 2, timing.Settings{}, g)
-	until(t, "it has moved", func() bool {
-		one.changeMembers(t.Context())
+	testkit.Until(t, "it has moved", func() bool {
+		one.reassigner.changeMembers(t.Context())
 		_, mp, _ := one.Image().Lookup(topic.ID, 0)
 		return mp.Reassign == nil
 	})
@@ -342,13 +343,13 @@ func TestDiskComesBack(t *testing.T) {
 	_, g := nodes[0].Addresses()
 	for _, dir := range []string{t.TempDir(), dirs[2]} {
 		nodes[2].Kill()
-		until(t, "fenced", func() bool { return !nodes[0].Image().Unfenced(3) })
+		testkit.Until(t, "fenced", func() bool { return !nodes[0].Image().Unfenced(3) })
 		nodes[2] = testNode(t, 3, dir, 0, g)
 		waitReady(t, nodes...)
 	}
-	until(t, "it is led", func() bool { return led(topic, nodes...) })
+	testkit.Until(t, "it is led", func() bool { return led(topic, nodes...) })
 	holds(t, nodes, topic, 0, want)
-	until(t, "nothing is left of the other disk", func() bool {
+	testkit.Until(t, "nothing is left of the other disk", func() bool {
 		_, mp, _ := nodes[0].Image().Lookup(topic.ID, 0)
 		return len(mp.Removing) == 0
 	})
@@ -364,45 +365,45 @@ func TestOnlyLogIsLost(t *testing.T) {
 	produce(t, nodes, down, 0, 5)
 	_, g := nodes[0].Addresses()
 	nodes[2].Kill()
-	until(t, "fenced", func() bool { return !nodes[0].Image().Unfenced(3) })
+	testkit.Until(t, "fenced", func() bool { return !nodes[0].Image().Unfenced(3) })
 	nodes[2] = testNode(t, 3, t.TempDir(), 0, g)
 	waitReady(t, nodes...)
-	until(t, "nobody leads what was only there", func() bool { _, led := nodes[0].Leader(disk.ID, 0); return !led })
-	until(t, "three vote", func() bool { return controllerVoters(nodes[0]) == 3 })
+	testkit.Until(t, "nobody leads what was only there", func() bool { _, led := nodes[0].Leader(disk.ID, 0); return !led })
+	testkit.Until(t, "three vote", func() bool { return controllerVoters(nodes[0]) == 3 })
 	nodes[1].Kill()
 	left := []*Node{nodes[0], nodes[2]}
-	until(t, "broker 2 is missed", func() bool { return !nodes[0].Alive(2) })
+	testkit.Until(t, "broker 2 is missed", func() bool { return !nodes[0].Alive(2) })
 	reassign(t, nodes[0], Reassignment{Topic: "down", Nodes: []int32{3}}, true)
 	recovered := func(topic *meta.Topic, node int32) {
 		t.Helper()
-		until(t, "an operator's word", func() bool {
-			plan, err := nodes[0].RecoverPartition(ctxFor(t), topic.Name, 0, node, false)
+		testkit.Until(t, "an operator's word", func() bool {
+			plan, err := nodes[0].Recovery.RecoverPartition(ctxFor(t), topic.Name, 0, node, false)
 			return err == nil && plan.Refused == "" && plan.Choice == 3 && !plan.Chosen && plan.Loss.AtMost == "all records" && plan.Loss.Unheard == 1
 		})
-		until(t, "it is taken", func() bool { // a busy broker's answer may come too late
-			plan, err := nodes[0].RecoverPartition(ctxFor(t), topic.Name, 0, node, true)
+		testkit.Until(t, "it is taken", func() bool { // a busy broker's answer may come too late
+			plan, err := nodes[0].Recovery.RecoverPartition(ctxFor(t), topic.Name, 0, node, true)
 			return err == nil && plan.Chosen
 		})
 		want := produce(t, left, topic, 0, 3)
 		holds(t, left, topic, 0, want)
 	}
 	recovered(disk, -1)
-	until(t, "broker 3 has a replica", func() bool { _, ok := nodes[2].Partition(down.ID, 0); return ok })
-	until(t, "a broker has to be named", func() bool {
-		plans, err := nodes[0].RecoverPartitions(ctxFor(t), "down", true)
+	testkit.Until(t, "broker 3 has a replica", func() bool { _, ok := nodes[2].Partition(down.ID, 0); return ok })
+	testkit.Until(t, "a broker has to be named", func() bool {
+		plans, err := nodes[0].Recovery.RecoverPartitions(ctxFor(t), "down", true)
 		if err != nil || len(plans) != 1 || plans[0].Chosen {
 			t.Fatalf("%+v, %v", plans, err)
 		}
 		return strings.Contains(plans[0].Refused, "broker 2")
 	})
 	recovered(down, 3)
-	until(t, "it has moved", func() bool {
+	testkit.Until(t, "it has moved", func() bool {
 		_, mp, _ := nodes[0].Image().Lookup(down.ID, 0)
 		return mp.Reassign == nil && len(mp.Removing) == 0
 	})
 }
 
-// hungFS holds every sync of a partition's files while its gate is shut: a disk that hangs, under a process that lives.
+// hungFS holds every sync of a partition's files while its gate is shut: a disk that testkit.Timeout, under a process that lives.
 type hungFS struct {
 	vfs.FS
 	gate *sync.RWMutex
@@ -453,9 +454,9 @@ func TestHungLeaderIsReplaced(t *testing.T) {
 	nodes, gate := hungCluster(t, timing.Settings{})
 	one := nodes[0]
 	topic := placed(t, one, "t", 2, 1, 3)
-	until(t, "broker 2 leads", func() bool { // at once, unless it was late
+	testkit.Until(t, "broker 2 leads", func() bool { // at once, unless it was late
 		for _, n := range nodes {
-			n.rebalance(ctxFor(t), 1, func(int32) bool { return true })
+			n.Balancer.rebalance(ctxFor(t), 1, func(int32) bool { return true })
 		}
 		l, _ := one.Leader(topic.ID, 0)
 		return l.Node == 2
@@ -466,21 +467,21 @@ func TestHungLeaderIsReplaced(t *testing.T) {
 	b := record.Builder{}
 	b.Add(1000, nil, []byte("x"))
 	p.Append(b.Build(), -1, time.Minute)
-	until(t, "another broker leads", func() bool { l, ok := one.Leader(topic.ID, 0); return ok && l.Node != 2 })
-	until(t, "it sends its readers there", func() bool {
+	testkit.Until(t, "another broker leads", func() bool { l, ok := one.Leader(topic.ID, 0); return ok && l.Node != 2 })
+	testkit.Until(t, "it sends its readers there", func() bool {
 		_, err := p.Read(partition.ReadRequest{Offset: p.HighWatermark(), CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 100})
 		return errors.Is(err, partition.ErrNotLeader)
 	})
 }
 
-// A broker's disk hangs, and a partition that needs it for a majority is to move: that change is not answered. Another partition of the
+// A broker's disk testkit.Timeout, and a partition that needs it for a majority is to move: that change is not answered. Another partition of the
 // same leader moves all the same.
 func TestOneHungChangeHoldsNobodyUp(t *testing.T) {
 	t.Parallel()
 	nodes, gate := hungCluster(t, timing.Settings{})
 	one := nodes[0]
 	stuck, moves := placed(t, one, "hangs", 1, 2), placed(t, one, "moves", 1)
-	until(t, "broker 1 leads both", func() bool {
+	testkit.Until(t, "broker 1 leads both", func() bool {
 		l, _ := one.Leader(stuck.ID, 0)
 		m, _ := one.Leader(moves.ID, 0)
 		return l.Node == 1 && m.Node == 1
@@ -489,7 +490,7 @@ func TestOneHungChangeHoldsNobodyUp(t *testing.T) {
 	defer gate.Unlock()
 	reassign(t, one, Reassignment{Topic: "hangs", Nodes: []int32{1, 3}}, true)
 	_, r := leaderOf(t, nodes, stuck, 0)
-	until(t, "the change has begun", func() bool { return len(r.Status().Learners) > 0 })
+	testkit.Until(t, "the change has begun", func() bool { return len(r.Status().Learners) > 0 })
 	reassign(t, one, Reassignment{Topic: "moves", Nodes: []int32{3}}, true)
 	reassigned(t, []*Node{nodes[0], nodes[2]}, moves, 0, 3)
 }
@@ -505,7 +506,7 @@ func TestOneHungRetentionHoldsNobodyUp(t *testing.T) {
 		})
 	}
 	stuck, other := kept("hangs", 1, 2), kept("goes-on", 1)
-	until(t, "broker 1 leads both", func() bool {
+	testkit.Until(t, "broker 1 leads both", func() bool {
 		l, _ := one.Leader(stuck.ID, 0)
 		m, _ := one.Leader(other.ID, 0)
 		return l.Node == 1 && m.Node == 1
@@ -514,14 +515,14 @@ func TestOneHungRetentionHoldsNobodyUp(t *testing.T) {
 	produceOne(t, nodes, other, 0, "x")
 	_, p := leaderOf(t, nodes, stuck, 0)
 	_, q := leaderOf(t, nodes, other, 0)
-	until(t, "nothing is under way", func() bool { return p.Summary().Uncommitted == 0 })
+	testkit.Until(t, "nothing is under way", func() bool { return p.Summary().Uncommitted == 0 })
 	gate.Lock()
 	defer gate.Unlock()
 	setConfigs(t, one, "hangs", "retention.ms", "1")
-	until(t, "retention has logged its command", func() bool { return p.Summary().Uncommitted > 0 })
+	testkit.Until(t, "retention has logged its command", func() bool { return p.Summary().Uncommitted > 0 })
 	since := time.Now()
 	setConfigs(t, one, "goes-on", "retention.ms", "1")
-	until(t, "the other one's records go", func() bool { return q.LogStart() == 1 })
+	testkit.Until(t, "the other one's records go", func() bool { return q.LogStart() == 1 })
 	if d := time.Since(since); d > 20*time.Second { // the command is given up after a minute
 		t.Errorf("it took %v", d)
 	}

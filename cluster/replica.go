@@ -43,6 +43,13 @@ func (r *replica) led() (p *partition.Partition, ok bool) {
 	return p, ok
 }
 
+func (r *replica) preferredLeader() (partition.Replica, bool) {
+	if order := r.Order.Load(); order != nil && len(*order) > 0 {
+		return (*order)[0], true
+	}
+	return partition.Replica{}, false
+}
+
 // preference is the order in which a partition's replicas are to lead. It is the order of the metadata, but replicas on drained
 // brokers come last.
 func preference(img *meta.Image, p *meta.Partition) []partition.Replica {
@@ -50,9 +57,20 @@ func preference(img *meta.Image, p *meta.Partition) []partition.Replica {
 	for _, drained := range []bool{false, true} {
 		for _, r := range p.Replicas {
 			if img.Draining(r.Node) == drained {
-				order = append(order, partition.Replica{Node: r.Node, ID: r.ID})
+				order = append(order, raftReplica(r))
 			}
 		}
 	}
 	return order
 }
+
+// progress returns the match index of another replica of a group that this replica leads, and when that replica was
+// last caught up.
+func (r *replica) progress(id uint64) (match uint64, caughtUp time.Time, ok bool) {
+	if e := r.endpoint.Load(); e != nil {
+		return e.Progress(id)
+	}
+	return 0, time.Time{}, false
+}
+
+func raftReplica(r meta.Replica) partition.Replica { return partition.Replica{Node: r.Node, ID: r.ID} }

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"errors"
-	"io/fs"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -19,11 +18,11 @@ var _ partition.Heartbeats = (*transport.Endpoint)(nil)
 
 // openPartition opens one replica of t, or makes it.
 func (n *Node) openPartition(r *replica, t *meta.Topic, bootstrap []partition.Replica, cfg func() config.Topic) (*partition.Partition, error) {
-	fsys, opened := n.opens.begin()
+	fsys, opened := n.store.opens.begin()
 	defer opened()
 	var made *staging.Dir
-	if n.isNew(r) {
-		made = n.opens.stage(r.dir)
+	if n.store.isNew(r) {
+		made = n.store.opens.stage(r.dir)
 		if err := made.Discard(); err != nil { // what an attempt before has left
 			return nil, err
 		}
@@ -32,7 +31,7 @@ func (n *Node) openPartition(r *replica, t *meta.Topic, bootstrap []partition.Re
 	o := n.partitionOptions(r, t, fsys, cfg)
 	o.Bootstrap, o.OldMetadata = bootstrap, r.old
 	if _, ok := o.Machine.(partition.Ledger); ok {
-		if err := n.folder.MarkQueues(n.opt.FS); err != nil {
+		if err := n.store.folder.MarkQueues(n.opt.FS); err != nil {
 			return nil, err
 		}
 	}
@@ -54,13 +53,11 @@ func (n *Node) openPartition(r *replica, t *meta.Topic, bootstrap []partition.Re
 	return p, err
 }
 
-// isNew says that this disk never had the replica: there is no folder, and there are no votes, neither known nor lost.
-func (n *Node) isNew(r *replica) bool {
-	if r.found || n.votes.Has(r.Self.ID) || r.Self.ID < n.votes.ForgottenBelow() {
-		return false
-	}
-	_, err := n.opt.FS.Stat(r.dir)
-	return errors.Is(err, fs.ErrNotExist)
+// recoverPartition makes a closed replica the only voter of its group.
+func (n *Node) recoverPartition(r *replica, t *meta.Topic, c *meta.Recovery, cfg func() config.Topic) error {
+	fsys, done := n.store.opens.begin()
+	defer done()
+	return partition.Recover(n.partitionOptions(r, t, fsys, cfg), c.Term, c.Last.Term, c.Last.Index)
 }
 
 func (n *Node) partitionOptions(r *replica, t *meta.Topic, fsys vfs.FS, cfg func() config.Topic) partition.Options {
@@ -75,16 +72,16 @@ func (n *Node) partitionOptions(r *replica, t *meta.Topic, fsys vfs.FS, cfg func
 	}
 	n.replicas.overrule(n.Image, r)
 	return partition.Options{
-		Machine: machine, Shares: shares, BeforeShares: func() error { return n.folder.MarkShares(n.opt.FS) },
+		Machine: machine, Shares: shares, BeforeShares: func() error { return n.store.folder.MarkShares(n.opt.FS) },
 		Topic: r.topic, TopicID: r.key.Topic, ID: r.key.Partition, Self: r.Self, Dir: r.dir, FS: fsys,
-		Sync: n.syncer, Votes: n.votes.Replica(r.Self.ID), VotesLost: r.Self.ID < n.votes.ForgottenBelow(), Config: cfg, ClockTrusted: n.clock.trusted,
+		Sync: n.store.syncer, Votes: n.store.votes.Replica(r.Self.ID), VotesLost: r.Self.ID < n.store.votes.ForgottenBelow(), Config: cfg, ClockTrusted: n.clock.trusted,
 		DiskFull: func() error { return n.diskFull(r) }, DiskTight: n.disk.isTight, DiskReserved: &n.disk.reserved, Overruled: &r.overruled,
 		NewTransport: func(p *partition.Partition) (raft.Transport, error) {
 			e, err := n.mux.Register(r.Self.Node, r.Self.ID, p)
 			if err != nil {
 				return nil, err
 			}
-			e.SetThrottle(func(c transport.Copying) transport.Throttle { return n.throttleOf(r, cfg, c) })
+			e.SetThrottle(func(c transport.Copying) transport.Throttle { return n.throttler.throttleOf(r, cfg, c) })
 			r.endpoint.Store(e)
 			return e, nil
 		},
@@ -96,13 +93,9 @@ func (n *Node) partitionOptions(r *replica, t *meta.Topic, fsys vfs.FS, cfg func
 			}
 			n.onLeader(r, p, leading, epoch)
 		},
-		OnSettled: func() { n.retainSoon(r) },
+		OnSettled: func() { n.retention.retainSoon(r) },
 		ReplicaLag: func(x partition.Replica) (time.Duration, uint64, bool) {
-			e := r.endpoint.Load()
-			if e == nil {
-				return 0, 0, false
-			}
-			match, last, ok := e.Progress(x.ID)
+			match, last, ok := r.progress(x.ID)
 			if !ok || last.IsZero() {
 				return 0, match, false
 			}
@@ -111,14 +104,4 @@ func (n *Node) partitionOptions(r *replica, t *meta.Topic, fsys vfs.FS, cfg func
 		Timing: n.timing.Raft(), Logger: n.log, Now: n.opt.Now,
 		ReplicaLagMax: c.ReplicaLagTimeMax(), ProducerExpiry: func() time.Duration { return n.Config().ProducerIDExpiration() }, BootID: n.opt.BootID,
 	}
-}
-
-// progress says how far another replica of a group that is led here has come.
-func (n *Node) progress(r *replica, of partition.Replica) (match uint64, ok bool) {
-	e := r.endpoint.Load()
-	if e == nil {
-		return 0, false
-	}
-	match, _, ok = e.Progress(of.ID)
-	return match, ok
 }

@@ -23,9 +23,9 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// replicas is the table of the local replicas. It follows the metadata: it makes, opens, closes and deletes them, many at a
+// replicaTable is the table of the local replicas. It follows the metadata: it makes, opens, closes and deletes them, many at a
 // time. A damaged replica is reported and does not hold up the others.
-type replicas struct {
+type replicaTable struct {
 	host replicaHost
 	fs   vfs.FS
 	dir  string // <data>/topics
@@ -42,9 +42,14 @@ type replicas struct {
 	closed  bool
 
 	slots chan struct{}
-	ends  chan struct{} // has one for each recovery whose end is proposed
 	sweep chan struct{} // has one for each folder that is being swept
 	wg    sync.WaitGroup
+
+	again        chan struct{} // requests another call of reconcile
+	reconciled   atomic.Bool   // reconcile has been called
+	foundDamaged atomic.Uint64 // replicas found damaged since the broker started
+	// current is true once the topic settings come from current metadata. Until then, no data may be deleted.
+	current atomic.Bool
 }
 
 // replicaHost is the part of the node that the table needs.
@@ -53,8 +58,6 @@ type replicaHost interface {
 	deleteVotes(id uint64) error
 	topicConfig(t *meta.Topic) config.Topic
 	replicaOpened(r *replica)
-	replicaDamaged()
-	reconcileSoon()
 }
 
 const (
@@ -74,12 +77,12 @@ func replicaDirName(topic string, part int32, id uint64) string {
 	return fmt.Sprintf("%s-%d-%d", topic, part, id)
 }
 
-func newReplicas(host replicaHost, fsys vfs.FS, dir string, self int32, inc uint64, logger *slog.Logger) (*replicas, error) {
-	rs := &replicas{
+func newReplicaTable(host replicaHost, fsys vfs.FS, dir string, self int32, inc uint64, logger *slog.Logger) (*replicaTable, error) {
+	rs := &replicaTable{
 		host: host, fs: fsys, dir: dir, self: self, inc: inc, log: logger, byID: make(map[uint64]*replica),
 		byKey: make(map[meta.PartitionKey]*replica), onDisk: make(map[uint64]string), aside: make(map[string]string),
 		configs: make(map[meta.TopicID]*atomic.Pointer[config.Topic]), slots: make(chan struct{}, parallelOpens),
-		ends: make(chan struct{}, proposalsOnce), sweep: make(chan struct{}, parallelSweeps),
+		again: make(chan struct{}, 1), sweep: make(chan struct{}, parallelSweeps),
 	}
 	if err := fsys.MkdirAll(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
@@ -116,22 +119,42 @@ func newReplicas(host replicaHost, fsys vfs.FS, dir string, self int32, inc uint
 	return rs, nil
 }
 
-func (rs *replicas) get(id uint64) (*replica, bool) {
+func (rs *replicaTable) reconcileSoon() { signal(rs.again) }
+
+func (rs *replicaTable) get(id uint64) (*replica, bool) {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
 	r, ok := rs.byID[id]
 	return r, ok
 }
 
-func (rs *replicas) find(k meta.PartitionKey) (*replica, bool) {
+func (rs *replicaTable) find(k meta.PartitionKey) (*replica, bool) {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
 	r, ok := rs.byKey[k]
 	return r, ok
 }
 
+// led returns the local replica of a partition if it is the leader.
+func (rs *replicaTable) led(k meta.PartitionKey) (r *replica, p *partition.Partition, ok bool) {
+	if r, ok = rs.find(k); ok {
+		p, ok = r.led()
+	}
+	return r, p, ok
+}
+
+// byReplica is the open partition of a replica id; nil when there is none.
+func (rs *replicaTable) byReplica(id uint64) *partition.Partition {
+	rs.mu.RLock()
+	defer rs.mu.RUnlock()
+	if r := rs.byID[id]; r != nil && !r.busy {
+		return r.Partition()
+	}
+	return nil
+}
+
 // open lists the replicas whose partition is open.
-func (rs *replicas) open() []*replica {
+func (rs *replicaTable) open() []*replica {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
 	out := make([]*replica, 0, len(rs.byID))
@@ -144,7 +167,7 @@ func (rs *replicas) open() []*replica {
 }
 
 // configLocked returns the configuration of a topic. It is resolved again only when the metadata changes.
-func (rs *replicas) configLocked(t *meta.Topic) *atomic.Pointer[config.Topic] {
+func (rs *replicaTable) configLocked(t *meta.Topic) *atomic.Pointer[config.Topic] {
 	c := rs.configs[t.ID]
 	if c == nil {
 		c = &atomic.Pointer[config.Topic]{}
@@ -156,7 +179,7 @@ func (rs *replicas) configLocked(t *meta.Topic) *atomic.Pointer[config.Topic] {
 }
 
 // configsChanged resolves the configurations of topics again: of those whose settings differ between the images, or of all.
-func (rs *replicas) configsChanged(old, next *meta.Image, all bool) {
+func (rs *replicaTable) configsChanged(old, next *meta.Image, all bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	for id, c := range rs.configs {
@@ -174,7 +197,7 @@ func (rs *replicas) configsChanged(old, next *meta.Image, all bool) {
 // current says that the image is of this run. An older one may still place a replica here that has moved away, with its log and
 // votes deleted. If it were made anew, it would vote as if it had promised nothing (safety rule 1). So an older image only
 // opens replicas that are on the disk.
-func (rs *replicas) reconcile(img *meta.Image, current bool) {
+func (rs *replicaTable) reconcile(img *meta.Image, current bool) {
 	if img.Version == 0 || img.ClusterID == "" {
 		return // not the metadata of a cluster yet
 	}
@@ -220,11 +243,11 @@ func (rs *replicas) reconcile(img *meta.Image, current bool) {
 	}
 }
 
-func (rs *replicas) wantLocked(img *meta.Image, t *meta.Topic, p *meta.Partition, mr meta.Replica, now time.Time, current bool) {
+func (rs *replicaTable) wantLocked(img *meta.Image, t *meta.Topic, p *meta.Partition, mr meta.Replica, now time.Time, current bool) {
 	r := rs.byID[mr.ID]
 	if r == nil {
 		r = &replica{
-			Replica: failover.Replica{Self: partition.Replica{Node: mr.Node, ID: mr.ID}},
+			Replica: failover.Replica{Self: raftReplica(mr)},
 			key:     meta.PartitionKey{Topic: t.ID, Partition: p.ID}, topic: t.Name, dir: filepath.Join(rs.dir, replicaDirName(t.Name, p.ID, mr.ID)),
 		}
 		_, r.found = rs.onDisk[mr.ID]
@@ -246,7 +269,7 @@ func (rs *replicas) wantLocked(img *meta.Image, t *meta.Topic, p *meta.Partition
 	if p.InitialReplica(mr.ID) {
 		bootstrap = make([]partition.Replica, len(p.Initial))
 		for i, b := range p.Initial {
-			bootstrap[i] = partition.Replica{Node: b.Node, ID: b.ID}
+			bootstrap[i] = raftReplica(b)
 		}
 	}
 	cfg := rs.configLocked(t)
@@ -254,7 +277,7 @@ func (rs *replicas) wantLocked(img *meta.Image, t *meta.Topic, p *meta.Partition
 }
 
 // startLocked runs f in the background, as soon as there is a slot.
-func (rs *replicas) startLocked(f func()) {
+func (rs *replicaTable) startLocked(f func()) {
 	rs.wg.Go(func() {
 		rs.slots <- struct{}{}
 		defer func() { <-rs.slots }()
@@ -262,7 +285,7 @@ func (rs *replicas) startLocked(f func()) {
 	})
 }
 
-func (rs *replicas) openOne(r *replica, t *meta.Topic, bootstrap []partition.Replica, cfg func() config.Topic) {
+func (rs *replicaTable) openOne(r *replica, t *meta.Topic, bootstrap []partition.Replica, cfg func() config.Topic) {
 	err := func() error {
 		rs.mu.Lock()
 		if rs.closed {
@@ -298,11 +321,11 @@ func (rs *replicas) openOne(r *replica, t *meta.Topic, bootstrap []partition.Rep
 	if err == nil {
 		rs.host.replicaOpened(r)
 	}
-	rs.host.reconcileSoon()
+	rs.reconcileSoon()
 }
 
 // restart closes a replica and opens it again. That ends a candidacy that does not win (safety rule 17).
-func (rs *replicas) restart(r *replica) {
+func (rs *replicaTable) restart(r *replica) {
 	rs.mu.Lock()
 	if rs.closed || r.busy || r.Running.Load() == nil {
 		rs.mu.Unlock()
@@ -319,11 +342,11 @@ func (rs *replicas) restart(r *replica) {
 	rs.mu.Lock()
 	r.busy = false
 	rs.mu.Unlock()
-	rs.host.reconcileSoon()
+	rs.reconcileSoon()
 }
 
 // closeAll closes every replica, many at a time. No replica is opened afterwards.
-func (rs *replicas) closeAll() error {
+func (rs *replicaTable) closeAll() error {
 	rs.mu.Lock()
 	rs.closed = true
 	all := make([]*replica, 0, len(rs.byID))
@@ -352,7 +375,7 @@ func (rs *replicas) closeAll() error {
 }
 
 // openingInternal counts the replicas of internal topics that are not open yet.
-func (rs *replicas) openingInternal(img *meta.Image) (opening int) {
+func (rs *replicaTable) openingInternal(img *meta.Image) (opening int) {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
 	for _, r := range rs.byID {
@@ -364,7 +387,7 @@ func (rs *replicas) openingInternal(img *meta.Image) (opening int) {
 }
 
 // state counts the replicas that the metadata places here, those that are not open yet, and the damaged ones.
-func (rs *replicas) state() (total, opening, damaged int) {
+func (rs *replicaTable) state() (total, opening, damaged int) {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
 	for _, r := range rs.byID {

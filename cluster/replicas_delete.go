@@ -8,7 +8,7 @@ import (
 
 // remove closes and deletes a replica that the metadata does not place here any more. If the replica is being rebuilt on this
 // broker, its folder is kept until the successor votes.
-func (rs *replicas) remove(r *replica) {
+func (rs *replicaTable) remove(r *replica) {
 	p := r.Running.Swap(nil)
 	rs.mu.Lock()
 	rebuilt := r.damaged
@@ -32,11 +32,11 @@ func (rs *replicas) remove(r *replica) {
 		}
 		rs.discard(r.Self.ID, r.dir)
 	}
-	rs.host.reconcileSoon()
+	rs.reconcileSoon()
 }
 
 // discard deletes a replica with its votes. On return the replica is gone. Its files are deleted in the background.
-func (rs *replicas) discard(id uint64, dir string) {
+func (rs *replicaTable) discard(id uint64, dir string) {
 	gone := dir + deletedSuffix
 	err := rs.fs.Rename(dir, gone)
 	if err == nil {
@@ -56,7 +56,7 @@ func (rs *replicas) discard(id uint64, dir string) {
 
 // sweepAway deletes the folder of a replica that is gone, in the background. A large folder takes minutes. If the broker stops
 // meanwhile, the next start goes on.
-func (rs *replicas) sweepAway(gone string) {
+func (rs *replicaTable) sweepAway(gone string) {
 	stopped := func() bool {
 		rs.mu.RLock()
 		defer rs.mu.RUnlock()

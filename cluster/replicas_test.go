@@ -36,8 +36,8 @@ func TestLargeReplicaGoesLittleByLittle(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		start := func() *replicas {
-			rs, err := newReplicas(&openedHost{}, slowRemovals{disk}, "/topics", 1, 7, testLogger())
+		start := func() *replicaTable {
+			rs, err := newReplicaTable(&openedHost{}, slowRemovals{disk}, "/topics", 1, 7, testLogger())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -78,7 +78,7 @@ func TestHalfMadeReplicaIsRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	rs, err := newReplicas(&openedHost{}, disk, "/topics", 1, 7, testLogger())
+	rs, err := newReplicaTable(&openedHost{}, disk, "/topics", 1, 7, testLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +107,7 @@ func TestReplicaIsNotRemovedWhileItIsOpened(t *testing.T) {
 			t.Fatal(err)
 		}
 		h := &slowHost{open: make(chan struct{})}
-		rs, err := newReplicas(h, disk, "/topics", 1, 7, testLogger())
+		rs, err := newReplicaTable(h, disk, "/topics", 1, 7, testLogger())
 		if err != nil {
 			t.Fatal(err)
 		}

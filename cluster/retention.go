@@ -5,45 +5,52 @@ import (
 	"errors"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// retentionLoop has the leaders here delete what is too old or too much, one step at a time. The next step waits until the
+// retention deletes expired records from the partitions that this broker leads.
+type retention struct {
+	local
+	settled chan *replica // see retainSoon
+}
+
+// run has the leaders here delete what is too old or too much, one step at a time. The next step waits until the
 // clocks were compared again. Nothing is deleted by settings from before this run, as the topic may keep records for longer
 // since. A queue that keeps no settled records has its turn as soon as it can let some go.
-func (n *Node) retentionLoop(ctx context.Context) {
-	due := time.NewTimer(n.timing.Retention)
+func (rt *retention) run(ctx context.Context) {
+	due := time.NewTimer(rt.timing.Retention)
 	defer due.Stop()
-	atOnce := crew{slots: make(chan struct{}, parallelMembers), patience: retainPatience}
+	atOnce := newCrew(retainPatience)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case r := <-n.settled:
-			n.retain(ctx, &atOnce, r)
+		case r := <-rt.settled:
+			rt.retain(ctx, atOnce, r)
 		case <-due.C:
-			all := crew{slots: make(chan struct{}, parallelMembers), patience: retainPatience}
-			for _, r := range n.replicas.open() {
-				n.retain(ctx, &all, r)
+			all := newCrew(retainPatience)
+			for _, r := range rt.replicas.open() {
+				rt.retain(ctx, all, r)
 			}
 			all.wg.Wait()
-			due.Reset(n.timing.Retention)
+			due.Reset(rt.timing.Retention)
 		}
 	}
 }
 
 // retain begins retention of one partition, unless it is under way.
-func (n *Node) retain(ctx context.Context, c *crew, r *replica) {
+func (rt *retention) retain(ctx context.Context, c *crew, r *replica) {
 	p := r.Partition()
-	if p == nil || !n.current.Load() || !r.retaining.CompareAndSwap(false, true) {
+	if p == nil || !rt.replicas.current.Load() || !r.retaining.CompareAndSwap(false, true) {
 		return
 	}
-	c.run(&n.wg, func() {
+	c.run(rt.tasks, func() {
 		defer r.retaining.Store(false)
-		allSteps(ctx, n.timing.Clock, func() bool {
+		allSteps(ctx, rt.timing.Clock, func() bool {
 			more, err := p.Retain(ctx)
 			if err != nil && !errors.Is(err, partition.ErrNotLeader) && ctx.Err() == nil {
-				n.log.Warn("Retention", "topic", r.topic, "partition", r.key.Partition, "err", err)
+				rt.log.Warn("Retention", "topic", r.topic, "partition", r.key.Partition, "err", err)
 			}
 			return more
 		})
@@ -51,9 +58,9 @@ func (n *Node) retain(ctx context.Context, c *crew, r *replica) {
 }
 
 // retainSoon gives a partition its turn, unless many wait: it asks again.
-func (n *Node) retainSoon(r *replica) {
+func (rt *retention) retainSoon(r *replica) {
 	select {
-	case n.settled <- r:
+	case rt.settled <- r:
 	default:
 	}
 }
@@ -61,7 +68,7 @@ func (n *Node) retainSoon(r *replica) {
 // allSteps takes steps until there are no more, with a pause between two. A step of retention is bounded, and a partition may fill faster
 // than one step in each round would empty it.
 func allSteps(ctx context.Context, pause time.Duration, step func() (more bool)) {
-	for step() && sleep(ctx, pause) {
+	for step() && retry.Sleep(ctx, pause) == nil {
 	}
 }
 

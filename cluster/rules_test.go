@@ -66,13 +66,11 @@ func (h *openedHost) openPartition(r *replica, _ *meta.Topic, _ []partition.Repl
 func (h *openedHost) deleteVotes(uint64) error             { return nil }
 func (h *openedHost) topicConfig(*meta.Topic) config.Topic { return config.Topic{} }
 func (h *openedHost) replicaOpened(*replica)               {}
-func (h *openedHost) replicaDamaged()                      {}
-func (h *openedHost) reconcileSoon()                       {}
 
 // Rule 1: a replica that was given to another disk of this broker is not made on this one.
 func TestRule1ReplicasOfAnotherDisk(t *testing.T) {
 	h := &openedHost{}
-	rs, err := newReplicas(h, crashfs.New(1), "/topics", 1, 7, testLogger())
+	rs, err := newReplicaTable(h, crashfs.New(1), "/topics", 1, 7, testLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +94,7 @@ func TestRule1OldMetadataMakesNoReplica(t *testing.T) {
 	if err := fs.MkdirAll("/topics/t-1-12", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	rs, err := newReplicas(h, fs, "/topics", 1, 7, testLogger())
+	rs, err := newReplicaTable(h, fs, "/topics", 1, 7, testLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +122,7 @@ func TestRule13ChosenIsOpenedByNewMetadata(t *testing.T) {
 	if err := fs.MkdirAll("/topics/t-0-11", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	rs, err := newReplicas(h, fs, "/topics", 1, 7, testLogger())
+	rs, err := newReplicaTable(h, fs, "/topics", 1, 7, testLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,7 +147,7 @@ func TestNewestAsideStays(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	rs, err := newReplicas(&openedHost{}, fs, "/topics", 1, 7, testLogger())
+	rs, err := newReplicaTable(&openedHost{}, fs, "/topics", 1, 7, testLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,8 +165,8 @@ func TestRule3MetadataOfAnotherCluster(t *testing.T) {
 	n.cluster.Store(&ours)
 	img := meta.NewImage()
 	img.ClusterID = "theirs"
-	if n.adopt(img) || !errors.Is(n.imageErr, datadir.ErrWrongCluster) || n.clusterID() != ours {
-		t.Errorf("adopted: %v, %q", n.imageErr, n.clusterID())
+	if n.adopt(img) || !errors.Is(n.imageErr, datadir.ErrWrongCluster) || n.ClusterID() != ours {
+		t.Errorf("adopted: %v, %q", n.imageErr, n.ClusterID())
 	}
 	img.ClusterID = ours
 	if !n.adopt(img) {

@@ -24,7 +24,7 @@ func (n *Node) followSettings() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	img := n.Image()
-	if img == f.img || img.ClusterID == "" || img.ClusterID != n.clusterID() {
+	if img == f.img || img.ClusterID == "" || img.ClusterID != n.ClusterID() {
 		return
 	}
 	if f.img == nil {

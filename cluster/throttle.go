@@ -22,14 +22,12 @@ import (
 // The replication throttle (KIP-73): what goes to replicas that are named by the topic's settings, and are not in sync, is paced
 // on both sides. A leader takes each step's bytes from its own bucket, and from that of the broker which gets them, by a call.
 
-// throttleState are a broker's two buckets.
-type throttleState struct {
-	leader, follower bucket
-}
+// throttler holds a broker's two buckets.
+type throttler struct {
+	local
+	node clusterClient
 
-func (t *throttleState) init(c func() *config.Broker) {
-	t.leader.rate = func() int64 { return c().LeaderThrottledRate() }
-	t.follower.rate = func() int64 { return c().FollowerThrottledRate() }
+	leader, follower bucket
 }
 
 const (
@@ -106,19 +104,19 @@ func (b *bucket) limiter(perSecond int64, now time.Time) *rate.Limiter {
 // answerThrottle gives another broker leave to send bytes to this one's replicas.
 //
 //	request: bytes uvarint · answer: bytes given uvarint | nanoseconds to wait uvarint
-func (n *Node) answerThrottle(payload []byte) ([]byte, error) {
+func (th *throttler) answerThrottle(payload []byte) ([]byte, error) {
 	r := wire.Reader{Rest: payload}
 	bytes := r.Uvarint()
 	if r.Bad || bytes > maxThrottleStep {
 		return nil, wire.ErrMalformed
 	}
-	given, wait := n.throttles.follower.take(int(bytes))
+	given, wait := th.follower.take(int(bytes))
 	return binary.AppendUvarint(binary.AppendUvarint(nil, uint64(given)), uint64(wait)), nil
 }
 
 // throttle is what paces one copying of a replica led here. It implements transport.Throttle.
 type throttle struct {
-	n   *Node
+	*throttler
 	r   *replica
 	cfg func() config.Topic
 	c   transport.Copying
@@ -129,8 +127,8 @@ type throttle struct {
 var errDeposed = errors.New("cluster: the leader that was to send does not lead any more")
 
 // throttleOf decides whether a copying is paced.
-func (n *Node) throttleOf(r *replica, cfg func() config.Topic, c transport.Copying) transport.Throttle {
-	t := &throttle{n: n, r: r, cfg: cfg, c: c}
+func (th *throttler) throttleOf(r *replica, cfg func() config.Topic, c transport.Copying) transport.Throttle {
+	t := &throttle{throttler: th, r: r, cfg: cfg, c: c}
 	if byLeader, byFollower := t.sides(); !byLeader && !byFollower || !t.behind() {
 		return nil
 	}
@@ -140,7 +138,7 @@ func (n *Node) throttleOf(r *replica, cfg func() config.Topic, c transport.Copyi
 // sides says whose bucket the bytes are taken from.
 func (t *throttle) sides() (byLeader, byFollower bool) {
 	c := t.cfg()
-	return c.LeaderThrottled.Has(t.r.key.Partition, t.n.self), c.FollowerThrottled.Has(t.r.key.Partition, t.c.Node)
+	return c.LeaderThrottled.Has(t.r.key.Partition, t.self), c.FollowerThrottled.Has(t.r.key.Partition, t.c.Node)
 }
 
 // A voter that lacks no more than what a busy leader has in flight is not throttled: right after an election nobody has been seen
@@ -157,10 +155,8 @@ func (t *throttle) behind() bool {
 	if p == nil {
 		return false
 	}
-	if e := t.r.endpoint.Load(); e != nil {
-		if _, last, ok := e.Progress(to.ID); ok && !last.IsZero() && time.Since(last) <= t.n.Config().ReplicaLagTimeMax() {
-			return false
-		}
+	if _, last, ok := t.r.progress(to.ID); ok && !last.IsZero() && time.Since(last) <= t.node.Config().ReplicaLagTimeMax() {
+		return false
 	}
 	s := p.Status()
 	if !slices.Contains(s.Voters, to) {
@@ -175,7 +171,7 @@ func (t *throttle) behind() bool {
 }
 
 // Step implements transport.Throttle.
-func (t *throttle) Step() int { return stepOf(t.n.throttles.leader.rate()) }
+func (t *throttle) Step() int { return stepOf(t.leader.rate()) }
 
 // Take implements transport.Throttle.
 func (t *throttle) Take(ctx context.Context, n int) (wait time.Duration, ok bool, err error) {
@@ -187,7 +183,7 @@ func (t *throttle) Take(ctx context.Context, n int) (wait time.Duration, ok bool
 		byLeader, byFollower = false, false
 	}
 	if byLeader && t.own < n {
-		given, w := t.n.throttles.leader.take(n - t.own)
+		given, w := t.leader.take(n - t.own)
 		t.own, wait = t.own+given, w
 	}
 	if byFollower && t.theirs < n {
@@ -208,14 +204,14 @@ func (t *throttle) Take(ctx context.Context, n int) (wait time.Duration, ok bool
 func (t *throttle) ask(ctx context.Context, n int) (given int, wait time.Duration, err error) {
 	cctx, cancel := context.WithTimeout(ctx, throttleAsk)
 	defer cancel()
-	b, err := t.n.call(cctx, t.c.Node, wire.KindThrottle, binary.AppendUvarint(nil, uint64(n)))
+	b, err := t.node.Call(cctx, t.c.Node, wire.KindThrottle, binary.AppendUvarint(nil, uint64(n)))
 	switch {
 	case ctx.Err() != nil:
 		return 0, 0, ctx.Err()
 	case errors.Is(err, transport.ErrNoHandler): // from before the throttle
 		return n, 0, nil
 	case err != nil: // it is busy
-		t.n.log.Debug("Asking for leave to copy", "node", t.c.Node, "err", err)
+		t.log.Debug("Asking for leave to copy", "node", t.c.Node, "err", err)
 		return 0, throttlePause, nil
 	}
 	r := wire.Reader{Rest: b}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // Several takers of a bucket get its rate together, and a changed rate at once.
@@ -85,7 +86,7 @@ func setConfigs(t *testing.T, n *Node, topic string, kv ...string) {
 func rates(t *testing.T, nodes []*Node, leader, follower int64) {
 	t.Helper()
 	setConfigs(t, nodes[0], "", config.LeaderThrottledRate, strconv.FormatInt(leader, 10), config.FollowerThrottledRate, strconv.FormatInt(follower, 10))
-	until(t, "all follow the rates", func() bool {
+	testkit.Until(t, "all follow the rates", func() bool {
 		return !slices.ContainsFunc(nodes, func(n *Node) bool {
 			return n.Config().LeaderThrottledRate() != leader || n.Config().FollowerThrottledRate() != follower
 		})
@@ -103,8 +104,8 @@ func TestThrottledReassignment(t *testing.T) {
 	const all = 6_000_000
 	given := func() (sent, got uint64) {
 		for _, n := range nodes {
-			sent += n.throttles.leader.given.Load()
-			got += n.throttles.follower.given.Load()
+			sent += n.throttler.leader.given.Load()
+			got += n.throttler.follower.given.Load()
 		}
 		return sent, got
 	}
@@ -149,7 +150,7 @@ func TestThrottledReassignment(t *testing.T) {
 	setConfigs(t, nodes[0], "t", config.LeaderThrottledReplicas, "*", config.FollowerThrottledReplicas, "*")
 	rates(t, nodes, 0, 0)
 	reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{1, 2, 3}}, false)
-	until(t, "the learner is there", func() bool { _, has := nodes[2].Partition(topic.ID, 0); return has })
+	testkit.Until(t, "the learner is there", func() bool { _, has := nodes[2].Partition(topic.ID, 0); return has })
 	produce(t, nodes, topic, 0, 8) // what waited for the learner would not end
 	time.Sleep(time.Second)
 	if p, ok := nodes[2].Partition(topic.ID, 0); ok && p.Status().Size > 300_000 {
@@ -162,12 +163,12 @@ func TestThrottledReassignment(t *testing.T) {
 	rates(t, nodes, 0, 0)
 	nodes[1].Kill()
 	living := []*Node{nodes[0], nodes[2], nodes[3]}
-	until(t, "it is gone", func() bool { return !nodes[0].Alive(2) })
+	testkit.Until(t, "it is gone", func() bool { return !nodes[0].Alive(2) })
 	produce(t, living, topic, 0, 4)
 	_, g := nodes[0].Addresses()
 	nodes[1] = testNode(t, 2, dirs[1], 3, g)
 	waitReady(t, nodes...)
-	until(t, "it is in sync again", func() bool {
+	testkit.Until(t, "it is in sync again", func() bool {
 		l, ok := nodes[0].Leader(topic.ID, 0)
 		if !ok {
 			return false

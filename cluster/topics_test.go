@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // Topics of one request are placed beside each other and led on all brokers when it returns.
@@ -28,7 +29,7 @@ func TestTopicsOfOneRequest(t *testing.T) {
 	leads := map[int32]int{}
 	for _, topic := range topics[2:] {
 		leads[topic.Partitions[0].Replicas[0].Node]++
-		until(t, topic.Name+" is led", func() bool { return led(topic, nodes...) }) // who does not answer for two seconds is not waited for
+		testkit.Until(t, topic.Name+" is led", func() bool { return led(topic, nodes...) }) // who does not answer for two seconds is not waited for
 	}
 	for _, n := range nodes {
 		if leads[n.self] < 2 || leads[n.self] > 4 { // one has the topic with one replica, too

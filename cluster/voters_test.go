@@ -9,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // The controller group heals: its voters come to lie in different racks, one that is dead for long loses its vote to another broker, and a
@@ -36,7 +37,7 @@ func TestVotersHeal(t *testing.T) {
 	waitReady(t, nodes...)
 	voting := func(what string, asks *Node, ok func(votes []int32) bool) {
 		t.Helper()
-		until(t, what, func() bool { return ok(voters(asks)) })
+		testkit.Until(t, what, func() bool { return ok(voters(asks)) })
 	}
 	voting("the founders vote", nodes[0], func(v []int32) bool { return slices.Equal(v, []int32{1, 2, 3}) })
 	nodes = append(nodes, begin(4, t.TempDir(), "c", 0))
@@ -68,8 +69,8 @@ func TestControllerGoesToALivingVoter(t *testing.T) {
 		dead := nodes[leader.self%3]
 		heir := nodes[dead.self%3]
 		dead.Kill()
-		until(t, "it is known to be dead", func() bool { return !leader.Alive(dead.self) && !heir.Alive(dead.self) })
-		until(t, fmt.Sprintf("round %d: broker %d hands over, to the living one", round, leader.self), func() bool {
+		testkit.Until(t, "it is known to be dead", func() bool { return !leader.Alive(dead.self) && !heir.Alive(dead.self) })
+		testkit.Until(t, fmt.Sprintf("round %d: broker %d hands over, to the living one", round, leader.self), func() bool {
 			leader.HandOver(ctxFor(t)) // a transfer takes two seconds at most
 			return heir.ctl.IsLeader()
 		})

@@ -9,18 +9,13 @@ import (
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // Here the node connects its parts: transport, gossip, leaders, failover and the table of replicas.
 
-func (n *Node) call(ctx context.Context, node int32, k wire.Kind, payload []byte) ([]byte, error) {
-	return n.mux.Call(ctx, node, k, payload)
-}
-
-func (n *Node) gone(node int32) bool { return !n.alive.IsAlive(node) }
-
 // electable shows the failover driver the table of replicas.
-type electable struct{ *replicas }
+type electable struct{ *replicaTable }
 
 func (e electable) Get(id uint64) (*failover.Replica, bool) {
 	if r, ok := e.get(id); ok {
@@ -51,25 +46,39 @@ func (n *Node) resigned(l *leaders.Leadership) {
 	}
 }
 
-func (n *Node) deleteVotes(id uint64) error { return n.votes.Delete(id) }
+func (n *Node) deleteVotes(id uint64) error { return n.store.votes.Delete(id) }
 func (n *Node) replicaOpened(r *replica)    { n.failover.Opened(&r.Replica) }
-func (n *Node) replicaDamaged()             { n.repair.damaged.Add(1) }
 
-func (n *Node) knownMembers() map[int32]gossip.Member {
+func (n *Node) isStarted() bool {
 	select {
 	case <-n.started:
-		return n.gossip.Known()
+		return true
 	default:
+		return false
+	}
+}
+
+// awaitStart blocks until Start has finished. It returns false if the node stops first.
+func (n *Node) awaitStart() bool {
+	select {
+	case <-n.started:
+		return true
+	case <-n.ctx.Done():
+		return false
+	}
+}
+
+func (n *Node) knownMembers() map[int32]gossip.Member {
+	if !n.isStarted() {
 		return nil
 	}
+	return n.gossip.Known()
 }
 
 // resolve finds the address of a broker. Gossip has the newest one, then its registration, then the addresses remembered over a
 // restart.
 func (n *Node) resolve(node int32) (string, bool) {
-	select {
-	case <-n.started:
-	default:
+	if !n.isStarted() {
 		return "", false
 	}
 	if m, ok := n.gossip.Member(node); ok && m.ClusterAddr != "" {
@@ -91,16 +100,11 @@ func (n *Node) mayRelay(node int32) bool {
 
 // onPeer is called when a connection to another broker is made or lost. It must not block.
 func (n *Node) onPeer(e transport.PeerEvent) {
-	select {
-	case <-n.started:
-	default:
+	if !n.isStarted() {
 		return
 	}
 	n.links.Store(e.Node, time.Now())
-	select {
-	case n.linked <- struct{}{}:
-	default:
-	}
+	signal(n.linked)
 	if e.Ended {
 		n.ended.Store(e.Node, n.Image())
 	} else {
@@ -132,7 +136,7 @@ func (n *Node) onAlive(node int32, alive bool) {
 
 // pingLoop tells every known broker that this one lives, and whether its disk is full.
 func (n *Node) pingLoop(ctx context.Context) {
-	for sleep(ctx, n.timing.Ping) {
+	for retry.Sleep(ctx, n.timing.Ping) == nil {
 		ping := n.disk.ping()
 		for _, id := range n.knownBrokers() {
 			n.mux.Notify(id, wire.KindPing, ping)

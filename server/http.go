@@ -80,9 +80,9 @@ func (s *Server) recover(ctx context.Context, topic string, partition, id int32,
 		return nil, errStarting
 	}
 	if partition < 0 {
-		return n.RecoverPartitions(ctx, topic, accept)
+		return n.Recovery.RecoverPartitions(ctx, topic, accept)
 	}
-	return n.RecoverPartition(ctx, topic, partition, id, accept)
+	return n.Recovery.RecoverPartition(ctx, topic, partition, id, accept)
 }
 
 func (s *Server) rebuild(ctx context.Context, topic string, partition, id int32, do bool) (any, error) {
@@ -90,7 +90,7 @@ func (s *Server) rebuild(ctx context.Context, topic string, partition, id int32,
 	if n == nil {
 		return nil, errStarting
 	}
-	return n.RebuildReplica(ctx, topic, partition, id, do)
+	return n.Repair.RebuildReplica(ctx, topic, partition, id, do)
 }
 
 // actOnBroker drains or decommissions a broker, or looks how far that is.

@@ -340,7 +340,7 @@ func (n *Nemesis) inflict(f Fault) {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 		defer cancel()
-		r, err := node.RebuildReplica(ctx, n.load.Topic.Name, part, a.ID, true)
+		r, err := node.Repair.RebuildReplica(ctx, n.load.Topic.Name, part, a.ID, true)
 		if err == nil && r.Successor > 0 {
 			count()
 		}

@@ -40,7 +40,7 @@ func TestRule13OperatorDecides(t *testing.T) {
 		}
 		write()
 		n, _ := c.Brokers[0].Node()
-		plan, err := n.RecoverPartition(ctx, "orders", 0, -1, true)
+		plan, err := n.Recovery.RecoverPartition(ctx, "orders", 0, -1, true)
 		if err != nil || plan.Refused == "" || plan.Chosen {
 			t.Fatalf("a partition that is led: %+v, %v", plan, err)
 		}
@@ -54,13 +54,13 @@ func TestRule13OperatorDecides(t *testing.T) {
 			t.Fatalf("something was chosen for a topic that is `fsync`: %+v", mp)
 		}
 		other, _ := c.Brokers[1].Node() // any broker will do
-		if plan, err = other.RecoverPartition(ctx, "orders", 0, -1, false); err != nil || plan.Choice != 1 || plan.Chosen || plan.Loss.Unheard != 2 || plan.Loss.AtMost != "unknown" {
+		if plan, err = other.Recovery.RecoverPartition(ctx, "orders", 0, -1, false); err != nil || plan.Choice != 1 || plan.Chosen || plan.Loss.Unheard != 2 || plan.Loss.AtMost != "unknown" {
 			t.Fatalf("%+v, %v", plan, err)
 		}
-		if p, err := other.RecoverPartition(ctx, "orders", 0, 2, true); err != nil || p.Refused == "" {
+		if p, err := other.Recovery.RecoverPartition(ctx, "orders", 0, 2, true); err != nil || p.Refused == "" {
 			t.Fatalf("a broker without a replica: %+v, %v", p, err)
 		}
-		if plan, err = other.RecoverPartition(ctx, "orders", 0, 1, true); err != nil || !plan.Chosen {
+		if plan, err = other.Recovery.RecoverPartition(ctx, "orders", 0, 1, true); err != nil || !plan.Chosen {
 			t.Fatalf("%+v, %v", plan, err)
 		}
 		led := func() error {
@@ -122,7 +122,7 @@ func TestRecoverAllWaitsForTheLiving(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, accept := range []bool{false, true} {
-			plans, err := n.RecoverPartitions(t.Context(), "orders", accept)
+			plans, err := n.Recovery.RecoverPartitions(t.Context(), "orders", accept)
 			if err != nil || len(plans) != 1 || plans[0].Chosen || !strings.Contains(plans[0].Refused, "broker 3 is alive") {
 				t.Fatalf("accept %v: %+v, %v", accept, plans, err)
 			}
@@ -131,7 +131,7 @@ func TestRecoverAllWaitsForTheLiving(t *testing.T) {
 		if err := c.wait(heals, func() error { _, _, err := c.leading(topic.ID, 0); return err }); err != nil {
 			t.Fatal(err)
 		}
-		if plans, err := n.RecoverPartitions(t.Context(), "", true); err != nil || len(plans) != 0 {
+		if plans, err := n.Recovery.RecoverPartitions(t.Context(), "", true); err != nil || len(plans) != 0 {
 			t.Fatalf("%+v, %v", plans, err)
 		}
 	})
@@ -146,16 +146,16 @@ func TestRecoveryUnderWayStands(t *testing.T) {
 		n, _ := c.Brokers[0].Node()
 		chosen := c.Brokers[1]
 		chosen.paused.close()
-		plan, err := n.RecoverPartition(t.Context(), "orders", 0, chosen.ID, true)
+		plan, err := n.Recovery.RecoverPartition(t.Context(), "orders", 0, chosen.ID, true)
 		if err != nil || !plan.Chosen || plan.Choice != chosen.ID {
 			t.Fatalf("%+v, %v", plan, err)
 		}
 		for range 10 {
 			time.Sleep(time.Second)
-			if plan, err := n.RecoverPartition(t.Context(), "orders", 0, -1, true); err != nil || !plan.Chosen || plan.Choice != chosen.ID {
+			if plan, err := n.Recovery.RecoverPartition(t.Context(), "orders", 0, -1, true); err != nil || !plan.Chosen || plan.Choice != chosen.ID {
 				t.Fatalf("%+v, %v", plan, err)
 			}
-			if plans, err := n.RecoverPartitions(t.Context(), "", true); err != nil || len(plans) != 1 || !plans[0].Chosen || plans[0].Choice != chosen.ID {
+			if plans, err := n.Recovery.RecoverPartitions(t.Context(), "", true); err != nil || len(plans) != 1 || !plans[0].Chosen || plans[0].Choice != chosen.ID {
 				t.Fatalf("%+v, %v", plans, err)
 			}
 		}
@@ -165,7 +165,7 @@ func TestRecoveryUnderWayStands(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		if plans, err := n.RecoverPartitions(t.Context(), "", true); err != nil || len(plans) != 1 || !plans[0].Chosen || plans[0].Choice != 1 {
+		if plans, err := n.Recovery.RecoverPartitions(t.Context(), "", true); err != nil || len(plans) != 1 || !plans[0].Chosen || plans[0].Choice != 1 {
 			t.Fatalf("%+v, %v", plans, err)
 		}
 		if err := c.wait(time.Minute, func() error { _, _, err := c.leading(topic.ID, 0); return err }); err != nil {
@@ -195,7 +195,7 @@ func choiceFalls(t *testing.T, to []int32) {
 			}
 		}
 		chosen.paused.close()
-		if plan, err := n.RecoverPartition(t.Context(), "orders", 0, chosen.ID, true); err != nil || !plan.Chosen {
+		if plan, err := n.Recovery.RecoverPartition(t.Context(), "orders", 0, chosen.ID, true); err != nil || !plan.Chosen {
 			t.Fatalf("%+v, %v", plan, err)
 		}
 		for _, b := range c.Brokers[2:5] {

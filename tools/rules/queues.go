@@ -129,7 +129,7 @@ var ofQueues = []removal{
 	},
 	{
 		q + 14, "a data folder is marked before it stores a ledger", "cluster/replica_open.go",
-		"		if err := n.folder.MarkQueues(n.opt.FS); err != nil {", "		if err := error(nil); err != nil {",
+		"		if err := n.store.folder.MarkQueues(n.opt.FS); err != nil {", "		if err := error(nil); err != nil {",
 		"cluster", "TestRuleQ14FolderIsMarkedFirst",
 	},
 	{

@@ -41,7 +41,7 @@ var ofLogs = []removal{
 	},
 	{
 		1, "a votes file that was lost is not taken for a first one", "cluster/damage_start.go",
-		", Lost: n.clusterID() != \"\", OnFailure", ", OnFailure",
+		", Lost: inCluster, OnFailure", ", OnFailure",
 		"integration/simulation", "TestIdentityMatrix",
 	},
 	{
@@ -138,7 +138,7 @@ var ofLogs = []removal{
 	},
 	{
 		3, "a disk follows the metadata of its own cluster alone", "cluster/image.go",
-		"	switch id := n.clusterID(); id {\n	case img.ClusterID:", "	switch id := n.clusterID(); id {\n	case id:",
+		"	switch id := n.ClusterID(); id {\n	case img.ClusterID:", "	switch id := n.ClusterID(); id {\n	case id:",
 		"cluster", "TestRule3MetadataOfAnotherCluster",
 	},
 	{

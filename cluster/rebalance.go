@@ -1,0 +1,96 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/partition"
+)
+
+const rebalanceStep = 1000
+
+// rebalanceLoop hands leadership back to the preferred replicas, some at a time (auto.leader.rebalance.enable): after
+// a restart a broker would otherwise lead nothing for ever.
+func (b *Balancer) rebalanceLoop(ctx context.Context) {
+	for retry.Sleep(ctx, b.timing.Rebalance) == nil {
+		if !b.node.Config().AutoLeaderRebalance() {
+			continue
+		}
+		b.rebalance(ctx, rebalanceStep, b.node.Alive)
+	}
+}
+
+// rebalance offers up to limit leaderships to their preferred replicas, where those are on a broker that is wanted, one after
+// another, and returns how many moved.
+func (b *Balancer) rebalance(ctx context.Context, limit int, wanted func(node int32) bool) (moved int) {
+	for _, r := range b.replicas.open() {
+		if moved >= limit || ctx.Err() != nil {
+			return moved
+		}
+		p, leads := r.led()
+		to, ok := r.preferredLeader()
+		if !leads || !ok {
+			continue
+		}
+		if to == r.Self || !wanted(to.Node) || !b.node.Alive(to.Node) || b.node.DiskFull(to.Node) {
+			continue
+		}
+		if !takesBack(p.Status(), to, func() bool { return caughtUp(r, p, to) }) {
+			continue
+		}
+		tctx, cancel := context.WithTimeout(ctx, memberTimeout)
+		err := p.TransferLeadership(tctx, to)
+		cancel()
+		if err != nil {
+			b.log.Debug("Handing leadership back", "topic", r.topic, "partition", r.key.Partition, "to", to.Node, "err", err)
+			if retry.Sleep(ctx, 50*time.Millisecond) != nil {
+				return moved
+			}
+			continue
+		}
+		moved++
+	}
+	return moved
+}
+
+// takesBack says whether leadership may go back to a replica. It is in sync for half a minute after its broker left, so it must have caught
+// up, too: appends would wait for what it lacks.
+func takesBack(s partition.Status, to partition.Replica, isCaughtUp func() bool) bool {
+	return slices.Contains(s.InSync, to) && slices.Contains(s.Voters, to) && isCaughtUp()
+}
+
+// ElectPreferred hands the leadership of a partition that is led here to its preferred replica, the first of its replica set.
+// Errors are *meta.Error with Kafka's codes: ELECTION_NOT_NEEDED when it leads already, PREFERRED_LEADER_NOT_AVAILABLE when it is
+// not in sync or its broker is drained or has a full disk, NOT_LEADER_OR_FOLLOWER when this broker does not lead.
+func (b *Balancer) ElectPreferred(ctx context.Context, t *meta.Topic, part int32) error {
+	r, p, leads := b.replicas.led(meta.PartitionKey{Topic: t.ID, Partition: part})
+	var to partition.Replica
+	if leads {
+		to, leads = r.preferredLeader()
+	}
+	if !leads {
+		return refused(kerr.NotLeaderForPartition, "broker %d does not lead %s-%d", b.self, t.Name, part)
+	}
+	img := b.node.Image()
+	if _, mp, ok := img.Lookup(t.ID, part); ok && mp.Replicas[0].Node != b.self && img.Draining(mp.Replicas[0].Node) {
+		return refused(kerr.PreferredLeaderNotAvailable, "the preferred leader of %s-%d, broker %d, is drained", t.Name, part, mp.Replicas[0].Node)
+	}
+	if to == r.Self {
+		return refused(kerr.ElectionNotNeeded, "Leader election not needed for topic partition.")
+	}
+	if b.node.DiskFull(to.Node) {
+		return refused(kerr.PreferredLeaderNotAvailable, "the disk of the preferred leader of %s-%d, broker %d, is full", t.Name, part, to.Node)
+	}
+	if s := p.Status(); !b.node.Alive(to.Node) || !slices.Contains(s.InSync, to) || !slices.Contains(s.Voters, to) {
+		return refused(kerr.PreferredLeaderNotAvailable, "the preferred leader of %s-%d, broker %d, is not in sync", t.Name, part, to.Node)
+	}
+	if err := p.TransferLeadership(ctx, to); err != nil {
+		return refused(kerr.PreferredLeaderNotAvailable, "broker %d did not take the leadership of %s-%d over: %v", to.Node, t.Name, part, err)
+	}
+	return nil
+}
