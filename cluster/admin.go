@@ -64,7 +64,7 @@ func (n *Node) CreateTopics(ctx context.Context, specs []TopicSpec, validateOnly
 		return topics, errs
 	}
 	incomplete := n.Everywhere(ctx) // AMQP's default exchange routes to every topic by its name
-	for i, err := range n.waitLed(ctx, created) {
+	for i, err := range n.awaitLeaders(ctx, created) {
 		errs[at[i]] = cmp.Or(err, incomplete)
 	}
 	return topics, errs
@@ -161,15 +161,15 @@ func (n *Node) policy(img *meta.Image) meta.Policy {
 // confirmGrace is how long a new topic waits for other brokers to know its leaders: one may live and be cut off from the controller.
 const confirmGrace = 5 * time.Second
 
-// waitLed returns when every partition of the topics has a leader that all live brokers know, or that this one has known for a
+// awaitLeaders returns when every partition of the topics has a leader that all live brokers know, or that this one has known for a
 // while. It returns an error for each topic, nil if it is led.
-func (n *Node) waitLed(ctx context.Context, topics []*meta.Topic) []error {
+func (n *Node) awaitLeaders(ctx context.Context, topics []*meta.Topic) []error {
 	errs := make([]error, len(topics))
 	waiting := topics
 	for pause := (retry.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond}); ; {
 		waiting = slices.DeleteFunc(slices.Clone(waiting), func(t *meta.Topic) bool {
 			// One that is not in the image was deleted meanwhile: this broker has known it.
-			return n.ledHere(t.ID, len(t.Partitions)) == len(t.Partitions) || n.Image().TopicsByID[t.ID] == nil
+			return n.countKnownLeaders(t.ID, len(t.Partitions)) == len(t.Partitions) || n.Image().TopicsByID[t.ID] == nil
 		})
 		if len(waiting) == 0 {
 			break
@@ -178,7 +178,7 @@ func (n *Node) waitLed(ctx context.Context, topics []*meta.Topic) []error {
 			for i, t := range topics {
 				if slices.Contains(waiting, t) {
 					errs[i] = fmt.Errorf("cluster: topic %s was created, but only %d of its %d partitions have a leader: %w",
-						t.Name, n.ledHere(t.ID, len(t.Partitions)), len(t.Partitions), ctx.Err())
+						t.Name, n.countKnownLeaders(t.ID, len(t.Partitions)), len(t.Partitions), ctx.Err())
 				}
 			}
 			return errs
@@ -191,7 +191,7 @@ func (n *Node) waitLed(ctx context.Context, topics []*meta.Topic) []error {
 		wg.Go(func() {
 			rest := topics
 			for pause := (retry.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond}); ; {
-				if rest = n.notLedAt(ctx, node, rest); len(rest) == 0 || pause.Wait(ctx) != nil {
+				if rest = n.missingLeadersAt(ctx, node, rest); len(rest) == 0 || pause.Wait(ctx) != nil {
 					return
 				}
 			}
@@ -201,23 +201,23 @@ func (n *Node) waitLed(ctx context.Context, topics []*meta.Topic) []error {
 	return errs
 }
 
-// notLedAt returns the topics of which another broker does not know all leaders: none if it cannot be reached from here.
-func (n *Node) notLedAt(ctx context.Context, node int32, topics []*meta.Topic) []*meta.Topic {
+// missingLeadersAt returns the topics of which another broker does not know all leaders: none if it cannot be reached from here.
+func (n *Node) missingLeadersAt(ctx context.Context, node int32, topics []*meta.Topic) []*meta.Topic {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	missing, err := askLed(topics, func(question []byte) ([]byte, error) { return n.Call(ctx, node, wire.KindConfirm, question) })
+	missing, err := queryLeaders(topics, func(question []byte) ([]byte, error) { return n.Call(ctx, node, wire.KindConfirm, question) })
 	if err != nil || !n.Alive(node) {
 		return nil
 	}
 	return missing
 }
 
-// askLed asks a broker for the topics of which it does not know all leaders.
+// queryLeaders asks a broker for the topics of which it does not know all leaders.
 //
 //	question: rows of topic id 16 | partitions uvarint · answer: rows of partitions led uvarint
 //
 // Older brokers answer the first row only, and are asked again for the others.
-func askLed(topics []*meta.Topic, ask func([]byte) ([]byte, error)) (missing []*meta.Topic, err error) {
+func queryLeaders(topics []*meta.Topic, ask func([]byte) ([]byte, error)) (missing []*meta.Topic, err error) {
 	for len(topics) > 0 {
 		var question []byte
 		for _, t := range topics {
@@ -238,8 +238,8 @@ func askLed(topics []*meta.Topic, ask func([]byte) ([]byte, error)) (missing []*
 	return missing, nil
 }
 
-// ledHere counts the partitions of a topic whose leader this broker knows; 0 while it does not know the topic.
-func (n *Node) ledHere(id meta.TopicID, partitions int) (count int) {
+// countKnownLeaders counts the partitions of a topic whose leader this broker knows; 0 while it does not know the topic.
+func (n *Node) countKnownLeaders(id meta.TopicID, partitions int) (count int) {
 	t := n.Image().TopicsByID[id]
 	if t == nil {
 		return 0
@@ -262,7 +262,7 @@ func (n *Node) answerConfirm(payload []byte) ([]byte, error) {
 		if r.Bad || count > meta.HardMaxPartitionsPerTopic {
 			return nil, wire.ErrMalformed
 		}
-		out = binary.AppendUvarint(out, uint64(n.ledHere(id, int(count))))
+		out = binary.AppendUvarint(out, uint64(n.countKnownLeaders(id, int(count))))
 	}
 	return out, nil
 }
@@ -291,7 +291,7 @@ func (n *Node) CreatePartitions(ctx context.Context, topic string, count int32, 
 		return err
 	}
 	if grown, ok := result.(*meta.Topic); ok {
-		return n.waitLed(ctx, []*meta.Topic{grown})[0]
+		return n.awaitLeaders(ctx, []*meta.Topic{grown})[0]
 	}
 	return nil
 }

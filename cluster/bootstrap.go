@@ -23,18 +23,18 @@ import (
 // More than N may start at once, and whom each of them sees changes while they ask each other. So a broker keeps to the list that it named
 // for longer than an answer may take, and to that of a founder who has written it: the others of that list are needed for the first election.
 
-// foundingView is what a broker answers when asked about a new cluster.
-type foundingView struct {
+// bootstrapView is what a broker answers when asked about a new cluster.
+type bootstrapView struct {
 	HasState  bool   `json:"has_state"`
 	ClusterID string `json:"cluster_id,omitempty"` // known
 	Proposal  string `json:"proposal"`             // of a new cluster's id: the lowest node's counts
 	Expect    int    `json:"expect"`
 	// Features that the broker supports; none: it is older than features.
 	Features map[string]meta.FeatureRange `json:"features,omitempty"`
-	Founders []controller.Member          `json:"founders"` // whom it would found with, sorted; or did, when it has state
+	Members  []controller.Member          `json:"founders"` // whom it would found with, sorted; or did, when it has state
 }
 
-type founding struct {
+type bootstrapper struct {
 	self     controller.Member
 	expect   int
 	proposal string
@@ -46,15 +46,15 @@ type founding struct {
 	written     []controller.Member // by another founder, with this one in it
 }
 
-func newFounding(self controller.Member, expect int) *founding {
-	return &founding{self: self, expect: expect, proposal: controller.NewClusterID(), met: map[int32]bool{}}
+func newBootstrapper(self controller.Member, expect int) *bootstrapper {
+	return &bootstrapper{self: self, expect: expect, proposal: controller.NewClusterID(), met: map[int32]bool{}}
 }
 
-// founders are the members of a new cluster as gossip shows them: the N lowest ids of those that expect N and have
+// initialMembers are the members of a new cluster as gossip shows them: the N lowest ids of those that expect N and have
 // nothing. ok false: too few, or a cluster exists. Where too few are alive those count, too, that gossip holds for failed: on a
 // busy machine it is wrong about one or another all the time. Nothing is founded with one that is gone, has another disk by now or
 // belongs to a cluster: each has to answer with the same list (agree).
-func (f *founding) founders(known map[int32]gossip.Member) (list []controller.Member, ok bool) {
+func (f *bootstrapper) initialMembers(known map[int32]gossip.Member) (list []controller.Member, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for id, m := range known {
@@ -88,13 +88,13 @@ func (f *founding) founders(known map[int32]gossip.Member) (list []controller.Me
 	return list, slices.Contains(list, f.self)
 }
 
-// keepsWord is for how long a founder may rely on a list that it was told: it asks the others for foundingCall, and writes.
-const keepsWord = foundingCall + time.Second
+// promiseDuration is for how long a founder may rely on a list that it was told: it asks the others for bootstrapCallTimeout, and writes.
+const promiseDuration = bootstrapCallTimeout + time.Second
 
-// list is the one of founders, or that which another founder has written. A list that was named is kept for keepsWord, and another one is
+// list is the one of founders, or that which another founder has written. A list that was named is kept for promiseDuration, and another one is
 // named only when nobody relies on it any more.
-func (f *founding) list(known map[int32]gossip.Member) ([]controller.Member, bool) {
-	next, ok := f.founders(known)
+func (f *bootstrapper) list(known map[int32]gossip.Member) ([]controller.Member, bool) {
+	next, ok := f.initialMembers(known)
 	if f.expect == 1 { // it relies on nobody
 		return next, ok
 	}
@@ -114,8 +114,8 @@ func (f *founding) list(known map[int32]gossip.Member) ([]controller.Member, boo
 	now := time.Now()
 	switch {
 	case slices.Equal(next, f.named):
-	case f.written == nil && now.Sub(f.since) < keepsWord:
-	case now.Sub(f.told) < keepsWord:
+	case f.written == nil && now.Sub(f.since) < promiseDuration:
+	case now.Sub(f.told) < promiseDuration:
 		return nil, false
 	default:
 		f.named, f.since = next, now
@@ -128,7 +128,7 @@ func (f *founding) list(known map[int32]gossip.Member) ([]controller.Member, boo
 }
 
 // others are those that may be founders: what they name counts, whether they are in the list or not.
-func (f *founding) others(known map[int32]gossip.Member, list []controller.Member) []controller.Member {
+func (f *bootstrapper) others(known map[int32]gossip.Member, list []controller.Member) []controller.Member {
 	all := slices.Clone(list)
 	for id, m := range known {
 		if c := (controller.Member{Node: id, Incarnation: m.Incarnation}); f.expect > 1 && m.Alive && m.Expect == f.expect && !slices.Contains(all, c) {
@@ -139,26 +139,26 @@ func (f *founding) others(known map[int32]gossip.Member, list []controller.Membe
 }
 
 // follow notes that a founder has written a list with this broker in it, which needs this broker: no other is named any more.
-func (f *founding) follow(views map[int32]foundingView) {
+func (f *bootstrapper) follow(views map[int32]bootstrapView) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(views)) {
-		if v := views[id]; f.written == nil && v.HasState && v.ClusterID == "" && slices.Contains(v.Founders, f.self) {
-			f.written = v.Founders
+		if v := views[id]; f.written == nil && v.HasState && v.ClusterID == "" && slices.Contains(v.Members, f.self) {
+			f.written = v.Members
 		}
 	}
 }
 
-// rivals says whether a broker outside of the list names one that has nothing in common with it: both could found a cluster. One that is
+// conflicts says whether a broker outside of the list names one that has nothing in common with it: both could found a cluster. One that is
 // written already goes on.
-func (f *founding) rivals(list []controller.Member, views map[int32]foundingView) bool {
+func (f *bootstrapper) conflicts(list []controller.Member, views map[int32]bootstrapView) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if slices.Equal(f.written, list) {
 		return false
 	}
 	for _, v := range views {
-		if len(v.Founders) > 0 && !slices.ContainsFunc(v.Founders, func(m controller.Member) bool { return slices.Contains(list, m) }) {
+		if len(v.Members) > 0 && !slices.ContainsFunc(v.Members, func(m controller.Member) bool { return slices.Contains(list, m) }) {
 			return true
 		}
 	}
@@ -166,16 +166,16 @@ func (f *founding) rivals(list []controller.Member, views map[int32]foundingView
 }
 
 // agree says whether the others' views allow founding with list, and under which id.
-func (f *founding) agree(list []controller.Member, views map[int32]foundingView) (clusterID string, ok bool) {
+func (f *bootstrapper) agree(list []controller.Member, views map[int32]bootstrapView) (clusterID string, ok bool) {
 	for _, m := range list {
-		v := foundingView{Proposal: f.proposal, Expect: f.expect, Founders: list}
+		v := bootstrapView{Proposal: f.proposal, Expect: f.expect, Members: list}
 		if m != f.self {
 			if v, ok = views[m.Node]; !ok {
 				return "", false
 			}
 		}
 		// One that has founded already with the same list waits for us; its configuration names our disk.
-		if !slices.Equal(v.Founders, list) {
+		if !slices.Equal(v.Members, list) {
 			return "", false
 		}
 		if v.ClusterID != "" {
@@ -191,18 +191,18 @@ func (f *founding) agree(list []controller.Member, views map[int32]foundingView)
 	return clusterID, true
 }
 
-// foundingView answers a peer.
-func (n *Node) foundingView() foundingView {
-	v := foundingView{HasState: n.ctl.HasState(), ClusterID: n.ClusterID(), Proposal: n.founding.proposal, Expect: n.founding.expect, Features: n.features}
+// bootstrapView answers a peer.
+func (n *Node) bootstrapView() bootstrapView {
+	v := bootstrapView{HasState: n.ctl.HasState(), ClusterID: n.ClusterID(), Proposal: n.bootstrapper.proposal, Expect: n.bootstrapper.expect, Features: n.features}
 	if v.HasState {
 		for _, m := range n.ctl.Members() {
-			v.Founders = append(v.Founders, m.Member)
+			v.Members = append(v.Members, m.Member)
 		}
-		slices.SortFunc(v.Founders, func(a, b controller.Member) int { return cmp.Compare(a.Node, b.Node) })
+		slices.SortFunc(v.Members, func(a, b controller.Member) int { return cmp.Compare(a.Node, b.Node) })
 		return v
 	}
-	if n.founding.expect > 0 {
-		v.Founders, _ = n.founding.list(n.gossip.Known())
+	if n.bootstrapper.expect > 0 {
+		v.Members, _ = n.bootstrapper.list(n.gossip.Known())
 	}
 	return v
 }
@@ -211,7 +211,7 @@ func (n *Node) foundingView() foundingView {
 // is to join was asked once (see gossip.asked): one that is reachable and knows a cluster is joined, also by a broker that would found one
 // alone.
 func (n *Node) bootstrapLoop(ctx context.Context) {
-	if n.founding.expect == 0 {
+	if n.bootstrapper.expect == 0 {
 		return
 	}
 	select {
@@ -221,19 +221,19 @@ func (n *Node) bootstrapLoop(ctx context.Context) {
 	}
 	told := 0
 	for !n.ctl.HasState() && n.ClusterID() == "" {
-		if here, of := n.founders(); here != told && here < of {
+		if here, of := n.bootstrapProgress(); here != told && here < of {
 			told = here
 			n.log.Info("Waiting for the others to found a cluster with", "here", here, "of", of, "looking_for", n.gossip.Targets())
 		}
 		known := n.gossip.Known()
-		list, named := n.founding.list(known)
-		views := n.askFounders(ctx, n.founding.others(known, list))
-		n.founding.follow(views)
+		list, named := n.bootstrapper.list(known)
+		views := n.fetchViews(ctx, n.bootstrapper.others(known, list))
+		n.bootstrapper.follow(views)
 		if named {
-			if id, ok := n.founding.agree(list, views); ok && !n.founding.rivals(list, views) && n.ClusterID() == "" && !n.ctl.HasState() {
+			if id, ok := n.bootstrapper.agree(list, views); ok && !n.bootstrapper.conflicts(list, views) && n.ClusterID() == "" && !n.ctl.HasState() {
 				n.log.Info("Founding a cluster", "cluster", id, "brokers", nodesOf(list))
-				if len(list) > 1 && list[0] == n.founding.self {
-					n.wg.Go(func() { n.firstController(ctx, list) })
+				if len(list) > 1 && list[0] == n.bootstrapper.self {
+					n.wg.Go(func() { n.electFirstController(ctx, list) })
 				}
 				if err := n.ctl.Bootstrap(ctx, list, id, n.commonFeatures(list, views)); err != nil && ctx.Err() == nil {
 					n.log.Error("Founding a cluster", "err", err)
@@ -246,14 +246,14 @@ func (n *Node) bootstrapLoop(ctx context.Context) {
 	}
 }
 
-// firstController: the lowest of the founders stands as soon as all have the first configuration, instead of waiting
+// electFirstController: the lowest of the founders stands as soon as all have the first configuration, instead of waiting
 // for Raft's timers. Should one fall out meanwhile, these find a controller.
-func (n *Node) firstController(ctx context.Context, list []controller.Member) {
+func (n *Node) electFirstController(ctx context.Context, list []controller.Member) {
 	for range 20 {
 		ready := n.ctl.HasState()
-		views := n.askFounders(ctx, list)
+		views := n.fetchViews(ctx, list)
 		for _, m := range list {
-			if m != n.founding.self && !views[m.Node].HasState {
+			if m != n.bootstrapper.self && !views[m.Node].HasState {
 				ready = false
 			}
 		}
@@ -280,8 +280,8 @@ func nodesOf(list []controller.Member) []int32 {
 	return out
 }
 
-func (n *Node) askFounders(ctx context.Context, list []controller.Member) map[int32]foundingView {
-	return n.founding.ask(ctx, list, func(ctx context.Context, node int32) ([]byte, error) {
+func (n *Node) fetchViews(ctx context.Context, list []controller.Member) map[int32]bootstrapView {
+	return n.bootstrapper.ask(ctx, list, func(ctx context.Context, node int32) ([]byte, error) {
 		b, err := n.Call(ctx, node, wire.KindBootstrap, nil)
 		if err != nil {
 			n.log.Debug("Asking about a new cluster", "node", node, "err", err)
@@ -290,12 +290,12 @@ func (n *Node) askFounders(ctx context.Context, list []controller.Member) map[in
 	})
 }
 
-const foundingCall = 2 * time.Second // one broker's answer
+const bootstrapCallTimeout = 2 * time.Second // one broker's answer
 
 // ask returns the views of those in list that answer.
-func (f *founding) ask(ctx context.Context, list []controller.Member, call func(ctx context.Context, node int32) ([]byte, error)) map[int32]foundingView {
-	views := make(map[int32]foundingView)
-	ctx, cancel := context.WithTimeout(ctx, foundingCall)
+func (f *bootstrapper) ask(ctx context.Context, list []controller.Member, call func(ctx context.Context, node int32) ([]byte, error)) map[int32]bootstrapView {
+	views := make(map[int32]bootstrapView)
+	ctx, cancel := context.WithTimeout(ctx, bootstrapCallTimeout)
 	defer cancel()
 	others := make(map[int32][]byte)
 	for _, m := range list {
@@ -304,7 +304,7 @@ func (f *founding) ask(ctx context.Context, list []controller.Member, call func(
 		}
 	}
 	askEach(others, func(node int32, _ []byte) ([]byte, error) { return call(ctx, node) }, func(node int32, answer []byte) {
-		var v foundingView
+		var v bootstrapView
 		if json.Unmarshal(answer, &v) == nil {
 			views[node] = v
 		}

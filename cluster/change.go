@@ -50,18 +50,18 @@ func (n *Node) Everywhere(ctx context.Context) error {
 	}
 	n.applyChange(ctx)
 	if !usesLeases(img) {
-		n.tellLivingBrokers(ctx, img)
+		n.notifyLiveBrokers(ctx, img)
 		return nil
 	}
-	if err := n.outlastLeases(ctx, img); err != nil {
+	if err := n.awaitLeaseExpiry(ctx, img); err != nil {
 		return fmt.Errorf("the change is stored, but may not be in effect on all brokers yet: %w", err)
 	}
 	n.holders.complete(img.Version)
 	return nil
 }
 
-// tellLivingBrokers is Everywhere for a cluster without leases. It cannot know whether a broker that does not answer still serves clients.
-func (n *Node) tellLivingBrokers(ctx context.Context, img *meta.Image) {
+// notifyLiveBrokers is Everywhere for a cluster without leases. It cannot know whether a broker that does not answer still serves clients.
+func (n *Node) notifyLiveBrokers(ctx context.Context, img *meta.Image) {
 	questions := map[int32][]byte{}
 	for _, node := range n.alive.Peers() {
 		questions[node] = binary.AppendUvarint(nil, img.Version)
@@ -69,16 +69,16 @@ func (n *Node) tellLivingBrokers(ctx context.Context, img *meta.Image) {
 	n.askEach(ctx, n.timing.MetadataLease, wire.KindVersion, questions, func(int32, []byte) {})
 }
 
-// outlastLeases waits for all brokers to apply an image. It stops waiting for silent ones one lease after a majority of the voters has applied it,
+// awaitLeaseExpiry waits for all brokers to apply an image. It stops waiting for silent ones one lease after a majority of the voters has applied it,
 // because no lease can be renewed without the image from then on.
-func (n *Node) outlastLeases(ctx context.Context, img *meta.Image) error {
+func (n *Node) awaitLeaseExpiry(ctx context.Context, img *meta.Image) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	waiting, voters := n.holders.candidates(img), n.newQuorum()
 	delete(waiting, n.self)
 	answers := make(chan versionAnswer, len(waiting))
 	for id := range waiting {
-		go n.tellVersion(ctx, id, img.Version, answers)
+		go n.awaitVersion(ctx, id, img.Version, answers)
 	}
 	var known time.Time // since when a majority has the image
 	for len(waiting) > 0 {
@@ -111,8 +111,8 @@ func (n *Node) outlastLeases(ctx context.Context, img *meta.Image) error {
 	return nil
 }
 
-// tellVersion asks a broker until it has applied a version or is found not to be running, and then sends the answer.
-func (n *Node) tellVersion(ctx context.Context, node int32, version uint64, answers chan<- versionAnswer) {
+// awaitVersion asks a broker until it has applied a version or is found not to be running, and then sends the answer.
+func (n *Node) awaitVersion(ctx context.Context, node int32, version uint64, answers chan<- versionAnswer) {
 	for {
 		attempt, cancel := context.WithTimeout(ctx, n.timing.MetadataLease)
 		a := n.askVersion(attempt, node, version)

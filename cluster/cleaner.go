@@ -37,11 +37,11 @@ type cleaner struct {
 	changed chan struct{}
 }
 
-var errNoRoom = errors.New("cluster: too little room on the data disk to compact")
+var errNoSpace = errors.New("cluster: too little room on the data disk to compact")
 
 const (
-	cleanerRetry  = time.Minute // a replica is left alone for so long after a compaction of it failed
-	cleanerLeaves = 64 << 20    // bytes on the disk that no compaction takes
+	cleanerRetry   = time.Minute // a replica is left alone for so long after a compaction of it failed
+	cleanerMinFree = 64 << 20    // bytes on the disk that no compaction takes
 )
 
 // run looks for work, and waits log.cleaner.backoff.ms when there is none. By settings from before this run nothing is
@@ -56,7 +56,7 @@ func (c *cleaner) run(ctx context.Context) {
 	wg.Go(func() {
 		for retry.Sleep(ctx, max(c.node.Config().CleanerBackoff(), 100*time.Millisecond)) == nil {
 			if c.replicas.current.Load() {
-				c.cleanerChores(ctx)
+				c.maintain(ctx)
 			}
 		}
 	})
@@ -157,8 +157,8 @@ func (c *cleaner) clean(ctx context.Context, r *replica, backoff time.Duration) 
 func (c *cleaner) pacer(ctx context.Context) func(int, <-chan struct{}) error {
 	return func(bytes int, stop <-chan struct{}) error {
 		// Compaction makes room, but not with the last of it: that is for what has to go on (safety rule 14).
-		if c.disk.isFull() && c.disk.free.Load() < min(c.disk.mark.Load()/2, cleanerLeaves) {
-			return errNoRoom
+		if c.disk.isFull() && c.disk.free.Load() < min(c.disk.mark.Load()/2, cleanerMinFree) {
+			return errNoSpace
 		}
 		c.bytes.Add(uint64(bytes))
 		took := float64(bytes) / c.node.Config().CleanerBytesPerSecond() * float64(time.Second)
@@ -181,9 +181,9 @@ func (c *cleaner) pacer(ctx context.Context) func(int, <-chan struct{}) error {
 	}
 }
 
-// cleanerChores closes segments that must not stay uncompacted, and lets the leaders here find out how far all replicas of
+// maintain closes segments that must not stay uncompacted, and lets the leaders here find out how far all replicas of
 // their partitions are compacted (safety rule 20).
-func (c *cleaner) cleanerChores(ctx context.Context) {
+func (c *cleaner) maintain(ctx context.Context) {
 	asks := map[int32][]partition.Replica{}
 	var leaders []*replica
 	for _, r := range c.replicas.open() {
@@ -208,7 +208,7 @@ func (c *cleaner) cleanerChores(ctx context.Context) {
 		if p == nil {
 			continue
 		}
-		pctx, cancel := context.WithTimeout(ctx, recoveryCall) // one without a majority must not hold up the others
+		pctx, cancel := context.WithTimeout(ctx, recoveryCallTimeout) // one without a majority must not hold up the others
 		err := p.Purge(pctx, func(r partition.Replica) (int64, bool) {
 			at, ok := cleaned[r]
 			return at, ok
@@ -230,7 +230,7 @@ func (c *cleaner) askCleaned(ctx context.Context, asks map[int32][]partition.Rep
 			questions[node] = binary.AppendUvarint(questions[node], r.ID)
 		}
 	}
-	c.node.askEach(ctx, recoveryCall, wire.KindCleaned, questions, func(node int32, b []byte) {
+	c.node.askEach(ctx, recoveryCallTimeout, wire.KindCleaned, questions, func(node int32, b []byte) {
 		answer := wire.Reader{Rest: b}
 		for _, r := range asks[node] {
 			if at := answer.Uvarint(); !answer.Bad && at > 0 {

@@ -19,9 +19,9 @@ import (
 // A peer's clock is known from a ping that carries it, with half the round trip as the error, and goes on by this broker's
 // monotonic clock: a jump of the own wall clock shows at once, one of a peer's at the next ping.
 type clusterClock struct {
-	origin   time.Time                  // reference point on the monotonic clock
-	estimate atomic.Pointer[clockRange] // the median; nil until the first estimate
-	doubts   int                        // rounds that gave no first estimate; used only by update
+	origin       time.Time                  // reference point on the monotonic clock
+	estimate     atomic.Pointer[clockRange] // the median; nil until the first estimate
+	failedRounds int                        // rounds that gave no first estimate; used only by update
 
 	limit func() time.Duration // how far from the others a clock may be; 0: anything goes
 	alive func() []int32       // the peers held for alive
@@ -92,8 +92,8 @@ func (c *clusterClock) offset(now time.Time) time.Duration {
 	return all[(len(all)-1)/2] // of two in the middle the earlier one
 }
 
-// askedAll says whether the clock of every living peer is known.
-func (c *clusterClock) askedAll() bool {
+// measuredAll says whether the clock of every living peer is known.
+func (c *clusterClock) measuredAll() bool {
 	peers := c.alive()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -119,7 +119,7 @@ func (n *Node) clockLoop(ctx context.Context) {
 		switch {
 		case ctx.Err() != nil:
 			return
-		case !n.clock.askedAll() || n.clock.estimate.Load() == nil:
+		case !n.clock.measuredAll() || n.clock.estimate.Load() == nil:
 			wait = min(wait, 100*time.Millisecond) // queues store nothing before
 		case n.clock.changed(err):
 			if err != nil {

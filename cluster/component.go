@@ -46,11 +46,11 @@ func (n *Node) newComponents() {
 	probe := prober{node: n, replicas: n.replicas}
 	n.Repair = &Repairer{
 		local: l, node: n, probe: probe, mux: n.mux, peers: n.alive.Peers,
-		under: map[meta.PartitionKey]rebuilding{}, others: map[int32]damageList{},
+		inProgress: map[meta.PartitionKey]rebuilding{}, others: map[int32]failureList{},
 	}
 	n.Recovery = &Recoverer{
 		local: l, node: n, probe: probe, ctl: n.ctl, leaders: n.leaders, failures: n.Repair.Damaged, now: n.opt.Now,
-		ends: make(chan struct{}, proposalsOnce),
+		finishing: make(chan struct{}, maxProposals),
 	}
 	n.Balancer = &Balancer{local: l, node: n, wake: make(chan struct{}, 1), undrained: map[int32]time.Time{}}
 	n.reassigner = &reassigner{local: l, node: n, probe: probe}
@@ -71,20 +71,20 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// crew does things beside one another, as many at once as it has slots. What has not ended after patience, for a majority may
+// workerPool does things beside one another, as many at once as it has slots. What has not ended after patience, for a majority may
 // never answer, goes on without keeping the rest waiting.
-type crew struct {
-	slots    chan struct{}
-	patience time.Duration
-	wg       sync.WaitGroup // of those that are waited for
+type workerPool struct {
+	slots   chan struct{}
+	maxWait time.Duration
+	wg      sync.WaitGroup // of those that are waited for
 }
 
-func newCrew(patience time.Duration) *crew {
-	return &crew{slots: make(chan struct{}, parallelMembers), patience: patience}
+func newWorkerPool(maxWait time.Duration) *workerPool {
+	return &workerPool{slots: make(chan struct{}, parallelMembers), maxWait: maxWait}
 }
 
 // run starts f, which all counts, as soon as there is a slot.
-func (c *crew) run(all *sync.WaitGroup, f func()) {
+func (c *workerPool) run(all *sync.WaitGroup, f func()) {
 	c.slots <- struct{}{}
 	done := make(chan struct{})
 	all.Go(func() {
@@ -95,7 +95,7 @@ func (c *crew) run(all *sync.WaitGroup, f func()) {
 		defer func() { <-c.slots }()
 		select {
 		case <-done:
-		case <-time.After(c.patience):
+		case <-time.After(c.maxWait):
 		}
 	})
 }

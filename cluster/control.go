@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 func (n *Node) startController() (*controller.Controller, error) {
@@ -38,7 +39,7 @@ func (n *Node) Controller() int32 {
 // HandOver hands over every leadership held here, also that of the controller. The broker goes on serving meanwhile. A graceful
 // stop begins with it.
 func (n *Node) HandOver(ctx context.Context) {
-	n.Balancer.handOver(ctx, n.Balancer.heirOf)
+	n.Balancer.handOver(ctx, n.Balancer.shutdownTarget)
 	img := n.Image()
 	for _, drained := range []bool{false, true} {
 		for _, m := range n.ctl.Members() {
@@ -68,7 +69,7 @@ func (n *Node) reconcileController(ctx context.Context, img *meta.Image) error {
 }
 
 func (n *Node) aliveMembers() []controller.Member {
-	list := []controller.Member{n.founding.self}
+	list := []controller.Member{n.bootstrapper.self}
 	for id, m := range n.gossip.Known() {
 		if n.Alive(id) {
 			list = append(list, controller.MemberOf(id, m.Incarnation, m.Generation))
@@ -104,4 +105,73 @@ func (n *Node) replaceController(gone int32) {
 	if err := n.ctl.Campaign(); err != nil {
 		n.log.Debug("Standing for controller", "err", err)
 	}
+}
+
+// controllerLoop is what the controller's leader does: it fences the dead, takes the living back, empties brokers that are
+// leaving, raises replication factors, and keeps the controller group's members to those alive.
+func (n *Node) controllerLoop(ctx context.Context) {
+	var featuresAgain time.Time
+	deadSince := make(map[int32]time.Time)
+	for retry.Sleep(ctx, n.timing.Duties) == nil {
+		if !n.ctl.IsLeader() {
+			clear(deadSince)
+			continue
+		}
+		img := n.Image()
+		now := time.Now()
+		for id, b := range img.Brokers {
+			alive := n.aliveAs(id, b.Incarnation)
+			if alive {
+				delete(deadSince, id)
+			} else if lost, _ := n.alive.DownSince(id); deadSince[id].IsZero() || lost.After(deadSince[id]) { // it may have been back since the last step
+				deadSince[id] = now
+			}
+			var cmd meta.Command
+			switch {
+			case alive && b.Fenced:
+				cmd = meta.UnfenceBroker{ID: id, Incarnation: b.Incarnation}
+			case !alive && !b.Fenced && now.Sub(deadSince[id]) >= n.timing.FenceAfter:
+				cmd = meta.FenceBroker{ID: id, Incarnation: b.Incarnation}
+			default:
+				continue
+			}
+			if err := n.propose(ctx, 2*time.Second, cmd); err != nil && ctx.Err() == nil {
+				n.log.Debug("Fencing", "node", id, "err", err)
+			} else if !alive {
+				n.log.Warn("Broker fenced", "node", id)
+			}
+		}
+		if img.Features.Epoch == 0 && len(img.Brokers) > 0 && !time.Now().Before(featuresAgain) {
+			featuresAgain = time.Now().Add(featuresEvery)
+			n.firstFeatures(ctx, img)
+		}
+		n.planner.evacuate(ctx, n.Image(), func(id int32) bool {
+			since := deadSince[id]
+			return !since.IsZero() && now.Sub(since) >= n.Config().ControllerVoterTimeout()
+		})
+		n.planner.raiseFactors(ctx, img)
+		if err := n.reconcileController(ctx, img); err != nil && ctx.Err() == nil {
+			n.log.Debug("Controller members", "err", err)
+		}
+	}
+}
+
+// aliveAs: the broker is alive, and on the disk that is registered.
+func (n *Node) aliveAs(id int32, incarnation uint64) bool {
+	if id == n.self {
+		return incarnation == n.identity.Incarnation
+	}
+	if !n.Alive(id) {
+		return false
+	}
+	m, ok := n.gossip.Member(id)
+	return !ok || m.Incarnation == incarnation
+}
+
+// propose with a time limit, for the loops.
+func (n *Node) propose(ctx context.Context, limit time.Duration, c meta.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	_, err := n.ctl.Propose(ctx, c)
+	return err
 }

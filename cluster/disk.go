@@ -23,9 +23,9 @@ type diskGuard struct {
 	dir       string
 	minFree   func(total int64) int64
 	full      atomic.Bool
-	tight     atomic.Bool // within tightRoom of the mark
-	reserved  atomic.Bool // followers are to store no clients' records, see lookLocked
-	looked    atomic.Int64
+	tight     atomic.Bool // within lowSpaceMargin of the mark
+	reserved  atomic.Bool // followers are to store no clients' records, see checkLocked
+	checkedAt atomic.Int64
 	fullSince atomic.Int64 // when it was first seen to be full
 
 	free, total, mark atomic.Int64 // as of the last look, for the metrics
@@ -38,17 +38,17 @@ type diskGuard struct {
 
 const (
 	diskCheckTight = 10 * time.Millisecond
-	tightRoom      = 1 << 30
+	lowSpaceMargin = 1 << 30
 	// reserveAfter is how long after a disk became full leaders know of it, and what was in flight is stored.
 	reserveAfter = time.Second
-	// nearEntries is how far behind what is committed a voter may be that is counted on: as far as load keeps some.
-	nearEntries = 512
+	// maxLagEntries is how far behind what is committed a voter may be that is counted on: as far as load keeps some.
+	maxLagEntries = 512
 )
 
 // isFull says whether produce is to be refused.
 func (d *diskGuard) isFull() bool {
-	if d.tight.Load() && time.Now().UnixNano()-d.looked.Load() >= int64(diskCheckTight) && d.mu.TryLock() {
-		_, _, _ = d.lookLocked() // the loop reports errors
+	if d.tight.Load() && time.Now().UnixNano()-d.checkedAt.Load() >= int64(diskCheckTight) && d.mu.TryLock() {
+		_, _, _ = d.checkLocked() // the loop reports errors
 		d.mu.Unlock()
 	}
 	return d.full.Load()
@@ -61,27 +61,27 @@ func (d *diskGuard) isTight() bool { return d.tight.Load() }
 func (d *diskGuard) check() (full bool, free uint64, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.lookLocked()
+	return d.checkLocked()
 }
 
-// lookLocked looks at the free space and sets the flags. It has hysteresis: a quarter above the mark ends a full disk.
+// checkLocked looks at the free space and sets the flags. It has hysteresis: a quarter above the mark ends a full disk.
 //
 // The room below half of the mark is reserved: without it nobody could lead when another broker is lost. It is not reserved in the first
 // second of a full disk. Commands, also those of retention, would wait behind the records that are in flight.
-func (d *diskGuard) lookLocked() (full bool, free uint64, err error) {
+func (d *diskGuard) checkLocked() (full bool, free uint64, err error) {
 	defer func() {
-		d.reserved.Store(d.full.Load() && d.free.Load() < d.mark.Load()/2 && d.looked.Load()-d.fullSince.Load() >= int64(reserveAfter))
+		d.reserved.Store(d.full.Load() && d.free.Load() < d.mark.Load()/2 && d.checkedAt.Load()-d.fullSince.Load() >= int64(reserveAfter))
 	}()
-	d.looked.Store(time.Now().UnixNano())
+	d.checkedAt.Store(time.Now().UnixNano())
 	if !d.full.Load() {
-		d.fullSince.Store(d.looked.Load()) // should it be full now
+		d.fullSince.Store(d.checkedAt.Load()) // should it be full now
 	}
 	free, total, err := d.fs.Free(d.dir)
 	if err != nil {
 		return d.full.Load(), 0, err
 	}
 	mark := d.minFree(int64(total))
-	d.tight.Store(int64(free) < mark+tightRoom)
+	d.tight.Store(int64(free) < mark+lowSpaceMargin)
 	d.free.Store(int64(free))
 	d.total.Store(int64(total))
 	d.mark.Store(mark)
@@ -122,8 +122,8 @@ func (d *diskGuard) ping() []byte {
 	return nil
 }
 
-// hear takes another broker's ping.
-func (d *diskGuard) hear(node int32, ping []byte) {
+// recordPing takes another broker's ping.
+func (d *diskGuard) recordPing(node int32, ping []byte) {
 	if len(ping) > 0 && ping[0] == 1 {
 		if _, known := d.others.LoadOrStore(node, true); !known {
 			d.othersFull.Add(1)
@@ -142,8 +142,8 @@ func (n *Node) DiskFull(node int32) bool {
 	return full
 }
 
-// roomFor says which voters' disks are full, and whether a majority of the voters lives, has what is committed and room for more.
-func (d *diskGuard) roomFor(node clusterView, r *replica) (full []int32, enough bool) {
+// majorityHasSpace says which voters' disks are full, and whether a majority of the voters lives, has what is committed and room for more.
+func (d *diskGuard) majorityHasSpace(node clusterView, r *replica) (full []int32, enough bool) {
 	p := r.Partition()
 	if p == nil || !d.isFull() && d.othersFull.Load() == 0 {
 		return nil, true
@@ -155,7 +155,7 @@ func (d *diskGuard) roomFor(node clusterView, r *replica) (full []int32, enough 
 			continue
 		}
 		match, _, heard := r.progress(v.ID)
-		if v == r.Self || node.Alive(v.Node) && heard && match+nearEntries >= p.Committed() {
+		if v == r.Self || node.Alive(v.Node) && heard && match+maxLagEntries >= p.Committed() {
 			room++
 		}
 	}
@@ -165,16 +165,16 @@ func (d *diskGuard) roomFor(node clusterView, r *replica) (full []int32, enough 
 // diskFull says why a partition that is led here takes no produce. Without a majority that has room it would use up what the
 // full disks keep for commands: nothing could be committed any more, not even retention, which makes room.
 func (n *Node) diskFull(r *replica) error {
-	full, enough := n.disk.roomFor(n, r)
+	full, enough := n.disk.majorityHasSpace(n, r)
 	if enough && !slices.Contains(full, n.self) {
 		return nil
 	}
 	return fmt.Errorf("%w: on brokers %v", partition.ErrDiskFull, full)
 }
 
-// followStarts has the followers here delete what their leaders have let go. It asks, as the commands that say so may lie behind records
+// followLogStarts has the followers here delete what their leaders have let go. It asks, as the commands that say so may lie behind records
 // that were refused.
-func (n *Node) followStarts(ctx context.Context) {
+func (n *Node) followLogStarts(ctx context.Context) {
 	followers := map[meta.PartitionKey]*partition.Partition{}
 	for _, r := range n.replicas.open() {
 		if p, leads := r.led(); p != nil && !leads {
@@ -194,7 +194,7 @@ func (n *Node) forgetRemoved() {
 	}
 	n.disk.others.Range(func(node, _ any) bool {
 		if id := node.(int32); brokers[id] == nil {
-			n.disk.hear(id, nil)
+			n.disk.recordPing(id, nil)
 		}
 		return true
 	})
@@ -222,7 +222,7 @@ func (n *Node) diskLoop(ctx context.Context) {
 		was = full
 		n.forgetRemoved()
 		if n.disk.reserved.Load() {
-			n.followStarts(ctx)
+			n.followLogStarts(ctx)
 		}
 		if retry.Sleep(ctx, n.timing.Disk) != nil {
 			return

@@ -157,7 +157,7 @@ func TestRule14FullLeaderHandsOver(t *testing.T) {
 	})
 	nodes[2].Kill()
 	testkit.Until(t, "broker 3 is missed", func() bool { return !nodes[0].Alive(3) })
-	nodes[0].disk.hear(9, []byte{1})
+	nodes[0].disk.recordPing(9, []byte{1})
 	testkit.Until(t, "one that was decommissioned is forgotten", func() bool { return !nodes[0].DiskFull(9) })
 	if !nodes[0].DiskFull(3) {
 		t.Error("a broker that is gone has room")

@@ -30,8 +30,8 @@ type Balancer struct {
 }
 
 const (
-	// giveBackFor is how long leaderships are offered to a broker that is drained no more: it may have to catch up first.
-	giveBackFor = time.Minute
+	// giveBackPeriod is how long leaderships are offered to a broker that is drained no more: it may have to catch up first.
+	giveBackPeriod = time.Minute
 	// drainRetry is how long a partition that could not be handed over is left alone: appends wait during the attempt.
 	drainRetry = 2 * time.Second
 )
@@ -55,7 +55,7 @@ func (b *Balancer) noteUndrained(old, next *meta.Image) {
 	}
 	for id := range old.Brokers {
 		if old.Draining(id) && !next.Draining(id) {
-			b.undrained[id] = time.Now().Add(giveBackFor)
+			b.undrained[id] = time.Now().Add(giveBackPeriod)
 		}
 	}
 }
@@ -102,21 +102,21 @@ func (b *Balancer) drainLoop(ctx context.Context) {
 // drainOnce hands over what it can. retryAt has the partitions that are left alone for a while.
 func (b *Balancer) drainOnce(ctx context.Context, retryAt map[meta.PartitionKey]time.Time) {
 	img, now := b.node.Image(), time.Now()
-	b.handOver(ctx, func(r *replica, p *partition.Partition) (heir partition.Replica, ok bool) {
+	b.handOver(ctx, func(r *replica, p *partition.Partition) (target partition.Replica, ok bool) {
 		if now.Before(retryAt[r.key]) {
-			return heir, false
+			return target, false
 		}
-		among := ranked(b.node, p.InSync())[:2]
+		among := leaderTiers(b.node, p.InSync())[:2]
 		if !img.Draining(b.self) {
-			if _, enough := b.disk.roomFor(b.node, r); !enough {
-				return heir, false // nobody could take produce
+			if _, enough := b.disk.majorityHasSpace(b.node, r); !enough {
+				return target, false // nobody could take produce
 			}
 			among = among[:1]
 		}
-		if heir, ok = firstHeir(b.node, r, among...); ok {
+		if target, ok = transferTarget(b.node, r, among...); ok {
 			retryAt[r.key] = now.Add(drainRetry)
 		}
-		return heir, ok
+		return target, ok
 	})
 	for k, at := range retryAt {
 		if !now.Before(at) {
@@ -126,7 +126,7 @@ func (b *Balancer) drainOnce(ctx context.Context, retryAt map[meta.PartitionKey]
 }
 
 // handOver hands over every leadership held here, many at a time. heir names the next leader. It is called from one goroutine.
-func (b *Balancer) handOver(ctx context.Context, heir func(*replica, *partition.Partition) (partition.Replica, bool)) {
+func (b *Balancer) handOver(ctx context.Context, target func(*replica, *partition.Partition) (partition.Replica, bool)) {
 	ctx, cancel := context.WithTimeout(ctx, closeAllTimeout)
 	defer cancel()
 	var transfers errgroup.Group
@@ -136,7 +136,7 @@ func (b *Balancer) handOver(ctx context.Context, heir func(*replica, *partition.
 		if !leads {
 			continue
 		}
-		to, ok := heir(r, p)
+		to, ok := target(r, p)
 		if !ok {
 			continue
 		}
@@ -155,32 +155,32 @@ func undrained(img *meta.Image, list []partition.Replica) []partition.Replica {
 	return slices.DeleteFunc(slices.Clone(list), func(x partition.Replica) bool { return img.Draining(x.Node) })
 }
 
-// ranked are those of some replicas that are to lead rather than others: on brokers that are not drained and have room, on brokers
+// leaderTiers are those of some replicas that are to lead rather than others: on brokers that are not drained and have room, on brokers
 // that are not drained, all.
-func ranked(node clusterView, list []partition.Replica) [][]partition.Replica {
+func leaderTiers(node clusterView, list []partition.Replica) [][]partition.Replica {
 	free := undrained(node.Image(), list)
 	fit := slices.DeleteFunc(slices.Clone(free), func(x partition.Replica) bool { return node.DiskFull(x.Node) })
 	return [][]partition.Replica{fit, free, list}
 }
 
-// heirOf is who takes over from a replica that stops: best one that is in sync.
-func (b *Balancer) heirOf(r *replica, p *partition.Partition) (partition.Replica, bool) {
-	return firstHeir(b.node, r, append(ranked(b.node, p.InSync()), r.Voters())...)
+// shutdownTarget is who takes over from a replica that stops: best one that is in sync.
+func (b *Balancer) shutdownTarget(r *replica, p *partition.Partition) (partition.Replica, bool) {
+	return transferTarget(b.node, r, append(leaderTiers(b.node, p.InSync()), r.Voters())...)
 }
 
-// firstHeir is the heir among the first replicas that have one.
-func firstHeir(node clusterView, r *replica, lists ...[]partition.Replica) (partition.Replica, bool) {
+// transferTarget is the heir among the first replicas that have one.
+func transferTarget(node clusterView, r *replica, lists ...[]partition.Replica) (partition.Replica, bool) {
 	for _, among := range lists {
-		if heir, ok := bestHeir(node, r, among); ok {
-			return heir, true
+		if target, ok := mostCaughtUp(node, r, among); ok {
+			return target, true
 		}
 	}
 	return partition.Replica{}, false
 }
 
-// bestHeir is the voter among some, on a living broker, that has most of the log; none when the living voters are no
+// mostCaughtUp is the voter among some, on a living broker, that has most of the log; none when the living voters are no
 // majority, with whom nobody could be elected.
-func bestHeir(node clusterView, r *replica, among []partition.Replica) (heir partition.Replica, ok bool) {
+func mostCaughtUp(node clusterView, r *replica, among []partition.Replica) (target partition.Replica, ok bool) {
 	voters := r.Voters()
 	living := 0
 	var most uint64
@@ -193,8 +193,8 @@ func bestHeir(node clusterView, r *replica, among []partition.Replica) (heir par
 			continue
 		}
 		if match, _, _ := r.progress(v.ID); !ok || match > most {
-			heir, most, ok = v, match, true
+			target, most, ok = v, match, true
 		}
 	}
-	return heir, ok && living > len(voters)/2
+	return target, ok && living > len(voters)/2
 }

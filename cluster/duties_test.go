@@ -14,7 +14,7 @@ func TestRetentionTakesAllSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const steps = 40
 		began, taken := time.Now(), 0
-		allSteps(t.Context(), time.Second, func() bool {
+		repeatSteps(t.Context(), time.Second, func() bool {
 			taken++
 			return taken < steps
 		})
@@ -60,7 +60,7 @@ func TestCompactionLeavesTheLastRoom(t *testing.T) {
 		free int64
 		full bool
 		want error
-	}{{2 << 30, false, nil}, {512 << 20, true, nil}, {cleanerLeaves - 1, true, errNoRoom}} {
+	}{{2 << 30, false, nil}, {512 << 20, true, nil}, {cleanerMinFree - 1, true, errNoSpace}} {
 		n.disk.free.Store(c.free)
 		n.disk.full.Store(c.full)
 		if err := pace(1, nil); !errors.Is(err, c.want) {

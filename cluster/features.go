@@ -19,10 +19,10 @@ import (
 // could not read. From then on UpdateFeatures changes them, and a broker that does not support them is not let in.
 
 // commonFeatures are the first levels of a cluster that these found; nil: one of them does not know features.
-func (n *Node) commonFeatures(list []controller.Member, views map[int32]foundingView) map[string]int16 {
+func (n *Node) commonFeatures(list []controller.Member, views map[int32]bootstrapView) map[string]int16 {
 	brokers := []map[string]meta.FeatureRange{n.features}
 	for _, m := range list {
-		if m != n.founding.self {
+		if m != n.bootstrapper.self {
 			brokers = append(brokers, views[m.Node].Features)
 		}
 	}
@@ -44,7 +44,7 @@ func (n *Node) firstFeatures(ctx context.Context, img *meta.Image) {
 		m := controller.Member{Node: id, Incarnation: b.Incarnation}
 		list = append(list, m)
 	}
-	levels := n.commonFeatures(list, n.askFounders(ctx, list))
+	levels := n.commonFeatures(list, n.fetchViews(ctx, list))
 	if levels == nil {
 		n.log.Debug("Features wait for brokers of older versions")
 		return

@@ -13,7 +13,7 @@ import (
 // FuzzDecodeMessages feeds any bytes to the readers of forwarded requests and of recovery's answers. None panics or keeps a core
 // busy. Answers that are accepted can be encoded and read again.
 func FuzzDecodeMessages(f *testing.F) {
-	f.Add(stand{state: standRuns}.encode(nil))
+	f.Add(replicaReport{state: reportClean}.encode(nil))
 	forwarded := &Node{}
 	forwarded.OnForwarded(func(_ context.Context, _ int32, req kmsg.Request) (kmsg.Response, error) {
 		return req.ResponseKind(), nil
@@ -29,12 +29,12 @@ func FuzzDecodeMessages(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_, _ = forwarded.answerForwarded(t.Context(), 2, b)
-		if ss, err := decodeStands(b); err == nil {
+		if ss, err := decodeReports(b); err == nil {
 			var again []byte
 			for _, s := range ss {
 				again = s.encode(again)
 			}
-			if more, err := decodeStands(again); err != nil || len(more) != len(ss) {
+			if more, err := decodeReports(again); err != nil || len(more) != len(ss) {
 				t.Fatalf("%d stands became %d: %v", len(ss), len(more), err)
 			}
 		}

@@ -18,7 +18,7 @@ func (n *Node) onLeader(r *replica, p *partition.Partition, leading bool, epoch 
 		n.won.Add(1)
 		r.HadLeader.Store(true)
 		l.Seq = 1
-		l.InSync = n.livingVoters(r.key, p)
+		l.InSync = n.liveVoters(r.key, p)
 	} else {
 		n.lost.Add(1)
 	}
@@ -30,9 +30,9 @@ func (n *Node) onLeader(r *replica, p *partition.Partition, leading bool, epoch 
 	}
 }
 
-// livingVoters are the brokers that a new leader announces as in sync, before it has heard of all. A broker that came back with
+// liveVoters are the brokers that a new leader announces as in sync, before it has heard of all. A broker that came back with
 // an empty disk is not among them: its old replica still votes and is gone, and a new one does not vote yet.
-func (n *Node) livingVoters(k meta.PartitionKey, p *partition.Partition) (nodes []int32) {
+func (n *Node) liveVoters(k meta.PartitionKey, p *partition.Partition) (nodes []int32) {
 	img := n.Image()
 	_, mp, ok := img.Lookup(k.Topic, k.Partition)
 	if !ok {
@@ -69,7 +69,7 @@ func (n *Node) leadersLoop(ctx context.Context) {
 			if !leading {
 				continue
 			}
-			nodes := inSyncNodes(r, slices.DeleteFunc(p.InSync(), func(x partition.Replica) bool { return n.unheard(r, x) }))
+			nodes := inSyncNodes(r, slices.DeleteFunc(p.InSync(), func(x partition.Replica) bool { return n.unconfirmed(r, x) }))
 			l, ok := n.leaders.Get(r.key)
 			if ok && l.Node == n.self && l.Epoch == epoch && slices.Equal(l.InSync, nodes) && !l.Resigned {
 				continue
@@ -87,10 +87,10 @@ func (n *Node) leadersLoop(ctx context.Context) {
 	}
 }
 
-// unheard says that another replica of a group led here has not been seen to have everything since the connection to its broker
+// unconfirmed says that another replica of a group led here has not been seen to have everything since the connection to its broker
 // was made. The broker may have restarted, even with an empty disk. So what the replica had before does not say that the next
 // broker may go. min.insync.replicas does not use this, as a connection may break for a moment.
-func (n *Node) unheard(r *replica, x partition.Replica) bool {
+func (n *Node) unconfirmed(r *replica, x partition.Replica) bool {
 	at, ok := n.links.Load(x.Node)
 	e := r.endpoint.Load()
 	if !ok || e == nil || x == r.Self {

@@ -39,8 +39,8 @@ func (c *clusterClock) update(clocks []clockRange, brokers int, limit time.Durat
 		return // this round cannot tell which clocks are right
 	case !slices.ContainsFunc(clocks, func(r clockRange) bool { return !r.overlaps(own, 0) }):
 		median = own // no clock differs measurably, and the own one is known best
-	case previous == nil && len(clocks) < brokers && !median.within(disagreement) && c.doubts < firstEstimateRounds:
-		c.doubts++
+	case previous == nil && len(clocks) < brokers && !median.within(disagreement) && c.failedRounds < firstEstimateRounds:
+		c.failedRounds++
 		return
 	case previous != nil:
 		clamp := func(t time.Duration) time.Duration { return min(max(t, median.earliest), median.latest) }

@@ -7,12 +7,12 @@ import "github.com/prometheus/client_golang/prometheus"
 // scrape costs some hundred nanoseconds per replica: it asks none of their goroutines. docs/metrics.md lists all.
 type collector struct{ n *Node }
 
-// ownDescs are all of the collector's.
-var ownDescs []*prometheus.Desc
+// allDescs are all of the collector's.
+var allDescs []*prometheus.Desc
 
 func describe(name, help string, labels ...string) *prometheus.Desc {
 	d := prometheus.NewDesc("balsa_"+name, help, labels, nil)
-	ownDescs = append(ownDescs, d)
+	allDescs = append(allDescs, d)
 	return d
 }
 
@@ -84,7 +84,7 @@ func newSyncTimes() prometheus.Histogram {
 }
 
 func (c collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range ownDescs {
+	for _, d := range allDescs {
 		ch <- d
 	}
 	c.n.store.syncTimes.Describe(ch)

@@ -49,20 +49,20 @@ type Node struct {
 	config   atomic.Pointer[config.Broker]
 	settings followedSettings
 
-	store    storage
-	mux      *transport.Mux
-	ctl      *controller.Controller
-	gossip   *gossip.Membership
-	alive    *gossip.Liveness
-	leaders  *leaders.Table
-	announce *leaders.Announcer
-	failover *failover.Driver
-	replicas *replicaTable
-	founding *founding
-	disk     *diskGuard
-	clock    clusterClock
-	lease    metadataLease
-	holders  leaseHolders
+	store        storage
+	mux          *transport.Mux
+	ctl          *controller.Controller
+	gossip       *gossip.Membership
+	alive        *gossip.Liveness
+	leaders      *leaders.Table
+	announce     *leaders.Announcer
+	failover     *failover.Driver
+	replicas     *replicaTable
+	bootstrapper *bootstrapper
+	disk         *diskGuard
+	clock        clusterClock
+	lease        metadataLease
+	holders      leaseHolders
 
 	reassigner *reassigner
 	planner    *planner
@@ -162,8 +162,8 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	}
 	close(n.started)
 	for _, loop := range []func(context.Context){
-		n.bootstrapLoop, n.imageLoop, n.registerLoop, n.dutiesLoop, n.pingLoop, n.leadersLoop, n.reassigner.run,
-		n.Balancer.rebalanceLoop, n.planner.evenLoop, n.Balancer.drainLoop, n.retention.run, n.diskLoop,
+		n.bootstrapLoop, n.imageLoop, n.registerLoop, n.controllerLoop, n.pingLoop, n.leadersLoop, n.reassigner.run,
+		n.Balancer.rebalanceLoop, n.planner.autoRebalanceLoop, n.Balancer.drainLoop, n.retention.run, n.diskLoop,
 		n.Recovery.overruleLoop, n.Repair.run, n.scrubber.run, n.cleaner.run, n.Recovery.run, n.clockLoop, n.leaseLoop,
 		n.failover.Run,
 	} {
@@ -213,7 +213,7 @@ func (n *Node) listen() error {
 		n.OnCall(k, func(_ context.Context, from int32, payload []byte) ([]byte, error) { return f(from, payload) })
 	}
 	handle(wire.KindPing, func(from int32, b []byte) ([]byte, error) {
-		n.disk.hear(from, b)
+		n.disk.recordPing(from, b)
 		return binary.BigEndian.AppendUint64(nil, uint64(n.opt.Now().UnixMicro())), nil
 	})
 	handle(wire.KindRound, func(_ int32, b []byte) ([]byte, error) { return n.failover.Answer(b) })
@@ -223,10 +223,10 @@ func (n *Node) listen() error {
 	handle(wire.KindDamaged, func(from int32, b []byte) ([]byte, error) {
 		return n.Repair.answerDamaged(n.ctx, from, b)
 	})
-	handle(wire.KindDamages, func(from int32, b []byte) ([]byte, error) { return n.Repair.hearDamages(from, b) })
+	handle(wire.KindDamages, func(from int32, b []byte) ([]byte, error) { return n.Repair.receiveFailures(from, b) })
 	handle(wire.KindRebuild, func(_ int32, b []byte) ([]byte, error) { return n.Repair.answerRebuild(n.ctx, b) })
-	handle(wire.KindBootstrap, func(int32, []byte) ([]byte, error) { return json.Marshal(n.foundingView()) })
-	handle(wire.KindRecovery, func(_ int32, b []byte) ([]byte, error) { return n.replicas.answerStandings(b) })
+	handle(wire.KindBootstrap, func(int32, []byte) ([]byte, error) { return json.Marshal(n.bootstrapView()) })
+	handle(wire.KindRecovery, func(_ int32, b []byte) ([]byte, error) { return n.replicas.answerReports(b) })
 	handle(wire.KindConfirm, func(_ int32, b []byte) ([]byte, error) { return n.answerConfirm(b) })
 	handle(wire.KindCleaned, func(_ int32, b []byte) ([]byte, error) { return n.cleaner.answerCleaned(b) })
 	handle(wire.KindThrottle, func(_ int32, b []byte) ([]byte, error) { return n.throttler.answerThrottle(b) })
@@ -238,7 +238,7 @@ func (n *Node) listen() error {
 
 // join starts gossip.
 func (n *Node) join(ctx context.Context) error {
-	n.founding = newFounding(n.identity.Member(), n.opt.BootstrapExpect)
+	n.bootstrapper = newBootstrapper(n.identity.Member(), n.opt.BootstrapExpect)
 	g, err := gossip.Start(ctx, gossip.Options{
 		Self: gossip.Member{
 			Node: n.self, Incarnation: n.identity.Incarnation, Generation: n.identity.Generation, Run: gossip.NewRun(), ClusterAddr: n.registration.ClusterAddr,

@@ -141,7 +141,7 @@ func accepted(t *testing.T, request func() error) {
 // led says whether every partition of a topic is led by a living replica, as each of the nodes knows.
 func led(topic *meta.Topic, nodes ...*Node) bool {
 	for _, n := range nodes {
-		if n.ledHere(topic.ID, len(topic.Partitions)) < len(topic.Partitions) {
+		if n.countKnownLeaders(topic.ID, len(topic.Partitions)) < len(topic.Partitions) {
 			return false
 		}
 	}

@@ -30,10 +30,10 @@ type openSync struct {
 }
 
 const (
-	// gatherFrom is how many replicas must be opening for their syncs to be gathered.
-	gatherFrom = 4
-	// gatherFor is how long a round waits for company.
-	gatherFor = time.Millisecond
+	// batchThreshold is how many replicas must be opening for their syncs to be gathered.
+	batchThreshold = 4
+	// batchDelay is how long a round waits for company.
+	batchDelay = time.Millisecond
 )
 
 // begin returns the file system for one replica; end says that it is open.
@@ -71,14 +71,14 @@ func (s *openSync) syncNames() error {
 }
 
 // many says whether it is worth waiting for company.
-func (s *openSync) many() bool { return s.opening.Load() >= gatherFrom }
+func (s *openSync) many() bool { return s.opening.Load() >= batchThreshold }
 
-var errNotGathered = errors.New("cluster: no sync of the whole file system")
+var errNotBatched = errors.New("cluster: no sync of the whole file system")
 
 // syncAll waits, when many are opening, for a sync of everything that starts after this call.
 func (s *openSync) syncAll() error {
 	if s.whole == nil || !s.many() {
-		return errNotGathered
+		return errNotBatched
 	}
 	return s.all.do(s.whole.Sync)
 }
@@ -113,7 +113,7 @@ func (s *shared) do(f func() error) error {
 
 func (s *shared) run(f func() error) {
 	for {
-		time.Sleep(gatherFor)
+		time.Sleep(batchDelay)
 		s.mu.Lock()
 		r := s.next
 		s.next = nil

@@ -18,7 +18,7 @@ func (lossy) Sync() error { return errLost }
 func TestRule8GatheredSyncTellsOfEachFile(t *testing.T) {
 	s := &openSync{fs: vfs.OS(), dir: t.TempDir()}
 	var fsys vfs.FS
-	for range gatherFrom {
+	for range batchThreshold {
 		var end func()
 		fsys, end = s.begin()
 		defer end()

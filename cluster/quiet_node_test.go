@@ -27,7 +27,7 @@ func TestWaitForADeletedTopicEnds(t *testing.T) {
 	gone := &meta.Topic{ID: meta.TopicID{7}, Name: "gone", Partitions: make([]meta.Partition, 3)}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	if errs := n.waitLed(ctx, []*meta.Topic{gone}); errs[0] != nil {
+	if errs := n.awaitLeaders(ctx, []*meta.Topic{gone}); errs[0] != nil {
 		t.Error(errs[0])
 	}
 }
@@ -73,22 +73,22 @@ func TestFullDiskKeepsNoDamagedFolders(t *testing.T) {
 	topic := create(t, n, "t", 1, 1)
 	defer openAgain(t, n, topic)() // a successor that does not vote yet
 	id := topic.Partitions[0].Replicas[0].ID
-	aside := func(put bool) int {
+	quarantined := func(put bool) int {
 		n.replicas.mu.Lock()
 		defer n.replicas.mu.Unlock()
 		if put {
-			n.replicas.aside[asideKey(replicaDirName("t", 0, id), id)] = replicaDirName("t", 0, 1) + damagedSuffix
+			n.replicas.quarantined[quarantineKey(replicaDirName("t", 0, id), id)] = replicaDirName("t", 0, 1) + damagedSuffix
 		}
-		return len(n.replicas.aside)
+		return len(n.replicas.quarantined)
 	}
-	aside(true)
+	quarantined(true)
 	n.Repair.noteRebuilt()
-	if aside(false) != 1 {
+	if quarantined(false) != 1 {
 		t.Error("what the successor may be compared with is gone")
 	}
 	n.disk.full.Store(true)
 	n.Repair.noteRebuilt()
-	if aside(false) != 0 {
+	if quarantined(false) != 0 {
 		t.Error("a full disk keeps what the successor needs the room of")
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// raiseAtOnce bounds the partitions whose replication factor is being raised at the same time: each copies its whole log.
-const raiseAtOnce = 4
+// maxRaises bounds the partitions whose replication factor is being raised at the same time: each copies its whole log.
+const maxRaises = 4
 
 // raiseFactors is the controller's duty towards topics whose number of replicas nobody chose: a cluster that has grown holds them
 // as often as it would if they were made now (meta.Raise). It only decides; the partitions' leaders do it, as any reassignment.
@@ -23,7 +23,7 @@ func (pl *planner) raiseFactors(ctx context.Context, img *meta.Image) {
 		factor = defaultFactor
 	}
 	led := func(t meta.TopicID, p int32) bool { _, ok := pl.node.Leader(t, p); return ok }
-	for _, cmd := range meta.Raise(img, factor, raiseAtOnce, pl.node.placeable(img), led) {
+	for _, cmd := range meta.Raise(img, factor, maxRaises, pl.node.placeable(img), led) {
 		t := img.TopicsByID[cmd.Topic]
 		if err := pl.node.propose(ctx, 2*time.Second, cmd); err != nil {
 			pl.log.Debug("Raising a replication factor", "topic", t.Name, "partition", cmd.Partition, "err", err)

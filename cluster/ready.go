@@ -58,7 +58,7 @@ func (n *Node) Joined() error {
 		if _, ok := errors.AsType[*meta.Error](refused); ok { // a broker that is kept out follows nobody
 			return fmt.Errorf("not registered: %w", refused)
 		}
-		if here, of := n.founders(); of > 1 {
+		if here, of := n.bootstrapProgress(); of > 1 {
 			return fmt.Errorf("no controller is known: %d of %d brokers are here that found the cluster; looking for %s", here, of, strings.Join(n.gossip.Targets(), ", "))
 		}
 		select {
@@ -77,19 +77,19 @@ func (n *Node) Joined() error {
 	return nil
 }
 
-// founders returns how many of the brokers that are to found a cluster are alive, this one among them, and how many it takes. Both are 0 if there is
+// bootstrapProgress returns how many of the brokers that are to found a cluster are alive, this one among them, and how many it takes. Both are 0 if there is
 // a cluster, or this broker founds none.
-func (n *Node) founders() (here, of int) {
+func (n *Node) bootstrapProgress() (here, of int) {
 	if n.ClusterID() != "" || n.ctl.HasState() {
 		return 0, 0
 	}
 	here = 1
 	for id, m := range n.gossip.Known() {
-		if id != n.self && m.Alive && m.Expect == n.founding.expect {
+		if id != n.self && m.Alive && m.Expect == n.bootstrapper.expect {
 			here++
 		}
 	}
-	return here, n.founding.expect
+	return here, n.bootstrapper.expect
 }
 
 func (n *Node) setRefused(err error) {

@@ -33,17 +33,17 @@ type replicaTable struct {
 	inc  uint64
 	log  *slog.Logger
 
-	mu      sync.RWMutex
-	byID    map[uint64]*replica
-	byKey   map[meta.PartitionKey]*replica
-	onDisk  map[uint64]string // replica folders found at start, not opened so far
-	aside   map[string]string // folders of damaged replicas, by asideKey
-	configs map[meta.TopicID]*atomic.Pointer[config.Topic]
-	closed  bool
+	mu          sync.RWMutex
+	byID        map[uint64]*replica
+	byKey       map[meta.PartitionKey]*replica
+	onDisk      map[uint64]string // replica folders found at start, not opened so far
+	quarantined map[string]string // folders of damaged replicas, by quarantineKey
+	configs     map[meta.TopicID]*atomic.Pointer[config.Topic]
+	closed      bool
 
-	slots chan struct{}
-	sweep chan struct{} // has one for each folder that is being swept
-	wg    sync.WaitGroup
+	slots    chan struct{}
+	deleting chan struct{} // has one for each folder that is being swept
+	wg       sync.WaitGroup
 
 	again        chan struct{} // requests another call of reconcile
 	reconciled   atomic.Bool   // reconcile has been called
@@ -63,7 +63,7 @@ type replicaHost interface {
 const (
 	deletedSuffix   = ".deleted"
 	parallelOpens   = 128
-	parallelSweeps  = 4
+	parallelDeletes = 4
 	maxTopicInName  = 180 // a folder's name has at most 255 bytes; the replica id makes it unique
 	replicaRetry    = 5 * time.Second
 	reconcilePause  = 20 * time.Millisecond
@@ -80,9 +80,9 @@ func replicaDirName(topic string, part int32, id uint64) string {
 func newReplicaTable(host replicaHost, fsys vfs.FS, dir string, self int32, inc uint64, logger *slog.Logger) (*replicaTable, error) {
 	rs := &replicaTable{
 		host: host, fs: fsys, dir: dir, self: self, inc: inc, log: logger, byID: make(map[uint64]*replica),
-		byKey: make(map[meta.PartitionKey]*replica), onDisk: make(map[uint64]string), aside: make(map[string]string),
+		byKey: make(map[meta.PartitionKey]*replica), onDisk: make(map[uint64]string), quarantined: make(map[string]string),
 		configs: make(map[meta.TopicID]*atomic.Pointer[config.Topic]), slots: make(chan struct{}, parallelOpens),
-		again: make(chan struct{}, 1), sweep: make(chan struct{}, parallelSweeps),
+		again: make(chan struct{}, 1), deleting: make(chan struct{}, parallelDeletes),
 	}
 	if err := fsys.MkdirAll(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
@@ -97,7 +97,7 @@ func newReplicaTable(host replicaHost, fsys vfs.FS, dir string, self int32, inc 
 	for _, e := range entries {
 		name := e.Name()
 		if strings.HasSuffix(name, deletedSuffix) {
-			rs.sweepAway(filepath.Join(dir, name))
+			rs.deleteInBackground(filepath.Join(dir, name))
 			continue
 		}
 		if strings.HasSuffix(name, staging.Suffix) { // at once: the replica may be made again under this name
@@ -107,7 +107,7 @@ func newReplicaTable(host replicaHost, fsys vfs.FS, dir string, self int32, inc 
 			continue
 		}
 		if strings.HasSuffix(name, damagedSuffix) {
-			rs.foundAside(name)
+			rs.foundQuarantined(name)
 			continue
 		}
 		if i := strings.LastIndexByte(name, '-'); i >= 0 {

@@ -25,7 +25,7 @@ func (rs *replicaTable) remove(r *replica) {
 				rs.log.Warn("Closing a replica that has a successor", "topic", r.topic, "partition", r.key.Partition, "err", err)
 			}
 		}
-		rs.putAside(r)
+		rs.quarantine(r)
 	} else {
 		if p != nil {
 			p.Discard()
@@ -41,7 +41,7 @@ func (rs *replicaTable) discard(id uint64, dir string) {
 	err := rs.fs.Rename(dir, gone)
 	if err == nil {
 		if err = rs.fs.SyncDir(rs.dir); err == nil {
-			rs.sweepAway(gone)
+			rs.deleteInBackground(gone)
 		}
 	}
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
@@ -54,9 +54,9 @@ func (rs *replicaTable) discard(id uint64, dir string) {
 	rs.log.Debug("Replica deleted", "folder", dir)
 }
 
-// sweepAway deletes the folder of a replica that is gone, in the background. A large folder takes minutes. If the broker stops
+// deleteInBackground deletes the folder of a replica that is gone, in the background. A large folder takes minutes. If the broker stops
 // meanwhile, the next start goes on.
-func (rs *replicaTable) sweepAway(gone string) {
+func (rs *replicaTable) deleteInBackground(gone string) {
 	stopped := func() bool {
 		rs.mu.RLock()
 		defer rs.mu.RUnlock()
@@ -68,8 +68,8 @@ func (rs *replicaTable) sweepAway(gone string) {
 		return
 	}
 	rs.wg.Go(func() {
-		rs.sweep <- struct{}{}
-		defer func() { <-rs.sweep }()
+		rs.deleting <- struct{}{}
+		defer func() { <-rs.deleting }()
 		files, err := rs.fs.ReadDir(gone)
 		for _, f := range files {
 			if stopped() {

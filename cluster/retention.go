@@ -21,7 +21,7 @@ type retention struct {
 func (rt *retention) run(ctx context.Context) {
 	due := time.NewTimer(rt.timing.Retention)
 	defer due.Stop()
-	atOnce := newCrew(retainPatience)
+	atOnce := newWorkerPool(retentionMaxWait)
 	for {
 		select {
 		case <-ctx.Done():
@@ -29,7 +29,7 @@ func (rt *retention) run(ctx context.Context) {
 		case r := <-rt.settled:
 			rt.retain(ctx, atOnce, r)
 		case <-due.C:
-			all := newCrew(retainPatience)
+			all := newWorkerPool(retentionMaxWait)
 			for _, r := range rt.replicas.open() {
 				rt.retain(ctx, all, r)
 			}
@@ -40,14 +40,14 @@ func (rt *retention) run(ctx context.Context) {
 }
 
 // retain begins retention of one partition, unless it is under way.
-func (rt *retention) retain(ctx context.Context, c *crew, r *replica) {
+func (rt *retention) retain(ctx context.Context, c *workerPool, r *replica) {
 	p := r.Partition()
 	if p == nil || !rt.replicas.current.Load() || !r.retaining.CompareAndSwap(false, true) {
 		return
 	}
 	c.run(rt.tasks, func() {
 		defer r.retaining.Store(false)
-		allSteps(ctx, rt.timing.Clock, func() bool {
+		repeatSteps(ctx, rt.timing.Clock, func() bool {
 			more, err := p.Retain(ctx)
 			if err != nil && !errors.Is(err, partition.ErrNotLeader) && ctx.Err() == nil {
 				rt.log.Warn("Retention", "topic", r.topic, "partition", r.key.Partition, "err", err)
@@ -65,12 +65,12 @@ func (rt *retention) retainSoon(r *replica) {
 	}
 }
 
-// allSteps takes steps until there are no more, with a pause between two. A step of retention is bounded, and a partition may fill faster
+// repeatSteps takes steps until there are no more, with a pause between two. A step of retention is bounded, and a partition may fill faster
 // than one step in each round would empty it.
-func allSteps(ctx context.Context, pause time.Duration, step func() (more bool)) {
+func repeatSteps(ctx context.Context, pause time.Duration, step func() (more bool)) {
 	for step() && retry.Sleep(ctx, pause) == nil {
 	}
 }
 
-// retainPatience is how long a partition that cannot commit holds up retention of the others.
-const retainPatience = time.Second
+// retentionMaxWait is how long a partition that cannot commit holds up retention of the others.
+const retentionMaxWait = time.Second

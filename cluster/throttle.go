@@ -37,8 +37,8 @@ const (
 	throttleAhead = time.Second
 	// throttlePause is the longest wait before a step is asked for again: so a new rate counts at once.
 	throttlePause = time.Second
-	// throttleAsk is how long the other broker has to answer.
-	throttleAsk = 2 * time.Second
+	// throttleCallTimeout is how long the other broker has to answer.
+	throttleCallTimeout = 2 * time.Second
 )
 
 // bucket is a token bucket of bytes whose rate may change at any time. It holds half a second's worth.
@@ -144,8 +144,8 @@ func (t *throttle) sides() (byLeader, byFollower bool) {
 // A voter that lacks no more than what a busy leader has in flight is not throttled: right after an election nobody has been seen
 // in sync yet.
 const (
-	promptEntries = 512
-	promptBytes   = 64 << 20
+	exemptEntries = 512
+	exemptBytes   = 64 << 20
 )
 
 // behind says whether the replica is one that waits for the throttle: it is not in sync, and the group's appends do not
@@ -162,8 +162,8 @@ func (t *throttle) behind() bool {
 	if !slices.Contains(s.Voters, to) {
 		return true
 	}
-	if t.c.Lacks <= promptEntries {
-		if bytes, err := p.SizeFrom(t.c.Next); err != nil || bytes <= promptBytes {
+	if t.c.Lacks <= exemptEntries {
+		if bytes, err := p.SizeFrom(t.c.Next); err != nil || bytes <= exemptBytes {
 			return false
 		}
 	}
@@ -202,7 +202,7 @@ func (t *throttle) Take(ctx context.Context, n int) (wait time.Duration, ok bool
 
 // ask takes bytes from the bucket of the broker that gets them.
 func (t *throttle) ask(ctx context.Context, n int) (given int, wait time.Duration, err error) {
-	cctx, cancel := context.WithTimeout(ctx, throttleAsk)
+	cctx, cancel := context.WithTimeout(ctx, throttleCallTimeout)
 	defer cancel()
 	b, err := t.node.Call(cctx, t.c.Node, wire.KindThrottle, binary.AppendUvarint(nil, uint64(n)))
 	switch {

@@ -41,7 +41,7 @@ func TestTopicsOfOneRequest(t *testing.T) {
 	asked := []*meta.Topic{topics[2], unknown, topics[3], topics[4]}
 	for name, rows := range map[string]int{"all at once": len(asked), "one at a time": 1} {
 		calls := 0
-		missing, err := askLed(asked, func(b []byte) ([]byte, error) {
+		missing, err := queryLeaders(asked, func(b []byte) ([]byte, error) {
 			calls++
 			return nodes[1].answerConfirm(b[:min(len(b), 17*rows)])
 		})

@@ -67,14 +67,14 @@ func TestControllerGoesToALivingVoter(t *testing.T) {
 	for round := range 3 {
 		leader := nodes[controllerOf(t, nodes)-1]
 		dead := nodes[leader.self%3]
-		heir := nodes[dead.self%3]
+		target := nodes[dead.self%3]
 		dead.Kill()
-		testkit.Until(t, "it is known to be dead", func() bool { return !leader.Alive(dead.self) && !heir.Alive(dead.self) })
+		testkit.Until(t, "it is known to be dead", func() bool { return !leader.Alive(dead.self) && !target.Alive(dead.self) })
 		testkit.Until(t, fmt.Sprintf("round %d: broker %d hands over, to the living one", round, leader.self), func() bool {
 			leader.HandOver(ctxFor(t)) // a transfer takes two seconds at most
-			return heir.ctl.IsLeader()
+			return target.ctl.IsLeader()
 		})
-		_, join := heir.Addresses()
+		_, join := target.Addresses()
 		nodes[dead.self-1] = testNode(t, dead.self, dirs[dead.self-1], 3, join)
 		waitReady(t, nodes...)
 	}

@@ -40,7 +40,7 @@ var ofLogs = []removal{
 		"partition", "TestRule1LogsAndVotesThatAreLost",
 	},
 	{
-		1, "a votes file that was lost is not taken for a first one", "cluster/damage_start.go",
+		1, "a votes file that was lost is not taken for a first one", "cluster/storage.go",
 		", Lost: inCluster, OnFailure", ", OnFailure",
 		"integration/simulation", "TestIdentityMatrix",
 	},
@@ -70,7 +70,7 @@ var ofLogs = []removal{
 		"cluster", "TestRule1OldMetadataMakesNoReplica|TestMovedReplicaStaysGone",
 	},
 	{
-		1, "the dead replica of a disk goes before its successor comes", "cluster/members.go",
+		1, "the dead replica of a disk goes before its successor comes", "cluster/reassigner.go",
 		"ok && old.Incarnation == 0) {", "ok && old.Incarnation == 0) && false {",
 		"cluster", "TestNextStepReplacesALostReplica",
 	},
@@ -113,7 +113,7 @@ var ofLogs = []removal{
 	},
 	{
 		3, "founders name the same list", "cluster/bootstrap.go",
-		"		if !slices.Equal(v.Founders, list) {", "		if false {",
+		"		if !slices.Equal(v.Members, list) {", "		if false {",
 		"cluster", "TestFoundersAgreeOnTheSameList",
 	},
 	{
@@ -481,32 +481,32 @@ var ofLogs = []removal{
 		"partition", "TestRule13DoubtedReplicaRests",
 	},
 	{
-		13, "a log that was not heard is waited for", "cluster/powerloss_judge.go",
+		13, "a log that was not heard is waited for", "cluster/recovery_decide.go",
 		"	case len(j.missing) > 0 || j.best.ID == 0:", "	case j.best.ID == 0:",
 		"cluster", "TestRule13Judge",
 	},
 	{
-		13, "the highest (last term, last index) is chosen", "cluster/powerloss_judge.go",
+		13, "the highest (last term, last index) is chosen", "cluster/recovery_decide.go",
 		"(j.best.ID == 0 || b.end().Before(s.end()) ||", "(j.best.ID == 0 || b.LastIndex < s.LastIndex ||",
 		"cluster", "TestRule13Judge",
 	},
 	{
-		13, "its term is above all that were seen", "cluster/powerloss_judge.go",
+		13, "its term is above all that were seen", "cluster/recovery_decide.go",
 		"		j.term = max(j.term, s.Term+1)\n", "		j.term = s.Term + 1\n",
 		"cluster", "TestRule13Judge",
 	},
 	{
-		13, "where clean voters can elect nothing is chosen", "cluster/powerloss_judge.go",
+		13, "where clean voters can elect nothing is chosen", "cluster/recovery_decide.go",
 		"		if votes && s.clean() && cleanMajority(s.Voters, heard) {", "		if votes && false {",
 		"cluster", "TestRule13Judge",
 	},
 	{
-		13, "a learner does not say who votes", "cluster/powerloss_judge.go",
+		13, "a learner does not say who votes", "cluster/recovery_decide.go",
 		"		if votes && s.clean()", "		if (votes || true) && s.clean()",
 		"cluster", "TestRule13Judge",
 	},
 	{
-		13, "a replica on a disk that was replaced is waited for", "cluster/powerloss_judge.go",
+		13, "a replica on a disk that was replaced is waited for", "cluster/recovery_decide.go",
 		"		return img.Brokers[r.Node] == nil || r.Incarnation == 0\n", "		return img.Brokers[r.Node] == nil || r.Incarnation != img.Brokers[r.Node].Incarnation\n",
 		"cluster", "TestRule13FormerDiskIsPresent",
 	},
@@ -531,7 +531,7 @@ var ofLogs = []removal{
 		"partition", "TestRule13OverruledLeaderTakesNothing",
 	},
 	{
-		13, "who leads has the choice of another log dropped", "cluster/members.go",
+		13, "who leads has the choice of another log dropped", "cluster/reassigner.go",
 		"	if r, leaving, ok := img.Rival(p, self.ID); ok {", "	if r, leaving, ok := img.Rival(p, self.ID); ok && false {",
 		"cluster", "TestRule13NextStepDropsTheChoice",
 	},

@@ -30,7 +30,7 @@ func TestEvenLoop(t *testing.T) {
 	}
 	testkit.Until(t, "both know all leaders", func() bool { return led(topic, nodes...) })
 	for _, x := range nodes {
-		if next, left, uneven := x.planner.evenMoves(x.Image()); left != 4 || !uneven || len(next) != 4 {
+		if next, left, uneven := x.planner.rebalanceMoves(x.Image()); left != 4 || !uneven || len(next) != 4 {
 			t.Errorf("%+v, %d, %v", next, left, uneven)
 		}
 	}
@@ -48,7 +48,7 @@ func TestEvenLoop(t *testing.T) {
 	testkit.Until(t, "nothing is under way", func() bool {
 		return !slices.ContainsFunc(n.Image().TopicsByID[topic.ID].Partitions, func(p meta.Partition) bool { return p.Reassign != nil })
 	})
-	if _, left, uneven := n.planner.evenMoves(n.Image()); left > 0 || uneven {
+	if _, left, uneven := n.planner.rebalanceMoves(n.Image()); left > 0 || uneven {
 		t.Errorf("%d moves are left", left)
 	}
 	holds(t, nodes, topic, 0, want)

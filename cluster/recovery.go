@@ -23,20 +23,20 @@ import (
 var ErrNeedsRecovery = errors.New("needs-recovery")
 
 const (
-	recoveryCall  = 2 * time.Second // one broker's answer
-	proposalsOnce = 64              // under way at a time
+	recoveryCallTimeout = 2 * time.Second // one broker's answer
+	maxProposals        = 64              // under way at a time
 )
 
 // Recoverer brings back partitions whose replicas lost unsynced entries in a power loss (docs/design/recovery.md).
 type Recoverer struct {
 	local
-	node     recoveryHost
-	probe    prober
-	ctl      *controller.Controller
-	leaders  *leaders.Table
-	failures func(node int32) []ReplicaFailure
-	now      func() time.Time
-	ends     chan struct{} // semaphore for FinishRecovery proposals
+	node      recoveryHost
+	probe     prober
+	ctl       *controller.Controller
+	leaders   *leaders.Table
+	failures  func(node int32) []ReplicaFailure
+	now       func() time.Time
+	finishing chan struct{} // semaphore for FinishRecovery proposals
 }
 
 type recoveryHost interface {
@@ -54,30 +54,30 @@ func (rc *Recoverer) run(ctx context.Context) {
 		if err != nil {
 			continue
 		}
-		rc.carryOut(ctx, img)
-		resting := rc.replicas.resting(img)
-		rc.ask(ctx, resting)
+		rc.startChosen(ctx, img)
+		uncleanReplicas := rc.replicas.uncleanReplicas(img)
+		rc.ask(ctx, uncleanReplicas)
 		if ctx.Err() == nil {
-			rc.settle(ctx, resting)
+			rc.proposeAll(ctx, uncleanReplicas)
 		}
 	}
 }
 
-// inquiry is one partition with an unclean replica here.
-type inquiry struct {
+// recoveryQuery is one partition with an unclean replica here.
+type recoveryQuery struct {
 	r       *replica
 	t       *meta.Topic
 	p       *meta.Partition
 	present []meta.Replica
-	heard   map[uint64]stand
+	heard   map[uint64]replicaReport
 }
 
-func newInquiry(img *meta.Image, r *replica, t *meta.Topic, p *meta.Partition) *inquiry {
-	return &inquiry{r: r, t: t, p: p, present: present(img, p), heard: make(map[uint64]stand)}
+func newRecoveryQuery(img *meta.Image, r *replica, t *meta.Topic, p *meta.Partition) *recoveryQuery {
+	return &recoveryQuery{r: r, t: t, p: p, present: present(img, p), heard: make(map[uint64]replicaReport)}
 }
 
-// resting lists the local replicas that are unclean.
-func (rs *replicaTable) resting(img *meta.Image) (out []*inquiry) {
+// uncleanReplicas lists the local replicas that are unclean.
+func (rs *replicaTable) uncleanReplicas(img *meta.Image) (out []*recoveryQuery) {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
 	for _, r := range rs.byID {
@@ -85,17 +85,17 @@ func (rs *replicaTable) resting(img *meta.Image) (out []*inquiry) {
 			continue
 		}
 		if t, p, ok := img.Lookup(r.key.Topic, r.key.Partition); ok {
-			out = append(out, newInquiry(img, r, t, p))
+			out = append(out, newRecoveryQuery(img, r, t, p))
 		}
 	}
 	return out
 }
 
 // ask asks the brokers about the partitions' other replicas, with one call to each broker.
-func (rc *Recoverer) ask(ctx context.Context, all []*inquiry) {
+func (rc *Recoverer) ask(ctx context.Context, all []*recoveryQuery) {
 	type asked struct {
 		id uint64
-		of *inquiry
+		of *recoveryQuery
 	}
 	asks, questions := make(map[int32][]asked), make(map[int32][]byte)
 	for _, q := range all {
@@ -104,26 +104,26 @@ func (rc *Recoverer) ask(ctx context.Context, all []*inquiry) {
 			questions[r.Node] = binary.AppendUvarint(questions[r.Node], r.ID)
 		}
 	}
-	askEach(questions, func(node int32, question []byte) ([]byte, error) { return rc.probe.standingsOf(ctx, node, question) }, func(node int32, answer []byte) {
-		stands, err := decodeStands(answer)
-		if err != nil || len(stands) != len(asks[node]) {
+	askEach(questions, func(node int32, question []byte) ([]byte, error) { return rc.probe.fetchReports(ctx, node, question) }, func(node int32, answer []byte) {
+		reports, err := decodeReports(answer)
+		if err != nil || len(reports) != len(asks[node]) {
 			rc.log.Warn("Asking how replicas stand", "node", node, "err", err)
 			return
 		}
-		for i, s := range stands {
+		for i, s := range reports {
 			asks[node][i].of.heard[asks[node][i].id] = s
 		}
 	})
 }
 
-// settle proposes what follows from the answers. It keeps in each replica's error what the replica waits for.
-func (rc *Recoverer) settle(ctx context.Context, asked []*inquiry) {
+// proposeAll proposes what follows from the answers. It keeps in each replica's error what the replica waits for.
+func (rc *Recoverer) proposeAll(ctx context.Context, asked []*recoveryQuery) {
 	var proposals errgroup.Group
-	proposals.SetLimit(proposalsOnce)
+	proposals.SetLimit(maxProposals)
 	for _, q := range asked {
-		j := judge(q.present, q.heard)
-		cmd, why := rc.conclude(q, j)
-		rc.replicas.needsRecovery(q.r, why)
+		j := decideRecovery(q.present, q.heard)
+		cmd, why := rc.nextCommand(q, j)
+		rc.replicas.setRecoveryWait(q.r, why)
 		if cmd == nil {
 			continue
 		}
@@ -137,15 +137,15 @@ func (rc *Recoverer) settle(ctx context.Context, asked []*inquiry) {
 	_ = proposals.Wait()
 }
 
-// lostMore says that the log which the metadata chose has lost more since. It has not begun, so a log is chosen again.
-func (q *inquiry) lostMore() bool {
+// chosenLogShrank says that the log which the metadata chose has lost more since. It has not begun, so a log is chosen again.
+func (q *recoveryQuery) chosenLogShrank() bool {
 	s := q.heard[q.p.Recovery.Replica]
-	return s.state != standUnheard && s.end().Before(q.p.Recovery.Last)
+	return s.state != reportNone && s.end().Before(q.p.Recovery.Last)
 }
 
-// conclude returns the command that this broker proposes for a partition, and what its replica waits for.
-func (rc *Recoverer) conclude(q *inquiry, j judgement) (meta.Command, string) {
-	if c := q.p.Recovery; c != nil && !q.lostMore() {
+// nextCommand returns the command that this broker proposes for a partition, and what its replica waits for.
+func (rc *Recoverer) nextCommand(q *recoveryQuery, j recoveryDecision) (meta.Command, string) {
+	if c := q.p.Recovery; c != nil && !q.chosenLogShrank() {
 		return nil, fmt.Sprintf("the partition goes on from the log of broker %d, which is not ready", c.Loss.Node)
 	}
 	switch j.do {
@@ -158,27 +158,27 @@ func (rc *Recoverer) conclude(q *inquiry, j judgement) (meta.Command, string) {
 	case recoveryElect:
 		return nil, "the others are whole and elect a leader"
 	case recoveryWait:
-		return nil, waitsFor(rc.node.Image(), j)
+		return nil, waitReason(rc.node.Image(), j)
 	}
 	if rc.node.topicConfig(q.t).Fsync && len(q.p.Replicas)+len(q.p.Removing) > 1 { // of one there is nothing to choose
 		return nil, "too few replicas are whole, and the topic is not `replicated`: an operator decides, see `balsa partition recover`"
 	}
 	for id, s := range q.heard { // one proposes
-		if s.state == standRests && id < q.r.Self.ID {
+		if s.state == reportUnclean && id < q.r.Self.ID {
 			return nil, "too few replicas are whole, the best log is being chosen"
 		}
 	}
 	return rc.choice(q, j), "too few replicas are whole, the best log is being chosen"
 }
 
-func waitsFor(img *meta.Image, j judgement) string {
+func waitReason(img *meta.Image, j recoveryDecision) string {
 	if len(j.missing) == 0 {
 		return "no replica has a log"
 	}
 	names := make([]string, len(j.missing))
 	for i, r := range j.missing {
 		names[i] = fmt.Sprint(r.Node)
-		if formerDisk(img, r) {
+		if onReplacedDisk(img, r) {
 			names[i] += " (on the disk that it had before: if that is gone for good, `balsa partition recover` goes on without it)"
 		}
 	}
@@ -186,7 +186,7 @@ func waitsFor(img *meta.Image, j judgement) string {
 }
 
 // choice is the command to go on from the best log.
-func (rc *Recoverer) choice(q *inquiry, j judgement) meta.ChooseReplica {
+func (rc *Recoverer) choice(q *recoveryQuery, j recoveryDecision) meta.ChooseReplica {
 	term := j.term
 	if l, ok := rc.leaders.Get(meta.PartitionKey{Topic: q.t.ID, Partition: q.p.ID}); ok && l.Epoch >= 0 {
 		term = max(term, uint64(l.Epoch)+1)
@@ -199,8 +199,8 @@ func (rc *Recoverer) choice(q *inquiry, j judgement) meta.ChooseReplica {
 	return meta.ChooseReplica{Topic: q.t.ID, Partition: q.p.ID, Epoch: q.p.Epoch, ID: j.best.ID, Term: term, Last: j.last, Loss: loss}
 }
 
-// needsRecovery keeps what an unclean replica waits for.
-func (rs *replicaTable) needsRecovery(r *replica, why string) {
+// setRecoveryWait keeps what an unclean replica waits for.
+func (rs *replicaTable) setRecoveryWait(r *replica, why string) {
 	rs.mu.Lock()
 	changed := r.unclean != nil && r.waits != why
 	if changed {
@@ -213,8 +213,8 @@ func (rs *replicaTable) needsRecovery(r *replica, why string) {
 	}
 }
 
-// carryOut starts the recovery of the local replicas that were chosen.
-func (rc *Recoverer) carryOut(ctx context.Context, img *meta.Image) {
+// startChosen starts the recovery of the local replicas that were chosen.
+func (rc *Recoverer) startChosen(ctx context.Context, img *meta.Image) {
 	rs := rc.replicas
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -292,12 +292,12 @@ func (rc *Recoverer) recoverReplica(
 		return rc.node.recoverPartition(r, t, c, cfg)
 	}()
 	if err == nil {
-		rc.ends <- struct{}{} // not a slot: others are opened while there is no controller
+		rc.finishing <- struct{}{} // not a slot: others are opened while there is no controller
 		// For as long as it takes: were it applied and the answer given up, nobody would ask again, and the replica rest for ever.
 		_, err = rc.ctl.Propose(ctx, meta.FinishRecovery{
 			Topic: r.key.Topic, Partition: r.key.Partition, ID: c.Replica, Term: c.Term,
 		})
-		<-rc.ends
+		<-rc.finishing
 	}
 	rc.replicas.mu.Lock()
 	r.busy = false

@@ -40,7 +40,7 @@ func (b *Balancer) rebalance(ctx context.Context, limit int, wanted func(node in
 		if to == r.Self || !wanted(to.Node) || !b.node.Alive(to.Node) || b.node.DiskFull(to.Node) {
 			continue
 		}
-		if !takesBack(p.Status(), to, func() bool { return caughtUp(r, p, to) }) {
+		if !canTakeLeadership(p.Status(), to, func() bool { return caughtUp(r, p, to) }) {
 			continue
 		}
 		tctx, cancel := context.WithTimeout(ctx, memberTimeout)
@@ -58,9 +58,9 @@ func (b *Balancer) rebalance(ctx context.Context, limit int, wanted func(node in
 	return moved
 }
 
-// takesBack says whether leadership may go back to a replica. It is in sync for half a minute after its broker left, so it must have caught
+// canTakeLeadership says whether leadership may go back to a replica. It is in sync for half a minute after its broker left, so it must have caught
 // up, too: appends would wait for what it lacks.
-func takesBack(s partition.Status, to partition.Replica, isCaughtUp func() bool) bool {
+func canTakeLeadership(s partition.Status, to partition.Replica, isCaughtUp func() bool) bool {
 	return slices.Contains(s.InSync, to) && slices.Contains(s.Voters, to) && isCaughtUp()
 }
 

@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// evenAtOnce bounds the partitions that are copied at the same time.
-	evenAtOnce = 4
-	// unevenShare of the mean is how far apart two brokers' numbers of replicas may be before anything moves by itself.
-	unevenShare = 0.2
+	// maxRebalanceMoves bounds the partitions that are copied at the same time.
+	maxRebalanceMoves = 4
+	// imbalanceRatio of the mean is how far apart two brokers' numbers of replicas may be before anything moves by itself.
+	imbalanceRatio = 0.2
 )
 
-// evenLoop is what the controller does where balsa.rebalance.enable is set: when a broker has come, or others hold much more than it,
+// autoRebalanceLoop is what the controller does where balsa.rebalance.enable is set: when a broker has come, or others hold much more than it,
 // replicas move, a few partitions at a time, until all hold the same number. It plans anew for each step (package plan), from the
 // metadata alone; bytes are not looked at. A controller that takes over goes on while the brokers are too far apart.
-func (pl *planner) evenLoop(ctx context.Context) {
+func (pl *planner) autoRebalanceLoop(ctx context.Context) {
 	begun := false
 	for retry.Sleep(ctx, pl.timing.Even) == nil {
 		if !pl.isController() || !pl.node.Config().AutoRebalance() {
@@ -29,7 +29,7 @@ func (pl *planner) evenLoop(ctx context.Context) {
 			continue
 		}
 		img := pl.node.Image()
-		next, left, uneven := pl.evenMoves(img)
+		next, left, uneven := pl.rebalanceMoves(img)
 		if begun && left == 0 {
 			pl.log.Info("The brokers hold the same number of replicas")
 		}
@@ -46,15 +46,15 @@ func (pl *planner) evenLoop(ctx context.Context) {
 	}
 }
 
-// evenMoves are the next moves towards brokers that hold the same number of replicas, how many there are in all, and whether the
+// rebalanceMoves are the next moves towards brokers that hold the same number of replicas, how many there are in all, and whether the
 // brokers are too far apart. What is under way counts where it goes, and makes the next ones wait.
-func (pl *planner) evenMoves(img *meta.Image) (next []meta.SetReplicas, left int, uneven bool) {
+func (pl *planner) rebalanceMoves(img *meta.Image) (next []meta.SetReplicas, left int, uneven bool) {
 	var brokers []plan.Broker
 	for id, b := range img.Brokers {
 		brokers = append(brokers, plan.Broker{ID: id, Rack: b.Rack, Alive: pl.node.placeable(img)(id) && !img.Draining(id)})
 	}
 	var parts []plan.Partition
-	room := evenAtOnce
+	room := maxRebalanceMoves
 	for name, t := range img.Topics {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
@@ -76,7 +76,7 @@ func (pl *planner) evenMoves(img *meta.Image) (next []meta.SetReplicas, left int
 			least, most, sum = min(least, l.Replicas), max(most, l.Replicas), sum+l.Replicas
 		}
 	}
-	uneven = float64(most-least) > max(1, unevenShare*float64(sum)/float64(len(brokers)))
+	uneven = float64(most-least) > max(1, imbalanceRatio*float64(sum)/float64(len(brokers)))
 	for _, m := range p.Moves {
 		if len(next) >= room {
 			break

@@ -182,7 +182,7 @@ func TestFoundersKeepTheirWord(t *testing.T) {
 			}
 			return known
 		}
-		f := newFounding(m(3), 3)
+		f := newBootstrapper(m(3), 3)
 		if _, ok := f.list(sees(4)); ok {
 			t.Fatal("too few")
 		}
@@ -191,36 +191,36 @@ func TestFoundersKeepTheirWord(t *testing.T) {
 		if again, still := f.list(sees(1, 2, 4)); !ok || !still || !slices.Equal(first, again) || first[0] != m(2) {
 			t.Fatal(first, again)
 		}
-		time.Sleep(keepsWord - time.Second/2) // since it was named first, but not since it was told last
+		time.Sleep(promiseDuration - time.Second/2) // since it was named first, but not since it was told last
 		if now, ok := f.list(sees(1, 2, 4)); ok {
 			t.Fatal(now)
 		}
-		time.Sleep(keepsWord)
+		time.Sleep(promiseDuration)
 		if now, ok := f.list(sees(1, 2, 4)); !ok || now[0] != m(1) {
 			t.Fatal(now, ok)
 		}
 		// One that has written another list with this broker in it is followed; of one without it nothing is taken.
-		f.follow(map[int32]foundingView{
-			2: {HasState: true, Founders: []controller.Member{m(2), m(4), m(5)}}, 4: {HasState: true, Founders: first},
+		f.follow(map[int32]bootstrapView{
+			2: {HasState: true, Members: []controller.Member{m(2), m(4), m(5)}}, 4: {HasState: true, Members: first},
 		})
 		if now, ok := f.list(sees(1, 2, 4)); ok {
 			t.Fatal("somebody may rely on the other list", now)
 		}
-		time.Sleep(keepsWord)
+		time.Sleep(promiseDuration)
 		if now, ok := f.list(sees(1, 2, 4)); !ok || !slices.Equal(now, first) {
 			t.Fatal(now, ok)
 		}
 		emptied := sees(1, 2, 4)
 		emptied[2] = gossip.Member{Node: 2, Incarnation: 21, Expect: 3, Alive: true}
 		f.list(emptied)
-		time.Sleep(keepsWord)
+		time.Sleep(promiseDuration)
 		if now, ok := f.list(emptied); !ok || now[0] != m(1) {
 			t.Fatal("the list of a founder that has lost its disk", now, ok)
 		}
-		f.follow(map[int32]foundingView{4: {HasState: true, Founders: first}})
+		f.follow(map[int32]bootstrapView{4: {HasState: true, Members: first}})
 		// Two groups that know only themselves do not both found: who has written goes on.
-		foreign := map[int32]foundingView{5: {Founders: []controller.Member{m(5), m(6), m(7)}}, 1: {Founders: []controller.Member{m(1), m(2), m(3)}}}
-		if f.rivals(first, foreign) || !f.rivals([]controller.Member{m(1), m(2), m(3)}, foreign) {
+		foreign := map[int32]bootstrapView{5: {Members: []controller.Member{m(5), m(6), m(7)}}, 1: {Members: []controller.Member{m(1), m(2), m(3)}}}
+		if f.conflicts(first, foreign) || !f.conflicts([]controller.Member{m(1), m(2), m(3)}, foreign) {
 			t.Fatal("rivals")
 		}
 		known := sees(1, 2, 4)
@@ -235,8 +235,8 @@ func TestFoundersKeepTheirWord(t *testing.T) {
 func TestSlowFoundersAreHeard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := func(n int32) controller.Member { return controller.Member{Node: n, Incarnation: uint64(n) * 10} }
-		views := newFounding(m(2), 5).ask(t.Context(), []controller.Member{m(1), m(2), m(3), m(4), m(5)}, func(ctx context.Context, node int32) ([]byte, error) {
-			if retry.Sleep(ctx, foundingCall*2/3) != nil || node == 4 {
+		views := newBootstrapper(m(2), 5).ask(t.Context(), []controller.Member{m(1), m(2), m(3), m(4), m(5)}, func(ctx context.Context, node int32) ([]byte, error) {
+			if retry.Sleep(ctx, bootstrapCallTimeout*2/3) != nil || node == 4 {
 				return nil, errors.New("it is gone")
 			}
 			return fmt.Appendf(nil, `{"proposal":"%d"}`, node), nil
@@ -265,12 +265,12 @@ func TestStaysSound(t *testing.T) {
 		{[]partition.Replica{r1, r2, r3}, []partition.Replica{r1}, r4, true}, // a learner
 	} {
 		all := func(partition.Replica) bool { return true }
-		if got := staysSound(partition.Status{Voters: c.voters, InSync: c.inSync}, c.going, all); got != c.sound {
+		if got := keepsMajority(partition.Status{Voters: c.voters, InSync: c.inSync}, c.going, all); got != c.sound {
 			t.Errorf("%v of %v without %v: %v", c.inSync, c.voters, c.going, got)
 		}
 		// A broker that died a moment ago is in sync yet.
 		some := func(r partition.Replica) bool { return slices.Contains(c.inSync, r) }
-		if got := staysSound(partition.Status{Voters: c.voters, InSync: c.voters}, c.going, some); got != c.sound {
+		if got := keepsMajority(partition.Status{Voters: c.voters, InSync: c.voters}, c.going, some); got != c.sound {
 			t.Errorf("%v of %v run, without %v: %v", c.inSync, c.voters, c.going, got)
 		}
 	}
@@ -278,19 +278,19 @@ func TestStaysSound(t *testing.T) {
 
 func TestFoundersAgreeOnTheSameList(t *testing.T) {
 	m := func(n int32) controller.Member { return controller.Member{Node: n, Incarnation: uint64(n) * 10} }
-	f := newFounding(m(2), 3)
+	f := newBootstrapper(m(2), 3)
 	seen := map[int32]gossip.Member{
 		1: {Node: 1, Incarnation: 10, Expect: 3, Alive: true}, 3: {Node: 3, Incarnation: 30, Expect: 3, Alive: true},
 	}
-	list, ok := f.founders(seen)
+	list, ok := f.initialMembers(seen)
 	if !ok || len(list) != 3 || list[0] != m(1) {
 		t.Fatal(list, ok)
 	}
-	views := map[int32]foundingView{1: {Proposal: "one", Founders: list}, 3: {Proposal: "three", Founders: list}}
+	views := map[int32]bootstrapView{1: {Proposal: "one", Members: list}, 3: {Proposal: "three", Members: list}}
 	if id, ok := f.agree(list, views); !ok || id != "one" {
 		t.Fatal(id, ok)
 	}
-	views[3] = foundingView{Proposal: "three", Founders: list[:2]}
+	views[3] = bootstrapView{Proposal: "three", Members: list[:2]}
 	if _, ok := f.agree(list, views); ok {
 		t.Fatal("founded although one sees another list")
 	}
@@ -299,36 +299,36 @@ func TestFoundersAgreeOnTheSameList(t *testing.T) {
 		t.Fatal("founded although one did not answer")
 	}
 	seen[3] = gossip.Member{Node: 3, Incarnation: 30, Expect: 3, Alive: true, ClusterID: "x"}
-	if _, ok := f.founders(seen); ok {
+	if _, ok := f.initialMembers(seen); ok {
 		t.Fatal("founded although a peer knows a cluster")
 	}
 	// Gossip holds a slow broker for failed: it is asked all the same, if there are not enough others, and its answer says that it lives.
 	seen[3] = gossip.Member{Node: 3, Incarnation: 30, Expect: 3}
-	if again, ok := f.founders(seen); !ok || !slices.Equal(again, list) {
+	if again, ok := f.initialMembers(seen); !ok || !slices.Equal(again, list) {
 		t.Fatal("a slow broker is no founder", again, ok)
 	}
 	seen[4] = gossip.Member{Node: 4, Incarnation: 40, Expect: 3, Alive: true}
-	if others, ok := f.founders(seen); !ok || others[2] != m(4) {
+	if others, ok := f.initialMembers(seen); !ok || others[2] != m(4) {
 		t.Fatal("one that is held for failed comes before one that lives", others, ok)
 	}
 	seen[3] = gossip.Member{Node: 3, Incarnation: 30, Expect: 3, ClusterID: "x"}
-	if _, ok := f.founders(seen); ok {
+	if _, ok := f.initialMembers(seen); ok {
 		t.Fatal("founded although a slow peer knows a cluster")
 	}
 	delete(seen, 3)
 	seen[4] = gossip.Member{Node: 4, Incarnation: 40, Expect: 0, Alive: true}
-	if _, ok := f.founders(seen); ok {
+	if _, ok := f.initialMembers(seen); ok {
 		t.Fatal("founded with one that joins")
 	}
-	alone := newFounding(m(2), 1)
-	if _, ok := alone.founders(nil); !ok {
+	alone := newBootstrapper(m(2), 1)
+	if _, ok := alone.initialMembers(nil); !ok {
 		t.Fatal("a single broker founds nothing")
 	}
-	alone.founders(map[int32]gossip.Member{1: {Node: 1, Incarnation: 10, ClusterID: "x"}})
-	if _, ok := alone.founders(nil); ok {
+	alone.initialMembers(map[int32]gossip.Member{1: {Node: 1, Incarnation: 10, ClusterID: "x"}})
+	if _, ok := alone.initialMembers(nil); ok {
 		t.Fatal("founded beside a cluster that was silent for a while")
 	}
-	if _, ok := alone.founders(map[int32]gossip.Member{1: {Node: 1, Incarnation: 11}}); !ok {
+	if _, ok := alone.initialMembers(map[int32]gossip.Member{1: {Node: 1, Incarnation: 11}}); !ok {
 		t.Fatal("nothing is founded though the cluster's disks were wiped")
 	}
 }
@@ -354,7 +354,7 @@ func TestLacksLittle(t *testing.T) {
 			{"never whole, and nearly there", 9999, time.Time{}, 1000, true},
 		} {
 			sizeFrom := func(index uint64) (int64, error) { return int64(10_001-index) * c.bytes, nil }
-			if got := lacksLittle(c.match, 10_000, c.whole, sizeFrom); got != c.want {
+			if got := nearlyCaughtUp(c.match, 10_000, c.whole, sizeFrom); got != c.want {
 				t.Errorf("%s: %v", c.name, got)
 			}
 		}
@@ -365,10 +365,10 @@ func TestLacksLittle(t *testing.T) {
 func TestTakesBack(t *testing.T) {
 	s := partition.Status{Voters: []partition.Replica{r1, r2, r3}, InSync: []partition.Replica{r1, r3}}
 	yes, no := func() bool { return true }, func() bool { return false }
-	if !takesBack(s, r3, yes) {
+	if !canTakeLeadership(s, r3, yes) {
 		t.Error("a replica that has everything does not get the leadership back")
 	}
-	if takesBack(s, r3, no) || takesBack(s, r2, yes) || takesBack(s, partition.Replica{Node: 4, ID: 14}, yes) {
+	if canTakeLeadership(s, r3, no) || canTakeLeadership(s, r2, yes) || canTakeLeadership(s, partition.Replica{Node: 4, ID: 14}, yes) {
 		t.Error("appends would wait for the next leader")
 	}
 }

@@ -132,9 +132,9 @@ func whole(t *testing.T, nodes []*Node, topic *meta.Topic) {
 				return false
 			}
 			n.replicas.mu.RLock()
-			aside := len(n.replicas.aside)
+			quarantined := len(n.replicas.quarantined)
 			n.replicas.mu.RUnlock()
-			if aside > 0 {
+			if quarantined > 0 {
 				return false
 			}
 			for i := range now.Partitions {
@@ -291,11 +291,11 @@ func TestReplicaThatFillsNoneIsRebuilt(t *testing.T) {
 		t.Fatal(err, q.Err())
 	}
 	testkit.Until(t, "the others are well", func() bool {
-		b, err := n.Repair.askToRebuild(ctxFor(t), rebuildRequest{Topic: topic.ID, Node: n.self})
+		b, err := n.Repair.requestRebuild(ctxFor(t), rebuildRequest{Topic: topic.ID, Node: n.self})
 		return err == nil && b.Refused == ""
 	})
 	r, _ := n.replicas.find(meta.PartitionKey{Topic: topic.ID, Partition: 0})
-	if n.Repair.askToRefill(ctxFor(t), r); replaced() {
+	if n.Repair.rebuildUnusableSource(ctxFor(t), r); replaced() {
 		t.Error("it has a successor that could not be filled")
 	}
 	disks[n.self-1].free.Store(muchRoom)
@@ -365,10 +365,10 @@ func TestRebuiltThoughTheAnswerIsLost(t *testing.T) {
 	_, join := nodes[0].Addresses()
 	n := timedNode(t, 3, dirs[2], 0, timing.Settings{Repair: time.Hour}, join) // the test takes the steps
 	var damaged []*replica
-	testkit.Until(t, "the damage is found", func() bool { damaged = n.replicas.damagedNow(time.Now()); return len(damaged) == 1 })
+	testkit.Until(t, "the damage is found", func() bool { damaged = n.replicas.dueForRepair(time.Now()); return len(damaged) == 1 })
 	lost, cancel := context.WithCancel(t.Context())
 	cancel()
-	n.Repair.askForRebuild(lost, damaged[0])
+	n.Repair.reportDamage(lost, damaged[0])
 	testkit.Until(t, "it is replaced", func() bool {
 		leader, _ := leaderOf(t, nodes[:2], topic, 0)
 		_ = leader.Repair.replaceDamaged(ctxFor(t), 3, damageReport{Topic: topic.ID, Replica: old.ID})

@@ -305,8 +305,8 @@ func TestRecoveryEndsThoughTheAnswerIsLate(t *testing.T) {
 // A replica that refused a choice, for it had lost more by then, is chosen anew in a term that it has not refused.
 func TestChoiceAnewHasAnotherTerm(t *testing.T) {
 	n := &Recoverer{leaders: leaders.NewTable(), now: time.Now}
-	q := &inquiry{t: &meta.Topic{}, p: &meta.Partition{Recovery: &meta.Recovery{Term: 8}}}
-	if c := n.choice(q, judgement{term: 8}); c.Term != 9 {
+	q := &recoveryQuery{t: &meta.Topic{}, p: &meta.Partition{Recovery: &meta.Recovery{Term: 8}}}
+	if c := n.choice(q, recoveryDecision{term: 8}); c.Term != 9 {
 		t.Errorf("term %d", c.Term)
 	}
 }

@@ -10,32 +10,32 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// stand is how one replica answers when a partition that lost power is to be brought back (safety rule 13).
-type stand struct {
-	state standState
+// replicaReport is how one replica answers when a partition that lost power is to be brought back (safety rule 13).
+type replicaReport struct {
+	state reportState
 	partition.Standing
 }
 
-type standState uint8
+type reportState uint8
 
 const (
-	standUnheard standState = iota // no answer, not open yet, or damaged: nothing is known of its log
-	standRests                     // unclean: its log may lack what it confirmed
-	standRuns                      // clean
-	standLeads                     // clean, and its Raft leads
+	reportNone    reportState = iota // no answer, not open yet, or damaged: nothing is known of its log
+	reportUnclean                    // unclean: its log may lack what it confirmed
+	reportClean                      // clean
+	reportLeader                     // clean, and its Raft leads
 )
 
-func (s stand) clean() bool { return s.state == standRuns || s.state == standLeads }
+func (s replicaReport) clean() bool { return s.state == reportClean || s.state == reportLeader }
 
-func (s stand) end() meta.LogEnd { return meta.LogEnd{Term: s.LastTerm, Index: s.LastIndex} }
+func (s replicaReport) end() meta.LogEnd { return meta.LogEnd{Term: s.LastTerm, Index: s.LastIndex} }
 
-func (s standState) String() string {
+func (s reportState) String() string {
 	return [...]string{"not heard", "unclean", "clean", "clean, leader"}[s]
 }
 
-// judgement says what becomes of a partition with unclean replicas. It is pure: the same answers give the same judgement on
+// recoveryDecision says what becomes of a partition with unclean replicas. It is pure: the same answers give the same judgement on
 // every broker.
-type judgement struct {
+type recoveryDecision struct {
 	do      recoveryAction
 	missing []meta.Replica // not heard, and may come back
 	best    meta.Replica   // the highest (last term, last index) of those heard; zero: nobody has a log
@@ -53,30 +53,30 @@ const (
 	recoveryChoose                        // all were heard, and nobody can be elected: go on from best
 )
 
-// unheardTerms is added to the term when voters were not heard: one of them may have seen a higher one.
-const unheardTerms = 1000
+// termMargin is added to the term when voters were not heard: one of them may have seen a higher one.
+const termMargin = 1000
 
 // present lists the replicas of a partition that may still answer, sooner or later. One on a disk that its broker had before is among
-// them: the disk may come back (formerDisk). All others are gone for ever: their ids are never given again.
+// them: the disk may come back (onReplacedDisk). All others are gone for ever: their ids are never given again.
 func present(img *meta.Image, p *meta.Partition) []meta.Replica {
 	return slices.DeleteFunc(slices.Concat(p.Replicas, p.Removing), func(r meta.Replica) bool {
 		return img.Brokers[r.Node] == nil || r.Incarnation == 0
 	})
 }
 
-// formerDisk says whether a replica is on another disk than its broker has now.
-func formerDisk(img *meta.Image, r meta.Replica) bool {
+// onReplacedDisk says whether a replica is on another disk than its broker has now.
+func onReplacedDisk(img *meta.Image, r meta.Replica) bool {
 	b := img.Brokers[r.Node]
 	return b != nil && r.Incarnation != b.Incarnation
 }
 
-// judge a partition by the answers (by id) of the replicas that are present.
-func judge(present []meta.Replica, heard map[uint64]stand) judgement {
-	j := judgement{do: recoveryChoose, loss: meta.Loss{Known: -1}}
+// decideRecovery a partition by the answers (by id) of the replicas that are present.
+func decideRecovery(present []meta.Replica, heard map[uint64]replicaReport) recoveryDecision {
+	j := recoveryDecision{do: recoveryChoose, loss: meta.Loss{Known: -1}}
 	elect, lead := false, false
 	for _, r := range present {
 		s := heard[r.ID]
-		if s.state == standUnheard {
+		if s.state == reportNone {
 			j.missing = append(j.missing, r)
 			continue
 		}
@@ -89,15 +89,15 @@ func judge(present []meta.Replica, heard map[uint64]stand) judgement {
 		votes := slices.ContainsFunc(s.Voters, func(v partition.Replica) bool { return v.ID == r.ID })
 		if votes && s.clean() && cleanMajority(s.Voters, heard) {
 			elect = true
-			lead = lead || s.state == standLeads
+			lead = lead || s.state == reportLeader
 		}
 	}
 	b := heard[j.best.ID]
 	j.last = b.end()
 	j.loss.Node, j.loss.Replica, j.loss.LogEnd, j.loss.Unheard = j.best.Node, j.best.ID, b.LogEnd, int32(len(j.missing))
-	j.loss.Since = provenSince(b.Voters, heard)
+	j.loss.Since = durableBefore(b.Voters, heard)
 	if len(j.missing) > 0 {
-		j.term += unheardTerms
+		j.term += termMargin
 	}
 	switch {
 	case lead:
@@ -110,7 +110,7 @@ func judge(present []meta.Replica, heard map[uint64]stand) judgement {
 	return j
 }
 
-func cleanMajority(voters []partition.Replica, heard map[uint64]stand) bool {
+func cleanMajority(voters []partition.Replica, heard map[uint64]replicaReport) bool {
 	n := 0
 	for _, v := range voters {
 		if heard[v.ID].clean() {
@@ -120,13 +120,13 @@ func cleanMajority(voters []partition.Replica, heard map[uint64]stand) bool {
 	return n > len(voters)/2
 }
 
-// provenSince is a time (ms since 1970) before which everything acknowledged is in the best log: a majority had stored it,
+// durableBefore is a time (ms since 1970) before which everything acknowledged is in the best log: a majority had stored it,
 // each of these had it on disk by the time that it can prove, and the best log is at least as long as theirs. 0: unknown.
-func provenSince(voters []partition.Replica, heard map[uint64]stand) int64 {
+func durableBefore(voters []partition.Replica, heard map[uint64]replicaReport) int64 {
 	since, n := int64(0), 0
 	for _, v := range voters {
 		s, ok := heard[v.ID]
-		if !ok || s.state == standUnheard {
+		if !ok || s.state == reportNone {
 			continue
 		}
 		if s.Flushed.IsZero() {
@@ -147,9 +147,9 @@ func provenSince(voters []partition.Replica, heard map[uint64]stand) int64 {
 //
 //	state 1 | unless unheard: term, last term, last index, log end, known + 1, flushed (ms, 0: unknown), number of voters:
 //	uvarints | voters: node, id: uvarints
-func (s stand) encode(b []byte) []byte {
+func (s replicaReport) encode(b []byte) []byte {
 	b = append(b, byte(s.state))
-	if s.state == standUnheard {
+	if s.state == reportNone {
 		return b
 	}
 	flushed := uint64(0)
@@ -168,15 +168,15 @@ func (s stand) encode(b []byte) []byte {
 	return b
 }
 
-func decodeStands(b []byte) ([]stand, error) {
-	var out []stand
+func decodeReports(b []byte) ([]replicaReport, error) {
+	var out []replicaReport
 	r := wire.Reader{Rest: b}
 	for len(r.Rest) > 0 && !r.Bad {
-		s := stand{state: standState(r.Byte())}
-		if s.state > standLeads {
+		s := replicaReport{state: reportState(r.Byte())}
+		if s.state > reportLeader {
 			return nil, wire.ErrMalformed
 		}
-		if s.state != standUnheard {
+		if s.state != reportNone {
 			s.Term, s.LastTerm, s.LastIndex = r.Uvarint(), r.Uvarint(), r.Uvarint()
 			s.LogEnd, s.Known = int64(r.Uvarint()), int64(r.Uvarint())-1
 			if ms := r.Uvarint(); ms > 0 {

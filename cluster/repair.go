@@ -38,11 +38,11 @@ type Repairer struct {
 
 	rebuilt atomic.Uint64 // of those replaced here: successors that vote again
 
-	mu       sync.Mutex
-	under    map[meta.PartitionKey]rebuilding // on this broker
-	others   map[int32]damageList             // as the other brokers say
-	told     bool                             // the last list sent was not empty
-	nextTell time.Time
+	mu            sync.Mutex
+	inProgress    map[meta.PartitionKey]rebuilding // on this broker
+	others        map[int32]failureList            // as the other brokers say
+	told          bool                             // the last list sent was not empty
+	nextBroadcast time.Time
 }
 
 // rebuilding is a damaged replica whose leader was asked to replace it.
@@ -51,7 +51,7 @@ type rebuilding struct {
 	since time.Time
 }
 
-type damageList struct {
+type failureList struct {
 	failures []ReplicaFailure
 	at       time.Time
 }
@@ -70,15 +70,15 @@ type damageAnswer struct {
 }
 
 const (
-	repairTimeout  = 10 * time.Second
-	maxToldDamages = 1000            // in one list to the other brokers
-	tellDamage     = 3 * time.Second // between two lists
-	damageForgets  = 4 * tellDamage
-	maxReasonBytes = 1 << 10
-	maxReopenPause = 30 * time.Second
-	refillPause    = 3 * time.Second // between two attempts to have those rebuilt that fill no others
-	onlyReplica    = "it is the only replica: there is nothing to rebuild it from"
-	noLeaderKnown  = "the partition has no leader: a majority of its replicas has to answer first"
+	repairTimeout            = 10 * time.Second
+	maxBroadcastFailures     = 1000            // in one list to the other brokers
+	failureBroadcastInterval = 3 * time.Second // between two lists
+	failureExpiry            = 4 * failureBroadcastInterval
+	maxReasonBytes           = 1 << 10
+	maxReopenPause           = 30 * time.Second
+	sourceCheckInterval      = 3 * time.Second // between two attempts to have those rebuilt that fill no others
+	onlyReplica              = "it is the only replica: there is nothing to rebuild it from"
+	noLeaderKnown            = "the partition has no leader: a majority of its replicas has to answer first"
 )
 
 // run looks after replicas that stopped or do not open. It also finds replicas that work, but from which no other can be
@@ -94,7 +94,7 @@ func (rp *Repairer) run(ctx context.Context) {
 				return nil
 			})
 		}
-		refill := time.Since(refilled) >= refillPause
+		refill := time.Since(refilled) >= sourceCheckInterval
 		if refill {
 			refilled = time.Now()
 		}
@@ -106,27 +106,27 @@ func (rp *Repairer) run(ctx context.Context) {
 					rp.replicas.stopFailed(r, p)
 				}
 			case refill && p.FillsNone():
-				ask(r, rp.askToRefill)
+				ask(r, rp.rebuildUnusableSource)
 			}
 		}
-		for _, r := range rp.replicas.damagedNow(time.Now()) {
-			ask(r, rp.askForRebuild)
+		for _, r := range rp.replicas.dueForRepair(time.Now()) {
+			ask(r, rp.reportDamage)
 		}
 		_ = asks.Wait()
 		rp.noteRebuilt()
-		rp.tellDamages()
+		rp.broadcastFailures()
 	}
 }
 
-// askToRefill has a working replica rebuilt if the others are sound. They may need to be filled from it one day.
-func (rp *Repairer) askToRefill(ctx context.Context, r *replica) {
+// rebuildUnusableSource has a working replica rebuilt if the others are sound. They may need to be filled from it one day.
+func (rp *Repairer) rebuildUnusableSource(ctx context.Context, r *replica) {
 	if rp.disk.isFull() {
 		return // its successor would not be filled
 	}
 	if _, stays := rp.stays(r); !stays {
 		return // it has a successor
 	}
-	b, err := rp.askToRebuild(ctx, rebuildRequest{Topic: r.key.Topic, Partition: r.key.Partition, Node: rp.self, Do: true})
+	b, err := rp.requestRebuild(ctx, rebuildRequest{Topic: r.key.Topic, Partition: r.key.Partition, Node: rp.self, Do: true})
 	if err == nil && b.Refused != "" {
 		err = errors.New(b.Refused)
 	}
@@ -145,14 +145,14 @@ func (rp *Repairer) stays(r *replica) (*meta.Partition, bool) {
 	return mp, ok && !removing
 }
 
-// askForRebuild tells the leader that a replica here is damaged, and keeps the reason if the leader has it wait.
-func (rp *Repairer) askForRebuild(ctx context.Context, r *replica) {
+// reportDamage tells the leader that a replica here is damaged, and keeps the reason if the leader has it wait.
+func (rp *Repairer) reportDamage(ctx context.Context, r *replica) {
 	mp, stays := rp.stays(r)
 	if !stays {
 		return // replaced already: reconcile puts it aside
 	}
 	rp.mu.Lock()
-	rp.under[r.key] = rebuilding{r.Self.ID, time.Now()} // the answer may be lost
+	rp.inProgress[r.key] = rebuilding{r.Self.ID, time.Now()} // the answer may be lost
 	rp.mu.Unlock()
 	rp.replicas.setWaits(r, rp.askLeader(ctx, r, mp))
 }
@@ -193,7 +193,7 @@ func (rp *Repairer) callLeader(ctx context.Context, limit time.Duration, leader 
 	return nil
 }
 
-// answerDamaged answers askForRebuild on the leader.
+// answerDamaged answers reportDamage on the leader.
 func (rp *Repairer) answerDamaged(ctx context.Context, from int32, payload []byte) ([]byte, error) {
 	var d damageReport
 	if err := json.Unmarshal(payload, &d); err != nil {
@@ -289,7 +289,7 @@ func (rp *Repairer) noteRebuilt() {
 			!slices.ContainsFunc(mp.Removing, func(x meta.Replica) bool { return x.Node == rp.self })
 	}
 	rp.mu.Lock()
-	for k, u := range rp.under {
+	for k, u := range rp.inProgress {
 		r, ok := rp.replicas.find(k)
 		_, mp, stays := img.Lookup(k.Topic, k.Partition)
 		if stays {
@@ -297,9 +297,9 @@ func (rp *Repairer) noteRebuilt() {
 		}
 		switch {
 		case !stays:
-			delete(rp.under, k) // the topic was deleted, or the replica moved
+			delete(rp.inProgress, k) // the topic was deleted, or the replica moved
 		case ok && r.Self.ID != u.id && whole(r):
-			delete(rp.under, k)
+			delete(rp.inProgress, k)
 			rp.rebuilt.Add(1)
 			rp.log.Info("Replica was rebuilt", "topic", r.topic, "partition", k.Partition, "replica", r.Self.String(), "after", time.Since(u.since).Round(time.Millisecond))
 		}
@@ -309,26 +309,26 @@ func (rp *Repairer) noteRebuilt() {
 		whole = func(*replica) bool { return true }
 	}
 	if rp.replicas.current.Load() { // older metadata may lack the topic
-		rp.replicas.clearAside(whole)
+		rp.replicas.clearQuarantine(whole)
 	}
 }
 
-// tellDamages tells the other brokers which replicas here are damaged, so that each of them can say so.
-func (rp *Repairer) tellDamages() {
+// broadcastFailures tells the other brokers which replicas here are damaged, so that each of them can say so.
+func (rp *Repairer) broadcastFailures() {
 	now := time.Now()
 	rp.mu.Lock()
 	defer rp.mu.Unlock()
 	for id, l := range rp.others {
-		if now.Sub(l.at) > damageForgets {
+		if now.Sub(l.at) > failureExpiry {
 			delete(rp.others, id)
 		}
 	}
 	failures := rp.replicas.failures()
-	if now.Before(rp.nextTell) || len(failures) == 0 && !rp.told {
+	if now.Before(rp.nextBroadcast) || len(failures) == 0 && !rp.told {
 		return
 	}
-	rp.told, rp.nextTell = len(failures) > 0, now.Add(tellDamage)
-	payload, err := json.Marshal(failures[:min(len(failures), maxToldDamages)])
+	rp.told, rp.nextBroadcast = len(failures) > 0, now.Add(failureBroadcastInterval)
+	payload, err := json.Marshal(failures[:min(len(failures), maxBroadcastFailures)])
 	if err != nil {
 		return
 	}
@@ -337,8 +337,8 @@ func (rp *Repairer) tellDamages() {
 	}
 }
 
-func (rp *Repairer) hearDamages(from int32, payload []byte) ([]byte, error) {
-	var l damageList
+func (rp *Repairer) receiveFailures(from int32, payload []byte) ([]byte, error) {
+	var l failureList
 	if err := json.Unmarshal(payload, &l.failures); err != nil {
 		return nil, wire.ErrMalformed
 	}

@@ -34,9 +34,9 @@ type storage struct {
 	opens     *openSync
 }
 
-// putAway renames a file or folder of the data folder to its name with ".damaged". It replaces an older one. Only people read
+// quarantine renames a file or folder of the data folder to its name with ".damaged". It replaces an older one. Only people read
 // it. The renaming is durable on return.
-func (st *storage) putAway(name string) error {
+func (st *storage) quarantine(name string) error {
 	from := filepath.Join(st.opt.DataDir, name)
 	if err := st.opt.FS.RemoveAll(from + damagedSuffix); err != nil {
 		return fmt.Errorf("cluster: putting %s away: %w", from, err)
@@ -48,13 +48,13 @@ func (st *storage) putAway(name string) error {
 }
 
 // openJournal writes the entries of the journal into the logs' files, before any log is opened. If the journal is damaged, any
-// log may lack entries that counted: see doubtReplicas.
+// log may lack entries that counted: see markReplicasUnclean.
 func (st *storage) openJournal(bytes int64) (*segment.Journal, error) {
 	j, err := segment.OpenJournal(segment.JournalOptions{
 		FS: st.opt.FS, Dir: filepath.Join(st.opt.DataDir, datadir.JournalDir), Root: filepath.Join(st.opt.DataDir, datadir.TopicsDir), Bytes: bytes, Logger: st.log,
 		OnDamage: func(err error) error {
 			st.log.Error("The journal is damaged: the replicas of this broker that were written to since its last clean stop may lack entries", "err", err)
-			return st.doubtReplicas()
+			return st.markReplicasUnclean()
 		},
 	})
 	if err != nil {
@@ -68,10 +68,10 @@ func (st *storage) openJournal(bytes int64) (*segment.Journal, error) {
 	return j, nil
 }
 
-// doubtReplicas marks every replica whose log is not as a clean stop left it. Such a replica rests, as after a loss of power
+// markReplicasUnclean marks every replica whose log is not as a clean stop left it. Such a replica rests, as after a loss of power
 // without sync (safety rule 13). It is rebuilt if a majority is whole. If none is, the partition can go on from the best log.
 // If the marks cannot be written, the votes are put away, and every replica here counts as lost (safety rule 1).
-func (st *storage) doubtReplicas() error {
+func (st *storage) markReplicasUnclean() error {
 	topics := filepath.Join(st.opt.DataDir, datadir.TopicsDir)
 	entries, err := st.opt.FS.ReadDir(topics)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -84,7 +84,7 @@ func (st *storage) doubtReplicas() error {
 	}
 	if err != nil {
 		st.log.Error("The replicas cannot be marked: all of this broker are rebuilt", "err", err)
-		return st.putAway(datadir.VotesFile)
+		return st.quarantine(datadir.VotesFile)
 	}
 	return nil
 }
@@ -99,7 +99,7 @@ func (st *storage) openVotes(inCluster bool) (*votes.Store, error) {
 		return s, err
 	}
 	st.log.Error("The file of terms and votes is damaged: the replicas of this broker are rebuilt", "err", err)
-	if err := st.putAway(datadir.VotesFile); err != nil {
+	if err := st.quarantine(datadir.VotesFile); err != nil {
 		return nil, err
 	}
 	return votes.Open(filepath.Join(st.opt.DataDir, datadir.VotesFile), o)
@@ -142,7 +142,7 @@ func (n *Node) openController() (*controller.Controller, error) {
 		return nil, err
 	}
 	n.identity = next
-	if err := n.store.putAway(datadir.ControllerDir); err != nil {
+	if err := n.store.quarantine(datadir.ControllerDir); err != nil {
 		return nil, err
 	}
 	return n.startController()

@@ -66,8 +66,8 @@ func (rc *Recoverer) RecoverPartition(ctx context.Context, topic string, part, n
 	if t == nil || part < 0 || int(part) >= len(t.Partitions) {
 		return nil, meta.ErrUnknownTopic
 	}
-	q := newInquiry(img, nil, t, &t.Partitions[part])
-	rc.ask(ctx, []*inquiry{q})
+	q := newRecoveryQuery(img, nil, t, &t.Partitions[part])
+	rc.ask(ctx, []*recoveryQuery{q})
 	plan, j := rc.planRecovery(q, node)
 	if !accept || plan.Refused != "" || plan.Chosen {
 		return plan, nil
@@ -86,19 +86,19 @@ func (rc *Recoverer) RecoverPartitions(ctx context.Context, topic string, accept
 	if topic != "" && img.Topics[topic] == nil {
 		return nil, meta.ErrUnknownTopic
 	}
-	var asked []*inquiry
+	var asked []*recoveryQuery
 	for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
 		t := img.Topics[name]
 		for i := range t.Partitions {
 			if topic == "" || topic == name {
-				asked = append(asked, newInquiry(img, nil, t, &t.Partitions[i]))
+				asked = append(asked, newRecoveryQuery(img, nil, t, &t.Partitions[i]))
 			}
 		}
 	}
 	rc.ask(ctx, asked)
 	plans := []*RecoveryPlan{}
 	var choices errgroup.Group
-	choices.SetLimit(proposalsOnce)
+	choices.SetLimit(maxProposals)
 	for _, q := range asked {
 		plan, j := rc.planRecovery(q, -1)
 		if j.do == recoveryReplace || j.do == recoveryElect {
@@ -125,11 +125,11 @@ func (rc *Recoverer) RecoverPartitions(ctx context.Context, topic string, accept
 const stateNotOpen = "not open yet"
 
 // replicaState says how a replica stands, for people.
-func (rc *Recoverer) replicaState(r meta.Replica, s stand) string {
-	if s.state != standUnheard || !rc.node.Alive(r.Node) {
+func (rc *Recoverer) replicaState(r meta.Replica, s replicaReport) string {
+	if s.state != reportNone || !rc.node.Alive(r.Node) {
 		return s.state.String()
 	}
-	if formerDisk(rc.node.Image(), r) {
+	if onReplacedDisk(rc.node.Image(), r) {
 		return "its disk was replaced"
 	}
 	if slices.ContainsFunc(rc.failures(r.Node), func(f ReplicaFailure) bool { return f.Replica == r.ID && f.Damaged }) {
@@ -138,14 +138,14 @@ func (rc *Recoverer) replicaState(r meta.Replica, s stand) string {
 	return stateNotOpen
 }
 
-// underWay says whether the choice that the metadata has is being carried out: its broker lives, and the log has not lost more since.
-func (rc *Recoverer) underWay(q *inquiry) bool {
+// choiceInProgress says whether the choice that the metadata has is being carried out: its broker lives, and the log has not lost more since.
+func (rc *Recoverer) choiceInProgress(q *recoveryQuery) bool {
 	c := q.p.Recovery
-	return c != nil && !q.lostMore() && (q.heard[c.Replica].state != standUnheard || rc.node.Alive(c.Loss.Node))
+	return c != nil && !q.chosenLogShrank() && (q.heard[c.Replica].state != reportNone || rc.node.Alive(c.Loss.Node))
 }
 
 // planRecovery says from which log a partition would go on, by the answers of its replicas, or goes on.
-func (rc *Recoverer) planRecovery(q *inquiry, node int32) (*RecoveryPlan, judgement) {
+func (rc *Recoverer) planRecovery(q *recoveryQuery, node int32) (*RecoveryPlan, recoveryDecision) {
 	plan := &RecoveryPlan{Topic: q.t.Name, Partition: q.p.ID, Choice: -1}
 	for _, r := range q.present {
 		s := q.heard[r.ID]
@@ -153,18 +153,18 @@ func (rc *Recoverer) planRecovery(q *inquiry, node int32) (*RecoveryPlan, judgem
 			Node: r.Node, ID: r.ID, State: rc.replicaState(r, s), LastTerm: s.LastTerm, LastIndex: s.LastIndex, LogEnd: s.LogEnd,
 		})
 	}
-	j := judge(q.present, q.heard)
+	j := decideRecovery(q.present, q.heard)
 	if j.do == recoveryReplace || j.do == recoveryElect {
 		plan.Refused = "a majority of the replicas is whole: nothing needs to be given up"
 		return plan, j
 	}
-	if c := q.p.Recovery; rc.underWay(q) && (node < 0 || node == c.Loss.Node) {
+	if c := q.p.Recovery; rc.choiceInProgress(q) && (node < 0 || node == c.Loss.Node) {
 		loss := DescribeLoss(&c.Loss)
 		plan.Choice, plan.Loss, plan.Chosen = c.Loss.Node, &loss, true
 		return plan, j
 	}
 	if j.best.ID == 0 {
-		if j.best, plan.Refused = rc.beginsAnew(q, j.missing, node); plan.Refused != "" {
+		if j.best, plan.Refused = rc.chooseEmpty(q, j.missing, node); plan.Refused != "" {
 			return plan, j
 		}
 		j.loss.Node, j.loss.Replica = j.best.Node, j.best.ID
@@ -185,15 +185,15 @@ func (rc *Recoverer) planRecovery(q *inquiry, node int32) (*RecoveryPlan, judgem
 	return plan, j
 }
 
-// beginsAnew is the replica from which a partition goes on when nobody who was heard has a log: one that runs, and is empty. Has
+// chooseEmpty is the replica from which a partition goes on when nobody who was heard has a log: one that runs, and is empty. Has
 // somebody else a log, on a disk that was not replaced, an operator has to name the broker of the empty one.
-func (rc *Recoverer) beginsAnew(q *inquiry, missing []meta.Replica, node int32) (r meta.Replica, refused string) {
+func (rc *Recoverer) chooseEmpty(q *recoveryQuery, missing []meta.Replica, node int32) (r meta.Replica, refused string) {
 	i := slices.IndexFunc(q.p.Replicas, func(r meta.Replica) bool { return (node < 0 || node == r.Node) && q.heard[r.ID].clean() })
 	if i < 0 {
 		return r, "no log of the partition was heard of"
 	}
 	r, img := q.p.Replicas[i], rc.node.Image()
-	if i := slices.IndexFunc(missing, func(m meta.Replica) bool { return !formerDisk(img, m) }); i >= 0 && node < 0 {
+	if i := slices.IndexFunc(missing, func(m meta.Replica) bool { return !onReplacedDisk(img, m) }); i >= 0 && node < 0 {
 		return meta.Replica{}, fmt.Sprintf("no log of the partition was heard of, and broker %d may have one: bring it back, or name broker %d to begin anew there, without any record",
 			missing[i].Node, r.Node)
 	}
@@ -201,7 +201,7 @@ func (rc *Recoverer) beginsAnew(q *inquiry, missing []meta.Replica, node int32) 
 }
 
 // choose has the metadata take the choice.
-func (rc *Recoverer) choose(ctx context.Context, q *inquiry, j judgement, plan *RecoveryPlan) error {
+func (rc *Recoverer) choose(ctx context.Context, q *recoveryQuery, j recoveryDecision, plan *RecoveryPlan) error {
 	if _, err := rc.node.operate(ctx, rc.choice(q, j)); err != nil {
 		return err
 	}

@@ -148,7 +148,7 @@ func (m *reassigner) changeMembers(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	c := newCrew(memberTimeout)
+	c := newWorkerPool(memberTimeout)
 	defer c.wg.Wait()
 	for _, r := range m.replicas.open() {
 		// A majority that does not answer may never do: the others do not wait for it. Asked first: the configuration has a change
@@ -187,8 +187,8 @@ func (m *reassigner) changeMembers(ctx context.Context) {
 }
 
 var (
-	errBehind  = errors.New("cluster: the learner has not caught up")
-	errFragile = errors.New("cluster: without the replica that is to go no majority of the others would be in sync")
+	errBehind         = errors.New("cluster: the learner has not caught up")
+	errNoMajorityLeft = errors.New("cluster: without the replica that is to go no majority of the others would be in sync")
 )
 
 // A learner that becomes a voter votes and counts at once: it may lack what came in the last catchUpTime, else catchUpLag entries of
@@ -197,18 +197,18 @@ const (
 	catchUpLag   = 64
 	catchUpBytes = 1 << 20
 	catchUpTime  = time.Second
-	runsAnswer   = time.Second
+	probeTimeout = time.Second
 )
 
 // caughtUp says whether a learner of a group led here may become a voter, and a voter the leader.
 func caughtUp(r *replica, p *partition.Partition, learner partition.Replica) bool {
 	match, whole, ok := r.progress(learner.ID)
-	return ok && lacksLittle(match, p.Raft().LastIndex(), whole, p.SizeFrom)
+	return ok && nearlyCaughtUp(match, p.Raft().LastIndex(), whole, p.SizeFrom)
 }
 
-// lacksLittle says whether a replica that has the entries up to match, of a log that goes to last, may count from now on. whole is when
+// nearlyCaughtUp says whether a replica that has the entries up to match, of a log that goes to last, may count from now on. whole is when
 // it last had everything.
-func lacksLittle(match, last uint64, whole time.Time, sizeFrom func(index uint64) (int64, error)) bool {
+func nearlyCaughtUp(match, last uint64, whole time.Time, sizeFrom func(index uint64) (int64, error)) bool {
 	if !whole.IsZero() && time.Since(whole) <= catchUpTime { // of a busy partition the newest entries are always under way
 		return true
 	}
@@ -222,7 +222,7 @@ func lacksLittle(match, last uint64, whole time.Time, sizeFrom func(index uint64
 func (m *reassigner) takeStep(ctx context.Context, r *replica, p *partition.Partition, s memberStep, index uint64) error {
 	id, addr := s.replica.ServerID(), raft.ServerAddress(s.replica.String())
 	log := m.log.With("topic", r.topic, "partition", r.key.Partition)
-	runs := func(x partition.Replica) bool { return m.probe.runs(ctx, x) }
+	runs := func(x partition.Replica) bool { return m.probe.isRunning(ctx, x) }
 	change := func(f func(ra *raft.Raft) raft.IndexFuture) error { return p.ChangeMembers(ctx, f) }
 	switch s.do {
 	case memberAddLearner:
@@ -241,19 +241,19 @@ func (m *reassigner) takeStep(ctx context.Context, r *replica, p *partition.Part
 		log.Info("Replica has caught up", "replica", id)
 		return change(func(ra *raft.Raft) raft.IndexFuture { return ra.AddVoter(id, addr, index, memberTimeout) })
 	case memberTransfer:
-		heir, ok := firstHeir(m.node, r, ranked(m.node, *r.Order.Load())...)
-		if !ok || !staysSound(p.Status(), r.Self, runs) {
-			return errFragile
+		target, ok := transferTarget(m.node, r, leaderTiers(m.node, *r.Order.Load())...)
+		if !ok || !keepsMajority(p.Status(), r.Self, runs) {
+			return errNoMajorityLeft
 		}
 		ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 		defer cancel()
-		return p.TransferLeadership(ctx, heir)
+		return p.TransferLeadership(ctx, target)
 	case memberRemove:
 		// Not always the first: without one that lives, those that died may be too many.
 		status := p.Status()
-		i := slices.IndexFunc(s.leaving, func(x partition.Replica) bool { return !m.node.Alive(x.Node) || staysSound(status, x, runs) })
+		i := slices.IndexFunc(s.leaving, func(x partition.Replica) bool { return !m.node.Alive(x.Node) || keepsMajority(status, x, runs) })
 		if i < 0 {
-			return errFragile
+			return errNoMajorityLeft
 		}
 		id = s.leaving[i].ServerID()
 		log.Info("Removing a replica", "replica", id)
@@ -264,8 +264,8 @@ func (m *reassigner) takeStep(ctx context.Context, r *replica, p *partition.Part
 		if err := p.VerifyLeader(ctx); err != nil { // one that lost its majority a moment ago is why there is a choice
 			return err
 		}
-		if !staysSound(p.Status(), s.replica, runs) { // a majority with the chosen one only: that one goes on, nothing was taken here
-			return errFragile
+		if !keepsMajority(p.Status(), s.replica, runs) { // a majority with the chosen one only: that one goes on, nothing was taken here
+			return errNoMajorityLeft
 		}
 		drop := meta.ReplaceReplica{Topic: r.key.Topic, Partition: r.key.Partition, Epoch: s.epoch, ID: s.replica.ID}
 		var c meta.Command = drop
@@ -289,9 +289,9 @@ func (m *reassigner) takeStep(ctx context.Context, r *replica, p *partition.Part
 	return nil
 }
 
-// staysSound says whether a majority of the voters is in sync, and runs, once the one that is to go has gone: a reassignment
+// keepsMajority says whether a majority of the voters is in sync, and runs, once the one that is to go has gone: a reassignment
 // whose new brokers fail waits, and takes nothing from a partition that works. Of a replica that does not vote nothing depends.
-func staysSound(s partition.Status, going partition.Replica, runs func(partition.Replica) bool) bool {
+func keepsMajority(s partition.Status, going partition.Replica, runs func(partition.Replica) bool) bool {
 	if !slices.Contains(s.Voters, going) {
 		return true
 	}

@@ -19,30 +19,30 @@ import (
 // partition is kept until the successor votes.
 const damagedSuffix = ".damaged"
 
-// asideKey is the part of a replica folder's name that all replicas of its partition share.
-func asideKey(name string, id uint64) string {
+// quarantineKey is the part of a replica folder's name that all replicas of its partition share.
+func quarantineKey(name string, id uint64) string {
 	return strings.TrimSuffix(name, "-"+strconv.FormatUint(id, 10))
 }
 
-// foundAside remembers a folder that an earlier run put aside. Of two the older replica's goes.
-func (rs *replicaTable) foundAside(name string) {
+// foundQuarantined remembers a folder that an earlier run put aside. Of two the older replica's goes.
+func (rs *replicaTable) foundQuarantined(name string) {
 	base := strings.TrimSuffix(name, damagedSuffix)
 	id, err := strconv.ParseUint(base[strings.LastIndexByte(base, '-')+1:], 10, 64)
 	if err != nil {
 		return
 	}
-	key := asideKey(base, id)
-	if old, ok := rs.aside[key]; ok {
+	key := quarantineKey(base, id)
+	if old, ok := rs.quarantined[key]; ok {
 		if len(old) > len(name) || len(old) == len(name) && old > name { // only the ids differ
 			old, name = name, old
 		}
-		rs.sweepAway(filepath.Join(rs.dir, old))
+		rs.deleteInBackground(filepath.Join(rs.dir, old))
 	}
-	rs.aside[key] = name
+	rs.quarantined[key] = name
 }
 
-// putAside keeps the folder of a replica that has a successor here, and deletes its votes.
-func (rs *replicaTable) putAside(r *replica) {
+// quarantine keeps the folder of a replica that has a successor here, and deletes its votes.
+func (rs *replicaTable) quarantine(r *replica) {
 	name := filepath.Base(r.dir)
 	switch err := rs.fs.Rename(r.dir, r.dir+damagedSuffix); {
 	case errors.Is(err, fs.ErrNotExist): // it was lost
@@ -54,12 +54,12 @@ func (rs *replicaTable) putAside(r *replica) {
 			rs.log.Warn("Putting a replica aside", "folder", r.dir, "err", err)
 		}
 		rs.mu.Lock()
-		key := asideKey(name, r.Self.ID)
-		old := rs.aside[key]
-		rs.aside[key] = name + damagedSuffix
+		key := quarantineKey(name, r.Self.ID)
+		old := rs.quarantined[key]
+		rs.quarantined[key] = name + damagedSuffix
 		rs.mu.Unlock()
 		if old != "" {
-			rs.sweepAway(filepath.Join(rs.dir, old))
+			rs.deleteInBackground(filepath.Join(rs.dir, old))
 		}
 		rs.log.Info("Replica put aside", "folder", r.dir+damagedSuffix)
 	}
@@ -68,17 +68,17 @@ func (rs *replicaTable) putAside(r *replica) {
 	}
 }
 
-// clearAside removes the folders put aside of partitions whose replica here is whole again, or that have none here.
-func (rs *replicaTable) clearAside(whole func(*replica) bool) {
+// clearQuarantine removes the folders put aside of partitions whose replica here is whole again, or that have none here.
+func (rs *replicaTable) clearQuarantine(whole func(*replica) bool) {
 	rs.mu.RLock()
-	here := make(map[string]*replica, len(rs.aside))
-	if len(rs.aside) > 0 {
+	here := make(map[string]*replica, len(rs.quarantined))
+	if len(rs.quarantined) > 0 {
 		for _, r := range rs.byKey {
-			here[asideKey(filepath.Base(r.dir), r.Self.ID)] = r
+			here[quarantineKey(filepath.Base(r.dir), r.Self.ID)] = r
 		}
 	}
 	var gone []string
-	for key := range rs.aside {
+	for key := range rs.quarantined {
 		if r, ok := here[key]; !ok || whole(r) {
 			gone = append(gone, key)
 		}
@@ -86,10 +86,10 @@ func (rs *replicaTable) clearAside(whole func(*replica) bool) {
 	rs.mu.RUnlock()
 	for _, key := range gone {
 		rs.mu.Lock()
-		name := rs.aside[key]
-		delete(rs.aside, key)
+		name := rs.quarantined[key]
+		delete(rs.quarantined, key)
 		rs.mu.Unlock()
-		rs.sweepAway(filepath.Join(rs.dir, name))
+		rs.deleteInBackground(filepath.Join(rs.dir, name))
 	}
 }
 
@@ -138,8 +138,8 @@ func (rs *replicaTable) failedLocked(r *replica, err error) {
 	}
 }
 
-// damagedNow lists the damaged replicas whose leader is to be asked now, and puts off the next time.
-func (rs *replicaTable) damagedNow(now time.Time) (out []*replica) {
+// dueForRepair lists the damaged replicas whose leader is to be asked now, and puts off the next time.
+func (rs *replicaTable) dueForRepair(now time.Time) (out []*replica) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	for _, r := range rs.byID {

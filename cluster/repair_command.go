@@ -36,8 +36,8 @@ type rebuildRequest struct {
 
 const (
 	rebuildPause = 100 * time.Millisecond
-	// handOverSettles is how long after a hand-over its new leader may be unknown here, or not know yet who is in sync.
-	handOverSettles = 10 * time.Second
+	// transferGrace is how long after a hand-over its new leader may be unknown here, or not know yet who is in sync.
+	transferGrace = 10 * time.Second
 )
 
 // RebuildReplica has a replica rebuilt on an operator's word, whether anything is wrong with it or not. It gets a successor on
@@ -52,7 +52,7 @@ func (rp *Repairer) RebuildReplica(ctx context.Context, topic string, part, node
 		return nil, meta.ErrUnknownTopic
 	}
 	b, err := rebuildSteps(ctx, do, func() (*Rebuild, error) {
-		return rp.askToRebuild(ctx, rebuildRequest{Topic: t.ID, Partition: part, Node: node, Do: do})
+		return rp.requestRebuild(ctx, rebuildRequest{Topic: t.ID, Partition: part, Node: node, Do: do})
 	})
 	if err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func rebuildSteps(ctx context.Context, do bool, ask func() (*Rebuild, error)) (*
 		}
 		switch {
 		case b.Refused == "" && b.HandsOver:
-			settled = time.Now().Add(handOverSettles)
+			settled = time.Now().Add(transferGrace)
 		case b.Refused == "" || !time.Now().Before(settled):
 			return b, nil
 		}
@@ -82,8 +82,8 @@ func rebuildSteps(ctx context.Context, do bool, ask func() (*Rebuild, error)) (*
 	}
 }
 
-// askToRebuild asks the leader, wherever it is.
-func (rp *Repairer) askToRebuild(ctx context.Context, q rebuildRequest) (*Rebuild, error) {
+// requestRebuild asks the leader, wherever it is.
+func (rp *Repairer) requestRebuild(ctx context.Context, q rebuildRequest) (*Rebuild, error) {
 	l, ok := rp.node.Leader(q.Topic, q.Partition)
 	switch {
 	case !ok:
@@ -117,7 +117,7 @@ func (rp *Repairer) answerRebuild(ctx context.Context, payload []byte) ([]byte, 
 // it is not known what came of it.
 func (rp *Repairer) rebuild(ctx context.Context, q rebuildRequest) (*Rebuild, error) {
 	b := &Rebuild{Partition: q.Partition, Node: q.Node}
-	p, mp, err := rp.judgeRebuild(ctx, q, b)
+	p, mp, err := rp.checkRebuild(ctx, q, b)
 	if err != nil {
 		b.Refused = err.Error()
 		return b, nil
@@ -159,8 +159,8 @@ func (rp *Repairer) rebuild(ctx context.Context, q rebuildRequest) (*Rebuild, er
 	return b, nil
 }
 
-// judgeRebuild fills b in; the error says why the replica cannot be replaced now.
-func (rp *Repairer) judgeRebuild(ctx context.Context, q rebuildRequest, b *Rebuild) (*partition.Partition, *meta.Partition, error) {
+// checkRebuild fills b in; the error says why the replica cannot be replaced now.
+func (rp *Repairer) checkRebuild(ctx context.Context, q rebuildRequest, b *Rebuild) (*partition.Partition, *meta.Partition, error) {
 	_, p, ok := rp.replicas.led(meta.PartitionKey{Topic: q.Topic, Partition: q.Partition})
 	if !ok {
 		return nil, nil, fmt.Errorf("broker %d does not lead the partition any more, ask again", rp.self)
@@ -197,7 +197,7 @@ func (rp *Repairer) judgeRebuild(ctx context.Context, q rebuildRequest, b *Rebui
 		}
 		w := raftReplica(x)
 		switch {
-		case !slices.Contains(inSync, w) || !rp.probe.runs(ctx, w):
+		case !slices.Contains(inSync, w) || !rp.probe.isRunning(ctx, w):
 			return nil, nil, fmt.Errorf("replica %s is not in sync: too little would be left to rebuild from", x)
 		case x.Node == rp.self:
 			b.Others = slices.Insert(b.Others, 0, x.Node)

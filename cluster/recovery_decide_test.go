@@ -1,0 +1,147 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/partition"
+)
+
+// Rule 13, as a table: who was heard, and what follows. Replicas are 1/11, 2/12, 3/13, and 4/14 as a fourth.
+func TestRule13Judge(t *testing.T) {
+	r4 := partition.Replica{Node: 4, ID: 14}
+	three := []partition.Replica{r1, r2, r3}
+	at := func(state reportState, term, index uint64, voters ...partition.Replica) replicaReport {
+		if voters == nil {
+			voters = three
+		}
+		return replicaReport{state: state, Standing: partition.Standing{
+			Term: term + 1, LastTerm: term, LastIndex: index, LogEnd: int64(index), Known: int64(index), Flushed: time.UnixMilli(int64(index)), Voters: voters,
+		}}
+	}
+	for _, c := range []struct {
+		what    string
+		present []partition.Replica
+		heard   map[uint64]replicaReport
+		do      recoveryAction
+		best    partition.Replica
+		missing int
+	}{
+		{"all unclean: the longest", three, map[uint64]replicaReport{11: at(reportUnclean, 5, 90), 12: at(reportUnclean, 5, 95), 13: at(reportUnclean, 4, 99)}, recoveryChoose, r2, 0},
+		{"equals: the first", three, map[uint64]replicaReport{11: at(reportUnclean, 5, 90), 12: at(reportUnclean, 5, 90), 13: at(reportUnclean, 5, 90)}, recoveryChoose, r1, 0},
+		{"equals: a clean one", three, map[uint64]replicaReport{11: at(reportUnclean, 5, 90), 12: at(reportClean, 5, 90), 13: at(reportUnclean, 5, 90)}, recoveryChoose, r2, 0},
+		{"the clean one stopped before the others went on", three, map[uint64]replicaReport{11: at(reportClean, 4, 100), 12: at(reportUnclean, 5, 120), 13: at(reportUnclean, 5, 130)}, recoveryChoose, r3, 0},
+		{"one is missing: it may have the longest", three, map[uint64]replicaReport{11: at(reportUnclean, 5, 90), 12: at(reportUnclean, 5, 95)}, recoveryWait, r2, 1},
+		{"one does not open", three, map[uint64]replicaReport{11: at(reportUnclean, 5, 90), 12: at(reportUnclean, 5, 95), 13: {}}, recoveryWait, r2, 1},
+		{"a clean majority without a leader", three, map[uint64]replicaReport{11: at(reportUnclean, 5, 90), 12: at(reportClean, 5, 95), 13: at(reportClean, 5, 95)}, recoveryElect, r2, 0},
+		{"a clean majority with a leader", three, map[uint64]replicaReport{11: at(reportUnclean, 5, 90), 12: at(reportLeader, 5, 95), 13: at(reportClean, 5, 95)}, recoveryReplace, r2, 0},
+		{"a leader whose followers are gone", three, map[uint64]replicaReport{11: at(reportUnclean, 5, 90), 12: at(reportLeader, 5, 95), 13: at(reportUnclean, 5, 93)}, recoveryChoose, r2, 0},
+		{"a leader and one that is not heard", three, map[uint64]replicaReport{11: at(reportUnclean, 5, 90), 12: at(reportLeader, 5, 95)}, recoveryWait, r2, 1},
+		{"a disk that was replaced may come back", []partition.Replica{r1, r2, r3, r4}, map[uint64]replicaReport{
+			11: at(reportUnclean, 5, 90), 12: at(reportUnclean, 5, 95), 14: {state: reportClean},
+		}, recoveryWait, r2, 1},
+		{"a learner that is being filled knows the voters of long ago", []partition.Replica{r1, r2, r4}, map[uint64]replicaReport{
+			11: at(reportClean, 5, 95, r1, r2), 12: at(reportUnclean, 5, 90, r1, r2), 14: at(reportClean, 1, 2, r1),
+		}, recoveryChoose, r1, 0},
+		{"a learner with the longest log", []partition.Replica{r1, r2, r3, r4}, map[uint64]replicaReport{
+			11: at(reportUnclean, 5, 90), 12: at(reportUnclean, 5, 95), 13: at(reportUnclean, 5, 94), 14: at(reportClean, 5, 99),
+		}, recoveryChoose, r4, 0},
+		{"a single replica", []partition.Replica{r1}, map[uint64]replicaReport{11: at(reportUnclean, 5, 90, r1)}, recoveryChoose, r1, 0},
+		{"nobody has a log", []partition.Replica{r1}, map[uint64]replicaReport{11: {state: reportUnclean}}, recoveryWait, partition.Replica{}, 0},
+	} {
+		j := decideRecovery(metaReplicas(c.present...), c.heard)
+		if j.do != c.do || j.best.ID != c.best.ID || len(j.missing) != c.missing {
+			t.Errorf("%s: %+v", c.what, j)
+		}
+		for _, s := range c.heard {
+			if j.term <= s.Term && s.state != reportNone || c.missing > 0 && j.term < termMargin {
+				t.Errorf("%s: term %d, seen %d", c.what, j.term, s.Term)
+			}
+		}
+		if c.best.ID != 0 && j.last != c.heard[c.best.ID].end() {
+			t.Errorf("%s: %+v", c.what, j)
+		}
+		// Whoever decides, decides alike.
+		turned := metaReplicas(c.present...)
+		slices.Reverse(turned)
+		if k := decideRecovery(turned, c.heard); k.do != j.do || k.last != j.last || k.term != j.term {
+			t.Errorf("%s: %+v, in another order %+v", c.what, j, k)
+		}
+	}
+}
+
+// A replica whose disk was replaced is asked for until it has left the group, or was given up.
+func TestRule13FormerDiskIsPresent(t *testing.T) {
+	img := meta.NewImage()
+	img.Brokers = map[int32]*meta.Broker{1: {ID: 1, Incarnation: 7}, 2: {ID: 2, Incarnation: 9}}
+	p := &meta.Partition{
+		Replicas: []meta.Replica{{Node: 1, ID: 11, Incarnation: 7}, {Node: 2, ID: 14, Incarnation: 9}},
+		Removing: []meta.Replica{{Node: 2, ID: 12, Incarnation: 8}, {Node: 1, ID: 10}, {Node: 3, ID: 13, Incarnation: 5}},
+	}
+	var ids []uint64
+	for _, r := range present(img, p) {
+		ids = append(ids, r.ID)
+	}
+	if !slices.Equal(ids, []uint64{11, 14, 12}) || !onReplacedDisk(img, p.Removing[0]) || onReplacedDisk(img, p.Replicas[1]) {
+		t.Errorf("present: %v", ids)
+	}
+}
+
+// What the loss event says: how much is known to be lost, and the time before which nothing is.
+func TestRule13LossIsBounded(t *testing.T) {
+	three := []partition.Replica{r1, r2, r3}
+	s := func(end, known, flushed int64) replicaReport {
+		x := replicaReport{state: reportUnclean, Standing: partition.Standing{Term: 6, LastTerm: 5, LastIndex: uint64(end), LogEnd: end, Known: known, Voters: three}}
+		if flushed > 0 {
+			x.Flushed = time.UnixMilli(flushed)
+		}
+		return x
+	}
+	for _, c := range []struct {
+		what                    string
+		heard                   map[uint64]replicaReport
+		end, known, since, miss int64
+	}{
+		{"all", map[uint64]replicaReport{11: s(90, 80, 1000), 12: s(95, 99, 2000), 13: s(91, -1, 3000)}, 95, 99, 1000, 0},
+		{"no mark survived", map[uint64]replicaReport{11: s(90, -1, 0), 12: s(95, -1, 0), 13: s(91, -1, 0)}, 95, -1, 0, 0},
+		{"one cannot prove", map[uint64]replicaReport{11: s(90, -1, 0), 12: s(95, 80, 2000), 13: s(91, 80, 2000)}, 95, 80, 0, 0},
+		{"one is missing: two of three meet every majority", map[uint64]replicaReport{11: s(90, 80, 1000), 12: s(95, 99, 2000)}, 95, 99, 1000, 1},
+		{"two are missing: they may have acknowledged all of it", map[uint64]replicaReport{11: s(90, 80, 1000)}, 90, 80, 0, 2},
+	} {
+		l := decideRecovery(metaReplicas(three...), c.heard).loss
+		if l.LogEnd != c.end || l.Known != c.known || l.Since != c.since || int64(l.Unheard) != c.miss {
+			t.Errorf("%s: %+v", c.what, l)
+		}
+	}
+}
+
+func TestStandsOnTheWire(t *testing.T) {
+	in := []replicaReport{
+		{},
+		{state: reportClean, Standing: partition.Standing{Known: -1}},
+		{state: reportUnclean, Standing: partition.Standing{
+			Term: 9, LastTerm: 8, LastIndex: 300, LogEnd: 200, Known: 250, Flushed: time.UnixMilli(1234), Voters: []partition.Replica{r1, {Node: 7, ID: 1 << 40}},
+		}},
+	}
+	var b []byte
+	for _, s := range in {
+		b = s.encode(b)
+	}
+	out, err := decodeReports(b)
+	if err != nil || fmt.Sprint(out) != fmt.Sprint(in) {
+		t.Errorf("%v, %v", out, err)
+	}
+	for n := range len(b) - 1 {
+		if out, err := decodeReports(b[:n]); err == nil && len(out) >= len(in) {
+			t.Errorf("%d of %d bytes are taken for all", n, len(b))
+		}
+	}
+	for _, bad := range [][]byte{{9}, append([]byte{byte(reportClean), 1, 1, 1, 1, 1, 1}, 200, 1)} {
+		if _, err := decodeReports(bad); err == nil {
+			t.Errorf("%x is taken", bad)
+		}
+	}
+}
