@@ -20,10 +20,11 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// TopicSpec asks for a topic. Partitions or ReplicationFactor -1: the defaults. Assignment, when set, wins.
+// TopicSpec describes a topic to create. A Partitions or ReplicationFactor of -1 selects the default. Assignment, if
+// set, overrides both.
 type TopicSpec struct {
 	Name              string
-	Internal          bool // a topic of the broker's own: clients may read it, not write or delete it
+	Internal          bool // clients may read the topic, but not write to it or delete it
 	Partitions        int32
 	ReplicationFactor int16
 	Assignment        map[int32][]int32
@@ -31,10 +32,11 @@ type TopicSpec struct {
 	Temporary         bool // a temporary queue: its Assignment may name a drained broker
 }
 
-// CreateTopics and the other administrative requests are decided here on the newest image and proposed to the
-// controller, wherever it is. Each returns one error per item (nil: done); a *meta.Error carries the Kafka error code
-// and a message. CreateTopics returns when the topics exist on every broker (Everywhere) and each partition has a leader that all live
-// brokers know, as far as they can be reached, or with ctx's error for those that have none yet (they exist all the same).
+// CreateTopics validates the topics against the newest image and proposes them to the controller. It returns one error
+// per topic, nil on success. A *meta.Error carries a Kafka error code and a message.
+//
+// It returns when the topics exist on every broker (see Everywhere) and all reachable brokers know each partition's
+// leader. If ctx ends first, topics that still lack a leader get ctx's error, although they exist.
 func (n *Node) CreateTopics(ctx context.Context, specs []TopicSpec, validateOnly bool) ([]*meta.Topic, []error) {
 	topics := make([]*meta.Topic, len(specs))
 	errs := make([]error, len(specs))
@@ -48,7 +50,7 @@ func (n *Node) CreateTopics(ctx context.Context, specs []TopicSpec, validateOnly
 	}
 	results, refused := n.ctl.ProposeAll(ctx, cmds)
 	var created []*meta.Topic
-	var at []int // index in specs of each
+	var at []int // index in specs of each created topic
 	for i := range specs {
 		if errs[i] != nil {
 			continue
@@ -70,15 +72,15 @@ func (n *Node) CreateTopics(ctx context.Context, specs []TopicSpec, validateOnly
 	return topics, errs
 }
 
-// registrationGrace is how long a request for topics waits for brokers that are alive to be registered.
+// registrationGrace is how long CreateTopics waits for live brokers to be registered.
 const registrationGrace = 2 * time.Second
 
-// newTopicsDraft decides on the topics of one request, each placed beside those before it.
+// newTopicsDraft places the topics of one request. Each placement takes the earlier ones into account.
 type newTopicsDraft struct {
 	meta.Draft
 	n        *Node
 	made     []meta.Command
-	deadline time.Time // of registrationGrace
+	deadline time.Time // when registrationGrace ends
 }
 
 // add returns the command that creates a topic, and the topic as it would be. On an error the command is nil.
@@ -115,8 +117,8 @@ func (d *newTopicsDraft) add(ctx context.Context, s TopicSpec) (meta.Command, *m
 	return cmd, t, nil
 }
 
-// renew waits a moment for newer metadata, and begins again with it. A broker that has just come may be alive here and not yet
-// registered in this broker's image. false: there is no such broker, or it takes too long.
+// renew waits briefly and restarts the draft from the newest image, because a broker that has just joined may be alive
+// but not yet registered in this image. It returns false if there is no such broker or the grace period is over.
 func (d *newTopicsDraft) renew(ctx context.Context) bool {
 	if d.deadline.IsZero() {
 		d.deadline = time.Now().Add(registrationGrace)
@@ -127,21 +129,22 @@ func (d *newTopicsDraft) renew(ctx context.Context) bool {
 	}
 	d.Draft = meta.NewDraft(d.n.Image())
 	for _, cmd := range d.made {
-		_, _ = d.Apply(cmd) // refused now: the controller refuses it, too
+		_, _ = d.Apply(cmd) // if this fails, the controller rejects the command too
 	}
 	return true
 }
 
-// placeable says which brokers are alive, both as the controller and as this broker sees it.
+// placeable returns a function that reports whether a broker is both unfenced and alive in this broker's view.
 func (n *Node) placeable(img *meta.Image) func(int32) bool {
 	return func(id int32) bool { return img.Unfenced(id) && n.Alive(id) }
 }
 
-// defaultFactor is how many replicas a topic has, brokers allowing, when nobody says and default.replication.factor does not.
+// defaultFactor is the replication factor if neither the request nor default.replication.factor sets one, provided that
+// there are enough brokers.
 const defaultFactor = 3
 
-// policy of new topics. A replication factor that nobody set is that of the cluster: the smaller of 3 and the brokers
-// it was founded with or has.
+// policy returns the defaults and limits for new topics. An unset replication factor is the smaller of 3 and the
+// cluster's size: the number of registered brokers or --bootstrap-expect, whichever is larger.
 func (n *Node) policy(img *meta.Image) meta.Policy {
 	c := n.Config()
 	p := meta.Policy{
@@ -158,17 +161,18 @@ func (n *Node) policy(img *meta.Image) meta.Policy {
 	return p
 }
 
-// confirmGrace is how long a new topic waits for other brokers to know its leaders: one may live and be cut off from the controller.
+// confirmGrace limits the wait for other brokers to learn a new topic's leaders. A live broker may be cut off from the
+// controller.
 const confirmGrace = 5 * time.Second
 
-// awaitLeaders returns when every partition of the topics has a leader that all live brokers know, or that this one has known for a
-// while. It returns an error for each topic, nil if it is led.
+// awaitLeaders waits until this broker knows the leader of every partition of the topics, and then up to confirmGrace
+// until the other live brokers do. It returns an error for each topic that still lacks a leader when ctx ends.
 func (n *Node) awaitLeaders(ctx context.Context, topics []*meta.Topic) []error {
 	errs := make([]error, len(topics))
 	waiting := topics
 	for pause := (retry.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond}); ; {
 		waiting = slices.DeleteFunc(slices.Clone(waiting), func(t *meta.Topic) bool {
-			// One that is not in the image was deleted meanwhile: this broker has known it.
+			// A topic that is missing from the image has been deleted in the meantime.
 			return n.countKnownLeaders(t.ID, len(t.Partitions)) == len(t.Partitions) || n.Image().TopicsByID[t.ID] == nil
 		})
 		if len(waiting) == 0 {
@@ -201,7 +205,8 @@ func (n *Node) awaitLeaders(ctx context.Context, topics []*meta.Topic) []error {
 	return errs
 }
 
-// missingLeadersAt returns the topics of which another broker does not know all leaders: none if it cannot be reached from here.
+// missingLeadersAt returns the topics for which another broker does not know all leaders. It returns nil if that broker
+// is unreachable.
 func (n *Node) missingLeadersAt(ctx context.Context, node int32, topics []*meta.Topic) []*meta.Topic {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -212,11 +217,12 @@ func (n *Node) missingLeadersAt(ctx context.Context, node int32, topics []*meta.
 	return missing
 }
 
-// queryLeaders asks a broker for the topics of which it does not know all leaders.
+// queryLeaders asks a broker which of the topics have a partition whose leader it does not know.
 //
-//	question: rows of topic id 16 | partitions uvarint · answer: rows of partitions led uvarint
+//	request:  rows of: topic ID (16 bytes) | number of partitions (uvarint)
+//	response: rows of: number of partitions with a known leader (uvarint)
 //
-// Older brokers answer the first row only, and are asked again for the others.
+// Older brokers answer only the first row, so the request is repeated for the rest.
 func queryLeaders(topics []*meta.Topic, ask func([]byte) ([]byte, error)) (missing []*meta.Topic, err error) {
 	for len(topics) > 0 {
 		var question []byte
@@ -238,7 +244,7 @@ func queryLeaders(topics []*meta.Topic, ask func([]byte) ([]byte, error)) (missi
 	return missing, nil
 }
 
-// countKnownLeaders counts the partitions of a topic whose leader this broker knows; 0 while it does not know the topic.
+// countKnownLeaders counts the partitions of a topic whose leader this broker knows. It is 0 for an unknown topic.
 func (n *Node) countKnownLeaders(id meta.TopicID, partitions int) (count int) {
 	t := n.Image().TopicsByID[id]
 	if t == nil {
@@ -277,8 +283,8 @@ func (n *Node) DeleteTopics(ctx context.Context, ids []meta.TopicID) []error {
 	return errs
 }
 
-// CreatePartitions grows a topic to count partitions. Returns when the new ones have leaders that all live brokers
-// know, or ctx ends.
+// CreatePartitions grows a topic to count partitions. It returns when all live brokers know the new partitions'
+// leaders, or when ctx ends.
 func (n *Node) CreatePartitions(ctx context.Context, topic string, count int32, assignment [][]int32, validateOnly bool) error {
 	img := n.Image()
 	nodes, err := meta.ValidateGrow(img, topic, count, assignment, n.placeable(img), n.policy(img))
@@ -304,8 +310,8 @@ const (
 	ResourceGroup         int8 = 32
 )
 
-// AlterConfigs replaces (nil value: removes) keys. Resource is a topic, a group or a subscription to client metrics,
-// a broker id ("1"), or "" for the cluster.
+// AlterConfigs sets configuration keys, and removes those whose value is nil. The resource is a topic, a group, a
+// client metrics subscription, a broker ID ("1"), or "" for the whole cluster.
 func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource string, set map[string]*string, replaceAll bool) error {
 	img := n.Image()
 	var cmd meta.Command
@@ -354,7 +360,7 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 		}
 		cmd = meta.SetGroupConfigs{Group: resource, Set: set, ReplaceAll: replaceAll}
 		if img.Features.Epoch == 0 {
-			_, _, err := meta.Apply(img, img.Version+1, cmd) // refused: not every broker could read it
+			_, _, err := meta.Apply(img, img.Version+1, cmd) // returns the error: older brokers could not decode the command
 			return err
 		}
 	default:
@@ -362,7 +368,8 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 	}
 	_, err := n.ctl.Propose(ctx, cmd)
 	if err == nil && (resourceType == ResourceGroup || resourceType == ResourceBroker) {
-		// A share group's first fetch, at any broker, fixes where it begins, and settings such as super.users decide about access.
+		// Wait for all brokers: a share group's first fetch at any broker fixes its start offset, and settings such as
+		// super.users control access.
 		err = n.Everywhere(ctx)
 	}
 	return err
@@ -390,7 +397,7 @@ func invalidConfig(err error) error {
 	return err
 }
 
-// AlterClientQuotas changes the quotas of entities, one by one; an error for each, nil when it was done.
+// AlterClientQuotas applies the changes one by one and returns an error for each, nil on success.
 func (n *Node) AlterClientQuotas(ctx context.Context, changes []meta.SetClientQuotas, validateOnly bool) []error {
 	errs := make([]error, len(changes))
 	for i, c := range changes {

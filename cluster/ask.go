@@ -8,8 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/wire"
 )
 
-// askEach sends each broker its question, to all at the same time, and returns when each has answered or failed. It hands the answers to
-// heard, one after the other. Brokers that fail are left out.
+// askEach sends each broker its request concurrently, and returns when all have answered or failed. It calls heard for
+// each successful response, one call at a time.
 func askEach(questions map[int32][]byte, call func(node int32, question []byte) ([]byte, error), heard func(node int32, answer []byte)) {
 	var mu sync.Mutex
 	var calls sync.WaitGroup
@@ -27,14 +27,14 @@ func askEach(questions map[int32][]byte, call func(node int32, question []byte) 
 	calls.Wait()
 }
 
-// askEach asks brokers over the network. After the timeout a broker counts as failed.
+// askEach sends the requests over the network. A broker that does not answer within the timeout is skipped.
 func (n *Node) askEach(ctx context.Context, timeout time.Duration, k wire.Kind, questions map[int32][]byte, heard func(node int32, answer []byte)) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	askEach(questions, func(node int32, question []byte) ([]byte, error) {
 		answer, err := n.Call(ctx, node, k, question)
 		if err != nil {
-			n.log.Debug("Asking a broker", "node", node, "kind", k, "err", err)
+			n.log.Debug("Request to a broker failed", "node", node, "kind", k, "err", err)
 		}
 		return answer, err
 	}, heard)

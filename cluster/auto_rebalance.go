@@ -12,15 +12,17 @@ import (
 )
 
 const (
-	// maxRebalanceMoves bounds the partitions that are copied at the same time.
+	// maxRebalanceMoves limits the partitions that are copied at the same time.
 	maxRebalanceMoves = 4
-	// imbalanceRatio of the mean is how far apart two brokers' numbers of replicas may be before anything moves by itself.
+	// imbalanceRatio is the difference between two brokers' replica counts, relative to the mean, above which automatic
+	// rebalancing begins.
 	imbalanceRatio = 0.2
 )
 
-// autoRebalanceLoop is what the controller does where balsa.rebalance.enable is set: when a broker has come, or others hold much more than it,
-// replicas move, a few partitions at a time, until all hold the same number. It plans anew for each step (package plan), from the
-// metadata alone; bytes are not looked at. A controller that takes over goes on while the brokers are too far apart.
+// autoRebalanceLoop runs on the controller if balsa.rebalance.enable is set. When replica counts are imbalanced, for
+// example after a broker has joined, it moves a few partitions at a time until the counts are equal. Each step is
+// planned afresh from the metadata (package plan), ignoring sizes. A new controller continues only while the imbalance
+// exceeds imbalanceRatio.
 func (pl *planner) autoRebalanceLoop(ctx context.Context) {
 	begun := false
 	for retry.Sleep(ctx, pl.timing.Even) == nil {
@@ -38,16 +40,16 @@ func (pl *planner) autoRebalanceLoop(ctx context.Context) {
 		}
 		for _, c := range next {
 			if err := pl.node.propose(ctx, 2*time.Second, c); err != nil {
-				pl.log.Debug("Evening brokers out", "err", err)
+				pl.log.Debug("Rebalancing replicas", "err", err)
 				break
 			}
-			pl.log.Info("Moving a partition to even brokers out", "topic", img.TopicsByID[c.Topic].Name, "partition", c.Partition, "brokers", c.Nodes)
+			pl.log.Info("Moving a partition to rebalance replicas", "topic", img.TopicsByID[c.Topic].Name, "partition", c.Partition, "brokers", c.Nodes)
 		}
 	}
 }
 
-// rebalanceMoves are the next moves towards brokers that hold the same number of replicas, how many there are in all, and whether the
-// brokers are too far apart. What is under way counts where it goes, and makes the next ones wait.
+// rebalanceMoves returns the moves to start now, the number of moves that remain, and whether the imbalance exceeds
+// imbalanceRatio. A move in progress counts at its destination, and against maxRebalanceMoves.
 func (pl *planner) rebalanceMoves(img *meta.Image) (next []meta.SetReplicas, left int, uneven bool) {
 	var brokers []plan.Broker
 	for id, b := range img.Brokers {

@@ -16,22 +16,23 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// Founding a cluster (safety rule 3): N brokers with empty disks see each other by gossip, all of them say so and name
-// the same N, and each then writes the same first configuration. A broker whose disk knows a cluster, or that sees a
-// peer that does, never founds one; nor does one started with --join and no --bootstrap-expect.
+// To bootstrap a cluster (safety rule 3), N brokers with empty disks discover each other by gossip. When all of them
+// report the same list of N members, each writes the same initial configuration. A broker never bootstraps if it or a
+// visible peer already belongs to a cluster, or if it was started with --join and without --bootstrap-expect.
 //
-// More than N may start at once, and whom each of them sees changes while they ask each other. So a broker keeps to the list that it named
-// for longer than an answer may take, and to that of a founder who has written it: the others of that list are needed for the first election.
+// More than N brokers may start at once, so the lists can change during the exchange. A broker therefore keeps
+// reporting the same list for longer than a request can take. It also adopts a list that another member has already
+// written, because the first election needs the members of that list.
 
-// bootstrapView is what a broker answers when asked about a new cluster.
+// bootstrapView is a broker's response to a bootstrap request.
 type bootstrapView struct {
 	HasState  bool   `json:"has_state"`
-	ClusterID string `json:"cluster_id,omitempty"` // known
-	Proposal  string `json:"proposal"`             // of a new cluster's id: the lowest node's counts
+	ClusterID string `json:"cluster_id,omitempty"` // empty until known
+	Proposal  string `json:"proposal"`             // a proposed cluster ID; that of the lowest node is used
 	Expect    int    `json:"expect"`
-	// Features that the broker supports; none: it is older than features.
+	// Features lists what the broker supports. It is empty for versions that predate feature levels.
 	Features map[string]meta.FeatureRange `json:"features,omitempty"`
-	Members  []controller.Member          `json:"founders"` // whom it would found with, sorted; or did, when it has state
+	Members  []controller.Member          `json:"founders"` // the sorted initial members: proposed, or written if HasState
 }
 
 type bootstrapper struct {
@@ -39,26 +40,27 @@ type bootstrapper struct {
 	expect   int
 	proposal string
 
-	mu          sync.Mutex
-	met         map[int32]bool      // by broker: it knew a cluster when gossip last knew it
-	named       []controller.Member // the list that this broker names
-	since, told time.Time           // it was named first, and last
-	written     []controller.Member // by another founder, with this one in it
+	mu          sync.Mutex          // guards the fields below
+	met         map[int32]bool      // whether each broker belonged to a cluster when last seen
+	named       []controller.Member // the list that this broker reports
+	since, told time.Time           // when named was first and last reported
+	written     []controller.Member // a list with this broker that another member has written
 }
 
 func newBootstrapper(self controller.Member, expect int) *bootstrapper {
 	return &bootstrapper{self: self, expect: expect, proposal: controller.NewClusterID(), met: map[int32]bool{}}
 }
 
-// initialMembers are the members of a new cluster as gossip shows them: the N lowest ids of those that expect N and have
-// nothing. ok false: too few, or a cluster exists. Where too few are alive those count, too, that gossip holds for failed: on a
-// busy machine it is wrong about one or another all the time. Nothing is founded with one that is gone, has another disk by now or
-// belongs to a cluster: each has to answer with the same list (agree).
+// initialMembers returns the members of a new cluster according to gossip: the N lowest IDs among the brokers that
+// expect N. ok is false if there are too few, if this broker is not among them, or if a cluster exists.
+//
+// If too few brokers are alive, those that gossip considers failed are included, because gossip is often wrong on a
+// busy machine. This is safe: agree requires every member to respond with the same list.
 func (f *bootstrapper) initialMembers(known map[int32]gossip.Member) (list []controller.Member, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for id, m := range known {
-		f.met[id] = m.ClusterID != "" // one that is back with an empty disk knows none
+		f.met[id] = m.ClusterID != "" // reset if the broker returns with an empty disk
 	}
 	list = []controller.Member{f.self}
 	var silent []controller.Member
@@ -75,7 +77,7 @@ func (f *bootstrapper) initialMembers(known map[int32]gossip.Member) (list []con
 		}
 	}
 	if f.expect == 1 && slices.Contains(slices.Collect(maps.Values(f.met)), true) {
-		return nil, false // gossip forgets who was silent for a minute
+		return nil, false // gossip forgets a broker after a minute of silence
 	}
 	if len(list) < f.expect {
 		list = append(list, silent...)
@@ -88,14 +90,15 @@ func (f *bootstrapper) initialMembers(known map[int32]gossip.Member) (list []con
 	return list, slices.Contains(list, f.self)
 }
 
-// promiseDuration is for how long a founder may rely on a list that it was told: it asks the others for bootstrapCallTimeout, and writes.
+// promiseDuration is how long another broker may rely on a reported list: long enough to ask all members and write the
+// configuration.
 const promiseDuration = bootstrapCallTimeout + time.Second
 
-// list is the one of founders, or that which another founder has written. A list that was named is kept for promiseDuration, and another one is
-// named only when nobody relies on it any more.
+// list returns the members to report: a list that another member has written, or else initialMembers. A reported list
+// is kept for at least promiseDuration, and a different one is reported only when no broker can rely on the old one.
 func (f *bootstrapper) list(known map[int32]gossip.Member) ([]controller.Member, bool) {
 	next, ok := f.initialMembers(known)
-	if f.expect == 1 { // it relies on nobody
+	if f.expect == 1 { // a single broker needs no agreement
 		return next, ok
 	}
 	if slices.ContainsFunc(slices.Collect(maps.Values(known)), func(m gossip.Member) bool { return m.ClusterID != "" }) {
@@ -105,7 +108,7 @@ func (f *bootstrapper) list(known map[int32]gossip.Member) ([]controller.Member,
 	defer f.mu.Unlock()
 	for _, m := range f.written {
 		if now, ok := known[m.Node]; ok && now.Alive && now.Incarnation != m.Incarnation {
-			f.written = nil // its disk is another one by now: that list is of no use any more
+			f.written = nil // a member's disk was replaced, so the list is obsolete
 		}
 	}
 	if f.written != nil {
@@ -127,7 +130,7 @@ func (f *bootstrapper) list(known map[int32]gossip.Member) ([]controller.Member,
 	return f.named, slices.Contains(f.named, f.self)
 }
 
-// others are those that may be founders: what they name counts, whether they are in the list or not.
+// others returns the brokers to ask: the members of list, and all other live brokers that expect the same number.
 func (f *bootstrapper) others(known map[int32]gossip.Member, list []controller.Member) []controller.Member {
 	all := slices.Clone(list)
 	for id, m := range known {
@@ -138,7 +141,8 @@ func (f *bootstrapper) others(known map[int32]gossip.Member, list []controller.M
 	return all
 }
 
-// follow notes that a founder has written a list with this broker in it, which needs this broker: no other is named any more.
+// follow adopts a list that includes this broker and that another member has already written. From then on, this broker
+// reports only that list.
 func (f *bootstrapper) follow(views map[int32]bootstrapView) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -149,8 +153,8 @@ func (f *bootstrapper) follow(views map[int32]bootstrapView) {
 	}
 }
 
-// conflicts says whether a broker outside of the list names one that has nothing in common with it: both could found a cluster. One that is
-// written already goes on.
+// conflicts reports whether another broker proposes a list that is disjoint from this one, so that two clusters could
+// form. A list that is already written takes precedence.
 func (f *bootstrapper) conflicts(list []controller.Member, views map[int32]bootstrapView) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -165,7 +169,7 @@ func (f *bootstrapper) conflicts(list []controller.Member, views map[int32]boots
 	return false
 }
 
-// agree says whether the others' views allow founding with list, and under which id.
+// agree reports whether all members have responded with the same list, and returns the cluster ID to use.
 func (f *bootstrapper) agree(list []controller.Member, views map[int32]bootstrapView) (clusterID string, ok bool) {
 	for _, m := range list {
 		v := bootstrapView{Proposal: f.proposal, Expect: f.expect, Members: list}
@@ -174,7 +178,7 @@ func (f *bootstrapper) agree(list []controller.Member, views map[int32]bootstrap
 				return "", false
 			}
 		}
-		// One that has founded already with the same list waits for us; its configuration names our disk.
+		// A member that has already written its configuration reports that list, which includes this broker's disk.
 		if !slices.Equal(v.Members, list) {
 			return "", false
 		}
@@ -191,7 +195,7 @@ func (f *bootstrapper) agree(list []controller.Member, views map[int32]bootstrap
 	return clusterID, true
 }
 
-// bootstrapView answers a peer.
+// bootstrapView returns this broker's response to a bootstrap request.
 func (n *Node) bootstrapView() bootstrapView {
 	v := bootstrapView{HasState: n.ctl.HasState(), ClusterID: n.ClusterID(), Proposal: n.bootstrapper.proposal, Expect: n.bootstrapper.expect, Features: n.features}
 	if v.HasState {
@@ -207,9 +211,9 @@ func (n *Node) bootstrapView() bootstrapView {
 	return v
 }
 
-// bootstrapLoop founds the cluster if that is this broker's part, and ends when there is one. Before that everybody whom this broker
-// is to join was asked once (see gossip.asked): one that is reachable and knows a cluster is joined, also by a broker that would found one
-// alone.
+// bootstrapLoop bootstraps the cluster if this broker is an initial member, and returns once a cluster exists. It first
+// waits for gossip to try the --join addresses, so that even a broker that expects only itself joins an existing
+// cluster.
 func (n *Node) bootstrapLoop(ctx context.Context) {
 	if n.bootstrapper.expect == 0 {
 		return
@@ -223,7 +227,7 @@ func (n *Node) bootstrapLoop(ctx context.Context) {
 	for !n.ctl.HasState() && n.ClusterID() == "" {
 		if here, of := n.bootstrapProgress(); here != told && here < of {
 			told = here
-			n.log.Info("Waiting for the others to found a cluster with", "here", here, "of", of, "looking_for", n.gossip.Targets())
+			n.log.Info("Waiting for other brokers to bootstrap the cluster", "here", here, "of", of, "looking_for", n.gossip.Targets())
 		}
 		known := n.gossip.Known()
 		list, named := n.bootstrapper.list(known)
@@ -231,12 +235,12 @@ func (n *Node) bootstrapLoop(ctx context.Context) {
 		n.bootstrapper.follow(views)
 		if named {
 			if id, ok := n.bootstrapper.agree(list, views); ok && !n.bootstrapper.conflicts(list, views) && n.ClusterID() == "" && !n.ctl.HasState() {
-				n.log.Info("Founding a cluster", "cluster", id, "brokers", nodesOf(list))
+				n.log.Info("Bootstrapping a cluster", "cluster", id, "brokers", nodesOf(list))
 				if len(list) > 1 && list[0] == n.bootstrapper.self {
 					n.wg.Go(func() { n.electFirstController(ctx, list) })
 				}
 				if err := n.ctl.Bootstrap(ctx, list, id, n.commonFeatures(list, views)); err != nil && ctx.Err() == nil {
-					n.log.Error("Founding a cluster", "err", err)
+					n.log.Error("Bootstrapping a cluster failed", "err", err)
 				}
 			}
 		}
@@ -246,8 +250,8 @@ func (n *Node) bootstrapLoop(ctx context.Context) {
 	}
 }
 
-// electFirstController: the lowest of the founders stands as soon as all have the first configuration, instead of waiting
-// for Raft's timers. Should one fall out meanwhile, these find a controller.
+// electFirstController runs on the lowest initial member. It starts an election as soon as all members have the initial
+// configuration, without waiting for Raft's timers. If a member fails meanwhile, those timers elect the controller.
 func (n *Node) electFirstController(ctx context.Context, list []controller.Member) {
 	for range 20 {
 		ready := n.ctl.HasState()
@@ -262,7 +266,7 @@ func (n *Node) electFirstController(ctx context.Context, list []controller.Membe
 		}
 		if ready {
 			if err := n.ctl.Campaign(); err != nil {
-				n.log.Debug("Standing for controller", "err", err)
+				n.log.Debug("Starting a controller election", "err", err)
 			}
 			return
 		}
@@ -284,15 +288,15 @@ func (n *Node) fetchViews(ctx context.Context, list []controller.Member) map[int
 	return n.bootstrapper.ask(ctx, list, func(ctx context.Context, node int32) ([]byte, error) {
 		b, err := n.Call(ctx, node, wire.KindBootstrap, nil)
 		if err != nil {
-			n.log.Debug("Asking about a new cluster", "node", node, "err", err)
+			n.log.Debug("Bootstrap request failed", "node", node, "err", err)
 		}
 		return b, err
 	})
 }
 
-const bootstrapCallTimeout = 2 * time.Second // one broker's answer
+const bootstrapCallTimeout = 2 * time.Second // per request
 
-// ask returns the views of those in list that answer.
+// ask returns the views of the members of list that respond.
 func (f *bootstrapper) ask(ctx context.Context, list []controller.Member, call func(ctx context.Context, node int32) ([]byte, error)) map[int32]bootstrapView {
 	views := make(map[int32]bootstrapView)
 	ctx, cancel := context.WithTimeout(ctx, bootstrapCallTimeout)

@@ -9,10 +9,10 @@ import (
 	"github.com/balsa-broker/balsa/cluster/wire"
 )
 
-// ServeCall answers a call of another broker, or of this one. It may keep payload.
+// ServeCall handles a request from another broker or from this one. It may retain payload.
 type ServeCall func(ctx context.Context, from int32, payload []byte) ([]byte, error)
 
-// OnCall sets what answers the calls of one kind. Package queue brings the kinds for queues.
+// OnCall sets the handler for one kind of request. Handlers are not called until Start has finished.
 func (n *Node) OnCall(k wire.Kind, f ServeCall) {
 	n.mux.Handle(k, func(ctx context.Context, from int32, payload []byte) ([]byte, error) {
 		if !n.awaitStart() {
@@ -25,26 +25,29 @@ func (n *Node) OnCall(k wire.Kind, f ServeCall) {
 	})
 }
 
-// Call asks a broker, this one included, and waits for its answer. The payload may be reused when Call returns.
+// Call sends a request to a broker, which may be this one, and waits for the response. The payload may be reused when
+// Call returns.
 func (n *Node) Call(ctx context.Context, node int32, k wire.Kind, payload []byte) ([]byte, error) {
 	return n.mux.Call(ctx, node, k, payload)
 }
 
-// Ended says that a broker's process has ended, as far as this one knows. A broker that is only silent may go on serving its clients.
+// Ended reports whether a broker's process is known to have ended. A broker that is merely unreachable may still serve
+// its clients.
 func (n *Node) Ended(id int32) bool {
 	_, ended := n.ended.Load(id)
 	return ended
 }
 
-// EndedAfter reports whether a broker's process was found to have ended after a topic was created. A topic that is newer may belong to the broker's
-// next process, of which this broker has not heard yet.
+// EndedAfter reports whether a broker's process was found to have ended after a topic was created. A newer topic may
+// belong to the broker's next process, which this broker has not seen yet.
 func (n *Node) EndedAfter(id int32, topic meta.TopicID) bool {
 	img, ended := n.ended.Load(id)
 	return ended && img.(*meta.Image).TopicsByID[topic] != nil
 }
 
-// Changed is closed when newer metadata than Image gave before this call may be there: take the channel first, then the image.
+// Changed returns a channel that is closed when newer metadata may be available. Call it before Image, so that no
+// change is missed.
 func (n *Node) Changed() <-chan struct{} { return n.ctl.Changed() }
 
-// LeaderLease is how long a partition's leader goes on without an answer of a majority.
+// LeaderLease is how long a partition's leader keeps leading without contact to a majority.
 func (n *Node) LeaderLease() time.Duration { return n.timing.Lease }

@@ -11,8 +11,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// Change has commands applied to the metadata that do not depend on each other's order. It returns an error for each when this broker's image
-// includes them.
+// Change proposes metadata commands whose order does not matter. It returns one error per command, once this broker's
+// image includes them.
 func (n *Node) Change(ctx context.Context, cmds ...meta.Command) []error {
 	_, errs := n.ctl.ProposeAll(ctx, cmds)
 	return errs
@@ -60,7 +60,8 @@ func (n *Node) Everywhere(ctx context.Context) error {
 	return nil
 }
 
-// notifyLiveBrokers is Everywhere for a cluster without leases. It cannot know whether a broker that does not answer still serves clients.
+// notifyLiveBrokers implements Everywhere for a cluster without leases. It cannot know whether a broker that does not
+// answer still serves clients.
 func (n *Node) notifyLiveBrokers(ctx context.Context, img *meta.Image) {
 	questions := map[int32][]byte{}
 	for _, node := range n.alive.Peers() {
@@ -69,8 +70,8 @@ func (n *Node) notifyLiveBrokers(ctx context.Context, img *meta.Image) {
 	n.askEach(ctx, n.timing.MetadataLease, wire.KindVersion, questions, func(int32, []byte) {})
 }
 
-// awaitLeaseExpiry waits for all brokers to apply an image. It stops waiting for silent ones one lease after a majority of the voters has applied it,
-// because no lease can be renewed without the image from then on.
+// awaitLeaseExpiry waits for all brokers to apply an image. It stops waiting for unresponsive brokers one lease period
+// after a majority of the voters has applied the image, because from then on no lease can be renewed without it.
 func (n *Node) awaitLeaseExpiry(ctx context.Context, img *meta.Image) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -80,7 +81,7 @@ func (n *Node) awaitLeaseExpiry(ctx context.Context, img *meta.Image) error {
 	for id := range waiting {
 		go n.awaitVersion(ctx, id, img.Version, answers)
 	}
-	var known time.Time // since when a majority has the image
+	var known time.Time // when a majority was first known to have the image
 	for len(waiting) > 0 {
 		var expired <-chan time.Time
 		if voters.majority() {
@@ -111,7 +112,7 @@ func (n *Node) awaitLeaseExpiry(ctx context.Context, img *meta.Image) error {
 	return nil
 }
 
-// awaitVersion asks a broker until it has applied a version or is found not to be running, and then sends the answer.
+// awaitVersion retries until a broker has applied a version or is found not to be running, and then sends the result.
 func (n *Node) awaitVersion(ctx context.Context, node int32, version uint64, answers chan<- versionAnswer) {
 	for {
 		attempt, cancel := context.WithTimeout(ctx, n.timing.MetadataLease)

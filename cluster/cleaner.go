@@ -19,8 +19,8 @@ type cleanerHost interface {
 	askEach(context.Context, time.Duration, wire.Kind, map[int32][]byte, func(node int32, answer []byte))
 }
 
-// cleaner compacts the logs of the replicas here (docs/design/compaction.md): always the dirtiest first, a few at a time, at
-// most so many bytes per second.
+// cleaner compacts the local replicas (docs/design/compaction.md). It takes the dirtiest logs first, and limits both
+// the number of concurrent compactions and their total I/O rate.
 type cleaner struct {
 	local
 	node cleanerHost
@@ -28,24 +28,24 @@ type cleaner struct {
 	runs, failures, bytes, reclaimed atomic.Uint64
 	running                          atomic.Int64
 	due                              atomic.Int64
-	maxRatio                         atomic.Uint64 // ratio of the dirtiest log in a million
+	maxRatio                         atomic.Uint64 // dirty ratio of the dirtiest log, in millionths
 
-	mu      sync.Mutex
-	next    time.Time // when what was read and written up to now was worth its time
+	mu      sync.Mutex // guards the fields below
+	next    time.Time  // when the rate limit allows more I/O
 	waits   map[uint64]time.Time
-	at      map[uint64]bool // replicas under way
+	at      map[uint64]bool // IDs of the replicas that are being compacted
 	changed chan struct{}
 }
 
-var errNoSpace = errors.New("cluster: too little room on the data disk to compact")
+var errNoSpace = errors.New("cluster: not enough free disk space to compact")
 
 const (
-	cleanerRetry   = time.Minute // a replica is left alone for so long after a compaction of it failed
-	cleanerMinFree = 64 << 20    // bytes on the disk that no compaction takes
+	cleanerRetry   = time.Minute // pause before a failed compaction is retried
+	cleanerMinFree = 64 << 20    // free disk space, in bytes, that compaction never uses
 )
 
-// run looks for work, and waits log.cleaner.backoff.ms when there is none. By settings from before this run nothing is
-// compacted: a topic may keep every record since.
+// run starts compactions, and sleeps for log.cleaner.backoff.ms when none is due. Nothing is compacted until the topic
+// settings are current, because compaction may have been disabled while this broker was down.
 func (c *cleaner) run(ctx context.Context) {
 	c.waits, c.at, c.changed = map[uint64]time.Time{}, map[uint64]bool{}, make(chan struct{}, 1)
 	var wg sync.WaitGroup
@@ -83,8 +83,8 @@ func (c *cleaner) run(ctx context.Context) {
 	}
 }
 
-// dirtiest is the replica to be compacted next: one that is overdue, else the one with the largest part that is not
-// compacted; nil when none is due.
+// dirtiest returns the next replica to compact, or nil if none is due. Overdue replicas come first, then the highest
+// dirty ratio.
 func (c *cleaner) dirtiest() *replica {
 	if !c.replicas.current.Load() {
 		return nil
@@ -145,7 +145,7 @@ func (c *cleaner) clean(ctx context.Context, r *replica, backoff time.Duration) 
 	c.mu.Lock()
 	delete(c.at, r.Self.ID)
 	c.waits[r.Self.ID] = time.Now().Add(wait)
-	for id, t := range c.waits { // of replicas that are gone, too
+	for id, t := range c.waits { // also drops the entries of deleted replicas
 		if time.Since(t) > cleanerRetry {
 			delete(c.waits, id)
 		}
@@ -153,10 +153,10 @@ func (c *cleaner) clean(ctx context.Context, r *replica, backoff time.Duration) 
 	c.mu.Unlock()
 }
 
-// pacer keeps all compactions together to log.cleaner.io.max.bytes.per.second.
+// pacer returns a function that limits all compactions together to log.cleaner.io.max.bytes.per.second.
 func (c *cleaner) pacer(ctx context.Context) func(int, <-chan struct{}) error {
 	return func(bytes int, stop <-chan struct{}) error {
-		// Compaction makes room, but not with the last of it: that is for what has to go on (safety rule 14).
+		// Compaction needs space before it frees any. It must leave the reserve for essential writes (safety rule 14).
 		if c.disk.isFull() && c.disk.free.Load() < min(c.disk.mark.Load()/2, cleanerMinFree) {
 			return errNoSpace
 		}
@@ -181,8 +181,8 @@ func (c *cleaner) pacer(ctx context.Context) func(int, <-chan struct{}) error {
 	}
 }
 
-// maintain closes segments that must not stay uncompacted, and lets the leaders here find out how far all replicas of
-// their partitions are compacted (safety rule 20).
+// maintain rolls active segments that are due for compaction. For each partition that this broker leads, it also finds
+// out how far all replicas are compacted, so that tombstones can be removed (safety rule 20).
 func (c *cleaner) maintain(ctx context.Context) {
 	asks := map[int32][]partition.Replica{}
 	var leaders []*replica
@@ -192,7 +192,7 @@ func (c *cleaner) maintain(ctx context.Context) {
 			continue
 		}
 		if err := p.RollForCompaction(); err != nil {
-			c.log.Warn("Closing a segment to be compacted", "topic", r.topic, "partition", r.key.Partition, "err", err)
+			c.log.Warn("Rolling a segment for compaction", "topic", r.topic, "partition", r.key.Partition, "err", err)
 		}
 		if _, leads := p.Leading(); !leads {
 			continue
@@ -208,20 +208,20 @@ func (c *cleaner) maintain(ctx context.Context) {
 		if p == nil {
 			continue
 		}
-		pctx, cancel := context.WithTimeout(ctx, recoveryCallTimeout) // one without a majority must not hold up the others
+		pctx, cancel := context.WithTimeout(ctx, recoveryCallTimeout) // a partition without a quorum must not block the others
 		err := p.Purge(pctx, func(r partition.Replica) (int64, bool) {
 			at, ok := cleaned[r]
 			return at, ok
 		})
 		cancel()
 		if err != nil && ctx.Err() == nil && !errors.Is(err, partition.ErrNotLeader) {
-			c.log.Warn("Letting tombstones go", "topic", r.topic, "partition", r.key.Partition, "err", err)
+			c.log.Warn("Removing tombstones", "topic", r.topic, "partition", r.key.Partition, "err", err)
 		}
 	}
 }
 
-// askCleaned asks the brokers how far these replicas of theirs are compacted. If a broker does not answer, its replicas are missing, and
-// no tombstone of theirs goes until the broker is back or replaced.
+// askCleaned asks brokers how far the given replicas are compacted. The replicas of a broker that does not answer are
+// missing from the result, so their partitions keep their tombstones until the broker returns or is replaced.
 func (c *cleaner) askCleaned(ctx context.Context, asks map[int32][]partition.Replica) map[partition.Replica]int64 {
 	out := map[partition.Replica]int64{}
 	questions := map[int32][]byte{}
@@ -241,8 +241,7 @@ func (c *cleaner) askCleaned(ctx context.Context, asks map[int32][]partition.Rep
 	return out
 }
 
-// answerCleaned: for each replica of this broker that is asked for, the offset up to which it is compacted plus one; 0 when
-// it is not open here.
+// answerCleaned responds, for each requested replica, with its compacted offset plus one, or with 0 if it is not open.
 func (c *cleaner) answerCleaned(payload []byte) ([]byte, error) {
 	var out []byte
 	for r := (&wire.Reader{Rest: payload}); len(r.Rest) > 0; {

@@ -13,20 +13,21 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// clusterClock compares this broker's wall clock with its peers' (safety rule 19). What deletes by age must not trust a clock
-// that has jumped: it asks trusted with the very time that it is about to use.
+// clusterClock measures the wall clocks of the other brokers by ping. A measurement is a range as wide as the round
+// trip, and advances with the local monotonic clock. A jump of the local wall clock is therefore visible immediately,
+// and a jump of a peer's clock at the next ping. The measurements have two uses:
 //
-// A peer's clock is known from a ping that carries it, with half the round trip as the error, and goes on by this broker's
-// monotonic clock: a jump of the own wall clock shows at once, one of a peer's at the next ping.
+//   - trusted checks the local wall clock before data is deleted by age (safety rule 19).
+//   - update estimates the median of all clocks, by which queues delay and expire messages (rule Q16).
 type clusterClock struct {
 	origin       time.Time                  // reference point on the monotonic clock
 	estimate     atomic.Pointer[clockRange] // the median; nil until the first estimate
 	failedRounds int                        // rounds that gave no first estimate; used only by update
 
-	limit func() time.Duration // how far from the others a clock may be; 0: anything goes
-	alive func() []int32       // the peers held for alive
+	limit func() time.Duration // maximum offset from other clocks; 0 disables the check
+	alive func() []int32       // the other live brokers
 
-	mu        sync.Mutex
+	mu        sync.Mutex // guards the fields below
 	peers     map[int32]clockRange
 	suspended bool
 }
@@ -49,8 +50,8 @@ func (c *clusterClock) record(node int32, answer []byte, sent time.Time) (clockR
 	return r, nil
 }
 
-// trusted is nil when a majority of the living brokers, this one among them, has a clock within the limit of now, which
-// is this broker's. A peer that was not asked yet counts as one that differs.
+// trusted returns nil if a majority of the live brokers, including this one, have a clock within the limit of now. The
+// caller passes the local time that it is about to use. A peer that has not been measured counts as disagreeing.
 func (c *clusterClock) trusted(now time.Time) error {
 	limit := c.limit()
 	if limit <= 0 {
@@ -76,8 +77,8 @@ func (c *clusterClock) trusted(now time.Time) error {
 	return nil
 }
 
-// offset is the median of the living peers' clocks minus this one's, 0 without peers. Of each difference only what is sure counts: otherwise the
-// median would jump with each measurement on a busy machine.
+// offset returns the median of the live brokers' clocks minus the local one, or 0 without peers. Measurement error is
+// excluded, or the median would jump with each round on a busy machine.
 func (c *clusterClock) offset(now time.Time) time.Duration {
 	peers := c.alive()
 	all := []time.Duration{0}
@@ -89,10 +90,10 @@ func (c *clusterClock) offset(now time.Time) time.Duration {
 	}
 	c.mu.Unlock()
 	slices.Sort(all)
-	return all[(len(all)-1)/2] // of two in the middle the earlier one
+	return all[(len(all)-1)/2] // the earlier one if the count is even
 }
 
-// measuredAll says whether the clock of every living peer is known.
+// measuredAll reports whether the clock of every live peer has been measured.
 func (c *clusterClock) measuredAll() bool {
 	peers := c.alive()
 	c.mu.Lock()
@@ -100,7 +101,7 @@ func (c *clusterClock) measuredAll() bool {
 	return !slices.ContainsFunc(peers, func(node int32) bool { _, ok := c.peers[node]; return !ok })
 }
 
-// changed says whether trust was lost or came back since the last call.
+// changed records the result of trusted, and reports whether it differs from that of the previous call.
 func (c *clusterClock) changed(err error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -109,7 +110,7 @@ func (c *clusterClock) changed(err error) bool {
 	return was != c.suspended
 }
 
-// clockLoop measures the peers' clocks, and says when this one is not to be trusted.
+// clockLoop measures the peers' clocks periodically, and logs when the local clock loses or regains trust.
 func (n *Node) clockLoop(ctx context.Context) {
 	// A broker that has just started finds its peers one by one, so the first rounds follow each other quickly.
 	early := retry.Backoff{Min: 100 * time.Millisecond, Max: n.timing.Clock}
@@ -120,13 +121,13 @@ func (n *Node) clockLoop(ctx context.Context) {
 		case ctx.Err() != nil:
 			return
 		case !n.clock.measuredAll() || n.clock.estimate.Load() == nil:
-			wait = min(wait, 100*time.Millisecond) // queues store nothing before
+			wait = min(wait, 100*time.Millisecond) // queues store nothing before the first estimate
 		case n.clock.changed(err):
 			if err != nil {
 				n.log.Error("Retention by time is suspended: this broker's clock is far from the others'",
 					"offset", n.clock.offset(n.opt.Now()), "err", err)
 			} else {
-				n.log.Info("This broker's clock agrees with the others': retention by time goes on")
+				n.log.Info("This broker's clock agrees with the others': retention by time is resumed")
 			}
 		}
 		if retry.Sleep(ctx, wait) != nil {
@@ -144,7 +145,7 @@ func (n *Node) measureClocks(ctx context.Context) {
 	n.askEach(ctx, n.timing.Silence, wire.KindPing, questions, func(node int32, answer []byte) {
 		r, err := n.clock.record(node, answer, sent)
 		if err != nil {
-			n.log.Warn("Asking for a clock", "node", node, "err", err)
+			n.log.Warn("Reading a broker's clock", "node", node, "err", err)
 			return
 		}
 		round[node] = r
@@ -152,7 +153,8 @@ func (n *Node) measureClocks(ctx context.Context) {
 	n.updateMedian(round)
 }
 
-// Clock is the median of the living brokers' wall clocks minus this one's, and why nothing is deleted by age (nil: it is).
+// Clock returns the median of the live brokers' wall clocks minus the local one. If distrust is not nil, it explains
+// why nothing may be deleted by age.
 func (n *Node) Clock() (offset time.Duration, distrust error) {
 	now := n.opt.Now()
 	return n.clock.offset(now), n.clock.trusted(now)

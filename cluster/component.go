@@ -71,19 +71,19 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// workerPool does things beside one another, as many at once as it has slots. What has not ended after patience, for a majority may
-// never answer, goes on without keeping the rest waiting.
+// workerPool runs tasks with limited concurrency. A task that takes longer than maxWait, for example because its
+// partition has no quorum, keeps running but releases its slot.
 type workerPool struct {
 	slots   chan struct{}
 	maxWait time.Duration
-	wg      sync.WaitGroup // of those that are waited for
+	wg      sync.WaitGroup // counts the tasks that hold a slot
 }
 
 func newWorkerPool(maxWait time.Duration) *workerPool {
 	return &workerPool{slots: make(chan struct{}, parallelMembers), maxWait: maxWait}
 }
 
-// run starts f, which all counts, as soon as there is a slot.
+// run waits for a free slot and starts f in a goroutine that is added to all.
 func (c *workerPool) run(all *sync.WaitGroup, f func()) {
 	c.slots <- struct{}{}
 	done := make(chan struct{})

@@ -28,7 +28,7 @@ func (n *Node) startController() (*controller.Controller, error) {
 	})
 }
 
-// Controller is the broker that leads the controller group. It is -1 if none is known.
+// Controller returns the broker that leads the controller group, or -1 if none is known or that broker is down.
 func (n *Node) Controller() int32 {
 	if id, ok := n.ctl.Leader(); ok && n.Alive(id) {
 		return id
@@ -36,8 +36,8 @@ func (n *Node) Controller() int32 {
 	return -1
 }
 
-// HandOver hands over every leadership held here, also that of the controller. The broker goes on serving meanwhile. A graceful
-// stop begins with it.
+// HandOver transfers the leadership of all partitions and of the controller group to other brokers. It is the first
+// step of a graceful shutdown. The broker keeps serving meanwhile.
 func (n *Node) HandOver(ctx context.Context) {
 	n.Balancer.handOver(ctx, n.Balancer.shutdownTarget)
 	img := n.Image()
@@ -49,14 +49,14 @@ func (n *Node) HandOver(ctx context.Context) {
 			ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 			defer cancel()
 			if err := n.ctl.HandOver(ctx, m.Member); err != nil {
-				n.log.Debug("Handing the controller over", "err", err)
+				n.log.Debug("Transferring the controller's leadership", "err", err)
 			}
 			return
 		}
 	}
 }
 
-// reconcileController is the controller's duty towards its own group.
+// reconcileController adjusts the membership of the controller group to the live brokers. It runs on the controller.
 func (n *Node) reconcileController(ctx context.Context, img *meta.Image) error {
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()
@@ -79,8 +79,8 @@ func (n *Node) aliveMembers() []controller.Member {
 	return list
 }
 
-// replaceController is called when the controller's broker is gone. The lowest living voter stands for election, one that is
-// not drained if possible. If it loses, Raft's own timers find another controller after 2 s.
+// replaceController is called when a broker is down. If that was the controller, the live voter with the lowest ID
+// starts an election; undrained brokers are preferred. If it loses, Raft's timers elect a controller after 2 s.
 func (n *Node) replaceController(gone int32) {
 	if id, ok := n.ctl.Leader(); !ok || id != gone {
 		return
@@ -103,12 +103,12 @@ func (n *Node) replaceController(gone int32) {
 		return
 	}
 	if err := n.ctl.Campaign(); err != nil {
-		n.log.Debug("Standing for controller", "err", err)
+		n.log.Debug("Starting a controller election", "err", err)
 	}
 }
 
-// controllerLoop is what the controller's leader does: it fences the dead, takes the living back, empties brokers that are
-// leaving, raises replication factors, and keeps the controller group's members to those alive.
+// controllerLoop does the controller's periodic work. It fences dead brokers and unfences live ones, empties brokers
+// that are leaving, raises replication factors, and adjusts the membership of the controller group.
 func (n *Node) controllerLoop(ctx context.Context) {
 	var featuresAgain time.Time
 	deadSince := make(map[int32]time.Time)
@@ -123,7 +123,7 @@ func (n *Node) controllerLoop(ctx context.Context) {
 			alive := n.aliveAs(id, b.Incarnation)
 			if alive {
 				delete(deadSince, id)
-			} else if lost, _ := n.alive.DownSince(id); deadSince[id].IsZero() || lost.After(deadSince[id]) { // it may have been back since the last step
+			} else if lost, _ := n.alive.DownSince(id); deadSince[id].IsZero() || lost.After(deadSince[id]) { // it may have been up since the last iteration
 				deadSince[id] = now
 			}
 			var cmd meta.Command
@@ -156,7 +156,7 @@ func (n *Node) controllerLoop(ctx context.Context) {
 	}
 }
 
-// aliveAs: the broker is alive, and on the disk that is registered.
+// aliveAs reports whether a broker is alive and runs on the disk with the given incarnation.
 func (n *Node) aliveAs(id int32, incarnation uint64) bool {
 	if id == n.self {
 		return incarnation == n.identity.Incarnation
@@ -168,7 +168,7 @@ func (n *Node) aliveAs(id int32, incarnation uint64) bool {
 	return !ok || m.Incarnation == incarnation
 }
 
-// propose with a time limit, for the loops.
+// propose proposes a command with a timeout.
 func (n *Node) propose(ctx context.Context, limit time.Duration, c meta.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -5,8 +5,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/transport"
 )
 
-// RaftStatus is how Raft stands on this broker: the controller's group, the traffic of all groups, and what the failover driver
-// is at. Partitions are in Partition.Status.
+// RaftStatus describes Raft on this broker: the controller group, the traffic of all groups, and the failover driver.
+// For a single partition, see Partition.Status.
 type RaftStatus struct {
 	Controller controller.RaftStatus `json:"controller"`
 	Transport  transport.Stats       `json:"transport"`
@@ -17,7 +17,7 @@ type RaftStatus struct {
 	Lost       uint64                `json:"leaderships_lost"`
 }
 
-// RaftStatus takes a look; the fields are not of one instant.
+// RaftStatus returns the current values. They are not read atomically.
 func (n *Node) RaftStatus() RaftStatus {
 	return RaftStatus{
 		Controller: n.ctl.Raft(), Transport: n.mux.Stats(), Leaderless: n.failover.Leaderless(), Elections: n.failover.Stood.Load(),

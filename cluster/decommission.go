@@ -8,8 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// Emptying the brokers that are leaving is the controller's duty (docs/design/operate.md). All that it knows stands in the
-// metadata: who is leaving, where each replica is and goes. So whoever is the controller goes on with it.
+// The controller moves the replicas off brokers that are being decommissioned (docs/design/operate.md).
 
 // planner runs on the controller and decides which replicas move: off brokers that are leaving, onto new brokers, and
 // to raise replication factors. It has no state of its own, so a new controller continues where the old one stopped.
@@ -26,8 +25,8 @@ type plannerHost interface {
 	placeable(img *meta.Image) func(int32) bool
 }
 
-// evacuate takes the next steps: moves begin, a few at a time, those to brokers that are lost go elsewhere, and a broker on
-// which nothing is left is retired.
+// evacuate takes the next steps for each broker that is leaving. It starts a limited number of moves, redirects moves
+// whose target broker is lost, and retires a broker that has no replicas left.
 func (pl *planner) evacuate(ctx context.Context, img *meta.Image, lost func(int32) bool) {
 	for _, b := range img.Brokers {
 		if !b.Leaving || ctx.Err() != nil {
@@ -48,7 +47,7 @@ func (pl *planner) evacuate(ctx context.Context, img *meta.Image, lost func(int3
 			if copied+len(begin)-len(ev.Again) >= pl.node.Config().DecommissionMoves() {
 				break
 			}
-			if _, led := pl.node.Leader(c.Topic, c.Partition); led { // else nothing can be copied, and it would stand in the way
+			if _, led := pl.node.Leader(c.Topic, c.Partition); led { // a move without a leader would only occupy a slot
 				begin = append(begin, c)
 			}
 		}
@@ -60,14 +59,14 @@ func (pl *planner) evacuate(ctx context.Context, img *meta.Image, lost func(int3
 	}
 }
 
-// copying says that a new replica of a partition is being filled. One that waits for a leader or for its broker, maybe for good,
-// takes nobody's place.
+// copying reports whether a new replica of the partition is copying the log. A move that waits for a leader or for its
+// target broker, possibly forever, does not count against the limit.
 func (pl *planner) copying(t *meta.Topic, p *meta.Partition) bool {
 	_, led := pl.node.Leader(t.ID, p.ID)
 	return led && slices.ContainsFunc(p.AddingNodes(), pl.node.Alive)
 }
 
-// retire takes a broker without replicas out of the cluster, once it has no vote in the controller group.
+// retire removes a broker without replicas from the cluster, once it is no longer a controller voter.
 func (pl *planner) retire(ctx context.Context, b *meta.Broker) {
 	if slices.Contains(pl.node.Voters(), b.ID) {
 		return

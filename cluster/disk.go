@@ -15,66 +15,70 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// diskGuard watches the room on the data disk: produce is refused below a mark, and taken again when there is clearly
-// more (safety rule 14). All else goes on meanwhile, and brokers with room take the leaderships over (drain.go). Near the mark
-// it looks again as appends come: a fast producer fills what is left between two looks.
+// diskGuard monitors free space on the data disk. Produce requests are rejected below a threshold (mark), and accepted
+// again at a quarter above it (safety rule 14). Other work continues, and leadership moves to brokers that have space
+// (see Balancer). Near the threshold, appends trigger additional checks, because a fast producer could fill the disk
+// between two periodic ones.
 type diskGuard struct {
 	fs        vfs.FS
 	dir       string
 	minFree   func(total int64) int64
 	full      atomic.Bool
-	tight     atomic.Bool // within lowSpaceMargin of the mark
-	reserved  atomic.Bool // followers are to store no clients' records, see checkLocked
+	tight     atomic.Bool // free space is within lowSpaceMargin of the threshold
+	reserved  atomic.Bool // followers must reject client records; see checkLocked
 	checkedAt atomic.Int64
-	fullSince atomic.Int64 // when it was first seen to be full
+	fullSince atomic.Int64 // when the disk was first found full
 
-	free, total, mark atomic.Int64 // as of the last look, for the metrics
+	free, total, mark atomic.Int64 // as of the last check
 
-	others     sync.Map     // the brokers that say that their disk is full
-	othersFull atomic.Int32 // how many they are
+	others     sync.Map     // set of the other brokers that report a full disk
+	othersFull atomic.Int32 // size of others
 
-	mu sync.Mutex // held by a look
+	mu sync.Mutex // serializes checks
 }
 
 const (
 	diskCheckTight = 10 * time.Millisecond
 	lowSpaceMargin = 1 << 30
-	// reserveAfter is how long after a disk became full leaders know of it, and what was in flight is stored.
+	// reserveAfter is the time that leaders need to learn of a full disk, and followers to store the entries in flight.
 	reserveAfter = time.Second
-	// maxLagEntries is how far behind what is committed a voter may be that is counted on: as far as load keeps some.
+	// maxLagEntries is how far a voter may lag behind the commit index and still count as having space. Normal load
+	// causes a lag of up to this size.
 	maxLagEntries = 512
 )
 
-// isFull says whether produce is to be refused.
+// isFull reports whether produce requests must be rejected.
 func (d *diskGuard) isFull() bool {
 	if d.tight.Load() && time.Now().UnixNano()-d.checkedAt.Load() >= int64(diskCheckTight) && d.mu.TryLock() {
-		_, _, _ = d.checkLocked() // the loop reports errors
+		_, _, _ = d.checkLocked() // diskLoop reports errors
 		d.mu.Unlock()
 	}
 	return d.full.Load()
 }
 
-// isTight says that space is not to be taken ahead of its use.
+// isTight reports whether space is too low for preallocation.
 func (d *diskGuard) isTight() bool { return d.tight.Load() }
 
-// check looks once.
+// check measures the free space once.
 func (d *diskGuard) check() (full bool, free uint64, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.checkLocked()
 }
 
-// checkLocked looks at the free space and sets the flags. It has hysteresis: a quarter above the mark ends a full disk.
+// checkLocked measures the free space and sets the flags. A full disk counts as full until free space is a quarter
+// above the threshold.
 //
-// The room below half of the mark is reserved: without it nobody could lead when another broker is lost. It is not reserved in the first
-// second of a full disk. Commands, also those of retention, would wait behind the records that are in flight.
+// The space below half of the threshold is reserved, so that this broker can still become leader if another one fails.
+// The reservation begins only after reserveAfter. Otherwise commands, including those of retention, would be stuck
+// behind records that are in flight.
 func (d *diskGuard) checkLocked() (full bool, free uint64, err error) {
 	defer func() {
 		d.reserved.Store(d.full.Load() && d.free.Load() < d.mark.Load()/2 && d.checkedAt.Load()-d.fullSince.Load() >= int64(reserveAfter))
 	}()
 	d.checkedAt.Store(time.Now().UnixNano())
 	if !d.full.Load() {
-		d.fullSince.Store(d.checkedAt.Load()) // should it be full now
+		d.fullSince.Store(d.checkedAt.Load()) // in case this check finds it full
 	}
 	free, total, err := d.fs.Free(d.dir)
 	if err != nil {
@@ -96,8 +100,8 @@ func (d *diskGuard) checkLocked() (full bool, free uint64, err error) {
 	return d.full.Load(), free, nil
 }
 
-// watch looks again and again while the disk is nearly full. Appends read only the flags, and a fast producer fills what is left between
-// two looks of diskLoop.
+// watch checks frequently while the disk is nearly full. Followers' appends read only the flags, and a fast producer
+// could fill the disk between two checks of diskLoop.
 func (d *diskGuard) watch(ctx context.Context, idle time.Duration) {
 	for {
 		wait := idle
@@ -113,8 +117,8 @@ func (d *diskGuard) watch(ctx context.Context, idle time.Duration) {
 	}
 }
 
-// ping is what the others are told with each ping: nothing, as by brokers from before, or that the disk is full. As of the last
-// look: a ping does not wait for a disk.
+// ping returns the payload of a ping: one byte if the disk is full, and otherwise nothing, as older brokers send. It
+// uses the last check, so that a ping never waits for the disk.
 func (d *diskGuard) ping() []byte {
 	if d.full.Load() {
 		return []byte{1}
@@ -122,7 +126,7 @@ func (d *diskGuard) ping() []byte {
 	return nil
 }
 
-// recordPing takes another broker's ping.
+// recordPing records whether another broker's ping reports a full disk.
 func (d *diskGuard) recordPing(node int32, ping []byte) {
 	if len(ping) > 0 && ping[0] == 1 {
 		if _, known := d.others.LoadOrStore(node, true); !known {
@@ -133,7 +137,7 @@ func (d *diskGuard) recordPing(node int32, ping []byte) {
 	}
 }
 
-// DiskFull says whether a broker's disk is full, as far as is known here.
+// DiskFull reports whether a broker is known to have a full disk.
 func (n *Node) DiskFull(node int32) bool {
 	if node == n.self {
 		return n.disk.isFull()
@@ -142,7 +146,8 @@ func (n *Node) DiskFull(node int32) bool {
 	return full
 }
 
-// majorityHasSpace says which voters' disks are full, and whether a majority of the voters lives, has what is committed and room for more.
+// majorityHasSpace returns the voters whose disks are full. enough is true if there are none, or if a majority of the
+// voters is alive, is nearly caught up and has space.
 func (d *diskGuard) majorityHasSpace(node clusterView, r *replica) (full []int32, enough bool) {
 	p := r.Partition()
 	if p == nil || !d.isFull() && d.othersFull.Load() == 0 {
@@ -162,8 +167,9 @@ func (d *diskGuard) majorityHasSpace(node clusterView, r *replica) (full []int32
 	return full, len(full) == 0 || room > len(voters)/2
 }
 
-// diskFull says why a partition that is led here takes no produce. Without a majority that has room it would use up what the
-// full disks keep for commands: nothing could be committed any more, not even retention, which makes room.
+// diskFull returns an error if a partition that this broker leads must reject produce requests. Without a majority that
+// has space, records would use up the reserve of the full disks. Then nothing could be committed, not even the
+// retention commands that free space.
 func (n *Node) diskFull(r *replica) error {
 	full, enough := n.disk.majorityHasSpace(n, r)
 	if enough && !slices.Contains(full, n.self) {
@@ -172,8 +178,8 @@ func (n *Node) diskFull(r *replica) error {
 	return fmt.Errorf("%w: on brokers %v", partition.ErrDiskFull, full)
 }
 
-// followLogStarts has the followers here delete what their leaders have let go. It asks, as the commands that say so may lie behind records
-// that were refused.
+// followLogStarts asks the leaders for their log start offsets, and makes the local followers delete up to them. The
+// retention commands themselves may be stuck behind records that these followers rejected.
 func (n *Node) followLogStarts(ctx context.Context) {
 	followers := map[meta.PartitionKey]*partition.Partition{}
 	for _, r := range n.replicas.open() {
@@ -186,7 +192,8 @@ func (n *Node) followLogStarts(ctx context.Context) {
 	}
 }
 
-// forgetRemoved forgets the disks and the addresses of brokers that were taken out of the cluster. One that is merely gone comes back.
+// forgetRemoved drops the disk state and the addresses of brokers that were removed from the cluster. Those of a broker
+// that is merely down are kept.
 func (n *Node) forgetRemoved() {
 	brokers := n.Image().Brokers
 	if n.replicas.current.Load() { // older metadata may lack brokers that have joined since
@@ -200,13 +207,13 @@ func (n *Node) forgetRemoved() {
 	})
 }
 
-// diskLoop looks at the data disk: how much room it has, and whether the data folder is still there. A broker without its folder ends.
+// diskLoop checks the free space, and that the data directory still exists. If it does not, the broker stops.
 func (n *Node) diskLoop(ctx context.Context) {
 	failed, was := false, false
 	for {
 		if err := n.store.folder.Check(n.opt.FS); err != nil {
-			n.log.Error("The broker stops: its data folder is gone", "err", err)
-			go n.opt.OnFailure(err) // it may close the node, which waits for this
+			n.log.Error("The broker stops: its data directory is missing", "err", err)
+			go n.opt.OnFailure(err) // it may call Close, which waits for this goroutine
 			return
 		}
 		full, free, err := n.disk.check()
@@ -215,9 +222,9 @@ func (n *Node) diskLoop(ctx context.Context) {
 			failed = true
 			n.log.Warn("Free space is unknown", "folder", n.opt.DataDir, "err", err)
 		case full && !was:
-			n.log.Error("The data disk is nearly full: produce is refused, and brokers with room take leaderships over", "folder", n.opt.DataDir, "free_bytes", free)
+			n.log.Error("The data disk is nearly full: produce requests are rejected, and leadership moves to other brokers", "folder", n.opt.DataDir, "free_bytes", free)
 		case !full && was:
-			n.log.Info("The data disk has room again: produce is taken", "folder", n.opt.DataDir, "free_bytes", free)
+			n.log.Info("The data disk has free space again: produce requests are accepted", "folder", n.opt.DataDir, "free_bytes", free)
 		}
 		was = full
 		n.forgetRemoved()

@@ -12,11 +12,12 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// A drained broker (docs/design/operate.md) hands over every leadership that another in-sync replica can take, whenever it gets
-// one. The others prefer it last (preference). When it is undrained, they give its leaderships back.
+// A drained broker (docs/design/operate.md) transfers each leadership to another in-sync replica as soon as it acquires
+// it, and comes last in the order of preferred leaders. When it is undrained, the other brokers give its leaderships
+// back.
 //
-// A broker with a full disk takes no produce. It hands its leaderships over to brokers with room. Balancing brings them back
-// later.
+// A broker with a full disk also transfers its leaderships, to brokers that have space. Preferred leader balancing
+// returns them later.
 
 // Balancer moves partition leadership: away from a broker that is drained, full or stopping, and back to the preferred
 // replicas.
@@ -25,18 +26,19 @@ type Balancer struct {
 	node clusterView
 	wake chan struct{}
 
-	mu        sync.Mutex
-	undrained map[int32]time.Time // brokers whose mark was lifted, and until when what they prefer to lead is given back
+	mu        sync.Mutex          // guards the fields below
+	undrained map[int32]time.Time // recently undrained brokers, and when their giveBackPeriod ends
 }
 
 const (
-	// giveBackPeriod is how long leaderships are offered to a broker that is drained no more: it may have to catch up first.
+	// giveBackPeriod is how long leadership is offered to a broker after it is undrained. It may need to catch up
+	// first.
 	giveBackPeriod = time.Minute
-	// drainRetry is how long a partition that could not be handed over is left alone: appends wait during the attempt.
+	// drainRetry is the pause between two transfer attempts for a partition. Appends are blocked during an attempt.
 	drainRetry = 2 * time.Second
 )
 
-// wakeDrain makes the drain look at once. It does not block.
+// wakeDrain wakes drainLoop if this broker is drained. It does not block.
 func (b *Balancer) wakeDrain(img *meta.Image) {
 	if !img.Draining(b.self) {
 		return
@@ -60,7 +62,7 @@ func (b *Balancer) noteUndrained(old, next *meta.Image) {
 	}
 }
 
-// isUndrained says that a broker was undrained a moment ago, so that it gets back what it prefers to lead.
+// isUndrained reports whether a broker was undrained within giveBackPeriod.
 func (b *Balancer) isUndrained(id int32) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -99,7 +101,7 @@ func (b *Balancer) drainLoop(ctx context.Context) {
 	}
 }
 
-// drainOnce hands over what it can. retryAt has the partitions that are left alone for a while.
+// drainOnce transfers every leadership that has a suitable target. It skips a partition until its time in retryAt.
 func (b *Balancer) drainOnce(ctx context.Context, retryAt map[meta.PartitionKey]time.Time) {
 	img, now := b.node.Image(), time.Now()
 	b.handOver(ctx, func(r *replica, p *partition.Partition) (target partition.Replica, ok bool) {
@@ -109,7 +111,7 @@ func (b *Balancer) drainOnce(ctx context.Context, retryAt map[meta.PartitionKey]
 		among := leaderTiers(b.node, p.InSync())[:2]
 		if !img.Draining(b.self) {
 			if _, enough := b.disk.majorityHasSpace(b.node, r); !enough {
-				return target, false // nobody could take produce
+				return target, false // no leader could accept produce requests
 			}
 			among = among[:1]
 		}
@@ -125,7 +127,7 @@ func (b *Balancer) drainOnce(ctx context.Context, retryAt map[meta.PartitionKey]
 	}
 }
 
-// handOver hands over every leadership held here, many at a time. heir names the next leader. It is called from one goroutine.
+// handOver transfers leaderships concurrently. target chooses each new leader, and is called from one goroutine.
 func (b *Balancer) handOver(ctx context.Context, target func(*replica, *partition.Partition) (partition.Replica, bool)) {
 	ctx, cancel := context.WithTimeout(ctx, closeAllTimeout)
 	defer cancel()
@@ -142,7 +144,7 @@ func (b *Balancer) handOver(ctx context.Context, target func(*replica, *partitio
 		}
 		transfers.Go(func() error {
 			if err := p.TransferLeadership(ctx, to); err != nil {
-				b.log.Debug("Handing leadership over", "topic", r.topic, "partition", r.key.Partition, "err", err)
+				b.log.Debug("Transferring leadership", "topic", r.topic, "partition", r.key.Partition, "err", err)
 			}
 			return nil
 		})
@@ -155,20 +157,20 @@ func undrained(img *meta.Image, list []partition.Replica) []partition.Replica {
 	return slices.DeleteFunc(slices.Clone(list), func(x partition.Replica) bool { return img.Draining(x.Node) })
 }
 
-// leaderTiers are those of some replicas that are to lead rather than others: on brokers that are not drained and have room, on brokers
-// that are not drained, all.
+// leaderTiers returns three sets of candidates for leadership, best first: the replicas on undrained brokers that have
+// disk space, those on undrained brokers, and all of them.
 func leaderTiers(node clusterView, list []partition.Replica) [][]partition.Replica {
 	free := undrained(node.Image(), list)
 	fit := slices.DeleteFunc(slices.Clone(free), func(x partition.Replica) bool { return node.DiskFull(x.Node) })
 	return [][]partition.Replica{fit, free, list}
 }
 
-// shutdownTarget is who takes over from a replica that stops: best one that is in sync.
+// shutdownTarget chooses the next leader when this broker shuts down. It prefers in-sync replicas.
 func (b *Balancer) shutdownTarget(r *replica, p *partition.Partition) (partition.Replica, bool) {
 	return transferTarget(b.node, r, append(leaderTiers(b.node, p.InSync()), r.Voters())...)
 }
 
-// transferTarget is the heir among the first replicas that have one.
+// transferTarget chooses the next leader from the first list that has a suitable replica.
 func transferTarget(node clusterView, r *replica, lists ...[]partition.Replica) (partition.Replica, bool) {
 	for _, among := range lists {
 		if target, ok := mostCaughtUp(node, r, among); ok {
@@ -178,8 +180,8 @@ func transferTarget(node clusterView, r *replica, lists ...[]partition.Replica) 
 	return partition.Replica{}, false
 }
 
-// mostCaughtUp is the voter among some, on a living broker, that has most of the log; none when the living voters are no
-// majority, with whom nobody could be elected.
+// mostCaughtUp returns the live voter with the highest match index among the given replicas. ok is false if there is
+// none, or if the live voters are too few to elect a leader.
 func mostCaughtUp(node clusterView, r *replica, among []partition.Replica) (target partition.Replica, ok bool) {
 	voters := r.Voters()
 	living := 0

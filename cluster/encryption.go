@@ -10,23 +10,24 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// Steps of balsa.cluster.security, in the order in which a running cluster takes them. Brokers whose values stand side by side understand each other.
+// Values of balsa.cluster.security, in the order in which a running cluster enables encryption. Brokers can communicate
+// if their values are at most one step apart.
 const (
 	SecurityPlain   = "plaintext" // no encryption
-	SecurityAccept  = "accept"    // takes both, sends plain text
-	SecuritySend    = "send"      // takes both, encrypts
-	SecurityRequire = "require"   // encrypts, and takes nothing else
+	SecurityAccept  = "accept"    // accepts TLS and plaintext, sends plaintext
+	SecuritySend    = "send"      // accepts TLS and plaintext, sends TLS
+	SecurityRequire = "require"   // accepts and sends only TLS
 
 	SecurityUnknown = "unknown"
 )
 
-// Security is what a broker says of the encryption between brokers.
+// Security describes a broker's encryption of inter-broker traffic.
 type Security struct {
-	// Cluster is the broker's balsa.cluster.security. Empty: plaintext, also of brokers of older versions. SecurityUnknown: an encrypted cluster hears no
-	// gossip of it.
+	// Cluster is the broker's balsa.cluster.security. It is empty for plaintext and for older versions. It is
+	// SecurityUnknown if the cluster is encrypted and receives no gossip from the broker.
 	Cluster string `json:"cluster_security,omitempty"`
-	// Refused are brokers with which there was no connection or no gossip in the last seconds because of encryption or certificates, and why. Only
-	// the broker that was asked has them.
+	// Refused maps each broker whose connection or gossip recently failed because of encryption or certificates to the
+	// reason. It is set only for the local broker.
 	Refused map[string]string `json:"refused,omitempty"`
 }
 
@@ -62,8 +63,8 @@ func secureTransport(t *transport.Options, o *Options) {
 	}
 }
 
-// gossipEncryption is how gossip is encrypted. A broker in plain text has no keys, also if the setting names some: a cluster may be on its way to
-// encryption, or back.
+// gossipEncryption returns the encryption settings of gossip. In plaintext mode the keys are ignored even if they are
+// configured, because the cluster may be in the middle of enabling or disabling encryption.
 func gossipEncryption(c *config.Broker, log *slog.Logger) gossip.Encryption {
 	s := c.ClusterSecurity()
 	if s == SecurityPlain {
@@ -75,7 +76,7 @@ func gossipEncryption(c *config.Broker, log *slog.Logger) gossip.Encryption {
 	return gossip.Encryption{KeyFile: c.GossipKeys(), Send: s == SecuritySend || s == SecurityRequire, Require: s == SecurityRequire}
 }
 
-// securityTag is the value that other brokers are told. Plain text is not worth a tag: gossip has little room.
+// securityTag returns the value to gossip. Plaintext is omitted, because space for gossip tags is limited.
 func securityTag(c *config.Broker) string {
 	if s := c.ClusterSecurity(); s != SecurityPlain {
 		return s

@@ -14,11 +14,11 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// Features are finalized for the first time by those who found a cluster, from what all of them support. A cluster that is
-// older than features gets them when all of its brokers know them: until then nothing is written that one of them
-// could not read. From then on UpdateFeatures changes them, and a broker that does not support them is not let in.
+// The initial members finalize the first feature levels from what all of them support. A cluster that predates feature
+// levels finalizes them once all its brokers support them, and until then writes nothing that an older broker could not
+// decode. Afterwards UpdateFeatures changes the levels, and a broker that does not support them cannot register.
 
-// commonFeatures are the first levels of a cluster that these found; nil: one of them does not know features.
+// commonFeatures returns the initial levels for these brokers, or nil if one of them predates feature levels.
 func (n *Node) commonFeatures(list []controller.Member, views map[int32]bootstrapView) map[string]int16 {
 	brokers := []map[string]meta.FeatureRange{n.features}
 	for _, m := range list {
@@ -33,20 +33,20 @@ func (n *Node) commonFeatures(list []controller.Member, views map[int32]bootstra
 	return levels
 }
 
-// firstFeatures is the controller's duty while nothing is finalized.
+// firstFeatures tries to finalize the initial levels. It runs on the controller while there are none.
 func (n *Node) firstFeatures(ctx context.Context, img *meta.Image) {
 	var list []controller.Member
 	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
 		b := img.Brokers[id]
 		if !n.aliveAs(id, b.Incarnation) {
-			return // it could not say what it supports
+			return // a broker that is down cannot report what it supports
 		}
 		m := controller.Member{Node: id, Incarnation: b.Incarnation}
 		list = append(list, m)
 	}
 	levels := n.commonFeatures(list, n.fetchViews(ctx, list))
 	if levels == nil {
-		n.log.Debug("Features wait for brokers of older versions")
+		n.log.Debug("Features cannot be finalized until all brokers are upgraded")
 		return
 	}
 	if err := n.propose(ctx, 2*time.Second, meta.FinalizeFeatures{Levels: levels}); err != nil {
@@ -56,10 +56,10 @@ func (n *Node) firstFeatures(ctx context.Context, img *meta.Image) {
 	n.log.Info("Features finalized", "levels", levels)
 }
 
-// featuresEvery is how often the brokers are asked while one of them does not know features.
+// featuresEvery is the interval between calls of firstFeatures.
 const featuresEvery = 2 * time.Second
 
-// UpdateFeatures changes the finalized levels, all or none. It returns when the living brokers know the new levels.
+// UpdateFeatures changes the finalized levels atomically. It returns when they are in effect on every broker.
 func (n *Node) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, validateOnly bool) error {
 	img := n.Image()
 	if err := checkStreamPolicies(img, updates); err != nil {
@@ -113,8 +113,9 @@ func firstFew(items []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(items[:shown], ", "), len(items)-shown)
 }
 
-// validateTopic checks a topic's settings, also whether every broker understands them. Before balsa.version 4 brokers take two values that
-// keep records for wrong. They go by the default instead, and as leaders they would delete the records.
+// validateTopic checks a topic's settings, including whether every broker understands them. Brokers below balsa.version
+// 4 treat an empty cleanup.policy and a retention.bytes below -1 as invalid. They would use the default instead, and as
+// leaders delete records that should be kept.
 func validateTopic(img *meta.Image, configs map[string]string, b *config.Broker) error {
 	if err := config.ValidateTopic(configs, b); err != nil || img.Feature(meta.FeatureBalsa) >= 4 {
 		return err
@@ -135,5 +136,5 @@ func validateTopic(img *meta.Image, configs map[string]string, b *config.Broker)
 		configs[name], name, instead)}
 }
 
-// Features that this broker supports.
+// Features returns the feature ranges that this broker supports.
 func (n *Node) Features() map[string]meta.FeatureRange { return maps.Clone(n.features) }

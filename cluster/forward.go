@@ -15,15 +15,15 @@ import (
 // ServeForwarded runs a Kafka request that a broker of the cluster sent. The response has the request's version.
 type ServeForwarded func(ctx context.Context, from int32, req kmsg.Request) (kmsg.Response, error)
 
-// errNotServing: the broker's front door is not open yet, or no more.
+// errNotServing means that the Kafka front end has not started yet or has stopped.
 var errNotServing = errors.New("cluster: the broker does not serve requests yet")
 
-// OnForwarded sets what runs the requests that other brokers forward, and those that this one forwards to itself.
+// OnForwarded sets the handler of forwarded requests, including those that this broker forwards to itself.
 func (n *Node) OnForwarded(f ServeForwarded) { n.kafka.Store(&f) }
 
-// Forward runs a Kafka request, in the version that is set in it, on another broker or on this one: markers to the
-// leaders, partitions of a transaction to its coordinator. The request may have been carried out when it returns an error. It
-// travels on the connection between the brokers, with the cluster's authority.
+// Forward runs a Kafka request on another broker or on this one, for example to write transaction markers. The request
+// keeps its version, and travels over the inter-broker connection with the cluster's permissions. It may have taken
+// effect even if Forward returns an error.
 //
 //	key int16, version int16, body -> body
 func (n *Node) Forward(ctx context.Context, node int32, req kmsg.Request) (kmsg.Response, error) {

@@ -10,11 +10,11 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// pruneAfter is how long the leaders of deleted topics are remembered. Their replicas resign first. Topics that this broker's
-// metadata does not have yet would be forgotten, too, if it were shorter.
+// pruneAfter is how long the leaders of deleted topics stay in the leader table. The delay lets their replicas resign
+// first. It also protects the entries of new topics that this broker's metadata does not have yet.
 const pruneAfter = 10 * time.Second
 
-// imageLoop follows the metadata. It takes over the cluster ID and the settings, and has the replicas follow.
+// imageLoop applies each new image: it adopts the cluster ID and the settings, and reconciles the local replicas.
 func (n *Node) imageLoop(ctx context.Context) {
 	var seen *meta.Image
 	var deleted deletions
@@ -22,7 +22,7 @@ func (n *Node) imageLoop(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		changed := n.ctl.Changed()
-		current := n.registered.Load() // asked first: the image is as new, or newer
+		current := n.registered.Load() // read first, so that the image is at least as new
 		img := n.Image()
 		if img != seen && n.adopt(img) {
 			old := seen
@@ -54,17 +54,17 @@ func (n *Node) imageLoop(ctx context.Context) {
 			return
 		case <-changed:
 		case <-n.replicas.again:
-			// A thousand replicas that are opened each ask for another pass, which looks at all of them.
+			// Each replica that opens requests another pass over all replicas, so batch these requests.
 			_ = retry.Sleep(ctx, reconcilePause)
 		case <-tick.C:
 		}
 	}
 }
 
-// deletions says when the leaders of deleted topics are to be forgotten.
+// deletions schedules the pruning of deleted topics from the leader table.
 type deletions struct {
-	last  time.Time // a topic was deleted
-	prune time.Time // next; zero: nothing to forget
+	last  time.Time // of the most recent deletion
+	prune time.Time // when to prune next; zero if nothing is pending
 }
 
 // add notes that a topic was deleted.
@@ -74,18 +74,18 @@ func (d *deletions) add(now time.Time) {
 	}
 }
 
-// due says whether leaders are to be forgotten now. Topics may have been deleted since the first one, so there may be another time.
+// due reports whether to prune now. If more topics were deleted after the first one, it schedules another pruning.
 func (d *deletions) due(now time.Time) bool {
 	if d.prune.IsZero() || !now.After(d.prune) {
 		return false
 	}
-	if d.prune = d.last.Add(pruneAfter); now.After(d.prune) { // else some may resign yet
+	if d.prune = d.last.Add(pruneAfter); now.After(d.prune) { // no deletion is more recent than pruneAfter
 		d.prune = time.Time{}
 	}
 	return true
 }
 
-// lacksTopics says whether a topic of the old image is not in the next. A topic that was deleted and made again has another ID.
+// lacksTopics reports whether a topic of the old image is missing from the next. A recreated topic has a new ID.
 func lacksTopics(old, next *meta.Image) bool {
 	for id := range old.TopicsByID {
 		if next.TopicsByID[id] == nil {
@@ -95,8 +95,8 @@ func lacksTopics(old, next *meta.Image) bool {
 	return false
 }
 
-// adopt takes over the cluster ID of the metadata, once and durably. It returns false for metadata of another cluster, which
-// this broker does not follow.
+// adopt durably stores the metadata's cluster ID the first time it is seen. It returns false for metadata of another
+// cluster, which this broker must not apply.
 func (n *Node) adopt(img *meta.Image) bool {
 	if img.ClusterID == "" {
 		return false
@@ -116,12 +116,12 @@ func (n *Node) adopt(img *meta.Image) bool {
 	next := n.identity
 	next.ClusterID = img.ClusterID
 	if err := next.Save(n.opt.FS, n.opt.DataDir); err != nil {
-		n.log.Error("Keeping the cluster id", "err", err)
+		n.log.Error("Storing the cluster ID", "err", err)
 		return false
 	}
 	n.cluster.Store(&next.ClusterID)
 	if err := n.gossip.JoinedCluster(img.ClusterID); err != nil {
-		n.log.Warn("Telling the cluster id", "err", err)
+		n.log.Warn("Announcing the cluster ID", "err", err)
 	}
 	n.log.Info("Member of the cluster", "cluster", img.ClusterID, "node", n.self)
 	return true

@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// onLeader is called by a partition whose replica began or ceased to lead.
+// onLeader is called when a local replica gains or loses leadership.
 func (n *Node) onLeader(r *replica, p *partition.Partition, leading bool, epoch int32) {
 	l := &leaders.Leadership{Key: r.key, Node: n.self, Epoch: epoch, Resigned: !leading}
 	if leading {
@@ -30,8 +30,8 @@ func (n *Node) onLeader(r *replica, p *partition.Partition, leading bool, epoch 
 	}
 }
 
-// liveVoters are the brokers that a new leader announces as in sync, before it has heard of all. A broker that came back with
-// an empty disk is not among them: its old replica still votes and is gone, and a new one does not vote yet.
+// liveVoters returns the brokers that a new leader announces as in sync before all followers have responded. It
+// excludes a broker that returned with an empty disk, whose old replica is lost and whose new one is not a voter yet.
 func (n *Node) liveVoters(k meta.PartitionKey, p *partition.Partition) (nodes []int32) {
 	img := n.Image()
 	_, mp, ok := img.Lookup(k.Topic, k.Partition)
@@ -47,8 +47,8 @@ func (n *Node) liveVoters(k meta.PartitionKey, p *partition.Partition) (nodes []
 	return nodes
 }
 
-// leadersLoop announces in-sync sets that changed, at once when a broker goes or comes. From time to time it compares the
-// tables of leaders.
+// leadersLoop announces changed in-sync sets, periodically and whenever a connection is established or lost. It also
+// triggers the periodic comparison of leader tables.
 func (n *Node) leadersLoop(ctx context.Context) {
 	last := time.Now()
 	tick := time.NewTicker(n.timing.ISRAnnounce)
@@ -87,9 +87,9 @@ func (n *Node) leadersLoop(ctx context.Context) {
 	}
 }
 
-// unconfirmed says that another replica of a group led here has not been seen to have everything since the connection to its broker
-// was made. The broker may have restarted, even with an empty disk. So what the replica had before does not say that the next
-// broker may go. min.insync.replicas does not use this, as a connection may break for a moment.
+// unconfirmed reports whether a follower has not been seen caught up since the connection to its broker last changed.
+// That broker may have restarted, even with an empty disk, so a rolling restart must not proceed on the follower's
+// earlier state. min.insync.replicas ignores this, because a connection may break only briefly.
 func (n *Node) unconfirmed(r *replica, x partition.Replica) bool {
 	at, ok := n.links.Load(x.Node)
 	e := r.endpoint.Load()

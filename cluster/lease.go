@@ -18,7 +18,7 @@ var ErrIsolated = errors.New("this broker cannot verify that its metadata is cur
 // metadataLease is this broker's permission to route messages and to authorize requests by its own copy of the metadata. While the lease is
 // valid, the image includes every change for which Everywhere has returned on any broker. docs/design/lease.md has the argument.
 type metadataLease struct {
-	origin time.Time    // of the monotonic clock
+	origin time.Time    // reference point on the monotonic clock
 	until  atomic.Int64 // a time.Duration since origin
 
 	mu       sync.Mutex // guards isolated and changed
@@ -39,7 +39,7 @@ func (l *metadataLease) extend(until time.Time) {
 	}
 }
 
-// isolate returns true if the broker was not isolated before.
+// isolate marks the broker as isolated unless its lease is valid. It returns true if that changed the state.
 func (l *metadataLease) isolate() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -69,12 +69,13 @@ func (n *Node) Isolated() (isolated bool, changed <-chan struct{}) {
 	return l.isolated, l.changed
 }
 
-// usesLeases reports whether all brokers take part in leases and relays. Older brokers neither renew a lease nor wait for its end. This does not wait
-// for the feature level to be raised: a broker that is cut off meanwhile would never learn that it needs a lease.
+// usesLeases reports whether all brokers support leases and relays. Older brokers neither renew a lease nor wait for
+// its expiry. Leases begin before the feature level is raised, because a broker that is cut off during the upgrade
+// would never learn that it needs one.
 func usesLeases(img *meta.Image) bool {
 	for _, b := range img.Brokers {
 		if b.Features[meta.FeatureBalsa].Max < meta.TrustLevel {
-			return img.Feature(meta.FeatureBalsa) >= meta.TrustLevel // a founding broker registers again with its features
+			return img.Feature(meta.FeatureBalsa) >= meta.TrustLevel // an initial member first registers without its features
 		}
 	}
 	return len(img.Brokers) > 0
@@ -109,7 +110,8 @@ func (n *Node) AwaitLease(ctx context.Context) error {
 	}
 }
 
-// leaseLoop renews the lease. It counts the time without one in its own steps, so a process that was paused does not conclude that it is isolated.
+// leaseLoop renews the lease. It measures the time without a lease by counting its own sleeps, so that a process that
+// was paused does not conclude that it is isolated.
 func (n *Node) leaseLoop(ctx context.Context) {
 	var without time.Duration
 	for {
@@ -154,7 +156,8 @@ func (n *Node) renewLease(ctx context.Context) {
 			answers <- a
 		}()
 	}
-	accounted, oldest := true, img.Version // every other broker has answered or is not running; the lowest version among the votes
+	// accounted: every other broker has answered or is not running. oldest: the lowest version among the votes.
+	accounted, oldest := true, img.Version
 	for ; pending > 0 && !voters.majority(); pending-- {
 		a := <-answers
 		accounted = accounted && (a.err == nil || a.stopped)
@@ -162,7 +165,8 @@ func (n *Node) renewLease(ctx context.Context) {
 			oldest = min(oldest, a.version)
 		}
 	}
-	// Without a majority, a broker that has stopped may have completed a change before. This broker knows of it only if its lease never lapsed.
+	// Without a majority, a stopped broker may have completed a change earlier. This broker is sure to know of that
+	// change only if its lease never lapsed.
 	if !voters.majority() && (!accounted || !n.lease.valid()) {
 		return
 	}

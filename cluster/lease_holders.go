@@ -63,8 +63,8 @@ func (h *leaseHolders) candidates(img *meta.Image) map[int32]bool {
 	return ids
 }
 
-// lastRenewal returns the latest time at which one of some brokers can have begun a renewal without learning of an image. A majority has had
-// that image since the time known.
+// lastRenewal returns the latest time at which any of the given brokers can have begun a renewal without learning of
+// img. known is the time since which a majority has had img.
 func (h *leaseHolders) lastRenewal(img *meta.Image, ids map[int32]bool, known time.Time) (last time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -9,14 +9,15 @@ import (
 	"github.com/balsa-broker/balsa/cluster/wire"
 )
 
-// One call serves both sides of the metadata lease. A broker that renews its lease asks for version 0, and one that has made a change asks for the
-// version of that change. The answer comes when the metadata has reached the version.
+// One call serves both sides of the metadata lease. A broker that renews its lease asks for version 0, and one that has
+// made a change asks for the version of that change. The response is sent when the receiver's metadata has reached the
+// version.
 //
-//	question: version uvarint
-//	answer:   version uvarint | voters: the names of the controller's voters, as the answering broker knows them
+//	request:  version uvarint
+//	response: version uvarint | the names of the controller's voters, as the responding broker knows them
 //
-// A broker that has not registered since its start names no voters: its image may be older than what it answered before. Brokers that do
-// not support balsa.version 9 answer nothing.
+// A broker that has not registered since its start names no voters, because its image may be older than one that it
+// reported before. Brokers that do not support balsa.version 9 send an empty response.
 
 // versionAnswer is the result of one such call.
 type versionAnswer struct {
@@ -62,8 +63,8 @@ func (n *Node) answerVersion(ctx context.Context, _ int32, payload []byte) ([]by
 	return append(binary.AppendUvarint(nil, n.Image().Version), voters...), nil
 }
 
-// quorum counts the answers of the controller's voters. Only a voter that knows the same voters counts. Two majorities that are counted in this
-// way have a broker in common, also while voters are replaced.
+// quorum counts the responses of the controller's voters. A response counts only if it names the same set of voters.
+// Any two majorities counted in this way overlap, even while voters are being replaced.
 type quorum struct {
 	names  string // empty if this broker has not registered since its start
 	voters []int32

@@ -6,9 +6,10 @@ import (
 )
 
 const (
-	// firstEstimateRounds is how many rounds a broker that has just started waits for the missing clocks while the measured ones disagree.
+	// firstEstimateRounds is how many rounds a starting broker waits for missing clocks while the measured ones
+	// disagree.
 	firstEstimateRounds = 30
-	// disagreement is the difference between clocks from which on that is worth it.
+	// disagreement is the difference between clocks above which the broker waits.
 	disagreement = time.Second
 )
 
@@ -24,13 +25,15 @@ func (r clockRange) within(limit time.Duration) bool {
 	return limit <= 0 || r.latest-r.earliest <= limit
 }
 
-// reading converts a wall clock that was read at some moment between two times of this broker.
+// reading converts a wall clock that was read at some moment between the local times from and to.
 func (c *clusterClock) reading(wall, from, to time.Time) clockRange {
 	t := time.Duration(wall.UnixNano())
 	return clockRange{t - to.Sub(c.origin), t - from.Sub(c.origin)}
 }
 
-// update takes one round of measurements, of which the first is this broker's own clock. The cluster has so many brokers.
+// update revises the median from one round of measurements. clocks[0] is the local clock, and brokers is the size of
+// the cluster. The estimate advances with the monotonic clock between rounds, so neither a jump of the local wall clock
+// nor the loss of peers changes it, and measurements from different rounds never form a majority.
 func (c *clusterClock) update(clocks []clockRange, brokers int, limit time.Duration) {
 	previous, own := c.estimate.Load(), clocks[0]
 	median, certain := medianRange(clocks, brokers, limit)
@@ -38,7 +41,7 @@ func (c *clusterClock) update(clocks []clockRange, brokers int, limit time.Durat
 	case previous != nil && (!certain || !median.within(limit)):
 		return // this round cannot tell which clocks are right
 	case !slices.ContainsFunc(clocks, func(r clockRange) bool { return !r.overlaps(own, 0) }):
-		median = own // no clock differs measurably, and the own one is known best
+		median = own // no clock differs measurably, and the local one is the most precise
 	case previous == nil && len(clocks) < brokers && !median.within(disagreement) && c.failedRounds < firstEstimateRounds:
 		c.failedRounds++
 		return
@@ -49,8 +52,8 @@ func (c *clusterClock) update(clocks []clockRange, brokers int, limit time.Durat
 	c.estimate.Store(&median)
 }
 
-// medianRange bounds the median of all brokers' clocks, whatever the clocks show that were not measured. If too many are missing for that, or if no
-// majority agrees within limit, it returns the range of all measured clocks and false.
+// medianRange bounds the median of all brokers' clocks for any values of the unmeasured ones. If too many are
+// unmeasured, or if no majority agrees within limit, it returns the range of all measured clocks and false.
 func medianRange(clocks []clockRange, brokers int, limit time.Duration) (median clockRange, certain bool) {
 	var earliest, latest []time.Duration
 	for _, r := range clocks {

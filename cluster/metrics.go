@@ -2,12 +2,12 @@ package cluster
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// collector reports this broker's own part when it is scraped: names with balsa_cluster_ are the same on every broker that
-// sees the cluster alike, all others are to be summed over the brokers. Nothing here is labelled with what clients name, and a
-// scrape costs some hundred nanoseconds per replica: it asks none of their goroutines. docs/metrics.md lists all.
+// collector reports this broker's metrics (docs/metrics.md). Those named balsa_cluster_* describe the whole cluster as
+// this broker sees it; all others must be summed over the brokers. No label contains a name chosen by clients. A scrape
+// takes a few hundred nanoseconds per replica and waits for none of their goroutines.
 type collector struct{ n *Node }
 
-// allDescs are all of the collector's.
+// allDescs holds every descriptor of the collector.
 var allDescs []*prometheus.Desc
 
 func describe(name, help string, labels ...string) *prometheus.Desc {
@@ -17,52 +17,52 @@ func describe(name, help string, labels ...string) *prometheus.Desc {
 }
 
 var (
-	descAlive  = describe("cluster_brokers_alive", "Brokers held for alive, this one among them.")
+	descAlive  = describe("cluster_brokers_alive", "Brokers that this broker considers alive, including itself.")
 	descMarked = describe("cluster_brokers_marked", "Brokers that an operator has drained, or is decommissioning (leaving).", "mark")
-	descLosses = describe("cluster_data_losses_total", "Times that a partition of the cluster went on from one replica's log after too many had lost theirs.")
+	descLosses = describe("cluster_data_losses_total", "Times that a partition of the cluster was recovered from one replica's log after a majority had lost data.")
 
 	descController     = describe("controller_active", "1 on the controller.")
 	descControllerTerm = describe("controller_term", "Term of the controller's Raft group: grows with each election.")
-	descControllerLast = describe("controller_uncommitted_entries", "Entries of this broker's log of the metadata that are not known to be committed.")
+	descControllerLast = describe("controller_uncommitted_entries", "Entries of this broker's metadata log that are not known to be committed.")
 
 	descReplicas   = describe("broker_replicas", "Partition replicas on this broker, by state.", "state")
 	descLeading    = describe("broker_leaders", "Partitions that this broker leads.")
-	descLeaderless = describe("broker_leaderless_replicas", "Replicas on this broker that look for a leader.")
+	descLeaderless = describe("broker_leaderless_replicas", "Replicas on this broker that have no leader.")
 	descLogBytes   = describe("broker_log_bytes", "Bytes of all logs on this broker.")
 	descDamaged    = describe("broker_replica_damages_total", "Replicas on this broker that were found damaged.")
-	descRebuilt    = describe("broker_replica_rebuilds_total", "Damaged replicas on this broker that were rebuilt and vote again.")
-	descClock      = describe("broker_clock_offset_seconds", "The median of the living brokers' wall clocks minus this broker's.")
+	descRebuilt    = describe("broker_replica_rebuilds_total", "Damaged replicas on this broker that were rebuilt and are voters again.")
+	descClock      = describe("broker_clock_offset_seconds", "The median of the live brokers' wall clocks minus this broker's.")
 	descSuspended  = describe("broker_retention_suspended", "1 while nothing is deleted by age because this broker's clock is far from the others'.")
 
-	descStood       = describe("raft_elections_started_total", "Times that the failover driver made a replica here stand for election.")
-	descTerms       = describe("raft_term_changes_total", "Times that a replica here entered a later term: somebody stood for election.")
-	descWon         = describe("raft_leaderships_won_total", "Times that a replica here began to serve as its partition's leader.")
-	descLost        = describe("raft_leaderships_lost_total", "Times that a replica here ceased to serve as its partition's leader.")
-	descUncommitted = describe("raft_uncommitted_entries", "Entries that the leaders here hold and a majority of their replicas does not yet, in all.")
-	descCommitLag   = describe("raft_max_uncommitted_entries", "The most such entries of one partition that is led here.")
+	descStood       = describe("raft_elections_started_total", "Times that the failover driver started an election for a replica on this broker.")
+	descTerms       = describe("raft_term_changes_total", "Times that a replica on this broker entered a later term because of an election.")
+	descWon         = describe("raft_leaderships_won_total", "Times that a replica on this broker became its partition's leader.")
+	descLost        = describe("raft_leaderships_lost_total", "Times that a replica on this broker stopped being its partition's leader.")
+	descUncommitted = describe("raft_uncommitted_entries", "Uncommitted entries of all partitions that this broker leads.")
+	descCommitLag   = describe("raft_max_uncommitted_entries", "The most uncommitted entries of any partition that this broker leads.")
 
-	descFull         = describe("disk_full", "1 while produce is refused for want of room on the data disk.")
-	descFree         = describe("disk_free_bytes", "Room on the data disk.")
+	descFull         = describe("disk_full", "1 while produce requests are rejected because the data disk is nearly full.")
+	descFree         = describe("disk_free_bytes", "Free space on the data disk.")
 	descSize         = describe("disk_size_bytes", "Size of the data disk.")
-	descMark         = describe("disk_min_free_bytes", "The room below which produce is refused (balsa.disk.min.free.bytes); 0: never.")
+	descMark         = describe("disk_min_free_bytes", "Free space below which produce requests are rejected (balsa.disk.min.free.bytes); 0: never.")
 	descSyncRequests = describe("disk_sync_requests_total", "Appends that asked for a sync of a log; more than the syncs when they shared one.")
 	descSyncFailures = describe("disk_sync_failures_total", "Syncs of logs that failed.")
 	descJournaled    = describe("journal_appends_total", "Small appends that the journal made durable.")
 	descJournalSyncs = describe("journal_syncs_total", "Syncs of the journal; fewer than its appends when they shared one.")
 	descJournalBytes = describe("journal_bytes_total", "Bytes written to the journal.")
 
-	descScrubbed  = describe("scrub_bytes_total", "Bytes that the background check has read.")
-	descPasses    = describe("scrub_passes_total", "Passes over all replicas that the background check has ended.")
-	descScrubDone = describe("scrub_replicas", "Replicas checked in the pass under way, or in the last one.")
-	descScrubLast = describe("scrub_last_pass_timestamp_seconds", "When the last pass of the background check ended; 0: none did since the start.")
+	descScrubbed  = describe("scrub_bytes_total", "Bytes that the scrubber has read.")
+	descPasses    = describe("scrub_passes_total", "Passes over all replicas that the scrubber has completed.")
+	descScrubDone = describe("scrub_replicas", "Replicas checked in the current pass, or in the last one.")
+	descScrubLast = describe("scrub_last_pass_timestamp_seconds", "When the scrubber's last pass ended; 0 if none has ended since the start.")
 
 	descCleaned    = describe("compaction_bytes_total", "Bytes that compaction has read and written.")
 	descReclaimed  = describe("compaction_reclaimed_bytes_total", "Bytes by which compaction has made logs smaller.")
 	descCleanRuns  = describe("compaction_runs_total", "Compactions of one log that have ended.")
 	descCleanFails = describe("compaction_failures_total", "Compactions of one log that have failed.")
 	descCleaning   = describe("compaction_running", "Logs that are being compacted.")
-	descCleanDue   = describe("compaction_due", "Logs that are to be compacted, those under way among them.")
-	descDirtiest   = describe("compaction_max_dirty_ratio", "The largest part of a compacted topic's log here that could be compacted and is not.")
+	descCleanDue   = describe("compaction_due", "Logs that are due for compaction, including those being compacted.")
+	descDirtiest   = describe("compaction_max_dirty_ratio", "The highest dirty ratio of any compacted log on this broker.")
 
 	descConnected    = describe("transport_connected_brokers", "Other brokers to which this one has live, direct connections.")
 	descSent         = describe("transport_sent_bytes_total", "Bytes sent to other brokers, by class of connection: control, data, snapshot.", "class")
@@ -72,11 +72,11 @@ var (
 	descTimeouts     = describe("transport_timeouts_total", "Requests to other brokers that had no answer in time.")
 	descOverloads    = describe("transport_overloads_total", "Requests of other brokers that were refused because a queue was full.")
 	descWaiting      = describe("transport_waiting_bytes", "Bytes of received entries that wait to be written.")
-	descThrottled    = describe("transport_throttled_bytes_total", "Bytes that the replication throttle gave leave for: sent by leaders here, and to followers here.", "side")
+	descThrottled    = describe("transport_throttled_bytes_total", "Bytes that passed the replication throttle: sent by this broker's leaders, or to its followers.", "side")
 	descCalls        = describe("transport_calls", "Calls of other brokers that are being answered.")
 )
 
-// newSyncTimes makes the histogram of the logs' syncs: from a tenth of a millisecond to seven seconds.
+// newSyncTimes creates the histogram of log sync durations, with buckets from 0.1 ms to about 6 s.
 func newSyncTimes() prometheus.Histogram {
 	return prometheus.NewHistogram(prometheus.HistogramOpts{
 		Name: "balsa_disk_sync_duration_seconds", Help: "How long a sync (fdatasync) of a log took.", Buckets: prometheus.ExponentialBuckets(0.0001, 3, 11),
@@ -117,7 +117,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	gauge(descMarked, float64(drained), "drained")
 	gauge(descMarked, float64(leaving), "leaving")
-	if n.replicas.current.Load() { // before, the image may be older than the last scrape
+	if n.replicas.current.Load() { // an image from before the start could make the counter go backwards
 		counter(descLosses, losses(n.Image()))
 	}
 
@@ -187,7 +187,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(descCalls, float64(t.Calls))
 }
 
-// registerMetrics: a second node of one process that shares a registry goes without.
+// registerMetrics registers the collector. If several nodes share a registry, only the first one succeeds.
 func (n *Node) registerMetrics() {
 	if n.opt.Registerer == nil {
 		return

@@ -1,8 +1,8 @@
-// Package cluster makes one broker a member of the cluster. It keeps the table of the replicas that live on this broker, and
-// decides what happens to them: they are opened, moved, drained, repaired, recovered, compacted and deleted.
+// Package cluster makes one broker a member of a cluster. It owns the broker's replicas, and opens, moves, repairs,
+// recovers, compacts and deletes them as the metadata requires.
 //
-// The packages below it know the rest: who is there (gossip), who leads what (leaders), who stands for election (failover), and
-// what the cluster consists of (controller, meta).
+// Its subpackages provide membership (gossip), the table of partition leaders (leaders), fast elections (failover) and
+// the replicated metadata (controller, meta).
 package cluster
 
 import (
@@ -100,8 +100,8 @@ type Leader struct {
 	Epoch int32
 }
 
-// Start opens the data folder and makes this broker a member. It returns when the broker listens. Ready says when it is a
-// working member. The Node lives until Close, whatever becomes of ctx.
+// Start opens the data directory and begins to join the cluster. It returns once the broker listens; Ready reports when
+// it has joined. The Node runs until Close, even if ctx ends.
 func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	o, err = o.withDefaults()
 	if err != nil {
@@ -173,7 +173,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	n.wg.Go(func() {
 		select {
 		case <-n.ctl.Failed():
-			go n.opt.OnFailure(n.ctl.Err()) // it may close the node, which waits for this
+			go n.opt.OnFailure(n.ctl.Err()) // it may call Close, which waits for this goroutine
 		case <-n.ctx.Done():
 		}
 	})
@@ -254,7 +254,7 @@ func (n *Node) join(ctx context.Context) error {
 		},
 		OnHints: func(h map[int32]gossip.Hint) {
 			if err := gossip.SaveHints(n.opt.FS, n.opt.DataDir, h); err != nil {
-				n.log.Warn("Remembering where the brokers are", "err", err)
+				n.log.Warn("Saving the brokers' addresses", "err", err)
 			}
 		},
 	})
@@ -265,13 +265,13 @@ func (n *Node) join(ctx context.Context) error {
 	return nil
 }
 
-// Addresses returns the cluster and gossip addresses as other brokers are told them.
+// Addresses returns the advertised cluster and gossip addresses.
 func (n *Node) Addresses() (clusterAddr, gossipAddr string) {
 	return n.registration.ClusterAddr, n.gossip.Addr
 }
 
-// Close leaves the cluster. It hands the leaderships over first, as long as ctx allows, tells the others, and closes every
-// replica cleanly.
+// Close shuts the node down gracefully. It transfers leadership until ctx ends, announces that it is leaving, and
+// closes every replica cleanly.
 func (n *Node) Close(ctx context.Context) error {
 	var err error
 	n.once.Do(func() {
@@ -282,8 +282,8 @@ func (n *Node) Close(ctx context.Context) error {
 	return err
 }
 
-// Kill ends the node like a crash, as far as that is possible inside a process. The other brokers see broken connections and
-// hear nothing. It is for tests and `balsa dev`.
+// Kill simulates a crash as far as possible within a process: the other brokers only see broken connections. It is for
+// tests and `balsa dev`.
 func (n *Node) Kill() {
 	n.once.Do(func() {
 		_ = n.mux.Close()
@@ -292,7 +292,7 @@ func (n *Node) Kill() {
 	})
 }
 
-// stop ends the loops and closes everything. What others need is closed last.
+// stop ends the loops and closes everything, dependencies last.
 func (n *Node) stop() error {
 	n.cancel()
 	n.wg.Wait()
@@ -301,7 +301,7 @@ func (n *Node) stop() error {
 	return errors.Join(err, n.release())
 }
 
-// release gives back what Start has taken so far.
+// release closes whatever Start has opened so far.
 func (n *Node) release() error {
 	n.cancel()
 	var errs []error
@@ -329,10 +329,18 @@ func (n *Node) release() error {
 // Self is this broker's id.
 func (n *Node) Self() int32 { return n.self }
 
-// Image is the newest metadata this broker has; Controller is -1 when there is none.
+// Damaged is Repairer.Damaged, for the front ends.
+func (n *Node) Damaged(node int32) []ReplicaFailure { return n.Repair.Damaged(node) }
+
+// ElectPreferred is Balancer.ElectPreferred, for the front ends.
+func (n *Node) ElectPreferred(ctx context.Context, t *meta.Topic, part int32) error {
+	return n.Balancer.ElectPreferred(ctx, t, part)
+}
+
+// Image returns the newest metadata that this broker has.
 func (n *Node) Image() *meta.Image { return n.ctl.Image() }
 
-var errOldMetadata = errors.New("this broker has not heard from the controller since it started: try again, or ask another one")
+var errOldMetadata = errors.New("this broker has not reached the controller since it started: try again, or use another broker")
 
 // currentImage returns the newest image, or errOldMetadata until the broker has registered. Before the registration,
 // the image may be older than the start of this process.
@@ -343,18 +351,18 @@ func (n *Node) currentImage() (*meta.Image, error) {
 	return n.Image(), nil
 }
 
-// Config is the broker's configuration, with the settings that were changed while it runs. It is immutable. Ask again for the
-// newest one.
+// Config returns an immutable snapshot of the broker's configuration, including dynamic settings.
 func (n *Node) Config() *config.Broker { return n.config.Load() }
 
 // Alive says whether a broker is alive, as far as this one knows.
 func (n *Node) Alive(id int32) bool { return n.alive.IsAlive(id) }
 
-// Silent says that a broker counts as alive, but has just fallen silent. Whoever asks it now may wait in vain. This ends when
-// the broker is heard again or given up, or when the others still hear it.
+// Silent reports whether a broker still counts as alive but has just stopped sending pings, so that a request to it may
+// time out. The state ends when the broker responds or is declared down, or after a few seconds if other brokers can
+// still reach it.
 func (n *Node) Silent(id int32) bool { return n.alive.Silent(id) }
 
-// DownSince says since when a broker is gone. It is known only if this broker saw it go.
+// DownSince returns when a broker went down. The time is known only if this broker saw it alive before.
 func (n *Node) DownSince(id int32) (at time.Time, known bool) { return n.alive.DownSince(id) }
 
 // Partition is the local replica, if there is one and it is open.
@@ -367,7 +375,8 @@ func (n *Node) Partition(t meta.TopicID, p int32) (*partition.Partition, bool) {
 	return pt, pt != nil
 }
 
-// ReplicaError says why the local replica of a partition is not open. It is nil if there is none, or if nothing is wrong.
+// ReplicaError returns the reason why the local replica of a partition is not open. It is nil if there is no local
+// replica or no error.
 func (n *Node) ReplicaError(t meta.TopicID, p int32) error {
 	r, ok := n.replicas.find(meta.PartitionKey{Topic: t, Partition: p})
 	if !ok {
@@ -378,7 +387,7 @@ func (n *Node) ReplicaError(t meta.TopicID, p int32) error {
 	return r.err
 }
 
-// Leader returns the leader of a partition. ok is false if none is known, or if its broker is gone.
+// Leader returns the leader of a partition. ok is false if none is known or its broker is down.
 func (n *Node) Leader(t meta.TopicID, p int32) (Leader, bool) {
 	l, ok := n.leaders.Get(meta.PartitionKey{Topic: t, Partition: p})
 	if !ok || l.Resigned || !n.Alive(l.Node) {
@@ -401,12 +410,4 @@ func (n *Node) ClusterID() string {
 		return *id
 	}
 	return ""
-}
-
-// Damaged is Repairer.Damaged, for the front ends.
-func (n *Node) Damaged(node int32) []ReplicaFailure { return n.Repair.Damaged(node) }
-
-// ElectPreferred is Balancer.ElectPreferred, for the front ends.
-func (n *Node) ElectPreferred(ctx context.Context, t *meta.Topic, part int32) error {
-	return n.Balancer.ElectPreferred(ctx, t, part)
 }

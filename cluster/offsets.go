@@ -9,9 +9,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster/wire"
 )
 
-// Offsets of a partition as its leader has them.
+// Offsets are a partition's offsets as reported by its leader.
 type Offsets struct {
-	Start         int64 // of the first record
+	Start         int64 // log start offset
 	HighWatermark int64 // after the last committed record
 }
 
@@ -20,9 +20,9 @@ const (
 	maxOffsetsCall = 200_000 // partitions in one call
 )
 
-// Offsets asks the leaders of some partitions, this broker among them, where their logs begin and end: one call to each
-// broker, all at once, five seconds at most. Partitions whose leader is not known or does not answer are missing. It is for
-// watching: leaders are not verified, so a deposed one may answer a little less than what is committed.
+// Offsets fetches the offsets of partitions from their leaders concurrently, within five seconds. A partition is
+// omitted if its leader is unknown or does not respond. Leadership is not verified, so a deposed leader may report a
+// slightly stale high watermark.
 func (n *Node) Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]Offsets {
 	ctx, cancel := context.WithTimeout(ctx, offsetsTimeout)
 	defer cancel()
@@ -58,9 +58,10 @@ func (n *Node) Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.
 	return out
 }
 
-// The wire form of the question is a row of partitions, that of the answer a row of offsets in the same order:
+// encodePartitions encodes a request. The response has one row for each row of the request:
 //
-//	topic id 16 | partition uvarint    ->    log start + 1 uvarint (0: not led here) | high watermark uvarint
+//	request:  topic ID (16 bytes) | partition uvarint
+//	response: log start + 1 uvarint (0: not the leader) | high watermark uvarint
 func encodePartitions(parts []meta.PartitionKey) []byte {
 	b := make([]byte, 0, 18*len(parts))
 	for _, p := range parts {

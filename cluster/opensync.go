@@ -11,34 +11,34 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs/staging"
 )
 
-// openSync shares syncs between replicas that are opened at the same time. Each would take several of small files and folders,
-// and each of these is a commit of the file system's journal.
+// openSync batches the syncs of replicas that are opened at the same time. Each replica would otherwise sync several
+// small files and directories, and each sync commits the file system's journal.
 //
-// A new replica is made out of sight (package staging) and costs a share in two syncs: one of the whole file system and one of the folder
-// above. One that is there already syncs its own files after a shared sync, with little left to write. A replica that is open
-// does without any of this.
+// A new replica is created in a staging directory and shares two syncs with the others: one of the whole file system
+// and one of the parent directory. An existing replica still syncs its own files, but after a shared sync, so little
+// remains to be written. Once a replica is open, its syncs are not batched.
 type openSync struct {
 	fs  vfs.FS
-	dir string // of the logs: it may be on a file system of its own
+	dir string // the topics directory, which may be a file system of its own
 
 	opening atomic.Int32 // replicas being opened
 
 	once  sync.Once
-	whole *vfs.Volume // nil: it cannot be synced as a whole
+	whole *vfs.Volume // nil if the file system cannot be synced as a whole
 	all   shared
 	names shared
 }
 
 const (
-	// batchThreshold is how many replicas must be opening for their syncs to be gathered.
+	// batchThreshold is how many replicas must be opening for their syncs to be batched.
 	batchThreshold = 4
-	// batchDelay is how long a round waits for company.
+	// batchDelay is how long a batch waits for more callers.
 	batchDelay = time.Millisecond
 )
 
-// begin returns the file system for one replica; end says that it is open.
+// begin returns the file system to open one replica with. The caller calls end when the replica is open.
 func (s *openSync) begin() (fsys vfs.FS, end func()) {
-	s.once.Do(func() { s.whole = vfs.OpenVolume(s.fs, s.dir) }) // before anything is written: it tells of what fails from here on
+	s.once.Do(func() { s.whole = vfs.OpenVolume(s.fs, s.dir) }) // before any write, because it reports only later failures
 	s.opening.Add(1)
 	o := &openFS{FS: s.fs, s: s}
 	o.gather.Store(true)
@@ -48,7 +48,7 @@ func (s *openSync) begin() (fsys vfs.FS, end func()) {
 	}
 }
 
-// stage prepares the making of a replica's folder. It is to be called between begin and end.
+// stage returns the staging directory of a new replica. It must be called between begin and end.
 func (s *openSync) stage(dir string) *staging.Dir {
 	return staging.New(s.fs, dir, staging.Options{
 		SyncAll: func() (bool, error) {
@@ -61,7 +61,7 @@ func (s *openSync) stage(dir string) *staging.Dir {
 	})
 }
 
-// syncNames makes the names of the replicas' folders durable.
+// syncNames makes the entries of the topics directory durable.
 func (s *openSync) syncNames() error {
 	syncDir := func() error { return s.fs.SyncDir(s.dir) }
 	if !s.many() {
@@ -70,12 +70,13 @@ func (s *openSync) syncNames() error {
 	return s.names.do(syncDir)
 }
 
-// many says whether it is worth waiting for company.
+// many reports whether enough replicas are opening to batch their syncs.
 func (s *openSync) many() bool { return s.opening.Load() >= batchThreshold }
 
 var errNotBatched = errors.New("cluster: no sync of the whole file system")
 
-// syncAll waits, when many are opening, for a sync of everything that starts after this call.
+// syncAll waits for a sync of the whole file system that starts after this call. It returns errNotBatched if batching
+// does not apply.
 func (s *openSync) syncAll() error {
 	if s.whole == nil || !s.many() {
 		return errNotBatched
@@ -83,19 +84,19 @@ func (s *openSync) syncAll() error {
 	return s.all.do(s.whole.Sync)
 }
 
-// shared runs a function once for all callers that wait for a run which starts after their call.
+// shared runs a function once for a batch of concurrent callers.
 type shared struct {
-	mu      sync.Mutex
+	mu      sync.Mutex // guards the fields below
 	running bool
 	next    *sharedRun
 }
 
 type sharedRun struct {
-	over chan struct{} // closed when it is over
+	over chan struct{} // closed when the run has finished
 	err  error
 }
 
-// do returns the error of a run of f that started after the call. All calls name the same f.
+// do waits for a run of f that starts after the call, and returns its error. All callers must pass the same f.
 func (s *shared) do(f func() error) error {
 	s.mu.Lock()
 	if s.next == nil {
@@ -141,8 +142,8 @@ func (o *openFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, er
 	return &openFile{f, o}, nil
 }
 
-// SyncDir needs no sync of its own after a shared one: where its journal cannot be written a file system takes no later sync of a
-// file either.
+// SyncDir skips the directory's own sync after a successful shared one. This hides no failure: a file system that
+// cannot write its journal also fails the next file sync.
 func (o *openFS) SyncDir(name string) error {
 	if o.gather.Load() && o.s.syncAll() == nil {
 		return nil

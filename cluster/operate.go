@@ -13,29 +13,29 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// What an operator does with a broker: drain, undrain, decommission, cancel. Each only sets a mark in the metadata
-// (docs/design/operate.md); what it takes is done by whoever it concerns, again and again, whatever crashes meanwhile. All may
-// be called on any broker, and a second time. Errors are *meta.Error when they are refused.
+// This file has the operator's commands for a broker: drain, undrain, decommission and cancel (docs/design/operate.md).
+// Each only sets a flag in the metadata. The brokers concerned then do the work, and resume it after any crash. The
+// commands are idempotent and may be sent to any broker. A rejected command returns a *meta.Error.
 
-// BrokerState says how far a drained or decommissioned broker is, as the asked broker sees it.
+// BrokerState is the progress of draining or decommissioning a broker, as seen by the broker that was asked.
 type BrokerState struct {
 	Broker int32 `json:"broker"`
-	// State: active; draining (it leads partitions yet), drained; decommissioning, decommissioned (registered no more).
+	// State is one of the State constants.
 	State      string `json:"state"`
 	Alive      bool   `json:"alive"`
 	Leads      int    `json:"leads"`
-	Replicas   int    `json:"replicas"`         // partitions with a replica there
-	Moving     int    `json:"moving,omitempty"` // of Replicas: on their way out
+	Replicas   int    `json:"replicas"`         // partitions with a replica on the broker
+	Moving     int    `json:"moving,omitempty"` // how many of Replicas are being moved away
 	Voter      bool   `json:"controller_voter"`
 	Controller bool   `json:"controller"`
 	// Temporary counts the exclusive and non-durable queues on the broker. They cannot move, so Leads and Replicas leave them out.
 	Temporary int `json:"temporary_queues,omitempty"`
-	// Waits says what does not go on, and why; Waiting counts all of it, the first maxWaits are named.
+	// Waiting counts the obstacles to progress. Waits describes the first maxWaits of them.
 	Waiting int            `json:"waiting"`
 	Waits   []meta.Waiting `json:"waits,omitempty"`
 }
 
-// Done says that nothing goes on, whatever was asked for: another operator may have ended it.
+// Done reports whether no drain or decommission is in progress. Another operator may have cancelled it.
 func (s *BrokerState) Done() bool {
 	return s.State == StateActive || s.State == StateDrained || s.State == StateDecommissioned
 }
@@ -64,11 +64,11 @@ func (n *Node) Voters() (ids []int32) {
 	return ids
 }
 
-// graceWithoutMajority is how long an operator's command waits for voters that may come back at once.
+// graceWithoutMajority is how long an operator's command waits for voters that may be about to return.
 const graceWithoutMajority = 3 * time.Second
 
-// operate proposes what an operator asks for. If too few voters are alive to decide it, the operator hears that within
-// graceWithoutMajority, not when ctx ends.
+// operate proposes an operator's command. If too few voters are alive to commit it, it fails after graceWithoutMajority
+// instead of waiting for ctx to end.
 func (n *Node) operate(ctx context.Context, cmd meta.Command) (any, error) {
 	lost := n.majorityLost()
 	if lost != nil {
@@ -93,14 +93,14 @@ func (n *Node) majorityLost() error {
 	return fmt.Errorf("%w: brokers %v vote, and %v are down", ErrNoMajority, voters, down)
 }
 
-// Drain marks a broker as drained, or (on false) lifts the mark.
+// Drain marks a broker as drained, or removes the mark if on is false.
 func (n *Node) Drain(ctx context.Context, node int32, on bool) error {
 	_, err := n.operate(ctx, meta.DrainBroker{ID: node, Drained: on})
 	return err
 }
 
-// Decommission begins to empty a broker, alive or dead, and to take it out of the cluster; with cancel it ends that. It is
-// refused when there is a partition whose replica no other broker could take.
+// Decommission starts moving all replicas off a broker, alive or dead, and then removes it from the cluster. With
+// cancel it stops a decommission. It is refused if no other broker could take one of the replicas.
 func (n *Node) Decommission(ctx context.Context, node int32, cancel bool) error {
 	img, err := n.currentImage()
 	if err != nil {
@@ -110,19 +110,20 @@ func (n *Node) Decommission(ctx context.Context, node int32, cancel bool) error 
 		if ev := meta.Evacuate(img, node, n.placeable(img), func(int32) bool { return false }); len(ev.Nowhere) > 0 {
 			w := ev.Nowhere[0]
 			return refused(kerr.InvalidReplicaAssignment,
-				"broker %d cannot be decommissioned: of %s-%d, and %d partitions in all, every broker that is alive and not drained has a replica already. Add a broker, or lower the number of replicas (balsa partition reassign)",
+				"broker %d cannot be decommissioned: every broker that is alive and not drained already has a replica of %s-%d (%d partitions in all). Add a broker, or lower the number of replicas (balsa partition reassign)",
 				node, w.Topic, w.Partition, len(ev.Nowhere))
 		}
 	}
 	_, err = n.operate(ctx, meta.DecommissionBroker{ID: node, Cancel: cancel})
 	if !cancel && errors.Is(err, meta.ErrUnknownBroker) && wasRetired(n.Image(), node) {
-		return nil // the same again. The controller says so: by now another broker may have this id
+		return nil // a repeated request; only the controller knows that the ID has not been reused
 	}
 	return err
 }
 
-// BrokerState of a registered broker, or of one that was decommissioned. By metadata of this run only: in that of an earlier one the
-// broker may have no mark yet, and whoever waits for the end of its decommission would wipe its disk.
+// BrokerState returns the state of a registered or decommissioned broker. It requires current metadata. An image from
+// before the start may lack the broker's flag, so that an operator would consider the decommission finished and wipe
+// the disk.
 func (n *Node) BrokerState(node int32) (*BrokerState, error) {
 	img, err := n.currentImage()
 	if err != nil {
@@ -158,7 +159,7 @@ func (n *Node) BrokerState(node int32) (*BrokerState, error) {
 		s.State = StateDecommissioning
 		n.whyNotEmpty(img, ev, wait)
 		if s.Replicas == 0 && s.Voter {
-			wait(meta.Waiting{Reason: "it votes in the controller group, and a majority of the other voters is not alive or they have not taken over yet"})
+			wait(meta.Waiting{Reason: "it is still a controller voter: a majority of the other voters is down, or they have not taken over yet"})
 		}
 	case b.Drained && s.Leads > 0:
 		s.State = StateDraining
@@ -173,7 +174,7 @@ func wasRetired(img *meta.Image, node int32) bool {
 	return slices.ContainsFunc(img.Retired, func(d meta.Retired) bool { return d.Node == node })
 }
 
-// eachLed calls f for the partitions that a broker leads, by name.
+// eachLed calls f for each partition that a broker leads, in the order of topic names.
 func (n *Node) eachLed(img *meta.Image, node int32, f func(*meta.Topic, *meta.Partition)) {
 	for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
 		t := img.Topics[name]
@@ -185,12 +186,12 @@ func (n *Node) eachLed(img *meta.Image, node int32, f func(*meta.Topic, *meta.Pa
 	}
 }
 
-// canHandOver says that somebody is there to take a leadership from a broker.
+// canHandOver reports whether another live, undrained broker has an in-sync replica of the partition.
 func (n *Node) canHandOver(img *meta.Image, t *meta.Topic, p *meta.Partition, node int32) bool {
 	return slices.ContainsFunc(n.InSync(t.ID, p.ID), func(id int32) bool { return id != node && !img.Draining(id) && n.Alive(id) })
 }
 
-// whyNotEmpty says what keeps the replicas on a broker that is leaving.
+// whyNotEmpty calls wait for each obstacle to moving the replicas off a broker.
 func (n *Node) whyNotEmpty(img *meta.Image, ev meta.Evacuation, wait func(meta.Waiting)) {
 	for _, w := range ev.Stuck {
 		wait(w)
@@ -204,7 +205,7 @@ func (n *Node) whyNotEmpty(img *meta.Image, ev meta.Evacuation, wait func(meta.W
 		}
 		for _, id := range p.AddingNodes() {
 			if !n.Alive(id) {
-				w.Reason = fmt.Sprintf("broker %d, where its replica goes, is not alive", id)
+				w.Reason = fmt.Sprintf("broker %d, the target of the move, is down", id)
 				wait(w)
 			}
 		}

@@ -20,58 +20,57 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// Options of Start. NodeID, DataDir and the two listen addresses are needed; other zero values stand for their
+// Options configures Start. NodeID, DataDir and the two listen addresses are required. Other zero values select
 // defaults.
 type Options struct {
 	NodeID  int32
 	DataDir string
 	FS      vfs.FS // default: the operating system's
 
-	// ClusterListen is for the traffic between brokers, GossipListen (TCP and UDP) for membership. Port 0 takes a free
-	// one. The advertised addresses are what other brokers are told: host names are looked up anew at each dial.
-	// Default: the addresses listened on, which must then not be wildcards.
+	// ClusterListen is the address for inter-broker traffic, and GossipListen (TCP and UDP) that for membership. Port 0
+	// selects a free port. Other brokers connect to the advertised addresses, and resolve host names on each dial.
+	// These default to the listen addresses, which then must not be wildcards.
 	ClusterListen, ClusterAdvertise string
 	GossipListen, GossipAdvertise   string
 
-	Join            []string // gossip addresses, retried for ever
-	BootstrapExpect int      // how many brokers found a new cluster; 0: this one never does
+	Join            []string // gossip addresses, retried indefinitely
+	BootstrapExpect int      // size of a new cluster; 0 if this broker never bootstraps one
 
-	// Machine makes the state machine that rides on a local replica (nil: none does). One that is a Leading is told when its
-	// replica begins and ceases to serve as the leader. The topic is that of the metadata with which the replica is opened, which may
-	// be from before this run: only what never changes counts, such as the name and the setting balsa.queue.
+	// Machine, if set, creates the state machine of a local replica. One that implements Leading is notified of
+	// leadership changes. The topic may come from stale metadata, so Machine may use only its immutable properties,
+	// such as the name and the setting balsa.queue.
 	Machine func(t *meta.Topic, partition int32) partition.StateMachine
-	// Shares makes what keeps the share groups of a local replica (nil: nothing does). The same holds for it.
+	// Shares, if set, creates the share group state of a local replica, under the same rules as Machine.
 	Shares func(t *meta.Topic, partition int32) partition.Shares
 
 	Rack      string
 	Version   string
 	Listeners []meta.Listener // advertised Kafka addresses
-	// Features that this broker supports beside metadata.version, which the cluster knows itself.
+	// Features lists what this broker supports in addition to the features that this package defines.
 	Features map[string]meta.FeatureRange
 
-	// Config is the static configuration; settings changed while brokers run are put over it (Node.Config). Default:
-	// config.Default().
+	// Config is the static configuration, which dynamic settings override (see Node.Config). Default: config.Default().
 	Config *config.Broker
 
-	// ServerTLS and ClientTLS return how connections from and to other brokers are encrypted (see transport.Options). Config says whether they are
-	// (balsa.cluster.security), and has the keys of gossip.
+	// ServerTLS and ClientTLS return the TLS configuration for incoming and outgoing inter-broker connections (see
+	// transport.Options). The setting balsa.cluster.security decides whether they are used.
 	ServerTLS, ClientTLS func() *tls.Config
 
 	Timing     timing.Settings
 	Logger     *slog.Logger          // default: slog.Default
 	Registerer prometheus.Registerer // default: none
-	Now        func() time.Time      // of the partitions; default: time.Now
-	// OnFailure is called, on a goroutine of its own, when terms, votes or metadata can no longer be written: the broker can only go on
-	// after a new start, and must be closed. Default: nothing, and the replicas here stop one by one.
+	Now        func() time.Time      // the wall clock; default: time.Now
+	// OnFailure is called in its own goroutine when terms, votes or metadata can no longer be written. The broker must
+	// then be closed and restarted. By default nothing happens, and the local replicas stop one by one.
 	OnFailure func(error)
 
-	// The rest is for simulations, which have a network and machines of their own.
+	// The remaining fields are for simulations.
 	//
-	// Listen and Dial are of the traffic between brokers; default: TCP. GossipTransport carries gossip; default: TCP and
-	// UDP on GossipListen. BootID names the run of the machine; default: the system's. ReserveBytes of disk are taken at
-	// once by each of the votes and the controller's log, so that they go on while the disk is full; default: 16 and 8 MiB.
-	// JournalFrom is how many appends must be waiting for the disk for a small one to be journaled; default: 4. ControllerStore is
-	// called before each write to the controller's log.
+	// Listen and Dial carry inter-broker traffic (default: TCP), and GossipTransport carries gossip (default: TCP and
+	// UDP on GossipListen). BootID identifies the machine's current boot (default: the kernel's). ReserveBytes is the
+	// space that the votes file and the controller's log each preallocate to keep working on a full disk (default: 16
+	// and 8 MiB). JournalFrom is how many appends must be waiting for the disk before small ones are journaled
+	// (default: 4). ControllerStore is called before each write to the controller's log.
 	Listen          func(addr string) (net.Listener, error)
 	Dial            func(ctx context.Context, addr string) (net.Conn, error)
 	GossipTransport memberlist.Transport
@@ -81,8 +80,7 @@ type Options struct {
 	ControllerStore func()
 }
 
-// Leading is a state machine that is told, in order, when its replica begins and ceases to serve as the leader. It must not
-// block.
+// Leading is a state machine that is notified, in order, when its replica gains or loses leadership. It must not block.
 type Leading interface {
 	Leads(p *partition.Partition, leading bool, epoch int32)
 }
@@ -92,7 +90,7 @@ func (o Options) withDefaults() (Options, error) {
 		return o, errors.New("cluster: a node id is at least 0")
 	}
 	if o.DataDir == "" {
-		return o, errors.New("cluster: no data folder")
+		return o, errors.New("cluster: no data directory")
 	}
 	if o.FS == nil {
 		o.FS = vfs.OS()
@@ -132,7 +130,7 @@ func (o Options) withDefaults() (Options, error) {
 	def(&t.Election, c.RaftElection())
 	def(&t.Lease, c.RaftLeaderLease())
 	def(&t.Commit, c.RaftCommit())
-	// An idle follower counts as in sync from one repeat of the commit index to the next: these must come in time.
+	// An idle follower stays in sync only through repeats of the commit index, so these must be frequent enough.
 	lag := c.ReplicaLagTimeMax()
 	t.Commit = min(t.Commit, max(lag/6, 10*time.Millisecond))
 	def(&t.Repeat, min(lag/3, 10*time.Second))
@@ -142,7 +140,7 @@ func (o Options) withDefaults() (Options, error) {
 	return o, nil
 }
 
-// checkAddress refuses what no other broker could reach.
+// checkAddress rejects addresses that other brokers could not connect to.
 func checkAddress(what, listen, advertise string) error {
 	host, _, err := gossip.SplitHostPort(listen)
 	if err != nil {
@@ -172,7 +170,7 @@ func wildcard(host string) bool {
 	return ip != nil && ip.IsUnspecified()
 }
 
-// advertised is the address to tell others, with the port that was bound where none was asked for.
+// advertised returns the address to advertise. Port 0 is replaced by the port that was bound.
 func advertised(advertise string, l net.Addr) string {
 	bound := l.String()
 	if advertise == "" {

@@ -14,8 +14,8 @@ import (
 
 const rebalanceStep = 1000
 
-// rebalanceLoop hands leadership back to the preferred replicas, some at a time (auto.leader.rebalance.enable): after
-// a restart a broker would otherwise lead nothing for ever.
+// rebalanceLoop periodically returns leadership to the preferred replicas (auto.leader.rebalance.enable). Without it, a
+// restarted broker would lead no partitions.
 func (b *Balancer) rebalanceLoop(ctx context.Context) {
 	for retry.Sleep(ctx, b.timing.Rebalance) == nil {
 		if !b.node.Config().AutoLeaderRebalance() {
@@ -25,8 +25,8 @@ func (b *Balancer) rebalanceLoop(ctx context.Context) {
 	}
 }
 
-// rebalance offers up to limit leaderships to their preferred replicas, where those are on a broker that is wanted, one after
-// another, and returns how many moved.
+// rebalance transfers up to limit leaderships, one at a time, to preferred replicas whose broker is wanted. It returns
+// the number of transfers.
 func (b *Balancer) rebalance(ctx context.Context, limit int, wanted func(node int32) bool) (moved int) {
 	for _, r := range b.replicas.open() {
 		if moved >= limit || ctx.Err() != nil {
@@ -47,7 +47,7 @@ func (b *Balancer) rebalance(ctx context.Context, limit int, wanted func(node in
 		err := p.TransferLeadership(tctx, to)
 		cancel()
 		if err != nil {
-			b.log.Debug("Handing leadership back", "topic", r.topic, "partition", r.key.Partition, "to", to.Node, "err", err)
+			b.log.Debug("Transferring leadership to the preferred replica", "topic", r.topic, "partition", r.key.Partition, "to", to.Node, "err", err)
 			if retry.Sleep(ctx, 50*time.Millisecond) != nil {
 				return moved
 			}
@@ -58,8 +58,8 @@ func (b *Balancer) rebalance(ctx context.Context, limit int, wanted func(node in
 	return moved
 }
 
-// canTakeLeadership says whether leadership may go back to a replica. It is in sync for half a minute after its broker left, so it must have caught
-// up, too: appends would wait for what it lacks.
+// canTakeLeadership reports whether leadership may return to a replica. Being in sync is not enough, because a replica
+// stays in sync for 30 seconds after its broker stops. Appends would block while it catches up.
 func canTakeLeadership(s partition.Status, to partition.Replica, isCaughtUp func() bool) bool {
 	return slices.Contains(s.InSync, to) && slices.Contains(s.Voters, to) && isCaughtUp()
 }

@@ -14,9 +14,9 @@ type prober struct {
 	replicas *replicaTable
 }
 
-// isRunning asks whether a replica runs now, and is clean. That its broker is gone may be known only seconds later; that it was lost
-// while its broker lives, not at all; and a group's in-sync set tells of the last half minute. So whatever makes a majority
-// depend on a replica asks first.
+// isRunning asks whether a replica is running and clean right now. It must be called before making a quorum depend on
+// the replica, because all other signs lag: a dead broker is detected after seconds, a replica lost on a live broker
+// not at all, and the in-sync set covers the last 30 seconds.
 func (pr *prober) isRunning(ctx context.Context, r partition.Replica) bool {
 	if !pr.node.Alive(r.Node) {
 		return false
@@ -40,7 +40,7 @@ func (pr *prober) fetchReports(ctx context.Context, node int32, payload []byte) 
 	return pr.node.Call(ctx, node, wire.KindRecovery, payload)
 }
 
-// answerReports answers with the state of local replicas.
+// answerReports responds with the reports of the requested local replicas.
 func (rs *replicaTable) answerReports(payload []byte) ([]byte, error) {
 	var out []byte
 	for r := (&wire.Reader{Rest: payload}); len(r.Rest) > 0; {

@@ -6,7 +6,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 )
 
-// Quorum is how the controller group stands, as this broker sees it.
+// Quorum is the state of the controller group as this broker sees it.
 type Quorum struct {
 	Leader    int32 // -1: none is known
 	Term      uint64
@@ -14,7 +14,7 @@ type Quorum struct {
 	Members   []controller.Progress
 }
 
-// Quorum asks the members of the controller group how far they are.
+// Quorum asks the members of the controller group for their progress.
 func (n *Node) Quorum(ctx context.Context) Quorum {
 	members := n.ctl.Progress(ctx)
 	status := n.ctl.Raft()

@@ -7,12 +7,12 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// maxRaises bounds the partitions whose replication factor is being raised at the same time: each copies its whole log.
+// maxRaises limits the partitions whose replication factor is raised at the same time, because each copies its whole
+// log.
 const maxRaises = 4
 
-// raiseFactors is the controller's duty towards topics whose number of replicas nobody chose: a cluster that has grown holds them
-// as often as it would if they were made now (meta.Raise). It only decides; the partitions' leaders do it, as any reassignment.
-// What is left to do follows from the metadata alone, so that the next controller goes on.
+// raiseFactors adds replicas to topics that were created with the default replication factor, until they have as many
+// as a new topic would get (meta.Raise). It only proposes the reassignments; the partitions' leaders carry them out.
 func (pl *planner) raiseFactors(ctx context.Context, img *meta.Image) {
 	c := pl.node.Config()
 	if !c.RaiseReplicationFactor() {

@@ -8,8 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// Ready is nil if the broker works: it has joined, and its replicas are open. Damaged replicas do not count, as Status reports
-// them. Otherwise the error says what is missing.
+// Ready returns nil if the broker has joined, is not isolated and has opened its replicas. Failed replicas are ignored;
+// Status reports them.
 func (n *Node) Ready() error {
 	if err := n.Joined(); err != nil {
 		return err
@@ -23,9 +23,9 @@ func (n *Node) Ready() error {
 	return nil
 }
 
-// Serves is nil if clients may connect: the broker has joined, and its replicas of internal topics are open. Without those it
-// would answer as if there were no groups and no transactions. Other replicas may still be opening, for minutes after a crash.
-// Those that are open may lead.
+// Serves returns nil if clients may connect: the broker has joined and has opened its replicas of internal topics.
+// Without those it would respond as if there were no groups or transactions. Other replicas may still be opening, which
+// can take minutes after a crash.
 func (n *Node) Serves() error {
 	if err := n.Joined(); err != nil {
 		return err
@@ -36,8 +36,8 @@ func (n *Node) Serves() error {
 	return nil
 }
 
-// Joined is nil if the broker follows a controller and has registered in this run. Then its metadata is not older than its
-// start. Otherwise the error says what is missing.
+// Joined returns nil if the broker knows a controller and has registered since its start, so that its metadata is
+// current. Otherwise the error says what is missing.
 func (n *Node) Joined() error {
 	if n.ctx.Err() != nil {
 		return errors.New("closing")
@@ -55,17 +55,17 @@ func (n *Node) Joined() error {
 		if err := n.gossip.RefusedLately(); err != nil {
 			return err
 		}
-		if _, ok := errors.AsType[*meta.Error](refused); ok { // a broker that is kept out follows nobody
+		if _, ok := errors.AsType[*meta.Error](refused); ok { // a rejected broker never learns of a controller
 			return fmt.Errorf("not registered: %w", refused)
 		}
 		if here, of := n.bootstrapProgress(); of > 1 {
-			return fmt.Errorf("no controller is known: %d of %d brokers are here that found the cluster; looking for %s", here, of, strings.Join(n.gossip.Targets(), ", "))
+			return fmt.Errorf("no controller is known: %d of %d brokers needed to bootstrap the cluster are up; looking for %s", here, of, strings.Join(n.gossip.Targets(), ", "))
 		}
 		select {
 		case <-n.gossip.Asked:
 			return errors.New("no controller is known")
 		default:
-			return errors.New("no controller is known, and nobody in --join has answered: a broker that is to join others founds no cluster before")
+			return errors.New("no controller is known, and no address in --join has answered: the broker does not bootstrap a cluster until one does")
 		}
 	}
 	if b := n.Image().Brokers[n.self]; b == nil || b.Incarnation != n.identity.Incarnation || b.Fenced || !n.registered.Load() {
@@ -77,8 +77,8 @@ func (n *Node) Joined() error {
 	return nil
 }
 
-// bootstrapProgress returns how many of the brokers that are to found a cluster are alive, this one among them, and how many it takes. Both are 0 if there is
-// a cluster, or this broker founds none.
+// bootstrapProgress returns how many initial members are alive, including this broker, and how many are required. The
+// second result is 0 if a cluster exists or this broker does not bootstrap one.
 func (n *Node) bootstrapProgress() (here, of int) {
 	if n.ClusterID() != "" || n.ctl.HasState() {
 		return 0, 0

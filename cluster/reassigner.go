@@ -13,16 +13,16 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// memberStep is the next change that brings a group's Raft configuration nearer to the metadata.
+// memberStep is the next change that brings a group's Raft configuration closer to the metadata.
 type memberStep struct {
 	do             memberAction
 	replica        partition.Replica
-	learners       []partition.Replica // of memberPromote: any of them, replica is the first
-	pair           bool                // of memberPromote: only when another learner has caught up, too
-	leaving        []partition.Replica // of memberRemove: any of them, replica is the first
-	unwanted       bool                // of memberDrop: the chosen replica is on its way out
+	learners       []partition.Replica // memberPromote: the candidates; replica is the first
+	pair           bool                // memberPromote: wait until a second learner has caught up
+	leaving        []partition.Replica // memberRemove: the candidates; replica is the first
+	unwanted       bool                // memberDrop: the chosen replica is being removed
 	added, removed []uint64
-	epoch          int32 // of memberReport and memberDrop: the partition's
+	epoch          int32 // memberReport and memberDrop: the partition epoch
 }
 
 type memberAction uint8
@@ -30,21 +30,25 @@ type memberAction uint8
 const (
 	memberNothing memberAction = iota
 	memberAddLearner
-	memberPromote  // once it has caught up
-	memberTransfer // this leader is to go: hand over to replica
+	memberPromote  // make a learner a voter once it has caught up
+	memberTransfer // transfer leadership, because the leader is being removed
 	memberRemove
-	memberReport // replicas vote that were to be added, or are out of the configuration: tell the controller
-	memberDrop   // the partition was to go on from replica's log alone, and this one leads it: the choice falls
+	memberReport // tell the controller which replicas became voters or were removed
+	memberDrop   // cancel a recovery from replica's log, because the partition has a leader again
 )
 
-// nextStep decides. One step at a time, and in this order: who is out of the group is reported, for while the metadata has it it may
-// come back with its disk, and tombstones do not wait for it any more (safety rule 20); a dead replica, which still counts as a voter,
-// goes before others come (safety rule 1), learners are added, promoted when they have caught up, and only then is a replica taken out that
-// still lives. From one replica to three only when two can be had: two voters survive less than one.
+// nextStep returns the next membership change. The steps have this order:
+//
+//  1. Report replicas that have left the group. While the metadata lists one, it could return with its old disk,
+//     although tombstone removal no longer waits for it (safety rule 20).
+//  2. Remove a lost replica, which still counts as a voter, before adding others (safety rule 1).
+//  3. Add learners, and promote them when they have caught up. A single voter waits until two learners are ready,
+//     because two voters are less available than one.
+//  4. Remove the old replicas that still run.
 func nextStep(img *meta.Image, self partition.Replica, p *meta.Partition, servers []raft.Server) memberStep {
 	if r, leaving, ok := img.Rival(p, self.ID); ok {
 		if own, _, member := p.Find(self.ID); !member || own.Incarnation == 0 {
-			return memberStep{} // the leader of a group that is past: the choice stands
+			return memberStep{} // this replica leads an obsolete group, so the recovery continues
 		}
 		return memberStep{do: memberDrop, replica: raftReplica(r), unwanted: leaving, epoch: p.Epoch}
 	}
@@ -96,13 +100,13 @@ func nextStep(img *meta.Image, self partition.Replica, p *meta.Partition, server
 		alone := p.Reassign != nil && len(p.Reassign.Before) == 1 && len(p.Replicas) > 2
 		return memberStep{do: memberPromote, replica: learners[0], learners: learners, pair: alone && countVoters(servers) == 1}
 	}
-	if p.Reassign != nil && len(p.Reassign.Adding) > 0 { // all of them vote
+	if p.Reassign != nil && len(p.Reassign.Adding) > 0 { // all new replicas are voters
 		return memberStep{do: memberReport, added: p.Reassign.Adding, epoch: p.Epoch}
 	}
 	if others := slices.DeleteFunc(slices.Clone(leaving), func(r partition.Replica) bool { return r == self }); len(others) > 0 {
 		return memberStep{do: memberRemove, replica: others[0], leaving: others}
 	}
-	if len(leaving) > 0 { // this replica itself
+	if len(leaving) > 0 { // only the leader itself remains to be removed
 		for _, r := range p.Replicas {
 			if w := raftReplica(r); w != self {
 				return memberStep{do: memberTransfer, replica: w}
@@ -133,16 +137,15 @@ type reassigner struct {
 	probe prober
 }
 
-// run drives the groups led here towards the metadata. Every step is repeated until it took, so a crash at any
-// point only means that the next leader goes on.
+// run repeats each step until it succeeds, so after a crash at any point the next leader continues.
 func (m *reassigner) run(ctx context.Context) {
 	for retry.Sleep(ctx, m.timing.Members) == nil {
 		m.changeMembers(ctx)
 	}
 }
 
-// changeMembers takes the next step of each group led here, by metadata of this run only: that of an earlier one may want
-// replicas that are deleted.
+// changeMembers starts the next step for each partition that this broker leads. It requires current metadata, because
+// an image from before the start may list replicas that have been deleted.
 func (m *reassigner) changeMembers(ctx context.Context) {
 	img, err := m.node.currentImage()
 	if err != nil {
@@ -151,8 +154,8 @@ func (m *reassigner) changeMembers(ctx context.Context) {
 	c := newWorkerPool(memberTimeout)
 	defer c.wg.Wait()
 	for _, r := range m.replicas.open() {
-		// A majority that does not answer may never do: the others do not wait for it. Asked first: the configuration has a change
-		// that is under way, and when that fails it is none.
+		// Skip a group whose change is pending, which can last forever without a quorum. Check this before reading the
+		// configuration, which includes the pending change even if that later fails.
 		if r.stepping.Load() {
 			continue
 		}
@@ -165,12 +168,12 @@ func (m *reassigner) changeMembers(ctx context.Context) {
 			continue
 		}
 		if mp.Created && len(mp.Removing) == 0 && mp.Recovery == nil {
-			continue // as it was made: nothing ever changed
+			continue // unchanged since its creation
 		}
 		ra, index := p.Raft(), p.ConfigurationIndex()
 		f := ra.GetConfiguration()
 		if f.Error() != nil || ra.State() != raft.Leader {
-			continue // a follower's configuration may be one that is never committed
+			continue // a follower's configuration may never be committed
 		}
 		step := nextStep(img, r.Self, mp, f.Configuration().Servers)
 		if step.do == memberNothing {
@@ -188,11 +191,11 @@ func (m *reassigner) changeMembers(ctx context.Context) {
 
 var (
 	errBehind         = errors.New("cluster: the learner has not caught up")
-	errNoMajorityLeft = errors.New("cluster: without the replica that is to go no majority of the others would be in sync")
+	errNoMajorityLeft = errors.New("cluster: removing the replica would leave no in-sync majority")
 )
 
-// A learner that becomes a voter votes and counts at once: it may lack what came in the last catchUpTime, else catchUpLag entries of
-// catchUpBytes at most.
+// A promoted learner counts towards the quorum immediately. It must therefore have been caught up within catchUpTime,
+// or lag by at most catchUpLag entries and catchUpBytes.
 const (
 	catchUpLag   = 64
 	catchUpBytes = 1 << 20
@@ -200,16 +203,16 @@ const (
 	probeTimeout = time.Second
 )
 
-// caughtUp says whether a learner of a group led here may become a voter, and a voter the leader.
+// caughtUp reports whether a follower is close enough to the local leader to become a voter or the leader.
 func caughtUp(r *replica, p *partition.Partition, learner partition.Replica) bool {
 	match, whole, ok := r.progress(learner.ID)
 	return ok && nearlyCaughtUp(match, p.Raft().LastIndex(), whole, p.SizeFrom)
 }
 
-// nearlyCaughtUp says whether a replica that has the entries up to match, of a log that goes to last, may count from now on. whole is when
-// it last had everything.
+// nearlyCaughtUp applies the catch-up limits to a follower's match index. last is the leader's last index, and whole is
+// when the follower was last fully caught up.
 func nearlyCaughtUp(match, last uint64, whole time.Time, sizeFrom func(index uint64) (int64, error)) bool {
-	if !whole.IsZero() && time.Since(whole) <= catchUpTime { // of a busy partition the newest entries are always under way
+	if !whole.IsZero() && time.Since(whole) <= catchUpTime { // on a busy partition the newest entries are always in flight
 		return true
 	}
 	if match+catchUpLag < last {
@@ -230,7 +233,7 @@ func (m *reassigner) takeStep(ctx context.Context, r *replica, p *partition.Part
 		return change(func(ra *raft.Raft) raft.IndexFuture { return ra.AddNonvoter(id, addr, index, memberTimeout) })
 	case memberPromote:
 		ready := func(l partition.Replica) bool { return caughtUp(r, p, l) && runs(l) }
-		i := slices.IndexFunc(s.learners, ready) // not always the first: its broker may be gone
+		i := slices.IndexFunc(s.learners, ready) // not always the first, whose broker may be down
 		if i < 0 {
 			return errBehind
 		}
@@ -249,7 +252,7 @@ func (m *reassigner) takeStep(ctx context.Context, r *replica, p *partition.Part
 		defer cancel()
 		return p.TransferLeadership(ctx, target)
 	case memberRemove:
-		// Not always the first: without one that lives, those that died may be too many.
+		// Not always the first: removing a live replica before the dead ones could lose the quorum.
 		status := p.Status()
 		i := slices.IndexFunc(s.leaving, func(x partition.Replica) bool { return !m.node.Alive(x.Node) || keepsMajority(status, x, runs) })
 		if i < 0 {
@@ -261,10 +264,10 @@ func (m *reassigner) takeStep(ctx context.Context, r *replica, p *partition.Part
 	case memberDrop:
 		ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 		defer cancel()
-		if err := p.VerifyLeader(ctx); err != nil { // one that lost its majority a moment ago is why there is a choice
+		if err := p.VerifyLeader(ctx); err != nil { // it may just have lost its quorum, which caused the recovery
 			return err
 		}
-		if !keepsMajority(p.Status(), s.replica, runs) { // a majority with the chosen one only: that one goes on, nothing was taken here
+		if !keepsMajority(p.Status(), s.replica, runs) { // the quorum needs the chosen replica, so the recovery continues
 			return errNoMajorityLeft
 		}
 		drop := meta.ReplaceReplica{Topic: r.key.Topic, Partition: r.key.Partition, Epoch: s.epoch, ID: s.replica.ID}
@@ -274,12 +277,12 @@ func (m *reassigner) takeStep(ctx context.Context, r *replica, p *partition.Part
 		}
 		err := m.node.propose(ctx, memberTimeout, c)
 		if err == nil {
-			log.Warn("The partition has a leader again: it does not go on from the log that was chosen", "replica", id)
+			log.Warn("The partition has a leader again: its recovery is cancelled", "replica", id)
 		}
 		return err
 	case memberReport:
 		if m.node.Image().Feature(meta.FeatureBalsa) < 2 {
-			s.epoch = 0 // not every broker could read it
+			s.epoch = 0 // older brokers could not decode it
 		}
 		if len(s.added) > 0 {
 			return m.node.propose(ctx, memberTimeout, meta.ReplicasAdded{Topic: r.key.Topic, Partition: r.key.Partition, IDs: s.added, Epoch: s.epoch})
@@ -289,8 +292,9 @@ func (m *reassigner) takeStep(ctx context.Context, r *replica, p *partition.Part
 	return nil
 }
 
-// keepsMajority says whether a majority of the voters is in sync, and runs, once the one that is to go has gone: a reassignment
-// whose new brokers fail waits, and takes nothing from a partition that works. Of a replica that does not vote nothing depends.
+// keepsMajority reports whether a majority of the remaining voters would be in sync and running after a replica is
+// removed. This makes a reassignment wait if its new brokers fail, instead of breaking a working partition. Removing a
+// learner is always safe.
 func keepsMajority(s partition.Status, going partition.Replica, runs func(partition.Replica) bool) bool {
 	if !slices.Contains(s.Voters, going) {
 		return true

@@ -18,13 +18,13 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// ErrNeedsRecovery means that the local replica lost power under flush policy replicated, and waits for its recovery (safety
-// rule 13).
+// ErrNeedsRecovery means that the local replica lost power under flush.policy=replicated and is waiting for recovery
+// (safety rule 13).
 var ErrNeedsRecovery = errors.New("needs-recovery")
 
 const (
-	recoveryCallTimeout = 2 * time.Second // one broker's answer
-	maxProposals        = 64              // under way at a time
+	recoveryCallTimeout = 2 * time.Second // per request
+	maxProposals        = 64              // concurrent proposals
 )
 
 // Recoverer brings back partitions whose replicas lost unsynced entries in a power loss (docs/design/recovery.md).
@@ -45,9 +45,9 @@ type recoveryHost interface {
 	recoverPartition(r *replica, t *meta.Topic, c *meta.Recovery, cfg func() config.Topic) error
 }
 
-// run recovers partitions whose replicas lost power before they had synced. Each broker asks about its own unclean
-// replicas, and proposes commands. The metadata decides. Every step is repeated until it succeeds. The loop uses only metadata
-// of this run: older metadata may have a choice that was carried out since.
+// run queries the other replicas of each unclean local replica and proposes the resulting commands, which the
+// controller serializes. Each step is repeated until it succeeds. It requires current metadata, because an image from
+// before the start may contain a recovery that has since finished.
 func (rc *Recoverer) run(ctx context.Context) {
 	for retry.Sleep(ctx, rc.timing.Recovery) == nil {
 		img, err := rc.node.currentImage()
@@ -63,7 +63,7 @@ func (rc *Recoverer) run(ctx context.Context) {
 	}
 }
 
-// recoveryQuery is one partition with an unclean replica here.
+// recoveryQuery collects the reports of one partition's replicas.
 type recoveryQuery struct {
 	r       *replica
 	t       *meta.Topic
@@ -76,7 +76,7 @@ func newRecoveryQuery(img *meta.Image, r *replica, t *meta.Topic, p *meta.Partit
 	return &recoveryQuery{r: r, t: t, p: p, present: present(img, p), heard: make(map[uint64]replicaReport)}
 }
 
-// uncleanReplicas lists the local replicas that are unclean.
+// uncleanReplicas returns a query for each unclean local replica.
 func (rs *replicaTable) uncleanReplicas(img *meta.Image) (out []*recoveryQuery) {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
@@ -91,7 +91,7 @@ func (rs *replicaTable) uncleanReplicas(img *meta.Image) (out []*recoveryQuery) 
 	return out
 }
 
-// ask asks the brokers about the partitions' other replicas, with one call to each broker.
+// ask collects the reports of the partitions' replicas, with one request per broker.
 func (rc *Recoverer) ask(ctx context.Context, all []*recoveryQuery) {
 	type asked struct {
 		id uint64
@@ -107,7 +107,7 @@ func (rc *Recoverer) ask(ctx context.Context, all []*recoveryQuery) {
 	askEach(questions, func(node int32, question []byte) ([]byte, error) { return rc.probe.fetchReports(ctx, node, question) }, func(node int32, answer []byte) {
 		reports, err := decodeReports(answer)
 		if err != nil || len(reports) != len(asks[node]) {
-			rc.log.Warn("Asking how replicas stand", "node", node, "err", err)
+			rc.log.Warn("Querying the state of replicas", "node", node, "err", err)
 			return
 		}
 		for i, s := range reports {
@@ -116,7 +116,7 @@ func (rc *Recoverer) ask(ctx context.Context, all []*recoveryQuery) {
 	})
 }
 
-// proposeAll proposes what follows from the answers. It keeps in each replica's error what the replica waits for.
+// proposeAll proposes the commands that follow from the reports, and records what each replica is waiting for.
 func (rc *Recoverer) proposeAll(ctx context.Context, asked []*recoveryQuery) {
 	var proposals errgroup.Group
 	proposals.SetLimit(maxProposals)
@@ -129,7 +129,7 @@ func (rc *Recoverer) proposeAll(ctx context.Context, asked []*recoveryQuery) {
 		}
 		proposals.Go(func() error {
 			if err := rc.node.propose(ctx, memberTimeout, cmd); err != nil && ctx.Err() == nil {
-				rc.log.Info("Bringing back a partition after a loss of power", "topic", q.t.Name, "partition", q.p.ID, "err", err)
+				rc.log.Info("Proposing a recovery after a power loss", "topic", q.t.Name, "partition", q.p.ID, "err", err)
 			}
 			return nil
 		})
@@ -137,16 +137,18 @@ func (rc *Recoverer) proposeAll(ctx context.Context, asked []*recoveryQuery) {
 	_ = proposals.Wait()
 }
 
-// chosenLogShrank says that the log which the metadata chose has lost more since. It has not begun, so a log is chosen again.
+// chosenLogShrank reports whether the chosen log has lost entries since it was chosen. Its recovery has then not begun,
+// and a log must be chosen again.
 func (q *recoveryQuery) chosenLogShrank() bool {
 	s := q.heard[q.p.Recovery.Replica]
 	return s.state != reportNone && s.end().Before(q.p.Recovery.Last)
 }
 
-// nextCommand returns the command that this broker proposes for a partition, and what its replica waits for.
+// nextCommand returns the command that this broker should propose for a partition, if any, and what its replica is
+// waiting for.
 func (rc *Recoverer) nextCommand(q *recoveryQuery, j recoveryDecision) (meta.Command, string) {
 	if c := q.p.Recovery; c != nil && !q.chosenLogShrank() {
-		return nil, fmt.Sprintf("the partition goes on from the log of broker %d, which is not ready", c.Loss.Node)
+		return nil, fmt.Sprintf("the partition is being recovered from the log of broker %d, which is not ready", c.Loss.Node)
 	}
 	switch j.do {
 	case recoveryReplace:
@@ -154,21 +156,21 @@ func (rc *Recoverer) nextCommand(q *recoveryQuery, j recoveryDecision) (meta.Com
 			return nil, "it is being removed"
 		}
 		return meta.ReplaceReplica{Topic: q.t.ID, Partition: q.p.ID, Epoch: q.p.Epoch, ID: q.r.Self.ID},
-			"a majority is whole, it is replaced"
+			"a majority of the replicas is intact, so this one is replaced"
 	case recoveryElect:
-		return nil, "the others are whole and elect a leader"
+		return nil, "the other replicas are intact and are electing a leader"
 	case recoveryWait:
 		return nil, waitReason(rc.node.Image(), j)
 	}
-	if rc.node.topicConfig(q.t).Fsync && len(q.p.Replicas)+len(q.p.Removing) > 1 { // of one there is nothing to choose
-		return nil, "too few replicas are whole, and the topic is not `replicated`: an operator decides, see `balsa partition recover`"
+	if rc.node.topicConfig(q.t).Fsync && len(q.p.Replicas)+len(q.p.Removing) > 1 { // a single replica leaves no choice
+		return nil, "too few replicas are intact, and the topic is not `replicated`: an operator decides, see `balsa partition recover`"
 	}
-	for id, s := range q.heard { // one proposes
+	for id, s := range q.heard { // only the unclean replica with the lowest ID proposes
 		if s.state == reportUnclean && id < q.r.Self.ID {
-			return nil, "too few replicas are whole, the best log is being chosen"
+			return nil, "too few replicas are intact, the best log is being chosen"
 		}
 	}
-	return rc.choice(q, j), "too few replicas are whole, the best log is being chosen"
+	return rc.choice(q, j), "too few replicas are intact, the best log is being chosen"
 }
 
 func waitReason(img *meta.Image, j recoveryDecision) string {
@@ -179,27 +181,27 @@ func waitReason(img *meta.Image, j recoveryDecision) string {
 	for i, r := range j.missing {
 		names[i] = fmt.Sprint(r.Node)
 		if onReplacedDisk(img, r) {
-			names[i] += " (on the disk that it had before: if that is gone for good, `balsa partition recover` goes on without it)"
+			names[i] += " (on its previous disk: if that disk is lost, `balsa partition recover` recovers without it)"
 		}
 	}
-	return "too few replicas are whole, and the longest log may be on broker " + strings.Join(names, ", ") + ", which was not heard"
+	return "too few replicas are intact, and the longest log may be on broker " + strings.Join(names, ", ") + ", which did not respond"
 }
 
-// choice is the command to go on from the best log.
+// choice returns the command that recovers the partition from the best log.
 func (rc *Recoverer) choice(q *recoveryQuery, j recoveryDecision) meta.ChooseReplica {
 	term := j.term
 	if l, ok := rc.leaders.Get(meta.PartitionKey{Topic: q.t.ID, Partition: q.p.ID}); ok && l.Epoch >= 0 {
 		term = max(term, uint64(l.Epoch)+1)
 	}
 	if c := q.p.Recovery; c != nil {
-		term = max(term, c.Term+1) // the replica may have refused that one, and takes this one
+		term = max(term, c.Term+1) // the replica may have rejected the earlier term
 	}
 	loss := j.loss
 	loss.At = rc.now().UnixMilli()
 	return meta.ChooseReplica{Topic: q.t.ID, Partition: q.p.ID, Epoch: q.p.Epoch, ID: j.best.ID, Term: term, Last: j.last, Loss: loss}
 }
 
-// setRecoveryWait keeps what an unclean replica waits for.
+// setRecoveryWait records what an unclean replica is waiting for.
 func (rs *replicaTable) setRecoveryWait(r *replica, why string) {
 	rs.mu.Lock()
 	changed := r.unclean != nil && r.waits != why
@@ -209,11 +211,11 @@ func (rs *replicaTable) setRecoveryWait(r *replica, why string) {
 	}
 	rs.mu.Unlock()
 	if changed {
-		rs.log.Warn("Replica rests after a loss of power", "topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "because", why)
+		rs.log.Warn("Replica is waiting for recovery after a power loss", "topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "because", why)
 	}
 }
 
-// startChosen starts the recovery of the local replicas that were chosen.
+// startChosen starts the recovery of the local replicas whose logs were chosen.
 func (rc *Recoverer) startChosen(ctx context.Context, img *meta.Image) {
 	rs := rc.replicas
 	rs.mu.Lock()
@@ -232,10 +234,10 @@ func (rc *Recoverer) startChosen(ctx context.Context, img *meta.Image) {
 	}
 }
 
-// overruled says that a partition is to go on from another replica's log, or does so already. While the broker of that log
-// hangs, replicas that were lost may come back and elect this replica as leader. It takes no records before it has had the
-// choice dropped (memberDrop). The metadata puts that drop and FinishRecovery in one order, and no record is lost whichever
-// comes first.
+// overruled reports whether the partition is being recovered, or has been recovered, from another replica's log. While
+// that replica's broker hangs, lost replicas may return and elect this one. Such a leader accepts no records until it
+// has cancelled the recovery (memberDrop). The controller orders the cancellation and FinishRecovery, and neither order
+// loses a record.
 func overruled(img *meta.Image, r *replica) bool {
 	_, p, ok := img.Lookup(r.key.Topic, r.key.Partition)
 	if !ok {
@@ -246,8 +248,8 @@ func overruled(img *meta.Image, r *replica) bool {
 	return other || !ok || self.Incarnation == 0
 }
 
-// overrule sets the flags of some replicas, or of all, as the newest metadata has it. The lock is held from reading the metadata on, so
-// that an older image never undoes what a newer one said.
+// overrule updates the overruled flag of the given replicas, or of all if none is given. It reads the image under the
+// lock, so that an older image never overwrites the result of a newer one.
 func (rs *replicaTable) overrule(newest func() *meta.Image, some ...*replica) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -262,7 +264,8 @@ func (rs *replicaTable) overrule(newest func() *meta.Image, some ...*replica) {
 	}
 }
 
-// overruleLoop sets the flags at each change of the metadata. It does nothing else, so that no append slips in meanwhile.
+// overruleLoop updates the overruled flags on each metadata change. It is a separate loop so that no other work delays
+// the update while appends continue.
 func (rc *Recoverer) overruleLoop(ctx context.Context) {
 	for {
 		changed := rc.ctl.Changed()
@@ -275,8 +278,8 @@ func (rc *Recoverer) overruleLoop(ctx context.Context) {
 	}
 }
 
-// recoverReplica makes a chosen replica the only voter of its group, and reports that. Every step can be repeated. The replica
-// is not opened before the metadata has the report.
+// recoverReplica makes a chosen replica the only voter of its group, and reports that to the controller. Every step is
+// idempotent. The replica is not opened until the metadata includes the report.
 func (rc *Recoverer) recoverReplica(
 	ctx context.Context, r *replica, t *meta.Topic, c *meta.Recovery, cfg func() config.Topic,
 ) {
@@ -284,7 +287,7 @@ func (rc *Recoverer) recoverReplica(
 	err := func() error {
 		rc.replicas.slots <- struct{}{}
 		defer func() { <-rc.replicas.slots }()
-		if p := r.Running.Swap(nil); p != nil { // it ran, without a majority
+		if p := r.Running.Swap(nil); p != nil { // it was running without a quorum
 			if err := p.Close(); err != nil {
 				return err
 			}
@@ -292,8 +295,9 @@ func (rc *Recoverer) recoverReplica(
 		return rc.node.recoverPartition(r, t, c, cfg)
 	}()
 	if err == nil {
-		rc.finishing <- struct{}{} // not a slot: others are opened while there is no controller
-		// For as long as it takes: were it applied and the answer given up, nobody would ask again, and the replica rest for ever.
+		rc.finishing <- struct{}{} // not a slot of the table, so that other replicas can open while there is no controller
+		// No timeout: if the command were applied after one, nothing would retry, and the replica would stay closed
+		// forever.
 		_, err = rc.ctl.Propose(ctx, meta.FinishRecovery{
 			Topic: r.key.Topic, Partition: r.key.Partition, ID: c.Replica, Term: c.Term,
 		})
@@ -304,21 +308,21 @@ func (rc *Recoverer) recoverReplica(
 	switch {
 	case err == nil:
 		r.unclean, r.err, r.waits = nil, nil, ""
-	case errors.Is(err, partition.ErrGoneOn): // it opens as what it is, and the choice is made anew
+	case errors.Is(err, partition.ErrGoneOn): // the replica reopens unchanged, and a log is chosen again
 		r.refused = c.Term
 	default:
 		r.err, r.retryAt = err, time.Now().Add(replicaRetry)
 	}
 	rc.replicas.mu.Unlock()
 	if err == nil {
-		log.Error("Data may be lost: the partition goes on from what this replica has", lossAttrs(&c.Loss)...)
+		log.Error("Data may be lost: the partition was recovered from this replica's log", lossAttrs(&c.Loss)...)
 	} else if ctx.Err() == nil {
 		log.Error("Recovering a partition", "err", err)
 	}
 	rc.replicas.reconcileSoon()
 }
 
-// lossAttrs says how much is lost, as far as that is known.
+// lossAttrs returns log attributes that describe the known extent of a data loss.
 func lossAttrs(l *meta.Loss) []any {
 	r := DescribeLoss(l)
 	return []any{"from_offset", r.FromOffset, "known_lost", r.KnownLost, "at_most", r.AtMost, "replicas_not_heard", r.Unheard}

@@ -12,28 +12,28 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// RecoveryPlan says how the replicas of a partition stand, and what going on from one of them would lose.
+// RecoveryPlan describes the replicas of a partition, and what a recovery from one of them would lose.
 type RecoveryPlan struct {
 	Topic     string            `json:"topic"`
 	Partition int32             `json:"partition"`
 	Replicas  []RecoveryReplica `json:"replicas"`
-	Choice    int32             `json:"choice"`            // the broker from whose log the partition would go on, or goes on; -1: none
-	Loss      *RecoveryLoss     `json:"loss,omitempty"`    // what that loses
-	Refused   string            `json:"refused,omitempty"` // why it cannot be, or need not be
-	Chosen    bool              `json:"chosen"`            // the metadata has the choice
+	Choice    int32             `json:"choice"`            // the broker whose log is used; -1 if there is none
+	Loss      *RecoveryLoss     `json:"loss,omitempty"`    // what the recovery loses
+	Refused   string            `json:"refused,omitempty"` // why a recovery is impossible or unnecessary
+	Chosen    bool              `json:"chosen"`            // the choice is recorded in the metadata
 }
 
 // RecoveryReplica is one replica of the partition.
 type RecoveryReplica struct {
 	Node      int32  `json:"broker"`
 	ID        uint64 `json:"replica"`
-	State     string `json:"state"` // not heard; not open yet; its disk was replaced; damaged; unclean; clean; clean, leader
+	State     string `json:"state"` // see replicaState
 	LastTerm  uint64 `json:"last_term"`
 	LastIndex uint64 `json:"last_index"`
 	LogEnd    int64  `json:"log_end"`
 }
 
-// RecoveryLoss is what a choice loses, as far as that is known.
+// RecoveryLoss is the known extent of the data loss that a recovery causes.
 type RecoveryLoss struct {
 	FromOffset int64  `json:"from_offset"`
 	KnownLost  int64  `json:"known_lost"` // acknowledged records that are known to be lost
@@ -41,7 +41,7 @@ type RecoveryLoss struct {
 	Unheard    int32  `json:"replicas_not_heard"`
 }
 
-// DescribeLoss says what a data-loss event means.
+// DescribeLoss converts a data-loss event for display.
 func DescribeLoss(l *meta.Loss) RecoveryLoss {
 	out := RecoveryLoss{FromOffset: l.LogEnd, KnownLost: max(0, l.Known-l.LogEnd), AtMost: "unknown", Unheard: l.Unheard}
 	switch {
@@ -53,10 +53,10 @@ func DescribeLoss(l *meta.Loss) RecoveryLoss {
 	return out
 }
 
-// RecoverPartition is an operator's word on a partition whose voters can elect nobody (safety rule 13). It asks all its
-// replicas how they stand and plans to go on from the best log of those that were heard, or from that of node (-1: the best).
-// With accept the plan is carried out, whatever the other replicas may have had: they start empty. It is refused while
-// the partition has, or can elect, a leader. A choice that is being carried out stands, unless another node is asked for.
+// RecoverPartition is an operator's command for a partition that cannot elect a leader (safety rule 13). It queries all
+// replicas and plans a recovery from the log on node, or from the best log that was reported if node is -1. If accept
+// is set, the plan is carried out, and all other replicas start empty. It is refused while the partition has or can
+// elect a leader. A recovery in progress continues unless a different node is given.
 func (rc *Recoverer) RecoverPartition(ctx context.Context, topic string, part, node int32, accept bool) (*RecoveryPlan, error) {
 	img, err := rc.node.currentImage()
 	if err != nil {
@@ -75,9 +75,9 @@ func (rc *Recoverer) RecoverPartition(ctx context.Context, topic string, part, n
 	return plan, rc.choose(ctx, q, j, plan)
 }
 
-// RecoverPartitions is RecoverPartition, each from its best log, for all partitions of a topic ("": of all topics, internal ones
-// too) that can elect nobody. Those that are led, or will be, are not in the answer. Refused are those of which a broker that is alive
-// has a replica that is not open yet, and may have more.
+// RecoverPartitions calls RecoverPartition with the best log for each partition of a topic that cannot elect a leader,
+// and omits the other partitions. An empty topic selects all topics, including internal ones. A partition is refused if
+// a live broker has not opened its replica yet, because that log may be longer.
 func (rc *Recoverer) RecoverPartitions(ctx context.Context, topic string, accept bool) ([]*RecoveryPlan, error) {
 	img, err := rc.node.currentImage()
 	if err != nil {
@@ -124,7 +124,7 @@ func (rc *Recoverer) RecoverPartitions(ctx context.Context, topic string, accept
 
 const stateNotOpen = "not open yet"
 
-// replicaState says how a replica stands, for people.
+// replicaState describes a replica's state for an operator.
 func (rc *Recoverer) replicaState(r meta.Replica, s replicaReport) string {
 	if s.state != reportNone || !rc.node.Alive(r.Node) {
 		return s.state.String()
@@ -138,13 +138,14 @@ func (rc *Recoverer) replicaState(r meta.Replica, s replicaReport) string {
 	return stateNotOpen
 }
 
-// choiceInProgress says whether the choice that the metadata has is being carried out: its broker lives, and the log has not lost more since.
+// choiceInProgress reports whether the recovery in the metadata can proceed: the chosen broker is alive, and its log
+// has not lost further entries.
 func (rc *Recoverer) choiceInProgress(q *recoveryQuery) bool {
 	c := q.p.Recovery
 	return c != nil && !q.chosenLogShrank() && (q.heard[c.Replica].state != reportNone || rc.node.Alive(c.Loss.Node))
 }
 
-// planRecovery says from which log a partition would go on, by the answers of its replicas, or goes on.
+// planRecovery decides from the replicas' reports which log a recovery would use, or is using.
 func (rc *Recoverer) planRecovery(q *recoveryQuery, node int32) (*RecoveryPlan, recoveryDecision) {
 	plan := &RecoveryPlan{Topic: q.t.Name, Partition: q.p.ID, Choice: -1}
 	for _, r := range q.present {
@@ -155,7 +156,7 @@ func (rc *Recoverer) planRecovery(q *recoveryQuery, node int32) (*RecoveryPlan, 
 	}
 	j := decideRecovery(q.present, q.heard)
 	if j.do == recoveryReplace || j.do == recoveryElect {
-		plan.Refused = "a majority of the replicas is whole: nothing needs to be given up"
+		plan.Refused = "a majority of the replicas is intact: no recovery is needed"
 		return plan, j
 	}
 	if c := q.p.Recovery; rc.choiceInProgress(q) && (node < 0 || node == c.Loss.Node) {
@@ -172,7 +173,7 @@ func (rc *Recoverer) planRecovery(q *recoveryQuery, node int32) (*RecoveryPlan, 
 	if node >= 0 && node != j.best.Node {
 		i := slices.IndexFunc(q.present, func(r meta.Replica) bool { return r.Node == node && q.heard[r.ID].LastIndex > 0 })
 		if i < 0 {
-			plan.Refused = fmt.Sprintf("no log of the partition was heard of on broker %d", node)
+			plan.Refused = fmt.Sprintf("broker %d reported no log of the partition", node)
 			return plan, j
 		}
 		j.best = q.present[i]
@@ -185,27 +186,27 @@ func (rc *Recoverer) planRecovery(q *recoveryQuery, node int32) (*RecoveryPlan, 
 	return plan, j
 }
 
-// chooseEmpty is the replica from which a partition goes on when nobody who was heard has a log: one that runs, and is empty. Has
-// somebody else a log, on a disk that was not replaced, an operator has to name the broker of the empty one.
+// chooseEmpty returns an empty, running replica to recover from when no reporting replica has a log. If a missing
+// replica may still have a log on a disk that was not replaced, the operator must name the broker explicitly.
 func (rc *Recoverer) chooseEmpty(q *recoveryQuery, missing []meta.Replica, node int32) (r meta.Replica, refused string) {
 	i := slices.IndexFunc(q.p.Replicas, func(r meta.Replica) bool { return (node < 0 || node == r.Node) && q.heard[r.ID].clean() })
 	if i < 0 {
-		return r, "no log of the partition was heard of"
+		return r, "no broker reported a log of the partition"
 	}
 	r, img := q.p.Replicas[i], rc.node.Image()
 	if i := slices.IndexFunc(missing, func(m meta.Replica) bool { return !onReplacedDisk(img, m) }); i >= 0 && node < 0 {
-		return meta.Replica{}, fmt.Sprintf("no log of the partition was heard of, and broker %d may have one: bring it back, or name broker %d to begin anew there, without any record",
+		return meta.Replica{}, fmt.Sprintf("no broker reported a log of the partition, and broker %d may have one: bring it back, or name broker %d to restart the partition empty there",
 			missing[i].Node, r.Node)
 	}
 	return r, ""
 }
 
-// choose has the metadata take the choice.
+// choose records the operator's choice in the metadata.
 func (rc *Recoverer) choose(ctx context.Context, q *recoveryQuery, j recoveryDecision, plan *RecoveryPlan) error {
 	if _, err := rc.node.operate(ctx, rc.choice(q, j)); err != nil {
 		return err
 	}
 	plan.Chosen = true
-	rc.log.Warn("An operator chose the log from which a partition goes on", "topic", plan.Topic, "partition", plan.Partition, "node", plan.Choice)
+	rc.log.Warn("An operator chose the log from which a partition is recovered", "topic", plan.Topic, "partition", plan.Partition, "node", plan.Choice)
 	return nil
 }

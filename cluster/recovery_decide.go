@@ -10,7 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// replicaReport is how one replica answers when a partition that lost power is to be brought back (safety rule 13).
+// replicaReport is the state that a replica reports for recovery after a power loss (safety rule 13).
 type replicaReport struct {
 	state reportState
 	partition.Standing
@@ -19,10 +19,10 @@ type replicaReport struct {
 type reportState uint8
 
 const (
-	reportNone    reportState = iota // no answer, not open yet, or damaged: nothing is known of its log
-	reportUnclean                    // unclean: its log may lack what it confirmed
-	reportClean                      // clean
-	reportLeader                     // clean, and its Raft leads
+	reportNone    reportState = iota // no response, not open yet, or damaged: its log is unknown
+	reportUnclean                    // its log may lack entries that it acknowledged
+	reportClean                      // running as a follower or candidate
+	reportLeader                     // running as the leader
 )
 
 func (s replicaReport) clean() bool { return s.state == reportClean || s.state == reportLeader }
@@ -33,44 +33,44 @@ func (s reportState) String() string {
 	return [...]string{"not heard", "unclean", "clean", "clean, leader"}[s]
 }
 
-// recoveryDecision says what becomes of a partition with unclean replicas. It is pure: the same answers give the same judgement on
+// recoveryDecision is what to do about a partition with unclean replicas. The same reports give the same decision on
 // every broker.
 type recoveryDecision struct {
 	do      recoveryAction
-	missing []meta.Replica // not heard, and may come back
-	best    meta.Replica   // the highest (last term, last index) of those heard; zero: nobody has a log
-	last    meta.LogEnd    // of best
-	term    uint64         // above all that were seen
-	loss    meta.Loss      // should it go on from best; without the time
+	missing []meta.Replica // replicas that did not report and may return
+	best    meta.Replica   // has the highest (last term, last index); zero if all logs are empty
+	last    meta.LogEnd    // the end of best's log
+	term    uint64         // higher than every reported term
+	loss    meta.Loss      // the loss of a recovery from best; At is not set
 }
 
 type recoveryAction uint8
 
 const (
-	recoveryWait    recoveryAction = iota // somebody is missing whose log may be longer
-	recoveryElect                         // clean voters can elect a leader: wait for that
-	recoveryReplace                       // a leader and a majority of its voters are clean: unclean replicas are dispensable
-	recoveryChoose                        // all were heard, and nobody can be elected: go on from best
+	recoveryWait    recoveryAction = iota // a missing replica may have a longer log
+	recoveryElect                         // clean voters can elect a leader, so wait for that
+	recoveryReplace                       // a leader and a majority are clean, so replace the unclean replicas
+	recoveryChoose                        // all replicas reported and none can be elected, so recover from best
 )
 
-// termMargin is added to the term when voters were not heard: one of them may have seen a higher one.
+// termMargin is added to the term if some replicas did not report, because they may have seen a higher term.
 const termMargin = 1000
 
-// present lists the replicas of a partition that may still answer, sooner or later. One on a disk that its broker had before is among
-// them: the disk may come back (onReplacedDisk). All others are gone for ever: their ids are never given again.
+// present returns the replicas of a partition that may still respond. That includes a replica on a replaced disk,
+// because the disk may return. All other replicas are lost permanently, and their IDs are never reused.
 func present(img *meta.Image, p *meta.Partition) []meta.Replica {
 	return slices.DeleteFunc(slices.Concat(p.Replicas, p.Removing), func(r meta.Replica) bool {
 		return img.Brokers[r.Node] == nil || r.Incarnation == 0
 	})
 }
 
-// onReplacedDisk says whether a replica is on another disk than its broker has now.
+// onReplacedDisk reports whether a replica is on a disk other than its broker's current one.
 func onReplacedDisk(img *meta.Image, r meta.Replica) bool {
 	b := img.Brokers[r.Node]
 	return b != nil && r.Incarnation != b.Incarnation
 }
 
-// decideRecovery a partition by the answers (by id) of the replicas that are present.
+// decideRecovery evaluates the reports, by replica ID, of the replicas that are present.
 func decideRecovery(present []meta.Replica, heard map[uint64]replicaReport) recoveryDecision {
 	j := recoveryDecision{do: recoveryChoose, loss: meta.Loss{Known: -1}}
 	elect, lead := false, false
@@ -85,7 +85,7 @@ func decideRecovery(present []meta.Replica, heard map[uint64]replicaReport) reco
 		if b := heard[j.best.ID]; s.LastIndex > 0 && (j.best.ID == 0 || b.end().Before(s.end()) || b.end() == s.end() && s.clean() && !b.clean()) {
 			j.best = r
 		}
-		// A learner that is being filled has the group's configuration of long ago.
+		// Only a voter's configuration is used, because a learner that is catching up has an outdated one.
 		votes := slices.ContainsFunc(s.Voters, func(v partition.Replica) bool { return v.ID == r.ID })
 		if votes && s.clean() && cleanMajority(s.Voters, heard) {
 			elect = true
@@ -120,8 +120,9 @@ func cleanMajority(voters []partition.Replica, heard map[uint64]replicaReport) b
 	return n > len(voters)/2
 }
 
-// durableBefore is a time (ms since 1970) before which everything acknowledged is in the best log: a majority had stored it,
-// each of these had it on disk by the time that it can prove, and the best log is at least as long as theirs. 0: unknown.
+// durableBefore returns a time, in Unix milliseconds, before which every acknowledged entry is in the best log, or 0 if
+// none is known. Such an entry was stored by a majority, so a reporting voter had synced it by its Flushed time, and
+// the best log is at least as long as that voter's.
 func durableBefore(voters []partition.Replica, heard map[uint64]replicaReport) int64 {
 	since, n := int64(0), 0
 	for _, v := range voters {
@@ -138,15 +139,16 @@ func durableBefore(voters []partition.Replica, heard map[uint64]replicaReport) i
 		n++
 	}
 	if n+len(voters)/2+1 <= len(voters) {
-		return 0 // a majority of others may have acknowledged something
+		return 0 // the voters that did not report could form a majority
 	}
 	return since
 }
 
-// Questions of kindRecovery are replica ids; answers, in their order:
+// encode appends a report. A KindRecovery request is a list of replica IDs, and the response has one report for each:
 //
-//	state 1 | unless unheard: term, last term, last index, log end, known + 1, flushed (ms, 0: unknown), number of voters:
-//	uvarints | voters: node, id: uvarints
+//	state (1 byte), and unless it is reportNone these uvarints:
+//	term | last term | last index | log end | known + 1 | flushed (ms, 0: unknown) | number of voters
+//	for each voter: node | ID
 func (s replicaReport) encode(b []byte) []byte {
 	b = append(b, byte(s.state))
 	if s.state == reportNone {

@@ -11,20 +11,20 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// A registration is answered when the disks of a majority have it. Slow ones get more time with each attempt: with the same the next
-// one would end as the last did.
+// A registration completes when a majority has synced it. The timeout doubles with each attempt, because with slow
+// disks every attempt would otherwise time out.
 const (
 	registerLimit    = 2 * time.Second
 	registerLimitMax = 30 * time.Second
 )
 
-// registerLoop keeps this broker's entry in the metadata true: at the start, when its addresses changed, and after
-// someone took it for dead. It registers once in every run, also when the entry is right: the metadata on disk may be
-// old, and a proposal is answered when this broker's image includes it.
+// registerLoop keeps this broker's registration up to date. It registers once after every start, even if the stored
+// registration is correct: the metadata on disk may be stale, and the proposal returns only when this broker's image
+// includes it.
 func (n *Node) registerLoop(ctx context.Context) {
 	pause, limit := retry.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second}, registerLimit
 	last := ""
-	asked := false // the cluster wants to know what this broker supports
+	asked := false // the controller requires the supported features
 	for {
 		img := n.Image()
 		if b := img.Brokers[n.self]; b == nil || !n.registeredAs(b, img) || !n.registered.Load() {
@@ -36,13 +36,13 @@ func (n *Node) registerLoop(ctx context.Context) {
 			switch {
 			case err == nil:
 				n.registered.Store(true)
-				n.replicas.reconcileSoon() // from now on replicas are made
+				n.replicas.reconcileSoon() // new replicas may be created now
 				pause.Reset()
 				limit, last = registerLimit, ""
 			case ctx.Err() != nil:
 				return
 			case errors.Is(err, meta.ErrUnsupported) && cmd.Broker.Features == nil:
-				asked = true // this broker's image is older than the cluster's features
+				asked = true // the local image predates the finalized features
 				continue
 			default:
 				if err.Error() != last {
@@ -77,8 +77,8 @@ func (n *Node) registerLoop(ctx context.Context) {
 	}
 }
 
-// registeredAs says that a broker's entry is this one's. What it supports stands there only where features are finalized:
-// older brokers could not read it.
+// registeredAs reports whether a registration matches this broker. Supported features are compared only once features
+// are finalized, because older brokers could not decode them.
 func (n *Node) registeredAs(a *meta.Broker, img *meta.Image) bool {
 	b := &n.registration
 	if img.Features.Epoch > 0 && !maps.Equal(a.Features, n.features) {

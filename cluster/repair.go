@@ -22,11 +22,10 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// Repair of damaged replicas (docs/design/repair.md). A replica is damaged if it stopped or does not open because its files
-// cannot be believed. It takes no part in its group any more. Its broker tells the group's leader. If a majority of the voters
-// answers the leader without that replica, the metadata gives it a successor: a new id on the same broker. The rest is a change
-// of members like any other (nextStep). The dead replica leaves the group, and the new one joins as a learner, catches up and
-// votes.
+// A replica is damaged if it stops or fails to open because its files are corrupt (docs/design/repair.md). It then
+// takes no part in its Raft group, and its broker reports it to the leader. If the leader still has a quorum, the
+// metadata assigns a replacement: a new replica ID on the same broker. The rest is an ordinary membership change
+// (nextStep): the damaged replica is removed, and the new one joins as a learner, catches up and becomes a voter.
 
 // Repairer replaces damaged replicas. It acts both for the broker that has the replica and for the partition's leader.
 type Repairer struct {
@@ -36,12 +35,12 @@ type Repairer struct {
 	mux   *transport.Mux
 	peers func() []int32 // the other live brokers
 
-	rebuilt atomic.Uint64 // of those replaced here: successors that vote again
+	rebuilt atomic.Uint64 // local replacements that have become voters
 
-	mu            sync.Mutex
-	inProgress    map[meta.PartitionKey]rebuilding // on this broker
-	others        map[int32]failureList            // as the other brokers say
-	told          bool                             // the last list sent was not empty
+	mu            sync.Mutex                       // guards the fields below
+	inProgress    map[meta.PartitionKey]rebuilding // local replicas that are being rebuilt
+	others        map[int32]failureList            // the failures that each other broker last broadcast
+	told          bool                             // the last broadcast was not empty
 	nextBroadcast time.Time
 }
 
@@ -64,25 +63,26 @@ type damageReport struct {
 	Reason    string       `json:"reason"`
 }
 
-// damageAnswer: Waits says why the replica is not replaced now; "" when it is.
+// damageAnswer is the response to a damageReport. Waits is empty if the replica is being replaced, and otherwise says
+// why not.
 type damageAnswer struct {
 	Waits string `json:"waits,omitempty"`
 }
 
 const (
 	repairTimeout            = 10 * time.Second
-	maxBroadcastFailures     = 1000            // in one list to the other brokers
-	failureBroadcastInterval = 3 * time.Second // between two lists
+	maxBroadcastFailures     = 1000 // per broadcast
+	failureBroadcastInterval = 3 * time.Second
 	failureExpiry            = 4 * failureBroadcastInterval
 	maxReasonBytes           = 1 << 10
 	maxReopenPause           = 30 * time.Second
-	sourceCheckInterval      = 3 * time.Second // between two attempts to have those rebuilt that fill no others
+	sourceCheckInterval      = 3 * time.Second // between two calls of rebuildUnusableSource for a replica
 	onlyReplica              = "it is the only replica: there is nothing to rebuild it from"
 	noLeaderKnown            = "the partition has no leader: a majority of its replicas has to answer first"
 )
 
-// run looks after replicas that stopped or do not open. It also finds replicas that work, but from which no other can be
-// filled.
+// run handles replicas that have stopped or failed to open. It also rebuilds replicas that work but could not be copied
+// to a new replica, because their first checkpoint is lost.
 func (rp *Repairer) run(ctx context.Context) {
 	var refilled time.Time
 	for retry.Sleep(ctx, rp.timing.Repair) == nil {
@@ -118,24 +118,25 @@ func (rp *Repairer) run(ctx context.Context) {
 	}
 }
 
-// rebuildUnusableSource has a working replica rebuilt if the others are sound. They may need to be filled from it one day.
+// rebuildUnusableSource requests the rebuild of a working replica that cannot serve as the source for other replicas.
+// The leader agrees only if all other replicas are healthy.
 func (rp *Repairer) rebuildUnusableSource(ctx context.Context, r *replica) {
 	if rp.disk.isFull() {
-		return // its successor would not be filled
+		return // the replacement would have no space
 	}
 	if _, stays := rp.stays(r); !stays {
-		return // it has a successor
+		return // it has been replaced already
 	}
 	b, err := rp.requestRebuild(ctx, rebuildRequest{Topic: r.key.Topic, Partition: r.key.Partition, Node: rp.self, Do: true})
 	if err == nil && b.Refused != "" {
 		err = errors.New(b.Refused)
 	}
 	if err != nil {
-		rp.log.Debug("Replica that fills no other is not rebuilt yet", "topic", r.topic, "partition", r.key.Partition, "err", err)
+		rp.log.Debug("Replica that cannot be copied to others is not rebuilt yet", "topic", r.topic, "partition", r.key.Partition, "err", err)
 	}
 }
 
-// stays says whether a replica here is one of its partition's, and is not to go.
+// stays reports whether the metadata assigns a local replica to its partition and is not removing it.
 func (rp *Repairer) stays(r *replica) (*meta.Partition, bool) {
 	_, mp, ok := rp.node.Image().Lookup(r.key.Topic, r.key.Partition)
 	if !ok {
@@ -145,20 +146,20 @@ func (rp *Repairer) stays(r *replica) (*meta.Partition, bool) {
 	return mp, ok && !removing
 }
 
-// reportDamage tells the leader that a replica here is damaged, and keeps the reason if the leader has it wait.
+// reportDamage asks the leader to replace a damaged local replica, and records the reason if the leader declines.
 func (rp *Repairer) reportDamage(ctx context.Context, r *replica) {
 	mp, stays := rp.stays(r)
 	if !stays {
-		return // replaced already: reconcile puts it aside
+		return // already replaced; reconcile quarantines it
 	}
 	rp.mu.Lock()
-	rp.inProgress[r.key] = rebuilding{r.Self.ID, time.Now()} // the answer may be lost
+	rp.inProgress[r.key] = rebuilding{r.Self.ID, time.Now()} // recorded first, because the response may be lost
 	rp.mu.Unlock()
 	rp.replicas.setWaits(r, rp.askLeader(ctx, r, mp))
 }
 
 func (rp *Repairer) askLeader(ctx context.Context, r *replica, mp *meta.Partition) (waits string) {
-	if len(mp.Replicas) == 1 && len(mp.Removing) == 0 { // what it is to replace may have the log
+	if len(mp.Replicas) == 1 && len(mp.Removing) == 0 { // a replica that is being removed may still have the log
 		return onlyReplica
 	}
 	l, ok := rp.node.Leader(r.key.Topic, r.key.Partition)
@@ -185,15 +186,15 @@ func (rp *Repairer) callLeader(ctx context.Context, limit time.Duration, leader 
 	defer cancel()
 	answer, err := rp.node.Call(ctx, leader, k, payload)
 	if err != nil {
-		return fmt.Errorf("the leader, broker %d, cannot be asked: %w", leader, err)
+		return fmt.Errorf("the leader, broker %d, is unreachable: %w", leader, err)
 	}
 	if err := json.Unmarshal(answer, out); err != nil {
-		return fmt.Errorf("the leader, broker %d, gave no answer: %w", leader, err)
+		return fmt.Errorf("the leader, broker %d, sent an invalid response: %w", leader, err)
 	}
 	return nil
 }
 
-// answerDamaged answers reportDamage on the leader.
+// answerDamaged handles a damageReport on the leader.
 func (rp *Repairer) answerDamaged(ctx context.Context, from int32, payload []byte) ([]byte, error) {
 	var d damageReport
 	if err := json.Unmarshal(payload, &d); err != nil {
@@ -208,16 +209,16 @@ func (rp *Repairer) answerDamaged(ctx context.Context, from int32, payload []byt
 	return json.Marshal(a)
 }
 
-// replaceDamaged gives a damaged replica a successor. This broker must lead the group with a majority of the voters, and every
-// other replica of the partition must vote. So two are never replaced at once.
+// replaceDamaged proposes a replacement for a damaged replica. This broker must be the leader with a quorum, and all
+// other replicas must be voters, so that two replicas are never replaced at once.
 func (rp *Repairer) replaceDamaged(ctx context.Context, from int32, d damageReport) error {
 	r, ok := rp.replicas.find(meta.PartitionKey{Topic: d.Topic, Partition: d.Partition})
 	if !ok {
-		return fmt.Errorf("broker %d has no replica of it", rp.self)
+		return fmt.Errorf("broker %d has no replica of the partition", rp.self)
 	}
 	p, leads := r.led()
 	if !leads {
-		return fmt.Errorf("broker %d does not lead it", rp.self)
+		return fmt.Errorf("broker %d is not the partition's leader", rp.self)
 	}
 	_, mp, ok := rp.node.Image().Lookup(d.Topic, d.Partition)
 	if !ok {
@@ -228,18 +229,18 @@ func (rp *Repairer) replaceDamaged(ctx context.Context, from int32, d damageRepo
 	case removing:
 		return nil
 	case mp.Recovery != nil:
-		return errors.New("the partition is being recovered after a loss of power")
+		return errors.New("the partition is being recovered after a power loss")
 	case !ok || old.Node != from:
-		return fmt.Errorf("broker %d has no replica %d of it", from, d.Replica)
+		return fmt.Errorf("broker %d has no replica %d of the partition", from, d.Replica)
 	}
 	f := p.Raft().GetConfiguration()
 	if err := f.Error(); err != nil {
 		return err
 	}
 	if other, ok := rebuildWaitsFor(mp.Replicas, old, f.Configuration().Servers); ok {
-		return fmt.Errorf("replica %s does not vote yet: one is rebuilt or moved at a time", other)
+		return fmt.Errorf("replica %s is not a voter yet: only one replica is rebuilt or moved at a time", other)
 	}
-	// The damaged replica does not answer: this is a majority without it, and each entry that was acknowledged is in it.
+	// The damaged replica does not respond, so this verifies a majority without it, which has every acknowledged entry.
 	if err := p.VerifyLeader(ctx); err != nil {
 		return fmt.Errorf("no majority of the replicas answers: %w", err)
 	}
@@ -249,12 +250,13 @@ func (rp *Repairer) replaceDamaged(ctx context.Context, from int32, d damageRepo
 	if err != nil {
 		return err
 	}
-	rp.log.Warn("Replica is damaged and gets a successor", "topic", r.topic, "partition", d.Partition, "replica", old.String(), "reason", d.Reason)
+	rp.log.Warn("Replacing a damaged replica", "topic", r.topic, "partition", d.Partition, "replica", old.String(), "reason", d.Reason)
 	return nil
 }
 
-// rebuildWaitsFor returns another replica that must vote before a damaged one is replaced. A damaged learner waits for none: no
-// majority depends on it, and others may get their votes only together with its successor.
+// rebuildWaitsFor returns another replica that must become a voter before a damaged one is replaced. A damaged learner
+// is replaced immediately: no quorum depends on it, and other learners may be promoted only together with its
+// replacement.
 func rebuildWaitsFor(target []meta.Replica, damaged meta.Replica, servers []raft.Server) (r meta.Replica, ok bool) {
 	if !isVoter(damaged, servers) {
 		return meta.Replica{}, false
@@ -262,7 +264,7 @@ func rebuildWaitsFor(target []meta.Replica, damaged meta.Replica, servers []raft
 	return notVoting(target, damaged.ID, servers)
 }
 
-// notVoting returns a replica of the target that is not a voter of the group, other than the one named.
+// notVoting returns a replica of target that is not a voter, ignoring the replica with the ID but.
 func notVoting(target []meta.Replica, but uint64, servers []raft.Server) (r meta.Replica, ok bool) {
 	for _, r := range target {
 		if r.ID != but && !isVoter(r, servers) {
@@ -272,17 +274,17 @@ func notVoting(target []meta.Replica, but uint64, servers []raft.Server) (r meta
 	return meta.Replica{}, false
 }
 
-// isVoter says whether a replica is a voter of the group.
 func isVoter(r meta.Replica, servers []raft.Server) bool {
 	return slices.ContainsFunc(servers, func(s raft.Server) bool {
 		return s.Suffrage == raft.Voter && partition.ReplicaOf(s.ID) == raftReplica(r)
 	})
 }
 
-// noteRebuilt counts the successors that vote, and removes what was kept of their predecessors.
+// noteRebuilt counts the replacements that have become voters, and deletes the quarantined directories of the replicas
+// that they replaced.
 func (rp *Repairer) noteRebuilt() {
 	img := rp.node.Image()
-	whole := func(r *replica) bool { // it votes, and no predecessor of its broker is left
+	whole := func(r *replica) bool { // it is a voter, and the replica that it replaced is removed
 		p := r.Partition()
 		_, mp, ok := img.Lookup(r.key.Topic, r.key.Partition)
 		return ok && p != nil && p.Err() == nil && failover.IsVoter(p.Raft(), r.Self) &&
@@ -305,7 +307,7 @@ func (rp *Repairer) noteRebuilt() {
 		}
 	}
 	rp.mu.Unlock()
-	if rp.disk.isFull() { // the successors need the room, and a majority has what they are filled with
+	if rp.disk.isFull() { // the replacements need the space, and a majority has the data
 		whole = func(*replica) bool { return true }
 	}
 	if rp.replicas.current.Load() { // older metadata may lack the topic
@@ -313,7 +315,7 @@ func (rp *Repairer) noteRebuilt() {
 	}
 }
 
-// broadcastFailures tells the other brokers which replicas here are damaged, so that each of them can say so.
+// broadcastFailures sends the list of failed local replicas to the other brokers, so that any broker can report them.
 func (rp *Repairer) broadcastFailures() {
 	now := time.Now()
 	rp.mu.Lock()
@@ -349,7 +351,8 @@ func (rp *Repairer) receiveFailures(from int32, payload []byte) ([]byte, error) 
 	return nil, nil
 }
 
-// Damaged lists the replicas on a broker that are damaged or do not open. Another broker's list is the one that it told last.
+// Damaged returns the replicas on a broker that are damaged or failed to open. For another broker, this is the list
+// that it last broadcast.
 func (rp *Repairer) Damaged(node int32) []ReplicaFailure {
 	if node == rp.self {
 		return rp.replicas.failures()

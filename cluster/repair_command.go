@@ -14,16 +14,16 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// Rebuild says what a rebuild of one replica does, or why it is not done.
+// Rebuild describes the rebuild of one replica, or why it was refused.
 type Rebuild struct {
 	Topic     string  `json:"topic"`
 	Partition int32   `json:"partition"`
 	Node      int32   `json:"broker"`
-	Replica   uint64  `json:"replica"`             // the one that is replaced
-	Others    []int32 `json:"others"`              // the brokers with the replicas that vote and are in sync, the leader first
-	HandsOver bool    `json:"hands_over"`          // it leads: leadership goes to one of the others first
-	Refused   string  `json:"refused,omitempty"`   // why it cannot be done now
-	Successor uint64  `json:"successor,omitempty"` // the replica that takes its place; 0: nothing was changed
+	Replica   uint64  `json:"replica"`             // ID of the replica to replace
+	Others    []int32 `json:"others"`              // brokers of the other in-sync voters, leader first
+	HandsOver bool    `json:"hands_over"`          // the replica is the leader, so leadership is transferred first
+	Refused   string  `json:"refused,omitempty"`   // why the rebuild is not possible now
+	Successor uint64  `json:"successor,omitempty"` // ID of the replacement; 0 if nothing was changed
 }
 
 // rebuildRequest asks the leader of a partition to replace the replica on a broker.
@@ -31,21 +31,22 @@ type rebuildRequest struct {
 	Topic     meta.TopicID `json:"topic"`
 	Partition int32        `json:"partition"`
 	Node      int32        `json:"broker"`
-	Do        bool         `json:"do"` // else it is only judged
+	Do        bool         `json:"do"` // false for a dry run
 }
 
 const (
 	rebuildPause = 100 * time.Millisecond
-	// transferGrace is how long after a hand-over its new leader may be unknown here, or not know yet who is in sync.
+	// transferGrace is how long after a leadership transfer the new leader may be unknown to this broker, or may not
+	// yet know its in-sync replicas.
 	transferGrace = 10 * time.Second
 )
 
-// RebuildReplica has a replica rebuilt on an operator's word, whether anything is wrong with it or not. It gets a successor on
-// the same broker, which is filled from the others. Without do, RebuildReplica only says what would be done.
+// RebuildReplica replaces a replica at an operator's request, even if it is not damaged. The replacement is on the same
+// broker and copies the log from the leader. If do is false, RebuildReplica only reports what it would do.
 //
-// It is refused unless a majority of the partition's replicas, not counting this one, votes, runs, is in sync and answers the
-// leader. Then all acknowledged records are there. The old replica is deleted when its successor votes. A replica that leads
-// hands over first, and ctx bounds the wait for that.
+// The rebuild is refused unless the other replicas are running, in-sync voters that form a majority, because only then
+// do they have all acknowledged records. The old replica is deleted when its replacement becomes a voter. If it is the
+// leader, leadership is transferred first; ctx limits the wait for that.
 func (rp *Repairer) RebuildReplica(ctx context.Context, topic string, part, node int32, do bool) (*Rebuild, error) {
 	t := rp.node.Image().Topics[topic]
 	if t == nil || part < 0 || int(part) >= len(t.Partitions) {
@@ -61,8 +62,8 @@ func (rp *Repairer) RebuildReplica(ctx context.Context, topic string, part, node
 	return b, nil
 }
 
-// rebuildSteps asks until the last step is taken or refused. After a hand-over a refusal may be about the change of leader that
-// was just asked for: it counts when that has settled.
+// rebuildSteps repeats the request until the last step succeeds or is refused. For transferGrace after a leadership
+// transfer it retries refusals, because the transfer itself may be their cause.
 func rebuildSteps(ctx context.Context, do bool, ask func() (*Rebuild, error)) (*Rebuild, error) {
 	var settled time.Time
 	for {
@@ -82,7 +83,7 @@ func rebuildSteps(ctx context.Context, do bool, ask func() (*Rebuild, error)) (*
 	}
 }
 
-// requestRebuild asks the leader, wherever it is.
+// requestRebuild sends the request to the partition's leader, which may be this broker.
 func (rp *Repairer) requestRebuild(ctx context.Context, q rebuildRequest) (*Rebuild, error) {
 	l, ok := rp.node.Leader(q.Topic, q.Partition)
 	switch {
@@ -98,7 +99,7 @@ func (rp *Repairer) requestRebuild(ctx context.Context, q rebuildRequest) (*Rebu
 	return b, nil
 }
 
-// answerRebuild is the leader's side.
+// answerRebuild handles a rebuild request on the leader.
 func (rp *Repairer) answerRebuild(ctx context.Context, payload []byte) ([]byte, error) {
 	var q rebuildRequest
 	if err := json.Unmarshal(payload, &q); err != nil {
@@ -113,8 +114,8 @@ func (rp *Repairer) answerRebuild(ctx context.Context, payload []byte) ([]byte, 
 	return json.Marshal(b)
 }
 
-// rebuild judges and, with Do, takes the next step: the handing over of leadership, or the successor. An error means that
-// it is not known what came of it.
+// rebuild checks the request and, if q.Do is set, takes the next step: it transfers leadership or proposes the
+// replacement. An error means that the outcome is unknown.
 func (rp *Repairer) rebuild(ctx context.Context, q rebuildRequest) (*Rebuild, error) {
 	b := &Rebuild{Partition: q.Partition, Node: q.Node}
 	p, mp, err := rp.checkRebuild(ctx, q, b)
@@ -128,7 +129,7 @@ func (rp *Repairer) rebuild(ctx context.Context, q rebuildRequest) (*Rebuild, er
 	if b.HandsOver {
 		to, _ := mp.OnNode(b.Others[0])
 		if err := p.TransferLeadership(ctx, raftReplica(to)); err != nil {
-			b.Refused = fmt.Sprintf("its leadership cannot be handed to broker %d: %v", to.Node, err)
+			b.Refused = fmt.Sprintf("leadership cannot be transferred to broker %d: %v", to.Node, err)
 		}
 		return b, nil
 	}
@@ -136,7 +137,7 @@ func (rp *Repairer) rebuild(ctx context.Context, q rebuildRequest) (*Rebuild, er
 	defer cancel()
 	result, err := rp.node.operate(ctx, meta.ReplaceReplica{Topic: q.Topic, Partition: q.Partition, ID: b.Replica, Epoch: mp.Epoch})
 	if _, refused := errors.AsType[*meta.Error](err); refused {
-		// Also when an attempt that had no answer did it.
+		// An earlier attempt whose response was lost may have replaced the replica already.
 		if _, now, ok := rp.node.Image().Lookup(q.Topic, q.Partition); ok {
 			if s, ok := now.OnNode(q.Node); ok && s.ID != b.Replica {
 				result, err = s, nil
@@ -152,18 +153,18 @@ func (rp *Repairer) rebuild(ctx context.Context, q rebuildRequest) (*Rebuild, er
 	}
 	successor, ok := result.(meta.Replica)
 	if !ok {
-		return nil, fmt.Errorf("cluster: the controller answers a replacement with %T", result)
+		return nil, fmt.Errorf("cluster: the controller answered a replacement with %T", result)
 	}
 	b.Successor = successor.ID
-	rp.log.Warn("Replica that works gets a successor, as was asked for", "partition", q.Partition, "topic_id", q.Topic, "node", q.Node, "replica", b.Replica, "successor", b.Successor)
+	rp.log.Warn("Replacing a working replica on request", "partition", q.Partition, "topic_id", q.Topic, "node", q.Node, "replica", b.Replica, "successor", b.Successor)
 	return b, nil
 }
 
-// checkRebuild fills b in; the error says why the replica cannot be replaced now.
+// checkRebuild fills in b, or returns the reason why the replica cannot be replaced now.
 func (rp *Repairer) checkRebuild(ctx context.Context, q rebuildRequest, b *Rebuild) (*partition.Partition, *meta.Partition, error) {
 	_, p, ok := rp.replicas.led(meta.PartitionKey{Topic: q.Topic, Partition: q.Partition})
 	if !ok {
-		return nil, nil, fmt.Errorf("broker %d does not lead the partition any more, ask again", rp.self)
+		return nil, nil, fmt.Errorf("broker %d is no longer the partition's leader: try again", rp.self)
 	}
 	_, mp, ok := rp.node.Image().Lookup(q.Topic, q.Partition)
 	if !ok {
@@ -174,13 +175,13 @@ func (rp *Repairer) checkRebuild(ctx context.Context, q rebuildRequest, b *Rebui
 	case !ok:
 		return nil, nil, fmt.Errorf("broker %d has no replica of the partition", q.Node)
 	case mp.Recovery != nil:
-		return nil, nil, errors.New("the partition is being recovered after a loss of power")
+		return nil, nil, errors.New("the partition is being recovered after a power loss")
 	case len(mp.Removing) > 0:
-		return nil, nil, fmt.Errorf("replica %s is on its way out: one is rebuilt or moved at a time", mp.Removing[0])
+		return nil, nil, fmt.Errorf("replica %s is being removed: only one replica is rebuilt or moved at a time", mp.Removing[0])
 	case len(mp.Replicas) == 1:
 		return nil, nil, errors.New(onlyReplica)
 	case old.Node != rp.self && !rp.node.Alive(old.Node):
-		return nil, nil, fmt.Errorf("broker %d is gone: nothing could be filled there", old.Node)
+		return nil, nil, fmt.Errorf("broker %d is down: a new replica cannot be created there", old.Node)
 	}
 	b.Replica, b.HandsOver = old.ID, old.Node == rp.self
 	f := p.Raft().GetConfiguration()
@@ -188,7 +189,7 @@ func (rp *Repairer) checkRebuild(ctx context.Context, q rebuildRequest, b *Rebui
 		return nil, nil, err
 	}
 	if other, ok := notVoting(mp.Replicas, old.ID, f.Configuration().Servers); ok {
-		return nil, nil, fmt.Errorf("replica %s does not vote yet: one is rebuilt or moved at a time", other)
+		return nil, nil, fmt.Errorf("replica %s is not a voter yet: only one replica is rebuilt or moved at a time", other)
 	}
 	inSync := p.InSync()
 	for _, x := range mp.Replicas {
@@ -198,7 +199,7 @@ func (rp *Repairer) checkRebuild(ctx context.Context, q rebuildRequest, b *Rebui
 		w := raftReplica(x)
 		switch {
 		case !slices.Contains(inSync, w) || !rp.probe.isRunning(ctx, w):
-			return nil, nil, fmt.Errorf("replica %s is not in sync: too little would be left to rebuild from", x)
+			return nil, nil, fmt.Errorf("replica %s is not in sync: too few replicas would be left to rebuild from", x)
 		case x.Node == rp.self:
 			b.Others = slices.Insert(b.Others, 0, x.Node)
 		default:
@@ -206,7 +207,7 @@ func (rp *Repairer) checkRebuild(ctx context.Context, q rebuildRequest, b *Rebui
 		}
 	}
 	if 2*len(b.Others) <= len(mp.Replicas) {
-		return nil, nil, fmt.Errorf("%d of %d replicas would be left, which is no majority", len(b.Others), len(mp.Replicas))
+		return nil, nil, fmt.Errorf("%d of %d replicas would be left, which is not a majority", len(b.Others), len(mp.Replicas))
 	}
 	if err := p.VerifyLeader(ctx); err != nil {
 		return nil, nil, fmt.Errorf("no majority of the replicas answers: %w", err)

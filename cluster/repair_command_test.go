@@ -128,7 +128,7 @@ func TestRebuildIsRefused(t *testing.T) {
 	testkit.Until(t, "all know the topics", func() bool { return led(one, nodes...) && led(two, nodes...) && led(three, nodes...) })
 	refused(nodes[1], one, on(one), "the only replica")
 	refused(nodes[1], one, on(one)%3+1, "no replica of the partition")
-	refused(nodes[1], two, on(two), "no majority")
+	refused(nodes[1], two, on(two), "not a majority")
 	for _, c := range []struct {
 		topic string
 		part  int32
@@ -144,7 +144,7 @@ func TestRebuildIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	testkit.Until(t, "the broker is missed", func() bool { return !leader.alive.IsAlive(gone) && !nodes[other-1].alive.IsAlive(gone) })
-	refused(leader, three, gone, "is gone")
+	refused(leader, three, gone, "is down")
 	refused(nodes[other-1], three, other, "is not in sync")
 	refused(nodes[other-1], three, leader.self, "is not in sync")
 }

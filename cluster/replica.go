@@ -18,21 +18,21 @@ type replica struct {
 	dir   string
 
 	endpoint  atomic.Pointer[transport.Endpoint]
-	stepping  atomic.Bool // a change of its group's members is not answered yet
-	retaining atomic.Bool // retention is at work, or its command not committed yet
-	overruled atomic.Bool // the partition is to go on from another log: see replicas.overrule
+	stepping  atomic.Bool // a membership change is pending
+	retaining atomic.Bool // retention is running, or its command is not committed yet
+	overruled atomic.Bool // the partition is recovered from another log; see overruled
 
-	// Of the reconciler, under replicas.mu.
-	found    bool // its folder was there when the broker started, and may be opened by metadata from before that
-	old      bool // it is opened by such metadata
+	// The remaining fields are guarded by replicaTable.mu.
+	found    bool // its directory existed at startup, so stale metadata may open it
+	old      bool // it was opened from stale metadata
 	busy     bool // being opened, closed or restarted
 	err      error
 	retryAt  time.Time
-	damaged  bool                // err is of a kind that opening again does not cure: it is to be rebuilt (damage_repair.go)
-	waits    string              // why it is not rebuilt yet
-	failures int                 // of its store, each time it was open
-	unclean  *partition.Standing // it rests after a loss of power (powerloss.go)
-	refused  uint64              // the term of a choice that it could not carry out
+	damaged  bool                // reopening cannot fix err, so the replica must be rebuilt
+	waits    string              // why it has not been rebuilt or recovered yet
+	failures int                 // consecutive write failures, for the backoff
+	unclean  *partition.Standing // set while it waits for recovery after a power loss
+	refused  uint64              // the term of a recovery that it rejected
 }
 
 // led returns the partition, and whether this replica serves as its leader.

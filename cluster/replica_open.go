@@ -16,14 +16,14 @@ import (
 
 var _ partition.Heartbeats = (*transport.Endpoint)(nil)
 
-// openPartition opens one replica of t, or makes it.
+// openPartition opens or creates one replica of t.
 func (n *Node) openPartition(r *replica, t *meta.Topic, bootstrap []partition.Replica, cfg func() config.Topic) (*partition.Partition, error) {
 	fsys, opened := n.store.opens.begin()
 	defer opened()
 	var made *staging.Dir
 	if n.store.isNew(r) {
 		made = n.store.opens.stage(r.dir)
-		if err := made.Discard(); err != nil { // what an attempt before has left
+		if err := made.Discard(); err != nil { // remains of an earlier attempt
 			return nil, err
 		}
 		fsys = made
@@ -38,7 +38,8 @@ func (n *Node) openPartition(r *replica, t *meta.Topic, bootstrap []partition.Re
 	if made == nil {
 		return partition.Open(o)
 	}
-	// The replica takes part in nothing before its group has a transport: until then it may vanish with a crash.
+	// Commit the directory before the group gets a transport. Until then the replica has promised nothing, so a crash
+	// may lose it.
 	transport := o.NewTransport
 	o.NewTransport = func(p *partition.Partition) (raft.Transport, error) {
 		if err := made.Commit(); err != nil {

@@ -23,8 +23,8 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// replicaTable is the table of the local replicas. It follows the metadata: it makes, opens, closes and deletes them, many at a
-// time. A damaged replica is reported and does not hold up the others.
+// replicaTable holds the local replicas. It creates, opens, closes and deletes them concurrently, as the metadata
+// requires. A replica that fails is reported and does not block the others.
 type replicaTable struct {
 	host replicaHost
 	fs   vfs.FS
@@ -33,16 +33,16 @@ type replicaTable struct {
 	inc  uint64
 	log  *slog.Logger
 
-	mu          sync.RWMutex
+	mu          sync.RWMutex // guards the maps and closed, and the state of each replica
 	byID        map[uint64]*replica
 	byKey       map[meta.PartitionKey]*replica
-	onDisk      map[uint64]string // replica folders found at start, not opened so far
-	quarantined map[string]string // folders of damaged replicas, by quarantineKey
+	onDisk      map[uint64]string // replica directories found at startup that are not in byID
+	quarantined map[string]string // directories of replaced replicas, by quarantineKey
 	configs     map[meta.TopicID]*atomic.Pointer[config.Topic]
 	closed      bool
 
 	slots    chan struct{}
-	deleting chan struct{} // has one for each folder that is being swept
+	deleting chan struct{} // semaphore for deleteInBackground
 	wg       sync.WaitGroup
 
 	again        chan struct{} // requests another call of reconcile
@@ -64,7 +64,7 @@ const (
 	deletedSuffix   = ".deleted"
 	parallelOpens   = 128
 	parallelDeletes = 4
-	maxTopicInName  = 180 // a folder's name has at most 255 bytes; the replica id makes it unique
+	maxTopicInName  = 180 // a file name has at most 255 bytes; the replica ID keeps it unique
 	replicaRetry    = 5 * time.Second
 	reconcilePause  = 20 * time.Millisecond
 	closeAllTimeout = 30 * time.Second
@@ -100,7 +100,7 @@ func newReplicaTable(host replicaHost, fsys vfs.FS, dir string, self int32, inc 
 			rs.deleteInBackground(filepath.Join(dir, name))
 			continue
 		}
-		if strings.HasSuffix(name, staging.Suffix) { // at once: the replica may be made again under this name
+		if strings.HasSuffix(name, staging.Suffix) { // not in the background: the name may be reused immediately
 			if err := fsys.RemoveAll(filepath.Join(dir, name)); err != nil {
 				return nil, fmt.Errorf("cluster: %w", err)
 			}
@@ -143,7 +143,7 @@ func (rs *replicaTable) led(k meta.PartitionKey) (r *replica, p *partition.Parti
 	return r, p, ok
 }
 
-// byReplica is the open partition of a replica id; nil when there is none.
+// byReplica returns the open partition of a replica ID, or nil.
 func (rs *replicaTable) byReplica(id uint64) *partition.Partition {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
@@ -191,15 +191,15 @@ func (rs *replicaTable) configsChanged(old, next *meta.Image, all bool) {
 	}
 }
 
-// reconcile starts all that an image asks for, and returns. The work goes on in the background, and asks for another pass when
-// it ends.
+// reconcile starts the work that an image requires and returns. The work runs in the background, and requests another
+// pass when it ends.
 //
-// current says that the image is of this run. An older one may still place a replica here that has moved away, with its log and
-// votes deleted. If it were made anew, it would vote as if it had promised nothing (safety rule 1). So an older image only
-// opens replicas that are on the disk.
+// current is false for an image that may predate this broker's start. Such an image may list a replica that has since
+// moved away, and whose log and votes are deleted. Recreated, it could vote twice in a term (safety rule 1). A stale
+// image therefore only opens replicas that exist on disk.
 func (rs *replicaTable) reconcile(img *meta.Image, current bool) {
 	if img.Version == 0 || img.ClusterID == "" {
-		return // not the metadata of a cluster yet
+		return // no cluster exists yet
 	}
 	now := time.Now()
 	rs.mu.Lock()
@@ -228,8 +228,8 @@ func (rs *replicaTable) reconcile(img *meta.Image, current bool) {
 		}
 	}
 	for id, name := range rs.onDisk {
-		// Ids are given out in order and never twice: one below the next that is nowhere has been deleted. One above
-		// belongs to metadata that has not reached us.
+		// IDs are assigned in order and never reused. An unlisted ID below NextReplicaID belongs to a deleted replica,
+		// and a higher one to metadata that this broker has not received yet.
 		if wanted[id] || id >= img.NextReplicaID {
 			continue
 		}
@@ -251,7 +251,7 @@ func (rs *replicaTable) wantLocked(img *meta.Image, t *meta.Topic, p *meta.Parti
 			key:     meta.PartitionKey{Topic: t.ID, Partition: p.ID}, topic: t.Name, dir: filepath.Join(rs.dir, replicaDirName(t.Name, p.ID, mr.ID)),
 		}
 		_, r.found = rs.onDisk[mr.ID]
-		delete(rs.onDisk, mr.ID) // from here on it goes by way of byID, and not while it is being opened
+		delete(rs.onDisk, mr.ID) // byID tracks it from now on, so it is not deleted while it opens
 		rs.byID[mr.ID] = r
 		rs.byKey[r.key] = r
 	}
@@ -262,7 +262,7 @@ func (rs *replicaTable) wantLocked(img *meta.Image, t *meta.Topic, p *meta.Parti
 		return
 	}
 	if c := p.Recovery; c != nil && c.Replica == mr.ID && c.Term != r.refused {
-		return // it is first made the only voter (powerloss.go)
+		return // Recoverer first makes it the only voter
 	}
 	r.busy, r.old = true, !current
 	var bootstrap []partition.Replica
@@ -354,7 +354,7 @@ func (rs *replicaTable) closeAll() error {
 		all = append(all, r)
 	}
 	rs.mu.Unlock()
-	rs.wg.Wait() // openings and removals under way
+	rs.wg.Wait() // opens and removals in progress
 	errs := make([]error, len(all))
 	var closing errgroup.Group
 	closing.SetLimit(parallelOpens)
@@ -393,7 +393,7 @@ func (rs *replicaTable) state() (total, opening, damaged int) {
 	for _, r := range rs.byID {
 		total++
 		switch {
-		case r.err != nil: // see failures
+		case r.err != nil: // reported by failures
 			if r.damaged {
 				damaged++
 			}

@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 )
 
-// remove closes and deletes a replica that the metadata does not place here any more. If the replica is being rebuilt on this
-// broker, its folder is kept until the successor votes.
+// remove closes and deletes a replica that the metadata no longer assigns to this broker. If the replica is being
+// rebuilt here, its directory is quarantined until the replacement becomes a voter.
 func (rs *replicaTable) remove(r *replica) {
 	p := r.Running.Swap(nil)
 	rs.mu.Lock()
@@ -15,14 +15,14 @@ func (rs *replicaTable) remove(r *replica) {
 	delete(rs.byID, r.Self.ID)
 	if rs.byKey[r.key] == r {
 		delete(rs.byKey, r.key)
-	} else if r.unclean == nil { // of all replicas here after a loss of power, the disk might not hold two
+	} else if r.unclean == nil { // after a power loss all replicas are replaced, and two copies may not fit
 		rebuilt = true
 	}
 	rs.mu.Unlock()
 	if rebuilt {
 		if p != nil {
 			if err := p.Close(); err != nil {
-				rs.log.Warn("Closing a replica that has a successor", "topic", r.topic, "partition", r.key.Partition, "err", err)
+				rs.log.Warn("Closing a replaced replica", "topic", r.topic, "partition", r.key.Partition, "err", err)
 			}
 		}
 		rs.quarantine(r)
@@ -35,7 +35,8 @@ func (rs *replicaTable) remove(r *replica) {
 	rs.reconcileSoon()
 }
 
-// discard deletes a replica with its votes. On return the replica is gone. Its files are deleted in the background.
+// discard deletes a replica and its votes. It renames the directory before it returns, and deletes the files in the
+// background.
 func (rs *replicaTable) discard(id uint64, dir string) {
 	gone := dir + deletedSuffix
 	err := rs.fs.Rename(dir, gone)
@@ -54,8 +55,8 @@ func (rs *replicaTable) discard(id uint64, dir string) {
 	rs.log.Debug("Replica deleted", "folder", dir)
 }
 
-// deleteInBackground deletes the folder of a replica that is gone, in the background. A large folder takes minutes. If the broker stops
-// meanwhile, the next start goes on.
+// deleteInBackground deletes a directory file by file, which can take minutes. If the broker stops meanwhile, the next
+// start continues.
 func (rs *replicaTable) deleteInBackground(gone string) {
 	stopped := func() bool {
 		rs.mu.RLock()

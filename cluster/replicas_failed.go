@@ -13,18 +13,18 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// What the table of replicas does with replicas that fail, and with their folders.
+// This file has the part of replicaTable that handles failed replicas and their directories.
 
-// damagedSuffix marks the folder of a damaged replica that has a successor. Only people read it. The newest folder of a
-// partition is kept until the successor votes.
+// damagedSuffix marks the directory of a replica that has been replaced. It is kept for inspection only. The newest
+// such directory of a partition remains until the replacement becomes a voter.
 const damagedSuffix = ".damaged"
 
-// quarantineKey is the part of a replica folder's name that all replicas of its partition share.
+// quarantineKey is the part of a replica's directory name that all replicas of its partition share.
 func quarantineKey(name string, id uint64) string {
 	return strings.TrimSuffix(name, "-"+strconv.FormatUint(id, 10))
 }
 
-// foundQuarantined remembers a folder that an earlier run put aside. Of two the older replica's goes.
+// foundQuarantined records a quarantined directory found at startup. If a partition has two, it deletes the older one.
 func (rs *replicaTable) foundQuarantined(name string) {
 	base := strings.TrimSuffix(name, damagedSuffix)
 	id, err := strconv.ParseUint(base[strings.LastIndexByte(base, '-')+1:], 10, 64)
@@ -33,7 +33,7 @@ func (rs *replicaTable) foundQuarantined(name string) {
 	}
 	key := quarantineKey(base, id)
 	if old, ok := rs.quarantined[key]; ok {
-		if len(old) > len(name) || len(old) == len(name) && old > name { // only the ids differ
+		if len(old) > len(name) || len(old) == len(name) && old > name { // the names differ only in the replica ID
 			old, name = name, old
 		}
 		rs.deleteInBackground(filepath.Join(rs.dir, old))
@@ -41,17 +41,17 @@ func (rs *replicaTable) foundQuarantined(name string) {
 	rs.quarantined[key] = name
 }
 
-// quarantine keeps the folder of a replica that has a successor here, and deletes its votes.
+// quarantine renames the directory of a replica that has been replaced, and deletes its votes.
 func (rs *replicaTable) quarantine(r *replica) {
 	name := filepath.Base(r.dir)
 	switch err := rs.fs.Rename(r.dir, r.dir+damagedSuffix); {
-	case errors.Is(err, fs.ErrNotExist): // it was lost
+	case errors.Is(err, fs.ErrNotExist): // the directory was lost
 	case err != nil:
-		rs.log.Warn("Putting a replica aside", "folder", r.dir, "err", err)
+		rs.log.Warn("Quarantining a replica", "folder", r.dir, "err", err)
 		return
 	default:
 		if err := rs.fs.SyncDir(rs.dir); err != nil {
-			rs.log.Warn("Putting a replica aside", "folder", r.dir, "err", err)
+			rs.log.Warn("Quarantining a replica", "folder", r.dir, "err", err)
 		}
 		rs.mu.Lock()
 		key := quarantineKey(name, r.Self.ID)
@@ -61,14 +61,15 @@ func (rs *replicaTable) quarantine(r *replica) {
 		if old != "" {
 			rs.deleteInBackground(filepath.Join(rs.dir, old))
 		}
-		rs.log.Info("Replica put aside", "folder", r.dir+damagedSuffix)
+		rs.log.Info("Replica quarantined", "folder", r.dir+damagedSuffix)
 	}
 	if err := rs.host.deleteVotes(r.Self.ID); err != nil {
-		rs.log.Warn("Deleting the votes of a replica that was put aside", "replica", r.Self.String(), "err", err)
+		rs.log.Warn("Deleting the votes of a quarantined replica", "replica", r.Self.String(), "err", err)
 	}
 }
 
-// clearQuarantine removes the folders put aside of partitions whose replica here is whole again, or that have none here.
+// clearQuarantine deletes the quarantined directories of partitions whose local replica is rebuilt, or that no longer
+// have a local replica.
 func (rs *replicaTable) clearQuarantine(whole func(*replica) bool) {
 	rs.mu.RLock()
 	here := make(map[string]*replica, len(rs.quarantined))
@@ -93,8 +94,9 @@ func (rs *replicaTable) clearQuarantine(whole func(*replica) bool) {
 	}
 }
 
-// stopFailed closes a replica that stopped by itself. A damaged one stays closed until it has a successor. One whose store
-// failed is opened again, later each time. Opening writes and syncs again all that may not be durable (safety rule 8).
+// stopFailed closes a replica that has stopped after an error. A damaged replica stays closed until it is replaced.
+// After a failed write, the replica is reopened with a backoff; opening rewrites and syncs everything that may not be
+// durable (safety rule 8).
 func (rs *replicaTable) stopFailed(r *replica, p *partition.Partition) {
 	rs.mu.Lock()
 	if rs.closed || r.busy || r.Running.Load() != p {
@@ -117,7 +119,8 @@ func (rs *replicaTable) stopFailed(r *replica, p *partition.Partition) {
 	}
 }
 
-// storeFailed says when the replica is opened again: later each time, unless it worked for a minute.
+// storeFailed schedules the reopening of the replica. The pause doubles with each failure, and is reset if the replica
+// ran for a minute.
 func (r *replica) storeFailed(now time.Time) {
 	if now.Sub(r.Opened) > 2*maxReopenPause {
 		r.failures = 0
@@ -126,10 +129,10 @@ func (r *replica) storeFailed(now time.Time) {
 	r.failures++
 }
 
-// failedLocked keeps the reason why a replica is not open.
+// failedLocked records why a replica is not open.
 func (rs *replicaTable) failedLocked(r *replica, err error) {
 	if r.err == nil || r.err.Error() != err.Error() {
-		rs.log.Error("Replica does not work", "topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "err", err)
+		rs.log.Error("Replica failed", "topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "err", err)
 	}
 	r.err = err
 	if partition.IsDamage(err) && !r.damaged {
@@ -138,7 +141,8 @@ func (rs *replicaTable) failedLocked(r *replica, err error) {
 	}
 }
 
-// dueForRepair lists the damaged replicas whose leader is to be asked now, and puts off the next time.
+// dueForRepair returns the damaged replicas that are due to be reported to their leaders, and schedules their next
+// report.
 func (rs *replicaTable) dueForRepair(now time.Time) (out []*replica) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -166,7 +170,7 @@ func (rs *replicaTable) errOf(r *replica) error {
 	return r.err
 }
 
-// failures lists the replicas that do not open or are damaged, in order.
+// failures returns the replicas that are damaged or failed to open, sorted by topic and partition.
 func (rs *replicaTable) failures() []ReplicaFailure {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()

@@ -15,9 +15,10 @@ type retention struct {
 	settled chan *replica // see retainSoon
 }
 
-// run has the leaders here delete what is too old or too much, one step at a time. The next step waits until the
-// clocks were compared again. Nothing is deleted by settings from before this run, as the topic may keep records for longer
-// since. A queue that keeps no settled records has its turn as soon as it can let some go.
+// run applies time and size retention to the partitions that this broker leads. The pause between two steps lets the
+// clocks be compared again. Nothing is deleted until the topic settings are current, because retention may have been
+// extended while this broker was down. A queue that keeps no settled messages is also processed as soon as it has some
+// to delete.
 func (rt *retention) run(ctx context.Context) {
 	due := time.NewTimer(rt.timing.Retention)
 	defer due.Stop()
@@ -39,7 +40,7 @@ func (rt *retention) run(ctx context.Context) {
 	}
 }
 
-// retain begins retention of one partition, unless it is under way.
+// retain starts retention for one partition, unless it is already running.
 func (rt *retention) retain(ctx context.Context, c *workerPool, r *replica) {
 	p := r.Partition()
 	if p == nil || !rt.replicas.current.Load() || !r.retaining.CompareAndSwap(false, true) {
@@ -57,7 +58,7 @@ func (rt *retention) retain(ctx context.Context, c *workerPool, r *replica) {
 	})
 }
 
-// retainSoon gives a partition its turn, unless many wait: it asks again.
+// retainSoon schedules retention for a partition. The request is dropped if many are pending; the partition repeats it.
 func (rt *retention) retainSoon(r *replica) {
 	select {
 	case rt.settled <- r:
@@ -65,8 +66,8 @@ func (rt *retention) retainSoon(r *replica) {
 	}
 }
 
-// repeatSteps takes steps until there are no more, with a pause between two. A step of retention is bounded, and a partition may fill faster
-// than one step in each round would empty it.
+// repeatSteps calls step, with a pause between calls, until it returns false. A retention step is bounded, and a
+// partition may grow faster than one step per check interval could delete.
 func repeatSteps(ctx context.Context, pause time.Duration, step func() (more bool)) {
 	for step() && retry.Sleep(ctx, pause) == nil {
 	}

@@ -12,16 +12,16 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// scrubber is the background check of what the replicas here keep: one after another, at most so many bytes per second.
-// What it finds goes the way of all damage (damage_repair.go).
+// scrubber verifies the files of the local replicas in the background, one replica at a time and at a limited rate.
+// Repairer handles any damage that it finds.
 type scrubber struct {
 	local
 	node clusterView
 
 	bytes  atomic.Uint64
 	passes atomic.Uint64
-	last   atomic.Int64 // when the last pass ended, in s since 1970; 0: none did
-	done   atomic.Int64 // replicas of the pass under way
+	last   atomic.Int64 // end of the last pass in Unix seconds; 0 if none has ended
+	done   atomic.Int64 // replicas checked in the current pass
 }
 
 const (
@@ -29,7 +29,7 @@ const (
 	minScrubRate = 64 << 10
 )
 
-// run begins a pass some time after the start, and then one in each interval. The settings may change at any time.
+// run starts the first pass after a delay, and then one per interval. The settings may change at any time.
 func (s *scrubber) run(ctx context.Context) {
 	began, wait := time.Now(), s.timing.ScrubDelay
 	for retry.Sleep(ctx, min(max(wait-time.Since(began), time.Second), time.Minute)) == nil {
@@ -42,7 +42,7 @@ func (s *scrubber) run(ctx context.Context) {
 	}
 }
 
-// pass checks every replica that is open, the same order each time. Its error is ctx's.
+// pass checks every open replica in the order of IDs. It fails only if ctx ends.
 func (s *scrubber) pass(ctx context.Context) error {
 	s.done.Store(0)
 	pace := s.pacer(ctx)
@@ -64,7 +64,7 @@ func (s *scrubber) pass(ctx context.Context) error {
 	return nil
 }
 
-// pacer keeps the scrub to its rate: it waits when more was read than a tick is worth.
+// pacer returns a function that enforces the scrub rate. It sleeps whenever the accumulated delay reaches scrubTick.
 func (s *scrubber) pacer(ctx context.Context) func(bytes int) error {
 	owed := time.Duration(0)
 	return func(bytes int) error {

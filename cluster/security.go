@@ -10,7 +10,7 @@ import (
 // aclBytes bounds the ACLs of one command. Large commands need fewer syncs, and one fits into meta.MaxCommand.
 const aclBytes = meta.MaxCommand / 2
 
-// ChangeUsers changes credentials, all or none. It returns when they are in effect on every broker: a user may log in anywhere, and one who is gone nowhere.
+// ChangeUsers changes credentials atomically. It returns when the change is in effect on every broker.
 func (n *Node) ChangeUsers(ctx context.Context, changes []meta.UserChange) error {
 	img := n.Image()
 	if err := img.NeedsSecurityLevel(); err != nil {
@@ -28,7 +28,8 @@ func (n *Node) ChangeUsers(ctx context.Context, changes []meta.UserChange) error
 	return n.changeEverywhere(ctx, cmd)
 }
 
-// ChangeACLs removes rules, then adds others. Rules of up to aclBytes are changed all or none. It returns when they are in effect on every broker.
+// ChangeACLs removes ACLs and then adds others. A change of up to aclBytes is atomic. It returns when the change is in
+// effect on every broker.
 func (n *Node) ChangeACLs(ctx context.Context, remove, add []meta.ACL) error {
 	if err := n.Image().NeedsSecurityLevel(); err != nil {
 		return err
@@ -36,7 +37,7 @@ func (n *Node) ChangeACLs(ctx context.Context, remove, add []meta.ACL) error {
 	return n.changeEverywhere(ctx, aclCommands(remove, add, aclBytes)...)
 }
 
-// aclCommands makes commands of at most so many bytes, and one rule.
+// aclCommands splits the changes into commands of at most limit bytes, or of a single ACL if that is larger.
 func aclCommands(remove, add []meta.ACL, limit int) []meta.Command {
 	var cmds []meta.Command
 	var next meta.SetACLs

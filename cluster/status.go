@@ -4,7 +4,7 @@ import (
 	"time"
 )
 
-// Status sums up this broker's part.
+// Status summarizes the state of this broker.
 type Status struct {
 	Node        int32
 	ClusterID   string
@@ -14,36 +14,35 @@ type Status struct {
 	Replicas    int
 	Opening     int
 	Leading     int
-	Leaderless  int // groups with a replica here that look for a leader
+	Leaderless  int // local replicas without a leader
 	LogBytes    int64
-	// Uncommitted entries of all logs that are led here, and of the one that has most.
+	// Uncommitted entries of the partitions that this broker leads: the sum and the maximum.
 	Uncommitted, MaxUncommitted uint64
 	Failed                      []ReplicaFailure
-	Damaged                     int // of Failed
-	// NeedsRecovery, of Failed: replicas that rest after a loss of power under flush policy replicated.
+	Damaged                     int // how many of Failed are damaged
+	// NeedsRecovery is how many of Failed are waiting for recovery after a power loss.
 	NeedsRecovery int
-	Rebuilt       uint64 // damaged replicas whose successors vote, in this run
-	FoundDamage   uint64 // replicas found damaged in this run
+	Rebuilt       uint64 // damaged replicas rebuilt since the start
+	FoundDamage   uint64 // replicas found damaged since the start
 	DiskFull      bool
-	// ClockOffset is the median of the living brokers' wall clocks minus this one's; ClockErr says why nothing is deleted
-	// by age here (safety rule 19), nil when it is.
+	// ClockOffset and ClockErr are the results of Node.Clock.
 	ClockOffset time.Duration
 	ClockErr    error
 }
 
-// ReplicaFailure is a replica that does not open, or stopped.
+// ReplicaFailure describes a replica that has stopped or failed to open.
 type ReplicaFailure struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Replica   uint64 `json:"replica"`
-	Damaged   bool   `json:"damaged"` // it does not serve before it is rebuilt; else it is opened again by itself
+	Damaged   bool   `json:"damaged"` // it must be rebuilt; otherwise it is reopened automatically
 	Reason    string `json:"reason"`
-	// NeedsRecovery: it lost power under flush policy replicated and rests (docs/design/recovery.md).
+	// NeedsRecovery is set if it lost power under flush.policy=replicated (docs/design/recovery.md).
 	NeedsRecovery bool   `json:"needs_recovery,omitempty"`
-	Waits         string `json:"waits,omitempty"` // why it is not rebuilt yet
+	Waits         string `json:"waits,omitempty"` // why it has not been rebuilt or recovered yet
 }
 
-// Status of this broker.
+// Status returns the current state of this broker.
 func (n *Node) Status() Status {
 	total, opening, damaged := n.replicas.state()
 	s := Status{

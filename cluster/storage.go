@@ -19,7 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// What a broker does at its start about damage in the files that all its replicas share: the journal, the votes and the
+// This file handles damage, found at startup, in the files that all replicas share: the journal, the votes and the
 // controller's log.
 
 // storage holds the files of the data directory that all replicas share.
@@ -34,21 +34,21 @@ type storage struct {
 	opens     *openSync
 }
 
-// quarantine renames a file or folder of the data folder to its name with ".damaged". It replaces an older one. Only people read
-// it. The renaming is durable on return.
+// quarantine durably appends ".damaged" to the name of a file or directory in the data directory, replacing an older
+// one of that name. The result is kept for inspection only.
 func (st *storage) quarantine(name string) error {
 	from := filepath.Join(st.opt.DataDir, name)
 	if err := st.opt.FS.RemoveAll(from + damagedSuffix); err != nil {
-		return fmt.Errorf("cluster: putting %s away: %w", from, err)
+		return fmt.Errorf("cluster: quarantining %s: %w", from, err)
 	}
 	if err := st.opt.FS.Rename(from, from+damagedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("cluster: putting %s away: %w", from, err)
+		return fmt.Errorf("cluster: quarantining %s: %w", from, err)
 	}
 	return st.opt.FS.SyncDir(st.opt.DataDir)
 }
 
-// openJournal writes the entries of the journal into the logs' files, before any log is opened. If the journal is damaged, any
-// log may lack entries that counted: see markReplicasUnclean.
+// openJournal replays the journal into the log files. It must be called before any log is opened. If the journal is
+// damaged, any log may lack acknowledged entries; see markReplicasUnclean.
 func (st *storage) openJournal(bytes int64) (*segment.Journal, error) {
 	j, err := segment.OpenJournal(segment.JournalOptions{
 		FS: st.opt.FS, Dir: filepath.Join(st.opt.DataDir, datadir.JournalDir), Root: filepath.Join(st.opt.DataDir, datadir.TopicsDir), Bytes: bytes, Logger: st.log,
@@ -61,16 +61,16 @@ func (st *storage) openJournal(bytes int64) (*segment.Journal, error) {
 		return nil, err
 	}
 	from := st.opt.JournalFrom
-	if bytes == 0 { // what an earlier one left of a log is written when that is opened, as ever
+	if bytes == 0 { // disabled; entries from an earlier run are still replayed when their log is opened
 		from = -1
 	}
 	st.syncer.UseJournal(j, from)
 	return j, nil
 }
 
-// markReplicasUnclean marks every replica whose log is not as a clean stop left it. Such a replica rests, as after a loss of power
-// without sync (safety rule 13). It is rebuilt if a majority is whole. If none is, the partition can go on from the best log.
-// If the marks cannot be written, the votes are put away, and every replica here counts as lost (safety rule 1).
+// markReplicasUnclean marks every replica that was not shut down cleanly, so that it waits for recovery as after a
+// power loss (safety rule 13). If the marks cannot be written, the votes file is quarantined instead, which makes all
+// local replicas count as lost (safety rule 1).
 func (st *storage) markReplicasUnclean() error {
 	topics := filepath.Join(st.opt.DataDir, datadir.TopicsDir)
 	entries, err := st.opt.FS.ReadDir(topics)
@@ -83,15 +83,16 @@ func (st *storage) markReplicasUnclean() error {
 		}
 	}
 	if err != nil {
-		st.log.Error("The replicas cannot be marked: all of this broker are rebuilt", "err", err)
+		st.log.Error("The replicas cannot be marked unclean: all replicas of this broker are rebuilt", "err", err)
 		return st.quarantine(datadir.VotesFile)
 	}
 	return nil
 }
 
-// openVotes opens the file of terms and votes. A damaged file is put away, as no replica may vote on what it says. Each replica
-// is then a log without votes: it is lost and comes back under another id (safety rule 1), unless it is the only one. If the
-// disk belongs to a cluster, it has had the file. If the file is missing then, it was lost.
+// openVotes opens the file of terms and votes. A damaged file is quarantined, because no replica may vote based on it.
+// Each local replica then has a log but no votes, so it counts as lost and is rebuilt under a new ID (safety rule 1),
+// unless it is its partition's only replica. A missing file also counts as lost if the disk already belongs to a
+// cluster.
 func (st *storage) openVotes(inCluster bool) (*votes.Store, error) {
 	o := votes.Options{Logger: st.log, ReserveBytes: st.opt.ReserveBytes, Lost: inCluster, OnFailure: st.opt.OnFailure}
 	s, err := votes.Open(filepath.Join(st.opt.DataDir, datadir.VotesFile), o)
@@ -105,40 +106,40 @@ func (st *storage) openVotes(inCluster bool) (*votes.Store, error) {
 	return votes.Open(filepath.Join(st.opt.DataDir, datadir.VotesFile), o)
 }
 
-// votesKnown is called with metadata of this run, before replicas are made from it. If the votes were lost, every replica that
-// was placed here until now may have voted. votesKnown keeps that. It returns false if it cannot, and then no replica may be
-// made.
+// votesKnown must be called with current metadata before replicas are created from it. If the votes were lost, any
+// replica assigned so far may have voted, and votesKnown stores that bound. If it cannot, it returns false, and no
+// replica may be created.
 func (st *storage) votesKnown(img *meta.Image) bool {
 	if st.votes.ForgottenBelow() != votes.AllForgotten {
 		return true
 	}
 	st.log.Error("It is not known which replicas of this broker have voted: those that lack their log or their votes are rebuilt", "below", img.NextReplicaID)
 	if err := st.votes.SetForgottenBelow(img.NextReplicaID); err != nil {
-		st.log.Error("Keeping which replicas may have voted", "err", err)
+		st.log.Error("Storing which replicas may have voted", "err", err)
 		return false
 	}
 	return true
 }
 
-// openController starts this broker's member of the controller group. If its log is damaged, the member is lost. The disk then
-// becomes the member of the next generation, which is empty and is filled by the others. The leader removes the old member
-// first. A broker that knows no other one stops instead, as nobody else has the metadata.
+// openController starts this broker's member of the controller group. If its log is damaged, the broker rejoins as an
+// empty member of the next generation and copies the log from the leader, which removes the old member first. A broker
+// that knows no other broker fails instead, because it has the only copy of the metadata.
 func (n *Node) openController() (*controller.Controller, error) {
 	c, err := n.startController()
 	if !errors.Is(err, votes.ErrDamaged) && !errors.Is(err, controller.ErrLost) && !errors.Is(err, meta.ErrCorrupt) {
 		return c, err
 	}
 	if n.ClusterID() == "" || n.alone() {
-		return nil, fmt.Errorf("%w. No other broker of the cluster is known (--join), which could have the metadata", err)
+		return nil, fmt.Errorf("%w. No other broker is known (--join) from which the metadata could be copied", err)
 	}
 	next := n.identity
-	// An older balsa.meta may have been put back: no member comes twice.
+	// An older balsa.meta may have been restored from a backup, and a generation must never be reused.
 	next.Generation = max(next.Generation, controller.GenerationIn(filepath.Join(n.opt.DataDir, datadir.ControllerDir), next.Incarnation))
 	if next.Generation++; next.Generation == 0 {
 		return nil, fmt.Errorf("%w. The controller's log on this disk was damaged %d times: use another disk", err, controller.Generations)
 	}
-	n.log.Error("The controller's log on this disk is damaged: it is filled anew from the other brokers", "err", err)
-	if err := next.Save(n.opt.FS, n.opt.DataDir); err != nil { // first: the old member must not come back
+	n.log.Error("The controller's log on this disk is damaged: it is rebuilt from the other brokers", "err", err)
+	if err := next.Save(n.opt.FS, n.opt.DataDir); err != nil { // saved first, so that the old member cannot return
 		return nil, err
 	}
 	n.identity = next
@@ -148,12 +149,12 @@ func (n *Node) openController() (*controller.Controller, error) {
 	return n.startController()
 }
 
-// alone says that this broker has never seen another one, and that --join names none.
+// alone reports whether this broker has never seen another broker and was started without --join.
 func (n *Node) alone() bool {
 	return len(n.opt.Join) == 0 && len(gossip.LoadHints(n.opt.FS, n.opt.DataDir)) == 0
 }
 
-// isNew says that this disk never had the replica: there is no folder, and there are no votes, neither known nor lost.
+// isNew reports whether this disk never had the replica: it has no directory and no votes, and none were lost.
 func (st *storage) isNew(r *replica) bool {
 	if r.found || st.votes.Has(r.Self.ID) || r.Self.ID < st.votes.ForgottenBelow() {
 		return false

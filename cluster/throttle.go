@@ -19,8 +19,8 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// The replication throttle (KIP-73): what goes to replicas that are named by the topic's settings, and are not in sync, is paced
-// on both sides. A leader takes each step's bytes from its own bucket, and from that of the broker which gets them, by a call.
+// The replication throttle (KIP-73) limits the traffic to out-of-sync replicas that the topic's settings list. For each
+// chunk, the leader takes tokens from its own bucket and, by a request, from the receiving broker's bucket.
 
 // throttler holds a broker's two buckets.
 type throttler struct {
@@ -33,11 +33,11 @@ type throttler struct {
 const (
 	maxThrottleStep = 1 << 20
 	minThrottleStep = 4 << 10
-	// throttleAhead is how far ahead of their time bytes are given out: who comes first in that time goes first.
+	// throttleAhead is how far in advance tokens may be reserved. Within that time, callers are served in order.
 	throttleAhead = time.Second
-	// throttlePause is the longest wait before a step is asked for again: so a new rate counts at once.
+	// throttlePause is the longest wait before tokens are requested again, so that a new rate takes effect quickly.
 	throttlePause = time.Second
-	// throttleCallTimeout is how long the other broker has to answer.
+	// throttleCallTimeout limits a request for the other broker's tokens.
 	throttleCallTimeout = 2 * time.Second
 )
 
@@ -46,17 +46,17 @@ type bucket struct {
 	rate  func() int64 // bytes per second; math.MaxInt64: no limit
 	given atomic.Uint64
 
-	mu    sync.Mutex
+	mu    sync.Mutex // guards the fields below
 	lim   *rate.Limiter
 	limit int64
 }
 
-// stepOf a rate is how many bytes to ask for at once, at most: an eighth of a second's worth.
+// stepOf returns the largest number of bytes to request at once: an eighth of a second at the given rate.
 func stepOf(perSecond int64) int {
 	return int(min(max(perSecond/8, minThrottleStep), maxThrottleStep))
 }
 
-// take gives some of n bytes, to be used when wait is over; or none, and it is to be asked again then.
+// take grants up to n bytes, which may be sent after wait. If it grants none, the caller retries after wait.
 func (b *bucket) take(n int) (given int, wait time.Duration) {
 	perSecond := b.rate()
 	if perSecond == 0 {
@@ -73,8 +73,8 @@ func (b *bucket) take(n int) (given int, wait time.Duration) {
 	return n, wait
 }
 
-// reserve takes n bytes if their time is near. Only a reservation that none came after gives all back when it is cancelled,
-// therefore one goes after the other.
+// reserve reserves n bytes if they are available within throttleAhead. Reservations are serialized, because cancelling
+// one returns all its tokens only if no later one exists.
 func (b *bucket) reserve(perSecond int64, n int) (wait time.Duration, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -87,7 +87,7 @@ func (b *bucket) reserve(perSecond int64, n int) (wait time.Duration, ok bool) {
 	return wait, true
 }
 
-// limiter follows the rate. The lock is held.
+// limiter returns the limiter, adjusted to the current rate. The caller holds b.mu.
 func (b *bucket) limiter(perSecond int64, now time.Time) *rate.Limiter {
 	burst := int(min(max(perSecond/2, int64(stepOf(perSecond))), math.MaxInt32))
 	switch {
@@ -101,9 +101,10 @@ func (b *bucket) limiter(perSecond int64, now time.Time) *rate.Limiter {
 	return b.lim
 }
 
-// answerThrottle gives another broker leave to send bytes to this one's replicas.
+// answerThrottle grants a leader bytes from this broker's follower bucket.
 //
-//	request: bytes uvarint · answer: bytes given uvarint | nanoseconds to wait uvarint
+//	request:  bytes uvarint
+//	response: bytes granted uvarint | nanoseconds to wait uvarint
 func (th *throttler) answerThrottle(payload []byte) ([]byte, error) {
 	r := wire.Reader{Rest: payload}
 	bytes := r.Uvarint()
@@ -114,19 +115,19 @@ func (th *throttler) answerThrottle(payload []byte) ([]byte, error) {
 	return binary.AppendUvarint(binary.AppendUvarint(nil, uint64(given)), uint64(wait)), nil
 }
 
-// throttle is what paces one copying of a replica led here. It implements transport.Throttle.
+// throttle paces the replication from a local leader to one follower. It implements transport.Throttle.
 type throttle struct {
 	*throttler
 	r   *replica
 	cfg func() config.Topic
 	c   transport.Copying
-	// Bytes of the step asked for that this broker's bucket, and the other's, gave so far.
+	// Bytes of the current step granted so far by the leader's bucket and by the follower's.
 	own, theirs int
 }
 
-var errDeposed = errors.New("cluster: the leader that was to send does not lead any more")
+var errDeposed = errors.New("cluster: the sending replica is no longer the leader")
 
-// throttleOf decides whether a copying is paced.
+// throttleOf returns the throttle for a follower, or nil if it is not throttled.
 func (th *throttler) throttleOf(r *replica, cfg func() config.Topic, c transport.Copying) transport.Throttle {
 	t := &throttle{throttler: th, r: r, cfg: cfg, c: c}
 	if byLeader, byFollower := t.sides(); !byLeader && !byFollower || !t.behind() {
@@ -135,21 +136,20 @@ func (th *throttler) throttleOf(r *replica, cfg func() config.Topic, c transport
 	return t
 }
 
-// sides says whose bucket the bytes are taken from.
+// sides reports which of the two buckets apply.
 func (t *throttle) sides() (byLeader, byFollower bool) {
 	c := t.cfg()
 	return c.LeaderThrottled.Has(t.r.key.Partition, t.self), c.FollowerThrottled.Has(t.r.key.Partition, t.c.Node)
 }
 
-// A voter that lacks no more than what a busy leader has in flight is not throttled: right after an election nobody has been seen
-// in sync yet.
+// A voter that lags by no more than a busy leader has in flight is exempt, because right after an election no follower
+// is known to be in sync.
 const (
 	exemptEntries = 512
 	exemptBytes   = 64 << 20
 )
 
-// behind says whether the replica is one that waits for the throttle: it is not in sync, and the group's appends do not
-// depend on it.
+// behind reports whether the follower may be throttled: it is out of sync, and commits do not depend on it.
 func (t *throttle) behind() bool {
 	p, to := t.r.Partition(), partition.Replica{Node: t.c.Node, ID: t.c.Replica}
 	if p == nil {
@@ -200,7 +200,7 @@ func (t *throttle) Take(ctx context.Context, n int) (wait time.Duration, ok bool
 	return wait, true, nil
 }
 
-// ask takes bytes from the bucket of the broker that gets them.
+// ask requests bytes from the follower's bucket.
 func (t *throttle) ask(ctx context.Context, n int) (given int, wait time.Duration, err error) {
 	cctx, cancel := context.WithTimeout(ctx, throttleCallTimeout)
 	defer cancel()
@@ -208,10 +208,10 @@ func (t *throttle) ask(ctx context.Context, n int) (given int, wait time.Duratio
 	switch {
 	case ctx.Err() != nil:
 		return 0, 0, ctx.Err()
-	case errors.Is(err, transport.ErrNoHandler): // from before the throttle
+	case errors.Is(err, transport.ErrNoHandler): // an older broker without throttling
 		return n, 0, nil
-	case err != nil: // it is busy
-		t.log.Debug("Asking for leave to copy", "node", t.c.Node, "err", err)
+	case err != nil: // the broker may be busy, so retry later
+		t.log.Debug("Requesting throttle tokens", "node", t.c.Node, "err", err)
 		return 0, throttlePause, nil
 	}
 	r := wire.Reader{Rest: b}

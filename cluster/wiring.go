@@ -12,9 +12,9 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// Here the node connects its parts: transport, gossip, leaders, failover and the table of replicas.
+// This file connects the transport, gossip, the leader table, the failover driver and the replica table.
 
-// electable shows the failover driver the table of replicas.
+// electable adapts the replica table to the failover driver.
 type electable struct{ *replicaTable }
 
 func (e electable) Get(id uint64) (*failover.Replica, bool) {
@@ -39,7 +39,7 @@ func (e electable) Restart(id uint64) {
 	}
 }
 
-// resigned hears that another broker leads a partition no more.
+// resigned is called when another broker has resigned as a partition's leader.
 func (n *Node) resigned(l *leaders.Leadership) {
 	if r, ok := n.replicas.find(l.Key); ok {
 		n.failover.Resigned(&r.Replica, l.Node)
@@ -75,8 +75,8 @@ func (n *Node) knownMembers() map[int32]gossip.Member {
 	return n.gossip.Known()
 }
 
-// resolve finds the address of a broker. Gossip has the newest one, then its registration, then the addresses remembered over a
-// restart.
+// resolve returns a broker's address. It tries gossip, then the broker's registration, then the addresses saved before
+// the last restart.
 func (n *Node) resolve(node int32) (string, bool) {
 	if !n.isStarted() {
 		return "", false
@@ -120,7 +120,7 @@ func (n *Node) onPeer(e transport.PeerEvent) {
 	}
 }
 
-// onAlive is called when another broker is gone or back.
+// onAlive is called when another broker goes down or comes back.
 func (n *Node) onAlive(node int32, alive bool) {
 	if alive {
 		n.log.Info("Broker is reachable", "node", node)
@@ -134,7 +134,7 @@ func (n *Node) onAlive(node int32, alive bool) {
 	}
 }
 
-// pingLoop tells every known broker that this one lives, and whether its disk is full.
+// pingLoop periodically tells every known broker that this one is alive, and whether its disk is full.
 func (n *Node) pingLoop(ctx context.Context) {
 	for retry.Sleep(ctx, n.timing.Ping) == nil {
 		ping := n.disk.ping()

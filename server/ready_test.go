@@ -117,7 +117,7 @@ func TestReadyEndsBeforeTheBrokerStops(t *testing.T) {
 // A broker that waits for others is alive, not ready, says why, and takes no clients.
 func TestNotReadyWithoutACluster(t *testing.T) {
 	address, r := launch(t, map[string]string{"balsa.http.listen": "127.0.0.1:0", "balsa.bootstrap.expect": "3", "balsa.join": "127.0.0.1:1"})
-	if code, body := readiness(t, r.HTTPAddress()); code != http.StatusServiceUnavailable || !strings.Contains(body, "no controller is known: 1 of 3 brokers are here that found the cluster; looking for 127.0.0.1:1") {
+	if code, body := readiness(t, r.HTTPAddress()); code != http.StatusServiceUnavailable || !strings.Contains(body, "no controller is known: 1 of 3 brokers needed to bootstrap the cluster are up; looking for 127.0.0.1:1") {
 		t.Errorf("%d %s", code, body)
 	}
 	resp, err := http.Get("http://" + r.HTTPAddress() + "/healthz")
