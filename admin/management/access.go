@@ -14,10 +14,10 @@ import (
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// This file translates the paths of the API into permissions. Package auth decides on them.
+// This file maps the routes of the API to permissions, which package auth checks.
 //
-// A path about one queue or exchange needs what AMQP's method needs. The others need Describe on the cluster to read, and Alter to
-// change. Lists leave out what the client may not see.
+// A route for one queue or exchange needs the same permissions as the corresponding AMQP method. The other routes need
+// Describe on the cluster to read, and Alter to make changes. Lists omit what the client may not see.
 
 const (
 	consume  = kmsg.ACLOperationRead
@@ -28,42 +28,38 @@ const (
 	alter    = kmsg.ACLOperationAlter
 )
 
-// needs returns the rights that a request needs.
-type needs func(r *http.Request) []auth.Right
+// permissionFunc returns the permissions that a request needs.
+type permissionFunc func(r *http.Request) []auth.Right
 
-func nothing(*http.Request) []auth.Right { return nil }
+func noPermission(*http.Request) []auth.Right { return nil }
 
-func onCluster(op kmsg.ACLOperation) needs {
+func onCluster(op kmsg.ACLOperation) permissionFunc {
 	return func(*http.Request) []auth.Right { return []auth.Right{auth.OnCluster(op)} }
 }
 
-// onTopic is a permission on a queue or a stream.
-func onTopic(op kmsg.ACLOperation, vhost, name string) auth.Right {
-	return auth.OnQueue(op, vhost, name)
-}
-
-// on is a permission on the queue or the exchange that a part of the path names.
-func on(op kmsg.ACLOperation, at string) needs {
+// on requires a permission on the queue or exchange that the path parameter at names.
+func on(op kmsg.ACLOperation, at string) permissionFunc {
 	return func(r *http.Request) []auth.Right {
-		if strings.HasPrefix(r.URL.Path, "/api/exchanges/") || at == "source" || (at == "target" && part(r, "kind") == "e") {
-			return []auth.Right{auth.OnExchange(op, part(r, "vhost"), part(r, at))}
+		if strings.HasPrefix(r.URL.Path, "/api/exchanges/") || at == "source" || (at == "target" && pathValue(r, "kind") == "e") {
+			return []auth.Right{auth.OnExchange(op, pathValue(r, "vhost"), pathValue(r, at))}
 		}
-		return []auth.Right{auth.OnQueue(op, part(r, "vhost"), part(r, at))}
+		return []auth.Right{auth.OnQueue(op, pathValue(r, "vhost"), pathValue(r, at))}
 	}
 }
 
-// onBinding takes the ends of a binding from the path.
-func onBinding(rights func(vhost, source, target string, toExchange bool) []auth.Right) needs {
+// onBinding derives the permissions from the source and destination in the path.
+func onBinding(rights func(vhost, source, target string, toExchange bool) []auth.Right) permissionFunc {
 	return func(r *http.Request) []auth.Right {
-		return rights(part(r, "vhost"), part(r, "source"), part(r, "target"), part(r, "kind") == "e")
+		return rights(pathValue(r, "vhost"), pathValue(r, "source"), pathValue(r, "target"), pathValue(r, "kind") == "e")
 	}
 }
 
-func both(a, b needs) needs {
+func both(a, b permissionFunc) permissionFunc {
 	return func(r *http.Request) []auth.Right { return append(a(r), b(r)...) }
 }
 
-// toPublish leaves the default exchange to mayPublish: there the message says which queue gets it.
+// toPublish requires nothing for the default exchange, because there the routing key selects the queue.
+// authorizePublish checks that case.
 func toPublish(r *http.Request) []auth.Right {
 	if exchangeName(r, "name") == "" {
 		return nil
@@ -71,20 +67,21 @@ func toPublish(r *http.Request) []auth.Right {
 	return on(write, "name")(r)
 }
 
-// accessOf has the rights for each path. Nobody but super users may use a path that is not here.
-var accessOf = func() map[string]needs {
-	all := map[string]needs{
-		"GET /api/whoami": nothing,
+// routePermissions has the permissions for each route. Only super users may use a route that is not listed.
+var routePermissions = func() map[string]permissionFunc {
+	all := map[string]permissionFunc{
+		"GET /api/whoami": noPermission,
 
-		"GET /api/queues": nothing, "GET /api/queues/{vhost}": nothing, "GET /api/exchanges": nothing, "GET /api/exchanges/{vhost}": nothing,
-		"GET /api/bindings": nothing, "GET /api/bindings/{vhost}": nothing, "GET /api/consumers": nothing, "GET /api/consumers/{vhost}": nothing,
+		"GET /api/queues": noPermission, "GET /api/queues/{vhost}": noPermission, "GET /api/exchanges": noPermission, "GET /api/exchanges/{vhost}": noPermission,
+		"GET /api/bindings": noPermission, "GET /api/bindings/{vhost}": noPermission, "GET /api/consumers": noPermission, "GET /api/consumers/{vhost}": noPermission,
 
 		"GET /api/queues/{vhost}/{name}": on(describe, "name"), "GET /api/queues/{vhost}/{name}/bindings": on(describe, "name"),
 		"PUT /api/queues/{vhost}/{name}": on(create, "name"), "DELETE /api/queues/{vhost}/{name}": on(remove, "name"),
 		"GET /api/queues/{vhost}/{name}/peek": on(consume, "name"), "POST /api/queues/{vhost}/{name}/get": on(consume, "name"),
 		"DELETE /api/queues/{vhost}/{name}/contents": on(consume, "name"), "DELETE /api/queues/{vhost}/{name}/delayed": on(consume, "name"),
 
-		"POST /api/queues/{vhost}/{name}/redrive": on(consume, "name"), // and Write on each target
+		// A redrive also needs Write on each target.
+		"POST /api/queues/{vhost}/{name}/redrive": on(consume, "name"),
 		"GET /api/queues/{vhost}/{name}/find":     on(consume, "name"), "GET /api/queues/{vhost}/{name}/trace": on(consume, "name"),
 
 		"GET /api/exchanges/{vhost}/{name}": on(describe, "name"), "GET /api/exchanges/{vhost}/{name}/bindings/source": on(describe, "name"),
@@ -95,7 +92,7 @@ var accessOf = func() map[string]needs {
 		"PUT /api/policies/{vhost}/{name}": onCluster(alter), "DELETE /api/policies/{vhost}/{name}": onCluster(alter),
 		"POST /api/definitions": onCluster(alter), "POST /api/definitions/{vhost}": onCluster(alter), "DELETE /api/connections/{name}": onCluster(alter),
 
-		// Brokers ask each other here.
+		// Brokers use these routes among themselves.
 		"GET " + LocalQueues: onCluster(kmsg.ACLOperationClusterAction), "GET " + LocalQueues + "/{topic}/{partition}": onCluster(kmsg.ACLOperationClusterAction),
 		"GET " + LocalConnections: onCluster(kmsg.ACLOperationClusterAction), "DELETE " + LocalConnections + "/{name}": onCluster(kmsg.ACLOperationClusterAction),
 	}
@@ -120,33 +117,34 @@ var accessOf = func() map[string]needs {
 	return all
 }()
 
-// lawful carries out a request if the client has the rights for it, and leaves out of its answer what the client may not see.
-func (a *handlers) lawful(pattern string, f func(*http.Request) (any, error)) func(*http.Request) (any, error) {
-	rights := accessOf[pattern]
+// authorized wraps a handler. It checks the client's permissions, and removes from the response what the client may not
+// see.
+func (a *handlers) authorized(pattern string, f func(*http.Request) (any, error)) func(*http.Request) (any, error) {
+	rights := routePermissions[pattern]
 	f = a.audited(pattern, f)
 	return func(r *http.Request) (any, error) {
 		if rights != nil && slices.ContainsFunc(rights(r), readsMessages) {
 			if err := a.Guard.AdmitHTTP(r, auth.IdentityOfRequest(r), auth.Tools); err != nil {
-				return nil, &failure{http.StatusForbidden, err.Error()}
+				return nil, &httpError{http.StatusForbidden, err.Error()}
 			}
 		}
 		if !a.Guard.Checks(auth.IdentityOfRequest(r)) {
 			return f(r)
 		}
 		if rights == nil {
-			return nil, &failure{http.StatusForbidden, "only super users may do this"}
+			return nil, &httpError{http.StatusForbidden, "only super users may do this"}
 		}
-		if err := a.allowed(r, rights(r)...); err != nil {
+		if err := a.authorize(r, rights(r)...); err != nil {
 			return nil, err
 		}
 		result, err := f(r)
 		switch result := result.(type) {
 		case []object:
-			return a.visible(r, result), err
+			return a.filterVisible(r, result), err
 		case object:
-			for _, list := range []string{"queues", "exchanges", "bindings"} { // of the definitions
+			for _, list := range []string{"queues", "exchanges", "bindings"} { // the lists of exported definitions
 				if l, ok := result[list].([]object); ok {
-					result[list] = a.visible(r, l)
+					result[list] = a.filterVisible(r, l)
 				}
 			}
 		}
@@ -167,7 +165,7 @@ func (a *handlers) audited(pattern string, f func(*http.Request) (any, error)) f
 	return func(r *http.Request) (any, error) {
 		before := a.Node.Image().Version
 		result, err := f(r)
-		const most = 1000 // bytes of the path and query
+		const most = 1000 // bytes of the path and query to log
 		what := strings.TrimSuffix(r.URL.Path+"?"+r.URL.RawQuery, "?")
 		what = r.Method + " " + what[:min(len(what), most)]
 		switch {
@@ -180,8 +178,8 @@ func (a *handlers) audited(pattern string, f func(*http.Request) (any, error)) f
 	}
 }
 
-// allowed refuses a request without the permissions that it needs.
-func (a *handlers) allowed(r *http.Request, rights ...auth.Right) error {
+// authorize returns an error unless the client has all of these permissions.
+func (a *handlers) authorize(r *http.Request, rights ...auth.Right) error {
 	if _, ok := a.Guard.Authorize(auth.IdentityOfRequest(r), r.Method+" "+r.URL.Path, rights...); !ok {
 		return accessRefused(r)
 	}
@@ -189,11 +187,11 @@ func (a *handlers) allowed(r *http.Request, rights ...auth.Right) error {
 }
 
 func accessRefused(r *http.Request) error {
-	return &failure{http.StatusForbidden, "access refused for user '" + strings.TrimPrefix(auth.IdentityOfRequest(r).Principal, "User:") + "'"}
+	return &httpError{http.StatusForbidden, "access refused for user '" + strings.TrimPrefix(auth.IdentityOfRequest(r).Principal, "User:") + "'"}
 }
 
-// mayPublish checks where a message goes, and the user that it names.
-func (a *handlers) mayPublish(r *http.Request, vhost string, m *message.Message) error {
+// authorizePublish checks that the client may publish to the message's destination and use its user_id property.
+func (a *handlers) authorizePublish(r *http.Request, vhost string, m *message.Message) error {
 	id := auth.IdentityOfRequest(r)
 	if _, ok := new(auth.Publisher).Check(a.Guard, id, r.Method+" "+r.URL.Path, vhost, m); !ok {
 		return accessRefused(r)
@@ -206,16 +204,18 @@ func (a *handlers) mayPublish(r *http.Request, vhost string, m *message.Message)
 	return nil
 }
 
-// visible are the queues, exchanges, bindings and consumers of a list that the client may see. Other things stay.
-func (a *handlers) visible(r *http.Request, list []object) []object {
+// filterVisible removes the queues, exchanges, bindings and consumers that the client may not see. It keeps other
+// objects.
+func (a *handlers) filterVisible(r *http.Request, list []object) []object {
 	id := auth.IdentityOfRequest(r)
 	return slices.DeleteFunc(list, func(o object) bool {
 		vhost, _ := o["vhost"].(string)
 		if vhost == "" {
-			vhost = part(r, "vhost")
+			vhost = pathValue(r, "vhost")
 		}
 		sees := func(on func(kmsg.ACLOperation, string, string) auth.Right, name any) bool {
-			return name == "" || a.Guard.Permits(id, on(describe, vhost, name.(string))) // everybody knows the default exchange
+			// The default exchange is visible to every user.
+			return name == "" || a.Guard.Permits(id, on(describe, vhost, name.(string)))
 		}
 		switch {
 		case o["destination_type"] == "exchange":
@@ -234,16 +234,16 @@ func (a *handlers) visible(r *http.Request, list []object) []object {
 	})
 }
 
-// mayForward checks the routes that the declaration of a queue or an exchange sets up.
-func (a *handlers) mayForward(r *http.Request, d *declaration) error {
+// authorizeDeclare checks the permissions for the forwarding, such as dead-lettering, that a declaration sets up.
+func (a *handlers) authorizeDeclare(r *http.Request, d *declaration) error {
 	rights := auth.ToDeclareQueue
 	if strings.HasPrefix(r.URL.Path, "/api/exchanges/") {
 		rights = auth.ToDeclareExchange
 	}
-	return a.allowed(r, rights(part(r, "vhost"), part(r, "name"), queue.PlainTable(table(d.Arguments)))...)
+	return a.authorize(r, rights(pathValue(r, "vhost"), pathValue(r, "name"), queue.PlainTable(table(d.Arguments)))...)
 }
 
-// userOf is the name with which the client has logged in. Without a login it is empty.
+// userOf returns the name of the authenticated user, or "" for an anonymous client.
 func userOf(r *http.Request) string {
 	principal := auth.IdentityOfRequest(r).Principal
 	if principal == auth.Anonymous {
@@ -252,7 +252,7 @@ func userOf(r *http.Request) string {
 	return strings.TrimPrefix(principal, "User:")
 }
 
-// whoami names the user. Without a login it is the one that RabbitMQ has from the start.
+// whoami describes the user. For an anonymous client it returns RabbitMQ's default user.
 func (a *handlers) whoami(r *http.Request) (any, error) {
 	if userOf(r) == "" {
 		return guest, nil

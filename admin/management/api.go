@@ -1,6 +1,8 @@
-// Package management answers the part of RabbitMQ's HTTP API that clients' tests and common tools use: /api/overview, /api/queues and so on.
+// Package management implements the part of RabbitMQ's HTTP management API that common tools and the tests of client
+// libraries use: /api/overview, /api/queues and so on.
 //
-// A broker knows only its own clients, and the messages only of the queues that it leads. So the API asks every broker for these (ask.go).
+// A broker knows only its own connections and the state of the queues that it leads, so the handlers collect these from
+// all brokers (peers.go).
 package management
 
 import (
@@ -26,28 +28,28 @@ import (
 )
 
 const (
-	maxBody     = 16 << 20         // of a request: definitions can be large
-	maxRequests = 16               // are answered at a time
-	timeout     = 60 * time.Second // of a request: a change waits for all living brokers
+	maxBody     = 16 << 20         // bytes in a request; definitions can be large
+	maxRequests = 16               // concurrent requests
+	timeout     = 60 * time.Second // per request; a change waits for all live brokers
 )
 
-// Options of the API. All fields but Listeners, Guard and Logger are needed.
+// Options configure the API. Listeners, Guard and Logger are optional.
 type Options struct {
 	Node   *cluster.Node
 	Queues *queue.Service
-	// Connections lists the AMQP clients of this broker. Close asks one of them to go; it returns false if there is no such client.
+	// Connections lists the AMQP connections of this broker. Close closes one of them, and reports whether it existed.
 	Connections func() []Connection
 	Close       func(name, reason string) bool
-	// Listeners lists the ports of this broker that the metadata does not have: those for AMQP alone, and for HTTP.
+	// Listeners lists the ports of this broker that are not in the metadata: the AMQP-only ports and the HTTP port.
 	Listeners func() []Listener
 	// Peer returns a client for the HTTP API of another broker.
 	Peer    func(node int32) api.Client
 	Version string
-	Guard   *auth.Guard  // says what clients may do. Nil: everything
-	Logger  *slog.Logger // nil: nothing is logged
+	Guard   *auth.Guard  // checks permissions; nil allows everything
+	Logger  *slog.Logger // nil discards the log
 }
 
-// handlers has the handlers of all paths.
+// handlers holds the state that the handlers of all routes share.
 type handlers struct {
 	Options
 	slots chan struct{}
@@ -55,10 +57,10 @@ type handlers struct {
 	changingACLs sync.Mutex
 }
 
-// object describes a thing under RabbitMQ's names.
+// object is a JSON object with RabbitMQ's field names.
 type object = map[string]any
 
-// New returns the handler of the paths below /api/ and Local. It may be used concurrently.
+// New returns the handler for /api/, LocalQueues and LocalConnections. It is safe for concurrent use.
 func New(o Options) http.Handler {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -72,16 +74,17 @@ func New(o Options) http.Handler {
 	a := &handlers{Options: o, slots: make(chan struct{}, maxRequests)}
 	mux := http.NewServeMux()
 	a.routes(func(pattern string, f func(*http.Request) (any, error)) {
-		mux.Handle(pattern, a.handler(a.lawful(pattern, f)))
+		mux.Handle(pattern, a.handler(a.authorized(pattern, f)))
 	})
 	mux.Handle("/", a.handler(func(r *http.Request) (any, error) {
-		return nil, &failure{http.StatusNotFound, "Balsa does not have " + r.Method + " " + r.URL.Path}
+		return nil, &httpError{http.StatusNotFound, "Balsa does not have " + r.Method + " " + r.URL.Path}
 	}))
-	// Browsers send requests of foreign pages here, too. This refuses those that change something.
-	return http.NewCrossOriginProtection().Handler(a.limited(literally(mux)))
+	// A foreign web page can make a browser send requests here. Reject those that change something.
+	return http.NewCrossOriginProtection().Handler(a.limited(keepEscapes(mux)))
 }
 
-// limited lets few requests run at a time. What other brokers ask is always answered: otherwise two of them could wait for each other.
+// limited bounds the number of concurrent requests below /api/. Requests between brokers are exempt, because two
+// brokers could otherwise wait for each other.
 func (a *handlers) limited(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/api/") {
@@ -94,9 +97,10 @@ func (a *handlers) limited(next http.Handler) http.Handler {
 	})
 }
 
-// literally prepares a path for http.ServeMux, which takes %2F for the end of a path: the virtual host in /api/queues/%2F would be none. So
-// the mux gets the path with its escapes escaped, and part undoes them. A slash at the end means nothing, as in RabbitMQ.
-func literally(next http.Handler) http.Handler {
+// keepEscapes prepares a path for http.ServeMux, which treats a final %2F as a trailing slash and would find no virtual
+// host in /api/queues/%2F. The mux receives the path escaped twice, and pathValue removes the second escaping. A
+// trailing slash is ignored, as in RabbitMQ.
+func keepEscapes(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		escaped := strings.TrimSuffix(r.URL.EscapedPath(), "/")
 		r = r.Clone(r.Context())
@@ -105,8 +109,8 @@ func literally(next http.Handler) http.Handler {
 	})
 }
 
-// part returns a part of the path.
-func part(r *http.Request, name string) string {
+// pathValue returns an unescaped path parameter.
+func pathValue(r *http.Request, name string) string {
 	s, err := url.PathUnescape(r.PathValue(name))
 	if err != nil {
 		return r.PathValue(name)
@@ -114,7 +118,7 @@ func part(r *http.Request, name string) string {
 	return s
 }
 
-// status is an answer without a body.
+// status is a response without a body.
 type status int
 
 const (
@@ -122,30 +126,30 @@ const (
 	noBody  status = http.StatusNoContent
 )
 
-// createdAt is the answer 201 with this Location header.
+// createdAt is a 201 response with this Location header.
 type createdAt string
 
-// put is the answer to a PUT.
-func put(isNew bool) status {
+// putStatus returns the status of a successful PUT.
+func putStatus(isNew bool) status {
 	if isNew {
 		return created
 	}
 	return noBody
 }
 
-// failure is an error with its HTTP status.
-type failure struct {
+// httpError is an error with its HTTP status.
+type httpError struct {
 	status int
 	reason string
 }
 
-func (f *failure) Error() string { return f.reason }
+func (f *httpError) Error() string { return f.reason }
 
-var errNotFound = &failure{http.StatusNotFound, "Not Found"}
+var errNotFound = &httpError{http.StatusNotFound, "Not Found"}
 
-func badRequest(reason string) error { return &failure{http.StatusBadRequest, reason} }
+func badRequest(reason string) error { return &httpError{http.StatusBadRequest, reason} }
 
-// handler answers with what f returns: a status, or something that becomes JSON.
+// handler writes the result of f, which is a status or a value to encode as JSON.
 func (a *handlers) handler(f func(*http.Request) (any, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), timeout)
@@ -154,10 +158,10 @@ func (a *handlers) handler(f func(*http.Request) (any, error)) http.Handler {
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 		result, err := f(r)
 		if list, ok := result.([]object); ok && err == nil {
-			result, err = page(ctx, list, r.URL.Query())
+			result, err = paginate(ctx, list, r.URL.Query())
 		}
 		if err != nil {
-			a.refuse(w, r, err)
+			a.writeError(w, r, err)
 			return
 		}
 		if location, ok := result.(createdAt); ok {
@@ -168,17 +172,17 @@ func (a *handlers) handler(f func(*http.Request) (any, error)) http.Handler {
 			w.WriteHeader(int(s))
 			return
 		}
-		a.write(w, http.StatusOK, result)
+		a.writeJSON(w, http.StatusOK, result)
 	})
 }
 
-// refuse answers with an error in RabbitMQ's form.
-func (a *handlers) refuse(w http.ResponseWriter, r *http.Request, err error) {
+// writeError writes an error in RabbitMQ's format.
+func (a *handlers) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	code, reason := http.StatusInternalServerError, err.Error()
-	left, partly := errors.AsType[*notTaken](err)
+	left, partly := errors.AsType[*importError](err)
 	if partly {
 		code = http.StatusBadRequest
-	} else if f, ok := errors.AsType[*failure](err); ok {
+	} else if f, ok := errors.AsType[*httpError](err); ok {
 		code = f.status
 	} else if _, ok := errors.AsType[*meta.Error](err); ok {
 		code = http.StatusBadRequest
@@ -206,22 +210,22 @@ func (a *handlers) refuse(w http.ResponseWriter, r *http.Request, err error) {
 	if code >= http.StatusInternalServerError {
 		a.Logger.Warn("A request to the management API failed", "method", r.Method, "path", r.URL.Path, "err", err)
 	}
-	a.write(w, code, answer)
+	a.writeJSON(w, code, answer)
 }
 
-func (a *handlers) write(w http.ResponseWriter, code int, v any) {
+func (a *handlers) writeJSON(w http.ResponseWriter, code int, v any) {
 	body, err := json.Marshal(v)
 	if err != nil {
-		a.Logger.Error("An answer of the management API has no JSON", "err", err)
+		a.Logger.Error("Cannot encode a response of the management API", "err", err)
 		code, body = http.StatusInternalServerError, []byte(`{"error":"Internal Server Error"}`)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_, _ = w.Write(body) // the client is gone: nobody to tell
+	_, _ = w.Write(body) // fails only if the client has disconnected
 }
 
-// read decodes a request's body. An empty one changes nothing.
-func read(r *http.Request, into any) error {
+// decodeBody decodes the JSON body of a request. An empty body leaves into unchanged.
+func decodeBody(r *http.Request, into any) error {
 	d := json.NewDecoder(r.Body)
 	d.UseNumber()
 	err := d.Decode(into)
@@ -232,7 +236,7 @@ func read(r *http.Request, into any) error {
 		return err
 	}
 	if tooLarge, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return &failure{http.StatusRequestEntityTooLarge, fmt.Sprintf("the request is larger than the limit of %d bytes", tooLarge.Limit)}
+		return &httpError{http.StatusRequestEntityTooLarge, fmt.Sprintf("the request is larger than the limit of %d bytes", tooLarge.Limit)}
 	}
 	return badRequest("not_json: " + err.Error())
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// binding is a binding as the API and the definitions have it.
+// binding is a binding as it appears in the API and in a definitions file.
 type binding struct {
 	Source     string `json:"source"`
 	VHost      string `json:"vhost,omitempty"`
@@ -39,7 +39,8 @@ func propertiesKey(key, arguments string) string {
 	return out
 }
 
-// bindings calls f for each binding of a virtual host; "": of all. Each queue is bound to the default exchange by its name.
+// bindings calls f for each binding of a virtual host, or of all if vhost is empty. This includes the implicit binding
+// of each queue to the default exchange.
 func (a *handlers) bindings(vhost string, f func(*binding)) {
 	img := a.Node.Image()
 	for _, t := range img.Queues {
@@ -75,8 +76,8 @@ func (b *binding) object() object {
 	}
 }
 
-// selected lists the bindings of a virtual host for which keep returns true.
-func (a *handlers) selected(vhost string, keep func(*binding) bool) []object {
+// filterBindings lists the bindings of a virtual host for which keep returns true.
+func (a *handlers) filterBindings(vhost string, keep func(*binding) bool) []object {
 	list := []object{}
 	a.bindings(vhost, func(b *binding) {
 		if keep(b) {
@@ -92,15 +93,15 @@ func (a *handlers) listBindings(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.selected(vhost, func(*binding) bool { return true }), nil
+	return a.filterBindings(vhost, func(*binding) bool { return true }), nil
 }
 
 func (a *handlers) bindingsOfQueue(r *http.Request) (any, error) {
 	if _, err := a.queueOf(r); err != nil {
 		return nil, err
 	}
-	name := part(r, "name")
-	return a.selected(part(r, "vhost"), func(b *binding) bool { return b.TargetType == "queue" && b.Target == name }), nil
+	name := pathValue(r, "name")
+	return a.filterBindings(pathValue(r, "vhost"), func(b *binding) bool { return b.TargetType == "queue" && b.Target == name }), nil
 }
 
 func (a *handlers) bindingsFromExchange(r *http.Request) (any, error) {
@@ -108,7 +109,7 @@ func (a *handlers) bindingsFromExchange(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.selected(vhost, func(b *binding) bool { return b.Source == name }), nil
+	return a.filterBindings(vhost, func(b *binding) bool { return b.Source == name }), nil
 }
 
 func (a *handlers) bindingsToExchange(r *http.Request) (any, error) {
@@ -116,15 +117,15 @@ func (a *handlers) bindingsToExchange(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.selected(vhost, func(b *binding) bool { return b.TargetType == "exchange" && b.Target == name }), nil
+	return a.filterBindings(vhost, func(b *binding) bool { return b.TargetType == "exchange" && b.Target == name }), nil
 }
 
-// ends reads source and target from the path. The kind of the target is q or e.
-func (a *handlers) ends(r *http.Request) (*binding, error) {
-	b := &binding{VHost: part(r, "vhost"), Source: exchangeName(r, "source"), Target: part(r, "target"), TargetType: "queue"}
+// bindingEnds reads the source and the destination from the path. The kind of the destination is q or e.
+func (a *handlers) bindingEnds(r *http.Request) (*binding, error) {
+	b := &binding{VHost: pathValue(r, "vhost"), Source: exchangeName(r, "source"), Target: pathValue(r, "target"), TargetType: "queue"}
 	img := a.Node.Image()
 	target := img.Queue(b.VHost, b.Target) != nil
-	switch part(r, "kind") {
+	switch pathValue(r, "kind") {
 	case "q":
 	case "e":
 		b.TargetType = "exchange"
@@ -143,23 +144,24 @@ func (b *binding) sameEnds(o *binding) bool {
 }
 
 func (a *handlers) bindingsBetween(r *http.Request) (any, error) {
-	ends, err := a.ends(r)
+	ends, err := a.bindingEnds(r)
 	if err != nil {
 		return nil, err
 	}
-	return a.selected(ends.VHost, ends.sameEnds), nil
+	return a.filterBindings(ends.VHost, ends.sameEnds), nil
 }
 
-// findBinding returns the binding that the path names by its properties.
+// findBinding returns the binding that the path identifies by its properties key.
 func (a *handlers) findBinding(r *http.Request) (*binding, error) {
-	ends, err := a.ends(r)
+	ends, err := a.bindingEnds(r)
 	if err != nil {
 		return nil, err
 	}
 	var found *binding
 	a.bindings(ends.VHost, func(b *binding) {
-		// The path is unescaped once. Clients that escape the properties again, and those that do not, are both understood.
-		if props := part(r, "props"); b.sameEnds(ends) && (b.Properties == props || b.stored != nil && b.stored.Arguments == "" && b.Key == props) {
+		// The path was unescaped once. Some clients escape the properties key again and others do not, so accept both
+		// forms.
+		if props := pathValue(r, "props"); b.sameEnds(ends) && (b.Properties == props || b.stored != nil && b.stored.Arguments == "" && b.Key == props) {
 			found = b
 		}
 	})
@@ -178,7 +180,7 @@ func (a *handlers) getBinding(r *http.Request) (any, error) {
 }
 
 func (a *handlers) bind(r *http.Request) (any, error) {
-	b, err := a.ends(r)
+	b, err := a.bindingEnds(r)
 	if err != nil {
 		return nil, err
 	}
@@ -186,7 +188,7 @@ func (a *handlers) bind(r *http.Request) (any, error) {
 		Key       string `json:"routing_key"`
 		Arguments fields `json:"arguments"`
 	}
-	if err := read(r, &body); err != nil {
+	if err := decodeBody(r, &body); err != nil {
 		return nil, err
 	}
 	b.Key, b.Arguments = body.Key, body.Arguments

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// toObject turns a struct into what page understands.
+// toObject converts a struct to an object, so that paginate can filter and sort it.
 func toObject(v any) (object, error) {
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -28,7 +28,7 @@ func (a *handlers) listConnections(r *http.Request) (any, error) {
 	}
 	list := []object{}
 	for _, c := range a.connections(r.Context()) {
-		if user := part(r, "user"); (vhost == "" || c.VHost == vhost) && (user == "" || c.User == user) {
+		if user := pathValue(r, "user"); (vhost == "" || c.VHost == vhost) && (user == "" || c.User == user) {
 			o, err := toObject(c)
 			if err != nil {
 				return nil, err
@@ -41,7 +41,7 @@ func (a *handlers) listConnections(r *http.Request) (any, error) {
 
 func (a *handlers) connectionOf(r *http.Request) (*Connection, error) {
 	all := a.connections(r.Context())
-	i := slices.IndexFunc(all, func(c Connection) bool { return c.Name == part(r, "name") })
+	i := slices.IndexFunc(all, func(c Connection) bool { return c.Name == pathValue(r, "name") })
 	if i < 0 {
 		return nil, errNotFound
 	}
@@ -66,7 +66,7 @@ func (a *handlers) closeConnection(r *http.Request) (any, error) {
 
 func (a *handlers) closeConnectionsOfUser(r *http.Request) (any, error) {
 	for _, c := range a.connections(r.Context()) {
-		if c.User != part(r, "user") {
+		if c.User != pathValue(r, "user") {
 			continue
 		}
 		if err := a.disconnect(r, &c); err != nil {
@@ -76,12 +76,12 @@ func (a *handlers) closeConnectionsOfUser(r *http.Request) (any, error) {
 	return noBody, nil
 }
 
-// closeReason is what a client is told. Another broker passes it on in the query.
+// closeReason returns the reason that the AMQP client receives. A forwarding broker passes it in the query.
 func closeReason(r *http.Request) string {
 	return fmt.Sprintf("%.200s", cmp.Or(r.Header.Get("X-Reason"), r.URL.Query().Get("reason"), "Closed via management plugin"))
 }
 
-// disconnect has the client's broker close a connection. It is no error if the connection has ended meanwhile.
+// disconnect closes a connection on whichever broker has it. It is not an error if the connection has already ended.
 func (a *handlers) disconnect(r *http.Request, c *Connection) error {
 	if c.Node == nodeName(a.Node.Self()) {
 		a.Close(c.Name, closeReason(r))
@@ -101,9 +101,9 @@ func (a *handlers) disconnect(r *http.Request, c *Connection) error {
 	return nil
 }
 
-// closeOwnConnection closes a connection with this broker.
+// closeOwnConnection closes a connection to this broker.
 func (a *handlers) closeOwnConnection(r *http.Request) (any, error) {
-	if !a.Close(part(r, "name"), closeReason(r)) {
+	if !a.Close(pathValue(r, "name"), closeReason(r)) {
 		return nil, errNotFound
 	}
 	return noBody, nil
@@ -140,14 +140,14 @@ func (a *handlers) listChannels(r *http.Request) (any, error) {
 // channelsOfConnection answers /connections/NAME/channels. The last part is a wildcard of the route, because a literal
 // there would be ambiguous with /connections/username/USER.
 func (a *handlers) channelsOfConnection(r *http.Request) (any, error) {
-	if _, err := a.connectionOf(r); err != nil || part(r, "channels") != "channels" {
+	if _, err := a.connectionOf(r); err != nil || pathValue(r, "channels") != "channels" {
 		return nil, errNotFound
 	}
-	return a.channels(r.Context(), func(c *Connection) bool { return c.Name == part(r, "name") })
+	return a.channels(r.Context(), func(c *Connection) bool { return c.Name == pathValue(r, "name") })
 }
 
 func (a *handlers) getChannel(r *http.Request) (any, error) {
-	name := part(r, "name")
+	name := pathValue(r, "name")
 	list, err := a.channels(r.Context(), func(c *Connection) bool { return strings.HasPrefix(name, c.Name) })
 	if i := slices.IndexFunc(list, func(o object) bool { return o["name"] == name }); i >= 0 {
 		return list[i], nil
@@ -155,7 +155,7 @@ func (a *handlers) getChannel(r *http.Request) (any, error) {
 	return nil, cmp.Or[error](err, errNotFound)
 }
 
-// consumers lists the consumers of a virtual host; "": of all.
+// consumers lists the consumers of a virtual host, or of all if vhost is empty.
 func (a *handlers) consumers(ctx context.Context, vhost string) []object {
 	list := []object{}
 	for _, c := range a.connections(ctx) {

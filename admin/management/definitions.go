@@ -9,8 +9,8 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// exportDefinitions returns RabbitMQ's file of definitions: what clients have declared, in all virtual hosts or in one. Exclusive queues
-// belong to a connection, and are not part of it. Users are exported without their passwords.
+// exportDefinitions returns a RabbitMQ definitions file for all virtual hosts or for one. It omits exclusive queues,
+// which belong to a connection, and the passwords of users.
 func (a *handlers) exportDefinitions(r *http.Request) (any, error) {
 	only, err := a.vhostOf(r)
 	if err != nil {
@@ -40,7 +40,7 @@ func (a *handlers) exportDefinitions(r *http.Request) (any, error) {
 		}
 	}
 	sortBy(queues, "vhost", "name")
-	bindings := a.selected(only, func(b *binding) bool { return b.Source != "" })
+	bindings := a.filterBindings(only, func(b *binding) bool { return b.Source != "" })
 	for _, b := range bindings {
 		delete(b, "properties_key")
 	}

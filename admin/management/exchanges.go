@@ -8,19 +8,19 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// defaultExchange names the exchange "" in paths.
+// defaultExchange is the name of the exchange "" in paths.
 const defaultExchange = "amq.default"
 
-// exchangeName returns the exchange that a part of the path names.
+// exchangeName returns the exchange that the path parameter at names.
 func exchangeName(r *http.Request, at string) string {
-	if name := part(r, at); name != defaultExchange {
+	if name := pathValue(r, at); name != defaultExchange {
 		return name
 	}
 	return ""
 }
 
 func (a *handlers) exchangeOf(r *http.Request) (vhost, name string, x *meta.Exchange, err error) {
-	vhost, name = part(r, "vhost"), exchangeName(r, "name")
+	vhost, name = pathValue(r, "vhost"), exchangeName(r, "name")
 	if x = a.Node.Image().Exchange(vhost, name); x == nil {
 		err = errNotFound
 	}
@@ -62,10 +62,10 @@ func (a *handlers) getExchange(r *http.Request) (any, error) {
 
 func (a *handlers) putExchange(r *http.Request) (any, error) {
 	d := declaration{Type: "direct"}
-	if err := read(r, &d); err != nil {
+	if err := decodeBody(r, &d); err != nil {
 		return nil, err
 	}
-	if err := a.mayForward(r, &d); err != nil {
+	if err := a.authorizeDeclare(r, &d); err != nil {
 		return nil, err
 	}
 	var missing error
@@ -73,7 +73,7 @@ func (a *handlers) putExchange(r *http.Request) (any, error) {
 	if err := a.declareExchange(r.Context(), &d); err != nil {
 		return nil, err
 	}
-	return put(missing != nil), nil
+	return putStatus(missing != nil), nil
 }
 
 func (a *handlers) declareExchange(ctx context.Context, d *declaration) error {

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// featureFlags are those of RabbitMQ's feature flags whose feature Balsa has. Clients check them before they start.
+// featureFlags lists the RabbitMQ feature flags whose features Balsa has. Some clients check them at startup.
 var featureFlags = []struct{ name, description string }{
 	{"implicit_default_bindings", "Every queue is bound to the default exchange by its name"},
 	{"quorum_queue", "Queues of the type quorum"},
@@ -26,7 +26,7 @@ func listFeatureFlags(*http.Request) (any, error) {
 
 // enableFeatureFlag changes nothing: every flag that exists is enabled.
 func enableFeatureFlag(r *http.Request) (any, error) {
-	if !slices.ContainsFunc(featureFlags, func(f struct{ name, description string }) bool { return f.name == part(r, "name") }) {
+	if !slices.ContainsFunc(featureFlags, func(f struct{ name, description string }) bool { return f.name == pathValue(r, "name") }) {
 		return nil, badRequest("unsupported")
 	}
 	return noBody, nil
@@ -36,7 +36,7 @@ func deprecatedFeature(name, phase, description string) object {
 	return object{"name": name, "deprecation_phase": phase, "desc": description, "doc_url": "", "provided_by": "rabbit"}
 }
 
-// listDeprecatedFeatures says what Balsa does with the features that RabbitMQ has deprecated.
+// listDeprecatedFeatures reports Balsa's support for the features that RabbitMQ has deprecated.
 func listDeprecatedFeatures(*http.Request) (any, error) {
 	return []object{
 		deprecatedFeature("classic_queue_mirroring", "removed", "Queues are replicated without ha-mode policies"),
@@ -49,7 +49,7 @@ func transientQueues() object {
 	return deprecatedFeature("transient_nonexcl_queues", "permitted_by_default", "Queues that are neither durable nor exclusive")
 }
 
-// listDeprecatedFeaturesUsed lists those that show in the metadata.
+// listDeprecatedFeaturesUsed lists the deprecated features whose use is visible in the metadata.
 func (a *handlers) listDeprecatedFeaturesUsed(*http.Request) (any, error) {
 	for _, t := range a.Node.Image().Queues {
 		if !t.Queue.Durable && !t.Queue.Exclusive {

@@ -11,16 +11,16 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// Limits of one request: the messages that it finds, and those that it traces.
+// The most messages that one request can find or trace.
 const (
 	maxFind  = 1000
 	maxTrace = 100
 )
 
-// find looks for messages of a queue or stream. RabbitMQ has no such request.
+// find searches a queue or stream for messages. RabbitMQ has no such request.
 func (a *handlers) find(r *http.Request) (any, error) { return a.search(r, false, maxFind) }
 
-// trace is find, and tells what happened to each message.
+// trace is find with the history of each message.
 func (a *handlers) trace(r *http.Request) (any, error) { return a.search(r, true, maxTrace) }
 
 func (a *handlers) search(r *http.Request, trace bool, limit int64) (any, error) {
@@ -31,7 +31,7 @@ func (a *handlers) search(r *http.Request, trace bool, limit int64) (any, error)
 	if err != nil {
 		return nil, err
 	}
-	o.VHost, o.Queue, o.Trace = part(r, "vhost"), part(r, "name"), trace
+	o.VHost, o.Queue, o.Trace = pathValue(r, "vhost"), pathValue(r, "name"), trace
 	found, err := a.Queues.Find(r.Context(), o)
 	if err != nil {
 		return nil, err
@@ -65,11 +65,11 @@ func readSearch(query url.Values, limit int64) (o queue.Search, err error) {
 		}
 		n, wrong := strconv.ParseInt(query.Get(name), 10, 64)
 		if wrong != nil || n < least || n > most {
-			err = badRequest(fmt.Sprintf("%s is a number from %d to %d", name, least, most))
+			err = badRequest(fmt.Sprintf("%s must be a number from %d to %d", name, least, most))
 		}
 		return n
 	}
-	const latest = 1 << 60 // ms
+	const latest = 1 << 60 // Unix milliseconds
 	o.Selection = queue.Selection{
 		MessageIDs: query["message-id"], Condition: query.Get("where"), Since: number("since", 0, latest, 0), Until: number("until", 1, latest, 0),
 	}
@@ -86,7 +86,7 @@ func readSearch(query url.Values, limit int64) (o queue.Search, err error) {
 	return o, err
 }
 
-// describeFound has the names of getMessages for what both tell.
+// describeFound describes a message. Fields that getMessages also returns have the same names.
 func describeFound(f *queue.Found) (object, error) {
 	p, err := describeProperties(f.Properties)
 	if err != nil {

@@ -16,19 +16,20 @@ import (
 
 // Permissions as ACLs
 //
-// The ACLs are the only thing that the authorizer reads. A RabbitMQ permission is the set of a user's allow rules for all
-// hosts on the topic resources of one virtual host. The resources of the virtual host "shop" begin with "shop.", and all
-// others belong to "/". So the rule that grants everything in "/" also covers "shop". Deny rules on the prefix "shop."
-// keep such a user out. They are called fences here.
+// The authorizer reads only ACLs. A RabbitMQ permission is therefore stored as a user's allow rules, for all hosts, on
+// the topic resources of one virtual host. The resources of the virtual host "shop" begin with "shop.", and all other
+// names belong to "/". A rule that grants everything in "/" would thus also cover "shop". To prevent that, such a user
+// gets deny rules on the prefix "shop.". This package calls these deny rules fences.
 
 // permissionsComponent holds a permissionRecord by virtual host and user name. The user need not exist: a certificate or
 // a token can name the principal.
 const permissionsComponent = "permissions"
 
-// permissionRecord remembers what this API has done for a user in a virtual host.
+// permissionRecord records the changes that this API has made for a user in a virtual host.
 type permissionRecord struct {
-	Given  *patterns           `json:"given,omitempty"`  // shown for as long as the ACLs are the ones it produced
-	Fences []kmsg.ACLOperation `json:"fences,omitempty"` // operations that were denied on the virtual host's prefix
+	// Given has the patterns as they were submitted. They are shown until the ACLs are changed in another way.
+	Given  *patterns           `json:"given,omitempty"`
+	Fences []kmsg.ACLOperation `json:"fences,omitempty"` // the operations denied on the virtual host's prefix
 }
 
 func permissionKey(vhost, user string) meta.ParameterKey {
@@ -96,7 +97,7 @@ func resourceOf(vhost string, s selector) meta.ACLResource {
 	return meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: name, Prefixed: s.prefix}
 }
 
-// locate is the inverse of resourceOf. The virtual host with the longest name that fits owns a resource.
+// locate is the inverse of resourceOf. A resource belongs to the virtual host with the longest matching name.
 func locate(img *meta.Image, r meta.ACLResource) (vhost string, s selector) {
 	if r.Name == "*" && !r.Prefixed {
 		return meta.DefaultVHost, everything
@@ -143,7 +144,7 @@ func grantsByUser(img *meta.Image) map[string][]grant {
 type aclChange struct {
 	img         *meta.Image
 	remove, add []meta.ACL
-	records     map[meta.ParameterKey]permissionRecord // those that were changed
+	records     map[meta.ParameterKey]permissionRecord // the records that were changed
 }
 
 func newACLChange(img *meta.Image) *aclChange {
@@ -195,17 +196,17 @@ func (c *aclChange) isolate(grants []grant, vhost, user string) (conflict error)
 	prefix := resourceOf(vhost, everything).Name
 	var needed []kmsg.ACLOperation
 	for _, op := range permissionOperations {
-		var from string   // the virtual host whose permission reaches into this one
-		var inside string // a resource behind the fence that the user was granted
+		var from string   // a virtual host whose permission also covers this one
+		var inside string // a granted resource that the fence would deny
 		var all bool
 		for _, g := range grants {
 			switch {
 			case !g.allows(op):
 			case strings.HasPrefix(g.Name, prefix):
-				inside = max(inside, g.Name) // the same one in any order of the grants
+				inside = max(inside, g.Name) // max makes the choice independent of the order
 				all = all || (g.Prefixed && g.Name == prefix)
 			case (g.Name == "*" && !g.Prefixed) || (g.Prefixed && strings.HasPrefix(prefix, g.Name)):
-				if c.record(g.vhost, user).Given != nil { // a rule from `balsa acl` means what it says
+				if c.record(g.vhost, user).Given != nil { // rules from `balsa acl` get no fence
 					from = g.vhost
 				}
 			}
@@ -222,13 +223,14 @@ func (c *aclChange) isolate(grants []grant, vhost, user string) (conflict error)
 		}
 	}
 	if len(needed) == len(permissionOperations) {
-		needed = []kmsg.ACLOperation{kmsg.ACLOperationAll} // which also hides the names
+		needed = []kmsg.ACLOperation{kmsg.ACLOperationAll} // denying All also hides the names
 	}
 	c.setFences(vhost, user, needed)
 	return conflict
 }
 
-// setFences replaces the fences of a user. A deny rule that somebody else has created is never recorded, and so it stays.
+// setFences replaces the fences of a user. A deny rule that this API did not create is not recorded as a fence, so it
+// is never removed.
 func (c *aclChange) setFences(vhost, user string, needed []kmsg.ACLOperation) {
 	record := c.record(vhost, user)
 	var fences []kmsg.ACLOperation
@@ -248,7 +250,7 @@ func (c *aclChange) setFences(vhost, user string, needed []kmsg.ACLOperation) {
 	}
 }
 
-// commit stores a change, and logs each rule as a change through Kafka's API does.
+// commit stores a change. It writes an audit line for each rule, as the Kafka API does.
 func (a *handlers) commit(r *http.Request, c *aclChange) error {
 	var parameters []meta.Parameter
 	for _, key := range slices.SortedFunc(maps.Keys(c.records), func(a, b meta.ParameterKey) int {

@@ -16,20 +16,20 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// notTaken says what of a file of definitions the cluster does not have now. All else was taken.
-type notTaken struct{ what []string }
+// importError lists the definitions that could not be imported. All others were imported.
+type importError struct{ what []string }
 
-func (n *notTaken) Error() string {
+func (n *importError) Error() string {
 	return fmt.Sprintf("%d definitions were not taken: %s", len(n.what), strings.Join(n.what, "; "))
 }
 
-// DefinitionLists are the lists of a file of definitions. Each comes after those that it depends on.
+// DefinitionLists names the lists of a definitions file. Each list comes after those that it depends on.
 var DefinitionLists = []string{
 	"vhosts", "users", "permissions", "topic_permissions", "global_parameters", "parameters", "policies", "exchanges", "queues", "bindings",
 }
 
-// origin are the fields of a file of definitions that only say where it comes from.
-var origin = []string{
+// originFields are the fields of a definitions file that only describe where it was exported.
+var originFields = []string{
 	"rabbit_version", "rabbitmq_version", "product_name", "product_version", "rabbitmq_definition_format", "original_cluster_name",
 	"original_vhost_name", "explanation",
 }
@@ -37,32 +37,32 @@ var origin = []string{
 // vhostFields are the fields in which the export of one virtual host describes that host.
 var vhostFields = []string{"metadata", "description", "tags", "default_queue_type", "limits"}
 
-// IsDefinitionField reports whether an import knows this top-level field of a file of definitions.
+// IsDefinitionField reports whether an import recognizes this top-level field of a definitions file.
 func IsDefinitionField(name string) bool {
-	return slices.Contains(DefinitionLists, name) || slices.Contains(origin, name) || slices.Contains(vhostFields, name)
+	return slices.Contains(DefinitionLists, name) || slices.Contains(originFields, name) || slices.Contains(vhostFields, name)
 }
 
 // needsUpgrade is the reason for leaving out the parts of a file that the cluster cannot store at its feature level.
 var needsUpgrade = skip(fmt.Sprintf("this needs balsa.version %d; run `balsa feature upgrade` and import the file again", meta.TrustLevel))
 
-// importAtOnce is how many queues, exchanges or bindings are declared at the same time.
-const importAtOnce = 16
+// importConcurrency is the number of entries of a list that are imported concurrently.
+const importConcurrency = 16
 
-// ImportReport is the answer to an import with the parameter report=true.
+// ImportReport is the response to an import with the parameter report=true.
 type ImportReport struct {
-	NotTaken []string `json:"not_taken"` // one for each entry that failed
-	Skipped  []string `json:"skipped"`   // one for each entry that was left out on purpose
-	Notes    []string `json:"notes"`     // about entries that apply differently than in RabbitMQ
+	NotTaken []string `json:"not_taken"` // one line for each entry that failed
+	Skipped  []string `json:"skipped"`   // one line for each entry that was omitted on purpose
+	Notes    []string `json:"notes"`     // on entries that behave differently than in RabbitMQ
 }
 
-// importDefinitions declares everything that a file of definitions has. An entry that fails does not stop the others.
+// importDefinitions declares everything in a definitions file. An entry that fails does not stop the others.
 func (a *handlers) importDefinitions(r *http.Request) (any, error) {
 	vhost, err := a.vhostOf(r)
 	if err != nil {
 		return nil, err
 	}
 	parts := map[string]json.RawMessage{}
-	if err := read(r, &parts); err != nil {
+	if err := decodeBody(r, &parts); err != nil {
 		return nil, err
 	}
 	if len(parts) == 0 {
@@ -76,26 +76,26 @@ func (a *handlers) importDefinitions(r *http.Request) (any, error) {
 	if err := i.ownVHost(); err != nil {
 		return nil, err
 	}
-	each(i, "vhosts", importAtOnce, i.virtualHost)
+	importList(i, "vhosts", importConcurrency, i.virtualHost)
 	if a.Node.Image().Feature(meta.FeatureBalsa) < meta.TrustLevel {
 		for _, list := range []string{"users", "permissions", "topic_permissions"} {
-			each(i, list, 1, func(*json.RawMessage) error { return needsUpgrade })
+			importList(i, list, 1, func(*json.RawMessage) error { return needsUpgrade })
 		}
 	}
-	each(i, "users", 1, i.user)
-	each(i, "permissions", 1, i.permission) // in the order of the file, because two of them can conflict
-	each(i, "topic_permissions", 1, (*topicPermission).check)
-	each(i, "global_parameters", importAtOnce, i.globalParameter)
-	each(i, "parameters", importAtOnce, i.parameter)
-	each(i, "policies", importAtOnce, func(p *policy) error {
+	importList(i, "users", 1, i.user)
+	importList(i, "permissions", 1, i.permission) // in file order, because two permissions can conflict
+	importList(i, "topic_permissions", 1, (*topicPermission).check)
+	importList(i, "global_parameters", importConcurrency, i.globalParameter)
+	importList(i, "parameters", importConcurrency, i.parameter)
+	importList(i, "policies", importConcurrency, func(p *policy) error {
 		p.VHost = cmp.Or(p.VHost, i.vhost)
 		return a.setPolicy(r.Context(), p)
 	})
-	each(i, "exchanges", importAtOnce, i.exchange)
-	each(i, "queues", importAtOnce, i.queue)
-	each(i, "bindings", importAtOnce, i.binding)
+	importList(i, "exchanges", importConcurrency, i.exchange)
+	importList(i, "queues", importConcurrency, i.queue)
+	importList(i, "bindings", importConcurrency, i.binding)
 	for _, name := range slices.Sorted(maps.Keys(i.parts)) {
-		if !slices.Contains(origin, name) {
+		if !slices.Contains(originFields, name) {
 			i.add(&i.report.NotTaken, name+": Balsa does not have this")
 		}
 	}
@@ -104,7 +104,7 @@ func (a *handlers) importDefinitions(r *http.Request) (any, error) {
 	case r.URL.Query().Get("report") == "true":
 		return &i.report, nil
 	case len(i.report.NotTaken) > 0:
-		return nil, &notTaken{i.report.NotTaken}
+		return nil, &importError{i.report.NotTaken}
 	}
 	return noBody, nil
 }
@@ -113,9 +113,11 @@ func (a *handlers) importDefinitions(r *http.Request) (any, error) {
 type importer struct {
 	a     *handlers
 	r     *http.Request
-	vhost string                     // of entries that do not name theirs
-	parts map[string]json.RawMessage // still to be imported
-	first int                        // the index in the file of each list's first entry, if the request is a piece of a file
+	vhost string                     // the default for entries without a virtual host
+	parts map[string]json.RawMessage // the fields that are still to be imported
+	// first is the index in the whole file of each list's first entry. A client may send a large file in several
+	// requests.
+	first int
 
 	mu     sync.Mutex // guards report
 	report ImportReport
@@ -127,11 +129,11 @@ func (i *importer) add(to *[]string, line string) {
 	*to = append(*to, line)
 }
 
-// ownVHost chooses the virtual host of the entries that name none: the one in the path, or else the one that the file
-// was exported from. It applies what the file says about that host.
+// ownVHost chooses the virtual host for entries that name none: the one in the path, or else the one that the file was
+// exported from. It also applies the properties that the file has for that virtual host.
 func (i *importer) ownVHost() error {
 	var original string
-	_ = json.Unmarshal(i.parts["original_vhost_name"], &original) // most files do not have it
+	_ = json.Unmarshal(i.parts["original_vhost_name"], &original) // most files lack this field
 	i.vhost = cmp.Or(i.vhost, original, meta.DefaultVHost)
 	described := map[string]json.RawMessage{}
 	for _, name := range vhostFields {
@@ -157,13 +159,14 @@ func (i *importer) ownVHost() error {
 	return nil
 }
 
-// skip is the result of an entry that is left out on purpose.
+// skip is the error for an entry that is omitted on purpose.
 type skip string
 
 func (s skip) Error() string { return string(s) }
 
-// each imports a list of the file. Every entry is decoded by itself, so that a malformed one fails alone.
-func each[T any](i *importer, list string, atOnce int, take func(*T) error) {
+// importList imports one list of the file. Entries are decoded separately, so that a malformed one does not fail the
+// others.
+func importList[T any](i *importer, list string, atOnce int, take func(*T) error) {
 	raw := i.parts[list]
 	delete(i.parts, list)
 	var entries []json.RawMessage
@@ -195,8 +198,8 @@ func each[T any](i *importer, list string, atOnce int, take func(*T) error) {
 	wg.Wait()
 }
 
-// EntryName names an entry of a file of definitions in messages, whatever else is wrong with it. An entry without a name is
-// identified by its index in the list, because its text may contain a password.
+// EntryName identifies an entry of a definitions file in messages, even if the entry is malformed. An entry without a
+// name is identified by its index, not its text, which may contain a password.
 func EntryName(list string, index int, entry json.RawMessage) string {
 	var e struct {
 		Name, Component, User, Exchange, VHost, Source, Destination string
@@ -230,7 +233,7 @@ func (i *importer) virtualHost(v *virtualHost) error {
 	return nil
 }
 
-// user creates a user. One who exists keeps the password and the tags, so an import cannot lock out an administrator.
+// user creates a user. An existing user keeps the password and tags, so an import cannot lock out an administrator.
 func (i *importer) user(u *user) error {
 	if credentialsOf(i.a.Node.Image(), u.Name) != nil {
 		return nil
@@ -276,7 +279,7 @@ func (i *importer) globalParameter(p *globalParameter) error {
 	var list []any
 	switch {
 	case p.Name == clusterIDParameter, p.Name == clusterNameParameter, p.Name == "imported_definition_hash_value":
-		return nil // they describe the cluster that the file comes from
+		return nil // these describe the exporting cluster
 	case p.Name == "cluster_tags" && json.Unmarshal(p.Value, &list) == nil && len(list) == 0:
 		return nil // every RabbitMQ 4 exports it
 	}
@@ -332,7 +335,7 @@ func (i *importer) queue(d *declaration) error {
 		return errNoName
 	}
 	d.VHost = cmp.Or(d.VHost, i.vhost)
-	// A queue keeps the type that the file gives it, also if the default of its virtual host is another one.
+	// A queue gets the type in the file, even if its virtual host has another default type.
 	img := i.a.Node.Image()
 	usual := cmp.Or(img.VHostSettings(d.VHost).DefaultQueueType, i.a.Node.Config().AMQPDefaultQueueType())
 	if d.Type != "" && d.Type != usual && d.Arguments["x-queue-type"] == nil {

@@ -25,30 +25,31 @@ func checkIsolation(img *meta.Image, vhost string) error {
 
 // isolateVHost keeps the permissions of other virtual hosts from applying to this one. The caller holds changingACLs.
 func (a *handlers) isolateVHost(r *http.Request, vhost string) error {
-	return a.settleFences(r, func(c *aclChange) {
+	return a.reconcileFences(r, func(c *aclChange) {
 		if !c.img.HasVHost(vhost) {
 			return
 		}
 		for user, grants := range grantsByUser(c.img) {
-			_ = c.isolate(grants, vhost, user) // it is too late to refuse, so the fence wins
+			_ = c.isolate(grants, vhost, user) // too late to reject a conflict, so the fence applies
 		}
 	})
 }
 
 // isolateUser keeps each permission of a user within its virtual host. The caller holds changingACLs.
 func (a *handlers) isolateUser(r *http.Request, user string) error {
-	return a.settleFences(r, func(c *aclChange) {
+	return a.reconcileFences(r, func(c *aclChange) {
 		grants := grantsByUser(c.img)[user]
 		for _, vhost := range c.img.VHostNames() {
-			_ = c.isolate(grants, vhost, user) // it is too late to refuse, so the fence wins
+			_ = c.isolate(grants, vhost, user) // too late to reject a conflict, so the fence applies
 		}
 	})
 }
 
-// settleFences commits what plan derives from the newest metadata, until that changes nothing. It follows every change of
-// permissions or virtual hosts, because changingACLs does not exclude other brokers. Of two concurrent changes, the one that is
-// later in the metadata log sees both here. It continues if the client disconnects, since the first change is already stored.
-func (a *handlers) settleFences(r *http.Request, plan func(*aclChange)) error {
+// reconcileFences commits the change that plan derives from the latest metadata, and repeats this until nothing
+// changes. It must run after every change of permissions or virtual hosts, because changingACLs does not exclude other
+// brokers. Of two concurrent changes, the later one in the metadata log sees both here. It continues if the client
+// disconnects, because the client's change is already stored.
+func (a *handlers) reconcileFences(r *http.Request, plan func(*aclChange)) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), timeout)
 	defer cancel()
 	r = r.WithContext(ctx)
@@ -63,5 +64,5 @@ func (a *handlers) settleFences(r *http.Request, plan func(*aclChange)) error {
 			return err
 		}
 	}
-	return &failure{http.StatusServiceUnavailable, "other brokers keep changing the same permissions; repeat the request"}
+	return &httpError{http.StatusServiceUnavailable, "other brokers keep changing the same permissions; repeat the request"}
 }

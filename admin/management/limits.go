@@ -15,7 +15,7 @@ import (
 // limitKind describes the limits of virtual hosts, or those of users.
 type limitKind struct {
 	component string
-	owner     string // "vhost" or "user": the part of the path, and the field of an answer
+	owner     string // "vhost" or "user": the name of the path parameter and of the response field
 	names     []string
 }
 
@@ -74,7 +74,7 @@ func (k limitKind) list(img *meta.Image, only string) []object {
 
 // ownerOf returns the virtual host or user in the path, or "" if it has none. It fails if the owner does not exist.
 func (a *handlers) ownerOf(r *http.Request) (string, error) {
-	if name := part(r, "user"); name != "" {
+	if name := pathValue(r, "user"); name != "" {
 		_, err := a.getUser(r)
 		return name, err
 	}
@@ -101,11 +101,11 @@ func (a *handlers) changeLimit(k limitKind) func(*http.Request) (any, error) {
 		body := fields{"value": -1}
 		if r.Method == http.MethodPut {
 			body = nil
-			if err := read(r, &body); err != nil {
+			if err := decodeBody(r, &body); err != nil {
 				return nil, err
 			}
 		}
-		list, err := k.parameters(owner, fields{part(r, "name"): body["value"]})
+		list, err := k.parameters(owner, fields{pathValue(r, "name"): body["value"]})
 		if err != nil {
 			return nil, err
 		}

@@ -19,7 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// properties are those of a message, in JSON.
+// properties are the AMQP properties of a message as JSON.
 type properties struct {
 	ContentType     string `json:"content_type,omitempty"`
 	ContentEncoding string `json:"content_encoding,omitempty"`
@@ -30,7 +30,7 @@ type properties struct {
 	ReplyTo         string `json:"reply_to,omitempty"`
 	Expiration      string `json:"expiration,omitempty"`
 	MessageID       string `json:"message_id,omitempty"`
-	Timestamp       int64  `json:"timestamp,omitempty"` // seconds since 1970
+	Timestamp       int64  `json:"timestamp,omitempty"` // Unix seconds
 	Type            string `json:"type,omitempty"`
 	UserID          string `json:"user_id,omitempty"`
 	AppID           string `json:"app_id,omitempty"`
@@ -42,7 +42,7 @@ func (p *properties) UnmarshalJSON(b []byte) error {
 	return decodeObject(b, (*plain)(p))
 }
 
-// encode returns the property list of a message that user publishes. It refuses what AMQP refuses.
+// encode returns the AMQP property list of a message that user publishes. It applies the same checks as basic.publish.
 func (p *properties) encode(user string) ([]byte, error) {
 	w := wire.Properties{
 		ContentType: p.ContentType, ContentEncoding: p.ContentEncoding, Headers: table(p.Headers), DeliveryMode: p.DeliveryMode, Priority: p.Priority,
@@ -84,7 +84,7 @@ func claimedUser(r *http.Request) string {
 	return cmp.Or(userOf(r), name, "guest")
 }
 
-// confirm hears of one message.
+// confirm receives the publisher confirm for one message.
 type confirm chan error
 
 func (c confirm) Confirmed(_ []uint64, err error) { c <- err }
@@ -96,7 +96,7 @@ func (a *handlers) publish(r *http.Request) (any, error) {
 		Payload    *string    `json:"payload"`
 		Encoding   string     `json:"payload_encoding"`
 	}
-	if err := read(r, &body); err != nil {
+	if err := decodeBody(r, &body); err != nil {
 		return nil, err
 	}
 	vhost, exchange, _, err := a.exchangeOf(r)
@@ -108,7 +108,7 @@ func (a *handlers) publish(r *http.Request) (any, error) {
 	}
 	properties, err := body.Properties.encode(claimedUser(r))
 	if err == nil {
-		err = a.mayPublish(r, vhost, &message.Message{Exchange: exchange, RoutingKey: body.Key, Properties: properties})
+		err = a.authorizePublish(r, vhost, &message.Message{Exchange: exchange, RoutingKey: body.Key, Properties: properties})
 	}
 	if err != nil {
 		return nil, err
@@ -122,7 +122,7 @@ func (a *handlers) publish(r *http.Request) (any, error) {
 			return nil, badRequest("the payload is not in base64")
 		}
 	} else if body.Encoding != "string" && body.Encoding != "" {
-		return nil, badRequest("payload_encoding is string or base64")
+		return nil, badRequest("payload_encoding must be string or base64")
 	}
 	stored := make(confirm, 1)
 	routed, err := a.Queues.Publish(vhost, &message.Message{Exchange: exchange, RoutingKey: body.Key, Properties: properties, Body: payload}, stored, 1)
@@ -130,7 +130,7 @@ func (a *handlers) publish(r *http.Request) (any, error) {
 		select {
 		case err = <-stored:
 		case <-r.Context().Done():
-			err = unwell("the message may not be stored: a queue has no leader")
+			err = unavailable("the message may not be stored: a queue has no leader")
 		}
 	}
 	if err != nil {
@@ -139,13 +139,13 @@ func (a *handlers) publish(r *http.Request) (any, error) {
 	return object{"routed": routed}, nil
 }
 
-// Limits of one request for messages. When they have maxGetBytes, no further one is taken.
+// The limits of one get request. It fetches no more messages once their bodies add up to maxGetBytes.
 const (
 	maxGet      = 10_000
 	maxGetBytes = 16 << 20
 )
 
-// ackModes say what happens to messages that were read.
+// ackModes maps each ackmode of a get request to the way its messages are settled.
 var ackModes = map[string]queue.Outcome{
 	"ack_requeue_true": queue.Returned, "reject_requeue_true": queue.Returned, "ack_requeue_false": queue.Done, "reject_requeue_false": queue.Rejected,
 }
@@ -157,13 +157,13 @@ func (a *handlers) getMessages(r *http.Request) (any, error) {
 		Encoding string      `json:"encoding"`
 		Truncate int         `json:"truncate"`
 	}
-	if err := read(r, &body); err != nil {
+	if err := decodeBody(r, &body); err != nil {
 		return nil, err
 	}
 	count, err := body.Count.Int64()
 	outcome, known := ackModes[body.AckMode]
 	if err != nil || count < 0 || count > maxGet || !known || !slices.Contains([]string{"auto", "base64"}, body.Encoding) {
-		return nil, badRequest("count is a number up to 10000, ackmode one such as ack_requeue_true, and encoding auto or base64")
+		return nil, badRequest("count must be a number up to 10000, ackmode a mode such as ack_requeue_true, and encoding auto or base64")
 	}
 	ctx := queue.WithClient(r.Context(), api.ConsumerInfo{Connection: r.RemoteAddr, Label: "management API", User: userOf(r)})
 	list, taken := []object{}, 0
@@ -171,14 +171,14 @@ func (a *handlers) getMessages(r *http.Request) (any, error) {
 		if taken >= maxGetBytes {
 			break
 		}
-		d, consumer, left, err := a.Queues.Get(ctx, part(r, "vhost"), part(r, "name"), "")
+		d, consumer, left, err := a.Queues.Get(ctx, pathValue(r, "vhost"), pathValue(r, "name"), "")
 		if err != nil {
 			return nil, err
 		}
 		if d == nil {
 			break
 		}
-		// They are settled at the end: a message that returns earlier would be the next one again.
+		// Settle at the end, because a message that is requeued earlier would be fetched again.
 		defer func() { consumer.Settle(outcome, d.Number); consumer.Close() }()
 		p, err := describeProperties(d.Message.Properties)
 		if err != nil {
@@ -207,12 +207,12 @@ func encodeBytes(b []byte, alwaysBase64 bool) (text, encoding string) {
 	return string(b), "string"
 }
 
-// peeked is a message that stays in its queue. The bytes are in base64.
+// peeked is a message that was read without being delivered. JSON encodes the bytes in base64.
 type peeked struct {
 	Offset     int64  `json:"offset"`
 	Exchange   string `json:"exchange"`
 	RoutingKey string `json:"routing_key"`
-	Properties []byte `json:"properties"` // as AMQP's property list
+	Properties []byte `json:"properties"` // an AMQP property list
 	Body       []byte `json:"body"`
 }
 
@@ -222,7 +222,7 @@ const maxPeek = 1000
 func peekCount(r *http.Request) (int, error) {
 	n, err := strconv.Atoi(cmp.Or(r.URL.Query().Get("count"), "1"))
 	if err != nil || n < 1 || n > maxPeek {
-		return 0, badRequest("count is a number from 1 to 1000")
+		return 0, badRequest("count must be a number from 1 to 1000")
 	}
 	return n, nil
 }
@@ -244,7 +244,7 @@ func (a *handlers) peek(r *http.Request) (any, error) {
 	for i := range t.Partitions {
 		l, ok := a.Node.Leader(t.ID, int32(i))
 		if !ok {
-			return nil, unwell("the queue has no leader at the moment")
+			return nil, unavailable("the queue has no leader at the moment")
 		}
 		piece := []peeked{}
 		if l.Node == a.Node.Self() {
@@ -252,7 +252,7 @@ func (a *handlers) peek(r *http.Request) (any, error) {
 		} else {
 			err = a.Peer(l.Node).Get(r.Context(), fmt.Sprintf("%s/%s/%d?count=%d", LocalQueues, t.Name, i, left), &piece)
 			if _, refused := errors.AsType[*api.Error](err); refused {
-				err = unwell("the queue has another leader now; try again")
+				err = unavailable("the queue has another leader now; try again")
 			}
 		}
 		if err != nil {
@@ -265,10 +265,10 @@ func (a *handlers) peek(r *http.Request) (any, error) {
 	return list, nil
 }
 
-// peekOwn answers another broker's peek at a queue that this one leads.
+// peekOwn serves another broker's peek at a partition that this broker leads.
 func (a *handlers) peekOwn(r *http.Request) (any, error) {
-	t := a.Node.Image().Topics[part(r, "topic")]
-	partition, err := strconv.ParseInt(part(r, "partition"), 10, 32)
+	t := a.Node.Image().Topics[pathValue(r, "topic")]
+	partition, err := strconv.ParseInt(pathValue(r, "partition"), 10, 32)
 	if t == nil || err != nil {
 		return nil, errNotFound
 	}
@@ -282,7 +282,7 @@ func (a *handlers) peekOwn(r *http.Request) (any, error) {
 func (a *handlers) peekHere(t *meta.Topic, partition int32, limit int) ([]peeked, error) {
 	found, led, err := a.Queues.Peek(meta.PartitionKey{Topic: t.ID, Partition: partition}, limit)
 	if err == nil && !led {
-		err = unwell("the queue has another leader now; try again")
+		err = unavailable("the queue has another leader now; try again")
 	}
 	list := []peeked{}
 	for _, m := range found {

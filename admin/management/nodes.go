@@ -22,7 +22,7 @@ var exchangeTypes = []object{
 func (a *handlers) overview(r *http.Request) (any, error) {
 	img := a.Node.Image()
 	reports, connections := a.reports(r.Context()), a.connections(r.Context())
-	var all standing
+	var all queueTotals
 	var channels, exchanges int
 	for _, t := range img.Queues {
 		all.add(reports.of(t))
@@ -60,8 +60,8 @@ type Listener struct {
 	Port     int
 }
 
-// listenersOf lists the ports of a broker. Every Kafka listener also serves AMQP. The ports for AMQP alone and for HTTP
-// are known only to the broker itself.
+// listenersOf lists the ports of a broker. Every Kafka listener also serves AMQP. Only the broker itself knows its
+// AMQP-only and HTTP ports.
 func (a *handlers) listenersOf(b *meta.Broker) (list []Listener) {
 	for _, l := range b.Listeners {
 		list = append(list, Listener{"amqp", l.Host, int(l.Port)}, Listener{"kafka", l.Host, int(l.Port)})
@@ -120,7 +120,7 @@ func (a *handlers) describeNode(b *meta.Broker) object {
 // brokerOf returns the broker that the path names.
 func (a *handlers) brokerOf(r *http.Request) (*meta.Broker, error) {
 	for _, b := range a.brokers() {
-		if nodeName(b.ID) == part(r, "name") {
+		if nodeName(b.ID) == pathValue(r, "name") {
 			return b, nil
 		}
 	}
@@ -135,7 +135,7 @@ func (a *handlers) getNode(r *http.Request) (any, error) {
 	return a.describeNode(b), nil
 }
 
-// getNodeMemory answers with the memory of a broker, which is null if the broker does not tell.
+// getNodeMemory returns the memory use of a broker, or null if that broker does not respond.
 func (a *handlers) getNodeMemory(r *http.Request) (any, error) {
 	b, err := a.brokerOf(r)
 	if err != nil {
@@ -150,7 +150,7 @@ func (a *handlers) getNodeMemory(r *http.Request) (any, error) {
 			"total": object{"erlang": m.HeapAlloc, "allocated": used, "rss": used},
 		}}, nil
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), askTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), peerTimeout)
 	defer cancel()
 	if a.isRunning(b.ID) {
 		var body json.RawMessage

@@ -12,15 +12,16 @@ import (
 	"github.com/balsa-broker/balsa/internal/pattern"
 )
 
-// page applies what a client may say of every list: name (with use_regex), sort, sort_reverse, columns, page and page_size.
-func page(ctx context.Context, list []object, query url.Values) (any, error) {
+// paginate applies the query parameters that every list supports: name (with use_regex), sort, sort_reverse, columns,
+// page and page_size.
+func paginate(ctx context.Context, list []object, query url.Values) (any, error) {
 	total := len(list)
 	if name := query.Get("name"); name != "" {
 		matches := func(s string) bool { return strings.Contains(s, name) }
 		if query.Get("use_regex") == "true" {
 			re, err := pattern.CompileSearch(name)
 			if err != nil {
-				return nil, badRequest(fmt.Sprintf("the name is no regular expression: %v", err))
+				return nil, badRequest(fmt.Sprintf("the name is not a regular expression: %v", err))
 			}
 			matches = re.MatchString
 		}
@@ -49,7 +50,7 @@ func page(ctx context.Context, list []object, query url.Values) (any, error) {
 	}
 	if columns := query.Get("columns"); columns != "" {
 		for i, o := range list {
-			list[i] = choose(o, strings.Split(columns, ","))
+			list[i] = selectColumns(o, strings.Split(columns, ","))
 		}
 	}
 	if list == nil {
@@ -63,7 +64,7 @@ func page(ctx context.Context, list []object, query url.Values) (any, error) {
 	}, nil
 }
 
-// pageOf reads which part of a list is asked for. Pages have 100 things unless the client says otherwise, and 500 at most.
+// pageOf returns the requested page. The page size is 100 by default and at most 500.
 func pageOf(query url.Values) (number, size int, paged bool, err error) {
 	if query.Get("page") == "" {
 		return 0, 0, false, nil
@@ -74,12 +75,12 @@ func pageOf(query url.Values) (number, size int, paged bool, err error) {
 		size, err = strconv.Atoi(s)
 	}
 	if err != nil || number < 1 || size < 1 || size > 500 {
-		return 0, 0, false, badRequest("page is a number from 1, and page_size from 1 to 500")
+		return 0, 0, false, badRequest("page must be at least 1, and page_size from 1 to 500")
 	}
 	return number, size, true, nil
 }
 
-// field returns a field, or one of an object within: owner_pid_details.name.
+// field returns the field at a dotted path, such as owner_pid_details.name.
 func field(o object, path string) any {
 	for {
 		name, rest, deeper := strings.Cut(path, ".")
@@ -92,8 +93,8 @@ func field(o object, path string) any {
 	}
 }
 
-// choose returns an object that has only some fields.
-func choose(o object, columns []string) object {
+// selectColumns returns a copy of o that has only these fields.
+func selectColumns(o object, columns []string) object {
 	out := object{}
 	for _, path := range columns {
 		v := field(o, path)
@@ -115,7 +116,7 @@ func choose(o object, columns []string) object {
 	return out
 }
 
-// compare orders numbers by size, and all else by its text.
+// compare orders numbers by value, and everything else as text.
 func compare(a, b any) int {
 	if x, ok := number(a); ok {
 		if y, ok := number(b); ok {

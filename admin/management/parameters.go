@@ -27,11 +27,11 @@ func parameterValue[T any](img *meta.Image, key meta.ParameterKey) (value T) {
 	return value
 }
 
-// setParameters stores the parameters that differ from what the cluster has.
+// setParameters stores those parameters whose values differ from the metadata.
 func (a *handlers) setParameters(ctx context.Context, list ...meta.Parameter) error {
 	stored := a.Node.Image().Parameters
 	list = slices.DeleteFunc(list, func(p meta.Parameter) bool { return stored.Get(p.ParameterKey) == p.Value })
-	const atOnce = 200 // of the largest parameters, this many fit into one command
+	const atOnce = 200 // this many parameters of the maximum size fit into one command
 	for some := range slices.Chunk(list, atOnce) {
 		if err := a.Node.SetParameters(ctx, some...); err != nil {
 			return err
@@ -74,7 +74,7 @@ func (a *handlers) listGlobalParameters(*http.Request) (any, error) {
 
 func (a *handlers) getGlobalParameter(r *http.Request) (any, error) {
 	for _, p := range globalParameters(a.Node.Image()) {
-		if p["name"] == part(r, "name") {
+		if p["name"] == pathValue(r, "name") {
 			return p, nil
 		}
 	}
@@ -83,12 +83,12 @@ func (a *handlers) getGlobalParameter(r *http.Request) (any, error) {
 
 func (a *handlers) putGlobalParameter(r *http.Request) (any, error) {
 	var p globalParameter
-	if err := read(r, &p); err != nil {
+	if err := decodeBody(r, &p); err != nil {
 		return nil, err
 	}
-	p.Name = part(r, "name")
+	p.Name = pathValue(r, "name")
 	_, missing := a.getGlobalParameter(r)
-	return put(missing != nil), a.setGlobalParameter(r.Context(), &p)
+	return putStatus(missing != nil), a.setGlobalParameter(r.Context(), &p)
 }
 
 func (a *handlers) setGlobalParameter(ctx context.Context, p *globalParameter) error {
@@ -101,7 +101,7 @@ func (a *handlers) setGlobalParameter(ctx context.Context, p *globalParameter) e
 	case p.Name == clusterNameParameter && (json.Unmarshal(p.Value, &text) != nil || text == "" || len(text) > meta.MaxQueueName):
 		return badRequest("the name of a cluster is a string of 1 to 255 bytes")
 	}
-	value, err := json.Marshal(p.Value) // without white space
+	value, err := json.Marshal(p.Value) // removes white space
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func (a *handlers) deleteGlobalParameter(r *http.Request) (any, error) {
 	if _, err := a.getGlobalParameter(r); err != nil {
 		return nil, err
 	}
-	return noBody, a.setParameters(r.Context(), meta.Parameter{ParameterKey: globalKey(part(r, "name"))})
+	return noBody, a.setParameters(r.Context(), meta.Parameter{ParameterKey: globalKey(pathValue(r, "name"))})
 }
 
 func (a *handlers) clusterName(*http.Request) (any, error) {
@@ -123,7 +123,7 @@ func (a *handlers) putClusterName(r *http.Request) (any, error) {
 	var body struct {
 		Name json.RawMessage `json:"name"`
 	}
-	if err := read(r, &body); err != nil {
+	if err := decodeBody(r, &body); err != nil {
 		return nil, err
 	}
 	return noBody, a.setGlobalParameter(r.Context(), &globalParameter{clusterNameParameter, body.Name})
@@ -135,5 +135,5 @@ func errNoPlugin(component string) error {
 }
 
 func (a *handlers) putComponentParameter(r *http.Request) (any, error) {
-	return nil, errNoPlugin(part(r, "component"))
+	return nil, errNoPlugin(pathValue(r, "component"))
 }

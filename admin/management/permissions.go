@@ -10,7 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// permission is a user's permission in a virtual host, as the API and the definitions have it.
+// permission is a user's permission in a virtual host, as it appears in the API and in a definitions file.
 type permission struct {
 	User      string  `json:"user"`
 	VHost     string  `json:"vhost"`
@@ -19,7 +19,7 @@ type permission struct {
 	Read      *string `json:"read"`
 }
 
-// permissions describes the ACLs as permissions. vhost and user select some of them unless they are empty.
+// permissions presents the ACLs as RabbitMQ permissions. vhost and user filter the list unless they are empty.
 func permissions(img *meta.Image, vhost, user string) []object {
 	found := map[meta.ParameterKey][]grant{}
 	for _, p := range img.Parameters.Of(permissionsComponent) {
@@ -71,7 +71,7 @@ func (a *handlers) listPermissions(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	img, user := a.Node.Image(), part(r, "user")
+	img, user := a.Node.Image(), pathValue(r, "user")
 	list := permissions(img, vhost, user)
 	if user != "" && len(list) == 0 && credentialsOf(img, user) == nil {
 		return nil, errNotFound
@@ -80,7 +80,7 @@ func (a *handlers) listPermissions(r *http.Request) (any, error) {
 }
 
 func (a *handlers) getPermission(r *http.Request) (any, error) {
-	list := permissions(a.Node.Image(), part(r, "vhost"), part(r, "user"))
+	list := permissions(a.Node.Image(), pathValue(r, "vhost"), pathValue(r, "user"))
 	if len(list) == 0 {
 		return nil, errNotFound
 	}
@@ -89,13 +89,13 @@ func (a *handlers) getPermission(r *http.Request) (any, error) {
 
 func (a *handlers) putPermission(r *http.Request) (any, error) {
 	var p permission
-	if err := read(r, &p); err != nil {
+	if err := decodeBody(r, &p); err != nil {
 		return nil, err
 	}
-	p.VHost, p.User = part(r, "vhost"), part(r, "user")
+	p.VHost, p.User = pathValue(r, "vhost"), pathValue(r, "user")
 	_, missing := a.getPermission(r)
 	_, err := a.setPermission(r, &p)
-	return put(missing != nil), err
+	return putStatus(missing != nil), err
 }
 
 // setPermission replaces a permission. notes name the patterns that grant less than they do in RabbitMQ.
@@ -113,7 +113,7 @@ func (a *handlers) deletePermission(r *http.Request) (any, error) {
 	if _, err := a.getPermission(r); err != nil {
 		return nil, err
 	}
-	_, err := a.changePermission(r, part(r, "vhost"), part(r, "user"), nil)
+	_, err := a.changePermission(r, pathValue(r, "vhost"), pathValue(r, "user"), nil)
 	return noBody, err
 }
 
@@ -134,7 +134,8 @@ func (a *handlers) changePermission(r *http.Request, vhost, user string, given *
 	c := newACLChange(img)
 	grants := c.replace(grantsByUser(img)[user], vhost, user, given, rules)
 	for _, other := range img.VHostNames() {
-		// A revocation is refused only for a conflict in its own virtual host. Elsewhere the fence wins.
+		// A revocation is rejected only for a conflict in its own virtual host. In other virtual hosts the fence
+		// applies.
 		if err := c.isolate(grants, other, user); err != nil && (given != nil || other == vhost) {
 			return nil, err
 		}
@@ -155,7 +156,7 @@ func (a *handlers) createVHost(r *http.Request, vhost string) error {
 	err := a.Queues.CreateVHost(r.Context(), vhost)
 	a.changingACLs.Lock()
 	defer a.changingACLs.Unlock()
-	return cmp.Or(err, a.isolateVHost(r, vhost)) // the virtual host can exist after an error, too
+	return cmp.Or(err, a.isolateVHost(r, vhost)) // the virtual host may exist even after an error
 }
 
 // deleteVHostWithPermissions deletes a virtual host, and then the ACLs that this API has created for it.
@@ -226,7 +227,7 @@ func (p *topicPermission) check() error {
 
 func (a *handlers) putTopicPermission(r *http.Request) (any, error) {
 	var p topicPermission
-	if err := read(r, &p); err != nil {
+	if err := decodeBody(r, &p); err != nil {
 		return nil, err
 	}
 	return noBody, p.check()

@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// policy is a policy as the API and the definitions have it.
+// policy is a policy as it appears in the API and in a definitions file.
 type policy struct {
 	VHost      string      `json:"vhost,omitempty"`
 	Name       string      `json:"name"`
@@ -23,7 +23,7 @@ type policy struct {
 	operator bool
 }
 
-// operatorPolicyComponent is the component of the parameters as which the definitions have operator policies.
+// operatorPolicyComponent is the component name of operator policies, which a definitions file lists as parameters.
 const operatorPolicyComponent = "operator_policy"
 
 // isOperator reports whether a request is about operator policies. They have the same form as ordinary ones.
@@ -33,7 +33,7 @@ func describePolicy(p *queue.Policy) object {
 	return object{"vhost": p.VHost, "name": p.Name, "pattern": p.Pattern, "apply-to": p.ApplyTo, "priority": p.Priority, "definition": p.Definition}
 }
 
-// policies lists the policies of a virtual host; "": of all.
+// policies lists the policies of a virtual host, or of all if vhost is empty.
 func (a *handlers) policies(vhost string, operator bool) []object {
 	list := []object{}
 	for _, v := range a.Queues.VHosts() {
@@ -58,8 +58,8 @@ func (a *handlers) listPolicies(r *http.Request) (any, error) {
 }
 
 func (a *handlers) getPolicy(r *http.Request) (any, error) {
-	for _, p := range a.Queues.Policies(part(r, "vhost")) {
-		if p.Name == part(r, "name") && p.Operator == isOperator(r) {
+	for _, p := range a.Queues.Policies(pathValue(r, "vhost")) {
+		if p.Name == pathValue(r, "name") && p.Operator == isOperator(r) {
 			return describePolicy(&p), nil
 		}
 	}
@@ -68,24 +68,24 @@ func (a *handlers) getPolicy(r *http.Request) (any, error) {
 
 func (a *handlers) putPolicy(r *http.Request) (any, error) {
 	var p policy
-	if err := read(r, &p); err != nil {
+	if err := decodeBody(r, &p); err != nil {
 		return nil, err
 	}
 	if _, err := a.vhostOf(r); err != nil {
 		return nil, err
 	}
 	_, missing := a.getPolicy(r)
-	p.VHost, p.Name, p.operator = part(r, "vhost"), part(r, "name"), isOperator(r)
+	p.VHost, p.Name, p.operator = pathValue(r, "vhost"), pathValue(r, "name"), isOperator(r)
 	if err := a.setPolicy(r.Context(), &p); err != nil {
 		return nil, err
 	}
-	return put(missing != nil), nil
+	return putStatus(missing != nil), nil
 }
 
 func (a *handlers) setPolicy(ctx context.Context, p *policy) error {
 	priority, err := strconv.ParseInt(cmp.Or(p.Priority.String(), "0"), 10, 32)
 	if err != nil {
-		return badRequest("the priority is a whole number")
+		return badRequest("the priority must be a whole number")
 	}
 	return a.Queues.SetPolicy(ctx, queue.Policy{
 		VHost: p.VHost, Name: p.Name, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Priority: int32(priority), Definition: p.Definition,
@@ -95,7 +95,7 @@ func (a *handlers) setPolicy(ctx context.Context, p *policy) error {
 
 func (a *handlers) deletePolicy(r *http.Request) (any, error) {
 	if isOperator(r) {
-		return noBody, a.Queues.DeleteOperatorPolicy(r.Context(), part(r, "vhost"), part(r, "name"))
+		return noBody, a.Queues.DeleteOperatorPolicy(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"))
 	}
-	return noBody, a.Queues.DeletePolicy(r.Context(), part(r, "vhost"), part(r, "name"))
+	return noBody, a.Queues.DeletePolicy(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"))
 }

@@ -22,7 +22,7 @@ func TestParallelWritesDoNotBlockTheHTTPPort(t *testing.T) {
 		if r.Method == http.MethodPut {
 			<-proceed
 		}
-		if err := read(r, &object{}); err != nil {
+		if err := decodeBody(r, &object{}); err != nil {
 			w.WriteHeader(http.StatusBadRequest)
 		}
 	}))

@@ -12,27 +12,29 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// vhostOf returns the virtual host in the path; "" if it has none. It fails if the host does not exist.
+// vhostOf returns the virtual host in the path, or "" if the path has none. It fails if the virtual host does not
+// exist.
 func (a *handlers) vhostOf(r *http.Request) (string, error) {
-	name := part(r, "vhost")
+	name := pathValue(r, "vhost")
 	if name != "" && !a.Node.Image().HasVHost(name) {
 		return "", errNotFound
 	}
 	return name, nil
 }
 
-// queueOf returns what the path names. The topic shop.orders is the stream orders only if the virtual host shop exists.
+// queueOf returns the topic of the queue or stream in the path. The topic shop.orders counts as the stream orders only
+// if the virtual host shop exists.
 func (a *handlers) queueOf(r *http.Request) (*meta.Topic, error) {
 	if _, err := a.vhostOf(r); err != nil {
 		return nil, err
 	}
-	if t := a.Node.Image().Queue(part(r, "vhost"), part(r, "name")); t != nil {
+	if t := a.Node.Image().Queue(pathValue(r, "vhost"), pathValue(r, "name")); t != nil {
 		return t, nil
 	}
 	return nil, errNotFound
 }
 
-// declared returns what AMQP clients know of a topic. One that they did not declare is a stream of its own name.
+// declared returns the AMQP declaration of a topic. A topic without one appears as a stream of the same name.
 func declared(t *meta.Topic) *meta.Queue {
 	if t.Queue != nil {
 		return t.Queue
@@ -56,7 +58,7 @@ func (a *handlers) listQueues(r *http.Request) (any, error) {
 	return list, nil
 }
 
-// sortBy sorts things by some of their fields.
+// sortBy sorts objects by the given fields.
 func sortBy(list []object, fields ...string) {
 	slices.SortFunc(list, func(a, b object) int {
 		for _, f := range fields {
@@ -74,7 +76,7 @@ func (a *handlers) getQueue(r *http.Request) (any, error) {
 		return nil, err
 	}
 	o := withSamples(r, a.describeQueue(r.Context(), t, a.reports(r.Context())))
-	o["consumer_details"] = slices.DeleteFunc(a.consumers(r.Context(), part(r, "vhost")), func(k object) bool { return field(k, "queue.name") != o["name"] })
+	o["consumer_details"] = slices.DeleteFunc(a.consumers(r.Context(), pathValue(r, "vhost")), func(k object) bool { return field(k, "queue.name") != o["name"] })
 	return o, nil
 }
 
@@ -131,7 +133,7 @@ func (a *handlers) describeQueue(ctx context.Context, t *meta.Topic, reports rep
 	return o
 }
 
-// withSamples adds the samples of a queue's length that a client asks for with lengths_age. Only the present one is known.
+// withSamples adds the queue length samples that a client requests with lengths_age. Only the current length is known.
 func withSamples(r *http.Request, o object) object {
 	if !r.URL.Query().Has("lengths_age") {
 		return o
@@ -144,7 +146,7 @@ func withSamples(r *http.Request, o object) object {
 	return o
 }
 
-// arguments are never null: clients expect an object.
+// arguments returns an empty object for nil, because clients do not expect null.
 func arguments(m map[string]any) object {
 	if m == nil {
 		return object{}
@@ -155,7 +157,7 @@ func arguments(m map[string]any) object {
 // nodeName names a broker as RabbitMQ names its nodes.
 func nodeName(id int32) string { return "balsa@" + strconv.Itoa(int(id)) }
 
-// declaration is the body of a PUT of a queue or an exchange, and a part of the definitions.
+// declaration is the body of a PUT for a queue or an exchange, and an entry of a definitions file.
 type declaration struct {
 	Name       string `json:"name"`
 	VHost      string `json:"vhost"`
@@ -166,26 +168,26 @@ type declaration struct {
 	Arguments  fields `json:"arguments"`
 }
 
-// isDurable: a queue is durable unless the client says otherwise.
+// isDurable returns the durable flag, which defaults to true.
 func (d *declaration) isDurable() bool { return d.Durable == nil || bool(*d.Durable) }
 
 func (a *handlers) putQueue(r *http.Request) (any, error) {
 	d := declaration{}
-	if err := read(r, &d); err != nil {
+	if err := decodeBody(r, &d); err != nil {
 		return nil, err
 	}
-	if err := a.mayForward(r, &d); err != nil {
+	if err := a.authorizeDeclare(r, &d); err != nil {
 		return nil, err
 	}
 	if _, err := a.vhostOf(r); err != nil {
 		return nil, err
 	}
 	_, missing := a.queueOf(r)
-	d.VHost, d.Name = part(r, "vhost"), part(r, "name")
+	d.VHost, d.Name = pathValue(r, "vhost"), pathValue(r, "name")
 	if err := a.declareQueue(r.Context(), &d); err != nil {
 		return nil, err
 	}
-	return put(missing != nil), nil
+	return putStatus(missing != nil), nil
 }
 
 func (a *handlers) declareQueue(ctx context.Context, d *declaration) error {
@@ -201,14 +203,14 @@ func (a *handlers) deleteQueue(r *http.Request) (any, error) {
 		return nil, err
 	}
 	query := r.URL.Query()
-	messages, err := a.Queues.DeleteQueue(r.Context(), part(r, "vhost"), part(r, "name"), "", query.Get("if-unused") == "true", query.Get("if-empty") == "true")
-	if !t.HasLedger() { // the deletion does not count the records of a stream
+	messages, err := a.Queues.DeleteQueue(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"), "", query.Get("if-unused") == "true", query.Get("if-empty") == "true")
+	if !t.HasLedger() { // deleting a stream does not count its records
 		return noBody, err
 	}
 	return removed(r, messages), err
 }
 
-// cancelDelayed removes delayed messages: that at an offset, or those with a message ID. RabbitMQ has no such request.
+// cancelDelayed removes the delayed message at an offset, or all that have a message ID. RabbitMQ has no such request.
 func (a *handlers) cancelDelayed(r *http.Request) (any, error) {
 	query := r.URL.Query()
 	id, offset, partition := query.Get("message-id"), int64(-1), int64(0)
@@ -225,17 +227,26 @@ func (a *handlers) cancelDelayed(r *http.Request) (any, error) {
 	if _, err := a.vhostOf(r); err != nil {
 		return nil, err
 	}
-	// Who reads a queue takes its messages out anyway. Who reads a stream does not.
-	if q, ok := a.Queues.Queue(part(r, "vhost"), part(r, "name")); ok && !q.Topic.HasLedger() {
-		if err := a.allowed(r, on(remove, "name")(r)...); err != nil {
+	// Read is enough for a queue, because its consumers remove messages anyway. A stream also needs Delete.
+	if q, ok := a.Queues.Queue(pathValue(r, "vhost"), pathValue(r, "name")); ok && !q.Topic.HasLedger() {
+		if err := a.authorize(r, on(remove, "name")(r)...); err != nil {
 			return nil, err
 		}
 	}
-	removed, err := a.Queues.CancelDelayed(r.Context(), part(r, "vhost"), part(r, "name"), int32(partition), offset, id)
+	removed, err := a.Queues.CancelDelayed(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"), int32(partition), offset, id)
 	return object{"cancelled": removed}, err
 }
 
 func (a *handlers) purgeQueue(r *http.Request) (any, error) {
-	messages, err := a.Queues.PurgeQueue(r.Context(), part(r, "vhost"), part(r, "name"), "")
+	messages, err := a.Queues.PurgeQueue(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"), "")
 	return removed(r, messages), err
+}
+
+// removed returns the response to a purge or deletion of a queue. RabbitMQ's response has no body. With Balsa's
+// parameter count=true, the response has the number of removed messages.
+func removed(r *http.Request, messages int64) any {
+	if r.URL.Query().Get("count") == "true" {
+		return object{"messages": messages}
+	}
+	return noBody
 }

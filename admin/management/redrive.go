@@ -6,10 +6,11 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// redrive moves dead letters back to the queues in which they died. RabbitMQ has no such request.
+// redrive moves dead-lettered messages back to their original queues. RabbitMQ has no such request.
 func (a *handlers) redrive(r *http.Request) (any, error) {
 	var body struct {
 		Count      *int64   `json:"count"`
@@ -20,26 +21,26 @@ func (a *handlers) redrive(r *http.Request) (any, error) {
 		Cursor     string   `json:"cursor"`
 	}
 	d := json.NewDecoder(r.Body)
-	d.DisallowUnknownFields() // a misspelt field would move all letters
+	d.DisallowUnknownFields() // a misspelled filter would otherwise move all messages
 	if err := d.Decode(&body); err != nil && !errors.Is(err, io.EOF) {
 		return nil, badRequest("not_json: " + err.Error())
 	}
 	if body.Count != nil && *body.Count < 1 {
-		return nil, badRequest("count is at least 1; without it all messages are moved")
+		return nil, badRequest("count must be at least 1; without it all messages are moved")
 	}
 	if body.MessageIDs != nil && len(body.MessageIDs) == 0 {
 		return nil, badRequest("message_ids is empty; without it all messages are moved")
 	}
 	o := queue.Redrive{
-		VHost: part(r, "vhost"), Queue: part(r, "name"), To: body.To, DryRun: body.DryRun, Cursor: body.Cursor,
+		VHost: pathValue(r, "vhost"), Queue: pathValue(r, "name"), To: body.To, DryRun: body.DryRun, Cursor: body.Cursor,
 		Selection: queue.Selection{MessageIDs: body.MessageIDs, Condition: body.Where},
 	}
-	o.MayWrite = func(name string) bool { return a.allowed(r, onTopic(write, o.VHost, name)) == nil }
+	o.MayWrite = func(name string) bool { return a.authorize(r, auth.OnQueue(write, o.VHost, name)) == nil }
 	if body.Count != nil {
 		o.Count = *body.Count
 	}
 	if o.To != "" {
-		if err := a.allowed(r, onTopic(write, o.VHost, o.To)); err != nil {
+		if err := a.authorize(r, auth.OnQueue(write, o.VHost, o.To)); err != nil {
 			return nil, err
 		}
 	}
@@ -48,7 +49,7 @@ func (a *handlers) redrive(r *http.Request) (any, error) {
 	}
 	done, err := a.Queues.Redrive(r.Context(), o)
 	if err == nil && !o.DryRun && done.Moved > 0 {
-		a.Logger.Info("Dead letters were moved", "vhost", o.VHost, "queue", o.Queue, "messages", done.Moved, "user", userOf(r))
+		a.Logger.Info("Redrove dead-lettered messages", "vhost", o.VHost, "queue", o.Queue, "messages", done.Moved, "user", userOf(r))
 	}
 	return done, err
 }

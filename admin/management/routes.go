@@ -2,7 +2,7 @@ package management
 
 import "net/http"
 
-// routes tells add all paths. A virtual host or a name in them may contain slashes, as %2F.
+// routes calls add for every route. A virtual host or a name in a path may contain slashes, escaped as %2F.
 func (a *handlers) routes(add func(pattern string, f func(*http.Request) (any, error))) {
 	for pattern, f := range map[string]func(*http.Request) (any, error){
 		"GET " + LocalQueues:                     func(*http.Request) (any, error) { return a.Queues.Reports(), nil },
@@ -153,7 +153,7 @@ func (a *handlers) clusterRoutes() map[string]func(*http.Request) (any, error) {
 	for _, path := range []string{"parameters/{component}/{vhost}/{name}", "topic-permissions/{vhost}/{user}"} {
 		all["GET /api/"+path] = func(*http.Request) (any, error) { return nil, errNotFound }
 	}
-	// Monitoring tools ask for these lists. Balsa has nothing of their kind, so they are empty.
+	// Monitoring tools request these lists. Balsa has no such objects, so the lists are empty.
 	for _, path := range []string{
 		"extensions", "parameters", "parameters/{component}", "parameters/{component}/{vhost}", "federation-links",
 		"federation-links/{vhost}", "shovels", "shovels/{vhost}", "topic-permissions", "users/{user}/topic-permissions",
@@ -164,5 +164,5 @@ func (a *handlers) clusterRoutes() map[string]func(*http.Request) (any, error) {
 	return all
 }
 
-// guest is whom /api/whoami names where nobody logs in: there every client may do everything.
+// guest is the user that /api/whoami reports to an anonymous client.
 var guest = object{"name": "guest", "tags": []string{"administrator"}}

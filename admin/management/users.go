@@ -17,7 +17,7 @@ import (
 // userTagsComponent holds the tags of a user, as a list.
 const userTagsComponent = "user-tags"
 
-// hiddenHash stands for a password in answers. The cluster has no RabbitMQ hash of it, and it never shows credentials.
+// hiddenHash replaces the password hash in responses. The API never reveals credentials.
 const hiddenHash = "(hidden)"
 
 // tagOperations are the operations on the cluster that a tag grants. The first one defines the tag: a user has the tag
@@ -45,7 +45,7 @@ func (t *tags) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// user is a user as a PUT and the definitions have it. What is left out stays as it is.
+// user is a user as it appears in a PUT and in a definitions file. Omitted fields stay unchanged.
 type user struct {
 	Name      string  `json:"name"`
 	Password  *string `json:"password"`
@@ -150,7 +150,7 @@ func (a *handlers) listUsersWithoutPermissions(*http.Request) (any, error) {
 }
 
 func (a *handlers) getUser(r *http.Request) (any, error) {
-	img, name := a.Node.Image(), part(r, "user")
+	img, name := a.Node.Image(), pathValue(r, "user")
 	if credentialsOf(img, name) == nil {
 		return nil, errNotFound
 	}
@@ -159,12 +159,12 @@ func (a *handlers) getUser(r *http.Request) (any, error) {
 
 func (a *handlers) putUser(r *http.Request) (any, error) {
 	var u user
-	if err := read(r, &u); err != nil {
+	if err := decodeBody(r, &u); err != nil {
 		return nil, err
 	}
-	u.Name = part(r, "user")
+	u.Name = pathValue(r, "user")
 	_, missing := a.getUser(r)
-	return put(missing != nil), a.setUser(r, &u)
+	return putStatus(missing != nil), a.setUser(r, &u)
 }
 
 // setUser creates or changes a user. It checks everything before it changes anything.
@@ -227,14 +227,14 @@ func (c *aclChange) setTags(user string, list []string) {
 }
 
 func (a *handlers) deleteUser(r *http.Request) (any, error) {
-	return noBody, a.removeUser(r, part(r, "user"))
+	return noBody, a.removeUser(r, pathValue(r, "user"))
 }
 
 func (a *handlers) deleteUsers(r *http.Request) (any, error) {
 	var body struct {
 		Users []string `json:"users"`
 	}
-	if err := read(r, &body); err != nil {
+	if err := decodeBody(r, &body); err != nil {
 		return nil, err
 	}
 	for _, name := range body.Users {

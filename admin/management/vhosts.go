@@ -13,7 +13,7 @@ import (
 // noDefaultType is RabbitMQ's default_queue_type for a virtual host that has none of its own.
 const noDefaultType = "undefined"
 
-// vhostProperties are the properties of a virtual host in a request. What is left out stays as it is.
+// vhostProperties are the properties of a virtual host in a request. Omitted fields stay unchanged.
 type vhostProperties struct {
 	Description      *string `json:"description"`
 	Tags             *tags   `json:"tags"`
@@ -36,13 +36,14 @@ func (p *vhostProperties) applyTo(s *meta.VHostSettings) {
 	}
 }
 
-// virtualHost is a virtual host as a PUT and the definitions have it. The definitions put the properties into metadata.
+// virtualHost is a virtual host as it appears in a PUT and in a definitions file. A definitions file nests the
+// properties in Metadata.
 type virtualHost struct {
 	vhostProperties
 	Name     string          `json:"name"`
 	Metadata json.RawMessage `json:"metadata"`
 	Limits   fields          `json:"limits"`
-	Tracing  flag            `json:"tracing"` // accepted, and without effect
+	Tracing  flag            `json:"tracing"` // accepted, but has no effect
 }
 
 // settings returns the properties that the virtual host has after the request.
@@ -106,7 +107,7 @@ func vhostDefinition(img *meta.Image, name string) object {
 
 func (a *handlers) describeVHost(name string, reports reportsByTopic) object {
 	img := a.Node.Image()
-	var all standing
+	var all queueTotals
 	for _, t := range img.Queues {
 		if t.Queue.VHost == name {
 			all.add(reports.of(t))
@@ -144,13 +145,13 @@ func (a *handlers) getVHost(r *http.Request) (any, error) {
 
 func (a *handlers) putVHost(r *http.Request) (any, error) {
 	var v virtualHost
-	if err := read(r, &v); err != nil {
+	if err := decodeBody(r, &v); err != nil {
 		return nil, err
 	}
-	v.Name = part(r, "vhost")
+	v.Name = pathValue(r, "vhost")
 	_, missing := a.vhostOf(r)
 	_, err := a.setVHost(r, &v)
-	return put(missing != nil), err
+	return putStatus(missing != nil), err
 }
 
 func (a *handlers) deleteVHost(r *http.Request) (any, error) {
@@ -159,7 +160,7 @@ func (a *handlers) deleteVHost(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if a.Node.Image().VHostSettings(name).Protected {
-		return nil, &failure{http.StatusPreconditionFailed, "virtual host '" + name + "' is protected from deletion"}
+		return nil, &httpError{http.StatusPreconditionFailed, "virtual host '" + name + "' is protected from deletion"}
 	}
 	return noBody, a.deleteVHostWithPermissions(r, name)
 }

@@ -10,16 +10,17 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// Paths at which a broker tells what only it knows: how the queues stand that it leads, and who its AMQP clients are.
+// The paths at which a broker reports its local state to other brokers: the queues that it leads, and its AMQP
+// connections.
 const (
 	LocalQueues      = "/v1/queues"
 	LocalConnections = "/v1/connections"
 )
 
-// askTimeout bounds the wait for another broker. Without its answer a part is missing.
-const askTimeout = 5 * time.Second
+// peerTimeout bounds the wait for another broker. After it, that broker's part is missing from the result.
+const peerTimeout = 5 * time.Second
 
-// Connection is an AMQP client's connection, under RabbitMQ's names.
+// Connection describes an AMQP connection with RabbitMQ's field names.
 type Connection struct {
 	Name             string         `json:"name"`
 	Node             string         `json:"node"`
@@ -32,7 +33,7 @@ type Connection struct {
 	Protocol         string         `json:"protocol"`
 	State            string         `json:"state"` // running or blocked
 	ClientProperties map[string]any `json:"client_properties"`
-	ConnectedAt      int64          `json:"connected_at"` // ms since 1970
+	ConnectedAt      int64          `json:"connected_at"` // Unix milliseconds
 	ChannelMax       int            `json:"channel_max"`
 	FrameMax         int            `json:"frame_max"`
 	Timeout          int            `json:"timeout"` // the heartbeat, in seconds
@@ -42,7 +43,7 @@ type Connection struct {
 	ChannelDetails   []Channel      `json:"channel_details"`
 }
 
-// Channel is a channel of a connection, under RabbitMQ's names.
+// Channel describes a channel with RabbitMQ's field names.
 type Channel struct {
 	Number    int  `json:"number"`
 	Consumers int  `json:"consumer_count"`
@@ -57,15 +58,15 @@ type Channel struct {
 type Consumer struct {
 	Tag       string `json:"consumer_tag"`
 	Queue     string `json:"queue"`
-	Prefetch  int    `json:"prefetch_count"` // 0: no limit
+	Prefetch  int    `json:"prefetch_count"` // 0 means unlimited
 	Held      int    `json:"messages_unacknowledged"`
 	NoAck     bool   `json:"no_ack"`
 	Exclusive bool   `json:"exclusive"`
 }
 
-// gather asks every living broker for its part of a list, and joins the answers.
+// gather fetches a list from every live broker and concatenates the results.
 func gather[T any](ctx context.Context, a *handlers, path string, own func() []T) []T {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -77,7 +78,7 @@ func gather[T any](ctx context.Context, a *handlers, path string, own func() []T
 		wg.Go(func() {
 			var part []T
 			if err := a.Peer(id).Get(ctx, path, &part); err != nil {
-				a.Logger.Warn("A broker does not say how its queues stand", "broker", id, "path", path, "err", err)
+				a.Logger.Warn("Cannot fetch queues or connections from another broker", "broker", id, "path", path, "err", err)
 				return
 			}
 			mu.Lock()
@@ -89,7 +90,7 @@ func gather[T any](ctx context.Context, a *handlers, path string, own func() []T
 	return all
 }
 
-// reportsByTopic has how the partitions of queues stand.
+// reportsByTopic holds the reports of queue partitions.
 type reportsByTopic map[string][]queue.Report
 
 func (a *handlers) reports(ctx context.Context) reportsByTopic {
@@ -100,20 +101,20 @@ func (a *handlers) reports(ctx context.Context) reportsByTopic {
 	return out
 }
 
-// standing is how a whole queue stands.
-type standing struct {
-	ready, held int64 // ready messages can be delivered now
-	delayed     int64 // messages whose time has not come, or that wait for an older one with the same key
-	consumers   int
-	oldest      time.Time
+// queueTotals is the state of a queue, summed over its partitions.
+type queueTotals struct {
+	ready, unacked int64 // deliverable now, and unacknowledged
+	delayed        int64 // not due yet, or waiting for an older message with the same key
+	consumers      int
+	oldest         time.Time
 
 	total, perSecond queue.Traffic
 }
 
-// of joins the reports of a queue's partitions. Each consumer is attached to all of them.
-func (r reportsByTopic) of(t *meta.Topic) (s standing) {
+// of sums the reports of a queue's partitions. Consumers are not summed, because each is attached to all partitions.
+func (r reportsByTopic) of(t *meta.Topic) (s queueTotals) {
 	for _, p := range r[t.Name] {
-		s.ready, s.held, s.consumers = s.ready+p.Ready, s.held+p.Held+p.Dead, max(s.consumers, p.Consumers)
+		s.ready, s.unacked, s.consumers = s.ready+p.Ready, s.unacked+p.Held+p.Dead, max(s.consumers, p.Consumers)
 		s.delayed += p.Delayed + p.Behind
 		if s.oldest.IsZero() || !p.Oldest.IsZero() && p.Oldest.Before(s.oldest) {
 			s.oldest = p.Oldest
@@ -125,24 +126,24 @@ func (r reportsByTopic) of(t *meta.Topic) (s standing) {
 }
 
 // add adds the counts of another queue.
-func (s *standing) add(o standing) {
+func (s *queueTotals) add(o queueTotals) {
 	s.ready += o.ready
-	s.held += o.held
+	s.unacked += o.unacked
 	s.delayed += o.delayed
 	s.consumers += o.consumers
 	s.total.Add(o.total)
 	s.perSecond.Add(o.perSecond)
 }
 
-// counts are the numbers of messages under RabbitMQ's names. It has no messages_delayed.
-func (s *standing) counts() object {
+// counts returns the message counts with RabbitMQ's field names. messages_delayed is Balsa's addition.
+func (s *queueTotals) counts() object {
 	return object{
-		"messages": s.ready + s.delayed + s.held, "messages_ready": s.ready, "messages_delayed": s.delayed,
-		"messages_unacknowledged": s.held,
+		"messages": s.ready + s.delayed + s.unacked, "messages_ready": s.ready, "messages_delayed": s.delayed,
+		"messages_unacknowledged": s.unacked,
 	}
 }
 
-// messageStats are the counts and rates that RabbitMQ has under this name.
+// messageStats returns RabbitMQ's message_stats object.
 func messageStats(total, perSecond queue.Traffic) object {
 	rate := func(r float64) object { return object{"rate": r} }
 	return object{
@@ -152,14 +153,14 @@ func messageStats(total, perSecond queue.Traffic) object {
 	}
 }
 
-// connections returns the AMQP clients of all brokers, by name.
+// connections returns the AMQP connections of all brokers, sorted by name.
 func (a *handlers) connections(ctx context.Context) []Connection {
 	all := gather(ctx, a, LocalConnections, a.ownConnections)
 	slices.SortFunc(all, func(a, b Connection) int { return compare(a.Name, b.Name) })
 	return all
 }
 
-// ownConnections returns the AMQP clients of this broker.
+// ownConnections returns the AMQP connections of this broker.
 func (a *handlers) ownConnections() []Connection {
 	own := a.Connections()
 	for i := range own {
