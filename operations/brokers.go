@@ -7,7 +7,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// BrokerLine describes a state in one line.
+// BrokerLine describes the progress of a drain or decommission in one line.
 func BrokerLine(s *api.BrokerState) string {
 	line := fmt.Sprintf("broker %d: %s, leads %s, holds %s", s.Broker, s.State, words.Plural(s.Leads, "partition"), words.Plural(s.Replicas, "replica"))
 	switch s.State {
@@ -31,7 +31,7 @@ func BrokerLine(s *api.BrokerState) string {
 	return line
 }
 
-// WaitLine says what the i-th of the things that cannot go on waits for.
+// WaitLine returns the reason why the i-th blocked step cannot continue.
 func WaitLine(s *api.BrokerState, i int) string {
 	w := s.Waits[i]
 	if w.Topic == "" {

@@ -1,5 +1,6 @@
-// Package operations has what the commands and the console both compute: the status of a cluster and its diagnosis, plans and their execution,
-// the lag of groups and resets of their offsets. It is a client. It knows only what brokers answer, so the rights of its user hold.
+// Package operations implements what the commands and the console share: the status and diagnosis of a cluster,
+// reassignment plans and their execution, consumer lag, and offset resets. It runs as a client, so the brokers enforce
+// its user's permissions.
 package operations
 
 import (
@@ -16,28 +17,30 @@ import (
 	"github.com/balsa-broker/balsa/api"
 )
 
-// Client is an administrative client and the client under it, for requests that it cannot make.
+// Client is a Kafka admin client, plus the underlying client for requests that kadm does not offer.
 type Client struct {
 	*kadm.Client
 	Kafka *kgo.Client
-	// Patience bounds the wait for an answer that a result can do without. 0: ControllerWait.
+	// Patience bounds the wait for optional parts of a result. The default is ControllerWait.
 	Patience time.Duration
 }
 
-// AnyBroker hides the type of a request from kgo, which would wait for the controller, or ask every broker for its part. Any
-// broker answers for all, and the controller may be gone.
+// AnyBroker hides the type of a request from kgo, which would otherwise route it to the controller or split it among
+// the brokers. Every Balsa broker can handle the whole request, even while the controller is down.
 type AnyBroker struct {
 	kmsg.Request
-	Within time.Duration // of the work that the request asks for
+	Within time.Duration // how long the broker may work on the request
 }
 
-// Timeout has kgo wait for the answer for so much longer.
+// Timeout tells kgo how much longer than usual to wait for the response.
 func (a AnyBroker) Timeout() int32 { return int32(a.Within.Milliseconds()) }
 
-// ControllerWait is how long askController waits for a controller. Other brokers may name one that has just died.
+// ControllerWait is how long askController waits for the controller. Other brokers may still report one that has just
+// died.
 const ControllerWait = 5 * time.Second
 
-// askController sends a read request to the controller, which has the newest metadata. Without a controller any broker answers.
+// askController sends a read request to the controller, which has the latest metadata. If that fails, it asks any
+// broker.
 func (a Client) askController(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	short, cancel := context.WithTimeout(ctx, ControllerWait)
 	defer cancel()
@@ -50,7 +53,7 @@ func (a Client) askController(ctx context.Context, req kmsg.Request) (kmsg.Respo
 	return a.Kafka.Request(ctx, AnyBroker{Request: req})
 }
 
-// NewClient makes a Client of a Kafka client, which the caller closes.
+// NewClient wraps a Kafka client. The caller remains responsible for closing it.
 func NewClient(cl *kgo.Client) Client { return Client{Client: kadm.NewClient(cl), Kafka: cl} }
 
 // API returns a client for the HTTP API that sends its requests on the Kafka connection.

@@ -12,8 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/api"
 )
 
-// ListConnections returns the client connections of all protocols on all brokers that are up, sorted by broker and name. With an error, the list is
-// that of the brokers that answered. It needs Describe on the cluster.
+// ListConnections returns the client connections of all protocols on all live brokers, sorted by broker and name. With
+// an error it still returns those of the brokers that responded. It needs Describe on the cluster.
 func ListConnections(ctx context.Context, adm Client) ([]api.Connection, error) {
 	all := []api.Connection{}
 	m, err := adm.BrokerMetadata(ctx)
@@ -33,7 +33,7 @@ func ListConnections(ctx context.Context, adm Client) ([]api.Connection, error) 
 	wg.Wait()
 	for i, err := range failures {
 		switch {
-		case api.HasStatus(err, http.StatusForbidden): // every broker says the same
+		case api.HasStatus(err, http.StatusForbidden): // every broker would return the same error
 			return all, err
 		case api.HasStatus(err, http.StatusNotFound):
 			failures[i] = fmt.Errorf("broker %d has an older version, which does not list its connections", ids[i])

@@ -14,20 +14,20 @@ import (
 // Finding is one thing that an operator should know.
 type Finding struct {
 	Says string `json:"says"`
-	// Next is what to do about it, step by step, mostly commands to type. Empty: nothing, or what an earlier finding says.
+	// Next lists the steps to take, mostly commands. It is empty if there are none, or if an earlier finding has them.
 	Next []string `json:"next,omitempty"`
-	// Trouble says that no other broker should be stopped now.
+	// Trouble is true if no further broker should be stopped now.
 	Trouble bool `json:"trouble"`
-	// Warning says that clients need a person, although the brokers are well.
+	// Warning is true if clients need attention although the brokers are healthy.
 	Warning bool `json:"warning,omitempty"`
-	// Well marks the finding that says that the brokers are well.
+	// Well marks the finding that reports healthy brokers.
 	Well bool `json:"-"`
-	// Start says that the first step is to start brokers, which no command of ours can do.
+	// Start is true if the first step is to start brokers, for which there is no balsa command.
 	Start bool `json:"-"`
 }
 
-// Diagnose fills Diagnosis, the cause before what follows from it, and Healthy. program is how balsa is called. command makes a balsa command
-// that reaches the same brokers.
+// Diagnose sets Diagnosis, with causes before their effects, and Healthy. program is the name of the balsa executable.
+// command returns a balsa command line that reaches the same brokers.
 func (r *Status) Diagnose(now time.Time, program string, command func(string) string) {
 	slices.SortFunc(r.Brokers, func(a, b Broker) int { return cmp.Compare(a.ID, b.ID) })
 	d := &diagnosis{r: r, now: now, program: program, command: command, up: map[int32]bool{}}
@@ -39,10 +39,10 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 	d.fullDisks()
 	d.leaderless()
 	d.damaged()
-	d.behind()
+	d.underReplicated()
 	d.security()
-	d.refused()
-	d.open()
+	d.refusedPeers()
+	d.unauthenticated()
 	d.stuck()
 	r.Healthy = !slices.ContainsFunc(d.found, func(f Finding) bool { return f.Trouble })
 	if r.Healthy {
@@ -59,18 +59,18 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 			d.found = append([]Finding{{Says: "All is well: " + well, Well: true}}, d.found...)
 		}
 	}
-	d.underWay()
+	d.inProgress()
 	r.Diagnosis = d.found
 }
 
 type diagnosis struct {
-	r       *Status
-	now     time.Time
-	program string
-	command func(string) string
-	up      map[int32]bool
-	lost    bool // the controller has no majority: nothing can be decided
-	found   []Finding
+	r        *Status
+	now      time.Time
+	program  string
+	command  func(string) string
+	up       map[int32]bool
+	noQuorum bool // the controller quorum has lost its majority
+	found    []Finding
 }
 
 func (d *diagnosis) trouble(says string, next ...string) {
@@ -91,19 +91,19 @@ func (d *diagnosis) controller() {
 			}
 		}
 	}
-	d.lost = len(voters) > 0 && len(voters)-len(down) <= len(voters)/2
+	d.noQuorum = len(voters) > 0 && len(voters)-len(down) <= len(voters)/2
 	switch {
-	case d.lost:
+	case d.noQuorum:
 		start := "start " + brokersText(down)
 		if missing := len(voters)/2 + 1 - (len(voters) - len(down)); missing < len(down) {
 			start = fmt.Sprintf("start %d of %s", missing, brokersText(down))
 		}
-		d.trouble(fmt.Sprintf("The controller has no majority: %s vote, and %s down. Partitions with a leader go on. Nothing can be created, moved or recovered.",
+		d.trouble(fmt.Sprintf("The controller has no majority: %s vote, and %s down. Partitions that have a leader keep working. Nothing can be created, moved or recovered.",
 			brokersText(voters), isAre(down)), start, "only if too many of their disks are lost for good: "+d.program+" cluster recover --help")
 		d.found[len(d.found)-1].Start = true
-	case d.r.Controller < 0 && d.r.Cluster == "" && len(voters) == 0: // it waits for a majority, or for the others of a new cluster
+	case d.r.Controller < 0 && d.r.Cluster == "" && len(voters) == 0: // waiting for a majority, or to bootstrap a cluster
 		d.trouble("This broker has started and knows no cluster yet: it looks for the others.", d.command("cluster status --watch"))
-	case d.r.Controller < 0 && len(voters) == 0: // brokers of an older version do not tell who votes
+	case d.r.Controller < 0 && len(voters) == 0: // older brokers do not report the voters
 		d.trouble("No controller is known. Nothing can be created, moved or recovered.", d.command("cluster status --watch"))
 	case d.r.Controller < 0:
 		d.trouble("No controller is known. A majority of its voters is up, so one is being elected.", d.command("cluster status --watch"))
@@ -119,7 +119,7 @@ func (d *diagnosis) brokersDown() {
 		if !b.Down.IsZero() {
 			f.Says = fmt.Sprintf("Broker %d is down, for %s.", b.ID, max(0, d.now.Sub(b.Down)).Truncate(time.Second))
 		}
-		if !d.lost {
+		if !d.noQuorum {
 			f.Start = true
 			f.Next = []string{"start it at " + b.Address, "if it is lost for good: " + d.command(fmt.Sprintf("cluster decommission %d", b.ID))}
 		}
@@ -136,7 +136,7 @@ func (d *diagnosis) fullDisks() {
 		if b.FreeBytes != nil {
 			free = fmt.Sprintf(" (%s free)", words.Bytes(*b.FreeBytes))
 		}
-		d.trouble(fmt.Sprintf("The disk of broker %d is full%s. It takes no records, and brokers with room lead its partitions. Restart no broker before it has room.",
+		d.trouble(fmt.Sprintf("The disk of broker %d is full%s. It takes no records, and brokers with free space lead its partitions. Free some space before you restart any broker.",
 			b.ID, free), "find what is large: "+d.command("partition list"), "keep less of it: "+d.command("topic alter TOPIC -c retention.ms=3600000"))
 	}
 }
@@ -157,7 +157,7 @@ func (d *diagnosis) leaderless() {
 	}
 	if len(offline) > 0 {
 		var next []string
-		if !d.lost {
+		if !d.noQuorum {
 			next = []string{"start " + brokersText(sortedKeys(missing)), "if the disks are lost for good: " + d.command("partition recover --all")}
 		}
 		d.trouble(fmt.Sprintf("%s no leader, because half of their replicas or more are down: %s.", hasText(len(offline), "partition"), fewNames(offline)), next...)
@@ -165,7 +165,7 @@ func (d *diagnosis) leaderless() {
 	if len(others) > 0 {
 		first := fewNames(usersFirst(others)[:1])
 		next := []string{d.command("partition describe " + first)}
-		if !d.lost {
+		if !d.noQuorum {
 			next = append(next, "if it stays so, see what recovery would lose: "+d.command("partition recover "+first))
 		}
 		d.trouble(fmt.Sprintf("%s no leader, though enough replicas are up: %s.", hasText(len(others), "partition"), fewNames(others)), next...)
@@ -178,8 +178,9 @@ func (d *diagnosis) damaged() {
 	}
 }
 
-// behind tells of replicas that are not in sync: those that could be, and those on brokers that are down.
-func (d *diagnosis) behind() {
+// underReplicated reports replicas that are out of sync. It separates those that are catching up from those on brokers
+// that are down.
+func (d *diagnosis) underReplicated() {
 	behind, slow, short := 0, map[int32]bool{}, 0
 	for _, p := range d.r.UnderReplicated {
 		if p.Leader < 0 {
@@ -206,8 +207,8 @@ func (d *diagnosis) behind() {
 	}
 }
 
-// underWay tells what an operator has begun.
-func (d *diagnosis) underWay() {
+// inProgress reports the drains, decommissions and reassignments in progress.
+func (d *diagnosis) inProgress() {
 	for _, b := range d.r.Brokers {
 		switch {
 		case b.Leaving:
@@ -235,7 +236,7 @@ func fewNames(list []Partition) string {
 	return strings.Join(names, ", ")
 }
 
-// usersFirst is a copy of the list with the partitions of internal topics at its end.
+// usersFirst returns a copy of the list with the partitions of internal topics at the end.
 func usersFirst(list []Partition) []Partition {
 	list = slices.Clone(list)
 	slices.SortStableFunc(list, func(a, b Partition) int {
@@ -250,7 +251,7 @@ func usersFirst(list []Partition) []Partition {
 	return list
 }
 
-// brokersText is "broker 2", or "brokers 1, 2 and 3".
+// brokersText returns "broker 2" or "brokers 1, 2 and 3".
 func brokersText(ids []int32) string {
 	if len(ids) == 1 {
 		return fmt.Sprintf("broker %d", ids[0])

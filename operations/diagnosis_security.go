@@ -9,19 +9,20 @@ import (
 	"github.com/balsa-broker/balsa/api"
 )
 
-// securitySteps are the values of balsa.cluster.security in the order in which a running cluster takes them. Brokers may be one step apart.
+// securitySteps lists the values of balsa.cluster.security in the order in which a running cluster enables encryption.
+// Brokers may be one step apart.
 var securitySteps = []string{api.SecurityPlain, api.SecurityAccept, api.SecuritySend, api.SecurityRequire}
 
-// securityWords say what a broker at each step does, and what several do.
+// securityWords describes the brokers at each step, in the singular and the plural.
 var securityWords = [][2]string{
-	{"takes plain text only", "take plain text only"},
+	{"accepts only plaintext", "accept only plaintext"},
 	{"accepts encrypted connections", "accept encrypted connections"},
 	{"encrypts", "encrypt"},
 	{"requires encryption", "require encryption"},
 }
 
-// refused tells which brokers are kept out by encryption or certificates.
-func (d *diagnosis) refused() {
+// refusedPeers reports brokers that cannot connect because of encryption or certificates.
+func (d *diagnosis) refusedPeers() {
 	for _, b := range d.r.Brokers {
 		for _, who := range sortedKeys(b.Refused) {
 			d.note(fmt.Sprintf("Broker %d says of %s: %s.", b.ID, who, b.Refused[who]))
@@ -29,15 +30,15 @@ func (d *diagnosis) refused() {
 	}
 }
 
-// open tells that the broker which was asked serves other machines without a login.
-func (d *diagnosis) open() {
+// unauthenticated reports that the responding broker serves other machines without authentication.
+func (d *diagnosis) unauthenticated() {
 	if a := d.r.Access; a != nil && a.Open != "" {
 		d.note("Anybody who reaches " + a.Open + " can read, write and delete without a login. The manual's page on security says how to require one.")
 	}
 }
 
-// security tells the next safe step while a cluster changes to encryption between brokers. It says nothing while a broker is down: nobody knows what
-// that one will understand.
+// security reports the next safe step while a cluster enables encryption between brokers. It reports nothing while a
+// broker is down, because that broker's setting is unknown.
 func (d *diagnosis) security() {
 	at := make([][]int32, len(securitySteps)) // brokers by step
 	for _, b := range d.r.Brokers {
@@ -74,11 +75,11 @@ func (d *diagnosis) security() {
 		d.note(fmt.Sprintf("%s, %s %s not yet.", securityText(at[last], last), brokersText(at[first]), not),
 			restart(at[first], last), "or, to go back: "+restart(at[last], first))
 	default:
-		d.trouble(fmt.Sprintf("%s. %s. They do not understand each other.", securityText(at[last], last), securityText(at[first], first)), restart(at[first], last-1))
+		d.trouble(fmt.Sprintf("%s. %s. They cannot communicate.", securityText(at[last], last), securityText(at[first], first)), restart(at[first], last-1))
 	}
 }
 
-// securityText begins a sentence with what some brokers do.
+// securityText returns the start of a sentence that describes the brokers at a step.
 func securityText(ids []int32, step int) string {
 	words := securityWords[step][0]
 	if len(ids) > 1 {

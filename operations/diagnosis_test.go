@@ -61,7 +61,7 @@ func TestDiagnosis(t *testing.T) {
 		"encryption is required":   {security("require", "require", "require"), true, []string{well}},
 		"gossip of one is unheard": {security("require", "require", "unknown"), true, []string{well}},
 		"a step was left out": {security("", "require", "require"), false, []string{
-			"Brokers 2 and 3 require encryption. Broker 1 takes plain text only. They do not understand each other. -> restart broker 1 with balsa.cluster.security=send",
+			"Brokers 2 and 3 require encryption. Broker 1 accepts only plaintext. They cannot communicate. -> restart broker 1 with balsa.cluster.security=send",
 		}},
 		"a broker is refused": {
 			Status{Controller: 1, Brokers: brokers(func(b []Broker) { b[0].Refused = map[string]string{"broker 4": "its certificate is old"} })},
@@ -80,7 +80,7 @@ func TestDiagnosis(t *testing.T) {
 			Status{Controller: -1, Brokers: down(2, 3), Leaderless: append(part("__consumer_offsets", -1, 1), part("orders", -1, 1)...)},
 			false,
 			[]string{
-				"The controller has no majority: brokers 1, 2 and 3 vote, and 2 and 3 are down. Partitions with a leader go on. Nothing can be created, moved or recovered." +
+				"The controller has no majority: brokers 1, 2 and 3 vote, and 2 and 3 are down. Partitions that have a leader keep working. Nothing can be created, moved or recovered." +
 					" -> start 1 of brokers 2 and 3 -> only if too many of their disks are lost for good: balsa cluster recover --help",
 				"Broker 2 is down, for 1m30s.", "Broker 3 is down, for 1m30s.",
 				"2 partitions have no leader, because half of their replicas or more are down: orders:4, __consumer_offsets:4.",
@@ -92,7 +92,7 @@ func TestDiagnosis(t *testing.T) {
 		"a full disk": {
 			Status{Controller: 1, Brokers: brokers(func(b []Broker) { b[2].DiskFull, b[2].FreeBytes = true, &free })},
 			false,
-			[]string{"The disk of broker 3 is full (1.0 MiB free). It takes no records, and brokers with room lead its partitions. Restart no broker before it has room." +
+			[]string{"The disk of broker 3 is full (1.0 MiB free). It takes no records, and brokers with free space lead its partitions. Free some space before you restart any broker." +
 				" -> find what is large: balsa partition list -> keep less of it: balsa topic alter TOPIC -c retention.ms=3600000"},
 		},
 		"a replica is behind": {Status{Controller: 1, Brokers: brokers(nil), UnderReplicated: part("orders", 1, 1, 3)}, false, []string{

@@ -10,7 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// BrokerError makes an error of a broker's answer: its message, or the description of the code, and the code's name.
+// BrokerError turns a Kafka error into a message for the user. The text has the broker's message, or else a description
+// of the error code, followed by the code's name.
 func BrokerError(what string, err error, message string) error {
 	var ke *kerr.Error
 	if !errors.As(err, &ke) {
@@ -22,7 +23,7 @@ func BrokerError(what string, err error, message string) error {
 	if ke == kerr.UnknownTopicOrPartition && message == causes[ke.Code] && !strings.ContainsAny(what, ":/") {
 		message = "there is no such topic; balsa topic list shows those that exist"
 	}
-	return answeredError{fmt.Sprintf("%s: %s (%s)", what, message, ke.Message), err}
+	return rewordedError{fmt.Sprintf("%s: %s (%s)", what, message, ke.Message), err}
 }
 
 // causes replaces those of Kafka's error descriptions that describe the protocol rather than the user's mistake.
@@ -38,7 +39,7 @@ var causes = map[int16]string{
 	kerr.TransactionalIDAuthorizationFailed.Code: "you lack a permission on the transactional ID; balsa acl explain shows which rule decides",
 }
 
-// Explained returns the text of an error for a user. It rewords Kafka's errors that reached the caller without passing through BrokerError.
+// Explained returns the text of an error for a user. It rewords the Kafka errors that did not pass through BrokerError.
 func Explained(err error) string {
 	text := err.Error()
 	for code, cause := range causes {
@@ -48,16 +49,16 @@ func Explained(err error) string {
 	return text
 }
 
-type answeredError struct {
+type rewordedError struct {
 	text string
 	err  error
 }
 
-func (e answeredError) Error() string { return e.text }
+func (e rewordedError) Error() string { return e.text }
 
-func (e answeredError) Unwrap() error { return e.err }
+func (e rewordedError) Unwrap() error { return e.err }
 
-// TextOf returns "" for nil.
+// TextOf dereferences s. It returns "" for nil.
 func TextOf(s *string) string {
 	if s == nil {
 		return ""
@@ -65,24 +66,25 @@ func TextOf(s *string) string {
 	return *s
 }
 
-// GroupError says what to do about the errors that have an answer.
+// GroupError is BrokerError for a group. It adds the remedy to errors that have one.
 func GroupError(group string, err error, message string) error {
 	switch {
 	case errors.Is(err, kerr.GroupIDNotFound):
 		return errNoGroup(group)
 	case errors.Is(err, kerr.NonEmptyGroup):
-		return answeredError{fmt.Sprintf("group %s has members: stop them first (NON_EMPTY_GROUP)", group), err}
+		return rewordedError{fmt.Sprintf("group %s has members: stop them first (NON_EMPTY_GROUP)", group), err}
 	case errors.Is(err, kerr.GroupSubscribedToTopic):
-		return answeredError{fmt.Sprintf("group %s consumes the topic: stop its members first (GROUP_SUBSCRIBED_TO_TOPIC)", group), err}
+		return rewordedError{fmt.Sprintf("group %s consumes the topic: stop its members first (GROUP_SUBSCRIBED_TO_TOPIC)", group), err}
 	}
 	return BrokerError("group "+group, err, message)
 }
 
 func errNoGroup(group string) error {
-	return kind(ErrNotFound, fmt.Errorf("there is no group %s", group))
+	return Missing("there is no group %s", group)
 }
 
-// Kinds of errors that Kafka's protocol has no code for. errors.Is finds them; they are not part of the text.
+// These are the kinds of errors for which the Kafka protocol has no code. Test for them with errors.Is. They do not
+// appear in an error's text.
 var (
 	ErrNotFound    = errors.New("not found")
 	ErrInvalid     = errors.New("wrong input")
@@ -102,12 +104,12 @@ func Invalid(format string, a ...any) error { return kind(ErrInvalid, fmt.Errorf
 // Missing makes an error of the kind ErrNotFound.
 func Missing(format string, a ...any) error { return kind(ErrNotFound, fmt.Errorf(format, a...)) }
 
-// NotFound reports whether err says that a topic, a group or the like does not exist.
+// NotFound reports whether err means that a topic, group or other resource does not exist.
 func NotFound(err error) bool {
 	return isAny(err, ErrNotFound, kerr.UnknownTopicOrPartition, kerr.UnknownTopicID, kerr.GroupIDNotFound, kerr.TransactionalIDNotFound)
 }
 
-// Refused reports whether err says that the login failed, or that a right is missing.
+// Refused reports whether err means that authentication failed or a permission is missing.
 func Refused(err error) bool {
 	return isAny(err, kerr.SaslAuthenticationFailed, kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed,
 		kerr.TransactionalIDAuthorizationFailed)
@@ -117,5 +119,5 @@ func isAny(err error, targets ...error) bool {
 	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }
 
-// Reworded is err with another text.
-func Reworded(text string, err error) error { return answeredError{text, err} }
+// Reworded wraps err and replaces its text.
+func Reworded(text string, err error) error { return rewordedError{text, err} }

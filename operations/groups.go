@@ -15,17 +15,17 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// ListedGroup is a row of group list.
+// ListedGroup is one row of `balsa group list`.
 type ListedGroup struct {
 	Group       string `json:"group"`
 	Type        string `json:"type"`     // classic, consumer (KIP-848) or share (KIP-932)
-	Protocol    string `json:"protocol"` // consumer, connect, ...; empty for groups that only keep offsets
+	Protocol    string `json:"protocol"` // consumer, connect, ...; empty if the group only stores offsets
 	State       string `json:"state"`
 	Coordinator int32  `json:"coordinator"`
 }
 
-// ListGroups asks every broker for the groups that it coordinates. With an error the list is that of the brokers that
-// answered.
+// ListGroups asks every broker for the groups that it coordinates. With an error it still returns those of the brokers
+// that responded.
 func ListGroups(ctx context.Context, adm Client, states, types []string) ([]ListedGroup, error) {
 	req := kmsg.NewPtrListGroupsRequest()
 	req.StatesFilter, req.TypesFilter = states, types
@@ -46,13 +46,14 @@ func ListGroups(ctx context.Context, adm Client, states, types []string) ([]List
 	return groups, errors.Join(failures...)
 }
 
-// GroupState is what group describe tells, and what lag and reset-offsets go by.
+// GroupState describes a group of any type. `balsa group describe` prints it, and lag and offset resets are based on
+// it.
 type GroupState struct {
 	Group       string        `json:"group"`
 	Type        string        `json:"type"`
 	State       string        `json:"state"`
 	Assignor    string        `json:"assignor"`
-	Epoch       *int32        `json:"epoch,omitempty"` // of a consumer group (KIP-848) or a share group
+	Epoch       *int32        `json:"epoch,omitempty"` // set for consumer groups (KIP-848) and share groups
 	Coordinator int32         `json:"coordinator"`
 	Members     []GroupMember `json:"members"`
 	Lag         *GroupLag     `json:"offsets,omitempty"`
@@ -67,11 +68,11 @@ type GroupMember struct {
 	Epoch      *int32             `json:"epoch,omitempty"`
 	Partitions map[string][]int32 `json:"partitions"`
 
-	Classic bool // it speaks the classic protocol in a group of KIP-848
-	Share   bool `json:"-"` // it is a member of a share group
+	Classic bool // uses the classic protocol in a KIP-848 group
+	Share   bool `json:"-"` // member of a share group
 }
 
-// PartitionsText is "orders:0,1 payments:2", or a dash.
+// PartitionsText returns a text such as "orders:0,1 payments:2", or a dash.
 func (m GroupMember) PartitionsText() string {
 	var parts []string
 	for _, t := range sortedKeys(m.Partitions) {
@@ -92,15 +93,14 @@ func DescribeGroup(ctx context.Context, adm Client, group string) (*GroupState, 
 	return states[0], nil
 }
 
-// DescribeGroups asks for groups in their own protocols. It returns those that exist in the order of their names, and the errors by
-// group.
+// DescribeGroups describes groups of any type. It returns the existing groups sorted by name, and the errors by group.
 func DescribeGroups(ctx context.Context, adm Client, groups ...string) ([]*GroupState, map[string]error) {
 	var states []*GroupState
 	failures := map[string]error{}
 	if len(groups) == 0 {
 		return nil, failures
 	}
-	// Brokers that do not know KIP-848 answer with an error, and all groups are asked for as classic ones.
+	// A broker without KIP-848 returns an error. All groups are then described as classic groups.
 	consumer, _ := adm.DescribeConsumerGroups(ctx, groups...)
 	var others []string
 	for _, name := range groups {
@@ -139,9 +139,7 @@ func consumerGroup(g kadm.DescribedConsumerGroup) *GroupState {
 	for _, m := range g.Members {
 		out := GroupMember{Member: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch, Partitions: listed(m.Assignment)}
 		out.Classic = m.MemberType == 0
-		if m.InstanceID != nil {
-			out.Instance = *m.InstanceID
-		}
+		out.Instance = TextOf(m.InstanceID)
 		s.Members = append(s.Members, out)
 	}
 	return s
@@ -151,9 +149,7 @@ func classicGroup(g kadm.DescribedGroup) *GroupState {
 	s := &GroupState{Group: g.Group, Type: "classic", State: g.State, Assignor: g.Protocol, Coordinator: g.Coordinator.NodeID, Members: []GroupMember{}}
 	for _, m := range g.Members {
 		out := GroupMember{Member: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Partitions: map[string][]int32{}}
-		if m.InstanceID != nil {
-			out.Instance = *m.InstanceID
-		}
+		out.Instance = TextOf(m.InstanceID)
 		if a, ok := m.Assigned.AsConsumer(); ok {
 			for _, t := range a.Topics {
 				out.Partitions[t.Topic] = slices.Sorted(slices.Values(t.Partitions))

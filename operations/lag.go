@@ -13,8 +13,8 @@ import (
 
 // GroupLag is how far a group is behind, partition by partition.
 type GroupLag struct {
-	Total      *int64         `json:"total_lag"`          // of the partitions where it is known; null: there is nothing but unknown lag
-	Unknown    int            `json:"unknown_partitions"` // partitions whose lag is not known
+	Total      *int64         `json:"total_lag"`          // the sum of the known lags; nil if it would be 0 and may be incomplete
+	Unknown    int            `json:"unknown_partitions"` // the number of partitions with unknown lag
 	Partitions []PartitionLag `json:"partitions"`
 }
 
@@ -22,21 +22,22 @@ type GroupLag struct {
 type PartitionLag struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	Committed *int64 `json:"committed"` // null: nothing is committed
-	Start     *int64 `json:"start"`     // null: not known, no leader
-	End       *int64 `json:"end"`       // null: not known, no leader
-	Lag       *int64 `json:"lag"`       // null: not known
-	// BeyondEnd: records were lost or the topic was made anew since the commit. The group's next offset is that of auto.offset.reset.
+	Committed *int64 `json:"committed"` // nil if no offset is committed
+	Start     *int64 `json:"start"`     // nil if unknown, as without a leader
+	End       *int64 `json:"end"`       // nil if unknown, as without a leader
+	Lag       *int64 `json:"lag"`       // nil if unknown
+	// BeyondEnd is true if the committed offset is past the end of the log, because records were lost or the topic was
+	// recreated. The group will continue according to auto.offset.reset.
 	BeyondEnd bool   `json:"beyond_end,omitempty"`
 	Member    string `json:"member,omitempty"`
 	Client    string `json:"client,omitempty"`
 }
 
-// count sets the lag: the offsets from the committed one to the end that the log still has. Without a commit it is known only for
-// an empty partition, because the members' settings decide where they begin.
-func (p *PartitionLag) count() {
+// computeLag sets Lag to the number of retained offsets from the committed one to the end. Without a commit the lag is
+// known only for an empty partition, because the members' settings decide where they start.
+func (p *PartitionLag) computeLag() {
 	switch {
-	case p.End == nil || p.Lag != nil: // that of a share group is known already
+	case p.End == nil || p.Lag != nil: // the lag of a share group is already set
 	case p.Committed == nil:
 		if p.Start != nil && *p.Start >= *p.End {
 			p.Lag = new(int64)
@@ -52,7 +53,7 @@ func (p *PartitionLag) count() {
 	}
 }
 
-// LagText is the lag as a word: a number, or why there is none.
+// LagText returns the lag as a number, or the reason why there is none.
 func (p *PartitionLag) LagText() string {
 	switch {
 	case p.BeyondEnd:
@@ -63,7 +64,7 @@ func (p *PartitionLag) LagText() string {
 	return strconv.FormatInt(*p.Lag, 10)
 }
 
-// LagOf compares a group's offsets with the logs of the partitions that it committed or that its members have.
+// LagOf returns a group's lag in the partitions for which it has committed offsets or assignments.
 func LagOf(ctx context.Context, adm Client, s *GroupState) (*GroupLag, error) {
 	if err := LagsOf(ctx, adm, []*GroupState{s})[s.Group]; err != nil {
 		return nil, err
@@ -79,7 +80,7 @@ func LagsOf(ctx context.Context, adm Client, groups []*GroupState) map[string]er
 			names = append(names, s.Group)
 		}
 	}
-	// The ends are asked for after the commits, or a group that reads meanwhile would seem to be beyond them.
+	// Fetch the commits before the end offsets. Otherwise an active group could appear to be past the end.
 	committed, failures := fetchCommitted(ctx, adm, names)
 	topics := map[string]bool{}
 	for _, s := range groups {
@@ -120,7 +121,7 @@ func LagsOf(ctx context.Context, adm Client, groups []*GroupState) map[string]er
 	return failures
 }
 
-// partitionsOf lists the partitions that a group committed or that its members have, sorted.
+// partitionsOf returns the sorted partitions for which a group has committed offsets or assignments.
 func partitionsOf(s *GroupState, committed []kadm.Offset) []PartitionLag {
 	type key struct {
 		topic string
@@ -154,13 +155,14 @@ func partitionsOf(s *GroupState, committed []kadm.Offset) []PartitionLag {
 	return out
 }
 
-// sum counts the lag of each partition and of all.
+// sum computes the lag of each partition and the total.
 func (l *GroupLag) sum(starts, ends kadm.ListedOffsets) {
 	total := int64(0)
 	for i := range l.Partitions {
 		p := &l.Partitions[i]
 		p.Start, p.End = OffsetOf(starts, p.Topic, p.Partition), OffsetOf(ends, p.Topic, p.Partition)
-		if p.count(); p.Lag == nil {
+		p.computeLag()
+		if p.Lag == nil {
 			l.Unknown++
 			continue
 		}
@@ -171,7 +173,7 @@ func (l *GroupLag) sum(starts, ends kadm.ListedOffsets) {
 	}
 }
 
-// CommittedOffsets are the offsets that a group committed, by topic and partition. None is no error.
+// CommittedOffsets returns a group's committed offsets, sorted by topic and partition. Having none is not an error.
 func CommittedOffsets(ctx context.Context, adm Client, group string) ([]kadm.Offset, error) {
 	all, failures := CommittedByGroup(ctx, adm, group)
 	return all[group], failures[group]

@@ -25,7 +25,7 @@ func TestLagOfPartition(t *testing.T) {
 		{"no start", at(3), nil, at(10), "7"},
 	} {
 		p := PartitionLag{Committed: c.committed, Start: c.start, End: c.end}
-		if p.count(); p.LagText() != c.want {
+		if p.computeLag(); p.LagText() != c.want {
 			t.Errorf("%s: %s, want %s", c.name, p.LagText(), c.want)
 		}
 	}

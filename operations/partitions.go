@@ -15,31 +15,31 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// PartitionState is what the brokers tell of one partition.
+// PartitionState describes one partition as the brokers report it.
 type PartitionState struct {
 	Topic     string          `json:"topic"`
 	Partition int32           `json:"partition"`
-	Leader    int32           `json:"leader"` // -1: none
+	Leader    int32           `json:"leader"` // -1 if there is none
 	Epoch     int32           `json:"leader_epoch"`
 	Replicas  []int32         `json:"replicas"`
 	InSync    []int32         `json:"in_sync"`
 	Offline   []int32         `json:"offline,omitempty"`
 	Adding    []int32         `json:"adding,omitempty"`
 	Removing  []int32         `json:"removing,omitempty"`
-	Moving    bool            `json:"-"`            // a reassignment is under way
-	Start     *int64          `json:"start_offset"` // null: not known
+	Moving    bool            `json:"-"`            // a reassignment is in progress
+	Start     *int64          `json:"start_offset"` // nil if unknown
 	End       *int64          `json:"end_offset"`
-	Sizes     map[int32]int64 `json:"bytes"`                   // on the brokers that answer
-	Lacks     map[int32]int64 `json:"bytes_lacking,omitempty"` // of the leader's log, by broker, as the leader tells
+	Sizes     map[int32]int64 `json:"bytes"`                   // by broker, for those that responded
+	Lacks     map[int32]int64 `json:"bytes_lacking,omitempty"` // by broker: bytes behind the leader, as the leader reports
 	Health    string          `json:"health"`
 
 	Damaged []DamagedReplica `json:"damaged,omitempty"`
 }
 
-// Name is TOPIC:PARTITION.
+// Name returns TOPIC:PARTITION.
 func (s *PartitionState) Name() string { return fmt.Sprintf("%s:%d", s.Topic, s.Partition) }
 
-// SizeText is the size of a replica, or a dash.
+// SizeText returns the size of a replica, or a dash.
 func (s *PartitionState) SizeText(node int32) string {
 	if n, ok := s.Sizes[node]; ok {
 		return words.Bytes(n)
@@ -47,8 +47,9 @@ func (s *PartitionState) SizeText(node int32) string {
 	return "-"
 }
 
-// Left is how many bytes a replica lacks of what the leader has. Where the leader does not tell (it is of another version, or Kafka)
-// the sizes of their files are compared, which roll at the same places on every replica.
+// Left returns how many bytes a replica is behind the leader. If the leader does not report this (an older version, or
+// Apache Kafka), Left compares the sizes of the logs. That works because segments roll at the same offsets on every
+// replica.
 func (s *PartitionState) Left(node int32) (int64, bool) {
 	if n, ok := s.Lacks[node]; ok {
 		return n, true
@@ -60,7 +61,7 @@ func (s *PartitionState) Left(node int32) (int64, bool) {
 	return max(0, leader-s.Sizes[node]), true
 }
 
-// LagText is what a replica lacks, or a dash.
+// LagText returns how many bytes a replica is behind, or a dash.
 func (s *PartitionState) LagText(node int32) string {
 	if n, ok := s.Left(node); ok {
 		return words.Bytes(n)
@@ -68,7 +69,7 @@ func (s *PartitionState) LagText(node int32) string {
 	return "-"
 }
 
-func (s *PartitionState) judge() string {
+func (s *PartitionState) health() string {
 	var out []string
 	switch {
 	case s.Leader < 0:
@@ -85,8 +86,8 @@ func (s *PartitionState) judge() string {
 	return strings.Join(out, ", ")
 }
 
-// PartitionStates gathers what is known of the partitions of some topics (none: all), by topic and number. With an error the
-// states are those of the topics that could be told.
+// PartitionStates returns the state of the partitions of the given topics, or of all topics if there are none. The
+// result is sorted by topic and partition. With an error it still has the topics that could be described.
 func PartitionStates(ctx context.Context, adm Client, topics []string) ([]PartitionState, error) {
 	states := []PartitionState{}
 	details, err := adm.ListTopicsWithInternal(ctx, topics...)
@@ -109,7 +110,7 @@ func PartitionStates(ctx context.Context, adm Client, topics []string) ([]Partit
 	if len(names) == 0 {
 		return states, errors.Join(failures...)
 	}
-	// What some brokers cannot tell is left out: the rest is still wanted.
+	// Ignore errors here: a partial result is still useful if some brokers do not respond.
 	starts, _ := adm.ListStartOffsets(ctx, names...)
 	ends, _ := adm.ListEndOffsets(ctx, names...)
 	logs := LogSizes(ctx, adm, set)
@@ -130,20 +131,21 @@ func PartitionStates(ctx context.Context, adm Client, topics []string) ([]Partit
 			if l, ok := logs[s.Name()]; ok {
 				s.Sizes, s.Lacks = l.Sizes, l.lacks[p.Leader]
 			}
-			s.Health = s.judge()
+			s.Health = s.health()
 			states = append(states, s)
 		}
 	}
 	return states, errors.Join(failures...)
 }
 
-// LogSize is what the brokers tell of the logs of one partition.
+// LogSize holds the sizes of the logs of one partition.
 type LogSize struct {
 	Sizes map[int32]int64           // by broker
-	lacks map[int32]map[int32]int64 // by the broker that tells: what the replicas of others lack
+	lacks map[int32]map[int32]int64 // by reporting broker, then by replica: bytes behind
 }
 
-// LogSizes asks every broker for the logs of partitions, by TOPIC:PARTITION. Of those that do not answer nothing is told.
+// LogSizes asks every broker for its log sizes, and returns them by TOPIC:PARTITION. Brokers that do not respond are
+// omitted.
 func LogSizes(ctx context.Context, adm Client, set kadm.TopicsSet) map[string]LogSize {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	for _, t := range set.Sorted() {
@@ -177,12 +179,12 @@ func LogSizes(ctx context.Context, adm Client, set kadm.TopicsSet) map[string]Lo
 	return out
 }
 
-// Reassignments under way, by TOPIC:PARTITION.
+// Reassignments holds the reassignments in progress, by TOPIC:PARTITION.
 type Reassignments map[string]kmsg.ListPartitionReassignmentsResponseTopicPartition
 
 // ListReassignments asks for the reassignments of all topics.
 func ListReassignments(ctx context.Context, adm Client) (Reassignments, error) {
-	req := kmsg.NewPtrListPartitionReassignmentsRequest() // of all topics: kadm cannot ask for that
+	req := kmsg.NewPtrListPartitionReassignmentsRequest() // kadm cannot request all topics
 	resp, err := adm.askController(ctx, req)
 	if err != nil {
 		return nil, err
@@ -196,7 +198,7 @@ func ListReassignments(ctx context.Context, adm Client) (Reassignments, error) {
 	return out, nil
 }
 
-// OffsetOf returns nil if the leader has not told the offset.
+// OffsetOf returns a listed offset, or nil if the leader did not report it.
 func OffsetOf(listed kadm.ListedOffsets, topic string, partition int32) *int64 {
 	if o, ok := listed.Lookup(topic, partition); ok && o.Err == nil {
 		return &o.Offset
@@ -204,7 +206,7 @@ func OffsetOf(listed kadm.ListedOffsets, topic string, partition int32) *int64 {
 	return nil
 }
 
-// TopicPartition reads TOPIC or TOPIC:PARTITION; the partition is -1 for a whole topic.
+// TopicPartition parses TOPIC or TOPIC:PARTITION. The partition is -1 for a whole topic.
 func TopicPartition(s string) (topic string, partition int32, err error) {
 	topic, number, ok := strings.Cut(s, ":")
 	if !ok {

@@ -9,7 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// DefaultTolerance is by how many percent the bytes of a broker may differ from the mean.
+// DefaultTolerance is the percentage by which the bytes on a broker may differ from the mean.
 const DefaultTolerance = 20
 
 // PlanOptions limit a plan.
@@ -19,7 +19,7 @@ type PlanOptions struct {
 	plan.Options
 }
 
-// Plan makes a plan for the cluster as it will be after the reassignments under way.
+// Plan makes a rebalance plan for the cluster as it will be after the reassignments in progress.
 func (o *PlanOptions) Plan(v *View) (plan.Plan, error) {
 	var brokers []plan.Broker
 	for _, n := range v.Nodes {
@@ -33,7 +33,7 @@ func (o *PlanOptions) Plan(v *View) (plan.Plan, error) {
 	}
 	seen := map[string]bool{}
 	var parts []plan.Partition
-	others := map[int32]*plan.Load{} // what brokers hold of topics that are not planned
+	others := map[int32]*plan.Load{} // each broker's load from topics outside the plan
 	for i := range v.Partitions {
 		p := &v.Partitions[i]
 		seen[p.Topic] = true
@@ -43,13 +43,13 @@ func (o *PlanOptions) Plan(v *View) (plan.Plan, error) {
 		}
 		parts = append(parts, plan.Partition{
 			Topic: p.Topic, ID: p.Partition, Replicas: p.target(), Bytes: p.Size(),
-			// The controller is raising the number of its replicas.
+			// Adding and Removing differ in length while the controller raises the replication factor.
 			Fixed: p.Leader < 0 || len(p.Adding) != len(p.Removing) || v.temporary[p.Topic],
 		})
 	}
 	for _, t := range o.Topics {
 		if !seen[t] {
-			return plan.Plan{}, kind(ErrNotFound, fmt.Errorf("there is no topic %q", t))
+			return plan.Plan{}, Missing("there is no topic %q", t)
 		}
 	}
 	o.EvenTopics = true
@@ -79,8 +79,7 @@ func addLoad(loads map[int32]*plan.Load, p *PartitionState) {
 	}
 }
 
-// costOf returns how many partitions and replicas are copied, and their bytes.
-// CostText says what the moves copy, and how many of them copy nothing.
+// CostText describes how much the moves copy, and how many of them only reorder replicas.
 func CostText(moves []plan.Move) string {
 	partitions, replicas, size := costOf(moves)
 	var costs []string
@@ -97,6 +96,7 @@ func CostText(moves []plan.Move) string {
 	return strings.Join(costs, "; ")
 }
 
+// costOf returns how many partitions and replicas the moves copy, and their size in bytes.
 func costOf(moves []plan.Move) (partitions, replicas int, size int64) {
 	for _, m := range moves {
 		if len(m.Added) > 0 {
@@ -108,7 +108,8 @@ func costOf(moves []plan.Move) (partitions, replicas int, size int64) {
 	return partitions, replicas, size
 }
 
-// splitMoves separates the moves that copy from those that do not. Brokers that are to be emptied come first, then racks.
+// splitMoves separates the moves that copy data from those that only reorder replicas. It sorts the copies by urgency:
+// first those that empty a broker, then those that spread replicas over racks.
 func splitMoves(moves []plan.Move) (copies, orders []plan.Move) {
 	urgency := []plan.Reason{plan.Leaving, plan.Racks, plan.Replicas, plan.Leaders, plan.Topics, plan.Bytes}
 	for _, m := range moves {

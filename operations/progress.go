@@ -10,15 +10,15 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// rateOver is the time over which a rate is measured.
-const rateOver = 10 * time.Second
+// rateWindow is the period over which a rate is measured.
+const rateWindow = 10 * time.Second
 
-// Progress of one reassignment.
+// Progress is the progress of one reassignment.
 type Progress struct {
 	PartitionState
 	Copied    int64    `json:"bytes_copied"`
 	Left      int64    `json:"bytes_left"`
-	PerSecond *float64 `json:"bytes_per_second"` // null: not known yet
+	PerSecond *float64 `json:"bytes_per_second"` // nil if not known yet
 	ETA       *float64 `json:"eta_seconds"`
 	State     string   `json:"state"`
 }
@@ -32,15 +32,15 @@ type sample struct {
 // ProgressMeter keeps the samples of the last seconds and computes rates from them.
 type ProgressMeter struct{ seen map[string][]sample }
 
-// Look returns the progress of each reassignment. The rate counts the bytes that the new replicas received. The remaining time follows from how fast
-// their missing bytes become fewer, which is slower while producers write.
+// Look returns the progress of each reassignment. The rate counts the bytes that the new replicas received. The
+// remaining time is based on how fast their lag shrinks, which is slower than the rate while producers write.
 func (m *ProgressMeter) Look(states []PartitionState, now time.Time) []Progress {
 	next := map[string][]sample{}
 	out := make([]Progress, 0, len(states))
 	for _, s := range states {
 		p := Progress{PartitionState: s, State: s.Step()}
 		p.Copied, p.Left = s.copied()
-		old := slices.DeleteFunc(m.seen[s.Name()], func(o sample) bool { return now.Sub(o.at) > rateOver })
+		old := slices.DeleteFunc(m.seen[s.Name()], func(o sample) bool { return now.Sub(o.at) > rateWindow })
 		next[s.Name()] = append(old, sample{now, p.Copied, p.Left})
 		if len(old) > 0 && len(s.Adding) > 0 {
 			first := old[0]
@@ -106,11 +106,7 @@ func Reassigning(ctx context.Context, adm Client) ([]PartitionState, error) {
 		topic, _, _ := strings.Cut(name, ":")
 		topics[topic] = true
 	}
-	var names []string
-	for t := range topics {
-		names = append(names, t)
-	}
-	states, err := PartitionStates(ctx, adm, names)
+	states, err := PartitionStates(ctx, adm, sortedKeys(topics))
 	return slices.DeleteFunc(states, func(s PartitionState) bool { return len(s.Adding)+len(s.Removing) == 0 }), err
 }
 
@@ -122,7 +118,7 @@ func ProgressBar(done, all int64) string {
 	return fmt.Sprintf("[%s%s] %3d%%", strings.Repeat("#", filled), strings.Repeat("-", width-filled), int(share*100))
 }
 
-// Share is how much has been copied, from 0 to 1.
+// Share returns the fraction that has been copied, from 0 to 1.
 func (p Progress) Share() float64 { return share(p.Copied, p.Copied+p.Left) }
 
 func share(done, all int64) float64 {

@@ -12,7 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/units"
 )
 
-// DescribeQuotas asks for the quotas of an entity. With exact it leaves out quotas for a part of it, such as one client of a user.
+// DescribeQuotas returns the quotas of an entity. With exact it omits more specific entities, such as one client ID of
+// a user.
 func DescribeQuotas(ctx context.Context, adm *kadm.Client, entity kadm.ClientQuotaEntity, exact bool) (kadm.DescribedClientQuotas, error) {
 	var filter []kadm.DescribeClientQuotaComponent
 	for _, p := range entity {
@@ -25,7 +26,7 @@ func DescribeQuotas(ctx context.Context, adm *kadm.Client, entity kadm.ClientQuo
 	return adm.DescribeClientQuotas(ctx, exact, filter)
 }
 
-// QuotaValue reads a number, and of bytes also a size: 10MB or 10MB/s.
+// QuotaValue parses the value of a quota. A byte rate may also be a size such as 10MB or 10MB/s.
 func QuotaValue(key, s string) (float64, error) {
 	if n, err := strconv.ParseFloat(s, 64); err == nil {
 		return n, nil
@@ -37,14 +38,14 @@ func QuotaValue(key, s string) (float64, error) {
 	return float64(n), err
 }
 
-// QuotaEntities are the kinds of whom a quota is for, and the flags that name them.
+// QuotaEntities lists the entity types of quotas with their command-line flags.
 var QuotaEntities = []struct{ Kind, Flag, Defaults string }{
 	{"user", "user", "user-defaults"},
 	{"client-id", "client", "client-defaults"},
 	{"ip", "ip", "ip-defaults"},
 }
 
-// QuotaText says for whom a quota is.
+// QuotaText describes the entity to which a quota applies.
 func QuotaText(e kadm.ClientQuotaEntity) string {
 	var parts []string
 	for _, q := range QuotaEntities {
@@ -62,7 +63,7 @@ func QuotaText(e kadm.ClientQuotaEntity) string {
 	return strings.Join(parts, ", ")
 }
 
-// AlterQuotas changes the quotas of an entity, or with validateOnly has the brokers check the change.
+// AlterQuotas changes the quotas of an entity. With validateOnly the brokers only check the change.
 func AlterQuotas(ctx context.Context, adm *kadm.Client, entity kadm.ClientQuotaEntity, ops []kadm.AlterClientQuotaOp, validateOnly bool) error {
 	alter := adm.AlterClientQuotas
 	if validateOnly {

@@ -11,26 +11,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// Move is one partition of a plan.
+// Move is the reassignment of one partition.
 type Move struct {
 	Topic     string  `json:"topic"`
 	Partition int32   `json:"partition"`
 	From      []int32 `json:"from"`
-	To        []int32 `json:"to"` // null: cancel
+	To        []int32 `json:"to"` // nil cancels the reassignment
 	Error     string  `json:"error,omitempty"`
-	failure   error   // what Error tells
+	failure   error   // the error behind Error
 }
 
-// Name is TOPIC:PARTITION.
+// Name returns TOPIC:PARTITION.
 func (m *Move) Name() string { return fmt.Sprintf("%s:%d", m.Topic, m.Partition) }
 
-// CompletePlan adds the current brokers of each partition. Without a plan it makes one from the arguments.
+// CompletePlan fills in the current replicas of each move. It also adds a move to nodes for each partition that args
+// names as TOPIC or TOPIC:PARTITION. If nodes is nil, the added moves cancel reassignments.
 func CompletePlan(ctx context.Context, adm Client, plan []Move, args []string, nodes []int32) ([]Move, error) {
 	var topics []string
 	for _, m := range plan {
 		topics = append(topics, m.Topic)
 	}
-	var moving Reassignments // when a topic's moves are to be cancelled
+	var moving Reassignments // needed only to cancel the moves of a whole topic
 	if nodes == nil && len(args) > 0 {
 		var err error
 		if moving, err = ListReassignments(ctx, adm); err != nil {
@@ -55,11 +56,9 @@ func CompletePlan(ctx context.Context, adm Client, plan []Move, args []string, n
 	if err != nil {
 		return nil, err
 	}
-	if err := details.Error(); err != nil {
-		for _, d := range details.Sorted() {
-			if d.Err != nil {
-				return nil, BrokerError(d.Topic, d.Err, "")
-			}
+	for _, d := range details.Sorted() {
+		if d.Err != nil {
+			return nil, BrokerError(d.Topic, d.Err, "")
 		}
 	}
 	for i := range plan {
@@ -99,7 +98,7 @@ func CompletePlan(ctx context.Context, adm Client, plan []Move, args []string, n
 	return plan, nil
 }
 
-// CarryOut requests the moves, and stores refusals in the plan.
+// CarryOut submits the moves, and stores the error of each rejected one in the plan.
 func CarryOut(ctx context.Context, adm Client, plan []Move) error {
 	var req kadm.AlterPartitionAssignmentsReq
 	for _, m := range plan {
@@ -123,7 +122,7 @@ func CarryOut(ctx context.Context, adm Client, plan []Move) error {
 	return errors.Join(failures...)
 }
 
-// NodeIDs reads a list of brokers, the value of a flag.
+// NodeIDs parses the value of a flag as a list of broker IDs.
 func NodeIDs(flag, s string) ([]int32, error) {
 	if s == "" {
 		return nil, nil
@@ -139,7 +138,8 @@ func NodeIDs(flag, s string) ([]int32, error) {
 	return nodes, nil
 }
 
-// ThrottleMoves sets a rate in bytes per second for the moves of a plan that is about to begin, and for those under way.
+// ThrottleMoves sets a rate in bytes per second for the moves of a plan that is about to start, and for those in
+// progress.
 func ThrottleMoves(ctx context.Context, adm Client, plan []Move, rate int64) (Throttle, error) {
 	now, err := ListReassignments(ctx, adm)
 	if err != nil {
@@ -149,7 +149,7 @@ func ThrottleMoves(ctx context.Context, adm Client, plan []Move, rate int64) (Th
 	return th, th.Set(ctx, adm, rate)
 }
 
-// CarryOut requests the moves, and takes those that are refused out of the throttle again. The zero Throttle is none.
+// CarryOut submits the moves, and removes the rejected ones from the throttle. The zero Throttle throttles nothing.
 func (t Throttle) CarryOut(ctx context.Context, adm Client, plan []Move) error {
 	failed := CarryOut(ctx, adm, plan)
 	if failed == nil {

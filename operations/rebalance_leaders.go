@@ -13,14 +13,14 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// leaderWait is how long a partition may have no leader before a rebalance ends without it.
+// leaderWait is how long a rebalance waits for a missing leader or broker before it finishes without it.
 const leaderWait = 10 * time.Second
 
 // maxPlans bounds the plans of one rebalance.
 const maxPlans = 10
 
-// unpreferred returns partitions whose preferred replica could lead and does not, maxOrders at most. leaderless counts those without any leader
-// whose preferred replica could lead.
+// unpreferred returns up to maxOrders partitions whose preferred replica is available but not the leader. leaderless
+// counts separately those of them that have no leader at all.
 func (o *PlanOptions) unpreferred(v *View) (set kadm.TopicsSet, leaderless int) {
 	up := map[int32]bool{}
 	for _, n := range v.Nodes {
@@ -35,7 +35,8 @@ func (o *PlanOptions) unpreferred(v *View) (set kadm.TopicsSet, leaderless int) 
 		case p.Leader < 0:
 			leaderless++
 		default:
-			if n++; n <= maxOrders {
+			n++
+			if n <= maxOrders {
 				set.Add(p.Topic, p.Partition)
 			}
 		}
@@ -43,8 +44,9 @@ func (o *PlanOptions) unpreferred(v *View) (set kadm.TopicsSet, leaderless int) 
 	return set, leaderless
 }
 
-// replan reports whether there is more to do before the elections. It waits up to leaderWait for missing brokers and leaders, because a plan
-// leaves them out. Then it plans again: the last plan is out of date if brokers came back, or if others changed partitions or their sizes.
+// replan reports whether there is more to do before the elections. It waits up to leaderWait for missing brokers and
+// leaders, because a plan omits them. Then it plans again, because brokers may have returned and partitions or their
+// sizes may have changed.
 func (r *Rebalancer) replan(v *View) (again bool, err error) {
 	if _, leaderless := r.Options.unpreferred(v); leaderless+v.down() > 0 && time.Since(r.progress) < leaderWait {
 		return true, nil
@@ -56,12 +58,13 @@ func (r *Rebalancer) replan(v *View) (again bool, err error) {
 	if r.plans == maxPlans {
 		return false, fmt.Errorf("the cluster is uneven after %d plans, because it keeps changing; run it again later", maxPlans)
 	}
-	fmt.Fprintln(r.Out, "planned anew: the cluster has changed since the last plan")
+	fmt.Fprintln(r.Out, "planned again: the cluster has changed since the last plan")
 	r.Follow(p)
 	return true, nil
 }
 
-// elect gives the leaderships to the preferred replicas that are in sync. It is done when a new plan has no moves, and nothing is to be elected.
+// elect transfers leadership to the preferred replicas that are in sync. It is done when a new plan has no moves and no
+// election is needed.
 func (r *Rebalancer) elect(ctx context.Context) (done bool, err error) {
 	v, err := ViewCluster(ctx, r.Adm)
 	if err != nil {
@@ -69,7 +72,7 @@ func (r *Rebalancer) elect(ctx context.Context) (done bool, err error) {
 	}
 	again, err := r.replan(v)
 	if again || err != nil {
-		return err != nil, err // another attempt would end with the same error
+		return err != nil, err // a retry would fail in the same way
 	}
 	set, leaderless := r.Options.unpreferred(v)
 	if len(set) == 0 {

@@ -12,40 +12,42 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/balsa-broker/balsa/cluster/plan"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
 const (
-	// DefaultMoves and MaxMoves are values of Rebalancer.Limit.
+	// DefaultMoves and MaxMoves are the default and the maximum of Rebalancer.Limit.
 	DefaultMoves, MaxMoves = 10, 10_000
-	// maxOrders bounds the partitions of one request that only change the order of their replicas, or hold an election.
+	// maxOrders bounds the partitions in one request that reorders replicas or elects leaders.
 	maxOrders = 500
 	stepPause = time.Second
 )
 
-// Rebalancer carries a plan out. It remembers only the moves that have not begun, and reads everything else from the cluster.
+// Rebalancer executes a plan. It remembers only the moves that have not started, and reads everything else from the
+// cluster.
 type Rebalancer struct {
 	Adm     Client
 	Options *PlanOptions
-	// Out gets a line whenever there is progress. Warnings gets those about moves that cannot go on.
+	// Out receives a line whenever there is progress. Warnings receives a line for each blocked move.
 	Out, Warnings io.Writer
-	Limit         int           // of partitions that are copied at the same time, also by others
-	Rate          int64         // of the throttle, in bytes per second and broker; 0: none
-	Wait          bool          // until all moves are done and the preferred replicas lead
-	Timeout       time.Duration // of a step, and of a time without progress
+	Limit         int           // the most partitions being copied at once, including by other clients
+	Rate          int64         // the throttle in bytes per second and broker, or 0 for none
+	Wait          bool          // wait until all moves are done and the preferred replicas lead
+	Timeout       time.Duration // bounds one step, and the time without progress
 
-	Throttled      []int32 // brokers with the throttle
-	partitions     int     // how many are to be copied in all
+	Throttled      []int32 // the brokers on which the throttle was set
+	partitions     int     // the number of partitions that the plan copies
 	copies, orders []plan.Move
-	refused        map[string]error // why a move could not begin when it was last tried
-	plans          int              // how many were made
-	progress       time.Time        // of the last change
-	underway       int              // reassignments that go on
-	stalled        []PartitionState // reassignments that cannot go on
-	shown          string           // the last line
+	refused        map[string]error // by partition: why its last attempt was rejected
+	plans          int              // the number of plans so far
+	progress       time.Time        // the time of the last progress
+	underway       int              // the number of reassignments that are advancing
+	stalled        []PartitionState // the reassignments that are blocked
+	shown          string           // the last line printed
 }
 
-// Follow makes p the plan that is carried out.
+// Follow replaces the plan that is being executed.
 func (r *Rebalancer) Follow(p plan.Plan) {
 	r.copies, r.orders = splitMoves(p.Moves)
 	r.partitions, _, _ = costOf(p.Moves)
@@ -53,13 +55,13 @@ func (r *Rebalancer) Follow(p plan.Plan) {
 	r.progress = time.Now()
 }
 
-// Run begins the moves, a few at a time, and with Wait sees them through. What a broker refuses is tried again, until
-// nothing has gone on for Timeout.
+// Run starts the moves, a few at a time. With Wait it also waits for them to finish. It retries rejected moves until
+// there has been no progress for Timeout.
 func (r *Rebalancer) Run(ctx context.Context) error {
 	for {
 		done, err := r.step(ctx)
 		if ctx.Err() != nil {
-			fmt.Fprintln(r.Out, "interrupted: what has begun goes on (balsa partition reassignments); run it again for the rest")
+			fmt.Fprintln(r.Out, "interrupted: the moves that have started continue (balsa partition reassignments); run it again for the rest")
 			return context.Cause(ctx)
 		}
 		if done {
@@ -69,35 +71,32 @@ func (r *Rebalancer) Run(ctx context.Context) error {
 			return err
 		}
 		limit, idle := r.Timeout, time.Since(r.progress)
-		if idle > limit && err != nil || idle > max(limit, 2*leaderWait) && r.underway == 0 { // a step may wait leaderWait for who is down
+		if idle > limit && err != nil || idle > max(limit, 2*leaderWait) && r.underway == 0 { // a step may wait leaderWait for a broker that is down
 			var failures []error
 			for _, why := range r.refused {
 				failures = append(failures, why)
 			}
-			return errors.Join(append(failures, err, fmt.Errorf("nothing went on for %s; run it again to go on", idle.Round(time.Second)))...)
+			return errors.Join(append(failures, err, fmt.Errorf("no progress for %s; run it again to continue", idle.Round(time.Second)))...)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(stepPause):
-		}
+		_ = retry.Sleep(ctx, stepPause) // the next iteration reports a cancellation
 	}
 }
 
-// look notes the reassignments under way. One that waits for a broker that is down, or for a leader, takes no room from the others, and run
-// waits for it no longer than leaderWait.
-func (r *Rebalancer) look(moving []PartitionState) {
+// observe records the reassignments in progress. One that is blocked by a missing broker or leader does not count
+// against Limit, and Run waits for it no longer than leaderWait.
+func (r *Rebalancer) observe(moving []PartitionState) {
 	r.stalled = slices.DeleteFunc(slices.Clone(moving), func(s PartitionState) bool { return len(s.waits()) == 0 })
 	if n := len(moving) - len(r.stalled); n > 0 || n != r.underway {
 		r.underway, r.progress = n, time.Now()
 	}
 }
 
-// moves says whether there are reassignments to wait for.
-func (r *Rebalancer) moves() bool {
+// awaitsMoves reports whether there are reassignments to wait for.
+func (r *Rebalancer) awaitsMoves() bool {
 	return r.underway > 0 || len(r.stalled) > 0 && time.Since(r.progress) < leaderWait
 }
 
-// step begins as many moves as there is room for. After an error without done, run tries again.
+// step starts as many moves as Limit allows. Run retries after an error unless done is true.
 func (r *Rebalancer) step(ctx context.Context) (done bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
@@ -105,7 +104,7 @@ func (r *Rebalancer) step(ctx context.Context) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	r.look(moving)
+	r.observe(moving)
 	if room := r.Limit - r.underway; room > 0 && len(r.copies) > 0 {
 		n := min(room, len(r.copies))
 		batch, err := r.unchanged(ctx, r.copies[:n])
@@ -117,10 +116,10 @@ func (r *Rebalancer) step(ctx context.Context) (done bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		r.look(moving)
+		r.observe(moving)
 	}
 	r.show(moving)
-	if len(r.copies) > 0 || r.moves() && r.Wait {
+	if len(r.copies) > 0 || r.awaitsMoves() && r.Wait {
 		return false, nil
 	}
 	for len(r.orders) > 0 {
@@ -140,8 +139,8 @@ func (r *Rebalancer) step(ctx context.Context) (done bool, err error) {
 	return r.elect(ctx)
 }
 
-// unchanged returns the moves whose partitions are still where the plan found them. Changes that a person or the controller made since then
-// are not taken back.
+// unchanged returns the moves whose partitions still have the replicas that the plan started from. This avoids undoing
+// changes that an operator or the controller has made since.
 func (r *Rebalancer) unchanged(ctx context.Context, moves []plan.Move) (still []plan.Move, err error) {
 	var topics []string
 	for _, m := range moves {
@@ -166,7 +165,7 @@ func (r *Rebalancer) unchanged(ctx context.Context, moves []plan.Move) (still []
 	return still, nil
 }
 
-// begin asks for moves, and returns those that were refused.
+// begin submits moves, and returns those to retry.
 func (r *Rebalancer) begin(ctx context.Context, moves []plan.Move) (again []plan.Move) {
 	asked := make([]Move, len(moves))
 	for i, m := range moves {
@@ -177,7 +176,7 @@ func (r *Rebalancer) begin(ctx context.Context, moves []plan.Move) (again []plan
 		err = CarryOut(kadm.ForbidAlterRf(ctx), r.Adm, asked)
 	}
 	if slices.ContainsFunc(asked, func(m Move) bool { return m.failure != nil }) {
-		err = nil // it is theirs
+		err = nil // each failed move has its own error
 	}
 	r.refused = map[string]error{}
 	for i := range asked {
@@ -191,18 +190,18 @@ func (r *Rebalancer) begin(ctx context.Context, moves []plan.Move) (again []plan
 			continue
 		}
 		r.refused[m.Name()] = why
-		if !errors.Is(why, kerr.UnknownTopicOrPartition) { // that one was deleted meanwhile
+		if !errors.Is(why, kerr.UnknownTopicOrPartition) { // a deleted topic is not retried
 			again = append(again, moves[i])
 		}
 	}
 	if r.Rate > 0 && len(r.refused) > 0 {
 		refused := slices.DeleteFunc(asked, func(m Move) bool { return r.refused[m.Name()] == nil })
-		_ = th.Forget(ctx, r.Adm, refused) // a name too many in the list of a topic slows nothing down
+		_ = th.Forget(ctx, r.Adm, refused) // a stale entry in a topic's list throttles nothing
 	}
 	return again
 }
 
-// throttle sets the rate for moves that are about to begin, and what is under way.
+// throttle sets the rate for the moves that are about to start, and for those in progress.
 func (r *Rebalancer) throttle(ctx context.Context, moves []Move) (Throttle, error) {
 	if r.Rate == 0 {
 		return Throttle{}, nil
@@ -221,7 +220,7 @@ func (r *Rebalancer) throttle(ctx context.Context, moves []Move) (Throttle, erro
 	return th, th.Set(ctx, r.Adm, r.Rate)
 }
 
-// show prints how far it is, when that changed.
+// show prints the progress if it has changed.
 func (r *Rebalancer) show(moving []PartitionState) {
 	var left int64
 	for i := range moving {

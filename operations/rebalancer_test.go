@@ -86,17 +86,17 @@ func TestRebalancePassesTheStalled(t *testing.T) {
 	dead := PartitionState{Topic: "t", Partition: 1, Leader: 1, Replicas: []int32{1, 5}, Adding: []int32{5}, Offline: []int32{5}}
 	leaderless := PartitionState{Topic: "t", Partition: 2, Leader: -1, Replicas: []int32{5, 1}, Adding: []int32{1}}
 	r := &Rebalancer{}
-	r.look([]PartitionState{copies, dead, leaderless})
-	if r.underway != 1 || len(r.stalled) != 2 || !r.moves() {
+	r.observe([]PartitionState{copies, dead, leaderless})
+	if r.underway != 1 || len(r.stalled) != 2 || !r.awaitsMoves() {
 		t.Errorf("%d under way, %d stalled", r.underway, len(r.stalled))
 	}
-	r.look([]PartitionState{dead, leaderless})
-	if r.underway != 0 || !r.moves() {
+	r.observe([]PartitionState{dead, leaderless})
+	if r.underway != 0 || !r.awaitsMoves() {
 		t.Error("a broker that was down for a moment is not waited for")
 	}
 	r.progress = time.Now().Add(-leaderWait)
-	r.look([]PartitionState{dead, leaderless})
-	if r.moves() {
+	r.observe([]PartitionState{dead, leaderless})
+	if r.awaitsMoves() {
 		t.Error("waits for ever")
 	}
 }

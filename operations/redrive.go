@@ -6,8 +6,9 @@ import (
 	"github.com/balsa-broker/balsa/api"
 )
 
-// Redrive moves up to count dead letters; 0 means all. A broker answers after some time with a cursor, so it may take several requests. send posts request
-// to the route redrive. It is told how many letters have been moved so far.
+// Redrive moves up to count dead-lettered messages, or all if count is 0. A broker returns a cursor when it runs out of
+// time, so this may take several requests. send posts request to the redrive route, and receives the number of messages
+// moved so far.
 func Redrive(count int64, request map[string]any, send func(moved int64, answer *api.RedriveResult) error) (api.RedriveResult, error) {
 	all := api.RedriveResult{Targets: map[string]int64{}, Left: []api.Left{}}
 	for {
@@ -19,7 +20,8 @@ func Redrive(count int64, request map[string]any, send func(moved int64, answer 
 			return all, err
 		}
 		addRedriven(&all, &some)
-		if request["cursor"] = some.Cursor; some.Cursor == "" {
+		request["cursor"] = some.Cursor
+		if some.Cursor == "" {
 			return all, nil
 		}
 	}
@@ -36,12 +38,12 @@ func addRedriven(all, some *api.RedriveResult) {
 	}
 }
 
-var leftBecause = map[string]string{
-	api.LeftNoOrigin:  "not a dead letter of another queue; --to names a target",
+var leftReasons = map[string]string{
+	api.LeftNoOrigin:  "not dead-lettered from another queue; --to names a target",
 	api.LeftNoQueue:   "the queue does not exist; --to names another one",
 	api.LeftForbidden: "you may not write to the queue",
-	api.LeftRefused:   "the queue is full, or takes no such message",
+	api.LeftRefused:   "the queue is full, or rejects the message",
 }
 
-// LeftBecause says why letters were not moved.
-func LeftBecause(l api.Left) string { return cmp.Or(leftBecause[l.Reason], l.Reason) }
+// LeftBecause explains why messages were not moved.
+func LeftBecause(l api.Left) string { return cmp.Or(leftReasons[l.Reason], l.Reason) }

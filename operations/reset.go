@@ -12,10 +12,11 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// WantedTopics are --topic flags: topics, and partitions of them (none: all).
+// WantedTopics holds the values of --topic flags: topics, each with a list of partitions. An empty list means all
+// partitions.
 type WantedTopics map[string][]int32
 
-// Has says whether a partition is wanted.
+// Has reports whether a partition is selected. An empty WantedTopics selects everything.
 func (w WantedTopics) Has(topic string, partition int32) bool {
 	if len(w) == 0 {
 		return true
@@ -27,15 +28,15 @@ func (w WantedTopics) Has(topic string, partition int32) bool {
 // ResetTarget is where a reset moves the offsets.
 type ResetTarget struct {
 	Flag   string      // to-start, to-end, to-offset, to-time, shift, to-group or to-file
-	Number int64       // of to-offset and shift; milliseconds of to-time
-	Exact  OffsetTable // of to-group and to-file
-	Share  bool        // a group that does not exist is to become a share group
+	Number int64       // the value of to-offset or shift; Unix milliseconds for to-time
+	Exact  OffsetTable // the offsets for to-group and to-file
+	Share  bool        // create a missing group as a share group
 }
 
 // OffsetTable holds offsets by topic and partition.
 type OffsetTable map[string]map[int32]kadm.Offset
 
-// TableOf orders offsets by topic and partition.
+// TableOf indexes offsets by topic and partition.
 func TableOf(offsets []kadm.Offset) OffsetTable {
 	t := OffsetTable{}
 	for _, o := range offsets {
@@ -47,19 +48,19 @@ func TableOf(offsets []kadm.Offset) OffsetTable {
 	return t
 }
 
-// OffsetMove is one partition's part of a reset.
+// OffsetMove is the reset of one partition's offset.
 type OffsetMove struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	From      *int64 `json:"from"` // null: nothing was committed
+	From      *int64 `json:"from"` // nil if no offset was committed
 	To        int64  `json:"to"`
 
-	metadata string // what the other group committed with the offset
+	metadata string // the commit metadata, copied from the source offset
 	share    bool   // the group is a share group
 }
 
-// PlanReset works out the new offsets: of the partitions that are wanted, or else of those that the target or the group has offsets of.
-// The group must have no members.
+// PlanReset computes the new offsets of the wanted partitions. If wanted is empty, it uses the partitions for which the
+// target or the group has offsets. The group must have no members.
 func PlanReset(ctx context.Context, adm Client, group string, target ResetTarget, wanted WantedTopics) ([]OffsetMove, error) {
 	s, err := DescribeGroup(ctx, adm, group)
 	switch {
@@ -76,7 +77,7 @@ func PlanReset(ctx context.Context, adm Client, group string, target ResetTarget
 		return nil, err
 	}
 	from := TableOf(committed)
-	named := from // the partitions that are moved if --topic names none
+	named := from // the partitions to reset if --topic names none
 	if target.Exact != nil {
 		named = target.Exact
 	}
@@ -85,9 +86,9 @@ func PlanReset(ctx context.Context, adm Client, group string, target ResetTarget
 		topics = sortedKeys(named)
 	}
 	if len(topics) == 0 {
-		return nil, kind(ErrNotFound, fmt.Errorf("group %s has no offsets: name topics with --topic", group))
+		return nil, Missing("group %s has no offsets: name topics with --topic", group)
 	}
-	logs, err := lookAtLogs(ctx, adm, target, topics)
+	logs, err := listOffsets(ctx, adm, target, topics)
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +97,7 @@ func PlanReset(ctx context.Context, adm Client, group string, target ResetTarget
 		asked := slices.Concat(wanted[t], slices.Collect(maps.Keys(target.Exact[t])))
 		for _, p := range asked {
 			if _, ok := logs.starts.Lookup(t, p); !ok {
-				return nil, kind(ErrNotFound, fmt.Errorf("%s has no partition %d", t, p))
+				return nil, Missing("%s has no partition %d", t, p)
 			}
 		}
 		for _, p := range sortedKeys(logs.starts[t]) {
@@ -120,15 +121,15 @@ func PlanReset(ctx context.Context, adm Client, group string, target ResetTarget
 		}
 	}
 	if len(moves) == 0 {
-		return nil, kind(ErrNotFound, errors.New("there is no offset for the topics of --topic"))
+		return nil, Missing("there is no offset for the topics of --topic")
 	}
 	return moves, nil
 }
 
-// logView is what the leaders tell of their logs.
+// logView holds the start, end and by-time offsets that the leaders report.
 type logView struct{ starts, ends, at kadm.ListedOffsets }
 
-func lookAtLogs(ctx context.Context, adm Client, target ResetTarget, topics []string) (v logView, err error) {
+func listOffsets(ctx context.Context, adm Client, target ResetTarget, topics []string) (v logView, err error) {
 	if v.starts, err = adm.ListStartOffsets(ctx, topics...); err != nil {
 		return v, err
 	}
@@ -156,7 +157,7 @@ func lookAtLogs(ctx context.Context, adm Client, target ResetTarget, topics []st
 	return v, nil
 }
 
-// offset returns where a partition's offset goes: never outside of its log.
+// offset returns the new offset of a partition, clamped to the range of its log.
 func (v logView) offset(target ResetTarget, topic string, part int32, old int64) int64 {
 	start, end := v.starts[topic][part].Offset, v.ends[topic][part].Offset
 	to := target.Exact[topic][part].At
@@ -175,7 +176,7 @@ func (v logView) offset(target ResetTarget, topic string, part int32, old int64)
 	return min(max(to, start), end)
 }
 
-// ExecuteReset commits the offsets that PlanReset has worked out.
+// ExecuteReset commits the offsets that PlanReset computed.
 func ExecuteReset(ctx context.Context, adm Client, group string, moves []OffsetMove) error {
 	offsets := kadm.Offsets{}
 	for _, m := range moves {

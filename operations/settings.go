@@ -16,7 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/units"
 )
 
-// ConfigTarget is what settings belong to. A broker without a name stands for all brokers.
+// ConfigTarget is a resource that has settings. A broker without a name stands for all brokers.
 type ConfigTarget struct {
 	Kind kmsg.ConfigResourceType
 	Name string
@@ -35,12 +35,12 @@ func (t ConfigTarget) String() string {
 	return "broker " + t.Name
 }
 
-// oneBroker says whether the settings are those of a single broker, which only it can tell.
+// oneBroker reports whether the target is a single broker. Only that broker can describe its settings.
 func (t ConfigTarget) oneBroker() bool {
 	return t.Name != "" && (t.Kind == kmsg.ConfigResourceTypeBroker || t.Kind == kmsg.ConfigResourceTypeBrokerLogger)
 }
 
-// Own is the source of what is set on the target itself.
+// Own returns the config source of the values that are set on the target itself.
 func (t ConfigTarget) Own() kmsg.ConfigSource {
 	switch {
 	case t.Kind == kmsg.ConfigResourceTypeTopic:
@@ -53,10 +53,10 @@ func (t ConfigTarget) Own() kmsg.ConfigSource {
 	return kmsg.ConfigSourceDynamicBrokerConfig
 }
 
-// Described are the settings of one target.
+// Described holds the settings of one target.
 type Described struct {
 	ConfigTarget
-	Configs []kmsg.DescribeConfigsResponseResourceConfig // by name
+	Configs []kmsg.DescribeConfigsResponseResourceConfig // sorted by name
 }
 
 // Find returns a setting, or nil.
@@ -68,10 +68,10 @@ func (d Described) Find(name string) *kmsg.DescribeConfigsResponseResourceConfig
 	return &d.Configs[i]
 }
 
-// maxDescribed is how many targets are described with one request: brokers bound their answers.
+// maxDescribed bounds the targets of one request, because brokers limit the size of their responses.
 const maxDescribed = 500
 
-// DescribeConfigs asks for the settings of targets, each broker for its own. With an error the result has those that were answered.
+// DescribeConfigs returns the settings of targets. With an error it still returns those that could be described.
 func DescribeConfigs(ctx context.Context, adm Client, targets []ConfigTarget) ([]Described, error) {
 	var out []Described
 	var failures []error
@@ -89,7 +89,7 @@ func DescribeConfigs(ctx context.Context, adm Client, targets []ConfigTarget) ([
 					t := ConfigTarget{r.ResourceType, r.ResourceName}
 					err := BrokerError(t.String(), shard.Err, "")
 					if t.oneBroker() {
-						err = kind(ErrUnreachable, fmt.Errorf("%s does not answer, and only it knows its settings (%w)", t, shard.Err))
+						err = kind(ErrUnreachable, fmt.Errorf("%s does not answer, and no other broker knows its settings (%w)", t, shard.Err))
 					}
 					failures = append(failures, err)
 				}
@@ -107,18 +107,19 @@ func DescribeConfigs(ctx context.Context, adm Client, targets []ConfigTarget) ([
 		}
 	}
 	slices.SortFunc(out, func(a, b Described) int {
-		return cmp.Or(slices.Index(targets, a.ConfigTarget)-slices.Index(targets, b.ConfigTarget), 0)
+		return slices.Index(targets, a.ConfigTarget) - slices.Index(targets, b.ConfigTarget)
 	})
 	return out, errors.Join(failures...)
 }
 
-// SettingChange is a new value for a setting. Nil undoes what was set.
+// SettingChange is a new value for a setting. A nil Value removes the override.
 type SettingChange struct {
 	Name  string
 	Value *string
 }
 
-// AlterConfigs changes settings of targets, or with validateOnly has the brokers check the change. It returns the errors by target.
+// AlterConfigs changes the settings of targets. With validateOnly the brokers only check the change. It returns the
+// errors by target.
 func AlterConfigs(ctx context.Context, adm Client, targets []ConfigTarget, changes []SettingChange, validateOnly bool) map[ConfigTarget]error {
 	failures := map[ConfigTarget]error{}
 	for _, t := range targets {
@@ -137,7 +138,7 @@ func AlterConfigs(ctx context.Context, adm Client, targets []ConfigTarget, chang
 		req.Resources = append(req.Resources, r)
 		var err error
 		if t.Kind == kmsg.ConfigResourceTypeBroker && t.oneBroker() {
-			// Any broker of Balsa takes the settings of one that is down. Kafka's refuse what is not their own.
+			// Any Balsa broker accepts the settings of another, even of one that is down. Apache Kafka rejects them.
 			if err = alteredConfigs(adm.Kafka.Request(ctx, AnyBroker{Request: req})); !errors.Is(err, kerr.InvalidRequest) {
 				failures[t] = err
 				continue
@@ -148,7 +149,7 @@ func AlterConfigs(ctx context.Context, adm Client, targets []ConfigTarget, chang
 	return failures
 }
 
-// alteredConfigs is the error in the answer about one target.
+// alteredConfigs returns the error in the response for one target.
 func alteredConfigs(resp kmsg.Response, err error) error {
 	if err != nil {
 		return err
@@ -161,8 +162,9 @@ func alteredConfigs(resp kmsg.Response, err error) error {
 	return nil
 }
 
-// PlainSetting turns 7d into milliseconds for settings called *.ms, and 1GB into bytes for *.bytes, since Kafka takes plain numbers only. The broker
-// refuses what plainSetting does not understand.
+// PlainSetting converts a value such as 7d to milliseconds for settings named *.ms, and 1GB to bytes for *.bytes,
+// because Kafka accepts only plain numbers. It returns false for any other value, which is left for the broker to
+// check.
 func PlainSetting(name, value string) (int64, bool) {
 	if _, err := strconv.ParseFloat(value, 64); err == nil {
 		return 0, false

@@ -10,10 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// TypeShare is the type of a share group (KIP-932). Its start offsets stand where other groups have their committed ones.
+// TypeShare is the type of a share group (KIP-932). Its start offsets take the place of committed offsets.
 const TypeShare = "share"
 
-// describeShareGroups looks whether the groups that were not found are share groups, and takes those out of failures.
+// describeShareGroups checks whether the groups that were not found are share groups, and removes those from failures.
 func describeShareGroups(ctx context.Context, adm Client, failures map[string]error) (states []*GroupState) {
 	var names []string
 	for name, err := range failures {
@@ -24,7 +24,7 @@ func describeShareGroups(ctx context.Context, adm Client, failures map[string]er
 	if len(names) == 0 {
 		return nil
 	}
-	described, err := adm.DescribeShareGroups(ctx, names...) // brokers without share groups answer with an error
+	described, err := adm.DescribeShareGroups(ctx, names...) // fails on brokers without share groups
 	if errors.Is(err, kerr.TopicAuthorizationFailed) {
 		for _, name := range names {
 			failures[name] = BrokerError(name, err, "")
@@ -58,7 +58,7 @@ func listed(set kadm.TopicsSet) map[string][]int32 {
 	return lists
 }
 
-// addShareOffsets adds the start offsets of those groups without commits that are share groups.
+// addShareOffsets adds the start offsets of those groups that have no commits and turn out to be share groups.
 func addShareOffsets(ctx context.Context, adm Client, groups []string, all map[string][]kadm.Offset, failures map[string]error) {
 	var names []string
 	for _, name := range groups {
@@ -69,7 +69,7 @@ func addShareOffsets(ctx context.Context, adm Client, groups []string, all map[s
 	if len(names) == 0 {
 		return
 	}
-	described, _ := adm.DescribeShareGroupOffsets(ctx, names...) // brokers without share groups answer with an error
+	described, _ := adm.DescribeShareGroupOffsets(ctx, names...) // fails on brokers without share groups
 	for name, g := range described {
 		if len(g.Offsets) > 0 {
 			delete(failures, name)
@@ -84,8 +84,8 @@ func addShareOffsets(ctx context.Context, adm Client, groups []string, all map[s
 	}
 }
 
-// shareLag returns the partitions of a share group with the lag that their leaders count: records that are not settled. It names no
-// members, because all of them read each partition.
+// shareLag returns the partitions of a share group with the number of unsettled records, as their leaders report it. It
+// lists no members, because every member reads every partition.
 func shareLag(ctx context.Context, adm Client, group string) (*GroupLag, error) {
 	described, err := adm.DescribeShareGroupOffsets(ctx, group)
 	if err = cmp.Or(err, described[group].Err); err != nil {
@@ -117,7 +117,7 @@ func resetShareGroup(ctx context.Context, adm Client, group string, offsets kadm
 	return errors.Join(failures...)
 }
 
-// DeleteShareOffsets makes a share group forget whole topics. It answers as kadm's DeleteOffsets does.
+// DeleteShareOffsets deletes a share group's offsets for whole topics. The result has the form of kadm's DeleteOffsets.
 func DeleteShareOffsets(ctx context.Context, adm Client, group string, set kadm.TopicsSet) (kadm.DeleteOffsetsResponses, error) {
 	byTopic, err := adm.DeleteShareGroupOffsets(ctx, group, set.Topics()...)
 	answers := kadm.DeleteOffsetsResponses{}

@@ -16,18 +16,18 @@ import (
 	"github.com/balsa-broker/balsa/api"
 )
 
-// ReadAccess asks a broker how far the check of rights is switched on. Brokers of older versions do not say.
+// ReadAccess returns the state of authorization on one broker, or nil if the broker does not report it.
 func ReadAccess(ctx context.Context, adm Client) *api.AccessStatus {
 	s, _ := adm.API().Access(ctx)
 	return s
 }
 
-// State is that of stateText.
+// State returns a text such as "up" or "down, drained".
 func (b *Broker) State() string {
 	return stateText(b.Up, b.Leaving, b.Drained, b.DiskFull)
 }
 
-// stateText is up or down, and what else an operator has to know of a broker.
+// stateText returns "up" or "down", followed by the conditions that matter to an operator.
 func stateText(up, leaving, drained, full bool) string {
 	state := "down"
 	if up {
@@ -45,8 +45,8 @@ func stateText(up, leaving, drained, full bool) string {
 	return state
 }
 
-// RaisedText says how many of the reassignments under way add replicas without taking any: the brokers do that by themselves
-// when a cluster has grown.
+// RaisedText counts the reassignments that only add replicas. Brokers start these automatically when a cluster has
+// grown.
 func RaisedText(moving []Partition) string {
 	n := 0
 	for _, p := range moving {
@@ -60,9 +60,9 @@ func RaisedText(moving []Partition) string {
 	return fmt.Sprintf(" (%d to a higher replication factor)", n)
 }
 
-// Status is how a cluster is.
+// Status describes the health of a cluster.
 type Status struct {
-	// Healthy says that another broker may be stopped: see --check.
+	// Healthy is true if it is safe to stop another broker. `balsa cluster status --check` tests it.
 	Healthy    bool      `json:"healthy"`
 	Diagnosis  []Finding `json:"diagnosis"`
 	Cluster    string    `json:"cluster_id"`
@@ -75,25 +75,25 @@ type Status struct {
 	Leaderless      []Partition      `json:"leaderless"`
 	Reassigning     []Partition      `json:"reassigning"`
 	Damaged         []DamagedReplica `json:"damaged,omitempty"`
-	Queues          *QueueTotals     `json:"queues,omitempty"` // nil: there are none, or no broker says
-	// Access says whether rights are checked, as one broker does it; nil: no broker says.
+	Queues          *QueueTotals     `json:"queues,omitempty"` // nil if there are no queues or no broker reports them
+	// Access is the state of authorization on one broker, or nil if no broker reports it.
 	Access *api.AccessStatus `json:"access,omitempty"`
 
 	Stuck       []StuckGroup     `json:"stuck_groups,omitempty"`
 	StuckQueues []api.StuckQueue `json:"stuck_queues,omitempty"`
-	Pulses      []*api.Pulse     `json:"-"` // of the brokers that answered
+	Pulses      []*api.Pulse     `json:"-"` // from the brokers that responded
 }
 
-// QueueTotals counts over all queues.
+// QueueTotals holds the sums over all queues.
 type QueueTotals struct {
 	Queues    int   `json:"queues"`
 	Ready     int64 `json:"ready"`   // deliverable now
-	Delayed   int64 `json:"delayed"` // waiting for their time, or for an earlier message with the same key
+	Delayed   int64 `json:"delayed"` // not due yet, or waiting for an earlier message with the same key
 	Held      int64 `json:"held"`
 	Consumers int   `json:"consumers"`
 }
 
-// readQueues asks for the totals of all queues. Brokers of older versions have none.
+// readQueues returns the totals of all queues, or nil if there are none or the broker does not report them.
 func readQueues(ctx context.Context, adm Client) *QueueTotals {
 	ctx, cancel := context.WithTimeout(ctx, adm.patience())
 	defer cancel()
@@ -127,20 +127,20 @@ type Broker struct {
 	Rack     string `json:"rack,omitempty"`
 	Leads    int    `json:"leads"`
 	Replicas int    `json:"replicas"`
-	// Up is false for a broker that holds replicas but is not among those that answer.
+	// Up is false for a broker that is registered or has replicas, but is not among the live brokers.
 	Up   bool      `json:"up"`
 	Down time.Time `json:"down_since,omitzero"`
-	// What an operator has said of it.
+	// Drained and Leaving are set by an operator.
 	Drained bool `json:"drained,omitempty"`
 	Leaving bool `json:"decommissioning,omitempty"`
 	Voter   bool `json:"controller_voter,omitempty"`
-	// DiskFull says that it takes no records, for want of disk space.
+	// DiskFull is true if the broker rejects records for lack of disk space.
 	DiskFull bool `json:"disk_full,omitempty"`
 	api.Security
 	DiskSpace
 }
 
-// Partition is a partition that a Status names.
+// Partition is a partition that a Status lists.
 type Partition struct {
 	Topic     string  `json:"topic"`
 	Internal  bool    `json:"internal,omitempty"`
@@ -148,14 +148,14 @@ type Partition struct {
 	Leader    int32   `json:"leader"`
 	Replicas  []int32 `json:"replicas"`
 	InSync    []int32 `json:"in_sync"`
-	Adding    []int32 `json:"adding,omitempty"` // of Replicas: they copy the log, or have just done so
+	Adding    []int32 `json:"adding,omitempty"` // those of Replicas that are copying the log or have just finished
 	Removing  []int32 `json:"removing,omitempty"`
 }
 
-// AnswerTime bounds one look at the cluster.
+// AnswerTime bounds one query of the cluster's state.
 const AnswerTime = 30 * time.Second
 
-// ReadStatus asks the brokers how they are. The caller goes on with Diagnose.
+// ReadStatus collects the status of the cluster. The caller then calls Diagnose.
 func ReadStatus(ctx context.Context, adm Client) (*Status, error) {
 	r, err := ReadHealth(ctx, adm)
 	if err == nil {
@@ -164,15 +164,16 @@ func ReadStatus(ctx context.Context, adm Client) (*Status, error) {
 	return r, err
 }
 
-// ReadHealth is ReadStatus without the totals of queues. The diagnosis does not need them, and they take a look at every topic.
+// ReadHealth is ReadStatus without the queue totals, which require a scan of all topics and are not needed for the
+// diagnosis.
 func ReadHealth(ctx context.Context, adm Client) (*Status, error) {
 	m, err := adm.Metadata(ctx)
 	if err != nil {
 		return nil, err
 	}
-	// All else is worth having, and the status is shown without it.
+	// Everything else is optional, so errors are ignored.
 	moves, _ := ListReassignments(ctx, adm)
-	r := summarise(m, moves)
+	r := statusFromMetadata(m, moves)
 	if view, err := ViewNodes(ctx, adm); err == nil {
 		r.Controller = view.Controller
 		r.AddNodes(view.Nodes)
@@ -195,7 +196,7 @@ func ReadHealth(ctx context.Context, adm Client) (*Status, error) {
 	return r, nil
 }
 
-// AddNodes adds what Kafka's metadata lacks: brokers that are down and hold nothing, and marks.
+// AddNodes adds what Kafka's metadata lacks: brokers that are down and have no replicas, and states such as drained.
 func (r *Status) AddNodes(nodes []Node) {
 	for _, n := range nodes {
 		i := slices.IndexFunc(r.Brokers, func(b Broker) bool { return b.ID == n.ID })
@@ -205,13 +206,13 @@ func (r *Status) AddNodes(nodes []Node) {
 		}
 		b := &r.Brokers[i]
 		b.Address, b.Rack = n.Address, cmp.Or(b.Rack, n.Rack)
-		b.Up = b.Up && n.Up // a broker that is cut off names dead ones in its metadata
+		b.Up = b.Up && n.Up // an isolated broker still lists dead brokers in its metadata
 		b.Down, b.Drained, b.Leaving, b.Voter, b.DiskFull = n.Down, n.Drained, n.Leaving, n.Voter, n.DiskFull
 		b.Security = n.Security
 	}
 }
 
-func summarise(m kadm.Metadata, moves Reassignments) *Status {
+func statusFromMetadata(m kadm.Metadata, moves Reassignments) *Status {
 	report := &Status{
 		Cluster: m.Cluster, Controller: m.Controller,
 		UnderReplicated: []Partition{}, Leaderless: []Partition{}, Reassigning: []Partition{},
@@ -226,9 +227,7 @@ func summarise(m kadm.Metadata, moves Reassignments) *Status {
 	for _, b := range m.Brokers {
 		s := broker(b.NodeID)
 		s.Address, s.Up = fmt.Sprintf("%s:%d", b.Host, b.Port), true
-		if b.Rack != nil {
-			s.Rack = *b.Rack
-		}
+		s.Rack = TextOf(b.Rack)
 	}
 	for _, t := range m.Topics.Sorted() {
 		report.Topics++
@@ -259,7 +258,8 @@ func summarise(m kadm.Metadata, moves Reassignments) *Status {
 	return report
 }
 
-// StatusOf is the report of a broker that takes no Kafka clients. It does not name reassignments.
+// StatusOf builds a Status from the HTTP API, for a broker that does not serve Kafka clients. It lists no
+// reassignments.
 func StatusOf(s *api.ClusterStatus) *Status {
 	r := &Status{
 		Cluster: s.ClusterID, Controller: s.Controller, Topics: s.Topics, Partitions: s.Partitions,
@@ -282,7 +282,7 @@ func StatusOf(s *api.ClusterStatus) *Status {
 	return r
 }
 
-// KafkaAddress is the first address for clients that a broker has.
+// KafkaAddress returns the address of a broker's first Kafka listener, or a dash.
 func KafkaAddress(b *api.BrokerStatus) string {
 	if len(b.Kafka) == 0 {
 		return "-"
@@ -296,11 +296,12 @@ type DamagedReplica struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Replica   uint64 `json:"replica"`
-	Damaged   bool   `json:"damaged"` // it is rebuilt from its peers; otherwise the broker tries to open it again
-	// NeedsRecovery: its machine lost power under flush.policy=replicated. The replica waits until all others were heard.
+	Damaged   bool   `json:"damaged"` // it must be rebuilt; otherwise the broker keeps trying to reopen it
+	// NeedsRecovery is true if the machine lost power under flush.policy=replicated. The replica waits until all other
+	// replicas have reported their logs.
 	NeedsRecovery bool   `json:"needs_recovery,omitempty"`
 	Reason        string `json:"reason"`
-	Waits         string `json:"waits,omitempty"` // why it is not rebuilt yet
+	Waits         string `json:"waits,omitempty"` // why it has not been rebuilt yet
 }
 
 // DamagedReplicas lists the damaged replicas of all brokers.
@@ -314,7 +315,7 @@ func DamagedReplicas(s *api.ClusterStatus) []DamagedReplica {
 	return out
 }
 
-// AddDisks asks each broker that is up how much room its disk has. Those that do not answer in time are left out.
+// AddDisks asks each live broker for its free disk space. Brokers that do not respond in time are omitted.
 func (r *Status) AddDisks(ctx context.Context, adm Client) {
 	ctx, cancel := context.WithTimeout(ctx, adm.patience())
 	defer cancel()
@@ -326,7 +327,7 @@ func (r *Status) AddDisks(ctx context.Context, adm Client) {
 		}
 		wg.Go(func() {
 			req := kmsg.NewPtrDescribeLogDirsRequest()
-			req.Topics = []kmsg.DescribeLogDirsRequestTopic{} // of none: only the disk
+			req.Topics = []kmsg.DescribeLogDirsRequestTopic{} // no topics: describe only the disk
 			answer, err := adm.Kafka.Broker(int(b.ID)).Request(ctx, req)
 			if err != nil {
 				return
@@ -341,7 +342,7 @@ func (r *Status) AddDisks(ctx context.Context, adm Client) {
 	wg.Wait()
 }
 
-// Troubled lists the partitions without a leader, and then those that lack replicas. Those of internal topics come last.
+// Troubled lists the leaderless partitions, then the under-replicated ones. Those of internal topics come last.
 func (r *Status) Troubled() []Partition {
 	list := slices.Clone(r.Leaderless)
 	for _, p := range r.UnderReplicated {

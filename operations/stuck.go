@@ -17,14 +17,14 @@ import (
 // StuckGroup is a group that does not advance.
 type StuckGroup struct {
 	api.StuckGroup
-	// Member has the first of the partitions; nil: it is not known, or the group has none.
+	// Member is the member to which the first partition is assigned, or nil if there is none or it is unknown.
 	Member *GroupMember `json:"member,omitempty"`
 }
 
 // maxStuckNamed bounds the groups, and the queues, that a diagnosis names.
 const maxStuckNamed = 5
 
-// Pulses asks brokers how busy they are. query is that of /v1/pulse. Brokers that do not answer in time are left out.
+// Pulses returns the load of brokers. query is that of /v1/pulse. Brokers that do not respond in time are omitted.
 func Pulses(ctx context.Context, adm Client, brokers []int32, query string) []*api.Pulse {
 	ctx, cancel := context.WithTimeout(ctx, adm.patience())
 	defer cancel()
@@ -37,8 +37,8 @@ func Pulses(ctx context.Context, adm Client, brokers []int32, query string) []*a
 	return slices.DeleteFunc(all, func(p *api.Pulse) bool { return p == nil })
 }
 
-// addStuck adds the consumers that the pulses name. It leaves out partitions that no member of a stable group has: their offsets are those of a topic
-// that the group read earlier.
+// addStuck adds the stuck consumers that the brokers reported. For a stable group it omits partitions that are not
+// assigned to any member, because those offsets are left over from a topic that the group no longer reads.
 func (r *Status) addStuck(ctx context.Context, adm Client) {
 	var all []api.StuckGroup
 	var names []string
@@ -50,11 +50,11 @@ func (r *Status) addStuck(ctx context.Context, adm Client) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, adm.patience())
 	defer cancel()
-	states, _ := DescribeGroups(ctx, adm, names...) // without a description the group is named as it is
+	states, _ := DescribeGroups(ctx, adm, names...) // a group that cannot be described is listed unfiltered
 	for _, g := range all {
 		stuck := StuckGroup{StuckGroup: g}
 		if i := slices.IndexFunc(states, func(s *GroupState) bool { return s.Group == g.Group }); i >= 0 {
-			stuck.narrow(states[i])
+			stuck.keepAssigned(states[i])
 		}
 		if len(stuck.Partitions) > 0 {
 			r.Stuck = append(r.Stuck, stuck)
@@ -63,9 +63,10 @@ func (r *Status) addStuck(ctx context.Context, adm Client) {
 	slices.SortStableFunc(r.Stuck, func(a, b StuckGroup) int { return cmp.Compare(b.Partitions[0].Lag, a.Partitions[0].Lag) })
 }
 
-// narrow keeps the partitions that members have.
-func (g *StuckGroup) narrow(s *GroupState) {
-	if g.Members = len(s.Members); s.State != "Stable" {
+// keepAssigned removes the partitions that are not assigned to any member of a stable group.
+func (g *StuckGroup) keepAssigned(s *GroupState) {
+	g.Members = len(s.Members)
+	if s.State != "Stable" {
 		return
 	}
 	owner := func(p api.StuckPartition) int {
@@ -77,7 +78,7 @@ func (g *StuckGroup) narrow(s *GroupState) {
 	}
 }
 
-// stuck tells of consumers that make no progress. Brokers may be restarted all the same.
+// stuck reports consumers that make no progress. These are warnings: it is still safe to restart brokers.
 func (d *diagnosis) stuck() {
 	warn := func(says string, next ...string) {
 		d.found = append(d.found, Finding{Says: says, Next: next, Warning: true})
@@ -96,7 +97,7 @@ func (d *diagnosis) stuck() {
 		}
 		record := words.Command(d.command, "consume", []string{p.Topic},
 			"--partition", strconv.Itoa(int(p.Partition)), "--offset", strconv.FormatInt(p.Committed, 10), "--count", "1")
-		warn(says, "see which member does not go on, and restart it: "+describe, "see the record at which it stands: "+record)
+		warn(says, "see which member does not go on, and restart it: "+describe, "see the record at that offset: "+record)
 	}
 	for _, q := range d.r.StuckQueues[:min(len(d.r.StuckQueues), maxStuckNamed)] {
 		var flags []string

@@ -14,7 +14,7 @@ func TestDiagnosisOfStuckConsumers(t *testing.T) {
 		g := StuckGroup{StuckGroup: api.StuckGroup{Group: name, Members: 1, Partitions: []api.StuckPartition{
 			{Topic: "earlier", Lag: 900, Seconds: 600}, {Topic: "orders", Partition: 2, Committed: 7, Lag: 40, Seconds: 70},
 		}}}
-		g.narrow(state)
+		g.keepAssigned(state)
 		return g
 	}
 	member := GroupMember{Client: "shop\n1", Host: "/192.0.2.7", Partitions: map[string][]int32{"orders": {2}}}
@@ -30,7 +30,7 @@ func TestDiagnosisOfStuckConsumers(t *testing.T) {
 	}
 	want := `Group "a; b" is stuck: its offset in orders:2 has stood at 7 for 1m10s, and 40 records wait there. The client "shop\n1" at 192.0.2.7 has this partition.
 see which member does not go on, and restart it: balsa group describe 'a; b'
-see the record at which it stands: balsa consume orders --partition 2 --offset 7 --count 1
+see the record at that offset: balsa consume orders --partition 2 --offset 7 --count 1
 Group gone has lost its members: its offset in earlier:0 has stood at 0 for 10m0s, and 900 records wait there.
 start its consumers
 see how far it is behind: balsa group describe gone

@@ -18,15 +18,16 @@ import (
 	"github.com/balsa-broker/balsa/internal/units"
 )
 
-// Throttle lists the replicas and brokers that a throttle of reassignments affects, as kafka-reassign-partitions.sh sets it. Existing replicas
-// send, new ones receive, and the brokers of both have a rate.
+// Throttle lists the replicas and brokers that a reassignment throttle applies to, in the way of
+// kafka-reassign-partitions.sh. Existing replicas are throttled as leaders and new ones as followers, and the brokers
+// of both get a rate.
 type Throttle struct {
 	leaders, followers map[string][]string // by topic: partition:broker
 	Brokers            []int32
 }
 
-// ThrottleOf returns the throttle for a plan and for the reassignments under way, by TOPIC:PARTITION. It needs both, because the lists of a
-// topic are set as a whole.
+// ThrottleOf returns the throttle for a plan and for the reassignments in progress. It needs both, because the lists of
+// a topic are replaced as a whole.
 func ThrottleOf(plan []Move, now Reassignments) Throttle {
 	t := Throttle{leaders: map[string][]string{}, followers: map[string][]string{}}
 	add := func(topic string, part int32, from, to []int32) {
@@ -80,16 +81,13 @@ func listOf(replicas []string) string {
 	return "*"
 }
 
-// Set sets the lists of the topics, then the rate of every broker in bytes per second. It leaves a list that is "*".
+// Set sets the lists of the topics, then the rate of every broker in bytes per second. It does not change a list that
+// is "*".
 func (t Throttle) Set(ctx context.Context, adm Client, perSecond int64) error {
 	if len(t.Brokers) == 0 {
 		return nil // nothing is copied
 	}
-	var topics []string
-	for topic := range t.followers {
-		topics = append(topics, topic)
-	}
-	slices.Sort(topics)
+	topics := sortedKeys(t.followers)
 	now, err := throttledTopics(ctx, adm, topics)
 	if err != nil {
 		return err
@@ -113,7 +111,7 @@ func (t Throttle) Set(ctx context.Context, adm Client, perSecond int64) error {
 	return AlterRates(ctx, adm, t.Brokers, &rate)
 }
 
-// Forget removes partitions whose move was refused from the lists.
+// Forget removes the partitions of rejected moves from the lists.
 func (t Throttle) Forget(ctx context.Context, adm Client, refused []Move) error {
 	var errs []error
 	for _, m := range refused {
@@ -133,7 +131,7 @@ func (t Throttle) Forget(ctx context.Context, adm Client, refused []Move) error 
 	return errors.Join(errs...)
 }
 
-// altered returns the errors of an alteration of settings.
+// altered joins the errors of a request that changed settings.
 func altered(responses kadm.AlterConfigsResponses, err error) error {
 	if err != nil {
 		return err
@@ -147,7 +145,7 @@ func altered(responses kadm.AlterConfigsResponses, err error) error {
 	return errors.Join(errs...)
 }
 
-// throttledTopics returns the lists of throttled replicas by topic and setting. Topics nil means all topics.
+// throttledTopics returns the lists of throttled replicas, by topic and setting. A nil topics means all topics.
 func throttledTopics(ctx context.Context, adm Client, topics []string) (map[string]map[string]string, error) {
 	if topics == nil {
 		details, err := adm.ListTopicsWithInternal(ctx)
@@ -184,7 +182,7 @@ func throttledTopics(ctx context.Context, adm Client, topics []string) (map[stri
 	return out, nil
 }
 
-// AlterRates sets the throttle's rate on brokers. Nil removes it.
+// AlterRates sets the throttle rate on brokers. A nil rate removes it.
 func AlterRates(ctx context.Context, adm Client, brokers []int32, rate *string) error {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	for _, id := range brokers {
@@ -192,7 +190,8 @@ func AlterRates(ctx context.Context, adm Client, brokers []int32, rate *string) 
 		r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id))
 		for _, name := range []string{config.LeaderThrottledRate, config.FollowerThrottledRate} {
 			c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-			if c.Name, c.Value = name, rate; rate == nil {
+			c.Name, c.Value = name, rate
+			if rate == nil {
 				c.Op = kmsg.IncrementalAlterConfigOpDelete
 			}
 			r.Configs = append(r.Configs, c)
@@ -205,12 +204,8 @@ func AlterRates(ctx context.Context, adm Client, brokers []int32, rate *string) 
 	}
 	var errs []error
 	for _, r := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
-		if err := kerr.ErrorForCode(r.ErrorCode); err != nil && (rate != nil || !errors.Is(err, kerr.BrokerIDNotRegistered)) { // a broker that has left has no rate
-			message := ""
-			if r.ErrorMessage != nil {
-				message = *r.ErrorMessage
-			}
-			errs = append(errs, BrokerError("settings of broker "+r.ResourceName, err, message))
+		if err := kerr.ErrorForCode(r.ErrorCode); err != nil && (rate != nil || !errors.Is(err, kerr.BrokerIDNotRegistered)) { // an unregistered broker has no rate to remove
+			errs = append(errs, BrokerError("settings of broker "+r.ResourceName, err, TextOf(r.ErrorMessage)))
 		}
 	}
 	return errors.Join(errs...)
@@ -222,11 +217,7 @@ func RemoveThrottle(ctx context.Context, adm Client) (topics int, brokers []int3
 	if err != nil {
 		return 0, nil, err
 	}
-	var names []string
-	for t := range lists {
-		names = append(names, t)
-	}
-	slices.Sort(names)
+	names := sortedKeys(lists)
 	if len(names) > 0 {
 		err = altered(adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{
 			{Op: kadm.DeleteConfig, Name: config.LeaderThrottledReplicas}, {Op: kadm.DeleteConfig, Name: config.FollowerThrottledReplicas},
@@ -242,7 +233,7 @@ func RemoveThrottle(ctx context.Context, adm Client) (topics int, brokers []int3
 	return len(names), brokers, errors.Join(err, AlterRates(ctx, adm, brokers, nil))
 }
 
-// ParseRate reads 50MB, 50MB/s, 20MiB or a number of bytes per second.
+// ParseRate parses 50MB, 50MB/s, 20MiB or a number of bytes per second.
 func ParseRate(s string) (int64, error) {
 	n, err := units.Size(strings.TrimSuffix(s, "/s"))
 	if err != nil || n < 1 || n > 1<<50 {

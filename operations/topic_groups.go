@@ -12,11 +12,12 @@ type TopicGroup struct {
 	Group   string `json:"group"`
 	Type    string `json:"type"`
 	State   string `json:"state"`
-	Members int    `json:"members"` // that have been assigned a partition of the topic
-	Lag     *int64 `json:"lag"`     // in this topic; null if it is not known for any partition
+	Members int    `json:"members"` // those assigned a partition of the topic
+	Lag     *int64 `json:"lag"`     // in this topic; nil if it is unknown for every partition
 }
 
-// GroupsOfTopic returns the groups that read a topic, sorted by name. With an error, the list is that of the groups that could be described.
+// GroupsOfTopic returns the groups that read a topic, sorted by name. With an error it still returns the groups that
+// could be described.
 func GroupsOfTopic(ctx context.Context, adm Client, topic string) ([]TopicGroup, error) {
 	byTopic, err := GroupsOfTopics(ctx, adm, topic)
 	return byTopic[topic], err

@@ -21,7 +21,8 @@ type TopicQueue struct {
 	Name  string `json:"name"`
 	VHost string `json:"vhost"`
 	Type  string `json:"type"` // classic, quorum or stream
-	// Temporary says that the queue is exclusive or not durable. Its only replica stays on the broker that declared it.
+	// Temporary is true if the queue is exclusive or not durable. Its only replica stays on the broker that declared
+	// it.
 	Temporary bool `json:"temporary,omitempty"`
 }
 
@@ -46,7 +47,8 @@ func QueueOfSettings(topic string, settings map[string]string) *TopicQueue {
 // describedAtOnce bounds the topics of one DescribeConfigs request.
 const describedAtOnce = 2000
 
-// QueuesOfTopics returns, by topic name, the queues and streams that some of the topics store. Plain topics and missing ones are not in the map.
+// QueuesOfTopics returns the queue or stream that each of the topics stores, by topic name. Plain and missing topics
+// are omitted.
 func QueuesOfTopics(ctx context.Context, adm Client, topics ...string) (map[string]*TopicQueue, error) {
 	queues := map[string]*TopicQueue{}
 	refused := map[string]bool{}

@@ -9,7 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/api"
 )
 
-// eventReasons explains the reasons that do not explain themselves.
+// eventReasons has a text for each reason that is not self-explanatory.
 var eventReasons = map[string]string{
 	"consumer_gone":  "the consumer or its connection has ended",
 	"broker_gone":    "the consumer's broker has ended, or lost its session",
@@ -20,17 +20,17 @@ var eventReasons = map[string]string{
 	"decision":       "for the decision of its sender",
 	"decided":        "it was rolled back, or it is a decision that was carried out",
 	"purged":         "by a purge or a redrive",
-	"filtered":       "the queue's filter does not take it",
+	"filtered":       "the queue's filter does not match it",
 	"maxlen":         "the queue was too long",
 	"delivery_limit": "it has failed too often",
 	"unanswered":     "its sender has not answered",
 }
 
-// EventText tells the details of an event in the history of a message.
+// EventText describes the details of an event in the history of a message.
 func EventText(e *api.TraceEvent) string {
 	var parts []string
 	if e.Consumer != nil && (e.What == "delivered" || e.What == "repeated") {
-		parts = append(parts, fmt.Sprintf("delivery %d to %s", e.Delivery, holderText(e.Consumer)))
+		parts = append(parts, fmt.Sprintf("delivery %d to %s", e.Delivery, consumerText(e.Consumer)))
 	}
 	if e.What == "failed" {
 		parts = append(parts, fmt.Sprintf("failure %d", e.Failures))
@@ -52,8 +52,8 @@ func EventText(e *api.TraceEvent) string {
 	return strings.Join(parts, ", ")
 }
 
-// holderText names a consumer as well as its broker remembers it.
-func holderText(h *api.TraceConsumer) string {
+// consumerText describes a consumer with the details that its broker still remembers.
+func consumerText(h *api.TraceConsumer) string {
 	text := fmt.Sprintf("consumer #%d", h.ID)
 	if h.Get {
 		text = "basic.get"
@@ -70,11 +70,11 @@ func holderText(h *api.TraceConsumer) string {
 	return text
 }
 
-// Printable escapes what a terminal would not show.
+// Printable escapes the characters that a terminal cannot show.
 func Printable(s string) string {
 	quoted := strconv.Quote(s)
 	return strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `"`)
 }
 
-// MillisText is a time in UTC.
+// MillisText formats Unix milliseconds as a time in UTC.
 func MillisText(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z") }

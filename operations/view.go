@@ -15,7 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// FreeText is the free space, or a dash.
+// FreeText returns the free space, or a dash.
 func (d *DiskSpace) FreeText() string {
 	if d.FreeBytes == nil {
 		return "-"
@@ -32,30 +32,30 @@ type Node struct {
 	api.NodeInfo
 	Leads    int `json:"leads"`
 	Replicas int `json:"replicas"`
-	// Bytes is the size of its replicas. Null: it did not answer.
+	// Bytes is the size of the broker's replicas, or nil if it did not respond.
 	Bytes *int64 `json:"bytes"`
 	DiskSpace
 }
 
 // DiskSpace describes the disk with a broker's data.
 type DiskSpace struct {
-	FreeBytes *int64 `json:"free_bytes"` // null: the broker did not answer
+	FreeBytes *int64 `json:"free_bytes"` // nil if the broker did not respond
 	DiskBytes *int64 `json:"disk_bytes"`
 }
 
-// State is that of stateText.
+// State returns a text such as "up" or "down, drained".
 func (n *Node) State() string { return stateText(n.Up, n.Leaving, n.Drained, n.DiskFull) }
 
-// View describes the cluster. Its parts come from several requests, so they are not of one instant.
+// View describes the cluster. Its parts come from several requests, so it is not a consistent snapshot.
 type View struct {
 	ID         string
 	Controller int32
-	Nodes      []Node // all that are registered, by id
+	Nodes      []Node // all registered brokers, sorted by ID
 	Partitions []PartitionState
 	temporary  map[string]bool // the topics of temporary queues
 }
 
-// ViewNodes asks for the registered brokers and their marks.
+// ViewNodes returns a View that has only the registered brokers and their states.
 func ViewNodes(ctx context.Context, adm Client) (*View, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
@@ -70,10 +70,7 @@ func ViewNodes(ctx context.Context, adm Client) (*View, error) {
 	}
 	v := &View{ID: resp.ClusterID, Controller: resp.ControllerID}
 	for _, b := range resp.Brokers {
-		n := Node{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), Up: !b.IsFenced}
-		if b.Rack != nil {
-			n.Rack = *b.Rack
-		}
+		n := Node{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), Rack: TextOf(b.Rack), Up: !b.IsFenced}
 		// The field is absent for Apache Kafka, and may differ for another version.
 		_ = json.Unmarshal(api.TagValue(&b.UnknownTags, api.NodeTag), &n.NodeInfo)
 		v.Nodes = append(v.Nodes, n)
@@ -82,7 +79,7 @@ func ViewNodes(ctx context.Context, adm Client) (*View, error) {
 	return v, nil
 }
 
-// ViewCluster also asks for the partitions, and every broker for the sizes of its replicas. It leaves out offsets.
+// ViewCluster is ViewNodes plus the partitions and the sizes of their replicas. It omits offsets.
 func ViewCluster(ctx context.Context, adm Client) (*View, error) {
 	v, err := ViewNodes(ctx, adm)
 	if err != nil {
@@ -96,7 +93,7 @@ func ViewCluster(ctx context.Context, adm Client) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	short, cancel := context.WithTimeout(ctx, AnswerTime/3) // a broker that hangs does not hold up the others' answers
+	short, cancel := context.WithTimeout(ctx, AnswerTime/3) // a hanging broker must not use up the whole timeout
 	defer cancel()
 	logs, err := adm.DescribeAllLogDirs(short, nil)
 	if se := (*kadm.ShardErrors)(nil); err != nil && (!errors.As(err, &se) || se.AllFailed) {
@@ -111,7 +108,7 @@ func ViewCluster(ctx context.Context, adm Client) (*View, error) {
 			if m, ok := moves[s.Name()]; ok {
 				s.Adding, s.Removing, s.Moving = m.AddingReplicas, m.RemovingReplicas, true
 			}
-			s.Health = s.judge()
+			s.Health = s.health()
 			v.Partitions = append(v.Partitions, s)
 		}
 	}
