@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// Numbers that pages repeat from constants of the code, because no setting and no generated table has them. Whoever changes or renames
-// the constant finds the page here.
+// Some pages quote constants of the code that no setting or generated table covers. If you change or rename such a
+// constant, this table names the page to update.
 func TestNumbersAreThoseOfTheCode(t *testing.T) {
 	code := sources(t, ".go")
 	for _, c := range []struct{ page, says, code string }{
@@ -20,75 +20,75 @@ func TestNumbersAreThoseOfTheCode(t *testing.T) {
 		{"limits.md", "| 512 KiB; 1 to 8 MiB where", "defaultMaxBytes = 512 << 10"},
 		{"limits.md", "| 20,000; 50,000 |", "maxProduceParts = 20_000"},
 		{"limits.md", "| 20,000; 50,000 |", "maxFetchParts = 50_000"},
-		{"limits.md", "one request creates | 10,000 |", "maxPartitionsPerRequest = 10_000"},
-		{"limits.md", "waits for records | 5 minutes |", "maxFetchWait = 5 * time.Minute"},
+		{"limits.md", "created by one request | 10,000 |", "maxPartitionsPerRequest = 10_000"},
+		{"limits.md", "of a Fetch | 5 minutes |", "maxFetchWait = 5 * time.Minute"},
 		{"limits.md", "HTTP port | 512 |", "maxHTTPConnections = 512"},
-		{"limits.md", "handled at once | 128 |", "maxHTTPRequests = 128"},
-		{"limits.md", "replicas of a partition | 15 |", "HardMaxReplicas = 15"},
-		{"limits.md", "topic name | 249 characters", "MaxTopicName = 249"},
+		{"limits.md", "processed at once | 128 |", "maxHTTPRequests = 128"},
+		{"limits.md", "Replicas per partition | 15 |", "HardMaxReplicas = 15"},
+		{"limits.md", "Topic name | 249 characters", "MaxTopicName = 249"},
 		{"limits.md", "| 256, each value up to 32 KiB |", "MaxConfigs = 256"},
 		{"limits.md", "| 256, each value up to 32 KiB |", "maxConfigLength = 32 << 10"},
-		{"limits.md", "brokers of a cluster | 10,000 |", "maxBrokers = 10_000"},
+		{"limits.md", "Brokers per cluster | 10,000 |", "maxBrokers = 10_000"},
 		{"limits.md", "`__consumer_offsets` | 100,000 |", "maxGroups = 100_000"},
 		{"limits.md", "commits offsets | 1,024 bytes |", "maxCommitterID = 1024"},
 		{"limits.md", "SyncGroup request | 4 MiB |", "handle: handleSyncGroup, maxBytes: 4 << 20"},
 		{"limits.md", "`__transaction_state` | 200,000 |", "maxIDs = 200_000"},
 		{"limits.md", "of a share group | 4,000 |", "maxShareTopics = 4000"},
-		{"limits.md", "share groups of a partition | 1,000 |", "maxGroups = 1000"},
-		{"limits.md", "of a share session | 10,000 |", "maxSharePartitions = 10_000"},
-		{"upgrade.md", "\n| 4 | share groups. ", "SharesFormat = 4"},
+		{"limits.md", "Share groups per partition | 1,000 |", "maxGroups = 1000"},
+		{"limits.md", "per share session | 10,000 |", "maxSharePartitions = 10_000"},
+		{"upgrade.md", "\n| 4 | Share groups. ", "SharesFormat = 4"},
 		{"limits.md", "record of 900 KiB |", "maxTxnBytes = 900 << 10"},
-		{"limits.md", "| time of one request | 10 s", "lookupTime = 10 * time.Second"},
-		{"limits.md", "waits for leaders | 30 s |", "lookupPatience = 30 * time.Second"},
+		{"limits.md", "| Duration of a request | 10 s", "lookupTime = 10 * time.Second"},
+		{"limits.md", "Wait for leaders | 30 s |", "lookupPatience = 30 * time.Second"},
 		{"limits.md", "| 1,000 found, 100 traced;", "maxFind = 1000 maxTrace = 100 "},
 		{"limits.md", "8 MiB and one step of 4 MiB", "findBytes = 8 << 20"},
 		{"limits.md", "8 MiB and one step of 4 MiB", "scanBytes = 4 << 20"},
-		{"limits.md", "of one request | 10,000 |", "maxMessageIDs = 10_000"},
+		{"limits.md", "IDs per request | 10,000 |", "maxMessageIDs = 10_000"},
 		{"limits.md", "| 1,000 events, 6 s |", "maxEvents = 1000 traceTime = 6 * time.Second"},
-		{"limits.md", "at one broker | 2 |", "maxLookups = 2"},
+		{"limits.md", "scans per broker | 2 |", "maxLookups = 2"},
 		{"limits.md", "| the latest 10,000, and", "keptNames = 10_000"},
-		{"queue-messages.md", "up to 1,000 letters", "scanMessages = 1000"},
-		{"queue-messages.md", "ends after 15 s", "claimTime = 15 * time.Second"},
-		{"queues.md", "| message with its properties | 16 MiB |", "maxMessage = 16 << 20"},
-		{"queues.md", "all clients of a broker | 256 MiB", "bufferLimit = 256 << 20"},
-		{"queues.md", "| names, routing keys | 255 bytes |", "MaxQueueName = 255"},
-		{"queues.md", "| arguments of a queue, exchange or binding | 32 KiB |", "MaxArguments = 32 << 10"},
-		{"queues.md", "| 50,000; 1,000,000; 10,000; 10,000 |", "MaxExchanges = 50_000"},
-		{"queues.md", "| 50,000; 1,000,000; 10,000; 10,000 |", "MaxBindings = 1_000_000"},
-		{"queues.md", "| 50,000; 1,000,000; 10,000; 10,000 |", "MaxPolicies = 10_000"},
-		{"queues.md", "| 50,000; 1,000,000; 10,000; 10,000 |", "MaxVHosts = 10_000"},
-		{"queues.md", "| partitions of a queue | 1,000 |", "maxQueuePartitions = 1000"},
-		{"queues.md", "| consumers of a queue | 100,000 |", "maxConsumers = 100_000"},
-		{"queues.md", "hold | 1,000,000 |", "DefaultLimit = 1_000_000"},
-		{"queues.md", "Without one, 2,000 |", "unlimited = 2_000"},
-		{"queues.md", "hold a message | 30 minutes |", `"balsa.amqp.consumer.timeout.ms", Long, ClusterWide, "1800000"`},
+		{"queue-messages.md", "up to 1,000 messages", "scanMessages = 1000"},
+		{"queue-messages.md", "redrive after 15 s", "claimTime = 15 * time.Second"},
+		{"limits.md", "including properties | 16 MiB |", "maxMessage = 16 << 20"},
+		{"limits.md", "buffered per broker | 256 MiB", "bufferLimit = 256 << 20"},
+		{"limits.md", "| Names and routing keys | 255 bytes |", "MaxQueueName = 255"},
+		{"limits.md", "| Arguments of a queue, exchange or binding | 32 KiB |", "MaxArguments = 32 << 10"},
+		{"limits.md", "| 50,000; 1,000,000; 10,000; 10,000 |", "MaxExchanges = 50_000"},
+		{"limits.md", "| 50,000; 1,000,000; 10,000; 10,000 |", "MaxBindings = 1_000_000"},
+		{"limits.md", "| 50,000; 1,000,000; 10,000; 10,000 |", "MaxPolicies = 10_000"},
+		{"limits.md", "| 50,000; 1,000,000; 10,000; 10,000 |", "MaxVHosts = 10_000"},
+		{"limits.md", "| Partitions per queue | 1,000 |", "maxQueuePartitions = 1000"},
+		{"limits.md", "| Consumers per queue | 100,000 |", "maxConsumers = 100_000"},
+		{"limits.md", "messages per partition | 1,000,000 |", "DefaultLimit = 1_000_000"},
+		{"limits.md", "if unset, 2,000 ", "unlimited = 2_000"},
+		{"queues.md", "30 minutes by default", `"balsa.amqp.consumer.timeout.ms", Long, ClusterWide, "1800000"`},
 		{"queues.md", "cost is above 500", "MaxCost = 500"},
-		{"queues.md", "and 32,768 words in total", "maxKeyWords = 32_768"},
-		{"queues.md", "| channels of a connection | 2,047 |", "channelMax = 2047"},
-		{"queues.md", "not stored yet | 16 MiB |", "maxUnconfirmed = 16 << 20"},
-		{"queues.md", "| messages of a transaction | 64 MiB |", "maxTransaction = 4 * maxMessage"},
-		{"queues.md", "1,000,000 without it, 10,000,000 at most", "defaultMaxDelayed = 1_000_000"},
-		{"queues.md", "1,000,000 without it, 10,000,000 at most", "maxDelayed = 10_000_000"},
-		{"queues.md", "Without it 20 for `quorum`", "quorumDeliveryLimit = 20"},
-		{"queues.md", "the messages go to others after 10 s", "silentMargin = 2 * time.Second"},
+		{"limits.md", "and 32,768 words in total", "maxKeyWords = 32_768"},
+		{"limits.md", "| Channels per connection | 2,047 |", "channelMax = 2047"},
+		{"limits.md", "Unstored messages per connection | 16 MiB |", "maxUnconfirmed = 16 << 20"},
+		{"limits.md", "| AMQP transaction | 64 MiB |", "maxTransaction = 4 * maxMessage"},
+		{"delays.md", "default 1,000,000, maximum 10,000,000", "defaultMaxDelayed = 1_000_000"},
+		{"delays.md", "default 1,000,000, maximum 10,000,000", "maxDelayed = 10_000_000"},
+		{"queues.md", "default is 20 for `quorum`", "quorumDeliveryLimit = 20"},
+		{"queues.md", "are redelivered after 10 s", "silentMargin = 2 * time.Second"},
 		{"design/queues.md", "| 3 s, since it sent", "freshFor = 3 * time.Second"},
 		{"design/queues.md", "wait up to 20 ms for others", "gatherAcks = 20 * time.Millisecond"},
 		{"upgrade.md", "\n| 9 | ", "BalsaLevel = 9"},
-		{"console.md", "a point every 10 s", "HistoryStep = 10 * time.Second"},
-		{"console.md", "at one broker | 10,000 |", "maxSeries = 10_000"},
-		{"console.md", "messages reads | 64 MiB |", "readBytes = 64 << 20"},
-		{"console.md", "of a value | 128 KiB;", "shownBytes = 128 << 10"},
-		{"console.md", "; 16 KiB of bytes", "dumpedBytes = 16 << 10"},
-		{"console.md", "can read | 31 MiB |", "maxRelayAnswer = 31 << 20"},
-		{"console.md", "typed in | 1 MiB |", "maxAreaBytes = 1 << 20"},
-		{"console.md", "the newest 50 records", "messagesOfPage = 50"},
-		{"console.md", "groups on a page | 100 |", "rowsOfPage = 100"},
-		{"console.md", "pages at one broker | 32 |", "maxStreams = 32"},
-		{"console.md", "32 for a user", "maxUserSessions = 32"},
-		{"console.md", "4,096 in all", "maxSessions = 4096"},
+		{"limits.md", "a point every 10 s", "HistoryStep = 10 * time.Second"},
+		{"limits.md", "Lag charts per broker | 10,000 |", "maxSeries = 10_000"},
+		{"limits.md", "page of messages | 64 MiB |", "readBytes = 64 << 20"},
+		{"limits.md", "of a value | 128 KiB;", "shownBytes = 128 << 10"},
+		{"limits.md", "; 16 KiB for binary data", "dumpedBytes = 16 << 10"},
+		{"limits.md", "Readable batch | 31 MiB |", "maxRelayAnswer = 31 << 20"},
+		{"limits.md", "in a form | 1 MiB |", "maxAreaBytes = 1 << 20"},
+		{"limits.md", "the newest 50 records", "messagesOfPage = 50"},
+		{"limits.md", "Groups per page | 100 |", "rowsOfPage = 100"},
+		{"limits.md", "pages per broker | 32 |", "maxStreams = 32"},
+		{"limits.md", "32 per user", "maxUserSessions = 32"},
+		{"limits.md", "4,096 in total", "maxSessions = 4096"},
 		{"design/console.md", "rests 400 times", "restFactor = 400"},
-		{"upgrade.md", "\n| 2 | transactions, compaction, the journal |", "FormatVersion = 2"},
-		{"upgrade.md", "\n| 3 | queues. ", "QueuesFormat = 3"},
+		{"upgrade.md", "\n| 2 | Transactions, compaction and the journal. |", "FormatVersion = 2"},
+		{"upgrade.md", "\n| 3 | Queues. ", "QueuesFormat = 3"},
 		{"design/timing.md", "| lease, its renewal | 3 s", "def(&t.MetadataLease, 3*time.Second)"},
 		{"design/timing.md", "| isolation | 5 s", "def(&t.Isolation, 5*time.Second)"},
 		{"design/timing.md", "| silence | 1.5 s", "def(&t.Silence, 1500*time.Millisecond)"},
@@ -123,7 +123,7 @@ func TestNumbersAreThoseOfTheCode(t *testing.T) {
 	}
 }
 
-// Every test that the manual names exists. A name behind -run, or with a * at its end, may stand for several.
+// Every test that the manual names exists. A name that follows -run or ends with * is a prefix.
 func TestNamedTestsExist(t *testing.T) {
 	tests := sources(t, "_test.go")
 	name := regexp.MustCompile(`(-run )?\b((?:Test|Fuzz)[A-Z]\w+)(\*?)`)
@@ -148,7 +148,7 @@ func TestNamedTestsExist(t *testing.T) {
 	}
 }
 
-// sources returns all Go files whose names end in suffix, or all that are no tests, with one blank where there are several.
+// sources concatenates all test files (suffix "_test.go") or all other Go files (".go"), with white space collapsed.
 func sources(t *testing.T, suffix string) string {
 	var all strings.Builder
 	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
@@ -172,7 +172,7 @@ func sources(t *testing.T, suffix string) string {
 	return all.String()
 }
 
-// The examples on the pages are pieces of the programs in examples/, which run in CI as far as their languages allow it.
+// The code on the pages consists of lines from the programs in examples/, which run in CI.
 func TestExamplesAreThoseOfTheFiles(t *testing.T) {
 	for page, files := range map[string]map[string]string{
 		"clients.md":      {"### Python": "python/example.py", "### Go": "go/main.go", "### Java": "java/Example.java", "### Node": "node/example.js"},
@@ -181,7 +181,7 @@ func TestExamplesAreThoseOfTheFiles(t *testing.T) {
 		"patterns.md": {
 			"## Request and reply": "go/patterns/request_reply.go", "## Publish and subscribe": "go/patterns/publish_subscribe.go",
 			"## Pipeline": "go/patterns/pipeline.go", "## Router and dealer": "go/patterns/router_dealer.go", "## Work queue": "go/patterns/work_queue.go",
-			"## Retry with back-off": "go/patterns/retry.go", "## Outbox": "go/patterns/outbox.go",
+			"## Retry with backoff": "go/patterns/retry.go", "## Outbox": "go/patterns/outbox.go",
 		},
 	} {
 		text, err := Pages.ReadFile(page)
@@ -194,6 +194,9 @@ func TestExamplesAreThoseOfTheFiles(t *testing.T) {
 	}
 }
 
+// trailingComment matches a comment at the end of a line, which a page may omit.
+var trailingComment = regexp.MustCompile(` (//|#) .*`)
+
 func checkExample(t *testing.T, page, text, heading, file string) {
 	program, err := os.ReadFile(filepath.Join("..", "examples", filepath.FromSlash(file)))
 	if err != nil {
@@ -202,6 +205,7 @@ func checkExample(t *testing.T, page, text, heading, file string) {
 	lines := map[string]bool{}
 	for line := range strings.Lines(string(program)) {
 		lines[strings.TrimSpace(line)] = true
+		lines[strings.TrimSpace(trailingComment.ReplaceAllString(line, ""))] = true
 	}
 	_, section, _ := strings.Cut(text, "\n"+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n#")
