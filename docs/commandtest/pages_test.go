@@ -1,0 +1,74 @@
+package commandtest
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// A fixture is what a page assumes to exist. By default, a page gets one empty broker.
+type fixture struct {
+	brokers int
+	setup   []string          // These commands run before the page.
+	before  map[string]string // Each value runs before the commands that contain its key.
+}
+
+var fixtures = map[string]fixture{
+	"alerts.md":   {setup: []string{"balsa topic create orders"}},
+	"commands.md": {brokers: 3, setup: []string{"balsa topic create test-1"}},
+	"migrating.md": {setup: []string{
+		`printf 'num.partitions=3\nnum.io.threads=8\n' > server.properties`,
+		`echo '{"queues": [{"name": "packing", "vhost": "/", "durable": true}]}' > definitions.json`,
+	}},
+	"operations.md": {brokers: 4, setup: []string{
+		"balsa topic create orders --partitions 4 --replication-factor 3",
+		"echo tea | balsa produce orders",
+		"balsa consume orders --group billing",
+	}},
+	"queue-messages.md": {setup: []string{
+		"balsa queue declare failed jobs",
+		"echo tea | balsa publish --queue jobs --message-id order-7 --header region=eu",
+	}},
+	// Securing a running cluster is an alternative to securing a new one, so it starts without certificates.
+	"security.md": {before: map[string]string{"--brokers broker-1:9093": "rm -r secure"}},
+}
+
+// notRun lists the commands that cannot run in the test, by prefix and with the reason.
+var notRun = map[string]string{
+	"balsa serve":             "starts a broker on fixed addresses",
+	"balsa dev":               "starts brokers on fixed addresses",
+	"balsa partition recover": "needs a cluster that has lost a majority",
+	"sudo":                    "needs root",
+	"docker":                  "needs Docker",
+	"kubectl":                 "needs Kubernetes",
+}
+
+// pagesNotRun lists the pages whose commands cannot run in the test, with the reason.
+var pagesNotRun = map[string]string{
+	"benchmarks.md":    "loads the machine for minutes",
+	"configuration.md": "shows only the form of a command",
+}
+
+var (
+	placeholder = regexp.MustCompile(`^[A-Z][A-Z:-]+$`)
+	commandName = regexp.MustCompile(`^balsa( [a-z][a-z-]*){1,2}$`)
+)
+
+// whyNotRun returns the reason why a command is only checked against the definitions of commands and flags. It returns
+// "" for a command that runs.
+func whyNotRun(page string, c command) string {
+	switch {
+	case pagesNotRun[page] != "":
+		return pagesNotRun[page]
+	case c.inline && commandName.MatchString(c.line):
+		return "is only the name of a command"
+	case slices.ContainsFunc(words(c.line), placeholder.MatchString):
+		return "has a placeholder"
+	}
+	for prefix, reason := range notRun {
+		if strings.HasPrefix(c.line, prefix+" ") {
+			return reason
+		}
+	}
+	return ""
+}

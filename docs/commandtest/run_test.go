@@ -1,0 +1,210 @@
+// Package commandtest runs the commands that README.md and the user manual show.
+//
+// Each page gets its own brokers and working directory, and its commands run in order. Every command must exit with 0.
+// If the page shows it after a "$ " prompt, it must also print the lines that follow. A command that cannot run here
+// (see whyNotRun) must at least use commands and flags that exist. In a page, write an address other than
+// 127.0.0.1:9092 as a placeholder, such as HOST:PORT, so that the test does not connect to it.
+package commandtest
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/balsa-broker/balsa/cli"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/server"
+)
+
+const repository = "../.."
+
+// followTime is how long a command with --follow runs before the test stops it.
+const followTime = time.Second
+
+// TestMain makes the test binary act as balsa when it is called by that name, which saves building the real binary.
+func TestMain(m *testing.M) {
+	if filepath.Base(os.Args[0]) == "balsa" {
+		os.Exit(cli.Main(os.Args))
+	}
+	os.Exit(m.Run())
+}
+
+func TestCommandsOfThePages(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts several hundred processes")
+	}
+	pages, err := filepath.Glob(filepath.Join(repository, "docs", "*.md"))
+	testkit.Must(t, err)
+	for name := range fixtures {
+		if !slices.Contains(pages, filepath.Join(repository, "docs", name)) {
+			t.Errorf("there is a fixture for %s, but no such page", name)
+		}
+	}
+	for _, path := range append(pages, filepath.Join(repository, "README.md")) {
+		source, err := os.ReadFile(path)
+		testkit.Must(t, err)
+		if commands := extract(source); len(commands) > 0 {
+			t.Run(filepath.Base(path), func(t *testing.T) {
+				t.Parallel()
+				runPage(t, filepath.Base(path), commands)
+			})
+		}
+	}
+}
+
+// The quick start shows what its commands print, so that TestCommandsOfThePages compares the output.
+func TestReadmeShowsOutput(t *testing.T) {
+	source, err := os.ReadFile(filepath.Join(repository, "README.md"))
+	testkit.Must(t, err)
+	compared := slices.DeleteFunc(extract(source), func(c command) bool {
+		return c.output == "" || whyNotRun("README.md", c) != ""
+	})
+	if len(compared) < 8 {
+		t.Errorf("README.md shows the output of only %d commands", len(compared))
+	}
+}
+
+func runPage(t *testing.T, page string, commands []command) {
+	f := fixtures[page]
+	s := newShell(t, max(f.brokers, 1))
+	for _, line := range f.setup {
+		s.run(line)
+	}
+	for _, c := range commands {
+		if reason := whyNotRun(page, c); reason != "" {
+			t.Logf("checked (%s): %s", reason, c.line)
+			for _, args := range c.balsaCalls() {
+				// balsa rejects an unknown command or flag before it prints the help. A trailing flag that takes a
+				// value consumes the first --help.
+				s.run("balsa " + strings.Join(args, " ") + " --help --help")
+			}
+			continue
+		}
+		if _, err := exec.LookPath("kcat"); c.usesKcat() && err != nil {
+			t.Logf("skipped (kcat is not installed): %s", c.line)
+			continue
+		}
+		for part, line := range f.before {
+			if strings.Contains(c.line, part) {
+				s.run(line)
+			}
+		}
+		began := time.Now()
+		got := s.run(c.line)
+		t.Logf("ran in %.1f s: %s", time.Since(began).Seconds(), c.line)
+		if c.output != "" && strings.TrimSpace(got) != strings.TrimSpace(c.output) {
+			t.Errorf("$ %s\nprints\n%s\nbut the page shows\n%s", c.line, got, c.output)
+		}
+	}
+}
+
+// A shell runs command lines in one working directory, against one cluster.
+type shell struct {
+	t     *testing.T
+	dir   string
+	env   []string
+	adapt *strings.Replacer // It replaces the default addresses and paths with those of the test.
+}
+
+func newShell(t *testing.T, brokers int) *shell {
+	self, err := os.Executable()
+	testkit.Must(t, err)
+	bin := t.TempDir()
+	testkit.Must(t, os.Symlink(self, filepath.Join(bin, "balsa")))
+	packagedConfig, err := filepath.Abs(filepath.Join(repository, "deploy", "package", "balsa.yaml"))
+	testkit.Must(t, err)
+
+	first := startCluster(t, brokers)
+	address := strings.TrimPrefix(first.Listeners()[0], "PLAINTEXT://")
+	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "BALSA_") })
+	return &shell{
+		t:   t,
+		dir: t.TempDir(),
+		env: append(env, "PATH="+bin+string(os.PathListSeparator)+os.Getenv("PATH"), "BALSA_BROKERS="+address),
+		adapt: strings.NewReplacer(
+			"127.0.0.1:9092", address,
+			"/var/lib/balsa", first.DataDir(),
+			"/etc/balsa/balsa.yaml", packagedConfig,
+			"balsa health", "balsa health --http "+first.HTTPListen(),
+			"balsa bench latency", "balsa bench latency --duration 200ms --partitions 1",
+		),
+	}
+}
+
+// run returns what a command line prints. It fails the test unless the command succeeds.
+func (s *shell) run(line string) string {
+	s.t.Helper()
+	follows := slices.Contains(words(line), "--follow")
+	timeout := testkit.Timeout
+	if follows {
+		timeout = followTime
+	}
+	ctx, cancel := context.WithTimeout(s.t.Context(), timeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", s.adapt.Replace(line))
+	cmd.Dir, cmd.Env, cmd.WaitDelay = s.dir, s.env, 10*time.Second
+	out, err := cmd.CombinedOutput()
+	if stopped := follows && ctx.Err() != nil; err != nil && !stopped {
+		s.t.Errorf("$ %s\n%s%v", line, out, err)
+	}
+	return string(out)
+}
+
+// startCluster starts n brokers on free loopback ports, and returns the configuration of the first.
+func startCluster(t *testing.T, n int) *config.Broker {
+	const portsPerBroker = 4
+	ports, err := harness.FreePorts(n * portsPerBroker)
+	testkit.Must(t, err)
+	address := func(broker, port int) string { return fmt.Sprintf("127.0.0.1:%d", ports[broker*portsPerBroker+port]) }
+
+	var configs []*config.Broker
+	var servers []*server.Server
+	data := t.TempDir()
+	t.Cleanup(func() {
+		var stopping sync.WaitGroup
+		for _, s := range servers {
+			stopping.Go(func() { _ = s.Stop() })
+		}
+		stopping.Wait()
+	})
+	for i := range n {
+		settings := map[string]string{
+			"node.id":                strconv.Itoa(i + 1),
+			"log.dirs":               filepath.Join(data, strconv.Itoa(i+1)),
+			"listeners":              "PLAINTEXT://" + address(i, 0),
+			"balsa.cluster.listen":   address(i, 1),
+			"balsa.gossip.listen":    address(i, 2),
+			"balsa.http.listen":      address(i, 3),
+			"balsa.amqp.listen":      "",
+			"balsa.bootstrap.expect": strconv.Itoa(n),
+			// These settings only save time.
+			"offsets.topic.num.partitions":     "1",
+			"group.initial.rebalance.delay.ms": "0",
+		}
+		if i > 0 {
+			settings["balsa.join"] = address(0, 2)
+		}
+		c, err := config.NewBroker(settings)
+		testkit.Must(t, err)
+		o := server.Options{Config: c}
+		o.Logger, o.Tail = server.NewLogger(c, io.Discard)
+		s, err := server.Start(t.Context(), o)
+		testkit.Must(t, err)
+		configs, servers = append(configs, c), append(servers, s)
+	}
+	for _, s := range servers {
+		testkit.Must(t, s.WaitReady(t.Context()))
+	}
+	return configs[0]
+}
