@@ -256,7 +256,7 @@ func TestContainers(t *testing.T) {
 			n, begin := c.Node(id), time.Now()
 			load.ResetGaps()
 			testkit.Must(t, f.inject(n))
-			testkit.Must(t, c.WaitTakenOver(deadline(t, 30*time.Second), n, topic, partition))
+			testkit.Must(t, c.WaitNewLeader(deadline(t, 30*time.Second), n, topic, partition))
 			if err := load.WaitAcks(deadline(t, 30*time.Second)); err != nil {
 				t.Fatalf("round %d, %s of broker %d: %v", round, f.name, n.ID, err)
 			}

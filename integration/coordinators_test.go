@@ -99,7 +99,7 @@ func TestCoordinatorsOnCompactedLogs(t *testing.T) {
 		testkit.Must(t, n.Start())
 		testkit.Must(t, n.WaitReady(deadline(t, 60*time.Second)))
 		for _, topic := range internal {
-			testkit.Must(t, c.WaitWhole(deadline(t, 60*time.Second), topic, 2))
+			testkit.Must(t, c.WaitCaughtUp(deadline(t, 60*time.Second), topic, 2))
 		}
 	}
 	for _, n := range c.Nodes {
@@ -128,7 +128,7 @@ func TestCoordinatorsOnCompactedLogs(t *testing.T) {
 		testkit.Must(t, n.Start())
 		testkit.Must(t, n.WaitReady(deadline(t, 60*time.Second)))
 		for _, topic := range internal {
-			testkit.Must(t, c.WaitWhole(deadline(t, 60*time.Second), topic, 2))
+			testkit.Must(t, c.WaitCaughtUp(deadline(t, 60*time.Second), topic, 2))
 		}
 		same(fmt.Sprintf("after broker %d was made anew", n.ID))
 	}

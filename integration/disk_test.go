@@ -305,7 +305,7 @@ func TestFullDiskOfOne(t *testing.T) {
 	}
 	if leader() == full { // its follower is what this is about
 		testkit.Must(t, c.Node(full).Stop())
-		testkit.Must(t, c.WaitTakenOver(ctx, c.Node(full), "small", 0))
+		testkit.Must(t, c.WaitNewLeader(ctx, c.Node(full), "small", 0))
 		testkit.Must(t, c.Node(full).Start())
 		testkit.Must(t, c.WaitReady(ctx))
 	}

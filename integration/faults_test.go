@@ -145,7 +145,7 @@ func TestFrozenLeader(t *testing.T) {
 		n := leaderNode(t, c, int32(round%faultPartitions))
 		testkit.Must(t, n.Pause())
 		// The others take over while it is frozen.
-		testkit.Must(t, c.WaitTakenOver(deadline(t, 20*time.Second), n, "faults", int32(round%faultPartitions)))
+		testkit.Must(t, c.WaitNewLeader(deadline(t, 20*time.Second), n, "faults", int32(round%faultPartitions)))
 		if d, err := time.ParseDuration(os.Getenv("BALSA_FREEZE")); err == nil { // longer than it takes the others
 			time.Sleep(d)
 		}

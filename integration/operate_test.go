@@ -141,7 +141,7 @@ func TestRollingRestart(t *testing.T) {
 			}
 			testkit.Must(t, n.Start())
 			testkit.Must(t, c.WaitReady(deadline(t, 60*time.Second)))
-			testkit.Must(t, c.WaitWhole(deadline(t, 60*time.Second), "rolled", partitions))
+			testkit.Must(t, c.WaitCaughtUp(deadline(t, 60*time.Second), "rolled", partitions))
 			t.Logf("round %d: broker %d restarted, longest gap %v", round, n.ID, gap.Round(time.Millisecond))
 		}
 	}
@@ -166,7 +166,7 @@ func TestBrokerOnAnEmptyDisk(t *testing.T) {
 		testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
 		testkit.Must(t, n.Start())
 		testkit.Must(t, c.WaitReady(deadline(t, 60*time.Second)))
-		testkit.Must(t, c.WaitWhole(deadline(t, 90*time.Second), "refilled", partitions))
+		testkit.Must(t, c.WaitCaughtUp(deadline(t, 90*time.Second), "refilled", partitions))
 		after := voterNames(t, c.Nodes[(round+1)%3])
 		for p, names := range after {
 			for _, name := range names {

@@ -18,7 +18,7 @@ func TestPipeline(t *testing.T) {
 	r, err := c.RunPipeline(deadline(t, 4*time.Minute), harness.PipelineOptions{Records: rounds(1) * 20_000, Rate: 1000, KillEvery: 4 * time.Second, Logf: t.Logf})
 	t.Logf("%+v", r)
 	testkit.Must(t, err)
-	if r.Kills == 0 || r.Committed == 0 || r.Looks == 0 {
+	if r.Kills == 0 || r.Committed == 0 || r.Polls == 0 {
 		t.Errorf("nothing was tried: %+v", r)
 	}
 }

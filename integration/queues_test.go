@@ -24,7 +24,7 @@ func TestQueues(t *testing.T) {
 	defer load.Stop()
 	moving := func(after string) {
 		t.Helper()
-		if err := load.WaitMoving(ctx); err != nil {
+		if err := load.WaitProgress(ctx); err != nil {
 			t.Fatalf("after %s: %v", after, err)
 		}
 	}

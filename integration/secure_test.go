@@ -103,7 +103,7 @@ func restartWith(t *testing.T, c *harness.Cluster, n *harness.Node, settings []s
 	n.Set = settings
 	testkit.Must(t, n.Start())
 	testkit.Must(t, c.WaitReady(deadline(t, time.Minute)))
-	testkit.Must(t, c.WaitWhole(deadline(t, time.Minute), "secured", securedPartitions))
+	testkit.Must(t, c.WaitCaughtUp(deadline(t, time.Minute), "secured", securedPartitions))
 }
 
 // statusSays waits until `balsa cluster status` says a text, whatever the width of its lines.

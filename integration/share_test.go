@@ -21,7 +21,7 @@ func TestShareGroupUnderKills(t *testing.T) {
 	load, err := c.StartShareLoad(ctx, "jobs", 10*time.Millisecond, seed(t))
 	testkit.Must(t, err)
 	defer load.Stop()
-	testkit.Must(t, load.WaitMoving(ctx, 300))
+	testkit.Must(t, load.WaitProgress(ctx, 300))
 	for round := range rounds(1) {
 		for i, fault := range []func(*harness.Node) error{
 			func(n *harness.Node) error { return errors.Join(n.Kill(), n.Start()) },
@@ -40,7 +40,7 @@ func TestShareGroupUnderKills(t *testing.T) {
 			testkit.Must(t, err)
 			testkit.Must(t, fault(c.Node(leader)))
 			testkit.Must(t, c.WaitReady(ctx))
-			testkit.Must(t, load.WaitMoving(ctx, 300))
+			testkit.Must(t, load.WaitProgress(ctx, 300))
 		}
 	}
 	written, err := load.Finish(ctx)

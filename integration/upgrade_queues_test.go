@@ -26,9 +26,9 @@ func TestUpgradeToQueues(t *testing.T) {
 	u.run(u.refusedQueue(nil))
 	load, err := u.StartQueueLoad(deadline(t, time.Minute), harness.QueueLoadOptions{Prefix: "after", Queues: 3, Pace: 5 * time.Millisecond})
 	testkit.Must(t, err)
-	testkit.Must(t, load.WaitMoving(deadline(t, time.Minute)))
+	testkit.Must(t, load.WaitProgress(deadline(t, time.Minute)))
 	u.restart(u.Nodes[1], u.new)
-	testkit.Must(t, load.WaitMoving(deadline(t, time.Minute)))
+	testkit.Must(t, load.WaitProgress(deadline(t, time.Minute)))
 
 	old := u.Nodes[2]
 	testkit.Must(t, old.Stop())
@@ -65,7 +65,7 @@ func TestUpgradeWithQueues(t *testing.T) {
 	testkit.Must(t, err)
 	defer before.Stop()
 	for _, n := range u.Nodes {
-		testkit.Must(t, before.WaitMoving(deadline(t, time.Minute)))
+		testkit.Must(t, before.WaitProgress(deadline(t, time.Minute)))
 		u.restart(n, u.new)
 	}
 	u.run(u.refusedQueue(wire.Table{"x-retries": int32(3)}))
@@ -73,10 +73,10 @@ func TestUpgradeWithQueues(t *testing.T) {
 	after, err := u.StartQueueLoad(deadline(t, time.Minute), options)
 	testkit.Must(t, err)
 	defer after.Stop()
-	testkit.Must(t, after.WaitMoving(deadline(t, time.Minute)))
+	testkit.Must(t, after.WaitProgress(deadline(t, time.Minute)))
 	u.restart(u.Nodes[0], u.new)
 	for _, load := range []*harness.QueueLoad{before, after} {
-		testkit.Must(t, load.WaitMoving(deadline(t, time.Minute)))
+		testkit.Must(t, load.WaitProgress(deadline(t, time.Minute)))
 		_, err := load.Finish(deadline(t, 10*time.Minute))
 		testkit.Must(t, err)
 	}

@@ -91,7 +91,7 @@ func (u *upgrade) restart(n *harness.Node, to string) {
 	testkit.Must(u.T, n.Start())
 	testkit.Must(u.T, n.WaitReady(deadline(u.T, 30*time.Second)))
 	testkit.Must(u.T, u.load.WaitAcks(deadline(u.T, 30*time.Second)))
-	testkit.Must(u.T, u.WaitWhole(deadline(u.T, 60*time.Second), upgraded, upgradedPartitions))
+	testkit.Must(u.T, u.WaitCaughtUp(deadline(u.T, 60*time.Second), upgraded, upgradedPartitions))
 	var gap time.Duration
 	for p := range int32(upgradedPartitions) {
 		gap = max(gap, u.load.Gap(p))

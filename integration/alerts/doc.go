@@ -1,4 +1,4 @@
-// Package alerts proves the rules of deploy/prometheus/alerts.yml: it brings the fault of each about in a real cluster, feeds
-// what /metrics says to Prometheus' own engine, and waits until the alert fires. It is a module of its own so that what
-// Prometheus needs stays out of the product's.
+// Package alerts tests the rules in deploy/prometheus/alerts.yml. It causes each rule's fault in a real cluster, feeds
+// the output of /metrics to Prometheus's own engine, and waits until the alert fires. It is a separate module, so that
+// Prometheus's dependencies stay out of the product's go.mod.
 package alerts

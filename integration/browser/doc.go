@@ -1,3 +1,4 @@
-// Package browser uses the console as a person does: Chromium goes through its pages and actions against real brokers, and balsa or kcat checks each
-// effect. It is a module of its own, so that the browser's driver stays out of the product's go.mod.
+// Package browser tests the console in Chromium. It goes through all pages and actions against real brokers, and checks
+// each effect with balsa or kcat. It is a separate module, so that the browser driver stays out of the product's
+// go.mod.
 package browser

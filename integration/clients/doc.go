@@ -1,3 +1,3 @@
-// Package clients proves that Balsa serves the Kafka clients people use, each from its own published package: it is a
-// module of its own so that what they need stays out of the product's. See docs/ecosystem.md.
+// Package clients tests Balsa with the published releases of common Kafka clients (see docs/ecosystem.md). It is a
+// separate module, so that their dependencies stay out of the product's go.mod.
 package clients

@@ -9,10 +9,10 @@ import (
 	"github.com/balsa-broker/balsa/integration/history"
 )
 
-// maxPerKind bounds the violations that are listed of one kind.
+// maxPerKind limits how many violations of each kind are listed.
 const maxPerKind = 20
 
-// Check returns everything that was wrong. Call it when all messages were consumed.
+// Check returns all violations. Call it after all messages have been consumed.
 func (h *History) Check() []history.Violation {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -38,7 +38,7 @@ func (h *History) Check() []history.Violation {
 		publisher int
 		to        *Consumer
 	}
-	first := map[way]id{} // the last message that came for the first time
+	first := map[way]id{} // the latest message that was delivered for the first time
 	for _, name := range names {
 		m := h.messages[name]
 		if m.missing() {
@@ -88,7 +88,7 @@ func (h *History) Check() []history.Violation {
 	return out
 }
 
-// numberOf returns which delivery of a consumer brought a message for the first time.
+// numberOf returns the number of the delivery with which a consumer first received a message.
 func (h *History) numberOf(name id, to *Consumer) int {
 	for _, d := range h.messages[name].deliveries {
 		if d.to == to && !d.redelivered {
@@ -98,7 +98,7 @@ func (h *History) numberOf(name id, to *Consumer) int {
 	return 0
 }
 
-// proof tells the life of a message.
+// proof describes everything that happened to a message.
 func (h *History) proof(name id) []string {
 	m := h.messages[name]
 	end := "not confirmed"

@@ -5,10 +5,11 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// With the style Half the history is also the database of the sender. The sender ends a transaction when its half message is confirmed. It
-// rolls back a transaction that is still open when the broker asks about it.
+// With the style Half, the history also acts as the sender's database. The sender ends a transaction when its half
+// message is confirmed. If the broker checks a transaction that is still open, the sender rolls it back.
 
-// Decisions has the properties of the decisions that the sender is to publish. Some transactions have none: the broker has to ask.
+// Decisions delivers the properties of the decisions that the sender must publish. Some transactions get no decision,
+// so that the broker has to check them.
 func (h *History) Decisions() <-chan []byte { return h.decisions }
 
 // endLocked ends the transaction of a half message that was confirmed.
@@ -29,7 +30,8 @@ func (h *History) endLocked(name id, m *message) {
 	}
 }
 
-// Answer returns the properties of the answer to a question, which has the body of the half message. It returns nil if nobody sent that.
+// Answer returns the properties of the answer to a transaction check, which carries the body of the half message. It
+// returns nil if no such message was sent.
 func (h *History) Answer(body []byte) []byte {
 	h.mu.Lock()
 	defer h.mu.Unlock()

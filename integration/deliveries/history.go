@@ -1,20 +1,21 @@
-// Package deliveries records what the publishers and consumers of one queue did and saw, and finds what may not be. It knows no client: it
-// is told what happened, and Check is a pure function of that.
+// Package deliveries records what the publishers and consumers of one queue did and saw, and finds violations of the
+// queue's guarantees. It is independent of any client: callers report events, and Check is a pure function of them.
 //
-// What is looked for (Kind):
+// The kinds of violations are:
 //
-//	lost       confirmed, and never delivered
-//	back       acknowledged twice, and both acknowledgements were committed: the message came back after the first
-//	unflagged  delivered twice with redelivered=false
-//	order      a consumer got a publisher's messages for the first time in another order than they were sent
-//	alien      a message that nobody sent: damaged, or from elsewhere
-//	prefetch   a consumer held more messages than it had asked for
-//	early      a delayed message came before its time
-//	withheld   a message came that the queue's filter does not match, or whose transaction was not committed
-//	key        a message came before the one before it with the same key was acknowledged
+//	lost       a message was confirmed but never delivered
+//	back       a message was delivered again after its acknowledgement was committed
+//	unflagged  a message was delivered twice with redelivered=false
+//	order      a consumer first received a publisher's messages out of order
+//	alien      a message was delivered that no publisher sent
+//	prefetch   a consumer had more unacknowledged messages than its prefetch allows
+//	early      a delayed message was delivered before it was due
+//	withheld   a delivered message does not match the queue's filter, or its transaction was not committed
+//	key        a message was delivered before the previous message with the same key was acknowledged
 //
-// AMQP does not answer acknowledgements. But a consumer whose prefetch is used up gets its next message only when an earlier
-// acknowledgement is committed. So with a prefetch of 10 the 25th delivery proves that the first 15 are.
+// AMQP does not confirm acknowledgements. However, a consumer at its prefetch limit receives another message only after
+// an earlier acknowledgement is committed. With a prefetch of 10, the 25th delivery therefore proves that the first 15
+// acknowledgements are committed.
 package deliveries
 
 import (
@@ -26,13 +27,13 @@ import (
 	"github.com/balsa-broker/balsa/integration/history"
 )
 
-// History of one queue. Its methods and those of its parts may be called concurrently.
+// History records the events of one queue. Its methods, and those of its consumers, are safe for concurrent use.
 type History struct {
 	mu         sync.Mutex
 	style      Style
 	decisions  chan []byte
 	started    time.Time
-	rightUntil time.Duration // the brokers' clocks were right until then
+	rightUntil time.Duration // the brokers' clocks were correct until this time
 	messages   map[id]*message
 	consumers  []*Consumer
 	aliens     []delivery
@@ -40,44 +41,44 @@ type History struct {
 	delivered  int // messages, not deliveries
 }
 
-// id names a message: its publisher and its number there.
+// id identifies a message by its publisher and its sequence number.
 type id struct{ publisher, seq int }
 
 func (i id) String() string { return fmt.Sprintf("%d:%d", i.publisher, i.seq) }
 
 type message struct {
-	sent, confirmed time.Duration // since the history's start; 0: it was not
+	sent, confirmed time.Duration // since the start of the history; 0 if it has not happened
 	deliveries      []delivery
 
-	due       time.Duration // it must not come before
-	withheld  bool          // it must not come
+	due       time.Duration // the earliest time at which it may be delivered
+	withheld  bool          // it must not be delivered
 	ended     bool          // the transaction of a half message is over
-	committed time.Duration // when that was committed
+	committed time.Duration // when the transaction was committed
 	acked     time.Duration // when a consumer first acknowledged it
 }
 
-// missing says that the message has to come, and has not.
+// missing reports whether the message must be delivered but has not been.
 func (m *message) missing() bool { return m.confirmed > 0 && !m.withheld && len(m.deliveries) == 0 }
 
-// delivery is one message that came to a consumer.
+// delivery is one delivery of a message to a consumer.
 type delivery struct {
 	to          *Consumer
 	number      int // counts the consumer's deliveries from 1
 	redelivered bool
 	at          time.Duration
-	value       string // of an alien
+	value       string // the body of an unknown message
 }
 
-// Consumer is one consumer of the queue, from its begin to the end of its connection.
+// Consumer is one consumer of the queue, for the lifetime of its connection.
 type Consumer struct {
 	h        *History
 	name     string
 	broker   int
-	prefetch int // 0: no promise about it
+	prefetch int // 0 disables the prefetch check
 	got      []id
 	acked    []bool // by delivery
 	settled  int
-	over     bool // it held more than its prefetch
+	over     bool // it exceeded its prefetch
 	clean    bool
 	doubtful bool // see Silent
 }
@@ -89,18 +90,18 @@ func New(s Style) *History {
 
 func (h *History) now() time.Duration { return max(time.Since(h.started), 1) }
 
-// Sent says that a message is about to be published: history.Value(publisher, seq, ...). Each is published once. A publisher is one channel:
-// its messages are in order. Sent returns the properties of the message.
+// Sent records that history.Value(publisher, seq, ...) is about to be published, and returns the properties to publish
+// it with. Each message is published once. A publisher is one channel, so its messages are ordered.
 func (h *History) Sent(publisher, seq int) (properties []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	name, m := id{publisher, seq}, &message{sent: h.now()}
 	h.messages[name] = m
-	p := h.dress(name, m)
+	p := h.newProperties(name, m)
 	return p.Append(nil)
 }
 
-// Confirmed says that the server has confirmed a message.
+// Confirmed records that the server has confirmed a message.
 func (h *History) Confirmed(publisher, seq int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -122,7 +123,7 @@ func (h *History) Consumer(name string, broker, prefetch int) *Consumer {
 	return c
 }
 
-// Delivered says that a message came.
+// Delivered records a delivery.
 func (c *Consumer) Delivered(value []byte, redelivered bool) {
 	h := c.h
 	h.mu.Lock()
@@ -144,10 +145,10 @@ func (c *Consumer) Delivered(value []byte, redelivered bool) {
 	c.over = c.over || c.prefetch > 0 && len(c.got)-c.settled > c.prefetch
 }
 
-// Acked says that the client is about to acknowledge the next n deliveries, Returned that it gives them back.
+// Acked records that the client is about to acknowledge the next n deliveries.
 func (c *Consumer) Acked(n int) { c.settle(n, true) }
 
-// Returned is for nack and reject with requeue.
+// Returned records that the client is about to nack or reject the next n deliveries with requeue.
 func (c *Consumer) Returned(n int) { c.settle(n, false) }
 
 func (c *Consumer) settle(n int, ack bool) {
@@ -162,15 +163,16 @@ func (c *Consumer) settle(n int, ack bool) {
 	}
 }
 
-// Closed says that the server took leave of the client, and that its broker has not ended since. So it has committed all that was settled.
+// Closed records that the connection was closed cleanly and that its broker has kept running since. The broker has then
+// committed all of the consumer's acknowledgements.
 func (c *Consumer) Closed() {
 	c.h.mu.Lock()
 	defer c.h.mu.Unlock()
 	c.clean = true
 }
 
-// Silent says that a broker lives, but that the queue's leader has not heard it for so long that it gave its consumers' messages to others.
-// What these consumers acknowledge does not count then, and nobody tells them.
+// Silent records that the queue's leader lost contact with a running broker for so long that it redelivered the
+// messages of that broker's consumers. Their acknowledgements then have no effect, and they are not notified.
 func (h *History) Silent(broker int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -179,14 +181,15 @@ func (h *History) Silent(broker int) {
 	}
 }
 
-// WrongClocks says that the clocks of two brokers are wrong at the same time. Delays go by the median, so they may end early from now on.
+// WrongClocks records that two brokers have a wrong clock at once. Delays use the median clock, so from now on they may
+// end early.
 func (h *History) WrongClocks() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.rightUntil = min(h.rightUntil, h.now())
 }
 
-// certain says whether the acknowledgement of the consumer's n-th delivery was committed.
+// certain reports whether the acknowledgement of the consumer's nth delivery is known to be committed.
 func (c *Consumer) certain(n int) bool {
 	return c.acked[n-1] && !c.doubtful && (c.clean || c.prefetch > 0 && n <= len(c.got)-c.prefetch)
 }

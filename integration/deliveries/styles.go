@@ -16,11 +16,11 @@ const (
 	Priorities       // priorities and delays
 	ByKey            // order by key, with delayed retries
 	Retries          // x-retries, and a filter that drops some messages
-	Forwarded        // the messages wait in another queue, which passes them on
-	Half             // the messages are half messages in another queue. A load needs a sender that calls Decisions and Answer
+	Forwarded        // messages wait in another queue, which forwards them
+	Half             // half messages in another queue; the load must call Decisions and Answer
 
-	Styles // above all of them
-	// OlderStyles is above the styles that balsa.version 7 has.
+	Styles // the number of styles
+	// OlderStyles is the number of styles that balsa.version 7 supports.
 	OlderStyles = Retries
 )
 
@@ -35,11 +35,11 @@ const (
 	clockSlack = 100 * time.Millisecond
 )
 
-// Layout says what a load has to declare, and where it publishes.
+// Layout describes what a load must declare, and where it publishes.
 type Layout struct {
-	Queues  []*wire.QueueDeclare // the first one has the consumers
-	Binding *wire.QueueBind      // nil: there is none
-	// Exchange and Key take the messages. Decisions about half messages go there, too.
+	Queues  []*wire.QueueDeclare // consumers use the first one
+	Binding *wire.QueueBind      // nil if no binding is needed
+	// Messages, and decisions about half messages, are published to Exchange with the routing key Key.
 	Exchange, Key string
 	Questions     string // the check queue of the style Half
 }
@@ -82,8 +82,8 @@ func (s Style) Layout(name string) Layout {
 	return l
 }
 
-// dress returns the headers and the priority of a new message, and notes in m what they promise.
-func (h *History) dress(name id, m *message) (p wire.Properties) {
+// newProperties returns the properties of a new message, and records in m what they imply for its delivery.
+func (h *History) newProperties(name id, m *message) (p wire.Properties) {
 	p.DeliveryMode = 2
 	switch h.style {
 	case Priorities, Forwarded:
@@ -105,8 +105,9 @@ func (h *History) dress(name id, m *message) (p wire.Properties) {
 	return p
 }
 
-// ordered says whether the first deliveries of a publisher's messages keep their order.
+// ordered reports whether the first deliveries of a publisher's messages keep their order.
 func (s Style) ordered() bool { return s == Plain || s == Retries }
 
-// copies says whether the queue may get a message twice: a leader that fails while it forwards one leaves it to the next.
+// copies reports whether the queue may receive a message twice. If a leader fails while it forwards a message, the next
+// leader forwards it again.
 func (s Style) copies() bool { return s == Forwarded || s == Half }

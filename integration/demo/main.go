@@ -1,6 +1,6 @@
-// Command demo is a walk through a cluster, on its own, with real processes on loopback: three brokers, a load, one broker
-// killed and brought back, a fourth that takes its share, and at the end every record looked for. `make demo` runs it; it
-// needs no Docker and no root, ends all that it started and leaves nothing behind.
+// Command demo runs a tour of a cluster with real processes on loopback. It starts three brokers and a load, kills and
+// restarts a broker, adds a fourth and rebalances, and finally checks every record. `make demo` runs it. It needs
+// neither Docker nor root, and cleans up after itself.
 package main
 
 import (
@@ -23,7 +23,7 @@ import (
 const (
 	topic      = "orders"
 	partitions = 6
-	// stepTimeout bounds each step, so that a demo that cannot go on says at what.
+	// stepTimeout limits each step, so that a stuck demo reports where it is stuck.
 	stepTimeout = 2 * time.Minute
 )
 
@@ -40,7 +40,7 @@ func main() {
 	}
 }
 
-// demo is one walk.
+// demo is the state of one tour.
 type demo struct {
 	ctx     context.Context
 	out     io.Writer
@@ -52,7 +52,7 @@ type demo struct {
 	figures [][2]string
 }
 
-// run returns an error when a step fails, or when a record is missing, doubled or out of order.
+// run returns an error if a step fails, or if a record is missing, duplicated or out of order.
 func run(ctx context.Context, out io.Writer, work time.Duration) error {
 	bin, err := harness.Build()
 	if err != nil {
@@ -73,10 +73,10 @@ func run(ctx context.Context, out io.Writer, work time.Duration) error {
 			_ = d.load.Stop(0)
 		}
 	}()
-	for _, step := range []func() error{d.start, d.begun, d.kill, d.comeBack, d.grow, d.check} {
+	for _, step := range []func() error{d.start, d.startLoad, d.kill, d.restart, d.grow, d.check} {
 		if err := step(); err != nil {
 			if ctx.Err() != nil {
-				return errors.New("interrupted; everything is ended")
+				return errors.New("interrupted; all brokers are stopped")
 			}
 			return err
 		}
@@ -85,11 +85,11 @@ func run(ctx context.Context, out io.Writer, work time.Duration) error {
 	for _, f := range d.figures {
 		fmt.Fprintf(out, "  %-52s %s\n", f[0], f[1])
 	}
-	fmt.Fprintln(out, "\nEverything that was started is ended, its data removed. Your own cluster: balsa dev, make up, or README.md.")
+	fmt.Fprintln(out, "\nAll brokers are stopped and their data is removed. To run your own cluster, use balsa dev or make up.")
 	return nil
 }
 
-// say tells what comes next.
+// say announces the next step.
 func (d *demo) say(format string, args ...any) {
 	fmt.Fprintf(d.out, "\n[%3.0f s] %s\n", time.Since(d.begin).Seconds(), fmt.Sprintf(format, args...))
 }
@@ -100,10 +100,10 @@ func (d *demo) figure(name, format string, args ...any) {
 	fmt.Fprintf(d.out, "        %s: %s\n", name, value)
 }
 
-// step is the context of one step.
+// step returns the context for one step.
 func (d *demo) step() (context.Context, func()) { return context.WithTimeout(d.ctx, stepTimeout) }
 
-// balsa runs the command line against the cluster, and shows the command and what it printed.
+// balsa runs a command against the cluster, and prints the command and its output.
 func (d *demo) balsa(args ...string) error {
 	ctx, cancel := d.step()
 	defer cancel()
@@ -119,7 +119,7 @@ func (d *demo) balsa(args ...string) error {
 	return nil
 }
 
-// healthy shows the status, again until nothing is wrong: a broker may have stood still for a moment.
+// healthy prints the cluster's status until it reports no problem, because a broker may have stalled briefly.
 func (d *demo) healthy() error {
 	ctx, cancel := d.step()
 	defer cancel()
@@ -133,14 +133,14 @@ func (d *demo) healthy() error {
 }
 
 func (d *demo) start() error {
-	d.say("Three brokers start as processes of their own and find each other.")
+	d.say("Three brokers start as separate processes and form a cluster.")
 	ctx, cancel := d.step()
 	defer cancel()
 	begin := time.Now()
 	if err := d.cluster.Start(ctx); err != nil {
 		return err
 	}
-	d.figure("three brokers, from nothing to ready", "%d ms", time.Since(begin).Milliseconds())
+	d.figure("three brokers, from start to ready", "%d ms", time.Since(begin).Milliseconds())
 	if err := d.balsa("topic", "create", topic, "--partitions", fmt.Sprint(partitions), "--replication-factor", "3"); err != nil {
 		return err
 	}
@@ -150,20 +150,20 @@ func (d *demo) start() error {
 	return d.balsa("bench", "produce", "--create", "--delete", "--replication-factor", "3", "--records", "100000", "--record-size", "100")
 }
 
-// begun starts the load: what is sent, answered and read is all written down, for the end.
-func (d *demo) begun() error {
-	d.say("Two idempotent producers write with acks=all, a small load, and one reader follows. It goes on until the end.")
+// startLoad starts the load, which records every send, acknowledgement and read for the final check.
+func (d *demo) startLoad() error {
+	d.say("A small load runs until the end: two idempotent producers with acks=all, and one consumer.")
 	var err error
 	d.load, err = d.cluster.StartLoad(topic, partitions, harness.LoadOptions{Readers: 1, Pace: 300 * time.Microsecond})
 	if err != nil {
 		return err
 	}
-	if err := d.writes(); err != nil {
+	if err := d.waitWrites(); err != nil {
 		return err
 	}
 	before, begin := d.load.History.Count(), time.Now()
 	d.pause()
-	d.figure("this load, acknowledged: on disk at a majority", "%.0f records per second", float64(d.load.History.Count()-before)/time.Since(begin).Seconds())
+	d.figure("acknowledged, and on disk at a majority", "%.0f records per second", float64(d.load.History.Count()-before)/time.Since(begin).Seconds())
 	return d.ctx.Err()
 }
 
@@ -172,15 +172,15 @@ func (d *demo) pause() {
 	_ = retry.Sleep(d.ctx, d.work)
 }
 
-// writes waits until every partition acknowledges again.
-func (d *demo) writes() error {
+// waitWrites waits until every partition acknowledges again.
+func (d *demo) waitWrites() error {
 	ctx, cancel := d.step()
 	defer cancel()
 	return d.load.WaitAcks(ctx)
 }
 
-// whole waits until no partition lacks a replica.
-func (d *demo) whole() error {
+// waitInSync waits until all replicas are in sync.
+func (d *demo) waitInSync() error {
 	ctx, cancel := d.step()
 	defer cancel()
 	for p := range int32(partitions) {
@@ -191,7 +191,7 @@ func (d *demo) whole() error {
 	return nil
 }
 
-// gap is the longest time that any partition acknowledged nothing since the gaps were reset.
+// gap returns the longest time without an acknowledgement on any partition since the gaps were reset.
 func (d *demo) gap() (longest time.Duration) {
 	for p := range int32(partitions) {
 		longest = max(longest, d.load.Gap(p))
@@ -220,25 +220,25 @@ func (d *demo) kill() error {
 	if err := victim.Kill(); err != nil {
 		return err
 	}
-	if err := d.writes(); err != nil {
+	if err := d.waitWrites(); err != nil {
 		return err
 	}
 	d.figure("kill -9: longest pause of any partition's writes", "%d ms", d.gap().Milliseconds())
 	before := d.load.History.Count()
 	d.pause()
-	if err := d.writes(); err != nil { // a disk may have stood still all the time
+	if err := d.waitWrites(); err != nil { // A disk may have stalled during the whole pause.
 		return err
 	}
-	d.figure("acknowledged by the two that are left", "%d", d.load.History.Count()-before)
+	d.figure("records acknowledged by the remaining two brokers", "%d", d.load.History.Count()-before)
 	return d.ctx.Err()
 }
 
-func (d *demo) comeBack() error {
+func (d *demo) restart() error {
 	for _, n := range d.cluster.Nodes {
 		if n.Running() {
 			continue
 		}
-		d.say("Broker %d starts again, with the data that it had, and catches up.", n.ID)
+		d.say("Broker %d restarts with its data and catches up.", n.ID)
 		ctx, cancel := d.step()
 		defer cancel()
 		begin := time.Now()
@@ -248,17 +248,17 @@ func (d *demo) comeBack() error {
 		if err := n.WaitReady(ctx); err != nil {
 			return err
 		}
-		if err := d.whole(); err != nil {
+		if err := d.waitInSync(); err != nil {
 			return err
 		}
-		d.figure("back, and every replica in sync", "%d ms", time.Since(begin).Milliseconds())
+		d.figure("restart until every replica is in sync", "%d ms", time.Since(begin).Milliseconds())
 	}
 	return d.healthy()
 }
 
-// grow adds a fourth broker and evens the cluster out.
+// grow adds a fourth broker and rebalances the cluster.
 func (d *demo) grow() error {
-	d.say("A fourth broker joins, knowing only the addresses of the others. It takes its share, under load.")
+	d.say("A fourth broker joins, given only the addresses of the others. The cluster is rebalanced under load.")
 	n, err := d.cluster.Add(4)
 	if err != nil {
 		return err
@@ -272,34 +272,34 @@ func (d *demo) grow() error {
 	if err := n.WaitReady(ctx); err != nil {
 		return err
 	}
-	d.figure("a fourth broker, from nothing to ready", "%d ms", time.Since(begin).Milliseconds())
+	d.figure("the fourth broker, from start to ready", "%d ms", time.Since(begin).Milliseconds())
 	d.load.ResetGaps()
 	begin = time.Now()
 	if err := d.balsa("cluster", "rebalance", "--yes", "--wait"); err != nil {
 		return err
 	}
-	if err := d.whole(); err != nil {
+	if err := d.waitInSync(); err != nil {
 		return err
 	}
-	d.figure("its share moved, under load, in", "%.1f s", time.Since(begin).Seconds())
-	if err := d.writes(); err != nil {
+	d.figure("rebalance under load", "%.1f s", time.Since(begin).Seconds())
+	if err := d.waitWrites(); err != nil {
 		return err
 	}
-	d.figure("moving: longest pause of any partition's writes", "%d ms", d.gap().Milliseconds())
+	d.figure("rebalance: longest pause of any partition's writes", "%d ms", d.gap().Milliseconds())
 	return d.healthy()
 }
 
-// check reads the whole topic and compares it with what the clients were told.
+// check reads the whole topic and compares it with the acknowledgements that the clients received.
 func (d *demo) check() error {
 	d.pause()
-	d.say("The load ends. Every partition is read from its start, and each record looked for.")
+	d.say("The load stops. Every partition is read from its start, and every record is checked.")
 	ctx, cancel := d.step()
 	defer cancel()
 	if _, err := d.load.Finish(ctx); err != nil {
 		return err
 	}
-	d.figure("records acknowledged in all", "%d", d.load.History.Count())
-	d.figure("of these lost, doubled or out of order", "0")
+	d.figure("records acknowledged in total", "%d", d.load.History.Count())
+	d.figure("records lost, duplicated or out of order", "0")
 	begin := time.Now()
 	for _, n := range d.cluster.Nodes {
 		if err := n.Stop(); err != nil {

@@ -35,8 +35,8 @@ func TestDemo(t *testing.T) {
 		t.Fatalf("no summary\n%s", out.String())
 	}
 	for _, figure := range []string{
-		`kill -9: longest pause of any partition's writes +\d+ ms\n`, `acknowledged by the two that are left +[1-9]\d*\n`,
-		`its share moved, under load, in +[\d.]+ s\n`, `records acknowledged in all +[1-9]\d+\n`, `lost, doubled or out of order +0\n`,
+		`kill -9: longest pause of any partition's writes +\d+ ms\n`, `acknowledged by the remaining two brokers +[1-9]\d*\n`,
+		`rebalance under load +[\d.]+ s\n`, `records acknowledged in total +[1-9]\d+\n`, `lost, duplicated or out of order +0\n`,
 	} {
 		if !regexp.MustCompile(figure).MatchString(summary) {
 			t.Errorf("no %s in\n%s", figure, summary)

@@ -38,11 +38,11 @@ func Build() (string, error) {
 	return buildPath, errBuild
 }
 
-// ErrNoCommit: the repository does not hold a commit, as a shallow clone does not.
+// ErrNoCommit means that the repository does not contain a commit, for example because it is a shallow clone.
 var ErrNoCommit = errors.New("the commit is not in this repository")
 
-// BuildCommit builds the binary of a commit of this repository (a hash or a tag) into dir, from a work tree that is removed
-// again, and returns its path.
+// BuildCommit builds the binary of a commit (a hash or a tag) into dir, using a temporary worktree, and returns its
+// path.
 func BuildCommit(ctx context.Context, dir, commit string) (string, error) {
 	do := func(in, name string, args ...string) error {
 		cmd := exec.CommandContext(ctx, name, args...)
@@ -67,7 +67,7 @@ func BuildCommit(ctx context.Context, dir, commit string) (string, error) {
 	return bin, errors.Join(err, do("", "git", "worktree", "remove", "--force", tree))
 }
 
-// RemoveBuild removes what Build made. Call it once, when no broker runs.
+// RemoveBuild removes the binary that Build created. Call it once, when no broker is running.
 func RemoveBuild() {
 	if buildPath != "" {
 		_ = os.RemoveAll(filepath.Dir(buildPath))

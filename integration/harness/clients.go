@@ -13,20 +13,21 @@ import (
 	"github.com/balsa-broker/balsa/integration/history"
 )
 
-// Client returns a kgo client that notices changes of leadership as fast as a client can.
+// Client returns a kgo client that is tuned to detect leader changes quickly.
 func (c *Cluster) Client(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(c.ClientOpts(opts...)...)
 }
 
-// ClientOpts are the options of Client, followed by others.
+// ClientOpts returns the options that Client uses, followed by opts.
 func (c *Cluster) ClientOpts(opts ...kgo.Opt) []kgo.Opt {
 	return append([]kgo.Opt{
 		kgo.SeedBrokers(c.Bootstrap()...),
 		kgo.MetadataMinAge(20 * time.Millisecond),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }),
-		kgo.RequestRetries(10_000), // the usual 20 would be over before there is another controller or coordinator
+		// The default of 20 retries would be used up before a new controller or coordinator is elected.
+		kgo.RequestRetries(10_000),
 		kgo.Dialer(c.dial),
-		// A broker that dies between accept and answer looks to the client like one that wants a login.
+		// The client mistakes a broker that dies before its first response for one that requires authentication.
 		kgo.AlwaysRetryEOF(),
 	}, opts...)
 }
@@ -43,7 +44,7 @@ func (c *Cluster) CreateTopic(ctx context.Context, name string, partitions int32
 	var refused error
 	err = Until(ctx, 100*time.Millisecond, "create topic "+name, func() error {
 		_, err := adm.CreateTopic(ctx, partitions, replicas, configs, name)
-		if errors.Is(err, kerr.InvalidReplicationFactor) { // brokers that do not answer for a moment count as gone
+		if errors.Is(err, kerr.InvalidReplicationFactor) { // A broker that is briefly unresponsive counts as down.
 			return err
 		}
 		refused = err
@@ -52,8 +53,8 @@ func (c *Cluster) CreateTopic(ctx context.Context, name string, partitions int32
 	return errors.Join(err, refused)
 }
 
-// ReadAll reads every partition from its start to its high watermark. With kgo.ReadCommitted, say kgo.KeepControlRecords
-// too: it ends at the last record that is given to the client.
+// ReadAll reads every partition from its start to its high watermark. With kgo.ReadCommitted, also pass
+// kgo.KeepControlRecords, because ReadAll stops only when it receives the record at the last offset.
 func (c *Cluster) ReadAll(ctx context.Context, topic string, partitions int32, opts ...kgo.Opt) (map[int32][]history.Final, error) {
 	cl, err := c.Client()
 	if err != nil {

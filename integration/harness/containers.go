@@ -11,18 +11,18 @@ import (
 	"time"
 )
 
-// Containers is a Docker network of its own in which each broker runs in a container with an address of its own. The data folder
-// and the binary are mounted, so that both can be exchanged. Clients run on the host, which reaches the containers' addresses.
+// Containers is a private Docker network in which each broker runs in a container with its own address. The data
+// directory and the binary are mounted, so that tests can replace them. Clients run on the host.
 type Containers struct {
 	id    int
 	image string
 }
 
-// NewContainers makes the network. image is one that the Dockerfile of this repository describes.
+// NewContainers creates the network. image must be built from this repository's Dockerfile.
 func NewContainers(image string) (*Containers, error) {
 	c := &Containers{image: image}
 	var err error
-	for range 20 { // a concurrent run may have the same
+	for range 20 { // A concurrent run may have chosen the same ID.
 		c.id = rand.IntN(256)
 		if err = run(fmt.Sprintf("docker network create --subnet 10.198.%d.0/24 %s", c.id, c.network())); err == nil {
 			return c, nil
@@ -36,7 +36,7 @@ func (c *Containers) container(node int) string { return fmt.Sprintf("balsa-test
 
 func (c *Containers) host(node int) string { return fmt.Sprintf("10.198.%d.%d", c.id, 10+node) }
 
-// command puts a command line into a container that is removed when it ends, as the user of the image.
+// command wraps a command line so that it runs as the image's user, in a container that is removed on exit.
 func (c *Containers) command(n *Node, env, args []string) ([]string, error) {
 	const user = 65532
 	if err := os.Chown(n.Dir, user, user); err != nil {
@@ -52,7 +52,8 @@ func (c *Containers) command(n *Node, env, args []string) ([]string, error) {
 	return append(append(out, c.image), args[1:]...), nil
 }
 
-// signal sends to the broker in the container, which may only just be coming up, until its command has ended.
+// signal sends a signal to the broker in a container. The container may still be starting, so signal retries until it
+// succeeds or ended is closed.
 func (c *Containers) signal(node int, s syscall.Signal, ended <-chan struct{}) error {
 	for {
 		err := run(fmt.Sprintf("docker kill --signal %d %s", s, c.container(node)))
@@ -67,7 +68,7 @@ func (c *Containers) signal(node int, s syscall.Signal, ended <-chan struct{}) e
 	}
 }
 
-// Close removes the network, and containers that are still there.
+// Close removes the network and any remaining containers.
 func (c *Containers) Close() error {
 	left, err := exec.Command("docker", "ps", "--all", "--quiet", "--filter", "network="+c.network()).Output()
 	if ids := strings.Fields(string(left)); len(ids) > 0 {

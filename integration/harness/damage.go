@@ -11,12 +11,12 @@ import (
 	"strings"
 )
 
-// FileKinds are the kinds of files of a broker that can be damaged.
+// FileKinds returns the kinds of broker files that a test can damage.
 func FileKinds() []string {
 	return []string{"active", "closed", "index", "state", "high-watermark", "checkpoint", "replica", "votes", "journal", "metadata", "identity"}
 }
 
-// Files lists the broker's files of a kind, of topics whose name begins with topic.
+// Files lists the broker's files of a kind. Files of partitions are limited to topics whose name starts with topic.
 func (n *Node) Files(kind, topic string) ([]string, error) {
 	logs := func(pattern string) ([]string, error) {
 		return filepath.Glob(filepath.Join(n.Dir, "topics", topic+"*", pattern))
@@ -55,7 +55,7 @@ func (n *Node) Files(kind, topic string) ([]string, error) {
 // ErrEmptyFile means that a file holds nothing that could be damaged.
 var ErrEmptyFile = errors.New("nothing to damage")
 
-// FlipBit flips one bit of a file, within what was written of it, and says where.
+// FlipBit flips a random bit in the written part of a file, and describes the position.
 func FlipBit(rng *rand.Rand, path string) (string, error) {
 	f, end, err := openWritten(path)
 	if err != nil {
@@ -74,7 +74,7 @@ func FlipBit(rng *rand.Rand, path string) (string, error) {
 	return fmt.Sprintf("bit %d of byte %d of %d", bit, at, end), f.Sync()
 }
 
-// Truncate cuts a file off at a random place within what was written of it, and says where.
+// Truncate truncates a file at a random position in its written part, and describes the position.
 func Truncate(rng *rand.Rand, path string) (string, error) {
 	f, end, err := openWritten(path)
 	if err != nil {
@@ -91,7 +91,7 @@ func Truncate(rng *rand.Rand, path string) (string, error) {
 // Remove deletes a file.
 func Remove(_ *rand.Rand, path string) (string, error) { return "deleted", os.Remove(path) }
 
-// openWritten opens a file and returns where its last byte that is not zero ends: behind it is preallocated space.
+// openWritten opens a file and returns the end of its last nonzero byte. The rest is preallocated space.
 func openWritten(path string) (*os.File, int64, error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -110,7 +110,7 @@ func openWritten(path string) (*os.File, int64, error) {
 	return f, int64(end), nil
 }
 
-// Wipe removes everything from the data folder of a broker that does not run. The folder stays.
+// Wipe empties the data directory of a stopped broker.
 func (n *Node) Wipe() error {
 	if n.Running() {
 		return fmt.Errorf("broker %d runs", n.ID)

@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// SmallDisk mounts a disk of its own on dir: a tmpfs, or an ext4 in a file beside it. It needs root. unmount removes it.
+// SmallDisk mounts a small file system on dir: a tmpfs, or an ext4 image that is stored next to dir. It needs root.
 func SmallDisk(dir, kind string, sizeMiB int) (unmount func() error, err error) {
 	img := dir + ".img"
 	switch kind {
@@ -39,8 +39,7 @@ func SmallDisk(dir, kind string, sizeMiB int) (unmount func() error, err error) 
 	}, nil
 }
 
-// Fill writes a file into the broker's data folder until its disk is full, or has leave bytes left, and returns the
-// file's path.
+// Fill writes a file into the broker's data directory until only leave bytes are free, and returns the file's path.
 func (n *Node) Fill(leave int64) (string, error) {
 	path := filepath.Join(n.Dir, "filler")
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
@@ -54,7 +53,7 @@ func (n *Node) Fill(leave int64) (string, error) {
 		return path, err
 	}
 	if most := int64(st.Bavail)*st.Frsize - leave - 2*last; most > 0 {
-		_ = syscall.Fallocate(int(f.Fd()), 0, 0, most) // faster than to write it, where the file system can
+		_ = syscall.Fallocate(int(f.Fd()), 0, 0, most) // faster than writing, where it is supported
 	}
 	buf := make([]byte, last)
 	for size := last; size >= 512; {
@@ -70,6 +69,6 @@ func (n *Node) Fill(leave int64) (string, error) {
 			return path, err
 		}
 	}
-	_ = f.Sync() // ext4 takes the blocks late
+	_ = f.Sync() // ext4 delays the allocation of blocks
 	return path, nil
 }

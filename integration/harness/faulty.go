@@ -13,24 +13,24 @@ import (
 	"time"
 )
 
-// Faults are what a broker built by BuildFaulty does to itself, at each sync and each look at the clock. It reads them
-// anew every 5 ms.
+// Faults are the faults that a broker built by BuildFaulty injects into its own syncs and clock readings. The broker
+// rereads them every 5 ms.
 type Faults struct {
-	// SyncDelay is added to each fdatasync, fsync and syncfs, of segments, votes, metadata and folders.
+	// SyncDelay is added to every fdatasync, fsync and syncfs, for segments, votes, metadata and directories.
 	SyncDelay time.Duration
-	// SyncFails makes syncs fail with EIO of files whose path holds this text; "" fails none.
+	// SyncFails makes syncs fail with EIO for files whose path contains this text. If it is empty, no sync fails.
 	SyncFails string
-	// ClockOffset is added to the wall clock by which retention, producers, groups and transactions are judged.
+	// ClockOffset is added to the wall clock that retention, producer expiry, groups and transactions use.
 	ClockOffset time.Duration
 }
 
-// faultyEnv names the file that a broker of BuildFaulty reads.
+// faultyEnv is the environment variable with the path from which a broker built by BuildFaulty reads its faults.
 const faultyEnv = "FAULTY_CONTROL"
 
 func (n *Node) faultsFile() string { return n.Dir + ".faults" }
 
-// SetFaults makes the broker's process behave from now on, and after restarts. It needs Options.Binary to be
-// BuildFaulty's. The zero value ends all faults.
+// SetFaults sets the broker's faults, which persist across restarts. The zero value ends all faults. Options.Binary
+// must come from BuildFaulty.
 func (n *Node) SetFaults(f Faults) error {
 	b, err := json.Marshal(f)
 	if err != nil {
@@ -43,7 +43,7 @@ func (n *Node) SetFaults(f Faults) error {
 	return os.Rename(tmp, n.faultsFile())
 }
 
-// faultySource is a package of the build. It is not internal, because bbolt, which is another module, imports it too.
+// faultySource is a package that is added to the faulty build. It cannot be internal, because bbolt imports it too.
 const faultySource = `// Package faulty disturbs syncs and the clock.
 package faulty
 
@@ -97,10 +97,10 @@ func Now() time.Time {
 }
 `
 
-// patch replaces a text that must stand exactly once in a file.
+// patch replaces a text that must occur exactly once in a file.
 type patch struct{ file, old, new string }
 
-// disturbed has a file import the package of faultySource, and replaces a text in it.
+// disturbed returns the patches that add the import of faultySource to a file and replace a text in it.
 func disturbed(file, old, new string) []patch {
 	return []patch{{file, "import (\n", "import (\n\t\"github.com/balsa-broker/balsa/faulty\"\n"}, {file, old, new}}
 }
@@ -116,7 +116,7 @@ var faultyPatches = slices.Concat(
 	disturbed("kafka/server.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
 	disturbed("coordinator/group/coordinator.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
 	disturbed("coordinator/txn/coordinator.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
-	// bbolt keeps the votes and the metadata log.
+	// bbolt stores the votes and the metadata log.
 	disturbed("bbolt/bolt_linux.go", `return syscall.Fdatasync(int(db.file.Fd()))`,
 		"if err := faulty.Sync(db.path); err != nil {\n\t\treturn err\n\t}\n\treturn syscall.Fdatasync(int(db.file.Fd()))"),
 )
@@ -134,15 +134,15 @@ func BuildWithoutSyncs(dir string) (string, error) {
 	}, nil)
 }
 
-// buildPatched builds the binary from a copy of this module, with bbolt in a folder of it, in which sources were changed
-// and others added.
+// buildPatched builds the binary from a temporary copy of this module and of bbolt, with patched and added source
+// files.
 func buildPatched(dir, name string, patches []patch, added map[string]string) (string, error) {
 	source := filepath.Join(dir, name+"-source")
 	defer func() { _ = os.RemoveAll(source) }()
 	module := ""
 	for _, m := range []struct{ path, to string }{{"github.com/balsa-broker/balsa", source}, {"go.etcd.io/bbolt", filepath.Join(source, "bbolt")}} {
 		list := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", m.path)
-		list.Dir = module // the version is that of Balsa's own go.mod, from whatever module this is called
+		list.Dir = module // Use the version in Balsa's go.mod, even if the caller is another module.
 		out, err := list.Output()
 		if err != nil {
 			return "", fmt.Errorf("find %s: %w", m.path, err)

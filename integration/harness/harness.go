@@ -1,5 +1,6 @@
-// Package harness runs clusters of real balsa processes for the integration tests and for verify: on loopback, or
-// each in a network namespace of its own where links can be cut. It kills, stops, freezes and restarts them.
+// Package harness runs clusters of real balsa processes for the integration tests and for verify. Brokers run on
+// loopback, in containers, or in network namespaces whose links can be cut. Tests can kill, stop, freeze and restart
+// them.
 package harness
 
 import (
@@ -17,23 +18,24 @@ import (
 	"time"
 )
 
-// Options of a cluster. The zero value of everything but Nodes and Dir works.
+// Options configure a cluster. Only Nodes and Dir are required.
 type Options struct {
 	Nodes int
-	Dir   string // data folders and logs go below it
-	// Net puts each broker into a network namespace of its own; nil: loopback ports.
+	Dir   string // the parent of the data directories and logs
+	// Net puts each broker into its own network namespace. If it is nil, the brokers use loopback ports.
 	Net *Network
-	// Containers has each broker run in a container.
+	// Containers, if set, runs each broker in a container.
 	Containers *Containers
-	// Set are broker settings (--set k=v) of every broker, put over those of the environment variable BALSA_SET.
+	// Set has KEY=VALUE settings for every broker. They override those in the environment variable BALSA_SET.
 	Set []string
-	// Racks of the brokers, in order; nil: none has one.
+	// Racks has the rack of each broker, in order. It may be nil.
 	Racks []string
 	// Env is added to every broker's environment.
 	Env []string
-	// Binary is the balsa binary; "": Build's.
+	// Binary is the balsa binary. The default is the one that Build returns.
 	Binary string
-	// Listeners are the names of the listeners for Kafka clients, on loopback. The first is the one at KafkaAddr. nil: one listener.
+	// Listeners has the names of the listeners for Kafka clients, on loopback. The first listens at KafkaAddr. If it is
+	// nil, there is one listener.
 	Listeners []string
 }
 
@@ -43,23 +45,23 @@ type Cluster struct {
 	o     Options
 
 	mu     sync.Mutex
-	moved  map[string]*Node // Kafka addresses that brokers had before
+	moved  map[string]*Node // brokers by their former Kafka addresses
 	dialer net.Dialer
 }
 
-// Node is one broker: its addresses and data folder stay, its process comes and goes.
+// Node is one broker. It keeps its addresses and its data directory across restarts.
 type Node struct {
 	ID                                           int
 	Dir                                          string
 	KafkaAddr, ClusterAddr, GossipAddr, HTTPAddr string
-	Log                                          string // file with what all its processes printed
+	Log                                          string // the file with the output of all its processes
 	// Listeners has the addresses of Options.Listeners after the first, by name.
 	Listeners map[string]string
-	// Wrap, when set, is a command line before the binary (strace ...).
+	// Wrap is an optional command line that precedes the binary, such as strace.
 	Wrap []string
-	// Binary is what the next Start runs; "": the cluster's.
+	// Binary overrides the cluster's binary from the next Start on.
 	Binary string
-	// Set are settings (--set k=v) of this broker's next Start, put over those of the cluster.
+	// Set has KEY=VALUE settings that override the cluster's from the next Start on.
 	Set []string
 
 	c    *Cluster
@@ -92,8 +94,8 @@ func New(o Options) (*Cluster, error) {
 	return c, nil
 }
 
-// Attach is a cluster of brokers that somebody else runs (containers), given their Kafka and HTTP addresses. Clients,
-// loads and WaitReady of its nodes work; starting and stopping is the other's.
+// Attach returns a Cluster for brokers that the caller runs, given their Kafka and HTTP addresses. Clients, loads and
+// the nodes' WaitReady work, but the brokers cannot be started or stopped through it.
 func Attach(kafka, http []string) *Cluster {
 	c := &Cluster{o: Options{Nodes: len(kafka)}, dialer: net.Dialer{Timeout: time.Second}}
 	for i := range kafka {
@@ -145,7 +147,7 @@ func (c *Cluster) joinList(n *Node) string {
 	return strings.Join(peers, ",")
 }
 
-// Rejoin makes every broker join the present addresses of the others from its next start on.
+// Rejoin updates every broker's --join list to the current addresses of the others, for its next start.
 func (c *Cluster) Rejoin() {
 	for _, n := range c.Nodes {
 		for i, a := range n.args {
@@ -156,7 +158,8 @@ func (c *Cluster) Rejoin() {
 	}
 }
 
-// NewAddresses gives a stopped broker new addresses. Clients find it under its old ones too, as if these were names.
+// NewAddresses gives a stopped broker new addresses. The harness's clients still reach it at its old Kafka address, as
+// if that were a DNS name.
 func (n *Node) NewAddresses() error {
 	if n.c.o.Net != nil {
 		var host string
@@ -225,7 +228,7 @@ func (n *Node) setAddresses(kafka, cluster, gossip, http string) {
 	n.KafkaAddr, n.ClusterAddr, n.GossipAddr, n.HTTPAddr = kafka, cluster, gossip, http
 }
 
-// dial connects a client. An address that a broker had before leads to the one it has.
+// dial connects a client. It redirects a broker's former address to its current one.
 func (c *Cluster) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	c.mu.Lock()
 	for _, n := range c.Nodes {
@@ -285,7 +288,7 @@ func (c *Cluster) Addresses(listener string) []string {
 	return out
 }
 
-// Node returns the broker with an id.
+// Node returns the broker with the given ID, or nil.
 func (c *Cluster) Node(id int32) *Node {
 	for _, n := range c.Nodes {
 		if n.ID == int(id) {
@@ -295,7 +298,7 @@ func (c *Cluster) Node(id int32) *Node {
 	return nil
 }
 
-// Close kills what still runs.
+// Close kills all running brokers.
 func (c *Cluster) Close() {
 	for _, n := range c.Nodes {
 		if n.Running() {

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Metadata asks a broker for the metadata of the cluster and of some topics. Each call opens a client, because kadm may answer
-// from the cache of one that was used before.
+// Metadata requests the metadata of the cluster and of the given topics. Each call opens a new client, because kadm may
+// answer from an existing client's cache.
 func (c *Cluster) Metadata(ctx context.Context, topics []string, opts ...kgo.Opt) (kadm.Metadata, error) {
 	cl, err := c.Client(opts...)
 	if err != nil {
@@ -23,7 +23,7 @@ func (c *Cluster) Metadata(ctx context.Context, topics []string, opts ...kgo.Opt
 	return kadm.NewClient(cl).Metadata(ctx, topics...)
 }
 
-// Partition asks a broker for the metadata of a partition that has a leader.
+// Partition returns the metadata of a partition, or an error if it has no leader.
 func (c *Cluster) Partition(ctx context.Context, topic string, partition int32, opts ...kgo.Opt) (kadm.PartitionDetail, error) {
 	m, err := c.Metadata(ctx, []string{topic}, opts...)
 	if err != nil {
@@ -54,8 +54,8 @@ func (c *Cluster) Leader(ctx context.Context, topic string, partition int32) (in
 	return leader, err
 }
 
-// WaitTakenOver waits until the other brokers name another leader of a partition than n.
-func (c *Cluster) WaitTakenOver(ctx context.Context, n *Node, topic string, partition int32) error {
+// WaitNewLeader waits until the other brokers report a leader other than n for a partition.
+func (c *Cluster) WaitNewLeader(ctx context.Context, n *Node, topic string, partition int32) error {
 	var others []string
 	for _, o := range c.Nodes {
 		if o != n {

@@ -11,16 +11,16 @@ import (
 	"time"
 )
 
-// Network is a bridge in this host with one network namespace per broker, so that links between brokers can be cut.
-// It needs root, ip (iproute2) and iptables. Clients run in the host's own namespace, on the bridge's address.
+// Network is a bridge on this host with one network namespace per broker, so that links between brokers can be cut. It
+// needs root, ip (iproute2) and iptables. Clients run in the host's namespace and use the bridge's address.
 type Network struct {
 	id    int
 	mu    sync.Mutex
-	hosts map[int]string // present addresses
+	hosts map[int]string // current addresses
 	moves map[int]int    // how often a broker's address changed
 }
 
-// NetworkUnavailable says why namespaces can't be used here, or nil.
+// NetworkUnavailable returns the reason why network namespaces cannot be used here, or nil if they can.
 func NetworkUnavailable() error {
 	if os.Geteuid() != 0 {
 		return errors.New("network namespaces need root")
@@ -33,11 +33,11 @@ func NetworkUnavailable() error {
 	return nil
 }
 
-// NewNetwork makes a bridge that nobody else uses.
+// NewNetwork creates a new bridge.
 func NewNetwork() (*Network, error) {
 	n := &Network{hosts: map[int]string{}, moves: map[int]int{}}
 	var err error
-	for range 20 { // a concurrent run may have the same
+	for range 20 { // A concurrent run may have chosen the same ID.
 		n.id = rand.IntN(256)
 		if err = run(fmt.Sprintf("ip link add %s type bridge", n.bridge())); err == nil {
 			break
@@ -49,7 +49,7 @@ func NewNetwork() (*Network, error) {
 	for _, c := range []string{
 		fmt.Sprintf("ip addr add 10.199.%d.1/24 dev %s", n.id, n.bridge()),
 		fmt.Sprintf("ip link set %s up", n.bridge()),
-		// Where a packet filter drops forwarded traffic by default (Docker does), let the bridge through.
+		// Allow traffic across the bridge even if the packet filter drops forwarded traffic by default, as with Docker.
 		fmt.Sprintf("iptables -w -I FORWARD -i %s -o %s -j ACCEPT", n.bridge(), n.bridge()),
 	} {
 		if err := run(c); err != nil {
@@ -67,7 +67,7 @@ func (n *Network) ip(node int) string {
 	return fmt.Sprintf("10.199.%d.%d", n.id, 10+node+10*(n.moves[node]%24))
 }
 
-// Host makes the broker's namespace, once, and returns its address.
+// Host returns the broker's address. The first call creates its namespace.
 func (n *Network) Host(node int) (string, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -110,31 +110,31 @@ func (n *Network) Move(node int) (string, error) {
 	return n.ip(node), nil
 }
 
-// Command puts a command line into the broker's namespace.
+// Command wraps a command line so that it runs in the broker's namespace.
 func (n *Network) Command(node int, args []string) []string {
 	return append([]string{"ip", "netns", "exec", n.ns(node)}, args...)
 }
 
-// Rule is what a packet filter in a broker's namespace drops.
+// Rule is a packet filter rule in a broker's namespace.
 type Rule struct {
 	node int
 	spec string
 }
 
-// OneWayRules drop, silently, what a sends to b.
+// OneWayRules silently drop the packets from a to b.
 func (n *Network) OneWayRules(a, b int) []Rule {
 	return []Rule{{a, fmt.Sprintf("OUTPUT -d %s -j DROP", n.ip(b))}}
 }
 
-// LinkRules drop what goes between a and b, both ways.
+// LinkRules drop the packets between a and b in both directions.
 func (n *Network) LinkRules(a, b int) []Rule {
 	return append(n.OneWayRules(a, b), n.OneWayRules(b, a)...)
 }
 
-// MuteRules drop what a broker sends to anybody; it still hears.
+// MuteRules drop all packets that a broker sends. It still receives packets.
 func (n *Network) MuteRules(a int) []Rule { return []Rule{{a, "OUTPUT ! -o lo -j DROP"}} }
 
-// IsolateRules drop everything that goes from and to a broker, clients included.
+// IsolateRules drop all packets from and to a broker, including those of clients.
 func (n *Network) IsolateRules(a int) []Rule {
 	return append(n.MuteRules(a), Rule{a, "INPUT ! -i lo -j DROP"})
 }
@@ -144,7 +144,7 @@ func (n *Network) LossRules(a int, share float64) []Rule {
 	return []Rule{{a, fmt.Sprintf("OUTPUT ! -o lo -m statistic --mode random --probability %.4f -j DROP", share)}}
 }
 
-// Apply puts rules in force; undo takes the same ones back and leaves others as they are.
+// Apply adds the rules. undo removes them again, and leaves other rules in place.
 func (n *Network) Apply(rules []Rule) (undo func() error, err error) {
 	do := func(what string, rules []Rule) error {
 		var errs []error
@@ -156,9 +156,9 @@ func (n *Network) Apply(rules []Rule) (undo func() error, err error) {
 	return func() error { return do("-D", rules) }, do("-A", rules)
 }
 
-// Delay holds back what a broker sends by delay, give or take a half, with netem; where the kernel has no netem (tbf
-// then) by a queue of at most 256 kbit/s and that long, so that packets wait under load. kind says which. Only one per
-// broker at a time.
+// Delay delays the packets that a broker sends by delay ± 50 %, using netem. If the kernel lacks netem, it uses a tbf
+// queue of 256 kbit/s and that latency instead, so that packets wait under load. kind names the method. A broker can
+// have only one delay at a time.
 func (n *Network) Delay(a int, delay time.Duration) (kind string, undo func() error, err error) {
 	undo = func() error { return run(fmt.Sprintf("ip netns exec %s tc qdisc del dev eth0 root", n.ns(a))) }
 	ms := delay.Milliseconds()
@@ -169,7 +169,7 @@ func (n *Network) Delay(a int, delay time.Duration) (kind string, undo func() er
 	return "tbf", undo, run(add + fmt.Sprintf("tbf rate 256kbit burst 4kb latency %dms", max(ms, 1)))
 }
 
-// CutOneWay, Cut, Isolate and Mute put rules in force until Heal.
+// CutOneWay, Cut, Isolate and Mute add rules that apply until Heal.
 func (n *Network) CutOneWay(a, b int) error { return n.keep(n.OneWayRules(a, b)) }
 func (n *Network) Cut(a, b int) error       { return n.keep(n.LinkRules(a, b)) }
 func (n *Network) Isolate(a int) error      { return n.keep(n.IsolateRules(a)) }
@@ -180,7 +180,7 @@ func (n *Network) keep(rules []Rule) error {
 	return err
 }
 
-// Heal ends every cut.
+// Heal removes all rules.
 func (n *Network) Heal() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()

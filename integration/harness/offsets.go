@@ -13,8 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// OffsetsWatch looks at the committed offsets of groups, as a client that is no member of them, and notes what must not
-// happen: one that goes back, or away.
+// OffsetsWatch polls the committed offsets of groups without joining them, and records every offset that moves
+// backwards or disappears.
 type OffsetsWatch struct {
 	cl     *kgo.Client
 	groups []string
@@ -23,11 +23,11 @@ type OffsetsWatch struct {
 
 	mu    sync.Mutex
 	last  map[string]map[string]map[int32]int64 // group -> topic -> partition
-	looks int
+	polls int
 	bad   []error
 }
 
-// WatchOffsets begins to look, ten times a second. Stop ends it.
+// WatchOffsets starts polling ten times a second, until Stop is called.
 func (c *Cluster) WatchOffsets(groups ...string) (*OffsetsWatch, error) {
 	cl, err := c.Client()
 	if err != nil {
@@ -40,8 +40,8 @@ func (c *Cluster) WatchOffsets(groups ...string) (*OffsetsWatch, error) {
 		a := kadm.NewClient(cl)
 		for ctx.Err() == nil {
 			for _, g := range groups {
-				look, cancel := context.WithTimeout(ctx, 5*time.Second)
-				rs, err := a.FetchOffsets(look, g)
+				poll, cancel := context.WithTimeout(ctx, 5*time.Second)
+				rs, err := a.FetchOffsets(poll, g)
 				cancel()
 				if err == nil && rs.Error() == nil {
 					w.see(g, rs.Offsets())
@@ -56,7 +56,7 @@ func (c *Cluster) WatchOffsets(groups ...string) (*OffsetsWatch, error) {
 func (w *OffsetsWatch) see(group string, now kadm.Offsets) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.looks++
+	w.polls++
 	if w.last[group] == nil {
 		w.last[group] = map[string]map[int32]int64{}
 	}
@@ -78,26 +78,27 @@ func (w *OffsetsWatch) see(group string, now kadm.Offsets) {
 	}
 }
 
-const lastLook = 10 * time.Second // for the connections of brokers that were killed to be found dead
+const lastPollTimeout = 10 * time.Second // long enough to detect dead connections to killed brokers
 
-// Stop looks once more, ends the watch and returns how often it looked, the last offsets (group, topic, partition) and
-// what went back.
-func (w *OffsetsWatch) Stop(ctx context.Context) (looks int, last map[string]map[string]map[int32]int64, err error) {
+// Stop polls once more and ends the watch. It returns the number of polls, the last offsets by group, topic and
+// partition, and an error for offsets that moved backwards.
+func (w *OffsetsWatch) Stop(ctx context.Context) (polls int, last map[string]map[string]map[int32]int64, err error) {
 	w.cancel()
 	<-w.done
 	defer w.cl.Close()
 	for _, g := range w.groups {
 		var rs kadm.OffsetResponses
-		look, cancel := context.WithTimeout(ctx, lastLook)
-		err := Until(look, 100*time.Millisecond, "last look at the offsets of group "+g, func() (err error) {
-			rs, err = kadm.NewClient(w.cl).FetchOffsets(kadm.RequireStable(look), g) // the markers of the last transaction may be on their way
+		poll, cancel := context.WithTimeout(ctx, lastPollTimeout)
+		err := Until(poll, 100*time.Millisecond, "last poll of the offsets of group "+g, func() (err error) {
+			// The markers of the last transaction may not be written yet.
+			rs, err = kadm.NewClient(w.cl).FetchOffsets(kadm.RequireStable(poll), g)
 			return errors.Join(err, rs.Error())
 		})
 		cancel()
 		if err != nil {
-			return w.looks, nil, err
+			return w.polls, nil, err
 		}
 		w.see(g, rs.Offsets())
 	}
-	return w.looks, w.last, errors.Join(w.bad...)
+	return w.polls, w.last, errors.Join(w.bad...)
 }

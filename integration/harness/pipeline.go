@@ -17,34 +17,34 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// PipelineOptions shape a pipeline. Zero values: 4 partitions, 2 members per stage, no kills.
+// PipelineOptions configure a pipeline. The defaults are 4 partitions, 2 members per stage and no kills.
 type PipelineOptions struct {
 	Records, Members int
 	Partitions       int32
-	// Rate is how many records the source writes in a second; 0: as fast as it can.
+	// Rate is the number of records that the source writes per second. 0 means no limit.
 	Rate int
 	// KillEvery is the time from one kill to the next; the broker is started again after a second.
 	KillEvery time.Duration
 	Logf      func(format string, args ...any)
 }
 
-// PipelineResult is what happened meanwhile. The counters say that what was to be tried was tried.
+// PipelineResult counts the events of a run, so that a test can check that the intended faults occurred.
 type PipelineResult struct {
 	Took                                  time.Duration
-	Kills, Looks                          int
+	Kills, Polls                          int
 	Committed, Aborted, Restarted, Writes int64
 }
 
-// PipelineSettings are broker settings that a pipeline under kills wants: a member that dies while its coordinator is away
-// cannot leave, and every next coordinator waits for it a whole session anew, as in Kafka. With the 45 s of KIP-848 and a
-// kill every few seconds it would hold its partitions for ever.
+// PipelineSettings shorten the session timeout for a pipeline whose brokers are killed. A member that dies while its
+// coordinator is down cannot leave the group, and each new coordinator waits a full session timeout for it, as in
+// Kafka. With the KIP-848 default of 45 s and a kill every few seconds, the member would keep its partitions forever.
 var PipelineSettings = []string{
 	"group.consumer.min.session.timeout.ms=6000", "group.consumer.session.timeout.ms=6000",
 	"group.consumer.min.heartbeat.interval.ms=1000", "group.consumer.heartbeat.interval.ms=1000",
 }
 
-// pipelineStages are how the members of each stage speak: KIP-890 in a classic group; Kafka 3.7's transactions, with
-// AddPartitionsToTxn; KIP-890 in a group of KIP-848.
+// pipelineStages select the protocols of each stage: KIP-890 transactions in a classic group, Kafka 3.7 transactions
+// with AddPartitionsToTxn, and KIP-890 transactions in a KIP-848 group.
 var pipelineStages = []func() []kgo.Opt{
 	func() []kgo.Opt { return []kgo.Opt{kgo.Balancers(kgo.CooperativeStickyBalancer())} },
 	func() []kgo.Opt {
@@ -58,15 +58,15 @@ type pipeline struct {
 	o PipelineOptions
 	r PipelineResult
 
-	out atomic.Int64 // records that came out
+	out atomic.Int64 // records that reached the last topic
 
 	mu  sync.Mutex
 	bad []error
 }
 
-// RunPipeline takes records through three stages of consume, transform and produce, each in transactions, while brokers
-// are killed, and checks that each record came out exactly once, at each stage, for read_committed readers, and that no
-// group's offsets went back.
+// RunPipeline passes records through three transactional consume-transform-produce stages while brokers are killed. It
+// checks that a read_committed consumer sees each record exactly once at each stage, and that no group's offsets move
+// backwards.
 func (c *Cluster) RunPipeline(ctx context.Context, o PipelineOptions) (PipelineResult, error) {
 	if o.Partitions == 0 {
 		o.Partitions = 4
@@ -127,8 +127,8 @@ func (p *pipeline) run(ctx context.Context) error {
 	err = errors.Join(err, <-killed)
 	stop()
 	wg.Wait()
-	looks, last, wentBack := watch.Stop(ctx)
-	p.r.Looks = looks
+	polls, last, wentBack := watch.Stop(ctx)
+	p.r.Polls = polls
 	err = errors.Join(err, wentBack)
 	for s := range len(pipelineStages) + 1 {
 		if e := p.check(ctx, s, last); e != nil {
@@ -138,7 +138,7 @@ func (p *pipeline) run(ctx context.Context) error {
 	return errors.Join(err, errors.Join(p.bad...))
 }
 
-// source writes the records, each once: an idempotent producer.
+// source writes each record once, with an idempotent producer.
 func (p *pipeline) source(ctx context.Context) {
 	cl, err := p.c.Client(kgo.DefaultProduceTopic(pipeTopic(0)), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MaxBufferedRecords(10_000),
 		kgo.ProducerOnDataLossDetected(func(topic string, part int32) {
@@ -167,7 +167,7 @@ func (p *pipeline) source(ctx context.Context) {
 	}
 }
 
-// member is one of a stage: an application that starts anew when its transactions meet an error it cannot go on from.
+// member runs one member of a stage. Like an application, it restarts after a fatal transaction error.
 func (p *pipeline) member(ctx context.Context, stage, number int) {
 	for ctx.Err() == nil {
 		opts := append(pipelineStages[stage](),
@@ -226,7 +226,7 @@ func (p *pipeline) transact(ctx context.Context, s *kgo.GroupTransactSession) er
 	return nil
 }
 
-// sink reads the last topic until all have come out.
+// sink reads the last topic until it has seen every record.
 func (p *pipeline) sink(ctx context.Context) error {
 	parts := map[int32]kgo.Offset{}
 	for i := range p.o.Partitions {
@@ -264,7 +264,7 @@ func (p *pipeline) sink(ctx context.Context) error {
 	return nil
 }
 
-// number reads a record of a stage: its number and a plus sign from each stage that it went through.
+// number parses a record of a stage. A record is its number, followed by a plus sign for each stage that it has passed.
 func (p *pipeline) number(value []byte, stage int) (int, error) {
 	digits, ok := strings.CutSuffix(string(value), strings.Repeat("+", stage))
 	i, err := strconv.Atoi(digits)
@@ -274,7 +274,8 @@ func (p *pipeline) number(value []byte, stage int) (int, error) {
 	return i, nil
 }
 
-// kill takes a broker away, one at a time, and the next one when records have come out since: a slow machine is given the time.
+// kill kills and restarts one broker at a time. It waits for new output before each kill, so that the pipeline makes
+// progress on a slow machine.
 func (p *pipeline) kill(ctx context.Context) error {
 	if p.o.KillEvery == 0 {
 		return nil
@@ -306,8 +307,8 @@ func (p *pipeline) kill(ctx context.Context) error {
 	}
 }
 
-// check reads a stage's topic from start to end: each record exactly once, and the group of the stage has committed
-// past its last one.
+// check verifies that a stage's topic contains each record exactly once, and that the stage's group has committed past
+// the last record.
 func (p *pipeline) check(ctx context.Context, stage int, committed map[string]map[string]map[int32]int64) error {
 	topic := pipeTopic(stage)
 	all, err := p.c.ReadAll(ctx, topic, p.o.Partitions, kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())

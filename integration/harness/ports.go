@@ -9,18 +9,19 @@ import (
 	"sync"
 )
 
-// ports are those from next to end, which no other process of this harness gives away: it listens on the one before.
+// ports is the range from next to end that this process may hand out. It reserves the range against other test
+// processes by listening on the port just below it.
 var ports struct {
 	sync.Mutex
 	next, end int
 	held      []net.Listener // until the process ends
 }
 
-// FreePorts finds ports that are free for TCP and UDP, below the range from which the system takes the ports of outgoing
-// connections: such a one could take a stopped broker's port. It gives no port twice, and none that another process that runs
-// tests has given: the broker that got it may not listen yet, or be down.
+// FreePorts returns ports that are free for TCP and UDP. They lie below the ephemeral range, so that no outgoing
+// connection can take the port of a stopped broker. No port is returned twice, even by different test processes,
+// because its broker may be down or not listening yet.
 //
-// BALSA_TEST_PORTS=28000 takes only those from 28000 to 28999: people who share a machine may have ports of their own.
+// BALSA_TEST_PORTS=28000 restricts the ports to 28000 through 28999, for people who share a machine.
 func FreePorts(n int) ([]int, error) {
 	const first, blocks, block = 10000, 22, 1000
 	ports.Lock()

@@ -23,7 +23,7 @@ func (n *Node) Start() error {
 	defer n.mu.Unlock()
 	if n.cmd != nil {
 		select {
-		case <-n.done: // it ended by itself
+		case <-n.done: // it exited by itself
 		default:
 			return fmt.Errorf("broker %d runs already", n.ID)
 		}
@@ -67,12 +67,12 @@ func (n *Node) Start() error {
 	return nil
 }
 
-// brokerEnv is this process's environment without BALSA_*, which a broker would take for settings.
+// brokerEnv returns this process's environment without BALSA_*, which a broker would interpret as settings.
 func brokerEnv() []string {
 	return slices.DeleteFunc(os.Environ(), func(kv string) bool { return strings.HasPrefix(kv, "BALSA_") })
 }
 
-// Running says whether the broker's process is there (frozen counts).
+// Running reports whether the broker's process exists, even if it is frozen.
 func (n *Node) Running() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -87,7 +87,7 @@ func (n *Node) Running() bool {
 	}
 }
 
-// Pid of the running process, or 0.
+// Pid returns the ID of the running process, or 0.
 func (n *Node) Pid() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -97,7 +97,7 @@ func (n *Node) Pid() int {
 	return n.cmd.Process.Pid
 }
 
-// WaitReady waits until /readyz answers 200, or the process ends, or ctx.
+// WaitReady waits until /readyz returns 200. It fails if the process exits or ctx ends first.
 func (n *Node) WaitReady(ctx context.Context) error {
 	client := n.c.httpClient()
 	last := ""
@@ -149,7 +149,7 @@ func (n *Node) wait() {
 	n.mu.Unlock()
 }
 
-// Kill ends the process with SIGKILL and waits until it is gone.
+// Kill sends SIGKILL and waits until the process has exited.
 func (n *Node) Kill() error {
 	if err := n.signal(syscall.SIGKILL); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
@@ -158,7 +158,7 @@ func (n *Node) Kill() error {
 	return nil
 }
 
-// Stop ends the process with SIGTERM and waits, 60 seconds at most.
+// Stop sends SIGTERM and waits up to 60 seconds for the process to exit.
 func (n *Node) Stop() error {
 	if err := n.signal(syscall.SIGTERM); err != nil {
 		return err
@@ -186,19 +186,19 @@ func (n *Node) Tail(max int) string {
 	return string(bytes.TrimSpace(b))
 }
 
-// StartJoining starts the broker with another cluster's gossip address to join.
+// StartJoining starts the broker and makes it join the gossip address of another cluster.
 func (n *Node) StartJoining(gossip string) error {
 	n.args = append(n.args, "--join", gossip)
 	return n.Start()
 }
 
-// Printed says whether the broker's log holds a text.
+// Printed reports whether the broker's log contains a text.
 func (n *Node) Printed(text string) bool {
 	b, _ := os.ReadFile(n.Log)
 	return bytes.Contains(b, []byte(text))
 }
 
-// TrimLog empties the file with what the broker printed when it has grown beyond max bytes.
+// TrimLog empties the broker's log if it is larger than max bytes.
 func (n *Node) TrimLog(max int64) error {
 	fi, err := os.Stat(n.Log)
 	if err != nil || fi.Size() <= max {

@@ -28,7 +28,7 @@ type queueConsumer struct {
 	last    uint64 // the tag of the last delivery
 }
 
-// returnEvery is how often a consumer gives a message back that it got for the first time.
+// A consumer requeues every returnEvery-th message, unless the message is a redelivery.
 const returnEvery = 97
 
 // consumeFrom consumes until the load has ended.
@@ -38,8 +38,8 @@ func (l *QueueLoad) consumeFrom(q *loadedQueue, index, prefetch int) {
 	}
 }
 
-// consumeOnce consumes with one connection until it ends or until ctx ends. A lazy consumer holds messages for a while, so that some are held
-// when a fault comes.
+// consumeOnce consumes until its connection or ctx ends. A lazy consumer delays its acknowledgements, so that some
+// messages are unacknowledged when a fault occurs.
 func (l *QueueLoad) consumeOnce(ctx context.Context, q *loadedQueue, name string, prefetch int, lazy bool) error {
 	k := &queueConsumer{}
 	c, n := l.connect(ctx, client.Options{
@@ -95,7 +95,7 @@ func (k *queueConsumer) delivered(d *client.Delivery) {
 	k.client.Nack(d.Tag, false)
 }
 
-// settle acknowledges what has come.
+// settle acknowledges all messages received so far.
 func (k *queueConsumer) settle() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -110,7 +110,7 @@ func (k *queueConsumer) ackLocked(last uint64) {
 	k.client.Ack(last, true)
 }
 
-// close ends the connection as a client should. Then the server has taken all acknowledgements.
+// close closes the connection cleanly, after which the server has processed all acknowledgements.
 func (k *queueConsumer) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
@@ -122,8 +122,8 @@ func (k *queueConsumer) close() error {
 	return err
 }
 
-// WaitMoving waits until every queue has confirmed and delivered a message since now.
-func (l *QueueLoad) WaitMoving(ctx context.Context) error {
+// WaitProgress waits until every queue has confirmed and delivered a message since now.
+func (l *QueueLoad) WaitProgress(ctx context.Context) error {
 	start := time.Now().UnixNano()
 	for _, q := range l.queues {
 		err := Until(ctx, 5*time.Millisecond, "wait for messages", func() error {
@@ -142,7 +142,7 @@ func (l *QueueLoad) WaitMoving(ctx context.Context) error {
 	return nil
 }
 
-// ready asks how many messages a queue has for consumers.
+// ready returns the number of ready messages in a queue.
 func (l *QueueLoad) ready(ctx context.Context, q *loadedQueue) (n uint32, err error) {
 	err = l.call(ctx, "count "+q.name, func(ctx context.Context, c *client.Client) error {
 		ok, err := client.Call[*wire.QueueDeclareOk](ctx, c, &wire.QueueDeclare{Queue: q.name, Passive: true})
@@ -166,8 +166,8 @@ func within(ctx context.Context, workers *sync.WaitGroup, otherwise string) erro
 	}
 }
 
-// Finish stops the publishers, waits until every queue is empty, and deletes the queues. No fault may be in force. It returns how many
-// messages were confirmed, and an error that joins everything that was wrong.
+// Finish stops the publishers, waits until every queue is empty, and deletes the queues. All faults must have ended. It
+// returns the number of confirmed messages, and an error that joins all violations.
 func (l *QueueLoad) Finish(ctx context.Context) (confirmed int, err error) {
 	defer l.Stop()
 	l.stopPublishing()
@@ -201,7 +201,7 @@ func (l *QueueLoad) Finish(ctx context.Context) (confirmed int, err error) {
 	return confirmed, errors.Join(errs...)
 }
 
-// Stop ends the load without a look at what it saw.
+// Stop ends the load without checking its history.
 func (l *QueueLoad) Stop() {
 	l.stopPublishing()
 	l.stopConsuming()
@@ -217,7 +217,8 @@ func (l *QueueLoad) Names() (names []string) {
 
 var silentBroker = regexp.MustCompile(`A broker is silent.* silent=(\d+)`)
 
-// silentBrokers names the brokers whose consumers of a queue lost their messages to others while they lived: the leaders log it.
+// silentBrokers calls f for each running broker whose consumers' messages the queue's leader redelivered after losing
+// contact with it. It finds these brokers in the leaders' logs.
 func (c *Cluster) silentBrokers(queue string, f func(broker int)) {
 	for _, n := range c.Nodes {
 		b, _ := os.ReadFile(n.Log)
@@ -230,7 +231,7 @@ func (c *Cluster) silentBrokers(queue string, f func(broker int)) {
 	}
 }
 
-// readRest gets what is left in a queue: what consumers had not settled when they ended.
+// readRest gets the messages that the consumers had not settled when they stopped.
 func (l *QueueLoad) readRest(ctx context.Context, q *loadedQueue) error {
 	return l.call(ctx, "read the rest of "+q.name, func(ctx context.Context, c *client.Client) error {
 		last := q.history.Consumer("the last reader", 0, 0)

@@ -8,14 +8,14 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// decideFor publishes the decisions about a queue's half messages and answers the broker's questions, until the load has ended.
+// decideFor publishes the decisions about a queue's half messages and answers the broker's checks, until the load ends.
 func (l *QueueLoad) decideFor(q *loadedQueue) {
 	for l.consume.Err() == nil {
 		l.unexpected(l.decideOnce(q))
 	}
 }
 
-// decideOnce works with one connection. It asks for no confirms: the broker asks again for a decision that was lost.
+// decideOnce uses one connection. It needs no confirms, because the broker checks again if a decision is lost.
 func (l *QueueLoad) decideOnce(q *loadedQueue) error {
 	answers := make(chan []byte, 10_000)
 	c, _ := l.connect(l.consume, client.Options{Name: "sender of " + q.name, Delivered: func(d *client.Delivery) {

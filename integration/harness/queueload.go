@@ -16,14 +16,14 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// QueueLoad runs a publisher with confirms and two consumers with acks on each of some queues. A client that loses its connection connects to
-// the next broker, as applications do.
+// QueueLoad runs one publisher with confirms and two consumers with acknowledgements on each of several queues. A
+// client that loses its connection reconnects to the next broker, as applications do.
 type QueueLoad struct {
 	c      *Cluster
 	o      QueueLoadOptions
 	queues []*loadedQueue
 
-	publish, consume context.Context // end the publishers, then the consumers
+	publish, consume context.Context // cancelled in this order
 	stopPublishing   context.CancelFunc
 	stopConsuming    context.CancelFunc
 	publishing       sync.WaitGroup
@@ -32,14 +32,14 @@ type QueueLoad struct {
 	fault            atomic.Pointer[string]
 }
 
-// QueueLoadOptions shape a QueueLoad. Zero values: 10 queues, messages of 100 B, 64 in flight, no pause.
+// QueueLoadOptions configure a QueueLoad. The defaults are 10 queues, messages of 100 B, 64 in flight and no pause.
 type QueueLoadOptions struct {
 	Prefix   string // of the queues' names
 	Queues   int
 	Size     int
 	InFlight int
-	Pace     time.Duration // of a publisher between two messages
-	// The queues take the styles below Styles in turn, from FirstStyle on. With zero values all are plain.
+	Pace     time.Duration // a publisher's pause between two messages
+	// The queues cycle through the styles below Styles, starting at FirstStyle. By default all queues are plain.
 	Styles, FirstStyle deliveries.Style
 }
 
@@ -48,11 +48,11 @@ type loadedQueue struct {
 	deliveries.Layout
 	name    string
 	history *deliveries.History
-	// When the last confirm came, and the last message; unix nanoseconds.
+	// The times of the last confirm and of the last delivery, in Unix nanoseconds.
 	confirmed, delivered atomic.Int64
 }
 
-// prefetches of the consumers, in turn.
+// prefetches are assigned to the consumers in turn.
 var prefetches = []int{1, 2000, 10, 100}
 
 // StartQueueLoad declares the queues and starts the load. Finish ends it.
@@ -74,7 +74,8 @@ func (c *Cluster) StartQueueLoad(ctx context.Context, o QueueLoadOptions) (*Queu
 		q := &loadedQueue{name: name, Layout: style.Layout(name), history: deliveries.New(style)}
 		err := l.call(ctx, "declare "+name, q.declare)
 		if err == nil {
-			err = c.WaitMetadata(ctx) // a cluster below balsa.version 9 does not wait long for a broker that stands still
+			// Below balsa.version 9, a declaration does not wait long for a stalled broker.
+			err = c.WaitMetadata(ctx)
 		}
 		if err != nil {
 			l.stopPublishing()
@@ -106,7 +107,7 @@ func (q *loadedQueue) declare(ctx context.Context, c *client.Client) error {
 	return err
 }
 
-// delete deletes the queues that forward before their targets.
+// delete deletes the queues in reverse order, so that a forwarding queue is deleted before its target.
 func (q *loadedQueue) delete(ctx context.Context, c *client.Client) error {
 	for _, declared := range slices.Backward(q.Queues) {
 		if _, err := client.Call[*wire.QueueDeleteOk](ctx, c, &wire.QueueDelete{Queue: declared.Queue}); err != nil {
@@ -116,9 +117,9 @@ func (q *loadedQueue) delete(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
-// DialAMQP opens an AMQP connection to a broker: its Kafka listener takes it.
+// DialAMQP opens an AMQP connection to a broker's Kafka listener, which accepts both protocols.
 func (c *Cluster) DialAMQP(ctx context.Context, n *Node, o client.Options) (*client.Client, error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // a frozen broker accepts connections, and says nothing
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // A frozen broker accepts connections but never responds.
 	defer cancel()
 	conn, err := c.dial(ctx, "tcp", n.KafkaAddr)
 	if err != nil {
@@ -142,14 +143,15 @@ func (l *QueueLoad) connect(ctx context.Context, o client.Options) (*client.Clie
 	return nil, nil
 }
 
-// keepAlive has the kernel notice a broker that vanished while the network was cut: nobody tells a client that only listens.
+// keepAlive makes the kernel detect a broker that died while the network was cut. A client that only receives would
+// otherwise never notice.
 func keepAlive(conn net.Conn) {
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 15})
 	}
 }
 
-// unexpected keeps the first error that a client should not see: any that the server words, but that it stops.
+// unexpected records the first error that a client should not see: any error from the server other than its shutdown.
 func (l *QueueLoad) unexpected(err error) {
 	if refused, ok := errors.AsType[*client.Error](err); ok && refused.Code != wire.ConnectionForced {
 		s := "a client was refused: " + refused.Error()
@@ -157,7 +159,7 @@ func (l *QueueLoad) unexpected(err error) {
 	}
 }
 
-// call runs f with a connection of its own, until it succeeds.
+// call runs f on a new connection, and retries until f succeeds.
 func (l *QueueLoad) call(ctx context.Context, what string, f func(context.Context, *client.Client) error) error {
 	return Until(ctx, 50*time.Millisecond, what, func() error {
 		c, _ := l.connect(ctx, client.Options{Name: what})
@@ -171,7 +173,7 @@ func (l *QueueLoad) call(ctx context.Context, what string, f func(context.Contex
 	})
 }
 
-// publishTo publishes until the load is stopped. Each connection is a publisher of its own.
+// publishTo publishes until the load is stopped. Each connection counts as a new publisher.
 func (l *QueueLoad) publishTo(q *loadedQueue) {
 	for l.publish.Err() == nil {
 		publisher := int(l.publishers.Add(1))
@@ -216,7 +218,7 @@ func (l *QueueLoad) publishWith(c *client.Client, q *loadedQueue, publisher int,
 	return err
 }
 
-// lastConfirms waits for what is in flight: its fate belongs to the history.
+// lastConfirms waits for the outstanding confirms, so that the history records them.
 func (l *QueueLoad) lastConfirms(c *client.Client, slots chan struct{}) error {
 	for range cap(slots) {
 		select {

@@ -14,8 +14,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// Batches reads the record batches of one replica from the segment files of a stopped broker: an own walk over the
-// frames, so that the product's reader is not its own witness. It returns base offset -> digest of the batch.
+// Batches returns the digests of a replica's record batches by base offset, and the next offset. It reads the segment
+// files of a stopped broker with its own parser, so that the check does not depend on the product's reader.
 func (n *Node) Batches(topic string, partition int32) (map[int64][32]byte, int64, error) {
 	out := map[int64][32]byte{}
 	var next int64
@@ -52,7 +52,7 @@ func (n *Node) segments(topic string, partition int32) ([]string, error) {
 	return files, err
 }
 
-// eachBatch walks over the frames of a segment file and calls f with the batches among them.
+// eachBatch calls f for each record batch in a segment file, and skips other frames.
 func eachBatch(file string, f func(record.Batch) error) error {
 	b, err := os.ReadFile(file)
 	if err != nil {
@@ -73,7 +73,7 @@ func eachBatch(file string, f func(record.Batch) error) error {
 	return nil
 }
 
-// ClosedSegments sums the sizes of a replica's segment files but for the active one, and counts them. Brokers may run.
+// ClosedSegments returns the total size and the number of a replica's closed segments. The broker may be running.
 func (n *Node) ClosedSegments(topic string, partition int32) (bytes int64, files int, err error) {
 	names, err := n.segments(topic, partition)
 	for _, f := range names[:max(len(names), 1)-1] {
@@ -87,14 +87,14 @@ func (n *Node) ClosedSegments(topic string, partition int32) (bytes int64, files
 	return bytes, files, err
 }
 
-// LastRecord is what a replica has of a key.
+// LastRecord is the latest record of a key.
 type LastRecord struct {
 	Offset int64
 	Value  string
 }
 
-// Keys reads the last record of each key, but for deleted ones, from the segment files of a stopped broker, by an own walk over the frames. It is
-// for topics without transactions. Replicas of a compacted topic agree in this, whatever each has compacted.
+// Keys returns the latest record of each key that is not deleted, from the segment files of a stopped broker. The topic
+// must not have transactions. All replicas of a compacted topic give the same result, however far each has compacted.
 func (n *Node) Keys(topic string, partition int32) (last map[string]LastRecord, next int64, err error) {
 	last = map[string]LastRecord{}
 	files, err := n.segments(topic, partition)
@@ -124,8 +124,7 @@ func (n *Node) Keys(topic string, partition int32) (last map[string]LastRecord, 
 	return last, next, nil
 }
 
-// Records counts the records in the segment files of a stopped broker, the tombstones among them, and gives the offset behind
-// the last.
+// Records counts the records and the tombstones in the segment files of a stopped broker, and returns the next offset.
 func (n *Node) Records(topic string, partition int32) (records, tombstones int, next int64, err error) {
 	files, err := n.segments(topic, partition)
 	for _, f := range files {

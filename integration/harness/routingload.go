@@ -12,8 +12,9 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// RoutingLoad checks that a confirm means "routed by every binding whose bind-ok came before", whatever faults are in force. Subscribers declare
-// exclusive queues and change their bindings at one broker, and then publish at all brokers.
+// RoutingLoad checks that, under any fault, a confirmed message was routed by every binding whose bind-ok preceded it.
+// Each subscriber declares an exclusive queue and changes its bindings at one broker, and then publishes at all
+// brokers.
 type RoutingLoad struct {
 	c       *Cluster
 	prefix  string
@@ -27,7 +28,8 @@ type RoutingLoad struct {
 
 const (
 	routingExchange = "amq.direct"
-	// subscriptionLimit bounds one subscription. It is longer than most faults, so that a publish at a frozen broker is answered when that resumes.
+	// subscriptionLimit is the timeout of one subscription. It outlasts most faults, so that a publish at a frozen
+	// broker is answered when the broker resumes.
 	subscriptionLimit = 20 * time.Second
 )
 
@@ -61,7 +63,8 @@ func (l *RoutingLoad) Finish() (confirmed int, err error) {
 // subscribe runs one subscription at a broker.
 func (l *RoutingLoad) subscribe(ctx context.Context, n *Node) error {
 	name := fmt.Sprintf("%s-%d", l.prefix, l.subscriptions.Add(1))
-	publishers := l.connectAll(ctx) // before the change, so that a broker can be frozen with an open connection
+	// Connect before the binding changes, so that a broker can be frozen with an open connection.
+	publishers := l.connectAll(ctx)
 	defer func() {
 		for _, p := range publishers {
 			_ = p.Close(ctx)
@@ -102,13 +105,13 @@ func (l *RoutingLoad) subscribe(ctx context.Context, n *Node) error {
 	return nil
 }
 
-// routingPublisher is a connection in confirm mode that has one message on its way at a time.
+// routingPublisher is a connection in confirm mode with at most one unconfirmed message.
 type routingPublisher struct {
 	*client.Client
 	confirms chan bool
 }
 
-// connectAll connects to the brokers that answer at once.
+// connectAll connects to the brokers that answer within a second.
 func (l *RoutingLoad) connectAll(ctx context.Context) (all []routingPublisher) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

@@ -10,8 +10,9 @@ import (
 	"strings"
 )
 
-// Secure has the brokers encrypt all connections, ask clients for a login and check their rights, as `balsa serve --secure` does. Only the HTTP port stays
-// open, because the harness asks it. The files of `balsa cert create` are then in SecureDir, with a certificate for each of the named clients.
+// Secure enables TLS, authentication and ACLs, as `balsa serve --secure` does. Only the HTTP port stays open, because
+// the harness uses it. SecureDir then has the files of `balsa cert create`, including a certificate for each named
+// client.
 func (o *Options) Secure(ctx context.Context, clients ...string) (err error) {
 	if o.Binary == "" {
 		if o.Binary, err = Build(); err != nil {
@@ -28,19 +29,20 @@ func (o *Options) Secure(ctx context.Context, clients ...string) (err error) {
 	return err
 }
 
-// SecureDir is the folder with the certificates and passwords of a secured cluster.
+// SecureDir returns the directory with the certificates and passwords of a secured cluster.
 func (o *Options) SecureDir() string { return filepath.Join(o.Dir, "secure") }
 
-// SecureDir is that of the cluster's options.
+// SecureDir returns the SecureDir of the cluster's options.
 func (c *Cluster) SecureDir() string { return c.o.SecureDir() }
 
-// AsAdmin runs a command of balsa as the first user of a secured cluster, and returns what it prints. The cluster needs a listener SASL_SSL.
+// AsAdmin runs a balsa command as the initial user of a secured cluster, and returns its output. The cluster needs a
+// listener named SASL_SSL.
 func (c *Cluster) AsAdmin(ctx context.Context, input string, args ...string) (string, error) {
 	args = append(args, "--client-config", filepath.Join(c.SecureDir(), "client.properties"), "--brokers", strings.Join(c.Addresses("SASL_SSL"), ","))
 	return command(ctx, c.o.Binary, input, args...)
 }
 
-// command runs balsa with an input, and returns what it prints.
+// command runs balsa with the given standard input, and returns its output.
 func command(ctx context.Context, bin, input string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, bin, args...)
 	cmd.Env, cmd.Stdin = brokerEnv(), strings.NewReader(input)

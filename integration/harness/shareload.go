@@ -20,8 +20,8 @@ import (
 // SharePartitions is how many partitions the topic of a ShareLoad has.
 const SharePartitions = 4
 
-// ShareLoad is a producer and the members of a share group, with what they saw. The members speak the protocol themselves: a client library does not
-// tell when it asked for a record, nor which accept was confirmed.
+// ShareLoad runs a producer and the members of a share group, and records what they see. The members send raw requests,
+// because a client library reveals neither when it requested a record nor which accept was confirmed.
 type ShareLoad struct {
 	c    *Cluster
 	cl   *kgo.Client
@@ -52,7 +52,7 @@ type sharedRecord struct {
 	confirmed time.Time // when the first accept was confirmed
 }
 
-// background runs f in n goroutines. The result ends them and waits.
+// background runs f in n goroutines. stop cancels them and waits until they return.
 func background(ctx context.Context, n int, f func(ctx context.Context, i int)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -82,7 +82,7 @@ func (h *ShareLoad) write(whole context.Context) (stop func()) {
 	})
 }
 
-// read runs two sessions with each broker, which ask it for all partitions.
+// read runs two sessions with each broker. Every session requests all partitions.
 func (h *ShareLoad) read(ctx context.Context, seed uint64) (stop func()) {
 	return background(ctx, 2*len(h.c.Nodes), func(ctx context.Context, i int) {
 		rnd := rand.New(rand.NewPCG(seed, uint64(i)))
@@ -98,7 +98,8 @@ func (h *ShareLoad) read(ctx context.Context, seed uint64) (stop func()) {
 	})
 }
 
-// session fetches and acknowledges until something fails. It releases some records in their first delivery, and accepts all others.
+// session fetches and acknowledges until a request fails. It releases some records on their first delivery, and accepts
+// all others.
 func (h *ShareLoad) session(ctx context.Context, broker *kgo.Broker, member string, rnd *rand.Rand) {
 	var acks [SharePartitions][]kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch
 	for epoch := int32(0); ; epoch++ {
@@ -124,7 +125,8 @@ func (h *ShareLoad) session(ctx context.Context, broker *kgo.Broker, member stri
 			idle = idle && len(p.AcquiredRecords) == 0
 		}
 		if idle {
-			_ = retry.Sleep(ctx, h.pace) // the answer comes at once, for the partitions that the broker does not lead
+			// The broker answers immediately if it does not lead all partitions.
+			_ = retry.Sleep(ctx, h.pace)
 		}
 	}
 }
@@ -146,7 +148,7 @@ func (h *ShareLoad) confirm(partition int32, acks []kmsg.ShareFetchRequestTopicP
 	}
 }
 
-// receive notes the deliveries of an answer, and returns their acknowledgements.
+// receive records the deliveries in a response, and returns their acknowledgements.
 func (h *ShareLoad) receive(p *kmsg.ShareFetchResponseTopicPartition, asked time.Time, rnd *rand.Rand,
 ) (acks []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch) {
 	read, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{}, &kmsg.FetchResponseTopicPartition{RecordBatches: p.Records}, kgo.DefaultDecompressor(), nil)
@@ -237,8 +239,8 @@ func (c *Cluster) StartShareLoad(ctx context.Context, topic string, pace time.Du
 	return h, nil
 }
 
-// WaitMoving waits until n more accepts are confirmed in each partition.
-func (h *ShareLoad) WaitMoving(ctx context.Context, n int64) error {
+// WaitProgress waits until n more accepts are confirmed in each partition.
+func (h *ShareLoad) WaitProgress(ctx context.Context, n int64) error {
 	for p := range h.accepted {
 		goal := h.accepted[p].Load() + n
 		err := Until(ctx, 10*time.Millisecond, fmt.Sprint("accepts in partition ", p), func() error {
@@ -254,8 +256,8 @@ func (h *ShareLoad) WaitMoving(ctx context.Context, n int64) error {
 	return nil
 }
 
-// Finish stops the producer, waits until the group has settled all records, and checks the history. No fault may be in force. It returns how many
-// records were acknowledged.
+// Finish stops the producer, waits until the group has settled all records, and checks the history. All faults must
+// have ended. It returns the number of acknowledged records.
 func (h *ShareLoad) Finish(ctx context.Context) (written int, err error) {
 	defer h.Stop()
 	h.stopWriting()
@@ -269,7 +271,7 @@ func (h *ShareLoad) Finish(ctx context.Context) (written int, err error) {
 	return len(h.written), h.check()
 }
 
-// Stop ends the load without a look at what it saw.
+// Stop ends the load without checking its history.
 func (h *ShareLoad) Stop() {
 	h.stopWriting()
 	h.stopReading()

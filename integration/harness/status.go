@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Replica is what a broker says of one of its replicas.
+// Replica is a broker's report on one of its replicas.
 type Replica struct {
 	Topic         string `json:"topic"`
 	Partition     int32  `json:"partition"`
@@ -27,7 +27,7 @@ type Replica struct {
 	Learners []string `json:"learners"`
 }
 
-// Status is what a broker says of itself.
+// Status is a broker's report on itself.
 type Status struct {
 	MetadataVersion uint64    `json:"metadata_version"`
 	Local           []Replica `json:"local_replicas"`
@@ -58,7 +58,7 @@ func (c *Cluster) WaitMetadata(ctx context.Context) error {
 	return nil
 }
 
-// Status asks the broker's HTTP port.
+// Status requests the broker's status from its HTTP port.
 func (n *Node) Status(ctx context.Context) (Status, error) {
 	var s Status
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.HTTPAddr+"/v1/cluster", nil)
@@ -73,16 +73,15 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	return s, json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(&s)
 }
 
-// Replicas asks the broker's HTTP port for its replicas.
+// Replicas requests the broker's replicas from its HTTP port.
 func (n *Node) Replicas(ctx context.Context) ([]Replica, error) {
 	s, err := n.Status(ctx)
 	return s.Local, err
 }
 
-// WaitWhole waits until every broker is a voter of each partition of a topic and holds all that any of them had
-// committed when the call began, metadata included. Unlike the in-sync set, it does not believe what was true before a
-// broker fell.
-func (c *Cluster) WaitWhole(ctx context.Context, topic string, partitions int32) error {
+// WaitCaughtUp waits until every broker is a voter in each partition of a topic, and has all records and metadata that any
+// broker had committed when the call began. It asks each broker, because the in-sync set can be stale after a failure.
+func (c *Cluster) WaitCaughtUp(ctx context.Context, topic string, partitions int32) error {
 	marks := map[int32]int64{}
 	var version uint64
 	for _, n := range c.Nodes {
@@ -98,11 +97,11 @@ func (c *Cluster) WaitWhole(ctx context.Context, topic string, partitions int32)
 		}
 	}
 	var ended error
-	err := Until(ctx, 50*time.Millisecond, "wait for "+topic+" to be whole", func() error {
+	err := Until(ctx, 50*time.Millisecond, "wait for "+topic+" to catch up", func() error {
 		state := ""
 		for _, n := range c.Nodes {
 			if !n.Running() {
-				ended = fmt.Errorf("%s is not whole: broker %d ended: %s", topic, n.ID, n.Tail(1000))
+				ended = fmt.Errorf("%s cannot catch up: broker %d exited: %s", topic, n.ID, n.Tail(1000))
 				return nil
 			}
 			s, err := n.Status(ctx)
@@ -113,7 +112,7 @@ func (c *Cluster) WaitWhole(ctx context.Context, topic string, partitions int32)
 			if s.MetadataVersion < version {
 				state = fmt.Sprintf("broker %d has metadata %d of %d", n.ID, s.MetadataVersion, version)
 			}
-			sound := 0
+			healthy := 0
 			for _, r := range s.Local {
 				if r.Topic != topic {
 					continue
@@ -123,10 +122,10 @@ func (c *Cluster) WaitWhole(ctx context.Context, topic string, partitions int32)
 						n.ID, r.Partition, r.State, r.HighWatermark, marks[r.Partition], len(r.Voters), len(r.Learners), r.Error)
 					continue
 				}
-				sound++
+				healthy++
 			}
-			if sound != int(partitions) && state == "" {
-				state = fmt.Sprintf("broker %d has %d of %d replicas", n.ID, sound, partitions)
+			if healthy != int(partitions) && state == "" {
+				state = fmt.Sprintf("broker %d has %d of %d replicas", n.ID, healthy, partitions)
 			}
 		}
 		if state != "" {
@@ -137,8 +136,8 @@ func (c *Cluster) WaitWhole(ctx context.Context, topic string, partitions int32)
 	return errors.Join(err, ended)
 }
 
-// WaitReplicated waits until every broker holds each partition of a topic up to the same high watermark. In-sync
-// sets don't say that: a replica may lag for replica.lag.time.max.ms.
+// WaitReplicated waits until all brokers have the same high watermark for each partition of a topic. The in-sync set
+// does not guarantee that, because a replica may lag for replica.lag.time.max.ms.
 func (c *Cluster) WaitReplicated(ctx context.Context, topic string, partitions int32) error {
 	return Until(ctx, 50*time.Millisecond, "wait for "+topic+" to be replicated", func() error {
 		marks := map[int32]map[int64]int{}
@@ -169,8 +168,7 @@ func (c *Cluster) WaitReplicated(ctx context.Context, topic string, partitions i
 	})
 }
 
-// Metrics asks the broker's HTTP port for its metrics: the value of each sample, by its name and labels as they are
-// written in Prometheus's text format.
+// Metrics scrapes the broker's metrics. The keys are the names and labels as written in Prometheus's text format.
 func (n *Node) Metrics(ctx context.Context) (map[string]float64, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.HTTPAddr+"/metrics", nil)
 	if err != nil {
@@ -204,8 +202,8 @@ func cutLast(s, sep string) (before, after string, found bool) {
 	return s, "", false
 }
 
-// Requests counts the requests that the running brokers answered since they started, by API, and the errors in their
-// answers, by Kafka's name.
+// Requests counts the requests that the running brokers have answered since they started, by API, and the errors in
+// their responses, by Kafka's error name.
 func (c *Cluster) Requests(ctx context.Context) (apis, errs map[string]int64, err error) {
 	apis, errs = map[string]int64{}, map[string]int64{}
 	for _, n := range c.Nodes {

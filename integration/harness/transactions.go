@@ -17,20 +17,21 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// TransactionsOptions shape a run of transactions under faults. Zero values: 4 producers, 6 partitions, 30 seconds.
+// TransactionsOptions configure a run of transactions under faults. The defaults are 4 producers, 6 partitions and 30
+// s.
 type TransactionsOptions struct {
 	Producers  int
 	Partitions int32
 	Duration   time.Duration // of the faults
-	Queue      bool          // the topic is a queue, and an AMQP consumer must get the committed records and no others
+	Queue      bool          // the topic is a queue, whose AMQP consumer must receive exactly the committed records
 	Logf       func(format string, args ...any)
 }
 
-// TransactionsResult is what happened meanwhile. The counters say that what was to be tried was tried.
+// TransactionsResult counts the events of a run, so that a test can check that the intended faults occurred.
 type TransactionsResult struct {
 	Kills, Freezes                         int
-	Committed, Aborted, Unknown, Restarted int // by what the producers were told
-	UnknownCommitted                       int // of the unknown, by what can be read
+	Committed, Aborted, Unknown, Restarted int // as reported to the producers
+	UnknownCommitted                       int // transactions with an unknown outcome that did commit
 }
 
 const (
@@ -38,11 +39,11 @@ const (
 	txnTimeout = 10 * time.Second
 )
 
-// outcome of a transaction, as its producer knows it.
+// outcome is the result of a transaction as its producer knows it.
 type outcome int
 
 const (
-	unknown outcome = iota // the answer to its commit never came
+	unknown outcome = iota // the commit was never answered
 	committed
 	aborted
 )
@@ -58,21 +59,24 @@ type transactions struct {
 	o TransactionsOptions
 	r TransactionsResult
 
-	queue *transactionsQueue // nil: the topic is no queue
+	queue *transactionsQueue // nil unless the topic is a queue
 
 	mu   sync.Mutex
 	done []map[int]*transacted // by producer: its transactions by number, from 1
 	bad  []error
 }
 
-// RunTransactions lets producers do transactions, each over two partitions and an offset of a group, while the brokers of
-// coordinators and leaders are killed and frozen, one at a time, and checks the whole history:
+// RunTransactions runs transactions that each write to two partitions and commit a group's offset. Meanwhile it kills
+// and freezes coordinators and leaders, one at a time. It then checks these properties:
 //
-//   - a transaction that was acknowledged as committed can be read, each record once; of one that was aborted nothing; of
-//     one whose producer does not know, all or nothing;
-//   - the group's offset is that of the last transaction that can be read;
-//   - what a read_committed reader saw meanwhile is there in the end, in its place;
-//   - in the end no transaction hangs: the last stable offset is the end of each log.
+//   - A committed transaction is readable with each record once, and an aborted one is not readable. A transaction with
+//     an unknown outcome is readable either completely or not at all.
+//
+// - The group's offset is that of the last readable transaction.
+//
+// - Every record that a read_committed consumer saw during the run is still at its offset.
+//
+// - No transaction hangs: the last stable offset is the end of each log.
 func (c *Cluster) RunTransactions(ctx context.Context, o TransactionsOptions) (TransactionsResult, error) {
 	if o.Producers == 0 {
 		o.Producers = 4
@@ -133,7 +137,7 @@ func (x *transactions) run(ctx context.Context) error {
 		defer close(read)
 		seen = x.follow(reading)
 	}()
-	err = x.harm(ctx)
+	err = x.injectFaults(ctx)
 	stop()
 	wg.Wait()
 	if err == nil {
@@ -150,15 +154,15 @@ func (x *transactions) run(ctx context.Context) error {
 	return errors.Join(x.bad...)
 }
 
-// produce does transactions as one producer, that begins anew when it cannot go on. Every other one speaks as of before
-// KIP-890.
+// produce runs the transactions of one producer, which restarts after a fatal error. Every second producer uses the
+// protocol from before KIP-890.
 func (x *transactions) produce(ctx context.Context, producer int) {
 	n := 0
 	for ctx.Err() == nil {
 		opts := []kgo.Opt{
 			kgo.TransactionalID(txnID(producer)), kgo.TransactionTimeout(txnTimeout), kgo.DefaultProduceTopic(txnTopic),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
-			// A frozen broker answers nothing.
+			// A frozen broker never responds, so the timeouts must be short.
 			kgo.RequestTimeoutOverhead(time.Second), kgo.ProduceRequestTimeout(time.Second), kgo.RecordDeliveryTimeout(2 * txnTimeout),
 		}
 		if producer%2 == 1 {
@@ -187,7 +191,7 @@ func (x *transactions) count(f func(*TransactionsResult)) {
 	f(&x.r)
 }
 
-// transact does the nth transaction of a producer; an error says that its client is of no use any more.
+// transact runs the nth transaction of a producer. After an error the client must be replaced.
 func (x *transactions) transact(ctx context.Context, cl *kgo.Client, producer, n int) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -244,7 +248,7 @@ func (x *transactions) offset(ctx context.Context, cl *kgo.Client, producer, n i
 	if producer%2 == 1 {
 		add := kmsg.NewPtrAddOffsetsToTxnRequest()
 		add.TransactionalID, add.ProducerID, add.ProducerEpoch, add.Group = txnID(producer), id, epoch, txnID(producer)
-		if err := again(ctx, func() (int16, error) {
+		if err := retryRequest(ctx, func() (int16, error) {
 			resp, err := add.RequestWith(ctx, cl)
 			if err != nil {
 				return 0, err
@@ -262,7 +266,7 @@ func (x *transactions) offset(ctx context.Context, cl *kgo.Client, producer, n i
 	rp.Offset = int64(n)
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
-	err = again(ctx, func() (int16, error) {
+	err = retryRequest(ctx, func() (int16, error) {
 		resp, err := req.RequestWith(ctx, cl)
 		if err != nil {
 			return 0, err
@@ -275,8 +279,8 @@ func (x *transactions) offset(ctx context.Context, cl *kgo.Client, producer, n i
 	return nil
 }
 
-// again repeats a request while its answer is that it may be.
-func again(ctx context.Context, f func() (int16, error)) error {
+// retryRequest retries a request while its error is retriable.
+func retryRequest(ctx context.Context, f func() (int16, error)) error {
 	var refused error
 	err := Until(ctx, 50*time.Millisecond, "repeat a request", func() error {
 		code, err := f()
@@ -292,9 +296,9 @@ func again(ctx context.Context, f func() (int16, error)) error {
 	return errors.Join(err, refused)
 }
 
-// harm kills and freezes brokers for the duration of the faults, and until it has done both: those of the coordinator of some
-// transaction or group, and of the leader of some partition. In the end all run.
-func (x *transactions) harm(ctx context.Context) error {
+// injectFaults kills and freezes brokers for the configured duration, and at least until it has done both. It targets
+// transaction coordinators, group coordinators and partition leaders. All brokers are running when it returns.
+func (x *transactions) injectFaults(ctx context.Context) error {
 	admin, err := x.c.Client(kgo.RequestTimeoutOverhead(time.Second))
 	if err != nil {
 		return err
@@ -354,7 +358,7 @@ func (x *transactions) harm(ctx context.Context) error {
 	return nil
 }
 
-// follow reads what is committed until ctx ends.
+// follow reads committed records until ctx ends.
 func (x *transactions) follow(ctx context.Context) (seen []*kgo.Record) {
 	parts := map[int32]kgo.Offset{}
 	for p := range x.o.Partitions {

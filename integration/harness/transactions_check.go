@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/integration/history"
 )
 
-// ended waits until no transaction is open: each that was left open has timed out by then, and its markers are written.
+// ended waits until every transaction that was left open has timed out and its markers are written.
 func (x *transactions) ended(ctx context.Context) error {
 	cl, err := x.c.Client()
 	if err != nil {
@@ -62,7 +62,7 @@ func (x *transactions) open(ctx context.Context, a *kadm.Client) error {
 	return nil
 }
 
-// check compares what can be read with what the producers know.
+// check compares the readable records with the outcomes that the producers know.
 func (x *transactions) check(ctx context.Context, seen []*kgo.Record) error {
 	final, err := x.c.ReadAll(ctx, txnTopic, x.o.Partitions, kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
 	if err != nil {

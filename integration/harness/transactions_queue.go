@@ -48,7 +48,7 @@ func (x *transactions) declareQueue(ctx context.Context) error {
 	return x.c.WaitMetadata(ctx)
 }
 
-// consume acknowledges and notes every message until ctx ends.
+// consume records and acknowledges every message until ctx ends.
 func (q *transactionsQueue) consume(ctx context.Context) {
 	for ctx.Err() == nil {
 		var c *client.Client

@@ -9,8 +9,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// Until calls f until it returns nil, with a pause between two calls. If ctx ends first, Until returns an error that begins
-// with what and wraps the last error that f returned before the end: a later one may only say that f was interrupted.
+// Until calls f at the given interval until it returns nil. If ctx ends first, the error starts with what and wraps the
+// last error that f returned before ctx ended, because a later error may only report the cancellation.
 func Until(ctx context.Context, every time.Duration, what string, f func() error) error {
 	var last error
 	for {

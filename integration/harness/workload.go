@@ -16,12 +16,13 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// Load is idempotent producers with acks=all and readers from the start, on one topic.
+// Load runs idempotent producers with acks=all on one topic, and consumers that read it from the start.
 type Load struct {
 	Topic      string
 	Partitions int32
 	History    *history.History
-	// LastAck per partition, unix nanoseconds; LongestGap per partition since ResetGaps, nanoseconds.
+	// For each partition, lastAck is the time of the last acknowledgement and gap is the longest pause since ResetGaps.
+	// Both are in nanoseconds.
 	lastAck, gap []atomic.Int64
 	read         []atomic.Int64 // offset up to which the first reader has read
 	// begun holds a token for each producer that got its first acknowledgement.
@@ -38,14 +39,15 @@ type Load struct {
 	errs    atomic.Pointer[string]
 }
 
-// LoadOptions shape a Load. Zero values: 2 producers, 64 records in flight each, 100 B.
+// LoadOptions configure a Load. The defaults are 2 producers, each with 64 records of 100 B in flight.
 type LoadOptions struct {
 	Producers, InFlight, RecordSize int
 	// Readers follow the log from the start.
 	Readers int
-	// Pace is the pause of a producer between two records; 0: full speed within InFlight.
+	// Pace is a producer's pause between two records. If it is 0, only InFlight limits the rate.
 	Pace time.Duration
-	// Delete is how often the first half of what the first reader has read of some partition is deleted; 0: never.
+	// Delete is the interval at which DeleteRecords removes the older half of what the first reader has read from a
+	// partition. 0 disables it.
 	Delete time.Duration
 }
 
@@ -75,13 +77,13 @@ func (c *Cluster) StartLoad(topic string, partitions int32, o LoadOptions) (*Loa
 	for i := range o.Producers {
 		codec := kgo.SnappyCompression()
 		if i == 0 {
-			codec = kgo.NoCompression() // its records take the room that RecordSize says
+			codec = kgo.NoCompression() // so that its records occupy RecordSize bytes
 		}
 		cl, err := c.Client(kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 			kgo.ProducerLinger(0), kgo.ProducerBatchCompression(codec),
-			// A frozen broker answers nothing: the client must give up on it before it asks who leads now.
+			// A frozen broker never responds, and the client looks for a new leader only after a timeout.
 			kgo.RequestTimeoutOverhead(500*time.Millisecond), kgo.ProduceRequestTimeout(time.Second),
-			// A broker that says it has not seen what it acknowledged: the client would begin a new epoch and send again.
+			// If a broker has lost acknowledged records, the client would silently start a new epoch and resend.
 			kgo.ProducerOnDataLossDetected(func(topic string, p int32) {
 				l.fault(fmt.Sprintf("producer %d was told that records of %s/%d are lost or out of order", i, topic, p))
 			}))
@@ -89,8 +91,8 @@ func (c *Cluster) StartLoad(topic string, partitions int32, o LoadOptions) (*Loa
 			return fail(err)
 		}
 		l.clients = append(l.clients, cl)
-		// The producer's id first: a client whose first request on a connection meets a kill takes that for a missing
-		// login and gives up.
+		// Get the producer ID first. If a broker is killed during the first request on a connection, the client assumes
+		// that authentication is required and gives up.
 		idCtx, idCancel := context.WithTimeout(ctx, time.Minute)
 		_, _, err = cl.ProducerID(idCtx)
 		idCancel()
@@ -131,7 +133,7 @@ func (l *Load) produce(ctx context.Context, cl *kgo.Client, producer int, o Load
 	for seq := 0; ; seq++ {
 		select {
 		case <-l.stop:
-			// Wait for what is in flight: its fate belongs to the history.
+			// Wait for the records in flight, so that the history has their outcomes.
 			for range o.InFlight {
 				slots <- struct{}{}
 			}
@@ -171,15 +173,15 @@ func (l *Load) produce(ctx context.Context, cl *kgo.Client, producer int, o Load
 	}
 }
 
-// fault keeps the first thing that a client should not have seen.
+// fault records the first error that a client should not have seen.
 func (l *Load) fault(s string) { l.errs.CompareAndSwap(nil, &s) }
 
-// definite says whether an error is the broker's word that it did not and will not store the record.
+// definite reports whether an error guarantees that the broker has not stored the record and never will.
 func definite(err error) bool {
 	return errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.InvalidRecord) || errors.Is(err, kerr.CorruptMessage)
 }
 
-// deleteRecords deletes, every now and then, the first half of what was read of a partition.
+// deleteRecords periodically deletes the older half of what has been read from a partition.
 func (l *Load) deleteRecords(ctx context.Context, admin *kadm.Client, every time.Duration) {
 	defer l.wg.Done()
 	for p := int32(0); ; p = (p + 1) % l.Partitions {
@@ -242,7 +244,7 @@ func (l *Load) Gap(partition int32) time.Duration {
 
 // WaitAcks waits until every partition has acknowledged something sent after now.
 func (l *Load) WaitAcks(ctx context.Context) error {
-	// A client that has no producer id yet may give up when a broker dies under it.
+	// A client without a producer ID may give up if its broker dies.
 	for ; l.producers > 0; l.producers-- {
 		select {
 		case <-l.begun:
@@ -265,8 +267,8 @@ func (l *Load) WaitAcks(ctx context.Context) error {
 	return nil
 }
 
-// Finish stops the load if it still runs, reads its whole topic and checks the history. It returns what the topic holds, and an
-// error that joins every violation and what a client should not have seen.
+// Finish stops the load, reads the whole topic and checks the history. It returns the topic's records, and an error
+// that joins all violations and unexpected client errors.
 func (l *Load) Finish(ctx context.Context) (map[int32][]history.Final, error) {
 	stopped := l.Stop(2 * time.Minute)
 	final, err := l.c.ReadAll(ctx, l.Topic, l.Partitions)
@@ -280,8 +282,8 @@ func (l *Load) Finish(ctx context.Context) (map[int32][]history.Final, error) {
 	return final, errors.Join(errs...)
 }
 
-// Stop ends the producers and the readers. It waits until the fate of every record in flight is known, or for timeout. It returns
-// the first thing that a client should not have seen. A second call returns nil.
+// Stop ends the producers and the readers. It waits up to timeout for the outcomes of the records in flight, and
+// returns the first error that a client should not have seen. A second call returns nil.
 func (l *Load) Stop(timeout time.Duration) error {
 	if l.stopped.Swap(true) {
 		return nil
@@ -298,7 +300,7 @@ func (l *Load) Stop(timeout time.Duration) error {
 	}
 	l.cancel()
 	for _, cl := range l.clients {
-		cl.Close() // what is undecided stays so
+		cl.Close() // records still in flight keep an unknown outcome
 	}
 	<-done
 	if s := l.errs.Load(); s != nil {

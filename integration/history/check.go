@@ -11,13 +11,13 @@ import (
 type Final struct {
 	Offset int64
 	Value  []byte
-	// Control: a transaction's marker, which Check does not expect.
+	// Control is true for a transaction marker, which Check does not expect.
 	Control bool
 }
 
-// Check compares the history with a final and complete read of every partition, from the log start to the end, made
-// when all faults had ended and all sends were decided or given up. It returns everything that was found wrong, during
-// the history too.
+// Check compares the history with a final read of every partition from its log start to its end. That read must happen
+// after all faults have ended and all sends have completed or been abandoned. Check returns all violations, including
+// those found earlier.
 func (h *History) Check(final map[int32][]Final) []Violation {
 	last := h.Consumer("the final reader")
 	last.BeginPoll()
@@ -42,7 +42,7 @@ func (h *History) Check(final map[int32][]Final) []Violation {
 	last.EndPoll()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, o := range h.ops { // a log of which everything was deleted
+	for _, o := range h.ops { // Handle logs whose records were all deleted.
 		if l, ok := ends[o.partition]; o.action == deleteBelow && o.outcome == OK && len(final[o.partition]) == 0 && (!ok || l.end < o.offset) {
 			ends[o.partition] = log{o.offset, o.offset}
 		}
@@ -63,12 +63,12 @@ func (h *History) Check(final map[int32][]Final) []Violation {
 	return out
 }
 
-// log is the span of offsets that the final read found. An empty log: start = end.
+// log is the range of offsets that the final read found. In an empty log, start equals end.
 type log struct{ start, end int64 }
 
-// checkStarts holds the log starts against the deletions.
+// checkStarts compares the log start offsets with the deletions.
 func (h *History) checkStarts(ends map[int32]log) {
-	asked, done := map[int32]int32{}, map[int32]int32{} // the highest of each partition
+	asked, done := map[int32]int32{}, map[int32]int32{} // the highest deletion of each partition
 	for id, o := range h.ops {
 		if o.action != deleteBelow || o.outcome == Failed {
 			continue
@@ -96,7 +96,7 @@ func (h *History) checkStarts(ends map[int32]log) {
 	}
 }
 
-// checkSends holds every send against what was seen.
+// checkSends compares every send with the records that were read.
 func (h *History) checkSends(ends map[int32]log, final int32) {
 	type place struct {
 		partition int32
@@ -179,7 +179,7 @@ func (h *History) checkSends(ends map[int32]log, final int32) {
 	}
 }
 
-// checkVanished finds what somebody read and the final read does not have, and holes of the final read.
+// checkVanished finds records that a consumer read but that are missing from the final read.
 func (h *History) checkVanished(p int32, l log, final []Final, last int32) {
 	there := map[int64]bool{}
 	for _, r := range final {
@@ -200,7 +200,7 @@ func (h *History) at(p int32, offset int64) *cell {
 	return h.seen[p][offset]
 }
 
-// checkOrder finds records of one producer that stand in another order than they were sent.
+// checkOrder finds records of one producer that are stored in a different order than they were sent.
 func (h *History) checkOrder(p int32, final []Final) {
 	last := map[int32]int64{} // producer -> offset of its last record
 	for _, r := range final {

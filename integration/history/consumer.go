@@ -4,12 +4,12 @@ import (
 	"hash/crc32"
 )
 
-// Consumer is one reader. Its methods are called by one goroutine.
+// Consumer is one reader. Its methods must be called from a single goroutine.
 type Consumer struct {
 	h    *History
 	name int32
 	next map[int32]int64 // the offset that must come next, by partition
-	last map[int32]int32 // the operation that made it so
+	last map[int32]int32 // the operation that set next
 	poll Pending
 }
 
@@ -18,21 +18,21 @@ func (h *History) Consumer(name string) *Consumer {
 	return &Consumer{h: h, name: h.name(name), next: map[int32]int64{}, last: map[int32]int32{}}
 }
 
-// Assign notes that the consumer starts to read a partition at an offset, be it for the first time, after a rebalance,
-// a seek or a reset. offset -1: wherever the next record is.
+// Assign records that the consumer starts reading a partition at an offset: initially, or after a rebalance, seek or
+// reset. With offset -1, the next record may have any offset.
 func (c *Consumer) Assign(partition int32, offset int64) {
 	p := c.h.invoke(op{action: assign, process: c.name, partition: partition, offset: offset})
 	p.OK(offset)
 	c.next[partition], c.last[partition] = offset, p.id
 }
 
-// BeginPoll begins a poll; Read tells its records, EndPoll its end.
+// BeginPoll starts a poll. Read reports its records, and EndPoll ends it.
 func (c *Consumer) BeginPoll() { c.poll = c.h.invoke(op{action: poll, process: c.name, partition: -1}) }
 
 // EndPoll ends the poll.
 func (c *Consumer) EndPoll() { c.poll.OK(-1) }
 
-// Read notes one record of the poll. value may be reused afterwards.
+// Read records one record of the poll. The caller may reuse value afterwards.
 func (c *Consumer) Read(partition int32, offset int64, value []byte) {
 	h := c.h
 	h.mu.Lock()
@@ -51,10 +51,10 @@ func (c *Consumer) Read(partition int32, offset int64, value []byte) {
 	h.see(partition, offset, value, c.poll.id)
 }
 
-// maxOffset bounds what an offset may be: a wild one must not take the memory.
+// maxOffset limits offsets, so that a corrupt one cannot exhaust memory.
 const maxOffset = 1 << 28
 
-// see notes a value at an offset and finds what differs from what was seen there before. The caller holds h.mu.
+// see records a value at an offset, and reports a conflict with an earlier read of that offset. The caller holds h.mu.
 func (h *History) see(partition int32, offset int64, value []byte, by int32) {
 	now := cell{producer: alien, seq: int32(crc32.ChecksumIEEE(value)), op: by}
 	producer, seq, err := Parse(value)

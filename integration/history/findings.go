@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Violation is one thing that may not be, with the operations that prove it.
+// Violation is a broken guarantee, with the operations that prove it.
 type Violation struct {
 	Kind  string // see the package's comment
 	What  string

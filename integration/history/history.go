@@ -1,21 +1,21 @@
-// Package history records what producers, consumers and admin clients did and saw on one topic, and finds what may
-// not be, in the manner of Jepsen's Kafka workload. Each finding names the operations that prove it. The package knows
-// no client: real clients and simulated ones record alike.
+// Package history records what producers, consumers and admin clients did and saw on one topic, and finds violations of
+// the log's guarantees, in the manner of Jepsen's Kafka workload. Each violation names the operations that prove it.
+// The package is independent of any client, so real and simulated clients use it alike.
 //
-// What is looked for (Kind):
+// The kinds of violations are:
 //
-//	lost          acknowledged, or read by somebody, and the log goes past its offset without it
-//	unseen        acknowledged, and the log ends below its offset
-//	duplicate     one value at two offsets
-//	inconsistent  one offset with two values, or two acknowledgements of one offset
-//	skip, back    a consumer's next record is not the next offset, within one assignment
-//	order         a producer's records stand in another order than it sent them
-//	send-order    a producer's acknowledged offsets of a partition do not rise
-//	failed-seen   a record whose send definitely failed is there
-//	alien         a value that nobody sent: damaged, or from elsewhere
-//	log-start     the log begins below an acknowledged DeleteRecords, or above every one that was asked for
+//	lost          a record was acknowledged or read, and the log continues past its offset without it
+//	unseen        a record was acknowledged, and the log ends below its offset
+//	duplicate     one value is stored at two offsets
+//	inconsistent  one offset has two values, or was acknowledged twice
+//	skip, back    within one assignment, a consumer's next record does not have the next offset
+//	order         a producer's records are stored in a different order than they were sent
+//	send-order    a producer's acknowledged offsets in a partition do not increase
+//	failed-seen   a record is stored although its send definitely failed
+//	alien         a value was read that no producer sent
+//	log-start     the log starts below an acknowledged DeleteRecords, or above every requested one
 //
-// Small histories can also be checked for linearizability, see Linearizable.
+// Linearizable additionally checks small histories for linearizability.
 package history
 
 import (
@@ -27,7 +27,7 @@ import (
 // Outcome says how an operation ended, as its client knows it.
 type Outcome uint8
 
-// A send that is Unknown may have been stored; one that Failed definitely has not and never will be.
+// A send with the outcome Unknown may have been stored. One that Failed has not been stored and never will be.
 const (
 	Unknown Outcome = iota
 	OK
@@ -46,24 +46,24 @@ const (
 	endOffset
 )
 
-// op is one operation. Times are since the history's start; end 0 has not returned.
+// op is one operation. Times count from the start of the history, and end is 0 until the operation returns.
 type op struct {
 	action     action
 	outcome    Outcome
-	process    int32 // of a send: the producer; else an index into names
+	process    int32 // the producer of a send; otherwise an index into names
 	seq        int32
 	partition  int32
 	offset     int64
 	begin, end time.Duration
 }
 
-// cell is what was seen at an offset: whose record, and the poll that saw it first.
+// cell identifies the record at an offset, and the poll that first saw it.
 type cell struct{ producer, seq, op int32 }
 
-// alien in the place of a producer: the value is nobody's, and seq its checksum.
+// alien is the producer of a cell whose value no producer sent. seq is then the value's checksum.
 const alien = -1
 
-// History of one topic. Its methods may be called concurrently. It grows by about 100 bytes per record.
+// History records the operations on one topic. It is safe for concurrent use, and grows by about 100 bytes per record.
 type History struct {
 	mu      sync.Mutex
 	started time.Time
@@ -76,8 +76,8 @@ type History struct {
 // New returns an empty history that begins now.
 func New() *History { return &History{started: time.Now(), seen: map[int32][]*cell{}} }
 
-// Pending is an operation that was begun. Exactly one of its methods that say an outcome may be called, once; none
-// when it never returned.
+// Pending is an operation that has started. Call one of OK, Failed and Unknown once, or none if the operation never
+// returns.
 type Pending struct {
 	h  *History
 	id int32
@@ -101,14 +101,14 @@ func (p Pending) end(outcome Outcome, offset int64) {
 	}
 }
 
-// OK says that the operation succeeded. offset is where a sent record was stored, or the answered end offset; it is
-// ignored (-1) for a deletion.
+// OK records that the operation succeeded. offset is the offset of a sent record or the reported end offset, and -1 for
+// a deletion.
 func (p Pending) OK(offset int64) { p.end(OK, offset) }
 
-// Failed says that the operation definitely did nothing and never will.
+// Failed records that the operation had no effect and never will.
 func (p Pending) Failed() { p.end(Failed, -1) }
 
-// Unknown says that the client was told nothing certain: it may or may not have happened, or may happen yet.
+// Unknown records that the operation may have taken effect, or may still do so.
 func (p Pending) Unknown() { p.end(Unknown, -1) }
 
 // Send begins the send of Value(producer, seq, ...). A producer's sends are begun in the order of seq.
@@ -121,7 +121,7 @@ func (h *History) Delete(admin string, partition int32, offset int64) Pending {
 	return h.invoke(op{action: deleteBelow, process: h.name(admin), partition: partition, offset: offset})
 }
 
-// End begins a ListOffsets for the latest offset; OK tells the answer.
+// End begins a ListOffsets request for the latest offset. Pass the answer to OK.
 func (h *History) End(admin string, partition int32) Pending {
 	return h.invoke(op{action: endOffset, process: h.name(admin), partition: partition, offset: -1})
 }

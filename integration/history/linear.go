@@ -14,13 +14,13 @@ import (
 // ErrUndecided is returned when a history has too many concurrent operations to be decided in time.
 var ErrUndecided = errors.New("history: linearizability was not decided in time")
 
-// maxUnknown bounds the sends without an outcome that Linearizable takes: each may stand anywhere or nowhere.
+// maxUnknown limits the sends with an unknown outcome that Linearizable accepts. Each may take effect at any point or
+// never, which multiplies the search.
 const maxUnknown = 20
 
-// Linearizable checks with Porcupine whether one partition behaved as if every send appended its record, every read
-// looked at one offset and every question for the end counted the records at one instant between its begin and its
-// end. It is meant for some hundreds of operations, on a partition from which nothing was deleted. It returns nil when
-// that is so, or the violation.
+// Linearizable uses Porcupine to check that every send, read and end offset request on a partition appears to take
+// effect at one instant between its start and its end. It is meant for a few hundred operations on a partition without
+// deletions. It returns the violation, or nil.
 func (h *History) Linearizable(partition int32, timeout time.Duration) (*Violation, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -35,7 +35,7 @@ func (h *History) Linearizable(partition int32, timeout time.Duration) (*Violati
 	case porcupine.Unknown:
 		return nil, ErrUndecided
 	}
-	// The proof: what no order could take after the longest one that was found.
+	// The proof lists the operations that could not follow the longest valid order.
 	var longest []int
 	for _, l := range info.PartialLinearizations()[0] {
 		if len(l) > len(longest) {
@@ -65,7 +65,7 @@ func (h *History) Linearizable(partition int32, timeout time.Duration) (*Violati
 	return v, nil
 }
 
-// step is what one operation did to the model. offset -1: not known.
+// step is the effect of one operation on the model. An offset of -1 is unknown.
 type step struct {
 	action action // send, poll (a read at offset) or endOffset
 	value  uint64
@@ -82,7 +82,7 @@ func (s step) String() string {
 
 func packed(producer, seq int32) uint64 { return uint64(uint32(producer))<<32 | uint64(uint32(seq)) }
 
-// operations are a partition's operations as Porcupine takes them. The caller holds h.mu.
+// operations converts a partition's operations for Porcupine. The caller holds h.mu.
 func (h *History) operations(partition int32) ([]porcupine.Operation, error) {
 	var out []porcupine.Operation
 	at := map[uint64]int64{}
@@ -128,7 +128,7 @@ func (h *History) operations(partition int32) ([]porcupine.Operation, error) {
 	return out, nil
 }
 
-// partitionModel is a partition: a slice of values.
+// partitionModel models a partition as a slice of values.
 var partitionModel = porcupine.Model{
 	Init: func() any { return []uint64(nil) },
 	Step: func(state, input, _ any) (bool, any) {

@@ -8,7 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// flapping is what one cut link did to leadership.
+// flapping counts the leader elections that one cut link caused.
 type flapping struct {
 	Seconds    float64 `json:"seconds"`
 	Partitions int     `json:"partitions"`
@@ -16,11 +16,11 @@ type flapping struct {
 	PerHour    float64 `json:"terms_per_hour"`
 }
 
-// maxFlaps is how many terms one cut link may begin on a partition, however long it is cut: the one that moves the
-// leadership to where it stays, and the one by which it comes home when the link is whole again.
+// maxFlaps is how many new terms a cut link may cause in a partition, however long it lasts: one when leadership moves
+// away, and one when it returns after the link is restored.
 const maxFlaps = 2
 
-// flap cuts one link for length under load and counts terms. Its topic stays.
+// flap cuts one link under load for the given length, and counts the new terms. It does not delete its topic.
 func (e *environment) flap(length time.Duration) error {
 	e.topic = "flap"
 	e.log("one link is cut for %v", length)
@@ -71,7 +71,7 @@ func (e *environment) flap(length time.Duration) error {
 	return err
 }
 
-// epochs asks for the leader epoch of every partition, until a broker that knows of a leader answers.
+// epochs returns the leader epoch of every partition. It retries until a broker reports a leader.
 func (e *environment) epochs() (map[int32]int32, error) {
 	out := map[int32]int32{}
 	ctx := e.timeout(stuckWrites)

@@ -18,16 +18,17 @@ import (
 type kind struct {
 	name        string
 	what        string
-	least, most time.Duration // how long it is held
-	// alone: it never overlaps another fault.
+	least, most time.Duration // the range of its duration
+	// alone is true if the fault never overlaps another one.
 	alone bool
-	// damages: it takes something from one replica, so every replica must be whole before it and is awaited after it.
+	// damages is true if the fault destroys data of one replica. All replicas must then be caught up before the fault,
+	// and are waited for after it.
 	damages bool
-	// rolled: it needs partitions of more than one segment.
+	// rolled is true if the fault needs partitions with more than one segment.
 	rolled bool
-	// needs says why it cannot be used here, or nil.
+	// needs returns the reason why the fault cannot be used in an environment, or nil.
 	needs func(e *environment) error
-	// begin starts the fault at broker n and says what it did; undo ends it.
+	// begin starts the fault at broker n and describes what it did. undo ends the fault.
 	begin func(e *environment, s step, n *harness.Node) (undo func() error, did string, err error)
 }
 
@@ -226,10 +227,11 @@ func failSync(e *environment, s step, n *harness.Node) (func() error, string, er
 	return undo, fmt.Sprintf("of %d, of files with %q", n.ID, of), n.SetFaults(harness.Faults{SyncFails: of})
 }
 
-// maxJump is far above the topics' retention.ms: a leader whose clock is off deletes nothing (safety rule 19).
+// maxJump is far above the topics' retention.ms, to check that a leader with a wrong clock deletes nothing (safety rule
+// 19).
 const maxJump = 60 * 24 * time.Hour
 
-// jump sets the clock of a broker wrong. Only one clock is wrong at a time: the time of queues is the median.
+// jump shifts a broker's clock. Only one clock is wrong at a time, because queues use the median of the clocks.
 func jump(e *environment, s step, n *harness.Node) (func() error, string, error) {
 	if e.clockWrong {
 		return noUndo, "", errNothing
@@ -274,7 +276,7 @@ func addresses(e *environment, _ step, _ *harness.Node) (func() error, string, e
 	return startAgain(e.c.Nodes...), fmt.Sprint("now ", did), nil
 }
 
-// damage kills a broker and hurts one of its files.
+// damage kills a broker and damages one of its files.
 func damage(files string, how func(*rand.Rand, string) (string, error)) func(*environment, step, *harness.Node) (func() error, string, error) {
 	return func(e *environment, s step, n *harness.Node) (func() error, string, error) {
 		found, err := n.Files(files, e.topic)

@@ -1,8 +1,8 @@
 //go:build robustness
 
-// Command robustness attacks what Balsa promises: the suites of docs/design/safety.md that run as Go tests, then a
-// cluster of real processes under load and faults, whose whole history is checked. docs/design/robustness.md says how to read
-// it. It exits with 1 when a promise was broken, with 2 when it could not run.
+// Command robustness tests Balsa's guarantees under faults. It runs the Go test suites of docs/design/safety.md, then
+// injects faults into real clusters under load and checks their complete history. docs/design/robustness.md explains
+// the output. The exit status is 1 after a violation, and 2 if the run was not possible.
 package main
 
 import (
@@ -74,7 +74,7 @@ func main() {
 		return
 	}
 	if o.clusters > 2 {
-		if err := lateTimers(); err != nil {
+		if err := relaxTimers(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(2)
 		}
@@ -97,7 +97,8 @@ func (o options) wants(name string) bool {
 	return (o.only == "" || in(o.only)) && !in(o.skip)
 }
 
-// run does everything and leaves nothing behind but, after a violation, the folder that it names.
+// run performs the whole run. It leaves no files behind, except the evidence of a violation in a directory that it
+// prints.
 func run(ctx context.Context, o options) (err error) {
 	work, err := os.MkdirTemp(o.dir, "balsa-robustness-")
 	if err != nil {
@@ -127,7 +128,7 @@ func run(ctx context.Context, o options) (err error) {
 		report(o, sum, v, faults.Name(), keep)
 	}
 	if ctx.Err() != nil && len(sum.found) == 0 {
-		err = nil // interrupted: what was done is reported
+		err = nil // An interrupted run reports what it has done.
 	}
 	sum.current().Seconds = time.Since(sum.started).Seconds()
 	if o.out != "" {
@@ -137,7 +138,7 @@ func run(ctx context.Context, o options) (err error) {
 	return err
 }
 
-// report prints a violation and how to see it again.
+// report prints a violation and the command that reproduces it.
 func report(o options, sum *summary, v *violation, faults string, keep func() (string, error)) {
 	fmt.Printf("\nVIOLATION: %s\n", v.what)
 	for _, p := range v.proof {
@@ -211,7 +212,8 @@ func attack(ctx context.Context, o options, sum *summary, work string, keep func
 	if err != nil {
 		return err
 	}
-	begin, stop := context.WithDeadline(ctx, end) // when one cluster fails, the others end their rounds and begin no more
+	// If one cluster fails, the others finish their current round and stop.
+	begin, stop := context.WithDeadline(ctx, end)
 	defer stop()
 	ended := make(chan error, o.clusters)
 	for i := range o.clusters {
@@ -230,8 +232,8 @@ func attack(ctx context.Context, o options, sum *summary, work string, keep func
 	return errors.Join(errs...)
 }
 
-// attackCluster makes a cluster in dir and begins rounds against it until begin ends. The first cluster tells what is not used here,
-// and has one link cut for long before.
+// attackCluster creates a cluster in dir and starts rounds on it until begin ends. The first cluster also reports which
+// faults are unavailable, and starts with a test of one link that is cut for a long time.
 func attackCluster(ctx, begin context.Context, o options, sum *summary, dir, bin string, first bool, keep func() (string, error)) error {
 	e, done, err := prepare(ctx, o, sum, dir, bin)
 	if err != nil {
@@ -261,7 +263,7 @@ func attackCluster(ctx, begin context.Context, o options, sum *summary, dir, bin
 			err = errors.Join(v, copyEvidence(filepath.Join(to, filepath.Base(dir)), dir))
 		}
 	} else if ctx.Err() != nil {
-		err = nil // ended from outside
+		err = nil // interrupted
 	}
 	return errors.Join(err, done())
 }
@@ -292,7 +294,7 @@ func (e *environment) rounds(begin context.Context, o options, use []*kind, firs
 		if err := e.flap(min(time.Minute, o.duration/20)); err != nil {
 			return err
 		}
-		if err := e.deleteTopics(e.topic); err != nil { // now that nobody has records for it in flight
+		if err := e.deleteTopics(e.topic); err != nil { // No records are in flight any more.
 			return err
 		}
 	}
@@ -320,7 +322,7 @@ func (e *environment) rounds(begin context.Context, o options, use []*kind, firs
 	return nil
 }
 
-// prepare makes a cluster in dir, its network and its disks; done removes them.
+// prepare creates a cluster in dir, with its network and its disks. done removes them.
 func prepare(ctx context.Context, o options, sum *summary, dir, bin string) (e *environment, done func() error, err error) {
 	e = &environment{ctx: ctx, sum: sum, dir: dir, clusters: o.clusters, shares: o.shares, delayed: map[int]bool{}, mayExit: map[int]bool{}}
 	var undo []func() error
@@ -344,7 +346,7 @@ func prepare(ctx context.Context, o options, sum *summary, dir, bin string) (e *
 		undo = append(undo, func() error { e.net.Close(); return nil })
 	}
 	var env []string
-	if o.clusters > 2 { // more processes than processors: what each runs beside itself is only work for the scheduler
+	if o.clusters > 2 { // With more processes than cores, parallelism within a process only adds scheduling work.
 		env = []string{"GOMAXPROCS=1", "GOGC=400"}
 	}
 	e.c, err = harness.New(harness.Options{

@@ -11,39 +11,39 @@ import (
 	"time"
 )
 
-// step is one fault of a plan. All that is random about it is drawn when the plan is made, so that a seed replays it.
+// step is one fault of a plan. All of its random choices are made with the plan, so that a seed reproduces it.
 type step struct {
 	kind      *kind
-	node      int // 1 to 3; 0: whoever leads partition when it begins
-	other     int // 1 or 2: how far behind node the other broker of a link is
+	node      int // 1 to 3, or 0 for the current leader of partition
+	other     int // 1 or 2: the distance from node to the other broker of a link
 	partition int32
-	pause     time.Duration // before it
-	hold      time.Duration // from its begin to its end
-	overlap   bool          // the next one begins before this one ends
-	seed      uint64        // for what the kind draws by itself
+	pause     time.Duration // before the fault
+	hold      time.Duration // the duration of the fault
+	overlap   bool          // the next fault begins before this one ends
+	seed      uint64        // for the fault's own random choices
 }
 
 func (s step) rng() *rand.Rand { return rand.New(rand.NewPCG(s.seed, 1)) }
 
-// plan is what a round does.
+// plan lists the faults of a round.
 type plan struct {
 	round int
 	kinds []*kind
 	steps []step
 }
 
-// partitions and brokers of every round.
+// The size of every round.
 const (
 	brokers    = 3
 	partitions = 3
 	maxSteps   = 200
 )
 
-// newPlan draws a round: most have one kind of fault, some mix three that may overlap.
+// newPlan chooses the faults of a round. Most rounds have one kind of fault, and some mix three kinds that may overlap.
 func newPlan(seed uint64, round int, from []*kind) plan {
 	rng := rand.New(rand.NewPCG(seed, uint64(round)))
 	p := plan{round: round}
-	// The kinds take turns, each seed in an order of its own.
+	// The kinds take turns, in an order that depends on the seed.
 	order := rand.New(rand.NewPCG(seed, math.MaxUint64)).Perm(len(from))
 	p.kinds = []*kind{from[order[round%len(from)]]}
 	mixed := round%4 == 3 && len(from) > 3
@@ -52,8 +52,8 @@ func newPlan(seed uint64, round int, from []*kind) plan {
 			p.kinds = append(p.kinds, k)
 		}
 	}
-	// Damage may lie unseen until its bytes are read: all of a round is done to one broker, a minority, and the next
-	// round has a new topic.
+	// Damage can stay undetected until the data is read. All damage of a round therefore hits one broker, which is a
+	// minority, and the next round uses a new topic.
 	victim := 1 + rng.IntN(brokers)
 	for range maxSteps {
 		k := p.kinds[rng.IntN(len(p.kinds))]
@@ -70,7 +70,7 @@ func newPlan(seed uint64, round int, from []*kind) plan {
 	return p
 }
 
-// between draws from a range, evenly by order of magnitude: short ones are as frequent as long ones.
+// between returns a log-uniform random duration, so that every order of magnitude is equally likely.
 func between(rng *rand.Rand, least, most time.Duration) time.Duration {
 	if least >= most {
 		return least
@@ -80,7 +80,7 @@ func between(rng *rand.Rand, least, most time.Duration) time.Duration {
 
 func (p plan) String() string { return fmt.Sprintf("round %d: %s", p.round, names(p.kinds)) }
 
-// names lists kinds as -only wants them.
+// names formats kinds as a value for -only.
 func names(of []*kind) string {
 	var names []string
 	for _, k := range of {

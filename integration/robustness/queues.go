@@ -10,8 +10,8 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// queuesPerRound take messages beside the topics. Several clusters share them, at least two each: declaring and deleting queues takes time that
-// faults need.
+// queuesPerRound is the number of queues under load in a round. Concurrent clusters divide them, with at least two
+// each, because declaring and deleting queues takes time away from the faults.
 const queuesPerRound = 10
 
 // startQueues puts new queues under load: each has a publisher with confirms and two consumers with acks.
@@ -38,7 +38,7 @@ func (e *environment) checkQueues() error {
 	return nil
 }
 
-// checkRouting ends the subscribers that changed bindings during the faults.
+// checkRouting stops the subscribers that changed bindings during the faults, and checks their results.
 func (e *environment) checkRouting(l *harness.RoutingLoad) error {
 	confirmed, err := l.Finish()
 	e.sum.update(func() { e.sum.Messages += confirmed })

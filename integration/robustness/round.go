@@ -18,23 +18,23 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// environment is one cluster that lives through many rounds.
+// environment is one cluster that is used for many rounds.
 type environment struct {
-	shares  bool // a share group works beside the other loads
+	shares  bool // a share group runs in addition to the other loads
 	ctx     context.Context
 	c       *harness.Cluster
-	net     *harness.Network // nil: loopback
-	noNet   error            // why there is no network to cut
-	noDisk  error            // why there is no disk to fill
+	net     *harness.Network // nil if the brokers use loopback
+	noNet   error            // why links cannot be cut
+	noDisk  error            // why disks cannot be filled
 	sum     *summary
 	topic   string // of this round
 	load    *harness.Load
 	queues  *harness.QueueLoad
-	delayed map[int]bool // brokers with a Delay in force
-	mayExit map[int]bool // brokers that may end by themselves, for what was done to them
-	dir     string       // of the brokers' folders and logs
+	delayed map[int]bool // brokers whose packets are delayed
+	mayExit map[int]bool // brokers that may exit because of an injected fault
+	dir     string       // the parent of the brokers' data directories and logs
 
-	clusters int // side by side, this one among them
+	clusters int // the number of concurrent clusters, including this one
 
 	clockWrong bool // the clock of a broker is wrong
 }
@@ -43,12 +43,12 @@ func (e *environment) log(format string, args ...any) { e.sum.log(e.topic, forma
 
 func (e *environment) stuck() { e.sum.update(func() { e.sum.Stuck++ }) }
 
-// violation is a promise that was broken, with what proves it.
+// violation is a broken guarantee, with its proof.
 type violation struct {
 	what  string
 	proof []string
-	round int    // in which it was found; -1: in none
-	only  string // the kinds that the round was drawn from, if not all that the options allow
+	round int    // the round in which it was found, or -1
+	only  string // the kinds from which the round was chosen, if they are fewer than the options allow
 }
 
 func (v *violation) Error() string { return v.what }
@@ -67,14 +67,15 @@ func (e *environment) timeout(d time.Duration) context.Context {
 	return ctx
 }
 
-// stuck is how long a partition may take no write, or a replica may not be whole, once every fault has ended.
+// After all faults have ended, partitions must accept writes within stuckWrites, and replicas must catch up within
+// stuckReplica.
 const (
 	stuckWrites  = 60 * time.Second
 	stuckReplica = 90 * time.Second
 )
 
-// run does one round: a fresh topic under load, faults for about length, everything healed, the whole history checked,
-// the topic deleted.
+// run performs one round. It puts a new topic under load, injects faults for about length, ends them, checks the
+// history and deletes the topic.
 func (e *environment) run(p plan, length time.Duration) (err error) {
 	defer func() {
 		if v, ok := errors.AsType[*violation](err); ok {
@@ -107,7 +108,7 @@ func (e *environment) run(p plan, length time.Duration) (err error) {
 	}
 	routing := e.c.StartRoutingLoad(fmt.Sprintf("subscriber-%d", p.round), time.Duration(e.clusters)*200*time.Millisecond)
 	if err == nil {
-		err = e.moving()
+		err = e.waitProgress()
 	}
 	if err == nil && rolled {
 		err = e.waitRolled()
@@ -122,14 +123,14 @@ func (e *environment) run(p plan, length time.Duration) (err error) {
 		err = checked
 	}
 	if err == nil {
-		if err = e.moving(); err != nil {
+		if err = e.waitProgress(); err != nil {
 			e.stuck()
 			err = violated(err, "a partition or a queue is stuck after every fault has ended")
 		}
 	}
 	if err == nil {
-		if err = e.whole(); err != nil {
-			err = violated(err, "a replica does not get whole although every fault has ended")
+		if err = e.waitCaughtUp(); err != nil {
+			err = violated(err, "a replica does not catch up after all faults have ended")
 		}
 	}
 	if stopped := e.load.Stop(stuckWrites); err == nil && stopped != nil {
@@ -186,7 +187,7 @@ func (e *environment) waitRolled() error {
 				if len(found) > 0 {
 					break
 				}
-				if err := e.allRun(); err != nil {
+				if err := e.checkAllRunning(); err != nil {
 					return err
 				}
 				if ctx.Err() != nil {
@@ -211,7 +212,7 @@ func (e *environment) faults(p plan, length time.Duration) error {
 		pending = nil
 		return errors.Join(errs...)
 	}
-	together := 0 // faults since every one had ended
+	together := 0 // the number of faults since none was active
 	for _, s := range p.steps {
 		if time.Now().After(end) || e.ctx.Err() != nil {
 			break
@@ -224,8 +225,8 @@ func (e *environment) faults(p plan, length time.Duration) error {
 			together = 0
 		}
 		if s.kind.damages {
-			if err := e.whole(); err != nil {
-				return violated(err, "a replica does not get whole although every fault has ended")
+			if err := e.waitCaughtUp(); err != nil {
+				return violated(err, "a replica does not catch up after all faults have ended")
 			}
 		}
 		if together == 0 {
@@ -261,13 +262,13 @@ func (e *environment) faults(p plan, length time.Duration) error {
 	return flush()
 }
 
-// settle ends the faults in force and waits until every partition takes writes again. damaged is the broker that a
-// damaging step s acted on.
+// settle ends the active faults and waits until every partition accepts writes again. damaged is the broker that step s
+// acted on.
 func (e *environment) settle(flush func() error, s step, together int, damaged *harness.Node) error {
 	if err := flush(); err != nil {
 		return fmt.Errorf("ending %s: %w", s.kind.name, err)
 	}
-	if err := e.moving(); err != nil {
+	if err := e.waitProgress(); err != nil {
 		if e.ctx.Err() != nil {
 			return e.ctx.Err()
 		}
@@ -292,37 +293,37 @@ func (e *environment) settle(flush func() error, s step, together int, damaged *
 	if !s.kind.damages || damaged == nil {
 		return nil
 	}
-	if err := e.whole(); err != nil {
+	if err := e.waitCaughtUp(); err != nil {
 		if e.ctx.Err() != nil {
 			return e.ctx.Err()
 		}
-		return violated(errors.Join(err, errors.New(damaged.Tail(3000))), "broker %d is not whole again by itself after %s", damaged.ID, s.kind.name)
+		return violated(errors.Join(err, errors.New(damaged.Tail(3000))), "broker %d does not catch up after %s", damaged.ID, s.kind.name)
 	}
 	return nil
 }
 
-// moving waits until every partition takes records and every queue takes and delivers messages.
-func (e *environment) moving() error {
+// waitProgress waits until every partition accepts records, and every queue accepts and delivers messages.
+func (e *environment) waitProgress() error {
 	ctx := e.timeout(stuckWrites)
 	if err := e.load.WaitAcks(ctx); err != nil {
 		return err
 	}
-	return e.queues.WaitMoving(ctx)
+	return e.queues.WaitProgress(ctx)
 }
 
-// whole waits until every broker holds everything again.
-func (e *environment) whole() error {
+// waitCaughtUp waits until all replicas have caught up.
+func (e *environment) waitCaughtUp() error {
 	ctx := e.timeout(stuckReplica)
-	err := e.c.WaitWhole(ctx, e.topic, partitions)
+	err := e.c.WaitCaughtUp(ctx, e.topic, partitions)
 	for _, name := range e.queues.Names() {
 		if err == nil {
-			err = e.c.WaitWhole(ctx, name, 1)
+			err = e.c.WaitCaughtUp(ctx, name, 1)
 		}
 	}
 	return err
 }
 
-// target is the broker that a step means.
+// target returns the broker that a step acts on.
 func (e *environment) target(s step) *harness.Node {
 	if s.node > 0 {
 		return e.c.Nodes[s.node-1]
@@ -339,7 +340,7 @@ func (e *environment) sleep(d time.Duration) {
 	_ = retry.Sleep(e.ctx, d)
 }
 
-// heal ends everything that may still be in force and waits until all brokers are ready.
+// heal ends all faults and waits until all brokers are ready.
 func (e *environment) heal() error {
 	var errs []error
 	if e.net != nil {
@@ -360,20 +361,20 @@ func (e *environment) heal() error {
 	if err := e.c.WaitReady(e.timeout(stuckWrites)); err != nil {
 		return violated(err, "a broker is not ready after every fault has ended")
 	}
-	return e.allRun()
+	return e.checkAllRunning()
 }
 
-// allRun is a violation when a broker has ended by itself.
-func (e *environment) allRun() error {
+// checkAllRunning returns a violation if a broker has exited unexpectedly.
+func (e *environment) checkAllRunning() error {
 	for _, n := range e.c.Nodes {
 		if !n.Running() {
-			return violated(errors.New(n.Tail(3000)), "broker %d ended by itself", n.ID)
+			return violated(errors.New(n.Tail(3000)), "broker %d exited unexpectedly", n.ID)
 		}
 	}
 	return nil
 }
 
-// bundle writes what the brokers say of themselves into the cluster's folder.
+// bundle writes the output of `balsa debug bundle` into the cluster's directory.
 func (e *environment) bundle(bin string) {
 	args := []string{"debug", "bundle", "--timeout", "10s", "--output", filepath.Join(e.dir, "bundle.tar.gz")}
 	for _, n := range e.c.Nodes {
@@ -384,7 +385,7 @@ func (e *environment) bundle(bin string) {
 	}
 }
 
-// scanLogs looks for panics in what the brokers printed, and keeps these files small.
+// scanLogs looks for panics in the brokers' logs, and trims the logs.
 func (e *environment) scanLogs() error {
 	for _, n := range e.c.Nodes {
 		if n.Printed("\npanic:") || n.Printed("\nfatal error:") {
@@ -399,7 +400,7 @@ func (e *environment) scanLogs() error {
 
 func (e *environment) createTopic(name string, partitions int32) error {
 	segment, retention := "1048576", "3600000" // an hour; see maxJump
-	// To a broker whose clock went back records are from the future: like Kafka it would refuse them.
+	// A broker whose clock jumped back sees timestamps in the future, and like Kafka would reject those records.
 	ahead := "9223372036854775807"
 	return e.until("no topic can be created", func(ctx context.Context) error {
 		err := e.c.CreateTopic(ctx, name, partitions, brokers, map[string]*string{
@@ -412,7 +413,7 @@ func (e *environment) createTopic(name string, partitions int32) error {
 	})
 }
 
-// until repeats f until it returns nil. If that takes too long, it is a violation.
+// until retries f until it returns nil. It returns a violation if that takes longer than stuckWrites.
 func (e *environment) until(violation string, f func(ctx context.Context) error) error {
 	ctx := e.timeout(stuckWrites)
 	if err := harness.Until(ctx, 100*time.Millisecond, "too late", func() error { return f(ctx) }); err != nil {

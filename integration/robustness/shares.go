@@ -9,7 +9,8 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// startShares has a share group work on a new topic. check ends the load, checks its history and deletes the topic; stop only ends the load.
+// startShares starts a share group on a new topic. check ends the load, checks its history and deletes the topic. stop
+// only ends the load.
 func (e *environment) startShares(round int) (check func() error, stop func(), err error) {
 	check, stop = func() error { return nil }, func() {}
 	if !e.shares {

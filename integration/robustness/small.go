@@ -19,8 +19,9 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// small is a slow load on one partition, small enough to be checked for linearizability: three producers that wait for
-// each record, one whose records are damaged and must be refused, a reader, and somebody who asks for the end.
+// small is a load on one partition that is small enough to be checked for linearizability. It has three synchronous
+// producers, one producer of corrupt batches that must be rejected, a consumer, and a client that requests the end
+// offset.
 type small struct {
 	topic string
 	h     *history.History
@@ -28,7 +29,7 @@ type small struct {
 	wg    sync.WaitGroup
 }
 
-// smallSends bounds what each producer sends in a round.
+// smallSends limits how many records each producer sends in a round.
 const smallSends = 100
 
 func (e *environment) startSmall(topic string) (*small, error) {
@@ -44,11 +45,11 @@ func (e *environment) startSmall(topic string) (*small, error) {
 		}
 		s.wg.Go(func() { defer cl.Close(); s.produce(ctx, cl, i) })
 	}
-	vandal, err := e.c.Client(kgo.MaxVersions(kversion.V3_0_0())) // topics by name
+	corrupter, err := e.c.Client(kgo.MaxVersions(kversion.V3_0_0())) // this version addresses topics by name
 	if err != nil {
 		return s, err
 	}
-	s.wg.Go(func() { defer vandal.Close(); s.damage(ctx, vandal) })
+	s.wg.Go(func() { defer corrupter.Close(); s.damage(ctx, corrupter) })
 	reader, err := e.c.Client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(0)}}), kgo.FetchMaxWait(200*time.Millisecond))
 	if err != nil {
 		return s, err
@@ -69,7 +70,7 @@ func (s *small) produce(ctx context.Context, cl *kgo.Client, producer int) {
 		}
 		sent := s.h.Send(producer, seq, 0)
 		r, err := cl.ProduceSync(ctx, &kgo.Record{Value: history.Value(producer, seq, 30)}).First()
-		if err != nil { // also the last one, which is cancelled
+		if err != nil { // This includes the last send, which is cancelled.
 			sent.Unknown()
 			return
 		}
@@ -78,7 +79,7 @@ func (s *small) produce(ctx context.Context, cl *kgo.Client, producer int) {
 	}
 }
 
-// damage sends batches with a wrong checksum. Whatever the answer is, they must never be there.
+// damage sends batches with a wrong checksum. Whatever the response is, they must never be stored.
 func (s *small) damage(ctx context.Context, cl *kgo.Client) {
 	const producer = 9
 	for seq := range smallSends {
@@ -129,11 +130,11 @@ func (s *small) ask(ctx context.Context, admin *kadm.Client) {
 	}
 }
 
-// check ends the load and, when look is set, checks its history.
-func (s *small) check(e *environment, look bool) error {
+// check ends the load and, when verify is set, checks its history.
+func (s *small) check(e *environment, verify bool) error {
 	s.stop()
 	s.wg.Wait()
-	if !look {
+	if !verify {
 		return nil
 	}
 	final, err := e.c.ReadAll(e.timeout(stuckWrites), s.topic, 1)

@@ -13,11 +13,11 @@ import (
 	"time"
 )
 
-// suite is one of the suites that run as Go tests: in processes of their own, once per pass, with new seeds.
+// suite is a set of Go tests. Each pass runs them in new processes, with a new seed.
 type suite struct {
 	name  string
 	what  string
-	share float64 // of the run's duration: passes are begun until it is used up, one at least
+	share float64 // its fraction of the run's duration; it gets at least one pass
 	args  []string
 	env   func(rng *rand.Rand) []string
 }
@@ -36,7 +36,7 @@ func suites() []suite {
 			args: []string{"-run", "TestInboxConformance|TestRule[1456]", "./cluster/transport", "-rapid.checks=2000"},
 		},
 		{
-			name: "crash", what: "the crash double: every operation, torn and unsynced writes, kill and power loss", share: 0.04,
+			name: "crash", what: "a simulated file system: a kill or power loss at every operation, with torn and unsynced writes", share: 0.04,
 			args: []string{"-run", "Crash|Kill|PowerLoss|Torn|FailedSync|EveryError|Flip|VoteIsWritten|Rule[789]|Rule10", "./segment", "./partition", "./cluster/votes", "./cluster/controller"},
 		},
 		{
@@ -44,7 +44,7 @@ func suites() []suite {
 			args: []string{"-run", "TestRule15|TestTransferDrains|TestDuplicateInFlight", "./partition"},
 		},
 		{
-			name: "identity", what: "each of log, votes, high watermark, metadata and disk lost", share: 0.04,
+			name: "identity", what: "loss of the log, the votes, the high watermark, the metadata or the whole disk", share: 0.04,
 			args: []string{"-run", "Rule1[A-Z]|Rule12|Rule13|Wiped|LostReplica|Identity|Founders|Foreign", "./partition", "./cluster", "./cluster/controller", "./integration/simulation"},
 			env:  newSeed,
 		},
@@ -60,8 +60,8 @@ func newSeed(rng *rand.Rand) []string {
 	return []string{"BALSA_SEED=" + strconv.FormatUint(rng.Uint64N(1<<53), 10)}
 }
 
-// run builds the suite's tests once and runs them until its share of the duration is used up. The tests' output goes to
-// a file in dir; an error names it.
+// run repeats the suite's tests until its share of the duration is used up. If they fail, it writes their output to a
+// file in dir, which the error names.
 func (s suite) run(ctx context.Context, rng *rand.Rand, duration time.Duration, dir string) (suiteResult, error) {
 	r := suiteResult{Name: s.name, Result: "passed"}
 	begin := time.Now()

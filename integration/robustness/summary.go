@@ -20,7 +20,8 @@ import (
 	"time"
 )
 
-// gaps are the longest times without an acknowledgement on any partition, in milliseconds, of one kind of fault.
+// gaps has the number of faults of one kind, and for each fault the longest time without an acknowledgement on any
+// partition, in milliseconds.
 type gaps struct {
 	Faults int   `json:"faults"`
 	Millis []int `json:"gap_millis,omitempty"`
@@ -39,13 +40,13 @@ type summary struct {
 	Linear     int              `json:"histories_linearizable"`
 	Undecided  int              `json:"histories_undecided"`
 	Stuck      int              `json:"stuck_partitions"`
-	Flap       *flapping        `json:"single_cut_link,omitempty"` // the newest
-	Suites     []suiteResult    `json:"suites,omitempty"`          // of the newest run that had them
+	Flap       *flapping        `json:"single_cut_link,omitempty"` // the latest result
+	Suites     []suiteResult    `json:"suites,omitempty"`          // from the latest run that included them
 	Skipped    []string         `json:"skipped,omitempty"`         // by this run
 
 	found   []*violation
 	started time.Time
-	faults  io.Writer // what was done when
+	faults  io.Writer // the log of injected faults
 }
 
 // runInfo describes one invocation of the command.
@@ -105,7 +106,7 @@ func (s *summary) current() *runInfo { return s.Runs[len(s.Runs)-1] }
 // overlapping is the name under which faults that overlap are counted.
 const overlapping = "several at once"
 
-// maxGaps bounds the gaps that are kept of one kind: the first ones.
+// maxGaps limits how many gaps of each kind are kept. Later ones are dropped.
 const maxGaps = 1000
 
 func (s *summary) kind(name string) *gaps {
@@ -115,7 +116,7 @@ func (s *summary) kind(name string) *gaps {
 	return s.Kinds[name]
 }
 
-// update changes or reads the summary while nobody else does.
+// update calls f with the summary locked.
 func (s *summary) update(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -129,7 +130,7 @@ func (s *summary) fault(kind string) {
 	})
 }
 
-// below returns those of the kinds that were injected less often than each times, in all runs.
+// below returns the kinds that were injected fewer than each times, counting all runs.
 func (s *summary) below(each int, of []*kind) (out []*kind) {
 	s.update(func() {
 		for _, k := range of {

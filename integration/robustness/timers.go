@@ -10,13 +10,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// timerSlack is far below all that a broker waits for.
+// timerSlack is much shorter than any timeout of a broker.
 const timerSlack = 2 * time.Millisecond
 
-// lateTimers runs this program again, once, with timers that the kernel may let end timerSlack late, and so all that it starts. In
-// each Go process that does a little now and then a thread looks after it every 20 µs: with thirty brokers on two processors that is
-// a tenth of all work.
-func lateTimers() error {
+// relaxTimers re-executes this program once with a kernel timer slack of timerSlack, which its children inherit. In a Go
+// process that wakes up often, the runtime's monitor thread polls every 20 µs. With thirty brokers on two cores, that
+// polling takes a tenth of the CPU time.
+func relaxTimers() error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if now, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err != nil || now == int(timerSlack) {

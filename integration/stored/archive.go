@@ -1,5 +1,5 @@
-// Package stored keeps data folders that released versions wrote, and checks that today's version opens them whole. The folders are in
-// testdata, one compressed archive for each version and way to stop.
+// Package stored checks that the current version opens data directories written by released versions without loss.
+// testdata has one compressed archive for each version and kind of shutdown.
 package stored
 
 import (

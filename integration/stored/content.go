@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// What is stored. Nothing in it expires, however old an archive gets.
+// The stored content. None of it expires, however old an archive is.
 const (
 	orders     = "orders"     // three partitions of several segments each
 	balances   = "balances"   // compacted
@@ -20,11 +20,11 @@ const (
 	quick      = "quick"      // flush.policy=replicated
 	partitions = 3            // of orders
 	perPart    = 600          // records in each partition of orders
-	accounts   = 10           // keys of balances
-	updates    = 40           // of each of them
+	accounts   = 10           // the number of keys in balances
+	updates    = 40           // the number of records per key
 	group      = "readers"    // its committed offset in partition p of orders is 100 + p
 	client     = "bulk"       // has a quota
-	quota      = 123456789.0  // of its bytes produced a second
+	quota      = 123456789.0  // its producer_byte_rate
 	maxMessage = "2000000"    // max.message.bytes of orders
 	txID       = "accounting" // transactional id
 )
@@ -113,7 +113,7 @@ func pay(ctx context.Context, brokers []string) error {
 	if err := errors.Join(cl.BeginTransaction(), transfer(ctx, cl, 3)); err != nil {
 		return err
 	}
-	// It is left open: the client is not closed, because that would end it.
+	// The transaction must stay open, so the client is not closed.
 	return nil
 }
 
@@ -125,7 +125,7 @@ func transfer(ctx context.Context, cl *kgo.Client, transaction int) error {
 	return cl.ProduceSync(ctx, records...).FirstErr()
 }
 
-// verify returns an error for everything that is not as fill left it.
+// verify returns an error for every difference from what fill wrote.
 func verify(ctx context.Context, brokers []string) error {
 	cl, err := newClient(brokers)
 	if err != nil {
@@ -202,7 +202,7 @@ func verify(ctx context.Context, brokers []string) error {
 	if len(quotas) != 1 || len(quotas[0].Values) != 1 || quotas[0].Values[0].Value != quota {
 		wrong("quotas: %+v", quotas)
 	}
-	// What was stored goes on: new records come behind the old ones.
+	// New records must continue at the offset after the stored ones.
 	r := &kgo.Record{Topic: orders, Partition: 0, Value: []byte("new")}
 	if err := cl.ProduceSync(ctx, r).FirstErr(); err != nil {
 		return err
@@ -213,7 +213,7 @@ func verify(ctx context.Context, brokers []string) error {
 	return errors.Join(errs...)
 }
 
-// read returns the first n committed records of a partition; n -1: all that are there.
+// read returns the first n committed records of a partition, or all of them if n is -1.
 func read(ctx context.Context, brokers []string, topic string, p int32, n int) ([]*kgo.Record, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, 3*time.Minute, fmt.Errorf("%s/%d: the records do not come", topic, p))
 	defer cancel()

@@ -15,19 +15,19 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// What releases with queues and users store in addition.
+// The additional content of releases that have queues and users.
 const (
 	vhost    = "shop"
 	exchange = "events"   // a topic exchange
-	jobs     = "jobs"     // got messages 0 to 49: the first ten are acknowledged
+	jobs     = "jobs"     // received messages 0 to 49, of which the first ten are acknowledged
 	expiring = "expiring" // its one message has expired
-	failed   = "failed"   // has that dead letter
+	failed   = "failed"   // has that message as a dead-lettered message
 	urgent   = "urgent"   // has priorities
 	short    = "short"    // a policy limits it to two messages
 	user     = "alice"
 )
 
-// ruleHosts are those of the stored ACLs. New rules may not name the second one, but a stored one must stay.
+// ruleHosts are the hosts of the stored ACLs. A new ACL may not use the second one, but a stored ACL must survive.
 var ruleHosts = []string{"*", "localhost"}
 
 // queueClient is a connection in confirm mode that publishes one message at a time.
@@ -164,7 +164,7 @@ func fillUsers(ctx context.Context, broker string) error {
 	return err
 }
 
-// verifyQueues returns an error for everything that is not as fillQueues left it.
+// verifyQueues returns an error for every difference from what fillQueues wrote.
 func verifyQueues(ctx context.Context, broker string) error {
 	c, err := dialQueues(ctx, broker)
 	if err != nil {

@@ -98,7 +98,7 @@ func compaction(r *Run) error {
 	r.info("Records written", "", float64(records), nil)
 	r.info("Produce rate", "records/s", float64(records)/time.Since(start).Seconds(), nil)
 	r.info("Brokers killed", "", float64(n), nil)
-	if err := c.WaitWhole(r.timeout(2*time.Minute), compactedTopic, 1); err != nil {
+	if err := c.WaitCaughtUp(r.timeout(2*time.Minute), compactedTopic, 1); err != nil {
 		return err
 	}
 	if err := closedSegments(r, c, o); err != nil {
@@ -113,7 +113,7 @@ func compaction(r *Run) error {
 		return err
 	}
 	start = time.Now()
-	if err := errors.Join(fresh.WaitReady(r.timeout(time.Minute)), c.WaitWhole(r.timeout(3*time.Minute), compactedTopic, 1)); err != nil {
+	if err := errors.Join(fresh.WaitReady(r.timeout(time.Minute)), c.WaitCaughtUp(r.timeout(3*time.Minute), compactedTopic, 1)); err != nil {
 		return err
 	}
 	r.info("Time until a wiped broker has the topic again", "s", time.Since(start).Seconds(), nil)
@@ -178,7 +178,7 @@ func killSome(c *harness.Cluster, stop <-chan struct{}) (kills int) {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		_ = n.WaitReady(ctx)
-		_ = c.WaitWhole(ctx, compactedTopic, 1) // Only one broker fails at a time.
+		_ = c.WaitCaughtUp(ctx, compactedTopic, 1) // Only one broker fails at a time.
 		cancel()
 	}
 }

@@ -158,7 +158,7 @@ func coordinatorKills(r *Run, name string, opts ...kgo.Opt) error {
 				name       string
 				partitions int32
 			}{{"read", partitions}, {"__consumer_offsets", 50}} {
-				if err := c.WaitWhole(r.timeout(60*time.Second), topic.name, topic.partitions); err != nil {
+				if err := c.WaitCaughtUp(r.timeout(60*time.Second), topic.name, topic.partitions); err != nil {
 					return err
 				}
 			}

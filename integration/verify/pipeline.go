@@ -29,7 +29,7 @@ func pipeline(r *Run) error {
 	r.info("Transactions committed", "", float64(got.Committed), nil)
 	r.info("Transactions aborted", "", float64(got.Aborted), nil)
 	r.info("Application restarts", "", float64(got.Restarted), nil)
-	r.info("Checks of the committed offsets", "", float64(got.Looks), nil)
+	r.info("Checks of the committed offsets", "", float64(got.Polls), nil)
 	if err == nil {
 		r.atMost("Records missing or duplicated at any stage", "", 0, 0, nil)
 	}

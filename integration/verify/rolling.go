@@ -72,7 +72,7 @@ func rolling(r *Run) error {
 			if err := c.WaitReady(r.timeout(30 * time.Second)); err != nil {
 				return err
 			}
-			if err := c.WaitWhole(r.timeout(60*time.Second), "rolling", partitions); err != nil {
+			if err := c.WaitCaughtUp(r.timeout(60*time.Second), "rolling", partitions); err != nil {
 				return err
 			}
 			if err := load.WaitAcks(r.timeout(30 * time.Second)); err != nil {

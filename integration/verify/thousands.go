@@ -58,7 +58,7 @@ func thousands(r *Run) error {
 		return err
 	}
 	r.atMost("Time until the restarted broker is ready", "s", time.Since(start).Seconds(), 10, nil)
-	if err := c.WaitWhole(r.timeout(2*time.Minute), "thousands", partitions); err != nil {
+	if err := c.WaitCaughtUp(r.timeout(2*time.Minute), "thousands", partitions); err != nil {
 		return err
 	}
 	r.info("Time until all of its replicas are in sync", "s", time.Since(start).Seconds(), nil)

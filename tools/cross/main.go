@@ -1,7 +1,9 @@
-// Cross checks the sources for every system that Balsa is built for: the types of all packages and tests, and what go vet looks for, in
-// what is compiled there. No file of ours is for one processor only, so each system is looked at with one. It type-checks from source and
-// leaves out the bodies of what others wrote, so it needs no compiled packages: three systems take the processor half a minute, where
-// each build from an empty cache takes a minute and a half. That they link, make dist shows.
+// Cross type-checks and vets all packages and tests for every operating system that Balsa is built for. No source file
+// is specific to one CPU architecture, so each system is checked with one architecture.
+//
+// It type-checks from source and skips the function bodies of dependencies, so it needs no compiled packages. Three
+// systems take half a minute of CPU time, whereas each build from an empty cache takes a minute and a half. `make dist`
+// shows that the binaries link.
 package main
 
 import (
@@ -42,7 +44,7 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// analyzers are go vet's, those that could find something in Go sources of ours.
+// analyzers are the checks of go vet that are relevant to Balsa's sources.
 var analyzers = []*analysis.Analyzer{
 	assign.Analyzer, atomic.Analyzer, bools.Analyzer, buildtag.Analyzer, composite.Analyzer, copylock.Analyzer, defers.Analyzer,
 	directive.Analyzer, errorsas.Analyzer, ifaceassert.Analyzer, loopclosure.Analyzer, lostcancel.Analyzer, nilfunc.Analyzer,
@@ -51,7 +53,7 @@ var analyzers = []*analysis.Analyzer{
 }
 
 func main() {
-	dir := flag.String("dir", ".", "the module's `FOLDER`")
+	dir := flag.String("dir", ".", "the module's `DIRECTORY`")
 	flag.Parse()
 	targets := flag.Args()
 	if len(targets) == 0 {
@@ -77,8 +79,7 @@ func main() {
 	}
 }
 
-// check loads the module in root as it is compiled for a target, and returns how many packages of it there are and what is
-// wrong with them.
+// check loads the module in root for a target, and returns the number of its packages and their problems.
 func check(root, target string) (int, error) {
 	system, processor, ok := strings.Cut(target, "/")
 	if !ok {
@@ -114,13 +115,13 @@ func check(root, target string) (int, error) {
 	var wrong []error
 	packages.Visit(loaded, nil, func(p *packages.Package) {
 		for _, e := range p.Errors {
-			if !theirs(e, own) {
+			if !inDependency(e, own) {
 				wrong = append(wrong, e)
 			}
 		}
-		p.IllTyped = false // it was only for theirs, or nothing is analyzed
+		p.IllTyped = false // Errors in dependencies must not prevent the analysis.
 	})
-	if len(wrong) > 0 { // what does not type-check is not worth looking at
+	if len(wrong) > 0 { // The analyzers need code that type-checks.
 		return len(loaded), errors.Join(wrong...)
 	}
 	graph, err := checker.Analyze(analyzers, loaded, nil)
@@ -134,7 +135,7 @@ func check(root, target string) (int, error) {
 		}
 		for _, d := range action.Diagnostics {
 			text := fmt.Sprintf("%s: %s", action.Package.Fset.Position(d.Pos), d.Message)
-			if !seen[text] { // a file is of its package and of the package's test
+			if !seen[text] { // A file belongs both to its package and to the package's test variant.
 				seen[text] = true
 				wrong = append(wrong, errors.New(text))
 			}
@@ -143,7 +144,8 @@ func check(root, target string) (int, error) {
 	return len(loaded), errors.Join(wrong...)
 }
 
-// theirs: a file of others without its bodies imports what it then does not use.
-func theirs(e packages.Error, own string) bool {
+// inDependency reports whether e is a type error in a dependency. Removing function bodies causes such errors, for example
+// unused imports.
+func inDependency(e packages.Error, own string) bool {
 	return e.Kind == packages.TypeError && !strings.HasPrefix(e.Pos, own)
 }

@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// file is one of an archive.
+// file is an entry of an archive.
 type file struct {
 	data []byte
 	mode int64 // 0o755 or 0o644
@@ -63,7 +63,7 @@ func (r *release) sourceFile(name string) (file, error) {
 	return file{data, 0o644}, err
 }
 
-// writeTar writes the files below root in order of their names, all of root's and of one time.
+// writeTar writes the files under the directory root, sorted by name, with the owner root and the same time.
 func writeTar(w io.Writer, root string, files map[string]file, at time.Time) error {
 	zw, err := gzip.NewWriterLevel(w, gzip.BestCompression)
 	if err != nil {
@@ -140,12 +140,12 @@ func put(name string, data []byte, mode os.FileMode, at time.Time) error {
 	if err := os.WriteFile(name, data, mode); err != nil {
 		return err
 	}
-	return errors.Join(os.Chmod(name, mode), os.Chtimes(name, at, at)) // whatever the umask is
+	return errors.Join(os.Chmod(name, mode), os.Chtimes(name, at, at)) // independent of the umask
 }
 
-// sums writes SHA256SUMS of all that is in the folder, for sha256sum --check.
+// sums writes SHA256SUMS for all files in the output directory, in the format of sha256sum --check.
 func (r *release) sums() error {
-	entries, err := os.ReadDir(r.out) // in order of their names
+	entries, err := os.ReadDir(r.out) // sorted by name
 	if err != nil {
 		return err
 	}

@@ -1,14 +1,14 @@
-// Dist makes a release of Balsa: `make dist VERSION=v0.1.0`. From the commit HEAD, and nothing that is not committed, it
-// builds the binary for every target and writes into one folder
+// Dist builds a release of Balsa: `make dist VERSION=v0.1.0`. It builds the commit HEAD, without uncommitted changes,
+// for every target, and writes these files into one directory:
 //
-//	balsa-VERSION-OS-ARCH.tar.gz     (.zip for Windows): binary, man page, completions, licence, what deploy/ has
-//	balsa-VERSION-OS-ARCH.cdx.json   what is linked into the binary, in CycloneDX
+//	balsa-VERSION-OS-ARCH.tar.gz     binary, man page, completions, licence and files from deploy/ (.zip for Windows)
+//	balsa-VERSION-OS-ARCH.cdx.json   the modules linked into the binary, in CycloneDX format
 //	balsa_VERSION_ARCH.deb, balsa-VERSION-1.ARCH.rpm
 //	SHA256SUMS
 //
-// The same commit, version and Go release give the same bytes, on every machine and in every folder: times are the commit's,
-// names are sorted, owners are root, paths are trimmed. It is a module of its own, so that the product depends on none of
-// what it needs.
+// The same commit, version and Go release give the same bytes on every machine and in every directory: all times are
+// the commit's, names are sorted, the owner is root, and paths are trimmed. Dist is a separate module, so that its
+// dependencies stay out of the product's go.mod.
 package main
 
 import (
@@ -29,7 +29,7 @@ import (
 
 const module = "github.com/balsa-broker/balsa"
 
-// target is a system that Balsa is built for. On Windows it is the client and `balsa dev`.
+// target is a platform that Balsa is built for. On Windows, only the client commands and `balsa dev` are supported.
 type target struct{ os, arch string }
 
 func (t target) String() string { return t.os + "-" + t.arch }
@@ -43,21 +43,21 @@ var targets = []target{
 	{"windows", "arm64"},
 }
 
-// release is what is made, and from what.
+// release describes the release being built.
 type release struct {
 	version, commit string
-	time            time.Time // the commit's, UTC
-	source          string    // the commit's files, exported
+	time            time.Time // the commit time, in UTC
+	source          string    // the directory with the commit's files
 	out             string
 }
 
-// versionForm is what packages can sort: v1.2.3, v1.2.3-rc.1.
+// versionForm matches the versions that package managers can sort, such as v1.2.3 and v1.2.3-rc.1.
 var versionForm = regexp.MustCompile(`^v(0|[1-9][0-9]*)\.(0|[1-9][0-9]*)\.(0|[1-9][0-9]*)(-[0-9A-Za-z.]+)?$`)
 
 func main() {
 	version := flag.String("version", "", "the release's `VERSION`, v1.2.3 or v1.2.3-rc.1")
-	out := flag.String("out", "dist", "`FOLDER` for the release; what a former run left there is removed")
-	repository := flag.String("repository", ".", "`FOLDER` of the git work tree")
+	out := flag.String("out", "dist", "`DIRECTORY` for the release; the files of an earlier release are removed")
+	repository := flag.String("repository", ".", "`DIRECTORY` of the git work tree")
 	only := flag.String("only", "", "`OS-ARCH,...` instead of all targets")
 	flag.Parse()
 	if err := run(*version, *out, *repository, *only); err != nil {
@@ -125,7 +125,7 @@ func run(version, out, repository, only string) error {
 	return r.sums()
 }
 
-// export writes the files of HEAD into the source folder, and learns its hash and time.
+// export writes the files of HEAD into the source directory, and sets the commit's hash and time.
 func (r *release) export(repository string) error {
 	described, err := git(repository, "log", "-1", "--format=%H %ct")
 	if err != nil {
@@ -140,7 +140,7 @@ func (r *release) export(repository string) error {
 	if changed, err := git(repository, "status", "--porcelain"); err != nil {
 		return err
 	} else if len(changed) > 0 {
-		fmt.Fprintf(os.Stderr, "dist: what is not committed is not in it:\n%s", changed)
+		fmt.Fprintf(os.Stderr, "dist: these uncommitted changes are not part of the release:\n%s", changed)
 	}
 	tarball, err := git(repository, "archive", "--format=tar", "HEAD")
 	if err != nil {
@@ -165,7 +165,7 @@ func command(dir string, env []string, name string, args ...string) ([]byte, err
 	return out, nil
 }
 
-// build makes the binary as `make build` does. What could make it differ from one machine to the next is set.
+// build builds the binary as `make build` does, and pins every variable that could differ between machines.
 func (r *release) build(t target, binary string) error {
 	env := []string{
 		"CGO_ENABLED=0", "GOOS=" + t.os, "GOARCH=" + t.arch, "GOAMD64=v1", "GOARM64=v8.0",
@@ -176,7 +176,7 @@ func (r *release) build(t target, binary string) error {
 	return err
 }
 
-// extras are made by a binary for this machine, which knows all of its commands: the man page and the completions.
+// extras generates the man page and the shell completions, with a binary built for this machine.
 func (r *release) extras(dir string) (map[string][]byte, error) {
 	binary := filepath.Join(dir, "balsa")
 	if err := r.build(target{runtime.GOOS, runtime.GOARCH}, binary); err != nil {
@@ -198,7 +198,7 @@ func (r *release) extras(dir string) (map[string][]byte, error) {
 	return out, nil
 }
 
-// emptyOut makes the folder. Of a former release only files that this program makes are removed.
+// emptyOut creates the output directory, and removes the files of an earlier release from it. Other files are kept.
 func emptyOut(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err

@@ -11,8 +11,8 @@ import (
 	_ "github.com/goreleaser/nfpm/v2/rpm"
 )
 
-// packages writes the .deb and the .rpm that deploy/package/nfpm.yaml describes. Its paths are relative to the source, with
-// what was built below build/.
+// packages writes the .deb and the .rpm that deploy/package/nfpm.yaml describes. The paths in that file are relative to
+// the source directory, and generated files are under build/.
 func (r *release) packages(t target, binary string, extras map[string][]byte) error {
 	data, err := os.ReadFile(binary)
 	if err != nil {
@@ -35,12 +35,12 @@ func (r *release) packages(t target, binary string, extras map[string][]byte) er
 	if err != nil {
 		return err
 	}
-	if err := os.Chdir(r.source); err != nil { // nfpm knows no other folder for relative paths
+	if err := os.Chdir(r.source); err != nil { // nfpm resolves paths against the working directory.
 		return err
 	}
 	defer func() { _ = os.Chdir(back) }()
 	for _, format := range []string{"deb", "rpm"} {
-		// Read anew for each: packaging writes into it.
+		// Packaging modifies the configuration, so it is parsed again for each format.
 		config, err := nfpm.ParseFileWithEnvMapping("deploy/package/nfpm.yaml", func(name string) string {
 			return map[string]string{"VERSION": r.version, "ARCH": t.arch}[name]
 		})
@@ -72,7 +72,7 @@ func (r *release) packages(t target, binary string, extras map[string][]byte) er
 	return nil
 }
 
-// compressed is a man page as packages hold it.
+// compressed returns a man page in the gzip format that packages use.
 func compressed(text []byte) ([]byte, error) {
 	var b bytes.Buffer
 	zw, err := gzip.NewWriterLevel(&b, gzip.BestCompression)

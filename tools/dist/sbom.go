@@ -14,7 +14,7 @@ import (
 	cdx "github.com/CycloneDX/cyclonedx-go"
 )
 
-// sbom writes what the binary says of itself: the modules that are linked into it, with their checksums, and Go.
+// sbom writes the binary's build information as an SBOM: the Go version, and the linked modules with their checksums.
 func (r *release) sbom(t target, binary string) error {
 	info, err := buildinfo.ReadFile(binary)
 	if err != nil {
@@ -51,7 +51,7 @@ func (r *release) sbom(t target, binary string) error {
 	return os.WriteFile(filepath.Join(r.out, name), b.Bytes(), 0o644)
 }
 
-// library is one module. Its sum is go.sum's: SHA-256 over the module's files ("h1:" and base64).
+// library describes one module. sum has the form of go.sum: "h1:" and the base64 SHA-256 of the module's files.
 func library(path, version, sum string) cdx.Component {
 	purl := fmt.Sprintf("pkg:golang/%s@%s", path, version)
 	c := cdx.Component{BOMRef: purl, Type: cdx.ComponentTypeLibrary, Name: path, Version: version, PackageURL: purl, Scope: cdx.ScopeRequired}

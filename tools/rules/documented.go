@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// pages have the tables of the rules. The first cell of a row is the rule's number.
+// pages are the design pages with tables of rules. The first cell of a row is the rule's number.
 var pages = []string{"docs/design/safety.md", "docs/design/queues.md", "docs/design/share.md"}
 
 var ruleRow = regexp.MustCompile(`(?m)^\| ([QS]?[0-9]+) \|`)

@@ -1,13 +1,13 @@
-// Command rules proves that the safety rules of docs/design/safety.md are tested: it takes each rule, or part of one,
-// out of the code by replacing a piece of the source, and runs the tests that are to fail without it.
+// Command rules proves that the safety rules of docs/design/safety.md are tested. It removes each rule, or a part of
+// it, by replacing a piece of source code, and runs the tests that must then fail.
 //
 //	go -C tools run ./rules [-rule 15] [-list]
 //
 // The rules of queues have a Q before their number, here and in docs/design/queues.md. Those of share groups have an S.
 //
-// The sources are not touched: go test gets the changed file by -overlay. A row holds when the tests pass with the rule
-// and fail without it; a build that fails, a test that is not there or a run that only exceeds its time proves nothing.
-// Exit status 1 when a row does not hold, or when a rule is unknown or has no row.
+// The source files are not modified: go test receives the changed file through -overlay. A removal passes if its tests
+// succeed with the rule and fail without it. A build failure, a missing test or a timeout proves nothing. The exit
+// status is 1 if a removal does not pass, or if a rule is unknown or has no removal.
 package main
 
 import (
@@ -30,16 +30,16 @@ import (
 	"time"
 )
 
-// removal is one part of a rule, and how to take it out.
+// removal describes how to remove one part of a rule from the code.
 type removal struct {
 	rule     rule
-	what     string // that is taken out
-	file     string // from the module's root
+	what     string // the part that is removed
+	file     string // relative to the module's root
 	old, new string // old occurs exactly once in file
-	pkg, run string // tests of which at least one fails without it: package, names with | between
+	pkg, run string // the package and the tests, separated by |, of which at least one must fail
 }
 
-// rule is the number of a rule. Those of queues begin above q, and those of share groups above sh.
+// rule is the number of a rule. The rules of queues are offset by q, and those of share groups by sh.
 type rule int
 
 const (
@@ -57,7 +57,7 @@ func (r rule) String() string {
 	return strconv.Itoa(int(r))
 }
 
-// Set reads what String wrote.
+// Set parses the format of String.
 func (r *rule) Set(s string) error {
 	digits := strings.TrimLeft(s, "QS")
 	base, known := map[string]rule{"": 0, "Q": q, "S": sh}[strings.TrimSuffix(s, digits)]
@@ -72,8 +72,8 @@ func (r *rule) Set(s string) error {
 func main() {
 	var only rule
 	flag.Var(&only, "rule", "only this rule, such as 15 or Q1")
-	list := flag.Bool("list", false, "print which tests hold each rule, and run nothing")
-	timeout := flag.Duration("timeout", 3*time.Minute, "of one run of tests")
+	list := flag.Bool("list", false, "list the tests of each rule, and run nothing")
+	timeout := flag.Duration("timeout", 3*time.Minute, "timeout for one run of tests")
 	flag.Parse()
 	root, err := moduleRoot()
 	if err == nil {
@@ -106,7 +106,7 @@ func prove(ctx context.Context, root string, only rule, timeout time.Duration) e
 		return err
 	}
 	defer func() { _ = os.RemoveAll(tmp) }() //nolint:forbidigo // of this program
-	sound := map[string]error{}              // tests that were run without any removal
+	baseline := map[string]error{}           // the results of tests without any removal
 	bad, n := 0, 0
 	for i := range removals {
 		r := &removals[i]
@@ -115,13 +115,13 @@ func prove(ctx context.Context, root string, only rule, timeout time.Duration) e
 		}
 		n++
 		key := r.pkg + " " + r.run
-		err, known := sound[key]
+		err, known := baseline[key]
 		if !known {
 			var failed []string
 			if failed, err = runTests(ctx, root, r, "", timeout); len(failed) > 0 {
 				err = fmt.Errorf("fails with the rule in place: %s", strings.Join(failed, " "))
 			}
-			sound[key] = err
+			baseline[key] = err
 		}
 		var failed []string
 		if err == nil {
@@ -144,7 +144,7 @@ func prove(ctx context.Context, root string, only rule, timeout time.Duration) e
 	return nil
 }
 
-// printTables lists the tests of each rule, or of one: first those that notice when a part of it is taken out.
+// printTables lists the tests of one rule or of all rules, starting with the tests that detect a removal.
 func printTables(w io.Writer, only rule) error {
 	out := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(out, "RULE\tPART\tPACKAGE\tTESTS THAT FAIL WITHOUT IT")
@@ -162,7 +162,7 @@ func printTables(w io.Writer, only rule) error {
 	return out.Flush()
 }
 
-// mutate returns the file of r with the rule taken out.
+// mutate returns the source of r's file with the rule removed.
 func (r *removal) mutate(root string) ([]byte, error) {
 	src, err := os.ReadFile(filepath.Join(root, r.file)) //nolint:forbidigo // sources, not data
 	if err != nil {
@@ -192,7 +192,7 @@ func without(ctx context.Context, root, tmp string, r *removal, timeout time.Dur
 	return runTests(ctx, root, r, overlay, timeout)
 }
 
-// runTests returns the names of the tests that failed, and an error when the run says nothing.
+// runTests returns the names of the failed tests, or an error if the run is inconclusive.
 func runTests(ctx context.Context, root string, r *removal, overlay string, timeout time.Duration) (failed []string, err error) {
 	args := []string{"test", "-json", "-count=1", "-vet=off", "-timeout", timeout.String(), "-run", "^(" + r.run + ")$"}
 	if overlay != "" {
@@ -200,7 +200,7 @@ func runTests(ctx context.Context, root string, r *removal, overlay string, time
 	}
 	args = append(args, "./"+r.pkg)
 	if usesRapid(filepath.Join(root, r.pkg)) {
-		args = append(args, "-rapid.nofailfile") // its failures are wanted
+		args = append(args, "-rapid.nofailfile") // The failures are expected.
 	}
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = root
@@ -226,7 +226,7 @@ func runTests(ctx context.Context, root string, r *removal, overlay string, time
 			late = true
 		case strings.HasPrefix(e.Output, "panic: "):
 			panicked = true
-		case e.Test == "" || strings.Contains(e.Test, "/"): // the package; a part of a test
+		case e.Test == "" || strings.Contains(e.Test, "/"): // an event of the package or of a subtest
 		case e.Action == "run":
 			running[e.Test] = true
 		case e.Action == "fail":

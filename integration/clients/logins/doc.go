@@ -1,3 +1,3 @@
-// Package logins tests encryption and login from outside: the clients that people use log in by each mechanism that they have, while brokers are killed and
-// restarted, and say what is wrong when the user makes a mistake.
+// Package logins tests TLS and authentication with common clients. Each client authenticates with every mechanism that
+// it supports while brokers are killed and restarted, and must report a useful error when it is misconfigured.
 package logins

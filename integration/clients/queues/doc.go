@@ -1,6 +1,6 @@
-// Package queues tests Balsa's queues from outside, with clients that were written for RabbitMQ, each from its own package. Every fact
-// that its tests state is one that RabbitMQ 4.3 and its clients rely on.
+// Package queues tests Balsa's queues with published clients for RabbitMQ. The tests assert only behaviour that
+// RabbitMQ 4.3 and its clients rely on.
 //
-// With -amqp URL the same tests run against another server. That shows whether a test is right. Where RabbitMQ 3.10, which Debian has,
-// behaves in another way, the test says so and is skipped there.
+// With -amqp URL the same tests run against another server, which shows whether a test is correct. Tests of behaviour
+// that differs in Debian's RabbitMQ 3.10 say so, and are skipped there.
 package queues
