@@ -1,6 +1,6 @@
-# Built by `make image` from bin/image, which holds the static binary and an empty folder.
+# `make image` builds this from bin/image, which contains the static binary and an empty directory.
 FROM scratch
-# The folder belongs to the user who runs the broker; a new volume mounted here takes that over.
+# The directory belongs to the broker's user, and a new volume that is mounted here inherits that owner.
 COPY --chown=65532:65532 data /var/lib/balsa
 COPY balsa /balsa
 USER 65532:65532

@@ -5,23 +5,23 @@
 # In the network:   broker-1:9092, broker-2:9092, broker-3:9092
 # AMQP clients use the same addresses, in the network also port 5672.
 #
-# (All below 32768, where the ports begin that Linux gives to outgoing connections.)
+# All ports are below Linux's ephemeral range, which starts at 32768.
 #
-# Two profiles add to that (make up PROFILES="scale watch"):
-#   scale   a fourth broker, 127.0.0.1:19095; `balsa cluster rebalance` gives it its share
+# Two profiles add containers (make up PROFILES="scale watch"):
+#   scale   a fourth broker, 127.0.0.1:19095; `balsa cluster rebalance` moves replicas to it
 #   watch   Prometheus on 127.0.0.1:9090 and Grafana on 127.0.0.1:3000, with the alerts and dashboards of deploy/
 # While their containers run, `make up` keeps including them.
 #
-# `make up SECURE=1` starts the same brokers with encryption, login and rights, and writes configurations for clients into secure/: see
+# `make up SECURE=1` starts the same brokers with TLS, authentication and ACLs, and writes client configurations into secure/: see
 # deploy/compose/secure.yml.
 #
-# A second cluster on the same host takes another project name and, from the environment, other names and ports:
+# A second cluster on the same host needs another project name, and other names and ports from these variables:
 # CLUSTER_NAME, CLUSTER_IMAGE, CLUSTER_KAFKA_1 to _4, CLUSTER_HTTP_1 to _4, CLUSTER_PROMETHEUS and CLUSTER_GRAFANA.
 
 x-broker: &broker
   image: "${CLUSTER_IMAGE:-balsa:latest}"
   environment:
-    # The ports are published on this host's loopback only, and a broker in a container cannot see that.
+    # The ports are published only on the host's loopback, but a broker in a container cannot detect that.
     BALSA_CONSOLE_ANONYMOUS_ACCESS: everywhere
   restart: unless-stopped
   stop_grace_period: 40s
@@ -100,7 +100,7 @@ services:
     volumes:
       - broker-3:/var/lib/balsa
 
-  # Found a cluster it never does: without --bootstrap-expect it joins one.
+  # Without --bootstrap-expect, this broker only joins a cluster and never bootstraps one.
   broker-4:
     <<: *broker
     profiles: [scale]
@@ -147,7 +147,7 @@ services:
     restart: unless-stopped
     networks: [balsa]
     environment:
-      # Whoever reaches this host's loopback may look, and nobody may change anything.
+      # Anyone on this host has read-only access.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_AUTH_ANONYMOUS_ORG_ROLE: Viewer
       GF_AUTH_DISABLE_LOGIN_FORM: "true"

@@ -1,4 +1,4 @@
-# Prometheus in docker-compose.yml's profile watch. The alerts are those of deploy/prometheus.
+# Prometheus for the profile "watch" of docker-compose.yml. It loads the alerts from deploy/prometheus.
 global:
   scrape_interval: 5s
   evaluation_interval: 5s
@@ -8,7 +8,7 @@ scrape_configs:
   - job_name: balsa
     static_configs:
       - targets: [broker-1:9644, broker-2:9644, broker-3:9644]
-    # The profile scale's broker has a name only while it is there: without the profile it is not one that is down.
+    # The fourth broker is discovered by DNS, so that it is not reported as down when the profile "scale" is not in use.
     dns_sd_configs:
       - names: [broker-4]
         type: A
@@ -19,7 +19,7 @@ scrape_configs:
         regex: (.+)
         replacement: ${1}:9644
         target_label: __address__
-  # A series per partition and group, for the lag: rarer, as it is more.
+  # Consumer lag has a series per partition and group, so it is scraped less often.
   - job_name: balsa-kafka
     metrics_path: /metrics/kafka
     scrape_interval: 15s

@@ -1,5 +1,6 @@
-# Part of up.sh for SECURE=1: certificates, users and configurations in the folder secure, which only its owner can enter. Containers run as other
-# users, so what they need is in secure/containers, readable for all who come that far.
+# up.sh sources this file for SECURE=1. It writes certificates, users and client configurations into the directory
+# secure, which only its owner can enter. The containers run as other users, so the files that they mount are
+# world-readable copies in secure/containers.
 export BALSA_CLIENT_CONFIG=secure/client.properties CLUSTER_AMQP=5671
 COMPOSE="$COMPOSE -f docker-compose.yml -f deploy/compose/secure.yml"
 mounted=secure/containers
@@ -13,8 +14,8 @@ fi
 for file in ca.crt gossip.keys users broker-1.pem broker-2.pem broker-3.pem broker-4.pem; do
   install -m 0644 "secure/$file" $mounted/
 done
-# The jobs for brokers get what is needed to log in.
+# Add credentials to the brokers' scrape jobs.
 sed '/job_name: balsa/r deploy/prometheus/login.yml' deploy/compose/prometheus.yml >$mounted/prometheus.yml
 
-# may_watch lets Prometheus read metrics, and nothing else.
-may_watch() { "$BALSA" acl allow prometheus describe --cluster >/dev/null; }
+# allow_metrics lets Prometheus read metrics, and nothing else.
+allow_metrics() { "$BALSA" acl allow prometheus describe --cluster >/dev/null; }

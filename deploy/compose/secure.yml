@@ -1,5 +1,5 @@
-# On top of docker-compose.yml, for `make up SECURE=1`: the brokers encrypt all connections, and ask clients for a login and for rights.
-# deploy/compose/secure.sh writes the files.
+# An override of docker-compose.yml for `make up SECURE=1`: the brokers use TLS on all connections, authenticate clients
+# and enforce ACLs. deploy/compose/secure.sh writes the files that they need.
 
 x-secure: &secure
   environment:

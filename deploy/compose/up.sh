@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
-# up.sh [COMPOSE ARGUMENTS]: starts the containers of docker-compose.yml and waits until all brokers are ready. `make up` calls it.
-# Compose replaces all containers at once when the image has changed. A cluster that works is therefore taken over broker by broker, each when
-# the others can do without it, and its clients go on. With SECURE=1 the brokers encrypt everything and ask for a login; the files for that, and
-# configurations of clients, are in the folder secure.
+# up.sh [COMPOSE ARGUMENTS] starts the containers of docker-compose.yml and waits until all brokers are ready. `make up`
+# calls it. Compose would replace all containers at once when the image has changed, so this script restarts a running
+# cluster one broker at a time, and clients can continue. With SECURE=1 the brokers use TLS and authentication; the
+# certificates and client configurations are in the directory secure.
 set -euo pipefail
 : "${COMPOSE:=docker compose}" "${BALSA:=bin/balsa}"
 kafka=("${CLUSTER_KAFKA_1:-19092}" "${CLUSTER_KAFKA_2:-19093}" "${CLUSTER_KAFKA_3:-19094}")
 http=("${CLUSTER_HTTP_1:-19644}" "${CLUSTER_HTTP_2:-19645}" "${CLUSTER_HTTP_3:-19646}")
-# Containers of a profile that an earlier run has started get the new image and settings too. A fourth broker without them would be shut out.
+# Containers of a profile that an earlier run started also get the new image and settings. Otherwise the fourth broker
+# could no longer connect to the others.
 running() { [ -n "$($COMPOSE --profile "$1" ps -q "$2" 2>/dev/null)" ]; }
 inherited=
 if [[ " $* " != *" scale "* ]] && running scale broker-4; then
@@ -36,26 +37,26 @@ retired() {
 
 ready() { retired "$1" || "$BALSA" health --http "127.0.0.1:$1" --wait 90s; }
 
-whole() { "$BALSA" cluster status --check --wait --timeout 5m --brokers "$brokers" >/dev/null; }
+healthy() { "$BALSA" cluster status --check --wait --timeout 5m --brokers "$brokers" >/dev/null; }
 
 state=0
 "$BALSA" cluster status --check --brokers "$brokers" --timeout 2s >/dev/null 2>&1 || state=$?
-if [ $state = 6 ]; then # it runs, and something is missing: first the old containers come back
+if [ $state = 6 ]; then # The cluster is running but degraded, so start its existing containers first.
   $COMPOSE "$@" up -d --no-recreate
-  whole
+  healthy
   state=0
 fi
 if [ $state = 0 ]; then
   for i in "${!kafka[@]}"; do
     $COMPOSE "$@" up -d --no-deps "broker-$((i + 1))"
     ready "${http[i]}"
-    whole
+    healthy
   done
 fi
 $COMPOSE "$@" up -d
 for port in "${http[@]}"; do ready "$port"; done
 if [ -n "${SECURE:-}" ]; then
-  may_watch
+  allow_metrics
   echo "ready: balsa cluster status --client-config $BALSA_CLIENT_CONFIG"
   echo "Configurations of clients to copy: $(ls secure/client* | tr '\n' ' ')"
   exit

@@ -1,7 +1,7 @@
-# The same brokers with encryption, login and rights: kubectl apply -k deploy/kubernetes-secure
+# The same brokers with TLS, authentication and ACLs: kubectl apply -k deploy/kubernetes-secure
 #
 # It needs two secrets. balsa-tls is an ordinary TLS secret with tls.crt, tls.key and ca.crt, as cert-manager writes it, for the hosts
-# balsa, balsa.NAMESPACE.svc and *.balsa-brokers.NAMESPACE.svc. balsa-secure has gossip.keys and users. docs/security.md makes both.
+# balsa, balsa.NAMESPACE.svc and *.balsa-brokers.NAMESPACE.svc. balsa-secure has gossip.keys and users. docs/security.md shows how to create both.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

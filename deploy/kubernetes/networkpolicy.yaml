@@ -1,5 +1,5 @@
-# Anyone in the cluster may use the brokers as a client and read their metrics. Only brokers reach the ports between brokers, which have no
-# login. It takes a network plugin that enforces policies.
+# Any pod may connect to the client ports and read the metrics. Only brokers may reach the inter-broker ports, which
+# have no authentication. This needs a network plugin that enforces policies.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,5 +1,5 @@
-# Draining nodes takes one broker at a time: with three replicas two make a majority. A broker that is not ready counts as the
-# one that is away, so a second one is not evicted beside it.
+# A node drain evicts one broker at a time, so that two of three replicas remain. A broker that is not ready uses up the
+# budget, and no second broker is evicted until it recovers.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,4 +1,5 @@
-# The brokers by name: balsa-1.balsa-brokers and so on. Also before they are ready: to become so they must find each other.
+# Gives each broker a DNS name, such as balsa-1.balsa-brokers. The names exist before the brokers are ready, because the
+# brokers must find each other to become ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -18,8 +19,8 @@ spec:
     - { name: gossip-udp, port: 9193, targetPort: gossip-udp, protocol: UDP }
     - { name: http, port: 9644, targetPort: http }
 ---
-# What clients are given to begin with: any broker that is ready. balsa:9092 tells Kafka clients the addresses of all. AMQP clients stay at
-# the broker that balsa:5672 has given them.
+# The bootstrap address for clients, which leads to any ready broker. Kafka clients connect to balsa:9092 and then learn
+# the addresses of all brokers. AMQP clients stay connected to the broker that they reach through balsa:5672.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,5 +1,5 @@
-# Three brokers, balsa-1 to balsa-3, each on a node of its own. Kubernetes 1.31 or newer. docs/install.md says how to grow and to
-# shrink: before a broker goes for good it is emptied.
+# Three brokers, balsa-1 to balsa-3, each on its own node. Requires Kubernetes 1.31 or later. docs/install.md describes
+# scaling: decommission a broker before you remove it.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -10,17 +10,18 @@ metadata:
 spec:
   replicas: 3
   serviceName: balsa-brokers
-  # A pod's number is its broker's node.id, which is never another's.
+  # A pod's ordinal is its broker's node.id, which must be unique.
   ordinals:
     start: 1
-  # The founders wait for one another, so they start together. Updates still go one by one, each after the one before is ready.
+  # The brokers that bootstrap the cluster wait for each other, so they must start together. Updates still replace one
+  # pod at a time, after the previous one is ready.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
   minReadySeconds: 10
   selector:
     matchLabels: *labels
-  # Data outlives the pods, and the StatefulSet.
+  # The volumes are kept when a pod or the StatefulSet is deleted.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -38,7 +39,7 @@ spec:
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # A stop takes 30 s at most, after the 5 s of preStop.
+      # A shutdown takes at most 30 s, after the 5 s of preStop.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -50,7 +51,7 @@ spec:
           type: RuntimeDefault
       affinity:
         podAntiAffinity:
-          # Two brokers on one node are one fate.
+          # Two brokers on the same node would fail together.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
@@ -63,7 +64,7 @@ spec:
             matchLabels: *labels
       containers:
         - name: balsa
-          image: balsa:latest # from `make image`, pushed to where your nodes pull from; name a version there
+          image: balsa:latest # built by `make image`; push it to your registry and pin a version
           args: [serve]
           env:
             - name: POD_NAME
@@ -72,29 +73,30 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - name: POD_IP
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
-            # Every BALSA_NAME is a setting: docs/configuration.md.
+            # Each BALSA_* variable is a broker setting; see docs/configuration.md.
             - name: BALSA_NODE_ID
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
             # Replicas are spread over racks. Kubernetes 1.35 and newer copy the node's zone to the pod's labels; without that the rack is empty.
             - name: BALSA_BROKER_RACK
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
-            # Not the volume itself: a new file system has a folder of its own there (lost+found).
+            # A subdirectory, because the root of a new volume contains lost+found.
             - { name: BALSA_LOG_DIRS, value: /var/lib/balsa/data }
             - { name: BALSA_LISTENERS, value: "PLAINTEXT://0.0.0.0:9092" }
             - { name: BALSA_ADVERTISED_LISTENERS, value: "PLAINTEXT://$(POD_NAME).balsa-brokers.$(POD_NAMESPACE).svc:9092" }
             - { name: BALSA_AMQP_LISTEN, value: "0.0.0.0:5672" }
-            # Brokers tell each other their addresses by gossip, so a pod that comes back with another one is known at once; a name
-            # would be cached. (Where pods have IPv6 addresses only: "[$(POD_IP)]:9192".)
+            # Brokers exchange IP addresses by gossip, so the new address of a restarted pod is known at once, whereas a
+            # DNS name would be cached. If pods have only IPv6 addresses, use "[$(POD_IP)]:9192".
             - { name: BALSA_CLUSTER_LISTEN, value: "0.0.0.0:9192" }
             - { name: BALSA_CLUSTER_ADVERTISE, value: "$(POD_IP):9192" }
             - { name: BALSA_GOSSIP_LISTEN, value: "0.0.0.0:9193" }
             - { name: BALSA_GOSSIP_ADVERTISE, value: "$(POD_IP):9193" }
             - { name: BALSA_HTTP_LISTEN, value: "0.0.0.0:9644" }
             - { name: BALSA_JOIN, value: "balsa-1.balsa-brokers:9193,balsa-2.balsa-brokers:9193,balsa-3.balsa-brokers:9193" }
-            # Those who found the cluster. It stays 3 whatever the cluster grows to: who has data never founds.
+            # The number of brokers that bootstrap the cluster. Leave it at 3 when the cluster grows: a broker that has
+            # data never bootstraps.
             - { name: BALSA_BOOTSTRAP_EXPECT, value: "3" }
             - { name: BALSA_LOG_FORMAT, value: json }
-            # Below the container's limit: the rest is for what the Go runtime does not count.
+            # Below the container's limit, to leave room for memory that the Go runtime does not count.
             - { name: BALSA_MEMORY_LIMIT, value: 1536MiB }
           ports:
             - { name: kafka, containerPort: 9092 }
@@ -103,7 +105,8 @@ spec:
             - { name: gossip, containerPort: 9193 }
             - { name: gossip-udp, containerPort: 9193, protocol: UDP }
             - { name: http, containerPort: 9644 }
-          # HTTP answers from the first moment on. Whatever the cluster does, only a dead process is restarted.
+          # The HTTP port answers from the start, regardless of the cluster's state, so only a hung process is
+          # restarted.
           livenessProbe:
             httpGet: { path: /healthz, port: http }
             periodSeconds: 10
@@ -115,7 +118,8 @@ spec:
             timeoutSeconds: 2
             failureThreshold: 2
           lifecycle:
-            # New clients are sent elsewhere first; then SIGTERM hands the leaderships over and drains.
+            # The pause lets the Service stop routing new clients here. SIGTERM then transfers leaderships and drains
+            # connections.
             preStop:
               sleep:
                 seconds: 5

@@ -1,12 +1,12 @@
-# Settings of the broker that balsa.service runs. All of them: docs/configuration.md, or `balsa config show`.
-# `balsa config check --config-file /etc/balsa/balsa.yaml` says whether this file is sound.
+# Settings of the broker that balsa.service runs. docs/configuration.md and `balsa config show` list all settings.
+# `balsa config check --config-file /etc/balsa/balsa.yaml` validates this file.
 
-# Unique in the cluster, and for ever the same.
+# Must be unique in the cluster, and must never change.
 node.id: 1
 
 log.dirs: /var/lib/balsa
 
-# As it is, this is a single broker for clients on this machine. One of three on three machines has, say:
+# By default this is a single broker for clients on this machine. Example for one broker of a cluster of three:
 #
 # listeners: PLAINTEXT://0.0.0.0:9092
 # advertised.listeners: PLAINTEXT://broker-1.example.org:9092
@@ -20,4 +20,5 @@ log.dirs: /var/lib/balsa
 # balsa.bootstrap.expect: 3
 # broker.rack: zone-a
 #
-# These ports neither encrypt nor ask for a login. /usr/share/doc/balsa/secure.conf is a drop-in for balsa.service that switches on both.
+# These ports have neither TLS nor authentication. /usr/share/doc/balsa/secure.conf is a drop-in for balsa.service that
+# enables both.

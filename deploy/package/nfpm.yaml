@@ -1,5 +1,5 @@
-# The .deb and the .rpm, made by tools/dist (make dist VERSION=v0.1.0). Paths are relative to the top folder; build/ holds what
-# was built for ${ARCH}.
+# tools/dist builds the .deb and the .rpm from this file (make dist VERSION=v0.1.0). Paths are relative to the root of
+# the repository, and build/ contains the files built for ${ARCH}.
 name: balsa
 arch: ${ARCH}
 platform: linux
@@ -11,10 +11,12 @@ maintainer: The Balsa authors <balsa-broker@users.noreply.github.com>
 vendor: Balsa
 license: Apache-2.0
 description: |
-  replicated log broker that speaks the Kafka protocol
-  One static binary, no JVM, no ZooKeeper, no etcd. Every partition is a
-  Raft group, and its segment files are its Raft log: acknowledged means on
-  disk at a majority.
+  replicated message broker for Kafka and AMQP 0-9-1 clients
+  Balsa serves topics through the Kafka protocol and queues through
+  AMQP 0-9-1, the protocol of RabbitMQ. It is one static binary without
+  external dependencies. Partitions and queues are replicated with Raft, and
+  by default a message is acknowledged only after a majority of the replicas
+  has it on disk.
 umask: 0o022
 contents:
   - { src: build/balsa, dst: /usr/bin/balsa, file_info: { mode: 0o755 } }

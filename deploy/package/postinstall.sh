@@ -1,6 +1,6 @@
 #!/bin/sh
-# After the files are there: the user, the folder of the data. Nothing is started or restarted: a broker that is started with
-# settings for one machine founds a cluster of its own, and a cluster is upgraded one broker after the other.
+# Creates the user and the data directory. It neither starts nor restarts the broker: with the default settings the
+# broker would bootstrap a single-broker cluster, and a cluster must be upgraded one broker at a time.
 set -e
 if ! getent passwd balsa >/dev/null; then
   if command -v systemd-sysusers >/dev/null; then

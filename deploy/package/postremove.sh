@@ -1,5 +1,5 @@
 #!/bin/sh
-# The data and its user stay, also when everything else is purged: a package does not delete records.
+# The data and the user are kept even on purge, because a package must not delete messages.
 set -e
 if [ -d /run/systemd/system ]; then
   # preremove.sh has stopped the broker, unless the package was not configured: dpkg does not run it then.

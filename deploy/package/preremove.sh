@@ -1,5 +1,6 @@
 #!/bin/sh
-# Debian says "remove", rpm the number of versions that stay: 0. An upgrade leaves the broker running.
+# On removal, dpkg passes "remove" and rpm passes 0, the number of remaining versions. An upgrade leaves the broker
+# running.
 set -e
 if [ "$1" = remove ] || [ "$1" = 0 ]; then
   if [ -d /run/systemd/system ]; then

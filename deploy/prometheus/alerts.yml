@@ -1,10 +1,12 @@
 # Alert rules for a cluster of Balsa brokers. `make alerts` checks them.
 #
-# What to do about each stands in the manual that every broker serves: runbook_url names the broker that the alert is about, or, where
-# that one may be down or there is none, any broker that answers Prometheus.
+# Every broker serves the manual, which has a runbook for each alert. runbook_url points to the broker that the alert is
+# about. If that broker may be down, or the alert is about the whole cluster, it points to any broker that Prometheus
+# can scrape.
 #
-# They expect the job "balsa" to scrape /metrics of every broker, and for BalsaGroupLag any job that scrapes /metrics/kafka of
-# every broker. With several clusters in one Prometheus, add a label of the cluster to the jobs and to every max, sum and by.
+# The rules expect the job "balsa" to scrape /metrics of every broker. BalsaGroupLag also needs a job that scrapes
+# /metrics/kafka of every broker. If one Prometheus monitors several clusters, add a cluster label to the jobs and to
+# every max, sum and by.
 groups:
   - name: balsa
     rules:
@@ -14,8 +16,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Broker {{ $labels.instance }} does not answer Prometheus"
-          description: "Its process has ended, its machine is gone, or nothing reaches its HTTP port."
+          summary: "Prometheus cannot scrape broker {{ $labels.instance }}"
+          description: "The broker process has exited, its machine is down, or its HTTP port is unreachable."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsabrokerdown{{ end }}'
       - alert: BalsaBrokerMissing
         expr: max(balsa_cluster_brokers - balsa_cluster_brokers_alive) > 0
@@ -23,8 +25,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} registered brokers are gone"
-          description: "The others do not hear from them. Their partitions go on with one replica less."
+          summary: "{{ $value }} registered brokers are down"
+          description: "The other brokers cannot reach them. Their partitions continue with fewer replicas."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsabrokermissing{{ end }}'
       - alert: BalsaBrokerNotReady
         expr: balsa_broker_ready == 0
@@ -32,8 +34,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Broker {{ $labels.instance }} runs and does not serve"
-          description: "Its /readyz says why: no controller, not registered, replicas being opened."
+          summary: "Broker {{ $labels.instance }} is running but not ready"
+          description: "Its /readyz gives the reason, for example that there is no controller, that it is not registered, or that it is still opening replicas."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsabrokernotready"
       - alert: BalsaNoController
         expr: sum(balsa_controller_active) < 1
@@ -41,8 +43,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No broker is the controller"
-          description: "Topics, settings and memberships cannot be changed; partitions that have leaders go on."
+          summary: "The cluster has no controller"
+          description: "Topics, settings and cluster membership cannot be changed. Partitions that have a leader keep working."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsanocontroller{{ end }}'
       - alert: BalsaOfflinePartitions
         expr: max(balsa_cluster_offline_partitions) > 0
@@ -50,8 +52,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} partitions can elect no leader"
-          description: "Half of their replicas or more are on brokers that are gone. They can be neither written nor read."
+          summary: "{{ $value }} partitions cannot elect a leader"
+          description: "At least half of their replicas are on brokers that are down. These partitions can be neither written nor read."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsaofflinepartitions{{ end }}'
       - alert: BalsaLeaderlessPartitions
         expr: max(balsa_cluster_leaderless_partitions) > 0
@@ -60,7 +62,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value }} partitions have no leader"
-          description: "They can be neither written nor read."
+          description: "These partitions can be neither written nor read."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsaleaderlesspartitions{{ end }}'
       - alert: BalsaUnderMinISR
         expr: max(balsa_cluster_under_min_isr_partitions) > 0
@@ -69,7 +71,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value }} partitions have fewer in-sync replicas than min.insync.replicas"
-          description: "Produce with acks=all is refused there."
+          description: "These partitions reject produce requests with acks=all."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsaunderminisr{{ end }}'
       - alert: BalsaUnderReplicated
         expr: max(balsa_cluster_under_replicated_partitions) > 0
@@ -78,7 +80,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} partitions are under-replicated"
-          description: "Replicas are gone, or do not catch up: the next failure may stop a partition."
+          description: "Some replicas are down or lagging. Another failure may make a partition unavailable."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsaunderreplicated{{ end }}'
       - alert: BalsaReplicasDamaged
         expr: balsa_broker_replicas{state="damaged"} > 0
@@ -86,8 +88,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} replicas on {{ $labels.instance }} are damaged and not rebuilt"
-          description: "Damage is repaired from the other replicas by itself, within a minute for small ones. Something stands against it."
+          summary: "{{ $value }} replicas on {{ $labels.instance }} are damaged and have not been rebuilt"
+          description: "Damaged replicas are normally rebuilt from the other replicas, small ones within a minute. Something is blocking the repair."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsareplicasdamaged"
       - alert: BalsaReplicasFailed
         expr: balsa_broker_replicas{state="failed"} > 0
@@ -95,8 +97,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} replicas on {{ $labels.instance }} do not open"
-          description: "They are tried again every few seconds; the log and /v1/cluster say why."
+          summary: "{{ $value }} replicas on {{ $labels.instance }} cannot be opened"
+          description: "The broker retries every few seconds. Its log and /v1/cluster show the error."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsareplicasfailed"
       - alert: BalsaReplicasNeedRecovery
         expr: balsa_broker_replicas{state="needs-recovery"} > 0
@@ -104,24 +106,24 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} replicas on {{ $labels.instance }} rest after a loss of power"
-          description: "They wait to hear from all replicas of their partitions before one of them may go on."
+          summary: "{{ $value }} replicas on {{ $labels.instance }} are waiting for recovery after a power loss"
+          description: "Their partitions resume only after all replicas have reported their state."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsareplicasneedrecovery"
       - alert: BalsaDataLoss
         expr: max(balsa_cluster_data_losses_total) - min_over_time(max(balsa_cluster_data_losses_total)[1h:1m]) > 0
         labels:
           severity: critical
         annotations:
-          summary: "A partition went on without records that may have been acknowledged"
-          description: "balsa partition list --http and /v1/cluster (data_losses) name it and the offsets."
+          summary: "A partition resumed without records that may have been acknowledged"
+          description: "balsa partition list --http and /v1/cluster (data_losses) show the partition and the offsets."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsadataloss{{ end }}'
       - alert: BalsaDiskFull
         expr: balsa_disk_full == 1
         labels:
           severity: critical
         annotations:
-          summary: "Broker {{ $labels.instance }} refuses to be written to: its data disk is full"
-          description: "Free space is below balsa.disk.min.free.bytes. Reads go on."
+          summary: "Broker {{ $labels.instance }} rejects writes because its data disk is full"
+          description: "Free space is below balsa.disk.min.free.bytes. Reads still work."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsadiskfull"
       - alert: BalsaDiskNearlyFull
         expr: (balsa_disk_free_bytes - balsa_disk_min_free_bytes) / balsa_disk_size_bytes < 0.1
@@ -130,7 +132,7 @@ groups:
           severity: warning
         annotations:
           summary: "The data disk of {{ $labels.instance }} is nearly full"
-          description: "Less than a tenth of the disk is left before produce is refused."
+          description: "Less than 10% of the disk is left before the broker rejects writes."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsadisknearlyfull"
       - alert: BalsaDiskFillsUp
         expr: predict_linear(balsa_disk_free_bytes[6h], 24 * 3600) < balsa_disk_min_free_bytes and balsa_disk_full == 0
@@ -138,8 +140,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The data disk of {{ $labels.instance }} is full in a day"
-          description: "At the rate of the last six hours."
+          summary: "The data disk of {{ $labels.instance }} will be full within a day"
+          description: "This estimate is based on the last six hours."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsadiskfillsup"
       - alert: BalsaSlowSync
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(balsa_disk_sync_duration_seconds_bucket[5m]))) > 0.1
@@ -147,16 +149,16 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Syncs take {{ $value | humanizeDuration }} on {{ $labels.instance }}"
-          description: "The 99th percentile of fdatasync. Every acknowledgement waits for one on a majority."
+          summary: "Disk syncs take {{ $value | humanizeDuration }} on {{ $labels.instance }}"
+          description: "This is the 99th percentile of fdatasync. Every acknowledgement waits for a sync on a majority of the replicas."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsaslowsync"
       - alert: BalsaSyncFailed
         expr: increase(balsa_disk_sync_failures_total[15m]) > 0
         labels:
           severity: critical
         annotations:
-          summary: "A sync failed on {{ $labels.instance }}"
-          description: "The disk did not keep what was written. The replica has stopped and believes nothing of that file."
+          summary: "A disk sync failed on {{ $labels.instance }}"
+          description: "Written data may not have reached the disk. The affected replica has stopped and no longer trusts that file."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsasyncfailed"
       - alert: BalsaSlowProduce
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(balsa_kafka_request_duration_seconds_bucket{api="Produce"}[5m]))) > 1
@@ -164,8 +166,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Produce takes {{ $value | humanizeDuration }} on {{ $labels.instance }}"
-          description: "The 99th percentile, from the request read to the answer written."
+          summary: "Produce requests take {{ $value | humanizeDuration }} on {{ $labels.instance }}"
+          description: "This is the 99th percentile of the time from reading a request to writing its response."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsaslowproduce"
       - alert: BalsaManyElections
         expr: sum(increase(balsa_raft_term_changes_total[15m])) > 100 + 10 * max(balsa_cluster_partitions)
@@ -173,8 +175,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Partitions change their leaders again and again"
-          description: "A broker that comes and goes, a network that drops, or a disk or machine that stands still for seconds."
+          summary: "Partition leaders change frequently"
+          description: "Typical causes are a broker that keeps restarting, packet loss, or a disk or machine that stalls for seconds."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsamanyelections{{ end }}'
       - alert: BalsaLinkDown
         expr: balsa_transport_connected_brokers < balsa_cluster_brokers_alive - 1
@@ -183,7 +185,7 @@ groups:
           severity: warning
         annotations:
           summary: "Broker {{ $labels.instance }} cannot connect to brokers that are alive"
-          description: "Gossip reaches them, the cluster port does not: a firewall, or a wrong balsa.cluster.advertise."
+          description: "Gossip reaches them, but their cluster port is unreachable. Check firewalls and balsa.cluster.advertise."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsalinkdown"
       - alert: BalsaClockOff
         expr: balsa_broker_retention_suspended == 1
@@ -191,8 +193,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The clock of {{ $labels.instance }} is far from the others'"
-          description: "Nothing is deleted by age there; the disk fills."
+          summary: "The clock of {{ $labels.instance }} differs greatly from those of the other brokers"
+          description: "Time-based retention is suspended on this broker, so its disk fills up."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsaclockoff"
       - alert: BalsaReassignmentStuck
         expr: max(balsa_cluster_reassigning_partitions) > 0
@@ -200,16 +202,16 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} partitions have been moving for six hours"
-          description: "A move that makes no progress, or very much data."
+          summary: "{{ $value }} partitions have been in reassignment for six hours"
+          description: "A reassignment is stuck, or is moving a very large amount of data."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsareassignmentstuck{{ end }}'
       - alert: BalsaCompactionFails
         expr: increase(balsa_compaction_failures_total[1h]) > 2
         labels:
           severity: warning
         annotations:
-          summary: "Compaction fails on {{ $labels.instance }}"
-          description: "Compacted topics grow with their history, __consumer_offsets among them."
+          summary: "Compaction is failing on {{ $labels.instance }}"
+          description: "Compacted topics, including __consumer_offsets, keep growing."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsacompactionfails"
       - alert: BalsaTransactionsStuck
         expr: balsa_txn_markers_pending > 0
@@ -217,8 +219,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Markers of ended transactions on {{ $labels.instance }} are not written"
-          description: "Consumers with read_committed wait behind them. A partition of the transaction has no leader."
+          summary: "Broker {{ $labels.instance }} cannot write the markers of completed transactions"
+          description: "Consumers with read_committed are blocked at these transactions. One of their partitions has no leader."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsatransactionsstuck"
       - alert: BalsaConnectionsRefused
         expr: increase(balsa_kafka_connections_refused_total[5m]) > 0
@@ -226,8 +228,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Broker {{ $labels.instance }} refuses connections of clients"
-          description: "max.connections or max.connections.per.ip is reached."
+          summary: "Broker {{ $labels.instance }} is refusing client connections"
+          description: "It has reached max.connections or max.connections.per.ip."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsaconnectionsrefused"
       - alert: BalsaFewFiles
         expr: process_open_fds{job="balsa"} / process_max_fds{job="balsa"} > 0.8
@@ -235,8 +237,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Broker {{ $labels.instance }} has four fifths of the files open that it may"
-          description: "A partition that is to be opened above the limit fails."
+          summary: "Broker {{ $labels.instance }} uses more than 80% of its open file limit"
+          description: "Replicas fail to open once the limit is reached."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsafewfiles"
       - alert: BalsaCertificateEnds
         expr: (balsa_certificate_expiry_timestamp_seconds - time()) / 86400 < 14
@@ -244,8 +246,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The {{ $labels.file }} of listener {{ $labels.listener }} on {{ $labels.instance }} ends in {{ $value | printf \"%.0f\" }} days"
-          description: "After that clients cannot connect, and a broker that restarts does not start."
+          summary: "The {{ $labels.file }} of listener {{ $labels.listener }} on {{ $labels.instance }} expires in {{ $value | printf \"%.0f\" }} days"
+          description: "After that, clients cannot connect and the broker cannot restart."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsacertificateends"
       - alert: BalsaGroupLag
         expr: sum by (consumergroup, topic) (kafka_consumergroup_lag) > 10000 and sum by (consumergroup, topic) (delta(kafka_consumergroup_lag[10m])) >= 0
@@ -254,7 +256,7 @@ groups:
           severity: warning
         annotations:
           summary: "Group {{ $labels.consumergroup }} is {{ $value }} records behind in {{ $labels.topic }}"
-          description: "And does not catch up."
+          description: "The lag is not decreasing."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsagrouplag{{ end }}'
       - alert: BalsaPublishersWait
         expr: max(balsa_queue_publish_wait_seconds) > 10
@@ -262,8 +264,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Messages wait for {{ $value }} s to be stored in a queue"
-          description: "Their publishers get no confirm. The queue has no leader, or the disk is full."
+          summary: "Messages have been waiting for {{ $value }} s to be stored in a queue"
+          description: "Their publishers receive no confirms. The queue has no leader, or a disk is full."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsapublisherswait{{ end }}'
       - alert: BalsaQueueBacklog
         expr: sum(balsa_queue_ready_messages) > 100000 and sum(delta(balsa_queue_ready_messages[10m])) >= 0
@@ -271,8 +273,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} messages wait in queues for a consumer"
-          description: "And they do not become fewer."
+          summary: "{{ $value }} messages are waiting in queues for a consumer"
+          description: "The backlog is not decreasing."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsaqueuebacklog{{ end }}'
       - alert: BalsaDeadLettersWait
         expr: sum(balsa_queue_dead_messages) > 0
@@ -280,14 +282,14 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} dead letters find no queue that takes them"
-          description: "They stay in their old queue, and are tried again every second."
+          summary: "{{ $value }} dead-lettered messages are not accepted by any queue"
+          description: "They stay in their original queue, and the broker retries every second."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsadeadletterswait{{ end }}'
       - alert: BalsaDeadLettersDropped
         expr: sum(increase(balsa_queue_dead_letters_total{result="dropped"}[10m])) > 0
         labels:
           severity: warning
         annotations:
-          summary: "Dead letters were dropped"
-          description: "The dead-letter exchange of their queue does not exist, or passes them to no queue."
+          summary: "Dead-lettered messages were dropped"
+          description: "The dead-letter exchange of their queue does not exist, or routes them to no queue."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsadeadlettersdropped{{ end }}'

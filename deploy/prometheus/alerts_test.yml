@@ -1,5 +1,6 @@
-# Unit tests of alerts.yml, run by `make alerts`: each alert fires once, with its words, and not before its time; those whose
-# condition is more than a number above a limit also stay silent once. integration/alerts brings the faults about themselves.
+# Unit tests of alerts.yml, run by `make alerts`. Each alert must fire with its exact texts, and not too early. Alerts
+# whose condition is more than a threshold also have a case in which they must not fire. integration/alerts causes the
+# real faults.
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:
@@ -15,8 +16,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'critical', instance: 'a:9644', job: 'balsa'}
             exp_annotations:
-              summary: 'Broker a:9644 does not answer Prometheus'
-              description: 'Its process has ended, its machine is gone, or nothing reaches its HTTP port.'
+              summary: 'Prometheus cannot scrape broker a:9644'
+              description: 'The broker process has exited, its machine is down, or its HTTP port is unreachable.'
               runbook_url: 'http://up:9644/docs/alerts#balsabrokerdown'
   - name: BalsaBrokerMissing fires
     interval: 1m
@@ -31,8 +32,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'critical'}
             exp_annotations:
-              summary: '1 registered brokers are gone'
-              description: 'The others do not hear from them. Their partitions go on with one replica less.'
+              summary: '1 registered brokers are down'
+              description: 'The other brokers cannot reach them. Their partitions continue with fewer replicas.'
               runbook_url: 'http://up:9644/docs/alerts#balsabrokermissing'
   - name: BalsaBrokerNotReady fires
     interval: 1m
@@ -45,8 +46,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'warning', instance: 'a:9644'}
             exp_annotations:
-              summary: 'Broker a:9644 runs and does not serve'
-              description: 'Its /readyz says why: no controller, not registered, replicas being opened.'
+              summary: 'Broker a:9644 is running but not ready'
+              description: 'Its /readyz gives the reason, for example that there is no controller, that it is not registered, or that it is still opening replicas.'
               runbook_url: 'http://a:9644/docs/alerts#balsabrokernotready'
   - name: BalsaNoController fires
     interval: 1m
@@ -61,8 +62,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'critical'}
             exp_annotations:
-              summary: 'No broker is the controller'
-              description: 'Topics, settings and memberships cannot be changed; partitions that have leaders go on.'
+              summary: 'The cluster has no controller'
+              description: 'Topics, settings and cluster membership cannot be changed. Partitions that have a leader keep working.'
               runbook_url: 'http://up:9644/docs/alerts#balsanocontroller'
   - name: BalsaNoController stays silent
     interval: 1m
@@ -86,8 +87,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'critical'}
             exp_annotations:
-              summary: '7 partitions can elect no leader'
-              description: 'Half of their replicas or more are on brokers that are gone. They can be neither written nor read.'
+              summary: '7 partitions cannot elect a leader'
+              description: 'At least half of their replicas are on brokers that are down. These partitions can be neither written nor read.'
               runbook_url: 'http://up:9644/docs/alerts#balsaofflinepartitions'
   - name: BalsaLeaderlessPartitions fires
     interval: 1m
@@ -102,7 +103,7 @@ tests:
           - exp_labels: {severity: 'critical'}
             exp_annotations:
               summary: '7 partitions have no leader'
-              description: 'They can be neither written nor read.'
+              description: 'These partitions can be neither written nor read.'
               runbook_url: 'http://up:9644/docs/alerts#balsaleaderlesspartitions'
   - name: BalsaUnderMinISR fires
     interval: 1m
@@ -117,7 +118,7 @@ tests:
           - exp_labels: {severity: 'critical'}
             exp_annotations:
               summary: '7 partitions have fewer in-sync replicas than min.insync.replicas'
-              description: 'Produce with acks=all is refused there.'
+              description: 'These partitions reject produce requests with acks=all.'
               runbook_url: 'http://up:9644/docs/alerts#balsaunderminisr'
   - name: BalsaUnderReplicated fires
     interval: 1m
@@ -132,7 +133,7 @@ tests:
           - exp_labels: {severity: 'warning'}
             exp_annotations:
               summary: '7 partitions are under-replicated'
-              description: 'Replicas are gone, or do not catch up: the next failure may stop a partition.'
+              description: 'Some replicas are down or lagging. Another failure may make a partition unavailable.'
               runbook_url: 'http://up:9644/docs/alerts#balsaunderreplicated'
   - name: BalsaReplicasDamaged fires
     interval: 1m
@@ -146,8 +147,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'warning', instance: 'a:9644', state: 'damaged'}
             exp_annotations:
-              summary: '2 replicas on a:9644 are damaged and not rebuilt'
-              description: 'Damage is repaired from the other replicas by itself, within a minute for small ones. Something stands against it.'
+              summary: '2 replicas on a:9644 are damaged and have not been rebuilt'
+              description: 'Damaged replicas are normally rebuilt from the other replicas, small ones within a minute. Something is blocking the repair.'
               runbook_url: 'http://a:9644/docs/alerts#balsareplicasdamaged'
   - name: BalsaReplicasFailed fires
     interval: 1m
@@ -160,8 +161,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'warning', instance: 'a:9644', state: 'failed'}
             exp_annotations:
-              summary: '2 replicas on a:9644 do not open'
-              description: 'They are tried again every few seconds; the log and /v1/cluster say why.'
+              summary: '2 replicas on a:9644 cannot be opened'
+              description: 'The broker retries every few seconds. Its log and /v1/cluster show the error.'
               runbook_url: 'http://a:9644/docs/alerts#balsareplicasfailed'
   - name: BalsaReplicasNeedRecovery fires
     interval: 1m
@@ -174,8 +175,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'critical', instance: 'a:9644', state: 'needs-recovery'}
             exp_annotations:
-              summary: '2 replicas on a:9644 rest after a loss of power'
-              description: 'They wait to hear from all replicas of their partitions before one of them may go on.'
+              summary: '2 replicas on a:9644 are waiting for recovery after a power loss'
+              description: 'Their partitions resume only after all replicas have reported their state.'
               runbook_url: 'http://a:9644/docs/alerts#balsareplicasneedrecovery'
   - name: BalsaDataLoss fires
     interval: 1m
@@ -189,8 +190,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'critical'}
             exp_annotations:
-              summary: 'A partition went on without records that may have been acknowledged'
-              description: 'balsa partition list --http and /v1/cluster (data_losses) name it and the offsets.'
+              summary: 'A partition resumed without records that may have been acknowledged'
+              description: 'balsa partition list --http and /v1/cluster (data_losses) show the partition and the offsets.'
               runbook_url: 'http://up:9644/docs/alerts#balsadataloss'
   - name: BalsaDataLoss stays silent
     interval: 1m
@@ -220,8 +221,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'critical', instance: 'a:9644'}
             exp_annotations:
-              summary: 'Broker a:9644 refuses to be written to: its data disk is full'
-              description: 'Free space is below balsa.disk.min.free.bytes. Reads go on.'
+              summary: 'Broker a:9644 rejects writes because its data disk is full'
+              description: 'Free space is below balsa.disk.min.free.bytes. Reads still work.'
               runbook_url: 'http://a:9644/docs/alerts#balsadiskfull'
   - name: BalsaDiskNearlyFull fires
     interval: 1m
@@ -237,7 +238,7 @@ tests:
           - exp_labels: {severity: 'warning', instance: 'a:9644'}
             exp_annotations:
               summary: 'The data disk of a:9644 is nearly full'
-              description: 'Less than a tenth of the disk is left before produce is refused.'
+              description: 'Less than 10% of the disk is left before the broker rejects writes.'
               runbook_url: 'http://a:9644/docs/alerts#balsadisknearlyfull'
   - name: BalsaDiskFillsUp fires
     interval: 1m
@@ -253,8 +254,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'warning', instance: 'a:9644'}
             exp_annotations:
-              summary: 'The data disk of a:9644 is full in a day'
-              description: 'At the rate of the last six hours.'
+              summary: 'The data disk of a:9644 will be full within a day'
+              description: 'This estimate is based on the last six hours.'
               runbook_url: 'http://a:9644/docs/alerts#balsadiskfillsup'
   - name: BalsaDiskFillsUp stays silent
     interval: 1m
@@ -279,8 +280,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'warning', instance: 'a:9644'}
             exp_annotations:
-              summary: 'Syncs take 217.2ms on a:9644'
-              description: 'The 99th percentile of fdatasync. Every acknowledgement waits for one on a majority.'
+              summary: 'Disk syncs take 217.2ms on a:9644'
+              description: 'This is the 99th percentile of fdatasync. Every acknowledgement waits for a sync on a majority of the replicas.'
               runbook_url: 'http://a:9644/docs/alerts#balsaslowsync'
   - name: BalsaSyncFailed fires
     interval: 1m
@@ -293,8 +294,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'critical', instance: 'a:9644'}
             exp_annotations:
-              summary: 'A sync failed on a:9644'
-              description: 'The disk did not keep what was written. The replica has stopped and believes nothing of that file.'
+              summary: 'A disk sync failed on a:9644'
+              description: 'Written data may not have reached the disk. The affected replica has stopped and no longer trusts that file.'
               runbook_url: 'http://a:9644/docs/alerts#balsasyncfailed'
   - name: BalsaSlowProduce fires
     interval: 1m
@@ -311,8 +312,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'warning', instance: 'a:9644'}
             exp_annotations:
-              summary: 'Produce takes 4.057s on a:9644'
-              description: 'The 99th percentile, from the request read to the answer written.'
+              summary: 'Produce requests take 4.057s on a:9644'
+              description: 'This is the 99th percentile of the time from reading a request to writing its response.'
               runbook_url: 'http://a:9644/docs/alerts#balsaslowproduce'
   - name: BalsaSlowProduce stays silent
     interval: 1m
@@ -337,8 +338,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'warning'}
             exp_annotations:
-              summary: 'Partitions change their leaders again and again'
-              description: 'A broker that comes and goes, a network that drops, or a disk or machine that stands still for seconds.'
+              summary: 'Partition leaders change frequently'
+              description: 'Typical causes are a broker that keeps restarting, packet loss, or a disk or machine that stalls for seconds.'
               runbook_url: 'http://up:9644/docs/alerts#balsamanyelections'
   - name: BalsaManyElections stays silent
     interval: 1m
@@ -362,7 +363,7 @@ tests:
           - exp_labels: {severity: 'warning', instance: 'a:9644'}
             exp_annotations:
               summary: 'Broker a:9644 cannot connect to brokers that are alive'
-              description: 'Gossip reaches them, the cluster port does not: a firewall, or a wrong balsa.cluster.advertise.'
+              description: 'Gossip reaches them, but their cluster port is unreachable. Check firewalls and balsa.cluster.advertise.'
               runbook_url: 'http://a:9644/docs/alerts#balsalinkdown'
   - name: BalsaClockOff fires
     interval: 1m
@@ -375,8 +376,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'warning', instance: 'a:9644'}
             exp_annotations:
-              summary: 'The clock of a:9644 is far from the others'''
-              description: 'Nothing is deleted by age there; the disk fills.'
+              summary: 'The clock of a:9644 differs greatly from those of the other brokers'
+              description: 'Time-based retention is suspended on this broker, so its disk fills up.'
               runbook_url: 'http://a:9644/docs/alerts#balsaclockoff'
   - name: BalsaReassignmentStuck fires
     interval: 1m
@@ -390,8 +391,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'warning'}
             exp_annotations:
-              summary: '2 partitions have been moving for six hours'
-              description: 'A move that makes no progress, or very much data.'
+              summary: '2 partitions have been in reassignment for six hours'
+              description: 'A reassignment is stuck, or is moving a very large amount of data.'
               runbook_url: 'http://up:9644/docs/alerts#balsareassignmentstuck'
   - name: BalsaCompactionFails fires
     interval: 1m
@@ -404,8 +405,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'warning', instance: 'a:9644'}
             exp_annotations:
-              summary: 'Compaction fails on a:9644'
-              description: 'Compacted topics grow with their history, __consumer_offsets among them.'
+              summary: 'Compaction is failing on a:9644'
+              description: 'Compacted topics, including __consumer_offsets, keep growing.'
               runbook_url: 'http://a:9644/docs/alerts#balsacompactionfails'
   - name: BalsaTransactionsStuck fires
     interval: 1m
@@ -418,8 +419,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'warning', instance: 'a:9644'}
             exp_annotations:
-              summary: 'Markers of ended transactions on a:9644 are not written'
-              description: 'Consumers with read_committed wait behind them. A partition of the transaction has no leader.'
+              summary: 'Broker a:9644 cannot write the markers of completed transactions'
+              description: 'Consumers with read_committed are blocked at these transactions. One of their partitions has no leader.'
               runbook_url: 'http://a:9644/docs/alerts#balsatransactionsstuck'
   - name: BalsaConnectionsRefused fires
     interval: 1m
@@ -432,8 +433,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'warning', instance: 'a:9644'}
             exp_annotations:
-              summary: 'Broker a:9644 refuses connections of clients'
-              description: 'max.connections or max.connections.per.ip is reached.'
+              summary: 'Broker a:9644 is refusing client connections'
+              description: 'It has reached max.connections or max.connections.per.ip.'
               runbook_url: 'http://a:9644/docs/alerts#balsaconnectionsrefused'
   - name: BalsaFewFiles fires
     interval: 1m
@@ -447,8 +448,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'warning', instance: 'a:9644', job: 'balsa'}
             exp_annotations:
-              summary: 'Broker a:9644 has four fifths of the files open that it may'
-              description: 'A partition that is to be opened above the limit fails.'
+              summary: 'Broker a:9644 uses more than 80% of its open file limit'
+              description: 'Replicas fail to open once the limit is reached.'
               runbook_url: 'http://a:9644/docs/alerts#balsafewfiles'
   - name: BalsaFewFiles stays silent
     interval: 1m
@@ -471,8 +472,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'warning', instance: 'a:9644', listener: 'SSL', file: 'keystore'}
             exp_annotations:
-              summary: 'The keystore of listener SSL on a:9644 ends in 13 days'
-              description: 'After that clients cannot connect, and a broker that restarts does not start.'
+              summary: 'The keystore of listener SSL on a:9644 expires in 13 days'
+              description: 'After that, clients cannot connect and the broker cannot restart.'
               runbook_url: 'http://a:9644/docs/alerts#balsacertificateends'
   - name: BalsaGroupLag fires
     interval: 1m
@@ -488,7 +489,7 @@ tests:
           - exp_labels: {severity: 'warning', consumergroup: 'g', topic: 't'}
             exp_annotations:
               summary: 'Group g is 12050 records behind in t'
-              description: 'And does not catch up.'
+              description: 'The lag is not decreasing.'
               runbook_url: 'http://up:9644/docs/alerts#balsagrouplag'
   - name: BalsaGroupLag stays silent
     interval: 1m
@@ -510,8 +511,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'critical'}
             exp_annotations:
-              summary: 'Messages wait for 40 s to be stored in a queue'
-              description: 'Their publishers get no confirm. The queue has no leader, or the disk is full.'
+              summary: 'Messages have been waiting for 40 s to be stored in a queue'
+              description: 'Their publishers receive no confirms. The queue has no leader, or a disk is full.'
               runbook_url: 'http://up:9644/docs/alerts#balsapublisherswait'
   - name: BalsaQueueBacklog fires
     interval: 1m
@@ -526,8 +527,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'warning'}
             exp_annotations:
-              summary: '110000 messages wait in queues for a consumer'
-              description: 'And they do not become fewer.'
+              summary: '110000 messages are waiting in queues for a consumer'
+              description: 'The backlog is not decreasing.'
               runbook_url: 'http://up:9644/docs/alerts#balsaqueuebacklog'
   - name: BalsaQueueBacklog is silent while consumers catch up
     interval: 1m
@@ -547,8 +548,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'warning'}
             exp_annotations:
-              summary: '7 dead letters find no queue that takes them'
-              description: 'They stay in their old queue, and are tried again every second.'
+              summary: '7 dead-lettered messages are not accepted by any queue'
+              description: 'They stay in their original queue, and the broker retries every second.'
               runbook_url: 'http://up:9644/docs/alerts#balsadeadletterswait'
   - name: BalsaDeadLettersDropped fires
     interval: 1m
@@ -563,7 +564,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: 'warning'}
             exp_annotations:
-              summary: 'Dead letters were dropped'
-              description: 'The dead-letter exchange of their queue does not exist, or passes them to no queue.'
+              summary: 'Dead-lettered messages were dropped'
+              description: 'The dead-letter exchange of their queue does not exist, or routes them to no queue.'
               runbook_url: 'http://up:9644/docs/alerts#balsadeadlettersdropped'
       - {eval_time: 50m, alertname: BalsaDeadLettersDropped, exp_alerts: []}

@@ -1,5 +1,5 @@
-# Scrape jobs for brokers on Kubernetes, with the names that the alerts expect. Copy both into scrape_configs of your Prometheus; it needs the
-# right to list pods.
+# Scrape jobs for brokers on Kubernetes, with the job names that the alerts expect. Copy both into the scrape_configs of
+# your Prometheus, which needs permission to list pods.
 scrape_configs:
   - job_name: balsa
     kubernetes_sd_configs: [{ role: pod }]
@@ -9,7 +9,7 @@ scrape_configs:
         action: keep
       - source_labels: [__meta_kubernetes_pod_name]
         target_label: pod
-  # One series for each partition and group, for the lag. That is much more, so it is read less often.
+  # Consumer lag has a series per partition and group, so it is scraped less often.
   - job_name: balsa-kafka
     metrics_path: /metrics/kafka
     scrape_interval: 1m

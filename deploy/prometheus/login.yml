@@ -1,4 +1,4 @@
-    # For brokers with balsa.http.security=login, in each of their scrape jobs. The user needs the right to describe the cluster:
+    # Add this to each scrape job of brokers with balsa.http.security=login. The user needs Describe on the cluster:
     # balsa user create prometheus --generate && balsa acl allow prometheus describe --cluster
     scheme: https
     basic_auth:

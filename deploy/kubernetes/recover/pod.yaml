@@ -21,4 +21,4 @@ spec:
   volumes:
     - name: data
       persistentVolumeClaim:
-        claimName: data-balsa-1 # the surviving broker's
+        claimName: data-balsa-1 # the volume of the surviving broker
