@@ -1,10 +1,10 @@
-// Package coordinator runs the state machines that ride on the partitions of internal topics: consumer groups on
-// __consumer_offsets, transactions on __transaction_state.
+// Package coordinator runs state machines on the partitions of internal topics: groups on __consumer_offsets, and
+// transactions on __transaction_state.
 //
-// The state of a partition is what its committed records add up to, warm on every replica. Coordinator is who leads the
-// partition. The leader decides, the log records the decision, and replaying it is pure: a decision is taken on the applied
-// state under the lock of its key (a group, a transactional id), its records are appended as one batch, and the answer is
-// given when they are applied here.
+// Every replica keeps the state that results from the partition's committed records, and the partition's leader is the
+// coordinator. The leader makes each decision on the applied state, while holding the lock of its key (a group or a
+// transactional id). It appends the decision's records as one batch, and responds once they are applied locally.
+// Replaying records is deterministic.
 package coordinator
 
 import (
@@ -24,31 +24,32 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// Errors of this package are those of Kafka, for the answers.
+// The errors of this package are Kafka errors, for use in responses.
 var (
 	ErrNotCoordinator = kerr.NotCoordinator
 	ErrNotAvailable   = kerr.CoordinatorNotAvailable
 	ErrLoading        = kerr.CoordinatorLoadInProgress
 )
 
-// Node is what a runtime needs of the cluster; *cluster.Node is it.
+// Node is what a Runtime needs of the cluster. *cluster.Node implements it.
 type Node interface {
 	Self() int32
 	Image() *meta.Image
 	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
 	CreateTopics(ctx context.Context, specs []cluster.TopicSpec, validateOnly bool) ([]*meta.Topic, []error)
-	// Clock's error says why nothing may be forgotten by age now (safety rule 19).
+	// Clock returns the offset of the cluster's median clock from this broker's. An error means that nothing may expire
+	// now (safety rule 19).
 	Clock() (offset time.Duration, err error)
 }
 
-// Stamp is the time for what will be judged by its age: now, which is this broker's, or that of the others if they are ahead by
-// clock, the node's. What a clock that is behind has stamped would be too old once it is put right, or another broker judges.
+// Stamp returns the timestamp for data that expires by age: the later of this broker's time and the cluster's. A
+// timestamp from a slow clock would expire too early once the clock is corrected or another broker takes over.
 func Stamp(now time.Time, clock func() (offset time.Duration, err error)) time.Time {
 	offset, _ := clock()
 	return now.Add(max(offset, 0))
 }
 
-// Tenant is one internal topic and what rides on it; a *Runtime is one.
+// Tenant is an internal topic with its state machine. *Runtime implements it.
 type Tenant interface {
 	Topic() string
 	Machine(p int32) partition.StateMachine
@@ -67,14 +68,16 @@ func Machines(tenants ...Tenant) func(topic *meta.Topic, p int32) partition.Stat
 	}
 }
 
-// Options of a Runtime. Topic and NewState are needed.
+// Options configure a Runtime. Topic and NewState are required.
 type Options[S State] struct {
 	Topic string
-	// Spec is how the topic is created at its first use; its name is Topic, and it is internal.
+	// Spec returns the settings with which the topic is created on first use. Its Name and Internal are set by the
+	// Runtime.
 	Spec     func() cluster.TopicSpec
 	NewState func() S
-	// Begin is called when a replica here has begun to lead, before it serves, and End when it no longer leads: for what
-	// only the leader keeps (timers, waiting joins), in Lead.Local. One goroutine per partition calls them, in order.
+	// Begin is called when a local replica becomes leader, before it serves requests, and End when it stops leading.
+	// They manage the leader's in-memory state in Lead.Local, such as timers. The calls for one partition are
+	// sequential.
 	Begin, End func(*Lead[S])
 	Now        func() time.Time
 	Logger     *slog.Logger
@@ -87,13 +90,13 @@ type Runtime[S State] struct {
 
 	mu       sync.RWMutex
 	leads    map[int32]*Lead[S]
-	loading  map[int32]bool // leads, and Begin has not ended
+	loading  map[int32]bool // led partitions whose Begin has not returned
 	attached chan struct{}
 
-	creating chan struct{} // capacity 1: held by who creates the topic
+	creating chan struct{} // a lock (capacity 1) held while creating the topic
 }
 
-// New makes a runtime. Its Machine goes into cluster.Options; Attach then makes it serve.
+// New returns a Runtime. Pass its Machine to cluster.Options, then call Attach to start serving.
 func New[S State](o Options[S]) *Runtime[S] {
 	if o.Now == nil {
 		o.Now = time.Now
@@ -107,7 +110,7 @@ func New[S State](o Options[S]) *Runtime[S] {
 // Topic is the internal topic's name.
 func (r *Runtime[S]) Topic() string { return r.o.Topic }
 
-// Now is the clock of decisions.
+// Now returns the current time of the runtime's clock.
 func (r *Runtime[S]) Now() time.Time { return r.o.Now() }
 
 // Attach gives the runtime its node. Call it once, as soon as there is one.
@@ -125,13 +128,13 @@ func (r *Runtime[S]) isAttached() bool {
 	}
 }
 
-// Machine is the state machine of a replica of the topic's partition p that is being opened.
+// Machine returns a new state machine for a replica of partition p.
 func (r *Runtime[S]) Machine(p int32) partition.StateMachine {
 	return &Shard[S]{runtime: r, number: p, state: r.o.NewState(), locks: make(map[string]*keyLock)}
 }
 
-// Lead is the leadership over the partition of key here; else a Kafka error: NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS, or
-// COORDINATOR_NOT_AVAILABLE while the topic is not there.
+// Lead returns this broker's leadership of the partition for key. It fails with NOT_COORDINATOR,
+// COORDINATOR_LOAD_IN_PROGRESS or, if the topic does not exist yet, COORDINATOR_NOT_AVAILABLE.
 func (r *Runtime[S]) Lead(key string) (*Lead[S], error) {
 	t, err := r.topic()
 	if err != nil {
@@ -156,7 +159,7 @@ func (r *Runtime[S]) LeadOf(p int32) (*Lead[S], error) {
 	return nil, ErrNotCoordinator
 }
 
-// Leads are the leaderships here, in order of the partitions. complete is false when another is being taken over.
+// Leads returns this broker's leaderships in partition order. complete is false while another one is loading.
 func (r *Runtime[S]) Leads() (leads []*Lead[S], complete bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -180,8 +183,8 @@ func (r *Runtime[S]) topic() (*meta.Topic, error) {
 	return t, nil
 }
 
-// Find is the broker that coordinates key. The first call makes the topic; COORDINATOR_NOT_AVAILABLE until its partition
-// has a leader.
+// Find returns the broker that coordinates key. The first call creates the topic. It fails with
+// COORDINATOR_NOT_AVAILABLE until the key's partition has a leader.
 func (r *Runtime[S]) Find(ctx context.Context, key string) (node int32, err error) {
 	t, err := r.topic()
 	if err != nil {
@@ -196,7 +199,7 @@ func (r *Runtime[S]) Find(ctx context.Context, key string) (node int32, err erro
 	return l.Node, nil
 }
 
-// createLimit bounds the creation of the topic by one request; the topic comes to be all the same.
+// createLimit is how long a request waits for the topic's creation, which continues afterwards.
 const createLimit = 10 * time.Second
 
 func (r *Runtime[S]) create(ctx context.Context) (*meta.Topic, error) {
@@ -226,8 +229,8 @@ func (r *Runtime[S]) create(ctx context.Context) (*meta.Topic, error) {
 	return topics[0], nil
 }
 
-// PartitionOf is Kafka's: the absolute value of Java's String.hashCode (0 for the smallest int, which has none), modulo the
-// number of partitions. People and tools compute it to find the partition of a group.
+// PartitionOf maps a key to a partition exactly as Kafka does, because users and tools compute it too: the absolute
+// value of Java's String.hashCode (0 for the smallest int), modulo the number of partitions.
 func PartitionOf(key string, partitions int32) int32 {
 	var h int32
 	for _, u := range utf16.Encode([]rune(key)) {

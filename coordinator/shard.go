@@ -18,27 +18,29 @@ import (
 // Record is one record of an internal topic.
 type Record struct{ Key, Value []byte } // Value nil: a tombstone
 
-// Position is where a record stands. ProducerID is -1 outside transactions; inside one the record counts when EndTxn commits.
+// Position locates a record in the log. ProducerID is -1 outside transactions. A transactional record takes effect when
+// EndTxn commits it.
 type Position struct {
 	Offset        int64
-	Timestamp     int64 // ms, of the leader that decided
+	Timestamp     int64 // Unix ms, by the leader's clock
 	ProducerID    int64
 	ProducerEpoch int16
 }
 
-// State is what the records of one partition add up to. Pure: no clock, no random choice, no I/O, so that every replica has
-// the same. Calls are made under the shard's lock; slices given to Replay are good until it returns. A record that it does
-// not know or cannot read is skipped.
+// State is the state that results from one partition's records. It must be deterministic (no clock, randomness or I/O),
+// so that all replicas agree. Its methods are called with the shard's lock held. Replay must not keep the record's
+// slices, and must skip a record that it cannot decode.
 type State interface {
 	Replay(r Record, at Position)
-	// EndTxn: a marker decides the records that the producer's transaction has written here.
+	// EndTxn commits or aborts the records that the producer's transaction has written to this partition.
 	EndTxn(producerID int64, producerEpoch int16, commit bool)
-	// Snapshot encodes the state: equal states give equal bytes. Restore replaces it (nil: by the empty one).
+	// Snapshot encodes the state; equal states give equal bytes. Restore replaces the state, with an empty one if b is
+	// nil.
 	Snapshot() []byte
 	Restore(b []byte) error
 }
 
-// Shard is one partition's state on one replica: the partition's state machine.
+// Shard is the state machine of one replica of a partition. mu guards state, and lockMu guards locks.
 type Shard[S State] struct {
 	runtime *Runtime[S]
 	number  int32
@@ -46,9 +48,9 @@ type Shard[S State] struct {
 	mu    sync.RWMutex
 	state S
 
-	// Only the partition's loop calls Leads.
+	// Used only by Leads, which runs on the partition's loop.
 	lead *Lead[S]
-	last chan struct{} // closed when the Begin or End before has ended
+	last chan struct{} // closed when the previous Begin or End has returned
 
 	lockMu sync.Mutex
 	locks  map[string]*keyLock
@@ -82,13 +84,13 @@ func (s *Shard[S]) Apply(e segment.Entry, data []byte) any {
 		return true
 	})
 	if err != nil {
-		// It was checked before it was logged, and the same bytes are on every replica: all skip it.
+		// The batch was validated before it was appended. Every replica has the same bytes and skips it too.
 		s.runtime.o.Logger.Error("A batch of an internal topic cannot be read", "topic", s.runtime.o.Topic, "partition", s.number, "offset", e.BaseOffset, "err", err)
 	}
 	return nil
 }
 
-// Snapshot and Restore are the state's.
+// Snapshot and Restore call the State's methods with the lock held.
 func (s *Shard[S]) Snapshot() []byte {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -101,14 +103,14 @@ func (s *Shard[S]) Restore(b []byte) error {
 	return s.state.Restore(b)
 }
 
-// View lets f look at the state, which must not be changed nor kept. f must not block.
+// View calls f with the state. f must not modify the state, keep it, or block.
 func (s *Shard[S]) View(f func(S)) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	f(s.state)
 }
 
-// Leads is called by the partition's loop, in order.
+// Leads handles a change of leadership. The partition's loop calls it, in order.
 func (s *Shard[S]) Leads(p *partition.Partition, leading bool, epoch int32) {
 	r, before, done := s.runtime, s.last, make(chan struct{})
 	s.last = done
@@ -161,11 +163,11 @@ func (s *Shard[S]) Leads(p *partition.Partition, leading bool, epoch int32) {
 	}()
 }
 
-// Lead is one leadership of this broker over one partition.
+// Lead is one term of this broker as the leader of a partition.
 type Lead[S State] struct {
 	*Shard[S]
 	Epoch int32
-	// Local is what only the leader keeps: set by Options.Begin.
+	// Local is the leader's in-memory state, which Options.Begin sets.
 	Local any
 
 	partition *partition.Partition
@@ -184,8 +186,8 @@ func (l *Lead[S]) Log() *partition.Partition { return l.partition }
 // Context ends with the leadership.
 func (l *Lead[S]) Context() context.Context { return l.ctx }
 
-// Verify returns nil when a majority confirmed, after it was called, that this leadership goes on: before answers that
-// cannot be taken back (safety rule 16).
+// Verify returns nil once a majority has confirmed the leadership at some time after the call. Call it before a
+// response that cannot be taken back (safety rule 16).
 func (l *Lead[S]) Verify(ctx context.Context) error {
 	if err := l.partition.VerifyLeader(ctx); err != nil {
 		return l.kafka(err)
@@ -196,9 +198,9 @@ func (l *Lead[S]) Verify(ctx context.Context) error {
 	return nil
 }
 
-// Decide runs f with the lock of key held, and gives its result. Decisions of one key are taken one after another, each on
-// the state that the one before has left: f sees all of what it appended applied, or the leadership is over. When ctx ends
-// first Decide returns REQUEST_TIMED_OUT: f is not run any more, or, if it has begun, keeps the lock and runs to its end.
+// Decide runs f with the lock of key held, and returns its result. Decisions on one key are serialized, and each sees
+// the records of the previous one applied, unless the leadership has ended. If ctx ends first, Decide returns
+// REQUEST_TIMED_OUT. f is then skipped if it has not started, and otherwise runs to completion.
 func Decide[S State, T any](ctx context.Context, l *Lead[S], key string, f func() (T, error)) (T, error) {
 	type outcome struct {
 		v   T
@@ -224,13 +226,13 @@ func Decide[S State, T any](ctx context.Context, l *Lead[S], key string, f func(
 	}
 }
 
-// keyLock is held by whoever has put a token into it.
+// keyLock is locked while held contains a token. users counts the holder and the waiters.
 type keyLock struct {
 	held  chan struct{}
 	users int
 }
 
-// lock waits for key's turn, at most until ctx or the leadership ends.
+// lock acquires the lock of key. It gives up when ctx or the leadership ends.
 func (l *Lead[S]) lock(ctx context.Context, key string) (unlock func(), err error) {
 	s := l.Shard
 	s.lockMu.Lock()
@@ -260,7 +262,7 @@ func (l *Lead[S]) lock(ctx context.Context, key string) (unlock func(), err erro
 	return nil, err
 }
 
-// gather collects what is to be appended while a batch is on its way.
+// appendQueue collects writes while a batch is in flight. mu guards its fields.
 type gather struct {
 	mu      sync.Mutex
 	waiting []*write
@@ -273,27 +275,27 @@ type write struct {
 }
 
 const (
-	// maxGathered bounds the bytes of one batch of several decisions; a single decision may be larger.
+	// maxGathered limits the bytes of a batch that combines decisions. A single decision may be larger.
 	maxGathered = 1 << 20
-	// maxDecision bounds the bytes of a single decision: what replication cannot carry would never be answered.
+	// maxDecision limits the bytes of one decision. A batch too large to replicate would never complete.
 	maxDecision = 64 << 20
-	// maxWaiting bounds the decisions that wait for their batch, beyond which clients are told to come again.
+	// maxWaiting limits the queued decisions. Beyond it, clients are told to retry.
 	maxWaiting = 20_000
-	// patience is for a batch whose outcome is not known: it is waited for as long as the leadership lasts.
+	// noTimeout makes an append wait for as long as the leadership lasts, because its outcome must be known.
 	patience = 365 * 24 * time.Hour
 )
 
-// Append logs the records of one decision, all or none, and returns when they are durable on a majority and applied here. After
-// an error none was logged, or this leadership is over: what became of them the next one knows. Decisions that are appended
-// at the same time share a batch. The records may be used again.
+// Append atomically logs the records of one decision, and returns once they are durable on a majority and applied
+// locally. After an error, either nothing was logged, or the leadership has ended and only the next leader knows the
+// outcome. Concurrent appends share a batch. The caller may reuse the records afterwards.
 func (l *Lead[S]) Append(records ...Record) error {
 	done := make(chan error, 1)
 	l.Start(func(err error) { done <- err }, records...)
 	return <-done
 }
 
-// Start is Append for who does not wait: done is called once, with what Append returns, and must not block. What is started
-// first stands first in the log. What is too large to be logged is UNKNOWN_SERVER_ERROR, as with Kafka.
+// Start is the asynchronous form of Append. It calls done once with the result; done must not block. Records are logged
+// in the order of the calls. As in Kafka, a decision that is too large fails with UNKNOWN_SERVER_ERROR.
 func (l *Lead[S]) Start(done func(error), records ...Record) {
 	if len(records) == 0 {
 		done(nil)
@@ -320,12 +322,12 @@ func (l *Lead[S]) Start(done func(error), records ...Record) {
 
 func sizeOf(records []Record) (n int) {
 	for _, r := range records {
-		n += len(r.Key) + len(r.Value) + 16 // and what a batch adds to a record
+		n += len(r.Key) + len(r.Value) + 16 // 16 for the record's framing
 	}
 	return n
 }
 
-// flush appends what waits, batch after batch, until nothing does.
+// flush appends the queued writes in batches until the queue is empty.
 func (l *Lead[S]) flush() {
 	g := &l.gather
 	for {
@@ -358,7 +360,7 @@ func (l *Lead[S]) flush() {
 	}
 }
 
-// Settle waits for the outcome of an append of this leadership and gives it as a Kafka error.
+// Await waits for an append of this leadership and returns its outcome as a Kafka error.
 func (l *Lead[S]) Settle(p *partition.Pending) error {
 	select {
 	case <-p.Done():
@@ -368,7 +370,7 @@ func (l *Lead[S]) Settle(p *partition.Pending) error {
 	}
 }
 
-// kafka is the error that a client is told.
+// kafkaError translates a partition error for the client.
 func (l *Lead[S]) kafka(err error) error {
 	switch {
 	case err == nil:
@@ -383,8 +385,8 @@ func (l *Lead[S]) kafka(err error) error {
 	return fmt.Errorf("coordinator: %w", err)
 }
 
-// ListCode is Code for a list of all that a broker coordinates. When a part of it is given to another broker meanwhile the client is to
-// ask again: Java's takes every other error for an answer, and MirrorMaker the missing groups for deleted ones.
+// ListCode is Code for requests that list everything on a broker. It turns NOT_COORDINATOR into a code that clients
+// retry. Java's client treats other errors as final, and MirrorMaker then considers the missing groups deleted.
 func ListCode(err error) int16 {
 	if errors.Is(err, ErrNotCoordinator) {
 		err = ErrLoading
@@ -392,7 +394,7 @@ func ListCode(err error) int16 {
 	return Code(err)
 }
 
-// Code is the Kafka error code of an error of this package or of a tenant: UNKNOWN_SERVER_ERROR for one that is not Kafka's.
+// Code returns the Kafka error code of err, or UNKNOWN_SERVER_ERROR if it is not a Kafka error.
 func Code(err error) int16 {
 	if err == nil {
 		return 0

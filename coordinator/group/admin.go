@@ -24,13 +24,13 @@ const (
 	typeShare    = "share"
 )
 
-// listed is what ListGroups and the metrics show of a group.
+// listed is a group's summary for ListGroups and the metrics.
 type listed struct {
 	id, protocolType, state, kind string
 	members                       int
 }
 
-// ids of all groups of the shard, in the log or only here.
+// ids returns the ids of all the shard's groups, whether they are in the log or only in memory.
 func (s *shard) ids() map[string]struct{} {
 	ids := map[string]struct{}{}
 	s.lead.View(func(st *State) {
@@ -44,8 +44,8 @@ func (s *shard) ids() map[string]struct{} {
 	return ids
 }
 
-// list gives all groups of the shard. States are those that were, one after another. When ctx ends, those whose decisions
-// it would have waited for are left out.
+// list summarizes the shard's groups one by one, so the result is not an atomic snapshot. Once ctx ends, it omits the
+// groups whose lock it would have to wait for.
 func (s *shard) list(ctx context.Context) []listed {
 	ids := s.ids()
 	out := make([]listed, 0, len(ids))
@@ -60,7 +60,7 @@ func (s *shard) list(ctx context.Context) []listed {
 	return out
 }
 
-// describe a group in short; ok false: it does not exist.
+// describe summarizes a group. It returns false if the group does not exist.
 func (s *shard) describe(g *group) (l listed, ok bool) {
 	k := g.classic
 	l = listed{id: g.id, protocolType: k.protocolType, state: k.phase.String(), kind: typeClassic, members: len(k.members)}
@@ -81,7 +81,7 @@ func (s *shard) describe(g *group) (l listed, ok bool) {
 	return l, ok
 }
 
-// listLimit bounds a ListGroups.
+// listLimit is the timeout of ListGroups.
 const listLimit = 10 * time.Second
 
 // ListGroups (versions 0-5) lists the groups that this broker coordinates, by state and type if wanted.
@@ -98,13 +98,13 @@ func (c *Coordinator) ListGroups(ctx context.Context, req *kmsg.ListGroupsReques
 	ctx, cancel := context.WithTimeout(ctx, listLimit)
 	defer cancel()
 	for _, s := range shards {
-		// After what the caller has seen done (rule 16).
+		// The response must reflect everything that the caller has seen completed (rule 16).
 		if err := s.lead.Verify(ctx); err != nil {
 			resp.ErrorCode, resp.Groups = coordinator.ListCode(err), nil
 			return resp
 		}
 		groups := s.list(ctx)
-		// Some are left out: a decision on one of them does not get into the log, or all of them go to another broker.
+		// The list is incomplete: a group is blocked on the log, or the leadership has moved.
 		if ctx.Err() != nil || s.lead.Context().Err() != nil {
 			resp.ErrorCode, resp.Groups = kerr.CoordinatorLoadInProgress.Code, nil
 			return resp
@@ -172,7 +172,7 @@ func (s *shard) describeClassic(g *group, out *kmsg.DescribeGroupsResponseGroup)
 	return nil
 }
 
-// DeleteGroups (versions 0-3) forgets groups without members, and their offsets.
+// DeleteGroups (versions 0-3) deletes empty groups and their offsets.
 func (c *Coordinator) DeleteGroups(ctx context.Context, req *kmsg.DeleteGroupsRequest) *kmsg.DeleteGroupsResponse {
 	resp := kmsg.NewPtrDeleteGroupsResponse()
 	for _, id := range req.Groups {
@@ -188,7 +188,7 @@ func (c *Coordinator) DeleteGroups(ctx context.Context, req *kmsg.DeleteGroupsRe
 			})
 		}
 		if err == nil {
-			c.standings(ctx, id, shared) // their leaders drop the group's ledgers
+			c.standings(ctx, id, shared) // makes the partition leaders drop the group's state
 		}
 		r := kmsg.DeleteGroupsResponseGroup{Group: id, ErrorCode: code(err)}
 		if err != nil {
@@ -210,10 +210,10 @@ func (s *shard) mayDelete(g *group) error {
 	return nil
 }
 
-// maxTombstones of one append.
+// maxTombstones limits the records in one append.
 const maxTombstones = 5000
 
-// deleteGroup forgets a group: its offsets first, so that what is interrupted can be done again.
+// deleteGroup deletes a group. It deletes the offsets first, so that an interrupted deletion can be repeated.
 func (s *shard) deleteGroup(g *group) error {
 	var records []Record
 	s.lead.View(func(st *State) {
@@ -255,7 +255,7 @@ func (s *shard) deleteGroup(g *group) error {
 	return nil
 }
 
-// appendAll logs records that need not come all or none.
+// appendAll appends records in chunks, and so not atomically.
 func (s *shard) appendAll(records []Record) error {
 	for some := range slices.Chunk(records, maxTombstones) {
 		if err := s.lead.Append(some...); err != nil {
@@ -265,7 +265,7 @@ func (s *shard) appendAll(records []Record) error {
 	return nil
 }
 
-// OffsetDelete (version 0) forgets committed offsets of topics that the group's members do not consume.
+// OffsetDelete (version 0) deletes committed offsets of topics that the group's members do not subscribe to.
 func (c *Coordinator) OffsetDelete(ctx context.Context, req *kmsg.OffsetDeleteRequest) *kmsg.OffsetDeleteResponse {
 	resp := kmsg.NewPtrOffsetDeleteResponse()
 	if req.Group == "" {
@@ -297,7 +297,7 @@ func (s *shard) deleteOffsets(g *group, req *kmsg.OffsetDeleteRequest, exists fu
 	case !ok || l.kind == typeShare:
 		return nil, kerr.GroupIDNotFound
 	case l.kind == typeClassic && l.state != phaseEmpty.String() && l.protocolType != consumerProtocol:
-		return nil, kerr.NonEmptyGroup // whatever they do with it
+		return nil, kerr.NonEmptyGroup // the subscriptions of other protocols are unknown
 	}
 	topics := make([]kmsg.OffsetDeleteResponseTopic, 0, len(req.Topics))
 	var records []Record

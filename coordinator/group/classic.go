@@ -14,15 +14,15 @@ import (
 	"github.com/balsa-broker/balsa/coordinator"
 )
 
-// The classic protocol as its leader keeps it: generations, members and the phases of a rebalance. The log has a
-// generation once its leader's assignments came (SyncGroup), and again when a static member is replaced or the last
-// member has gone; all between is lost with the coordinator, and begins anew by the clients' retries.
+// phase is the state of a classic group. A generation is logged when its leader's assignments arrive in SyncGroup, and
+// again when a static member is replaced or the last member leaves. A rebalance in progress is lost in a coordinator
+// failover, and the clients' retries restart it.
 //
 //	Empty -> PreparingRebalance: a member joins
-//	PreparingRebalance -> CompletingRebalance: all have joined, or their time is up; the generation grows
-//	PreparingRebalance -> Empty: nobody is left; the generation grows
+//	PreparingRebalance -> CompletingRebalance: all members have joined or timed out; new generation
+//	PreparingRebalance -> Empty: no member is left; new generation
 //	CompletingRebalance -> Stable: the leader's assignments are logged
-//	CompletingRebalance, Stable -> PreparingRebalance: members come, go or change
+//	CompletingRebalance, Stable -> PreparingRebalance: members join, leave or change
 type phase int8
 
 const (
@@ -36,15 +36,15 @@ func (p phase) String() string {
 	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable"}[p]
 }
 
-// consumerProtocol is the protocol type of consumers: only of these the broker looks into the subscriptions.
+// consumerProtocol is the protocol type of consumers, the only one whose subscriptions the broker parses.
 const consumerProtocol = "consumer"
 
-// classic is the leader's side of a group of the classic protocol. Guarded by its group's lock: changed with the whole of
-// it, but for members' deadlines.
+// classic is the coordinator's in-memory state of a classic group. Changing it requires the group's exclusive lock,
+// except for the members' deadlines.
 type classic struct {
 	phase   phase
-	initial bool  // phasePreparing out of phaseEmpty: the time for joining runs out as a whole
-	since   int64 // ms, when the phase began
+	initial bool  // this is the first rebalance of an empty group, which waits out the full delay
+	since   int64 // start of the phase, in Unix ms
 
 	generation   int32
 	protocolType string
@@ -52,17 +52,17 @@ type classic struct {
 	leader       string
 
 	members map[string]*member
-	order   []*member         // as they came
+	order   []*member         // in join order
 	static  map[string]string // instance id -> member id
-	support map[string]int    // protocol -> members that know it
-	pending map[string]*alarm // ids that were given out and have not joined; the alarm forgets them
-	joining int               // members whose JoinGroup waits
+	support map[string]int    // protocol -> number of members that support it
+	pending map[string]*alarm // member ids that were issued but have not joined, with their timeouts
+	joining int               // members with a waiting JoinGroup
 
-	newMember  bool // one came since the initial rebalance began, or was last put off
+	newMember  bool // a member joined during the current initial rebalance delay
 	joinAlarm  alarm
 	syncAlarm  alarm
-	syncing    map[string]struct{} // members that were told of the generation and have not synced
-	subscribed map[string]struct{} // topics of a generation of consumers; nil: not known
+	syncing    map[string]struct{} // members that know the generation but have not sent SyncGroup
+	subscribed map[string]struct{} // the consumers' topics, or nil if unknown
 }
 
 type member struct {
@@ -73,11 +73,11 @@ type member struct {
 	protocols            []kmsg.JoinGroupRequestProtocol
 	assignment           []byte
 
-	isNew    bool      // has not seen a generation
-	deadline time.Time // of its session
-	alarm    alarm     // looks at deadline
+	isNew    bool      // has not yet received a generation
+	deadline time.Time // end of the session
+	alarm    alarm     // checks deadline
 
-	join chan<- *kmsg.JoinGroupResponse // a request that waits; capacity 1
+	join chan<- *kmsg.JoinGroupResponse // the waiting request, if any; capacity 1
 	sync chan<- *kmsg.SyncGroupResponse
 }
 
@@ -85,7 +85,7 @@ func newClassic() *classic {
 	return &classic{members: map[string]*member{}, static: map[string]string{}, support: map[string]int{}, pending: map[string]*alarm{}}
 }
 
-// loadClassic is the group as the log has it: Stable, or Empty without members.
+// loadClassic restores a group from its logged state. It is Stable, or Empty if it has no members.
 func loadClassic(c *Classic) *classic {
 	k := newClassic()
 	if c == nil {
@@ -113,7 +113,7 @@ func loadClassic(c *Classic) *classic {
 
 func millis(n int32) time.Duration { return time.Duration(max(n, 0)) * time.Millisecond }
 
-// record is what the log should have of the group now.
+// record returns the group's current state as it is logged.
 func (k *classic) record() *Classic {
 	c := &Classic{ProtocolType: k.protocolType, Generation: k.generation, Protocol: k.protocol, Leader: k.leader, StateTime: k.since}
 	for _, m := range k.order {
@@ -132,15 +132,15 @@ func (k *classic) enter(p phase, now time.Time) {
 	k.phase, k.since = p, now.UnixMilli()
 }
 
-// knows says whether the group has anything that is not in the log.
+// idle reports whether the group has neither members nor pending member ids.
 func (k *classic) idle() bool { return len(k.members) == 0 && len(k.pending) == 0 }
 
-// accepts says whether there is room for one who joins. While members are joining it is those who have joined that
-// count: so of a group that is too large the last to come back are turned away.
+// accepts reports whether the group has room for a joining member. During a rebalance only the members that have
+// rejoined count, so an oversized group rejects the last ones to rejoin.
 func (k *classic) accepts(memberID string, size int) bool {
 	m := k.members[memberID]
 	if m == nil && k.pending[memberID] == nil && len(k.pending) >= size {
-		return false // so many have been given an id and did not come
+		return false // too many issued ids have not joined
 	}
 	switch k.phase {
 	case phaseEmpty:
@@ -152,7 +152,7 @@ func (k *classic) accepts(memberID string, size int) bool {
 	}
 }
 
-// supports says whether a member with these protocols fits in with the others.
+// supports reports whether a member with these protocols is compatible with the other members.
 func (k *classic) supports(protocolType string, protocols []kmsg.JoinGroupRequestProtocol) bool {
 	if protocolType == "" || len(protocols) == 0 {
 		return false
@@ -182,7 +182,7 @@ func (k *classic) validate(memberID string, instance *string) (*member, error) {
 	return m, nil
 }
 
-// insert adds a member; the first is the leader and says the protocol type, unless they are known.
+// insert adds a member, and makes it the leader if there is none.
 func (k *classic) insert(m *member) {
 	k.members[m.id] = m
 	k.order = append(k.order, m)
@@ -199,7 +199,7 @@ func (k *classic) insert(m *member) {
 	k.forget(m.id)
 }
 
-// count adds n to the support of each protocol of m; a name that it brings twice counts once.
+// count adds n to the support of each of m's protocols, counting duplicate names once.
 func (k *classic) count(m *member, n int) {
 	for i := range m.protocols {
 		name := m.protocols[i].Name
@@ -212,7 +212,7 @@ func (k *classic) count(m *member, n int) {
 	}
 }
 
-// remove takes a member, or an id that has not joined, out of the group.
+// remove removes a member or a pending member id.
 func (k *classic) remove(id string) {
 	k.forget(id)
 	m := k.members[id]
@@ -238,7 +238,7 @@ func (k *classic) remove(id string) {
 	}
 }
 
-// forget takes an id back that has not joined.
+// forget removes a pending member id.
 func (k *classic) forget(id string) {
 	if a := k.pending[id]; a != nil {
 		a.stop()
@@ -246,7 +246,7 @@ func (k *classic) forget(id string) {
 	}
 }
 
-// rejoin notes what a member says when it joins again, and its waiting request (nil: none).
+// rejoin updates a rejoining member and sets its waiting request, which may be nil.
 func (k *classic) rejoin(m *member, protocols []kmsg.JoinGroupRequestProtocol, rebalance, session time.Duration, wait chan<- *kmsg.JoinGroupResponse) {
 	k.count(m, -1)
 	m.protocols, m.rebalance, m.session = protocols, rebalance, session
@@ -254,7 +254,7 @@ func (k *classic) rejoin(m *member, protocols []kmsg.JoinGroupRequestProtocol, r
 	k.await(m, wait)
 }
 
-// await makes wait the member's waiting JoinGroup. One that waited before is told to come again.
+// await makes wait the member's waiting JoinGroup. An earlier one gets REBALANCE_IN_PROGRESS.
 func (k *classic) await(m *member, wait chan<- *kmsg.JoinGroupResponse) {
 	if m.join != nil {
 		m.join <- joinError(m.id, kerr.RebalanceInProgress)
@@ -286,7 +286,7 @@ func (k *classic) answerSync(m *member, resp *kmsg.SyncGroupResponse) bool {
 	return true
 }
 
-// replaceStatic gives a static member a new id; who used the old one is fenced.
+// replaceStatic gives a static member a new id and fences the requests with the old one.
 func (k *classic) replaceStatic(instance, oldID, newID string) *member {
 	m := k.members[oldID]
 	k.answerJoin(m, joinError(oldID, kerr.FencedInstanceID))
@@ -306,7 +306,8 @@ func (k *classic) rename(m *member, instance, id string) {
 	m.id = id
 }
 
-// electJoined makes the first of those who have joined the leader, unless the leader has; false when nobody has.
+// electJoined keeps the leader if it has rejoined, and otherwise elects the first member that has. It returns false if
+// no member has rejoined.
 func (k *classic) electJoined() bool {
 	if l := k.members[k.leader]; l != nil && l.join != nil {
 		return true
@@ -320,10 +321,10 @@ func (k *classic) electJoined() bool {
 	return false
 }
 
-// allJoined says that there is nobody left to wait for.
+// allJoined reports whether every member and pending id has joined.
 func (k *classic) allJoined() bool { return k.joining == len(k.members) && len(k.pending) == 0 }
 
-// choose is the protocol that most members like best of those that all know. Ties go to who came first.
+// choose selects the protocol that most members prefer among those that all support. The earliest member breaks ties.
 func (k *classic) choose() string {
 	votes := map[string]int{}
 	best := ""
@@ -345,7 +346,7 @@ func (k *classic) choose() string {
 	return best
 }
 
-// next begins the next generation: of the members there are, or an empty one.
+// next starts the next generation, which is empty if there are no members.
 func (k *classic) next(now time.Time) {
 	k.generation++
 	k.protocol = k.choose()
@@ -359,8 +360,8 @@ func (k *classic) next(now time.Time) {
 	k.syncing = map[string]struct{}{}
 }
 
-// subscriptions are the topics of a generation of consumers, nil when the group is another one or a member's metadata
-// cannot be read.
+// subscriptions returns the topics that the members subscribe to. It returns nil if they are not consumers or a
+// member's metadata cannot be parsed.
 func (k *classic) subscriptions() map[string]struct{} {
 	if k.protocolType != consumerProtocol {
 		return nil
@@ -378,7 +379,7 @@ func (k *classic) subscriptions() map[string]struct{} {
 	return topics
 }
 
-// subscribes says whether the group's members may be consuming a topic: yes when it is not known of consumers.
+// subscribes reports whether the members may be consuming a topic. It is true for consumers with unknown subscriptions.
 func (k *classic) subscribes(topic string) bool {
 	if k.subscribed == nil {
 		return k.protocolType == consumerProtocol
@@ -387,7 +388,7 @@ func (k *classic) subscribes(topic string) bool {
 	return ok
 }
 
-// rebalanceTimeout is the longest of the members'.
+// rebalanceTimeout returns the longest rebalance timeout of any member.
 func (k *classic) rebalanceTimeout() time.Duration {
 	var d time.Duration
 	for _, m := range k.order {
@@ -396,7 +397,7 @@ func (k *classic) rebalanceTimeout() time.Duration {
 	return d
 }
 
-// joined is the answer to a member's JoinGroup in the present generation. The leader is told of the members.
+// joined builds a member's JoinGroup response for the current generation. The leader's includes the member list.
 func (k *classic) joined(m *member) *kmsg.JoinGroupResponse {
 	resp := kmsg.NewPtrJoinGroupResponse()
 	resp.MemberID, resp.Generation, resp.LeaderID = m.id, k.generation, k.leader
@@ -415,7 +416,7 @@ func (k *classic) memberList() []kmsg.JoinGroupResponseMember {
 	return list
 }
 
-// synced is the answer to a member's SyncGroup.
+// synced builds a member's SyncGroup response.
 func (k *classic) synced(m *member) *kmsg.SyncGroupResponse {
 	resp := kmsg.NewPtrSyncGroupResponse()
 	resp.Protocol, resp.ProtocolType, resp.MemberAssignment = new(k.protocol), new(k.protocolType), m.assignment
@@ -425,7 +426,7 @@ func (k *classic) synced(m *member) *kmsg.SyncGroupResponse {
 	return resp
 }
 
-// metadata that the member has under a protocol.
+// metadata returns the member's metadata for a protocol.
 func (m *member) metadata(protocol string) []byte {
 	for i := range m.protocols {
 		if m.protocols[i].Name == protocol {
@@ -435,20 +436,20 @@ func (m *member) metadata(protocol string) []byte {
 	return []byte{}
 }
 
-// matches says whether a member brings what it brought before.
+// matches reports whether the member's protocols and metadata are unchanged.
 func (m *member) matches(protocols []kmsg.JoinGroupRequestProtocol) bool {
 	return slices.EqualFunc(m.protocols, protocols, func(a, b kmsg.JoinGroupRequestProtocol) bool {
 		return a.Name == b.Name && bytes.Equal(a.Metadata, b.Metadata)
 	})
 }
 
-// newMemberID is unique for ever: who keeps an old one is never taken for another.
+// newMemberID returns an id that is never reused, so a stale client cannot be mistaken for another member.
 func newMemberID(clientID string, instance *string) string {
 	if instance != nil {
 		clientID = *instance
 	}
 	id := uuid.NewString()
-	return clientID[:min(len(clientID), math.MaxInt16-len(id)-1)] + "-" + id // a string of Kafka's records is no longer
+	return clientID[:min(len(clientID), math.MaxInt16-len(id)-1)] + "-" + id // must fit a Kafka string
 }
 
 func joinError(memberID string, err error) *kmsg.JoinGroupResponse {
@@ -458,7 +459,7 @@ func joinError(memberID string, err error) *kmsg.JoinGroupResponse {
 }
 
 func syncError(err error) *kmsg.SyncGroupResponse {
-	if errors.Is(err, coordinator.ErrLoading) { // which clients do not expect here: they end
+	if errors.Is(err, coordinator.ErrLoading) { // clients treat that code as fatal in SyncGroup
 		err = kerr.RebalanceInProgress
 	}
 	resp := kmsg.NewPtrSyncGroupResponse()
@@ -466,7 +467,7 @@ func syncError(err error) *kmsg.SyncGroupResponse {
 	return resp
 }
 
-// stop ends all that would go off.
+// stop stops all of the group's timers.
 func (k *classic) stop() {
 	k.joinAlarm.stop()
 	k.syncAlarm.stop()

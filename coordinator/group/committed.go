@@ -1,15 +1,15 @@
 package group
 
-// Committed is what a group has committed: what lag is computed from.
+// Committed holds a group's committed offsets, from which its lag is computed.
 type Committed struct {
 	Group   string
 	Members int
 	Offsets map[Partition]int64 // offsets of the next records to read
 }
 
-// Committed gives the groups that this broker coordinates, in no order, as their logs have them: what is pending in an open
-// transaction is not among the offsets. A classic group's members are those of its last whole generation. wanted nil: all
-// groups. The result is the caller's.
+// Committed returns the logged state of the groups that this broker coordinates, in no particular order. It excludes
+// offsets in open transactions, and counts the members of a classic group's last completed generation. A nil wanted
+// selects all groups. The caller owns the result.
 func (c *Coordinator) Committed(wanted func(group string) bool) []Committed {
 	var out []Committed
 	shards, _ := c.leads()

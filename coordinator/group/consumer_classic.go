@@ -11,14 +11,15 @@ import (
 	"github.com/balsa-broker/balsa/coordinator/group/assignor"
 )
 
-// Groups move from one protocol to the other while they are at work (KIP-848, Migrations). A classic group of consumers
-// becomes one of KIP-848 when a member of that kind joins, and a classic one again when the last of them leaves; both
-// as group.consumer.migration.policy allows. Between, members of the classic protocol go on with it: a generation is the
-// member's epoch, JoinGroup a heartbeat that tells all, SyncGroup gets the assignment, and REBALANCE_IN_PROGRESS says that
-// there is a step to take.
+// Online migration between the classic protocol and KIP-848
+//
+// If group.consumer.migration.policy allows it, a classic consumer group is upgraded when a KIP-848 member joins, and
+// downgraded when the last one leaves. In between, classic members keep using their protocol. Their generation is the
+// member epoch, JoinGroup acts as a full heartbeat, SyncGroup returns the assignment, and REBALANCE_IN_PROGRESS tells
+// them to reconcile.
 
-// upgrade turns the classic group into one of KIP-848: one without members by forgetting it, one with members by taking
-// them over with what they have. Their waiting requests are answered by the leader afterwards, to come again.
+// upgrade converts the classic group to KIP-848. Any members keep their partitions. switchProtocol later tells their
+// waiting requests to retry.
 func (d *draft) upgrade() error {
 	k := d.classic
 	if len(k.members) > 0 {
@@ -46,7 +47,7 @@ func (d *draft) takeOver(k *classic) error {
 		}
 		id := assignor.TopicID(topic.ID)
 		for _, p := range partitions {
-			// What two have is the first one's.
+			// If two members claim a partition, the first keeps it.
 			if tp := (topicPartition{id, p}); p >= 0 && int(p) < len(topic.Partitions) && !taken[tp] {
 				taken[tp] = true
 				has[i][id] = append(has[i][id], heldPartition{p, k.generation})
@@ -71,7 +72,7 @@ func (d *draft) takeOver(k *classic) error {
 			take(i, t.Topic, t.Partitions)
 		}
 	}
-	for i := range subs { // in the middle of a rebalance nobody has an assignment, and members that cooperate read on
+	for i := range subs { // during a rebalance there are no assignments, but cooperative members still own partitions
 		for _, t := range subs[i].OwnedPartitions {
 			take(i, t.Topic, t.Partitions)
 		}
@@ -90,7 +91,8 @@ func (d *draft) takeOver(k *classic) error {
 	return nil
 }
 
-// subscription under the group's protocol; under any while there is none: they all say the same.
+// subscription returns the member's metadata for the group's protocol. If none is chosen yet, it uses the first,
+// because the subscription is the same in all of them.
 func (m *member) subscription(protocol string) []byte {
 	if b := m.metadata(protocol); len(b) > 0 {
 		return b
@@ -98,7 +100,7 @@ func (m *member) subscription(protocol string) []byte {
 	return m.protocols[0].Metadata
 }
 
-// classicMember is what a member of the classic protocol tells of itself.
+// classicMember converts a classic member's subscription to KIP-848 member metadata.
 func classicMember(sub *kmsg.ConsumerMemberMetadata, protocols []kmsg.JoinGroupRequestProtocol, session, rebalance int32) memberMetadata {
 	m := memberMetadata{
 		RackID: sub.Rack, RebalanceTimeoutMillis: rebalance,
@@ -111,8 +113,8 @@ func classicMember(sub *kmsg.ConsumerMemberMetadata, protocols []kmsg.JoinGroupR
 	return m
 }
 
-// downgrade turns the group into a classic one when the last member of KIP-848 has gone and others are left; false when it
-// stays what it is. The classic group is Stable with what its members have; the leader then lets them join again.
+// downgrade converts the group to a classic one if only classic members remain, and reports whether it did. The classic
+// group is Stable with the current assignment. switchProtocol then starts a rebalance.
 func (d *draft) downgrade() bool {
 	if !d.removed || !d.mayDowngrade || len(d.c.Members) == 0 || len(d.c.Members) > d.classicSize {
 		return false
@@ -140,13 +142,13 @@ func (d *draft) downgrade() bool {
 	}
 	k.phase, k.since, k.subscribed = phaseStable, d.now.UnixMilli(), k.subscriptions()
 	record := k.record()
-	record.Leader = "" // nobody has assigned this: the next coordinator, too, lets them join
+	record.Leader = "" // no leader assigned this generation, so the next coordinator also rebalances
 	d.records = append(append(d.records, d.c.tombstones(d.id)...), classicRecord(d.id, record))
 	d.downgraded = k
 	return true
 }
 
-// named are partitions by the names of their topics, as the classic protocol has them.
+// named converts partitions from topic IDs to the topic names that the classic protocol uses.
 func (d *draft) named(p assignor.Partitions) []kmsg.ConsumerMemberAssignmentTopic {
 	var topics []kmsg.ConsumerMemberAssignmentTopic
 	for _, id := range sortedTopics(p) {
@@ -157,14 +159,14 @@ func (d *draft) named(p assignor.Partitions) []kmsg.ConsumerMemberAssignmentTopi
 	return topics
 }
 
-// finish ends a decision that may have taken members out.
+// finish completes a decision that may have removed members.
 func (d *draft) finish() {
 	if !d.downgrade() {
 		d.divide()
 	}
 }
 
-// follow lets the leader's side follow a group that changed its protocol. It is in the log.
+// switchProtocol updates the in-memory state after an upgrade or downgrade was logged.
 func (s *shard) follow(g *group, d *draft) {
 	if d.upgraded {
 		s.c.log.Info("Group is one of KIP-848 from here on", "group", g.id, "members", len(g.classic.order))
@@ -190,7 +192,7 @@ func (s *shard) follow(g *group, d *draft) {
 	}
 }
 
-// joinConsumers is the JoinGroup of the classic protocol to a group of KIP-848: the member's step towards its target.
+// joinConsumers handles a classic JoinGroup for a KIP-848 group. It reconciles the member toward its target assignment.
 func (s *shard) joinConsumers(g *group, client Client, req *kmsg.JoinGroupRequest, wait chan<- *kmsg.JoinGroupResponse) {
 	id, err := req.MemberID, error(nil)
 	if id == "" {
@@ -208,7 +210,7 @@ func (s *shard) joinConsumers(g *group, client Client, req *kmsg.JoinGroupReques
 	switch {
 	case err != nil:
 		wait <- joinError(id, err)
-	case d.downgraded != nil: // it took the place of the last member of KIP-848
+	case d.downgraded != nil: // the member replaced the last KIP-848 member
 		req.MemberID = id
 		s.joinKnown(g, client, req, wait)
 	default:
@@ -265,7 +267,7 @@ func (d *draft) joinClassic(id string, client Client, req *kmsg.JoinGroupRequest
 	return nil
 }
 
-// understands says whether a member with these protocols fits in with the others of the classic protocol.
+// supportsProtocols reports whether a member with these protocols is compatible with the group's other classic members.
 func (c *ConsumerGroup) understands(protocols []kmsg.JoinGroupRequestProtocol) bool {
 	return slices.ContainsFunc(protocols, func(p kmsg.JoinGroupRequestProtocol) bool {
 		for _, m := range c.Members {
@@ -277,7 +279,7 @@ func (c *ConsumerGroup) understands(protocols []kmsg.JoinGroupRequestProtocol) b
 	})
 }
 
-// classicOf is the member of a request of the classic protocol.
+// findClassicMember returns the member that sent a classic request.
 func (c *ConsumerGroup) classicOf(memberID string, instance *string) (*Member, error) {
 	m := c.Members[memberID]
 	if instance != nil {
@@ -299,11 +301,11 @@ func (c *ConsumerGroup) classicOf(memberID string, instance *string) (*Member, e
 	return m, nil
 }
 
-// classicRequest runs f on the member of a request of the classic protocol. All but REBALANCE_IN_PROGRESS is final when it is
-// an error; what is not f says.
+// classicRequest validates a classic request and runs f on its member. Every error except REBALANCE_IN_PROGRESS makes
+// the draft final. On success, f decides whether it is.
 func (s *shard) classicRequest(g *group, memberID string, instance *string, generation int32, f func(*draft, *Member) error) (m *Member, err error) {
 	_, failed := s.draft(g, nil, func(d *draft) {
-		d.divide() // if topics have changed
+		d.divide() // in case topics have changed
 		m, err = d.c.classicOf(memberID, instance)
 		switch {
 		case err != nil:
@@ -320,7 +322,7 @@ func (s *shard) classicRequest(g *group, memberID string, instance *string, gene
 	return m, err
 }
 
-// syncConsumers is the SyncGroup of the classic protocol to a group of KIP-848.
+// syncConsumers handles a classic SyncGroup for a KIP-848 group.
 func (s *shard) syncConsumers(g *group, req *kmsg.SyncGroupRequest, wait chan<- *kmsg.SyncGroupResponse) {
 	resp := kmsg.NewPtrSyncGroupResponse()
 	m, err := s.classicRequest(g, req.MemberID, req.InstanceID, req.Generation, func(d *draft, m *Member) error {
@@ -328,7 +330,7 @@ func (s *shard) syncConsumers(g *group, req *kmsg.SyncGroupRequest, wait chan<- 
 		case differs(req.ProtocolType, consumerProtocol), differs(req.Protocol, m.Classic.Protocols[0].Name):
 			return kerr.InconsistentGroupProtocol
 		case d.c.Epoch > m.Epoch && m.State != unrevoked:
-			return kerr.RebalanceInProgress // it is to catch up; but first to give up what it is being told to
+			return kerr.RebalanceInProgress // the member is behind and has no partitions to revoke first
 		}
 		a := kmsg.NewConsumerMemberAssignment()
 		a.Topics = d.named(m.Assigned.partitions())
@@ -348,15 +350,15 @@ func (s *shard) syncConsumers(g *group, req *kmsg.SyncGroupRequest, wait chan<- 
 	wait <- resp
 }
 
-// awaitJoin gives a member of the classic protocol its rebalance timeout to join again.
+// awaitJoin starts the rebalance timeout within which a classic member must rejoin.
 func (s *shard) awaitJoin(g *group, m *Member) {
 	if k := (timerKey{m.ID, rebalanceTimer}); g.consumer.timers[k] == nil {
 		s.setTimer(g, k, millis(m.RebalanceTimeoutMillis))
 	}
 }
 
-// heartbeatConsumers is the Heartbeat of the classic protocol to a group of KIP-848: the member is to join again when there
-// is a later epoch, when it has to give up partitions, and when what it waits for is free.
+// heartbeatConsumers handles a classic Heartbeat for a KIP-848 group. The member must rejoin if there is a newer epoch,
+// if it must revoke partitions, or if the partitions that it waits for have been released.
 func (s *shard) heartbeatConsumers(g *group, req *kmsg.HeartbeatRequest) error {
 	m, err := s.classicRequest(g, req.MemberID, req.InstanceID, req.Generation, func(d *draft, m *Member) error {
 		if m.Epoch < d.c.Epoch || m.State == unrevoked || m.State == unreleased && !d.c.waits(m) {
@@ -374,7 +376,7 @@ func (s *shard) heartbeatConsumers(g *group, req *kmsg.HeartbeatRequest) error {
 	return err
 }
 
-// waits says whether another member still has what the member is to get.
+// awaitsRelease reports whether another member still owns a partition in the member's target assignment.
 func (c *ConsumerGroup) waits(m *Member) bool {
 	for id, partitions := range c.Target[m.ID] {
 		for _, p := range partitions {
@@ -389,8 +391,8 @@ func (c *ConsumerGroup) waits(m *Member) bool {
 	return false
 }
 
-// leaveConsumers is the LeaveGroup of the classic protocol to a group of KIP-848: for its own members, and, by an
-// administrator with an instance id alone, for any static one.
+// leaveConsumers handles a classic LeaveGroup for a KIP-848 group. It removes classic members, or any static member
+// that an administrator names by instance id alone.
 func (s *shard) leaveConsumers(g *group, leaving []kmsg.LeaveGroupRequestMember) []kmsg.LeaveGroupResponseMember {
 	out := make([]kmsg.LeaveGroupResponseMember, 0, len(leaving))
 	_, failed := s.draft(g, nil, func(d *draft) {

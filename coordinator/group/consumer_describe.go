@@ -29,7 +29,7 @@ func (c *Coordinator) ConsumerGroupDescribe(ctx context.Context, r *kmsg.Consume
 			s, err = c.lead(id)
 		}
 		if err == nil {
-			err = s.lead.Verify(ctx) // after what the caller has seen done (rule 16)
+			err = s.lead.Verify(ctx) // no stale reads (rule 16)
 		}
 		if err == nil {
 			err = refuse(kerr.GroupIDNotFound, "Group %s not found.", id)

@@ -17,7 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/pattern"
 )
 
-// refusal is a Kafka error with what to tell the client.
+// apiError is a Kafka error with a message for the client.
 type refusal struct {
 	code    *kerr.Error
 	message string
@@ -30,46 +30,47 @@ func refuse(code *kerr.Error, format string, args ...any) error {
 	return &refusal{code, fmt.Sprintf(format, args...)}
 }
 
-// world is what a decision on a consumer group looks at beside the group.
+// draftInput holds everything besides the group itself that a decision depends on.
 type world struct {
 	image     *meta.Image
 	now       time.Time
 	assignors []string // the first is the default
 	maxSize   int
-	groups    int  // in this partition of __consumer_offsets
-	share     bool // the name is that of a share group
+	groups    int  // number of groups in this partition of __consumer_offsets
+	share     bool // the group id belongs to a share group
 	group     config.Group
-	// refresh says that the topics are to be looked at though nobody's subscription changed.
+	// refresh requests a check for topic changes even if no subscription has changed.
 	refresh bool
-	// sees has, for each expression, the rights of the member that was heard of last and subscribes to it. It is the leader's, and lives on.
+	// sees maps each regular expression to the topic authorization of the subscriber that sent the latest heartbeat.
+	// The map belongs to consumerLeaderState and outlives the draft.
 	sees map[string]func(topic string) bool
 
-	// classic is the leader's side of the group as one of the classic protocol, nil when it is none.
+	// classic is the group's in-memory classic state, or nil if it is not a classic group.
 	classic                  *classic
 	mayUpgrade, mayDowngrade bool
-	classicSize              int // of a classic group
+	classicSize              int // group.max.size
 }
 
-// draft is a decision on a consumer group while it is being made: the group as it will be, and the records that make it
-// so. Everything happens by records, which the draft replays as every replica will.
+// draft is a decision on a consumer group in progress: the records to append, and the group as it will be afterwards.
+// Every change is made by a record, which the draft replays exactly as the replicas will.
 type draft struct {
 	world
 	id      string
 	c       *ConsumerGroup
-	private bool // c is a copy of the draft's own
+	private bool // c is the draft's own copy
 	records []Record
-	bump    bool // the partitions are to be divided anew
-	removed bool // members have gone
+	bump    bool // the group needs a new epoch and target assignment
+	removed bool // members were removed
 
-	// final: what is answered cannot be taken back, be there a record of it or not: a member that hears of partitions, or
-	// that it is none, believes it.
+	// final means that the response cannot be taken back, such as an assignment or a fencing error. The leadership must
+	// then be verified even if there are no records.
 	final bool
 
 	upgraded   bool     // from a classic group
-	downgraded *classic // the classic group that it becomes
+	downgraded *classic // the resulting classic group, after a downgrade
 }
 
-// newDraft begins a decision; c is nil for a group that does not exist. c is only read.
+// newDraft starts a decision. c is nil if the group does not exist, and is never modified.
 func newDraft(w world, id string, c *ConsumerGroup) *draft {
 	d := &draft{world: w, id: id, c: c}
 	if d.sees == nil {
@@ -81,7 +82,7 @@ func newDraft(w world, id string, c *ConsumerGroup) *draft {
 	return d
 }
 
-// put decides on a record.
+// put adds a record to the draft and applies it to the draft's group.
 func (d *draft) put(r Record) {
 	if !d.private {
 		d.c, d.private = d.c.clone(), true
@@ -110,7 +111,7 @@ func (d *draft) remove(m *Member) {
 	d.bump, d.removed = true, true
 }
 
-// dropRegexes forgets the expressions that no member uses any more.
+// dropRegexes removes the regular expressions that no member uses any more.
 func (d *draft) dropRegexes() {
 	if len(d.c.Regexes) == 0 {
 		return
@@ -124,7 +125,7 @@ func (d *draft) dropRegexes() {
 	}
 }
 
-// regexes are the expressions that members are subscribed to.
+// regexes returns the regular expressions that members subscribe to.
 func (c *ConsumerGroup) regexes() map[string]bool {
 	used := map[string]bool{}
 	for _, m := range c.Members {
@@ -135,13 +136,14 @@ func (c *ConsumerGroup) regexes() map[string]bool {
 	return used
 }
 
-// resolve looks up what topics the expressions stand for, and says whether that changed. As in Kafka a member's rights decide which topics there
-// are for it. A new leader has heard of no member yet: until then an expression stands for no new topic.
+// resolve matches the regular expressions against the topics and reports whether a result changed. As in Kafka, only
+// topics that the subscriber may describe match. A new coordinator adds no topics until a subscriber has sent a
+// heartbeat.
 func (d *draft) resolve() (changed bool) {
 	for _, regex := range slices.Sorted(maps.Keys(d.c.regexes())) {
 		re, err := pattern.Compile(regex)
 		if err != nil {
-			continue // it was compiled when it came: only a log of another broker has it
+			continue // heartbeats validate it, so only another implementation's log can have it
 		}
 		sees, have := d.sees[regex], d.c.Regexes[regex]
 		if sees == nil {
@@ -162,7 +164,7 @@ func (d *draft) resolve() (changed bool) {
 	return changed
 }
 
-// subscription of a member: its topics and those of its expression, ascending, also such as do not exist.
+// subscription returns a member's named and matched topics, sorted, including those that do not exist.
 func (c *ConsumerGroup) subscription(m *Member) []string {
 	if m.Regex == nil || *m.Regex == "" {
 		return m.Topics
@@ -172,7 +174,7 @@ func (c *ConsumerGroup) subscription(m *Member) []string {
 	return slices.Compact(all)
 }
 
-// hash is of what the subscribed topics are: another one calls for another division.
+// hash digests the names, IDs and partition counts of the subscribed topics. A change requires a new assignment.
 func (d *draft) hash() int64 {
 	topics := map[string]bool{}
 	for _, m := range d.c.Members {
@@ -192,7 +194,7 @@ func (d *draft) hash() int64 {
 	return int64(h.Sum64())
 }
 
-// divide gives the group its next epoch and target assignment when something calls for it.
+// updateTarget bumps the group epoch and computes a new target assignment, if needed.
 func (d *draft) divide() {
 	if len(d.c.Members) > 0 && (d.bump || d.refresh) {
 		if d.resolve() {
@@ -242,7 +244,7 @@ func equalPartitions(a, b assignor.Partitions) bool {
 	return maps.EqualFunc(a, b, func(a, b []int32) bool { return slices.Equal(a, b) })
 }
 
-// assignor is the one that most of the members ask for; the default when nobody does.
+// assignor returns the assignor that most members request, or the default.
 func (d *draft) assignor() string {
 	return d.c.assignor(d.assignors)
 }
@@ -257,7 +259,8 @@ func (c *ConsumerGroup) assignor(known []string) string {
 	return slices.MaxFunc(known, func(a, b string) int { return cmp.Compare(votes[a], votes[b]) })
 }
 
-// advance takes a member a step towards its target. owned is what it says it has; nil: it did not say.
+// advance reconciles a member one step toward its target. owned is the partitions that it reports, or nil if it sent
+// none.
 func (d *draft) advance(id string, owned assignor.Partitions) {
 	m := d.c.Members[id]
 	next := reconcile(&m.currentAssignment, d.c.AssignmentEpoch, d.c.Target[id], owned, func(tp topicPartition) bool {

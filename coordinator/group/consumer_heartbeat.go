@@ -13,37 +13,37 @@ import (
 	"github.com/balsa-broker/balsa/internal/pattern"
 )
 
-// newConsumerID names a member as Kafka does: a random UUID in base64.
+// newConsumerID returns a member id in Kafka's format: a random UUID in base64.
 func newConsumerID() string {
 	id := uuid.New()
 	return base64.RawURLEncoding.EncodeToString(id[:])
 }
 
-// Epochs that a member sends instead of its own.
+// Special member epochs. A static member that leaves temporarily sends leaveStaticEpoch, and keeps it until it returns.
 const (
 	joinEpoch        = 0
 	leaveEpoch       = -1
 	leaveStaticEpoch = leftForNow
 )
 
-// heartbeat is a ConsumerGroupHeartbeat, and what became of it.
+// heartbeat is a ConsumerGroupHeartbeat request and its result.
 type heartbeat struct {
 	req    *kmsg.ConsumerGroupHeartbeatRequest
 	client Client
 
-	before *Member // as the member was when it came; nil: it is new
-	after  *Member // as it is now; nil: it is out
+	before *Member // the member before the request, or nil if it is new
+	after  *Member // the member afterwards, or nil if it was removed
 	member string
 	resp   *kmsg.ConsumerGroupHeartbeatResponse
 	err    error
 }
 
-// beat decides on heartbeats that came together: all members are admitted before the partitions are divided once, and
-// then each takes its step. Of one member there is one heartbeat at most.
+// handleHeartbeats handles a batch with at most one heartbeat per member. It admits all members, computes the target
+// assignment once, and then reconciles each member.
 func (d *draft) beat(all []*heartbeat) {
 	for _, h := range all {
 		if h.err = d.admit(h); h.err == nil && h.resp == nil && !d.c.hasEpoch {
-			d.bump = true // a new group, be it without a topic
+			d.bump = true // a new group needs an epoch even if it has no topics
 		}
 	}
 	d.finish()
@@ -96,7 +96,7 @@ func (d *draft) checkHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest) error {
 	return nil
 }
 
-// admit finds or makes the member, checks its epoch, takes over what it tells of itself, and lets it leave.
+// admit finds or creates the member, checks its epoch and updates its metadata. It also handles a leave.
 func (d *draft) admit(h *heartbeat) error {
 	r := h.req
 	if err := d.checkHeartbeat(r); err != nil {
@@ -121,7 +121,7 @@ func (d *draft) admit(h *heartbeat) error {
 		}
 	}
 	h.member = r.MemberID
-	if h.member == "" { // version 0: the coordinator names it
+	if h.member == "" { // in version 0 the coordinator assigns the id
 		h.member = newConsumerID()
 	}
 	m, err := d.find(h, join)
@@ -159,7 +159,7 @@ func (d *draft) admit(h *heartbeat) error {
 	return nil
 }
 
-// tell records what a member told of itself, if it is new; m is the member until now, or nil.
+// updateMember records a member's metadata if it has changed. m is the existing member, or nil.
 func (d *draft) tell(id string, m *Member, told *memberMetadata) {
 	record := memberRecord(d.id, id, told)
 	if m == nil || !slices.Equal(record.Value, memberRecord(d.id, id, &m.memberMetadata).Value) {
@@ -180,8 +180,8 @@ func deref(s *string) string {
 	return *s
 }
 
-// find is the member that a heartbeat is of, nil for one that joins; a static member that takes the place of one that
-// left for now gets what that one had.
+// find returns the member that sent a heartbeat, or nil for a new one. A static member that replaces one that left
+// temporarily inherits its state.
 func (d *draft) find(h *heartbeat, join bool) (*Member, error) {
 	r := h.req
 	m := d.c.Members[h.member]
@@ -214,7 +214,7 @@ func (d *draft) find(h *heartbeat, join bool) (*Member, error) {
 	return m, checkEpoch(m, r)
 }
 
-// replace gives all that a static member had to the one that takes its place.
+// replace transfers a static member's state to a new member id.
 func (d *draft) replace(old *Member, id string) *Member {
 	target := d.c.Target[old.ID]
 	d.drop(kindConsumerCurrent, old.ID)
@@ -228,8 +228,8 @@ func (d *draft) replace(old *Member, id string) *Member {
 	return d.c.Members[id]
 }
 
-// checkEpoch compares the epoch that a member sends with the one it was told. It may lag by one when the answer was
-// lost, and then it has nothing that it is not to have.
+// checkEpoch validates the epoch that a member sent. The previous epoch is accepted, because a response may have been
+// lost, provided that the member owns only partitions of its current assignment.
 func checkEpoch(m *Member, r *kmsg.ConsumerGroupHeartbeatRequest) error {
 	switch {
 	case r.MemberEpoch > m.Epoch:
@@ -242,7 +242,7 @@ func checkEpoch(m *Member, r *kmsg.ConsumerGroupHeartbeatRequest) error {
 	return nil
 }
 
-// ownedOf are the partitions that a member says it has; nil when it does not say.
+// ownedOf returns the partitions that a member reports as owned, or nil if it sent no list.
 func ownedOf(r *kmsg.ConsumerGroupHeartbeatRequest) assignor.Partitions {
 	if r.Topics == nil {
 		return nil
@@ -259,7 +259,7 @@ func ownedOf(r *kmsg.ConsumerGroupHeartbeatRequest) assignor.Partitions {
 	return owned
 }
 
-// leave lets a member go: for good, or as a static member that will come back before its session ends.
+// leave removes a member, or marks a static member as temporarily absent until its session ends.
 func (d *draft) leave(h *heartbeat) error {
 	r := h.req
 	if d.c.gone() {
@@ -283,7 +283,7 @@ func (d *draft) leave(h *heartbeat) error {
 		gone := m.currentAssignment
 		gone.Epoch, gone.Revoking = leftForNow, held{}
 		if m.State == unrevoked {
-			gone.State = stable // whoever takes its place has nothing to give up
+			gone.State = stable // its replacement has nothing to revoke
 		}
 		d.put(currentRecord(d.id, m.ID, &gone))
 	} else {
@@ -301,10 +301,11 @@ func response(r *kmsg.ConsumerGroupHeartbeatRequest) *kmsg.ConsumerGroupHeartbea
 	return resp
 }
 
-// answer takes the member's step and says what it has now: when it asked for all, and when it changed.
+// respond reconciles the member and builds its response. The assignment is included for a full request and if it
+// changed.
 func (d *draft) answer(h *heartbeat) {
 	r := h.req
-	if d.c.Members[h.member] == nil { // another that came with it took it away
+	if d.c.Members[h.member] == nil { // another heartbeat in the batch removed it
 		h.err = refuse(kerr.UnknownMemberID, "Member %s is not a member of group %s.", h.member, d.id)
 		return
 	}

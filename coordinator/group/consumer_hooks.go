@@ -6,10 +6,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// What the classic protocol, offsets and the administration ask of the KIP-848 part of a group.
+// Queries on a KIP-848 group for the classic protocol, offset commits and administration.
 
-// hasConsumers says whether the group is of KIP-848 and has members: requests of the classic protocol then go to the
-// functions below.
+// hasConsumers reports whether the group is a KIP-848 group with members. If so, consumer_classic.go handles its
+// classic requests.
 func (s *shard) hasConsumers(g *group) (yes bool) {
 	s.lead.View(func(st *State) {
 		r := st.Group(g.id)
@@ -18,7 +18,7 @@ func (s *shard) hasConsumers(g *group) (yes bool) {
 	return yes
 }
 
-// memberCount is the number of members; 0: the group is empty and may become a classic one.
+// memberCount returns the number of members. An empty group may become a classic one.
 func (c *ConsumerGroup) memberCount() int { return len(c.Members) }
 
 // subscribes says whether a member may be consuming the topic.
@@ -31,9 +31,9 @@ func (c *ConsumerGroup) subscribes(topic string) bool {
 	return false
 }
 
-// checkCommit says whether a member of that epoch may commit, read (of its own group) or add offsets to a transaction;
-// epoch -1 and memberID "": a client that is no member. A member may be behind by what it was not told of yet, as long as
-// it commits only partitions that it has had since that epoch or before (KIP-1251).
+// checkCommit checks whether a member with the given epoch may commit or fetch offsets. Epoch -1 and an empty memberID
+// mean a client that is not a member. An older epoch is accepted if the member has owned all the committed partitions
+// since that epoch (KIP-1251).
 func (c *ConsumerGroup) checkCommit(memberID string, epoch int32, partitions ...topicPartition) error {
 	if epoch < 0 && len(c.Members) == 0 {
 		return nil

@@ -15,12 +15,12 @@ import (
 	"github.com/balsa-broker/balsa/coordinator"
 )
 
-// consumerSide is what only the leader keeps of a consumer group: the timers of its members, and how it saw the topics
-// last. Nothing of it is needed by the next leader, which gives every member a session of its own. Held by who decides.
+// consumerLeaderState is the in-memory state of a consumer group that only the coordinator keeps. The next coordinator
+// does not need it, and starts a fresh session for every member. The group's exclusive lock guards it.
 type consumerSide struct {
-	seen   uint64 // version of the metadata
+	seen   uint64 // metadata version at the last check for topic changes
 	timers map[timerKey]*memberTimer
-	sees   map[string]func(topic string) bool // see world
+	sees   map[string]func(topic string) bool // see draftInput.sees
 }
 
 type timerKey struct {
@@ -31,9 +31,9 @@ type timerKey struct {
 type timerKind int8
 
 const (
-	sessionTimer   timerKind = iota // the member is to be heard of
-	rebalanceTimer                  // it is to give up partitions, or, of the classic protocol, to join again
-	syncTimer                       // it has joined by the classic protocol and is to fetch its assignment
+	sessionTimer   timerKind = iota // the member must send a heartbeat
+	rebalanceTimer                  // it must revoke partitions or, if classic, rejoin
+	syncTimer                       // a classic member must fetch its assignment
 )
 
 func (k timerKind) String() string { return [...]string{"session", "rebalance", "sync"}[k] }
@@ -43,13 +43,13 @@ type memberTimer struct {
 	deadline time.Time
 }
 
-// maxTogether bounds the heartbeats of one decision, and with them the size of its batch.
+// maxHeartbeatBatch limits the heartbeats in one decision, and so the size of its record batch.
 const maxTogether = 500
 
-// maxBeats bounds the heartbeats that wait for the decision before them, in one group.
+// maxQueuedHeartbeats limits the heartbeats that wait for one group's next decision.
 const maxBeats = 20_000
 
-// ConsumerGroupHeartbeat serves API 68: the answer, with its error inside.
+// ConsumerGroupHeartbeat (versions 0-1) handles a heartbeat of a KIP-848 member. Errors are reported in the response.
 func (c *Coordinator) ConsumerGroupHeartbeat(ctx context.Context, client Client, r *kmsg.ConsumerGroupHeartbeatRequest) *kmsg.ConsumerGroupHeartbeatResponse {
 	h := &heartbeat{req: r, client: client}
 	err := c.checkConsumerGroups()
@@ -65,12 +65,12 @@ func (c *Coordinator) ConsumerGroupHeartbeat(ctx context.Context, client Client,
 	}
 	resp := response(r)
 	if resp.ErrorCode, resp.ErrorMessage = coordinator.Code(err), message(err); resp.ErrorCode == kerr.RequestTimedOut.Code {
-		resp.ErrorCode = kerr.CoordinatorNotAvailable.Code // Java's consumers end at the other
+		resp.ErrorCode = kerr.CoordinatorNotAvailable.Code // Java's consumer treats REQUEST_TIMED_OUT as fatal
 	}
 	return resp
 }
 
-// checkConsumerGroups says whether groups of KIP-848 are served: by this broker, and by the cluster.
+// checkConsumerGroups returns an error unless both this broker and the cluster have KIP-848 enabled.
 func (c *Coordinator) checkConsumerGroups() error {
 	if !c.config().ConsumerGroups() || c.image().Feature(meta.FeatureGroup) < 1 {
 		return refuse(kerr.UnsupportedVersion, "The consumer group protocol is not enabled (group.coordinator.rebalance.protocols, feature group.version).")
@@ -78,7 +78,7 @@ func (c *Coordinator) checkConsumerGroups() error {
 	return nil
 }
 
-// message is what a client is told beside the code of an error; nil for nothing.
+// message returns an error's message for the client, or nil if it has none.
 func message(err error) *string {
 	if r, ok := errors.AsType[*refusal](err); ok {
 		return &r.message
@@ -86,9 +86,9 @@ func message(err error) *string {
 	return nil
 }
 
-// consume has a heartbeat decided on. Those that come while a decision is on its way to the log are decided together: a
-// group of 200 that all join at once is divided twice, not 200 times. When ctx ends first it is decided all the same,
-// and consume returns REQUEST_TIMED_OUT.
+// submitHeartbeat queues a heartbeat and waits for its decision. Heartbeats that arrive while a decision is being
+// logged are batched, so 200 members that join at once cause two assignments instead of 200. If ctx ends first, it
+// returns REQUEST_TIMED_OUT, but the heartbeat is still handled.
 func (s *shard) consume(ctx context.Context, id string, h *heartbeat) error {
 	s.mu.Lock()
 	if len(s.beats[id]) >= maxBeats {
@@ -103,8 +103,8 @@ func (s *shard) consume(ctx context.Context, id string, h *heartbeat) error {
 	})
 }
 
-// takeBeats takes what waits for a decision on the group; of one member one heartbeat, so that each sees what the one
-// before it has left.
+// takeHeartbeats dequeues a batch of the group's heartbeats. It takes at most one per member, so that each heartbeat
+// sees the effect of the member's previous one.
 func (s *shard) takeBeats(id string) []*heartbeat {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,7 +121,7 @@ func (s *shard) takeBeats(id string) []*heartbeat {
 	return beats
 }
 
-// decideBeats decides on all heartbeats that wait.
+// decideHeartbeats handles all queued heartbeats.
 func (s *shard) decideBeats(g *group) {
 	for {
 		beats := s.takeBeats(g.id)
@@ -137,14 +137,14 @@ func (s *shard) decideBeats(g *group) {
 	}
 }
 
-// look is what a decision on the group looks at.
+// inputFor collects the input of a decision on the group.
 func (s *shard) look(g *group) world {
 	b := s.c.config()
 	w := world{
 		image: s.c.image(), now: s.c.now(), assignors: b.ConsumerGroupAssignors(), maxSize: b.ConsumerGroupMaxSize(),
 	}
 	w.mayUpgrade, w.mayDowngrade, w.classicSize = b.ConsumerGroupUpgrade(), b.ConsumerGroupDowngrade(), b.GroupMaxSize()
-	w.group, _ = config.ResolveGroup(w.image.GroupConfig[g.id], b) // what is not valid is as if it were not set
+	w.group, _ = config.ResolveGroup(w.image.GroupConfig[g.id], b) // invalid overrides are ignored
 	w.refresh = w.image.Version != g.consumer.seen
 	if g.consumer.sees == nil {
 		g.consumer.sees = map[string]func(string) bool{}
@@ -153,7 +153,8 @@ func (s *shard) look(g *group) world {
 	return w
 }
 
-// draft has f decide on the group, logs what it decided and lets the timers follow. With the whole lock of the group.
+// draft runs f on a new draft of the group, logs the result and updates the timers. It requires the group's exclusive
+// lock.
 func (s *shard) draft(g *group, beats []*heartbeat, f func(*draft)) (*draft, error) {
 	w := s.look(g)
 	var d *draft
@@ -171,7 +172,7 @@ func (s *shard) draft(g *group, beats []*heartbeat, f func(*draft)) (*draft, err
 		d = newDraft(w, g.id, c)
 		f(d)
 		for _, h := range beats {
-			h.after = d.c.Members[h.member] // behind View only a private d.c may be looked at: a new leader's records come any time
+			h.after = d.c.Members[h.member] // read it now: after View, a new leader's records may change a shared d.c
 		}
 		if c == nil && d.c.AssignmentEpoch > 0 || c != nil && d.c.AssignmentEpoch > c.AssignmentEpoch {
 			divided = true
@@ -183,7 +184,7 @@ func (s *shard) draft(g *group, beats []*heartbeat, f func(*draft)) (*draft, err
 	if divided {
 		s.c.rebalances.Add(1)
 	}
-	if !d.refresh { // it has looked at the topics
+	if !d.refresh { // the draft has checked the topics
 		g.consumer.seen = w.image.Version
 	}
 	s.follow(g, d)
@@ -200,8 +201,8 @@ func (s *shard) draft(g *group, beats []*heartbeat, f func(*draft)) (*draft, err
 	return d, nil
 }
 
-// settle logs what was decided. What is answered without a record is confirmed by a majority first where it cannot be
-// taken back (safety rule 16).
+// commitDraft appends the draft's records. If there are none but the response is final, a majority must confirm the
+// leadership instead (safety rule 16).
 func (s *shard) settle(d *draft) error {
 	switch {
 	case len(d.records) > 0:
@@ -212,7 +213,7 @@ func (s *shard) settle(d *draft) error {
 	return nil
 }
 
-// expire decides on a timer that has run out: the member is out of the group.
+// expire removes the member whose timer has expired, unless the timer no longer applies.
 func (d *draft) expire(k timerKey) {
 	m := d.c.Members[k.member]
 	if m == nil || k.kind == rebalanceTimer && m.Classic == nil && m.State != unrevoked {
@@ -221,10 +222,10 @@ func (d *draft) expire(k timerKey) {
 	d.remove(m)
 }
 
-// setTimers follows what was decided about a member that was heard of, which was before (nil: it is new): its session begins
-// anew, and it has its rebalance timeout to give up the partitions that it must, from when it is told of them.
+// setTimers restarts a member's session timer after a heartbeat. It also starts the rebalance timeout when the member
+// is told to revoke partitions. before is the member's previous state, or nil.
 func (s *shard) setTimers(g *group, d *draft, before, m *Member) {
-	if m.Epoch != leftForNow { // else the session goes on from where it was
+	if m.Epoch != leftForNow { // the session of an absent static member keeps running
 		s.setTimer(g, timerKey{m.ID, sessionTimer}, m.session(d.group))
 	}
 	if m.Classic != nil {
@@ -237,7 +238,7 @@ func (s *shard) setTimers(g *group, d *draft, before, m *Member) {
 	}
 }
 
-// session is how long the member need not be heard of.
+// session returns the member's session timeout.
 func (m *Member) session(c config.Group) time.Duration {
 	if m.Classic != nil {
 		return millis(m.Classic.SessionTimeoutMillis)
@@ -245,7 +246,7 @@ func (m *Member) session(c config.Group) time.Duration {
 	return c.ConsumerSessionTimeout
 }
 
-// setTimer starts a timer, or starts it anew.
+// setTimer starts or restarts a timer.
 func (s *shard) setTimer(g *group, k timerKey, after time.Duration) {
 	t := g.consumer.timers[k]
 	if t == nil {
@@ -259,7 +260,7 @@ func (s *shard) setTimer(g *group, k timerKey, after time.Duration) {
 	s.arm(g, &t.alarm, after, func() { s.timeOut(g, k) })
 }
 
-// timeOut takes a member out whose time is up, unless it is heard of at this very moment.
+// timeOut removes a member whose timer has expired, unless a queued heartbeat resets the timer.
 func (s *shard) timeOut(g *group, k timerKey) {
 	s.decideBeats(g)
 	if t := g.consumer.timers[k]; t == nil || time.Now().Before(t.deadline) {
@@ -267,13 +268,13 @@ func (s *shard) timeOut(g *group, k timerKey) {
 	}
 	s.c.log.Info("Group drops a member whose time is up", "group", g.id, "member", k.member, "timer", k.kind)
 	if _, err := s.draft(g, nil, func(d *draft) { d.expire(k); d.finish() }); err != nil {
-		s.setTimer(g, k, timeOutRetry) // the log did not take it
+		s.setTimer(g, k, timeOutRetry) // the append failed
 		return
 	}
 	g.consumer.stop(k)
 }
 
-// timeOutRetry is when it is tried again to take a member out.
+// timeOutRetry is the delay before a failed removal of a member is retried.
 const timeOutRetry = time.Second
 
 func (c *consumerSide) stop(k timerKey) {
@@ -289,8 +290,7 @@ func (c *consumerSide) stopAll() {
 	}
 }
 
-// beginConsumers gives all members a session from now on: the leadership has just begun, and knows nothing of the ones
-// before.
+// beginConsumers starts fresh timers for all members when this broker becomes the coordinator.
 func (s *shard) beginConsumers() {
 	members := map[string][]*Member{}
 	s.lead.View(func(st *State) {

@@ -6,19 +6,17 @@ import (
 	"github.com/balsa-broker/balsa/coordinator/group/assignor"
 )
 
-// reconcile takes a member one step towards the target assignment of an epoch, and gives what it is then; the same when
-// there is no step to take (KIP-848, Member Epoch and Reconciliation; Kafka's CurrentAssignmentBuilder).
+// reconcile returns a member's state after one step toward the target assignment of an epoch, or the same state if no
+// step is possible. It corresponds to Kafka's CurrentAssignmentBuilder (KIP-848, Member Epoch and Reconciliation).
 //
-//	         the target has partitions less               given up, nothing to wait for
-//	STABLE ------------------------------> UNREVOKED ---------------------------------> STABLE at the epoch
-//	  ^  \                                     |                                          ^
-//	  |   \ nothing to give up                 | given up, but others hold what it waits for
-//	  |    v                                   v                                          |
-//	  +-- (all that it is to have is free) -- UNRELEASED <--------------------------------+
+//	STABLE    -> UNREVOKED:  the target lacks partitions that the member owns
+//	UNREVOKED -> UNRELEASED: they are revoked, but others still own partitions of the target
+//	STABLE    -> UNRELEASED: the same, with nothing to revoke
+//	any       -> STABLE:     nothing is left to revoke, and all partitions of the target are free
 //
-// The member keeps its epoch until it has given up what it must, and only then may others have it: that is what keeps
-// two members off one partition. owned is what the member says it has, nil when it did not say; free says that nobody
-// has a partition.
+// A member keeps its epoch until it has revoked its partitions, and only then may others get them. That prevents two
+// members from owning one partition. owned is the partitions that the member reports, or nil. free reports whether a
+// partition has no owner.
 func reconcile(m *currentAssignment, epoch int32, target, owned assignor.Partitions, free func(topicPartition) bool) currentAssignment {
 	switch m.State {
 	case stable:
@@ -31,7 +29,7 @@ func reconcile(m *currentAssignment, epoch int32, target, owned assignor.Partiti
 		}
 	case unreleased:
 	default:
-		// A state of a later version. The member has come again with nothing (see checkEpoch), and starts over.
+		// A state written by a later version. checkEpoch has ensured that the member owns nothing, so it starts over.
 		m = &currentAssignment{Epoch: m.Epoch, PreviousEpoch: m.PreviousEpoch, Assigned: held{}, Revoking: m.Revoking}
 	}
 	next := currentAssignment{Epoch: epoch, PreviousEpoch: m.Epoch, State: stable, Assigned: held{}, Revoking: held{}}
@@ -54,7 +52,7 @@ func reconcile(m *currentAssignment, epoch int32, target, owned assignor.Partiti
 			if _, have := m.Assigned.find(id, p); have {
 				continue
 			}
-			// What it is giving up itself is free for it: one member has a partition at a time.
+			// A partition that this member was revoking has no other owner, so it can take it back.
 			if _, own := m.Revoking.find(id, p); !own && !free(topicPartition{id, p}) {
 				next.State = unreleased
 				continue
@@ -67,7 +65,7 @@ func reconcile(m *currentAssignment, epoch int32, target, owned assignor.Partiti
 		}
 	}
 	if next.Epoch == m.Epoch && next.State == m.State && next.Assigned.equal(m.Assigned) && next.Revoking.equal(m.Revoking) {
-		return *m // the previous epoch alone is nothing new
+		return *m // a change of only the previous epoch needs no record
 	}
 	return next
 }
@@ -83,7 +81,7 @@ func (h held) overlaps(p assignor.Partitions) bool {
 	return false
 }
 
-// contains says whether all of p is held.
+// contains reports whether h includes all of p.
 func (h held) contains(p assignor.Partitions) bool {
 	for id, partitions := range p {
 		for _, n := range partitions {

@@ -13,17 +13,17 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// The records of KIP-848 in Apache Kafka's schemas (group-coordinator/src/main/resources/common/message). A key is its
-// type and old strings; a value is its version, 0, and a flexible message: compact lengths, tags behind each struct.
+// The KIP-848 records, in Apache Kafka's schemas (group-coordinator/src/main/resources/common/message). A key is its
+// type followed by non-compact strings. A value is its version, 0, followed by a flexible message.
 //
-//	key   of         and of     value
-//	  3   group                 group epoch, metadata hash (tag 0), since when it has no members (tagSince)
-//	  4   group                 partitions of the subscribed topics; Kafka stopped writing it in 4.1, nothing reads it
-//	  5   group      member     what the member told of itself
-//	  6   group                 assignment epoch
-//	  7   group      member     target assignment of the member
-//	  8   group      member     epochs of the member, its state, what it has and what it is to give up
-//	 16   group      regex      the topics that a regular expression stands for
+//	type  key               value
+//	   3  group             group epoch, metadata hash (tag 0), time since it is empty (tagSince)
+//	   4  group             partition metadata; ignored, and not written by Kafka since 4.1
+//	   5  group, member     member metadata
+//	   6  group             assignment epoch
+//	   7  group, member     the member's target assignment
+//	   8  group, member     the member's epochs and state, and its assigned and revoking partitions
+//	  16  group, regex      the topics that a regular expression matches
 const (
 	kindConsumer           int16 = 3
 	kindConsumerPartitions int16 = 4
@@ -33,11 +33,12 @@ const (
 	kindConsumerCurrent    int16 = 8
 	kindConsumerRegex      int16 = 16
 
-	// tagSince is a tagged field of our own in ConsumerGroupMetadataValue, which other decoders skip: int64, ConsumerGroup.Since.
+	// tagSince is Balsa's tagged field in ConsumerGroupMetadataValue for ConsumerGroup.Since (int64). Other decoders
+	// skip it.
 	tagSince = 1000
 )
 
-// consumerKey encodes a key; of is the member or the expression of the kinds that have one.
+// consumerKey encodes a key. of is the member id or regular expression, for the kinds that have one.
 func consumerKey(kind int16, group, of string) []byte {
 	b := kbin.AppendInt16(nil, kind)
 	b = kbin.AppendString(b, group)
@@ -60,7 +61,7 @@ func tombstone(kind int16, group, of string) Record { return Record{Key: consume
 // version0 begins a value of version 0.
 func version0() []byte { return []byte{0, 0} }
 
-// readValue decodes a value of version 0 by f, to its last byte.
+// readValue decodes a version 0 value with f, which must consume all of it.
 func readValue(what string, b []byte, f func(*protocol.Reader)) error {
 	r := protocol.Reader{B: b}
 	version := r.Int16()
@@ -127,7 +128,7 @@ func decodeGroupEpoch(b []byte) (e groupEpoch, err error) {
 	return e, err
 }
 
-// readWhole reads a tagged field that is one value to its end.
+// readWhole decodes a tagged field with read, which must consume all of it.
 func readWhole[T any](outer *protocol.Reader, b []byte, read func(*protocol.Reader) T) T {
 	r := protocol.Reader{B: b}
 	v := read(&r)
@@ -250,7 +251,7 @@ func decodeTarget(b []byte) (assignor.Partitions, error) {
 	return target, err
 }
 
-// ConsumerGroupCurrentMemberAssignmentValue; the epochs of the partitions are KIP-1251's.
+// ConsumerGroupCurrentMemberAssignmentValue, with the per-partition epochs of KIP-1251.
 func currentRecord(group, member string, c *currentAssignment) Record {
 	b := kbin.AppendInt32(version0(), c.Epoch)
 	b = kbin.AppendInt32(b, c.PreviousEpoch)
@@ -285,7 +286,8 @@ func decodeCurrent(b []byte) (c currentAssignment, err error) {
 	return c, err
 }
 
-// readHeld reads partitions. A broker before KIP-1251 wrote no epochs: then the member's own counts, as in Kafka.
+// readPartitionEpochs reads a partition list. Records from before KIP-1251 have no epochs, so the member's epoch is
+// used, as in Kafka.
 func readHeld(r *protocol.Reader, epoch int32) held {
 	h := held{}
 	for range r.Array(true, 18) {
@@ -300,7 +302,7 @@ func readHeld(r *protocol.Reader, epoch int32) held {
 			}
 			epochs := protocol.Reader{B: b}
 			switch n := epochs.Array(true, 4); {
-			case len(b) == 1 && n == 0: // null, or as many as there are
+			case len(b) == 1 && n == 0: // null or empty
 			case n != len(partitions):
 				r.Bad, r.B = true, nil
 			}

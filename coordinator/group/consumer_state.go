@@ -9,8 +9,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// ConsumerGroup is what the log says about a group of KIP-848. Replay changes it in place, but never what Members,
-// Target and Regexes point to: those values are replaced whole and may be kept.
+// ConsumerGroup is the logged state of a KIP-848 group. Replay modifies it in place, but replaces the values in
+// Members, Target and Regexes instead of changing them, so callers may keep those.
 type ConsumerGroup struct {
 	groupEpoch
 	// AssignmentEpoch is the group epoch that Target was computed for.
@@ -19,20 +19,20 @@ type ConsumerGroup struct {
 	Target          map[string]assignor.Partitions // by member
 	Regexes         map[string]resolved
 
-	// hasEpoch, hasAssignment: there is such a record.
+	// Whether the group epoch record and the assignment epoch record exist.
 	hasEpoch, hasAssignment bool
-	// owners of partitions that are assigned or being revoked, by member; static members by instance id. Both follow
-	// from Members.
+	// Indexes derived from Members: the owner of each assigned or revoking partition, and the member id of each
+	// instance id.
 	owners map[topicPartition]string
 	static map[string]string
 }
 
 type groupEpoch struct {
-	// Epoch counts what calls for another division of the partitions: members, subscriptions, topics.
+	// Epoch is bumped by every change of members, subscriptions or topics that needs a new assignment.
 	Epoch int32
-	// Hash of what the subscribed topics looked like at that epoch.
+	// Hash digests the subscribed topics at that epoch.
 	Hash int64
-	// Since is when the last member went, in milliseconds; 0 while there are members, and of a broker that did not log it.
+	// Since is when the last member left, in Unix ms. It is 0 if there are members or the record lacks the field.
 	Since int64
 }
 
@@ -46,22 +46,22 @@ type Member struct {
 	ID string
 	memberMetadata
 	currentAssignment
-	// hasMetadata, hasCurrent: there is such a record.
+	// Whether the metadata record and the current assignment record exist.
 	hasMetadata, hasCurrent bool
 }
 
-// memberMetadata is what the member told of itself.
+// memberMetadata holds the properties that a member has reported.
 type memberMetadata struct {
 	InstanceID, RackID     *string
 	ClientID, ClientHost   string
 	Topics                 []string // ascending
-	Regex                  *string  // "" as nil: none
+	Regex                  *string  // nil or empty if there is none
 	RebalanceTimeoutMillis int32
-	Assignor               *string          // nil: the member does not care
-	Classic                *classicMetadata // nil: it speaks KIP-848
+	Assignor               *string          // nil for no preference
+	Classic                *classicMetadata // nil for a KIP-848 member
 }
 
-// classicMetadata is of a member of the classic protocol in a group that became one of KIP-848.
+// classicMetadata describes a classic member of a KIP-848 group.
 type classicMetadata struct {
 	SessionTimeoutMillis int32
 	Protocols            []classicProtocol
@@ -72,30 +72,31 @@ type classicProtocol struct {
 	Metadata []byte
 }
 
-// currentAssignment is how far the member has come on its way to the target assignment.
+// currentAssignment is a member's progress toward its target assignment.
 type currentAssignment struct {
 	Epoch, PreviousEpoch int32
 	State                memberState
-	Assigned             held // what the member may use
-	Revoking             held // what it has to give up before it goes on
+	Assigned             held // partitions that the member may consume
+	Revoking             held // partitions that it must revoke before its epoch advances
 }
 
 // memberState as in Kafka's MemberState.
 type memberState int8
 
 const (
-	// stable: at its epoch the member has what it was to have.
+	// stable: the member has its target assignment for its epoch.
 	stable memberState = 0
-	// unrevoked: the member still has to confirm that it gave up the partitions in Revoking.
+	// unrevoked: the member has yet to confirm that it revoked the partitions in Revoking.
 	unrevoked memberState = 1
-	// unreleased: the member waits for partitions that others have not given up.
+	// unreleased: the member is waiting for partitions that others have not revoked yet.
 	unreleased memberState = 2
 )
 
 // leftForNow is the epoch of a static member that said that it would come back.
 const leftForNow = -2
 
-// held are partitions and the epoch since when a member has each; ascending, no topic with none.
+// partitionEpochs lists a member's partitions by topic, each with the epoch in which it was assigned. Each list is
+// sorted and not empty.
 type held map[assignor.TopicID][]heldPartition
 
 type heldPartition struct{ partition, epoch int32 }
@@ -122,10 +123,10 @@ func (h held) partitions() assignor.Partitions {
 	return p
 }
 
-// resolved is what a regular expression stood for when it was last looked at.
+// resolved is the last result of matching a regular expression against the topics.
 type resolved struct {
 	Topics     []string // ascending
-	Version    int64    // of the metadata
+	Version    int64    // metadata version
 	TimeMillis int64
 }
 
@@ -136,7 +137,7 @@ func newConsumerGroup() *ConsumerGroup {
 	}
 }
 
-// clone copies the group; what does not change in place is shared.
+// clone copies the group, sharing its immutable values.
 func (c *ConsumerGroup) clone() *ConsumerGroup {
 	n := *c
 	n.Members, n.Target, n.Regexes = maps.Clone(c.Members), maps.Clone(c.Target), maps.Clone(c.Regexes)
@@ -148,8 +149,8 @@ func (c *ConsumerGroup) gone() bool {
 	return !c.hasEpoch && !c.hasAssignment && len(c.Members)+len(c.Target)+len(c.Regexes) == 0
 }
 
-// replay applies a record of the group: kind, and the member or expression of the kinds that have one. A compacted log
-// may lack records that later ones replaced, so nothing relies on what came before.
+// replay applies one record. of is the member id or regular expression in its key. It must not depend on earlier
+// records, because compaction may have removed them.
 func (c *ConsumerGroup) replay(kind int16, of string, b []byte) error {
 	switch kind {
 	case kindConsumer:
@@ -215,7 +216,7 @@ func (c *ConsumerGroup) replay(kind int16, of string, b []byte) error {
 	return nil
 }
 
-// update replaces a member by what f makes of it, and forgets it when it has no record left.
+// update replaces a member with a copy modified by f, and removes the member if it has no records left.
 func (c *ConsumerGroup) update(id string, f func(*Member)) {
 	n := &Member{ID: id}
 	if old := c.Members[id]; old != nil {
@@ -276,7 +277,7 @@ func (s *State) replayConsumer(key recordKey, r Record) error {
 	return err
 }
 
-// of is the member or the expression of a key of KIP-848, "" of the kinds that have neither.
+// of returns the member id or regular expression in a key, or "" for the kinds that have neither.
 func (k recordKey) of() (string, error) {
 	r := protocol.Reader{B: k.rest}
 	var of string
@@ -289,7 +290,7 @@ func (k recordKey) of() (string, error) {
 	return of, nil
 }
 
-// appendRecords gives the records that make the group what it is, in an order of their own.
+// appendRecords appends the records that recreate the group, in a deterministic order.
 func (c *ConsumerGroup) appendRecords(group string, to []Record) []Record {
 	if c.hasEpoch {
 		to = append(to, groupEpochRecord(group, c.groupEpoch))
@@ -316,7 +317,7 @@ func (c *ConsumerGroup) appendRecords(group string, to []Record) []Record {
 	return to
 }
 
-// tombstones gives the records that take the whole group away.
+// tombstones returns the records that delete the group.
 func (c *ConsumerGroup) tombstones(group string) []Record {
 	var to []Record
 	members := slices.Sorted(maps.Keys(c.Members))

@@ -36,35 +36,35 @@ type Options struct {
 	Config func() *config.Broker
 	Now    func() time.Time
 	Logger *slog.Logger
-	// Transactions is asked about offsets that are committed in one; nil: they are refused.
+	// Transactions verifies transactional offset commits. If it is nil, they are rejected.
 	Transactions Transactions
-	// Shares is asked how share groups stand in their partitions; nil: they have begun none.
+	// Shares reports the progress of share groups in their partitions. If it is nil, they have no offsets.
 	Shares Shares
-	// Registerer takes the metrics; nil: none are kept.
+	// Registerer receives the metrics. It may be nil.
 	Registerer prometheus.Registerer
 }
 
 // Coordinator coordinates the groups whose partition of __consumer_offsets this broker leads.
 type Coordinator struct {
 	config  func() *config.Broker
-	clock   func() time.Time // this broker's; what is logged has now's time
+	clock   func() time.Time // this broker's clock; logged timestamps use now instead
 	log     *slog.Logger
 	runtime *coordinator.Runtime[*State]
-	// lead is the shard of a group that this broker coordinates, else a Kafka error; leads are all of them, complete false
-	// while another is being taken over. The runtime's, but in tests.
+	// lead returns a group's shard, or a Kafka error if this broker is not its coordinator. leads returns all shards;
+	// complete is false while one is loading. Tests replace both.
 	lead  func(id string) (*shard, error)
 	leads func() (shards []*shard, complete bool)
 	node  atomic.Pointer[coordinator.Node] // set by Attach
 
-	imagePoll time.Duration // between two looks for topics that were deleted
+	imagePoll time.Duration // interval of the check for deleted topics
 
 	transactions Transactions
 	shares       Shares
 
-	commits, rebalances, expired atomic.Int64 // offsets committed, generations assigned, offsets that retention took
+	commits, rebalances, expired atomic.Int64 // counters for the metrics
 }
 
-// New makes a coordinator: a coordinator.Tenant for the cluster.
+// New returns a coordinator, which is a coordinator.Tenant.
 func New(o Options) *Coordinator {
 	if o.Config == nil {
 		d := config.Default()
@@ -121,7 +121,7 @@ func (c *Coordinator) Attach(n coordinator.Node) {
 	c.runtime.Attach(n)
 }
 
-// now is the time for what is logged.
+// now returns the timestamp for logged records; see coordinator.Stamp.
 func (c *Coordinator) now() time.Time {
 	if n := c.node.Load(); n != nil {
 		return coordinator.Stamp(c.clock(), (*n).Clock)
@@ -139,7 +139,7 @@ func (c *Coordinator) image() *meta.Image {
 	return &meta.Image{}
 }
 
-// spec is the topic when it is first needed.
+// spec returns the settings with which the topic is created.
 func (c *Coordinator) spec() cluster.TopicSpec {
 	b := c.config()
 	return cluster.TopicSpec{
@@ -147,17 +147,17 @@ func (c *Coordinator) spec() cluster.TopicSpec {
 		Configs: map[string]string{
 			"cleanup.policy": "compact", "compression.type": "producer",
 			"segment.bytes": strconv.FormatInt(b.OffsetsTopicSegmentBytes(), 10),
-			"flush.policy":  "fsync", // whatever the default is: committed offsets survive what the records of any topic survive
+			"flush.policy":  "fsync", // so that offsets are as durable as the records of any topic
 		},
 	}
 }
 
-// Find is the broker that coordinates a group; the first call makes the topic.
+// Find returns the broker that coordinates a group. The first call creates the topic.
 func (c *Coordinator) Find(ctx context.Context, id string) (int32, error) {
 	return c.runtime.Find(ctx, id)
 }
 
-// leadership over a partition of __consumer_offsets: a *coordinator.Lead[*State], or one in memory in tests. See there.
+// leadership is the part of *coordinator.Lead[*State] that a shard uses. Tests implement it in memory.
 type leadership interface {
 	View(f func(*State))
 	Append(records ...Record) error
@@ -168,24 +168,24 @@ type leadership interface {
 
 var _ leadership = (*coordinator.Lead[*State])(nil)
 
-// shard is what the leader of one partition keeps beside the replicated state: built when it begins to lead, dropped
-// when it stops.
+// shard holds the in-memory state of the groups in one partition. It exists only while this broker leads the partition.
+// mu guards groups and heartbeats.
 type shard struct {
 	c    *Coordinator
 	lead leadership
 
 	mu     sync.Mutex
 	groups map[string]*group
-	beats  map[string][]*heartbeat // by group, for the next decision
+	beats  map[string][]*heartbeat // queued for each group's next decision
 }
 
 func (c *Coordinator) newShard(l leadership) *shard {
 	return &shard{c: c, lead: l, groups: map[string]*group{}, beats: map[string][]*heartbeat{}}
 }
 
-// begin takes the groups over: their members have as long as if they had just been heard of.
+// begin takes over the groups and starts a fresh session for each member.
 func (s *shard) begin() {
-	assigned := map[string]bool{} // by group: by a leader of its members
+	assigned := map[string]bool{} // whether a group leader assigned the current generation
 	s.lead.View(func(st *State) {
 		st.Groups(func(g *Group) {
 			if g.Classic != nil && len(g.Classic.Members) > 0 {
@@ -212,7 +212,7 @@ func (s *shard) begin() {
 	go s.janitor()
 }
 
-// end drops what was kept. The leadership is over: nothing is appended any more.
+// end stops all timers after the leadership has ended.
 func (s *shard) end() {
 	s.mu.Lock()
 	groups := slices.Collect(maps.Values(s.groups))
@@ -228,26 +228,26 @@ func (s *shard) end() {
 	}
 }
 
-// group is the leader's side of one group.
+// group is the coordinator's in-memory state of one group.
 //
-// Its lock is taken whole for decisions (decide, alone) and in shares for what only looks, or commits offsets (share).
-// Whoever appends records keeps what it took until they are applied, so a decision sees the state that all before it has
-// left.
+// sem is the group's lock. Decisions hold it exclusively (decide, withExclusive). Reads and offset commits share it
+// (withShared). A holder that appends records keeps the lock until they are applied, so each decision sees the effects
+// of all earlier operations.
 type group struct {
 	id   string
 	turn *semaphore.Weighted
-	dead bool       // no longer in the shard's map: look it up again
-	mu   sync.Mutex // among shares
+	dead bool       // removed from the shard's map; look the group up again
+	mu   sync.Mutex // serializes the holders of the shared lock
 
 	classic  *classic
 	consumer consumerSide
 	share    shareSide
 }
 
-// whole of the shares of a group.
+// exclusiveWeight is the full weight of group.sem. A shared lock has weight 1.
 const whole = 1 << 20
 
-// group finds the leader's side of a group, or makes it: the group need not exist.
+// group returns a group's in-memory state, creating it if needed. The group need not exist in the log.
 func (s *shard) group(id string) *group {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -266,7 +266,7 @@ func (s *shard) group(id string) *group {
 	return g
 }
 
-// exists says whether there is such a group, in the log or only here. With a share of its lock at least.
+// exists reports whether the group exists in the log or in memory. It requires at least the shared lock.
 func (s *shard) exists(g *group) bool {
 	if !g.classic.idle() {
 		return true
@@ -276,7 +276,7 @@ func (s *shard) exists(g *group) bool {
 	return yes
 }
 
-// lock takes n shares of a group's lock, in the order of the calls.
+// lock acquires a group's lock with weight n, in FIFO order.
 func (s *shard) lock(ctx context.Context, id string, n int64) (*group, error) {
 	for {
 		g := s.group(id)
@@ -293,7 +293,7 @@ func (s *shard) lock(ctx context.Context, id string, n int64) (*group, error) {
 	}
 }
 
-// unlock gives the whole of a group's lock back, and forgets a group that does not exist.
+// unlock releases the exclusive lock, and drops the in-memory state of a group that does not exist.
 func (s *shard) unlock(g *group) {
 	if !g.dead && !s.exists(g) {
 		s.mu.Lock()
@@ -304,15 +304,15 @@ func (s *shard) unlock(g *group) {
 	g.turn.Release(whole)
 }
 
-// tidy forgets a group that does not exist, unless somebody is busy with it.
+// evictIfUnused drops the in-memory state of a group that does not exist, unless its lock is held.
 func (s *shard) tidy(g *group) {
 	if g.turn.TryAcquire(whole) {
 		s.unlock(g)
 	}
 }
 
-// decide runs f alone on the group: on the state that all decisions and commits before have left. f may append, and runs
-// to its end even when ctx ends before, of which the caller is told at once.
+// decide runs f with the group's exclusive lock, so f sees all earlier decisions and commits. f may append records. If
+// ctx ends first, decide returns immediately, but f still runs to completion.
 func (s *shard) decide(ctx context.Context, id string, f func(*group) error) error {
 	done := make(chan error, 1)
 	go func() {
@@ -332,7 +332,7 @@ func (s *shard) decide(ctx context.Context, id string, f func(*group) error) err
 	}
 }
 
-// alone is decide for what no client asked for, on a group that is known.
+// withExclusive is like decide, but synchronous. It is for background work on a known group.
 func (s *shard) alone(g *group, f func(*group)) {
 	if g.turn.Acquire(s.lead.Context(), whole) != nil {
 		return
@@ -343,9 +343,9 @@ func (s *shard) alone(g *group, f func(*group)) {
 	}
 }
 
-// share runs f on the group while no decision is being taken, beside other shares. What f wants logged is started while no
-// other share of the group is at work, so that the log has it in the order in which it was allowed; share returns when
-// it is applied, or the error, and the group is open for decisions again only then. f must not block.
+// withShared runs f with the group's shared lock, and appends the records that f returns. The append starts under g.mu,
+// so the log has records in the order in which they were validated. The lock is held until they are applied or the
+// append fails. f must not block.
 func (s *shard) share(ctx context.Context, id string, f func(*group) ([]Record, error)) error {
 	return s.shareStart(ctx, id, func(g *group) (func(func(error)), error) {
 		records, err := f(g)
@@ -356,8 +356,8 @@ func (s *shard) share(ctx context.Context, id string, f func(*group) ([]Record, 
 	})
 }
 
-// shareStart is share for what is logged in another way: f gives what starts it (nil: nothing), which must call done once
-// it is applied or has failed.
+// withSharedAppend is like withShared for a custom append. f returns nil or a function that starts the append, which
+// must call done once the append is applied or has failed.
 func (s *shard) shareStart(ctx context.Context, id string, f func(*group) (start func(done func(error)), err error)) error {
 	g, err := s.lock(ctx, id, 1)
 	switch {
@@ -394,17 +394,18 @@ func (s *shard) shareStart(ctx context.Context, id string, f func(*group) (start
 	}
 }
 
-// alarm is a timer of a group. Guarded by the whole of the group's lock.
+// alarm is a timer of a group. The group's exclusive lock guards it.
 type alarm struct {
 	t *time.Timer
-	n int // of times it was set or stopped: an older one that went off meanwhile is not for us
+	n int // incremented by arm and stop, so that a stale callback does nothing
 }
 
-// maxCatchUp bounds how long a timer that is late waits for requests that are, too.
+// maxCatchUp limits how long a late timer waits for delayed heartbeats.
 const maxCatchUp = 10 * time.Second
 
-// arm lets f run alone on the group d from now, unless the alarm is set anew or stopped before. When it goes off late the broker
-// stood still, or the group waited for the log, and heartbeats wait in the sockets or behind this: they are heard first.
+// arm runs f with the group's exclusive lock after d, unless the alarm is rearmed or stopped first. A late alarm means
+// that the broker was paused or the group was blocked on the log. Heartbeats may then be waiting, so f is delayed to
+// let them be handled first.
 func (s *shard) arm(g *group, a *alarm, d time.Duration, f func()) {
 	a.stop()
 	n, due := a.n, time.Now().Add(d)

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Heartbeat (versions 0-4) keeps a member's session alive and tells it of a rebalance.
+// Heartbeat (versions 0-4) extends a member's session and notifies it of a rebalance.
 func (c *Coordinator) Heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest) *kmsg.HeartbeatResponse {
 	resp := kmsg.NewPtrHeartbeatResponse()
 	resp.ErrorCode = code(c.heartbeat(ctx, req))
@@ -22,7 +22,7 @@ func (c *Coordinator) heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest)
 	s, err := c.lead(req.Group)
 	if err != nil {
 		if code(err) == kerr.CoordinatorLoadInProgress.Code {
-			return nil // nobody is out before the group is loaded, whoever it is
+			return nil // no member expires while the group is loading
 		}
 		return err
 	}
@@ -49,7 +49,7 @@ func (c *Coordinator) heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest)
 	})
 	if consumers {
 		return s.decide(ctx, req.Group, func(g *group) error {
-			if !s.hasConsumers(g) { // it went back to the classic protocol meanwhile: the member is to join
+			if !s.hasConsumers(g) { // the group was downgraded meanwhile, so the member must rejoin
 				return kerr.RebalanceInProgress
 			}
 			return s.heartbeatConsumers(g, req)

@@ -9,24 +9,25 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Client is who sends a request.
+// Client identifies the sender of a request.
 type Client struct {
-	ID   string // as it names itself
+	ID   string // client.id
 	Host string
-	// Sees says whether the client may know of a topic. It decides what a pattern stands for. Nil: of all.
+	// Sees reports whether the client may describe a topic, which limits what its regular expression matches. If it is
+	// nil, the client may describe all topics.
 	Sees func(topic string) bool
 }
 
 const (
-	// newMemberTimeout bounds the wait of a member that has not seen a generation: it cannot send heartbeats.
+	// newMemberTimeout is the session timeout of a member that has not yet received a generation, and so cannot send
+	// heartbeats.
 	newMemberTimeout = 5 * time.Minute
-	// maxGroups of one partition of __consumer_offsets.
+	// maxGroups limits the groups in one partition of __consumer_offsets.
 	maxGroups = 100_000
 )
 
-// JoinGroup (versions 0-9) makes the client a member of the next generation of a group and waits until it begins, until
-// ctx ends (the answer then is of no use), or until this broker is no longer the coordinator. The request is the
-// coordinator's from here on.
+// JoinGroup (versions 0-9) adds the client to the group's next generation. It waits until that generation starts, ctx
+// ends or this broker stops being the coordinator. The coordinator takes ownership of req.
 func (c *Coordinator) JoinGroup(ctx context.Context, client Client, req *kmsg.JoinGroupRequest) *kmsg.JoinGroupResponse {
 	b := c.config()
 	session := millis(req.SessionTimeoutMillis)
@@ -43,11 +44,11 @@ func (c *Coordinator) JoinGroup(ctx context.Context, client Client, req *kmsg.Jo
 	if req.Version < 1 {
 		req.RebalanceTimeoutMillis = req.SessionTimeoutMillis
 	}
-	id := req.MemberID // a decision that ctx does not wait for may set another
+	id := req.MemberID // copied, because a decision that outlives ctx may change it
 	wait := make(chan *kmsg.JoinGroupResponse, 1)
 	err = s.decide(ctx, req.Group, func(g *group) error {
 		if ctx.Err() != nil {
-			return kerr.RequestTimedOut // it went before its turn
+			return kerr.RequestTimedOut // the client left while waiting for the lock
 		}
 		s.join(g, client, req, wait)
 		return nil
@@ -57,7 +58,7 @@ func (c *Coordinator) JoinGroup(ctx context.Context, client Client, req *kmsg.Jo
 		resp, err = answered(ctx, s, wait)
 	}
 	if err != nil {
-		if ctx.Err() != nil { // not waited for; a join under way is decided before this
+		if ctx.Err() != nil { // returns at once; the cleanup runs after any join in progress
 			_ = s.decide(ctx, req.Group, func(g *group) error { s.abandoned(g, wait); return nil })
 		}
 		return joinError(id, err)
@@ -65,7 +66,7 @@ func (c *Coordinator) JoinGroup(ctx context.Context, client Client, req *kmsg.Jo
 	return resp
 }
 
-// answered waits for the answer that a decision has promised, until this broker is no longer the coordinator or ctx ends.
+// answered waits for a deferred response, until this broker stops being the coordinator or ctx ends.
 func answered[T any](ctx context.Context, s *shard, wait <-chan T) (answer T, err error) {
 	select {
 	case answer = <-wait:
@@ -73,11 +74,11 @@ func answered[T any](ctx context.Context, s *shard, wait <-chan T) (answer T, er
 	case <-s.lead.Context().Done():
 		return answer, kerr.NotCoordinator
 	case <-ctx.Done():
-		return answer, kerr.CoordinatorNotAvailable // the client is gone, or the broker is going
+		return answer, kerr.CoordinatorNotAvailable // the client disconnected, or the broker is stopping
 	}
 }
 
-// join takes a JoinGroup; it is answered by wait, now or when the generation begins.
+// join handles a JoinGroup. The response is sent to wait, immediately or when the generation starts.
 func (s *shard) join(g *group, client Client, req *kmsg.JoinGroupRequest, wait chan<- *kmsg.JoinGroupResponse) {
 	k := g.classic
 	refuse := func(memberID string, err error) { wait <- joinError(memberID, err) }
@@ -110,7 +111,7 @@ func (s *shard) join(g *group, client Client, req *kmsg.JoinGroupRequest, wait c
 		refuse(req.MemberID, kerr.InconsistentGroupProtocol)
 		return
 	}
-	if !exists || len(records) > 0 { // a group of its own right from here on; what there was of the other protocol ends
+	if !exists || len(records) > 0 { // create the classic group, replacing an empty KIP-848 group
 		k.since = s.c.now().UnixMilli()
 		if err := s.lead.Append(append(records, classicRecord(g.id, k.record()))...); err != nil {
 			refuse(req.MemberID, err)
@@ -124,7 +125,7 @@ func (s *shard) join(g *group, client Client, req *kmsg.JoinGroupRequest, wait c
 	}
 }
 
-// joinNew is the JoinGroup of one who has no id.
+// joinNew handles a JoinGroup without a member id.
 func (s *shard) joinNew(g *group, client Client, req *kmsg.JoinGroupRequest, wait chan<- *kmsg.JoinGroupResponse) {
 	k := g.classic
 	id := newMemberID(client.ID, req.InstanceID)
@@ -132,7 +133,8 @@ func (s *shard) joinNew(g *group, client Client, req *kmsg.JoinGroupRequest, wai
 	case req.InstanceID != nil && k.static[*req.InstanceID] != "":
 		s.replaceStatic(g, req, k.static[*req.InstanceID], id, wait)
 	case req.InstanceID == nil && req.Version >= 4:
-		// It is to come again with the id: then nobody is in the group whose client never heard of it.
+		// The client must rejoin with this id (KIP-394), so the group never has a member whose id is unknown to its
+		// client.
 		a := &alarm{}
 		k.pending[id] = a
 		s.arm(g, a, millis(req.SessionTimeoutMillis), func() {
@@ -145,7 +147,7 @@ func (s *shard) joinNew(g *group, client Client, req *kmsg.JoinGroupRequest, wai
 	}
 }
 
-// joinKnown is the JoinGroup of one who brings an id.
+// joinKnown handles a JoinGroup with a member id.
 func (s *shard) joinKnown(g *group, client Client, req *kmsg.JoinGroupRequest, wait chan<- *kmsg.JoinGroupResponse) {
 	k := g.classic
 	if k.pending[req.MemberID] != nil && req.InstanceID == nil {
@@ -160,10 +162,10 @@ func (s *shard) joinKnown(g *group, client Client, req *kmsg.JoinGroupRequest, w
 	same := m.matches(req.Protocols)
 	switch {
 	case k.phase == phaseCompleting && same:
-		// It did not get the answer, perhaps.
+		// The member may have missed the response.
 		wait <- k.joined(m)
 	case k.phase == phaseStable && same && m.id != k.leader:
-		// Nothing new: it goes on with SyncGroup. A leader that comes again wants to assign anew.
+		// Nothing changed, so the member continues with SyncGroup. A rejoining leader triggers a rebalance instead.
 		wait <- k.joined(m)
 	case k.phase == phaseEmpty:
 		wait <- joinError(req.MemberID, kerr.UnknownMemberID)
@@ -173,7 +175,7 @@ func (s *shard) joinKnown(g *group, client Client, req *kmsg.JoinGroupRequest, w
 	}
 }
 
-// addMember adds a member and lets the others join again.
+// addMember adds a member and starts a rebalance.
 func (s *shard) addMember(g *group, client Client, req *kmsg.JoinGroupRequest, id string, wait chan<- *kmsg.JoinGroupResponse) {
 	k := g.classic
 	m := &member{
@@ -191,8 +193,8 @@ func (s *shard) addMember(g *group, client Client, req *kmsg.JoinGroupRequest, i
 	s.rebalance(g, "a member joins", "member", id)
 }
 
-// replaceStatic takes a static member that comes back without its id for the one it was (KIP-345). A stable group goes on
-// if its protocol does; the member's new id goes to the log.
+// replaceStatic gives a new member id to a static member that rejoins without one (KIP-345). A stable group does not
+// rebalance unless its protocol changes; only the new id is logged.
 func (s *shard) replaceStatic(g *group, req *kmsg.JoinGroupRequest, oldID, newID string, wait chan<- *kmsg.JoinGroupResponse) {
 	k := g.classic
 	s.c.log.Info("Group replaces a static member", "group", g.id, "instance", *req.InstanceID, "old", oldID, "new", newID)
@@ -207,7 +209,7 @@ func (s *shard) replaceStatic(g *group, req *kmsg.JoinGroupRequest, oldID, newID
 		s.prepare(g, "a static member joins again", "member", m.id)
 	case k.phase == phaseStable && k.choose() == k.protocol:
 		err := s.lead.Append(classicRecord(g.id, k.record()))
-		if err != nil { // it stays the old one
+		if err != nil { // roll back to the old id
 			k.answerJoin(m, joinError("", err))
 			k.rejoin(m, protocols, rebalance, session, nil)
 			k.rename(m, *req.InstanceID, oldID)
@@ -215,8 +217,8 @@ func (s *shard) replaceStatic(g *group, req *kmsg.JoinGroupRequest, oldID, newID
 		}
 		resp := k.joined(m)
 		if m.id == k.leader {
-			// A leader that is not told to assign must not: its assignment would be for a generation that goes on (KIP-814).
-			// Before version 9 it is told that the old one leads.
+			// The generation continues, so the leader must not compute a new assignment (KIP-814). Clients before
+			// version 9 are told that the old member id is the leader.
 			resp.SkipAssignment = true
 			if req.Version < 9 {
 				resp.SkipAssignment, resp.LeaderID, resp.Members = false, oldLeader, nil
@@ -228,7 +230,7 @@ func (s *shard) replaceStatic(g *group, req *kmsg.JoinGroupRequest, oldID, newID
 	}
 }
 
-// rebalance begins one, or goes on with the one under way.
+// rebalance starts a rebalance or advances the current one.
 func (s *shard) rebalance(g *group, why string, about ...any) {
 	if g.classic.phase != phasePreparing {
 		s.prepare(g, why, about...)
@@ -239,7 +241,7 @@ func (s *shard) rebalance(g *group, why string, about ...any) {
 	}
 }
 
-// prepare begins to wait for the members of the next generation.
+// prepare starts the join phase of a rebalance.
 func (s *shard) prepare(g *group, why string, about ...any) {
 	k := g.classic
 	s.c.log.Info("Group begins a rebalance", append([]any{"group", g.id, "generation", k.generation, "why", why}, about...)...)
@@ -249,7 +251,7 @@ func (s *shard) prepare(g *group, why string, about ...any) {
 	k.syncAlarm.stop()
 	k.enter(phasePreparing, s.c.now())
 	switch {
-	case k.initial: // more are to come, most likely
+	case k.initial: // more members are likely to follow
 		k.newMember = false
 		delay := s.c.config().GroupInitialRebalanceDelay()
 		s.waitInitial(g, delay, max(k.rebalanceTimeout()-delay, 0))
@@ -260,7 +262,7 @@ func (s *shard) prepare(g *group, why string, about ...any) {
 	}
 }
 
-// waitInitial puts the first generation off for a time; and again while members come, as long as some of remaining is left.
+// waitInitial delays the first generation. It extends the delay while new members keep joining, by at most remaining.
 func (s *shard) waitInitial(g *group, delay, remaining time.Duration) {
 	k := g.classic
 	s.arm(g, &k.joinAlarm, delay, func() {
@@ -273,7 +275,7 @@ func (s *shard) waitInitial(g *group, delay, remaining time.Duration) {
 	})
 }
 
-// finishJoin begins the next generation with those who have joined, and static members.
+// finishJoin starts the next generation with the members that have rejoined and all static members.
 func (s *shard) finishJoin(g *group) {
 	k := g.classic
 	k.joinAlarm.stop()
@@ -284,14 +286,14 @@ func (s *shard) finishJoin(g *group) {
 		}
 	}
 	if len(k.members) > 0 && !k.electJoined() {
-		// Static members only, and none is back: their sessions will end, or they come.
+		// Only static members are left, and none has rejoined. Wait until they rejoin or their sessions expire.
 		s.arm(g, &k.joinAlarm, max(k.rebalanceTimeout(), time.Second), func() { s.finishJoin(g) })
 		return
 	}
 	k.next(s.c.now())
 	s.c.log.Info("Group begins a generation", "group", g.id, "generation", k.generation, "members", len(k.members), "protocol", k.protocol)
 	if k.phase == phaseEmpty {
-		// Should the log not take it, the generation before is what a next coordinator finds; its members will time out.
+		// If the append fails, the next coordinator loads the previous generation, whose members then time out.
 		if err := s.lead.Append(classicRecord(g.id, k.record())); err != nil {
 			s.c.log.Warn("Group is empty, which could not be logged", "group", g.id, "err", err)
 		}
@@ -307,14 +309,14 @@ func (s *shard) finishJoin(g *group) {
 	s.arm(g, &k.syncAlarm, k.rebalanceTimeout(), func() { s.expireSyncs(g, generation) })
 }
 
-// session gives a member until d from now to be heard of.
+// session sets a member's session to expire after d.
 func (s *shard) session(g *group, m *member, d time.Duration) {
 	m.deadline = time.Now().Add(d)
 	s.arm(g, &m.alarm, d, func() { s.expire(g, m) })
 }
 
-// expire takes a member out that was not heard of. Who waits for a generation or an assignment need not be heard, unless
-// it is new: its client may be gone.
+// expire removes a member whose session has expired. A member with a waiting JoinGroup or SyncGroup does not expire,
+// unless it is new, because then its client may have disconnected.
 func (s *shard) expire(g *group, m *member) {
 	left := time.Until(m.deadline)
 	if left <= 0 && !m.isNew && (m.join != nil || m.sync != nil) {
@@ -328,7 +330,7 @@ func (s *shard) expire(g *group, m *member) {
 	s.dropOut(g, m.id)
 }
 
-// dropOut takes a member, or an id that has not joined, out of the group, and lets the others go on.
+// evictMember removes a member or a pending member id, and rebalances the group if needed.
 func (s *shard) dropOut(g *group, id string) {
 	k := g.classic
 	was := k.members[id] != nil
@@ -338,7 +340,7 @@ func (s *shard) dropOut(g *group, id string) {
 	}
 }
 
-// removeMember answers what a member waits for and takes it out.
+// removeMember fails a member's waiting requests and removes it.
 func (s *shard) removeMember(g *group, id string) {
 	k := g.classic
 	if m := k.members[id]; m != nil {
@@ -348,15 +350,15 @@ func (s *shard) removeMember(g *group, id string) {
 	k.remove(id)
 }
 
-// afterRemoval lets a group go on that has lost members.
+// afterRemoval rebalances a group that has lost members.
 func (s *shard) afterRemoval(g *group, why string, about ...any) {
 	if g.classic.phase != phaseEmpty {
 		s.rebalance(g, why, about...)
 	}
 }
 
-// abandoned is told when the client of a waiting JoinGroup has gone. One that is new is forgotten, so that the others do not
-// wait for it to sync; a member has the time of its session to come again.
+// abandoned cleans up after the client of a waiting JoinGroup has disconnected. A new member is removed, so that the
+// others do not wait for its SyncGroup. An existing member has one session timeout to rejoin.
 func (s *shard) abandoned(g *group, wait chan<- *kmsg.JoinGroupResponse) {
 	k := g.classic
 	for _, m := range k.order {

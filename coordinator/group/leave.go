@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// LeaveGroup (versions 0-5) takes members out: itself, or others by instance id (an administrator does that).
+// LeaveGroup (versions 0-5) removes the calling member, or the static members that an administrator names.
 func (c *Coordinator) LeaveGroup(ctx context.Context, req *kmsg.LeaveGroupRequest) *kmsg.LeaveGroupResponse {
 	resp := kmsg.NewPtrLeaveGroupResponse()
 	if req.Version < 3 {
@@ -27,7 +27,7 @@ func (c *Coordinator) LeaveGroup(ctx context.Context, req *kmsg.LeaveGroupReques
 			return nil
 		})
 	}
-	if err != nil { // decide may still be at work on the members
+	if err != nil { // the decision may still be writing to resp
 		return &kmsg.LeaveGroupResponse{ErrorCode: code(err)}
 	}
 	if req.Version < 3 {
@@ -36,7 +36,7 @@ func (c *Coordinator) LeaveGroup(ctx context.Context, req *kmsg.LeaveGroupReques
 	return resp
 }
 
-// leave takes the members out and gives the answer to each.
+// leave removes the members and returns a result for each.
 func (s *shard) leave(g *group, leaving []kmsg.LeaveGroupRequestMember) []kmsg.LeaveGroupResponseMember {
 	if s.hasConsumers(g) {
 		return s.leaveConsumers(g, leaving)

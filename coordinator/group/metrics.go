@@ -15,15 +15,15 @@ var (
 	expiredDesc    = prometheus.NewDesc("balsa_group_expired_offsets_total", "Committed offsets that retention deleted here.", nil, nil)
 )
 
-// scrapeTimeout bounds the wait for groups that are busy with a decision: those are not counted then.
+// scrapeTimeout limits the wait for groups that are locked by a decision. After it, they are not counted.
 const scrapeTimeout = 2 * time.Second
 
-// collector gives the metrics of a coordinator. Groups are counted when they are asked for.
+// collector exports a coordinator's metrics. It counts the groups on each scrape.
 type collector struct{ c *Coordinator }
 
 type groupState struct{ kind, state string }
 
-// noGroups has every state that a group can be in, so that none is ever missing from the metrics.
+// noGroups returns a zero count for every group state, so that no series is ever missing.
 func noGroups() map[groupState]int {
 	m := map[groupState]int{}
 	for p := phaseEmpty; p <= phaseStable; p++ {

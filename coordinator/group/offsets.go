@@ -12,21 +12,21 @@ import (
 	"github.com/balsa-broker/balsa/coordinator/group/assignor"
 )
 
-// Committer is who commits offsets.
+// Committer identifies the client that commits offsets.
 type Committer struct {
-	MemberID   string // "": no member of the group, a client that assigns partitions to itself
+	MemberID   string // empty for a client that assigns partitions manually
 	InstanceID *string
-	Generation int32            // of the classic protocol, member epoch of KIP-848; -1: none
-	Version    int16            // of the request: older ones know fewer errors
-	partitions []topicPartition // that it commits, if they are known by id
+	Generation int32            // generation or KIP-848 member epoch, or -1
+	Version    int16            // request version, which determines the error codes
+	partitions []topicPartition // the partitions being committed
 }
 
-// nobody: the request does not say that it is a member's. TxnOffsetCommit need not.
+// anonymous reports whether the request has no member information, which TxnOffsetCommit allows.
 func (by *Committer) nobody() bool {
 	return by.MemberID == "" && by.InstanceID == nil && by.Generation == -1
 }
 
-// OffsetCommit (versions 2-10) commits offsets; the answer comes when they are as durable as any record.
+// OffsetCommit (versions 2-10) commits offsets. It responds once they are durable on a majority.
 func (c *Coordinator) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) *kmsg.OffsetCommitResponse {
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	img, now := c.image(), c.now().UnixMilli()
@@ -73,10 +73,10 @@ func (c *Coordinator) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitRe
 	return resp
 }
 
-// maxCommitterID bounds the id of a group that commits, in bytes: it is in the key of each of its offsets.
+// maxCommitterID limits the length of a committing group's id, which is repeated in the key of every offset.
 const maxCommitterID = 1024
 
-// committed is the record of an offset that is committed, in a transaction or not; or why it is refused.
+// commitRecord validates an offset commit, transactional or not, and returns its record.
 func (c *Coordinator) committed(group string, t *meta.Topic, partition int32, metadata *string, o Offset) (Record, error) {
 	if partition < 0 || int(partition) >= len(t.Partitions) {
 		return Record{}, kerr.UnknownTopicOrPartition
@@ -94,7 +94,7 @@ func (c *Coordinator) committed(group string, t *meta.Topic, partition int32, me
 	return offsetRecord(group, Partition{Topic: t.Name, ID: partition}, o), nil
 }
 
-// longerThan counts as Kafka does, whose offset.metadata.max.bytes are Java's characters: units of UTF-16.
+// longerThan measures s in UTF-16 code units, because Kafka applies offset.metadata.max.bytes to Java characters.
 func longerThan(s string, most int) bool {
 	if len(s) <= most { // each unit takes a byte or more
 		return false
@@ -137,13 +137,13 @@ func (c *Coordinator) commit(ctx context.Context, id string, by Committer, recor
 		c.commits.Add(int64(len(records)))
 	}
 	if code(err) == kerr.RequestTimedOut.Code {
-		return kerr.CoordinatorNotAvailable // as Kafka says it
+		return kerr.CoordinatorNotAvailable // as in Kafka
 	}
 	return err
 }
 
-// checkCommit says whether offsets may be committed by that client, in a transaction or not. With a share of the group's
-// lock at least.
+// checkCommit checks whether a client may commit offsets, in a transaction or not. It requires at least the shared
+// lock.
 func (s *shard) checkCommit(g *group, by Committer, txn bool) error {
 	k := g.classic
 	var consumers *bool
@@ -169,13 +169,13 @@ func (s *shard) checkCommit(g *group, by Committer, txn bool) error {
 	switch {
 	case consumers != nil:
 		if refused != nil && code(refused) == kerr.StaleMemberEpoch.Code && !txn && by.Version < 9 {
-			return kerr.UnsupportedVersion // a client that does not know the error
+			return kerr.UnsupportedVersion // the client does not know STALE_MEMBER_EPOCH
 		}
 		return refused
 	case refused != nil:
 		return refused
 	case !exists && by.Generation >= 0:
-		// A group without members cannot have had this one, unless it was lost: that one is to join again.
+		// The client's group no longer exists, so the client must rejoin.
 		if by.Version >= 9 && !txn {
 			return kerr.GroupIDNotFound
 		}
@@ -183,7 +183,7 @@ func (s *shard) checkCommit(g *group, by Committer, txn bool) error {
 	case !exists && groups >= maxGroups:
 		return kerr.PolicyViolation
 	case by.Generation < 0 && k.phase == phaseEmpty:
-		return nil // an administrator, or a client that assigns partitions to itself
+		return nil // an administrator, or a client that assigns partitions manually
 	case by.Generation >= 0 || by.MemberID != "" || by.InstanceID != nil:
 		m, err := k.validate(by.MemberID, by.InstanceID)
 		if err != nil {
@@ -193,10 +193,10 @@ func (s *shard) checkCommit(g *group, by Committer, txn bool) error {
 			return kerr.IllegalGeneration
 		}
 		if k.phase == phaseStable || k.phase == phasePreparing {
-			m.deadline = time.Now().Add(m.session) // it lives
+			m.deadline = time.Now().Add(m.session) // a commit counts as a heartbeat
 		}
 	case !txn:
-		return kerr.UnknownMemberID // there are members: nobody else commits
+		return kerr.UnknownMemberID // only members may commit to a group that has members
 	}
 	if !txn && k.phase == phaseCompleting {
 		return kerr.RebalanceInProgress
@@ -204,8 +204,8 @@ func (s *shard) checkCommit(g *group, by Committer, txn bool) error {
 	return nil
 }
 
-// OffsetFetch (versions 1-10) reads committed offsets, of one group or, from version 8, of several. A group or a partition
-// without any gives offset -1 and no error.
+// OffsetFetch (versions 1-10) returns the committed offsets of one group or, from version 8, of several. A missing
+// offset is -1, without an error.
 func (c *Coordinator) OffsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) *kmsg.OffsetFetchResponse {
 	resp := kmsg.NewPtrOffsetFetchResponse()
 	if req.Version >= 8 {
@@ -226,7 +226,7 @@ func (c *Coordinator) OffsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequ
 	}
 	out := c.fetchOffsets(ctx, &rg, req.RequireStable, req.Version, map[*shard]error{})
 	resp.ErrorCode = out.ErrorCode
-	if out.ErrorCode != 0 && req.Version < 2 { // there is no place for it but each partition
+	if out.ErrorCode != 0 && req.Version < 2 { // these versions have only per-partition error codes
 		for i := range rg.Topics {
 			t := kmsg.OffsetFetchResponseGroupTopic{Topic: rg.Topics[i].Topic}
 			for _, p := range rg.Topics[i].Partitions {
@@ -251,7 +251,7 @@ func noOffset(p int32, code int16) kmsg.OffsetFetchResponseGroupTopicPartition {
 	return kmsg.OffsetFetchResponseGroupTopicPartition{Partition: p, Offset: -1, LeaderEpoch: -1, Metadata: new(""), ErrorCode: code}
 }
 
-// fetchOffsets answers for one group. verified are the shards of this request whose leadership a majority has confirmed.
+// fetchOffsets returns one group's offsets. verified caches the leadership checks of this request by shard.
 func (c *Coordinator) fetchOffsets(
 	ctx context.Context, req *kmsg.OffsetFetchRequestGroup, stable bool, version int16, verified map[*shard]error,
 ) kmsg.OffsetFetchResponseGroup {
@@ -312,8 +312,8 @@ func (c *Coordinator) fetchOffsets(
 	return resp
 }
 
-// answer is what the group has committed of a partition. What was committed of another topic that had the same name counts
-// as nothing.
+// answer returns the group's committed offset for a partition. It ignores an offset of a deleted topic with the same
+// name.
 func (g *Group) answer(img *meta.Image, p Partition, stable bool) kmsg.OffsetFetchResponseGroupTopicPartition {
 	if stable && g.unstable(p) {
 		return noOffset(p.ID, kerr.UnstableOffsetCommit.Code)
@@ -325,7 +325,7 @@ func (g *Group) answer(img *meta.Image, p Partition, stable bool) kmsg.OffsetFet
 	return kmsg.OffsetFetchResponseGroupTopicPartition{Partition: p.ID, Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: new(o.Metadata)}
 }
 
-// unstable says that an open transaction has an offset of the partition.
+// unstable reports whether an open transaction has a pending offset for the partition.
 func (g *Group) unstable(p Partition) bool {
 	for _, m := range g.Pending {
 		if _, ok := m[p]; ok {
@@ -335,7 +335,7 @@ func (g *Group) unstable(p Partition) bool {
 	return false
 }
 
-// allOffsets answers for all that a group has committed.
+// allOffsets returns all of a group's committed offsets.
 func allOffsets(g *Group, img *meta.Image, stable bool, version int16) []kmsg.OffsetFetchResponseGroupTopic {
 	topics := []kmsg.OffsetFetchResponseGroupTopic{}
 	for _, p := range sortedPartitions(g.Offsets) {
@@ -348,7 +348,7 @@ func allOffsets(g *Group, img *meta.Image, stable bool, version int16) []kmsg.Of
 			if t := img.Topics[p.Topic]; t != nil {
 				out.TopicID = t.ID
 			} else if version >= 10 {
-				continue // it cannot be named
+				continue // the response needs a topic ID
 			}
 			topics = append(topics, out)
 		}

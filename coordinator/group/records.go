@@ -11,16 +11,16 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// Records of __consumer_offsets in Apache Kafka's schemas. The key begins with its type:
+// The records of __consumer_offsets, in Apache Kafka's schemas. The key starts with its type:
 //
-//	0, 1  OffsetCommitKey        group, topic, partition  ->  OffsetCommitValue v0-4
-//	2     GroupMetadataKey       group                    ->  GroupMetadataValue v0-4
-//	3-8, 16  of KIP-848, see consumer_records.go
-//	10, 11, 1000  of share groups, see share_state.go
+//	0, 1          OffsetCommitKey   group, topic, partition  ->  OffsetCommitValue v0-4
+//	2             GroupMetadataKey  group                    ->  GroupMetadataValue v0-4
+//	3-8, 16       KIP-848 groups, see consumer_records.go
+//	10, 11, 1000  share groups, see share_state.go
 //
-// A record without a value takes what its key names away.
+// A record without a value is a tombstone.
 
-// errRecord: the bytes are not what the schema says, or of a version that is not known.
+// errRecord reports a record that is malformed or has an unknown version.
 var errRecord = errors.New("group: malformed record")
 
 const (
@@ -30,21 +30,21 @@ const (
 	offsetValueMax = 4
 	groupValueMax  = 4
 
-	// tagExpire is a tagged field of our own in OffsetCommitValue v4, which other decoders skip: int64, Offset.ExpireTime. Kafka
-	// has that in version 1 alone, which has no topic id.
+	// tagExpire is Balsa's tagged field in OffsetCommitValue v4 for Offset.ExpireTime (int64). Other decoders skip it.
+	// Kafka stores the expiry only in version 1, which has no topic id.
 	tagExpire = 1000
 )
 
 // recordKey is a decoded key.
 type recordKey struct {
-	kind      int16 // as in the key; 0 is given as kindOffset
+	kind      int16 // the key's type; 0 is mapped to kindOffset
 	group     string
-	topic     string // kindOffset
-	partition int32  // kindOffset
-	rest      []byte // of the other kinds: what follows the group
+	topic     string // only for kindOffset
+	partition int32  // only for kindOffset
+	rest      []byte // the bytes after the group, for other kinds
 }
 
-// decodeKey decodes a key. Keys of KIP-848 all have the group first, in a flexible or an old string by their kind.
+// decodeKey decodes a key. In every kind, the group comes first.
 func decodeKey(b []byte) (recordKey, error) {
 	r := protocol.Reader{B: b}
 	k := recordKey{kind: r.Int16()}
@@ -65,7 +65,8 @@ func decodeKey(b []byte) (recordKey, error) {
 	return k, nil
 }
 
-// offsetRecord is the commit of an offset. The value's version is 4 with a topic id or an expiry of its own, otherwise 3.
+// offsetRecord encodes an offset commit. The value has version 4 if there is a topic id or an expiry time, and
+// otherwise 3.
 func offsetRecord(group string, p Partition, o Offset) Record {
 	v := kmsg.NewOffsetCommitValue()
 	v.Version = 3
@@ -79,7 +80,7 @@ func offsetRecord(group string, p Partition, o Offset) Record {
 	return Record{Key: offsetKey(group, p), Value: v.AppendTo(nil)}
 }
 
-// offsetTombstone forgets an offset.
+// offsetTombstone deletes an offset.
 func offsetTombstone(group string, p Partition) Record { return Record{Key: offsetKey(group, p)} }
 
 func offsetKey(group string, p Partition) []byte {
@@ -120,7 +121,8 @@ func decodeOffset(b []byte) (Offset, error) {
 	return o, nil
 }
 
-// classicValue is the version that is written, the newest without tagged fields: every tool reads it.
+// classicValue is the GroupMetadataValue version that is written. It is the newest without tagged fields, so every tool
+// can read it.
 const classicValue = 3
 
 // classicRecord is the metadata of a group of the classic protocol.
@@ -139,7 +141,7 @@ func classicRecord(group string, c *Classic) Record {
 	return Record{Key: classicKey(group), Value: v.AppendTo(nil)}
 }
 
-// classicTombstone forgets a group's metadata.
+// classicTombstone deletes a classic group's metadata.
 func classicTombstone(group string) Record { return Record{Key: classicKey(group)} }
 
 func classicKey(group string) []byte {
@@ -187,7 +189,7 @@ func decodeClassic(b []byte) (*Classic, error) {
 			m.RebalanceTimeoutMillis = r.Int32()
 		}
 		m.SessionTimeoutMillis = r.Int32()
-		if version < 1 { // there was one timeout for both
+		if version < 1 { // version 0 has one timeout for both
 			m.RebalanceTimeoutMillis = m.SessionTimeoutMillis
 		}
 		m.Subscription, m.Assignment = bytes.Clone(r.Bytes(flexible)), bytes.Clone(r.Bytes(flexible))

@@ -8,11 +8,11 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// Committed offsets go with their topic, and offsets.retention.minutes after their group became empty; those of a group
-// that never had members, or of topics that its members no longer consume, after their commit. A group that is empty goes
-// with its last offset. The leader decides, the log has tombstones.
+// Committed offsets are deleted with their topic, or offsets.retention.minutes after their group became empty. If the
+// group never had members or no longer subscribes to the topic, that time starts at the commit. An empty group is
+// deleted with its last offset. The coordinator logs these deletions as tombstones.
 
-// janitor tidies the shard's groups until the leadership ends.
+// janitor deletes expired offsets and the offsets of deleted topics until the leadership ends.
 func (s *shard) janitor() {
 	c := s.c
 	look, poll := time.NewTimer(c.config().OffsetsRetentionCheckInterval()), time.NewTicker(c.imagePoll)
@@ -42,7 +42,7 @@ func (s *shard) janitor() {
 	}
 }
 
-// distrust says why nothing may go for its age: this broker's clock is far from the others' (safety rule 19).
+// checkClock returns an error if this broker's clock is too far from the others' to expire anything (safety rule 19).
 func (c *Coordinator) distrust() error {
 	n := c.node.Load()
 	if n == nil {
@@ -52,7 +52,7 @@ func (c *Coordinator) distrust() error {
 	return err
 }
 
-// deletedTopics are in the older image and not in the newer one. An id is never given again: they are gone for good.
+// deletedTopics returns the topics that are in the older image but not in the newer one. Topic IDs are never reused.
 func deletedTopics(older, newer *meta.Image) map[meta.TopicID]struct{} {
 	if older == newer {
 		return nil
@@ -66,9 +66,9 @@ func deletedTopics(older, newer *meta.Image) map[meta.TopicID]struct{} {
 	return gone
 }
 
-// unknownTopics forgets the offsets of topics that were unknown at the look before and still are: they were deleted while
-// nobody led this partition. One look proves nothing, because this broker may not have heard of a new topic yet, nor do
-// two without a controller to hear from. It returns the topics that are unknown now.
+// unknownTopics deletes the offsets of topics that were unknown at the previous check and still are; they were deleted
+// while this partition had no leader. One check is not enough, because this broker may not know a new topic yet. Checks
+// without a controller do not count, because the metadata may be stale. It returns the topics that are unknown now.
 func (s *shard) unknownTopics(before map[meta.TopicID]struct{}) map[meta.TopicID]struct{} {
 	n := s.c.node.Load()
 	if n == nil {
@@ -106,9 +106,9 @@ func (s *shard) unknownTopics(before map[meta.TopicID]struct{}) map[meta.TopicID
 	return now
 }
 
-// forgetTopics deletes the offsets of topics that are no more, but for partitions of which an open transaction has an offset: a
-// tombstone takes that one too, which may be of another topic with the same name. What is left after the marker is found by the
-// look for offsets of topics that are not there.
+// forgetTopics deletes the offsets of deleted topics. It skips partitions with a pending transactional offset, because
+// the tombstone would also delete that offset, which may belong to a new topic with the same name. unknownTopics
+// removes what remains after the transaction.
 func (s *shard) forgetTopics(gone map[meta.TopicID]struct{}) {
 	s.forgetShareTopics(gone)
 	of := func(g *Group) (ps []Partition) {
@@ -139,7 +139,7 @@ func (s *shard) forgetTopics(gone map[meta.TopicID]struct{}) {
 	}
 }
 
-// tombstones of the offsets that which gives of a group. With the whole of the group's lock.
+// tombstones returns tombstones for the group's offsets that which selects. It requires the group's exclusive lock.
 func (s *shard) tombstones(id string, which func(*Group) []Partition) (records []Record) {
 	s.lead.View(func(st *State) {
 		if r := st.Group(id); r != nil {
@@ -151,7 +151,7 @@ func (s *shard) tombstones(id string, which func(*Group) []Partition) (records [
 	return records
 }
 
-// expireOffsets deletes what retention no longer keeps, and groups that are empty and have nothing left.
+// expireOffsets deletes expired offsets, and empty groups that have no offsets left.
 func (s *shard) expireOffsets(now time.Time) {
 	for _, id := range slices.Sorted(maps.Keys(s.ids())) {
 		if s.lead.Context().Err() != nil {
@@ -170,7 +170,7 @@ func (s *shard) expireGroup(g *group, now time.Time) {
 			}
 		}
 		left = len(r.Offsets) + len(r.Pending) - len(old)
-		if r.Share != nil { // its offsets do not expire
+		if r.Share != nil { // share group offsets do not expire
 			left += len(r.Share.Topics)
 		}
 		return old
@@ -189,11 +189,11 @@ func (s *shard) expireGroup(g *group, now time.Time) {
 	}
 }
 
-// outOfTime says whether an offset has had its time, which begins
-//   - at its commit, for a topic that members do not consume, of consumers that are stable or of a KIP-848 group, or of a
-//     group that never had members;
+// offsetExpired reports whether an offset's retention has run out. The retention starts
+//   - at the commit, if the group never had members, or if it is a stable consumer group or a KIP-848 group that does
+//     not subscribe to the topic;
 //   - when the group became empty, or at the commit if that was later;
-//   - not at all while there are members.
+//   - never, in other groups with members.
 func (s *shard) outOfTime(g *group, r *Group, topic string, o Offset, now time.Time) bool {
 	k := g.classic
 	if s.subscribed(g, r, topic) {

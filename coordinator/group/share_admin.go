@@ -15,10 +15,11 @@ import (
 	"github.com/balsa-broker/balsa/queue/share"
 )
 
-// The coordinator logs from where a share group reads each partition, and the partition's leader follows that (rule S4). So altering and
-// deleting offsets is one decision here. The leaders are told afterwards, and one that is not reached asks by itself.
+// The coordinator logs where a share group starts in each partition, and the partition's leader follows that record
+// (rule S4). Altering or deleting offsets is therefore a single decision here. The leaders are notified afterwards, and
+// one that misses the notification asks the coordinator itself.
 
-// Shares is what the coordinator needs of the partitions' leaders; *share.Service is it.
+// Shares is the coordinator's interface to the partition leaders. *share.Service implements it.
 type Shares interface {
 	Standings(ctx context.Context, group string, keys []meta.PartitionKey) map[meta.PartitionKey]share.Standing
 }
@@ -35,7 +36,8 @@ func (c *Coordinator) standings(ctx context.Context, id string, keys []meta.Part
 	return c.shares.Standings(ctx, id, keys)
 }
 
-// viewShare calls f with what the log says of a group, nil if nothing, after all that the caller has seen done (safety rule 16).
+// viewShare verifies the leadership (safety rule 16) and calls f with the group's logged state, or nil if there is
+// none.
 func (c *Coordinator) viewShare(ctx context.Context, id string, f func(*Group) error) error {
 	s, err := c.shareShard(id)
 	if err == nil {
@@ -58,7 +60,7 @@ func (c *Coordinator) ShareGrant(ctx context.Context, id string, key meta.Partit
 	return grant, err
 }
 
-// topics returns the topics that the group has read and that exist, by name.
+// topics returns the existing topics that the group has read, sorted by name.
 func (g *ShareGroup) topics(img *meta.Image) (topics []*meta.Topic) {
 	for id := range g.Topics {
 		if t := img.TopicsByID[id]; t != nil {
@@ -78,7 +80,7 @@ func keysOf(topics ...*meta.Topic) (keys []meta.PartitionKey) {
 	return keys
 }
 
-// sharePartitions returns the partitions in which a group may have a ledger.
+// sharePartitions returns the partitions that may hold state of a share group.
 func (s *shard) sharePartitions(id string) (keys []meta.PartitionKey) {
 	s.lead.View(func(st *State) {
 		if g := st.Group(id); g != nil && g.Share != nil {
@@ -124,7 +126,8 @@ func (g *ShareGroup) describe(out *kmsg.ShareGroupDescribeResponseGroup, img *me
 	}
 }
 
-// DescribeShareGroupOffsets (versions 0-1) tells the start offsets and the lag of share groups. Both are -1 where a group has not begun.
+// DescribeShareGroupOffsets (versions 0-1) returns the start offsets and lag of share groups. Both are -1 for a
+// partition that a group has not started to read.
 func (c *Coordinator) DescribeShareGroupOffsets(ctx context.Context, r *kmsg.DescribeShareGroupOffsetsRequest) *kmsg.DescribeShareGroupOffsetsResponse {
 	resp := kmsg.NewPtrDescribeShareGroupOffsetsResponse()
 	ctx, cancel := context.WithTimeout(ctx, 4*leaderPatience) // for all groups together
@@ -187,7 +190,8 @@ func hasPartition(t *meta.Topic, p int32) bool {
 	return t != nil && p >= 0 && int(p) < len(t.Partitions)
 }
 
-// changeShareOffsets has f decide on a share group without members, and then tells the leaders of the partitions that f returns.
+// changeShareOffsets runs f on an empty share group, logs its records and notifies the leaders of the partitions that
+// it returns.
 func (c *Coordinator) changeShareOffsets(ctx context.Context, id string, f func(*ShareGroup) ([]Record, []meta.PartitionKey, error)) error {
 	var changed []meta.PartitionKey
 	err := c.decideShare(ctx, id, func(s *shard, _ *group, sg *ShareGroup) error {
@@ -207,8 +211,8 @@ func (c *Coordinator) changeShareOffsets(ctx context.Context, id string, f func(
 	return err
 }
 
-// AlterShareGroupOffsets (version 0) makes a group begin partitions anew at given offsets; -1 stands for share.auto.offset.reset. It makes
-// the group if there is none. The request is the coordinator's from here on.
+// AlterShareGroupOffsets (version 0) resets a group's start offsets; -1 means share.auto.offset.reset. It creates the
+// group if needed. The coordinator takes ownership of r.
 func (c *Coordinator) AlterShareGroupOffsets(ctx context.Context, r *kmsg.AlterShareGroupOffsetsRequest) *kmsg.AlterShareGroupOffsetsResponse {
 	var topics []kmsg.AlterShareGroupOffsetsResponseTopic
 	err := c.changeShareOffsets(ctx, r.GroupID, func(sg *ShareGroup) (records []Record, keys []meta.PartitionKey, _ error) {
@@ -263,7 +267,7 @@ func checkStart(t *meta.Topic, p int32, offset int64) error {
 	return nil
 }
 
-// DeleteShareGroupOffsets (version 0) makes a group forget topics. The request is the coordinator's from here on.
+// DeleteShareGroupOffsets (version 0) deletes a group's offsets for whole topics. The coordinator takes ownership of r.
 func (c *Coordinator) DeleteShareGroupOffsets(ctx context.Context, r *kmsg.DeleteShareGroupOffsetsRequest) *kmsg.DeleteShareGroupOffsetsResponse {
 	var topics []kmsg.DeleteShareGroupOffsetsResponseTopic
 	err := c.changeShareOffsets(ctx, r.GroupID, func(sg *ShareGroup) (records []Record, keys []meta.PartitionKey, _ error) {
@@ -292,7 +296,7 @@ func (c *Coordinator) DeleteShareGroupOffsets(ctx context.Context, r *kmsg.Delet
 	return resp
 }
 
-// forgetShareTopics takes deleted topics out of the share groups. Their ledgers have gone with them.
+// forgetShareTopics removes deleted topics from the share groups. The state in their partitions was deleted with them.
 func (s *shard) forgetShareTopics(gone map[meta.TopicID]struct{}) {
 	records := map[string][]Record{}
 	s.lead.View(func(st *State) {

@@ -18,15 +18,17 @@ import (
 	"github.com/balsa-broker/balsa/queue/share"
 )
 
-// Each member of a share group gets all partitions of the topics that it subscribes to. So no member waits for another, and there is no
-// rebalance. The group's epoch rises with each change of its members or topics. A member that sends an older one is told its partitions.
+// Each member of a share group is assigned all partitions of its topics, so there is no rebalance and no member waits
+// for another. The group epoch increases with each change of members or topics. A member that sends an older epoch
+// receives its assignment.
 
-// maxShareTopics bounds the subscription of a member, so that one batch has all that its heartbeat changes.
+// maxShareTopics limits a member's subscription, so that all records of one heartbeat fit into one batch.
 const maxShareTopics = 4000
 
-// shareSide is what only the leader keeps of a share group. It is guarded by the whole of the group's lock.
+// shareLeaderState is the in-memory state of a share group that only the coordinator keeps. The group's exclusive lock
+// guards it.
 type shareSide struct {
-	seen     uint64            // version of the metadata at the last look at the subscribed topics
+	seen     uint64            // metadata version at the last check of the subscribed topics
 	sessions map[string]*alarm // by member
 }
 
@@ -54,8 +56,8 @@ func (c *Coordinator) shareShard(id string) (*shard, error) {
 	return c.lead(id)
 }
 
-// shareGroup returns a copy of a share group, which is empty if there is no such group. It refuses a group of another type, and a new one
-// if the shard is full. With a share of the group's lock at least.
+// shareGroup returns a copy of a share group, which is empty if the group does not exist. It fails for a group of
+// another type, and for a new group if the shard is full. It requires at least the shared lock.
 func (s *shard) shareGroup(g *group) (*ShareGroup, error) {
 	found := &ShareGroup{Members: map[string]*shareMember{}, Topics: map[meta.TopicID]*shareTopic{}}
 	other, full := !g.classic.idle(), false
@@ -78,7 +80,7 @@ func (s *shard) shareGroup(g *group) (*ShareGroup, error) {
 	return found, nil
 }
 
-// isShare says whether a name is taken by a share group.
+// isShare reports whether the group is a share group.
 func (s *shard) isShare(g *group) (yes bool) {
 	s.lead.View(func(st *State) {
 		in := st.Group(g.id)
@@ -87,7 +89,8 @@ func (s *shard) isShare(g *group) (yes bool) {
 	return yes
 }
 
-// decideShare runs f alone on a copy of a share group. A majority confirms a refusal (safety rule 16).
+// decideShare runs f on a copy of a share group, with the exclusive lock. Before it returns a rejection, a majority
+// must confirm the leadership (safety rule 16).
 func (c *Coordinator) decideShare(ctx context.Context, id string, f func(*shard, *group, *ShareGroup) error) error {
 	s, err := c.shareShard(id)
 	if err != nil {
@@ -107,7 +110,8 @@ func (c *Coordinator) decideShare(ctx context.Context, id string, f func(*shard,
 	})
 }
 
-// ShareGroupHeartbeat (version 1) lets a member join, live and leave, and tells it its partitions. The request is the coordinator's from here on.
+// ShareGroupHeartbeat (version 1) lets a member join, stay alive or leave, and returns its assignment. The coordinator
+// takes ownership of r.
 func (c *Coordinator) ShareGroupHeartbeat(ctx context.Context, client Client, r *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
 	resp := kmsg.NewPtrShareGroupHeartbeatResponse()
 	err := checkShareHeartbeat(r, c.image())
@@ -117,10 +121,10 @@ func (c *Coordinator) ShareGroupHeartbeat(ctx context.Context, client Client, r 
 	if err == nil {
 		return resp
 	}
-	refused := kmsg.NewPtrShareGroupHeartbeatResponse() // a decision that ctx did not wait for may still write to resp
+	refused := kmsg.NewPtrShareGroupHeartbeatResponse() // a decision that outlives ctx may still write to resp
 	refused.ErrorCode, refused.ErrorMessage = code(err), message(err)
 	if refused.ErrorCode == kerr.RequestTimedOut.Code {
-		refused.ErrorCode = kerr.CoordinatorNotAvailable.Code // Java's consumers end at the other
+		refused.ErrorCode = kerr.CoordinatorNotAvailable.Code // Java's consumer treats REQUEST_TIMED_OUT as fatal
 	}
 	return refused
 }
@@ -197,7 +201,8 @@ func (s *shard) shareBeat(g *group, sg *ShareGroup, client Client, r *kmsg.Share
 	return nil
 }
 
-// logShare logs records that change the members, with what follows from them and from the metadata: new topics, and the next epoch.
+// logShare appends records that change the members. It adds records for newly subscribed topics, and a new epoch if
+// members or topics have changed.
 func (s *shard) logShare(g *group, sg *ShareGroup, img *meta.Image, records []Record) error {
 	if len(records) == 0 && g.share.seen == img.Version {
 		return nil
@@ -226,7 +231,7 @@ func (s *shard) logShare(g *group, sg *ShareGroup, img *meta.Image, records []Re
 	return nil
 }
 
-// newGrantID is never 0, and as good as never the same twice.
+// newGrantID returns a random ID that is never 0.
 func newGrantID() uint64 { return rand.Uint64() | 1 }
 
 func newShareTopic(t *meta.Topic) *shareTopic {
@@ -252,7 +257,7 @@ func partitionsOf(t *meta.Topic) []int32 {
 }
 
 func (s *shard) shareSettings(id string) config.Share {
-	settings, _ := config.ResolveGroup(s.c.image().GroupConfig[id], s.c.config()) // what is not valid is as if it were not set
+	settings, _ := config.ResolveGroup(s.c.image().GroupConfig[id], s.c.config()) // invalid overrides are ignored
 	return settings.Share
 }
 
@@ -265,7 +270,7 @@ func (s *shard) dropShareMember(g *group, sg *ShareGroup, member string) error {
 	return nil
 }
 
-// awaitShareMember begins a member's session anew: it is out unless it is heard of in time.
+// awaitShareMember restarts a member's session timer, which removes the member when it expires.
 func (s *shard) awaitShareMember(g *group, member string, within time.Duration) {
 	if g.share.sessions == nil {
 		g.share.sessions = map[string]*alarm{}
@@ -279,12 +284,12 @@ func (s *shard) awaitShareMember(g *group, member string, within time.Duration) 
 		if err != nil || sg.Members[member] == nil {
 			g.share.stop(member)
 		} else if s.dropShareMember(g, sg, member) != nil {
-			s.awaitShareMember(g, member, timeOutRetry) // the log did not take it
+			s.awaitShareMember(g, member, timeOutRetry) // the append failed
 		}
 	})
 }
 
-// beginShares gives the members of all share groups a whole session: the leadership has just begun.
+// beginShares starts a fresh session for every share group member when this broker becomes the coordinator.
 func (s *shard) beginShares() {
 	members := map[string][]string{}
 	s.lead.View(func(st *State) {

@@ -12,28 +12,29 @@ import (
 	"github.com/balsa-broker/balsa/queue/share"
 )
 
-// The records of share groups. Keys and values are built like those of KIP-848 (consumer_records.go). The first two have Apache Kafka's
-// schemas. Assignments are not logged: they follow from the subscriptions.
+// The records of share groups are encoded like those of KIP-848 (consumer_records.go). The first two have Apache
+// Kafka's schemas. Assignments are not logged, because they follow from the subscriptions.
 //
-//	 key   of      and of     value
-//	  10   group   member     rack, client ID, host, subscribed topics
-//	  11   group              group epoch, hash of the subscribed topics
-//	1000   group   topic ID   ID int64, partitions int32, altered partitions: number int32, ID int64, start int64
+//	type  key               value
+//	  10  group, member     rack, client ID, host, subscribed topics
+//	  11  group             group epoch, hash of the subscribed topics
+//	1000  group, topic ID   ID int64, partitions int32, altered partitions: number int32, ID int64, start int64
 const (
 	kindShareMember int16 = 10
 	kindShare       int16 = 11
 	kindShareTopic  int16 = 1000
 )
 
-// ShareGroup is what the log says about a share group (KIP-932). What the group has done with the records of a partition is in that partition.
+// ShareGroup is the logged state of a share group (KIP-932). The delivery state of records is kept in their own
+// partitions.
 type ShareGroup struct {
-	Epoch   int32 // 0: there is no record of it
+	Epoch   int32 // 0 if there is no epoch record
 	Hash    int64
 	Members map[string]*shareMember
 	Topics  map[meta.TopicID]*shareTopic
 }
 
-// shareMember is what a member has told of itself. Immutable.
+// shareMember holds the properties that a member has reported. It is immutable.
 type shareMember struct {
 	rack                 *string
 	clientID, clientHost string
@@ -42,8 +43,10 @@ type shareMember struct {
 
 // shareTopic is a topic that the group reads, or has read. Immutable.
 type shareTopic struct {
-	id         uint64 // of the grants of its partitions
-	partitions int32  // that it had when the group came to it. Later ones are read from their beginning
+	id         uint64 // the grant ID of its partitions, unless they are altered
+	// partitions is the partition count when the group first subscribed. Partitions added later are read from the
+	// start.
+	partitions int32
 	altered    map[int32]share.Grant
 }
 
@@ -97,7 +100,7 @@ func shareTopicRecord(group string, id meta.TopicID, t *shareTopic) Record {
 	return Record{Key: shareTopicKey(group, id), Value: append(b, noTags)}
 }
 
-// records lead to the group's state. The record of its epoch is the last.
+// records returns the records that recreate the group, with the epoch record last.
 func (g *ShareGroup) records(group string) (all []Record) {
 	for _, id := range slices.Sorted(maps.Keys(g.Members)) {
 		all = append(all, shareMemberRecord(group, id, g.Members[id]))

@@ -10,16 +10,17 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// A snapshot is the records that lead to the state, sorted: group by group its metadata, its KIP-848 or share records, its
-// offsets, then its offsets in open transactions. One state has one snapshot.
+// A snapshot is a list of records that recreates the state. For each group, in sorted order, it has the classic
+// metadata, the KIP-848 or share records, the offsets and the pending transactional offsets. Equal states have equal
+// snapshots.
 //
 //	version byte, then per record
-//	  key    uvarint length and bytes
-//	  value  uvarint length and bytes
-//	  offset varint of the record in the log, where it matters (offsets of partitions), otherwise 0
-//	  producer id varint; -1: none
+//	  key          uvarint length and bytes
+//	  value        uvarint length and bytes
+//	  offset       varint; the record's log offset for offset commits, otherwise 0
+//	  producer id  varint; -1 outside transactions
 //
-// Restoring replays them; so what is new in a record is in the snapshot too.
+// Restore replays the records, so a new record field needs no change of the snapshot format.
 const snapshotVersion = 1
 
 // Snapshot encodes the state.
@@ -61,7 +62,7 @@ func (s *State) Snapshot() []byte {
 	return b
 }
 
-// Restore makes the state what Snapshot encoded, or empty when b is. After an error the state is empty.
+// Restore replaces the state with a snapshot. If b is empty or there is an error, the state is empty.
 func (s *State) Restore(b []byte) error {
 	n, err := NewState(), error(nil)
 	if len(b) > 0 {

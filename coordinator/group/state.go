@@ -1,5 +1,5 @@
-// Package group is the group coordinator: consumer groups of both protocols and their committed offsets, and the members of
-// share groups, as a state machine that rides on the partitions of __consumer_offsets.
+// Package group is the group coordinator. It manages classic and KIP-848 consumer groups, their committed offsets and
+// the members of share groups, as a state machine on the partitions of __consumer_offsets.
 package group
 
 import (
@@ -7,55 +7,55 @@ import (
 	"slices"
 )
 
-// Partition of a topic, by name: the way in which __consumer_offsets names it.
+// Partition identifies a partition by topic name, as the records of __consumer_offsets do.
 type Partition struct {
 	Topic string
 	ID    int32
 }
 
-// Offset that a group committed. Immutable.
+// Offset is a committed offset. It is immutable.
 type Offset struct {
 	Offset      int64
 	LeaderEpoch int32 // -1: not given
 	Metadata    string
-	CommitTime  int64    // ms, of the leader that wrote it
-	ExpireTime  int64    // ms, of commits that brought their own retention; -1: none
-	TopicID     [16]byte // zero: not known; the record is of before topic ids
-	// At is the offset of its record in the log. A transaction's offsets, which count from its marker on, do not replace
-	// an offset whose record is younger than theirs.
+	CommitTime  int64    // Unix ms, by the coordinator's clock
+	ExpireTime  int64    // Unix ms if the commit set its own retention, or -1
+	TopicID     [16]byte // zero in records that predate topic IDs
+	// At is the log offset of the commit's record. When a transaction commits, its offsets do not replace those with a
+	// later record.
 	At int64
 }
 
-// Classic is what the log says about a group of the classic protocol (GroupMetadataValue). Immutable: a later record
-// replaces it whole, and whoever got it by View may keep it.
+// Classic is the logged state of a classic group (GroupMetadataValue). It is immutable, so it may be kept after View
+// returns.
 type Classic struct {
-	ProtocolType string // "" of a group that was never joined
+	ProtocolType string // empty if no member ever joined
 	Generation   int32
-	Protocol     string // "" for null: an empty group
-	Leader       string // likewise, and of a group that was one of KIP-848 until now
-	StateTime    int64  // ms, when the group came into its state; -1: not known
+	Protocol     string // empty for an empty group
+	Leader       string // empty for an empty or just downgraded group
+	StateTime    int64  // Unix ms of the last state change, or -1
 	Members      []ClassicMember
 }
 
-// ClassicMember of a generation that was synced.
+// ClassicMember is a member of a completed generation.
 type ClassicMember struct {
 	ID                     string
 	InstanceID             *string
 	ClientID, ClientHost   string
 	RebalanceTimeoutMillis int32
 	SessionTimeoutMillis   int32
-	Subscription           []byte // metadata under the protocol that was chosen
+	Subscription           []byte // metadata for the chosen protocol
 	Assignment             []byte
 }
 
-// Group is what the log says about one group: a group exists while it has any part.
+// Group is the logged state of one group. The group exists while any of its parts does.
 type Group struct {
 	ID      string
 	Offsets map[Partition]Offset
-	// Pending are the offsets of open transactions by producer id: they count once the transaction is committed.
+	// Pending holds the offsets of open transactions by producer id. They take effect when the transaction commits.
 	Pending  map[int64]map[Partition]Offset
-	Classic  *Classic       // nil: never joined by the classic protocol, or of the other one
-	Consumer *ConsumerGroup // the KIP-848 part; nil: none
+	Classic  *Classic       // nil unless it is a classic group
+	Consumer *ConsumerGroup // nil unless it is a KIP-848 group
 	Share    *ShareGroup    // a share group has no other part
 }
 
@@ -63,13 +63,13 @@ func (g *Group) gone() bool {
 	return len(g.Offsets) == 0 && len(g.Pending) == 0 && g.Classic == nil && g.Consumer == nil && g.Share == nil
 }
 
-// State is the replicated state of one partition of __consumer_offsets: a pure function of the partition's committed
-// records and markers. Calls are made under the shard's lock; what Group hands out is read under it only, but for
-// values that are documented to be immutable.
+// State is the replicated state of one partition of __consumer_offsets, a pure function of its committed records and
+// markers. Its methods require the shard's lock. So does reading a Group, except for the values documented as
+// immutable.
 type State struct {
 	groups map[string]*Group
 	open   map[int64]map[string]struct{} // groups in which a producer's transaction has pending offsets
-	// ignored counts records that could not be understood: of later versions, or of other tenants.
+	// ignored counts the records that could not be decoded, such as those of later versions.
 	ignored uint64
 }
 
@@ -78,7 +78,7 @@ func NewState() *State {
 	return &State{groups: map[string]*Group{}, open: map[int64]map[string]struct{}{}}
 }
 
-// Group by id; nil when the log knows nothing of it.
+// Group returns the group with the given id, or nil.
 func (s *State) Group(id string) *Group { return s.groups[id] }
 
 // Groups calls f with every group, in no order.
@@ -115,7 +115,7 @@ func (s *State) replay(r Record, at Position) error {
 	}
 }
 
-// edit gives the group for a change, and makes it when it is not there.
+// edit returns a group for modification, creating it if needed.
 func (s *State) edit(id string) *Group {
 	g := s.groups[id]
 	if g == nil {
@@ -125,7 +125,7 @@ func (s *State) edit(id string) *Group {
 	return g
 }
 
-// trim forgets a group that has nothing any more.
+// trim removes a group that has no state left.
 func (s *State) trim(id string) {
 	if g := s.groups[id]; g != nil && g.gone() {
 		delete(s.groups, id)
@@ -134,7 +134,7 @@ func (s *State) trim(id string) {
 
 func (s *State) replayOffset(key recordKey, value []byte, at Position) error {
 	p := Partition{Topic: key.topic, ID: key.partition}
-	if value == nil { // forgotten, and by the transactions that are under way too
+	if value == nil { // a tombstone also deletes pending transactional offsets
 		if g := s.groups[key.group]; g != nil {
 			delete(g.Offsets, p)
 			for producer := range g.Pending {
@@ -171,7 +171,7 @@ func (s *State) replayOffset(key recordKey, value []byte, at Position) error {
 	return nil
 }
 
-// dropPending forgets one offset of a transaction.
+// dropPending deletes one pending offset of a transaction.
 func (s *State) dropPending(g *Group, producer int64, p Partition) {
 	m := g.Pending[producer]
 	delete(m, p)
@@ -201,7 +201,7 @@ func (s *State) replayClassic(key recordKey, value []byte) error {
 	return nil
 }
 
-// EndTxn applies a marker: the offsets of the producer's transaction count, or are forgotten.
+// EndTxn applies a transaction marker: it commits or discards the producer's pending offsets.
 func (s *State) EndTxn(producerID int64, _ int16, commit bool) {
 	for id := range s.open[producerID] {
 		g := s.groups[id]
@@ -221,7 +221,7 @@ func (s *State) EndTxn(producerID int64, _ int16, commit bool) {
 	delete(s.open, producerID)
 }
 
-// sortedPartitions of a group's offsets.
+// sortedPartitions returns the keys of m, sorted by topic and partition.
 func sortedPartitions[V any](m map[Partition]V) []Partition {
 	return slices.SortedFunc(maps.Keys(m), func(a, b Partition) int {
 		if a.Topic != b.Topic {

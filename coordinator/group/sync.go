@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// SyncGroup (versions 0-5) gives a member its part of what the leader assigned, which the leader brings by its own SyncGroup.
-// It waits as JoinGroup does, and the request is the coordinator's too.
+// SyncGroup (versions 0-5) returns a member's assignment, which the group leader supplies in its own SyncGroup. Like
+// JoinGroup, it waits, and takes ownership of req.
 func (c *Coordinator) SyncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) *kmsg.SyncGroupResponse {
 	if req.Group == "" {
 		return syncError(kerr.InvalidGroupID)
@@ -47,7 +47,7 @@ func (s *shard) sync(g *group, req *kmsg.SyncGroupRequest, wait chan<- *kmsg.Syn
 		err = kerr.InconsistentGroupProtocol
 	case k.phase == phasePreparing:
 		err = kerr.RebalanceInProgress
-	case k.phase == phaseEmpty: // it has no members
+	case k.phase == phaseEmpty:
 		err = kerr.UnknownMemberID
 	}
 	if err != nil {
@@ -61,7 +61,7 @@ func (s *shard) sync(g *group, req *kmsg.SyncGroupRequest, wait chan<- *kmsg.Syn
 		wait <- k.synced(m)
 		return
 	}
-	if m.sync != nil { // it comes again
+	if m.sync != nil { // a retry replaces the waiting request
 		k.answerSync(m, syncError(kerr.RebalanceInProgress))
 	}
 	m.sync = wait
@@ -70,10 +70,11 @@ func (s *shard) sync(g *group, req *kmsg.SyncGroupRequest, wait chan<- *kmsg.Syn
 	}
 }
 
-// differs says that a client names another protocol than the group's; older ones name none.
+// differs reports whether the client named a different protocol. Older clients name none.
 func differs(theirs *string, ours string) bool { return theirs != nil && *theirs != ours }
 
-// assign logs what the leader assigned and gives it to those who wait. A member that it left out gets nothing.
+// assign logs the leader's assignments and sends them to the waiting members. A member that the leader omitted gets an
+// empty one.
 func (s *shard) assign(g *group, assignments []kmsg.SyncGroupRequestGroupAssignment) {
 	k := g.classic
 	for _, m := range k.order {
@@ -99,7 +100,7 @@ func (s *shard) assign(g *group, assignments []kmsg.SyncGroupRequestGroupAssignm
 	}
 }
 
-// cancelSyncs gives up the generation that is being assigned.
+// cancelSyncs discards the generation's assignments and fails the waiting SyncGroup requests.
 func (s *shard) cancelSyncs(g *group, err error) {
 	for _, m := range g.classic.order {
 		m.assignment = nil
@@ -109,7 +110,7 @@ func (s *shard) cancelSyncs(g *group, err error) {
 	}
 }
 
-// expireSyncs takes out who has not come for its assignment in time.
+// expireSyncs removes the members that did not send SyncGroup in time.
 func (s *shard) expireSyncs(g *group, generation int32) {
 	k := g.classic
 	if generation != k.generation || k.phase != phaseCompleting && k.phase != phaseStable || len(k.syncing) == 0 {

@@ -14,23 +14,23 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// Transactions is the side of the transaction coordinators that committing offsets in a transaction needs.
+// Transactions is the part of the transaction coordinator that TxnOffsetCommit needs.
 type Transactions interface {
-	// AddPartitions asks the coordinator of txnID to add partitions to its producer's transaction, or (verifyOnly) whether
-	// they are part of it. One Kafka error code for each.
+	// AddPartitions asks the coordinator of txnID to add partitions to the producer's transaction or, with verifyOnly,
+	// to check that they belong to it. It returns a Kafka error code for each partition.
 	AddPartitions(ctx context.Context, txnID string, producerID int64, epoch int16, verifyOnly bool, parts map[string][]int32) map[string]map[int32]int16
 }
 
-// Versions of TxnOffsetCommit: from which clients know TRANSACTION_ABORTABLE, and from which they leave it to the broker to
-// add the partition of the offsets to the transaction (KIP-890).
+// The first versions of TxnOffsetCommit in which clients know TRANSACTION_ABORTABLE, the broker adds the offsets
+// partition to the transaction (KIP-890), and topics are given by ID.
 const (
 	txnOffsetsAbortable = 4
 	txnOffsetsImplicit  = 5
-	txnOffsetsByID      = 6 // from which topics have their IDs in place of names
+	txnOffsetsByID      = 6
 )
 
-// TxnOffsetCommit (versions 0-6) commits offsets as part of a transaction: they count when its marker comes to the
-// partition that they are written to, and until then are nobody's.
+// TxnOffsetCommit (versions 0-6) commits offsets as part of a transaction. They stay pending until the transaction's
+// marker reaches their partition of __consumer_offsets.
 func (c *Coordinator) TxnOffsetCommit(ctx context.Context, req *kmsg.TxnOffsetCommitRequest) *kmsg.TxnOffsetCommitResponse {
 	resp := kmsg.NewPtrTxnOffsetCommitResponse()
 	img, now := c.image(), c.now().UnixMilli()
@@ -68,7 +68,7 @@ func (c *Coordinator) TxnOffsetCommit(ctx context.Context, req *kmsg.TxnOffsetCo
 	return resp
 }
 
-// commitTxn writes the records, which are of these partitions, into the transaction.
+// commitTxn appends the offset records for the given partitions as part of the transaction.
 func (c *Coordinator) commitTxn(ctx context.Context, req *kmsg.TxnOffsetCommitRequest, records []Record, partitions []topicPartition) error {
 	switch {
 	case req.Group == "":
@@ -96,8 +96,8 @@ func (c *Coordinator) commitTxn(ctx context.Context, req *kmsg.TxnOffsetCommitRe
 	if req.Version < 3 {
 		by.Generation = -1
 	}
-	// With KIP-890 the marker of the producer's last transaction may come in between, and voids what was asked: then it is
-	// asked again.
+	// With KIP-890, the marker of the producer's previous transaction may arrive meanwhile and void the verification,
+	// which is then repeated.
 	var guard partition.TxnGuard
 	for try := 0; try == 0 || req.Version >= txnOffsetsImplicit && try < maxVerifications && log.Voided(guard); try++ {
 		if guard, err = c.verifyTxn(ctx, log, l.Partition(), req); err != nil {
@@ -109,7 +109,7 @@ func (c *Coordinator) commitTxn(ctx context.Context, req *kmsg.TxnOffsetCommitRe
 			return nil, err
 		}
 		return func(done func(error)) {
-			// It may have to wait for its turn. Nothing of the group is decided before its outcome is known.
+			// The append may block. The shared lock holds off decisions on the group until its outcome is known.
 			go func() { done(settleTxn(l, log.AppendTxnIn(l.Epoch, b.Build(), guard, untilSettled))) }()
 		}, nil
 	})
@@ -118,7 +118,7 @@ func (c *Coordinator) commitTxn(ctx context.Context, req *kmsg.TxnOffsetCommitRe
 		c.commits.Add(int64(len(records)))
 	case kerr.RequestTimedOut.Code:
 		return kerr.CoordinatorNotAvailable
-	case kerr.StaleMemberEpoch.Code: // as Kafka tells it to producers
+	case kerr.StaleMemberEpoch.Code: // as Kafka reports it to producers
 		return kerr.IllegalGeneration
 	}
 	return err
@@ -127,7 +127,7 @@ func (c *Coordinator) commitTxn(ctx context.Context, req *kmsg.TxnOffsetCommitRe
 // maxVerifications bounds how often the transaction coordinator is asked for one request.
 const maxVerifications = 5
 
-// verifyTxn makes sure that the partition is part of the producer's transaction; the guard goes into the append.
+// verifyTxn ensures that the partition belongs to the producer's transaction. Pass the returned guard to the append.
 func (c *Coordinator) verifyTxn(ctx context.Context, log *partition.Partition, number int32, req *kmsg.TxnOffsetCommitRequest) (guard partition.TxnGuard, err error) {
 	guard = log.BeginTxnVerification(req.ProducerID, req.ProducerEpoch)
 	if log.TxnOngoing(req.ProducerID, req.ProducerEpoch) {
@@ -141,10 +141,10 @@ func (c *Coordinator) verifyTxn(ctx context.Context, log *partition.Partition, n
 	return guard, txnError(kerr.ErrorForCode(codes[Topic][number]), req.Version)
 }
 
-// untilSettled: the outcome is waited for as long as the leadership lasts.
+// noTimeout makes an append wait for as long as the leadership lasts.
 const untilSettled = 365 * 24 * time.Hour
 
-// settleTxn waits for the outcome of an append and gives it as a Kafka error.
+// awaitTxn waits for a transactional append and returns its outcome as a Kafka error.
 func settleTxn(l *coordinator.Lead[*State], p *partition.Pending) error {
 	err := l.Settle(p)
 	select {
@@ -160,8 +160,8 @@ func settleTxn(l *coordinator.Lead[*State], p *partition.Pending) error {
 	return err
 }
 
-// txnError is what a client of that version hears when the transaction coordinator answered err. Only the group's
-// coordinator is the client's business here: where the other one is it does not ask again.
+// txnError translates an error of the transaction coordinator for a client of the given version. It hides
+// NOT_COORDINATOR and similar errors, which the client would attribute to the group coordinator.
 func txnError(err error, version int16) error {
 	switch {
 	case err == nil:

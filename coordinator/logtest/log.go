@@ -1,5 +1,5 @@
-// Package logtest has, for the tests of the state machines, the log of an internal topic's partition in memory, and what
-// compaction leaves of it (docs/design/compaction.md): a state must be the same from either.
+// Package logtest simulates an internal topic's partition and its compaction (docs/design/compaction.md), to test that
+// a state machine reaches the same state from the full and the compacted log.
 package logtest
 
 import (
@@ -16,15 +16,15 @@ import (
 type Entry struct {
 	Offset   int64
 	Record   coordinator.Record
-	Producer int64 // of a transaction; -1: outside
+	Producer int64 // -1 outside transactions
 	Marker   bool
 	Commit   bool // of a marker
 }
 
-// Log is committed entries by offset.
+// Log is a list of committed entries in offset order.
 type Log []Entry
 
-// next is the offset behind the log.
+// next returns the log end offset.
 func (l Log) next() int64 {
 	if len(l) == 0 {
 		return 0
@@ -38,7 +38,7 @@ func (l Log) until(offset int64) Log {
 	return l[:i]
 }
 
-// Append adds records, copied, as one producer's (-1: outside transactions).
+// Append adds copies of records to a producer's transaction, or outside of any if producer is -1.
 func (l *Log) Append(producer int64, records ...coordinator.Record) {
 	for _, r := range records {
 		*l = append(*l, Entry{Offset: l.next(), Record: coordinator.Record{Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)}, Producer: producer})
@@ -80,7 +80,7 @@ func (l Log) Replay(s coordinator.State, from int64) {
 	}
 }
 
-// aborted are the offsets of records whose transaction was.
+// aborted returns the offsets of the records in aborted transactions.
 func (l Log) aborted() map[int64]bool {
 	open, out := map[int64][]int64{}, map[int64]bool{}
 	for _, e := range l {
@@ -97,9 +97,9 @@ func (l Log) aborted() map[int64]bool {
 	return out
 }
 
-// Compact is what compaction up to end, at most Stable, leaves: of each key the last record that counts; of those no
-// tombstone below the horizon; below it no marker of whose transaction nothing is left but its producer's last; and the
-// last record of all.
+// Compact returns the log after compaction up to end, which must not exceed Stable. It keeps the last committed record
+// of each key, and the log's last entry. Below horizon it drops tombstones, and markers whose transaction has no
+// records left, except for each producer's last marker.
 func (l Log) Compact(end, horizon int64) Log {
 	aborted, last, lastMarker := l.aborted(), map[string]int64{}, map[int64]int64{}
 	for _, e := range l {
@@ -112,7 +112,7 @@ func (l Log) Compact(end, horizon int64) Log {
 		}
 	}
 	var out Log
-	left := map[int64]bool{} // producers of whose open transaction a record is left
+	left := map[int64]bool{} // producers whose current transaction has a surviving record
 	for i, e := range l {
 		stays := false
 		switch {
@@ -133,16 +133,16 @@ func (l Log) Compact(end, horizon int64) Log {
 	return out
 }
 
-// CheckCompaction compares what a log adds up to with what is rebuilt after compactions: for so many points (or all) up to which
-// it was compacted, each with several horizons of tombstones, twice over, and
+// CheckCompaction checks that compaction does not change the state that a log produces. It compacts the log up to the
+// given number of offsets, each with several tombstone horizons and also a second time, and rebuilds the state as
 //
-//   - by a new replica, which replays what is left;
-//   - by one that gets the log up to any point from one replica, and the rest from another that is compacted further;
-//   - by one that held the log, or a checkpoint, up to any point that the horizon has not passed (safety rule 20), and gets the
-//     rest from one that is compacted.
+//   - a new replica, which replays the compacted log;
+//   - a replica that reads a prefix from one replica and the rest from another that is compacted further;
+//   - a replica that has the log or a checkpoint up to an offset at or beyond the horizon (safety rule 20), and reads
+//     the rest from a compacted replica.
 //
-// same compares two states beyond their snapshots, and says what differs ("": nothing). It returns how many records
-// compaction took away at most. Seed makes the choices.
+// same compares what snapshots do not cover, and returns a description of any difference. seed drives the random
+// choices. The result is the largest number of records that a compaction removed.
 func CheckCompaction[S coordinator.State](seed uint64, l Log, points int, fresh func() S, same func(whole, rebuilt S) string) (taken int, err error) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	from := func(lo, hi int64) int64 { return lo + rng.Int64N(hi-lo+1) }

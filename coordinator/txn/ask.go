@@ -12,19 +12,19 @@ import (
 )
 
 const (
-	// askPatience is how long AddPartitions looks for a coordinator that answers, askPause the time between two tries.
+	// addRetryTime is how long AddPartitions retries to reach a coordinator, and addRetryPause is the pause between
+	// attempts.
 	askPatience = 2 * time.Second
 	askPause    = 20 * time.Millisecond
-	// askTimeout bounds a request to another broker, maxAsks the transactions in it, askFlights the requests to one broker
-	// that are under way.
+	// Limits on forwarded requests: their timeout, the transactions in each, and the concurrent requests to one broker.
 	askTimeout = 5 * time.Second
 	maxAsks    = 500
 	askFlights = 16
 )
 
-// AddPartitions asks the coordinator of txnID, wherever it is, to add the partitions to the producer's ongoing transaction
-// (or to begin it with them), or only to verify that they are in it. One Kafka error code for each partition. It returns
-// when ctx ends, at the latest.
+// AddPartitions asks the coordinator of txnID, local or remote, to add the partitions to the producer's transaction,
+// starting one if needed. With verifyOnly, it only checks that they belong to the transaction. It returns a Kafka error
+// code for each partition, at the latest when ctx ends.
 func (c *Coordinator) AddPartitions(
 	ctx context.Context, txnID string, producerID int64, epoch int16, verifyOnly bool, parts map[string][]int32,
 ) map[string]map[int32]int16 {
@@ -61,12 +61,12 @@ func (c *Coordinator) AddPartitions(
 	}
 }
 
-// transient: the coordinator is elsewhere, or not anywhere yet.
+// transient reports whether code means that the coordinator has moved or is not ready yet.
 func transient(code int16) bool {
 	return code == protocol.NotCoordinator || code == protocol.CoordinatorNotAvailable || code == protocol.CoordinatorLoadInProgress
 }
 
-// ask sends one transaction to its coordinator. The code is for the partitions that the answer does not name.
+// ask sends one transaction to its coordinator. The returned code applies to the partitions that the response omits.
 func (c *Coordinator) ask(ctx context.Context, t *kmsg.AddPartitionsToTxnRequestTransaction) (*kmsg.AddPartitionsToTxnResponseTransaction, int16) {
 	if !c.started() {
 		return nil, protocol.CoordinatorNotAvailable
@@ -89,7 +89,7 @@ func (c *Coordinator) ask(ctx context.Context, t *kmsg.AddPartitionsToTxnRequest
 	}
 }
 
-// AddTransaction answers one transaction of an AddPartitionsToTxn 4 or later, here.
+// AddTransaction handles one transaction of an AddPartitionsToTxn request of version 4 or later on this broker.
 func (c *Coordinator) AddTransaction(ctx context.Context, t *kmsg.AddPartitionsToTxnRequestTransaction) kmsg.AddPartitionsToTxnResponseTransaction {
 	var parts []TopicPartition
 	for i := range t.Topics {
@@ -119,8 +119,8 @@ func (c *Coordinator) AddTransaction(ctx context.Context, t *kmsg.AddPartitionsT
 	return out
 }
 
-// AddEach is Add with a code for each partition, as AddPartitionsToTxn answers: if one is not there none is added, and
-// the others are OPERATION_NOT_ATTEMPTED.
+// AddEach is like Add, but returns a code for each partition. If one partition does not exist, none is added, and the
+// others get OPERATION_NOT_ATTEMPTED.
 func (c *Coordinator) AddEach(ctx context.Context, id string, who Identity, parts []TopicPartition, version int16) map[TopicPartition]int16 {
 	codes := make(map[TopicPartition]int16, len(parts))
 	code := int16(0)
@@ -140,7 +140,7 @@ func (c *Coordinator) AddEach(ctx context.Context, id string, who Identity, part
 	return codes
 }
 
-// asks gathers what is to be asked of each broker while requests to it are under way.
+// addBatcher batches AddPartitionsToTxn requests by broker while earlier ones are in flight. mu guards the queues.
 type asks struct {
 	mu     sync.Mutex
 	queues map[int32]*askQueue
@@ -176,13 +176,13 @@ func (s *asks) put(c *Coordinator, node int32, a *ask) {
 	}
 }
 
-// fly asks a broker until nothing waits for it.
+// drain sends batches to a broker until its queue is empty.
 func (s *asks) fly(c *Coordinator, node int32, q *askQueue) {
 	for {
 		s.mu.Lock()
 		batch, rest := map[string]*ask{}, []*ask{}
 		for _, a := range q.waiting {
-			// An answer tells transactions apart by their ids.
+			// The response identifies transactions by id, so an id may occur only once per batch.
 			if id := a.txn.TransactionalID; len(batch) < maxAsks && batch[id] == nil {
 				batch[id] = a
 			} else {

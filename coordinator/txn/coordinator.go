@@ -23,35 +23,37 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// Node is what transactions need of the cluster; *cluster.Node is it.
+// Node is what the coordinator needs of the cluster. *cluster.Node implements it.
 type Node interface {
 	Self() int32
 	Image() *meta.Image
 	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
 	Forward(ctx context.Context, node int32, req kmsg.Request) (kmsg.Response, error)
 	ProducerIDs(ctx context.Context) (first int64, count int, err error)
-	// Clock's error says why nothing may be forgotten by age now (safety rule 19).
+	// Clock returns the offset of the cluster's median clock from this broker's. An error means that nothing may expire
+	// now (safety rule 19).
 	Clock() (offset time.Duration, err error)
 }
 
 var _ Node = (*cluster.Node)(nil)
 
-// Log is one leadership over a partition of the topic, with its applied state; coordinator.Lead is behind it.
+// Log is one leadership of a partition of the topic, with its applied state. It abstracts coordinator.Lead.
 type Log interface {
 	Epoch() int32
 	View(f func(*State))
-	// Decide runs f while no other decision about key is taken, on a state that has all of those before. When ctx ends
-	// first it returns, and f runs to its end.
+	// Decide runs f with the lock of key held, on a state that includes all earlier decisions. If ctx ends first, it
+	// returns while f runs to completion.
 	Decide(ctx context.Context, key string, f func() error) error
-	// Append logs records, and they are applied when it returns; after an error none was, or the leadership is over.
+	// Append logs records and waits until they are applied. After an error, nothing was logged or the leadership has
+	// ended.
 	Append(records ...coordinator.Record) error
-	// Verify says that the leadership goes on, as of the call.
+	// Verify confirms the leadership with a majority.
 	Verify(ctx context.Context) error
 	// Context ends with the leadership.
 	Context() context.Context
 }
 
-// Logs finds them; over coordinator.Runtime.
+// Logs finds coordinators and leaderships. It abstracts coordinator.Runtime.
 type Logs interface {
 	Find(ctx context.Context, id string) (node int32, err error)
 	Lead(id string) (*Lead, error)
@@ -60,17 +62,17 @@ type Logs interface {
 
 // Options of a Coordinator; zero values work.
 type Options struct {
-	// Config is the broker's configuration in force (nil: the defaults).
+	// Config returns the broker's current configuration. If it is nil, the defaults apply.
 	Config func() *config.Broker
 	Now    func() time.Time
 	Logger *slog.Logger
-	// Registerer takes the metrics; nil: none are kept.
+	// Registerer receives the metrics. It may be nil.
 	Registerer prometheus.Registerer
 }
 
-// Coordinator serves the transactional ids whose partition of the topic this broker leads, and finds the coordinators of
-// the others. It is made before the node, whose replicas carry its state, and works once it is attached. All methods may
-// be called at once; answers are Kafka error codes.
+// Coordinator serves the transactional ids whose partition of __transaction_state this broker leads, and forwards
+// requests for the others. It must be created before the node, whose replicas hold its state, and works after Start. It
+// is safe for concurrent use. Its methods return Kafka error codes.
 type Coordinator struct {
 	config func() *config.Broker
 	now    func() time.Time
@@ -91,7 +93,7 @@ type Coordinator struct {
 	wg     sync.WaitGroup
 }
 
-// New makes a coordinator that rides on partitions: coordinator.Machines takes it.
+// New returns a coordinator. Pass its Tenant to coordinator.Machines.
 func New(o Options) *Coordinator {
 	c := newCoordinator(o)
 	c.runtime = coordinator.New(coordinator.Options[*State]{
@@ -126,7 +128,7 @@ func newCoordinator(o Options) *Coordinator {
 	return c
 }
 
-// spec of the topic, as Kafka makes it.
+// spec returns the settings with which the topic is created, as in Kafka.
 func (c *Coordinator) spec() cluster.TopicSpec {
 	b := c.config()
 	return cluster.TopicSpec{
@@ -135,15 +137,15 @@ func (c *Coordinator) spec() cluster.TopicSpec {
 			"cleanup.policy": "compact", "compression.type": "uncompressed",
 			"segment.bytes":       strconv.FormatInt(b.TransactionTopicSegmentBytes(), 10),
 			"min.insync.replicas": strconv.Itoa(b.TransactionTopicMinInsync()),
-			"flush.policy":        "fsync", // whatever the default is: the records of a transaction may be in topics that are synced
+			"flush.policy":        "fsync", // so that the state is as durable as the records of any topic
 		},
 	}
 }
 
-// Tenant is what cluster.Options.Machine and Attach of coordinator want; Start comes after both.
+// Tenant returns the coordinator's state machine. Register and attach it before calling Start.
 func (c *Coordinator) Tenant() coordinator.Tenant { return c.runtime }
 
-// Start gives the coordinator its node and begins to look after timeouts. Call it once.
+// Start gives the coordinator its node and starts the timeout checks. Call it once.
 func (c *Coordinator) Start(n Node) {
 	c.node = n
 	c.sender = newSender(c)
@@ -152,7 +154,7 @@ func (c *Coordinator) Start(n Node) {
 	c.wg.Go(func() { c.every(c.expireInterval, c.expireIDs) })
 }
 
-// Close ends what Start began. Decisions under way go on until the node is closed.
+// Close stops the background work. Decisions in progress continue until the node is closed.
 func (c *Coordinator) Close() {
 	c.cancel()
 	if c.started() {
@@ -161,7 +163,7 @@ func (c *Coordinator) Close() {
 	c.wg.Wait()
 }
 
-// Find is the broker that coordinates a transactional id; it makes the topic at the first call.
+// Find returns the broker that coordinates a transactional id. The first call creates the topic.
 func (c *Coordinator) Find(ctx context.Context, id string) (node int32, err error) {
 	return c.logs.Find(ctx, id)
 }
@@ -214,21 +216,23 @@ func (r runtimeLogs) Leads() (leads []*Lead, complete bool) {
 	return leads, complete
 }
 
-// Lead is one leadership with what only the leader keeps: the transactions that it is ending, and when the ongoing ones time out.
+// Lead is one leadership with its in-memory state: the transactions that are being completed, and the deadlines of the
+// ongoing ones. mu guards both maps.
 type Lead struct {
 	Log
 	c *Coordinator
 
 	mu        sync.Mutex
 	endings   map[string]*ending
-	deadlines map[string]time.Time // by the monotonic clock: no step of a wall clock moves them
+	deadlines map[string]time.Time // monotonic, so a jump of the wall clock has no effect
 }
 
 func (c *Coordinator) newLead(l Log) *Lead {
 	return &Lead{Log: l, c: c, endings: map[string]*ending{}, deadlines: map[string]time.Time{}}
 }
 
-// resume goes on with what the leader before had decided and not carried out, and with the time of ongoing transactions.
+// resume completes the transactions that the previous leader had prepared, and restores the deadlines of the ongoing
+// ones.
 func (l *Lead) resume() {
 	select {
 	case <-l.c.attached:
@@ -241,19 +245,19 @@ func (l *Lead) resume() {
 			l.end(t)
 			continue
 		}
-		age := max(now-t.Started, 0) // it may have begun by a clock that was ahead
+		age := max(now-t.Started, 0) // Started may come from a clock that was ahead
 		l.setDeadline(t, time.Duration(age)*time.Millisecond)
 	}
 }
 
-// setDeadline of an ongoing transaction that has been open for age.
+// setDeadline sets the deadline of a transaction that has been open for age.
 func (l *Lead) setDeadline(t *Txn, age time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.deadlines[t.ID] = time.Now().Add(time.Duration(t.TimeoutMillis)*time.Millisecond - age)
 }
 
-// overdue: the id's transaction has been open for longer than its producer allowed.
+// overdue reports whether the id's transaction has exceeded its timeout.
 func (l *Lead) overdue(id string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -271,7 +275,7 @@ func (l *Lead) open() (open []*Txn) {
 	return open
 }
 
-// end writes the markers of a transaction that the log says is to end, and completes it; it does not wait.
+// end starts writing the markers of a prepared transaction and completing it. It does not wait.
 func (l *Lead) end(t *Txn) {
 	e := &ending{lead: l, txn: t, left: len(t.Partitions), done: make(chan struct{})}
 	l.mu.Lock()
@@ -289,7 +293,7 @@ func (l *Lead) ended(e *ending) {
 	close(e.done)
 }
 
-// await returns when the id's transaction is ended, or ctx is.
+// await waits until the id's prepared transaction is complete or ctx ends.
 func (l *Lead) await(ctx context.Context, id string) {
 	l.mu.Lock()
 	e := l.endings[id]
@@ -305,8 +309,8 @@ func (l *Lead) await(ctx context.Context, id string) {
 }
 
 const (
-	// endPatience is how long a request waits for the transaction before it to be ended, before it is answered
-	// CONCURRENT_TRANSACTIONS and comes again.
+	// endWait is how long a request waits for the previous transaction to complete before it gets
+	// CONCURRENT_TRANSACTIONS.
 	endPatience = 500 * time.Millisecond
 	// maxTxnBytes bounds the record of an ongoing transaction, and so its partitions.
 	maxTxnBytes = 900 << 10
@@ -314,8 +318,8 @@ const (
 	maxIDs = 200_000
 )
 
-// decide takes a decision about id here: f on what is known, a producer id that nobody has if it asked for one, and the
-// time. It returns when the decision is applied.
+// decide makes a decision about id and returns once it is applied. It calls f with the id's state, an unused producer
+// id if f has asked for one, and the time.
 func (c *Coordinator) decide(ctx context.Context, id string, f func(t *Txn, fresh, now int64) decision) decision {
 	if !c.started() {
 		return refuse(protocol.CoordinatorNotAvailable)
@@ -348,7 +352,7 @@ func (c *Coordinator) decide(ctx context.Context, id string, f func(t *Txn, fres
 }
 
 func (l *Lead) decide(ctx context.Context, id string, fresh int64, f func(t *Txn, fresh, now int64) decision) (decision, error) {
-	// Not to be looked at after an error: the decision may still be on its way.
+	// d must not be read after an error, because the decision may still be running.
 	d := new(decision)
 	err := l.Decide(ctx, id, func() error {
 		t := l.get(id)
@@ -359,13 +363,13 @@ func (l *Lead) decide(ctx context.Context, id string, fresh int64, f func(t *Txn
 		return l.append(t, d)
 	})
 	if err != nil && ctx.Err() != nil {
-		err = coordinator.ErrNotAvailable // clients of every age come again on that one
+		err = coordinator.ErrNotAvailable // clients of all versions retry this code
 	}
 	if err != nil {
 		return decision{}, err
 	}
 	if d.next == nil && !d.needID {
-		// Nothing was logged that would tell whether another broker has decided since.
+		// Nothing was appended, so check that no other broker has become the coordinator.
 		if err := l.Verify(ctx); err != nil {
 			return decision{}, err
 		}
@@ -373,8 +377,8 @@ func (l *Lead) decide(ctx context.Context, id string, fresh int64, f func(t *Txn
 	return *d, nil
 }
 
-// median of the living brokers' clocks, in milliseconds: when transactions begin goes by it, and how old they are for the next
-// coordinator.
+// median returns the median of the live brokers' clocks in Unix ms. Transaction start times use it, so that the next
+// coordinator can compute their age.
 func (c *Coordinator) median() int64 {
 	offset, _ := c.node.Clock()
 	return c.now().Add(offset).UnixMilli()
@@ -382,11 +386,12 @@ func (c *Coordinator) median() int64 {
 
 var errTooLarge = errors.New("txn: the record is too large")
 
-// append logs a decision about an id that stood at t, and begins to end what it prepares.
+// append logs a decision about an id whose previous state was t. If it prepares a commit or abort, the markers are
+// started.
 func (l *Lead) append(t *Txn, d *decision) error {
 	d.next.Updated = max(d.next.Updated, coordinator.Stamp(l.c.now(), l.c.node.Clock).UnixMilli())
 	value := d.next.encode()
-	if d.next.Status == Ongoing && len(value) > maxTxnBytes { // what was begun can end
+	if d.next.Status == Ongoing && len(value) > maxTxnBytes { // never for a Prepare: an open transaction must be able to end
 		l.c.log.Warn("A transaction has too many partitions", "transactional_id", d.next.ID, "partitions", len(d.next.Partitions))
 		return errTooLarge
 	}
@@ -416,8 +421,8 @@ func (l *Lead) append(t *Txn, d *decision) error {
 	return nil
 }
 
-// InitProducerID makes the caller the one producer of a transactional id: those before it are fenced, and a transaction
-// that one of them left open is aborted. known is the identity that the producer says it has, or None.
+// InitProducerID makes the caller the only producer of a transactional id. It fences earlier producers and aborts their
+// open transaction. known is the identity that the producer sent, or None.
 func (c *Coordinator) InitProducerID(ctx context.Context, id string, timeoutMillis int32, known Identity) (Identity, int16) {
 	switch {
 	case id == "", (known.ID < 0) != (known.Epoch < 0):
@@ -437,8 +442,8 @@ func (c *Coordinator) InitProducerID(ctx context.Context, id string, timeoutMill
 	return d.answer, 0
 }
 
-// Add adds partitions to the transaction of who, or begins it with them, when who is known; version is that of the
-// client's transactions (2: KIP-890). The partitions must be in the metadata.
+// Add adds partitions to the transaction of who, starting one if needed. version is the client's transaction version (2
+// for KIP-890). The partitions must exist in the metadata.
 func (c *Coordinator) Add(ctx context.Context, id string, who Identity, parts []TopicPartition, version int16) int16 {
 	if id == "" {
 		return protocol.InvalidRequest
@@ -460,7 +465,7 @@ func there(img *meta.Image, p TopicPartition) bool {
 	return t != nil && p.Partition >= 0 && int(p.Partition) < len(t.Partitions)
 }
 
-// Verify says of each partition whether it belongs to the ongoing transaction of who. As with Add, it must be in the metadata.
+// Verify checks for each partition that it exists and belongs to the ongoing transaction of who.
 func (c *Coordinator) Verify(ctx context.Context, id string, who Identity, parts []TopicPartition) map[TopicPartition]int16 {
 	codes := make(map[TopicPartition]int16, len(parts))
 	set := func(f func(TopicPartition) int16) map[TopicPartition]int16 {
@@ -495,7 +500,8 @@ func (c *Coordinator) Verify(ctx context.Context, id string, who Identity, parts
 	if len(in) == 0 || img.Version <= t.Seen {
 		return codes
 	}
-	// A topic may have been made anew since: the log says that the transaction is in this one.
+	// A topic may have been recreated since. Log the newer metadata version, so that the transaction covers the current
+	// topic.
 	d := c.decide(ctx, id, func(t *Txn, _, now int64) decision {
 		for _, p := range in {
 			if code := decideVerify(t, who, p); code != 0 {
@@ -510,8 +516,8 @@ func (c *Coordinator) Verify(ctx context.Context, id string, who Identity, parts
 	return codes
 }
 
-// End ends a transaction. It returns when the decision cannot be lost; the markers follow. bump (EndTxn 5, KIP-890): the
-// producer goes on with the identity that is returned.
+// End commits or aborts a transaction. It returns once the decision is durable; the markers are written afterwards.
+// With bump (EndTxn version 5, KIP-890), the producer continues with the returned identity.
 func (c *Coordinator) End(ctx context.Context, id string, who Identity, commit, bump bool) (Identity, int16) {
 	if id == "" {
 		return None, protocol.InvalidRequest
@@ -525,7 +531,7 @@ func (c *Coordinator) End(ctx context.Context, id string, who Identity, commit, 
 	return d.answer, 0
 }
 
-// Describe is what is known of an id.
+// Describe returns the state of a transactional id.
 func (c *Coordinator) Describe(ctx context.Context, id string) (*Txn, int16) {
 	if id == "" {
 		return nil, protocol.InvalidRequest
@@ -544,7 +550,7 @@ func (c *Coordinator) Describe(ctx context.Context, id string) (*Txn, int16) {
 	return t, 0
 }
 
-// List gives the ids that this broker coordinates and keep lets through, sorted, after a majority confirmed each
+// List returns, sorted, this broker's transactional ids for which keep is true. A majority first confirms each
 // leadership (safety rule 16).
 func (c *Coordinator) List(ctx context.Context, keep func(*Txn) bool) ([]*Txn, int16) {
 	leads, complete := c.logs.Leads()

@@ -6,18 +6,19 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// Decisions. Each takes what is known of an id (nil: nothing) and gives what the log shall say next, or a Kafka error
-// code; pure, so that they can be tested under every interleaving. They follow Apache Kafka 4's coordinator; where they
-// are stricter a comment says so.
+// Each decision function takes the state of an id (nil if unknown) and returns the next state or a Kafka error code.
+// They are pure, so tests can try every interleaving. They follow Apache Kafka 4's coordinator, and comments mark where
+// they are stricter.
 
-// decision is the outcome: next is to be written (nil: nothing is) and answer then given, or code is the answer.
+// decision is the result of a decision function. next is the state to log, if any. The client then gets answer, or code
+// if that is not 0.
 type decision struct {
 	next   *Txn
 	code   int16
 	answer Identity
-	// needID: decide again with a producer id that nobody has.
+	// needID asks the caller to repeat the decision with an unused producer id.
 	needID bool
-	// wait: the transaction before is ending; code is the answer if that takes long.
+	// wait means that the previous transaction is still completing. The client gets code only if that takes too long.
 	wait bool
 }
 
@@ -27,16 +28,16 @@ func busy() decision {
 	return decision{code: protocol.ConcurrentTransactions, answer: None, wait: true}
 }
 
-// step copies t for the next record.
+// step returns a copy of t with a new status, for the next record.
 func (t *Txn) step(status Status, now int64) *Txn {
 	next := *t
 	next.Status, next.Updated, next.PrevProducerID = status, max(now, t.Updated), t.Producer.ID
 	return &next
 }
 
-// decideInit answers InitProducerId: known is the identity that the producer says it has (None: a new one), fresh a
-// producer id that nobody has (-1: none at hand). When the answer is to abort a transaction first, next is its
-// PrepareAbort and code CONCURRENT_TRANSACTIONS.
+// decideInit handles InitProducerId. known is the identity that the producer sent, or None. fresh is an unused producer
+// id, or -1. If an open transaction must be aborted first, next is its PrepareAbort and code is
+// CONCURRENT_TRANSACTIONS.
 func decideInit(t *Txn, id string, timeoutMillis int32, known Identity, fresh, now int64) decision {
 	if t == nil {
 		if fresh < 0 {
@@ -48,7 +49,7 @@ func decideInit(t *Txn, id string, timeoutMillis int32, known Identity, fresh, n
 		}
 		return decision{next: next, answer: next.Producer}
 	}
-	// After the last epoch its owner comes with the id before, if it never heard of the new one.
+	// After the epochs ran out, a producer that missed the response still sends its previous id.
 	rotated := known.ID == t.PrevProducerID && known.Epoch >= lastEpoch
 	if known != None && known.ID != t.Producer.ID && !rotated {
 		return refuse(protocol.ProducerFenced)
@@ -59,12 +60,13 @@ func decideInit(t *Txn, id string, timeoutMillis int32, known Identity, fresh, n
 	case PrepareCommit, PrepareAbort:
 		return busy()
 	case Ongoing:
-		// Kafka asks for no epoch here, and lets a fenced producer abort the transaction of the one after it.
+		// Stricter than Kafka, which skips the epoch check here and so lets a fenced producer abort its successor's
+		// transaction.
 		if known != None && !owner {
 			return refuse(protocol.ProducerFenced)
 		}
-		// The epoch of the abort is never given to anybody new: they come again and get the next one. The owner, which
-		// lost its way, gets this one.
+		// A new producer never gets the epoch of the abort: it retries and gets the next one. Only the current
+		// producer, when it reinitializes, gets this one.
 		return decision{next: t.fence(now, owner), code: protocol.ConcurrentTransactions, answer: None, wait: true}
 	}
 	next := t.step(Empty, now)
@@ -73,7 +75,7 @@ func decideInit(t *Txn, id string, timeoutMillis int32, known Identity, fresh, n
 	case known != None && !owner && !again:
 		return refuse(protocol.ProducerFenced)
 	case again && t.Producer.Epoch <= lastEpoch:
-		// It was answered before, and the answer was lost.
+		// This is a retry after a lost response.
 		next.PrevProducerID = t.PrevProducerID
 	case t.Producer.Epoch >= lastEpoch:
 		if fresh < 0 {
@@ -92,9 +94,9 @@ func decideInit(t *Txn, id string, timeoutMillis int32, known Identity, fresh, n
 	return decision{next: next, answer: next.Producer}
 }
 
-// fence ends an ongoing transaction by an abort that no producer asked for: the epoch it is aborted with is above its
-// producer's, which is shut out from every partition of it. owned: the producer may come back by InitProducerId
-// with the epoch it had (it timed out, or it is the one that asks).
+// fence aborts an ongoing transaction with a higher epoch, which fences its producer in all its partitions. If owned is
+// set, the producer may recover through InitProducerId with its old epoch, because it only timed out or is the caller
+// itself.
 func (t *Txn) fence(now int64, owned bool) *Txn {
 	next := t.step(PrepareAbort, now)
 	if next.Version = 0; t.Producer.Epoch < math.MaxInt16 {
@@ -106,13 +108,14 @@ func (t *Txn) fence(now int64, owned bool) *Txn {
 	return next
 }
 
-// ownerOnly refuses who is not the owner of the id, or who is and comes while its last transaction is ending.
+// ownerOnly rejects a producer that does not own the id, and makes the owner wait while its previous transaction
+// completes.
 func ownerOnly(t *Txn, who Identity) (decision, bool) {
 	switch {
 	case t == nil:
 		return refuse(protocol.InvalidProducerIDMapping), false
 	case t.preparing() && who == t.next():
-		return busy(), false // it has the identity that EndTxn gave it, and the transaction before has not ended yet
+		return busy(), false // the producer already uses the identity that EndTxn returned
 	case t.Producer.ID != who.ID:
 		return refuse(protocol.InvalidProducerIDMapping), false
 	case t.Producer.Epoch != who.Epoch:
@@ -123,13 +126,13 @@ func ownerOnly(t *Txn, who Identity) (decision, bool) {
 	return decision{}, true
 }
 
-// decideAdd adds partitions to the transaction of who, or begins it with them. seen is the version of the metadata that
-// has them, version that of the client's transactions.
+// decideAdd adds partitions to the transaction of who, starting one if needed. seen is a metadata version that contains
+// them, and version is the client's transaction version.
 func decideAdd(t *Txn, who Identity, parts []TopicPartition, seen uint64, version int16, now int64) decision {
 	if d, ok := ownerOnly(t, who); !ok {
 		return d
 	}
-	if t.Status == Ongoing && t.hasAll(parts) && seen <= t.Seen { // else a topic may have been made anew
+	if t.Status == Ongoing && t.hasAll(parts) && seen <= t.Seen { // with newer metadata, a topic may have been recreated
 		return decision{answer: who}
 	}
 	next := t.step(Ongoing, now)
@@ -141,7 +144,7 @@ func decideAdd(t *Txn, who Identity, parts []TopicPartition, seen uint64, versio
 	return decision{next: next, answer: who}
 }
 
-// decideVerify says whether who has a transaction with p in it.
+// decideVerify checks that who has an ongoing transaction that includes p.
 func decideVerify(t *Txn, who Identity, p TopicPartition) int16 {
 	if d, ok := ownerOnly(t, who); !ok {
 		return d.code
@@ -152,7 +155,7 @@ func decideVerify(t *Txn, who Identity, p TopicPartition) int16 {
 	return 0
 }
 
-// decideEnd answers EndTxn. bump: the client speaks KIP-890 (EndTxn 5), and gets a new epoch with every transaction.
+// decideEnd handles EndTxn. With bump (version 5, KIP-890), the client gets a new epoch after every transaction.
 func decideEnd(t *Txn, who Identity, commit, bump bool, fresh, now int64) decision {
 	if t == nil {
 		return refuse(protocol.InvalidProducerIDMapping)
@@ -160,12 +163,13 @@ func decideEnd(t *Txn, who Identity, commit, bump bool, fresh, now int64) decisi
 	if !bump {
 		return decideEndOld(t, who, commit, now)
 	}
-	// The answer to an EndTxn was lost if its owner comes with the epoch before; LastEpoch is not set by fencing.
+	// A request with the previous epoch is a retry after a lost response. Fencing by another producer does not set
+	// LastEpoch.
 	rotated := t.PrevProducerID == who.ID && t.Producer.Epoch == 0 && who.ID != t.Producer.ID
 	retry := (t.Producer.ID == who.ID || rotated) && t.LastEpoch >= 0 && who.Epoch == t.LastEpoch
 	switch {
 	case t.preparing() && who == t.next():
-		return busy() // it has gone on, and the transaction before has not ended yet
+		return busy() // the producer has moved on, but the previous transaction is still completing
 	case who.ID != t.Producer.ID && !rotated:
 		return refuse(protocol.InvalidProducerIDMapping)
 	case retry && t.preparing():
@@ -182,7 +186,8 @@ func decideEnd(t *Txn, who Identity, commit, bump bool, fresh, now int64) decisi
 		case fresh < 0:
 			return decision{needID: true}
 		}
-		// It timed out in its last epoch: the present one is the fence's.
+		// The transaction timed out in the last usable epoch, and the abort took the reserved one, so the producer
+		// needs a new id.
 		next := t.step(t.Status, now)
 		next.Producer = Identity{fresh, 0}
 		return decision{next: next, answer: next.Producer}
@@ -191,7 +196,7 @@ func decideEnd(t *Txn, who Identity, commit, bump bool, fresh, now int64) decisi
 	case t.Status != Ongoing && commit:
 		return refuse(protocol.InvalidTxnState)
 	}
-	// An abort is taken from any state: the client cannot know whether anything of its transaction arrived.
+	// An abort is accepted in any state, because the client cannot know whether any of its requests arrived.
 	if t.Producer.Epoch >= lastEpoch && fresh < 0 {
 		return decision{needID: true}
 	}
@@ -207,17 +212,17 @@ func decideEnd(t *Txn, who Identity, commit, bump bool, fresh, now int64) decisi
 		next.Producer.Epoch++
 	}
 	answer := next.Producer
-	if next.Producer.Epoch > lastEpoch { // for the markers only
+	if next.Producer.Epoch > lastEpoch { // this epoch is reserved for the markers
 		next.NextProducerID = fresh
 		answer = Identity{fresh, 0}
 	}
 	if len(next.Partitions) == 0 {
-		next = next.complete(now) // there is nothing to mark
+		next = next.complete(now) // no markers are needed
 	}
 	return decision{next: next, answer: answer}
 }
 
-// decideEndOld is EndTxn up to version 4: the epoch stays.
+// decideEndOld handles EndTxn up to version 4, which keeps the epoch.
 func decideEndOld(t *Txn, who Identity, commit bool, now int64) decision {
 	switch {
 	case t.Producer.ID != who.ID:
@@ -229,7 +234,7 @@ func decideEndOld(t *Txn, who Identity, commit bool, now int64) decision {
 	case t.preparing():
 		return busy()
 	case t.Status != Ongoing:
-		return decision{answer: who} // as before
+		return decision{answer: who} // a retry
 	}
 	next := t.step(PrepareAbort, now)
 	if next.Version = 0; commit {
@@ -246,7 +251,7 @@ func (t *Txn) next() Identity {
 	return t.Producer
 }
 
-// complete is what follows a Prepare when every partition has its marker.
+// complete returns the state that follows a Prepare once all markers are written.
 func (t *Txn) complete(now int64) *Txn {
 	next := t.step(CompleteAbort, now)
 	if t.Status == PrepareCommit {
@@ -257,7 +262,7 @@ func (t *Txn) complete(now int64) *Txn {
 	return next
 }
 
-// expired: nobody has used the id for so long that it may be forgotten.
+// expired reports whether the id has been unused for afterMillis.
 func (t *Txn) expired(now, afterMillis int64) bool {
 	return !t.open() && now-t.Updated >= afterMillis
 }

@@ -6,26 +6,26 @@ import (
 	"time"
 )
 
-// IDs hands out producer ids of blocks that the controller gives; ids of a block that was not used up are lost at a
-// restart, never given twice.
+// IDs hands out producer ids from blocks that the controller allocates. The rest of a block is lost at a restart, so no
+// id is issued twice. mu guards the fields below it.
 type IDs struct {
 	more func(context.Context) (first int64, count int, err error)
 
 	mu        sync.Mutex
 	next, end int64
-	fetching  chan struct{} // closed when the block that is being asked for is there, or failed
+	fetching  chan struct{} // closed when the current block request ends
 	err       error         // of the last fetch
 }
 
 // blockTime bounds the wait for a block.
 const blockTime = 10 * time.Second
 
-// NewIDs takes its blocks from more.
+// NewIDs returns an IDs that gets its blocks from more.
 func NewIDs(more func(context.Context) (first int64, count int, err error)) *IDs {
 	return &IDs{more: more}
 }
 
-// Take returns an id nobody else gets.
+// Take returns a new, unique producer id.
 func (p *IDs) Take(ctx context.Context) (int64, error) {
 	for {
 		p.mu.Lock()
@@ -39,7 +39,7 @@ func (p *IDs) Take(ctx context.Context) (int64, error) {
 			done := make(chan struct{})
 			p.fetching = done
 			go func() {
-				// Not the request's context: others wait for the same block.
+				// Do not use the request's context, because others wait for the same block.
 				fctx, cancel := context.WithTimeout(context.Background(), blockTime)
 				defer cancel()
 				first, n, err := p.more(fctx)

@@ -11,25 +11,26 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// ending is a transaction whose end is decided and has to be told to its partitions.
+// ending is a prepared transaction whose markers are being written.
 type ending struct {
 	lead *Lead
 	txn  *Txn
-	left int // partitions without a marker; under sender.mu
+	left int // markers not yet written; guarded by markerSender.mu
 	done chan struct{}
 }
 
-// sender writes markers: to each broker the ones for the partitions that it leads, many transactions in one request, again
-// and again until each is written or its topic is gone. What is not written when the leadership ends is left to the next.
+// markerSender sends markers to the partition leaders, batched by broker. It retries each marker until it is written or
+// its topic is deleted. When a leadership ends, the next leader writes the remaining ones. mu guards the fields below
+// it.
 type sender struct {
 	c *Coordinator
 
 	mu     sync.Mutex
-	queues map[int32]*markerQueue // by broker; nobody: no leader is known, or it failed just now
-	count  int                    // markers in queues and on their way
-	late   int                    // of them those that are not written at the first attempt
+	queues map[int32]*markerQueue // by broker; noLeader holds the markers that wait for a retry
+	count  int                    // markers that are queued or in flight
+	late   int                    // those among them whose first attempt failed
 
-	stopped bool // nothing is started any more
+	stopped bool // no new goroutines may start
 }
 
 type markerQueue struct {
@@ -41,15 +42,15 @@ type markerQueue struct {
 type marker struct {
 	e    *ending
 	p    TopicPartition
-	late bool // it had no leader to go to, or was refused
+	late bool // its partition had no leader, or the write failed
 }
 
 const (
 	nobody = -1
-	// maxMarkers bounds a request, flights the requests to one broker that are under way.
+	// maxMarkers limits the markers in a request, and maxMarkerRequests the concurrent requests to one broker.
 	maxMarkers = 5000
 	flights    = 4
-	// markerTimeout bounds a request, markerPause the time before those that failed are sent again.
+	// markerTimeout is the timeout of a request, and markerPause the pause before a retry.
 	markerTimeout = 10 * time.Second
 	markerPause   = 50 * time.Millisecond
 )
@@ -58,14 +59,14 @@ func newSender(c *Coordinator) *sender {
 	return &sender{c: c, queues: map[int32]*markerQueue{}}
 }
 
-// stop starts nothing more; what is under way ends with the coordinator's context.
+// stop prevents new work. Work in progress ends with the coordinator's context.
 func (s *sender) stop() {
 	s.mu.Lock()
 	s.stopped = true
 	s.mu.Unlock()
 }
 
-// add begins to end a transaction.
+// add queues the markers of a prepared transaction.
 func (s *sender) add(e *ending) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -85,7 +86,7 @@ func (s *sender) routeLocked(m marker) {
 	node := int32(nobody)
 	switch t := img.Topics[m.p.Topic]; {
 	case !there(img, m.p):
-		if img.Version >= m.e.txn.Seen { // deleted, and its part of the transaction with it
+		if img.Version >= m.e.txn.Seen { // the topic was deleted, so it needs no marker
 			s.doneLocked(m)
 			return
 		}
@@ -114,7 +115,7 @@ func (s *sender) enqueueLocked(node int32, m marker) {
 	}
 }
 
-// fly sends what is in a queue until it is empty.
+// drain sends a queue's markers until it is empty.
 func (s *sender) fly(node int32, q *markerQueue) {
 	for {
 		if node == nobody && !sleep(s.c.ctx, markerPause) {
@@ -195,13 +196,13 @@ func (s *sender) send(node int32, ms []marker) {
 		case answered && code == 0:
 			s.doneLocked(m)
 		case answered && code == protocol.InvalidProducerEpoch:
-			// The partition has heard of a later epoch of this producer: the transaction has ended there before.
+			// The partition has seen a later epoch of this producer, so the transaction has already ended there.
 			s.c.log.Warn("A partition has ended a transaction before its coordinator", "transactional_id", m.e.txn.ID,
 				"topic", m.p.Topic, "partition", m.p.Partition, "producer_id", m.e.txn.Producer.ID, "epoch", m.e.txn.Producer.Epoch)
 			s.doneLocked(m)
 		default:
-			// Another leader, none at the moment, or (TRANSACTION_COORDINATOR_FENCED) another coordinator, of which this one
-			// hears soon.
+			// Retry. The leader has moved or is missing, or, with TRANSACTION_COORDINATOR_FENCED, this leadership is
+			// about to end.
 			s.enqueueLocked(nobody, m)
 		}
 	}
@@ -220,7 +221,7 @@ func (s *sender) doneLocked(m marker) {
 	}
 }
 
-// completeLocked logs that the transaction is over. It does not wait.
+// completeLocked logs in the background that the transaction is complete.
 func (s *sender) completeLocked(e *ending) {
 	if s.stopped {
 		return
@@ -229,7 +230,7 @@ func (s *sender) completeLocked(e *ending) {
 		l := e.lead
 		ctx, cancel := context.WithCancel(l.Context())
 		defer cancel()
-		defer context.AfterFunc(s.c.ctx, cancel)() // a log that cannot commit would hold up the end of the broker
+		defer context.AfterFunc(s.c.ctx, cancel)() // otherwise a log that cannot commit would block shutdown
 		for ctx.Err() == nil {
 			err := l.Decide(ctx, e.txn.ID, func() error {
 				t := l.get(e.txn.ID)
@@ -255,7 +256,7 @@ func (s *sender) completeLocked(e *ending) {
 	})
 }
 
-// Pending is the number of markers that are not written yet, and of those among them whose first attempt failed.
+// Pending returns the number of unwritten markers, and how many of them have failed at least once.
 func (c *Coordinator) Pending() (all, late int) {
 	if !c.started() {
 		return 0, 0

@@ -10,7 +10,7 @@ var (
 	expiredDesc = prometheus.NewDesc("balsa_txn_expired_ids_total", "Transactional ids that were forgotten here because nobody used them.", nil, nil)
 )
 
-// collector gives the metrics of a coordinator. Ids are counted when they are asked for.
+// collector exports a coordinator's metrics. It counts the ids on each scrape.
 type collector struct{ c *Coordinator }
 
 func (m collector) Describe(out chan<- *prometheus.Desc) {

@@ -11,14 +11,16 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// Records of __transaction_state.
+// The records of __transaction_state:
 //
 //	key:   TransactionLogKey version 0: int16 0, transactional id
-//	value: TransactionLogValue version 0 or 1; none: the id has expired. Version 1 is written, with Kafka's tagged
-//	       fields (0 previous producer id, 1 next producer id, 2 client's transaction version) and two of Balsa's,
-//	       which other decoders skip:
-//	       1000 last producer epoch  int16: retries are known again after a failover (Kafka keeps it in memory only)
-//	       1001 seen                 uint64: Txn.Seen
+//	value: TransactionLogValue version 0 or 1, or null for an expired id
+//
+// Version 1 is written, with Kafka's tagged fields (0 previous producer id, 1 next producer id, 2 client's transaction
+// version) and two of Balsa's, which other decoders skip:
+//
+//	1000  Txn.LastEpoch  int16   to recognize retries after a failover; Kafka keeps it only in memory
+//	1001  Txn.Seen       uint64
 const (
 	valueVersion = 1
 	tagLastEpoch = 1000
@@ -46,7 +48,7 @@ func (t *Txn) encode() []byte {
 	v.TimeoutMillis, v.State = t.TimeoutMillis, t.Status
 	v.LastUpdateTimestamp, v.StartTimestamp = t.Updated, t.Started
 	v.PreviousProducerID, v.NextProducerID, v.ClientTransactionVersion = t.PrevProducerID, t.NextProducerID, t.Version
-	// Null while there is no transaction, as Kafka writes it.
+	// As in Kafka, Topics stays null while there is no transaction.
 	for i, p := range t.Partitions {
 		if i == 0 || p.Topic != t.Partitions[i-1].Topic {
 			v.Topics = append(v.Topics, kmsg.TxnMetadataValueTopic{Topic: p.Topic})
@@ -63,8 +65,8 @@ func (t *Txn) encode() []byte {
 	return v.AppendTo(nil)
 }
 
-// decode reads a record's value. Anything may come in: the topic is open to whoever may write to it. (kmsg's decoder is not used: it counts
-// tagged fields down from whatever number is claimed.)
+// decode parses a record's value, which it treats as untrusted. It avoids kmsg's decoder, which loops over any claimed
+// number of tagged fields.
 func decode(id string, b []byte) (*Txn, error) {
 	r := protocol.Reader{B: b}
 	version := r.Int16()
@@ -75,7 +77,7 @@ func decode(id string, b []byte) (*Txn, error) {
 	t := &Txn{ID: id, LastEpoch: -1, PrevProducerID: -1, NextProducerID: -1}
 	t.Producer = Identity{r.Int64(), r.Int16()}
 	t.TimeoutMillis, t.Status = r.Int32(), kmsg.TransactionState(r.Int8())
-	for range r.Array(flexible, 2) { // a name's length and an array's
+	for range r.Array(flexible, 2) { // each topic has at least two lengths
 		topic := string(r.String(flexible))
 		for range r.Array(flexible, 4) {
 			t.Partitions = append(t.Partitions, TopicPartition{topic, r.Int32()})

@@ -13,12 +13,11 @@ import (
 
 var _ coordinator.State = (*State)(nil)
 
-// State is the replicated state of one partition of __transaction_state: the last record of each transactional id. It is
-// pure: what is in it follows from the records alone. The runtime serialises the calls; readers take what Get and the
-// others give without copying, for a Txn never changes.
+// State is the replicated state of one partition of __transaction_state: the last record of each transactional id. The
+// runtime serializes the calls. A Txn is immutable, so readers may keep it without copying.
 type State struct {
 	txns map[string]*Txn
-	open map[string]*Txn // the ones with a transaction that has not come to its end
+	open map[string]*Txn // the ids with an ongoing or prepared transaction
 }
 
 // NewState is the state of an empty partition.
@@ -26,13 +25,13 @@ func NewState() *State {
 	return &State{txns: map[string]*Txn{}, open: map[string]*Txn{}}
 }
 
-// Get is what is known of an id; nil: nothing.
+// Get returns the state of an id, or nil.
 func (s *State) Get(id string) *Txn { return s.txns[id] }
 
 // Len is the number of ids.
 func (s *State) Len() int { return len(s.txns) }
 
-// put keeps t; t nil forgets the id.
+// put stores t, or deletes the id if t is nil.
 func (s *State) put(id string, t *Txn) {
 	delete(s.open, id)
 	if t == nil {
@@ -45,7 +44,7 @@ func (s *State) put(id string, t *Txn) {
 	}
 }
 
-// replay takes in a committed record. One that is none of ours is skipped: every replica skips it.
+// replay applies a committed record. A record that it cannot decode changes nothing.
 func (s *State) replay(key, value []byte) error {
 	id, err := decodeKey(key)
 	if err != nil {
@@ -63,9 +62,9 @@ func (s *State) replay(key, value []byte) error {
 	return nil
 }
 
-// A snapshot is the same for the same state.
+// Equal states have equal snapshots. Keys and values are encoded as in the log:
 //
-//	version (1) | ids uvarint | per id, sorted: key length uvarint, key, value length uvarint, value; as in the log
+//	version (1) | ids uvarint | per id, sorted: key length uvarint, key, value length uvarint, value
 const snapshotVersion = 1
 
 var errSnapshot = errors.New("txn: not a snapshot")
@@ -82,7 +81,7 @@ func (s *State) Snapshot() []byte {
 	return b
 }
 
-// Restore replaces the state by a snapshot. On an error it is as it was. An empty snapshot is an empty state.
+// Restore replaces the state with a snapshot, which may be empty. After an error the state is unchanged.
 func (s *State) Restore(b []byte) error {
 	fresh := NewState()
 	if len(b) > 0 {
@@ -107,10 +106,10 @@ func (s *State) Restore(b []byte) error {
 	return nil
 }
 
-// Replay, EndTxn: coordinator.State. No record of this topic is written inside a transaction.
+// Replay implements coordinator.State. It ignores transactional records, which this topic never has.
 func (s *State) Replay(r coordinator.Record, at coordinator.Position) {
 	if at.ProducerID < 0 {
-		_ = s.replay(r.Key, r.Value) // one that cannot be read is skipped, on every replica
+		_ = s.replay(r.Key, r.Value) // every replica skips an unreadable record
 	}
 }
 

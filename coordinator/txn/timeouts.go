@@ -8,7 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/coordinator"
 )
 
-// every calls f in an interval that may change.
+// every calls f periodically, reading the interval anew each time.
 func (c *Coordinator) every(interval func() time.Duration, f func()) {
 	for sleep(c.ctx, interval()) {
 		f()
@@ -21,14 +21,14 @@ func (c *Coordinator) expireInterval() time.Duration {
 }
 
 const (
-	// tidyAtOnce bounds the decisions of one look at one leadership that are under way, tidyTime how long the look waits for
-	// them: one that hangs, with the disk of its partition, does not keep the others from being looked after again.
+	// sweepAtOnce limits a sweep's concurrent decisions per partition. sweepTime limits the sweep's duration, so that
+	// one hanging disk does not stop the checks of other partitions.
 	tidyAtOnce = 64
 	tidyTime   = 10 * time.Second
 )
 
-// abortOverdue aborts the transactions that are open for longer than their producers allowed. The producer is fenced by
-// an epoch; it may have the next by InitProducerId.
+// abortOverdue aborts the transactions that have exceeded their timeout. That fences the producer, which can recover
+// with InitProducerId.
 func (c *Coordinator) abortOverdue() {
 	c.tidy(func(l *Lead) (ids []string) {
 		for _, t := range l.open() {
@@ -48,7 +48,7 @@ func (c *Coordinator) abortOverdue() {
 	})
 }
 
-// expireIDs forgets the ids that nobody has used for transactional.id.expiration.ms.
+// expireIDs deletes the ids that have been unused for transactional.id.expiration.ms.
 func (c *Coordinator) expireIDs() {
 	if _, err := c.node.Clock(); err != nil {
 		c.log.Warn("Transactional ids are not expired", "err", err)
@@ -73,7 +73,7 @@ func (c *Coordinator) expireIDs() {
 	})
 }
 
-// tidy finds ids in every leadership here and decides about each.
+// sweep calls decide, with the id's lock held, for each id that find returns in each local leadership.
 func (c *Coordinator) tidy(find func(*Lead) []string, decide func(*Lead, *Txn) error) {
 	leads, _ := c.logs.Leads()
 	ctx, cancel := context.WithTimeout(c.ctx, tidyTime)

@@ -1,5 +1,5 @@
-// Package txn is the transaction coordinator: which producer owns a transactional id, what its transaction has touched,
-// and how it ended. Its state rides on the partitions of __transaction_state; docs/design/coordinator.md.
+// Package txn is the transaction coordinator. It tracks the producer of each transactional id, the partitions of its
+// transaction and the outcome, as a state machine on __transaction_state. See docs/design/coordinator.md.
 package txn
 
 import (
@@ -23,8 +23,6 @@ const (
 	PrepareAbort   = kmsg.TransactionStatePrepareAbort
 	CompleteCommit = kmsg.TransactionStateCompleteCommit
 	CompleteAbort  = kmsg.TransactionStateCompleteAbort
-	// Dead and PrepareEpochFence are Kafka's steps in memory (expiry, fencing). Here a decision is one record under the
-	// id's lock, so neither is ever seen; their names are known to ListTransactions' filter.
 	Dead              = kmsg.TransactionStateDead
 	PrepareEpochFence = kmsg.TransactionStatePrepareEpochFence
 )
@@ -35,10 +33,10 @@ type Identity struct {
 	Epoch int16
 }
 
-// None is the identity of nobody.
+// None stands for no producer identity.
 var None = Identity{ID: -1, Epoch: -1}
 
-// lastEpoch is the highest epoch that a client is given: one more is kept for fencing it.
+// lastEpoch is the highest epoch that a client gets. The one above it is reserved for fencing.
 const lastEpoch = math.MaxInt16 - 1
 
 // TopicPartition names a partition that a transaction has touched.
@@ -51,37 +49,37 @@ func (p TopicPartition) compare(o TopicPartition) int {
 	return cmp.Or(cmp.Compare(p.Topic, o.Topic), cmp.Compare(p.Partition, o.Partition))
 }
 
-// Txn is what is known of a transactional id. Never changed once it is in a State: a decision makes another, which the
-// log then carries. Times are ms since 1970, of the leader that decided.
+// Txn is the state of a transactional id. It is immutable once it is in a State; a decision logs a modified copy. Times
+// are Unix ms, by the coordinator's clock.
 type Txn struct {
 	ID       string
 	Producer Identity
 	Status   Status
-	// LastEpoch is the epoch before Producer.Epoch if its owner was given the present one, so that a repeated request
-	// is known again; -1: nobody may come with an older one.
+	// LastEpoch is the previous epoch if the same producer received the current one, so that its retries are
+	// recognized. It is -1 if no older epoch is accepted.
 	LastEpoch int16
-	// PrevProducerID is the producer id before the last step, NextProducerID the one that takes over when a transaction
-	// that used up the epochs is complete; -1: none.
+	// PrevProducerID is the producer id before the last step. NextProducerID replaces the id when the transaction that
+	// exhausted its epochs completes. Both are -1 if unset.
 	PrevProducerID, NextProducerID int64
 	TimeoutMillis                  int32
-	Partitions                     []TopicPartition // sorted, each once
-	Started, Updated               int64            // Started -1: no transaction
-	// Version is the transaction.version of the last step: 2 (KIP-890) in a Prepare says that the epoch of its markers is
-	// above that of the transaction's batches.
+	Partitions                     []TopicPartition // sorted, without duplicates
+	Started, Updated               int64            // Started is -1 if there is no transaction
+	// Version is the transaction.version of the last step. In a Prepare, 2 (KIP-890) means that the markers have a
+	// higher epoch than the transaction's batches.
 	Version int16
-	// Seen is a version of the metadata in which all of Partitions were there: one that is missing from a later version
-	// was deleted, one that is missing from an earlier was not yet created.
+	// Seen is a metadata version that contained all of Partitions. A partition that is missing from a later version was
+	// deleted, whereas one missing from an earlier version was not created yet.
 	Seen uint64
 }
 
-// open: a transaction that has not come to its end.
+// open reports whether a transaction is ongoing or prepared.
 func (t *Txn) open() bool {
 	return t.Status == Ongoing || t.Status == PrepareCommit || t.Status == PrepareAbort
 }
 
 func (t *Txn) preparing() bool { return t.Status == PrepareCommit || t.Status == PrepareAbort }
 
-// Committed says how a transaction that is ending, or has ended, ends.
+// Committed reports whether a prepared or completed transaction is a commit.
 func (t *Txn) Committed() bool { return t.Status == PrepareCommit || t.Status == CompleteCommit }
 
 // Has says whether a partition belongs to the transaction.
@@ -94,7 +92,7 @@ func (t *Txn) hasAll(ps []TopicPartition) bool {
 	return !slices.ContainsFunc(ps, func(p TopicPartition) bool { return !t.Has(p) })
 }
 
-// union of the transaction's partitions and more; neither is changed.
+// union returns the sorted union of a and b, without modifying them.
 func union(a, b []TopicPartition) []TopicPartition {
 	all := slices.Concat(a, b)
 	slices.SortFunc(all, TopicPartition.compare)

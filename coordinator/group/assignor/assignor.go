@@ -1,7 +1,7 @@
-// Package assignor divides the partitions of the subscribed topics among the members of a consumer group of KIP-848.
+// Package assignor has the server-side partition assignors of KIP-848 consumer groups.
 //
-// The assignors are pure: the same Spec gives the same Assignment on every broker. Racks are not looked at, as in
-// Apache Kafka since 4.0 (KAFKA-15327 took rack awareness out of the server-side assignors).
+// The assignors are deterministic: the same Spec gives the same Assignment on every broker. They ignore racks, as
+// Apache Kafka's do since 4.0.
 package assignor
 
 import (
@@ -13,38 +13,38 @@ import (
 // TopicID is the UUID of a topic.
 type TopicID = [16]byte
 
-// Partitions are the partitions of some topics: ascending, without repetition, no topic with none.
+// Partitions maps topics to partition numbers. Each list is sorted, free of duplicates and not empty.
 type Partitions map[TopicID][]int32
 
 // Member is one member of the group as an assignor sees it.
 type Member struct {
 	ID string
-	// InstanceID is the identity of a static member, "" for a dynamic one. It decides the member's place in the order,
-	// so that a static member that comes back under another member id finds its partitions.
+	// InstanceID identifies a static member, and is empty for a dynamic one. It determines the member's position in the
+	// order, so that a static member gets the same partitions when it returns with a new member id.
 	InstanceID string
 	// Topics are the topics that the member is subscribed to, in any order. Topics that Spec.Topics lacks are ignored.
 	Topics []TopicID
-	// Current is what the member has been assigned before. What it may not keep (a topic that is gone or not
-	// subscribed, a partition that another member names too) is ignored.
+	// Current is the member's previous assignment. Partitions that it cannot keep are ignored: those of deleted or
+	// unsubscribed topics, and those that an earlier member also has.
 	Current Partitions
 }
 
-// Spec is what there is to divide.
+// Spec is the input of an assignor.
 type Spec struct {
 	Members []Member
 	Topics  map[TopicID]int32 // topic -> number of partitions
 }
 
-// Assignment holds the partitions of every member of the Spec; empty Partitions for one that gets none.
+// Assignment maps every member of the Spec to its partitions, which may be none.
 type Assignment map[string]Partitions
 
-// Assign divides the partitions. Every partition of a topic with a subscriber has exactly one owner, a subscriber.
+// Assign is an assignor. It gives every partition of a subscribed topic to exactly one subscriber.
 type Assign func(Spec) Assignment
 
 // Default is the assignor of a group whose members name none.
 const Default = "uniform"
 
-// ByName has the assignors that a client may name in ConsumerGroupHeartbeat, ServerAssignor.
+// ByName maps the valid values of ServerAssignor in ConsumerGroupHeartbeat to the assignors.
 var ByName = map[string]Assign{"uniform": Uniform, "range": Range}
 
 // Names lists the assignors, the default one first.
@@ -53,19 +53,19 @@ func Names() []string {
 	return append([]string{Default}, rest...)
 }
 
-// problem is a Spec in numbers: members and topics by their place in an order that every broker finds alike.
+// problem is a Spec in which members and topics are indexes into deterministically sorted lists.
 type problem struct {
 	members []Member
 	topics  []TopicID
-	count   []int32 // of topics
+	count   []int32 // partitions per topic
 	// subscribed has the topics of a member, subscribers the members of a topic, both ascending.
 	subscribed  [][]int
 	subscribers [][]int
-	// owner is the member that holds a partition, -1 for nobody: topic -> partition -> member.
+	// owner[topic][partition] is the member that has the partition, or -1.
 	owner [][]int
 }
 
-// newProblem orders members and topics, and takes over of the current assignment what may be kept.
+// newProblem sorts members and topics, and keeps the valid part of the current assignment.
 func newProblem(spec Spec) *problem {
 	p := &problem{members: slices.Clone(spec.Members)}
 	slices.SortFunc(p.members, func(a, b Member) int {
@@ -109,7 +109,7 @@ func newProblem(spec Spec) *problem {
 	return p
 }
 
-// assignment turns the owners into what the members get.
+// assignment converts the owners to an Assignment.
 func (p *problem) assignment() Assignment {
 	out := make(Assignment, len(p.members))
 	for _, m := range p.members {

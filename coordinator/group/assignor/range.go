@@ -4,12 +4,12 @@ import (
 	"slices"
 )
 
-// Range gives each member a range of the partitions of every topic that it is subscribed to: all members the same
-// number, the first ones in order one more where it does not come out even.
+// Range gives each subscriber of a topic an equal range of its partitions. If they do not divide evenly, some members
+// get one more.
 //
-// Topics with the same subscribers and the same number of partitions are co-partitioned: whoever has partition n of one
-// has it of all, whatever moved before. A member keeps what it has up to its share, so after changes its partitions need
-// no longer be neighbours. Members come in the order of instance ids, then member ids.
+// Topics with the same subscribers and partition count are co-partitioned: one member has partition n of all of them. A
+// member keeps its current partitions up to its share, so after changes its partitions may no longer be contiguous.
+// Members are ordered by instance id, then by member id.
 func Range(spec Spec) Assignment {
 	p := newProblem(spec)
 	done := make([]bool, len(p.topics))
@@ -17,7 +17,7 @@ func Range(spec Spec) Assignment {
 		if done[t] {
 			continue
 		}
-		var alike []int // the topics that are divided in one way
+		var alike []int // the topics that are co-partitioned with t
 		for u := t; u < len(p.topics); u++ {
 			if p.count[u] == p.count[t] && slices.Equal(p.subscribers[u], p.subscribers[t]) {
 				alike = append(alike, u)
@@ -32,8 +32,7 @@ func Range(spec Spec) Assignment {
 	return p.assignment()
 }
 
-// rangeOf divides topics that have the same subscribers and as many partitions; the owner of partition n now is the one
-// that most of the topics name.
+// rangeOf assigns co-partitioned topics. The current owner of partition n is the member that has it in most of them.
 func (p *problem) rangeOf(topics []int) []int {
 	subscribers := p.subscribers[topics[0]]
 	owner := make([]int, p.count[topics[0]])

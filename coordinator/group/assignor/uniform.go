@@ -5,12 +5,12 @@ import (
 	"slices"
 )
 
-// Uniform gives the members as equal numbers of partitions as their subscriptions allow, and moves few.
+// Uniform balances the members' partition counts as far as their subscriptions allow, and moves few partitions.
 //
-// When all members are subscribed to the same topics their numbers differ by at most one, and no fewer partitions could
-// move. Otherwise no partition could be handed on, directly or along a chain of members, so that a member with more
-// gives to one that has at least two fewer: no assignment is more even (Harvey, Ladner, Lovász and Tamir, Semi-matchings
-// for bipartite graphs and load balancing, 2003). An assignment that is even already and complete stays as it is.
+// If all members have the same subscription, their counts differ by at most one, and the number of moves is minimal.
+// Otherwise the result is optimally balanced: no member can pass a partition, directly or along a chain of members, to
+// one that has at least two fewer (Harvey, Ladner, Lovász and Tamir, Semi-matchings for bipartite graphs and load
+// balancing, 2003). A complete, balanced assignment is left unchanged.
 func Uniform(spec Spec) Assignment {
 	p := newProblem(spec)
 	if len(p.members) == 0 {
@@ -27,8 +27,7 @@ func Uniform(spec Spec) Assignment {
 
 type topicPartition struct{ topic, partition int }
 
-// held lists the partitions of every member, each member's first partitions of all its topics before the second ones:
-// what is cut off behind is spread over the topics.
+// held lists each member's partitions, interleaved by topic, so that truncating a list takes evenly from its topics.
 func (p *problem) held() [][]topicPartition {
 	held := make([][]topicPartition, len(p.members))
 	rank := make(map[topicPartition]int)
@@ -50,7 +49,8 @@ func (p *problem) held() [][]topicPartition {
 	return held
 }
 
-// uniformSame is for members with one subscription: everyone keeps up to its share, the rest is dealt out in turn.
+// uniformSame handles identical subscriptions. Each member keeps partitions up to its share, and the rest are assigned
+// round-robin.
 func (p *problem) uniformSame() {
 	total := 0
 	for _, n := range p.count {
@@ -61,7 +61,7 @@ func (p *problem) uniformSame() {
 	held := p.held()
 	for m := range held {
 		quota[m] = share
-		// Who has more already gets the extra ones: that is what makes the movement minimal.
+		// Giving the extra partitions to members that already have more minimizes the moves.
 		if len(held[m]) > share && extra > 0 {
 			quota[m]++
 			extra--
@@ -77,7 +77,7 @@ func (p *problem) uniformSame() {
 		}
 		quota[m] -= min(len(held[m]), quota[m])
 	}
-	// In turn, not member by member: neighbouring partitions of a topic go to different members.
+	// Round-robin gives adjacent partitions of a topic to different members.
 	turn := 0
 	for t, owners := range p.owner {
 		for n, m := range owners {
@@ -94,11 +94,11 @@ func (p *problem) uniformSame() {
 	}
 }
 
-// mixed is the state of a division among members with different subscriptions.
+// mixed is the state of an assignment among members with different subscriptions.
 type mixed struct {
 	*problem
 	load []int
-	// has are the partitions of a member by topic; the newly given ones at the end, so that they move on first.
+	// has holds each member's partitions by topic. Newly assigned ones are last, so they are the first to move again.
 	has []map[int][]int
 }
 
@@ -112,7 +112,7 @@ func (p *problem) uniformMixed() {
 			x.give(m, tp.topic, tp.partition)
 		}
 	}
-	// What few may take is given away first.
+	// Assign the topics with the fewest subscribers first.
 	order := make([]int, len(p.topics))
 	for t := range order {
 		order[t] = t
@@ -145,11 +145,11 @@ func (x *mixed) pass(from, to, topic int) {
 	x.give(to, topic, partition)
 }
 
-// balance hands partitions on until no member can give, along whatever chain, to one that has at least two fewer.
-// Each hand-over makes the sum of the squared loads smaller, so it ends.
+// balance moves partitions until no member can pass one, along any chain, to a member with at least two fewer. It
+// terminates because each move reduces the sum of the squared loads.
 func (x *mixed) balance() {
-	// settled members, and all that can be reached from them, have loads at least as high as any that is still looked
-	// at, less one: nothing can be gained through them.
+	// A member is settled if no chain from it improves the balance. Its load is at most one below that of any unsettled
+	// member, so no chain through it helps either.
 	settled := make([]bool, len(x.members))
 	for {
 		from := -1
@@ -167,7 +167,7 @@ func (x *mixed) balance() {
 				settled[m] = true
 			}
 		}
-		// From the end: what is handed on was there before.
+		// Move from the end of the chain, so that each member passes on a partition that it already had.
 		for _, s := range slices.Backward(path) {
 			x.pass(s.from, s.to, s.topic)
 		}
@@ -176,15 +176,15 @@ func (x *mixed) balance() {
 
 type step struct{ from, to, topic int }
 
-// path finds the shortest chain from a member to one with at least two partitions fewer, past settled members; nil, and
-// all that were reached, when there is none.
+// path finds the shortest chain, avoiding settled members, to a member with at least two partitions fewer than from. If
+// there is none, it returns nil and all the members that it reached.
 func (x *mixed) path(from int, settled []bool) (path []step, reached []int) {
 	came := map[int]step{from: {from: -1}}
 	topics := make(map[int]bool)
 	reached = []int{from}
 	for i := 0; i < len(reached); i++ {
 		m := reached[i]
-		for _, t := range x.subscribed[m] { // not over has: a map has no order
+		for _, t := range x.subscribed[m] { // iterating over x.has would not be deterministic
 			if len(x.has[m][t]) == 0 || topics[t] {
 				continue
 			}
