@@ -174,7 +174,7 @@ type Lead[S State] struct {
 	ctx       context.Context // ends with the leadership
 	cancel    context.CancelFunc
 
-	gather gather
+	queue appendQueue
 }
 
 // Partition is the partition's number.
@@ -190,7 +190,7 @@ func (l *Lead[S]) Context() context.Context { return l.ctx }
 // response that cannot be taken back (safety rule 16).
 func (l *Lead[S]) Verify(ctx context.Context) error {
 	if err := l.partition.VerifyLeader(ctx); err != nil {
-		return l.kafka(err)
+		return l.kafkaError(err)
 	}
 	if epoch, ok := l.partition.Leading(); !ok || epoch != l.Epoch {
 		return ErrNotCoordinator
@@ -263,7 +263,7 @@ func (l *Lead[S]) lock(ctx context.Context, key string) (unlock func(), err erro
 }
 
 // appendQueue collects writes while a batch is in flight. mu guards its fields.
-type gather struct {
+type appendQueue struct {
 	mu      sync.Mutex
 	waiting []*write
 	busy    bool
@@ -282,7 +282,7 @@ const (
 	// maxWaiting limits the queued decisions. Beyond it, clients are told to retry.
 	maxWaiting = 20_000
 	// noTimeout makes an append wait for as long as the leadership lasts, because its outcome must be known.
-	patience = 365 * 24 * time.Hour
+	noTimeout = 365 * 24 * time.Hour
 )
 
 // Append atomically logs the records of one decision, and returns once they are durable on a majority and applied
@@ -305,7 +305,7 @@ func (l *Lead[S]) Start(done func(error), records ...Record) {
 		done(kerr.UnknownServerError)
 		return
 	}
-	g := &l.gather
+	g := &l.queue
 	g.mu.Lock()
 	if len(g.waiting) >= maxWaiting {
 		g.mu.Unlock()
@@ -329,7 +329,7 @@ func sizeOf(records []Record) (n int) {
 
 // flush appends the queued writes in batches until the queue is empty.
 func (l *Lead[S]) flush() {
-	g := &l.gather
+	g := &l.queue
 	for {
 		g.mu.Lock()
 		n, size := 0, 0
@@ -353,7 +353,7 @@ func (l *Lead[S]) flush() {
 				b.Add(now, r.Key, r.Value)
 			}
 		}
-		err := l.Settle(l.partition.AppendIn(l.Epoch, b.Build(), patience))
+		err := l.Await(l.partition.AppendIn(l.Epoch, b.Build(), noTimeout))
 		for _, w := range some {
 			w.done(err)
 		}
@@ -361,17 +361,17 @@ func (l *Lead[S]) flush() {
 }
 
 // Await waits for an append of this leadership and returns its outcome as a Kafka error.
-func (l *Lead[S]) Settle(p *partition.Pending) error {
+func (l *Lead[S]) Await(p *partition.Pending) error {
 	select {
 	case <-p.Done():
-		return l.kafka(p.Result().Err)
+		return l.kafkaError(p.Result().Err)
 	case <-l.ctx.Done():
 		return ErrNotCoordinator
 	}
 }
 
 // kafkaError translates a partition error for the client.
-func (l *Lead[S]) kafka(err error) error {
+func (l *Lead[S]) kafkaError(err error) error {
 	switch {
 	case err == nil:
 		return nil

@@ -50,7 +50,7 @@ func (s *shard) list(ctx context.Context) []listed {
 	ids := s.ids()
 	out := make([]listed, 0, len(ids))
 	for id := range ids {
-		_ = s.share(ctx, id, func(g *group) ([]Record, error) {
+		_ = s.withShared(ctx, id, func(g *group) ([]Record, error) {
 			if l, ok := s.describe(g); ok {
 				out = append(out, l)
 			}
@@ -130,7 +130,7 @@ func (c *Coordinator) DescribeGroups(ctx context.Context, req *kmsg.DescribeGrou
 			err = s.lead.Verify(ctx)
 		}
 		if err == nil {
-			err = s.share(ctx, id, func(of *group) ([]Record, error) { return nil, s.describeClassic(of, &g) })
+			err = s.withShared(ctx, id, func(of *group) ([]Record, error) { return nil, s.describeClassic(of, &g) })
 		}
 		switch g.ErrorCode = code(err); {
 		case g.ErrorCode == kerr.GroupIDNotFound.Code:

@@ -26,7 +26,7 @@ func (d *draft) upgrade() error {
 		if !d.mayUpgrade || k.protocolType != consumerProtocol || len(k.members) > d.maxSize {
 			return refuse(kerr.GroupIDNotFound, "Group %s is not a consumer group.", d.id)
 		}
-		if err := d.takeOver(k); err != nil {
+		if err := d.adoptClassicMembers(k); err != nil {
 			return err
 		}
 	}
@@ -35,10 +35,10 @@ func (d *draft) upgrade() error {
 	return nil
 }
 
-func (d *draft) takeOver(k *classic) error {
+func (d *draft) adoptClassicMembers(k *classic) error {
 	custom := refuse(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to a consumer group: a member's assignor is one of its own.", d.id)
 	told := make([]memberMetadata, len(k.order))
-	has := make([]held, len(k.order))
+	has := make([]partitionEpochs, len(k.order))
 	taken := map[topicPartition]bool{}
 	take := func(i int, name string, partitions []int32) {
 		topic := d.image.Topics[name]
@@ -50,7 +50,7 @@ func (d *draft) takeOver(k *classic) error {
 			// If two members claim a partition, the first keeps it.
 			if tp := (topicPartition{id, p}); p >= 0 && int(p) < len(topic.Partitions) && !taken[tp] {
 				taken[tp] = true
-				has[i][id] = append(has[i][id], heldPartition{p, k.generation})
+				has[i][id] = append(has[i][id], partitionEpoch{p, k.generation})
 			}
 		}
 		slices.SortFunc(has[i][id], byPartition)
@@ -67,7 +67,7 @@ func (d *draft) takeOver(k *classic) error {
 		}
 		told[i] = classicMember(sub, m.protocols, int32(m.session.Milliseconds()), int32(m.rebalance.Milliseconds()))
 		told[i].InstanceID, told[i].ClientID, told[i].ClientHost = m.instance, m.clientID, m.clientHost
-		has[i] = held{}
+		has[i] = partitionEpochs{}
 		for _, t := range a.Topics {
 			take(i, t.Topic, t.Partitions)
 		}
@@ -86,7 +86,7 @@ func (d *draft) takeOver(k *classic) error {
 	}
 	d.put(assignmentEpochRecord(d.id, k.generation))
 	for i, m := range k.order {
-		d.put(currentRecord(d.id, m.id, &currentAssignment{Epoch: k.generation, PreviousEpoch: k.generation, Assigned: has[i], Revoking: held{}}))
+		d.put(currentRecord(d.id, m.id, &currentAssignment{Epoch: k.generation, PreviousEpoch: k.generation, Assigned: has[i], Revoking: partitionEpochs{}}))
 	}
 	return nil
 }
@@ -162,12 +162,12 @@ func (d *draft) named(p assignor.Partitions) []kmsg.ConsumerMemberAssignmentTopi
 // finish completes a decision that may have removed members.
 func (d *draft) finish() {
 	if !d.downgrade() {
-		d.divide()
+		d.updateTarget()
 	}
 }
 
 // switchProtocol updates the in-memory state after an upgrade or downgrade was logged.
-func (s *shard) follow(g *group, d *draft) {
+func (s *shard) switchProtocol(g *group, d *draft) {
 	if d.upgraded {
 		s.c.log.Info("Group is one of KIP-848 from here on", "group", g.id, "members", len(g.classic.order))
 		k := g.classic
@@ -230,7 +230,7 @@ func (d *draft) joinClassic(id string, client Client, req *kmsg.JoinGroupRequest
 	switch {
 	case m == nil && len(d.c.Members) >= d.maxSize:
 		return refuse(kerr.GroupMaxSizeReached, "The consumer group has reached its maximum capacity of %d members.", d.maxSize)
-	case req.ProtocolType != consumerProtocol || !d.c.understands(req.Protocols) || sub.ReadFrom(req.Protocols[0].Metadata) != nil:
+	case req.ProtocolType != consumerProtocol || !d.c.supportsProtocols(req.Protocols) || sub.ReadFrom(req.Protocols[0].Metadata) != nil:
 		return refuse(kerr.InconsistentGroupProtocol, "Member %s's protocols are not supported.", id)
 	case req.InstanceID == nil && req.MemberID == "" && req.Version >= 4:
 		return kerr.MemberIDRequired
@@ -252,11 +252,11 @@ func (d *draft) joinClassic(id string, client Client, req *kmsg.JoinGroupRequest
 	}
 	told := classicMember(&sub, req.Protocols, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis)
 	told.InstanceID, told.ClientID, told.ClientHost = req.InstanceID, client.ID, client.Host
-	d.tell(id, m, &told)
+	d.updateMember(id, m, &told)
 	if d.downgrade() {
 		return nil
 	}
-	d.divide()
+	d.updateTarget()
 	owned := assignor.Partitions{}
 	for _, t := range sub.OwnedPartitions {
 		if topic := d.image.Topics[t.Topic]; topic != nil && len(t.Partitions) > 0 {
@@ -268,7 +268,7 @@ func (d *draft) joinClassic(id string, client Client, req *kmsg.JoinGroupRequest
 }
 
 // supportsProtocols reports whether a member with these protocols is compatible with the group's other classic members.
-func (c *ConsumerGroup) understands(protocols []kmsg.JoinGroupRequestProtocol) bool {
+func (c *ConsumerGroup) supportsProtocols(protocols []kmsg.JoinGroupRequestProtocol) bool {
 	return slices.ContainsFunc(protocols, func(p kmsg.JoinGroupRequestProtocol) bool {
 		for _, m := range c.Members {
 			if m.Classic != nil && !slices.ContainsFunc(m.Classic.Protocols, func(o classicProtocol) bool { return o.Name == p.Name }) {
@@ -280,7 +280,7 @@ func (c *ConsumerGroup) understands(protocols []kmsg.JoinGroupRequestProtocol) b
 }
 
 // findClassicMember returns the member that sent a classic request.
-func (c *ConsumerGroup) classicOf(memberID string, instance *string) (*Member, error) {
+func (c *ConsumerGroup) findClassicMember(memberID string, instance *string) (*Member, error) {
 	m := c.Members[memberID]
 	if instance != nil {
 		holder := c.Members[c.static[*instance]]
@@ -305,8 +305,8 @@ func (c *ConsumerGroup) classicOf(memberID string, instance *string) (*Member, e
 // the draft final. On success, f decides whether it is.
 func (s *shard) classicRequest(g *group, memberID string, instance *string, generation int32, f func(*draft, *Member) error) (m *Member, err error) {
 	_, failed := s.draft(g, nil, func(d *draft) {
-		d.divide() // in case topics have changed
-		m, err = d.c.classicOf(memberID, instance)
+		d.updateTarget() // in case topics have changed
+		m, err = d.c.findClassicMember(memberID, instance)
 		switch {
 		case err != nil:
 		case generation != m.Epoch:
@@ -361,7 +361,7 @@ func (s *shard) awaitJoin(g *group, m *Member) {
 // if it must revoke partitions, or if the partitions that it waits for have been released.
 func (s *shard) heartbeatConsumers(g *group, req *kmsg.HeartbeatRequest) error {
 	m, err := s.classicRequest(g, req.MemberID, req.InstanceID, req.Generation, func(d *draft, m *Member) error {
-		if m.Epoch < d.c.Epoch || m.State == unrevoked || m.State == unreleased && !d.c.waits(m) {
+		if m.Epoch < d.c.Epoch || m.State == unrevoked || m.State == unreleased && !d.c.awaitsRelease(m) {
 			return kerr.RebalanceInProgress
 		}
 		return nil
@@ -377,7 +377,7 @@ func (s *shard) heartbeatConsumers(g *group, req *kmsg.HeartbeatRequest) error {
 }
 
 // awaitsRelease reports whether another member still owns a partition in the member's target assignment.
-func (c *ConsumerGroup) waits(m *Member) bool {
+func (c *ConsumerGroup) awaitsRelease(m *Member) bool {
 	for id, partitions := range c.Target[m.ID] {
 		for _, p := range partitions {
 			if _, have := m.Assigned.find(id, p); have {
@@ -404,7 +404,7 @@ func (s *shard) leaveConsumers(g *group, leaving []kmsg.LeaveGroupRequestMember)
 					err = kerr.UnknownMemberID
 				}
 			} else {
-				m, err = d.c.classicOf(l.MemberID, l.InstanceID)
+				m, err = d.c.findClassicMember(l.MemberID, l.InstanceID)
 			}
 			if r.ErrorCode = code(err); err == nil {
 				d.remove(m)

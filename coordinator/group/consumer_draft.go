@@ -18,20 +18,20 @@ import (
 )
 
 // apiError is a Kafka error with a message for the client.
-type refusal struct {
+type apiError struct {
 	code    *kerr.Error
 	message string
 }
 
-func (r *refusal) Error() string { return r.code.Message + ": " + r.message }
-func (r *refusal) Unwrap() error { return r.code }
+func (r *apiError) Error() string { return r.code.Message + ": " + r.message }
+func (r *apiError) Unwrap() error { return r.code }
 
 func refuse(code *kerr.Error, format string, args ...any) error {
-	return &refusal{code, fmt.Sprintf(format, args...)}
+	return &apiError{code, fmt.Sprintf(format, args...)}
 }
 
 // draftInput holds everything besides the group itself that a decision depends on.
-type world struct {
+type draftInput struct {
 	image     *meta.Image
 	now       time.Time
 	assignors []string // the first is the default
@@ -54,7 +54,7 @@ type world struct {
 // draft is a decision on a consumer group in progress: the records to append, and the group as it will be afterwards.
 // Every change is made by a record, which the draft replays exactly as the replicas will.
 type draft struct {
-	world
+	draftInput
 	id      string
 	c       *ConsumerGroup
 	private bool // c is the draft's own copy
@@ -71,8 +71,8 @@ type draft struct {
 }
 
 // newDraft starts a decision. c is nil if the group does not exist, and is never modified.
-func newDraft(w world, id string, c *ConsumerGroup) *draft {
-	d := &draft{world: w, id: id, c: c}
+func newDraft(w draftInput, id string, c *ConsumerGroup) *draft {
+	d := &draft{draftInput: w, id: id, c: c}
 	if d.sees == nil {
 		d.sees = map[string]func(string) bool{}
 	}
@@ -195,7 +195,7 @@ func (d *draft) hash() int64 {
 }
 
 // updateTarget bumps the group epoch and computes a new target assignment, if needed.
-func (d *draft) divide() {
+func (d *draft) updateTarget() {
 	if len(d.c.Members) > 0 && (d.bump || d.refresh) {
 		if d.resolve() {
 			d.bump = true

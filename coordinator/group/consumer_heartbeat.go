@@ -40,7 +40,7 @@ type heartbeat struct {
 
 // handleHeartbeats handles a batch with at most one heartbeat per member. It admits all members, computes the target
 // assignment once, and then reconciles each member.
-func (d *draft) beat(all []*heartbeat) {
+func (d *draft) handleHeartbeats(all []*heartbeat) {
 	for _, h := range all {
 		if h.err = d.admit(h); h.err == nil && h.resp == nil && !d.c.hasEpoch {
 			d.bump = true // a new group needs an epoch even if it has no topics
@@ -49,7 +49,7 @@ func (d *draft) beat(all []*heartbeat) {
 	d.finish()
 	for _, h := range all {
 		if h.err == nil && h.resp == nil {
-			d.answer(h)
+			d.respond(h)
 		}
 		d.final = d.final || h.err != nil || h.resp.Assignment != nil
 	}
@@ -108,9 +108,9 @@ func (d *draft) admit(h *heartbeat) error {
 		return refuse(kerr.GroupIDNotFound, "Group %s is not a consumer group.", d.id)
 	case r.MemberEpoch < 0:
 		return d.leave(h)
-	case d.c.gone() && !join:
+	case d.c.empty() && !join:
 		return refuse(kerr.GroupIDNotFound, "Group %s not found.", d.id)
-	case d.c.gone() && d.classic == nil && d.groups >= maxGroups:
+	case d.c.empty() && d.classic == nil && d.groups >= maxGroups:
 		return refuse(kerr.PolicyViolation, "The coordinator has its maximum of %d groups.", maxGroups)
 	case d.classic == nil && d.c.Members[r.MemberID] == nil && len(d.c.Members) >= d.maxSize:
 		return refuse(kerr.GroupMaxSizeReached, "The consumer group has reached its maximum capacity of %d members.", d.maxSize)
@@ -128,44 +128,44 @@ func (d *draft) admit(h *heartbeat) error {
 	if err != nil {
 		return err
 	}
-	told := memberMetadata{RebalanceTimeoutMillis: -1}
+	metadata := memberMetadata{RebalanceTimeoutMillis: -1}
 	if m != nil {
-		h.before, told = m, m.memberMetadata
+		h.before, metadata = m, m.memberMetadata
 	}
 	if r.InstanceID != nil {
-		told.InstanceID = r.InstanceID
+		metadata.InstanceID = r.InstanceID
 	}
 	if r.RackID != nil {
-		told.RackID = r.RackID
+		metadata.RackID = r.RackID
 	}
 	if r.RebalanceTimeoutMillis != -1 {
-		told.RebalanceTimeoutMillis = r.RebalanceTimeoutMillis
+		metadata.RebalanceTimeoutMillis = r.RebalanceTimeoutMillis
 	}
 	if r.ServerAssignor != nil {
-		told.Assignor = r.ServerAssignor
+		metadata.Assignor = r.ServerAssignor
 	}
 	if r.SubscribedTopicNames != nil {
-		told.Topics = slices.Compact(slices.Sorted(slices.Values(r.SubscribedTopicNames)))
+		metadata.Topics = slices.Compact(slices.Sorted(slices.Values(r.SubscribedTopicNames)))
 	}
 	if r.SubscribedTopicRegex != nil {
-		told.Regex = r.SubscribedTopicRegex
+		metadata.Regex = r.SubscribedTopicRegex
 	}
-	told.ClientID, told.ClientHost, told.Classic = h.client.ID, h.client.Host, nil
-	if regex := deref(told.Regex); regex != "" {
+	metadata.ClientID, metadata.ClientHost, metadata.Classic = h.client.ID, h.client.Host, nil
+	if regex := deref(metadata.Regex); regex != "" {
 		d.refresh = d.refresh || d.sees[regex] == nil
 		d.sees[regex] = h.client.sees
 	}
-	d.tell(h.member, m, &told)
+	d.updateMember(h.member, m, &metadata)
 	return nil
 }
 
 // updateMember records a member's metadata if it has changed. m is the existing member, or nil.
-func (d *draft) tell(id string, m *Member, told *memberMetadata) {
-	record := memberRecord(d.id, id, told)
+func (d *draft) updateMember(id string, m *Member, metadata *memberMetadata) {
+	record := memberRecord(d.id, id, metadata)
 	if m == nil || !slices.Equal(record.Value, memberRecord(d.id, id, &m.memberMetadata).Value) {
 		d.put(record)
 	}
-	if m == nil || !slices.Equal(m.Topics, told.Topics) || deref(m.Regex) != deref(told.Regex) {
+	if m == nil || !slices.Equal(m.Topics, metadata.Topics) || deref(m.Regex) != deref(metadata.Regex) {
 		d.dropRegexes()
 		d.bump = true
 	}
@@ -262,7 +262,7 @@ func ownedOf(r *kmsg.ConsumerGroupHeartbeatRequest) assignor.Partitions {
 // leave removes a member, or marks a static member as temporarily absent until its session ends.
 func (d *draft) leave(h *heartbeat) error {
 	r := h.req
-	if d.c.gone() {
+	if d.c.empty() {
 		return refuse(kerr.GroupIDNotFound, "Group %s not found.", d.id)
 	}
 	m := d.c.Members[r.MemberID]
@@ -281,7 +281,7 @@ func (d *draft) leave(h *heartbeat) error {
 	}
 	if r.MemberEpoch == leaveStaticEpoch {
 		gone := m.currentAssignment
-		gone.Epoch, gone.Revoking = leftForNow, held{}
+		gone.Epoch, gone.Revoking = leftForNow, partitionEpochs{}
 		if m.State == unrevoked {
 			gone.State = stable // its replacement has nothing to revoke
 		}
@@ -303,7 +303,7 @@ func response(r *kmsg.ConsumerGroupHeartbeatRequest) *kmsg.ConsumerGroupHeartbea
 
 // respond reconciles the member and builds its response. The assignment is included for a full request and if it
 // changed.
-func (d *draft) answer(h *heartbeat) {
+func (d *draft) respond(h *heartbeat) {
 	r := h.req
 	if d.c.Members[h.member] == nil { // another heartbeat in the batch removed it
 		h.err = refuse(kerr.UnknownMemberID, "Member %s is not a member of group %s.", h.member, d.id)

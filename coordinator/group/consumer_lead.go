@@ -17,7 +17,7 @@ import (
 
 // consumerLeaderState is the in-memory state of a consumer group that only the coordinator keeps. The next coordinator
 // does not need it, and starts a fresh session for every member. The group's exclusive lock guards it.
-type consumerSide struct {
+type consumerLeaderState struct {
 	seen   uint64 // metadata version at the last check for topic changes
 	timers map[timerKey]*memberTimer
 	sees   map[string]func(topic string) bool // see draftInput.sees
@@ -44,10 +44,10 @@ type memberTimer struct {
 }
 
 // maxHeartbeatBatch limits the heartbeats in one decision, and so the size of its record batch.
-const maxTogether = 500
+const maxHeartbeatBatch = 500
 
 // maxQueuedHeartbeats limits the heartbeats that wait for one group's next decision.
-const maxBeats = 20_000
+const maxQueuedHeartbeats = 20_000
 
 // ConsumerGroupHeartbeat (versions 0-1) handles a heartbeat of a KIP-848 member. Errors are reported in the response.
 func (c *Coordinator) ConsumerGroupHeartbeat(ctx context.Context, client Client, r *kmsg.ConsumerGroupHeartbeatRequest) *kmsg.ConsumerGroupHeartbeatResponse {
@@ -56,7 +56,7 @@ func (c *Coordinator) ConsumerGroupHeartbeat(ctx context.Context, client Client,
 	if err == nil {
 		var s *shard
 		if s, err = c.lead(r.Group); err == nil {
-			if err = s.consume(ctx, r.Group, h); err == nil {
+			if err = s.submitHeartbeat(ctx, r.Group, h); err == nil {
 				if err = h.err; err == nil {
 					return h.resp
 				}
@@ -80,7 +80,7 @@ func (c *Coordinator) checkConsumerGroups() error {
 
 // message returns an error's message for the client, or nil if it has none.
 func message(err error) *string {
-	if r, ok := errors.AsType[*refusal](err); ok {
+	if r, ok := errors.AsType[*apiError](err); ok {
 		return &r.message
 	}
 	return nil
@@ -89,31 +89,31 @@ func message(err error) *string {
 // submitHeartbeat queues a heartbeat and waits for its decision. Heartbeats that arrive while a decision is being
 // logged are batched, so 200 members that join at once cause two assignments instead of 200. If ctx ends first, it
 // returns REQUEST_TIMED_OUT, but the heartbeat is still handled.
-func (s *shard) consume(ctx context.Context, id string, h *heartbeat) error {
+func (s *shard) submitHeartbeat(ctx context.Context, id string, h *heartbeat) error {
 	s.mu.Lock()
-	if len(s.beats[id]) >= maxBeats {
+	if len(s.heartbeats[id]) >= maxQueuedHeartbeats {
 		s.mu.Unlock()
 		return coordinator.ErrLoading
 	}
-	s.beats[id] = append(s.beats[id], h)
+	s.heartbeats[id] = append(s.heartbeats[id], h)
 	s.mu.Unlock()
 	return s.decide(ctx, id, func(g *group) error {
-		s.decideBeats(g)
+		s.decideHeartbeats(g)
 		return nil
 	})
 }
 
 // takeHeartbeats dequeues a batch of the group's heartbeats. It takes at most one per member, so that each heartbeat
 // sees the effect of the member's previous one.
-func (s *shard) takeBeats(id string) []*heartbeat {
+func (s *shard) takeHeartbeats(id string) []*heartbeat {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	beats := s.beats[id]
-	delete(s.beats, id)
+	beats := s.heartbeats[id]
+	delete(s.heartbeats, id)
 	seen := map[string]bool{}
 	for i, h := range beats {
-		if member := h.req.MemberID; i == maxTogether || member != "" && seen[member] {
-			s.beats[id] = slices.Clone(beats[i:])
+		if member := h.req.MemberID; i == maxHeartbeatBatch || member != "" && seen[member] {
+			s.heartbeats[id] = slices.Clone(beats[i:])
 			return beats[:i:i]
 		}
 		seen[h.req.MemberID] = true
@@ -122,13 +122,13 @@ func (s *shard) takeBeats(id string) []*heartbeat {
 }
 
 // decideHeartbeats handles all queued heartbeats.
-func (s *shard) decideBeats(g *group) {
+func (s *shard) decideHeartbeats(g *group) {
 	for {
-		beats := s.takeBeats(g.id)
+		beats := s.takeHeartbeats(g.id)
 		if len(beats) == 0 {
 			return
 		}
-		_, err := s.draft(g, beats, func(d *draft) { d.beat(beats) })
+		_, err := s.draft(g, beats, func(d *draft) { d.handleHeartbeats(beats) })
 		for _, h := range beats {
 			if err != nil {
 				h.err = err
@@ -138,9 +138,9 @@ func (s *shard) decideBeats(g *group) {
 }
 
 // inputFor collects the input of a decision on the group.
-func (s *shard) look(g *group) world {
+func (s *shard) inputFor(g *group) draftInput {
 	b := s.c.config()
-	w := world{
+	w := draftInput{
 		image: s.c.image(), now: s.c.now(), assignors: b.ConsumerGroupAssignors(), maxSize: b.ConsumerGroupMaxSize(),
 	}
 	w.mayUpgrade, w.mayDowngrade, w.classicSize = b.ConsumerGroupUpgrade(), b.ConsumerGroupDowngrade(), b.GroupMaxSize()
@@ -156,7 +156,7 @@ func (s *shard) look(g *group) world {
 // draft runs f on a new draft of the group, logs the result and updates the timers. It requires the group's exclusive
 // lock.
 func (s *shard) draft(g *group, beats []*heartbeat, f func(*draft)) (*draft, error) {
-	w := s.look(g)
+	w := s.inputFor(g)
 	var d *draft
 	divided := false
 	s.lead.View(func(st *State) {
@@ -178,7 +178,7 @@ func (s *shard) draft(g *group, beats []*heartbeat, f func(*draft)) (*draft, err
 			divided = true
 		}
 	})
-	if err := s.settle(d); err != nil {
+	if err := s.commitDraft(d); err != nil {
 		return d, err
 	}
 	if divided {
@@ -187,7 +187,7 @@ func (s *shard) draft(g *group, beats []*heartbeat, f func(*draft)) (*draft, err
 	if !d.refresh { // the draft has checked the topics
 		g.consumer.seen = w.image.Version
 	}
-	s.follow(g, d)
+	s.switchProtocol(g, d)
 	for k := range g.consumer.timers {
 		if d.private && d.c.Members[k.member] == nil {
 			g.consumer.stop(k)
@@ -203,7 +203,7 @@ func (s *shard) draft(g *group, beats []*heartbeat, f func(*draft)) (*draft, err
 
 // commitDraft appends the draft's records. If there are none but the response is final, a majority must confirm the
 // leadership instead (safety rule 16).
-func (s *shard) settle(d *draft) error {
+func (s *shard) commitDraft(d *draft) error {
 	switch {
 	case len(d.records) > 0:
 		return s.lead.Append(d.records...)
@@ -262,7 +262,7 @@ func (s *shard) setTimer(g *group, k timerKey, after time.Duration) {
 
 // timeOut removes a member whose timer has expired, unless a queued heartbeat resets the timer.
 func (s *shard) timeOut(g *group, k timerKey) {
-	s.decideBeats(g)
+	s.decideHeartbeats(g)
 	if t := g.consumer.timers[k]; t == nil || time.Now().Before(t.deadline) {
 		return
 	}
@@ -277,14 +277,14 @@ func (s *shard) timeOut(g *group, k timerKey) {
 // timeOutRetry is the delay before a failed removal of a member is retried.
 const timeOutRetry = time.Second
 
-func (c *consumerSide) stop(k timerKey) {
+func (c *consumerLeaderState) stop(k timerKey) {
 	if t := c.timers[k]; t != nil {
 		t.stop()
 		delete(c.timers, k)
 	}
 }
 
-func (c *consumerSide) stopAll() {
+func (c *consumerLeaderState) stopAll() {
 	for k := range c.timers {
 		c.stop(k)
 	}
@@ -301,8 +301,8 @@ func (s *shard) beginConsumers() {
 		})
 	})
 	for id, list := range members {
-		s.alone(s.group(id), func(g *group) {
-			w := s.look(g)
+		s.withExclusive(s.group(id), func(g *group) {
+			w := s.inputFor(g)
 			for _, m := range list {
 				s.setTimer(g, timerKey{m.ID, sessionTimer}, m.session(w.group))
 				if m.Classic == nil && m.State == unrevoked {

@@ -66,7 +66,7 @@ func (b *consumerBench) takeOver() {
 
 func (b *consumerBench) send(r *kmsg.ConsumerGroupHeartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
 	h := &heartbeat{req: r, client: Client{ID: "c", Host: "/h"}}
-	if err := b.s.consume(b.Context(), "g", h); err != nil {
+	if err := b.s.submitHeartbeat(b.Context(), "g", h); err != nil {
 		return nil, err
 	}
 	return h.resp, h.err
@@ -300,7 +300,7 @@ func TestLateTimersWait(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 4})
 		b.must(join("one", "a"))
 		b.must(join("two", "a"))
-		b.s.alone(b.s.group("g"), func(g *group) {
+		b.s.withExclusive(b.s.group("g"), func(g *group) {
 			b.s.setTimer(g, timerKey{"one", sessionTimer}, late)
 			b.s.setTimer(g, timerKey{"two", sessionTimer}, late)
 		})
@@ -313,7 +313,7 @@ func TestLateTimersWait(t *testing.T) {
 	})
 	onStage(t, nil, func(w *stage) {
 		a, c := w.pair()
-		w.shard.alone(w.shard.group("g"), func(g *group) {
+		w.shard.withExclusive(w.shard.group("g"), func(g *group) {
 			for _, m := range g.classic.order {
 				w.shard.session(g, m, late)
 			}
@@ -323,7 +323,7 @@ func TestLateTimersWait(t *testing.T) {
 		time.Sleep(9500 * time.Millisecond)
 		w.code(a.beat(), kerr.RebalanceInProgress)
 		w.code(c.beat(), kerr.UnknownMemberID)
-		w.shard.alone(w.shard.group("g"), func(g *group) { w.shard.session(g, g.classic.order[0], late) })
+		w.shard.withExclusive(w.shard.group("g"), func(g *group) { w.shard.session(g, g.classic.order[0], late) })
 		begin := time.Now()
 		w.end() // does not wait for it
 		if d := time.Since(begin); d > 0 {
@@ -460,14 +460,14 @@ func TestConsumersInPortions(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 10})
 		b.log.slow(time.Millisecond)
 		var wg sync.WaitGroup
-		for i := range 2*maxTogether + 10 {
+		for i := range 2*maxHeartbeatBatch + 10 {
 			wg.Go(func() { b.must(join(fmt.Sprintf("m%04d", i), "a")) })
 			if i == 0 {
 				synctest.Wait() // it is on its way to the log, and the others gather
 			}
 		}
 		wg.Wait()
-		if c := b.group(); len(c.Members) != 2*maxTogether+10 || c.Epoch != 4 {
+		if c := b.group(); len(c.Members) != 2*maxHeartbeatBatch+10 || c.Epoch != 4 {
 			t.Fatalf("%d members, epoch %d", len(c.Members), c.Epoch)
 		}
 		if n := b.c.rebalances.Load(); n != 4 {
@@ -481,9 +481,9 @@ func TestConsumerGroupsHaveALimit(t *testing.T) {
 		groups int
 		want   error
 	}{{maxGroups - 1, nil}, {maxGroups, kerr.PolicyViolation}} {
-		d := newDraft(world{image: testImage(nil, nil), groups: c.groups, maxSize: 1, assignors: []string{"uniform"}}, "g", nil)
+		d := newDraft(draftInput{image: testImage(nil, nil), groups: c.groups, maxSize: 1, assignors: []string{"uniform"}}, "g", nil)
 		h := &heartbeat{req: join("m", "a")}
-		if d.beat([]*heartbeat{h}); !errors.Is(h.err, c.want) {
+		if d.handleHeartbeats([]*heartbeat{h}); !errors.Is(h.err, c.want) {
 			t.Errorf("%d groups: %v", c.groups, h.err)
 		}
 	}

@@ -60,8 +60,8 @@ type modelClient struct {
 	crashed      bool
 }
 
-func (m *consumerModel) world() world {
-	return world{
+func (m *consumerModel) world() draftInput {
+	return draftInput{
 		image: m.img, now: time.UnixMilli(1), assignors: assignor.Names(), maxSize: 5, refresh: m.seen != m.img,
 		group: config.Group{ConsumerHeartbeatInterval: 5 * time.Second},
 	}
@@ -132,7 +132,7 @@ func (m *consumerModel) heartbeats(clients []*modelClient, lossy bool) (records 
 		all = append(all, &heartbeat{req: c.request(full), client: Client{ID: "client", Host: "/host"}})
 	}
 	logged := m.decide(func(d *draft) {
-		d.beat(all)
+		d.handleHeartbeats(all)
 		records = len(d.records)
 	})
 	for i, c := range clients {
@@ -141,7 +141,7 @@ func (m *consumerModel) heartbeats(clients []*modelClient, lossy bool) (records 
 		case !logged || lossy && rapid.IntRange(0, 3).Draw(m.T, "lost") == 0:
 			c.full = true
 		case h.err != nil:
-			switch name := h.err.(*refusal).code.Message; name { //nolint:errorlint // never wrapped
+			switch name := h.err.(*apiError).code.Message; name { //nolint:errorlint // never wrapped
 			case "FENCED_MEMBER_EPOCH": // it comes again as what it is
 				c.reset(c.id)
 			case "UNKNOWN_MEMBER_ID", "GROUP_ID_NOT_FOUND":
@@ -327,7 +327,7 @@ func TestConsumerGroupModel(t *testing.T) {
 				if c.instance != "" && rapid.Bool().Draw(t, "for now") {
 					r.MemberEpoch = -2
 				}
-				if m.decide(func(d *draft) { d.beat([]*heartbeat{{req: r}}) }) {
+				if m.decide(func(d *draft) { d.handleHeartbeats([]*heartbeat{{req: r}}) }) {
 					c.reset(m.name())
 					c.in = false
 				} else {
@@ -344,7 +344,7 @@ func TestConsumerGroupModel(t *testing.T) {
 			"session ends": func(t *rapid.T) {
 				m.T = t
 				for _, c := range m.clients {
-					if c.crashed && m.decide(func(d *draft) { d.expire(timerKey{c.id, sessionTimer}); d.divide() }) {
+					if c.crashed && m.decide(func(d *draft) { d.expire(timerKey{c.id, sessionTimer}); d.updateTarget() }) {
 						c.crashed, c.in = false, false
 						c.reset(m.name())
 						return
@@ -386,11 +386,11 @@ func (m *consumerModel) quiet() {
 			d := newDraft(m.world(), "g", m.consumer())
 			if c.crashed {
 				d.expire(timerKey{c.id, sessionTimer})
-				d.divide()
+				d.updateTarget()
 				c.crashed, c.in = false, false
 			} else {
 				beats = []*heartbeat{{req: c.request(c.full || len(c.using) == 0), client: Client{ID: "client", Host: "/host"}}}
-				d.beat(beats)
+				d.handleHeartbeats(beats)
 			}
 			records += len(d.records)
 			for _, r := range d.records {
@@ -419,7 +419,7 @@ func (m *consumerModel) quiet() {
 			if !known[id] {
 				d := newDraft(m.world(), "g", m.consumer())
 				d.expire(timerKey{id, sessionTimer})
-				d.divide()
+				d.updateTarget()
 				for _, r := range d.records {
 					m.st.Replay(r, Position{ProducerID: -1})
 				}
@@ -485,7 +485,7 @@ func BenchmarkConsumerRebalance(b *testing.B) {
 	const members = 200
 	img := testImage(map[string]int{"a": 400}, map[string]byte{})
 	st := NewState()
-	w := world{image: img, now: time.UnixMilli(1), assignors: assignor.Names(), maxSize: 1000}
+	w := draftInput{image: img, now: time.UnixMilli(1), assignors: assignor.Names(), maxSize: 1000}
 	decide := func(f func(*draft)) {
 		var c *ConsumerGroup
 		if g := st.Group("g"); g != nil {
@@ -505,7 +505,7 @@ func BenchmarkConsumerRebalance(b *testing.B) {
 	}
 	beat := func(c *modelClient) {
 		h := &heartbeat{req: c.request(false)}
-		decide(func(d *draft) { d.beat([]*heartbeat{h}) })
+		decide(func(d *draft) { d.handleHeartbeats([]*heartbeat{h}) })
 		if h.err != nil {
 			b.Fatal(h.err)
 		}

@@ -30,9 +30,9 @@ func reconcile(m *currentAssignment, epoch int32, target, owned assignor.Partiti
 	case unreleased:
 	default:
 		// A state written by a later version. checkEpoch has ensured that the member owns nothing, so it starts over.
-		m = &currentAssignment{Epoch: m.Epoch, PreviousEpoch: m.PreviousEpoch, Assigned: held{}, Revoking: m.Revoking}
+		m = &currentAssignment{Epoch: m.Epoch, PreviousEpoch: m.PreviousEpoch, Assigned: partitionEpochs{}, Revoking: m.Revoking}
 	}
-	next := currentAssignment{Epoch: epoch, PreviousEpoch: m.Epoch, State: stable, Assigned: held{}, Revoking: held{}}
+	next := currentAssignment{Epoch: epoch, PreviousEpoch: m.Epoch, State: stable, Assigned: partitionEpochs{}, Revoking: partitionEpochs{}}
 	for id, partitions := range m.Assigned {
 		for _, p := range partitions {
 			to := next.Revoking
@@ -46,7 +46,7 @@ func reconcile(m *currentAssignment, epoch int32, target, owned assignor.Partiti
 		next.Epoch, next.State = m.Epoch, unrevoked
 		return next
 	}
-	next.Revoking = held{}
+	next.Revoking = partitionEpochs{}
 	for id, partitions := range target {
 		for _, p := range partitions {
 			if _, have := m.Assigned.find(id, p); have {
@@ -57,7 +57,7 @@ func reconcile(m *currentAssignment, epoch int32, target, owned assignor.Partiti
 				next.State = unreleased
 				continue
 			}
-			next.Assigned[id] = append(next.Assigned[id], heldPartition{p, epoch})
+			next.Assigned[id] = append(next.Assigned[id], partitionEpoch{p, epoch})
 		}
 		slices.SortFunc(next.Assigned[id], byPartition)
 		if len(next.Assigned[id]) == 0 {
@@ -70,7 +70,7 @@ func reconcile(m *currentAssignment, epoch int32, target, owned assignor.Partiti
 	return next
 }
 
-func (h held) overlaps(p assignor.Partitions) bool {
+func (h partitionEpochs) overlaps(p assignor.Partitions) bool {
 	for id, partitions := range h {
 		for _, hp := range partitions {
 			if _, ok := slices.BinarySearch(p[id], hp.partition); ok {
@@ -82,7 +82,7 @@ func (h held) overlaps(p assignor.Partitions) bool {
 }
 
 // contains reports whether h includes all of p.
-func (h held) contains(p assignor.Partitions) bool {
+func (h partitionEpochs) contains(p assignor.Partitions) bool {
 	for id, partitions := range p {
 		for _, n := range partitions {
 			if _, ok := h.find(id, n); !ok {

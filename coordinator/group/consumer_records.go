@@ -256,12 +256,12 @@ func currentRecord(group, member string, c *currentAssignment) Record {
 	b := kbin.AppendInt32(version0(), c.Epoch)
 	b = kbin.AppendInt32(b, c.PreviousEpoch)
 	b = kbin.AppendInt8(b, int8(c.State))
-	b = appendHeld(b, c.Assigned)
-	b = appendHeld(b, c.Revoking)
+	b = appendPartitionEpochs(b, c.Assigned)
+	b = appendPartitionEpochs(b, c.Revoking)
 	return Record{Key: consumerKey(kindConsumerCurrent, group, member), Value: append(b, noTags)}
 }
 
-func appendHeld(b []byte, h held) []byte {
+func appendPartitionEpochs(b []byte, h partitionEpochs) []byte {
 	b = kbin.AppendCompactArrayLen(b, len(h))
 	for _, id := range sortedTopics(h) {
 		b = kbin.AppendUuid(b, id)
@@ -280,7 +280,7 @@ func appendHeld(b []byte, h held) []byte {
 func decodeCurrent(b []byte) (c currentAssignment, err error) {
 	err = readValue("ConsumerGroupCurrentMemberAssignmentValue", b, func(r *protocol.Reader) {
 		c.Epoch, c.PreviousEpoch, c.State = r.Int32(), r.Int32(), memberState(r.Int8())
-		c.Assigned, c.Revoking = readHeld(r, c.Epoch), readHeld(r, c.Epoch)
+		c.Assigned, c.Revoking = readPartitionEpochs(r, c.Epoch), readPartitionEpochs(r, c.Epoch)
 		r.Tags()
 	})
 	return c, err
@@ -288,13 +288,13 @@ func decodeCurrent(b []byte) (c currentAssignment, err error) {
 
 // readPartitionEpochs reads a partition list. Records from before KIP-1251 have no epochs, so the member's epoch is
 // used, as in Kafka.
-func readHeld(r *protocol.Reader, epoch int32) held {
-	h := held{}
+func readPartitionEpochs(r *protocol.Reader, epoch int32) partitionEpochs {
+	h := partitionEpochs{}
 	for range r.Array(true, 18) {
 		id := r.UUID()
-		var partitions []heldPartition
+		var partitions []partitionEpoch
 		for range r.Array(true, 4) {
-			partitions = append(partitions, heldPartition{partition: r.Int32(), epoch: epoch})
+			partitions = append(partitions, partitionEpoch{partition: r.Int32(), epoch: epoch})
 		}
 		r.TagsFunc(func(tag uint32, b []byte) {
 			if tag != 0 {
@@ -315,7 +315,7 @@ func readHeld(r *protocol.Reader, epoch int32) held {
 		})
 		partitions = append(partitions, h[id]...)
 		slices.SortStableFunc(partitions, byPartition)
-		partitions = slices.CompactFunc(partitions, func(a, b heldPartition) bool { return a.partition == b.partition })
+		partitions = slices.CompactFunc(partitions, func(a, b partitionEpoch) bool { return a.partition == b.partition })
 		if len(partitions) > 0 {
 			h[id] = partitions
 		}
@@ -323,7 +323,7 @@ func readHeld(r *protocol.Reader, epoch int32) held {
 	return h
 }
 
-func byPartition(a, b heldPartition) int { return cmp.Compare(a.partition, b.partition) }
+func byPartition(a, b partitionEpoch) int { return cmp.Compare(a.partition, b.partition) }
 
 // ConsumerGroupRegularExpressionValue.
 func regexRecord(group, regex string, v resolved) Record {

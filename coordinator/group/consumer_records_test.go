@@ -79,7 +79,7 @@ func goldenConsumerRecords() []struct {
 		{
 			currentRecord("g", "m", &currentAssignment{
 				Epoch: 9, PreviousEpoch: 8, State: unrevoked,
-				Assigned: held{topicA: {{1, 5}, {2, 9}}}, Revoking: held{topicB: {{0, 4}}},
+				Assigned: partitionEpochs{topicA: {{1, 5}, {2, 9}}}, Revoking: partitionEpochs{topicB: {{0, 4}}},
 			}),
 			hexed("0008 0001 67 0001 6d"),
 			hexed("0000", "00000009 # MemberEpoch", "00000008 # PreviousMemberEpoch", "01 # State",
@@ -121,10 +121,10 @@ func TestConsumerRecordsOfOthers(t *testing.T) {
 	if s.ignored != 0 || c.Epoch != 7 || c.Hash != 9 {
 		t.Fatalf("%d ignored, %+v", s.ignored, c)
 	}
-	if m := c.Members["m"]; m.State != unreleased || !m.Assigned.equal(held{topicA: {{1, 9}, {2, 9}}}) {
+	if m := c.Members["m"]; m.State != unreleased || !m.Assigned.equal(partitionEpochs{topicA: {{1, 9}, {2, 9}}}) {
 		t.Fatalf("%+v", m)
 	}
-	if n := c.Members["n"]; !n.Assigned.equal(held{topicB: {{2, 9}}}) {
+	if n := c.Members["n"]; !n.Assigned.equal(partitionEpochs{topicB: {{2, 9}}}) {
 		t.Fatalf("%+v", n)
 	}
 	for _, r := range []Record{ // a later version, a torn value, a key with too much
@@ -154,11 +154,11 @@ func drawConsumerRecord(t *rapid.T) Record {
 		}
 		return nil
 	}
-	drawHeld := func(label string) held {
-		h := held{}
+	drawHeld := func(label string) partitionEpochs {
+		h := partitionEpochs{}
 		for _, id := range []assignor.TopicID{topicA, topicB} {
 			for p := range rapid.Int32Range(0, 3).Draw(t, label) {
-				h[id] = append(h[id], heldPartition{p, rapid.Int32Range(0, 9).Draw(t, "epoch")})
+				h[id] = append(h[id], partitionEpoch{p, rapid.Int32Range(0, 9).Draw(t, "epoch")})
 			}
 		}
 		return h

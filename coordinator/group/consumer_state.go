@@ -76,8 +76,8 @@ type classicProtocol struct {
 type currentAssignment struct {
 	Epoch, PreviousEpoch int32
 	State                memberState
-	Assigned             held // partitions that the member may consume
-	Revoking             held // partitions that it must revoke before its epoch advances
+	Assigned             partitionEpochs // partitions that the member may consume
+	Revoking             partitionEpochs // partitions that it must revoke before its epoch advances
 }
 
 // memberState as in Kafka's MemberState.
@@ -97,23 +97,23 @@ const leftForNow = -2
 
 // partitionEpochs lists a member's partitions by topic, each with the epoch in which it was assigned. Each list is
 // sorted and not empty.
-type held map[assignor.TopicID][]heldPartition
+type partitionEpochs map[assignor.TopicID][]partitionEpoch
 
-type heldPartition struct{ partition, epoch int32 }
+type partitionEpoch struct{ partition, epoch int32 }
 
-func (h held) find(id assignor.TopicID, partition int32) (heldPartition, bool) {
-	if i, ok := slices.BinarySearchFunc(h[id], heldPartition{partition: partition}, byPartition); ok {
+func (h partitionEpochs) find(id assignor.TopicID, partition int32) (partitionEpoch, bool) {
+	if i, ok := slices.BinarySearchFunc(h[id], partitionEpoch{partition: partition}, byPartition); ok {
 		return h[id][i], true
 	}
-	return heldPartition{}, false
+	return partitionEpoch{}, false
 }
 
-func (h held) equal(o held) bool {
-	return maps.EqualFunc(h, o, func(a, b []heldPartition) bool { return slices.Equal(a, b) })
+func (h partitionEpochs) equal(o partitionEpochs) bool {
+	return maps.EqualFunc(h, o, func(a, b []partitionEpoch) bool { return slices.Equal(a, b) })
 }
 
 // partitions without their epochs.
-func (h held) partitions() assignor.Partitions {
+func (h partitionEpochs) partitions() assignor.Partitions {
 	p := make(assignor.Partitions, len(h))
 	for id, list := range h {
 		for _, hp := range list {
@@ -145,7 +145,7 @@ func (c *ConsumerGroup) clone() *ConsumerGroup {
 	return &n
 }
 
-func (c *ConsumerGroup) gone() bool {
+func (c *ConsumerGroup) empty() bool {
 	return !c.hasEpoch && !c.hasAssignment && len(c.Members)+len(c.Target)+len(c.Regexes) == 0
 }
 
@@ -228,7 +228,7 @@ func (c *ConsumerGroup) update(id string, f func(*Member)) {
 		return
 	}
 	c.Members[id] = n
-	for _, h := range []held{n.Assigned, n.Revoking} {
+	for _, h := range []partitionEpochs{n.Assigned, n.Revoking} {
 		for topic, partitions := range h {
 			for _, p := range partitions {
 				c.owners[topicPartition{topic, p.partition}] = id
@@ -241,7 +241,7 @@ func (c *ConsumerGroup) update(id string, f func(*Member)) {
 }
 
 func (c *ConsumerGroup) unindex(m *Member) {
-	for _, h := range []held{m.Assigned, m.Revoking} {
+	for _, h := range []partitionEpochs{m.Assigned, m.Revoking} {
 		for topic, partitions := range h {
 			for _, p := range partitions {
 				if tp := (topicPartition{topic, p.partition}); c.owners[tp] == m.ID {
@@ -270,7 +270,7 @@ func (s *State) replayConsumer(key recordKey, r Record) error {
 		g.Consumer = newConsumerGroup()
 	}
 	err = g.Consumer.replay(key.kind, of, r.Value)
-	if g.Consumer.gone() {
+	if g.Consumer.empty() {
 		g.Consumer = nil
 		s.trim(key.group)
 	}

@@ -174,13 +174,13 @@ type shard struct {
 	c    *Coordinator
 	lead leadership
 
-	mu     sync.Mutex
-	groups map[string]*group
-	beats  map[string][]*heartbeat // queued for each group's next decision
+	mu         sync.Mutex
+	groups     map[string]*group
+	heartbeats map[string][]*heartbeat // queued for each group's next decision
 }
 
 func (c *Coordinator) newShard(l leadership) *shard {
-	return &shard{c: c, lead: l, groups: map[string]*group{}, beats: map[string][]*heartbeat{}}
+	return &shard{c: c, lead: l, groups: map[string]*group{}, heartbeats: map[string][]*heartbeat{}}
 }
 
 // begin takes over the groups and starts a fresh session for each member.
@@ -195,7 +195,7 @@ func (s *shard) begin() {
 	})
 	size := s.c.config().GroupMaxSize()
 	for id, assigned := range assigned {
-		s.alone(s.group(id), func(g *group) {
+		s.withExclusive(s.group(id), func(g *group) {
 			for _, m := range g.classic.order {
 				s.session(g, m, m.session)
 			}
@@ -218,12 +218,12 @@ func (s *shard) end() {
 	groups := slices.Collect(maps.Values(s.groups))
 	s.mu.Unlock()
 	for _, g := range groups {
-		if g.turn.Acquire(context.Background(), whole) == nil {
+		if g.sem.Acquire(context.Background(), exclusiveWeight) == nil {
 			g.dead = true
 			g.classic.stop()
 			g.consumer.stopAll()
 			g.share.stopAll()
-			g.turn.Release(whole)
+			g.sem.Release(exclusiveWeight)
 		}
 	}
 }
@@ -235,17 +235,17 @@ func (s *shard) end() {
 // of all earlier operations.
 type group struct {
 	id   string
-	turn *semaphore.Weighted
+	sem  *semaphore.Weighted
 	dead bool       // removed from the shard's map; look the group up again
 	mu   sync.Mutex // serializes the holders of the shared lock
 
 	classic  *classic
-	consumer consumerSide
-	share    shareSide
+	consumer consumerLeaderState
+	share    shareLeaderState
 }
 
 // exclusiveWeight is the full weight of group.sem. A shared lock has weight 1.
-const whole = 1 << 20
+const exclusiveWeight = 1 << 20
 
 // group returns a group's in-memory state, creating it if needed. The group need not exist in the log.
 func (s *shard) group(id string) *group {
@@ -253,7 +253,7 @@ func (s *shard) group(id string) *group {
 	defer s.mu.Unlock()
 	g := s.groups[id]
 	if g == nil {
-		g = &group{id: id, turn: semaphore.NewWeighted(whole)}
+		g = &group{id: id, sem: semaphore.NewWeighted(exclusiveWeight)}
 		s.lead.View(func(st *State) {
 			var c *Classic
 			if r := st.Group(id); r != nil {
@@ -280,13 +280,13 @@ func (s *shard) exists(g *group) bool {
 func (s *shard) lock(ctx context.Context, id string, n int64) (*group, error) {
 	for {
 		g := s.group(id)
-		if err := g.turn.Acquire(ctx, n); err != nil {
+		if err := g.sem.Acquire(ctx, n); err != nil {
 			return nil, err
 		}
 		if !g.dead {
 			return g, nil
 		}
-		g.turn.Release(n)
+		g.sem.Release(n)
 		if s.lead.Context().Err() != nil {
 			return nil, coordinator.ErrNotCoordinator
 		}
@@ -301,12 +301,12 @@ func (s *shard) unlock(g *group) {
 		delete(s.groups, g.id)
 		s.mu.Unlock()
 	}
-	g.turn.Release(whole)
+	g.sem.Release(exclusiveWeight)
 }
 
 // evictIfUnused drops the in-memory state of a group that does not exist, unless its lock is held.
-func (s *shard) tidy(g *group) {
-	if g.turn.TryAcquire(whole) {
+func (s *shard) evictIfUnused(g *group) {
+	if g.sem.TryAcquire(exclusiveWeight) {
 		s.unlock(g)
 	}
 }
@@ -316,7 +316,7 @@ func (s *shard) tidy(g *group) {
 func (s *shard) decide(ctx context.Context, id string, f func(*group) error) error {
 	done := make(chan error, 1)
 	go func() {
-		g, err := s.lock(s.lead.Context(), id, whole)
+		g, err := s.lock(s.lead.Context(), id, exclusiveWeight)
 		if err != nil {
 			done <- coordinator.ErrNotCoordinator
 			return
@@ -333,8 +333,8 @@ func (s *shard) decide(ctx context.Context, id string, f func(*group) error) err
 }
 
 // withExclusive is like decide, but synchronous. It is for background work on a known group.
-func (s *shard) alone(g *group, f func(*group)) {
-	if g.turn.Acquire(s.lead.Context(), whole) != nil {
+func (s *shard) withExclusive(g *group, f func(*group)) {
+	if g.sem.Acquire(s.lead.Context(), exclusiveWeight) != nil {
 		return
 	}
 	defer s.unlock(g)
@@ -346,8 +346,8 @@ func (s *shard) alone(g *group, f func(*group)) {
 // withShared runs f with the group's shared lock, and appends the records that f returns. The append starts under g.mu,
 // so the log has records in the order in which they were validated. The lock is held until they are applied or the
 // append fails. f must not block.
-func (s *shard) share(ctx context.Context, id string, f func(*group) ([]Record, error)) error {
-	return s.shareStart(ctx, id, func(g *group) (func(func(error)), error) {
+func (s *shard) withShared(ctx context.Context, id string, f func(*group) ([]Record, error)) error {
+	return s.withSharedAppend(ctx, id, func(g *group) (func(func(error)), error) {
 		records, err := f(g)
 		if err != nil || len(records) == 0 {
 			return nil, err
@@ -358,7 +358,7 @@ func (s *shard) share(ctx context.Context, id string, f func(*group) ([]Record, 
 
 // withSharedAppend is like withShared for a custom append. f returns nil or a function that starts the append, which
 // must call done once the append is applied or has failed.
-func (s *shard) shareStart(ctx context.Context, id string, f func(*group) (start func(done func(error)), err error)) error {
+func (s *shard) withSharedAppend(ctx context.Context, id string, f func(*group) (start func(done func(error)), err error)) error {
 	g, err := s.lock(ctx, id, 1)
 	switch {
 	case s.lead.Context().Err() != nil:
@@ -368,7 +368,7 @@ func (s *shard) shareStart(ctx context.Context, id string, f func(*group) (start
 	}
 	if err != nil {
 		if g != nil {
-			g.turn.Release(1)
+			g.sem.Release(1)
 		}
 		return err
 	}
@@ -376,13 +376,13 @@ func (s *shard) shareStart(ctx context.Context, id string, f func(*group) (start
 	start, err := f(g)
 	if err != nil || start == nil {
 		g.mu.Unlock()
-		g.turn.Release(1)
-		s.tidy(g)
+		g.sem.Release(1)
+		s.evictIfUnused(g)
 		return err
 	}
 	done := make(chan error, 1)
 	start(func(err error) {
-		g.turn.Release(1)
+		g.sem.Release(1)
 		done <- err
 	})
 	g.mu.Unlock()
@@ -420,7 +420,7 @@ func (s *shard) arm(g *group, a *alarm, d time.Duration, f func()) {
 				}
 			}
 			again = false
-			s.alone(g, func(*group) {
+			s.withExclusive(g, func(*group) {
 				switch {
 				case a.n != n:
 				case !heard && time.Since(due) > time.Second:

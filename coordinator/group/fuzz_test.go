@@ -30,7 +30,7 @@ func FuzzConsumerProtocol(f *testing.F) {
 			})
 		}
 		subscribed := k.subscriptions()
-		if err := newDraft(world{image: img}, "g", nil).takeOver(k); err == nil && subscribed == nil {
+		if err := newDraft(draftInput{image: img}, "g", nil).adoptClassicMembers(k); err == nil && subscribed == nil {
 			t.Fatal("a group whose subscriptions cannot be read was turned into another")
 		}
 	})

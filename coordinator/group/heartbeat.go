@@ -27,7 +27,7 @@ func (c *Coordinator) heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest)
 		return err
 	}
 	consumers := false
-	err = s.share(ctx, req.Group, func(g *group) ([]Record, error) {
+	err = s.withShared(ctx, req.Group, func(g *group) ([]Record, error) {
 		if consumers = s.hasConsumers(g); consumers {
 			return nil, nil
 		}

@@ -104,7 +104,7 @@ func (s *shard) join(g *group, client Client, req *kmsg.JoinGroupRequest, wait c
 		refuse(req.MemberID, kerr.PolicyViolation)
 		return
 	case !k.accepts(req.MemberID, s.c.config().GroupMaxSize()):
-		s.dropOut(g, req.MemberID)
+		s.evictMember(g, req.MemberID)
 		refuse("", kerr.GroupMaxSizeReached)
 		return
 	case !k.supports(req.ProtocolType, req.Protocols):
@@ -139,7 +139,7 @@ func (s *shard) joinNew(g *group, client Client, req *kmsg.JoinGroupRequest, wai
 		k.pending[id] = a
 		s.arm(g, a, millis(req.SessionTimeoutMillis), func() {
 			s.c.log.Info("Group forgets a member that was to join", "group", g.id, "member", id)
-			s.dropOut(g, id)
+			s.evictMember(g, id)
 		})
 		wait <- joinError(id, kerr.MemberIDRequired)
 	default:
@@ -327,11 +327,11 @@ func (s *shard) expire(g *group, m *member) {
 		return
 	}
 	s.c.log.Info("Group drops a member that was not heard of", "group", g.id, "member", m.id)
-	s.dropOut(g, m.id)
+	s.evictMember(g, m.id)
 }
 
 // evictMember removes a member or a pending member id, and rebalances the group if needed.
-func (s *shard) dropOut(g *group, id string) {
+func (s *shard) evictMember(g *group, id string) {
 	k := g.classic
 	was := k.members[id] != nil
 	s.removeMember(g, id)
@@ -369,7 +369,7 @@ func (s *shard) abandoned(g *group, wait chan<- *kmsg.JoinGroupResponse) {
 		k.joining--
 		if m.isNew {
 			s.c.log.Info("Group drops a member whose client has gone", "group", g.id, "member", m.id)
-			s.dropOut(g, m.id)
+			s.evictMember(g, m.id)
 		} else {
 			s.session(g, m, m.session)
 		}

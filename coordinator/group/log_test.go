@@ -206,7 +206,7 @@ func TestSharesAndDecisions(t *testing.T) {
 		start := time.Now()
 		for i := range int64(3) {
 			wg.Go(func() {
-				if err := s.share(t.Context(), "g", func(*group) ([]Record, error) { return []Record{testOffset(i)}, nil }); err != nil {
+				if err := s.withShared(t.Context(), "g", func(*group) ([]Record, error) { return []Record{testOffset(i)}, nil }); err != nil {
 					t.Error(err)
 				}
 			})
@@ -229,7 +229,7 @@ func TestSharesAndDecisions(t *testing.T) {
 		})
 		synctest.Wait()
 		wg.Go(func() {
-			err := s.share(t.Context(), "g", func(*group) ([]Record, error) {
+			err := s.withShared(t.Context(), "g", func(*group) ([]Record, error) {
 				if d := time.Since(start); d != 4*time.Second {
 					t.Errorf("a share beside a decision, after %v", d)
 				}
@@ -258,7 +258,7 @@ func TestAbandonedDecision(t *testing.T) {
 				return s.decide(ctx, "g", func(*group) error { return s.lead.Append(testOffset(1)) })
 			},
 			func() error {
-				return s.share(ctx, "other", func(*group) ([]Record, error) { return []Record{testOffset(2)}, nil })
+				return s.withShared(ctx, "other", func(*group) ([]Record, error) { return []Record{testOffset(2)}, nil })
 			},
 		} {
 			if err := f(); !errors.Is(err, kerr.RequestTimedOut) {

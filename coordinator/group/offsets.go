@@ -22,7 +22,7 @@ type Committer struct {
 }
 
 // anonymous reports whether the request has no member information, which TxnOffsetCommit allows.
-func (by *Committer) nobody() bool {
+func (by *Committer) anonymous() bool {
 	return by.MemberID == "" && by.InstanceID == nil && by.Generation == -1
 }
 
@@ -45,7 +45,7 @@ func (c *Coordinator) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitRe
 			err := refused
 			if err == nil {
 				var r Record
-				r, err = c.committed(req.Group, t, rp.Partition, rp.Metadata, Offset{
+				r, err = c.commitRecord(req.Group, t, rp.Partition, rp.Metadata, Offset{
 					Offset: rp.Offset, LeaderEpoch: rp.LeaderEpoch, CommitTime: now, ExpireTime: expire,
 				})
 				if err == nil {
@@ -77,7 +77,7 @@ func (c *Coordinator) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitRe
 const maxCommitterID = 1024
 
 // commitRecord validates an offset commit, transactional or not, and returns its record.
-func (c *Coordinator) committed(group string, t *meta.Topic, partition int32, metadata *string, o Offset) (Record, error) {
+func (c *Coordinator) commitRecord(group string, t *meta.Topic, partition int32, metadata *string, o Offset) (Record, error) {
 	if partition < 0 || int(partition) >= len(t.Partitions) {
 		return Record{}, kerr.UnknownTopicOrPartition
 	}
@@ -127,7 +127,7 @@ func (c *Coordinator) commit(ctx context.Context, id string, by Committer, recor
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.config().OffsetsCommitTimeout())
 	defer cancel()
-	err = s.share(ctx, id, func(g *group) ([]Record, error) {
+	err = s.withShared(ctx, id, func(g *group) ([]Record, error) {
 		if err := s.checkCommit(g, by, false); err != nil {
 			return nil, err
 		}
@@ -161,7 +161,7 @@ func (s *shard) checkCommit(g *group, by Committer, txn bool) error {
 		}
 		if r.Consumer != nil && k.idle() {
 			consumers = new(true)
-			if !txn || !by.nobody() {
+			if !txn || !by.anonymous() {
 				refused = r.Consumer.checkCommit(by.MemberID, by.Generation, by.partitions...)
 			}
 		}

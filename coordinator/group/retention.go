@@ -31,7 +31,7 @@ func (s *shard) janitor() {
 			}
 			seen = img
 		case <-look.C:
-			if err := c.distrust(); err != nil {
+			if err := c.checkClock(); err != nil {
 				c.log.Warn("Committed offsets are not expired", "err", err)
 			} else {
 				s.expireOffsets(c.clock())
@@ -43,7 +43,7 @@ func (s *shard) janitor() {
 }
 
 // checkClock returns an error if this broker's clock is too far from the others' to expire anything (safety rule 19).
-func (c *Coordinator) distrust() error {
+func (c *Coordinator) checkClock() error {
 	n := c.node.Load()
 	if n == nil {
 		return nil
@@ -128,7 +128,7 @@ func (s *shard) forgetTopics(gone map[meta.TopicID]struct{}) {
 		})
 	})
 	for _, id := range ids {
-		s.alone(s.group(id), func(*group) {
+		s.withExclusive(s.group(id), func(*group) {
 			records := s.tombstones(id, of)
 			if err := s.appendAll(records); err != nil {
 				s.c.log.Warn("Group keeps offsets of deleted topics for now", "group", id, "err", err)
@@ -157,7 +157,7 @@ func (s *shard) expireOffsets(now time.Time) {
 		if s.lead.Context().Err() != nil {
 			return
 		}
-		s.alone(s.group(id), func(g *group) { s.expireGroup(g, now) })
+		s.withExclusive(s.group(id), func(g *group) { s.expireGroup(g, now) })
 	}
 }
 
@@ -165,7 +165,7 @@ func (s *shard) expireGroup(g *group, now time.Time) {
 	left := 0
 	records := s.tombstones(g.id, func(r *Group) (old []Partition) {
 		for p, o := range r.Offsets {
-			if !r.unstable(p) && s.outOfTime(g, r, p.Topic, o, now) {
+			if !r.unstable(p) && s.offsetExpired(g, r, p.Topic, o, now) {
 				old = append(old, p)
 			}
 		}
@@ -194,7 +194,7 @@ func (s *shard) expireGroup(g *group, now time.Time) {
 //     not subscribe to the topic;
 //   - when the group became empty, or at the commit if that was later;
 //   - never, in other groups with members.
-func (s *shard) outOfTime(g *group, r *Group, topic string, o Offset, now time.Time) bool {
+func (s *shard) offsetExpired(g *group, r *Group, topic string, o Offset, now time.Time) bool {
 	k := g.classic
 	if s.subscribed(g, r, topic) {
 		return false

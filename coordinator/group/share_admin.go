@@ -24,14 +24,14 @@ type Shares interface {
 	Standings(ctx context.Context, group string, keys []meta.PartitionKey) map[meta.PartitionKey]share.Standing
 }
 
-// leaderPatience bounds the wait for the leaders of a group's partitions.
-const leaderPatience = 5 * time.Second
+// leaderTimeout bounds the wait for the leaders of a group's partitions.
+const leaderTimeout = 5 * time.Second
 
 func (c *Coordinator) standings(ctx context.Context, id string, keys []meta.PartitionKey) map[meta.PartitionKey]share.Standing {
 	if c.shares == nil || len(keys) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, leaderPatience)
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	return c.shares.Standings(ctx, id, keys)
 }
@@ -130,7 +130,7 @@ func (g *ShareGroup) describe(out *kmsg.ShareGroupDescribeResponseGroup, img *me
 // partition that a group has not started to read.
 func (c *Coordinator) DescribeShareGroupOffsets(ctx context.Context, r *kmsg.DescribeShareGroupOffsetsRequest) *kmsg.DescribeShareGroupOffsetsResponse {
 	resp := kmsg.NewPtrDescribeShareGroupOffsetsResponse()
-	ctx, cancel := context.WithTimeout(ctx, 4*leaderPatience) // for all groups together
+	ctx, cancel := context.WithTimeout(ctx, 4*leaderTimeout) // for all groups together
 	defer cancel()
 	for _, asked := range r.Groups {
 		topics, err := c.describeShareOffsets(ctx, asked.GroupID, asked.Topics)
@@ -271,7 +271,7 @@ func checkStart(t *meta.Topic, p int32, offset int64) error {
 func (c *Coordinator) DeleteShareGroupOffsets(ctx context.Context, r *kmsg.DeleteShareGroupOffsetsRequest) *kmsg.DeleteShareGroupOffsetsResponse {
 	var topics []kmsg.DeleteShareGroupOffsetsResponseTopic
 	err := c.changeShareOffsets(ctx, r.GroupID, func(sg *ShareGroup) (records []Record, keys []meta.PartitionKey, _ error) {
-		if sg.gone() {
+		if sg.empty() {
 			return nil, nil, refuse(kerr.GroupIDNotFound, "Group %s not found.", r.GroupID)
 		}
 		img := c.image()
@@ -312,7 +312,7 @@ func (s *shard) forgetShareTopics(gone map[meta.TopicID]struct{}) {
 		})
 	})
 	for id, tombstones := range records {
-		s.alone(s.group(id), func(*group) {
+		s.withExclusive(s.group(id), func(*group) {
 			if err := s.appendAll(tombstones); err != nil {
 				s.c.log.Warn("Group keeps offsets of deleted topics for now", "group", id, "err", err)
 			}

@@ -27,19 +27,19 @@ const maxShareTopics = 4000
 
 // shareLeaderState is the in-memory state of a share group that only the coordinator keeps. The group's exclusive lock
 // guards it.
-type shareSide struct {
+type shareLeaderState struct {
 	seen     uint64            // metadata version at the last check of the subscribed topics
 	sessions map[string]*alarm // by member
 }
 
-func (side *shareSide) stop(member string) {
+func (side *shareLeaderState) stop(member string) {
 	if a := side.sessions[member]; a != nil {
 		a.stop()
 		delete(side.sessions, member)
 	}
 }
 
-func (side *shareSide) stopAll() {
+func (side *shareLeaderState) stopAll() {
 	for member := range side.sessions {
 		side.stop(member)
 	}
@@ -116,7 +116,7 @@ func (c *Coordinator) ShareGroupHeartbeat(ctx context.Context, client Client, r 
 	resp := kmsg.NewPtrShareGroupHeartbeatResponse()
 	err := checkShareHeartbeat(r, c.image())
 	if err == nil {
-		err = c.decideShare(ctx, r.GroupID, func(s *shard, g *group, sg *ShareGroup) error { return s.shareBeat(g, sg, client, r, resp) })
+		err = c.decideShare(ctx, r.GroupID, func(s *shard, g *group, sg *ShareGroup) error { return s.shareHeartbeat(g, sg, client, r, resp) })
 	}
 	if err == nil {
 		return resp
@@ -154,7 +154,7 @@ func checkShareHeartbeat(r *kmsg.ShareGroupHeartbeatRequest, img *meta.Image) er
 	return nil
 }
 
-func (s *shard) shareBeat(g *group, sg *ShareGroup, client Client, r *kmsg.ShareGroupHeartbeatRequest, resp *kmsg.ShareGroupHeartbeatResponse) error {
+func (s *shard) shareHeartbeat(g *group, sg *ShareGroup, client Client, r *kmsg.ShareGroupHeartbeatRequest, resp *kmsg.ShareGroupHeartbeatResponse) error {
 	was, limit := sg.Members[r.MemberID], s.c.config().ShareGroupMaxSize()
 	switch {
 	case was == nil && r.MemberEpoch != joinEpoch:
@@ -300,7 +300,7 @@ func (s *shard) beginShares() {
 		})
 	})
 	for id, list := range members {
-		s.alone(s.group(id), func(g *group) {
+		s.withExclusive(s.group(id), func(g *group) {
 			for _, member := range list {
 				s.awaitShareMember(g, member, s.shareSettings(id).SessionTimeout)
 			}

@@ -43,14 +43,14 @@ type shareMember struct {
 
 // shareTopic is a topic that the group reads, or has read. Immutable.
 type shareTopic struct {
-	id         uint64 // the grant ID of its partitions, unless they are altered
+	id uint64 // the grant ID of its partitions, unless they are altered
 	// partitions is the partition count when the group first subscribed. Partitions added later are read from the
 	// start.
 	partitions int32
 	altered    map[int32]share.Grant
 }
 
-func (g *ShareGroup) gone() bool { return g.Epoch == 0 && len(g.Members) == 0 && len(g.Topics) == 0 }
+func (g *ShareGroup) empty() bool { return g.Epoch == 0 && len(g.Members) == 0 && len(g.Topics) == 0 }
 
 func (g *ShareGroup) stateName() string {
 	if len(g.Members) == 0 {
@@ -133,7 +133,7 @@ func (s *State) replayShare(key recordKey, value []byte) error {
 	default:
 		err = in.Share.replayTopic(of, value)
 	}
-	if in.Share.gone() {
+	if in.Share.empty() {
 		in.Share = nil
 		s.trim(key.group)
 	}

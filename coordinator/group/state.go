@@ -59,7 +59,7 @@ type Group struct {
 	Share    *ShareGroup    // a share group has no other part
 }
 
-func (g *Group) gone() bool {
+func (g *Group) empty() bool {
 	return len(g.Offsets) == 0 && len(g.Pending) == 0 && g.Classic == nil && g.Consumer == nil && g.Share == nil
 }
 
@@ -127,7 +127,7 @@ func (s *State) edit(id string) *Group {
 
 // trim removes a group that has no state left.
 func (s *State) trim(id string) {
-	if g := s.groups[id]; g != nil && g.gone() {
+	if g := s.groups[id]; g != nil && g.empty() {
 		delete(s.groups, id)
 	}
 }

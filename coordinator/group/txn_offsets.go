@@ -45,7 +45,7 @@ func (c *Coordinator) TxnOffsetCommit(ctx context.Context, req *kmsg.TxnOffsetCo
 			err := refused
 			if err == nil {
 				var r Record
-				r, err = c.committed(req.Group, t, rp.Partition, rp.Metadata, Offset{
+				r, err = c.commitRecord(req.Group, t, rp.Partition, rp.Metadata, Offset{
 					Offset: rp.Offset, LeaderEpoch: rp.LeaderEpoch, CommitTime: now, ExpireTime: -1,
 				})
 				if err == nil {
@@ -104,13 +104,13 @@ func (c *Coordinator) commitTxn(ctx context.Context, req *kmsg.TxnOffsetCommitRe
 			return err
 		}
 	}
-	err = s.shareStart(ctx, req.Group, func(g *group) (func(func(error)), error) {
+	err = s.withSharedAppend(ctx, req.Group, func(g *group) (func(func(error)), error) {
 		if err := s.checkCommit(g, by, true); err != nil {
 			return nil, err
 		}
 		return func(done func(error)) {
 			// The append may block. The shared lock holds off decisions on the group until its outcome is known.
-			go func() { done(settleTxn(l, log.AppendTxnIn(l.Epoch, b.Build(), guard, untilSettled))) }()
+			go func() { done(awaitTxn(l, log.AppendTxnIn(l.Epoch, b.Build(), guard, noTimeout))) }()
 		}, nil
 	})
 	switch code(err) {
@@ -142,11 +142,11 @@ func (c *Coordinator) verifyTxn(ctx context.Context, log *partition.Partition, n
 }
 
 // noTimeout makes an append wait for as long as the leadership lasts.
-const untilSettled = 365 * 24 * time.Hour
+const noTimeout = 365 * 24 * time.Hour
 
 // awaitTxn waits for a transactional append and returns its outcome as a Kafka error.
-func settleTxn(l *coordinator.Lead[*State], p *partition.Pending) error {
-	err := l.Settle(p)
+func awaitTxn(l *coordinator.Lead[*State], p *partition.Pending) error {
+	err := l.Await(p)
 	select {
 	case <-p.Done():
 		switch failed := p.Result().Err; {

@@ -83,8 +83,8 @@ type Coordinator struct {
 	node     Node
 	attached chan struct{}
 	ids      *IDs
-	sender   *sender
-	asks     asks
+	sender   *markerSender
+	adds     addBatcher
 
 	commits, aborts, timeouts, expired atomic.Int64 // see collector
 
@@ -311,7 +311,7 @@ func (l *Lead) await(ctx context.Context, id string) {
 const (
 	// endWait is how long a request waits for the previous transaction to complete before it gets
 	// CONCURRENT_TRANSACTIONS.
-	endPatience = 500 * time.Millisecond
+	endWait = 500 * time.Millisecond
 	// maxTxnBytes bounds the record of an ongoing transaction, and so its partitions.
 	maxTxnBytes = 900 << 10
 	// maxIDs bounds the transactional ids of one partition of the topic.
@@ -324,7 +324,7 @@ func (c *Coordinator) decide(ctx context.Context, id string, f func(t *Txn, fres
 	if !c.started() {
 		return refuse(protocol.CoordinatorNotAvailable)
 	}
-	wait, cancel := context.WithTimeout(ctx, endPatience)
+	wait, cancel := context.WithTimeout(ctx, endWait)
 	defer cancel()
 	for fresh := int64(-1); ; {
 		l, err := c.logs.Lead(id)
@@ -452,7 +452,7 @@ func (c *Coordinator) Add(ctx context.Context, id string, who Identity, parts []
 		return protocol.CoordinatorNotAvailable
 	}
 	img := c.node.Image()
-	if slices.ContainsFunc(parts, func(p TopicPartition) bool { return !there(img, p) }) {
+	if slices.ContainsFunc(parts, func(p TopicPartition) bool { return !partitionExists(img, p) }) {
 		return protocol.UnknownTopicOrPartition
 	}
 	return c.decide(ctx, id, func(t *Txn, _, now int64) decision {
@@ -460,7 +460,7 @@ func (c *Coordinator) Add(ctx context.Context, id string, who Identity, parts []
 	}).code
 }
 
-func there(img *meta.Image, p TopicPartition) bool {
+func partitionExists(img *meta.Image, p TopicPartition) bool {
 	t := img.Topics[p.Topic]
 	return t != nil && p.Partition >= 0 && int(p.Partition) < len(t.Partitions)
 }
@@ -488,7 +488,7 @@ func (c *Coordinator) Verify(ctx context.Context, id string, who Identity, parts
 	t, img := l.get(id), c.node.Image()
 	var in []TopicPartition
 	set(func(p TopicPartition) int16 {
-		if !there(img, p) {
+		if !partitionExists(img, p) {
 			return protocol.UnknownTopicOrPartition
 		}
 		code := decideVerify(t, who, p)

@@ -22,7 +22,7 @@ type ending struct {
 // markerSender sends markers to the partition leaders, batched by broker. It retries each marker until it is written or
 // its topic is deleted. When a leadership ends, the next leader writes the remaining ones. mu guards the fields below
 // it.
-type sender struct {
+type markerSender struct {
 	c *Coordinator
 
 	mu     sync.Mutex
@@ -46,28 +46,28 @@ type marker struct {
 }
 
 const (
-	nobody = -1
+	noLeader = -1
 	// maxMarkers limits the markers in a request, and maxMarkerRequests the concurrent requests to one broker.
-	maxMarkers = 5000
-	flights    = 4
+	maxMarkers        = 5000
+	maxMarkerRequests = 4
 	// markerTimeout is the timeout of a request, and markerPause the pause before a retry.
 	markerTimeout = 10 * time.Second
 	markerPause   = 50 * time.Millisecond
 )
 
-func newSender(c *Coordinator) *sender {
-	return &sender{c: c, queues: map[int32]*markerQueue{}}
+func newSender(c *Coordinator) *markerSender {
+	return &markerSender{c: c, queues: map[int32]*markerQueue{}}
 }
 
 // stop prevents new work. Work in progress ends with the coordinator's context.
-func (s *sender) stop() {
+func (s *markerSender) stop() {
 	s.mu.Lock()
 	s.stopped = true
 	s.mu.Unlock()
 }
 
 // add queues the markers of a prepared transaction.
-func (s *sender) add(e *ending) {
+func (s *markerSender) add(e *ending) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e.left == 0 {
@@ -81,11 +81,11 @@ func (s *sender) add(e *ending) {
 }
 
 // routeLocked puts a marker into the queue of its partition's leader.
-func (s *sender) routeLocked(m marker) {
+func (s *markerSender) routeLocked(m marker) {
 	img := s.c.node.Image()
-	node := int32(nobody)
+	node := int32(noLeader)
 	switch t := img.Topics[m.p.Topic]; {
-	case !there(img, m.p):
+	case !partitionExists(img, m.p):
 		if img.Version >= m.e.txn.Seen { // the topic was deleted, so it needs no marker
 			s.doneLocked(m)
 			return
@@ -98,27 +98,27 @@ func (s *sender) routeLocked(m marker) {
 	s.enqueueLocked(node, m)
 }
 
-func (s *sender) enqueueLocked(node int32, m marker) {
+func (s *markerSender) enqueueLocked(node int32, m marker) {
 	q := s.queues[node]
 	if q == nil {
 		q = &markerQueue{}
 		s.queues[node] = q
 	}
-	if node == nobody && !m.late {
+	if node == noLeader && !m.late {
 		m.late = true
 		s.late++
 	}
 	q.items = append(q.items, m)
-	if !s.stopped && (q.busy == 0 || node != nobody && q.busy < flights) {
+	if !s.stopped && (q.busy == 0 || node != noLeader && q.busy < maxMarkerRequests) {
 		q.busy++
-		s.c.wg.Go(func() { s.fly(node, q) })
+		s.c.wg.Go(func() { s.drain(node, q) })
 	}
 }
 
 // drain sends a queue's markers until it is empty.
-func (s *sender) fly(node int32, q *markerQueue) {
+func (s *markerSender) drain(node int32, q *markerQueue) {
 	for {
-		if node == nobody && !sleep(s.c.ctx, markerPause) {
+		if node == noLeader && !sleep(s.c.ctx, markerPause) {
 			return
 		}
 		s.mu.Lock()
@@ -135,8 +135,8 @@ func (s *sender) fly(node int32, q *markerQueue) {
 		for _, m := range items {
 			switch {
 			case m.e.lead.Context().Err() != nil:
-				s.goneLocked(m)
-			case node == nobody:
+				s.dropLocked(m)
+			case node == noLeader:
 				s.routeLocked(m)
 			default:
 				live = append(live, m)
@@ -150,7 +150,7 @@ func (s *sender) fly(node int32, q *markerQueue) {
 }
 
 // send writes markers to one broker.
-func (s *sender) send(node int32, ms []marker) {
+func (s *markerSender) send(node int32, ms []marker) {
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	req.Version = 2
 	for i, m := range ms {
@@ -203,26 +203,26 @@ func (s *sender) send(node int32, ms []marker) {
 		default:
 			// Retry. The leader has moved or is missing, or, with TRANSACTION_COORDINATOR_FENCED, this leadership is
 			// about to end.
-			s.enqueueLocked(nobody, m)
+			s.enqueueLocked(noLeader, m)
 		}
 	}
 }
 
-func (s *sender) goneLocked(m marker) {
+func (s *markerSender) dropLocked(m marker) {
 	if s.count--; m.late {
 		s.late--
 	}
 }
 
-func (s *sender) doneLocked(m marker) {
-	s.goneLocked(m)
+func (s *markerSender) doneLocked(m marker) {
+	s.dropLocked(m)
 	if m.e.left--; m.e.left == 0 {
 		s.completeLocked(m.e)
 	}
 }
 
 // completeLocked logs in the background that the transaction is complete.
-func (s *sender) completeLocked(e *ending) {
+func (s *markerSender) completeLocked(e *ending) {
 	if s.stopped {
 		return
 	}

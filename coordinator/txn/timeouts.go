@@ -23,14 +23,14 @@ func (c *Coordinator) expireInterval() time.Duration {
 const (
 	// sweepAtOnce limits a sweep's concurrent decisions per partition. sweepTime limits the sweep's duration, so that
 	// one hanging disk does not stop the checks of other partitions.
-	tidyAtOnce = 64
-	tidyTime   = 10 * time.Second
+	sweepAtOnce = 64
+	sweepTime   = 10 * time.Second
 )
 
 // abortOverdue aborts the transactions that have exceeded their timeout. That fences the producer, which can recover
 // with InitProducerId.
 func (c *Coordinator) abortOverdue() {
-	c.tidy(func(l *Lead) (ids []string) {
+	c.sweep(func(l *Lead) (ids []string) {
 		for _, t := range l.open() {
 			if l.overdue(t.ID) {
 				ids = append(ids, t.ID)
@@ -55,7 +55,7 @@ func (c *Coordinator) expireIDs() {
 		return
 	}
 	now, after := c.now().UnixMilli(), c.config().TransactionalIDExpiration().Milliseconds()
-	c.tidy(func(l *Lead) (ids []string) {
+	c.sweep(func(l *Lead) (ids []string) {
 		l.View(func(s *State) {
 			for id, t := range s.txns {
 				if t.expired(now, after) {
@@ -74,19 +74,19 @@ func (c *Coordinator) expireIDs() {
 }
 
 // sweep calls decide, with the id's lock held, for each id that find returns in each local leadership.
-func (c *Coordinator) tidy(find func(*Lead) []string, decide func(*Lead, *Txn) error) {
+func (c *Coordinator) sweep(find func(*Lead) []string, decide func(*Lead, *Txn) error) {
 	leads, _ := c.logs.Leads()
-	ctx, cancel := context.WithTimeout(c.ctx, tidyTime)
+	ctx, cancel := context.WithTimeout(c.ctx, sweepTime)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, l := range leads {
-		wg.Go(func() { l.tidy(ctx, find(l), decide) })
+		wg.Go(func() { l.sweep(ctx, find(l), decide) })
 	}
 	wg.Wait()
 }
 
-func (l *Lead) tidy(ctx context.Context, ids []string, decide func(*Lead, *Txn) error) {
-	slots := make(chan struct{}, tidyAtOnce)
+func (l *Lead) sweep(ctx context.Context, ids []string, decide func(*Lead, *Txn) error) {
+	slots := make(chan struct{}, sweepAtOnce)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for _, id := range ids {

@@ -14,12 +14,12 @@ import (
 const (
 	// addRetryTime is how long AddPartitions retries to reach a coordinator, and addRetryPause is the pause between
 	// attempts.
-	askPatience = 2 * time.Second
-	askPause    = 20 * time.Millisecond
+	addRetryTime  = 2 * time.Second
+	addRetryPause = 20 * time.Millisecond
 	// Limits on forwarded requests: their timeout, the transactions in each, and the concurrent requests to one broker.
-	askTimeout = 5 * time.Second
-	maxAsks    = 500
-	askFlights = 16
+	addTimeout     = 5 * time.Second
+	maxAddBatch    = 500
+	maxAddRequests = 16
 )
 
 // AddPartitions asks the coordinator of txnID, local or remote, to add the partitions to the producer's transaction,
@@ -35,10 +35,10 @@ func (c *Coordinator) AddPartitions(
 		t.Topics = append(t.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: topic, Partitions: ps})
 		out[topic] = make(map[int32]int16, len(ps))
 	}
-	patience, cancel := context.WithTimeout(ctx, askPatience)
+	retryCtx, cancel := context.WithTimeout(ctx, addRetryTime)
 	defer cancel()
 	for {
-		resp, code := c.ask(patience, &t)
+		resp, code := c.ask(retryCtx, &t)
 		again := transient(code)
 		for topic, ps := range parts {
 			for _, p := range ps {
@@ -55,7 +55,7 @@ func (c *Coordinator) AddPartitions(
 				}
 			}
 		}
-		if !again || !sleep(patience, askPause) {
+		if !again || !sleep(retryCtx, addRetryPause) {
 			return out
 		}
 	}
@@ -79,8 +79,8 @@ func (c *Coordinator) ask(ctx context.Context, t *kmsg.AddPartitionsToTxnRequest
 		r := c.AddTransaction(ctx, t)
 		return &r, protocol.UnknownServerError
 	}
-	a := &ask{txn: t, done: make(chan struct{})}
-	c.asks.put(c, node, a)
+	a := &addRequest{txn: t, done: make(chan struct{})}
+	c.adds.put(c, node, a)
 	select {
 	case <-a.done:
 		return a.answer, a.code
@@ -125,7 +125,7 @@ func (c *Coordinator) AddEach(ctx context.Context, id string, who Identity, part
 	codes := make(map[TopicPartition]int16, len(parts))
 	code := int16(0)
 	for _, p := range parts {
-		if c.started() && !there(c.node.Image(), p) {
+		if c.started() && !partitionExists(c.node.Image(), p) {
 			codes[p], code = protocol.UnknownTopicOrPartition, protocol.OperationNotAttempted
 		}
 	}
@@ -141,49 +141,49 @@ func (c *Coordinator) AddEach(ctx context.Context, id string, who Identity, part
 }
 
 // addBatcher batches AddPartitionsToTxn requests by broker while earlier ones are in flight. mu guards the queues.
-type asks struct {
+type addBatcher struct {
 	mu     sync.Mutex
-	queues map[int32]*askQueue
+	queues map[int32]*addQueue
 }
 
-type askQueue struct {
-	waiting []*ask
+type addQueue struct {
+	waiting []*addRequest
 	busy    int
 }
 
-type ask struct {
+type addRequest struct {
 	txn    *kmsg.AddPartitionsToTxnRequestTransaction
 	answer *kmsg.AddPartitionsToTxnResponseTransaction
 	code   int16
 	done   chan struct{} // closed when answer and code are set
 }
 
-func (s *asks) put(c *Coordinator, node int32, a *ask) {
+func (s *addBatcher) put(c *Coordinator, node int32, a *addRequest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.queues == nil {
-		s.queues = map[int32]*askQueue{}
+		s.queues = map[int32]*addQueue{}
 	}
 	q := s.queues[node]
 	if q == nil {
-		q = &askQueue{}
+		q = &addQueue{}
 		s.queues[node] = q
 	}
 	q.waiting = append(q.waiting, a)
-	if q.busy < askFlights {
+	if q.busy < maxAddRequests {
 		q.busy++
-		go s.fly(c, node, q)
+		go s.drain(c, node, q)
 	}
 }
 
 // drain sends batches to a broker until its queue is empty.
-func (s *asks) fly(c *Coordinator, node int32, q *askQueue) {
+func (s *addBatcher) drain(c *Coordinator, node int32, q *addQueue) {
 	for {
 		s.mu.Lock()
-		batch, rest := map[string]*ask{}, []*ask{}
+		batch, rest := map[string]*addRequest{}, []*addRequest{}
 		for _, a := range q.waiting {
 			// The response identifies transactions by id, so an id may occur only once per batch.
-			if id := a.txn.TransactionalID; len(batch) < maxAsks && batch[id] == nil {
+			if id := a.txn.TransactionalID; len(batch) < maxAddBatch && batch[id] == nil {
 				batch[id] = a
 			} else {
 				rest = append(rest, a)
@@ -201,13 +201,13 @@ func (s *asks) fly(c *Coordinator, node int32, q *askQueue) {
 	}
 }
 
-func (s *asks) send(c *Coordinator, node int32, batch map[string]*ask) {
+func (s *addBatcher) send(c *Coordinator, node int32, batch map[string]*addRequest) {
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
 	req.Version = 5
 	for _, a := range batch {
 		req.Transactions = append(req.Transactions, *a.txn)
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(c.ctx, addTimeout)
 	defer cancel()
 	kresp, err := c.node.Forward(ctx, node, req)
 	code := protocol.CoordinatorNotAvailable
