@@ -110,9 +110,6 @@ func New[S State](o Options[S]) *Runtime[S] {
 // Topic is the internal topic's name.
 func (r *Runtime[S]) Topic() string { return r.o.Topic }
 
-// Now returns the current time of the runtime's clock.
-func (r *Runtime[S]) Now() time.Time { return r.o.Now() }
-
 // Attach gives the runtime its node. Call it once, as soon as there is one.
 func (r *Runtime[S]) Attach(n Node) {
 	r.node = n
@@ -140,11 +137,7 @@ func (r *Runtime[S]) Lead(key string) (*Lead[S], error) {
 	if err != nil {
 		return nil, err
 	}
-	return r.LeadOf(PartitionOf(key, int32(len(t.Partitions))))
-}
-
-// LeadOf is Lead for a partition's number.
-func (r *Runtime[S]) LeadOf(p int32) (*Lead[S], error) {
+	p := PartitionOf(key, int32(len(t.Partitions)))
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	if l := r.leads[p]; l != nil {
@@ -222,7 +215,7 @@ func (r *Runtime[S]) create(ctx context.Context) (*meta.Topic, error) {
 	topics, errs := r.node.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
 	if err := errs[0]; err != nil {
 		if e, ok := errors.AsType[*meta.Error](err); !ok || e.Code != kerr.TopicAlreadyExists.Code {
-			r.o.Logger.Warn("Creating an internal topic", "topic", r.o.Topic, "err", err)
+			r.o.Logger.Warn("Cannot create an internal topic", "topic", r.o.Topic, "err", err)
 		}
 		return nil, ErrNotAvailable
 	}

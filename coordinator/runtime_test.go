@@ -18,6 +18,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/coordinator"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
 )
@@ -99,24 +100,15 @@ func start(t *testing.T, dir string, r *runtime) *cluster.Node {
 	}
 	r.Attach(n)
 	t.Cleanup(func() { n.Kill() })
-	eventually(t, func() bool { return n.Ready() == nil })
+	testkit.Until(t, "the node is ready", func() bool { return n.Ready() == nil })
 	return n
-}
-
-func eventually(t *testing.T, f func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !f(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("it does not come to pass")
-		}
-	}
 }
 
 // lead finds the coordinator of key, which makes the topic, and its leadership here.
 func lead(t *testing.T, r *runtime, key string) *coordinator.Lead[*counters] {
 	t.Helper()
 	var l *coordinator.Lead[*counters]
-	eventually(t, func() bool {
+	testkit.Until(t, "this broker is the coordinator", func() bool {
 		node, err := r.Find(t.Context(), key)
 		if err == nil && node != 1 {
 			t.Fatalf("coordinator %d", node)
@@ -199,14 +191,14 @@ func TestStateSurvivesARestart(t *testing.T) {
 	if err := l.Append(add("a", 1)); !errors.Is(err, coordinator.ErrNotCoordinator) {
 		t.Fatalf("append after the end: %v", err)
 	}
-	eventually(t, func() bool { return ended.Load() == began.Load() })
+	testkit.Until(t, "every Begin has its End", func() bool { return ended.Load() == began.Load() })
 
 	r = newRuntime(coordinator.Options[*counters]{})
 	start(t, dir, r)
 	if l := lead(t, r, "a"); sum(l, "a") != each*writers || sum(l, "7") != 7 {
 		t.Fatalf("after the restart: %d, %d", sum(l, "a"), sum(l, "7"))
 	}
-	eventually(t, func() bool {
+	testkit.Until(t, "three partitions are led again", func() bool {
 		leads, complete := r.Leads()
 		return complete && len(leads) == 3
 	})

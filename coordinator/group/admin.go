@@ -277,10 +277,7 @@ func (c *Coordinator) OffsetDelete(ctx context.Context, req *kmsg.OffsetDeleteRe
 		img := c.image()
 		var topics []kmsg.OffsetDeleteResponseTopic
 		err = s.decide(ctx, req.Group, func(g *group) (err error) {
-			topics, err = s.deleteOffsets(g, req, func(p Partition) bool {
-				t := img.Topics[p.Topic]
-				return t != nil && p.ID >= 0 && int(p.ID) < len(t.Partitions)
-			})
+			topics, err = s.deleteOffsets(g, req, func(p Partition) bool { return hasPartition(img.Topics[p.Topic], p.ID) })
 			return err
 		})
 		if err == nil {

@@ -36,7 +36,7 @@ func (d *draft) upgrade() error {
 }
 
 func (d *draft) adoptClassicMembers(k *classic) error {
-	custom := refuse(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to a consumer group: a member's assignor is one of its own.", d.id)
+	custom := refuse(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to a consumer group: a member uses a custom assignor.", d.id)
 	told := make([]memberMetadata, len(k.order))
 	has := make([]partitionEpochs, len(k.order))
 	taken := map[topicPartition]bool{}
@@ -169,7 +169,7 @@ func (d *draft) finish() {
 // switchProtocol updates the in-memory state after an upgrade or downgrade was logged.
 func (s *shard) switchProtocol(g *group, d *draft) {
 	if d.upgraded {
-		s.c.log.Info("Group is one of KIP-848 from here on", "group", g.id, "members", len(g.classic.order))
+		s.c.log.Info("Upgraded a group to the consumer protocol", "group", g.id, "members", len(g.classic.order))
 		k := g.classic
 		for _, m := range k.order {
 			k.answerJoin(m, joinError(m.id, kerr.RebalanceInProgress))
@@ -182,13 +182,13 @@ func (s *shard) switchProtocol(g *group, d *draft) {
 		g.classic = newClassic()
 	}
 	if d.downgraded != nil {
-		s.c.log.Info("Group is a classic one from here on", "group", g.id, "members", len(d.downgraded.order))
+		s.c.log.Info("Downgraded a group to the classic protocol", "group", g.id, "members", len(d.downgraded.order))
 		g.consumer.stopAll()
 		g.classic = d.downgraded
 		for _, m := range g.classic.order {
 			s.session(g, m, m.session)
 		}
-		s.prepare(g, "the last member of KIP-848 has gone")
+		s.prepare(g, "the last KIP-848 member left")
 	}
 }
 

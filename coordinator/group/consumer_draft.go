@@ -231,7 +231,7 @@ func (d *draft) updateTarget() {
 		}
 		spec.Members = append(spec.Members, member)
 	}
-	assignment := assignor.ByName[d.assignor()](spec)
+	assignment := assignor.ByName[d.c.assignor(d.assignors)](spec)
 	for _, id := range slices.Sorted(maps.Keys(assignment)) {
 		if have, known := d.c.Target[id]; !known || !equalPartitions(have, assignment[id]) {
 			d.put(targetRecord(d.id, id, assignment[id]))
@@ -240,15 +240,9 @@ func (d *draft) updateTarget() {
 	d.put(assignmentEpochRecord(d.id, d.c.Epoch))
 }
 
-func equalPartitions(a, b assignor.Partitions) bool {
-	return maps.EqualFunc(a, b, func(a, b []int32) bool { return slices.Equal(a, b) })
-}
+func equalPartitions(a, b assignor.Partitions) bool { return maps.EqualFunc(a, b, slices.Equal) }
 
 // assignor returns the assignor that most members request, or the default.
-func (d *draft) assignor() string {
-	return d.c.assignor(d.assignors)
-}
-
 func (c *ConsumerGroup) assignor(known []string) string {
 	votes := map[string]int{}
 	for _, m := range c.Members {

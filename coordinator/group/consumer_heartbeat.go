@@ -23,7 +23,7 @@ func newConsumerID() string {
 const (
 	joinEpoch        = 0
 	leaveEpoch       = -1
-	leaveStaticEpoch = leftForNow
+	leaveStaticEpoch = -2
 )
 
 // heartbeat is a ConsumerGroupHeartbeat request and its result.
@@ -197,7 +197,7 @@ func (d *draft) find(h *heartbeat, join bool) (*Member, error) {
 			m = holder
 		case !join:
 			return nil, refuse(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.", h.member, *r.InstanceID, holder.ID)
-		case holder.Epoch != leftForNow && holder.Classic == nil:
+		case holder.Epoch != leaveStaticEpoch && holder.Classic == nil:
 			return nil, refuse(kerr.UnreleasedInstanceID, "Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.", h.member, *r.InstanceID, holder.ID)
 		case m != nil:
 			return nil, refuse(kerr.InvalidRequest, "Member %s has another instance id.", h.member)
@@ -237,7 +237,7 @@ func checkEpoch(m *Member, r *kmsg.ConsumerGroupHeartbeatRequest) error {
 	case r.MemberEpoch < m.Epoch && (r.MemberEpoch != m.PreviousEpoch || r.Topics == nil || !m.Assigned.contains(ownedOf(r))):
 		return refuse(kerr.FencedMemberEpoch, "The consumer group member has a smaller member epoch (%d) than the one known by the group coordinator (%d). The member must abandon all its partitions and rejoin.", r.MemberEpoch, m.Epoch)
 	case (m.State < stable || m.State > unreleased) && (r.Topics == nil || len(r.Topics) > 0):
-		return refuse(kerr.FencedMemberEpoch, "The consumer group member is in a unknown state. The member must abandon all its partitions and rejoin.")
+		return refuse(kerr.FencedMemberEpoch, "The consumer group member is in an unknown state. The member must abandon all its partitions and rejoin.")
 	}
 	return nil
 }
@@ -281,7 +281,7 @@ func (d *draft) leave(h *heartbeat) error {
 	}
 	if r.MemberEpoch == leaveStaticEpoch {
 		gone := m.currentAssignment
-		gone.Epoch, gone.Revoking = leftForNow, partitionEpochs{}
+		gone.Epoch, gone.Revoking = leaveStaticEpoch, partitionEpochs{}
 		if m.State == unrevoked {
 			gone.State = stable // its replacement has nothing to revoke
 		}

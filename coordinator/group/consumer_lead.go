@@ -53,15 +53,18 @@ const maxQueuedHeartbeats = 20_000
 func (c *Coordinator) ConsumerGroupHeartbeat(ctx context.Context, client Client, r *kmsg.ConsumerGroupHeartbeatRequest) *kmsg.ConsumerGroupHeartbeatResponse {
 	h := &heartbeat{req: r, client: client}
 	err := c.checkConsumerGroups()
+	var s *shard
 	if err == nil {
-		var s *shard
-		if s, err = c.lead(r.Group); err == nil {
-			if err = s.submitHeartbeat(ctx, r.Group, h); err == nil {
-				if err = h.err; err == nil {
-					return h.resp
-				}
-			}
-		}
+		s, err = c.lead(r.Group)
+	}
+	if err == nil {
+		err = s.submitHeartbeat(ctx, r.Group, h)
+	}
+	if err == nil {
+		err = h.err
+	}
+	if err == nil {
+		return h.resp
 	}
 	resp := response(r)
 	if resp.ErrorCode, resp.ErrorMessage = coordinator.Code(err), message(err); resp.ErrorCode == kerr.RequestTimedOut.Code {
@@ -225,7 +228,7 @@ func (d *draft) expire(k timerKey) {
 // setTimers restarts a member's session timer after a heartbeat. It also starts the rebalance timeout when the member
 // is told to revoke partitions. before is the member's previous state, or nil.
 func (s *shard) setTimers(g *group, d *draft, before, m *Member) {
-	if m.Epoch != leftForNow { // the session of an absent static member keeps running
+	if m.Epoch != leaveStaticEpoch { // the session of an absent static member keeps running
 		s.setTimer(g, timerKey{m.ID, sessionTimer}, m.session(d.group))
 	}
 	if m.Classic != nil {
@@ -266,7 +269,7 @@ func (s *shard) timeOut(g *group, k timerKey) {
 	if t := g.consumer.timers[k]; t == nil || time.Now().Before(t.deadline) {
 		return
 	}
-	s.c.log.Info("Group drops a member whose time is up", "group", g.id, "member", k.member, "timer", k.kind)
+	s.c.log.Info("Removing a group member that timed out", "group", g.id, "member", k.member, "timer", k.kind)
 	if _, err := s.draft(g, nil, func(d *draft) { d.expire(k); d.finish() }); err != nil {
 		s.setTimer(g, k, timeOutRetry) // the append failed
 		return

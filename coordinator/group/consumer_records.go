@@ -76,8 +76,7 @@ func readValue(what string, b []byte, f func(*protocol.Reader)) error {
 
 func nullableString(r *protocol.Reader) *string {
 	if b := r.CompactString(); b != nil {
-		s := string(b)
-		return &s
+		return new(string(b))
 	}
 	return nil
 }

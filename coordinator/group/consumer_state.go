@@ -92,9 +92,6 @@ const (
 	unreleased memberState = 2
 )
 
-// leftForNow is the epoch of a static member that said that it would come back.
-const leftForNow = -2
-
 // partitionEpochs lists a member's partitions by topic, each with the epoch in which it was assigned. Each list is
 // sorted and not empty.
 type partitionEpochs map[assignor.TopicID][]partitionEpoch
@@ -109,7 +106,7 @@ func (h partitionEpochs) find(id assignor.TopicID, partition int32) (partitionEp
 }
 
 func (h partitionEpochs) equal(o partitionEpochs) bool {
-	return maps.EqualFunc(h, o, func(a, b []partitionEpoch) bool { return slices.Equal(a, b) })
+	return maps.EqualFunc(h, o, slices.Equal)
 }
 
 // partitions without their epochs.
@@ -154,20 +151,14 @@ func (c *ConsumerGroup) empty() bool {
 func (c *ConsumerGroup) replay(kind int16, of string, b []byte) error {
 	switch kind {
 	case kindConsumer:
-		e, err := groupEpoch{}, error(nil)
-		if b != nil {
-			e, err = decodeGroupEpoch(b)
-		}
+		e, err := decodeOrZero(b, decodeGroupEpoch)
 		if err != nil {
 			return err
 		}
 		c.groupEpoch, c.hasEpoch = e, b != nil
 	case kindConsumerPartitions:
 	case kindConsumerTarget:
-		epoch, err := int32(0), error(nil)
-		if b != nil {
-			epoch, err = decodeAssignmentEpoch(b)
-		}
+		epoch, err := decodeOrZero(b, decodeAssignmentEpoch)
 		if err != nil {
 			return err
 		}
@@ -193,19 +184,13 @@ func (c *ConsumerGroup) replay(kind int16, of string, b []byte) error {
 		}
 		c.Regexes[of] = v
 	case kindConsumerMember:
-		m, err := memberMetadata{}, error(nil)
-		if b != nil {
-			m, err = decodeMember(b)
-		}
+		m, err := decodeOrZero(b, decodeMember)
 		if err != nil {
 			return err
 		}
 		c.update(of, func(n *Member) { n.memberMetadata, n.hasMetadata = m, b != nil })
 	case kindConsumerCurrent:
-		a, err := currentAssignment{}, error(nil)
-		if b != nil {
-			a, err = decodeCurrent(b)
-		}
+		a, err := decodeOrZero(b, decodeCurrent)
 		if err != nil {
 			return err
 		}
@@ -214,6 +199,14 @@ func (c *ConsumerGroup) replay(kind int16, of string, b []byte) error {
 		return errRecord
 	}
 	return nil
+}
+
+// decodeOrZero decodes a record's value, or returns the zero value for a tombstone.
+func decodeOrZero[T any](b []byte, decode func([]byte) (T, error)) (v T, err error) {
+	if b == nil {
+		return v, nil
+	}
+	return decode(b)
 }
 
 // update replaces a member with a copy modified by f, and removes the member if it has no records left.

@@ -19,6 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/coordinator"
 	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -410,12 +411,10 @@ func (s *shard) arm(g *group, a *alarm, d time.Duration, f func()) {
 	a.stop()
 	n, due := a.n, time.Now().Add(d)
 	a.t = time.AfterFunc(d, func() {
-		for heard, again := false, true; again; {
+		for waited, again := false, true; again; {
 			if late := time.Since(due); late > time.Second {
-				heard = true
-				select {
-				case <-time.After(min(late, maxCatchUp)):
-				case <-s.lead.Context().Done():
+				waited = true
+				if retry.Sleep(s.lead.Context(), min(late, maxCatchUp)) != nil {
 					return
 				}
 			}
@@ -423,7 +422,7 @@ func (s *shard) arm(g *group, a *alarm, d time.Duration, f func()) {
 			s.withExclusive(g, func(*group) {
 				switch {
 				case a.n != n:
-				case !heard && time.Since(due) > time.Second:
+				case !waited && time.Since(due) > time.Second:
 					again = true
 				default:
 					f()

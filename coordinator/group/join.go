@@ -138,7 +138,7 @@ func (s *shard) joinNew(g *group, client Client, req *kmsg.JoinGroupRequest, wai
 		a := &alarm{}
 		k.pending[id] = a
 		s.arm(g, a, millis(req.SessionTimeoutMillis), func() {
-			s.c.log.Info("Group forgets a member that was to join", "group", g.id, "member", id)
+			s.c.log.Info("Removing a pending group member that did not join", "group", g.id, "member", id)
 			s.evictMember(g, id)
 		})
 		wait <- joinError(id, kerr.MemberIDRequired)
@@ -171,7 +171,7 @@ func (s *shard) joinKnown(g *group, client Client, req *kmsg.JoinGroupRequest, w
 		wait <- joinError(req.MemberID, kerr.UnknownMemberID)
 	default:
 		k.rejoin(m, req.Protocols, millis(req.RebalanceTimeoutMillis), millis(req.SessionTimeoutMillis), wait)
-		s.rebalance(g, "a member joins again", "member", m.id)
+		s.rebalance(g, "a member rejoins", "member", m.id)
 	}
 }
 
@@ -197,7 +197,7 @@ func (s *shard) addMember(g *group, client Client, req *kmsg.JoinGroupRequest, i
 // rebalance unless its protocol changes; only the new id is logged.
 func (s *shard) replaceStatic(g *group, req *kmsg.JoinGroupRequest, oldID, newID string, wait chan<- *kmsg.JoinGroupResponse) {
 	k := g.classic
-	s.c.log.Info("Group replaces a static member", "group", g.id, "instance", *req.InstanceID, "old", oldID, "new", newID)
+	s.c.log.Info("Replacing a static group member", "group", g.id, "instance", *req.InstanceID, "old", oldID, "new", newID)
 	old, oldLeader := k.members[oldID], k.leader
 	protocols, rebalance, session := old.protocols, old.rebalance, old.session
 	m := k.replaceStatic(*req.InstanceID, oldID, newID)
@@ -206,7 +206,7 @@ func (s *shard) replaceStatic(g *group, req *kmsg.JoinGroupRequest, oldID, newID
 	switch {
 	case k.phase == phaseCompleting:
 		// The leader may be assigning to the old id.
-		s.prepare(g, "a static member joins again", "member", m.id)
+		s.prepare(g, "a static member rejoins", "member", m.id)
 	case k.phase == phaseStable && k.choose() == k.protocol:
 		err := s.lead.Append(classicRecord(g.id, k.record()))
 		if err != nil { // roll back to the old id
@@ -226,7 +226,7 @@ func (s *shard) replaceStatic(g *group, req *kmsg.JoinGroupRequest, oldID, newID
 		}
 		k.answerJoin(m, resp)
 	default:
-		s.rebalance(g, "a static member joins again", "member", m.id)
+		s.rebalance(g, "a static member rejoins", "member", m.id)
 	}
 }
 
@@ -244,7 +244,7 @@ func (s *shard) rebalance(g *group, why string, about ...any) {
 // prepare starts the join phase of a rebalance.
 func (s *shard) prepare(g *group, why string, about ...any) {
 	k := g.classic
-	s.c.log.Info("Group begins a rebalance", append([]any{"group", g.id, "generation", k.generation, "why", why}, about...)...)
+	s.c.log.Info("Starting a group rebalance", append([]any{"group", g.id, "generation", k.generation, "why", why}, about...)...)
 	if k.phase == phaseCompleting {
 		s.cancelSyncs(g, kerr.RebalanceInProgress)
 	}
@@ -281,7 +281,7 @@ func (s *shard) finishJoin(g *group) {
 	k.joinAlarm.stop()
 	for _, m := range slices.Clone(k.order) {
 		if m.join == nil && m.instance == nil {
-			s.c.log.Info("Group drops a member that has not joined again", "group", g.id, "member", m.id)
+			s.c.log.Info("Removing a group member that did not rejoin", "group", g.id, "member", m.id)
 			k.remove(m.id)
 		}
 	}
@@ -291,11 +291,11 @@ func (s *shard) finishJoin(g *group) {
 		return
 	}
 	k.next(s.c.now())
-	s.c.log.Info("Group begins a generation", "group", g.id, "generation", k.generation, "members", len(k.members), "protocol", k.protocol)
+	s.c.log.Info("Starting a group generation", "group", g.id, "generation", k.generation, "members", len(k.members), "protocol", k.protocol)
 	if k.phase == phaseEmpty {
 		// If the append fails, the next coordinator loads the previous generation, whose members then time out.
 		if err := s.lead.Append(classicRecord(g.id, k.record())); err != nil {
-			s.c.log.Warn("Group is empty, which could not be logged", "group", g.id, "err", err)
+			s.c.log.Warn("Cannot log that a group is empty", "group", g.id, "err", err)
 		}
 		return
 	}
@@ -326,7 +326,7 @@ func (s *shard) expire(g *group, m *member) {
 		s.arm(g, &m.alarm, left, func() { s.expire(g, m) })
 		return
 	}
-	s.c.log.Info("Group drops a member that was not heard of", "group", g.id, "member", m.id)
+	s.c.log.Info("Removing a group member whose session expired", "group", g.id, "member", m.id)
 	s.evictMember(g, m.id)
 }
 
@@ -336,7 +336,7 @@ func (s *shard) evictMember(g *group, id string) {
 	was := k.members[id] != nil
 	s.removeMember(g, id)
 	if was || k.phase == phasePreparing {
-		s.afterRemoval(g, "a member is out", "member", id)
+		s.afterRemoval(g, "a member was removed", "member", id)
 	}
 }
 
@@ -368,7 +368,7 @@ func (s *shard) abandoned(g *group, wait chan<- *kmsg.JoinGroupResponse) {
 		m.join = nil
 		k.joining--
 		if m.isNew {
-			s.c.log.Info("Group drops a member whose client has gone", "group", g.id, "member", m.id)
+			s.c.log.Info("Removing a group member whose client disconnected", "group", g.id, "member", m.id)
 			s.evictMember(g, m.id)
 		} else {
 			s.session(g, m, m.session)

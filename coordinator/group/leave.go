@@ -60,7 +60,7 @@ func (s *shard) leave(g *group, leaving []kmsg.LeaveGroupRequestMember) []kmsg.L
 			if l.Reason != nil {
 				reason = *l.Reason
 			}
-			s.c.log.Info("Group is left by a member", "group", g.id, "member", id, "reason", reason)
+			s.c.log.Info("A member left a group", "group", g.id, "member", id, "reason", reason)
 			s.removeMember(g, id)
 			gone++
 		}

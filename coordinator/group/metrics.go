@@ -10,9 +10,9 @@ import (
 var (
 	groupsDesc     = prometheus.NewDesc("balsa_group_groups", "Groups that this broker coordinates.", []string{"type", "state"}, nil)
 	membersDesc    = prometheus.NewDesc("balsa_group_members", "Members of the groups that this broker coordinates.", []string{"type"}, nil)
-	commitsDesc    = prometheus.NewDesc("balsa_group_committed_offsets_total", "Offsets that groups committed here.", nil, nil)
-	rebalancesDesc = prometheus.NewDesc("balsa_group_rebalances_total", "Generations of classic groups that were assigned here.", nil, nil)
-	expiredDesc    = prometheus.NewDesc("balsa_group_expired_offsets_total", "Committed offsets that retention deleted here.", nil, nil)
+	commitsDesc    = prometheus.NewDesc("balsa_group_committed_offsets_total", "Offsets committed through this broker.", nil, nil)
+	rebalancesDesc = prometheus.NewDesc("balsa_group_rebalances_total", "New assignments of classic and consumer groups on this broker.", nil, nil)
+	expiredDesc    = prometheus.NewDesc("balsa_group_expired_offsets_total", "Committed offsets that expired on this broker.", nil, nil)
 )
 
 // scrapeTimeout limits the wait for groups that are locked by a decision. After it, they are not counted.

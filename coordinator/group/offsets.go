@@ -146,7 +146,7 @@ func (c *Coordinator) commit(ctx context.Context, id string, by Committer, recor
 // lock.
 func (s *shard) checkCommit(g *group, by Committer, txn bool) error {
 	k := g.classic
-	var consumers *bool
+	var consumers bool
 	var refused error
 	groups, exists := 0, !k.idle()
 	s.lead.View(func(st *State) {
@@ -160,14 +160,14 @@ func (s *shard) checkCommit(g *group, by Committer, txn bool) error {
 			refused = kerr.GroupIDNotFound
 		}
 		if r.Consumer != nil && k.idle() {
-			consumers = new(true)
+			consumers = true
 			if !txn || !by.anonymous() {
 				refused = r.Consumer.checkCommit(by.MemberID, by.Generation, by.partitions...)
 			}
 		}
 	})
 	switch {
-	case consumers != nil:
+	case consumers:
 		if refused != nil && code(refused) == kerr.StaleMemberEpoch.Code && !txn && by.Version < 9 {
 			return kerr.UnsupportedVersion // the client does not know STALE_MEMBER_EPOCH
 		}
@@ -275,11 +275,7 @@ func (c *Coordinator) fetchOffsets(
 			r = &Group{}
 		}
 		if r.Consumer != nil && (req.MemberID != nil || req.MemberEpoch >= 0) {
-			memberID := ""
-			if req.MemberID != nil {
-				memberID = *req.MemberID
-			}
-			if err = r.Consumer.checkCommit(memberID, req.MemberEpoch); err != nil {
+			if err = r.Consumer.checkCommit(deref(req.MemberID), req.MemberEpoch); err != nil {
 				return
 			}
 		}

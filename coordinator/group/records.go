@@ -179,8 +179,7 @@ func decodeClassic(b []byte) (*Classic, error) {
 		m.ID = string(r.String(flexible))
 		if version >= 3 {
 			if id := r.String(flexible); id != nil {
-				s := string(id)
-				m.InstanceID = &s
+				m.InstanceID = new(string(id))
 			}
 		}
 		m.ClientID, m.ClientHost = string(r.String(flexible)), string(r.String(flexible))

@@ -32,7 +32,7 @@ func (s *shard) janitor() {
 			seen = img
 		case <-look.C:
 			if err := c.checkClock(); err != nil {
-				c.log.Warn("Committed offsets are not expired", "err", err)
+				c.log.Warn("Expiry of committed offsets is suspended", "err", err)
 			} else {
 				s.expireOffsets(c.clock())
 			}
@@ -131,9 +131,9 @@ func (s *shard) forgetTopics(gone map[meta.TopicID]struct{}) {
 		s.withExclusive(s.group(id), func(*group) {
 			records := s.tombstones(id, of)
 			if err := s.appendAll(records); err != nil {
-				s.c.log.Warn("Group keeps offsets of deleted topics for now", "group", id, "err", err)
+				s.c.log.Warn("Cannot delete the offsets of deleted topics", "group", id, "err", err)
 			} else {
-				s.c.log.Info("Group forgot offsets of deleted topics", "group", id, "offsets", len(records))
+				s.c.log.Info("Deleted the offsets of deleted topics", "group", id, "offsets", len(records))
 			}
 		})
 	}
@@ -176,15 +176,15 @@ func (s *shard) expireGroup(g *group, now time.Time) {
 		return old
 	})
 	if err := s.appendAll(records); err != nil {
-		s.c.log.Warn("Group keeps offsets beyond their time for now", "group", g.id, "err", err)
+		s.c.log.Warn("Cannot delete expired offsets", "group", g.id, "err", err)
 		return
 	}
 	if s.c.expired.Add(int64(len(records))); len(records) > 0 {
-		s.c.log.Info("Group has lost offsets that were too old", "group", g.id, "offsets", len(records))
+		s.c.log.Info("Deleted expired offsets", "group", g.id, "offsets", len(records))
 	}
 	if l, ok := s.describe(g); ok && left == 0 && l.state == phaseEmpty.String() && len(g.classic.pending) == 0 {
 		if err := s.deleteGroup(g); err != nil {
-			s.c.log.Warn("Group stays, empty, for now", "group", g.id, "err", err)
+			s.c.log.Warn("Cannot delete an empty group", "group", g.id, "err", err)
 		}
 	}
 }

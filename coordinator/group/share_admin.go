@@ -260,7 +260,7 @@ func checkStart(t *meta.Topic, p int32, offset int64) error {
 	case !hasPartition(t, p):
 		return refuse(kerr.UnknownTopicOrPartition, "There is no such topic or partition.")
 	case offset < share.BySetting:
-		return refuse(kerr.InvalidRequest, "A start offset is -1 or more.")
+		return refuse(kerr.InvalidRequest, "A start offset must be at least -1.")
 	case t.Internal || t.HasLedger():
 		return refuse(kerr.InvalidRequest, "The topic %s is internal or an AMQP queue: a share group has no offsets of its own there.", t.Name)
 	}
@@ -314,7 +314,7 @@ func (s *shard) forgetShareTopics(gone map[meta.TopicID]struct{}) {
 	for id, tombstones := range records {
 		s.withExclusive(s.group(id), func(*group) {
 			if err := s.appendAll(tombstones); err != nil {
-				s.c.log.Warn("Group keeps offsets of deleted topics for now", "group", id, "err", err)
+				s.c.log.Warn("Cannot delete the offsets of deleted topics", "group", id, "err", err)
 			}
 		})
 	}

@@ -142,7 +142,7 @@ func checkShareHeartbeat(r *kmsg.ShareGroupHeartbeatRequest, img *meta.Image) er
 	case r.MemberEpoch == joinEpoch && r.SubscribedTopicNames == nil:
 		return refuse(kerr.InvalidRequest, "SubscribedTopicNames must be set in first request.")
 	case len(r.SubscribedTopicNames) > maxShareTopics:
-		return refuse(kerr.InvalidRequest, "A member of a share group subscribes to %d topics at most.", maxShareTopics)
+		return refuse(kerr.InvalidRequest, "A member of a share group may subscribe to at most %d topics.", maxShareTopics)
 	}
 	for _, name := range r.SubscribedTopicNames {
 		if t := img.Topics[name]; t != nil && r.MemberEpoch != leaveEpoch {
@@ -279,7 +279,7 @@ func (s *shard) awaitShareMember(g *group, member string, within time.Duration) 
 		g.share.sessions[member] = &alarm{}
 	}
 	s.arm(g, g.share.sessions[member], within, func() {
-		s.c.log.Info("Group drops a member whose time is up", "group", g.id, "member", member, "timer", sessionTimer)
+		s.c.log.Info("Removing a group member that timed out", "group", g.id, "member", member, "timer", sessionTimer)
 		sg, err := s.shareGroup(g)
 		if err != nil || sg.Members[member] == nil {
 			g.share.stop(member)

@@ -3,6 +3,7 @@
 package group
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 )
@@ -224,12 +225,6 @@ func (s *State) EndTxn(producerID int64, _ int16, commit bool) {
 // sortedPartitions returns the keys of m, sorted by topic and partition.
 func sortedPartitions[V any](m map[Partition]V) []Partition {
 	return slices.SortedFunc(maps.Keys(m), func(a, b Partition) int {
-		if a.Topic != b.Topic {
-			if a.Topic < b.Topic {
-				return -1
-			}
-			return 1
-		}
-		return int(a.ID) - int(b.ID)
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.ID, b.ID))
 	})
 }

@@ -86,7 +86,7 @@ func (s *shard) assign(g *group, assignments []kmsg.SyncGroupRequestGroupAssignm
 		}
 	}
 	if err := s.lead.Append(classicRecord(g.id, k.record())); err != nil {
-		s.c.log.Warn("Group could not log its assignments", "group", g.id, "generation", k.generation, "err", err)
+		s.c.log.Warn("Cannot log a group's assignments", "group", g.id, "generation", k.generation, "err", err)
 		s.cancelSyncs(g, err)
 		s.prepare(g, "the assignments could not be logged")
 		return
@@ -117,8 +117,8 @@ func (s *shard) expireSyncs(g *group, generation int32) {
 		return
 	}
 	for id := range k.syncing {
-		s.c.log.Info("Group drops a member that has not come for its assignment", "group", g.id, "member", id)
+		s.c.log.Info("Removing a group member that sent no SyncGroup", "group", g.id, "member", id)
 		s.removeMember(g, id)
 	}
-	s.prepare(g, "members have not come for their assignments")
+	s.prepare(g, "members sent no SyncGroup")
 }

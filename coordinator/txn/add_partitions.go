@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/coordinator"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
@@ -55,7 +56,7 @@ func (c *Coordinator) AddPartitions(
 				}
 			}
 		}
-		if !again || !sleep(retryCtx, addRetryPause) {
+		if !again || retry.Sleep(retryCtx, addRetryPause) != nil {
 			return out
 		}
 	}

@@ -168,14 +168,6 @@ func (c *Coordinator) Find(ctx context.Context, id string) (node int32, err erro
 	return c.logs.Find(ctx, id)
 }
 
-// ProducerID gives a producer id to a producer without transactions.
-func (c *Coordinator) ProducerID(ctx context.Context) (int64, error) {
-	if !c.started() {
-		return -1, coordinator.ErrNotAvailable
-	}
-	return c.ids.Take(ctx)
-}
-
 func (c *Coordinator) started() bool {
 	select {
 	case <-c.attached:

@@ -4,6 +4,8 @@ import (
 	"math"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/balsa-broker/balsa/protocol"
 )
 
@@ -278,3 +280,6 @@ func TestDecideAdd(t *testing.T) {
 		t.Error("verify")
 	}
 }
+
+// Dead stands in the tests for "no state". The coordinator never enters it.
+const Dead = kmsg.TransactionStateDead

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/coordinator"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
@@ -118,7 +119,7 @@ func (s *markerSender) enqueueLocked(node int32, m marker) {
 // drain sends a queue's markers until it is empty.
 func (s *markerSender) drain(node int32, q *markerQueue) {
 	for {
-		if node == noLeader && !sleep(s.c.ctx, markerPause) {
+		if node == noLeader && retry.Sleep(s.c.ctx, markerPause) != nil {
 			return
 		}
 		s.mu.Lock()
@@ -249,7 +250,7 @@ func (s *markerSender) completeLocked(e *ending) {
 				return
 			}
 			s.c.log.Debug("Completing a transaction", "transactional_id", e.txn.ID, "err", err)
-			if !sleep(s.c.ctx, markerPause) {
+			if retry.Sleep(s.c.ctx, markerPause) != nil {
 				return
 			}
 		}
@@ -264,16 +265,4 @@ func (c *Coordinator) Pending() (all, late int) {
 	c.sender.mu.Lock()
 	defer c.sender.mu.Unlock()
 	return c.sender.count, c.sender.late
-}
-
-// sleep waits, and says whether ctx still goes on.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

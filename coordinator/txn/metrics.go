@@ -4,10 +4,10 @@ import "github.com/prometheus/client_golang/prometheus"
 
 var (
 	idsDesc     = prometheus.NewDesc("balsa_txn_transactional_ids", "Transactional ids that this broker coordinates.", []string{"state"}, nil)
-	markersDesc = prometheus.NewDesc("balsa_txn_markers_pending", "Markers of ended transactions that could not be written at once, and are not written yet.", nil, nil)
-	endedDesc   = prometheus.NewDesc("balsa_txn_ended_total", "Transactions whose end was carried out here, by how they ended.", []string{"result"}, nil)
-	timeoutDesc = prometheus.NewDesc("balsa_txn_timeouts_total", "Transactions that were aborted here because they were open for too long.", nil, nil)
-	expiredDesc = prometheus.NewDesc("balsa_txn_expired_ids_total", "Transactional ids that were forgotten here because nobody used them.", nil, nil)
+	markersDesc = prometheus.NewDesc("balsa_txn_markers_pending", "Transaction markers that are waiting for a retry.", nil, nil)
+	endedDesc   = prometheus.NewDesc("balsa_txn_ended_total", "Transactions that this broker completed, by result.", []string{"result"}, nil)
+	timeoutDesc = prometheus.NewDesc("balsa_txn_timeouts_total", "Transactions that this broker aborted after their timeout.", nil, nil)
+	expiredDesc = prometheus.NewDesc("balsa_txn_expired_ids_total", "Transactional ids that expired on this broker.", nil, nil)
 )
 
 // collector exports a coordinator's metrics. It counts the ids on each scrape.

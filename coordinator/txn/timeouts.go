@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/coordinator"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // every calls f periodically, reading the interval anew each time.
 func (c *Coordinator) every(interval func() time.Duration, f func()) {
-	for sleep(c.ctx, interval()) {
+	for retry.Sleep(c.ctx, interval()) == nil {
 		f()
 	}
 }
@@ -51,7 +52,7 @@ func (c *Coordinator) abortOverdue() {
 // expireIDs deletes the ids that have been unused for transactional.id.expiration.ms.
 func (c *Coordinator) expireIDs() {
 	if _, err := c.node.Clock(); err != nil {
-		c.log.Warn("Transactional ids are not expired", "err", err)
+		c.log.Warn("Expiry of transactional ids is suspended", "err", err)
 		return
 	}
 	now, after := c.now().UnixMilli(), c.config().TransactionalIDExpiration().Milliseconds()
@@ -105,7 +106,7 @@ func (l *Lead) sweep(ctx context.Context, ids []string, decide func(*Lead, *Txn)
 				return decide(l, t)
 			})
 			if err != nil && l.Context().Err() == nil && l.c.ctx.Err() == nil {
-				l.c.log.Warn("Looking after a transactional id", "transactional_id", id, "err", err)
+				l.c.log.Warn("Cannot abort or expire a transactional id", "transactional_id", id, "err", err)
 			}
 		})
 	}

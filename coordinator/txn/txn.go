@@ -17,14 +17,12 @@ const Topic = "__transaction_state"
 type Status = kmsg.TransactionState
 
 const (
-	Empty             = kmsg.TransactionStateEmpty
-	Ongoing           = kmsg.TransactionStateOngoing
-	PrepareCommit     = kmsg.TransactionStatePrepareCommit
-	PrepareAbort      = kmsg.TransactionStatePrepareAbort
-	CompleteCommit    = kmsg.TransactionStateCompleteCommit
-	CompleteAbort     = kmsg.TransactionStateCompleteAbort
-	Dead              = kmsg.TransactionStateDead
-	PrepareEpochFence = kmsg.TransactionStatePrepareEpochFence
+	Empty          = kmsg.TransactionStateEmpty
+	Ongoing        = kmsg.TransactionStateOngoing
+	PrepareCommit  = kmsg.TransactionStatePrepareCommit
+	PrepareAbort   = kmsg.TransactionStatePrepareAbort
+	CompleteCommit = kmsg.TransactionStateCompleteCommit
+	CompleteAbort  = kmsg.TransactionStateCompleteAbort
 )
 
 // Identity is a producer id with its epoch.
