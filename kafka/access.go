@@ -21,13 +21,13 @@ import (
 )
 
 // accessRule is one authorization check of an API.
-type rule struct {
+type accessRule struct {
 	needs string // the required permission, as the manual states it
-	check func(q *inquiry)
+	check func(q *accessCheck)
 }
 
 // accessCheck holds the state of a request during authorization.
-type inquiry struct {
+type accessCheck struct {
 	s   *Server
 	r   *requestContext
 	req kmsg.Request
@@ -38,7 +38,7 @@ type inquiry struct {
 }
 
 // dispatch authorizes and handles a request, and writes audit log entries for its changes.
-func (s *Server) carryOut(h *apiHandler, r *requestContext, req kmsg.Request) (kmsg.Response, error) {
+func (s *Server) dispatch(h *apiHandler, r *requestContext, req kmsg.Request) (kmsg.Response, error) {
 	resp, err := s.authorized(h, r, req)
 	if err == nil && resp != nil {
 		s.audit(r, req, resp)
@@ -50,7 +50,7 @@ func (s *Server) authorized(h *apiHandler, r *requestContext, req kmsg.Request) 
 	if !s.guard.Checks(r.identity) {
 		return h.handle(s, r, req)
 	}
-	q := &inquiry{s: s, r: r, req: req}
+	q := &accessCheck{s: s, r: r, req: req}
 	for _, rule := range accessOf[h.key] {
 		if rule.check(q); q.done {
 			break
@@ -73,12 +73,12 @@ func (s *Server) authorized(h *apiHandler, r *requestContext, req kmsg.Request) 
 }
 
 // may reports whether the client has a permission, and logs a denial.
-func (q *inquiry) may(op kmsg.ACLOperation, t kmsg.ACLResourceType, name string) bool {
+func (q *accessCheck) may(op kmsg.ACLOperation, t kmsg.ACLResourceType, name string) bool {
 	return q.s.guard.Check(q.r.identity, kmsg.NameForKey(q.req.Key()), op, t, name)
 }
 
 // codeFor is like may, but returns 0 or the authorization error code.
-func (q *inquiry) codeFor(op kmsg.ACLOperation, t kmsg.ACLResourceType, name string) int16 {
+func (q *accessCheck) codeFor(op kmsg.ACLOperation, t kmsg.ACLResourceType, name string) int16 {
 	if q.may(op, t, name) {
 		return 0
 	}
@@ -86,25 +86,25 @@ func (q *inquiry) codeFor(op kmsg.ACLOperation, t kmsg.ACLResourceType, name str
 }
 
 // mayAny is like may, but any one of the permissions is enough.
-func (q *inquiry) mayAny(rights ...auth.Right) bool {
+func (q *accessCheck) mayAny(rights ...auth.Right) bool {
 	return q.s.guard.CheckAny(q.r.identity, kmsg.NameForKey(q.req.Key()), rights...)
 }
 
 // canDescribe reports whether a listing may include a resource. It logs nothing.
-func (q *inquiry) sees(t kmsg.ACLResourceType, name string) bool {
+func (q *accessCheck) canDescribe(t kmsg.ACLResourceType, name string) bool {
 	return q.s.guard.Allows(q.r.identity, kmsg.ACLOperationDescribe, t, name)
 }
 
 // refuse rejects the whole request with an error code.
-func (q *inquiry) refuse(code int16) {
+func (q *accessCheck) refuse(code int16) {
 	q.s.m.failed(code)
-	q.done, q.after, q.refusal = true, nil, refusalOf(q.req, code)
+	q.done, q.after, q.refusal = true, nil, errorResponse(q.req, code)
 }
 
 // filterList removes the entries for which code returns an error from the request's field named list, and arranges for
 // the response's field named into to report them. If no entry remains, the handler is skipped, because an empty list
 // may mean "all".
-func (q *inquiry) each(list, into string, code func(entry reflect.Value) int16) {
+func (q *accessCheck) filterList(list, into string, code func(entry reflect.Value) int16) {
 	all := reflect.ValueOf(q.req).Elem().FieldByName(list)
 	kept, refused := q.split(all, code)
 	if len(refused) == 0 {
@@ -113,7 +113,7 @@ func (q *inquiry) each(list, into string, code func(entry reflect.Value) int16) 
 	all.Set(kept)
 	q.done = kept.Len() == 0
 	q.after = append(q.after, func(resp kmsg.Response) {
-		repeat(refused, reflect.ValueOf(resp).Elem().FieldByName(into))
+		echoEntries(refused, reflect.ValueOf(resp).Elem().FieldByName(into))
 	})
 }
 
@@ -122,7 +122,7 @@ type refusedEntry struct {
 	code  int16
 }
 
-func (q *inquiry) split(all reflect.Value, code func(reflect.Value) int16) (kept reflect.Value, refused []refusedEntry) {
+func (q *accessCheck) split(all reflect.Value, code func(reflect.Value) int16) (kept reflect.Value, refused []refusedEntry) {
 	kept = reflect.MakeSlice(all.Type(), 0, all.Len())
 	for i := range all.Len() {
 		if c := code(all.Index(i)); c == 0 {
@@ -136,7 +136,7 @@ func (q *inquiry) split(all reflect.Value, code func(reflect.Value) int16) (kept
 }
 
 // topicName returns the topic's name from an entry that has the name or, in newer versions, its ID. It returns false if no topic has the ID.
-func (q *inquiry) topicName(entry reflect.Value) (name string, known bool) {
+func (q *accessCheck) topicName(entry reflect.Value) (name string, known bool) {
 	if id := entry.FieldByName("TopicID"); id.IsValid() {
 		if id := meta.TopicID(id.Interface().([16]byte)); id != (meta.TopicID{}) {
 			if t := q.s.image().TopicsByID[id]; t != nil {
@@ -150,14 +150,14 @@ func (q *inquiry) topicName(entry reflect.Value) (name string, known bool) {
 
 // errorResponse builds the response to a rejected request. It echoes the resources that the request names, and sets
 // code in every error field.
-func refusalOf(req kmsg.Request, code int16) kmsg.Response {
+func errorResponse(req kmsg.Request, code int16) kmsg.Response {
 	resp := req.ResponseKind()
 	from, to := reflect.ValueOf(req).Elem(), reflect.ValueOf(resp).Elem()
 	setCode(to, code)
-	for list, sources := range repeated {
+	for list, sources := range echoedLists {
 		if target := to.FieldByName(list); target.IsValid() && target.Kind() == reflect.Slice {
 			for _, name := range sources {
-				repeatAll(from.FieldByName(name), target, code)
+				echoAll(from.FieldByName(name), target, code)
 			}
 		}
 	}
@@ -165,7 +165,7 @@ func refusalOf(req kmsg.Request, code int16) kmsg.Response {
 }
 
 // echoedLists maps a list field of a kmsg response to the request fields whose entries it echoes.
-var repeated = map[string][]string{
+var echoedLists = map[string][]string{
 	"Topics": {"Topics"}, "Partitions": {"Partitions"}, "Members": {"Members"}, "Groups": {"Groups"}, "Resources": {"Resources"}, "Markers": {"Markers"},
 	"Transactions": {"Transactions"}, "Entries": {"Entries"}, "Entity": {"Entity"}, "Coordinators": {"CoordinatorKeys"},
 	"Results": {"Creations", "Filters", "Users", "Deletions", "Upsertions"},
@@ -175,7 +175,7 @@ var repeated = map[string][]string{
 // same name can mean something else in a response.
 var identifying = []string{"Topic", "TopicID", "Partition", "Group", "GroupID", "MemberID", "InstanceID", "ProducerID", "ResourceType", "ResourceName", "TransactionalID", "Type", "Name"}
 
-func repeatAll(from, to reflect.Value, code int16) {
+func echoAll(from, to reflect.Value, code int16) {
 	if !from.IsValid() || from.Kind() != reflect.Slice {
 		return
 	}
@@ -183,11 +183,11 @@ func repeatAll(from, to reflect.Value, code int16) {
 	for i := range entries {
 		entries[i] = refusedEntry{from.Index(i), code}
 	}
-	repeat(entries, to)
+	echoEntries(entries, to)
 }
 
 // echoEntries appends rejected request entries to a list in the response.
-func repeat(refused []refusedEntry, to reflect.Value) {
+func echoEntries(refused []refusedEntry, to reflect.Value) {
 	for _, r := range refused {
 		entry := reflect.New(to.Type().Elem())
 		if d, ok := reflect.TypeAssert[interface{ Default() }](entry); ok {
@@ -196,16 +196,16 @@ func repeat(refused []refusedEntry, to reflect.Value) {
 		if entry := entry.Elem(); entry.Kind() == reflect.Struct {
 			setCode(entry, r.code)
 			if r.entry.Kind() == reflect.Struct {
-				repeatFields(r, entry)
+				echoFields(r, entry)
 			} else {
-				repeatScalar(r.entry, entry)
+				echoScalar(r.entry, entry)
 			}
 		}
 		to.Set(reflect.Append(to, entry.Elem()))
 	}
 }
 
-func repeatFields(r refusedEntry, to reflect.Value) {
+func echoFields(r refusedEntry, to reflect.Value) {
 	for _, name := range identifying {
 		from, field := r.entry.FieldByName(name), to.FieldByName(name)
 		if name == "Name" && !field.IsValid() {
@@ -221,15 +221,15 @@ func repeatFields(r refusedEntry, to reflect.Value) {
 			field.SetString(from.Elem().String())
 		}
 	}
-	for list, sources := range repeated {
+	for list, sources := range echoedLists {
 		if target := to.FieldByName(list); target.IsValid() && target.Kind() == reflect.Slice {
-			repeatAll(r.entry.FieldByName(sources[0]), target, r.code)
+			echoAll(r.entry.FieldByName(sources[0]), target, r.code)
 		}
 	}
 }
 
 // echoScalar copies a name or number from the request into the first field of that type in the response entry.
-func repeatScalar(from, to reflect.Value) {
+func echoScalar(from, to reflect.Value) {
 	for i := range to.NumField() {
 		if f := to.Type().Field(i); f.Type == from.Type() && f.Name != "ErrorCode" {
 			to.Field(i).Set(from)

@@ -20,7 +20,7 @@ import (
 const amqpHeader = "amqp"
 
 // minInspectBytes is the decompressed record size that can always be inspected, even if max.message.bytes is lower.
-const leastInspected = 17 << 20
+const minInspectBytes = 17 << 20
 
 // checkMessages checks the records of a batch as AMQP consumers will see them. A record must not claim another user's
 // user_id, or have a routing key that would dead-letter it to a queue that the client is denied. The batch is read only
@@ -35,7 +35,7 @@ func (s *Server) checkMessages(id auth.Identity, t *meta.Topic, tc *config.Topic
 		parser.Queue = t.Queue.Name
 	}
 	var refused error
-	err := record.ForEach(batch, record.Limits{MaxRecordBytes: max(tc.MaxMessageBytes, leastInspected)}, func(r *record.Record) bool {
+	err := record.ForEach(batch, record.Limits{MaxRecordBytes: max(tc.MaxMessageBytes, minInspectBytes)}, func(r *record.Record) bool {
 		m := parser.Parse(r)
 		properties, _ := amqp.ScanProperties(m.Properties) // Parse returns well-formed properties
 		if user := properties[amqp.UserID]; claims && len(user) > 0 && !s.guard.MayClaim(id, string(user)) {

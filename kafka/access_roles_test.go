@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/auth/authtest"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
@@ -122,7 +123,7 @@ func TestPatternStandsForVisibleTopics(t *testing.T) {
 	}
 	r.Only(t, "read topic orders", "read group g")
 	client := dialRaw(t, addr)
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorKeys = []string{"g"}
 		return errCode(client.ask(req, 4).(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode)
@@ -130,7 +131,7 @@ func TestPatternStandsForVisibleTopics(t *testing.T) {
 	join := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	join.Group, join.MemberID, join.RebalanceTimeoutMillis, join.SubscribedTopicRegex, join.Topics = "g", "m", 60_000, new("o.*"), []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	var got *kmsg.ConsumerGroupHeartbeatResponse
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		got = client.ask(join, 1).(*kmsg.ConsumerGroupHeartbeatResponse)
 		return errCode(got.ErrorCode)
 	})
@@ -205,5 +206,5 @@ func TestAutoCreateNeedsRights(t *testing.T) {
 		}
 	}
 	r.Only(t, "describe topic fresh", "create cluster kafka-cluster")
-	eventually(t, func() error { return errCode(ask()) })
+	testkit.UntilOK(t, "the expected state", func() error { return errCode(ask()) })
 }

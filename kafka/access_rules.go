@@ -15,15 +15,15 @@ import (
 // Authorization checks that are specific to one API.
 
 // editResponse registers f to edit the response after the handler has run.
-func afterwards[Resp kmsg.Response](q *inquiry, f func(Resp)) {
+func editResponse[Resp kmsg.Response](q *accessCheck, f func(Resp)) {
 	q.after = append(q.after, func(resp kmsg.Response) { f(resp.(Resp)) })
 }
 
-func checkMetadata(q *inquiry) {
+func checkMetadata(q *accessCheck) {
 	req := q.req.(*kmsg.MetadataRequest)
 	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
-		afterwards(q, func(resp *kmsg.MetadataResponse) {
-			resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.MetadataResponseTopic) bool { return t.Topic == nil || !q.sees(aTopic, *t.Topic) })
+		editResponse(q, func(resp *kmsg.MetadataResponse) {
+			resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.MetadataResponseTopic) bool { return t.Topic == nil || !q.canDescribe(aTopic, *t.Topic) })
 		})
 		return
 	}
@@ -55,15 +55,15 @@ func checkMetadata(q *inquiry) {
 	if len(req.Topics) == 0 {
 		req.Version = max(req.Version, 1) // in version 0 an empty list means all topics
 	}
-	afterwards(q, func(resp *kmsg.MetadataResponse) { resp.Topics = append(resp.Topics, refused...) })
+	editResponse(q, func(resp *kmsg.MetadataResponse) { resp.Topics = append(resp.Topics, refused...) })
 }
 
-func (q *inquiry) mayCreate(topic string) bool { return q.may(opCreate, aTopic, topic) }
+func (q *accessCheck) mayCreate(topic string) bool { return q.may(opCreate, aTopic, topic) }
 
 // mayDeclare checks a new topic that is a queue or a stream, which requires the same permissions as an AMQP
 // declaration. ACLs on the topic's name will apply to the queue, so the client must not gain a permission by choosing
 // that name.
-func (q *inquiry) mayDeclare(t kmsg.CreateTopicsRequestTopic) bool {
+func (q *accessCheck) mayDeclare(t kmsg.CreateTopicsRequestTopic) bool {
 	configs := map[string]string{}
 	for _, c := range t.Configs {
 		if c.Value != nil {
@@ -85,19 +85,19 @@ func (q *inquiry) mayDeclare(t kmsg.CreateTopicsRequestTopic) bool {
 }
 
 // privilegeSettings are the settings with which a user could grant themselves all permissions.
-var rightsSettings = []string{"super.users", "allow.everyone.if.no.acl.found", "balsa.authorizer.dry.run"}
+var privilegeSettings = []string{"super.users", "allow.everyone.if.no.acl.found", "balsa.authorizer.dry.run"}
 
 // checkPrivilegeSettings requires Alter on the cluster, like an ACL change, for changes to privilegeSettings. That
 // includes an AlterConfigs request that would remove them by not naming them.
-func checkRightsSettings(q *inquiry) {
+func checkPrivilegeSettings(q *accessCheck) {
 	_, replaces := q.req.(*kmsg.AlterConfigsRequest)
-	q.each("Resources", "Resources", func(entry reflect.Value) int16 {
+	q.filterList("Resources", "Resources", func(entry reflect.Value) int16 {
 		if kmsg.ConfigResourceType(entry.FieldByName("ResourceType").Int()) != kmsg.ConfigResourceTypeBroker {
 			return 0
 		}
-		touches := replaces && q.s.hasRightsSettings(entry.FieldByName("ResourceName").String())
+		touches := replaces && q.s.hasPrivilegeSettings(entry.FieldByName("ResourceName").String())
 		for configs, i := entry.FieldByName("Configs"), 0; i < configs.Len(); i++ {
-			touches = touches || slices.Contains(rightsSettings, configs.Index(i).FieldByName("Name").String())
+			touches = touches || slices.Contains(privilegeSettings, configs.Index(i).FieldByName("Name").String())
 		}
 		if !touches || q.may(opAlter, aCluster, auth.ClusterName) {
 			return 0
@@ -108,7 +108,7 @@ func checkRightsSettings(q *inquiry) {
 
 // hasPrivilegeSettings reports whether any of privilegeSettings is set for a broker or, if broker is empty, for the
 // cluster.
-func (s *Server) hasRightsSettings(broker string) bool {
+func (s *Server) hasPrivilegeSettings(broker string) bool {
 	img := s.image()
 	set := img.ClusterConfig
 	if broker != "" {
@@ -118,17 +118,17 @@ func (s *Server) hasRightsSettings(broker string) bool {
 		}
 		set = img.BrokerConfig[int32(id)]
 	}
-	return slices.ContainsFunc(rightsSettings, func(name string) bool { _, ok := set[name]; return ok })
+	return slices.ContainsFunc(privilegeSettings, func(name string) bool { _, ok := set[name]; return ok })
 }
 
-func checkCreateTopics(q *inquiry) {
-	q.each("Topics", "Topics", func(t reflect.Value) int16 {
+func checkCreateTopics(q *accessCheck) {
+	q.filterList("Topics", "Topics", func(t reflect.Value) int16 {
 		if q.mayCreate(t.FieldByName("Topic").String()) && q.mayDeclare(t.Interface().(kmsg.CreateTopicsRequestTopic)) {
 			return 0
 		}
 		return protocol.TopicAuthorizationFailed
 	})
-	afterwards(q, func(resp *kmsg.CreateTopicsResponse) {
+	editResponse(q, func(resp *kmsg.CreateTopicsResponse) {
 		for i := range resp.Topics {
 			t := &resp.Topics[i]
 			if t.ErrorCode == 0 && !q.s.guard.Allows(q.r.identity, opDescribeConfigs, aTopic, t.Topic) {
@@ -139,7 +139,7 @@ func checkCreateTopics(q *inquiry) {
 }
 
 // checkDeleteTopics reveals the name of a topic requested by ID only if the client may describe the topic.
-func checkDeleteTopics(q *inquiry) {
+func checkDeleteTopics(q *accessCheck) {
 	req := q.req.(*kmsg.DeleteTopicsRequest)
 	img := q.s.image()
 	var refused []kmsg.DeleteTopicsResponseTopic
@@ -160,15 +160,15 @@ func checkDeleteTopics(q *inquiry) {
 		switch {
 		case known == nil || may(known.Name):
 			return false
-		case q.sees(aTopic, known.Name):
+		case q.canDescribe(aTopic, known.Name):
 			return refuse(&known.Name, t.TopicID)
 		}
 		return refuse(nil, t.TopicID)
 	})
-	afterwards(q, func(resp *kmsg.DeleteTopicsResponse) { resp.Topics = append(resp.Topics, refused...) })
+	editResponse(q, func(resp *kmsg.DeleteTopicsResponse) { resp.Topics = append(resp.Topics, refused...) })
 }
 
-func checkInitProducerID(q *inquiry) {
+func checkInitProducerID(q *accessCheck) {
 	id := q.req.(*kmsg.InitProducerIDRequest).TransactionalID
 	switch {
 	case id != nil && !q.may(opWrite, aTxn, *id):
@@ -179,7 +179,7 @@ func checkInitProducerID(q *inquiry) {
 }
 
 // checkAddPartitions authorizes all partitions of a request or none. Versions 4 and later are inter-broker requests.
-func checkAddPartitions(q *inquiry) {
+func checkAddPartitions(q *accessCheck) {
 	req := q.req.(*kmsg.AddPartitionsToTxnRequest)
 	if req.Version >= 4 {
 		onCluster(opClusterAction).check(q)
@@ -196,7 +196,7 @@ func checkAddPartitions(q *inquiry) {
 	if !q.done {
 		return
 	}
-	resp := refusalOf(req, protocol.TopicAuthorizationFailed).(*kmsg.AddPartitionsToTxnResponse)
+	resp := errorResponse(req, protocol.TopicAuthorizationFailed).(*kmsg.AddPartitionsToTxnResponse)
 	for _, t := range resp.Topics {
 		for i := range t.Partitions {
 			if allowed[t.Topic] {
@@ -207,32 +207,36 @@ func checkAddPartitions(q *inquiry) {
 	q.refusal = resp
 }
 
-func hideTopicsOfTransactions(q *inquiry) {
-	afterwards(q, func(resp *kmsg.DescribeTransactionsResponse) {
+func hideTopicsOfTransactions(q *accessCheck) {
+	editResponse(q, func(resp *kmsg.DescribeTransactionsResponse) {
 		for i := range resp.TransactionStates {
 			t := &resp.TransactionStates[i]
-			t.Topics = slices.DeleteFunc(t.Topics, func(t kmsg.DescribeTransactionsResponseTransactionStateTopic) bool { return !q.sees(aTopic, t.Topic) })
+			t.Topics = slices.DeleteFunc(t.Topics, func(t kmsg.DescribeTransactionsResponseTransactionStateTopic) bool {
+				return !q.canDescribe(aTopic, t.Topic)
+			})
 		}
 	})
 }
 
-func hideTransactions(q *inquiry) {
-	afterwards(q, func(resp *kmsg.ListTransactionsResponse) {
-		resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates, func(t kmsg.ListTransactionsResponseTransactionState) bool { return !q.sees(aTxn, t.TransactionalID) })
+func hideTransactions(q *accessCheck) {
+	editResponse(q, func(resp *kmsg.ListTransactionsResponse) {
+		resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates, func(t kmsg.ListTransactionsResponseTransactionState) bool {
+			return !q.canDescribe(aTxn, t.TransactionalID)
+		})
 	})
 }
 
-func hideGroups(q *inquiry) {
-	afterwards(q, func(resp *kmsg.ListGroupsResponse) {
-		if !q.sees(aCluster, auth.ClusterName) {
-			resp.Groups = slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !q.sees(aGroup, g.Group) })
+func hideGroups(q *accessCheck) {
+	editResponse(q, func(resp *kmsg.ListGroupsResponse) {
+		if !q.canDescribe(aCluster, auth.ClusterName) {
+			resp.Groups = slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !q.canDescribe(aGroup, g.Group) })
 		}
 	})
 }
 
 // checkOffsetFetch rejects individual groups and topics. If the request asks for all topics of a group, the response
 // omits those that the client may not describe.
-func checkOffsetFetch(q *inquiry) {
+func checkOffsetFetch(q *accessCheck) {
 	req := q.req.(*kmsg.OffsetFetchRequest)
 	if req.Version < 8 {
 		if onGroup(opDescribe).check(q); q.done {
@@ -242,12 +246,12 @@ func checkOffsetFetch(q *inquiry) {
 			onTopics(opDescribe).check(q)
 			return
 		}
-		afterwards(q, func(resp *kmsg.OffsetFetchResponse) {
-			resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.OffsetFetchResponseTopic) bool { return !q.sees(aTopic, t.Topic) })
+		editResponse(q, func(resp *kmsg.OffsetFetchResponse) {
+			resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.OffsetFetchResponseTopic) bool { return !q.canDescribe(aTopic, t.Topic) })
 		})
 		return
 	}
-	q.each("Groups", "Groups", func(g reflect.Value) int16 {
+	q.filterList("Groups", "Groups", func(g reflect.Value) int16 {
 		return q.codeFor(opDescribe, aGroup, g.FieldByName("Group").String())
 	})
 	refused := map[string][]refusedEntry{}
@@ -264,22 +268,22 @@ func checkOffsetFetch(q *inquiry) {
 		})
 		g.Topics, refused[g.Group] = kept.Interface().([]kmsg.OffsetFetchRequestGroupTopic), append(refused[g.Group], out...)
 	}
-	afterwards(q, func(resp *kmsg.OffsetFetchResponse) {
+	editResponse(q, func(resp *kmsg.OffsetFetchResponse) {
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
 			g.Topics = slices.DeleteFunc(g.Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool {
 				name, known := q.topicName(reflect.ValueOf(t))
-				return g.ErrorCode == 0 && known && !q.sees(aTopic, name)
+				return g.ErrorCode == 0 && known && !q.canDescribe(aTopic, name)
 			})
 			if g.ErrorCode == 0 {
-				repeat(refused[g.Group], reflect.ValueOf(&g.Topics).Elem())
+				echoEntries(refused[g.Group], reflect.ValueOf(&g.Topics).Elem())
 				delete(refused, g.Group)
 			}
 		}
 	})
 }
 
-func checkFindCoordinator(q *inquiry) {
+func checkFindCoordinator(q *accessCheck) {
 	req := q.req.(*kmsg.FindCoordinatorRequest)
 	t := aGroup
 	switch req.CoordinatorType {
@@ -297,7 +301,7 @@ func checkFindCoordinator(q *inquiry) {
 	}
 }
 
-func checkSubscription(q *inquiry) {
+func checkSubscription(q *accessCheck) {
 	for _, name := range reflect.ValueOf(q.req).Elem().FieldByName("SubscribedTopicNames").Interface().([]string) {
 		if !q.may(opDescribe, aTopic, name) {
 			q.refuse(protocol.TopicAuthorizationFailed)
@@ -308,13 +312,13 @@ func checkSubscription(q *inquiry) {
 
 const hiddenTopics = "The group has described topic(s) that the client is not authorized to describe."
 
-func hideAssignments(q *inquiry) {
-	afterwards(q, func(resp *kmsg.ConsumerGroupDescribeResponse) {
+func hideAssignments(q *accessCheck) {
+	editResponse(q, func(resp *kmsg.ConsumerGroupDescribeResponse) {
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
 			if !slices.ContainsFunc(g.Members, func(m kmsg.ConsumerGroupDescribeResponseGroupMember) bool {
 				return slices.ContainsFunc(slices.Concat(m.Assignment.TopicPartitions, m.TargetAssignment.TopicPartitions),
-					func(t kmsg.AssignmentTopicPartition) bool { return !q.sees(aTopic, t.Topic) })
+					func(t kmsg.AssignmentTopicPartition) bool { return !q.canDescribe(aTopic, t.Topic) })
 			}) {
 				continue
 			}

@@ -32,7 +32,7 @@ const (
 
 // accessOf lists the permissions that each API requires, as in Apache Kafka. The table in docs/access.md is generated
 // from it.
-var accessOf = map[int16][]rule{
+var accessOf = map[int16][]accessRule{
 	protocol.Produce:              {inHandler("Write on each topic; Write on the transactional id, if there is one")},
 	protocol.Fetch:                {inHandler("Read on each topic")},
 	protocol.ListOffsets:          {onTopics(opDescribe)},
@@ -81,8 +81,8 @@ var accessOf = map[int16][]rule{
 	protocol.DeleteTopics:            {{"Delete on the cluster or the topic", checkDeleteTopics}},
 	protocol.CreatePartitions:        {onTopics(opAlter)},
 	protocol.DescribeConfigs:         {onResources(opDescribeConfigs)},
-	protocol.AlterConfigs:            {onResources(opAlterConfigs), {"Alter on the cluster for settings that give rights", checkRightsSettings}, onLetterTopic},
-	protocol.IncrementalAlterConfigs: {onResources(opAlterConfigs), {"Alter on the cluster for settings that give rights", checkRightsSettings}, onLetterTopic},
+	protocol.AlterConfigs:            {onResources(opAlterConfigs), {"Alter on the cluster for settings that give rights", checkPrivilegeSettings}, onDeadLetterTopic},
+	protocol.IncrementalAlterConfigs: {onResources(opAlterConfigs), {"Alter on the cluster for settings that give rights", checkPrivilegeSettings}, onDeadLetterTopic},
 
 	protocol.DescribeACLs:         {onCluster(opDescribe)},
 	protocol.CreateACLs:           {onCluster(opAlter)},
@@ -103,7 +103,7 @@ var accessOf = map[int16][]rule{
 }
 
 // inHandler is the rule of an API whose handler does its own authorization.
-func inHandler(needs string) rule { return rule{needs, func(*inquiry) {}} }
+func inHandler(needs string) accessRule { return accessRule{needs, func(*accessCheck) {}} }
 
 // opName spells an operation as the manual does: DescribeConfigs.
 func opName(op kmsg.ACLOperation) string {
@@ -115,13 +115,13 @@ func opName(op kmsg.ACLOperation) string {
 }
 
 // onCluster requires any one of the operations on the cluster.
-func onCluster(ops ...kmsg.ACLOperation) rule {
+func onCluster(ops ...kmsg.ACLOperation) accessRule {
 	var rights []auth.Right
 	var names []string
 	for _, op := range ops {
 		rights, names = append(rights, auth.Right{Operation: op, Type: aCluster, Name: auth.ClusterName}), append(names, opName(op))
 	}
-	return rule{strings.Join(names, " or ") + " on the cluster", func(q *inquiry) {
+	return accessRule{strings.Join(names, " or ") + " on the cluster", func(q *accessCheck) {
 		if !q.mayAny(rights...) {
 			q.refuse(protocol.ClusterAuthorizationFailed)
 		}
@@ -129,22 +129,24 @@ func onCluster(ops ...kmsg.ACLOperation) rule {
 }
 
 // onOne requires op on the resource that a field of the request names.
-func onOne(field, what string, t kmsg.ACLResourceType, op kmsg.ACLOperation) rule {
-	return rule{opName(op) + " on the " + what, func(q *inquiry) {
+func onOne(field, what string, t kmsg.ACLResourceType, op kmsg.ACLOperation) accessRule {
+	return accessRule{opName(op) + " on the " + what, func(q *accessCheck) {
 		if !q.may(op, t, reflect.ValueOf(q.req).Elem().FieldByName(field).String()) {
 			q.refuse(authorizationFailed(t))
 		}
 	}}
 }
 
-func onGroup(op kmsg.ACLOperation) rule { return onOne("Group", "group", aGroup, op) }
-func onTxn(op kmsg.ACLOperation) rule   { return onOne("TransactionalID", "transactional id", aTxn, op) }
+func onGroup(op kmsg.ACLOperation) accessRule { return onOne("Group", "group", aGroup, op) }
+func onTxn(op kmsg.ACLOperation) accessRule {
+	return onOne("TransactionalID", "transactional id", aTxn, op)
+}
 
 // onNamed requires op on each resource in a list of names.
-func onNamed(list, into string, t kmsg.ACLResourceType, op kmsg.ACLOperation) rule {
+func onNamed(list, into string, t kmsg.ACLResourceType, op kmsg.ACLOperation) accessRule {
 	what := map[kmsg.ACLResourceType]string{aGroup: "group", aTxn: "transactional id"}[t]
-	return rule{opName(op) + " on each " + what, func(q *inquiry) {
-		q.each(list, into, func(name reflect.Value) int16 {
+	return accessRule{opName(op) + " on each " + what, func(q *accessCheck) {
+		q.filterList(list, into, func(name reflect.Value) int16 {
 			return q.codeFor(op, t, name.String())
 		})
 	}}
@@ -152,9 +154,9 @@ func onNamed(list, into string, t kmsg.ACLResourceType, op kmsg.ACLOperation) ru
 
 // onTopics requires op on each topic, or else one of the permissions in or. It also checks topics that do not exist,
 // unless they are requested by ID.
-func onTopics(op kmsg.ACLOperation, or ...auth.Right) rule {
-	return rule{opName(op) + " on each topic", func(q *inquiry) {
-		q.each("Topics", "Topics", func(entry reflect.Value) int16 {
+func onTopics(op kmsg.ACLOperation, or ...auth.Right) accessRule {
+	return accessRule{opName(op) + " on each topic", func(q *accessCheck) {
+		q.filterList("Topics", "Topics", func(entry reflect.Value) int16 {
 			name, known := q.topicName(entry)
 			if !known || q.mayAny(append(slices.Clone(or), auth.OnRecords(op, name))...) {
 				return 0
@@ -166,9 +168,9 @@ func onTopics(op kmsg.ACLOperation, or ...auth.Right) rule {
 
 // onResources requires op on each config resource. Resources other than topics and groups are checked against the
 // cluster.
-func onResources(op kmsg.ACLOperation) rule {
-	return rule{opName(op) + " on the topic, the group or, for other settings, the cluster", func(q *inquiry) {
-		q.each("Resources", "Resources", func(entry reflect.Value) int16 {
+func onResources(op kmsg.ACLOperation) accessRule {
+	return accessRule{opName(op) + " on the topic, the group or, for other settings, the cluster", func(q *accessCheck) {
+		q.filterList("Resources", "Resources", func(entry reflect.Value) int16 {
 			t, name := aCluster, auth.ClusterName
 			switch kmsg.ConfigResourceType(entry.FieldByName("ResourceType").Int()) {
 			case kmsg.ConfigResourceTypeTopic:

@@ -31,7 +31,7 @@ func newACLFilter(f kmsg.DeleteACLsRequestFilter) (aclFilter, error) {
 		return aclFilter{}, refusal(protocol.InvalidRequest, "Unknown entryFilter: the operation or the permission is unknown.")
 	}
 	if f.ResourceName != nil {
-		f.ResourceName = new(keep(*f.ResourceName)) // it outlives the request frame
+		f.ResourceName = new(detach(*f.ResourceName)) // it outlives the request frame
 	}
 	if f.Host != nil {
 		f.Host = new(auth.NormalHost(*f.Host))

@@ -97,9 +97,9 @@ func handleCreateACLs(s *Server, r *requestContext, req *kmsg.CreateACLsRequest,
 // newACL copies a rule out of the request.
 func newACL(c kmsg.CreateACLsRequestCreation) (meta.ACL, error) {
 	a := meta.ACL{
-		ACLResource: meta.ACLResource{Type: c.ResourceType, Name: keep(c.ResourceName), Prefixed: c.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed},
+		ACLResource: meta.ACLResource{Type: c.ResourceType, Name: detach(c.ResourceName), Prefixed: c.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed},
 		ACLRule: meta.ACLRule{
-			Principal: keep(c.Principal), Host: keep(auth.NormalHost(c.Host)), Operation: c.Operation, Allow: c.PermissionType == kmsg.ACLPermissionTypeAllow,
+			Principal: detach(c.Principal), Host: detach(auth.NormalHost(c.Host)), Operation: c.Operation, Allow: c.PermissionType == kmsg.ACLPermissionTypeAllow,
 		},
 	}
 	if !a.Prefixed && c.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral {

@@ -53,11 +53,11 @@ func adminError(err error) (int16, *string) {
 }
 
 // detach clones a string that may alias the request's frame.
-func keep(s string) string { return strings.Clone(s) }
+func detach(s string) string { return strings.Clone(s) }
 
 // dedupe keeps the first item for each key. Without it, a small request that repeats one name could produce a response
 // that exhausts memory.
-func once[T any, K comparable](items []T, key func(T) K) []T {
+func dedupe[T any, K comparable](items []T, key func(T) K) []T {
 	asked := seen[K]{}
 	return slices.DeleteFunc(items, func(it T) bool { return asked.again(key(it)) })
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // realBroker is a whole single broker: node, replicas on disk and front door.
@@ -56,24 +57,8 @@ func realBroker(t *testing.T) *kgo.Client {
 			t.Error(err)
 		}
 	})
-	eventually(t, node.Ready)
+	testkit.UntilOK(t, "the expected state", node.Ready)
 	return cl
-}
-
-// eventually waits until check gives nil.
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(time.Minute); ; <-tick.C {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-	}
 }
 
 // The administrative APIs act on real partitions: what is created can be written to at once, settings take effect, and
@@ -116,12 +101,12 @@ func TestAdminOnRealBroker(t *testing.T) {
 		t.Fatal(err, r.Error())
 	}
 	cl.ForceMetadataRefresh()
-	eventually(t, func() error { return produce(2, 1) })
+	testkit.UntilOK(t, "the expected state", func() error { return produce(2, 1) })
 
 	if r, err := adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "max.message.bytes", Value: new("1000")}}, "t"); err != nil || r[0].Err != nil {
 		t.Fatal(err, r)
 	}
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		if err := produce(0, 5000); !errors.Is(err, kerr.MessageTooLarge) {
 			return errors.Join(errors.New("max.message.bytes has no effect"), err)
 		}
@@ -130,7 +115,7 @@ func TestAdminOnRealBroker(t *testing.T) {
 	if r, err := adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: "max.message.bytes"}}, "t"); err != nil || r[0].Err != nil {
 		t.Fatal(err, r)
 	}
-	eventually(t, func() error { return produce(0, 5000) })
+	testkit.UntilOK(t, "the expected state", func() error { return produce(0, 5000) })
 
 	if r, err := adm.DeleteTopic(ctx, "t"); err != nil || r.Err != nil {
 		t.Fatal(err, r.Err)

@@ -33,18 +33,18 @@ func handleAlterConfigs(s *Server, r *requestContext, req *kmsg.AlterConfigsRequ
 	})
 	for i := range req.Resources {
 		a := &req.Resources[i]
-		res := resource{a.ResourceType, keep(a.ResourceName)}
+		res := resource{a.ResourceType, detach(a.ResourceName)}
 		err := s.alter(ctx, res, twice[res], req.ValidateOnly, true, func(target) (map[string]*string, error) {
 			set := make(map[string]*string, len(a.Configs))
 			for _, c := range a.Configs {
-				name := keep(c.Name)
+				name := detach(c.Name)
 				if _, twice := set[name]; twice {
 					return nil, refusal(protocol.InvalidRequest, "Error due to duplicate config keys: "+name)
 				}
 				if c.Value == nil {
 					return nil, refusal(protocol.InvalidRequest, "Null value not supported for : "+name)
 				}
-				set[name] = new(keep(*c.Value))
+				set[name] = new(detach(*c.Value))
 			}
 			return set, nil
 		})
@@ -63,7 +63,7 @@ func handleIncrementalAlterConfigs(s *Server, r *requestContext, req *kmsg.Incre
 	})
 	for i := range req.Resources {
 		a := &req.Resources[i]
-		res := resource{a.ResourceType, keep(a.ResourceName)}
+		res := resource{a.ResourceType, detach(a.ResourceName)}
 		var err error
 		if res.kind == kmsg.ConfigResourceTypeBrokerLogger && !twice[res] {
 			err = s.alterLoggers(res.name, a.Configs, req.ValidateOnly)
@@ -188,7 +188,7 @@ func (s *Server) target(res resource) (target, error) {
 func (t target) incremental(ops []kmsg.IncrementalAlterConfigsRequestResourceConfig) (map[string]*string, error) {
 	set := make(map[string]*string, len(ops))
 	for _, op := range ops {
-		name := keep(op.Name)
+		name := detach(op.Name)
 		if _, twice := set[name]; twice {
 			return nil, refusal(protocol.InvalidRequest, "Error due to duplicate config keys: "+name)
 		}
@@ -199,7 +199,7 @@ func (t target) incremental(ops []kmsg.IncrementalAlterConfigsRequestResourceCon
 		if op.Value == nil {
 			return nil, refusal(protocol.InvalidRequest, "Null value not supported for : "+name)
 		}
-		value := keep(*op.Value)
+		value := detach(*op.Value)
 		switch op.Op {
 		case kmsg.IncrementalAlterConfigOpSet:
 		case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:

@@ -19,7 +19,7 @@ func handleAlterPartitionReassignments(s *Server, r *requestContext, req *kmsg.A
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		rt := kmsg.NewAlterPartitionAssignmentsResponseTopic()
-		rt.Topic = keep(t.Topic)
+		rt.Topic = detach(t.Topic)
 		for _, p := range t.Partitions {
 			rp := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
 			rp.Partition = p.Partition

@@ -100,9 +100,9 @@ func describeFeatures(resp *kmsg.ApiVersionsResponse, img *meta.Image, version i
 
 // Features returns the feature levels that the served APIs support, for the broker's registration. It omits
 // metadata.version, which the cluster manages.
-func Features() map[string]meta.FeatureRange { return maps.Clone(served()) }
+func Features() map[string]meta.FeatureRange { return maps.Clone(servedFeatures()) }
 
-var served = sync.OnceValue(func() map[string]meta.FeatureRange {
+var servedFeatures = sync.OnceValue(func() map[string]meta.FeatureRange {
 	serves := func(key kmsg.Key, version int16) bool {
 		h := handlers[key.Int16()]
 		return h != nil && h.max >= version

@@ -16,7 +16,7 @@ import (
 type requestContext struct {
 	// ctx ends when the connection does; handlers add the request's own timeout.
 	ctx       context.Context
-	calm      context.Context // for unbounded waits: like ctx, but it also ends when the broker stops
+	waitCtx   context.Context // for unbounded waits: like ctx, but it also ends when the broker stops
 	header    protocol.Header
 	clientID  string
 	listener  string // the listener that the client connected to
@@ -24,7 +24,7 @@ type requestContext struct {
 	forwarded bool // sent by another broker
 	// release returns the request's frame and memory budget before a long wait. The handler must not keep anything that
 	// aliases the frame. It is nil if the request holds no memory.
-	park func()
+	release func()
 	// throttle is the throttle time that the handler has computed from a quota.
 	throttle time.Duration
 }

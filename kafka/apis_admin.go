@@ -21,9 +21,9 @@ var adminAPIs = []apiHandler{
 	{key: protocol.UnregisterBroker, handle: typed(handleUnregisterBroker)},
 	{key: protocol.UpdateFeatures, handle: typed(handleUpdateFeatures)},
 	{key: protocol.DescribeCluster, handle: withOperations(handleDescribeCluster)},
-	{key: protocol.DescribeLogDirs, handle: handleDescribeLogDirs},
+	{key: protocol.DescribeLogDirs, handle: typed(handleDescribeLogDirs)},
 	{key: protocol.AlterReassignments, handle: typed(handleAlterPartitionReassignments), maxBytes: 8 << 20},
 	{key: protocol.ListReassignments, handle: typed(handleListPartitionReassignments), maxBytes: 4 << 20},
-	{key: protocol.ElectLeaders, handle: handleElectLeaders},
+	{key: protocol.ElectLeaders, handle: typed(handleElectLeaders)},
 	{key: protocol.ListConfigResources, handle: typed(handleListConfigResources)},
 }

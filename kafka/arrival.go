@@ -28,7 +28,7 @@ func (r progressReader) Read(b []byte) (int, error) {
 }
 
 // receive reads the frame of a request, and charges cost to the request's budget. After an error nothing is charged.
-func (k *conn) receive(r *request, size int, cost int64, lastWord bool) (*protocol.Frame, error) {
+func (k *conn) receive(r *request, size int, cost int64, afterClose bool) (*protocol.Frame, error) {
 	// A declared length alone must not take memory from other clients, so wait for all of a small frame or the start of
 	// a large one.
 	if _, err := k.br.Peek(min(size, readBuffer)); err != nil {
@@ -36,7 +36,7 @@ func (k *conn) receive(r *request, size int, cost int64, lastWord bool) (*protoc
 	}
 	if size <= readBuffer {
 		// Read these requests ahead, so that they are handled even if the client disconnects meanwhile.
-		readAhead := lastWord && size <= chargeAny/32 && r.budget.TryAcquire(cost)
+		readAhead := afterClose && size <= smallRequestCost/32 && r.budget.TryAcquire(cost)
 		if !readAhead {
 			if err := k.charge(r.budget, cost); err != nil {
 				return nil, err
@@ -90,7 +90,7 @@ func (k *conn) readLarge(size int) (frame *protocol.Frame, taken int, err error)
 		if capacity <= taken {
 			return nil
 		}
-		if err := memory.Take(k.calm, capacity-taken); err != nil {
+		if err := memory.Take(k.waitCtx, capacity-taken); err != nil {
 			return err
 		}
 		taken = capacity

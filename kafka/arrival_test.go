@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // Requests that never arrive completely take none of the memory that other clients wait for, however much they claim.
@@ -25,7 +27,7 @@ func TestPartialRequestsHoldNobodyUp(t *testing.T) {
 			go func() { _, _ = c.Write(frame[:len(frame)-1]) }()
 		}
 	}
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		if s.listener.PartialInputBytes() < 16<<20 {
 			return errors.New("the budget is not used")
 		}

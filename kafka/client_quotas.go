@@ -149,9 +149,9 @@ func handleAlterClientQuotas(s *Server, r *requestContext, req *kmsg.AlterClient
 		out := kmsg.NewAlterClientQuotasResponseEntry()
 		for _, e := range req.Entries[i].Entity {
 			k := kmsg.NewAlterClientQuotasResponseEntryEntity()
-			k.Type = keep(e.Type)
+			k.Type = detach(e.Type)
 			if e.Name != nil {
-				k.Name = new(keep(*e.Name))
+				k.Name = new(detach(*e.Name))
 			}
 			out.Entity = append(out.Entity, k)
 		}
@@ -180,12 +180,12 @@ func quotaChange(entry *kmsg.AlterClientQuotasRequestEntry) (meta.SetClientQuota
 		case e.Name == nil:
 			n.Kind = meta.DefaultName
 		default:
-			*n = meta.QuotaName{Kind: meta.Named, Name: keep(*e.Name)}
+			*n = meta.QuotaName{Kind: meta.Named, Name: detach(*e.Name)}
 		}
 	}
 	for i := range entry.Ops {
 		op := &entry.Ops[i]
-		key := keep(op.Key)
+		key := detach(op.Key)
 		if _, twice := c.Set[key]; twice {
 			return c, refusal(protocol.InvalidRequest, fmt.Sprintf("Duplicate quota key %.100s", key))
 		}

@@ -25,12 +25,12 @@ import (
 )
 
 const (
-	readBuffer = 16 << 10 // per connection, even if idle
-	flushAt    = 64 << 10
-	keepOut    = 128 << 10        // largest response buffer that a connection keeps
-	frameTime  = 30 * time.Second // to receive a frame after its length, plus a second per MiB
-	writeTime  = 30 * time.Second // for a client to read one chunk of a response
-	chargeAny  = 32 << 10         // requests up to this cost never wait for earlier ones; see charge
+	readBuffer        = 16 << 10 // per connection, even if idle
+	flushAt           = 64 << 10
+	maxRetainedBuffer = 128 << 10        // largest response buffer that a connection keeps
+	frameTime         = 30 * time.Second // to receive a frame after its length, plus a second per MiB
+	writeTime         = 30 * time.Second // for a client to read one chunk of a response
+	smallRequestCost  = 32 << 10         // requests up to this cost never wait for earlier ones; see charge
 )
 
 // conn is one client connection. Its reader goroutine decodes frames and starts Produce requests. Its writer goroutine
@@ -47,44 +47,44 @@ type conn struct {
 	activity activity
 	log      *slog.Logger
 
-	ctx    context.Context // ends when the client disconnects or Server.Close times out
-	cancel context.CancelFunc
-	calm   context.Context // like ctx, but also ends at stopReading
-	hurry  context.CancelFunc
+	ctx         context.Context // ends when the client disconnects or Server.Close times out
+	cancel      context.CancelFunc
+	waitCtx     context.Context // like ctx, but also ends at stopReading
+	cancelWaits context.CancelFunc
 
-	br       *bufio.Reader    // allocated by setUp, so that a rejected connection needs none
-	sender   partition.Sender // used only by the reader
-	queue    chan *request
-	inFlight atomic.Int32
-	others   atomic.Int32  // requests in flight other than Produce
-	answered chan struct{} // signaled when nonProduce drops to zero
-	muted    atomic.Int64  // the Server.uptime until which no request is read, or 0
-	stop     chan struct{} // closed by stopReading
-	stopOnce sync.Once
+	br         *bufio.Reader    // allocated by setUp, so that a rejected connection needs none
+	sender     partition.Sender // used only by the reader
+	queue      chan *request
+	inFlight   atomic.Int32
+	nonProduce atomic.Int32  // requests in flight other than Produce
+	answered   chan struct{} // signaled when nonProduce drops to zero
+	muted      atomic.Int64  // the Server.uptime until which no request is read, or 0
+	stop       chan struct{} // closed by stopReading
+	stopOnce   sync.Once
 
 	// Used only by the writer.
 	out    []byte // buffered responses
 	broken bool   // nothing more can be written
 	timer  *time.Timer
 	// redirected records when the client was redirected to another replica, by partition (fetch_follower.go).
-	sentAway map[fetchKey]time.Time
-	sharing  bool // the connection has opened a share session
+	redirected map[fetchKey]time.Time
+	sharing    bool // the connection has opened a share session
 }
 
 // request is a request that the reader passes to the writer.
 type request struct {
 	requestContext
-	h       *apiHandler
-	body    []byte // aliases frame
-	frame   *protocol.Frame
-	charged int64 // bytes charged to budget
-	budget  *semaphore.Weighted
-	asked   time.Time         // when its first bytes arrived
-	start   time.Time         // when it was fully read
-	produce *produceCall      // set for Produce
-	sender  *partition.Sender // identifies the connection to partitions
-	idle    chan struct{}     // set for a barrier, which the writer closes after all earlier responses
-	work    time.Duration     // the reader's time spent on a Produce; measured only with quotas
+	h         *apiHandler
+	body      []byte // aliases frame
+	frame     *protocol.Frame
+	charged   int64 // bytes charged to budget
+	budget    *semaphore.Weighted
+	firstByte time.Time         // when its first bytes arrived
+	start     time.Time         // when it was fully read
+	produce   *produceCall      // set for Produce
+	sender    *partition.Sender // identifies the connection to partitions
+	barrier   chan struct{}     // set for a barrier, which the writer closes after all earlier responses
+	work      time.Duration     // the reader's time spent on a Produce; measured only with quotas
 	// unsupported marks an ApiVersions request of an unknown version.
 	unsupported bool
 }
@@ -97,7 +97,7 @@ func newConn(s *Server, c *listener.Conn) *conn {
 		stop:  make(chan struct{}), answered: make(chan struct{}, 1),
 	}
 	k.ctx, k.cancel = context.WithCancel(s.ctx)
-	k.calm, k.hurry = context.WithCancel(k.ctx)
+	k.waitCtx, k.cancelWaits = context.WithCancel(k.ctx)
 	return k
 }
 
@@ -109,8 +109,8 @@ func (k *conn) serve() {
 			k.session.forget()
 		}
 	}()
-	if err := k.enter(); err != nil {
-		if !gone(err) {
+	if err := k.setUp(); err != nil {
+		if !isDisconnect(err) {
 			k.s.m.malformed.Inc()
 		}
 		_ = k.nc.Close()
@@ -128,7 +128,7 @@ func (k *conn) serve() {
 	select {
 	case <-k.stop: // graceful stop: finish the requests already read
 	default:
-		k.refuse(err)
+		k.logClientError(err)
 		k.cancel()
 	}
 	<-written
@@ -137,9 +137,9 @@ func (k *conn) serve() {
 }
 
 // logClientError logs and counts the reason for closing the connection, if it is the client's fault.
-func (k *conn) refuse(err error) {
+func (k *conn) logClientError(err error) {
 	switch {
-	case err == nil || gone(err):
+	case err == nil || isDisconnect(err):
 		return
 	case errors.Is(err, protocol.ErrSpeaksTLS):
 		k.s.guard.Refused(k.nc.RemoteAddr(), k.listener, err)
@@ -150,7 +150,7 @@ func (k *conn) refuse(err error) {
 }
 
 // isDisconnect reports whether err means that the connection was closed, by the client or by a shutdown.
-func gone(err error) bool {
+func isDisconnect(err error) bool {
 	var ne net.Error
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) ||
 		errors.Is(err, context.Canceled) || (errors.As(err, &ne) && !ne.Timeout())
@@ -158,7 +158,7 @@ func gone(err error) bool {
 
 // setUp prepares the connection and authenticates the client if the listener requires it. Nothing else runs on the
 // connection meanwhile, so no request is handled before authentication. Its errors are already logged.
-func (k *conn) enter() (err error) {
+func (k *conn) setUp() (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			k.log.Error("panic while a client connects", "panic", p, "stack", string(debug.Stack()))
@@ -182,7 +182,7 @@ func (k *conn) enter() (err error) {
 
 // stopReading makes the connection finish the requests already read and then close. Any goroutine may call it.
 func (k *conn) stopReading() {
-	k.stopOnce.Do(func() { close(k.stop); k.hurry() })
+	k.stopOnce.Do(func() { close(k.stop); k.cancelWaits() })
 	_ = k.socket.SetReadDeadline(time.Unix(1, 0))
 }
 
@@ -209,7 +209,7 @@ func (k *conn) read() (err error) {
 		}
 		k.awaitUnmuted()
 		if !k.session.until.IsZero() {
-			if again, err := k.loginAgain(); err != nil {
+			if again, err := k.reauthenticate(); err != nil {
 				return err
 			} else if again {
 				continue
@@ -217,14 +217,14 @@ func (k *conn) read() (err error) {
 		}
 		r, err := k.readRequest()
 		if err != nil {
-			if gone(err) {
+			if isDisconnect(err) {
 				return nil
 			}
 			return err
 		}
 		k.inFlight.Add(1)
 		if r.produce == nil {
-			k.others.Add(1)
+			k.nonProduce.Add(1)
 		}
 		select { // even if the client has disconnected; see completeAfterClose
 		case k.queue <- r:
@@ -286,10 +286,10 @@ func (k *conn) readRequest() (*request, error) {
 	if size > h.maxBytes {
 		return nil, fmt.Errorf("%w: a %s request of %d bytes (limit %d)", protocol.ErrMalformed, kmsg.NameForKey(hd.Key), size, h.maxBytes)
 	}
-	r := &request{h: h, budget: k.s.others, asked: time.Now()}
+	r := &request{h: h, budget: k.s.otherBudget, firstByte: time.Now()}
 	cost := int64(size)
 	if hd.Key == protocol.Produce {
-		r.budget = k.s.budget
+		r.budget = k.s.produceBudget
 	}
 	if h.handle != nil || hd.Key == protocol.ShareFetch {
 		cost = min(decodedFactor*cost, k.s.budgetMax/4) // one client must not take the whole budget
@@ -301,8 +301,8 @@ func (k *conn) readRequest() (*request, error) {
 		}
 		r.unsupported = true
 	}
-	_, lastWord := lastWords[kmsg.Key(hd.Key)]
-	frame, err := k.receive(r, size, cost, lastWord)
+	_, afterClose := completeAfterClose[kmsg.Key(hd.Key)]
+	frame, err := k.receive(r, size, cost, afterClose)
 	if err != nil {
 		return nil, err
 	}
@@ -319,7 +319,7 @@ func (k *conn) readRequest() (*request, error) {
 		k.finish(r, true)
 		return nil, net.ErrClosed // the node has logged the reason; the client tries another broker
 	}
-	if err := k.session.over(); err != nil { // the session may have expired while the request arrived
+	if err := k.session.checkExpiry(); err != nil { // the session may have expired while the request arrived
 		k.finish(r, true)
 		return nil, err
 	}
@@ -333,7 +333,7 @@ func (k *conn) readRequest() (*request, error) {
 		k.finish(r, true)
 		return nil, err
 	}
-	r.ctx, r.calm, r.clientID, r.listener = k.ctx, k.calm, r.header.ClientID, k.listener
+	r.ctx, r.waitCtx, r.clientID, r.listener = k.ctx, k.waitCtx, r.header.ClientID, k.listener
 	r.identity = k.identity
 	k.activity.request(r, size)
 	if hd.Key == protocol.Produce {
@@ -353,10 +353,10 @@ func (k *conn) readRequest() (*request, error) {
 // large request first waits until only Produce requests precede it on the connection. Otherwise it would hold memory
 // that all clients need for as long as the client lets an earlier Fetch wait.
 func (k *conn) charge(budget *semaphore.Weighted, n int64) error {
-	if (n <= chargeAny || k.others.Load() == 0) && budget.TryAcquire(n) {
+	if (n <= smallRequestCost || k.nonProduce.Load() == 0) && budget.TryAcquire(n) {
 		return nil
 	}
-	for k.others.Load() > 0 {
+	for k.nonProduce.Load() > 0 {
 		select {
 		case <-k.answered:
 		case <-k.s.ctx.Done():
@@ -417,19 +417,19 @@ func (k *conn) write() {
 		}
 	}()
 	for r := range k.queue {
-		if r.idle != nil {
+		if r.barrier != nil {
 			k.flush()
-			close(r.idle)
+			close(r.barrier)
 			continue
 		}
 		// Respond even while the connection is muted. A later Produce may already be in the log, and delaying its
 		// response would hold its memory and make the client resend it.
-		k.answer(r)
+		k.handle(r)
 		if len(k.queue) == 0 || len(k.out) >= flushAt {
 			k.flush()
 		}
 		k.inFlight.Add(-1)
-		if r.produce == nil && k.others.Add(-1) == 0 {
+		if r.produce == nil && k.nonProduce.Add(-1) == 0 {
 			select {
 			case k.answered <- struct{}{}:
 			default:
@@ -443,33 +443,33 @@ func (k *conn) write() {
 // response. As in Kafka, they are still handled; otherwise a departed member would keep its partitions until its
 // session timed out. The value is the maximum age of such a request, because the client may since have sent a newer one
 // on another connection.
-var lastWords = map[kmsg.Key]time.Duration{
+var completeAfterClose = map[kmsg.Key]time.Duration{
 	kmsg.LeaveGroup: time.Minute, kmsg.ConsumerGroupHeartbeat: time.Minute, kmsg.ShareGroupHeartbeat: time.Minute,
 	kmsg.ShareAcknowledge: time.Minute,
 	kmsg.OffsetCommit:     time.Second, kmsg.TxnOffsetCommit: time.Second, kmsg.EndTxn: time.Second,
 }
 
 // afterCloseTimeout limits the handling of those requests.
-const lastWordTime = 30 * time.Second
+const afterCloseTimeout = 30 * time.Second
 
 // handle serves one request, and buffers its response in k.out or sends it.
-func (k *conn) answer(r *request) {
+func (k *conn) handle(r *request) {
 	reuse := true
 	defer func() {
 		if p := recover(); p != nil {
 			k.log.Error("panic while handling a request", "api", kmsg.NameForKey(r.header.Key), "version", r.header.Version,
 				"client", r.clientID, "panic", p, "stack", string(debug.Stack()))
-			k.breakOff()
+			k.abort()
 			reuse = false
 		}
 		k.finish(r, reuse)
 	}()
 	var err error
-	age, last := lastWords[kmsg.Key(r.header.Key)]
+	age, last := completeAfterClose[kmsg.Key(r.header.Key)]
 	switch {
 	case r.produce != nil:
-		reuse, err = k.answerProduce(r)
-	case (k.broken || k.ctx.Err() != nil) && (!last || time.Since(r.asked) > age):
+		reuse, err = k.serveProduce(r)
+	case (k.broken || k.ctx.Err() != nil) && (!last || time.Since(r.firstByte) > age):
 		return
 	case r.unsupported:
 		resp := apiVersions()
@@ -477,10 +477,10 @@ func (k *conn) answer(r *request) {
 		k.append(r, resp, 0)
 	case r.header.Key == protocol.Fetch:
 		k.flush()
-		err = k.answerFetch(r)
+		err = k.serveFetch(r)
 	case r.header.Key == protocol.ShareFetch:
 		k.flush()
-		err = k.answerShareFetch(r)
+		err = k.serveShareFetch(r)
 	default:
 		k.flush()
 		req := kmsg.RequestForKey(r.header.Key)
@@ -493,14 +493,14 @@ func (k *conn) answer(r *request) {
 			break
 		}
 		if last {
-			ctx, cancel := context.WithTimeout(k.s.ctx, lastWordTime)
+			ctx, cancel := context.WithTimeout(k.s.ctx, afterCloseTimeout)
 			defer cancel()
 			r.ctx = ctx
 		}
-		r.park = func() { k.finish(r, true) }
+		r.release = func() { k.finish(r, true) }
 		var resp kmsg.Response
 		began := time.Now()
-		resp, err = k.s.carryOut(r.h, &r.requestContext, req)
+		resp, err = k.s.dispatch(r.h, &r.requestContext, req)
 		if err != nil {
 			break
 		}
@@ -517,7 +517,7 @@ func (k *conn) answer(r *request) {
 			k.log.Warn("closing the connection", "api", kmsg.NameForKey(r.header.Key), "version", r.header.Version, "client", r.clientID, "err", err)
 		}
 		k.flush()
-		k.breakOff()
+		k.abort()
 		return
 	}
 	k.s.m.done(r.header.Key, r.start)
@@ -559,7 +559,7 @@ func (k *conn) flush() {
 	if !k.broken {
 		k.writeAll(k.out)
 	}
-	if cap(k.out) > keepOut {
+	if cap(k.out) > maxRetainedBuffer {
 		k.out = nil
 	}
 	k.out = k.out[:0]
@@ -571,7 +571,7 @@ func (k *conn) writeAll(b []byte) {
 		n := min(len(b), 1<<20)
 		_ = k.nc.SetWriteDeadline(time.Now().Add(writeTime))
 		if _, err := k.nc.Write(b[:n]); err != nil {
-			k.breakOff()
+			k.abort()
 			return
 		}
 		b = b[n:]
@@ -579,7 +579,7 @@ func (k *conn) writeAll(b []byte) {
 }
 
 // abort closes the connection: nothing more is written, and the reader stops.
-func (k *conn) breakOff() {
+func (k *conn) abort() {
 	k.broken = true
 	k.kill()
 }

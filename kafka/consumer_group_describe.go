@@ -8,6 +8,6 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 func handleConsumerGroupDescribe(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
 	req := kreq.(*kmsg.ConsumerGroupDescribeRequest)
-	req.Groups = once(req.Groups, itself)
+	req.Groups = dedupe(req.Groups, itself)
 	return s.groups.ConsumerGroupDescribe(r.ctx, req), nil
 }

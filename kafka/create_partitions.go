@@ -21,7 +21,7 @@ func handleCreatePartitions(s *Server, r *requestContext, req *kmsg.CreatePartit
 	grown := int64(0)
 	for i := range req.Topics {
 		t := &req.Topics[i]
-		name := keep(t.Topic)
+		name := detach(t.Topic)
 		if answered.again(name) {
 			continue
 		}

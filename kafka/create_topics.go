@@ -27,14 +27,14 @@ func handleCreateTopics(s *Server, r *requestContext, req *kmsg.CreateTopicsRequ
 	defer cancel()
 
 	twice := duplicates(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
-	tooMany := partitionsAsked(req, s.config()) > maxPartitionsPerRequest
+	tooMany := totalRequestedPartitions(req, s.config()) > maxPartitionsPerRequest
 	answered := seen[string]{}
 	quota := s.mutations(r, req.Version >= 6)
 	var specs []cluster.TopicSpec
 	var at []int // index in resp.Topics of each spec
 	for i := range req.Topics {
 		t := &req.Topics[i]
-		name := keep(t.Topic)
+		name := detach(t.Topic)
 		if answered.again(name) {
 			continue
 		}
@@ -54,7 +54,7 @@ func handleCreateTopics(s *Server, r *requestContext, req *kmsg.CreateTopicsRequ
 			if err == nil {
 				err = checkShadowing(s.image(), &spec)
 			}
-			if err == nil && !req.ValidateOnly && !quota.Take(int(askedOf(t, s.config()))) {
+			if err == nil && !req.ValidateOnly && !quota.Take(int(requestedPartitions(t, s.config()))) {
 				err = mutationRefused()
 			}
 		}
@@ -80,14 +80,14 @@ func handleCreateTopics(s *Server, r *requestContext, req *kmsg.CreateTopicsRequ
 	}
 }
 
-func partitionsAsked(req *kmsg.CreateTopicsRequest, c *config.Broker) (n int64) {
+func totalRequestedPartitions(req *kmsg.CreateTopicsRequest, c *config.Broker) (n int64) {
 	for i := range req.Topics {
-		n += askedOf(&req.Topics[i], c)
+		n += requestedPartitions(&req.Topics[i], c)
 	}
 	return n
 }
 
-func askedOf(t *kmsg.CreateTopicsRequestTopic, c *config.Broker) int64 {
+func requestedPartitions(t *kmsg.CreateTopicsRequestTopic, c *config.Broker) int64 {
 	switch {
 	case len(t.ReplicaAssignment) > 0:
 		return int64(len(t.ReplicaAssignment))
@@ -99,7 +99,7 @@ func askedOf(t *kmsg.CreateTopicsRequestTopic, c *config.Broker) int64 {
 
 // topicSpec copies a topic out of the request and performs the checks that need no metadata.
 func topicSpec(t *kmsg.CreateTopicsRequestTopic, b *config.Broker) (cluster.TopicSpec, error) {
-	spec := cluster.TopicSpec{Name: keep(t.Topic), Partitions: t.NumPartitions, ReplicationFactor: t.ReplicationFactor}
+	spec := cluster.TopicSpec{Name: detach(t.Topic), Partitions: t.NumPartitions, ReplicationFactor: t.ReplicationFactor}
 	if err := meta.ValidateName(spec.Name); err != nil {
 		return spec, err
 	}
@@ -130,7 +130,7 @@ func topicSpec(t *kmsg.CreateTopicsRequestTopic, b *config.Broker) (cluster.Topi
 		if c.Value == nil {
 			return spec, refusal(protocol.InvalidConfig, "Null value not supported for topic configs: "+c.Name)
 		}
-		spec.Configs[keep(c.Name)] = keep(*c.Value)
+		spec.Configs[detach(c.Name)] = detach(*c.Value)
 	}
 	return spec, config.ValidateTopic(spec.Configs, b)
 }

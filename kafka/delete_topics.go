@@ -45,7 +45,7 @@ func handleDeleteTopics(s *Server, r *requestContext, req *kmsg.DeleteTopicsRequ
 		rt := kmsg.NewDeleteTopicsResponseTopic()
 		rt.TopicID = a.TopicID
 		if a.Topic != nil {
-			rt.Topic = new(keep(*a.Topic))
+			rt.Topic = new(detach(*a.Topic))
 		}
 		var err error
 		switch {

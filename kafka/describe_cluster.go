@@ -2,11 +2,11 @@ package kafka
 
 // DescribeCluster (key 60, versions 0 to 2)
 //
-// Addresses are those of the listener that the client came by. Controllers are brokers, and there is no listener of their
-// own: endpoint type 2 is refused.
+// Addresses are those of the client's listener.
 //
-// Two tagged fields are Balsa's own. A client that puts NodeTag into the request gets one with each broker. api.TunnelTag
-// carries an operator's request (operator.go).
+// Deviations from Kafka: controllers have no listener of their own, so endpoint type 2 is rejected. Two tagged fields
+// are specific to Balsa. A request with api.NodeTag gets an api.NodeInfo for each broker, and api.TunnelTag carries
+// an HTTP request (operator.go).
 
 import (
 	"encoding/json"
@@ -33,7 +33,7 @@ func (s *Server) nodeInfo(b *meta.Broker) []byte {
 	}
 	j, err := json.Marshal(info)
 	if err != nil {
-		panic(err) // a struct of a string and a time
+		panic(err) // a NodeInfo always encodes
 	}
 	return j
 }

@@ -26,12 +26,12 @@ import (
 const maxDescribedBytes = 64 << 20
 
 func handleDescribeConfigs(s *Server, _ *requestContext, req *kmsg.DescribeConfigsRequest, resp *kmsg.DescribeConfigsResponse) {
-	req.Resources = once(req.Resources, func(r kmsg.DescribeConfigsRequestResource) resource { return resource{r.ResourceType, r.ResourceName} })
+	req.Resources = dedupe(req.Resources, func(r kmsg.DescribeConfigsRequestResource) resource { return resource{r.ResourceType, r.ResourceName} })
 	size := 0
 	for i := range req.Resources {
 		res := &req.Resources[i]
 		rr := kmsg.NewDescribeConfigsResponseResource()
-		rr.ResourceType, rr.ResourceName = res.ResourceType, keep(res.ResourceName)
+		rr.ResourceType, rr.ResourceName = res.ResourceType, detach(res.ResourceName)
 		var entries []config.Entry
 		err := refusal(protocol.PolicyViolation, fmt.Sprintf("The response would exceed %d MiB: ask for fewer resources at once.", maxDescribedBytes>>20))
 		if size < maxDescribedBytes {

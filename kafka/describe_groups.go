@@ -8,6 +8,6 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 func handleDescribeGroups(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
 	req := kreq.(*kmsg.DescribeGroupsRequest)
-	req.Groups = once(req.Groups, itself)
+	req.Groups = dedupe(req.Groups, itself)
 	return s.groups.DescribeGroups(r.ctx, req), nil
 }

@@ -2,11 +2,11 @@ package kafka
 
 // DescribeLogDirs (key 35, versions 1 to 5)
 //
-// One directory, with every replica that is open on this broker, or those of the partitions asked for. OffsetLag is how
-// far the log's end is below the high watermark: 0 in a sound replica.
+// Reports the one data directory, with all open replicas or the requested ones. OffsetLag is how far the log end is
+// below the high watermark, which is 0 for a healthy replica.
 //
-// From version 2 on a partition that is led here has a tagged field of Balsa's own, api.ReplicaLagTag: what each other replica lacks. Clients
-// pass over tags that they do not know.
+// Deviation from Kafka: from version 2, a partition that this broker leads has the tagged field api.ReplicaLagTag, with the
+// bytes that each other replica is missing. Other clients skip unknown tags.
 
 import (
 	"encoding/binary"
@@ -30,9 +30,7 @@ func encodeLacks(lacks []partition.Lack) []byte {
 	return b
 }
 
-func handleDescribeLogDirs(s *Server, _ *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.DescribeLogDirsRequest)
-	resp := req.ResponseKind().(*kmsg.DescribeLogDirsResponse)
+func handleDescribeLogDirs(s *Server, _ *requestContext, req *kmsg.DescribeLogDirsRequest, resp *kmsg.DescribeLogDirsResponse) {
 	dir := kmsg.NewDescribeLogDirsResponseDir()
 	dir.Dir = s.config().DataDir()
 	if abs, err := filepath.Abs(dir.Dir); err == nil {
@@ -62,10 +60,9 @@ func handleDescribeLogDirs(s *Server, _ *requestContext, kreq kmsg.Request) (kms
 		}
 	}
 	resp.Dirs = append(resp.Dirs, dir)
-	return resp, nil
 }
 
-// addReplicas appends the topic's replicas that are open here; wanted nil: all.
+// addReplicas appends the topic's wanted replicas that are open on this broker. A nil wanted selects all.
 func (s *Server) addReplicas(to []kmsg.DescribeLogDirsResponseDirTopic, t *meta.Topic, wanted map[int32]bool) []kmsg.DescribeLogDirsResponseDirTopic {
 	rt := kmsg.NewDescribeLogDirsResponseDirTopic()
 	rt.Topic = t.Name

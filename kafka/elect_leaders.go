@@ -2,8 +2,10 @@ package kafka
 
 // ElectLeaders (key 43, versions 0 to 2; KIP-183, KIP-460)
 //
-// A preferred election is asked of the broker that leads the partition, and answered when the preferred replica leads. There
-// are no unclean elections: a partition without a leader is brought back by `balsa partition recover`, which says what it loses.
+// A preferred election is forwarded to the partition's current leader, and succeeds once the preferred replica leads.
+//
+// Deviation from Kafka: there are no unclean elections. `balsa partition recover` restores a leaderless partition, and
+// reports what is lost.
 
 import (
 	"context"
@@ -20,24 +22,22 @@ import (
 
 const uncleanElection = 1
 
-// leaderSettles is how long an election waits for a partition whose leadership has just moved: not every broker knows at once who
-// leads now. One that has no leader then has lost its majority.
-const leaderSettles = 2 * time.Second
+// leaderChangeWait is how long an election waits for a leader change to reach this broker. A partition that still has
+// no leader afterwards has lost its majority.
+const leaderChangeWait = 2 * time.Second
 
 // election is one partition of a request.
 type election struct {
 	topic string
 	id    int32
 	err   error
-	again bool // err may pass in a moment
+	again bool // err is probably transient
 }
 
-func handleElectLeaders(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.ElectLeadersRequest)
-	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
+func handleElectLeaders(s *Server, r *requestContext, req *kmsg.ElectLeadersRequest, resp *kmsg.ElectLeadersResponse) {
 	if req.ElectionType != 0 && req.ElectionType != uncleanElection {
 		resp.ErrorCode = protocol.InvalidRequest
-		return resp, nil
+		return
 	}
 	ctx, cancel := r.adminTimeout(req.TimeoutMillis)
 	defer cancel()
@@ -53,7 +53,7 @@ func handleElectLeaders(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.R
 	asked := seen[election]{}
 	for i := range req.Topics {
 		for _, id := range req.Topics[i].Partitions {
-			e := election{topic: keep(req.Topics[i].Topic), id: id}
+			e := election{topic: detach(req.Topics[i].Topic), id: id}
 			if !asked.again(e) {
 				all = append(all, &e)
 			}
@@ -79,16 +79,16 @@ func handleElectLeaders(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.R
 		p.Partition, p.ErrorCode, p.ErrorMessage = e.id, code, message
 		t.Partitions = append(t.Partitions, p)
 	}
-	return resp, nil
 }
 
-// elect holds the elections of partitions that are led here, and asks the other leaders for theirs if it may.
+// elect runs the elections of the partitions that this broker leads. If forward is set, it forwards the others to their
+// leaders.
 func (s *Server) elect(ctx context.Context, img *meta.Image, all []*election, kind int8, forward bool) {
 	elsewhere := map[int32][]*election{}
 	for _, e := range all {
 		e.err, e.again = nil, false
 		t := img.Topics[e.topic]
-		if t == nil || e.id < 0 || int(e.id) >= len(t.Partitions) {
+		if !knownPartition(t, e.id) {
 			e.err = refusal(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 			continue
 		}
@@ -121,9 +121,9 @@ func (s *Server) elect(ctx context.Context, img *meta.Image, all []*election, ki
 	wg.Wait()
 }
 
-// electAgain repeats, for leaderSettles at most, the elections that had no leader to be asked.
+// electAgain retries the elections that found no leader, for up to leaderChangeWait.
 func (s *Server) electAgain(ctx context.Context, all []*election, kind int8) {
-	over := time.After(leaderSettles)
+	over := time.After(leaderChangeWait)
 	for {
 		all = slices.DeleteFunc(slices.Clone(all), func(e *election) bool { return !e.again })
 		if len(all) == 0 {
@@ -140,20 +140,16 @@ func (s *Server) electAgain(ctx context.Context, all []*election, kind int8) {
 	}
 }
 
-// askToElect has another broker hold elections of partitions that it leads.
+// askToElect forwards elections to the broker that leads their partitions.
 func (s *Server) askToElect(ctx context.Context, node int32, some []*election) {
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.Version = protocol.Versions[protocol.ElectLeaders].Max
 	if d, ok := ctx.Deadline(); ok {
 		req.TimeoutMillis = int32(max(d.Sub(s.now()).Milliseconds(), 1))
 	}
-	type key struct {
-		topic string
-		id    int32
-	}
-	byKey := map[key]*election{}
+	byKey := map[topicPartition]*election{}
 	for _, e := range some {
-		byKey[key{e.topic, e.id}] = e
+		byKey[topicPartition{e.topic, e.id}] = e
 		e.err = refusal(protocol.UnknownServerError, "The leader did not answer for this partition.")
 		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != e.topic {
 			t := kmsg.NewElectLeadersRequestTopic()
@@ -172,7 +168,7 @@ func (s *Server) askToElect(ctx context.Context, node int32, some []*election) {
 	}
 	for _, t := range kresp.(*kmsg.ElectLeadersResponse).Topics {
 		for _, p := range t.Partitions {
-			e := byKey[key{t.Topic, p.Partition}]
+			e := byKey[topicPartition{t.Topic, p.Partition}]
 			switch {
 			case e == nil:
 			case p.ErrorCode == 0:

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A new cluster of a real broker has the newest features, and quotas that an administrator sets take effect.
@@ -50,7 +51,7 @@ func TestFeaturesAndQuotasEndToEnd(t *testing.T) {
 	u.Feature, u.MaxVersionLevel, u.UpgradeType = meta.FeatureGroup, 0, meta.SafeDowngrade
 	down.FeatureUpdates = append(down.FeatureUpdates, u)
 	// A broker may still be registering what it supports.
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		resp, err := down.RequestWith(ctx, cl)
 		if err != nil {
 			return err

@@ -59,7 +59,7 @@ type fetchCall struct {
 	throttle time.Duration
 }
 
-func (k *conn) answerFetch(r *request) error {
+func (k *conn) serveFetch(r *request) error {
 	req, err := decodeFetch(r.body, r.header.Version)
 	if err != nil {
 		return err
@@ -160,8 +160,8 @@ func (c *fetchCall) openSession() {
 func (c *fetchCall) poll(ctx context.Context) {
 	w := waiter{deadline: c.deadline}
 	defer w.stop()
-	for look := 0; ; look++ {
-		looked := time.Now()
+	for scan := 0; ; scan++ {
+		scanned := time.Now()
 		w.reset()
 		bytes, answer := c.readAll(&w)
 		if answer || bytes >= int(c.req.minBytes) || len(c.results) == 0 {
@@ -172,8 +172,8 @@ func (c *fetchCall) poll(ctx context.Context) {
 		}
 		c.releaseRanges() // nothing stays pinned while waiting
 		began := time.Now()
-		if look > 0 { // woken with too little data, which can happen on every append
-			w.rest(ctx, c.k.stop, min(restFactor*began.Sub(looked), maxRest))
+		if scan > 0 { // woken with too little data, which can happen on every append
+			w.backOff(ctx, c.k.stop, min(backoffFactor*began.Sub(scanned), maxBackoff))
 		}
 		w.wait(ctx, c.k.stop)
 		c.waited += time.Since(began)
@@ -233,7 +233,7 @@ func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, w *waiter, used int
 		return
 	}
 	local, ok := c.s.node.Partition(t.ID, p.partition)
-	if c.racks && c.elsewhere(img, t, r, local, w, used) {
+	if c.racks && c.routeByRack(img, t, r, local, w, used) {
 		return
 	}
 	if !ok {
@@ -243,7 +243,7 @@ func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, w *waiter, used int
 	}
 	w.add(local.Changed()) // before Read, so that no change is missed
 	read, err := local.Read(c.readRequest(p, used))
-	c.took(t, r, local, read, err)
+	c.setResult(t, r, local, read, err)
 }
 
 // readRequest builds a partition read that is limited to the remaining space in the response.
@@ -256,7 +256,7 @@ func (c *fetchCall) readRequest(p *fetchPart, used int) partition.ReadRequest {
 }
 
 // setResult stores the outcome of a partition read in r.
-func (c *fetchCall) took(t *meta.Topic, r *fetchResult, local *partition.Partition, read partition.ReadResult, err error) {
+func (c *fetchCall) setResult(t *meta.Topic, r *fetchResult, local *partition.Partition, read partition.ReadResult, err error) {
 	p := r.part
 	if err == nil && c.version < 10 && hasZstd(read.Ranges) {
 		read.Release()
@@ -308,7 +308,7 @@ func hasZstd(ranges []segment.Range) bool {
 
 // changed reports whether an incremental response must include the partition, and records the offsets that it will
 // report.
-func (r *fetchResult) news() bool {
+func (r *fetchResult) changed() bool {
 	sp := r.session
 	hw, start := r.read.HighWatermark, r.read.LogStartOffset
 	if r.code != 0 {
@@ -329,25 +329,25 @@ func (r *fetchResult) news() bool {
 //	tags: 0 node endpoints (v16)
 func (k *conn) sendFetch(r *request, c *fetchCall) error {
 	flex := flexibleRequest(protocol.Fetch, c.version)
-	told := make([]*fetchResult, 0, len(c.results))
+	included := make([]*fetchResult, 0, len(c.results))
 	for i := range c.results {
 		res := &c.results[i]
-		if res.session == nil || res.news() || c.full {
-			told = append(told, res)
+		if res.session == nil || res.changed() || c.full {
+			included = append(included, res)
 		}
 		if res.session != nil && res.read.Bytes > 0 {
 			c.session.order.MoveToBack(res.session.elem)
 		}
 	}
 	total := 0
-	for _, res := range told {
+	for _, res := range included {
 		total += res.read.Bytes
 	}
 	copied := total <= copyBelow
 	if copied {
 		bp := copyBuffers.Get().(*[]byte)
 		defer copyBuffers.Put(bp)
-		k.copyRecords(told, (*bp)[:0])
+		k.copyRecords(included, (*bp)[:0])
 	}
 	sessionID := int32(0)
 	if c.session != nil && c.s.sessions.alive(c.session) {
@@ -355,7 +355,7 @@ func (k *conn) sendFetch(r *request, c *fetchCall) error {
 	}
 	if c.session != nil {
 		// Group the partitions by topic, because sessions reorder them.
-		slices.SortStableFunc(told, func(a, b *fetchResult) int {
+		slices.SortStableFunc(included, func(a, b *fetchResult) int {
 			if d := slices.Compare(a.part.id[:], b.part.id[:]); d != 0 {
 				return d
 			}
@@ -375,27 +375,27 @@ func (k *conn) sendFetch(r *request, c *fetchCall) error {
 		e.i32(sessionID)
 	}
 	topics := 0
-	for i, res := range told {
-		if i == 0 || !sameTopic(told[i-1], res) {
+	for i, res := range included {
+		if i == 0 || !sameTopic(included[i-1], res) {
 			topics++
 		}
 	}
 	var pieces []piece
 	elsewhere := 0
 	e.array(topics)
-	for i := 0; i < len(told); {
+	for i := 0; i < len(included); {
 		j := i + 1
-		for j < len(told) && sameTopic(told[i], told[j]) {
+		for j < len(included) && sameTopic(included[i], included[j]) {
 			j++
 		}
 		if c.version >= 13 {
-			e.b = append(e.b, told[i].part.id[:]...)
+			e.b = append(e.b, included[i].part.id[:]...)
 		} else {
-			e.string(told[i].part.name)
+			e.string(included[i].part.name)
 		}
 		e.array(j - i)
 		for ; i < j; i++ {
-			res := told[i]
+			res := included[i]
 			k.s.m.failed(res.code)
 			e.partition(c, res)
 			e.bytesLen(res.read.Bytes)
@@ -422,8 +422,8 @@ func (k *conn) sendFetch(r *request, c *fetchCall) error {
 
 // copyRecords reads the records of a small response into buf. Nothing has been sent yet, so a read error fails only its
 // partition.
-func (k *conn) copyRecords(told []*fetchResult, buf []byte) {
-	for _, res := range told {
+func (k *conn) copyRecords(included []*fetchResult, buf []byte) {
+	for _, res := range included {
 		from := len(buf)
 		for _, r := range res.read.Ranges {
 			n := len(buf)
@@ -530,12 +530,12 @@ const fewChans = 8
 // A fetch with a large min_bytes on many partitions would rescan all of them after every append. So it backs off for
 // backoffFactor times the duration of the last scan, up to maxBackoff.
 const (
-	restFactor = 9
-	maxRest    = 20 * time.Millisecond
+	backoffFactor = 9
+	maxBackoff    = 20 * time.Millisecond
 )
 
 // backOff returns after d, at the deadline, or when ctx or stop ends.
-func (w *waiter) rest(ctx context.Context, stop <-chan struct{}, d time.Duration) {
+func (w *waiter) backOff(ctx context.Context, stop <-chan struct{}, d time.Duration) {
 	t := time.NewTimer(min(d, time.Until(w.deadline)))
 	defer t.Stop()
 	select {

@@ -23,18 +23,18 @@ import (
 // consumers. A client that returns to the leader within redirectCooldown is served by the leader for that long.
 
 const (
-	sentAwayFor = 30 * time.Second
+	redirectCooldown = 30 * time.Second
 	// maxRedirected limits the redirects that a connection remembers. At the limit, all are forgotten.
-	maxSentAway = maxFetchParts
+	maxRedirected = maxFetchParts
 )
 
 // routeByRack handles a partition for a client that names its rack. A leader may redirect to a follower, and a follower
 // reads or redirects to the leader. It returns false if the partition should be read normally. local may be nil.
-func (c *fetchCall) elsewhere(img *meta.Image, t *meta.Topic, r *fetchResult, local *partition.Partition, w *waiter, used int) bool {
+func (c *fetchCall) routeByRack(img *meta.Image, t *meta.Topic, r *fetchResult, local *partition.Partition, w *waiter, used int) bool {
 	p := r.part
 	if local != nil {
 		if _, leads := local.Leading(); leads {
-			return c.sendAway(img, t, r, local)
+			return c.redirectToFollower(img, t, r, local)
 		}
 	}
 	leader, known := c.s.node.Leader(t.ID, p.partition)
@@ -42,7 +42,7 @@ func (c *fetchCall) elsewhere(img *meta.Image, t *meta.Topic, r *fetchResult, lo
 	case leader.Node == c.s.node.Self():
 		return false
 	case !known: // this broker may be isolated, and another may know the leader
-		return c.sendOn(img, t, r)
+		return c.redirectToAnyReplica(img, t, r)
 	case p.currentEpoch >= 0 && p.currentEpoch < leader.Epoch: // older clients send -1
 		r.code = protocol.FencedLeaderEpoch
 		r.leader, r.hasHint = c.hints.add(t.ID, p.partition)
@@ -55,22 +55,22 @@ func (c *fetchCall) elsewhere(img *meta.Image, t *meta.Topic, r *fetchResult, lo
 		w.add(local.Changed()) // before the read, so that no change is missed
 		read, err := local.ReadFollower(c.readRequest(p, used))
 		if !errors.Is(err, partition.ErrNotServing) {
-			c.took(t, r, local, read, err)
+			c.setResult(t, r, local, read, err)
 			c.s.m.followerReads.Inc()
 			return true
 		}
 	}
-	r.read, r.prefer = nothing, leader.Node
+	r.read, r.prefer = unknownOffsets, leader.Node
 	return true
 }
 
 // redirectToFollower redirects the client to a follower in its rack, if one is suitable.
-func (c *fetchCall) sendAway(img *meta.Image, t *meta.Topic, r *fetchResult, local *partition.Partition) bool {
+func (c *fetchCall) redirectToFollower(img *meta.Image, t *meta.Topic, r *fetchResult, local *partition.Partition) bool {
 	p := r.part
 	if self := img.Brokers[c.s.node.Self()]; self != nil && self.Rack == c.req.rack {
 		return false
 	}
-	if c.sentLately(p) {
+	if c.recentlyRedirected(p) {
 		return false
 	}
 	// Check the racks first: usually no replica is in the client's rack, which saves querying the partition.
@@ -88,20 +88,20 @@ func (c *fetchCall) sendAway(img *meta.Image, t *meta.Topic, r *fetchResult, loc
 	if best.Replica.Node < 0 {
 		return false
 	}
-	c.send(r, offsets, best.Replica.Node)
+	c.redirect(r, offsets, best.Replica.Node)
 	return true
 }
 
 // redirectToAnyReplica redirects the client to any other replica, which is the leader or may know it.
-func (c *fetchCall) sendOn(img *meta.Image, t *meta.Topic, r *fetchResult) bool {
+func (c *fetchCall) redirectToAnyReplica(img *meta.Image, t *meta.Topic, r *fetchResult) bool {
 	_, mp, ok := img.Lookup(t.ID, r.part.partition)
-	if !ok || c.sentLately(r.part) {
+	if !ok || c.recentlyRedirected(r.part) {
 		return false
 	}
 	for _, x := range mp.Replicas {
 		if b := img.Brokers[x.Node]; x.Node != c.s.node.Self() && b != nil {
 			if _, ok := endpointOf(b, c.hints.listener); ok {
-				c.send(r, nothing, x.Node)
+				c.redirect(r, unknownOffsets, x.Node)
 				return true
 			}
 		}
@@ -110,22 +110,22 @@ func (c *fetchCall) sendOn(img *meta.Image, t *meta.Topic, r *fetchResult) bool 
 }
 
 // recentlyRedirected reports whether the client has come back soon after a redirect for the partition.
-func (c *fetchCall) sentLately(p *fetchPart) bool {
-	at, ok := c.k.sentAway[p.fetchKey]
-	return ok && c.s.now().Sub(at) < sentAwayFor
+func (c *fetchCall) recentlyRedirected(p *fetchPart) bool {
+	at, ok := c.k.redirected[p.fetchKey]
+	return ok && c.s.now().Sub(at) < redirectCooldown
 }
 
 // redirect responds with a preferred read replica and no records.
-func (c *fetchCall) send(r *fetchResult, offsets partition.ReadResult, to int32) {
-	if c.k.sentAway == nil || len(c.k.sentAway) >= maxSentAway {
-		c.k.sentAway = map[fetchKey]time.Time{}
+func (c *fetchCall) redirect(r *fetchResult, offsets partition.ReadResult, to int32) {
+	if c.k.redirected == nil || len(c.k.redirected) >= maxRedirected {
+		c.k.redirected = map[fetchKey]time.Time{}
 	}
-	c.k.sentAway[r.part.fetchKey] = c.s.now()
+	c.k.redirected[r.part.fetchKey] = c.s.now()
 	r.read, r.prefer = offsets, to
 }
 
 // unknownOffsets is the result from a broker that has no information about a partition.
-var nothing = partition.ReadResult{HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1}
+var unknownOffsets = partition.ReadResult{HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1}
 
 // inRack reports whether another broker is alive, is in the client's rack and has the client's listener.
 func (c *fetchCall) inRack(img *meta.Image, node int32) bool {

@@ -21,6 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
@@ -74,7 +75,7 @@ func realBrokers(t *testing.T, racks []string, settings map[string]string) ([]*c
 	}
 	t.Cleanup(cl.Close)
 	for _, n := range nodes {
-		eventually(t, n.Ready)
+		testkit.UntilOK(t, "the expected state", n.Ready)
 	}
 	return nodes, cl
 }
@@ -132,7 +133,7 @@ func TestFetchFromFollower(t *testing.T) {
 		}
 	}
 	// The follower hears of the last commit within the commit timeout; the leader, a moment later, that both have everything.
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		if p, ok := nodes[follower-1].Partition(meta.TopicID(td.ID), 0); !ok || p.HighWatermark() != 10 {
 			return errors.New("the follower does not know all to be committed")
 		}
@@ -173,7 +174,7 @@ func TestFetchFromFollower(t *testing.T) {
 	if _, err := adm.DeleteRecords(ctx, kadm.OffsetsList{{Topic: "t", Partition: 0, At: 5}}.Offsets()); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		if p, ok := nodes[follower-1].Partition(meta.TopicID(td.ID), 0); !ok || p.LogStart() != 5 {
 			return errors.New("the follower has not applied the log start")
 		}

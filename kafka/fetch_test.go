@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -216,7 +217,7 @@ func TestFetchWaits(t *testing.T) {
 		req.MaxWaitMillis = 600_000
 		consumer.send(req, 13)
 		_ = consumer.Close()
-		eventually(t, func() error {
+		testkit.UntilOK(t, "the expected state", func() error {
 			if s.Connections() > 1 {
 				return errors.New("the fetch of a client that is gone goes on")
 			}
@@ -273,7 +274,7 @@ func TestFetchErrorsAreKnownToConsumers(t *testing.T) {
 		fmt.Errorf("%w: no majority confirmed the leader: %w", partition.ErrTimedOut, context.DeadlineExceeded), context.Canceled,
 	} {
 		c, r := &fetchCall{s: s, version: 12}, &fetchResult{part: &fetchPart{}}
-		if c.took(topic, r, local, partition.ReadResult{}, err); r.code != protocol.NotLeaderOrFollower {
+		if c.setResult(topic, r, local, partition.ReadResult{}, err); r.code != protocol.NotLeaderOrFollower {
 			t.Errorf("%v: %s", err, protocol.ErrorName(r.code))
 		}
 	}
@@ -319,7 +320,7 @@ type countedNode struct {
 func (n *countedNode) Partition(t meta.TopicID, p int32) (*partition.Partition, bool) {
 	if p == n.last {
 		n.looks.Add(1)
-		time.Sleep(maxRest / 5)
+		time.Sleep(maxBackoff / 5)
 	}
 	return n.soloNode.Partition(t, p)
 }
@@ -338,7 +339,7 @@ func TestFetchRestsBetweenLooks(t *testing.T) {
 	req := fetchOf("t", topic.ID, 0, all...)
 	req.MinBytes, req.MaxWaitMillis = 40<<20, 600_000
 	consumer.send(req, 13)
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		if node.looks.Load() == 0 {
 			return errors.New("nothing was looked at")
 		}
@@ -349,7 +350,7 @@ func TestFetchRestsBetweenLooks(t *testing.T) {
 		producer.produce(topic, 0, "value")
 	}
 	looks := node.looks.Load()
-	if took := time.Since(began); looks > int64(took/maxRest)+2 {
+	if took := time.Since(began); looks > int64(took/maxBackoff)+2 {
 		t.Errorf("%d looks at all partitions in %v, for %d appends", looks, took, appends)
 	}
 }

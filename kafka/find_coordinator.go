@@ -30,10 +30,10 @@ const (
 // coordinatorWait limits the wait for a coordinator; a failover usually takes less. Waiting is better than an error,
 // after which the client backs off and may ask the dead broker next. Some clients abandon their group after two such
 // failures in a row.
-const coordinatorPatience = 500 * time.Millisecond
+const coordinatorWait = 500 * time.Millisecond
 
 func handleFindCoordinator(s *Server, r *requestContext, req *kmsg.FindCoordinatorRequest, resp *kmsg.FindCoordinatorResponse) {
-	wait, cancel := context.WithTimeout(r.calm, coordinatorPatience) // for all keys together
+	wait, cancel := context.WithTimeout(r.waitCtx, coordinatorWait) // for all keys together
 	defer cancel()
 	if req.Version < 4 {
 		c := s.findCoordinator(r, wait, req.CoordinatorType, req.CoordinatorKey)

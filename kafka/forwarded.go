@@ -31,7 +31,7 @@ func (s *Server) ServeForwarded(ctx context.Context, from int32, req kmsg.Reques
 		ctx, cancel = context.WithTimeout(ctx, time.Until(d)*4/5)
 		defer cancel()
 	}
-	r := &requestContext{ctx: ctx, calm: ctx, clientID: fmt.Sprintf("broker-%d", from), identity: auth.Identity{Operator: true}, forwarded: true}
+	r := &requestContext{ctx: ctx, waitCtx: ctx, clientID: fmt.Sprintf("broker-%d", from), identity: auth.Identity{Operator: true}, forwarded: true}
 	r.header.Key, r.header.Version = req.Key(), req.GetVersion()
 	resp, err = h.handle(s, r, req)
 	if err == nil && resp == nil {

@@ -26,6 +26,7 @@ import (
 	"github.com/balsa-broker/balsa/coordinator"
 	"github.com/balsa-broker/balsa/coordinator/group"
 	"github.com/balsa-broker/balsa/coordinator/txn"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/share"
 )
@@ -94,7 +95,7 @@ func groupServer(t *testing.T, settings map[string]string, with ...func(*Options
 			t.Error(err)
 		}
 	})
-	eventually(t, node.Ready)
+	testkit.UntilOK(t, "the expected state", node.Ready)
 	return s, l.Addr().String()
 }
 
@@ -236,11 +237,11 @@ func TestGroupOfTwo(t *testing.T) {
 			}
 			produce(0, 40)
 			a := member("a")
-			eventually(t, all(40))
+			testkit.UntilOK(t, "the expected state", all(40))
 			b := member("b")
-			eventually(t, func() error { return own.all(4, 2) })
+			testkit.UntilOK(t, "the expected state", func() error { return own.all(4, 2) })
 			produce(40, 40)
-			eventually(t, all(80))
+			testkit.UntilOK(t, "the expected state", all(80))
 
 			checkDescribed(ctx, t, adm, next, c.balancer.ProtocolName())
 			checkGroupOperations(ctx, t, admin, next)
@@ -248,10 +249,10 @@ func TestGroupOfTwo(t *testing.T) {
 				t.Fatal(listed, err)
 			}
 			a.CloseAllowingRebalance()
-			eventually(t, func() error { return own.all(4, 1) })
+			testkit.UntilOK(t, "the expected state", func() error { return own.all(4, 1) })
 			produce(80, 40)
-			eventually(t, all(120))
-			eventually(t, func() error {
+			testkit.UntilOK(t, "the expected state", all(120))
+			testkit.UntilOK(t, "the expected state", func() error {
 				offsets, err := adm.FetchOffsets(ctx, "g")
 				if err != nil {
 					return err
@@ -312,7 +313,7 @@ func checkGroupOperations(ctx context.Context, t *testing.T, cl *kgo.Client, nex
 func checkDescribed(ctx context.Context, t *testing.T, adm *kadm.Client, next bool, protocol string) {
 	t.Helper()
 	if next {
-		eventually(t, func() error {
+		testkit.UntilOK(t, "the expected state", func() error {
 			groups, err := adm.DescribeConsumerGroups(ctx, "g", "unknown")
 			if err != nil {
 				return err
@@ -369,7 +370,7 @@ func TestInternalTopics(t *testing.T) {
 	if err := adm.CommitAllOffsets(ctx, "g", kadm.Offsets{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		_, err := adm.FetchOffsets(ctx, "g")
 		return err
 	})
@@ -403,7 +404,7 @@ func TestFindCoordinator(t *testing.T) {
 	c := dialRaw(t, addr)
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.CoordinatorKey, req.CoordinatorKeys = "g", []string{"g", "h"}
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		if code := c.ask(req, 2).(*kmsg.FindCoordinatorResponse).ErrorCode; code != 0 {
 			return kerr.ErrorForCode(code)
 		}
@@ -437,22 +438,22 @@ func TestFindCoordinatorWaits(t *testing.T) {
 	c := dialRaw(t, addr)
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.CoordinatorKey, req.CoordinatorKeys = "g", []string{"g", "h"}
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		return kerr.ErrorForCode(c.ask(req, 2).(*kmsg.FindCoordinatorResponse).ErrorCode)
 	})
 	node.silent.Store(true) // of who leads elsewhere
 	node.away.Store(true)
 	start := time.Now()
 	for _, r := range c.ask(req, 6).(*kmsg.FindCoordinatorResponse).Coordinators {
-		if r.ErrorCode != kerr.CoordinatorNotAvailable.Code || time.Since(start) < coordinatorPatience {
+		if r.ErrorCode != kerr.CoordinatorNotAvailable.Code || time.Since(start) < coordinatorWait {
 			t.Errorf("after %v: %+v", time.Since(start), r)
 		}
 	}
 	// The next one is there in time; how long a busy machine takes to notice is not the point.
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		node.away.Store(true)
 		c.send(req, 2)
-		time.AfterFunc(coordinatorPatience/10, func() { node.away.Store(false) })
+		time.AfterFunc(coordinatorWait/10, func() { node.away.Store(false) })
 		return kerr.ErrorForCode(c.read(req, 2).(*kmsg.FindCoordinatorResponse).ErrorCode)
 	})
 }
@@ -463,7 +464,7 @@ func TestJoinsThatWait(t *testing.T) {
 	find := dialRaw(t, addr)
 	freq := kmsg.NewPtrFindCoordinatorRequest()
 	freq.CoordinatorKey = "g"
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		if code := find.ask(freq, 2).(*kmsg.FindCoordinatorResponse).ErrorCode; code != 0 {
 			return kerr.ErrorForCode(code)
 		}
@@ -486,7 +487,7 @@ func TestJoinsThatWait(t *testing.T) {
 		return len(find.ask(req, 5).(*kmsg.DescribeGroupsResponse).Groups[0].Members)
 	}
 	wait := func(n int) {
-		eventually(t, func() error {
+		testkit.UntilOK(t, "the expected state", func() error {
 			if m := members(); m != n {
 				return fmt.Errorf("%d members, not %d", m, n)
 			}
@@ -561,7 +562,7 @@ func TestGroupChangesItsProtocol(t *testing.T) {
 			}
 			sent++
 		}
-		eventually(t, func() error {
+		testkit.UntilOK(t, "the expected state", func() error {
 			mu.Lock()
 			defer mu.Unlock()
 			if len(got) != sent {
@@ -572,7 +573,7 @@ func TestGroupChangesItsProtocol(t *testing.T) {
 	}
 	kind := func(want string) {
 		t.Helper()
-		eventually(t, func() error {
+		testkit.UntilOK(t, "the expected state", func() error {
 			listed, err := kmsg.NewPtrListGroupsRequest().RequestWith(ctx, admin)
 			if err == nil && (len(listed.Groups) != 1 || listed.Groups[0].GroupType != want) {
 				err = fmt.Errorf("%+v", listed)
@@ -584,11 +585,11 @@ func TestGroupChangesItsProtocol(t *testing.T) {
 	produce()
 	kind("classic")
 	next := member("next", kgo.Balancers(kgo.StickyBalancer()), kgo.ServerSideBalancer())
-	eventually(t, func() error { return own.all(4, 2) })
+	testkit.UntilOK(t, "the expected state", func() error { return own.all(4, 2) })
 	kind("consumer")
 	produce()
 	next.CloseAllowingRebalance()
-	eventually(t, func() error { return own.all(4, 1) })
+	testkit.UntilOK(t, "the expected state", func() error { return own.all(4, 1) })
 	kind("classic")
 	produce()
 	old.CloseAllowingRebalance()
@@ -645,7 +646,7 @@ func TestLastWords(t *testing.T) {
 	}
 	cl := groupClient(t, addr, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit())
 	commit, leave := kmsg.NewPtrOffsetCommitRequest(), kmsg.NewPtrLeaveGroupRequest()
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		groups, err := adm.DescribeGroups(t.Context(), "g")
 		if err == nil && groups["g"].State != "Stable" {
 			err = fmt.Errorf("%+v", groups["g"])
@@ -663,7 +664,7 @@ func TestLastWords(t *testing.T) {
 	c.send(commit, 8)
 	c.send(leave, 4)
 	_ = c.Close()
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		offsets, err := adm.FetchOffsets(t.Context(), "g")
 		if err != nil {
 			return err

@@ -18,13 +18,13 @@ func handleJoinGroup(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Resp
 	for i := range req.Protocols { // they outlive the frame
 		req.Protocols[i].Metadata = bytes.Clone(req.Protocols[i].Metadata)
 	}
-	r.leaveFrame()
-	return s.groups.JoinGroup(r.calm, group.Client{ID: r.clientID, Host: "/" + r.identity.Host}, req), nil
+	r.releaseFrame()
+	return s.groups.JoinGroup(r.waitCtx, group.Client{ID: r.clientID, Host: "/" + r.identity.Host}, req), nil
 }
 
 // releaseFrame calls r.release if it is set.
-func (r *requestContext) leaveFrame() {
-	if r.park != nil {
-		r.park()
+func (r *requestContext) releaseFrame() {
+	if r.release != nil {
+		r.release()
 	}
 }

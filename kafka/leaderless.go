@@ -28,7 +28,7 @@ type leaderless struct {
 	mu sync.Mutex
 	// timedOut holds the partitions for which a wait timed out. No response waits for them again until they have had a
 	// leader.
-	vain map[partitionKey]struct{}
+	timedOut map[partitionKey]struct{}
 }
 
 // pending removes the timed-out partitions from parts.
@@ -36,19 +36,19 @@ func (l *leaderless) pending(parts []partitionKey) []partitionKey {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.DeleteFunc(parts, func(p partitionKey) bool {
-		_, vain := l.vain[p]
-		return vain
+		_, timedOut := l.timedOut[p]
+		return timedOut
 	})
 }
 
 func (l *leaderless) gaveUp(parts []partitionKey) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.vain == nil {
-		l.vain = map[partitionKey]struct{}{}
+	if l.timedOut == nil {
+		l.timedOut = map[partitionKey]struct{}{}
 	}
 	for _, p := range parts {
-		l.vain[p] = struct{}{}
+		l.timedOut[p] = struct{}{}
 	}
 }
 
@@ -56,7 +56,7 @@ func (l *leaderless) gaveUp(parts []partitionKey) {
 func (l *leaderless) forget(gone func(partitionKey) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	maps.DeleteFunc(l.vain, func(p partitionKey, _ struct{}) bool { return gone(p) })
+	maps.DeleteFunc(l.timedOut, func(p partitionKey, _ struct{}) bool { return gone(p) })
 }
 
 // withLeaders calls answer, which builds a response and returns the partitions that are electing a leader. If there are

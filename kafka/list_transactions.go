@@ -69,7 +69,7 @@ func handleListTransactions(s *Server, r *requestContext, req *kmsg.ListTransact
 }
 
 func handleDescribeTransactions(s *Server, r *requestContext, req *kmsg.DescribeTransactionsRequest, resp *kmsg.DescribeTransactionsResponse) {
-	for _, id := range once(req.TransactionalIDs, itself) {
+	for _, id := range dedupe(req.TransactionalIDs, itself) {
 		out := kmsg.NewDescribeTransactionsResponseTransactionState()
 		out.TransactionalID = id
 		var t *txn.Txn

@@ -51,7 +51,7 @@ func (s *Server) alterLoggers(broker string, ops []kmsg.IncrementalAlterConfigsR
 		} else {
 			s.levels.Reset(op.Name)
 		}
-		s.log.Info("a log level was changed", "logger", keep(op.Name), "level", s.levels.Get(op.Name))
+		s.log.Info("a log level was changed", "logger", detach(op.Name), "level", s.levels.Get(op.Name))
 	}
 	return nil
 }

@@ -38,17 +38,17 @@ type session struct {
 }
 
 // checkExpiry returns an error if the session has ended, after which no request may be handled.
-func (s *session) over() error {
+func (s *session) checkExpiry() error {
 	switch {
 	case s.deleted.Load():
 		return net.ErrClosed
 	case !s.until.IsZero() && time.Now().After(s.until):
-		return errSessionOver
+		return errSessionExpired
 	}
 	return nil
 }
 
-var errSessionOver = errors.New("the login has expired, and the client did not log in again")
+var errSessionExpired = errors.New("the login has expired, and the client did not log in again")
 
 // login performs the initial authentication.
 func (k *conn) login() error {
@@ -62,7 +62,7 @@ func (k *conn) login() error {
 			case *kmsg.SASLHandshakeRequest:
 				return k.authenticate(ctx, l, req)
 			case *kmsg.ApiVersionsRequest:
-				err = k.tellVersions(l, req)
+				err = k.replyVersions(l, req)
 			default:
 				err = fmt.Errorf("%w: SaslAuthenticate before SaslHandshake", protocol.ErrMalformed)
 			}
@@ -75,23 +75,23 @@ func (k *conn) login() error {
 
 // reauthenticate performs a re-authentication if the next request is a SaslHandshake. Otherwise it returns false, and
 // an error if the session has expired.
-func (k *conn) loginAgain() (again bool, err error) {
+func (k *conn) reauthenticate() (again bool, err error) {
 	_ = k.nc.SetReadDeadline(time.Now().Add(frameTime))
 	head, err := k.br.Peek(protocol.FrameLenSize + 2)
 	if err != nil {
 		return false, err
 	}
 	if key := int16(binary.BigEndian.Uint16(head[protocol.FrameLenSize:])); key != protocol.SaslHandshake {
-		return false, k.session.over()
+		return false, k.session.checkExpiry()
 	}
-	r := &request{idle: make(chan struct{})}
+	r := &request{barrier: make(chan struct{})}
 	select {
 	case k.queue <- r:
 	case <-k.s.ctx.Done():
 		return false, context.Canceled
 	}
 	select {
-	case <-r.idle:
+	case <-r.barrier:
 	case <-k.s.ctx.Done():
 		return false, context.Canceled
 	}
@@ -139,8 +139,8 @@ func (k *conn) readLogin() (*loginRequest, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &loginRequest{request: request{asked: time.Now()}}
-	l.start = l.asked
+	l := &loginRequest{request: request{firstByte: time.Now()}}
+	l.start = l.firstByte
 	l.header = hd
 	switch hd.Key {
 	case protocol.ApiVersions, protocol.SaslHandshake, protocol.SaslAuthenticate:
@@ -201,7 +201,7 @@ func (k *conn) readLoginFrame(least int) ([]byte, error) {
 }
 
 // replyVersions responds to ApiVersions before authentication.
-func (k *conn) tellVersions(l *loginRequest, req *kmsg.ApiVersionsRequest) error {
+func (k *conn) replyVersions(l *loginRequest, req *kmsg.ApiVersionsRequest) error {
 	if l.unsupported {
 		resp := apiVersions()
 		resp.ErrorCode = protocol.UnsupportedVersion
@@ -252,7 +252,7 @@ func (k *conn) authenticate(ctx context.Context, l *loginRequest, req *kmsg.SASL
 	}
 	step := k.step
 	if l.header.Version == 0 {
-		step = k.bareStep
+		step = k.rawStep
 	}
 	for {
 		if err := step(ctx, login); err != nil {
@@ -335,7 +335,7 @@ func (k *conn) stepLogin(ctx context.Context, login *auth.Login, message []byte)
 }
 
 // rawStep exchanges one SASL message without Kafka headers. It reports a failure by closing the connection.
-func (k *conn) bareStep(ctx context.Context, login *auth.Login) error {
+func (k *conn) rawStep(ctx context.Context, login *auth.Login) error {
 	message, err := k.readLoginFrame(0)
 	if err != nil {
 		return err

@@ -50,7 +50,7 @@ func (s *Server) alive(img *meta.Image, id int32) bool {
 // advertisedBrokers returns the sorted ids of the live brokers. If fewer than half appear alive, this broker is
 // probably the isolated one and returns all of them. Clients replace their broker list with each response, and would
 // otherwise never contact the working brokers again.
-func (s *Server) shown(img *meta.Image) []int32 {
+func (s *Server) advertisedBrokers(img *meta.Image) []int32 {
 	all := slices.Sorted(maps.Keys(img.Brokers))
 	heard := slices.DeleteFunc(slices.Clone(all), func(id int32) bool { return !s.alive(img, id) })
 	if 2*len(heard) < len(all) {
@@ -72,20 +72,20 @@ func handleMetadata(s *Server, r *requestContext, req *kmsg.MetadataRequest, res
 		name string
 		id   meta.TopicID
 	}
-	req.Topics = once(req.Topics, func(t kmsg.MetadataRequestTopic) topic {
+	req.Topics = dedupe(req.Topics, func(t kmsg.MetadataRequestTopic) topic {
 		if t.TopicID != (meta.TopicID{}) || t.Topic == nil {
 			return topic{id: t.TopicID}
 		}
 		return topic{name: *t.Topic}
 	})
-	s.withLeaders(r.calm, func() []partitionKey {
+	s.withLeaders(r.waitCtx, func() []partitionKey {
 		img := s.image()
 		resp.ControllerID = s.node.Controller()
 		if img.ClusterID != "" {
 			resp.ClusterID = &img.ClusterID
 		}
 		resp.Brokers, resp.Topics = nil, nil
-		for _, id := range s.shown(img) {
+		for _, id := range s.advertisedBrokers(img) {
 			if e, ok := endpointOf(img.Brokers[id], r.listener); ok {
 				resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: id, Host: e.host, Port: e.port, Rack: e.rack})
 			}
@@ -98,7 +98,7 @@ func handleMetadata(s *Server, r *requestContext, req *kmsg.MetadataRequest, res
 			}
 		}
 		for i := range req.Topics {
-			resp.Topics = append(resp.Topics, a.asked(&req.Topics[i]))
+			resp.Topics = append(resp.Topics, a.requested(&req.Topics[i]))
 		}
 		return a.electing
 	})
@@ -123,7 +123,7 @@ type metadataAnswer struct {
 
 // requested describes one requested topic. An ID takes precedence, because Java's client sends an empty name with it
 // and others send null.
-func (a *metadataAnswer) asked(rt *kmsg.MetadataRequestTopic) kmsg.MetadataResponseTopic {
+func (a *metadataAnswer) requested(rt *kmsg.MetadataRequestTopic) kmsg.MetadataResponseTopic {
 	out := kmsg.NewMetadataResponseTopic()
 	out.AuthorizedOperations = math.MinInt32
 	byID := rt.TopicID != (meta.TopicID{})
@@ -208,7 +208,7 @@ type leadership struct {
 
 // advertisedReplicas returns the replica list for clients. It omits the leftovers of a cancelled reassignment, which
 // are removed within a second, because tools save this list as the assignment to roll back to.
-func shownReplicas(p *meta.Partition, leader int32) []int32 {
+func advertisedReplicas(p *meta.Partition, leader int32) []int32 {
 	all := p.Members()
 	if left := all[len(p.Replicas):]; p.Reassign == nil && !slices.Contains(left, leader) {
 		return all[:len(p.Replicas)]
@@ -226,7 +226,7 @@ func (s *Server) leadership(img *meta.Image, t *meta.Topic, p *meta.Partition, l
 			l.leader = who.Node
 		}
 	}
-	for _, node := range shownReplicas(p, l.leader) {
+	for _, node := range advertisedReplicas(p, l.leader) {
 		l.replicas = append(l.replicas, node)
 		switch {
 		case !s.alive(img, node):

@@ -1,14 +1,14 @@
 package kafka
 
-// The operator's API inside DescribeCluster
+// The HTTP API tunneled through DescribeCluster
 //
-// An operator's requests that Kafka has no API for (drain a broker, rebuild a replica, show the log) are routes of the
-// broker's HTTP API. A client that reaches only the Kafka port sends the HTTP request in the tagged field api.TunnelTag, and
-// gets the HTTP response in the field of the same number. Both are HTTP/1.1 messages. A new route needs no code here.
+// Operations that Kafka has no API for (draining a broker, rebuilding a replica, reading the broker's log) are routes
+// of the HTTP API. A client that can reach only the Kafka port sends an HTTP/1.1 request in the tagged field
+// api.TunnelTag, and gets the response in the same field. A new route needs no code here.
 //
-// The host of the request says who answers: the id of a broker, or "any" for the broker that the client is connected to. A
-// request for another broker is forwarded to it on the connection between the brokers, with the client's identity: the broker that answers checks the
-// rights, because lists leave out what the client may not see. Brokers that ask for themselves name no client, and may do everything.
+// The request's host is the id of the broker that should serve it, or "any" for the connected broker. A request for
+// another broker is forwarded with the client's identity. The serving broker authorizes it, because listings depend on
+// the client's permissions. A broker's own requests name no client and have all permissions.
 
 import (
 	"bufio"
@@ -28,15 +28,15 @@ import (
 )
 
 const (
-	// clientTag is the number of the field in which a broker says whose request it forwards. Nobody else is believed.
+	// clientTag is the tagged field with the identity of a forwarded request's client. It is trusted only from brokers.
 	clientTag = 64_402
-	// maxOperatorPath bounds a path, which is logged before the client's rights are checked. The HTTP port takes no longer ones.
+	// maxOperatorPath limits the path, which is logged before authorization. The HTTP port has the same limit.
 	maxOperatorPath = 16 << 10
-	// maxOperatorAnswer bounds the body of an answer. Clients read at most 100 MiB.
+	// maxOperatorAnswer limits a response body. Clients read at most 100 MiB.
 	maxOperatorAnswer = 64 << 20
 )
 
-// clientOf returns who sends an operator's request.
+// clientOf returns the identity behind a tunneled HTTP request.
 func clientOf(r *requestContext, req *kmsg.DescribeClusterRequest) (id auth.Identity, err error) {
 	if client := api.TagValue(&req.UnknownTags, clientTag); r.forwarded && client != nil {
 		return id, json.Unmarshal(client, &id)
@@ -44,11 +44,11 @@ func clientOf(r *requestContext, req *kmsg.DescribeClusterRequest) (id auth.Iden
 	return r.identity, nil
 }
 
-// operate answers an operator's HTTP request with an HTTP response. The handler of the HTTP API checks the client's rights.
+// operate serves a tunneled HTTP request and returns the encoded response. The HTTP handler does the authorization.
 func (s *Server) operate(r *requestContext, client auth.Identity, message []byte) []byte {
 	req, err := http.ReadRequest(bufio.NewReader(bytes.NewReader(message)))
 	if err != nil {
-		return refuseOperator(http.StatusBadRequest, "this is no HTTP request: "+err.Error())
+		return refuseOperator(http.StatusBadRequest, "this is not an HTTP request: "+err.Error())
 	}
 	if len(req.RequestURI) > maxOperatorPath {
 		return refuseOperator(http.StatusRequestURITooLong, fmt.Sprintf("the path has more than %d bytes", maxOperatorPath))
@@ -62,7 +62,7 @@ func (s *Server) operate(r *requestContext, client auth.Identity, message []byte
 			return s.forwardOperator(r, int32(id), message)
 		}
 	}
-	if s.operator == nil || strings.HasPrefix(req.URL.Path, "/debug/") { // profiles are for those who reach the HTTP port
+	if s.operator == nil || strings.HasPrefix(req.URL.Path, "/debug/") { // profiles are served only on the HTTP port
 		return refuseOperator(http.StatusNotFound, "404 page not found")
 	}
 	if req.Method != http.MethodGet {
@@ -76,7 +76,7 @@ func (s *Server) operate(r *requestContext, client auth.Identity, message []byte
 	return encodeAnswer(a.status, a.header, a.body.Bytes())
 }
 
-// forwardOperator has another broker answer.
+// forwardOperator forwards a tunneled request to another broker.
 func (s *Server) forwardOperator(r *requestContext, id int32, message []byte) []byte {
 	if s.node.Image().Brokers[id] == nil {
 		return refuseOperator(http.StatusNotFound, fmt.Sprintf("broker %d is not registered", id))
@@ -85,7 +85,7 @@ func (s *Server) forwardOperator(r *requestContext, id int32, message []byte) []
 	req.UnknownTags.Set(api.TunnelTag, message)
 	client, err := json.Marshal(r.identity)
 	if err != nil {
-		panic(err) // a struct of texts
+		panic(err) // an Identity always encodes
 	}
 	req.UnknownTags.Set(clientTag, client)
 	resp, err := s.node.Forward(r.ctx, id, req)
@@ -112,7 +112,7 @@ func encodeAnswer(status int, header http.Header, body []byte) []byte {
 	return b.Bytes()
 }
 
-// operatorAnswer collects what a handler answers.
+// operatorAnswer is an http.ResponseWriter that buffers the response.
 type operatorAnswer struct {
 	header   http.Header
 	status   int
@@ -121,7 +121,7 @@ type operatorAnswer struct {
 	body     bytes.Buffer
 }
 
-var errAnswerTooLarge = errors.New("broker: the answer is too large")
+var errAnswerTooLarge = errors.New("kafka: the answer is too large")
 
 func (a *operatorAnswer) Header() http.Header { return a.header }
 

@@ -29,8 +29,8 @@ const maxProduceParts = 20_000
 
 // Kafka applies the produce timeout only with acks=all, and many clients leave it at zero otherwise.
 const (
-	produceTime = 30 * time.Second // the timeout with acks=0, or if none is given
-	leastForOne = 5 * time.Second  // the minimum timeout with acks=1
+	produceTime       = 30 * time.Second // the timeout with acks=0, or if none is given
+	minTimeoutAcksOne = 5 * time.Second  // the minimum timeout with acks=1
 )
 
 // produceCall is the state of one Produce request.
@@ -72,7 +72,7 @@ func (s *Server) startProduce(r *request) (*produceCall, error) {
 	case timeout <= 0 || c.acks == 0:
 		timeout = produceTime
 	case c.acks == 1:
-		timeout = max(timeout, leastForOne)
+		timeout = max(timeout, minTimeoutAcksOne)
 	}
 	c.deadline = r.start.Add(timeout)
 	img := s.image()
@@ -284,7 +284,7 @@ func codecOf(name string) (codec int8, given bool) {
 }
 
 // serveProduce waits for the appends and buffers the response in k.out. It reports whether the frame may be reused.
-func (k *conn) answerProduce(r *request) (reuse bool, err error) {
+func (k *conn) serveProduce(r *request) (reuse bool, err error) {
 	c := r.produce
 	resp := kmsg.ProduceResponse{Topics: make([]kmsg.ProduceResponseTopic, len(c.topics))}
 	hints := hintSet{s: k.s, listener: r.listener, on: r.header.Version >= 10}

@@ -86,11 +86,11 @@ const maxVerifications = 16
 // Kafka, the broker also retries for a while if the previous transaction is still completing.
 func (s *Server) startTxn(ctx context.Context, c *produceCall, t *txnProduce) {
 	pause, limit := s.config().AddPartitionsRetry()
-	patience := time.Now().Add(limit)
+	retryUntil := time.Now().Add(limit)
 	for try := 1; len(t.parts) > 0; try++ {
 		last := try == maxVerifications || ctx.Err() != nil
 		var busy bool
-		if t.parts, busy = s.tryTxn(ctx, c, t, last, time.Now().Before(patience)); busy {
+		if t.parts, busy = s.tryTxn(ctx, c, t, last, time.Now().Before(retryUntil)); busy {
 			_ = retry.Sleep(ctx, pause) // if ctx has ended, the next attempt is the last
 		}
 	}

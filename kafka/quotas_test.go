@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
@@ -145,7 +146,7 @@ func TestProduceQuota(t *testing.T) {
 	meta := kmsg.NewPtrMetadataRequest()
 	c.send(meta, 5)
 	next := answered(c, meta, 5)
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		if clock.waiting() == 0 {
 			return fmt.Errorf("the connection is not muted")
 		}
@@ -195,7 +196,7 @@ func TestThrottledProducerHoldsNoMemory(t *testing.T) {
 		}
 		c.send(big, 8)
 	}
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		if n := inFlight(s); n != sent { // 0 before the connection is accepted
 			return fmt.Errorf("%d requests were read", n)
 		}
@@ -212,11 +213,11 @@ func TestThrottledProducerHoldsNoMemory(t *testing.T) {
 			t.Errorf("%+v", got)
 		}
 	}
-	eventually(t, func() error {
-		if !s.budget.TryAcquire(s.budgetMax) {
+	testkit.UntilOK(t, "the expected state", func() error {
+		if !s.produceBudget.TryAcquire(s.budgetMax) {
 			return errors.New("a throttled client holds memory")
 		}
-		s.budget.Release(s.budgetMax)
+		s.produceBudget.Release(s.budgetMax)
 		return nil
 	})
 }
@@ -232,9 +233,9 @@ func TestStuckProducesHoldUpNobodyElse(t *testing.T) {
 	for range 5 {
 		dialRaw(t, addr).send(produceRequest("stuck", topic.ID, -1, batchOf(0, string(make([]byte, 80_000)))), 8)
 	}
-	eventually(t, func() error {
-		if s.budget.TryAcquire(100_000) {
-			s.budget.Release(100_000)
+	testkit.UntilOK(t, "the expected state", func() error {
+		if s.produceBudget.TryAcquire(100_000) {
+			s.produceBudget.Release(100_000)
 			return errors.New("there is room for more")
 		}
 		return nil
@@ -251,7 +252,7 @@ func TestThrottledConnectionsEnd(t *testing.T) {
 	c := dialRaw(t, addr)
 	c.ask(produceRequest("t", topic.ID, -1, batchOf(0, "some value")), 8)
 	c.send(apiVersionsRequest(), 3)
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		if clock.waiting() == 0 {
 			return fmt.Errorf("not muted")
 		}
@@ -316,7 +317,7 @@ func TestConnectionQuota(t *testing.T) {
 	}
 	// The eleventh within a window is held for a while, and then closed.
 	over := dialRaw(t, addr)
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		if clock.waiting() == 0 {
 			return fmt.Errorf("not waiting")
 		}

@@ -2,11 +2,12 @@ package kafka
 
 // Requests on behalf of a client
 //
-// The console is a Kafka client inside the broker. It acts for a user who has logged in over HTTP, and has no password for Kafka's port. So it hands
-// the frames of its requests to Relay, with the user's identity. They take the way of every other request from the frame on: limits, rights, handler.
+// The console is a Kafka client inside the broker. It acts for a user who has logged in over HTTP, but has no password
+// for the Kafka port. It therefore passes its request frames to Relay with the user's identity, and they go through the
+// same limits, authorization and handlers as any other request.
 //
-// A request for another broker travels in tagged fields of DescribeCluster, on the connection between the brokers. Only that connection takes
-// these fields: a client cannot name an identity.
+// A request for another broker travels in tagged fields of DescribeCluster. Only the inter-broker connection accepts
+// these fields, so a client cannot claim an identity.
 
 import (
 	"bufio"
@@ -27,23 +28,24 @@ import (
 )
 
 const (
-	// relayTag is the number of the field with the frame, in the request and in the answer. relayedTag is that of the field with a Relayed.
+	// relayTag is the tagged field with the request or response frame, and relayedTag is the one with the Relayed.
 	relayTag   = 64_410
 	relayedTag = 64_411
-	// maxRelayAnswer bounds an answer. Calls between brokers take 32 MiB.
+	// maxRelayAnswer limits a response. Inter-broker calls are limited to 32 MiB.
 	maxRelayAnswer = 31 << 20
 )
 
-// Relayed says for whom a request is relayed.
+// Relayed identifies the client of a relayed request.
 type Relayed struct {
 	Client   auth.Identity
-	Listener string // whose addresses the answer names
+	Listener string // the listener whose addresses the response contains
 }
 
-// Relay has a broker answer a frame of Kafka's protocol as if the client had sent it, and returns the frame of the answer. Both begin with their length.
+// Relay has a broker serve a Kafka request frame as if the client had sent it, and returns the response frame. Both
+// frames include their length prefix.
 func (s *Server) Relay(ctx context.Context, node int32, from Relayed, frame []byte) ([]byte, error) {
 	if node == s.node.Self() {
-		return s.answerRelayed(ctx, from, frame)
+		return s.serveRelayed(ctx, from, frame)
 	}
 	who, err := json.Marshal(from)
 	if err != nil {
@@ -58,12 +60,13 @@ func (s *Server) Relay(ctx context.Context, node int32, from Relayed, frame []by
 	}
 	answer := api.TagValue(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, relayTag)
 	if answer == nil {
-		return nil, fmt.Errorf("broker %d has an older version, which takes no requests of the console", node)
+		return nil, fmt.Errorf("broker %d has an older version, which does not accept requests from the console", node)
 	}
 	return answer, nil
 }
 
-// ServeBroker answers what another broker sends (cluster.Node.OnForwarded): requests that it relays for a client, and its own.
+// ServeBroker serves a request from another broker (cluster.Node.OnForwarded), either its own or one that it relays for
+// a client.
 func (s *Server) ServeBroker(ctx context.Context, from int32, req kmsg.Request) (kmsg.Response, error) {
 	carrier, ok := req.(*kmsg.DescribeClusterRequest)
 	if !ok || api.TagValue(&carrier.UnknownTags, relayedTag) == nil {
@@ -73,7 +76,7 @@ func (s *Server) ServeBroker(ctx context.Context, from int32, req kmsg.Request) 
 	if err := json.Unmarshal(api.TagValue(&carrier.UnknownTags, relayedTag), &client); err != nil {
 		return nil, err
 	}
-	answer, err := s.answerRelayed(ctx, client, api.TagValue(&carrier.UnknownTags, relayTag))
+	answer, err := s.serveRelayed(ctx, client, api.TagValue(&carrier.UnknownTags, relayTag))
 	if err != nil {
 		return nil, err
 	}
@@ -82,8 +85,8 @@ func (s *Server) ServeBroker(ctx context.Context, from int32, req kmsg.Request) 
 	return resp, nil
 }
 
-// answerRelayed serves a connection that lives in memory, for one request.
-func (s *Server) answerRelayed(ctx context.Context, from Relayed, frame []byte) (answer []byte, err error) {
+// serveRelayed serves one request on an in-memory connection.
+func (s *Server) serveRelayed(ctx context.Context, from Relayed, frame []byte) (answer []byte, err error) {
 	s.mu.Lock()
 	if s.closing {
 		s.mu.Unlock()
@@ -95,7 +98,7 @@ func (s *Server) answerRelayed(ctx context.Context, from Relayed, frame []byte) 
 	defer func() {
 		if p := recover(); p != nil {
 			s.log.Error("panic while reading a relayed request", "panic", p)
-			err = fmt.Errorf("broker: panic: %v", p)
+			err = fmt.Errorf("kafka: panic: %v", p)
 		}
 	}()
 
@@ -108,7 +111,7 @@ func (s *Server) answerRelayed(ctx context.Context, from Relayed, frame []byte) 
 	if err != nil {
 		return nil, err
 	}
-	k.answer(r)
+	k.handle(r)
 	k.flush()
 	switch {
 	case nc.tooLarge:
@@ -131,7 +134,7 @@ func (c *memoryConn) Write(b []byte) (int, error) {
 		c.tooLarge = true
 		return 0, errAnswerTooLarge
 	}
-	if c.written == nil && len(b) >= protocol.FrameLenSize { // the frame begins with its length, and a large one comes in many pieces
+	if c.written == nil && len(b) >= protocol.FrameLenSize { // preallocate from the length prefix, because a large frame arrives in many writes
 		c.written = make([]byte, 0, protocol.FrameLenSize+min(binary.BigEndian.Uint32(b), maxRelayAnswer))
 	}
 	c.written = append(c.written, b...)

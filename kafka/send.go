@@ -86,7 +86,7 @@ func readFull(f io.ReaderAt, b []byte, pos int64) error {
 
 // keep retains b as the response buffer, unless it is too large.
 func (k *conn) keep(b []byte) {
-	if cap(b) <= keepOut {
+	if cap(b) <= maxRetainedBuffer {
 		k.out = b[:0]
 	}
 }
@@ -146,10 +146,10 @@ func (k *conn) sendFailed(r segment.Range, err error) {
 		k.unreadable(r, err)
 		return
 	}
-	k.breakOff()
+	k.abort()
 }
 
 func (k *conn) unreadable(r segment.Range, err error) {
 	k.log.Error("a range of a segment cannot be read", "file", r.File.Name(), "pos", r.Pos, "len", r.Len, "err", err)
-	k.breakOff()
+	k.abort()
 }

@@ -1,4 +1,5 @@
-// Package kafka is the Kafka front door: connections, and one file per API.
+// Package kafka serves Kafka's protocol. conn.go has the connections, apis.go the table of APIs, and each API has a
+// file that starts with its versions and its deviations from Kafka. See docs/design/kafka.md.
 package kafka
 
 import (
@@ -29,7 +30,7 @@ import (
 	"github.com/balsa-broker/balsa/queue/share"
 )
 
-// Node is what a broker needs of the cluster; *cluster.Node is it, and a single-broker one in tests.
+// Node is what the server needs of the cluster. *cluster.Node implements it, and tests use simpler ones.
 type Node interface {
 	Self() int32
 	Image() *meta.Image
@@ -70,38 +71,39 @@ type Options struct {
 	Node Node
 	// Listener has the quotas and the memory budget that all protocols share. Nil: the server has its own.
 	Listener *listener.Server
-	// Config is the broker's configuration in force; it may change (nil: the defaults).
+	// Config returns the broker's current configuration. If it is nil, the defaults apply.
 	Config func() *config.Broker
 	Logger *slog.Logger
-	// Txn coordinates transactions; nil: COORDINATOR_NOT_AVAILABLE.
+	// Txn is the transaction coordinator. If it is nil, its APIs return COORDINATOR_NOT_AVAILABLE.
 	Txn *txn.Coordinator
-	// Registry takes the metrics; nil: none are kept.
+	// Registry receives the metrics. It may be nil.
 	Registry prometheus.Registerer
 	Now      func() time.Time
-	After    func(time.Duration) <-chan time.Time // how throttled connections wait; nil: time.After
-	// Groups coordinates consumer groups; nil: no coordinator is available.
+	After    func(time.Duration) <-chan time.Time // the timer for throttled connections; default time.After
+	// Groups is the group coordinator. If it is nil, no coordinator is available.
 	Groups *group.Coordinator
-	// Shares gives share groups their records; nil: ShareFetch and ShareAcknowledge are refused.
+	// Shares delivers records to share groups. If it is nil, ShareFetch and ShareAcknowledge are rejected.
 	Shares *share.Service
-	// ExpectTransaction is called before a partition of a queue gets records of a transaction. It returns false if this broker does not lead the queue.
-	// Nil: no queue has consumers.
+	// ExpectTransaction is called before transactional records are appended to a queue's partition. It returns false if
+	// this broker does not lead the queue. It may be nil if no queue has consumers.
 	ExpectTransaction func(meta.PartitionKey) bool
-	// QueueTime is the time by which the messages of queues expire, and with which their records are stamped. Nil: this broker's clock.
+	// QueueTime is the clock for the timestamps and expiry of queue messages. The default is this broker's clock.
 	QueueTime func() cluster.TimeRange
-	// Transactions is asked about the first batches of transactions; nil: Txn is, or they are refused.
+	// Transactions verifies a transaction's first batch in each partition. The default is Txn. If both are nil,
+	// transactional batches are rejected.
 	Transactions Transactions
-	// Operator serves operators who have no access to the HTTP port (operator.go); nil: it answers 404.
+	// Operator serves HTTP requests that are tunneled through the Kafka port (operator.go). If it is nil, they get 404.
 	Operator http.Handler
-	// Guard says who clients are and what they may do. Nil: everybody may do everything.
+	// Guard authenticates and authorizes clients. If it is nil, everything is allowed.
 	Guard *auth.Guard
 }
 
-// Server serves Kafka clients.
+// Server serves Kafka clients. mu guards conns and closing.
 type Server struct {
 	node   Node
 	config func() *config.Broker
 	log    *slog.Logger
-	levels *loglevel.Levels // nil: they cannot be changed
+	levels *loglevel.Levels // nil if log levels are fixed
 	now    func() time.Time
 	began  time.Time
 	m      *metrics
@@ -114,21 +116,22 @@ type Server struct {
 	guard        *auth.Guard
 
 	listener *listener.Server
-	// Bytes of requests read and not yet answered. A Produce may wait for its majority for long, and holds up none of the others.
-	budget, others *semaphore.Weighted
-	budgetMax      int64 // of each
-	sessions       *sessionCache
-	topics         atomic.Pointer[topicConfigs]
-	groups         *group.Coordinator
-	shares         *share.Service
-	expectTxn      func(meta.PartitionKey) bool
-	queueTime      func() cluster.TimeRange
-	shareSessions  shareSessions
-	txn            *txn.Coordinator
-	ids            *txn.IDs
-	quotas         *quota.Quotas
-	leaderless     leaderless
-	after          func(time.Duration) <-chan time.Time
+	// The budgets for requests that are read but not yet answered. Produce has its own, so that a long wait for
+	// replication does not block other requests.
+	produceBudget, otherBudget *semaphore.Weighted
+	budgetMax                  int64 // the size of each budget
+	sessions                   *sessionCache
+	topics                     atomic.Pointer[topicConfigs]
+	groups                     *group.Coordinator
+	shares                     *share.Service
+	expectTxn                  func(meta.PartitionKey) bool
+	queueTime                  func() cluster.TimeRange
+	shareSessions              shareSessions
+	txn                        *txn.Coordinator
+	ids                        *txn.IDs
+	quotas                     *quota.Quotas
+	leaderless                 leaderless
+	after                      func(time.Duration) <-chan time.Time
 
 	ctx    context.Context // ends when Close gives up waiting
 	cancel context.CancelFunc
@@ -139,10 +142,10 @@ type Server struct {
 	closing bool
 }
 
-// New makes a server. It gets its clients from the ports that listen with its Protocol.
+// New returns a server. Listeners pass connections to it through Protocol.
 func New(o Options) (*Server, error) {
 	if o.Node == nil {
-		return nil, errors.New("broker: Options.Node is missing")
+		return nil, errors.New("kafka: Options.Node is missing")
 	}
 	if o.Config == nil {
 		d := config.Default()
@@ -179,22 +182,21 @@ func New(o Options) (*Server, error) {
 		conns:    map[*conn]struct{}{},
 		quotas:   o.Listener.Quotas(), after: o.After,
 	}
-	// One request of the largest size must fit.
-	s.budgetMax = max(c.QueuedMaxBytes(), int64(c.SocketRequestMaxBytes()))
-	s.budget, s.others = semaphore.NewWeighted(s.budgetMax), semaphore.NewWeighted(s.budgetMax)
+	s.budgetMax = c.QueuedMaxBytes()
+	s.produceBudget, s.otherBudget = semaphore.NewWeighted(s.budgetMax), semaphore.NewWeighted(s.budgetMax)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	if o.Registry != nil {
 		if err := s.m.register(o.Registry, s); err != nil {
-			return nil, fmt.Errorf("broker: registering metrics: %w", err)
+			return nil, fmt.Errorf("kafka: registering metrics: %w", err)
 		}
 	}
 	return s, nil
 }
 
-// running is how long the server has been there, in nanoseconds: unlike the clock of the wall it is never set.
-func (s *Server) running() int64 { return int64(s.now().Sub(s.began)) }
+// uptime returns the nanoseconds since the server started. Unlike the wall clock, it never jumps.
+func (s *Server) uptime() int64 { return int64(s.now().Sub(s.began)) }
 
-// Protocol is how a port hands Kafka clients to the server.
+// Protocol returns the callbacks through which a listener passes Kafka connections to the server.
 func (s *Server) Protocol() listener.Protocol {
 	return listener.Protocol{
 		Serve: s.serveConn,
@@ -203,7 +205,7 @@ func (s *Server) Protocol() listener.Protocol {
 			s.m.throttled(throttleConnection, throttle)
 		},
 		Failed: func(err error) {
-			if !gone(err) {
+			if !isDisconnect(err) {
 				s.m.malformed.Inc()
 			}
 		},
@@ -229,8 +231,8 @@ func (s *Server) serveConn(c *listener.Conn) {
 	s.mu.Unlock()
 }
 
-// Close stops reading, answers what was read until ctx ends, then cuts the connections. All goroutines
-// of the server are gone when it returns.
+// Close stops reading, finishes the requests already read until ctx ends, and then closes the connections. It returns
+// after all of the server's goroutines have ended.
 func (s *Server) Close(ctx context.Context) error {
 	s.mu.Lock()
 	s.closing = true
@@ -244,7 +246,7 @@ func (s *Server) Close(ctx context.Context) error {
 	select {
 	case <-done:
 	case <-ctx.Done():
-		err = fmt.Errorf("broker: requests were cut off: %w", ctx.Err())
+		err = fmt.Errorf("kafka: requests were cut off: %w", ctx.Err())
 	}
 	s.cancel()
 	s.mu.Lock()

@@ -63,7 +63,7 @@ func startServer(t testing.TB, node Node, settings map[string]string, with ...fu
 		if err := s.Close(ctx); err != nil {
 			t.Error(err)
 		}
-		if !s.budget.TryAcquire(s.budgetMax) {
+		if !s.produceBudget.TryAcquire(s.budgetMax) {
 			t.Error("requests left memory charged")
 		}
 		if n := s.listener.PartialInputBytes(); n != 0 {
@@ -229,7 +229,7 @@ func TestAskedTwice(t *testing.T) {
 	if resp := dialRaw(t, addr).ask(req, 12).(*kmsg.MetadataResponse); len(resp.Topics) != 2 {
 		t.Errorf("%d topics", len(resp.Topics))
 	}
-	if got := once([]int{3, 1, 3, 2, 1}, itself); !slices.Equal(got, []int{3, 1, 2}) {
+	if got := dedupe([]int{3, 1, 3, 2, 1}, itself); !slices.Equal(got, []int{3, 1, 2}) {
 		t.Error(got)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
@@ -141,7 +142,7 @@ func (w *shareStage) join(name string) *sharer {
 func (m *sharer) beat(epoch int32, topics ...string) (resp *kmsg.ShareGroupHeartbeatResponse) {
 	m.t.Helper()
 	_, _ = m.s.groups.Find(m.ctx, "g") // it makes the coordinator's topic
-	eventually(m.t, func() error {
+	testkit.UntilOK(m.t, "the expected state", func() error {
 		req := &kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: m.name, MemberEpoch: epoch, SubscribedTopicNames: topics}
 		resp = m.conn.ask(req, 1).(*kmsg.ShareGroupHeartbeatResponse)
 		if err := kerr.ErrorForCode(resp.ErrorCode); kerr.IsRetriable(err) {

@@ -48,7 +48,7 @@ type shareFetchCall struct {
 	deadline time.Time
 }
 
-func (k *conn) answerShareFetch(r *request) error {
+func (k *conn) serveShareFetch(r *request) error {
 	req := &kmsg.ShareFetchRequest{Version: r.header.Version}
 	if err := protocol.CheckRequest(req, r.body); err != nil {
 		return err
@@ -208,7 +208,7 @@ func (c *shareFetchCall) open() {
 	if len(closed) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(c.r.calm, openTime)
+	ctx, cancel := context.WithTimeout(c.r.waitCtx, openTime)
 	defer cancel()
 	var g errgroup.Group
 	g.SetLimit(opensAtOnce)
@@ -236,7 +236,7 @@ func (c *shareFetchCall) acquire(w *waiter) (answer bool) {
 		case p.err == nil:
 			w.add(d.Changed[0])
 			w.add(d.Changed[1])
-		case shareCode(p.err) == protocol.NotLeaderOrFollower && c.elsewhere(p.key):
+		case shareCode(p.err) == protocol.NotLeaderOrFollower && c.ledElsewhere(p.key):
 			answer = true
 		default:
 			w.shorten(errorWait)
@@ -250,7 +250,7 @@ func (c *shareFetchCall) acquireFrom(p *sharePart, limits share.Limits) {
 	if p.delivery, p.err = c.session.Acquire(p.key, limits); !errors.Is(p.err, share.ErrNotOpen) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(c.r.calm, openTime)
+	ctx, cancel := context.WithTimeout(c.r.waitCtx, openTime)
 	defer cancel()
 	if p.err = c.session.Open(ctx, p.key); p.err == nil {
 		p.delivery, p.err = c.session.Acquire(p.key, limits)
@@ -258,7 +258,7 @@ func (c *shareFetchCall) acquireFrom(p *sharePart, limits share.Limits) {
 }
 
 // ledElsewhere reports whether another broker is known to lead a partition.
-func (c *shareFetchCall) elsewhere(key meta.PartitionKey) bool {
+func (c *shareFetchCall) ledElsewhere(key meta.PartitionKey) bool {
 	l, ok := c.s.node.Leader(key.Topic, key.Partition)
 	return ok && l.Node != c.s.node.Self()
 }

@@ -35,23 +35,23 @@ func handleShareGroupHeartbeat(s *Server, r *requestContext, req kmsg.Request) (
 
 func handleShareGroupDescribe(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
 	req := kreq.(*kmsg.ShareGroupDescribeRequest)
-	req.GroupIDs = once(req.GroupIDs, itself)
+	req.GroupIDs = dedupe(req.GroupIDs, itself)
 	return s.groups.ShareGroupDescribe(r.ctx, req), nil
 }
 
 func handleDescribeShareOffsets(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
 	req := kreq.(*kmsg.DescribeShareGroupOffsetsRequest)
-	req.Groups = once(req.Groups, func(g kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID })
+	req.Groups = dedupe(req.Groups, func(g kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID })
 	return s.groups.DescribeShareGroupOffsets(r.ctx, req), nil
 }
 
-func onShareGroup(op kmsg.ACLOperation) rule { return onOne("GroupID", "group", aGroup, op) }
+func onShareGroup(op kmsg.ACLOperation) accessRule { return onOne("GroupID", "group", aGroup, op) }
 
 // onDeadLetterTopic authorizes a change of a group's dead-letter topic. The check happens here because the brokers
 // later create and write that topic without a client.
-var onLetterTopic = rule{"Write on a new dead-letter topic of a group, and Create if it is missing", func(q *inquiry) {
+var onDeadLetterTopic = accessRule{"Write on a new dead-letter topic of a group, and Create if it is missing", func(q *accessCheck) {
 	img := q.s.image()
-	q.each("Resources", "Resources", func(entry reflect.Value) int16 {
+	q.filterList("Resources", "Resources", func(entry reflect.Value) int16 {
 		if kmsg.ConfigResourceType(entry.FieldByName("ResourceType").Int()) != kmsg.ConfigResourceTypeGroupConfig {
 			return 0
 		}
@@ -70,10 +70,10 @@ var onLetterTopic = rule{"Write on a new dead-letter topic of a group, and Creat
 	})
 }}
 
-func hideShareAssignments(q *inquiry) {
-	afterwards(q, func(resp *kmsg.ShareGroupDescribeResponse) {
+func hideShareAssignments(q *accessCheck) {
+	editResponse(q, func(resp *kmsg.ShareGroupDescribeResponse) {
 		hidden := func(t kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition) bool {
-			return !q.sees(aTopic, t.Topic)
+			return !q.canDescribe(aTopic, t.Topic)
 		}
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
@@ -88,19 +88,19 @@ func hideShareAssignments(q *inquiry) {
 
 // checkShareOffsets rejects the named topics that the client may not describe. If the request names none, the response
 // omits such topics.
-func checkShareOffsets(q *inquiry) {
-	q.each("Groups", "Groups", func(g reflect.Value) int16 {
+func checkShareOffsets(q *accessCheck) {
+	q.filterList("Groups", "Groups", func(g reflect.Value) int16 {
 		return q.codeFor(opDescribe, aGroup, g.FieldByName("GroupID").String())
 	})
 	named := map[string]bool{}
 	for _, g := range slices.Backward(q.req.(*kmsg.DescribeShareGroupOffsetsRequest).Groups) { // a group's first entry wins
 		named[g.GroupID] = g.Topics != nil
 	}
-	afterwards(q, func(resp *kmsg.DescribeShareGroupOffsetsResponse) {
+	editResponse(q, func(resp *kmsg.DescribeShareGroupOffsetsResponse) {
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
 			if !named[g.GroupID] {
-				g.Topics = slices.DeleteFunc(g.Topics, func(t kmsg.DescribeShareGroupOffsetsResponseGroupTopic) bool { return !q.sees(aTopic, t.Topic) })
+				g.Topics = slices.DeleteFunc(g.Topics, func(t kmsg.DescribeShareGroupOffsetsResponseGroupTopic) bool { return !q.canDescribe(aTopic, t.Topic) })
 				continue
 			}
 			for j := range g.Topics {

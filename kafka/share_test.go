@@ -15,6 +15,7 @@ import (
 
 	"github.com/balsa-broker/balsa/auth/authtest"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
@@ -173,7 +174,7 @@ func TestShareGroupReadsCommitted(t *testing.T) {
 	}
 	stable := func(offset int64) {
 		p, _ := w.s.node.Partition(w.id, 0)
-		eventually(t, func() error {
+		testkit.UntilOK(t, "the expected state", func() error {
 			if p.LastStableOffset() != offset {
 				return errors.New("the marker is missing")
 			}

@@ -15,6 +15,6 @@ func handleSyncGroup(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Resp
 	for i := range req.GroupAssignment {
 		req.GroupAssignment[i].MemberAssignment = bytes.Clone(req.GroupAssignment[i].MemberAssignment)
 	}
-	r.leaveFrame()
-	return s.groups.SyncGroup(r.calm, req), nil
+	r.releaseFrame()
+	return s.groups.SyncGroup(r.waitCtx, req), nil
 }

@@ -12,7 +12,7 @@ import (
 
 // blockingAPIs lists the APIs whose handlers wait for replicas, the controller or group members. request_percentage is
 // meant to measure the broker's work, so each such request is charged at most maxBlockingCharge.
-var waits = map[kmsg.Key]bool{
+var blockingAPIs = map[kmsg.Key]bool{
 	kmsg.JoinGroup: true, kmsg.SyncGroup: true, kmsg.Heartbeat: true, kmsg.LeaveGroup: true, kmsg.OffsetCommit: true, kmsg.OffsetFetch: true,
 	kmsg.OffsetDelete: true, kmsg.DeleteGroups: true, kmsg.ConsumerGroupHeartbeat: true, kmsg.TxnOffsetCommit: true, kmsg.FindCoordinator: true,
 	kmsg.InitProducerID: true, kmsg.AddPartitionsToTxn: true, kmsg.AddOffsetsToTxn: true, kmsg.EndTxn: true, kmsg.WriteTxnMarkers: true,
@@ -22,7 +22,7 @@ var waits = map[kmsg.Key]bool{
 	kmsg.DeleteShareGroupOffsets: true,
 }
 
-const waitShare = time.Millisecond
+const maxBlockingCharge = time.Millisecond
 
 // throttled charges a request's work to request_percentage. It returns the resulting throttle time or the handler's,
 // whichever is longer.
@@ -31,14 +31,14 @@ func (k *conn) throttled(r *request, work time.Duration) time.Duration {
 	if q.None() {
 		return 0
 	}
-	if waits[kmsg.Key(r.header.Key)] {
-		work = min(work, waitShare)
+	if blockingAPIs[kmsg.Key(r.header.Key)] {
+		work = min(work, maxBlockingCharge)
 	}
 	_, size := k.s.config().QuotaWindows()
 	byWork := min(q.Record(meta.QuotaRequestPercent, r.quotaClient(), work.Seconds()*100), size) // at most one sample, as in Kafka
 	k.s.m.throttled(throttleRequest, byWork)
 	if byWork > 0 && r.produce == nil { // the times of requests that were already read add up
-		k.muted.Store(max(k.muted.Load(), k.s.running()) + int64(byWork))
+		k.muted.Store(max(k.muted.Load(), k.s.uptime()) + int64(byWork))
 	}
 	return max(byWork, r.throttle)
 }
@@ -46,7 +46,7 @@ func (k *conn) throttled(r *request, work time.Duration) time.Duration {
 // mute stops reading from the connection for d.
 func (k *conn) mute(d time.Duration) {
 	if d > 0 {
-		k.muted.Store(max(k.muted.Load(), k.s.running()+int64(d)))
+		k.muted.Store(max(k.muted.Load(), k.s.uptime()+int64(d)))
 	}
 }
 
@@ -57,7 +57,7 @@ func (k *conn) awaitUnmuted() {
 		if until == 0 {
 			return
 		}
-		d := time.Duration(until - k.s.running())
+		d := time.Duration(until - k.s.uptime())
 		if d <= 0 {
 			return
 		}

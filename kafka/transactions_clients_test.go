@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // generations of franz-go's transactions: of KIP-890, and before.
@@ -163,7 +165,7 @@ func TestTransactionTimesOut(t *testing.T) {
 	if got := committed(t, addr, 1, "t"); !slices.Equal(got, []string{"t:plain"}) {
 		t.Fatalf("%v", got)
 	}
-	eventually(t, func() error { // the coordinator notes it after the markers
+	testkit.UntilOK(t, "the expected state", func() error { // the coordinator notes it after the markers
 		described, err := adm.DescribeTransactions(ctx, "gone")
 		if err == nil && described["gone"].State != "CompleteAbort" {
 			err = fmt.Errorf("%+v", described)
@@ -237,7 +239,7 @@ func TestGroupTransactSession(t *testing.T) {
 			if got := committed(t, addr, records, "out"); !slices.Equal(got, slices.Sorted(maps.Keys(want))) {
 				t.Fatalf("%d records of %d: %v", len(got), records, got)
 			}
-			eventually(t, func() error {
+			testkit.UntilOK(t, "the expected state", func() error {
 				lag, err := adm.Lag(ctx, "g")
 				if err != nil {
 					return err
@@ -300,7 +302,7 @@ func TestSaramaTransactions(t *testing.T) {
 	if got := committed(t, addr, len(want), "a"); !slices.Equal(got, want) {
 		t.Fatalf("%v, want %v", got, want)
 	}
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		offsets, err := adm.FetchOffsets(ctx, "g")
 		if err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
@@ -21,7 +22,7 @@ type txnAsker struct {
 func newTxnAsker(t *testing.T, addr, id string) *txnAsker {
 	t.Helper()
 	a := &txnAsker{rawConn: dialRaw(t, addr), t: t, id: id}
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorType, req.CoordinatorKeys = 1, []string{id}
 		c := a.ask(req, 4).(*kmsg.FindCoordinatorResponse).Coordinators[0]
@@ -94,7 +95,7 @@ func TestTransactionRequests(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := newTxnAsker(t, addr, "orders")
-	eventually(t, func() error { // the other coordinators here may begin a moment later
+	testkit.UntilOK(t, "the expected state", func() error { // the other coordinators here may begin a moment later
 		return errCode(a.ask(kmsg.NewPtrListTransactionsRequest(), 2).(*kmsg.ListTransactionsResponse).ErrorCode)
 	})
 	first, code := a.init(-1, -1, 0)
@@ -193,7 +194,7 @@ func TestTransactionRequests(t *testing.T) {
 	if r := a.end(id, epoch, 5, true); r.ErrorCode != 0 || r.ProducerID != id || r.ProducerEpoch != epoch+1 {
 		t.Fatalf("commit: %+v", r)
 	}
-	eventually(t, func() error {
+	testkit.UntilOK(t, "the expected state", func() error {
 		// The same answer to the same request, before and after the markers are written.
 		if r := a.end(id, epoch, 5, true); r.ErrorCode != 0 || r.ProducerID != id || r.ProducerEpoch != epoch+1 {
 			return errCode(max(r.ErrorCode, 1))
@@ -235,7 +236,7 @@ func TestTransactionDuringRebalance(t *testing.T) {
 		if owned != nil {
 			req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{{TopicID: owned.Topics[0].TopicID, Partitions: owned.Topics[0].Partitions}}
 		}
-		eventually(t, func() error {
+		testkit.UntilOK(t, "the expected state", func() error {
 			resp = a.ask(req, 1).(*kmsg.ConsumerGroupHeartbeatResponse)
 			return errCode(resp.ErrorCode)
 		})
@@ -259,7 +260,7 @@ func TestTransactionDuringRebalance(t *testing.T) {
 		rp.Partition, rp.Offset = partition, 1
 		req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{rp}}}
 		var code int16
-		eventually(t, func() error { // a disk may take longer than the coordinators wait for one another
+		testkit.UntilOK(t, "the expected state", func() error { // a disk may take longer than the coordinators wait for one another
 			code = a.ask(req, 5).(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
 			if code == protocol.CoordinatorLoadInProgress || code == protocol.CoordinatorNotAvailable {
 				return errCode(code)

@@ -24,7 +24,7 @@ import (
 const unregisterTime = 20 * time.Second
 
 func handleUnregisterBroker(s *Server, r *requestContext, req *kmsg.UnregisterBrokerRequest, resp *kmsg.UnregisterBrokerResponse) {
-	ctx, cancel := context.WithTimeout(r.calm, unregisterTime)
+	ctx, cancel := context.WithTimeout(r.waitCtx, unregisterTime)
 	defer cancel()
 	resp.ErrorCode, resp.ErrorMessage = adminError(s.unregister(ctx, req.BrokerID))
 }

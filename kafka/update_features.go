@@ -21,7 +21,7 @@ func handleUpdateFeatures(s *Server, r *requestContext, req *kmsg.UpdateFeatures
 	updates := make([]meta.FeatureUpdate, len(req.FeatureUpdates))
 	for i := range req.FeatureUpdates {
 		u := &req.FeatureUpdates[i]
-		updates[i] = meta.FeatureUpdate{Name: keep(u.Feature), Level: u.MaxVersionLevel, Type: u.UpgradeType}
+		updates[i] = meta.FeatureUpdate{Name: detach(u.Feature), Level: u.MaxVersionLevel, Type: u.UpgradeType}
 		if req.Version == 0 {
 			updates[i].Type = meta.Upgrade
 			if u.AllowDowngrade {

@@ -26,8 +26,8 @@ func handleDescribeUserScramCredentials(s *Server, _ *requestContext, req *kmsg.
 	}
 	name := func(u kmsg.DescribeUserSCRAMCredentialsRequestUser) string { return u.Name }
 	twice := duplicates(req.Users, name)
-	for _, u := range once(req.Users, name) {
-		r := describedUser(users, keep(u.Name))
+	for _, u := range dedupe(req.Users, name) {
+		r := describedUser(users, detach(u.Name))
 		if twice[u.Name] {
 			r.ErrorCode, r.CredentialInfos = protocol.DuplicateResource, nil
 			r.ErrorMessage = new("Cannot describe SCRAM credentials for the same user twice in a single request: " + u.Name)
@@ -61,7 +61,7 @@ func handleAlterUserScramCredentials(s *Server, r *requestContext, req *kmsg.Alt
 	deletePlainOnly(s.node.Image().Users, changes)
 	valid, errs := s.checkUserChanges(changes)
 	err := s.changeUsers(r, valid)
-	for _, c := range once(changes, func(c meta.UserChange) string { return c.Name }) {
+	for _, c := range dedupe(changes, func(c meta.UserChange) string { return c.Name }) {
 		result := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
 		result.User = c.Name
 		refused := errs[c.Name]
@@ -78,12 +78,12 @@ func handleAlterUserScramCredentials(s *Server, r *requestContext, req *kmsg.Alt
 func userChanges(req *kmsg.AlterUserSCRAMCredentialsRequest) []meta.UserChange {
 	var changes []meta.UserChange
 	for _, d := range req.Deletions {
-		changes = append(changes, meta.UserChange{Name: keep(d.Name), Mechanism: d.Mechanism})
+		changes = append(changes, meta.UserChange{Name: detach(d.Name), Mechanism: d.Mechanism})
 	}
 	for _, u := range req.Upsertions {
 		c := auth.CredentialOfSalted(u.Mechanism, u.SaltedPassword, string(u.Salt), u.Iterations)
 		clear(u.SaltedPassword)
-		changes = append(changes, meta.UserChange{Name: keep(u.Name), Mechanism: u.Mechanism, Credential: &c})
+		changes = append(changes, meta.UserChange{Name: detach(u.Name), Mechanism: u.Mechanism, Credential: &c})
 	}
 	return changes
 }
