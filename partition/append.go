@@ -17,11 +17,11 @@ type AppendResult struct {
 	BaseOffset     int64
 	LogAppendTime  int64 // ms, or -1
 	LogStartOffset int64
-	Response       any // what StateMachine.Apply returned; nil for a duplicate that was applied before
+	Response       any // the result of StateMachine.Apply; nil for a duplicate of an applied batch
 	Err            error
 }
 
-// Pending is an append under way.
+// Pending is an append in progress.
 type Pending struct {
 	done  chan struct{}
 	state atomic.Bool
@@ -29,10 +29,10 @@ type Pending struct {
 	res   AppendResult
 }
 
-// Done is closed when Result may be called without waiting.
+// Done returns a channel that is closed when the result is available.
 func (p *Pending) Done() <-chan struct{} { return p.done }
 
-// Result waits.
+// Result waits for the append to finish and returns its outcome.
 func (p *Pending) Result() AppendResult {
 	<-p.done
 	return p.res
@@ -44,7 +44,7 @@ func (p *Pending) complete(r AppendResult) {
 	}
 }
 
-// expire is complete for the timer itself, which may run before it is known to the Pending.
+// expire completes the append without stopping its timer. The timer calls it, possibly before p.timer is assigned.
 func (p *Pending) expire(r AppendResult) bool {
 	if p.state.Swap(true) {
 		return false
@@ -60,8 +60,8 @@ func failedPending(err error) *Pending {
 	return p
 }
 
-// op is an entry that was handed to Raft by this leader and is not yet answered. Its buffer belongs to Raft until the
-// entry is applied or refused, also when nobody waits any more.
+// proposal is an entry that this leader has submitted to Raft and not yet answered. Raft owns its buffer until the
+// entry is applied or rejected, even if no caller is waiting any more.
 type op struct {
 	ticket   ticket
 	ext      [ticketSize]byte
@@ -69,32 +69,33 @@ type op struct {
 	since    time.Time
 	acks     int16
 	inEpoch  int32 // the only leader epoch in which the entry may be logged; -1: any
-	need     int   // replicas that must hold the entry beyond a majority; 0: a majority does
+	need     int   // min.insync.replicas if that exceeds a majority, otherwise 0
 	index    uint64
 	deadline time.Time
 
-	committed atomic.Bool // and waiting for more than a majority
+	committed atomic.Bool // committed, and still waiting for minReplicas
 
 	producerID    int64
 	producerEpoch int16
 	seq           seqBatch
-	txn           bool // a batch of a transaction
+	txn           bool // the batch is transactional
 	guard         TxnGuard
-	repeated      bool    // the client sent it again, and nothing earlier: see Sender
-	marker        *Marker // nil: not one
+	repeated      bool    // the client has sent it again, with no earlier batch in between: see Sender
+	marker        *Marker // nil unless the entry is a transaction marker
 
-	waiters []*Pending // guarded by Partition.mu until the op has left inflight
+	waiters []*Pending // guarded by Partition.mu while the proposal is in flight
 	result  AppendResult
 }
 
-// complete answers all who wait. The op has left the partition's lists.
+// complete delivers the result to all waiters. The proposal must have been removed from the partition's lists.
 func (o *op) complete() {
 	for _, w := range o.waiters {
 		w.complete(o.result)
 	}
 }
 
-// timeoutOrDefault: Kafka's clients send 0 with acks=1, where it means nothing; here every append waits for a majority.
+// timeoutOrDefault replaces a timeout of 0. Kafka clients send 0 with acks=1, but here every append waits for a
+// majority.
 func timeoutOrDefault(d time.Duration) time.Duration {
 	if d <= 0 {
 		return 30 * time.Second
@@ -102,28 +103,33 @@ func timeoutOrDefault(d time.Duration) time.Duration {
 	return d
 }
 
-// Append checks what needs the log (leader, min.insync.replicas, producer epoch and sequence), hands the batch to Raft
-// and returns; the result comes by Pending, never later than timeout. Calls of one goroutine are stored in order. The
-// batch was checked before (record.Validate); base offset and epoch are stamped in place when it is stored. The bytes belong
-// to the partition until the Pending is done, and for ever when it ends in ErrTimedOut, ErrNotLeader, ErrStorage or
-// ErrClosed: Raft may still hold them. Blocks only for back-pressure (ErrOverloaded after timeout).
+// Append checks leadership, min.insync.replicas and the producer's epoch and sequence, submits the batch to Raft, and
+// returns. The Pending completes within timeout. Batches from one goroutine are stored in call order. Append blocks
+// only for back-pressure, and fails with ErrOverloaded if that lasts for the whole timeout.
 //
-// Every append waits for a majority; acks=-1 also for min.insync.replicas, and is refused while fewer are in sync.
+// The batch must have passed record.Validate. Its base offset and leader epoch are overwritten in place. The partition
+// owns the bytes until the Pending completes. After ErrTimedOut, ErrNotLeader, ErrStorage or ErrClosed they must never
+// be reused, because Raft may still hold them.
+//
+// Every append waits for a majority. With acks=-1 it also waits for min.insync.replicas, and is rejected while fewer
+// replicas are in sync.
 func (p *Partition) Append(b record.Batch, acks int16, timeout time.Duration) *Pending {
 	return p.appendBatch(&op{data: b, acks: acks, inEpoch: -1}, timeout)
 }
 
-// AppendIn is Append with acks=-1 for a decision that this replica took as the leader of epoch: under another leadership
-// it is refused with ErrNotLeader. While the epoch lasts, any other error but ErrTimedOut means that nothing was logged: what
-// a majority has counts, also when fewer than min.insync.replicas are in sync by then. A full disk refuses no decision.
+// AppendIn is Append with acks=-1 for a decision that this replica made as the leader of epoch. In any other epoch it
+// fails with ErrNotLeader. While the epoch lasts, every error except ErrTimedOut means that nothing was logged: an
+// entry that a majority has stored succeeds, even if fewer than min.insync.replicas are in sync by then. AppendIn is
+// accepted even when the disk is full.
 func (p *Partition) AppendIn(epoch int32, b record.Batch, timeout time.Duration) *Pending {
 	return p.appendBatch(&op{data: b, acks: -1, inEpoch: epoch}, timeout)
 }
 
-// maxEntry bounds what is appended at once, in bytes: replication has to carry it in one frame (transport.Options.MaxFrameBytes).
+// maxEntry limits the size of an entry in bytes. Replication must send it in one frame
+// (transport.Options.MaxFrameBytes).
 const maxEntry = 100 << 20
 
-// appendBatch appends o, of which data, acks, inEpoch and guard are set.
+// appendBatch appends o. The caller has set data, acks, inEpoch and guard.
 func (p *Partition) appendBatch(o *op, timeout time.Duration) *Pending {
 	b := record.Batch(o.data)
 	if len(b) > maxEntry {
@@ -138,7 +144,8 @@ func (p *Partition) appendBatch(o *op, timeout time.Duration) *Pending {
 	if o.producerID >= 0 {
 		_, _, o.seq = headerOf(b)
 	}
-	if o.inEpoch < 0 { // readers and open transactions wait for the coordinators' decisions
+	// Coordinators' writes are exempt from the disk check: readers and open transactions wait for them.
+	if o.inEpoch < 0 {
 		if err := p.o.DiskFull(); err != nil {
 			return failedPending(err)
 		}
@@ -156,20 +163,23 @@ func (p *Partition) appendBatch(o *op, timeout time.Duration) *Pending {
 	return p.submit(o, timeoutOrDefault(timeout), nil)
 }
 
-// Propose logs a Command of the state machine and returns what its Apply returned. An error of ctx leaves open whether
-// the command will be applied.
+// Propose logs a state machine command and returns the result of its Apply. If ctx ends first, the command may still be
+// applied.
 func (p *Partition) Propose(ctx context.Context, payload []byte) (any, error) {
 	return p.propose(ctx, append([]byte{cmdMachine}, payload...))
 }
 
-// ProposeIn logs a Command of the state machine that this replica decided on as the leader of epoch: under another leadership it is
-// refused with ErrNotLeader. AppendResult.Response is what Apply returned. The payload is copied. A full disk refuses no command, and
-// batches in flight leave room for commandPlaces of them, since commands make room for batches. It blocks as Append does.
+// ProposeIn logs a state machine command that this replica decided on as the leader of epoch. In any other epoch it
+// fails with ErrNotLeader. The payload is copied, and AppendResult.Response is the result of Apply. ProposeIn blocks
+// like Append.
+//
+// Commands free space for batches, so they are accepted when the disk is full, and have commandSlots extra slots in
+// flight.
 func (p *Partition) ProposeIn(epoch int32, payload []byte, timeout time.Duration) *Pending {
 	return p.proposeIn(epoch, []byte{cmdMachine}, payload, timeout)
 }
 
-// proposeIn is ProposeIn for a command that begins with head.
+// proposeIn is ProposeIn for a command that begins with the given prefix.
 func (p *Partition) proposeIn(epoch int32, head, payload []byte, timeout time.Duration) *Pending {
 	switch {
 	case epoch < 0:
@@ -202,7 +212,7 @@ func (p *Partition) propose(ctx context.Context, data []byte) (any, error) {
 	}
 }
 
-// submit gives o its ticket and hands it to Raft, as soon as there is room, unless stop is closed by then.
+// submit waits for capacity, assigns o a ticket and submits it to Raft. It gives up when stop is closed.
 func (p *Partition) submit(o *op, timeout time.Duration, stop <-chan struct{}) *Pending {
 	o.since = time.Now()
 	o.deadline = o.since.Add(timeout)
@@ -240,8 +250,9 @@ func (p *Partition) submit(o *op, timeout time.Duration, stop <-chan struct{}) *
 	}
 }
 
-// final says whether a client takes err for the last word on its producer: told of a gap that is none, it begins a new
-// epoch and sends again what is in the log already.
+// isFinal reports whether a client treats err as the final verdict on its producer. A stale leader must not return such
+// an error: a client that is wrongly told of a sequence gap starts a new epoch and resends batches that are already in
+// the log.
 func final(err error) bool {
 	if errors.Is(err, ErrUnknownProducer) {
 		return false
@@ -250,8 +261,9 @@ func final(err error) bool {
 		errors.Is(err, ErrInvalidTxnState) || errors.Is(err, ErrCoordinatorFenced) || errors.Is(err, ErrUnknownCoordinator)
 }
 
-// confirm answers with a final error, or that a marker has nothing to do (nil), once a majority confirmed that this replica
-// still leads: a stale leader knows neither what its successor has stored nor who was fenced there (safety rule 16).
+// completeAfterVerify completes w with a final error, or with nil for a redundant marker, after a majority has
+// confirmed that this replica still leads. A stale leader does not know what its successor has stored or fenced (safety
+// rule 16).
 func (p *Partition) confirm(w *Pending, err error, deadline time.Time) {
 	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()
@@ -261,7 +273,7 @@ func (p *Partition) confirm(w *Pending, err error, deadline time.Time) {
 	w.complete(AppendResult{BaseOffset: -1, LogAppendTime: -1, LogStartOffset: p.LogStart(), Err: err})
 }
 
-// trySubmit does so now, or returns a channel that is closed when it is worth another try.
+// trySubmit submits o if there is capacity. Otherwise it returns a channel that is closed when the caller should retry.
 func (p *Partition) trySubmit(o *op, w *Pending) (room <-chan struct{}, err error) {
 	p.appendMu.Lock()
 	defer p.appendMu.Unlock()
@@ -327,13 +339,13 @@ func (p *Partition) trySubmit(o *op, w *Pending) (room <-chan struct{}, err erro
 	p.await(o, w)
 	p.mu.Unlock()
 	p.kickLater()
-	// The future is not waited for: applied entries come back through the FSM, refused ones through the tickets, and
-	// Raft's futures may hang for ever at its end. An apply that Raft drops is found by the next ticket, or by a fence.
+	// The future is ignored, because Raft's futures may hang forever at shutdown. The FSM reports applied entries, and
+	// the ticket gate reports rejected ones. An entry that Raft drops is detected by the next ticket or by a fence.
 	p.Raft().ApplyLog(raft.Log{Data: o.data, Extensions: o.ticket.put(&o.ext)}, 0)
 	return nil, nil
 }
 
-// fits says whether o may be in flight beside what is. mu is held.
+// fits reports whether the in-flight limits leave room for o. mu must be held.
 func (p *Partition) fits(o *op) bool {
 	if o.ticket.kind == kindCommand && o.inEpoch >= 0 {
 		return len(p.inflight) < maxInflight+commandPlaces
@@ -342,7 +354,7 @@ func (p *Partition) fits(o *op) bool {
 		(len(p.inflight) == 0 || p.inflightBytes+int64(len(o.data)) <= p.o.MaxInflightBytes)
 }
 
-// await adds a waiter with a time limit of its own. mu is held.
+// await adds a waiter with its own timeout. mu must be held.
 func (p *Partition) await(o *op, w *Pending) {
 	w.timer = time.AfterFunc(time.Until(o.deadline), func() {
 		err := ErrTimedOut
@@ -354,8 +366,8 @@ func (p *Partition) await(o *op, w *Pending) {
 	o.waiters = append(o.waiters, w)
 }
 
-// answerDuplicate answers a batch that is in flight by that batch's own outcome, and one in the log by its place there.
-// mu is held.
+// answerDuplicate answers a duplicate with the outcome of the original if that is in flight, or with the original's
+// offset if it is applied. mu must be held.
 func (p *Partition) answerDuplicate(v verdict, o *op, w *Pending) {
 	switch {
 	case v.dup != nil:
@@ -381,7 +393,7 @@ func (p *Partition) answerDuplicate(v verdict, o *op, w *Pending) {
 	}
 }
 
-// servingLocked says why this replica does not serve as the leader. mu is held.
+// servingLocked returns nil if this replica is the serving leader, and otherwise the reason. mu must be held.
 func (p *Partition) servingLocked() error {
 	switch {
 	case p.isClosing():

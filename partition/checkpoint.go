@@ -19,33 +19,33 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// A checkpoint is the state as of exactly one index: what applying the log up to there built. The file and the body of a
-// Raft snapshot are the same bytes.
+// checkpoint is the state after applying the log up to exactly one index. The checkpoint file and the body of a Raft
+// snapshot have the same bytes.
 type checkpoint struct {
 	index, term uint64
 	next        int64 // offset after the last record at or below index
 	logStart    int64
 	confIndex   uint64
-	conf        []byte // raft.EncodeConfiguration's, at or below index
+	conf        []byte // the latest configuration at or below index, from raft.EncodeConfiguration
 	producers   map[int64]*producer
-	txns        txnState // of which open stands in the producers
+	txns        txnState // txns.open is not encoded: it is rebuilt from the producers
 	purge       purge
-	machine     []byte // StateMachine.Snapshot's
-	shares      []byte // Shares.Snapshot's
+	machine     []byte // from StateMachine.Snapshot
+	shares      []byte // from Shares.Snapshot
 }
 
 const (
 	checkpointSuffix = ".checkpoint"
-	installSuffix    = ".install" // a checkpoint from the leader whose log reset may not be finished
+	installSuffix    = ".install" // a checkpoint from the leader, for which the log may not be reset yet
 	maxCheckpoint    = 512 << 20
 )
 
-// errFirstCheckpoint: nobody could catch up from here any more.
+// errFirstCheckpoint means that an empty replica can no longer catch up from this one.
 var errFirstCheckpoint = fmt.Errorf("%w: the checkpoint below the log's first entry is damaged or missing", ErrCorrupt)
 
 var errBadCheckpoint = errors.New("checkpoint does not check")
 
-// encode lays a checkpoint out as
+// encode writes a checkpoint in this format:
 //
 //	offset size field
 //	     0    8 magic "BALSACKP"
@@ -59,17 +59,16 @@ var errBadCheckpoint = errors.New("checkpoint does not check")
 //	          4 number of producers, each:
 //	              8 id, 2 epoch, 4 coordinator epoch, 8 last timestamp, 8 first offset of the open transaction or -1,
 //	              1 number of batches, each: 4 first and 4 last sequence, 8 base offset, 8 append time
-//	          8 offset from which on the following is complete
+//	          8 offset from which the list of aborted transactions is complete
 //	          4 number of aborted transactions in order of their markers, each:
 //	              8 producer id, 8 first offset, 8 offset of the marker, 8 last stable offset after it
-//	          8 horizon of tombstones and markers, 8 the next one, 8 since when all have compacted past that, ms
+//	          8 purge horizon, 8 pending horizon, 8 time in ms at which all replicas had compacted past the latter
 //	          4 length, and that many bytes of state machine
 //	          4 length, and that many bytes of share groups: only in version 4
 //	          4 CRC-32C of the above
 //
-// Producers stand in order of id, so that equal states give equal bytes. Version 1 lacks what concerns transactions: of a
-// producer's entry what stands between the epoch and the number of batches, and the aborted transactions; version 2 the
-// horizon.
+// Producers are sorted by ID, so equal states give equal bytes. Version 2 lacks the three horizon fields. Version 1
+// also lacks the aborted transactions, and the fields between a producer's epoch and its number of batches.
 func (c *checkpoint) encode() []byte {
 	b := make([]byte, 0, 128+len(c.conf)+len(c.machine)+len(c.producers)*88+len(c.txns.aborted)*32)
 	b = append(b, "BALSACKP"...)
@@ -90,7 +89,7 @@ func (c *checkpoint) encode() []byte {
 	for _, id := range slices.Sorted(maps.Keys(c.producers)) {
 		p := c.producers[id]
 		if !p.known {
-			continue // only in flight: not of the log yet
+			continue // it has only in-flight batches, which are not part of the state
 		}
 		n++
 		b = binary.BigEndian.AppendUint64(b, uint64(id))
@@ -147,7 +146,7 @@ func appendBytes(b, v []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(b, uint32(len(v))), v...)
 }
 
-// decodeCheckpoint is encode's inverse. The result does not alias b.
+// decodeCheckpoint is the inverse of encode. The result does not alias b.
 func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	if len(b) < 12+4 || string(b[:8]) != "BALSACKP" {
 		return nil, fmt.Errorf("%w: no header", errBadCheckpoint)
@@ -206,7 +205,7 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	return c, nil
 }
 
-// meta is what Raft wants to know of a snapshot.
+// meta describes the checkpoint as a Raft snapshot.
 func (c *checkpoint) meta(id string, size int64) *raft.SnapshotMeta {
 	m := &raft.SnapshotMeta{
 		Version: 1, ID: id, Index: c.index, Term: c.term, ConfigurationIndex: c.confIndex, Size: size,
@@ -247,7 +246,7 @@ func checkpointsAmong(files []fs.DirEntry, suffix string) []uint64 {
 	return out
 }
 
-// readCheckpoint reads the file of one index, and its bytes.
+// readCheckpoint reads the checkpoint of an index, and returns it both decoded and as bytes.
 func readCheckpoint(fsys vfs.FS, dir string, index uint64, suffix string) (*checkpoint, []byte, error) {
 	b, err := vfs.ReadFile(fsys, checkpointPath(dir, index, suffix), maxCheckpoint)
 	if err != nil {
@@ -263,7 +262,7 @@ func readCheckpoint(fsys vfs.FS, dir string, index uint64, suffix string) (*chec
 	return c, b, nil
 }
 
-// writeCheckpoint is durable on return.
+// writeCheckpoint writes a checkpoint file durably.
 func writeCheckpoint(fsys vfs.FS, dir string, index uint64, suffix string, b []byte) error {
 	if err := vfs.WriteFile(fsys, dir, checkpointPath(dir, index, suffix), b); err != nil {
 		return fmt.Errorf("write checkpoint %d: %w", index, err)

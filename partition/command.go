@@ -9,16 +9,16 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// A Command frame's payload begins with what it is for. The partition's own commands are decisions of the leader
-// (retention, expiry); applying them is pure.
+// The first byte of a Command frame's payload is the command type. The leader decides on the partition's own commands
+// (retention, producer expiry), and applying them is deterministic.
 //
-//	machine:  0, then the state machine's own bytes
-//	logStart: 1, then the offset (8)
-//	forget:   2, then the number of producer ids (4) and that many ids (8 each), then an offset (8): none of them has a
-//	          transaction open that began below (commands of older versions end before it)
-//	compacted: 3, then the offset that every replica has compacted past (8), and since when, ms (8)
-//	purge:    4, then such an offset (8): tombstones and markers below may go
-//	shares:   5, then an index (varint), then a frame of the share groups. The entries of this kind up to that index are obsolete
+//	machine:  0, the state machine's own bytes
+//	logStart: 1, the new log start (8)
+//	expire:   2, number of producer IDs (4), the IDs (8 each), the next offset when the leader decided (8). None of
+//	          these producers had an open transaction then. Older versions omit the offset
+//	horizon:  3, an offset that every replica has compacted past (8), the time of that observation in ms (8)
+//	purge:    4, the same offset (8): tombstones and markers below it may be removed
+//	shares:   5, an index (varint), a frame of the share groups. Share commands up to that index are obsolete
 const (
 	cmdMachine  = 0
 	cmdLogStart = 1
@@ -49,8 +49,8 @@ func encodePurge(offset int64) []byte {
 	return binary.BigEndian.AppendUint64([]byte{cmdPurge}, uint64(offset))
 }
 
-// applyCommand takes in a committed command of the partition. ended are markers that are missing in this replica's
-// log, for the state machine. The log start does not pass needed (rule Q13). p.mu is held.
+// applyCommand applies one of the partition's own commands. The log start never passes needed (rule Q13). It returns
+// the markers that are missing from this replica's log, for the state machine. mu must be held.
 func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.Batch, err error) {
 	if len(payload) == 0 {
 		return nil, fmt.Errorf("%w: empty command", ErrCorrupt)
@@ -58,7 +58,8 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 	d := fields.Reader{Rest: payload[1:]}
 	switch payload[0] {
 	case cmdLogStart:
-		offset := min(d.Int64(), needed) // a record below may have been made ready again since this was decided
+		// A record below the offset may have been requeued since the leader decided.
+		offset := min(d.Int64(), needed)
 		if !d.Bad && offset > p.logStart.Load() {
 			p.logStart.Store(min(offset, p.next))
 			p.txns.prune(p.logStart.Load())
@@ -89,10 +90,13 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 	return ended, nil
 }
 
-// forgetProducer: one that wrote after the leader had decided, at offset decided or above, stays. A transaction that was begun below was
-// ended by a marker. A replica that has it open got its batch from a replica on which something was left of it, and what follows from
-// another, whose compaction had let the marker go, as it may once the producer is forgotten. Nothing of an aborted transaction is left
-// where the marker may go, so it was committed. mu is held.
+// expireProducer removes a producer's state, unless the producer has written at or above offset decided, after the
+// leader's decision. mu must be held.
+//
+// On the leader, every transaction that began below decided had ended. If one is still open here, this replica got its
+// batch from one replica and the following entries from another, which had already compacted the marker away.
+// Compaction removes a marker only when no record of an aborted transaction is left, so this transaction was committed.
+// Its marker is appended to ended.
 func (p *Partition) forgetProducer(id, decided int64, ended []record.Batch) []record.Batch {
 	s := p.producers[id]
 	if s == nil || s.txnFirst >= decided || decided > 0 && s.n > 0 && s.batches[s.n-1].offset >= decided {

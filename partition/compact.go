@@ -15,34 +15,36 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// Compaction of a partition (docs/design/compaction.md). Each replica compacts its own log, when it likes: what is taken out
-// changes no answer that Raft, a reader or the replay of the log gives. What does not follow from one log alone, when
-// tombstones and markers may go, is a command (safety rule 20).
+// This file holds the compaction policy (docs/design/compaction.md). Each replica compacts its own log on its own
+// schedule, which is invisible to Raft, to readers and to a replay. Only the removal of tombstones and markers needs
+// agreement between replicas, so it is decided by a replicated command (safety rule 20).
 
-// purge is how far tombstones and markers may be let go.
+// purge is the replicated state that says which tombstones and markers may be removed.
 type purge struct {
-	horizon int64 // below: every replica has compacted past it, and readers had the time to see them
-	pending int64 // the next horizon: every replica has compacted past it since at (ms)
+	horizon int64 // every replica has compacted past it, and readers have had delete.retention.ms
+	pending int64 // the next horizon; every replica had compacted past it at the time at, in ms
 	at      int64
 }
 
-// Cleaner is what a compaction may use.
+// Cleaner holds the resources of a compaction.
 type Cleaner struct {
-	BufferBytes int64   // for the map of keys (log.cleaner.dedupe.buffer.size)
-	Load        float64 // of the map (log.cleaner.io.buffer.load.factor)
-	// Pace is called with bytes that were read or written; its error ends the compaction. It must not wait when stop is closed.
+	BufferBytes int64   // size of the key map (log.cleaner.dedupe.buffer.size)
+	Load        float64 // load factor of the key map (log.cleaner.io.buffer.load.factor)
+	// Pace is called with the number of bytes read or written. An error aborts the compaction. It must not block once
+	// stop is closed.
 	Pace func(n int, stop <-chan struct{}) error
 }
 
-// Dirt is what compaction would find in a replica.
+// Dirt describes how much of a replica's log needs compaction.
 type Dirt struct {
-	Clean, Dirty int64 // bytes of closed segments: compacted before, and not
-	// Due: it should be compacted. Overdue: some of it lay uncompacted for longer than max.compaction.lag.ms.
+	Clean, Dirty int64 // bytes of closed segments that are compacted, and that are not
+	// Due means that the log should be compacted. Overdue means that a segment has stayed uncompacted for longer than
+	// max.compaction.lag.ms.
 	Due, Overdue bool
 	Offset       int64 // the log is compacted up to here
 }
 
-// Ratio of dirty bytes.
+// Ratio returns the fraction of bytes that are dirty.
 func (d Dirt) Ratio() float64 {
 	if d.Dirty == 0 {
 		return 0
@@ -50,21 +52,21 @@ func (d Dirt) Ratio() float64 {
 	return float64(d.Dirty) / float64(d.Clean+d.Dirty)
 }
 
-// Cleaned says what a compaction did.
+// Cleaned reports what a compaction did.
 type Cleaned struct {
 	segment.Compacted
-	Records, Kept int64 // looked at and kept
-	Passes        int   // more than one when the keys did not fit
+	Records, Kept int64 // records examined, and records kept
+	Passes        int   // more than one if the keys did not fit into the key map
 }
 
-// cleanable is the part of the log that may be compacted: closed segments below the newest durable checkpoint (a restart
-// replays what comes behind it), below the last stable offset, and not younger than min.compaction.lag.ms.
+// cleanable is the part of the log that may be compacted: closed segments that are older than min.compaction.lag.ms,
+// below the last stable offset, and below the newest durable checkpoint, from which a restart replays.
 type cleanable struct {
 	Dirt
-	index uint64 // last entry
-	end   int64  // the offset behind
-	// last is the end of what may be read, when that is in here: the last record before it stays, so that a reader gets to the
-	// end, which may be the last stable offset of an open transaction.
+	index uint64 // its last entry
+	end   int64  // the offset after its last record
+	// last is the last stable offset if the range reaches it, otherwise -1. The record before it is always kept, so
+	// that readers can advance to that offset.
 	last int64
 	was  segment.Cleaned
 }
@@ -84,7 +86,7 @@ func (p *Partition) cleanable() cleanable {
 	limit := min(kept, applied)
 	oldest := now.Add(-c.MinCompactionLag).UnixMilli()
 	if c.MinCompactionLag > 0 && p.o.ClockTrusted(now) != nil {
-		oldest = math.MinInt64 // none is old enough
+		oldest = math.MinInt64 // no segment is old enough
 	}
 	for _, s := range p.log.Segments() {
 		dirty := s.NextOffset > r.was.End
@@ -114,10 +116,11 @@ func (r *cleanable) judge(ratio float64, horizon int64) {
 		r.index > 0 && r.was.Left > 0 && min(horizon, r.was.Offset) > r.was.Horizon)
 }
 
-// short: what may be compacted ends before what is. A checkpoint was lost since; a pass would forget which markers have gone.
+// short reports that the cleanable range ends below the part that is already compacted, because a checkpoint was lost.
+// A pass over it would lose track of which markers have been removed.
 func (r *cleanable) short() bool { return r.end < r.was.Offset }
 
-// Dirt says whether this replica's log is to be compacted. Zero for a topic that is not compacted.
+// Dirt reports whether this replica's log needs compaction. It is zero for a topic that is not compacted.
 func (p *Partition) Dirt() Dirt {
 	if !p.o.Config().CleanupCompact || p.failed() != nil || p.isClosing() {
 		return Dirt{}
@@ -126,11 +129,11 @@ func (p *Partition) Dirt() Dirt {
 	return p.cleanable().Dirt
 }
 
-// CleanedOffset is the offset below which this replica's log is compacted, durably.
+// CleanedOffset returns the offset below which this replica's log is durably compacted.
 func (p *Partition) CleanedOffset() int64 { return p.log.Cleaned().Offset }
 
-// RollForCompaction closes the active segment when its records would otherwise stay uncompacted for longer than
-// max.compaction.lag.ms, because nothing is appended.
+// RollForCompaction closes the active segment if it is older than max.compaction.lag.ms. Otherwise an idle partition
+// would never be compacted.
 func (p *Partition) RollForCompaction() error {
 	c := p.o.Config()
 	if !c.CleanupCompact || c.MaxCompactionLag <= 0 {
@@ -160,9 +163,9 @@ func (p *Partition) roll() error {
 	return nil
 }
 
-// Clean compacts this replica's log as far as it may be. Appends, reads and everything else go on; two calls exclude one
-// another. After a crash at any point the log is right and the work is done again. An error of Pace, and one because the log
-// was replaced meanwhile, changes nothing for the worse; damage ends the replica.
+// Clean compacts the cleanable part of this replica's log. Appends and reads continue meanwhile, and calls of Clean are
+// serialized. A crash, an error from Pace or a concurrent replacement of the log leaves the log valid, and the next
+// call repeats the work. Corruption stops the replica.
 func (p *Partition) Clean(c Cleaner) (Cleaned, error) {
 	p.cleanMu.Lock()
 	defer p.cleanMu.Unlock()
@@ -176,7 +179,7 @@ func (p *Partition) Clean(c Cleaner) (Cleaned, error) {
 		}
 		more, err := p.cleanPass(c, &done)
 		if errors.Is(err, segment.ErrMoved) || errors.Is(err, segment.ErrNotFound) || errors.Is(err, ErrOffsetOutOfRange) {
-			return done, nil // the log start moved, or the log was replaced: another time
+			return done, nil // the log start moved or the log was replaced; the next call retries
 		}
 		if err != nil || !more {
 			return done, p.unwritten(err)
@@ -184,7 +187,7 @@ func (p *Partition) Clean(c Cleaner) (Cleaned, error) {
 	}
 }
 
-// cleanPass takes in as many keys as fit and rewrites the log up to there.
+// cleanPass reads as many keys as fit into the key map, and rewrites the log up to that point.
 func (p *Partition) cleanPass(c Cleaner, done *Cleaned) (more bool, err error) {
 	generation := p.log.Generation()
 	r := p.cleanable()
@@ -232,42 +235,43 @@ func (p *Partition) cleanPass(c Cleaner, done *Cleaned) (more bool, err error) {
 	return f.end < r.end, nil
 }
 
-// filter decides about the batches of one pass.
+// compactionPass decides which batches and records one pass keeps.
 type filter struct {
 	p     *Partition
 	r     cleanable
-	start int64 // of the log
+	start int64 // the log start
 	keys  *keyMap
-	// end is how far the keys are known, upTo the last entry of the segment it lies in; offset is how far the log is compacted
-	// after the pass.
+	// end is the offset up to which the keys are known, and upTo is the last entry of the segment that contains it.
+	// After the pass, the log is compacted up to offset.
 	end, offset   int64
 	upTo          uint64
-	horizon, seen int64 // what may go; and the horizon that was looked at
+	horizon, seen int64 // the horizon that this pass applies, and the one that it records as examined
 	aborted       []AbortedTxn
-	remembered    map[int64]bool // base offsets of the batches that the producers' state names
-	known         map[int64]bool // producers in that state
+	remembered    map[int64]bool // base offsets of the batches that the producer state refers to
+	known         map[int64]bool // IDs of the producers in the producer state
 	lastMarker    map[int64]int64
-	// purging: something may be let go that a checkpoint below the range could still need.
+	// purging means that this pass may remove tombstones or markers, which a replay from an older checkpoint could
+	// need.
 	purging bool
 
-	// The fields from here on are what the decision about a batch takes from those before it.
+	// The following fields carry state from one batch to the next.
 	walk          abortedWalk
-	openAt        []openAt       // of the checkpoints that stay
-	txnLeft       map[int64]bool // producers of whose open transaction a batch stays
-	mustClose     map[int64]bool // producers whose next marker a checkpoint waits for
+	openAt        []openAt       // transactions that are open in the remaining checkpoints
+	txnLeft       map[int64]bool // producers whose current transaction has a batch that is kept
+	mustClose     map[int64]bool // producers whose next marker ends a transaction in openAt
 	records, kept int64
 	left          int64
-	sharesUpTo    uint64 // the commands of share groups up to this index are obsolete
+	sharesUpTo    uint64 // share group commands up to this index are obsolete
 }
 
-// openAt is a transaction that is open in the checkpoint as of offset next.
+// openAt is a transaction that is open in the checkpoint whose next offset is next.
 type openAt struct {
 	next, producerID int64
 }
 
-// abortedWalk tells, batch after batch, which producers' transactions are aborted.
+// abortedWalk tracks, batch by batch, which producers are inside an aborted transaction.
 type abortedWalk struct {
-	rest []AbortedTxn // by first offset
+	rest []AbortedTxn // sorted by first offset
 	now  map[int64]bool
 }
 
@@ -282,7 +286,7 @@ func (w *abortedWalk) reset(all []AbortedTxn) {
 	w.now = map[int64]bool{}
 }
 
-// aborted says whether the records of b, which comes behind all that were asked for before, are.
+// aborted reports whether b belongs to an aborted transaction. Batches must be passed in log order.
 func (w *abortedWalk) aborted(b record.Batch) bool {
 	for len(w.rest) > 0 && w.rest[0].FirstOffset <= b.BaseOffset() {
 		w.now[w.rest[0].ProducerID] = true
@@ -309,12 +313,13 @@ func (p *Partition) newFilter(r cleanable, c Cleaner) (*filter, error) {
 			}
 		}
 	}
-	// What this replica has compacted itself: its index of aborted transactions does without what is below.
+	// Purge only what this replica has already compacted: below that offset, its index of aborted transactions is not
+	// needed.
 	f.horizon = min(p.purge.horizon, r.was.Offset)
 	f.seen = f.horizon
 	p.mu.Unlock()
 	if p.ownRecords() && p.log.FirstIndex() > 1 {
-		f.horizon = 0 // a new replica begins with the machine's state below the log start
+		f.horizon = 0 // a new replica starts from the state machine's state at the log start, and needs every tombstone
 	}
 	f.purging = f.horizon > 0
 	var err error
@@ -322,12 +327,13 @@ func (p *Partition) newFilter(r cleanable, c Cleaner) (*filter, error) {
 	return f, err
 }
 
-// anyRecord bounds a record by what its batch may expand to alone: the topic may have taken it before it was compacted.
+// anyRecord limits a record only by the decompressed size of its batch. The topic may have accepted larger records
+// before compaction was enabled.
 var anyRecord = record.Limits{MaxRecordBytes: math.MaxInt32}
 
 var errFull = errors.New("no more keys fit")
 
-// readKeys takes in the keys behind what is compacted, as many as fit.
+// readKeys adds the keys of the dirty part of the log to the key map, until the map is full.
 func (f *filter) readKeys(pace func(int) error) error {
 	from := max(f.r.was.Offset, f.start)
 	f.end, f.offset = f.r.end, f.r.end
@@ -372,7 +378,7 @@ func (f *filter) readKeys(pace func(int) error) error {
 	return nil
 }
 
-// readMarkers finds the last marker of each producer, of those that may go.
+// readMarkers finds the last marker of each producer in the cleanable range.
 func (f *filter) readMarkers() error {
 	if !f.purging {
 		return nil
@@ -387,9 +393,9 @@ func (f *filter) readMarkers() error {
 	})
 }
 
-// dropCheckpoints removes the checkpoints inside the range whose state is to be carried on by what is let go: with a state
-// machine all but the one below the log start and the newest, which is behind the range. Otherwise those that stay say which
-// transactions they hold for open: the markers of these stay.
+// dropCheckpoints protects replays from checkpoints inside the range against the removal of tombstones and markers. If
+// the state machine is built from the records, it removes all such checkpoints except the one below the log's first
+// entry. For the checkpoints that remain, it notes the open transactions, whose markers must be kept.
 func (p *Partition) dropCheckpoints(f *filter) error {
 	if !f.purging {
 		return nil
@@ -429,7 +435,7 @@ func (p *Partition) dropCheckpoints(f *filter) error {
 	return nil
 }
 
-// rewrite is the decision about one batch; it is called in order.
+// rewrite returns what is kept of one batch, or nil. It is called in log order.
 func (f *filter) rewrite(e segment.Entry, frame []byte) ([]byte, error) {
 	b := record.Batch(frame)
 	for len(f.openAt) > 0 && f.openAt[0].next <= e.BaseOffset {
@@ -456,7 +462,7 @@ func (f *filter) rewrite(e segment.Entry, frame []byte) ([]byte, error) {
 	return out, nil
 }
 
-// filter leaves of a batch the records that are the last of their keys.
+// filter keeps the records of a batch that are the latest of their keys.
 func (f *filter) filter(b record.Batch) (record.Batch, error) {
 	if b.Count() == 0 {
 		return f.emptied(b), nil
@@ -464,12 +470,13 @@ func (f *filter) filter(b record.Batch) (record.Batch, error) {
 	f.records += int64(b.Count())
 	left, n := int64(0), int32(0)
 	out, kept, err := record.Filter(b, anyRecord, func(r *record.Record) bool {
-		if n++; n == b.Count() && b.NextOffset() == f.r.last { // readers end here
+		if n++; n == b.Count() && b.NextOffset() == f.r.last { // the last readable record is always kept
 			left++
 			return true
 		}
 		if r.Key == nil || r.Offset < f.keys.last(r.Key) {
-			return false // a record without a key is from before the topic was compacted
+			// A record without a key was written before compaction was enabled.
+			return false
 		}
 		if r.Value == nil && r.Offset < f.horizon {
 			return false
@@ -490,8 +497,8 @@ func (f *filter) filter(b record.Batch) (record.Batch, error) {
 	return out, nil
 }
 
-// emptied is what is left of a batch without its records: nothing, unless the producers' state, which a replay of this log
-// must build anew, names it, or readers end there.
+// emptied returns what remains of a batch whose records are all removed. That is nil, unless the producer state refers
+// to the batch, so that a replay needs its header, or it is the last readable batch.
 func (f *filter) emptied(b record.Batch) record.Batch {
 	switch {
 	case !f.remembered[b.BaseOffset()] && b.NextOffset() != f.r.last:
@@ -502,8 +509,8 @@ func (f *filter) emptied(b record.Batch) record.Batch {
 	return record.Emptied(b)
 }
 
-// marker keeps a control batch while something of its transaction is left, while it is its producer's last, and above the
-// horizon.
+// marker keeps a control batch if it is above the horizon, if its transaction still has a batch or is open in a
+// checkpoint, if it is the last marker of a known producer, or if it is the last readable batch.
 func (f *filter) marker(b record.Batch, frame []byte) []byte {
 	id := b.ProducerID()
 	left, waited := f.txnLeft[id], f.mustClose[id]
@@ -517,7 +524,8 @@ func (f *filter) marker(b record.Batch, frame []byte) []byte {
 	return frame
 }
 
-// captureIdle keeps the state as of the end of the last closed segment when nothing was applied since, which would do it.
+// captureIdle writes the checkpoint for the end of the last closed segment. Normally the next applied entry triggers
+// that, but an idle partition has none.
 func (p *Partition) captureIdle() {
 	p.applyMu.Lock()
 	defer p.applyMu.Unlock()
@@ -533,7 +541,7 @@ func (p *Partition) captureIdle() {
 	if at == 0 || at > p.Committed() {
 		return
 	}
-	for i := p.applied.Load() + 1; i <= at; i++ { // what the state never hears of
+	for i := p.applied.Load() + 1; i <= at; i++ { // only entries that Raft never passes to the FSM may be skipped
 		if t, _, ok := p.log.Type(i); !ok || t != segment.Noop && t != segment.Barrier {
 			return
 		}
@@ -541,7 +549,7 @@ func (p *Partition) captureIdle() {
 	p.captureBefore(at+1, true)
 }
 
-// segmentAge is after which time a segment is closed: one of a compacted topic in time to be compacted.
+// segmentAge returns the age at which a segment is closed. On a compacted topic it is at most max.compaction.lag.ms.
 func segmentAge(c config.Topic) time.Duration {
 	if c.CleanupCompact && c.MaxCompactionLag > 0 {
 		return min(c.SegmentAge, c.MaxCompactionLag)
@@ -549,9 +557,9 @@ func segmentAge(c config.Topic) time.Duration {
 	return c.SegmentAge
 }
 
-// forgetGone takes those aborted transactions out of the index whose markers compaction let go. Readers do not see those below
-// the offset up to which the log is compacted; but that is forgotten when the state file is lost, at this start or an earlier one,
-// and the checkpoint still has them. Where a marker went there is a gap.
+// dropCompactedAborts removes from the index the aborted transactions whose markers compaction has removed. Normally
+// the compacted offset hides them from readers. But that offset is lost with the log's state file, while the checkpoint
+// still lists them. A removed marker always leaves a gap frame, so a log without gaps is not scanned.
 func (p *Partition) forgetGone() error {
 	from := p.log.Cleaned().Offset
 	segments := p.log.Segments()
@@ -573,8 +581,7 @@ func (p *Partition) forgetGone() error {
 	return nil
 }
 
-// PurgeAsks lists the other replicas of which Purge will want to know how far they are compacted; nil when it has nothing
-// to ask.
+// PurgeAsks returns the other replicas whose compacted offsets the next Purge needs, or nil if it needs none.
 func (p *Partition) PurgeAsks() []Replica {
 	if _, ok := p.Leading(); !ok || !p.o.Config().CleanupCompact {
 		return nil
@@ -589,10 +596,13 @@ func (p *Partition) PurgeAsks() []Replica {
 	return slices.DeleteFunc(append(voters, learners...), func(r Replica) bool { return r == p.o.Self })
 }
 
-// Purge moves the horizon of tombstones and markers (safety rule 20); called from time to time on every replica, acts on
-// the leader. cleaned tells up to which offset a replica of the group is compacted, durably. Once all are past an offset that
-// is noted in the log, and after delete.retention.ms a second command lets go what is below. A leader that comes in between
-// goes on from there. A replica that joins later is fed by one of these.
+// Purge advances the horizon below which tombstones and markers are removed (safety rule 20). It is called periodically
+// on every replica, and acts only on the leader. cleaned returns the offset up to which another replica is durably
+// compacted.
+//
+// When all replicas are compacted past an offset, Purge logs that offset. After delete.retention.ms it logs a second
+// command, which makes the offset the horizon. A new leader continues from the first command. A replica that joins
+// later copies the log of one of these replicas.
 func (p *Partition) Purge(ctx context.Context, cleaned func(Replica) (int64, bool)) error {
 	c := p.o.Config()
 	if _, ok := p.Leading(); !ok || !c.CleanupCompact {
@@ -603,7 +613,7 @@ func (p *Partition) Purge(ctx context.Context, cleaned func(Replica) (int64, boo
 	p.mu.Unlock()
 	wall := p.o.Now()
 	if p.o.ClockTrusted(wall) != nil {
-		return nil //nolint:nilerr // said once, by those who watch the clock
+		return nil //nolint:nilerr // the clock monitor logs the error
 	}
 	var command []byte
 	if now.pending > now.horizon {

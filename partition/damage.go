@@ -12,24 +12,24 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// A replica that found damage while it ran says so in its folder: the next start, which does not read all of a log, would
-// not find it again, and the replica would vote and serve once more. The file holds the reason, for people. Who has put
-// the folder right by hand removes it.
+// A replica that detects corruption while running records that in a file. A restart does not read the whole log, so it
+// would miss the corruption, and the replica would vote and serve again. The file contains the reason, for operators.
+// An operator who has repaired the directory by hand removes it.
 const (
 	damagedName = "damaged"
 	maxReason   = 4 << 10
 )
 
-// IsDamage says whether an error of Open, or of a replica that stopped (Err), means that what the replica holds cannot be
-// believed: it does not come back by being opened again, but by being rebuilt from its peers.
+// IsDamage reports whether an error from Open or Err means that the replica's data cannot be trusted. Reopening such a
+// replica does not help: it must be rebuilt from its peers.
 func IsDamage(err error) bool {
 	return errors.Is(err, ErrCorrupt) || errors.Is(err, ErrLost) || errors.Is(err, segment.ErrCorrupt)
 }
 
-// Err says why the replica stopped; nil while it works.
+// Err returns the error that stopped the replica, or nil while it runs.
 func (p *Partition) Err() error { return p.failed() }
 
-// noteDamage keeps the reason in the folder, durably.
+// noteDamage durably records err in the replica's directory if it means corruption.
 func (p *Partition) noteDamage(err error) {
 	if !IsDamage(err) {
 		return
@@ -53,8 +53,8 @@ func (p *Partition) checkDamageNote() error {
 	return fmt.Errorf("%w: found in an earlier run: %s", ErrCorrupt, b)
 }
 
-// spoiled looks at an error of reading the log: bytes that do not check, or that the disk cannot read, end this replica,
-// so that another leads and this one is rebuilt.
+// checkReadError stops the replica if err, from reading the log, means corruption or an I/O error. Another replica then
+// leads, and this one is rebuilt. It returns err.
 func (p *Partition) spoiled(err error) error {
 	if IsDamage(err) || errors.Is(err, syscall.EIO) {
 		p.failStop(fmt.Errorf("%w: %w", ErrCorrupt, err))
@@ -62,8 +62,8 @@ func (p *Partition) spoiled(err error) error {
 	return err
 }
 
-// unwritten looks at an error of work that also writes: only bytes that do not check are damage. What the disk refuses to take, or to sync, is
-// tried again, and what it cannot read the scrub will meet.
+// checkWriteError is checkReadError for operations that also write. It stops the replica only for corruption or a
+// failed log. Other write and sync errors are retried, and the scrubber detects unreadable sectors.
 func (p *Partition) unwritten(err error) error {
 	if IsDamage(err) {
 		p.failStop(fmt.Errorf("%w: %w", ErrCorrupt, err))
@@ -73,31 +73,33 @@ func (p *Partition) unwritten(err error) error {
 	return err
 }
 
-// isLost says whether an error of reading a checkpoint means that its file is damaged or missing. Who removes one takes it out
-// of p.durable first.
+// isLost reports whether an error from reading a checkpoint means that its file is corrupt or missing. A checkpoint
+// that is deleted on purpose is removed from the durable set first.
 func (p *Partition) isLost(index uint64, err error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return errors.Is(err, errBadCheckpoint) || errors.Is(err, fs.ErrNotExist) && (p.durable[index] || index+1 == p.log.FirstIndex())
 }
 
-// FillsNone says that the checkpoint below the log's first entry is lost. That costs no record, and the replica votes and serves: it
-// may be needed. But no other can be filled from it, so it is to be rebuilt while the others are well.
+// FillsNone reports that the checkpoint below the log's first entry is lost. No record is lost, and the replica still
+// votes and serves, because a majority may need it. But an empty replica cannot catch up from it, so it should be
+// rebuilt while the others are healthy.
 func (p *Partition) FillsNone() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	first := p.log.FirstIndex()
-	replaced := p.applied.Load()+1 < first // the log is, right now, by a checkpoint that will be there
+	replaced := p.applied.Load()+1 < first // a checkpoint from the leader is being installed
 	return first > 1 && !replaced && !p.durable[first-1]
 }
 
-// soleVoter says whether the log's last configuration has this replica as its only voter: a later one would need its vote.
+// soleVoter reports whether this replica is the only voter in the log's last configuration. No later configuration can
+// exist, because it would have needed this replica's vote.
 func (p *Partition) soleVoter() bool {
 	voters := p.lastVoters()
 	return len(voters) == 1 && voters[0] == p.o.Self
 }
 
-// lastVoters are those of the log's last configuration.
+// lastVoters returns the voters of the log's last configuration.
 func (p *Partition) lastVoters() []Replica {
 	_, b := p.log.ConfigurationAt(p.log.LastIndex())
 	conf, err := raftconf.Decode(b)

@@ -7,8 +7,8 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// expired are the segments that one step of retention lets go. They are logged: records with old timestamps, a backfill for one, go soon
-// after they were written, and nothing else tells why.
+// expired summarizes the segments that one retention step deletes, for a log message. Records with old timestamps, such
+// as a backfill, are deleted soon after they are written, and nothing else tells the operator why.
 type expired struct {
 	segments         int
 	newest           int64 // time of the newest record, ms
@@ -23,7 +23,7 @@ func (e *expired) add(s *segment.Segment, tooOld, tooLarge bool) {
 	e.tooOld, e.tooLarge = e.tooOld || tooOld, e.tooLarge || tooLarge && !tooOld
 }
 
-// log says that the records from offset from to to, exclusive, were deleted.
+// log reports that the offsets [from, to) were deleted.
 func (e *expired) log(p *Partition, from, to int64) {
 	var rules []string
 	if e.tooOld {

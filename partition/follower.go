@@ -9,24 +9,24 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// Consumers may read from a follower (KIP-392): what it has applied is committed, for ever and everywhere. What it cannot know it
-// does not say: an offset that it has not reached may well be there on the leader.
+// Consumers may fetch from a follower (KIP-392), because everything that it has applied is committed. A follower never
+// reports an offset beyond its log as out of range: the leader may have it.
 
 var (
-	// ErrNotServing: this replica has no business with readers now: it follows nobody, or has not applied again what it once had.
+	// ErrNotServing means that the follower has no leader, or is still catching up after its log was replaced.
 	ErrNotServing = errors.New("partition: follower does not serve readers")
-	// ErrOffsetNotAvailable: the follower has not got that far.
+	// ErrOffsetNotAvailable means that the follower's log does not reach the offset yet.
 	ErrOffsetNotAvailable = errors.New("partition: offset not available on this follower yet")
 )
 
-// Reader is a replica from which what lies at some offset can be read.
+// Reader is a follower that can serve a fetch at a given offset.
 type Reader struct {
 	Replica Replica
 	Match   uint64 // index up to which its log is known to equal the leader's
 }
 
-// Readers lists the in-sync followers that hold everything committed up to offset, and tells the offsets of the partition. Only on
-// the serving leader of the epoch (-1: any), and for an offset that is in range; otherwise nobody.
+// Readers returns the partition's offsets, and the in-sync followers that have all committed records below offset. The
+// list is empty unless this replica is the serving leader of epoch (-1: any) and offset is in range.
 func (p *Partition) Readers(offset int64, epoch int32) (ReadResult, []Reader) {
 	now, err := p.serving()
 	res := p.offsets()
@@ -45,22 +45,22 @@ func (p *Partition) Readers(offset int64, epoch int32) (ReadResult, []Reader) {
 	return res, out
 }
 
-// reaches says whether a log that equals this one up to an index holds all offsets below another.
+// reaches reports whether a log that matches this one up to index contains all records below offset.
 func (p *Partition) reaches(index uint64, offset int64) bool {
 	if index >= p.applied.Load() {
-		return true // all that is committed
+		return true // it has everything that is committed
 	}
 	e, err := p.log.Entry(index)
 	return err == nil && e.NextOffset >= offset
 }
 
-// followed is what a follower has applied, as one picture.
+// followerState is a consistent view of what a follower has applied.
 type followed struct {
 	offsets ReadResult
 	resets  uint64
 }
 
-// following says what this follower may serve, or ErrNotServing.
+// followerView returns the offsets that this follower may serve, or ErrNotServing.
 func (p *Partition) following() (followed, error) {
 	if err := p.failed(); err != nil {
 		return followed{}, fmt.Errorf("%w: %w", ErrNotServing, err)
@@ -76,20 +76,21 @@ func (p *Partition) following() (followed, error) {
 	defer p.mu.Unlock()
 	hw, start := p.hw.Load(), p.LogStart()
 	if p.next < hw || p.restart != nil {
-		// Its log was emptied and is being filled again: which transactions are open or aborted is known again at the end.
+		// The log was wiped and is catching up. Until it has, the open and aborted transactions are not known.
 		return followed{}, ErrNotServing
 	}
-	// The last stable offset of what is applied now: the one that waiters are told may be from before.
+	// Compute the last stable offset from the applied state: the published one may be older.
 	stable := p.txns.stableAt(hw, start)
 	return followed{ReadResult{HighWatermark: hw, LastStableOffset: stable, LogStartOffset: start}, p.resets}, nil
 }
 
-// ReadFollower is Read on a follower: committed batches below the high watermark that it knows, with ReadCommitted below its last
-// stable offset. The caller knows that the replica is in sync, and checks the epoch; LastFetchedEpoch is for replicas.
+// ReadFollower is Read on a follower. It returns committed batches below the follower's high watermark, or with
+// ReadCommitted below its last stable offset. The caller checks the leader epoch and that the replica is in sync.
+// LastFetchedEpoch is ignored.
 //
-// Errors: ErrNotServing (ask the leader), ErrOffsetOutOfRange for what lies below the log start, which moves only by a committed
-// command, and ErrOffsetNotAvailable for what lies behind the follower's log. Between its high watermark and its end nothing is
-// read, without an error: it will know soon.
+// It fails with ErrNotServing if the client should ask the leader, with ErrOffsetOutOfRange below the log start, which
+// moves only by a committed command, and with ErrOffsetNotAvailable beyond the follower's log. An offset between the
+// high watermark and the end of the log gives an empty result.
 func (p *Partition) ReadFollower(r ReadRequest) (ReadResult, error) {
 	f, err := p.following()
 	if err != nil {
@@ -110,7 +111,7 @@ func (p *Partition) ReadFollower(r ReadRequest) (ReadResult, error) {
 		return res, nil
 	}
 	out, err := p.readSettled(r, res, limit)
-	// A log that was replaced meanwhile tells nothing: neither what it lacks nor which transactions were aborted.
+	// If the log was replaced during the read, neither the ranges nor the aborted transactions can be trusted.
 	if again, ferr := p.following(); ferr != nil || again.resets != f.resets || errors.Is(err, segment.ErrNotFound) {
 		out.Release()
 		return ReadResult{}, ErrNotServing

@@ -13,14 +13,14 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// fsm is the Partition as Raft's BatchingFSM. Raft calls it on one goroutine. It sees commands and configurations;
-// no-ops and barriers pass it by.
+// fsm adapts the Partition to Raft's BatchingFSM. Raft calls it from one goroutine, with commands and configurations
+// but not with no-ops and barriers.
 type fsm Partition
 
 func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch takes in committed entries, then moves the high watermark, then answers the appends: who has an answer reads
-// what was written.
+// ApplyBatch applies committed entries, advances the high watermark, and only then completes the appends. So a client
+// that has an acknowledgement can read its records.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	p := (*Partition)(f)
 	p.applyMu.Lock()
@@ -33,7 +33,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	kick := false
 	for _, l := range logs {
 		if p.failed() != nil {
-			break // Raft believes them applied, but this group is going down
+			break // Raft considers them applied, but this replica is stopping
 		}
 		e, data, t, own, err := p.entryOf(l)
 		if err == nil {
@@ -41,7 +41,8 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			var resp any
 			if resp, err = p.apply(e, data); err == nil && own {
 				if t.kind == kindFence {
-					p.raiseApplied() // with it this replica may serve at once, and all before it is to be seen
+					// After the fence this replica may serve at once, so all earlier entries must be visible.
+					p.raiseApplied()
 				}
 				var o *op
 				if o, err = p.settle(t, e, resp); o != nil {
@@ -68,7 +69,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	return out
 }
 
-// entryOf describes an entry that Raft hands over: the leader's own come with their data, others are looked up.
+// entryOf describes a committed entry. The leader's own entries carry their data; others are read from the log.
 func (p *Partition) entryOf(l *raft.Log) (e segment.Entry, data []byte, t ticket, own bool, err error) {
 	e = segment.Entry{Index: l.Index, Term: l.Term}
 	if l.Type == raft.LogConfiguration {
@@ -96,16 +97,16 @@ func (p *Partition) entryOf(l *raft.Log) (e segment.Entry, data []byte, t ticket
 	return e, data, ticket{}, false, err
 }
 
-// wantsData says whether apply looks behind the header of a batch.
+// wantsData reports whether apply needs the whole batch, not only its header.
 func (p *Partition) wantsData(e segment.Entry) bool {
 	return e.Type == segment.Batch && (p.ownRecords() || record.Batch(e.Header).Control())
 }
 
-// ownRecords says whether the state machine is built from the records, as on an internal topic. Otherwise they are clients'.
+// ownRecords reports whether the state machine is built from the records, as on an internal topic.
 func (p *Partition) ownRecords() bool { return p.o.Machine != nil && p.ledger == nil }
 
-// apply takes in one committed entry: pure, the same on every replica. It is called by the FSM, and by replay before Raft
-// runs.
+// apply applies one committed entry, with the same result on every replica. The FSM calls it, and so does the replay
+// before Raft starts.
 func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 	switch e.Type {
 	case segment.Batch:
@@ -130,7 +131,8 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 			e.Payload = e.Payload[1:]
 			if p.ledger != nil {
 				resp = p.tell(e, e.Payload)
-				err, _ = resp.(error) // the ledger does not understand it, and would differ from the others' from now on
+				// A ledger that rejects a command would diverge from those of the other replicas.
+				err, _ = resp.(error)
 			} else if p.o.Machine != nil {
 				resp = p.o.Machine.Apply(e, e.Payload)
 			}
@@ -141,12 +143,12 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 			break
 		}
 		var ended []record.Batch
-		needed := p.needed() // the ledger's lock is never taken under this one
+		needed := p.needed() // must be read first: the ledger's lock is never taken under mu
 		p.mu.Lock()
 		ended, err = p.applyCommand(e.Payload, needed)
 		p.mu.Unlock()
 		for _, b := range ended {
-			if p.ownRecords() { // a ledger sees the same on replicas that have the marker
+			if p.ownRecords() { // a ledger must see the same entries as on replicas that have the marker
 				p.o.Machine.Apply(segment.Entry{Index: e.Index, Term: e.Term, Type: segment.Batch, Header: b[:record.HeaderSize]}, b)
 			}
 		}
@@ -166,8 +168,8 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 	return resp, err
 }
 
-// tell has the ledger apply an entry. The leader knows more of a batch than followers do, and less of a command; a ledger is told what
-// all of them know.
+// applyToLedger passes an entry to the ledger. Leaders and followers fill in different fields of an entry, so it
+// normalizes them first.
 func (p *Partition) tell(e segment.Entry, command []byte) any {
 	if e.Type == segment.Command {
 		e.BaseOffset, e.NextOffset = p.next, p.next
@@ -189,14 +191,14 @@ func (p *Partition) setQuorum(conf []byte) {
 	p.quorum.Store(int32(voters/2 + 1))
 }
 
-// raiseHighWatermark moves the high watermark, and the last stable offset with it, and wakes the waiters when one of them
-// moved. The high watermark never falls.
+// raiseHighWatermark advances the high watermark, recomputes the last stable offset, and notifies the waiters if either
+// has changed. The high watermark never decreases.
 func (p *Partition) raiseHighWatermark(next int64) {
 	p.mu.Lock()
 	hw := max(next, p.hw.Load())
 	stable := p.txns.stableAt(hw, p.LogStart())
 	moved := hw != p.hw.Load() || stable != p.stable.Load()
-	p.hw.Store(hw) // first: who reads the last stable offset first never finds it above
+	p.hw.Store(hw) // stored first, so that it is never seen below the last stable offset
 	p.stable.Store(stable)
 	p.mu.Unlock()
 	if moved {
@@ -204,7 +206,7 @@ func (p *Partition) raiseHighWatermark(next int64) {
 	}
 }
 
-// raiseApplied raises it to all that is applied.
+// raiseApplied advances the high watermark to the end of the applied records.
 func (p *Partition) raiseApplied() {
 	p.mu.Lock()
 	next := p.next
@@ -212,7 +214,7 @@ func (p *Partition) raiseApplied() {
 	p.raiseHighWatermark(next)
 }
 
-// wake closes the channel that Changed gave out.
+// notifyChanged closes the channel that Changed has returned.
 func (p *Partition) wake() {
 	p.mu.Lock()
 	if p.changed != nil {
@@ -222,15 +224,15 @@ func (p *Partition) wake() {
 	p.mu.Unlock()
 }
 
-// rolled is the log's callback: a segment begins at base, so the state as of base-1 is to be kept.
+// rolled is called by the log when a segment begins at index base. It requests a checkpoint of base-1.
 func (p *Partition) rolled(base uint64) {
 	p.mu.Lock()
 	p.rolls = append(p.rolls, base)
 	p.mu.Unlock()
 }
 
-// captureBefore keeps the state of each index just before a segment's base that lies before index, which comes next. That of a ledger is
-// left out while it is not worth a checkpoint, unless all are wanted.
+// captureBefore writes the requested checkpoints that lie before index, the next entry to be applied. Unless all is
+// set, it skips a ledger's checkpoints that are not worth their cost.
 func (p *Partition) captureBefore(index uint64, all bool) {
 	for {
 		p.mu.Lock()
@@ -242,7 +244,7 @@ func (p *Partition) captureBefore(index uint64, all bool) {
 		p.rolls = p.rolls[1:]
 		p.mu.Unlock()
 		if at < p.applied.Load() {
-			continue // that segment was cut and rolled again
+			continue // that segment was truncated and rolled again
 		}
 		if !all && !p.worthCapture() {
 			continue
@@ -262,8 +264,7 @@ func (p *Partition) captureBefore(index uint64, all bool) {
 	}
 }
 
-// capture encodes the state, which is that of index: all that is applied, and nothing up to index is left that would
-// change it.
+// capture encodes the current state as the checkpoint of index. No unapplied entry up to index may change the state.
 func (p *Partition) capture(index uint64) (*checkpoint, []byte, error) {
 	term, ok := p.log.Term(index)
 	if !ok {
@@ -286,15 +287,15 @@ func (p *Partition) capture(index uint64) (*checkpoint, []byte, error) {
 	return c, body, nil
 }
 
-// unkept is a checkpoint that could not be written, and when to try again.
+// unsavedCheckpoint is a checkpoint that could not be written, with the time of the next attempt.
 type unkept struct {
 	index uint64
 	body  []byte
 	due   time.Time
 }
 
-// keepOrLater keeps a checkpoint, or notes the newest that the disk refused: what is below the log start waits for it, and when
-// nothing is appended no other comes.
+// saveOrDefer writes a checkpoint. If that fails, it keeps the newest one for a retry: deleting segments depends on it,
+// and an idle partition produces no other.
 func (p *Partition) keepOrLater(index uint64, body []byte) {
 	err := p.keep(index, body)
 	if err == nil {
@@ -308,7 +309,8 @@ func (p *Partition) keepOrLater(index uint64, body []byte) {
 	p.mu.Unlock()
 }
 
-// keepAgain tries what could not be kept once more, unless there is a newer one: compaction may count on that by now.
+// retrySave retries the unsaved checkpoint when it is due, unless a newer one is durable. Compaction may already rely
+// on the newer one.
 func (p *Partition) keepAgain(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -325,7 +327,7 @@ func (p *Partition) keepAgain(now time.Time) {
 	p.bg.Go(func() { p.keepOrLater(u.index, u.body) })
 }
 
-// keep makes a checkpoint durable and removes those that nothing needs.
+// saveCheckpoint writes a checkpoint durably and removes the obsolete ones.
 func (p *Partition) keep(index uint64, body []byte) error {
 	p.ckptMu.Lock()
 	defer p.ckptMu.Unlock()
@@ -336,14 +338,14 @@ func (p *Partition) keep(index uint64, body []byte) error {
 	p.durable[index] = true
 	p.mu.Unlock()
 	p.prune()
-	p.kick() // the log start may be waiting for it
+	p.kick() // segments may be waiting for this checkpoint to be deleted
 	return nil
 }
 
-// prune removes the checkpoints that are neither the newest nor just below a segment. ckptMu is held.
+// prune removes every checkpoint except the newest and those directly below a segment. ckptMu must be held.
 func (p *Partition) prune() {
 	if p.failed() != nil {
-		return // the log's files may begin before what is in memory
+		return // the files may begin earlier than the in-memory state says
 	}
 	needed := map[uint64]bool{}
 	for _, s := range p.log.Segments() {
@@ -371,12 +373,12 @@ func (p *Partition) prune() {
 	}
 }
 
-// Snapshot is never asked for: checkpoints are written at segment boundaries.
+// Snapshot is never called: checkpoints are written at segment boundaries instead.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	return nil, errors.New("partition: Raft takes no snapshots")
 }
 
-// Restore replaces log and state by a checkpoint of the leader.
+// Restore replaces the log and the state with a checkpoint from the leader.
 func (f *fsm) Restore(r io.ReadCloser) error {
 	p := (*Partition)(f)
 	body, err := io.ReadAll(io.LimitReader(r, maxCheckpoint))

@@ -8,12 +8,12 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// A leader whose log is compacted sends the gap frame for every entry that a request has of it, always whole. The
-// follower stores the gap whole, too, with the first of those entries, without what it holds of it already: a gap is
-// committed, so its entries cannot be taken back, and every leader to come has them or the same gap. Raft is told of the
-// entries that the leader's request named and no more, and asks to store the rest with the next ones: those are held.
+// A leader with a compacted log sends the whole gap frame in every request that covers an entry of the gap. The
+// follower stores the gap at the first such entry, without the prefix that it already has. That is safe because a gap
+// is committed: every future leader has its entries or the same gap. Raft only learns of the entries that the request
+// covers. When it later stores the remaining ones, they are already in the log.
 
-// gapLogs makes Raft's logs of the gap's entries from index next on, at most n.
+// gapLogs returns up to n Raft log entries for the gap's indexes, starting at next.
 func gapLogs(e segment.Entry, frame []byte, next uint64, n int) ([]*raft.Log, error) {
 	g, err := segment.ParseGap(e)
 	if err != nil {
@@ -29,14 +29,14 @@ func gapLogs(e segment.Entry, frame []byte, next uint64, n int) ([]*raft.Log, er
 	return out, nil
 }
 
-// gapStore goes through what Raft wants stored in one call.
+// gapStore tracks gaps during one call of StoreLogs.
 type gapStore struct {
 	p    *Partition
-	next uint64           // the entry that is due
-	gap  *segment.GapInfo // made of an entry of this call
+	next uint64           // the next index that the log expects
+	gap  *segment.GapInfo // the latest gap that this call has added
 }
 
-// held says whether the log has the entry already, as part of a gap that was stored whole.
+// stored reports whether the log already has the entry, as part of a gap.
 func (s *gapStore) held(l *raft.Log) (bool, error) {
 	if l.Index >= s.next {
 		return false, nil
@@ -53,7 +53,7 @@ func (s *gapStore) held(l *raft.Log) (bool, error) {
 	return false, fmt.Errorf("%w: entry %d of term %d is to be stored, entry %d is due", ErrCorrupt, l.Index, l.Term, s.next)
 }
 
-// entry is what is stored of the gap that l lies in: all that the log does not hold. next is the offset of the next record.
+// entry returns the part of l's gap that the log lacks. It advances next, the offset of the next record.
 func (s *gapStore) entry(l *raft.Log, next *int64) (segment.NewEntry, error) {
 	bad := func(err error) (segment.NewEntry, error) {
 		return segment.NewEntry{}, fmt.Errorf("%w: the leader's gap at entry %d: %w", ErrCorrupt, l.Index, err)

@@ -10,18 +10,18 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// What cluster/transport needs of a group (its Group interface) follows.
+// The first methods of this file implement transport.Group.
 
-// FirstIndex and LastIndex of the local log; 0, 0 when it never held anything.
+// FirstIndex returns the first index of the local log, or 0 if it never had an entry.
 func (p *Partition) FirstIndex() uint64 { return p.log.FirstIndex() }
 
-// LastIndex: see FirstIndex.
+// LastIndex returns the last index of the local log, or 0 if it never had an entry.
 func (p *Partition) LastIndex() uint64 { return p.log.LastIndex() }
 
-// Term of a local entry, also of FirstIndex-1 when known.
+// Term returns the term of a local entry, or of FirstIndex-1 if that is known.
 func (p *Partition) Term(index uint64) (uint64, bool) { return p.log.Term(index) }
 
-// Committed is the highest index known committed and held here.
+// Committed returns the highest local index that is known to be committed.
 func (p *Partition) Committed() uint64 {
 	c := p.applied.Load()
 	if g := p.group.Load(); g != nil {
@@ -30,12 +30,12 @@ func (p *Partition) Committed() uint64 {
 	return c
 }
 
-// HasConfiguration says whether this replica may vote: it holds a configuration, and its log has not been wiped below
-// entries that it acknowledged (safety rules 1 and 6).
+// HasConfiguration reports whether this replica may vote: it has a configuration, and it does not lack acknowledged
+// entries because of a wipe (safety rules 1 and 6).
 func (p *Partition) HasConfiguration() bool { return p.hasConf.Load() && p.mayVote() }
 
-// ConfigurationIndex returns the log index of the last committed configuration of the group. A caller that wants to change the members reads it
-// before the configuration, and gives it to Raft: Raft then refuses the change if another one came between.
+// ConfigurationIndex returns the index of the last committed configuration. To change the members, read it before the
+// configuration and pass it to Raft, which then rejects the change if another one came in between.
 func (p *Partition) ConfigurationIndex() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -75,8 +75,8 @@ func (p *Partition) mayVote() bool {
 	return p.failed() == nil && p.log.LastIndex() >= floor
 }
 
-// EncodeEntries appends the frames of entries[0..n) as they lie in the segment to buf. They were checked: what is damaged
-// is not sent, and ends this replica.
+// EncodeEntries appends the stored frames of the first n entries to buf, and returns n. The frames are verified first:
+// a corrupt one is not sent, and stops this replica.
 func (p *Partition) EncodeEntries(buf []byte, entries []*raft.Log, maxBytes int) ([]byte, int, error) {
 	if len(entries) == 0 {
 		return buf, 0, nil
@@ -87,7 +87,7 @@ func (p *Partition) EncodeEntries(buf []byte, entries []*raft.Log, maxBytes int)
 	if err != nil {
 		return buf, 0, fmt.Errorf("encode entry %d: %w", first, p.spoiled(err))
 	}
-	// A truncation may have come in between: same index and term is the same entry.
+	// The log may have been truncated meanwhile. An entry with the same index and term is still the same entry.
 	for _, e := range entries[:n] {
 		if term, ok := p.log.Term(e.Index); !ok || term != e.Term {
 			return buf[:at], 0, fmt.Errorf("encode entry %d of term %d: %w", e.Index, e.Term, segment.ErrNotFound)
@@ -96,11 +96,12 @@ func (p *Partition) EncodeEntries(buf []byte, entries []*raft.Log, maxBytes int)
 	return buf, n, nil
 }
 
-// Frame reads and checks the bytes of one entry, as they lie in the segment.
+// Frame reads and verifies the stored bytes of one entry.
 func (p *Partition) Frame(index uint64) ([]byte, error) { return p.readFrame(index) }
 
-// DecodeEntries makes Raft's logs of the leader's frames. Their data alias payload. A gap becomes the entries of the request
-// that lie in it, each with the whole gap's frame: Raft compares their terms, one by one, and StoreLogs stores the gap.
+// DecodeEntries converts the leader's frames to Raft log entries, whose data aliases payload. A gap becomes one entry
+// for each requested index in it, each carrying the whole gap frame. Raft compares their terms one by one, and
+// StoreLogs stores the gap once.
 func (p *Partition) DecodeEntries(first uint64, count int, payload []byte) ([]*raft.Log, error) {
 	var out []*raft.Log
 	err := segment.ParseFrames(first, payload, func(e segment.Entry, frame []byte) error {
@@ -138,15 +139,15 @@ func (p *Partition) DecodeEntries(first uint64, count int, payload []byte) ([]*r
 	return out, nil
 }
 
-// guard stands between Raft and its transport: a replica whose log lacks what it once acknowledged asks for no votes
-// (safety rule 6), it is known what followers accepted (rule 16), and closing twice is harmless.
+// guardedTransport wraps Raft's transport. It keeps a replica whose log lacks acknowledged entries from requesting
+// votes (safety rule 6), records which requests followers have accepted (rule 16), and makes Close idempotent.
 type guard struct {
 	raft.Transport
 	p    *Partition
 	once sync.Once
 }
 
-// guardPreVote is a guard over a transport that knows pre-votes.
+// guardedPreVote is a guardedTransport over a transport that supports pre-votes.
 type guardPreVote struct {
 	*guard
 	pre raft.WithPreVote
@@ -162,7 +163,7 @@ func guardTransport(p *Partition, t raft.Transport) raft.Transport {
 	return g
 }
 
-// AppendEntries notes what was accepted, for VerifyLeader. Heartbeats come this way.
+// AppendEntries records accepted requests, including heartbeats, for VerifyLeader.
 func (g *guard) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse,
 ) error {
@@ -201,24 +202,25 @@ func (g *guard) Close() (err error) {
 	return err
 }
 
-// Heartbeats is a transport that hands Raft heartbeats beside its own goroutine: it has to know of each new term first.
+// Heartbeats is a transport that delivers heartbeats outside Raft's main goroutine. It wraps the stable store in order
+// to learn of each new term first.
 type Heartbeats interface {
 	Stable(s raft.StableStore) raft.StableStore
 }
 
-// votes is the group's stable store. Raft panics when it cannot save a term, and the term of a heartbeat is saved on the
-// transport's goroutine; so a failure to save one stops this group and is not told (safety rule 7): nothing is stored and
-// no vote is given after it, and a term that nobody voted in may be forgotten.
+// voteStore is the group's stable store. Raft panics if it cannot save a term, and a heartbeat's term is saved on the
+// transport's goroutine. So such a failure stops this group and is not reported to Raft (safety rule 7). That is safe:
+// afterwards nothing is stored and no vote is granted, and a term without a vote may be forgotten.
 //
-// Raft handles heartbeats beside its own goroutine, and the two together could set the term back, did the transport not keep
-// them apart (Heartbeats). If it happens all the same the newer term stays, and the group starts again on it. The heartbeat waits until
-// Raft has ended: in the older term Raft would take entries of a leader that this replica has voted out.
+// Raft handles heartbeats concurrently with its main goroutine, which could lower the term. The transport prevents that
+// (see Heartbeats). If it happens anyway, the newer term is kept and the group restarts. The heartbeat blocks until
+// Raft has stopped, because in the older term Raft would accept entries from a leader that this replica has voted out.
 type votes struct {
 	raft.StableStore
 	p *Partition
 
 	mu   sync.Mutex
-	high uint64 // of the terms given to be saved
+	high uint64 // the highest term that Raft has asked to save
 }
 
 func (v *votes) SetUint64(key []byte, val uint64) error {

@@ -8,10 +8,11 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// The past of a ledger: a checkpoint has one of its earlier states, and the log has all that it was told since. Reading them takes no lock for which
-// appends or the FSM wait longer than a moment.
+// This file reconstructs past states of a ledger, from a checkpoint and the entries after it. It never blocks appends
+// or the FSM for more than a moment.
 
-// Checkpoints lists the entries behind which a replay can begin, in order. 0 stands for the empty state before entry 1.
+// Checkpoints returns, in ascending order, the indexes after which a replay can begin. 0 is the empty state before
+// entry 1.
 func (p *Partition) Checkpoints() (indexes []uint64) {
 	first, applied := p.log.FirstIndex(), p.applied.Load()
 	if first <= 1 {
@@ -28,7 +29,8 @@ func (p *Partition) Checkpoints() (indexes []uint64) {
 	return indexes
 }
 
-// LedgerAt returns what the ledger's Snapshot gave at an entry of Checkpoints. It fails if the checkpoint was removed since.
+// LedgerAt returns the ledger's snapshot at an index from Checkpoints. It fails if that checkpoint has been removed
+// since.
 func (p *Partition) LedgerAt(index uint64) ([]byte, error) {
 	if index == 0 {
 		return nil, nil
@@ -40,8 +42,8 @@ func (p *Partition) LedgerAt(index uint64) ([]byte, error) {
 	return c.machine, nil
 }
 
-// ReplayLedger calls f with the entries that the ledger has applied behind one entry and up to another, until f returns false. command is nil for a
-// batch. ErrOffsetOutOfRange: retention has deleted some of them.
+// ReplayLedger calls f with the entries in (after, upTo] that the ledger has applied, until f returns false. command is
+// nil for a batch. It fails with ErrOffsetOutOfRange if retention has deleted some of them.
 func (p *Partition) ReplayLedger(after, upTo uint64, f func(e segment.Entry, command []byte) bool) error {
 	upTo = min(upTo, p.applied.Load())
 	if after >= upTo {
@@ -57,7 +59,7 @@ func (p *Partition) ReplayLedger(after, upTo uint64, f func(e segment.Entry, com
 		case e.Type == segment.Command && len(e.Payload) > 0 && e.Payload[0] == cmdMachine:
 			more = f(e, e.Payload[1:])
 		}
-		return more && e.Last() < upTo // what follows may not be committed
+		return more && e.Last() < upTo // later entries may not be committed
 	})
 	switch {
 	case err == nil:

@@ -15,10 +15,10 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// ServerID is the replica's name in Raft: server id and address alike, "<node>/<id>".
+// ServerID returns the replica's Raft server ID, "<node>/<id>", which is also its Raft address.
 func (r Replica) ServerID() raft.ServerID { return raft.ServerID(r.String()) }
 
-// String is "<node>/<id>".
+// String returns "<node>/<id>".
 func (r Replica) String() string {
 	return strconv.FormatInt(int64(r.Node), 10) + "/" + strconv.FormatUint(r.ID, 10)
 }
@@ -40,22 +40,22 @@ func ReplicaOf(id raft.ServerID) Replica {
 	return r
 }
 
-// identity says whose log a folder holds, and what may be believed of it (safety rule 1). It is written before anything
-// else, so an empty log beside votes can be told from a log that was lost.
+// identity records which replica a directory belongs to, and how far its log can be trusted (safety rule 1). It is
+// written before any other file, so that a log that is legitimately empty can be distinguished from a lost one.
 //
 //	offset size field
 //	     0    4 magic "BREP"
 //	     4    2 version = 1
-//	     6    1 flags: 1 = the log may be empty although votes were given (a learner, or a log wiped by rule 6),
-//	                   2 = unclean: the log may lack entries that this replica confirmed (safety rule 13),
-//	                   4 = chosen: Recover made it the only voter, and it was not opened since,
-//	                   8 = doubted: unclean unless the log is as a clean stop left it
+//	     6    1 flags: 1 = the log may be empty although the replica has voted (a learner, or a log wiped by rule 6),
+//	                   2 = unclean: the log may lack entries that this replica acknowledged (safety rule 13),
+//	                   4 = chosen: Recover has made it the only voter, and it has not been opened since,
+//	                   8 = suspect: it is unclean unless the log was closed cleanly
 //	     7    1 0
 //	     8   16 topic id
 //	    24    4 partition
 //	    28    4 node
 //	    32    8 replica id
-//	    40    8 vote floor: no vote and no candidacy until the log reaches this index
+//	    40    8 vote floor: the replica neither grants nor requests votes until its log reaches this index
 //	    48    4 CRC-32C of the above
 type identity struct {
 	topicID   [16]byte
@@ -116,7 +116,7 @@ func decodeIdentity(b []byte) (i identity, ok bool) {
 	return i, true
 }
 
-// readIdentity reports ok false when there is no file, or one torn while it was first written.
+// readIdentity returns ok == false if the file is missing, or was torn by a crash during its first write.
 func readIdentity(fsys vfs.FS, dir string) (i identity, ok bool, err error) {
 	b, err := vfs.ReadFile(fsys, filepath.Join(dir, identityName), identityMax)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -129,7 +129,7 @@ func readIdentity(fsys vfs.FS, dir string) (i identity, ok bool, err error) {
 	return i, ok, nil
 }
 
-// writeIdentity is durable on return.
+// writeIdentity writes the identity file durably.
 func writeIdentity(fsys vfs.FS, dir string, i identity) error {
 	if err := vfs.WriteFile(fsys, dir, filepath.Join(dir, identityName), i.encode()); err != nil {
 		return fmt.Errorf("write replica identity: %w", err)
@@ -137,11 +137,11 @@ func writeIdentity(fsys vfs.FS, dir string, i identity) error {
 	return nil
 }
 
-// Doubt notes that the log in dir may lack entries that its replica confirmed: the broker's journal, which had them, is damaged.
-// Open finds out, and returns *Unclean unless the log is as a clean stop left it. Nothing may use the folder; durable on return.
+// Doubt durably records that the log in dir may lack acknowledged entries, because the broker's journal is corrupt.
+// Open then returns *Unclean, unless the log was closed cleanly. The replica must not be open.
 func Doubt(fsys vfs.FS, dir string) error {
 	i, known, err := readIdentity(fsys, dir)
-	if err != nil || !known || i.doubted { // without an identity it holds nothing, or is lost
+	if err != nil || !known || i.doubted { // without an identity the replica is empty or lost
 		return err
 	}
 	i.doubted = true

@@ -7,10 +7,12 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// What becomes of the appends in flight: they are applied, or refused from a ticket on, or fail with the leadership.
+// An in-flight proposal ends in one of three ways: it is applied, its ticket or an earlier one is rejected, or
+// leadership is lost.
 
-// settle takes the op of an applied entry of this leader out of flight and fills in its result. The caller completes it
-// after the high watermark has moved, unless more replicas are needed: then it waits among the late ones.
+// finishProposal removes the proposal of an applied entry from the in-flight list and fills in its result. The caller
+// completes it after advancing the high watermark. A proposal that needs more than a majority is added to awaitingISR
+// instead.
 func (p *Partition) settle(t ticket, e segment.Entry, resp any) (*op, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -19,7 +21,7 @@ func (p *Partition) settle(t ticket, e segment.Entry, resp any) (*op, error) {
 		return nil, nil
 	}
 	var o *op
-	for i, x := range p.inflight { // the first, but for appends that were refused
+	for i, x := range p.inflight { // normally the first one, unless proposals were rejected
 		if x.ticket.epoch == t.epoch && x.ticket.n == t.n {
 			o = x
 			p.inflight = slices.Delete(p.inflight, i, i+1)
@@ -27,7 +29,7 @@ func (p *Partition) settle(t ticket, e segment.Entry, resp any) (*op, error) {
 		}
 	}
 	if o == nil {
-		return nil, nil // leadership was lost meanwhile, and the append answered
+		return nil, nil // leadership was lost meanwhile, and the proposal has been answered
 	}
 	p.forget(o)
 	o.index = e.Index
@@ -47,7 +49,7 @@ func (p *Partition) settle(t ticket, e segment.Entry, resp any) (*op, error) {
 	return o, nil
 }
 
-// forget takes an op that left inflight out of the sums. mu is held.
+// untrack releases the accounting of a proposal that has left the in-flight list. mu must be held.
 func (p *Partition) forget(o *op) {
 	p.inflightBytes -= int64(len(o.data))
 	if o.producerID < 0 {
@@ -61,7 +63,8 @@ func (p *Partition) forget(o *op) {
 	}
 }
 
-// drained wakes who waits for room, and begins a new epoch of tickets when the broken one is empty. mu is held.
+// signalCapacity wakes the callers that wait for capacity. It begins a new ticket epoch if the current one is broken
+// and has drained. mu must be held.
 func (p *Partition) drained() {
 	if p.broken && len(p.inflight) == 0 {
 		p.newEpoch()
@@ -72,27 +75,27 @@ func (p *Partition) drained() {
 	}
 }
 
-// newEpoch begins to number the tickets anew. mu is held, nothing of the old epoch is in flight.
+// newEpoch begins a new ticket epoch. mu must be held, and nothing of the old epoch may be in flight.
 func (p *Partition) newEpoch() {
 	p.epoch++
 	p.nextTicket, p.storedTickets, p.broken = 0, 0, false
 	p.kick()
 }
 
-// breakEpoch fails the appends of the epoch from ticket n on: they were refused, or will be (safety rule 15). Those before
-// are in the log and go on. mu is held.
+// breakEpoch fails the proposals of a ticket epoch from ticket n on, because the log has rejected them or will (safety
+// rule 15). Earlier ones are stored and continue. mu must be held.
 func (p *Partition) breakEpoch(epoch, n uint64, err error) {
 	if epoch != p.epoch || p.term == 0 {
 		return
 	}
 	if n >= p.nextTicket {
-		return // nothing was given out that is not stored
+		return // every ticket that was issued is stored
 	}
 	p.broken = true
 	p.failInflight(func(o *op) bool { return o.ticket.n >= n }, err)
 }
 
-// failInflight answers the chosen appends with err. mu is held.
+// failInflight fails the chosen proposals with err. mu must be held.
 func (p *Partition) failInflight(chosen func(*op) bool, err error) {
 	kept := p.inflight[:0]
 	var gone []*op

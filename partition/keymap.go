@@ -6,12 +6,13 @@ import (
 	"encoding/binary"
 )
 
-// keyMap remembers the last offset of each key, by a hash of 16 bytes: 24 bytes a key, whatever the keys are. Two keys of
-// one hash would lose a record; the hash is cryptographic, so that nobody can make them. Open addressing, linear probing.
+// keyMap maps each key to its latest offset, with open addressing and linear probing. It stores a 16-byte hash instead
+// of the key, so an entry takes 24 bytes. A collision would lose a record, so the hash is cryptographic: clients cannot
+// construct one.
 type keyMap struct {
 	slots []keySlot
 	used  int
-	max   int // slots
+	max   int // the maximum number of slots
 	load  float64
 }
 
@@ -25,7 +26,7 @@ const (
 	minKeySlots  = 1 << 10
 )
 
-// newKeyMap makes a map of at most so many bytes, of which the part load is used before it is full.
+// newKeyMap returns a map of at most maxBytes, which is full at the given load factor.
 func newKeyMap(maxBytes int64, load float64) *keyMap {
 	n := minKeySlots
 	for int64(2*n)*keySlotBytes <= maxBytes {
@@ -40,7 +41,7 @@ func hashKey(key []byte) (h [16]byte) {
 	return h
 }
 
-// room says whether n more keys fit.
+// room reports whether n more keys fit.
 func (m *keyMap) room(n int) bool { return float64(m.used+n) <= float64(m.max)*m.load }
 
 func (m *keyMap) find(h *[16]byte) *keySlot {
@@ -52,7 +53,7 @@ func (m *keyMap) find(h *[16]byte) *keySlot {
 	}
 }
 
-// put notes that key has a record at offset. The map grows beyond its bound when it must: see room.
+// put records that key occurs at offset. The map grows beyond its limit if necessary, so check room first.
 func (m *keyMap) put(key []byte, offset int64) {
 	h := hashKey(key)
 	s := m.find(&h)
@@ -77,7 +78,7 @@ func (m *keyMap) grow() {
 	}
 }
 
-// last is the offset of the key's last record; -1 when none was noted.
+// last returns the latest offset of key, or -1.
 func (m *keyMap) last(key []byte) int64 {
 	h := hashKey(key)
 	return m.find(&h).next - 1

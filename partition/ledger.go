@@ -7,27 +7,28 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// What a partition does for its ledger beside retention (retain.go).
+// This file schedules a ledger's checkpoints, and closes segments that contain only commands.
 
-// captured says of which entry the last checkpoint is, and how large the state machine's part of it was.
+// captured is the index of the last checkpoint, and the size of the state machine's snapshot in it.
 type captured struct {
 	index uint64
 	size  int64
 }
 
-// growth is by how many times the size of a ledger the log grows from one checkpoint to the next. So a large ledger costs at most a
-// quarter more writes, and a start reads at most that much again.
+// checkpointGrowth is how much the log must grow between two checkpoints, as a multiple of the ledger's size. So
+// checkpoints add at most a quarter to the writes, and a restart replays at most four times the ledger's size.
 const growth = 4
 
-// A ledger with few records that are not settled is small again, however large it was: perRecord and perLedger bound its size from above,
-// but for consumers. Then segments need not wait for a checkpoint before they go.
+// perRecord and perLedger give an upper bound for the size of a ledger's snapshot, not counting its consumers. With it,
+// a large ledger that has drained counts as small again, and its segments can be deleted without waiting for the log to
+// grow.
 const (
 	perRecord = 64
 	perLedger = 64 << 10
 )
 
-// worthCapture says whether the log has grown enough since the last checkpoint for another one. Without a ledger each segment gets one:
-// compaction counts on that. applyMu is held.
+// worthCapture reports whether the log has grown enough since the last checkpoint. Without a ledger every segment gets
+// a checkpoint, which compaction relies on. applyMu must be held.
 func (p *Partition) worthCapture() bool {
 	if p.ledger == nil {
 		return true
@@ -37,8 +38,9 @@ func (p *Partition) worthCapture() bool {
 	return err != nil || n >= growth*size
 }
 
-// fillSegment has the leader append a batch without a message when commands alone fill a segment. Segments are named by their first offset,
-// so one without a record could not be closed: it would grow without end, and each start would read all of it.
+// fillSegment makes the leader append a filler batch when a segment is full of commands. Segments are named by their
+// first offset, so one without a record cannot be closed. It would grow without limit, and every restart would read all
+// of it.
 func (p *Partition) fillSegment() {
 	if (p.ledger == nil && !p.shared.Load()) || p.log.Recordless() < p.o.Config().SegmentBytes {
 		return

@@ -14,17 +14,17 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// logStore is the Partition as Raft's LogStore. Raft never sees records: GetLog gives index, term and type, and the data
-// of configurations alone; the transport takes the frames from EncodeEntries.
+// logStore adapts the Partition to Raft's LogStore. Raft never sees records: GetLog returns only index, term and type,
+// and the data of configurations. The transport gets the frames from EncodeEntries.
 type logStore Partition
 
-// IsMonotonic: indexes have no gaps.
+// IsMonotonic tells Raft that the log cannot skip indexes.
 func (s *logStore) IsMonotonic() bool { return true }
 
 func (s *logStore) FirstIndex() (uint64, error) { return s.log.FirstIndex(), nil }
 func (s *logStore) LastIndex() (uint64, error)  { return s.log.LastIndex(), nil }
 
-// GetLog answers from memory, also for the entry before the first, of which only the term is known.
+// GetLog answers from memory. It also answers for the entry before the first, of which only the term is known.
 func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	term, ok := s.log.Term(index)
 	first, last := s.log.FirstIndex(), s.log.LastIndex()
@@ -45,7 +45,7 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 		l.Type = raft.LogBarrier
 	case segment.Configuration:
 		l.Type, l.Data = raft.LogConfiguration, payload
-	case segment.Gap: // the state hears of it once
+	case segment.Gap: // only the last entry of a gap is passed to the FSM
 		if s.log.EndsGap(index) {
 			l.Type = raft.LogCommand
 		}
@@ -55,8 +55,8 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	return nil
 }
 
-// missing answers for an entry that the log does not have. Raft panics when that is one which it believes to be there, and
-// would take every partition of the broker down; so this group stops, and with it the goroutine that asked (safety rule 7).
+// missing returns the error for an entry that the log does not have. If the entry should exist, Raft would panic and
+// take down the whole broker. In that case missing stops this group and ends the calling goroutine (safety rule 7).
 func (s *logStore) missing(index uint64) error {
 	p := (*Partition)(s)
 	if first, last := p.log.FirstIndex(), p.log.LastIndex(); index >= first && index <= last && first > 0 {
@@ -71,8 +71,9 @@ func (s *logStore) missing(index uint64) error {
 
 func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs returns when the entries are durable (flush.policy fsync; markers always). On the leader it takes the appends
-// whose tickets are next, and stores void frames for the others (safety rule 15). On a follower it checks what no CRC covers.
+// StoreLogs appends entries, and returns when they are durable (with flush.policy=fsync; markers always). On the leader
+// it accepts proposals in ticket order and stores void frames for the others (safety rule 15). On a follower it checks
+// the fields that the batch CRC does not cover.
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	p := (*Partition)(s)
 	p.storing.Begin()
@@ -137,7 +138,8 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	}
 	err := p.log.Append(entries)
 	if err == nil && slices.ContainsFunc(entries, isMarker) {
-		// Their coordinator never sends them again. Were one lost, the producer's next marker would decide about this transaction.
+		// The coordinator never resends a marker. If one were lost, the producer's next marker would end this
+		// transaction too.
 		err = p.log.Sync()
 	}
 	if err != nil {
@@ -155,14 +157,15 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 
 var errReserved = fmt.Errorf("partition: the room that is left is for commands: %w", syscall.ENOSPC)
 
-// ofClient says whether an entry holds a client's records, not the marker of a transaction.
+// isClientBatch reports whether an entry is a batch other than a transaction marker.
 func ofClient(e segment.NewEntry) bool { return e.Type == segment.Batch && !isMarker(e) }
 
 func isMarker(e segment.NewEntry) bool {
 	return e.Type == segment.Batch && record.Batch(e.Data).Control()
 }
 
-// frame makes the segment's entry of a Raft log, and says with which ticket it came. next is the offset of the next record.
+// frame converts a Raft log entry to a segment entry, and returns its ticket if it has one. It advances next, the
+// offset of the next record.
 func (p *Partition) frame(l *raft.Log, next *int64) (segment.NewEntry, *ticket, error) {
 	e := segment.NewEntry{Index: l.Index, Term: l.Term, Data: l.Data}
 	if l.Term > 1<<31-1 {
@@ -200,10 +203,10 @@ func (p *Partition) frame(l *raft.Log, next *int64) (segment.NewEntry, *ticket, 
 		*next += int64(b.LastOffsetDelta()) + 1
 	case kindCommand:
 		e.Type = segment.Command
-	default: // void, fence, or an entry that is not ours
+	default: // a void entry, a fence, or an entry that this package did not create
 		e.Type, e.Data = segment.Void, nil
 		if k != kindFence {
-			// The FSM gets this very Log.
+			// Raft passes this same Log to the FSM.
 			l.Extensions, l.Data = extVoid, nil
 		}
 	}
@@ -213,8 +216,8 @@ func (p *Partition) frame(l *raft.Log, next *int64) (segment.NewEntry, *ticket, 
 	return e, nil, nil
 }
 
-// stored tells the append side how far its tickets came, and when no more of their epoch will be taken. That one of an older epoch was
-// refused is no news to it.
+// stored tells the submitting side how many tickets are stored, and breaks the ticket epoch if the gate has closed it.
+// Rejected tickets of older epochs are ignored.
 func (p *Partition) stored() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -226,14 +229,15 @@ func (p *Partition) stored() {
 	}
 }
 
-// StoresAgain says that the log has taken what it was given for the last ten seconds. While it does not, whatever the reason, another replica
-// should lead: one that wins elections and stores nothing keeps the others waiting.
+// StoresAgain reports whether the log has had no failed append in the last ten seconds. Otherwise another replica
+// should lead: one that wins elections but cannot store entries blocks the whole group.
 func (p *Partition) StoresAgain() bool {
 	at := p.refused.Load()
 	return at == nil || time.Since(*at) > 10*time.Second
 }
 
-// storeFailed decides what is left after an error of the log.
+// storeFailed handles an error from appending to the log: it fails the affected proposals, and stops or restarts the
+// group if necessary.
 func (p *Partition) storeFailed(err error, own *ticket, conf bool) error {
 	if !errors.Is(err, errReserved) {
 		now := time.Now()
@@ -253,17 +257,17 @@ func (p *Partition) storeFailed(err error, own *ticket, conf bool) error {
 	case errors.Is(err, segment.ErrFailed) || errors.Is(err, segment.ErrCorrupt):
 		p.failStop(err)
 	case p.truncated:
-		// The log rolled back to before the call, but Raft believes the entries that were cut to be there still.
+		// The log has rolled this append back, but Raft still believes that the truncated entries exist.
 		p.requestRestart(restartRequest{why: "a store failed after a truncation"})
 	case conf:
-		// A leader takes its new configuration for stored.
+		// A leader assumes that its new configuration was stored.
 		p.requestRestart(restartRequest{why: "a configuration was not stored"})
 	}
 	return fmt.Errorf("%w: %w", answer, err)
 }
 
-// DeleteRange is called for a conflicting suffix, which is cut, and for compaction, which is retention's business alone
-// (safety rule 19) and ignored. Which of the two it is shows at the ends.
+// DeleteRange truncates a conflicting suffix. Raft also calls it to compact a prefix. Such calls are ignored, because
+// only retention may move the log start (safety rule 19).
 func (s *logStore) DeleteRange(lo, hi uint64) error {
 	p := (*Partition)(s)
 	p.storeMu.Lock()
@@ -287,7 +291,8 @@ func (s *logStore) DeleteRange(lo, hi uint64) error {
 	}
 	p.truncated = true
 	p.mu.Lock()
-	p.rolls = slices.DeleteFunc(p.rolls, func(base uint64) bool { return base > lo }) // those segments went; later ones begin below
+	// The segments that began after lo are deleted, so they need no checkpoints.
+	p.rolls = slices.DeleteFunc(p.rolls, func(base uint64) bool { return base > lo })
 	p.mu.Unlock()
 	p.findConfiguration()
 	return nil

@@ -14,18 +14,20 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// Cadences of the loop. An idle partition wakes once in reconcileEvery.
+// Intervals and limits of the loop. An idle partition wakes once every reconcileEvery.
 const (
 	reconcileEvery = 10 * time.Second
 	markEvery      = 5 * time.Second        // Kafka's replica.high.watermark.checkpoint.interval.ms
-	markSoonEvery  = time.Second            // of a log that is not synced before it counts: evidence of what a crash took
-	markSyncEvery  = 10 * time.Second       // the same, synced
-	fenceEvery     = 200 * time.Millisecond // a fence that got lost is sent again
-	stuckAfter     = time.Second            // an append that was not stored by then calls for a fence
+	markSoonEvery  = time.Second            // replaces markEvery with flush.policy=replicated: it shows what a crash lost
+	markSyncEvery  = 10 * time.Second       // how often that policy also syncs the high watermark
+	fenceEvery     = 200 * time.Millisecond // retry interval for a lost fence
+	stuckAfter     = time.Second            // an append that is not stored by then triggers a fence
 	lateEvery      = 5 * time.Millisecond
 	expiryEvery    = 10 * time.Minute
 	forgetAtOnce   = 1000
-	keptQuiet      = 100 // of MaxProducers one in so many stays known however long it is silent: one that is forgotten has to send a batch twice (Sender)
+	// The most recent 1/keptIdleShare of MaxProducers never expire by age, because an expired producer has to send a
+	// batch twice (see Sender).
+	keptQuiet      = 100
 )
 
 func (p *Partition) kick() {
@@ -35,16 +37,16 @@ func (p *Partition) kick() {
 	}
 }
 
-// kickLater has the loop look within a second after what is in flight, and after the mark. One look does for all that comes until
-// then: most partitions get a batch now and then, and a look each costs more than the batch.
+// wakeLoopSoon makes the loop check the in-flight proposals and the high watermark file within a second. Calls in that
+// time share one wakeup: most partitions get only an occasional batch, and a wakeup costs more than the batch.
 func (p *Partition) kickLater() {
 	if !p.later.Swap(true) {
 		p.laterT.Reset(stuckAfter)
 	}
 }
 
-// loop is the partition's own goroutine: leadership, housekeeping, restarts. It looks at states, not at events, so that
-// none can be missed.
+// run is the loop, the partition's own goroutine. It handles leadership changes, housekeeping and restarts. It examines
+// the current state instead of receiving events, so it cannot miss one.
 func (p *Partition) loop() {
 	defer close(p.loopEnd)
 	timer := time.NewTimer(reconcileEvery)
@@ -63,7 +65,7 @@ func (p *Partition) loop() {
 	}
 }
 
-// step does what is due and returns when to look again.
+// step does the work that is due, and returns the time until the next step.
 func (p *Partition) step() time.Duration {
 	next := reconcileEvery
 	soon := func(d time.Duration) { next = min(next, max(d, time.Millisecond)) }
@@ -111,7 +113,8 @@ func (p *Partition) step() time.Duration {
 	return next
 }
 
-// leadingTerm is the term in which r leads, 0 when it does not. The term is read around the state: it never falls.
+// leadingTerm returns the term in which r leads, or 0. It reads the term before and after the state, which is enough
+// because terms never decrease.
 func leadingTerm(r *raft.Raft) uint64 {
 	before := r.CurrentTerm()
 	if r.State() != raft.Leader || r.CurrentTerm() != before {
@@ -120,7 +123,7 @@ func leadingTerm(r *raft.Raft) uint64 {
 	return before
 }
 
-// lead brings the partition's idea of its leadership to term (0: none), and tells the outside in order.
+// setLeaderTerm records the term in which this replica leads (0: none), and reports changes to OnLeader in order.
 func (p *Partition) lead(term uint64) {
 	if p.failed() != nil {
 		term = 0
@@ -159,21 +162,23 @@ func (p *Partition) lead(term uint64) {
 	}
 }
 
-// fenceWanted says whether a fence is to be sent now, or after which time to look again: a new leader needs one before it
-// serves (it stands for Raft's Barrier: all entries before it are applied then), a failed hand-over before appends go on,
-// and appends that do not reach the log before they can be called lost.
+// fenceWanted reports whether a fence is due now, or else how long to wait before checking again. A fence is needed in
+// three cases. A new leader uses it as Raft's barrier before it serves. After a failed leadership transfer, it shows
+// that Raft accepts entries again. And it decides whether appends that have not reached the log were dropped.
 func (p *Partition) fenceWanted(now time.Time) (time.Duration, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.term == 0 || p.broken {
 		return 0, false
 	}
-	if p.storing.Longer(stuckAfter) { // the disk hangs: a fence would wait there, too, and Raft takes so many only before it blocks
+	// The disk is stalled. A fence would wait too, and Raft blocks once its queue is full.
+	if p.storing.Longer(stuckAfter) {
 		return stuckAfter, false
 	}
 	wait, every := time.Duration(0), fenceEvery
 	switch {
-	case !p.ready: // it may wait for a majority that has room, and each fence stays in the log
+	// Back off: the leader may be waiting for a majority with disk space, and every fence stays in the log.
+	case !p.ready:
 		led := time.Duration(p.o.Now().UnixMilli()-p.ledSince) * time.Millisecond
 		every = min(max(led/8, fenceEvery), reconcileEvery)
 	case p.refence:
@@ -195,7 +200,7 @@ func (p *Partition) fenceWanted(now time.Time) (time.Duration, bool) {
 	return wait, wait <= 0
 }
 
-// sendFence hands a fence to Raft, behind all appends that were handed over before.
+// sendFence submits a fence to Raft, after all earlier proposals.
 func (p *Partition) sendFence() {
 	p.appendMu.Lock()
 	defer p.appendMu.Unlock()
@@ -208,7 +213,7 @@ func (p *Partition) sendFence() {
 	}
 }
 
-// fenceApplied opens the gates. mu is held.
+// fenceApplied marks the leader as ready, and resumes appends after a failed transfer. mu must be held.
 func (p *Partition) fenceApplied(t ticket) {
 	if t.term != p.term || t.epoch != p.epoch {
 		return
@@ -220,7 +225,8 @@ func (p *Partition) fenceApplied(t ticket) {
 	}
 }
 
-// completeLate answers the appends that waited for min.insync.replicas, and says whether some still wait.
+// completeAwaitingISR completes the committed proposals that have reached min.insync.replicas or no longer can. It
+// reports whether any are still waiting.
 func (p *Partition) completeLate(now time.Time) bool {
 	p.mu.Lock()
 	late := p.late
@@ -232,7 +238,8 @@ func (p *Partition) completeLate(now time.Time) bool {
 		case p.holders(o.index) >= o.need:
 			o.complete()
 		case now.After(o.deadline) || p.inSyncCount() < o.need:
-			if o.inEpoch < 0 { // a coordinator's decision stands: it is committed, and the next leader has it too
+			// A coordinator's write succeeds regardless: it is committed, so the next leader has it too.
+			if o.inEpoch < 0 {
 				o.result.Err = ErrNotEnoughAfterAppend
 			}
 			o.complete()
@@ -249,7 +256,7 @@ func (p *Partition) completeLate(now time.Time) bool {
 	return true
 }
 
-// followPolicy makes a switch to flush policy fsync true for what is in the log already, without waiting for an append.
+// followPolicy syncs the existing entries after a switch to flush.policy=fsync, without waiting for an append.
 func (p *Partition) followPolicy() {
 	fsync := p.o.Config().Fsync
 	if fsync && !p.fsynced {
@@ -267,7 +274,7 @@ func (p *Partition) keepMark(sync bool) {
 	}
 }
 
-// writeMark keeps the applied index.
+// writeMark writes the applied index and the high watermark to the high watermark file.
 func (p *Partition) writeMark(sync bool) error {
 	index := p.applied.Load()
 	term, ok := p.log.Term(index)
@@ -281,13 +288,13 @@ func (p *Partition) writeMark(sync bool) error {
 	return p.mark.write(k, sync)
 }
 
-// advance deletes the segments below the log start, a few at a time, or up to the first that can follow: the checkpoint below
-// that one is durable (safety rule 19).
+// deleteSegments deletes a limited number of segments below the log start. It stops at a segment whose preceding
+// checkpoint is durable (safety rule 19).
 func (p *Partition) advance() {
 	if to, _ := p.nextStart(); to < 0 {
 		return
 	}
-	p.ckptMu.Lock() // the checkpoint is not to go meanwhile
+	p.ckptMu.Lock() // keeps that checkpoint from being removed meanwhile
 	defer p.ckptMu.Unlock()
 	to, first := p.nextStart()
 	if to < 0 {
@@ -301,10 +308,10 @@ func (p *Partition) advance() {
 	p.storeMu.Unlock()
 	p.fileStart.Store(p.log.StartOffset())
 	if errors.Is(err, segment.ErrFailed) {
-		p.failStop(err) // the log may begin where it did: no checkpoint goes any more
+		p.failStop(err) // the files may still begin at the old start, so no checkpoint may be removed
 	}
 	if errors.Is(err, segment.ErrMoved) {
-		return // another time
+		return // a later step retries
 	}
 	if err != nil {
 		p.logger.Error("cannot delete segments below the log start", "offset", to, "error", err)
@@ -315,8 +322,9 @@ func (p *Partition) advance() {
 	p.kick()
 }
 
-// FollowStart lets files go that lie below the leader's log start. A follower that refuses records (Options.DiskReserved) may not get the
-// command that says so: it lies behind them. No more than is applied here: should this log go on alone, other records take the offsets behind.
+// FollowStart allows deleting segments below the leader's log start. A follower that rejects records
+// (Options.DiskReserved) may never receive the command that moves the log start, because it comes after those records.
+// The offset is capped at the applied records: if this log is chosen in a recovery, new records get the later offsets.
 func (p *Partition) FollowStart(offset int64) {
 	p.mu.Lock()
 	offset = min(offset, p.next)
@@ -327,7 +335,8 @@ func (p *Partition) FollowStart(offset int64) {
 	}
 }
 
-// nextStart is the offset to which the log's files may be deleted now, and the entry that is then the first; -1 when none may.
+// deletableUpTo returns the offset below which segments may be deleted now, and the index that then becomes the first.
+// The offset is -1 if no segment may be deleted.
 func (p *Partition) nextStart() (to int64, first uint64) {
 	start := max(p.logStart.Load(), p.toldStart.Load())
 	const step = 16
@@ -338,7 +347,7 @@ func (p *Partition) nextStart() (to int64, first uint64) {
 	segments := p.log.Segments()
 	p.mu.Lock()
 	for i := 1; i < len(segments) && segments[i].BaseOffset <= start && (i <= step || to < 0); i++ {
-		// What stays first: a segment may hold no records at all, and go with the one before it.
+		// Find the first segment that remains. A segment without records is deleted with its predecessor.
 		k := i
 		for k < len(segments)-1 && segments[k].NextOffset <= segments[i].BaseOffset {
 			k++
@@ -351,8 +360,8 @@ func (p *Partition) nextStart() (to int64, first uint64) {
 	return to, first
 }
 
-// expireProducers forgets producers that have been silent for long, or the most silent ones when there are too many. The
-// decision is the leader's and goes through the log, so that all replicas know the same producers.
+// expireProducers expires the producers that have been idle for too long, and the least recently used ones if there are
+// too many. The leader decides and logs a command, so that all replicas keep the same producers.
 func (p *Partition) expireProducers(now time.Time) {
 	p.mu.Lock()
 	tooMany := len(p.producers) > p.o.MaxProducers && !now.Before(p.crowdedDue)
@@ -361,10 +370,11 @@ func (p *Partition) expireProducers(now time.Time) {
 		return
 	}
 	p.expiryDue = now.Add(expiryEvery)
-	p.crowdedDue = now.Add(time.Second) // those with open transactions stay, however many
+	// Producers with open transactions are never evicted, so the excess may persist.
+	p.crowdedDue = now.Add(time.Second)
 	type candidate struct {
 		id, used int64
-		last     int64 // offset of its last batch: after a change of the leader that says who was there last
+		last     int64 // offset of its last batch, which orders producers after a leader change
 	}
 	var all []candidate
 	for id, st := range p.producers {
@@ -384,7 +394,7 @@ func (p *Partition) expireProducers(now time.Time) {
 	wall := p.o.Now()
 	limit := wall.Add(-p.o.ProducerExpiry()).UnixMilli()
 	if p.o.ClockTrusted(wall) != nil {
-		limit = math.MinInt64 // none for its age
+		limit = math.MinInt64 // no producer expires by age
 	}
 	var ids []int64
 	for i, c := range all {
@@ -402,7 +412,7 @@ func (p *Partition) expireProducers(now time.Time) {
 	})
 }
 
-// background runs one proposal of the loop at a time.
+// background runs f in a goroutine, unless an earlier proposal of the loop is still running.
 func (p *Partition) background(f func(ctx context.Context) error) {
 	if p.busy.Swap(true) {
 		return
@@ -417,7 +427,7 @@ func (p *Partition) background(f func(ctx context.Context) error) {
 	})
 }
 
-// restartIfAsked starts the group again: the log it runs on is not the one that Raft has in memory.
+// restartIfAsked restarts the Raft group if that was requested because Raft's in-memory view no longer matches the log.
 func (p *Partition) restartIfAsked() {
 	p.mu.Lock()
 	r := p.restart
@@ -430,7 +440,7 @@ func (p *Partition) restartIfAsked() {
 	p.lead(0)
 	p.group.Load().stop()
 	wipe := func() error {
-		p.applyMu.Lock() // captureIdle keeps nothing of a log that is being wiped
+		p.applyMu.Lock() // keeps captureIdle from checkpointing a log that is being wiped
 		defer p.applyMu.Unlock()
 		p.bg.Wait()
 		if r.floor > 0 && !p.differs(r.floor, r.term) {
@@ -457,7 +467,7 @@ func (p *Partition) restartIfAsked() {
 	}
 }
 
-// group is one life of the partition's Raft group.
+// group is one run of the partition's Raft instance. A restart creates a new one.
 type group struct {
 	raft     *raft.Raft
 	trans    raft.Transport
@@ -465,7 +475,8 @@ type group struct {
 	ended    chan struct{}
 }
 
-// stop ends the group's goroutines and waits for them. The transport goes first, so that none of them waits for a peer.
+// stop shuts down Raft and waits for its goroutines. It closes the transport before waiting, so that none of them is
+// blocked on a peer.
 func (g *group) stop() {
 	if g.stopping.Swap(true) {
 		<-g.ended
@@ -479,11 +490,11 @@ func (g *group) stop() {
 	close(g.ended)
 }
 
-// failStop ends this group, and only this one, after an error that Raft cannot live with (safety rule 7). It does not
-// wait: it is called on Raft's own goroutines.
+// failStop stops this replica, and no other, after an error that Raft cannot tolerate (safety rule 7). It does not
+// wait, because it is called on Raft's own goroutines.
 func (p *Partition) failStop(err error) {
 	select {
-	case <-p.closed: // a reader was late: the folder may be deleted, or another replica's
+	case <-p.closed: // a late reader: the directory may be deleted, or belong to another replica
 		return
 	default:
 	}
@@ -524,11 +535,12 @@ func (p *Partition) isClosing() bool {
 	}
 }
 
-// Close stops the group and closes the log cleanly: with a checkpoint of all that is applied and the high watermark kept.
-// The files stay.
+// Close stops the group and closes the log cleanly, after writing a checkpoint of the applied state and the high
+// watermark. The files are kept.
 func (p *Partition) Close() error { return p.end(p.closeLog) }
 
-// Discard stops the group of a replica that is deleted next, and writes nothing: until its folder is gone it is as after a crash.
+// Discard stops a replica that is about to be deleted. It writes nothing, so the directory looks as it would after a
+// crash.
 func (p *Partition) Discard() {
 	_ = p.end(func() error {
 		p.log.Abandon()
@@ -543,10 +555,10 @@ func (p *Partition) end(closeLog func() error) error {
 	}
 	close(p.closing)
 	<-p.loopEnd
-	p.cleanMu.Lock() // a compaction works on the folder
+	p.cleanMu.Lock() // waits for a running compaction
 	defer p.cleanMu.Unlock()
 	p.group.Load().stop()
-	p.applyMu.Lock() // captureIdle begins nothing while it is waited for
+	p.applyMu.Lock() // keeps captureIdle from starting goroutines during the wait
 	p.bg.Wait()
 	p.applyMu.Unlock()
 	p.wake()
@@ -559,7 +571,8 @@ func (p *Partition) closeLog() error {
 	if p.failed() != nil {
 		return p.log.Close()
 	}
-	p.keepAgain(time.Now().Add(reconcileEvery)) // the next start begins behind it
+	// Retry an unsaved checkpoint now, because the next start resumes after its index.
+	p.keepAgain(time.Now().Add(reconcileEvery))
 	p.bg.Wait()
 	var errs []error
 	index, last := p.applied.Load(), p.log.LastIndex()

@@ -12,23 +12,24 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// A mark is the kept high watermark: an index known committed and held here. It lets a restart apply what it may without
-// asking, and it is evidence: a log that ends below it has lost acknowledged entries (safety rule 12).
+// hwMark is the persisted high watermark: an index that is known to be committed and stored here. A restart replays the
+// log up to it without asking the leader. It also detects data loss: a log that ends below it has lost acknowledged
+// entries (safety rule 12).
 type mark struct {
 	index, term uint64
 	durable     bool  // the entry was on disk when the mark was written
-	offset      int64 // the high watermark then
-	flushed     int64 // ms since 1970: all that was appended before was on disk; 0 when that is not known
+	offset      int64 // the high watermark as an offset
+	flushed     int64 // everything appended before this time (Unix ms) was on disk; 0 if unknown
 }
 
-// The file has two slots, written in turn, so that a torn write leaves the other one:
+// The file has two slots that are written alternately, so a torn write leaves the other one intact:
 //
 //	offset size field            (slot 0 at 0, slot 1 at 512)
 //	     0    4 magic "BHW2"
 //	     4    4 flags: 1 = the index was durable
 //	     8    8 index
 //	    16    8 term
-//	    24    8 sequence: the higher slot counts
+//	    24    8 sequence: the slot with the higher one is current
 //	    32    8 offset
 //	    40    8 flushed, ms since 1970
 //	    48    4 CRC-32C of the above
@@ -39,16 +40,16 @@ const (
 	markStride = 512
 )
 
-// markFile is not safe for concurrent use.
+// hwFile is the high watermark file. It is not safe for concurrent use.
 type markFile struct {
 	fsys  vfs.FS
 	dir   string
 	seq   uint64
 	last  mark
-	named bool // the file's name is durable
+	named bool // the file's directory entry is durable
 }
 
-// openMark reads the kept mark; zero when there is none.
+// openMark reads the high watermark file. The mark is zero if the file has no valid slot.
 func openMark(fsys vfs.FS, dir string) (*markFile, error) {
 	m := &markFile{fsys: fsys, dir: dir}
 	b, err := vfs.ReadFile(fsys, filepath.Join(dir, markName), 2*markStride)
@@ -77,7 +78,7 @@ func openMark(fsys vfs.FS, dir string) (*markFile, error) {
 	return m, nil
 }
 
-// write keeps k. It need not be durable to be useful (an older mark is only a lower one); sync makes it so.
+// write stores k, durably if sync is set. Losing an unsynced mark is harmless, because the previous one is only lower.
 func (m *markFile) write(k mark, sync bool) error {
 	if k == m.last && !sync {
 		return nil
@@ -118,7 +119,7 @@ func (m *markFile) write(k mark, sync bool) error {
 	return nil
 }
 
-// reset forgets the mark, durably (safety rule 6: before a log is wiped).
+// reset durably removes the mark, as is required before a log is wiped (safety rule 6).
 func (m *markFile) reset() error {
 	m.last, m.seq, m.named = mark{}, 0, false
 	err := m.fsys.Remove(filepath.Join(m.dir, markName))

@@ -8,8 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// OffsetForTime finds the first record with timestamp >= ts below the high watermark; offset -1 when there is none (which
-// a majority confirmed, safety rule 16).
+// OffsetForTime finds the first record below the high watermark with timestamp >= ts. If there is none, it returns
+// offset -1 after a majority has confirmed the leadership (safety rule 16).
 func (p *Partition) OffsetForTime(ctx context.Context, ts int64) (offset, timestamp int64, epoch int32, err error) {
 	if _, err := p.serving(); err != nil {
 		return -1, -1, -1, err
@@ -32,7 +32,8 @@ func (p *Partition) OffsetForTime(ctx context.Context, ts int64) (offset, timest
 
 // OffsetForMaxTime answers ListOffsets -3: the first record with the largest timestamp below the high watermark.
 func (p *Partition) OffsetForMaxTime(ctx context.Context) (offset, timestamp int64, epoch int32, err error) {
-	ts, at := int64(-1), int64(-1) // as it was when this was asked: with steady producers there is always one that is not committed yet
+	// Look up the maximum only once. Under steady load, the latest maximum is always in an uncommitted batch.
+	ts, at := int64(-1), int64(-1)
 	for {
 		if _, err := p.serving(); err != nil {
 			return -1, -1, -1, err
@@ -61,13 +62,13 @@ func (p *Partition) OffsetForMaxTime(ctx context.Context) (offset, timestamp int
 	}
 }
 
-// maxTime is the largest timestamp of the records from start on, and an offset from which on it is found; -1, -1 when there
-// is none.
+// maxTime returns the largest timestamp of the records at or above start, and an offset from which to search for its
+// record. It returns -1, -1 if there are no records.
 func (p *Partition) maxTime(start int64) (ts, at int64, err error) {
 	if ts, at = p.log.MaxTimestamp(start); at < 0 || at >= start {
 		return ts, at, nil
 	}
-	// The log start lies in that batch, and the record may be before it.
+	// That batch contains the log start, so the record with the timestamp may be deleted.
 	ts, end := -1, start
 	_, _, _, err = p.firstRecord(start, func(r *record.Record) bool {
 		if r.Offset >= start {
@@ -84,7 +85,8 @@ func (p *Partition) maxTime(start int64) (ts, at int64, err error) {
 	return ts, start, err
 }
 
-// firstRecord looks from offset on, in the batches that may hold it, for the first record that match accepts.
+// firstRecord returns the first record that match accepts, starting with the batch that contains from. It skips the
+// batches that may rejects.
 func (p *Partition) firstRecord(from int64, match func(*record.Record) bool, may func(record.Batch) bool,
 ) (offset, timestamp int64, epoch int32, err error) {
 	offset, timestamp, epoch = -1, -1, -1
@@ -114,16 +116,18 @@ func (p *Partition) firstRecord(from int64, match func(*record.Record) bool, may
 	return offset, timestamp, epoch, nil
 }
 
-// EpochAt is the leader epoch of the record at offset, or of the one that would come there; -1 when it is not in the log.
+// EpochAt returns the leader epoch of the record at offset, or of the next record at the end of the log. It returns -1
+// for an offset outside the log.
 func (p *Partition) EpochAt(offset int64) int32 {
 	epoch, _ := p.log.EpochAt(offset)
 	return epoch
 }
 
-// EpochEnd answers OffsetForLeaderEpoch with what is committed: the largest epoch <= epoch that the log knows and the
-// offset where it ends (for one that is gone see segment.Log.EpochEnd); -1, -1 when it is still to come. An end below the
-// high watermark is for ever; any other answer makes a reader go back, so a majority confirms the leader first (safety
-// rule 16). Only on the serving leader.
+// EpochEnd answers OffsetForLeaderEpoch on the serving leader, from committed entries. It returns the largest known
+// epoch <= epoch and its end offset (for deleted epochs, see segment.Log.EpochEnd), or -1, -1 for a future epoch.
+//
+// An end below the high watermark is final. Any other answer may make a consumer rewind, so a majority confirms the
+// leadership first (safety rule 16).
 func (p *Partition) EpochEnd(ctx context.Context, epoch int32) (int32, int64, error) {
 	if _, err := p.serving(); err != nil {
 		return -1, -1, err
@@ -139,7 +143,7 @@ func (p *Partition) EpochEnd(ctx context.Context, epoch int32) (int32, int64, er
 	return e, end, nil
 }
 
-// epochEnd is sure of an end that no other leader could see elsewhere.
+// epochEnd is EpochEnd from the local state. sure means that every leader would give the same answer.
 func (p *Partition) epochEnd(epoch int32) (e int32, end int64, sure bool) {
 	hw := p.HighWatermark()
 	if now, ok := p.Leading(); ok {
@@ -154,5 +158,6 @@ func (p *Partition) epochEnd(epoch int32) (e int32, end int64, sure bool) {
 	if e < 0 {
 		return -1, -1, false
 	}
-	return e, min(end, hw), end < hw && end > p.LogStart() // at the start: of what is gone
+	// An end at the log start is only an estimate for an epoch whose records are deleted.
+	return e, min(end, hw), end < hw && end > p.LogStart()
 }

@@ -21,14 +21,15 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// MaxCommand bounds the payload of ProposeIn, in bytes.
+// MaxCommand limits the payload of ProposeIn, in bytes.
 const MaxCommand = 1 << 20
 
-// Limits of a group. In flight stays below MaxAppendEntries, or the tail of a burst waits for CommitTimeout.
+// Limits and defaults of a replica. maxInflight must stay below maxAppendEntries, or the end of a burst waits for
+// Raft's CommitTimeout.
 const (
 	maxAppendEntries  = 256
 	maxInflight       = 128
-	commandPlaces     = 16 // beyond maxInflight, for ProposeIn
+	commandPlaces     = 16 // additional in-flight slots for ProposeIn
 	defInflightBytes  = 64 << 20
 	defReplicaLagMax  = 30 * time.Second
 	defMaxProducers   = 10_000
@@ -107,9 +108,9 @@ func newPartition(o Options) *Partition {
 	return p
 }
 
-// Open recovers the replica in o.Dir (or makes it) and starts its Raft group. It returns ErrCorrupt (with what was
-// found) when the replica must not vote, ErrLost when its log or its votes are gone, *Unclean when its log may lack
-// entries that it confirmed (safety rule 13), and ErrChosen.
+// Open recovers or creates the replica in o.Dir and starts its Raft group. It fails with ErrCorrupt if the replica is
+// corrupt and must not vote, with ErrLost if its log or its votes are missing, with *Unclean if its log may lack
+// acknowledged entries (safety rule 13), and with ErrChosen.
 func Open(o Options) (*Partition, error) {
 	p := newPartition(o)
 	if err := p.open(); err != nil {
@@ -125,7 +126,7 @@ func Open(o Options) (*Partition, error) {
 	return p, nil
 }
 
-// open brings folder, log and state to where Raft can start.
+// open prepares the directory, the log and the state for starting Raft.
 func (p *Partition) open() error {
 	o := p.o
 	voted, termOne, err := participation(o)
@@ -153,7 +154,7 @@ func (p *Partition) open() error {
 	return nil
 }
 
-// openLog opens identity, mark and log, and finishes what a crash left half-done.
+// openLog opens the identity, the high watermark file and the log, and finishes an interrupted wipe or install.
 func (p *Partition) openLog(voted bool) error {
 	o := p.o
 	if err := vfs.MakeDir(o.FS, o.Dir); err != nil {
@@ -187,7 +188,8 @@ func (p *Partition) openLog(voted bool) error {
 		}
 		return err
 	}
-	if err := p.checkClean(voted); err != nil { // first: any other error closes the log, which makes it look clean
+	// This check comes first: any other error closes the log, which makes it look clean.
+	if err := p.checkClean(voted); err != nil {
 		p.log.Abandon()
 		return err
 	}
@@ -208,7 +210,9 @@ func (p *Partition) segmentOptions() segment.Options {
 		FS: p.o.FS, Dir: p.o.Dir, Sync: p.o.Sync, Logger: p.logger, Now: p.o.Now,
 		Config: func() segment.Config {
 			c := p.o.Config()
-			if p.keepsNoneSettled() { // a busy queue would fill the disk with files that wait; this long, appends do not wait for the deletion
+			// A busy queue would fill the disk with files that await deletion. One second is still enough to keep
+			// appends from waiting for the deletion.
+			if p.keepsNoneSettled() {
 				c.FileDeleteDelay = min(c.FileDeleteDelay, time.Second)
 			}
 			return segment.Config{
@@ -225,8 +229,9 @@ const (
 	keyLastVoteTerm = "LastVoteTerm"
 )
 
-// participation says whether the replica ever took part in an election or heard a leader (terms of those are 2 and up:
-// the creation record's configuration is of term 1), and whether it got as far as term 1. One whose votes were lost may have.
+// participation reports whether the replica has ever voted or followed a leader, and whether it has reached term 1. The
+// bootstrap configuration has term 1, so elections have terms from 2 on. A replica whose votes were lost counts as
+// having voted.
 func participation(o Options) (voted, termOne bool, err error) {
 	get := func(key string) (uint64, error) {
 		v, err := o.Votes.GetUint64([]byte(key))
@@ -246,7 +251,8 @@ func participation(o Options) (voted, termOne bool, err error) {
 	return term > 1 || vote > 0 || o.VotesLost, term > 0, nil
 }
 
-// checkLoss compares the log with what else is known of it (safety rules 1, 12 and 13).
+// checkLoss checks the log against the persisted high watermark, the votes and the identity (safety rules 1, 12 and
+// 13).
 func (p *Partition) checkLoss(voted, termOne bool) error {
 	last, kept := p.log.LastIndex(), p.mark.last
 	rec := p.log.Recovery()
@@ -262,7 +268,7 @@ func (p *Partition) checkLoss(voted, termOne bool) error {
 		return fmt.Errorf("%w: %s", ErrCorrupt, lost)
 	}
 	if last > 0 && !termOne && p.soleVoter() {
-		// Nobody else can have voted, nor led: the log's last term is the group's.
+		// No other replica can have voted or led, so the log's last term is the group's term.
 		term, _ := p.log.Term(last)
 		if err := p.o.Votes.SetUint64([]byte(keyCurrentTerm), term); err != nil {
 			return fmt.Errorf("restore the term of a single replica: %w", err)
@@ -282,8 +288,8 @@ func (p *Partition) checkLoss(voted, termOne bool) error {
 	return nil
 }
 
-// bootstrap stores the creation record's configuration as entry 1 of term 1, the same on every voter. A crash half-way is
-// harmless: term 1 without a log has not taken part in anything.
+// bootstrap stores the initial configuration as entry 1 of term 1, identically on every voter. A crash in between is
+// harmless: a replica with term 1 and no log has not taken part in an election.
 func (p *Partition) bootstrap() error {
 	var conf raft.Configuration
 	self := false
@@ -306,7 +312,7 @@ func (p *Partition) bootstrap() error {
 	return nil
 }
 
-// recoverState loads the newest checkpoint and replays the log from there to the kept high watermark.
+// recoverState loads the newest checkpoint and replays the log from there to the persisted high watermark.
 func (p *Partition) recoverState() error {
 	first, last := p.log.FirstIndex(), p.log.LastIndex()
 	files, err := p.o.FS.ReadDir(p.o.Dir)
@@ -320,7 +326,7 @@ func (p *Partition) recoverState() error {
 			return fmt.Errorf("%w: there is a checkpoint of entry %d, the log ends at %d", ErrCorrupt, index, last)
 		}
 		if index > last || index+1 < first {
-			continue // of a lost tail, or not to be removed
+			continue // it belongs to a lost tail, or is a leftover that could not be removed
 		}
 		p.durable[index] = true
 		if base != nil {
@@ -366,7 +372,7 @@ func (p *Partition) recoverState() error {
 	return p.forgetGone()
 }
 
-// removeLeftovers removes checkpoints that a crash left half-written, or below what the first entry needs.
+// removeLeftovers removes partly written checkpoints, and those older than the one below the first entry.
 func (p *Partition) removeLeftovers(files []fs.DirEntry, first uint64) {
 	for _, left := range []struct {
 		suffix string
@@ -383,12 +389,12 @@ func (p *Partition) removeLeftovers(files []fs.DirEntry, first uint64) {
 	}
 }
 
-// load takes over a checkpoint's state. Nothing else runs.
+// load replaces the state with a checkpoint. No entry may be applied concurrently.
 func (p *Partition) load(c *checkpoint) error {
 	if p.o.Machine != nil {
 		state := c.machine
 		if len(state) == 0 {
-			state = nil // of a replica that had no state machine
+			state = nil // written by a replica without a state machine
 		}
 		if err := p.o.Machine.Restore(state); err != nil {
 			return fmt.Errorf("restore the state machine at entry %d: %w", c.index, err)
@@ -431,13 +437,13 @@ func (p *Partition) replay(to uint64) error {
 	if err := errors.Join(err, fail); err != nil {
 		return fmt.Errorf("replay: %w", err)
 	}
-	// The last entry may be one that changes nothing, or be gone with a compacted stretch.
+	// The entry at index to may be a no-op, or lie inside a gap.
 	p.applied.Store(max(p.applied.Load(), to))
 	p.raiseHighWatermark(p.next)
 	return nil
 }
 
-// findConfiguration sets hasConf from the state and the part of the log that is not applied.
+// findConfiguration sets hasConf from the applied state and the unapplied part of the log.
 func (p *Partition) findConfiguration() {
 	p.mu.Lock()
 	has := p.confIndex > 0
@@ -449,9 +455,10 @@ func (p *Partition) findConfiguration() {
 	p.hasConf.Store(has)
 }
 
-// startRaft starts the group on the log and state as they are; its first snapshot meta says so.
+// startRaft starts Raft on the current log and state. The snapshot store tells Raft how much is already applied.
 func (p *Partition) startRaft() error {
-	if err := p.log.Sync(); err != nil { // safety rule 8: whatever raft will acknowledge without storing it
+	// Raft acknowledges existing entries without storing them again, so they must be durable (safety rule 8).
+	if err := p.log.Sync(); err != nil {
 		return err
 	}
 	c := raft.DefaultConfig()
@@ -484,7 +491,7 @@ func (p *Partition) startRaft() error {
 		}
 		return err
 	}
-	// The filter is called on Raft's goroutines and only wakes the loop, which reads the state itself.
+	// The filter runs on Raft's goroutines. It only wakes the loop, which reads the state itself.
 	r.RegisterObserver(raft.NewObserver(nil, false, func(ob *raft.Observation) bool {
 		if _, ok := ob.Data.(raft.RaftState); ok {
 			p.kick()
@@ -496,7 +503,7 @@ func (p *Partition) startRaft() error {
 	return nil
 }
 
-// readFrame reads the frame of one entry: for a batch the batch.
+// readFrame reads the frame of one entry. The frame of a batch is the batch itself.
 func (p *Partition) readFrame(index uint64) (record.Batch, error) {
 	b, _, err := p.log.ReadFrames(nil, index, index, 1)
 	return b, err

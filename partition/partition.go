@@ -1,5 +1,5 @@
-// Package partition is one Raft group over a segment.Log: append, read, high watermark, producer state, and the seam
-// on which a state machine rides.
+// Package partition implements one replica of a partition: a Raft group over a segment.Log, with appends, reads, the
+// high watermark, producer state, and an optional state machine.
 package partition
 
 import (
@@ -19,7 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// Errors of Append, Read and the offset queries; broker maps each to one Kafka error code.
+// Errors of appends, reads and offset queries. Package kafka maps each to a Kafka error code.
 var (
 	ErrNotLeader            = errors.New("partition: not the leader")
 	ErrLeaderNotReady       = errors.New("partition: leader has not committed in its term yet") // OFFSET_NOT_AVAILABLE, or NOT_LEADER for fetch
@@ -32,125 +32,132 @@ var (
 	ErrOutOfOrderSequence   = errors.New("partition: out of order sequence number")
 	ErrDuplicateSequence    = errors.New("partition: duplicate sequence number, older than those remembered")
 	ErrProducerFenced       = errors.New("partition: producer epoch is older than the current one")
-	// ErrUnknownProducer: the producer is not known here, and does not begin at sequence 0. The client is to send the batch again
-	// (see Sender). It is an ErrOutOfOrderSequence to callers that cannot.
+	// ErrUnknownProducer means that the producer is not known here and does not begin at sequence 0. The client should
+	// send the batch again (see Sender). It wraps ErrOutOfOrderSequence for callers that cannot retry.
 	ErrUnknownProducer = fmt.Errorf("%w of a producer that is not known here: send the batch again", ErrOutOfOrderSequence)
-	// ErrInvalidTxnState: a transactional batch outside a verified transaction, or another one inside the producer's own.
+	// ErrInvalidTxnState rejects a transactional batch outside a verified transaction, and a non-transactional batch
+	// from a producer with an open transaction.
 	ErrInvalidTxnState = errors.New("partition: batch is not part of an ongoing transaction")
-	// ErrUnsettled: records that are to be deleted are still needed by the partition's ledger.
+	// ErrUnsettled means that the partition's ledger still needs records that were to be deleted.
 	ErrUnsettled = errors.New("partition: records are not settled")
-	// ErrCoordinatorFenced: a marker of a coordinator that was followed by another.
+	// ErrCoordinatorFenced rejects a marker from a coordinator that has been replaced.
 	ErrCoordinatorFenced = errors.New("partition: transaction coordinator epoch is older than the current one")
-	// ErrUnknownCoordinator: a client's marker in the name of a coordinator that has written none for this producer.
+	// ErrUnknownCoordinator rejects a client's marker with a coordinator epoch above that of the producer's last
+	// marker.
 	ErrUnknownCoordinator = errors.New("partition: transaction coordinator epoch is newer than the current one")
 	ErrOverloaded         = errors.New("partition: too much in flight")
 	ErrStorage            = errors.New("partition: storage error") // KAFKA_STORAGE_ERROR
-	ErrDiskFull           = errors.New("partition: disk is full")  // KAFKA_STORAGE_ERROR, before raft
+	ErrDiskFull           = errors.New("partition: disk is full")  // KAFKA_STORAGE_ERROR, before Raft sees the batch
 	ErrCorrupt            = errors.New("partition: replica is damaged and does not serve")
 	ErrClosed             = errors.New("partition: closed")
-	// ErrLost: a log without votes, or votes without a log. The replica comes back under a new id (safety rule 1).
+	// ErrLost means that the replica has a log without votes, or votes without a log. It must rejoin under a new ID
+	// (safety rule 1).
 	ErrLost = errors.New("partition: replica is lost")
-	// ErrChosen: Recover made this replica the only voter of its group. Metadata of this run is to say first that the choice
-	// stands and is carried out.
+	// ErrChosen means that Recover has made this replica the only voter of its group. It may start only after current
+	// metadata has confirmed that choice.
 	ErrChosen = errors.New("partition: replica was chosen to go on alone, and waits for metadata of this run")
-	// ErrRestarting: the group starts again with another log; the caller's request is to be repeated.
+	// ErrRestarting means that the group is restarting with a different log. The caller should retry.
 	ErrRestarting = errors.New("partition: group is restarting")
 )
 
-// Replica names one replica of one group for ever: a broker, and an id that the controller never gives twice.
+// Replica identifies a replica permanently, by its broker and an ID that the controller never reuses.
 type Replica struct {
 	Node int32
 	ID   uint64
 }
 
-// Options of a partition replica.
+// Options configure a replica.
 type Options struct {
 	Topic   string
 	TopicID [16]byte
 	ID      int32 // partition number
 	Self    Replica
-	// Bootstrap: the voters of a partition that is being created, Self among them; nil when the replica exists or
-	// joins later as a learner (safety rule 1).
+	// Bootstrap lists the voters of a partition that is being created, including Self. It is nil if the replica already
+	// exists or joins later as a learner (safety rule 1).
 	Bootstrap []Replica
 	Dir       string
 	FS        vfs.FS
 	Sync      *segment.Syncer
 	Votes     raft.StableStore
-	// VotesLost: Votes was lost and made anew after this replica had been placed here. That it knows nothing of the replica does
-	// not say that the replica never voted (safety rule 1).
+	// VotesLost means that the vote store was lost and recreated after this replica was placed here. The replica may
+	// then have voted although the store has no record of it (safety rule 1).
 	VotesLost bool
-	// OldMetadata: what places the replica here may be from before this run. See ErrChosen.
+	// OldMetadata means that the metadata that places the replica here may predate this run of the broker. See
+	// ErrChosen.
 	OldMetadata bool
-	// NewTransport registers the replica with the broker's transport; p implements transport.Group already.
+	// NewTransport registers the replica with the broker's transport. p is ready to be used as a transport.Group.
 	NewTransport func(p *Partition) (raft.Transport, error)
 	Config       func() config.Topic
-	// DiskFull says why produce is refused for want of room (safety rule 14): an ErrDiskFull, or nil.
+	// DiskFull returns an error that wraps ErrDiskFull while produce requests must be rejected for lack of disk space
+	// (safety rule 14).
 	DiskFull func() error
-	// DiskReserved is set while the room that is left on the disk is for commands (safety rule 14). Followers then store no records of
-	// clients. The leader sends them again later. Nil: it is never set.
+	// DiskReserved is set while the remaining disk space is reserved for commands (safety rule 14). A follower then
+	// rejects client batches, and the leader resends them later. It may be nil.
 	DiskReserved *atomic.Bool
-	// Overruled is set while the partition is to go on from another replica's log (safety rule 13). What this replica took as the leader
-	// would be lost, so it takes nothing. Nil: it is never set.
+	// Overruled is set while a recovery continues the partition from another replica's log (safety rule 13). The leader
+	// then rejects all appends, because they would be lost. It may be nil.
 	Overruled *atomic.Bool
-	// DiskTight says whether segments are to take no space ahead of its use, as the disk is nearly full.
+	// DiskTight reports that the disk is nearly full, so segments should preallocate as little as possible.
 	DiskTight func() bool
-	// ClockTrusted says why the time given, this broker's, is not to be believed, before anything is deleted or forgotten
-	// for its age (safety rule 19). Default: it is.
+	// ClockTrusted returns an error if now, this broker's time, cannot be trusted. It is checked before anything is
+	// deleted or expired by age (safety rule 19). By default the clock is trusted.
 	ClockTrusted func(now time.Time) error
-	// OnLeader is called, in order, when this replica becomes a serving leader (its Barrier is applied) and when it
-	// stops being one. It must not block.
+	// OnLeader is called, in order, when this replica becomes the serving leader (after its barrier is applied) and
+	// when it stops being one. It must not block.
 	OnLeader func(p *Partition, leading bool, epoch int32)
-	// OnSettled is called from time to time while a call of Retain would delete settled records at once. It must not block.
+	// OnSettled is called repeatedly while Retain could delete settled records immediately. It must not block.
 	OnSettled func()
-	// ReplicaLag returns how long ago a follower last acknowledged the end of the leader's log (from the transport).
+	// ReplicaLag returns how long ago a follower last acknowledged the end of the leader's log, and its match index.
 	ReplicaLag func(r Replica) (lag time.Duration, matchIndex uint64, ok bool)
 	Machine    StateMachine // may be nil
 	Shares     Shares       // may be nil
-	// BeforeShares is called before the replica first stores anything of a share group. After an error nothing is stored (rule S1).
+	// BeforeShares is called before the replica first stores share group state. If it fails, nothing is stored (rule
+	// S1).
 	BeforeShares func() error
 	Timing       Timing
 	Logger       *slog.Logger
 	Now          func() time.Time
 
-	// The rest is optional; 0 is the default.
+	// The following fields are optional. The zero value selects the default.
 	ReplicaLagMax    time.Duration        // replica.lag.time.max.ms; 30 s
-	MaxInflightBytes int64                // appended and not yet committed; 64 MiB. One batch may always go.
-	MaxProducers     int                  // remembered producers, the least recent forgotten beyond; 10,000
+	MaxInflightBytes int64                // limit of uncommitted bytes, which one batch may always exceed; 64 MiB
+	MaxProducers     int                  // beyond it the least recently used producers expire; 10,000
 	ProducerExpiry   func() time.Duration // producer.id.expiration.ms, which may change; 24 h
-	BootID           string               // names the run of the machine; the system's. For tests of crashes
+	BootID           string               // overrides the system's boot ID, for crash tests
 }
 
-// Timing is Raft's; see docs/design/timing.md.
+// Timing holds Raft's timeouts. See docs/design/timing.md.
 type Timing struct {
 	Heartbeat, Election, Lease, Commit time.Duration
 }
 
-// StateMachine rides on a partition: it sees every committed entry that carries records or a command, on every
-// replica, in order. Pure: no clock, no randomness, no I/O.
+// StateMachine is replicated by a partition. On every replica it receives all committed batches and commands, in order.
+// It must be deterministic: no clock, no randomness, no I/O. Its methods are never called concurrently.
 type StateMachine interface {
-	// Apply one committed entry. For a batch, data is the whole batch; for a Command its payload; both are good until
-	// Apply returns. The result is handed to the proposer on the leader. No two calls of Apply, Snapshot and Restore run
-	// at once.
+	// Apply applies one committed entry. data is the whole batch or the command's payload, and is valid only during the
+	// call. On the leader, the result is returned to the proposer.
 	Apply(e segment.Entry, data []byte) any
-	// Snapshot encodes the state as of the last applied entry; Restore replaces it (nil: by the empty state).
+	// Snapshot encodes the state as of the last applied entry. Restore replaces the state; nil means the empty state.
 	Snapshot() []byte
 	Restore(state []byte) error
 }
 
-// Ledger is a StateMachine that says what became of clients' records, such as that of a queue. On a topic with any other state
-// machine the records are the state machine's own. If Apply returns an error for a command, the replica stops.
+// Ledger is a StateMachine that tracks the consumption of clients' records, as a queue does. Any other state machine is
+// built from the records themselves. If Apply returns an error for a command, the replica stops.
 type Ledger interface {
 	StateMachine
-	// HeadersOnly says that Apply gets no data of batches, only their entry (without Size): followers then read no records. False makes
-	// the ledger an ordinary StateMachine. The answer never changes.
+	// HeadersOnly reports that Apply needs only the entry of a batch (without Size) and not its data, so that followers
+	// read no records. If it returns false, the ledger is treated as an ordinary StateMachine. The result must never
+	// change.
 	HeadersOnly() bool
-	// Start is the lowest offset whose record is still needed. It follows from the applied entries alone. Any goroutine may ask at any
-	// time.
+	// Start returns the lowest offset whose record is still needed. It must depend only on the applied entries, and be
+	// safe for concurrent use.
 	Start() int64
-	// Recovered is the command that follows when the end of the log was lost, and with it perhaps commands that were answered (safety
-	// rule 13, rule Q12). It is always the same.
+	// Recovered returns the command to log after the end of the log was lost, possibly with acknowledged commands
+	// (safety rule 13, rule Q12). It must always return the same bytes.
 	Recovered() []byte
-	// Purge is the command that settles the records below an offset, but for those that somebody works on. nil: there is no such command.
+	// Purge returns the command that settles the records below an offset, except unacknowledged ones. It returns nil if
+	// there is no such command.
 	Purge(below int64) []byte
 }
 

@@ -6,39 +6,39 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// rememberedBatches is how many batches of a producer are known for de-duplication (Kafka's number: a producer has at
-// most five requests in flight).
+// rememberedBatches is how many batches per producer are remembered for deduplication. As in Kafka, a producer has at
+// most five requests in flight.
 const rememberedBatches = 5
 
-// seqMask: sequence numbers wrap from 2^31-1 to 0.
+// seqMask wraps sequence numbers from 2^31-1 to 0.
 const seqMask = 1<<31 - 1
 
-// seqBatch is one batch of a producer that is in the log.
+// seqBatch describes an applied batch of a producer.
 type seqBatch struct {
-	first, last int32 // -1 for a batch without sequence numbers, as a coordinator writes them
-	offset      int64 // base
+	first, last int32 // sequence numbers; -1 for a coordinator's batch, which has none
+	offset      int64 // base offset
 	appendTime  int64 // -1 unless the topic stamps LogAppendTime
 }
 
-// producer is what the partition knows of one producer id. What stands first follows from the log alone and is the same on
-// every replica; the rest is the leader's.
+// producer is the state of one producer ID. The fields up to batches follow from the log and are the same on every
+// replica. The others are used only on the leader.
 type producer struct {
 	known       bool // a batch or a marker was applied
 	epoch       int16
 	coordinator int32 // epoch of the coordinator that wrote the last marker; -1: none yet
-	lastTime    int64 // max timestamp of the last batch or marker, ms
-	txnFirst    int64 // where its open transaction begins; -1: none is open
-	n           uint8 // batches remembered of this epoch, oldest first
+	lastTime    int64 // max timestamp of the last batch or marker, in ms
+	txnFirst    int64 // first offset of its open transaction; -1: none is open
+	n           uint8 // number of batches remembered from this epoch, oldest first
 	batches     [rememberedBatches]seqBatch
 
-	inflight []*op  // appended here and not applied, in order
-	used     int64  // ms, when it last appended under this leader; 0: not since it leads
-	marked   uint64 // Partition.marks when a marker was last appended here
+	inflight []*op  // submitted and not yet applied, in order
+	used     int64  // time of its last append under this leader, in ms; 0: none
+	marked   uint64 // leaderState.markers after its last marker was submitted
 }
 
 func newProducer() *producer { return &producer{coordinator: -1, lastTime: -1, txnFirst: -1} }
 
-// headerOf is what the producer state takes from a batch.
+// headerOf extracts the producer fields of a batch.
 func headerOf(b record.Batch) (id int64, epoch int16, s seqBatch) {
 	s = seqBatch{first: b.BaseSequence(), last: -1, offset: b.BaseOffset(), appendTime: -1}
 	if s.first >= 0 {
@@ -50,7 +50,7 @@ func headerOf(b record.Batch) (id int64, epoch int16, s seqBatch) {
 	return b.ProducerID(), b.ProducerEpoch(), s
 }
 
-// apply takes in a committed batch. It never refuses: the check was before the log (safety rule 15).
+// apply records a committed batch. It cannot fail, because the batch was checked before it was logged (safety rule 15).
 func (p *producer) apply(epoch int16, s seqBatch) {
 	p.enter(epoch)
 	if s.first < 0 {
@@ -64,36 +64,36 @@ func (p *producer) apply(epoch int16, s seqBatch) {
 	p.n++
 }
 
-// enter takes in the epoch of a committed batch or marker. Sequence numbers begin anew with an epoch.
+// enter records the epoch of a committed batch or marker. A new epoch resets the sequence numbers.
 func (p *producer) enter(epoch int16) {
 	if !p.known || epoch != p.epoch {
 		p.known, p.epoch, p.n = true, epoch, 0
 	}
 }
 
-// removeInflight forgets o, which was applied or failed.
+// removeInflight removes a proposal that was applied or has failed.
 func (p *producer) removeInflight(o *op) {
 	for i, x := range p.inflight {
 		if x == o {
-			p.inflight = slices.Delete(p.inflight, i, i+1) // which lets go of its batch
+			p.inflight = slices.Delete(p.inflight, i, i+1) // also drops the reference to its batch
 			return
 		}
 	}
 }
 
-// standing is what a producer's next batch is held against: what is applied, and then what is in flight.
+// producerState is a producer's applied state with its in-flight proposals added. New batches are checked against it.
 type standing struct {
 	known       bool
 	epoch       int16
 	end         int32 // last sequence number of the epoch; -1: it has none yet
-	begin       int32 // first one that is remembered of it
-	n           int   // batches of it that are remembered, or in flight
+	begin       int32 // the first remembered sequence number of the epoch
+	n           int   // number of remembered and in-flight batches of the epoch
 	open        bool  // a transaction is open
 	coordinator int32
-	marker      *op // in flight, the last one
+	marker      *op // the last marker in flight
 }
 
-// standing of p, which may be nil.
+// state returns the producerState of p, which may be nil.
 func (p *producer) standing() standing {
 	s := standing{end: -1, coordinator: -1}
 	if p == nil {
@@ -125,19 +125,20 @@ func (p *producer) standing() standing {
 	return s
 }
 
-// verdict of a check: append it, or answer like an op in flight, or like a batch in the log.
+// checkResult is the outcome of checking a batch or marker. The zero value means that it may be appended. dup and
+// applied point to the original of a duplicate, in flight or in the log.
 type verdict struct {
 	dup     *op
 	applied *seqBatch
-	done    bool // a marker whose work is done
+	done    bool // the marker is redundant
 	err     error
 }
 
-// check decides about the batch o of this producer against what is applied and in flight. p may be nil. verified says that
-// the transaction coordinator knows of the transaction that o begins here (KIP-890).
+// check checks batch o against the producer's state. p may be nil. verified means that the transaction coordinator has
+// confirmed the transaction that o begins (KIP-890).
 //
-// A producer that is not known here begins at 0, or where its client sends again from (see Sender). Kafka takes any number at once,
-// also that of a batch behind a refused one.
+// An unknown producer must begin at sequence 0, or with a batch that its client has resent (see Sender). Kafka accepts
+// any first sequence number, even if an earlier batch was rejected.
 func (p *producer) check(o *op, verified bool) verdict {
 	s := p.standing()
 	epoch, first, last := o.producerEpoch, o.seq.first, o.seq.last
@@ -151,7 +152,8 @@ func (p *producer) check(o *op, verified bool) verdict {
 		}
 	}
 	switch {
-	// Without a sequence number nothing else tells a batch of the last transaction, which has waited here, from one of this.
+	// A batch without a sequence number always needs verification: it could be a delayed batch of the previous
+	// transaction.
 	case o.txn && !verified && !(sequenced && s.open && s.epoch == epoch):
 		return verdict{err: ErrInvalidTxnState}
 	case !o.txn && s.open:
@@ -172,14 +174,15 @@ func (p *producer) check(o *op, verified bool) verdict {
 		return verdict{err: ErrUnknownProducer}
 	case s.end < 0 || behind(s.end, last):
 		return verdict{err: ErrOutOfOrderSequence}
-	case s.n < rememberedBatches && behind(first, s.begin): // the producer began behind it: it is not in the log
+	// The batch precedes the producer's first one here, so it is not in the log.
+	case s.n < rememberedBatches && behind(first, s.begin):
 		return verdict{err: ErrOutOfOrderSequence}
-	default: // all of it is at or behind the end
+	default: // the whole batch is at or before the last sequence number
 		return verdict{err: ErrDuplicateSequence}
 	}
 }
 
-// duplicate finds a batch in flight or in the log that is this one.
+// duplicate looks for the same batch among those in flight and those remembered.
 func (p *producer) duplicate(epoch int16, first, last int32) verdict {
 	for _, o := range p.inflight {
 		if o.producerEpoch == epoch && o.seq.first == first && o.seq.last == last {
@@ -196,17 +199,17 @@ func (p *producer) duplicate(epoch int16, first, last int32) verdict {
 	return verdict{}
 }
 
-// checkMarker decides about a marker for this producer. p may be nil: the marker is appended then, so that what comes late
-// from an older epoch finds itself fenced.
+// checkMarker checks a marker against the producer's state. p may be nil: a coordinator's marker is appended even then,
+// to fence late batches from older epochs.
 func (p *producer) checkMarker(m *Marker) verdict {
 	s := p.standing()
 	same := s.known && m.ProducerEpoch == s.epoch
-	highest := int(s.epoch)                  // that a client may name
-	if m.TransactionVersion >= 2 && s.open { // the marker raises the epoch, once for a transaction
+	highest := int(s.epoch)                  // the highest epoch that a client's marker may have
+	if m.TransactionVersion >= 2 && s.open { // the marker raises the epoch by one
 		highest++
 	}
 	switch {
-	case m.Client && m.CoordinatorEpoch > max(s.coordinator, 0): // 0 is what tools say when none is known
+	case m.Client && m.CoordinatorEpoch > max(s.coordinator, 0): // tools send 0 if they know no epoch
 		return verdict{err: ErrUnknownCoordinator}
 	case m.Client && !s.known:
 		return verdict{done: true}

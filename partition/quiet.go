@@ -5,8 +5,9 @@ import (
 	"log/slog"
 )
 
-// quiet lowers what Raft logs by three levels, errors to debug. A broker that is lost makes every group that has a replica
-// there complain several times a second; what matters of a group (damage, restarts) is logged by the partition itself.
+// demotedHandler lowers Raft's log messages by three levels, from error to debug. When a broker is down, every group
+// with a replica on it logs errors several times a second. The partition itself logs the important events, such as
+// corruption and restarts.
 type quiet struct{ slog.Handler }
 
 const quieter = slog.LevelError - slog.LevelDebug

@@ -16,25 +16,25 @@ type ReadRequest struct {
 	CurrentEpoch     int32 // -1: not checked
 	LastFetchedEpoch int32 // -1: not checked (KIP-320/595 divergence)
 	MaxBytes         int
-	MinOne           bool // return the first batch even when larger
+	MinOne           bool // return the first batch even if it exceeds MaxBytes
 	ReadCommitted    bool
 }
 
-// ReadResult is what a Fetch needs. Ranges are pinned until Release.
+// ReadResult holds the data for a Fetch response. Its ranges are pinned until Release.
 type ReadResult struct {
 	Ranges           []segment.Range
 	Bytes            int
 	More             bool         // there is more to read than MaxBytes allowed
-	Aborted          []AbortedTxn // with ReadCommitted: those of which records may be in the ranges
+	Aborted          []AbortedTxn // with ReadCommitted: the aborted transactions that may overlap the ranges
 	HighWatermark    int64
 	LastStableOffset int64
 	LogStartOffset   int64
-	Diverging        bool // DivergingEpoch/EndOffset are set
+	Diverging        bool // DivergingEpoch and DivergingEnd are set
 	DivergingEpoch   int32
 	DivergingEnd     int64
 }
 
-// Release lets the ranges go. Safe on a zero result, and more than once.
+// Release unpins the ranges. It may be called on a zero result, and more than once.
 func (r *ReadResult) Release() {
 	for i := range r.Ranges {
 		r.Ranges[i].Release()
@@ -42,12 +42,12 @@ func (r *ReadResult) Release() {
 	r.Ranges = nil
 }
 
-// verifyLimit bounds the majority round before an answer that cannot be taken back.
+// verifyLimit limits the wait for a majority to confirm the leadership during a read.
 const verifyLimit = 5 * time.Second
 
-// Read returns committed batches. No Raft hop, but for an offset above the high watermark: whether that is out of range
-// only a leader that is one can say (safety rule 16). Only on the serving leader. The offsets in the result are set also
-// with ErrOffsetOutOfRange.
+// Read returns committed batches on the serving leader. It involves Raft only to confirm the leadership before
+// reporting a divergence, or an offset above the high watermark as out of range (safety rule 16). The offsets in the
+// result are also set with ErrOffsetOutOfRange.
 func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	epoch, err := p.serving()
 	if err != nil {
@@ -84,7 +84,7 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 			return res, ErrOffsetOutOfRange
 		}
 		if r.Offset > res.HighWatermark {
-			return res, nil // read from a follower, which had applied more: here it comes, too
+			return res, nil // the client read from a follower that had applied more
 		}
 	}
 	if r.Offset < res.LogStartOffset {
@@ -100,7 +100,7 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	return p.readSettled(r, res, limit)
 }
 
-// readSettled reads ranges, and for read_committed the aborted transactions as of the same compaction.
+// readConsistent calls readRanges until the ranges and the aborted transactions come from the same compaction state.
 func (p *Partition) readSettled(r ReadRequest, res ReadResult, limit int64) (ReadResult, error) {
 	for {
 		cleaned := p.log.Cleaned().Offset
@@ -108,11 +108,11 @@ func (p *Partition) readSettled(r ReadRequest, res ReadResult, limit int64) (Rea
 		if err != nil || !r.ReadCommitted || p.log.Cleaned().Offset == cleaned {
 			return out, err
 		}
-		out.Release() // the aborted transactions may be of after a compaction, the ranges of before
+		out.Release() // a compaction finished between reading the ranges and the aborted transactions
 	}
 }
 
-// readRanges adds the ranges to res, and for read_committed the aborted transactions of them.
+// readRanges adds the ranges to res, and with ReadCommitted their aborted transactions.
 func (p *Partition) readRanges(r ReadRequest, res ReadResult, limit int64) (ReadResult, error) {
 	var err error
 	res.Ranges, err = p.log.ReadRecords(r.Offset, limit, r.MaxBytes, r.MinOne)
@@ -131,7 +131,7 @@ func (p *Partition) readRanges(r ReadRequest, res ReadResult, limit int64) (Read
 	}
 	res.More = end < limit && (res.Bytes > 0 || !r.MinOne) // compaction leaves offsets without batches
 	if r.ReadCommitted && len(res.Ranges) > 0 {
-		// After the ranges: what was deleted since is noticed.
+		// This comes after reading the ranges, so that a deletion in between is detected.
 		if res.Aborted, err = p.AbortedTxns(r.Offset, end); err != nil {
 			res.Release()
 			if errors.Is(err, ErrOffsetOutOfRange) || r.Offset < p.LogStart() {
@@ -143,9 +143,10 @@ func (p *Partition) readRanges(r ReadRequest, res ReadResult, limit int64) (Read
 	return res, nil
 }
 
-// ReadBatch reads the whole batch that holds offset, or the next one if that is gone. The result uses buf if that is large enough.
-// Every replica has it. All records below end must be committed: a ledger learns that before the high watermark moves.
-// ErrOffsetOutOfRange: offset lies below the log start, or no record is left between it and end.
+// ReadBatch reads the whole batch that contains offset, or the next one if compaction has removed it. It works on any
+// replica, and uses buf if that is large enough. All records below end must be committed; end may exceed the high
+// watermark, because a ledger sees a batch before that moves. It fails with ErrOffsetOutOfRange if offset is below the
+// log start, or if there is no batch between it and end.
 func (p *Partition) ReadBatch(offset, end int64, buf []byte) (record.Batch, error) {
 	switch {
 	case p.isClosing():
@@ -187,7 +188,7 @@ func readRange(r segment.Range, buf []byte) ([]byte, error) {
 	return buf, err
 }
 
-// offsets reads the last stable offset before the high watermark, which is then not below it.
+// offsets returns the current offsets. It reads the last stable offset first, so the high watermark is never below it.
 func (p *Partition) offsets() ReadResult {
 	stable := p.LastStableOffset()
 	return ReadResult{HighWatermark: p.HighWatermark(), LastStableOffset: stable, LogStartOffset: p.LogStart()}
@@ -204,7 +205,7 @@ func checkEpoch(asked, epoch int32) error {
 	}
 }
 
-// serving returns the epoch of the serving leader, or why this replica is none.
+// serving returns the leader epoch if this replica is the serving leader, and otherwise the reason why not.
 func (p *Partition) serving() (int32, error) {
 	if e, ok := p.Leading(); ok && !p.isClosing() {
 		return e, nil
@@ -217,20 +218,20 @@ func (p *Partition) serving() (int32, error) {
 	return p.leading.Load(), nil
 }
 
-// Leading says whether this replica is a serving leader, and its epoch. Cheap.
+// Leading reports whether this replica is the serving leader, and its epoch. It takes no lock.
 func (p *Partition) Leading() (epoch int32, ok bool) {
 	e := p.leading.Load()
 	return e, e >= 0 && p.failed() == nil && !p.deposed()
 }
 
-// deposed: where the disk hangs Raft leads on, for it waits for the disk. From the time at which others may elect a leader (Stalled) this one
-// is none, until an entry is committed again.
+// deposed reports whether a disk stall may have let the others elect a new leader. Raft does not notice that, because
+// it is blocked on the disk. The replica counts as deposed until it commits an entry again.
 func (p *Partition) deposed() bool {
 	return (p.Stalled() || p.hung.Load() != nil) && p.quorum.Load() > 1
 }
 
-// Changed returns a channel that is closed when the high watermark or the last stable offset moves next, or the replica begins or stops leading, or
-// closes. Take it before Read: a change between the two is not missed.
+// Changed returns a channel that is closed when the high watermark or the last stable offset moves, when the leadership
+// changes, or when the replica closes. Call it before Read, so that no change is missed.
 func (p *Partition) Changed() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -249,8 +250,8 @@ var alwaysClosed = func() chan struct{} {
 	return c
 }()
 
-// LogStart is the lowest offset that may be read.
+// LogStart returns the lowest offset that may be read.
 func (p *Partition) LogStart() int64 { return max(p.logStart.Load(), p.fileStart.Load()) }
 
-// HighWatermark is the offset after the last committed record that this replica knows of. It never falls.
+// HighWatermark returns the offset after the last record that this replica knows to be committed. It never decreases.
 func (p *Partition) HighWatermark() int64 { return p.hw.Load() }

@@ -13,9 +13,9 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// Unclean is Open's error for a replica whose log was written without a sync before each entry counted (flush policy
-// replicated), and whose machine then went down without a clean stop, or whose broker's journal is damaged: the end of the
-// log, which it had confirmed, may be missing (safety rule 13). It stays so, through any number of restarts, until Recover.
+// Unclean is the error of Open for a replica whose log may lack acknowledged entries at its end (safety rule 13). That
+// happens if the machine goes down under flush.policy=replicated, or if the broker's journal is corrupt. The condition
+// persists across restarts until Recover is called.
 type Unclean struct{ Standing Standing }
 
 func (u *Unclean) Error() string {
@@ -23,20 +23,21 @@ func (u *Unclean) Error() string {
 		u.Standing.LastIndex, u.Standing.LogEnd)
 }
 
-// Standing is what a replica has, for the choice of the log from which its partition goes on (safety rule 13).
+// Standing describes how far a replica's log reaches. A recovery compares these to choose the log from which the
+// partition continues (safety rule 13).
 type Standing struct {
-	Term                uint64 // the highest that it knows
-	LastTerm, LastIndex uint64 // of its log
+	Term                uint64 // the highest term that the replica knows
+	LastTerm, LastIndex uint64 // of the last entry in its log
 	LogEnd              int64  // offset after the last record
-	// Known is the highest high watermark that it knows to have been reached: beyond LogEnd when the log lost records. -1:
-	// it knows of none.
+	// Known is the highest high watermark that the replica knows of, or -1. It exceeds LogEnd if the log has lost
+	// records.
 	Known int64
-	// Flushed: what it had stored before was on its disk, as far as it can prove; zero: it cannot.
+	// Flushed is a time before which everything that the replica stored was on disk. It is zero if unknown.
 	Flushed time.Time
 	Voters  []Replica // of the last configuration in its log
 }
 
-// Standing of a replica that runs. Its fields are not of one instant.
+// Standing returns the position of a running replica. The fields are not read atomically.
 func (p *Partition) Standing() Standing {
 	s := Standing{
 		Term: p.Raft().CurrentTerm(), LastIndex: p.log.LastIndex(), LogEnd: p.log.NextOffset(), Known: p.HighWatermark(),
@@ -47,8 +48,8 @@ func (p *Partition) Standing() Standing {
 	return s
 }
 
-// checkClean finds out whether the log may have lost its end, and notes it durably before anything is written, which
-// would make the log look clean.
+// checkClean determines whether the log may have lost its end. It records that durably before anything else is written,
+// because a write would make the log look clean.
 func (p *Partition) checkClean(voted bool) error {
 	rec, was := p.log.Recovery(), p.identity
 	if voted && !rec.Clean && (was.doubted || rec.Unsynced && !rec.SameBoot) {
@@ -61,7 +62,7 @@ func (p *Partition) checkClean(voted bool) error {
 	return writeIdentity(p.o.FS, p.o.Dir, p.identity)
 }
 
-// resting is the standing of a replica whose log is open and whose group does not run.
+// storedPosition returns the position of a replica whose log is open but whose Raft group is not running.
 func (p *Partition) resting() Standing {
 	last := p.log.LastIndex()
 	s := Standing{LastIndex: last, LogEnd: p.log.NextOffset(), Known: -1}
@@ -77,7 +78,7 @@ func (p *Partition) resting() Standing {
 		s.Flushed = time.UnixMilli(ms)
 	}
 	_, conf := p.log.ConfigurationAt(last)
-	if conf == nil { // the log begins behind it
+	if conf == nil { // the configuration was deleted with the start of the log
 		if indexes, err := listCheckpoints(p.o.FS, p.o.Dir, checkpointSuffix); err == nil {
 			for _, i := range indexes {
 				if c, _, err := readCheckpoint(p.o.FS, p.o.Dir, i, checkpointSuffix); err == nil && i <= last {
@@ -92,14 +93,15 @@ func (p *Partition) resting() Standing {
 	return s
 }
 
-// ErrGoneOn: the replica is not what it was when it was chosen. Its log ends before, or another term came after.
+// ErrGoneOn means that the replica's log has changed since it was chosen: it ends earlier, or has a later term.
 var ErrGoneOn = errors.New("partition: the replica is not as it was when it was chosen")
 
-// Recover makes the replica in o.Dir the only voter of its group, whatever it may have lost: the choice of safety rule 13
-// fell on it. Its log gets a configuration of at least the given term, which is above all that the group has seen; its
-// votes follow. Nothing else may use the folder. On return that is durable and the replica is clean: Open starts it, but not by
-// old metadata. A crash in between is made up for by calling it again; once done, it does nothing. wantTerm and wantIndex are where
-// its log ended when it was chosen.
+// Recover makes the replica in o.Dir the only voter of its group, after a recovery has chosen its log (safety rule 13).
+// It appends a configuration with at least the given term, which must exceed every term that the group has used, and
+// updates the votes. wantTerm and wantIndex are where the log ended when it was chosen. The replica must not be open.
+//
+// On return the change is durable and the replica is clean, but Open still requires current metadata (see ErrChosen).
+// Recover is idempotent, so it can be called again after a crash.
 func Recover(o Options, term, wantTerm, wantIndex uint64) error {
 	p := newPartition(o)
 	err := p.recoverAlone(term, wantTerm, wantIndex)
@@ -129,7 +131,7 @@ func (p *Partition) recoverAlone(term, wantTerm, wantIndex uint64) error {
 	if err != nil {
 		return err
 	}
-	conf := last // where the configuration stands, if it is there
+	conf := last // the index of the configuration, if an earlier call has appended it
 	if told {
 		conf--
 	}
@@ -142,7 +144,7 @@ func (p *Partition) recoverAlone(term, wantTerm, wantIndex uint64) error {
 		return fmt.Errorf("%w: its log ends at entry %d of term %d", ErrGoneOn, last, lastTerm)
 	}
 	if !done {
-		// What is written from here on must not make the log look clean before it is.
+		// The following writes must not make the log look clean before the recovery is complete.
 		p.identity.unclean = true
 		if err := writeIdentity(p.o.FS, p.o.Dir, p.identity); err != nil {
 			return err
@@ -157,7 +159,7 @@ func (p *Partition) recoverAlone(term, wantTerm, wantIndex uint64) error {
 	}
 	if configured {
 		term = lastTerm
-	} else if now >= term { // it stood for election since
+	} else if now >= term { // the replica has started an election since it was chosen
 		term = now + 1
 	}
 	if now < term {
@@ -183,8 +185,8 @@ func (p *Partition) recoverAlone(term, wantTerm, wantIndex uint64) error {
 	return errors.Join(p.log.Close(), writeIdentity(p.o.FS, p.o.Dir, p.identity))
 }
 
-// toldLedger returns the command by which the ledger learns of a recovery, nil without a ledger, and whether it is the last entry. No leader
-// has to think of it: it stands in the log before anything else can.
+// recoveryCommand returns the command that tells the ledger of a recovery, or nil without a ledger. told reports
+// whether it is already the last entry. Recover appends it directly, so it precedes everything that a new leader logs.
 func (p *Partition) toldLedger(last uint64) (command []byte, told bool, err error) {
 	if p.ledger == nil {
 		return nil, false, nil
@@ -197,8 +199,9 @@ func (p *Partition) toldLedger(last uint64) (command []byte, told bool, err erro
 	return command, e.Type == segment.Command && bytes.Equal(e.Payload, command), err
 }
 
-// checkChosen lets a replica that Recover made the only voter start only when the metadata knows that. It would lead at once, take
-// appends, and not be what was chosen any more: the recovery would never end, and the others would rest for ever.
+// checkChosen lets a replica that Recover has made the only voter start only with current metadata. Otherwise it would
+// lead and accept appends at once, and its log would no longer be the chosen one. The recovery would never finish, and
+// the other replicas would stay offline.
 func (p *Partition) checkChosen() error {
 	if !p.identity.chosen {
 		return nil
@@ -210,7 +213,8 @@ func (p *Partition) checkChosen() error {
 	return writeIdentity(p.o.FS, p.o.Dir, p.identity)
 }
 
-// forgetBeyond removes what speaks of entries behind the last: they are lost, and others will stand in their place.
+// forgetBeyond removes the high watermark and the checkpoints that refer to entries after last. Those entries are lost,
+// and new ones will reuse their indexes.
 func (p *Partition) forgetBeyond(last uint64) error {
 	if term, ok := p.log.Term(p.mark.last.index); p.mark.last.index > 0 && (!ok || term != p.mark.last.term) {
 		if err := p.mark.reset(); err != nil {

@@ -10,8 +10,9 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// DeleteRecords moves the log start to offset (-1: the high watermark) by a replicated command, and returns the new start. With a ledger it
-// purges the records below offset before. ErrUnsettled: somebody works on one of them, so the log start stays, and the others are purged.
+// DeleteRecords moves the log start to offset (-1: the high watermark) by a replicated command, and returns the new
+// start. With a ledger, it first purges the records below offset. If one of them is unacknowledged, the others are
+// still purged, but the log start does not move and the error is ErrUnsettled.
 func (p *Partition) DeleteRecords(ctx context.Context, offset int64) (int64, error) {
 	if _, err := p.serving(); err != nil {
 		return -1, err
@@ -41,34 +42,37 @@ func (p *Partition) DeleteRecords(ctx context.Context, offset int64) (int64, err
 		}
 	}
 	start := p.LogStart()
-	if start < offset { // a record below was made ready again meanwhile
+	if start < offset { // a record below offset was requeued meanwhile
 		return -1, fmt.Errorf("%w: the first one is at offset %d", ErrUnsettled, start)
 	}
 	return start, nil
 }
 
-// retainStep is how many segments one call of Retain lets go (safety rule 19: a step is bounded).
+// retainStep limits how many segments one call of Retain deletes (safety rule 19).
 const retainStep = 32
 
-// Retain applies retention by time and size; called from time to time on every replica. The leader moves the log start
-// (safety rule 19), over closed segments that are committed as a whole; each replica closes its active segment when all
-// of its records are too old, or none are to be kept (retention.bytes=0), or they would stay for as long as nothing is appended. more: there may be others to go, in another step.
+// Retain applies retention by time and size. It is called periodically on every replica. The leader moves the log start
+// past closed segments that are fully committed (safety rule 19). Each replica closes its active segment when all of
+// its records have expired, or with retention.bytes=0, because an idle partition would otherwise keep them forever.
+// more means that another call may delete further segments.
 //
-// With a ledger only settled records go, and only these count for retention.bytes (rule Q13). With retention.ms=0 none are kept, whatever
-// the clock says. They stay until all replicas in sync have them: a follower without them has to take a checkpoint.
+// With a ledger, only settled records are deleted, and only they count toward retention.bytes (rule Q13). With
+// retention.ms=0 they are deleted regardless of the clock, but not before all in-sync replicas have them: a follower
+// that lacked them would need a snapshot.
 func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 	c := p.o.Config()
 	if p.failed() != nil || p.isClosing() {
 		return false, nil
 	}
 	if !c.CleanupDelete {
-		if !c.CleanupCompact { // nothing goes by itself, but what DeleteRecords let go may wait for a checkpoint
+		// There is no retention, but segments below a DeleteRecords offset may be waiting for a checkpoint.
+		if !c.CleanupCompact {
 			p.captureIdle()
 		}
 		return false, nil
 	}
 	now := p.o.Now()
-	byTime := c.RetentionTime >= 0 && p.o.ClockTrusted(now) == nil // said once, by those who watch the clock
+	byTime := c.RetentionTime >= 0 && p.o.ClockTrusted(now) == nil // the clock monitor logs the error
 	oldest := now.Add(-c.RetentionTime).UnixMilli()
 	if p.keepsNoneSettled() {
 		byTime, oldest = true, math.MaxInt64
@@ -84,7 +88,8 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 			return false, err
 		}
 	}
-	p.captureIdle() // what is closed goes after a checkpoint, and nothing else may be applied for long
+	// A closed segment can be deleted only after its checkpoint, and the partition may be idle.
+	p.captureIdle()
 	if _, ok := p.Leading(); !ok {
 		return false, nil
 	}
@@ -99,7 +104,7 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 	to, gone, steps := from, expired{}, 0
 	for i := 0; i < len(segments)-1; i++ {
 		s := segments[i]
-		waits := s.NextOffset <= from // for advance
+		waits := s.NextOffset <= from // already below the log start, waiting for deleteSegments
 		tooOld := byTime && newestIn(&s) < oldest
 		tooMuch := c.RetentionBytes >= 0 && size-s.Size >= c.RetentionBytes
 		if s.Active || s.NextOffset > end || !(waits || tooOld || tooMuch) || p.ledger != nil && p.holders(s.LastIndex) < p.inSyncCount() {
@@ -108,7 +113,8 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 		if more = steps == retainStep; more {
 			break
 		}
-		if !waits || p.ledger == nil { // what waits for the checkpoint of a large ledger may be more than one step
+		// Any number of segments may be waiting for the checkpoint of a large ledger, so they do not count.
+		if !waits || p.ledger == nil {
 			steps++
 		}
 		size -= s.Size
@@ -118,7 +124,7 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 		}
 	}
 	if p.keepsNoneSettled() {
-		more = false // no clock has a say in this: OnSettled asks for the next step as soon as this one is applied
+		more = false // OnSettled requests the next step as soon as this one is applied
 	}
 	if to <= from {
 		return more, nil
@@ -128,13 +134,13 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 	if _, err = p.propose(ctx, encodeLogStart(to)); errors.Is(err, ErrNotLeader) || errors.Is(err, ErrClosed) {
 		return false, nil
 	}
-	if err == nil && !p.keepsNoneSettled() { // that is no news, and would be every second
+	if err == nil && !p.keepsNoneSettled() { // a queue does this every second, so it is not logged
 		gone.log(p, from, to)
 	}
 	return more, err
 }
 
-// needed is the lowest offset of a record that the ledger still needs. Without a ledger nothing is needed.
+// ledgerStart returns the lowest offset that the ledger still needs, or MaxInt64 without a ledger.
 func (p *Partition) needed() int64 {
 	if p.ledger == nil {
 		return math.MaxInt64
@@ -142,20 +148,21 @@ func (p *Partition) needed() int64 {
 	return p.ledger.Start()
 }
 
-// keepsNoneSettled says whether settled records go at once.
+// deletesSettled reports whether settled records are deleted immediately.
 func (p *Partition) keepsNoneSettled() bool {
 	c := p.o.Config()
 	return p.ledger != nil && c.CleanupDelete && c.RetentionTime == 0
 }
 
-// offerSettled asks for a call of Retain if this replica leads and can let a segment go at once.
+// requestRetention calls OnSettled if this replica leads and a segment can be deleted immediately.
 func (p *Partition) offerSettled() {
 	if _, ok := p.Leading(); ok && p.keepsNoneSettled() && p.log.EndsWithin(p.LogStart(), p.needed()) {
 		p.o.OnSettled()
 	}
 }
 
-// closeExpired closes the active segment if it holds records, and only such from before oldest (ms) that no ledger needs.
+// closeExpired closes the active segment if it has records, all of which are older than oldest (ms) and not needed by a
+// ledger.
 func (p *Partition) closeExpired(oldest int64) error {
 	segments := p.log.Segments()
 	if len(segments) == 0 {
@@ -168,7 +175,7 @@ func (p *Partition) closeExpired(oldest int64) error {
 	return p.roll()
 }
 
-// newestIn is the time (ms) by which retention judges a segment.
+// newestIn returns the time in ms that retention uses for a segment.
 func newestIn(s *segment.Segment) int64 {
 	if s.MaxTimestamp < 0 {
 		return s.Created.UnixMilli()

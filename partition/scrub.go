@@ -10,9 +10,9 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// Scrub reads all that this replica keeps and checks it: the log, the checkpoints, the identity. What can be made good from
-// the rest is written anew; damage of the log stops the replica (Err). pace is called with the bytes read since its last call, and
-// ends the scrub by an error. Everything else goes on meanwhile.
+// Scrub reads and verifies the replica's log, checkpoints and identity, concurrently with all other work. It rewrites
+// the files that can be reconstructed. A corrupt log stops the replica (see Err). pace is called with the number of
+// bytes read since its last call; an error from it aborts the scrub.
 func (p *Partition) Scrub(pace func(bytes int) error) error {
 	if err := p.log.Scrub(pace); err != nil {
 		return p.spoiled(err)
@@ -30,8 +30,8 @@ func (p *Partition) Scrub(pace func(bytes int) error) error {
 	return writeIdentity(p.o.FS, p.o.Dir, id)
 }
 
-// scrubCheckpoints removes damaged checkpoints: the log then starts at another segment, or from the checkpoint before and
-// more of the log. The one below the first entry has no other: see FillsNone.
+// scrubCheckpoints removes corrupt checkpoints. A restart then replays from an earlier one, and retention stops at
+// another segment. Only the checkpoint below the first entry has no substitute: see FillsNone.
 func (p *Partition) scrubCheckpoints(pace func(bytes int) error) error {
 	p.mu.Lock()
 	indexes := slices.Sorted(maps.Keys(p.durable))

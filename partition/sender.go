@@ -8,20 +8,20 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// Sender is one client's connection. It remembers which batches were refused on it because the partition does not know
-// their producer, so that the producer can go on where it stands.
+// Sender is the state of one client connection. It remembers the batches that were rejected because the partition does
+// not know their producer, so that the producer can continue at its current sequence number.
 //
-// Such a batch may come behind an earlier one that was refused, here or by another broker, and that the client will send
-// again. Stored now, it would stand before it, or have it taken for a duplicate. The client's own order tells: after an error
-// that can be retried a client sends its batches again from the first that is not acknowledged. So a batch that comes a
-// second time, with no earlier one since, is that first one (safety rule 15).
+// Such a batch may follow an earlier one that this or another broker has rejected, and that the client will resend. If
+// it were stored now, the earlier batch would be reordered or mistaken for a duplicate. After a retriable error, a
+// client resends its batches in order from the first unacknowledged one. So a batch that arrives a second time, with no
+// earlier batch in between, is that first one (safety rule 15).
 //
-// The zero value is ready. A Sender belongs to the goroutine that reads the connection.
+// The zero value is ready to use. A Sender belongs to the goroutine that reads the connection.
 type Sender struct {
-	refused map[series][]int32 // first sequence numbers, ascending
+	refused map[series][]int32 // base sequences of the rejected batches, ascending
 }
 
-// series is what one producer writes to one partition in one epoch.
+// producerKey identifies one epoch of one producer in one partition.
 type series struct {
 	topic     [16]byte
 	partition int32
@@ -29,20 +29,20 @@ type series struct {
 	epoch     int16
 }
 
-// maxRefused bounds the series that a Sender remembers. A client that begins anew in more of them gets into some with each round. Which
-// ones are forgotten is up to the order of Go's maps, that is, to chance: if it were always all, or the oldest, a client that sends to them in
-// turn would find each one forgotten when its turn comes again.
+// maxRefused limits the producer keys that a Sender remembers. Beyond it a random key is evicted, by Go's map order, so
+// a client with more keys still makes progress in each round. If all keys or the oldest were evicted, a client that
+// writes round-robin would always find its next key evicted.
 const maxRefused = 1000
 
-// Arrived takes note of records that a client sent to a partition. It is called in the order of arrival, for those too that
-// are refused before they reach the partition.
+// Arrived records that the client has sent records to a partition. It must be called in order of arrival, including for
+// records that are rejected before they reach the partition.
 func (s *Sender) Arrived(topic [16]byte, partition int32, records []byte) {
 	if s == nil || len(s.refused) == 0 {
 		return
 	}
 	b, err := record.Check(records)
 	if err != nil {
-		clear(s.refused) // whose it is cannot be told
+		clear(s.refused) // the producer of a malformed batch is unknown
 		return
 	}
 	k := series{topic, partition, b.ProducerID(), b.ProducerEpoch()}
@@ -53,7 +53,7 @@ func (s *Sender) Arrived(topic [16]byte, partition int32, records []byte) {
 	s.set(k, list)
 }
 
-// behind says whether sequence number a comes before b.
+// seqBefore reports whether sequence number a precedes b, allowing for wraparound.
 func behind(a, b int32) bool { return a != b && (b-a)&seqMask < 1<<30 }
 
 func (s *Sender) set(k series, list []int32) {
@@ -64,12 +64,12 @@ func (s *Sender) set(k series, list []int32) {
 	s.refused[k] = list
 }
 
-// repeats says whether the batch was refused before, and no earlier one has come since.
+// repeats reports whether the batch was rejected before, and no earlier batch has arrived since.
 func (s *Sender) repeats(k series, first int32) bool {
 	return s != nil && slices.Contains(s.refused[k], first)
 }
 
-// answered takes note of what became of a batch.
+// answered records the outcome of a batch.
 func (s *Sender) answered(k series, first int32, err error) {
 	switch {
 	case s == nil:
@@ -90,9 +90,9 @@ func (s *Sender) answered(k series, first int32, err error) {
 	}
 }
 
-// AppendFrom is AppendTxn for a batch that came from a client by the connection s. A producer that is not known here may
-// begin with any sequence number: the first time it gets ErrUnknownProducer, and the batch is taken when the client has sent it
-// again. Arrived was called for the batch before.
+// AppendFrom is AppendTxn for a batch that a client sent on connection s. An unknown producer may begin at any sequence
+// number: its batch first fails with ErrUnknownProducer, and is accepted when the client resends it. Arrived must have
+// been called for the batch.
 func (p *Partition) AppendFrom(s *Sender, b record.Batch, acks int16, guard TxnGuard, timeout time.Duration) *Pending {
 	o := &op{data: b, acks: acks, inEpoch: -1, guard: guard}
 	if len(b) < record.HeaderSize || b.ProducerID() < 0 || b.BaseSequence() < 0 {

@@ -9,14 +9,16 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// Shares is what the share groups of a partition have done with its records. It sees its own commands and no batches, so it costs
-// nothing while no group reads the partition. It holds back neither retention nor compaction. No two of its methods run at once.
+// Shares is the state machine of a partition's share groups. It receives only its own commands and no batches, so it
+// costs nothing while no group reads the partition. It delays neither retention nor compaction. Its methods are never
+// called concurrently.
 type Shares interface {
-	// Apply takes in a committed frame, which is good until it returns. It is pure. After an error the replica stops.
+	// Apply applies a committed frame, which is valid only during the call. It must be deterministic. An error stops
+	// the replica.
 	Apply(frame []byte) error
 	// Snapshot encodes the state as of the last applied frame. It is empty without a group.
 	Snapshot() []byte
-	// Restore replaces the state by a snapshot.
+	// Restore replaces the state with a snapshot.
 	Restore(state []byte) error
 }
 
@@ -25,11 +27,11 @@ var errNoShares = errors.New("partition: this replica keeps no share groups")
 // Shares returns Options.Shares.
 func (p *Partition) Shares() Shares { return p.o.Shares }
 
-// Applied is the index of the last entry that was applied.
+// Applied returns the index of the last applied entry.
 func (p *Partition) Applied() uint64 { return p.applied.Load() }
 
-// ProposeShares is ProposeIn for a frame of the share groups. Compaction may take out their frames up to index obsolete: the caller has
-// logged the whole state since. It is 0 if none may go.
+// ProposeShares is ProposeIn for a frame of the share groups. Compaction may remove the share frames up to index
+// obsolete, because the caller has logged the whole state since. 0 allows no removal.
 func (p *Partition) ProposeShares(epoch int32, frame []byte, obsolete uint64, timeout time.Duration) *Pending {
 	return p.proposeIn(epoch, binary.AppendUvarint([]byte{cmdShares}, obsolete), frame, timeout)
 }
@@ -38,7 +40,7 @@ func isShares(command []byte) bool { return len(command) > 0 && command[0] == cm
 
 func ofShares(e segment.NewEntry) bool { return e.Type == segment.Command && isShares(e.Data) }
 
-// splitShares returns the two parts of a command of the share groups. The frame is empty if the command is malformed.
+// splitShares splits a share group command into its two parts. The frame is empty if the command is malformed.
 func splitShares(command []byte) (obsolete uint64, frame []byte) {
 	r := fields.Reader{Rest: command[1:]}
 	obsolete = r.Uvarint()
@@ -63,7 +65,8 @@ func (p *Partition) restoreShares(state []byte) error {
 	return nil
 }
 
-// admitShares prepares the data folder and the log for the first command or checkpoint with a share group (rule S1).
+// enableShares prepares the data directory and the log for the first command or checkpoint with share group state (rule
+// S1).
 func (p *Partition) admitShares() error {
 	if err := p.o.BeforeShares(); err != nil {
 		return err
@@ -73,8 +76,8 @@ func (p *Partition) admitShares() error {
 	return nil
 }
 
-// noteShares is shown the commands in the segments that are being compacted. Only one in there makes others obsolete: it cannot be lost
-// with the end of the log (rule S5).
+// noteShares is called with each command in the segments that are being compacted. Only such a command may make others
+// obsolete, because it cannot be lost with the end of the log (rule S5).
 func (f *filter) noteShares(command []byte) {
 	if isShares(command) {
 		upTo, _ := splitShares(command)
@@ -82,7 +85,7 @@ func (f *filter) noteShares(command []byte) {
 	}
 }
 
-// obsolete says whether compaction takes a command out.
+// obsolete reports whether compaction removes a command.
 func (f *filter) obsolete(e segment.Entry) bool {
 	return e.Index <= f.sharesUpTo && isShares(e.Payload)
 }

@@ -12,13 +12,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// snapshotStore is the Partition as Raft's SnapshotStore. The first List, by NewRaft, tells where the state stands, so
-// that Raft neither applies again what is applied nor takes an uncommitted entry for committed (safety rule 12). After
-// that the one snapshot is the checkpoint just below the log's first entry: a follower that gets it needs every entry
-// that is retained, and no other.
+// snapshotStore adapts the Partition to Raft's SnapshotStore. The first List, called by NewRaft, reports the applied
+// index, so that Raft neither reapplies entries nor treats uncommitted ones as committed (safety rule 12). After that,
+// the only snapshot is the checkpoint directly below the log's first entry. A follower that installs it then needs
+// exactly the retained entries.
 type snapshotStore struct {
 	p        *Partition
-	starting bool // only NewRaft's goroutine looks at it before the group runs
+	starting bool // accessed only by NewRaft's goroutine, before the group runs
 	last     *snapshotSink
 }
 
@@ -53,8 +53,9 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	return []*raft.SnapshotMeta{c.meta(strconv.FormatUint(c.index, 10), int64(len(body)))}, nil
 }
 
-// cannotFill is for a leader without its first checkpoint: nobody who needs the log's beginning gets it from here. It stops, to be
-// rebuilt, when the others that are in sync are a majority. Otherwise one of them is to lead; that is tried once a minute.
+// firstCheckpointLost handles a leader that cannot send a snapshot because its first checkpoint is lost. If the other
+// in-sync replicas are a majority, it stops so that it is rebuilt. Otherwise it tries to transfer the leadership, at
+// most once a minute.
 func (p *Partition) cannotFill(err error) {
 	err = errors.Join(errFirstCheckpoint, err)
 	voters := p.lastVoters()
@@ -74,10 +75,10 @@ func (p *Partition) cannotFill(err error) {
 	})
 }
 
-// Open gives a checkpoint's file, or what was just received.
+// Open returns a checkpoint file, or the checkpoint that was just received.
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if k := s.last; k != nil && k.ID() == id {
-		s.last = nil // Raft asks once, and it may be large
+		s.last = nil // Raft opens it only once, and it may be large
 		return k.meta, io.NopCloser(bytes.NewReader(k.buf.Bytes())), nil
 	}
 	index, err := strconv.ParseUint(id, 10, 64)
@@ -91,8 +92,9 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return c.meta(id, int64(len(body))), io.NopCloser(bytes.NewReader(body)), nil
 }
 
-// Create begins to receive the leader's checkpoint. The transport answered those that the log does not need
-// (safety rule 6); one more check here, as a log that reaches the snapshot is never to be replaced.
+// Create begins receiving the leader's checkpoint. The transport has already filtered out snapshots that the log does
+// not need (safety rule 6). Create checks again, because a log that reaches the snapshot's index must never be
+// replaced.
 func (s *snapshotStore) Create(_ raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64,
 	_ raft.Transport,
 ) (raft.SnapshotSink, error) {
@@ -105,8 +107,8 @@ func (s *snapshotStore) Create(_ raft.SnapshotVersion, index, term uint64, conf 
 	}}, nil
 }
 
-// snapshotSink receives a checkpoint into memory. Nothing on disk changes before it is whole and checked, and Raft calls
-// Restore, right after Close.
+// snapshotSink receives a checkpoint into memory. Nothing on disk changes until it is complete and verified, when Raft
+// calls Close and then Restore.
 type snapshotSink struct {
 	s    *snapshotStore
 	meta *raft.SnapshotMeta

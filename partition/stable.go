@@ -10,9 +10,9 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// maxAborted bounds the index of aborted transactions, which is held in memory and in each checkpoint (32 bytes each). It
-// is the same on every replica of every broker: what the index holds must follow from the log alone. What was dropped is found
-// by a walk over the log.
+// maxAborted limits the index of aborted transactions, which is kept in memory and in each checkpoint (32 bytes per
+// entry). It is not configurable, because the index must be the same on every replica. Dropped entries are found by
+// scanning the log.
 const maxAborted = 1 << 16
 
 // openTxn is a transaction without a marker yet.
@@ -22,18 +22,18 @@ type openTxn struct{ first, producerID int64 }
 type abortedTxn struct {
 	producerID  int64
 	first, last int64 // offsets of its first record and of its marker
-	// stable is the last stable offset after the marker: transactions that end later begin there or above.
+	// stable is the last stable offset after the marker. Transactions that end later begin at or above it.
 	stable int64
 }
 
-// txnState is the transactions of a partition as of the last applied entry.
+// txnState holds the transactions of a partition as of the last applied entry.
 type txnState struct {
-	open    []openTxn    // by first offset, which is the order in which they began
-	aborted []abortedTxn // by offset of the marker
-	floor   int64        // the index knows all aborted transactions whose marker is at this offset or above
+	open    []openTxn    // sorted by first offset
+	aborted []abortedTxn // sorted by the offset of the marker
+	floor   int64        // aborted is complete for markers at or above this offset
 }
 
-// stableAt is the last stable offset for a high watermark and a log start: what lies below belongs to no open transaction.
+// stableAt returns the last stable offset for the given high watermark and log start.
 func (s *txnState) stableAt(hw, start int64) int64 {
 	if len(s.open) == 0 {
 		return hw
@@ -45,7 +45,7 @@ func (s *txnState) begin(producerID, first int64) {
 	s.open = append(s.open, openTxn{first, producerID})
 }
 
-// end closes the transaction that began at first, by a marker whose offset is marker.
+// end ends the transaction that began at offset first with the marker at offset marker.
 func (s *txnState) end(producerID, first, marker int64, abort bool) {
 	if i, ok := slices.BinarySearchFunc(s.open, first, func(t openTxn, at int64) int { return cmp.Compare(t.first, at) }); ok {
 		s.open = slices.Delete(s.open, i, i+1)
@@ -61,13 +61,13 @@ func (s *txnState) end(producerID, first, marker int64, abort bool) {
 	}
 }
 
-// dropAborted forgets the n oldest entries of the index.
+// dropAborted drops the n oldest entries of the index.
 func (s *txnState) dropAborted(n int) {
 	s.floor = max(s.floor, s.aborted[n-1].last+1)
 	s.aborted = append(s.aborted[:0], s.aborted[n:]...)
 }
 
-// prune forgets aborted transactions that end below the log start: nothing of them can be read any more.
+// prune drops the aborted transactions that end below the log start.
 func (s *txnState) prune(start int64) {
 	n := sort.Search(len(s.aborted), func(i int) bool { return s.aborted[i].last >= start })
 	if n == 0 {
@@ -76,8 +76,8 @@ func (s *txnState) prune(start int64) {
 	s.aborted = append(s.aborted[:0], s.aborted[n:]...)
 }
 
-// overlapping returns the aborted transactions of which a record may lie in [from, to), from >= floor, in order of their
-// markers.
+// overlapping returns the aborted transactions that may have records in [from, to), in the order of their markers. from
+// must be at least floor.
 func (s *txnState) overlapping(from, to int64) []AbortedTxn {
 	var out []AbortedTxn
 	i := sort.Search(len(s.aborted), func(i int) bool { return s.aborted[i].last >= from })
@@ -105,15 +105,15 @@ func transactionsOf(producers map[int64]*producer) []openTxn {
 	return open
 }
 
-// applyProducer takes a committed batch of a producer into its state, and into the transactions. data is the whole batch if
-// it is a control batch. mu is held.
+// applyProducer updates the producer and transaction state for a committed batch. For a control batch, data is the
+// whole batch. mu must be held.
 func (p *Partition) applyProducer(b record.Batch, data []byte) {
 	id, epoch, s := headerOf(b)
 	var end record.EndTxn
 	if b.Control() {
 		var ok bool
 		if end, ok = record.ParseEndTxn(data); !ok {
-			return // of a type that is not known: readers pass over it
+			return // an unknown control type, which readers skip too
 		}
 	}
 	st := p.producers[id]
@@ -138,25 +138,25 @@ func (p *Partition) applyProducer(b record.Batch, data []byte) {
 	}
 }
 
-// AbortedTxn tells a reader whose records to leave out, from which offset on, up to that producer's next marker.
+// AbortedTxn tells a consumer to skip a producer's records from FirstOffset up to that producer's next marker.
 type AbortedTxn struct {
 	ProducerID  int64
 	FirstOffset int64
 }
 
-// LastStableOffset is the offset below which every transaction is decided; at most the high watermark.
+// LastStableOffset returns the offset below which every transaction has ended. It is at most the high watermark.
 func (p *Partition) LastStableOffset() int64 { return p.stable.Load() }
 
-// AbortedTxns returns the aborted transactions that overlap the offsets [from, to) below the high watermark, in order of their
-// markers. FirstOffset may lie below from; for what the index does not reach back to, it is not below from.
-// ErrOffsetOutOfRange when from is below the log start.
+// AbortedTxns returns the aborted transactions that overlap the offsets [from, to) below the high watermark, in the
+// order of their markers. FirstOffset may be below from, except for transactions that are too old for the index. It
+// fails with ErrOffsetOutOfRange if from is below the log start.
 func (p *Partition) AbortedTxns(from, to int64) ([]AbortedTxn, error) {
 	p.mu.Lock()
 	if from < p.logStart.Load() { // pruned, or about to be
 		p.mu.Unlock()
 		return nil, ErrOffsetOutOfRange
 	}
-	// Of their records below what is compacted none is left, and perhaps no marker.
+	// Below the compacted offset no aborted record remains, and the markers may be gone too.
 	from = max(from, p.log.Cleaned().Offset)
 	if from >= p.txns.floor || from >= to {
 		out := p.txns.overlapping(from, to)
@@ -167,8 +167,8 @@ func (p *Partition) AbortedTxns(from, to int64) ([]AbortedTxn, error) {
 	return p.walkAborted(from, to)
 }
 
-// walkAborted is AbortedTxns from the log itself: the headers from offset from on, until each producer with a transactional
-// batch in the range has met its marker.
+// walkAborted computes AbortedTxns from the log. It scans the batch headers until it has seen the marker of every
+// transaction with a batch in the range.
 func (p *Partition) walkAborted(from, to int64) ([]AbortedTxn, error) {
 	hw := p.HighWatermark()
 	ranges, err := p.log.ReadOffsets(from, hw, 1, true)

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Status for describe commands, metrics and elections.
+// Status describes a replica, for describe commands, metrics and elections.
 type Status struct {
 	State                                       string // leader, follower, candidate, damaged, closed
 	Serving                                     bool
@@ -22,16 +22,16 @@ type Status struct {
 	LastTerm                                    uint64
 	LogStart, HighWatermark, LastStable, LogEnd int64
 	Size                                        int64
-	LastContact                                 time.Duration // since the leader was last heard; 0 on the leader
+	LastContact                                 time.Duration // time since the last contact with the leader; 0 on the leader
 	Voters, Learners                            []Replica
 	InSync                                      []Replica // the leader and the voters within replica.lag.time.max.ms; on the leader only
 	Err                                         string
 }
 
-// never is LastContact of a replica that has not heard a leader since it started.
+// never is the LastContact of a replica that has had no contact with a leader since it started.
 const never = 365 * 24 * time.Hour
 
-// Status takes a look at all of it; the fields are not of one instant.
+// Status returns the replica's status. The fields are not read atomically.
 func (p *Partition) Status() Status {
 	r := p.Raft()
 	s := Status{
@@ -70,32 +70,32 @@ func (p *Partition) Status() Status {
 	return s
 }
 
-// Summary is the part of Status that costs nothing: for those who look at thousands of partitions.
+// Summary is the cheap part of Status, for callers that examine thousands of partitions.
 type Summary struct {
 	Size int64 // bytes of the log's segments
-	// Uncommitted entries of the log, on the serving leader; 0 elsewhere.
+	// Uncommitted is the number of uncommitted entries on the serving leader, and 0 elsewhere.
 	Uncommitted uint64
-	Leading     bool // it serves as the leader
+	Leading     bool // the replica is the serving leader
 }
 
-// Summary asks no goroutine and allocates nothing. The fields are not of one instant.
+// Summary does not wait for Raft and does not allocate. The fields are not read atomically.
 func (p *Partition) Summary() Summary {
 	b := Summary{Size: p.log.Size()}
 	if _, b.Leading = p.Leading(); b.Leading {
-		committed := p.Committed() // first: it only grows
+		committed := p.Committed() // read first, because it only grows
 		b.Uncommitted = max(p.log.LastIndex(), committed) - committed
 	}
 	return b
 }
 
-// Lack is how much of the log's files another replica does not have.
+// Lack is the amount of the leader's log that another replica does not have.
 type Lack struct {
 	Replica Replica
-	Bytes   int64 // of this replica's files, as they are now; all of them while the other has not answered
+	Bytes   int64 // measured in the leader's files; their whole size if the replica has not answered
 }
 
-// Lacks tells of every other replica what it lacks, as this one, which must serve as the leader, knows. Retention and
-// compaction do not disturb it: it counts what is still to be sent.
+// Lacks returns, on the serving leader, how many bytes remain to be sent to each other replica. The figure stays
+// accurate under retention and compaction.
 func (p *Partition) Lacks() ([]Lack, error) {
 	if _, err := p.serving(); err != nil {
 		return nil, err
@@ -119,20 +119,20 @@ func (p *Partition) Lacks() ([]Lack, error) {
 	return out, nil
 }
 
-// SizeFrom is how many bytes the entries from index on take in this replica's files.
+// SizeFrom returns the size in bytes of this replica's entries from index on.
 func (p *Partition) SizeFrom(index uint64) (int64, error) { return p.log.SizeFrom(index) }
 
-// Raft gives cluster the group for membership changes and elections. It is another one after the group restarted
-// (WipeForSnapshot): do not keep it. Leadership is handed over by TransferLeadership only.
+// Raft returns the Raft instance, for membership changes and elections. Do not keep it: a restart of the group replaces
+// it. Use only TransferLeadership to transfer the leadership.
 func (p *Partition) Raft() *raft.Raft { return p.group.Load().raft }
 
-// members of the latest configuration.
+// members returns the members of the latest configuration.
 func (p *Partition) members() (voters, learners []Replica) {
 	f := p.Raft().GetConfiguration()
 	return split(f.Configuration())
 }
 
-// split a configuration into those who vote and those who learn.
+// split divides a configuration into voters and learners.
 func split(c raft.Configuration) (voters, learners []Replica) {
 	for _, s := range c.Servers {
 		r, err := ParseReplica(string(s.ID))
@@ -148,7 +148,7 @@ func split(c raft.Configuration) (voters, learners []Replica) {
 	return voters, learners
 }
 
-// InSync are the leader and the voters within replica.lag.time.max.ms, as this replica, if it leads, sees them.
+// InSync returns, on the leader, itself and the voters whose lag is within replica.lag.time.max.ms.
 func (p *Partition) InSync() []Replica {
 	voters, _ := p.members()
 	return p.inSyncVoters(voters)
@@ -168,7 +168,7 @@ func (p *Partition) inSyncVoters(voters []Replica) []Replica {
 	return in
 }
 
-// inSyncCache spares each append the look at every follower.
+// inSyncCache saves each append from checking every follower.
 type inSyncCache struct {
 	mu    sync.Mutex
 	at    time.Time
@@ -187,13 +187,13 @@ func (p *Partition) inSyncCount() int {
 	}
 	voters, _ := p.members()
 	c.count, c.at = len(p.inSyncVoters(voters)), time.Time{}
-	if c.count == len(voters) { // good news keeps for a moment, bad news is looked at again
+	if c.count == len(voters) { // only a complete ISR is cached
 		c.at = now
 	}
 	return c.count
 }
 
-// holders counts the voters that have the entry, this replica among them.
+// replicasWith counts the voters that have the entry, including this replica.
 func (p *Partition) holders(index uint64) int {
 	voters, _ := p.members()
 	n := 0
@@ -209,5 +209,5 @@ func (p *Partition) holders(index uint64) int {
 	return n
 }
 
-// Config returns the topic's settings, as they are now.
+// Config returns the topic's current settings.
 func (p *Partition) Config() config.Topic { return p.o.Config() }

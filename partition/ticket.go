@@ -2,26 +2,26 @@ package partition
 
 import "encoding/binary"
 
-// What a raft.Log of type LogCommand is stands in its Extensions, which never leave the process:
+// kind says what a raft.Log of type LogCommand contains. It is stored in the Extensions, which never leave the process:
 //
 //	offset size field
 //	     0    1 kind
-//	     1    8 term      only of the leader's own entries: the ticket
+//	     1    8 term      the ticket, only in the leader's own entries
 //	     9    8 epoch
 //	    17    8 n
 //
-// A follower's entries, decoded from the leader's frames, carry the kind alone. One without Extensions was not made by
-// this package and is stored as a void frame.
+// A follower's entries, decoded from the leader's frames, carry only the kind. An entry without Extensions was not
+// created by this package, and is stored as a void frame.
 type kind byte
 
 const (
 	kindBatch kind = iota + 1
 	kindCommand
 	kindVoid
-	// kindFence is a ticketed entry that carries nothing. When it is stored all that was handed to Raft before it was
-	// stored or refused; when it is applied all that is before it in the log is.
+	// kindFence is an empty entry with a ticket. Once it is stored, all earlier proposals are stored or rejected. Once
+	// it is applied, all earlier entries are applied.
 	kindFence
-	// kindGap: an entry that the leader's compaction took out; the data is the frame of the gap that it lies in.
+	// kindGap is an entry that the leader's compaction has removed. Its data is the frame of the gap that contains it.
 	kindGap
 )
 
@@ -34,8 +34,8 @@ var (
 
 const ticketSize = 25
 
-// ticket orders the leader's appends (safety rule 15): the log takes exactly n = 0, 1, 2, ... of an epoch, in the term in
-// which they were given out. A fence has the number of the append that follows it.
+// ticket orders the leader's proposals (safety rule 15). The log accepts exactly n = 0, 1, 2, ... of a ticket epoch,
+// and only in the term in which the tickets were issued. A fence has the same n as the next proposal.
 type ticket struct {
 	kind           kind
 	term, epoch, n uint64
@@ -64,13 +64,13 @@ func parseExt(b []byte) (k kind, t ticket, ticketed bool) {
 	return 0, ticket{}, false
 }
 
-// gate is the leader's store side of the tickets. Not safe for concurrent use.
+// ticketGate checks the order of tickets as the leader stores entries. It is not safe for concurrent use.
 type gate struct {
 	epoch, next uint64
-	void        bool // an entry was missed or refused: nothing more of this epoch
+	void        bool // a ticket was skipped or rejected, so the rest of this epoch is rejected
 }
 
-// admit says whether the entry may be stored as what it is, in an entry of term logTerm.
+// admit reports whether the entry with ticket t may be stored in term logTerm. Otherwise it becomes a void frame.
 func (g *gate) admit(t ticket, logTerm uint64) bool {
 	if t.term != logTerm || t.epoch < g.epoch || (t.epoch == g.epoch && g.void) {
 		return false

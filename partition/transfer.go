@@ -9,10 +9,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TransferLeadership hands over to r, or to the best follower when r is zero. Appends wait meanwhile, and what is in
-// flight is committed first: a transfer that fails would drop some of it and take the rest (safety rule 15). When it
-// fails, appends go on in a new epoch of tickets. Never to a replica without a vote, which would depose the leader for
-// nothing.
+// TransferLeadership transfers the leadership to r, or to the most up-to-date follower if r is zero. The target must be
+// a voter: a transfer to a learner would only depose the leader.
+//
+// New appends wait meanwhile. Those in flight are committed first, because a failed transfer would drop some of them
+// and keep later ones (safety rule 15). After a failure, appends resume in a new ticket epoch.
 func (p *Partition) TransferLeadership(ctx context.Context, r Replica) error {
 	p.mu.Lock()
 	err := p.servingLocked()
@@ -26,7 +27,7 @@ func (p *Partition) TransferLeadership(ctx context.Context, r Replica) error {
 	term := p.term
 	p.paused = true
 	p.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, transferLimit) // appends wait meanwhile
+	ctx, cancel := context.WithTimeout(ctx, transferLimit)
 	defer cancel()
 	err = p.transfer(ctx, r, term)
 	p.mu.Lock()
@@ -37,7 +38,7 @@ func (p *Partition) TransferLeadership(ctx context.Context, r Replica) error {
 	if err == nil {
 		err = errors.New("partition: leadership did not move")
 	}
-	// Raft may still refuse applies for a moment: go on when one came through.
+	// Raft may reject entries for a moment longer, so appends resume only after a fence is applied.
 	if len(p.inflight) == 0 {
 		p.newEpoch()
 	}
@@ -47,8 +48,8 @@ func (p *Partition) TransferLeadership(ctx context.Context, r Replica) error {
 	return err
 }
 
-// ChangeMembers hands Raft one change of the group's members, and returns when it is committed. Raft may never answer one that
-// is under way when the group ends.
+// ChangeMembers submits one membership change to Raft, and returns when it is committed. It also returns when the group
+// stops, because Raft may then never complete the future.
 func (p *Partition) ChangeMembers(ctx context.Context, change func(*raft.Raft) raft.IndexFuture) error {
 	g := p.group.Load()
 	done := make(chan error, 1)
@@ -63,7 +64,7 @@ func (p *Partition) ChangeMembers(ctx context.Context, change func(*raft.Raft) r
 	}
 }
 
-// transferLimit bounds a hand-over, whatever the caller's context says.
+// transferLimit limits a leadership transfer, during which appends wait, regardless of the caller's context.
 const transferLimit = 30 * time.Second
 
 func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error {
@@ -115,7 +116,7 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 	if err != nil {
 		return fmt.Errorf("hand over leadership to %s: %w", target, err)
 	}
-	// Raft said so; the loop takes notice.
+	// Raft has transferred the leadership. Wait until the loop has noticed.
 	for {
 		p.mu.Lock()
 		gone := p.term != term
@@ -137,11 +138,12 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 	}
 }
 
-// equalLimit bounds the wait for the target's last entries, while appends wait, too.
+// catchUpLimit limits the wait for the target to catch up.
 const equalLimit = 5 * time.Second
 
-// awaitEqual waits until the target has the whole log. Raft would wait for that itself, without an end: a target whose disk hangs would leave
-// it refusing appends, for as long as it leads and when it leads again. gone: this replica leads no more in term.
+// awaitCaughtUp waits until the target has the whole log. Raft would wait for that without a time limit: with a target
+// whose disk hangs, it would reject appends in this and every later term that it leads. gone means that this replica no
+// longer leads in term.
 func (p *Partition) awaitEqual(ctx context.Context, target Replica, term uint64) (gone bool, err error) {
 	if p.o.ReplicaLag == nil {
 		return false, nil
@@ -166,7 +168,7 @@ func (p *Partition) awaitEqual(ctx context.Context, target Replica, term uint64)
 	}
 }
 
-// transferTarget checks r, or chooses the follower that has most of the log.
+// transferTarget checks that r is another voter. If r is zero, it chooses the voter with the highest match index.
 func (p *Partition) transferTarget(r Replica) (Replica, error) {
 	voters, _ := p.members()
 	var best Replica

@@ -10,8 +10,9 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// Transactions of a partition (KIP-98, KIP-890). All of the state follows from the batches that are applied, so it is the same
-// on every replica: a transactional batch opens its producer's transaction here, a marker (a control batch) ends it.
+// This file implements transactions (KIP-98, KIP-890). A transactional batch opens its producer's transaction in the
+// partition, and a marker (a control batch) ends it. The state follows from the applied batches, so it is the same on
+// every replica.
 
 // Marker ends a producer's transaction in a partition.
 type Marker struct {
@@ -19,26 +20,28 @@ type Marker struct {
 	ProducerEpoch    int16
 	Commit           bool
 	CoordinatorEpoch int32
-	// TransactionVersion (WriteTxnMarkers 2): from 2 on the marker's epoch is above that of the transaction's batches, so
-	// that one which is not is late, and must not end the producer's next transaction. 0 and 1: the epoch is the batches'.
+	// TransactionVersion comes from WriteTxnMarkers v2. From version 2 on, a marker's epoch is above that of its
+	// transaction's batches, so a marker with an equal epoch is late and must not end the next transaction. With 0 and
+	// 1, the epochs are equal.
 	TransactionVersion int8
-	// Client: not a coordinator sends it but somebody who wants to end what hangs. It ends an open transaction in the epochs that are
-	// known here and raises none: above the real ones it would keep out the coordinator's markers, or the producer, for good.
+	// Client means that an administrator sends the marker to end a hanging transaction. Such a marker cannot raise the
+	// producer or coordinator epoch: an epoch above the real one would fence the coordinator or the producer
+	// permanently.
 	Client bool
 }
 
-// AppendMarker ends the producer's transaction in this partition by a control batch, and fences the epochs below the
-// marker's. The Pending is done when the marker is committed by a majority (min.insync.replicas is not asked for: a transaction
-// must be able to end) and applied here.
+// AppendMarker appends a control batch that ends the producer's transaction and fences lower epochs. The Pending
+// completes when a majority has committed the marker and this replica has applied it. A transaction must always be able
+// to end, so neither min.insync.replicas nor a full disk rejects a marker.
 //
-// It is idempotent: a marker for a producer that has nothing open, in the epochs of producer and coordinator that are known
-// here, is answered without a second one, with BaseOffset -1 (or as the first, which is in flight). Kafka appends again.
-// A marker for a producer that wrote nothing here is appended, for the sake of the fence, unless a client sends it.
+// Unlike in Kafka, a redundant marker is not appended again. If the producer has no open transaction and the epochs are
+// the known ones, the result has BaseOffset -1, or is that of the first marker if it is still in flight. A
+// coordinator's marker for an unknown producer is appended, to fence older epochs.
 //
-// Nothing is appended any more when ctx has ended: who sent the marker may have sent it again since, and without transaction
-// version 2 a late one would end the producer's next transaction.
+// Nothing is submitted after ctx has ended. The sender may have retried by then, and before transaction version 2 a
+// late marker would end the producer's next transaction.
 //
-// Errors: ErrProducerFenced, ErrCoordinatorFenced, ErrUnknownCoordinator, and those of Append; a full disk refuses no marker.
+// The errors are ErrProducerFenced, ErrCoordinatorFenced, ErrUnknownCoordinator, and those of Append.
 func (p *Partition) AppendMarker(ctx context.Context, m Marker, timeout time.Duration) *Pending {
 	if m.ProducerID < 0 || m.ProducerEpoch < 0 {
 		return failedPending(fmt.Errorf("%w: a marker of producer %d in epoch %d", ErrCorrupt, m.ProducerID, m.ProducerEpoch))
@@ -54,8 +57,8 @@ func (p *Partition) AppendMarker(ctx context.Context, m Marker, timeout time.Dur
 	return p.submit(o, timeoutOrDefault(timeout), ctx.Done())
 }
 
-// TxnGuard is the token of a verification under way: while the coordinator is asked, no marker of the producer was appended
-// here. The zero value guards nothing.
+// TxnGuard is the token of a transaction verification. It proves that no marker of the producer was appended while the
+// coordinator was being asked. The zero value proves nothing.
 type TxnGuard struct {
 	producerID int64
 	epoch      int16
@@ -63,10 +66,12 @@ type TxnGuard struct {
 	marks      uint64
 }
 
-// BeginTxnVerification is called before the coordinator is asked whether a transaction is open (KIP-890); the guard then goes
-// into AppendTxn. A marker of that producer in between voids it (ErrInvalidTxnState): the answer was about a transaction that
-// has ended meanwhile, and a batch behind its marker would hang for ever. Another term voids it too, and that this replica does
-// not lead now: nobody knows what was appended meanwhile, and the client may ask again (ErrNotLeader).
+// BeginTxnVerification returns a guard for AppendTxn. Call it before asking the coordinator whether the transaction is
+// open (KIP-890).
+//
+// A marker of the producer invalidates the guard (ErrInvalidTxnState): the verified transaction has ended, and a batch
+// after its marker would hang forever. The guard is also invalid in another term, or if this replica does not lead now,
+// because markers may have been missed. The client can then retry (ErrNotLeader).
 func (p *Partition) BeginTxnVerification(producerID int64, epoch int16) TxnGuard {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -76,9 +81,9 @@ func (p *Partition) BeginTxnVerification(producerID int64, epoch int16) TxnGuard
 	return TxnGuard{producerID: producerID, epoch: epoch, term: p.term, marks: p.marks}
 }
 
-// Voided says that a marker has voided g, while the leadership went on: an answer that was asked for after that marker
-// counts under a new guard. (A producer with KIP-890 begins its next transaction while the marker of the one before is on its
-// way.)
+// Voided reports whether a marker has invalidated g within the same leadership. The caller can then verify again with a
+// new guard. This is common with KIP-890, where a producer begins its next transaction while the previous marker is in
+// flight.
 func (p *Partition) Voided(g TxnGuard) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -86,38 +91,38 @@ func (p *Partition) Voided(g TxnGuard) bool {
 	return g.term == p.term && (g.marks < p.marksGone || st != nil && g.marks < st.marked)
 }
 
-// guarded says whether g lets o begin a transaction. mu is held, this replica serves.
+// guarded reports whether g allows o to begin a transaction. mu must be held, on the serving leader.
 func (p *Partition) guarded(g TxnGuard, st *producer, o *op) bool {
 	return g.term == p.term && g.producerID == o.producerID && g.epoch == o.producerEpoch &&
 		g.marks >= p.marksGone && (st == nil || g.marks >= st.marked)
 }
 
-// voidGuards notes that a marker of the producer is appended, or was: guards from before are void. mu is held.
+// voidGuards invalidates the producer's existing guards because of a marker. mu must be held.
 func (p *Partition) voidGuards(st *producer) {
 	p.marks++
 	st.marked = p.marks
 }
 
-// dropProducer removes a producer's entry, and remembers what its marks were good for. mu is held.
+// dropProducer removes a producer's state, while keeping its invalidated guards invalid. mu must be held.
 func (p *Partition) dropProducer(id int64, st *producer) {
 	p.marksGone = max(p.marksGone, st.marked)
 	delete(p.producers, id)
 }
 
-// AppendTxn is Append for a batch of a transaction. The first one of a transaction in this partition needs the guard of a
-// verification, else it is refused with ErrInvalidTxnState; guard is ignored for the others. A batch without sequence
-// numbers (base sequence -1, from a group coordinator) is part of the transaction and is not de-duplicated.
+// AppendTxn is Append for a transactional batch. The first batch of a transaction in this partition needs a valid
+// guard, or it fails with ErrInvalidTxnState. Later batches need none. A batch without sequence numbers, from a group
+// coordinator, always needs a guard and is not deduplicated.
 func (p *Partition) AppendTxn(b record.Batch, acks int16, guard TxnGuard, timeout time.Duration) *Pending {
 	return p.appendBatch(&op{data: b, acks: acks, inEpoch: -1, guard: guard}, timeout)
 }
 
-// AppendTxnIn is AppendTxn as AppendIn is Append.
+// AppendTxnIn combines AppendTxn and AppendIn.
 func (p *Partition) AppendTxnIn(epoch int32, b record.Batch, guard TxnGuard, timeout time.Duration) *Pending {
 	return p.appendBatch(&op{data: b, acks: -1, inEpoch: epoch, guard: guard}, timeout)
 }
 
-// TxnOngoing says that the producer has a transaction open here, in that epoch, and nothing has to be verified. What is in
-// flight counts, and may yet be lost: a guard from before the call is for that.
+// TxnOngoing reports whether the producer has an open transaction here in that epoch, so that no verification is
+// needed. It includes in-flight batches, which may still be lost, so take a guard before calling it.
 func (p *Partition) TxnOngoing(producerID int64, epoch int16) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -135,7 +140,7 @@ type ProducerState struct {
 	TxnStart         int64 // first offset of the open transaction; -1: none is open
 }
 
-// Producers returns the producers that are known, in order of id, as applied here: a follower may be behind.
+// Producers returns the applied state of all known producers, sorted by ID. On a follower it may be stale.
 func (p *Partition) Producers() ([]ProducerState, error) {
 	if err := p.failed(); err != nil {
 		return nil, err

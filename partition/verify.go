@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// verifier lets the callers that come while a round is under way share the next one: a round that began before a call
-// proves nothing to it.
+// verifier batches calls of VerifyLeader into rounds. Calls that arrive during a round share the next one, because a
+// round that began before a call proves nothing for it.
 type verifier struct {
 	mu            sync.Mutex
 	running, next *verifyRound
@@ -23,7 +23,7 @@ type verifyRound struct {
 	err  error
 }
 
-// VerifyLeader confirms leadership with a majority; calls under way share one round.
+// VerifyLeader confirms the leadership with a majority. Concurrent calls share a round.
 func (p *Partition) VerifyLeader(ctx context.Context) error {
 	epoch, err := p.serving()
 	if err != nil {
@@ -60,8 +60,8 @@ func (p *Partition) VerifyLeader(ctx context.Context) error {
 
 var errGroupEnded = errors.New("the group ended")
 
-// verifyOnce asks all replicas, and returns nil when a majority of the voters has answered something that was asked after the call.
-// Raft alone is content with learners, and with answers that were on their way already.
+// verifyOnce returns nil when a majority of the voters has accepted a request that was sent after the call. Raft's own
+// check is not enough: it also counts learners, and responses that were already in transit.
 func (p *Partition) verifyOnce(g *group) error {
 	w, term := &p.witness, g.raft.CurrentTerm()
 	since := w.asked.Load()
@@ -91,16 +91,16 @@ func (p *Partition) verifyOnce(g *group) error {
 	}
 }
 
-const witnessPause = 100 * time.Millisecond // between two looks at whether this replica leads still
+const witnessPause = 100 * time.Millisecond // how often verifyOnce checks that this replica still leads
 
-// witness knows which of the leader's requests its followers have accepted.
+// ackTracker records which of the leader's requests each follower has accepted.
 type witness struct {
-	asked atomic.Uint64 // requests so far
-	news  chan struct{} // of one slot: something was accepted
+	asked atomic.Uint64 // number of requests sent so far
+	news  chan struct{} // signals an accepted request; capacity 1
 
 	mu       sync.Mutex
 	term     uint64
-	accepted map[raft.ServerID]uint64 // the number of the newest request that a replica has accepted in term
+	accepted map[raft.ServerID]uint64 // the number of the newest request that each replica has accepted in term
 }
 
 func (w *witness) accept(id raft.ServerID, term, request uint64) {
@@ -118,7 +118,8 @@ func (w *witness) accept(id raft.ServerID, term, request uint64) {
 	}
 }
 
-// majority says whether more than half of the voters, self among them, have accepted a request behind since in the term.
+// majority reports whether a majority of the voters, counting self, has accepted a request numbered above since in
+// term.
 func (w *witness) majority(c raft.Configuration, self raft.ServerID, term, since uint64) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -135,8 +136,8 @@ func (w *witness) majority(c raft.Configuration, self raft.ServerID, term, since
 	return n > voters/2
 }
 
-// verifyRounds runs r, and then the rounds that were asked for meanwhile. Raft answers each, or hangs at its shutdown:
-// callers wait for closing too, and failStop closes the group.
+// verifyRounds runs r, and then the rounds that were requested meanwhile. Raft may never answer during its shutdown, so
+// each round also waits for the end of the group, and callers for Close.
 func (p *Partition) verifyRounds(r *verifyRound) {
 	v := &p.verify
 	for r != nil {

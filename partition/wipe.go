@@ -11,19 +11,19 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// restartRequest asks the loop to start the group again, and before that to wipe the log when floor > 0.
+// restartRequest asks the loop to restart the Raft group. If floor > 0, the loop wipes the log first.
 type restartRequest struct {
 	floor uint64
-	term  uint64 // of the leader's entry floor
+	term  uint64 // the term of the leader's entry at index floor
 	why   string
 }
 
 const wipeName = "wipe"
 
-// WipeForSnapshot answers the transport's request to empty a log that provably differs from the leader's at lastIndex
-// (safety rule 6). Raft keeps its idea of the last index in memory, so the whole group has to start again: the request is
-// noted, the caller gets ErrRestarting, and the leader's next attempt finds an empty log. Until the log has reached
-// lastIndex again this replica neither votes nor stands: it has acknowledged entries below.
+// WipeForSnapshot handles the transport's request to empty a log that provably differs from the leader's at lastIndex
+// (safety rule 6). Raft caches the last index, so the whole group must restart. WipeForSnapshot schedules that and
+// returns ErrRestarting, and the leader's next attempt finds an empty log. This replica may have acknowledged entries
+// below lastIndex, so it neither grants nor requests votes until its log reaches that index again.
 func (p *Partition) WipeForSnapshot(lastIndex, lastTerm uint64) error {
 	if !p.differs(lastIndex, lastTerm) {
 		return fmt.Errorf("wipe for snapshot at entry %d of term %d: the log does not differ there", lastIndex, lastTerm)
@@ -32,7 +32,7 @@ func (p *Partition) WipeForSnapshot(lastIndex, lastTerm uint64) error {
 	return ErrRestarting
 }
 
-// differs says whether the log holds an uncommitted entry index of another term.
+// differs reports whether the log has an uncommitted entry at index with a different term.
 func (p *Partition) differs(index, term uint64) bool {
 	have, ok := p.log.Term(index)
 	return ok && have != term && index > p.Committed() && index <= p.log.LastIndex()
@@ -47,7 +47,8 @@ func (p *Partition) requestRestart(r restartRequest) {
 	p.kick()
 }
 
-// startWipe makes the decision durable: from here on a crash finishes it.
+// startWipe records the decision to wipe durably, and then wipes the log. After a crash, the next start finishes the
+// wipe.
 func (p *Partition) startWipe(floor uint64) error {
 	b := binary.BigEndian.AppendUint64(nil, floor)
 	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
@@ -56,12 +57,12 @@ func (p *Partition) startWipe(floor uint64) error {
 	}
 	p.applied.Store(0)
 	p.mu.Lock()
-	p.durable = map[uint64]bool{} // the checkpoints go
+	p.durable = map[uint64]bool{} // finishWipe deletes the checkpoints
 	p.mu.Unlock()
 	return p.finishWipe()
 }
 
-// finishWipe carries out a wipe whose mark is on disk; nothing when there is none. Raft does not run.
+// finishWipe carries out a wipe if the wipe file exists. Raft must not be running.
 func (p *Partition) finishWipe() error {
 	name := filepath.Join(p.o.Dir, wipeName)
 	b, err := vfs.ReadFile(p.o.FS, name, 64)
@@ -105,7 +106,7 @@ func (p *Partition) finishWipe() error {
 	return p.o.FS.SyncDir(p.o.Dir)
 }
 
-// wipeState follows finishWipe in a replica that runs on. The loop calls it, Raft is stopped.
+// wipeState resets the in-memory state after finishWipe. The loop calls it while Raft is stopped.
 func (p *Partition) wipeState() error {
 	if p.o.Machine != nil {
 		if err := p.o.Machine.Restore(nil); err != nil {
@@ -125,12 +126,12 @@ func (p *Partition) wipeState() error {
 	p.logStart.Store(0)
 	p.fileStart.Store(0)
 	p.hasConf.Store(false)
-	// The high watermark in memory stays: what was committed is.
+	// The in-memory high watermark is kept: committed records stay committed.
 	return nil
 }
 
-// install replaces the log by a checkpoint of the leader: the file first, then the reset, then its proper name, so that a
-// crash in between is finished at the next start (safety rule 6). storeMu is held, or nothing else runs.
+// install replaces the log with a checkpoint from the leader. It writes an install file, resets the log, and renames
+// the file, so that the next start can finish after a crash (safety rule 6). store.mu must be held.
 func (p *Partition) install(c *checkpoint, body []byte) error {
 	if err := writeCheckpoint(p.o.FS, p.o.Dir, c.index, installSuffix, body); err != nil {
 		return err
@@ -138,7 +139,7 @@ func (p *Partition) install(c *checkpoint, body []byte) error {
 	return p.finishInstall()
 }
 
-// finishInstall carries out the newest install found on disk; nothing when there is none.
+// finishInstall completes the newest install that is on disk, if there is one.
 func (p *Partition) finishInstall() error {
 	indexes, err := listCheckpoints(p.o.FS, p.o.Dir, installSuffix)
 	if err != nil || len(indexes) == 0 {

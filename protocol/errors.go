@@ -1,10 +1,10 @@
-// Package protocol is the outside of the Kafka protocol: frames, request headers, API versions and error codes. The
-// messages themselves are those of franz-go's kmsg; record batches are protocol/record's.
+// Package protocol implements the envelope of the Kafka protocol: frames, request headers, API versions and error
+// codes. The messages come from franz-go's kmsg, and record batches from protocol/record.
 package protocol
 
 import "strconv"
 
-// Error codes of Kafka, as they stand in responses.
+// Kafka's error codes.
 const (
 	UnknownServerError                 int16 = -1
 	None                               int16 = 0
@@ -114,7 +114,7 @@ const (
 	ShareSessionLimitReached           int16 = 133
 )
 
-// ErrorName is the name that Kafka gives an error code; for logs and metric labels.
+// ErrorName returns Kafka's name for an error code, for logs and metric labels.
 func ErrorName(code int16) string {
 	if n, ok := errorNames[code]; ok {
 		return n

@@ -8,29 +8,29 @@ import (
 	"sync"
 )
 
-// Frames are an int32 length and that many bytes.
+// A frame is an int32 length followed by that many bytes.
 
 // FrameLenSize is the size of the length before a frame.
 const FrameLenSize = 4
 
-// Frame is the bytes of one request, from a pool. Whoever holds slices of it holds the frame: it goes back to the pool by
-// Release, once, when nothing points into it any more. A frame that may still be pointed at (an append whose outcome
-// was not awaited) is simply dropped.
+// Frame holds the bytes of one request in a pooled buffer. Call Release once, when no slice of it is in use any more. A
+// frame that may still be referenced, for example by an append with an unknown outcome, is left to the garbage
+// collector instead.
 type Frame struct {
 	B     []byte
-	class int // of the pool; -1: none
+	class int // size class of its pool; -1: not pooled
 }
 
 const (
 	minClass = 12 // 4 KiB
-	maxClass = 23 // 8 MiB: a batch of max.message.bytes for each of eight partitions; larger frames are left to the garbage collector
+	maxClass = 23 // 8 MiB, eight batches of max.message.bytes; larger frames are not pooled
 )
 
 var framePools [maxClass - minClass + 1]sync.Pool
 
 func classOf(n int) int { return max(bits.Len(uint(max(n, 1)-1)), minClass) }
 
-// FrameCapacity is the memory that a frame of n bytes takes.
+// FrameCapacity returns how much memory a frame of n bytes uses.
 func FrameCapacity(n int) int {
 	if class := classOf(n); class <= maxClass {
 		return 1 << class
@@ -50,20 +50,21 @@ func newFrame(n int) *Frame {
 	return &Frame{B: make([]byte, n, 1<<class), class: class}
 }
 
-// Release gives the frame back. The caller keeps no slice of it.
+// Release returns the frame to its pool. The caller must not keep any slice of it.
 func (f *Frame) Release() {
 	if f.class >= 0 {
 		framePools[f.class-minClass].Put(f)
 	}
 }
 
-// GrowStep is how much of a large frame is allocated ahead of the bytes that really arrived.
+// GrowStep is how much of a large frame is allocated before its bytes have arrived.
 const GrowStep = 2 << 20
 
-// ErrSpeaksTLS says that a client begins a TLS handshake where a frame should begin.
+// ErrSpeaksTLS means that a client sent a TLS handshake instead of a frame.
 var ErrSpeaksTLS = fmt.Errorf("%w: the client speaks TLS to a listener without it", ErrMalformed)
 
-// StartsTLS says whether b, the first bytes of a connection, begin a TLS handshake. As the length of a frame they are 369 MB.
+// StartsTLS reports whether the first bytes of a connection begin a TLS handshake. As a frame length they would mean
+// 369 MB.
 func StartsTLS(b []byte) bool { return len(b) >= 3 && b[0] == 0x16 && b[1] == 3 && b[2] <= 4 }
 
 // ReadFrameSize reads the length of the next frame and checks it against limit.
@@ -82,7 +83,7 @@ func ReadFrameSize(r io.Reader, limit int) (int, error) {
 	return int(n), nil
 }
 
-// ReadFrame reads a frame of n bytes. Memory follows what arrives, not what the length claims.
+// ReadFrame reads a frame of n bytes. It allocates memory as the bytes arrive, not for the claimed length.
 func ReadFrame(r io.Reader, n int) (*Frame, error) {
 	return ReadFrameInSteps(r, n, GrowStep, func(int) error { return nil })
 }

@@ -6,13 +6,13 @@ import (
 	"fmt"
 )
 
-// ErrMalformed: the bytes are not what the protocol says; the connection is closed.
+// ErrMalformed means that a request violates the protocol. The connection is closed.
 var ErrMalformed = errors.New("protocol: malformed request")
 
 // MinHeader is the size of the part of a request header that every version has.
 const MinHeader = 8
 
-// Header of a request.
+// Header is a request header.
 //
 //	v1: key int16, version int16, correlation id int32, client id nullable string
 //	v2 (flexible versions): the same, then tagged fields
@@ -34,7 +34,7 @@ func Peek(b []byte) (Header, error) {
 	}, nil
 }
 
-// ParseHeader reads a request header, of v2 when flexible, and returns the rest: the body, a sub-slice of b.
+// ParseHeader parses a request header, v2 if flexible is set. It also returns the body, which aliases b.
 func ParseHeader(b []byte, flexible bool) (Header, []byte, error) {
 	h, err := Peek(b)
 	if err != nil {
@@ -51,8 +51,8 @@ func ParseHeader(b []byte, flexible bool) (Header, []byte, error) {
 	return h, r.B, nil
 }
 
-// Reader takes fields off the head of B. After a field that is not there Bad is true and everything read is zero.
-// Nothing is copied: slices alias B.
+// Reader consumes fields from the start of B. After a missing or invalid field, Bad is true and all reads return zero.
+// Returned slices alias B.
 type Reader struct {
 	B   []byte
 	Bad bool
@@ -148,8 +148,8 @@ func (r *Reader) Bytes(flexible bool) []byte {
 	return nil
 }
 
-// Array reads the length of an array, 0 for null. A length that the remaining bytes cannot hold, with minBytes for
-// each element, is refused: nobody allocates for elements that are not there.
+// Array reads the length of an array, 0 for null. It rejects a length that the remaining bytes cannot hold at minBytes
+// per element, so callers can safely allocate for it.
 func (r *Reader) Array(flexible bool, minBytes int) int {
 	var n int
 	if flexible {

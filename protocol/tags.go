@@ -8,12 +8,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// flexibleLayout is what stands in the flexible versions of a request that kmsg decodes. kmsg counts tagged fields down
-// from whatever number is claimed, bytes or not: five bytes keep a core busy for half a minute. So the numbers are looked
-// at first.
+// flexibleLayout returns the layout of a flexible request that kmsg decodes. kmsg loops over the claimed number of
+// tagged fields even after the data has ended, so five bytes can occupy a core for half a minute. The layout lets
+// CheckRequest validate those counts first.
 //
-//	1 2 4 8 u   integer of so many bytes, UUID
-//	s           compact string, nullable or not: 32,767 bytes at most, as everywhere in Kafka, whose records have no room for more
+//	1 2 4 8 u   integer of that many bytes, UUID
+//	s           compact string, possibly null; at most 32,767 bytes, the limit of Kafka's internal records
 //	b           compact bytes
 //	[...]       compact array of structures, each with tagged fields at its end
 //	(.)         compact array of one of the above
@@ -142,7 +142,7 @@ func flexibleLayout(key, version int16) (string, bool) {
 	return "", false
 }
 
-// answerLayout is the same for the answers that brokers of the cluster give each other.
+// answerLayout is flexibleLayout for the responses that brokers send each other.
 func answerLayout(key, version int16) (string, bool) {
 	switch key {
 	case AddPartitionsToTxn:
@@ -166,8 +166,8 @@ func answerLayout(key, version int16) (string, bool) {
 	return "", false
 }
 
-// CheckRequest refuses the body of a request that claims more than it can hold, and strings that are too long; req has its version. It
-// is no less strict than kmsg: nothing that it has not seen is read there.
+// CheckRequest rejects a request body whose counts exceed its size, or whose strings are too long. req must have its
+// version set. The check covers everything that kmsg reads.
 func CheckRequest(req kmsg.Request, body []byte) error {
 	if !req.IsFlexible() {
 		return nil
@@ -176,7 +176,7 @@ func CheckRequest(req kmsg.Request, body []byte) error {
 	return checkTags(req.Key(), layout, ok, body)
 }
 
-// CheckAnswer does the same for the answer of another broker.
+// CheckAnswer is CheckRequest for a response from another broker.
 func CheckAnswer(resp kmsg.Response, body []byte) error {
 	if !resp.IsFlexible() {
 		return nil
@@ -198,7 +198,7 @@ func checkTags(key int16, layout string, known bool, body []byte) error {
 	return nil
 }
 
-// tagWalker goes over a body. Behind its end, or at a number that can't be, done is set and nothing more is read.
+// tagWalker walks over a message body. At a premature end or an impossible count, it sets done and stops reading.
 type tagWalker struct {
 	b    []byte
 	done bool
@@ -217,7 +217,7 @@ func (w *tagWalker) uvarint() uint64 {
 		return 0
 	}
 	v, n := binary.Uvarint(w.b)
-	if n <= 0 || n > 5 || v > 1<<32-1 { // kmsg's have 32 bits
+	if n <= 0 || n > 5 || v > 1<<32-1 { // kmsg's varints have 32 bits
 		w.done = true
 		return 0
 	}
@@ -230,7 +230,7 @@ func (w *tagWalker) tags() {
 	if w.done {
 		return
 	}
-	if n > uint64(len(w.b))/2 { // a key and a size each
+	if n > uint64(len(w.b))/2 { // each tagged field has at least a key and a size
 		w.done = true
 		return
 	}
@@ -266,7 +266,7 @@ func (w *tagWalker) fields(layout string) {
 		case '[', '(':
 			end := closing(layout, i)
 			n := w.uvarint()
-			if n > uint64(len(w.b))+1 { // an element has a byte at least
+			if n > uint64(len(w.b))+1 { // each element has at least one byte
 				w.done = true
 			}
 			for ; n > 1 && !w.done; n-- {

@@ -65,15 +65,16 @@ const (
 	DeleteShareOffsets      int16 = 92 // DeleteShareGroupOffsets
 )
 
-// Range of versions of an API.
+// Range is the range of supported versions of an API.
 type Range struct {
 	Min, Max int16
-	// Advertised is the lowest version that ApiVersions names; it differs from Min for Produce only: a librdkafka that
-	// does not see version 0 there takes the broker for one that cannot compress.
+	// Advertised is the lowest version that ApiVersions lists. It differs from Min only for Produce: unless librdkafka
+	// sees version 0 there, it assumes that the broker does not support compression.
 	Advertised int16
 }
 
-// Versions that Balsa speaks, those of Kafka 4.x brokers. What a broker advertises is the part of it that has a handler.
+// Versions lists the API versions that Balsa supports, which are those of Kafka 4.x. A broker advertises the APIs for
+// which it has a handler.
 var Versions = map[int16]Range{
 	Produce:                 {Min: 3, Max: 13, Advertised: 0},
 	Fetch:                   same(4, 18),

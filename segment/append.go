@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	minChunk = 64 << 10 // preallocation starts with this and doubles
+	minChunk = 64 << 10 // the first preallocation; later ones double
 	maxChunk = 16 << 20
-	// maxUnsynced bounds what one write leaves unsynced under Config.Fsync: after a power cut, a sound frame further
-	// than this behind a bad one proves damage, not a torn write.
+	// maxUnsynced limits how much one write leaves unsynced under Config.Fsync. After a power loss, a valid frame
+	// further than this after a bad one proves corruption instead of a torn write.
 	maxUnsynced = 16 << 20
 )
 
-// plan is the reused memory of an Append.
+// plan holds the buffers that Append reuses.
 type plan struct {
 	bufs [][]byte
 	own  []byte // header and reserved frames
@@ -40,9 +40,9 @@ func (p *plan) release() {
 	plans.Put(p)
 }
 
-// Append stamps and writes the entries with one write, and returns when they are durable (Config.Fsync), else when
-// written. On error the log is as before the call, or failed (ErrFailed). Indexes follow LastIndex without a gap;
-// the first append of an empty log may have any index. The entries' Data is not kept.
+// Append stamps and writes the entries. With Config.Fsync it returns when they are durable. After an error the log is
+// either unchanged or failed (ErrFailed). The indexes must continue from LastIndex, except that a new log may begin at
+// any index. Append does not retain the entries' Data.
 func (l *Log) Append(entries []NewEntry) error {
 	if len(entries) == 0 {
 		return nil
@@ -71,7 +71,7 @@ func (l *Log) Append(entries []NewEntry) error {
 	return l.write(cfg, entries, total)
 }
 
-// check compares the entries with the log and one another before anything is changed.
+// check validates the entries against the log and each other, and returns their total size.
 func (l *Log) check(entries []NewEntry) (total int64, err error) {
 	index, offset, term := l.nextIndex, l.nextOffset, l.lastTerm()
 	if index == 0 {
@@ -125,8 +125,8 @@ func (l *Log) check(entries []NewEntry) (total int64, err error) {
 	return total, nil
 }
 
-// unclean durably takes back the clean mark before the first change, notes the run of the machine in which what
-// follows is written, when the last segment's header does not say so already, and whether it is synced before it counts.
+// markUnclean updates the state file before the log is changed, if necessary. It clears the clean flag, records the
+// boot ID unless the last segment's header has it, and records whether appends are acknowledged before they are synced.
 func (l *Log) unclean(cfg Config) error {
 	was := l.persisted.unsynced
 	if was == !cfg.Fsync && !l.persisted.clean && !l.persisted.unsure && (l.persisted.boot == l.o.BootID || len(l.segs) == 0) {
@@ -140,13 +140,14 @@ func (l *Log) unclean(cfg Config) error {
 	l.persisted.unsynced = !cfg.Fsync
 	if err := l.writeState(l.stateAt(l.durableEnd(), 0)); err != nil {
 		l.persisted.unsynced = was
-		return err // nothing was changed: a failed replacement leaves the old file or the new, and the next append tries again
+		// The log is unchanged. Either state file is valid, and the next append retries.
+		return err
 	}
 	return nil
 }
 
-// ApplyPolicy makes a switch to Config.Fsync true for what was appended before: on return it is durable, and a loss of
-// power leaves no doubt about it. The next append would do the same.
+// ApplyPolicy completes a switch to Config.Fsync, as the next append would. On return the existing entries are durable,
+// and a power loss no longer makes the log suspect.
 func (l *Log) ApplyPolicy() error {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
@@ -157,7 +158,7 @@ func (l *Log) ApplyPolicy() error {
 	return l.unclean(cfg)
 }
 
-// durableEnd is the furthest boundary known durable that is cheap to name: the end, or that of the closed segments.
+// durableEnd returns a frame boundary that is known to be durable: the end of the log, or else of the closed segments.
 func (l *Log) durableEnd() cursor {
 	s := l.active()
 	if s == nil {
@@ -187,7 +188,7 @@ func (l *Log) mustRoll(cfg Config, total int64) bool {
 	return l.o.Now().Sub(first) >= cfg.SegmentAge
 }
 
-// openActive makes the last segment and its index ready to be written, or makes the first.
+// openActive opens the active segment and its index for writing. It creates the first segment if there is none.
 func (l *Log) openActive(firstIndex uint64) error {
 	s := l.active()
 	if s == nil {
@@ -211,7 +212,7 @@ func (l *Log) openActive(firstIndex uint64) error {
 	return nil
 }
 
-// create makes the file of a new active segment, empty. Its header is written with its first entry. Durable on return.
+// create durably creates the empty file of a new active segment. The header is written with the first entry.
 func (l *Log) create(firstIndex uint64) error {
 	now := l.o.Now().UnixMilli()
 	s := &seg{dir: l.o.Dir, segInfo: segInfo{
@@ -224,7 +225,8 @@ func (l *Log) create(firstIndex uint64) error {
 	}
 	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 		f.Close()
-		return l.fail("sync the folder", err) // asked again it might say yes though the name is lost
+		// A second sync could succeed although the directory entry is lost.
+		return l.fail("sync the folder", err)
 	}
 	s.file, s.refs = f, 1
 	s.headerSize = int64(len(l.header(s)))
@@ -236,7 +238,7 @@ func (l *Log) create(firstIndex uint64) error {
 	l.synced = 0
 	l.recent.clear()
 	if l.persisted.boot == "" {
-		l.persisted.boot = l.o.BootID // the header says it
+		l.persisted.boot = l.o.BootID // the segment header will record it
 	}
 	return nil
 }
@@ -248,7 +250,7 @@ func (l *Log) header(s *seg) []byte {
 	}.append(nil)
 }
 
-// write puts the checked entries at the end of the active segment and publishes them.
+// write appends the validated entries to the active segment and publishes them.
 func (l *Log) write(cfg Config, entries []NewEntry, total int64) error {
 	s := l.active()
 	at := s.size
@@ -281,7 +283,7 @@ func (l *Log) write(cfg Config, entries []NewEntry, total int64) error {
 		if e.Type == Gap {
 			offset = int64(binary.BigEndian.Uint64(e.Data[8:]))
 		}
-		p.bufs = append(p.bufs, p.own[n:]) // stays whole when own grows: the old array is kept
+		p.bufs = append(p.bufs, p.own[n:]) // stays valid if own is reallocated
 	}
 	if err := l.reserve(cfg, at, total); err != nil {
 		return err
@@ -308,7 +310,8 @@ func (l *Log) write(cfg Config, entries []NewEntry, total int64) error {
 	return nil
 }
 
-// reserve preallocates in chunks that grow with the segment, never beyond its size limit but for what is needed.
+// reserve preallocates space for n bytes at position at. The chunks grow with the segment, and exceed its size limit
+// only as far as the append requires.
 func (l *Log) reserve(cfg Config, at, n int64) error {
 	need := at + n
 	if need <= l.allocated {
@@ -320,7 +323,7 @@ func (l *Log) reserve(cfg Config, at, n int64) error {
 	}
 	to := max(min(l.allocated+chunk, cfg.SegmentBytes), need)
 	err := l.file.Allocate(l.allocated, to-l.allocated)
-	if err != nil && to > need { // a full disk may still hold this much
+	if err != nil && to > need { // a nearly full disk may still have this much
 		to = need
 		err = l.file.Allocate(l.allocated, to-l.allocated)
 	}
@@ -331,7 +334,7 @@ func (l *Log) reserve(cfg Config, at, n int64) error {
 	return nil
 }
 
-// undo takes back a write that failed: when the disk was full and the file is again as it was, the log stays usable.
+// undo rolls back a failed write. The log stays usable only if the disk was full and the rollback succeeds.
 func (l *Log) undo(at int64, err error) error {
 	if !isFull(err) {
 		return l.fail("write", err)

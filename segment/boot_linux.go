@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// bootID tells one run of the machine from the next. Empty: unknown, then nothing is taken for the same run.
+// bootID identifies the current boot of the machine. If it is empty, the log always assumes a reboot.
 var bootID = sync.OnceValue(func() string {
 	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

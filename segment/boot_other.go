@@ -2,5 +2,5 @@
 
 package segment
 
-// bootID is unknown: after an unclean stop the log assumes that the machine restarted.
+// bootID is unknown on this system, so after an unclean stop the log assumes a reboot.
 func bootID() string { return "" }

@@ -12,24 +12,24 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// checkedFor bounds how long a stretch of a file counts as checked: from one to two times this. What the page cache
-// dropped meanwhile and reads again from a disk that rots is looked at again after that.
+// checkedFor limits how long a verified range stays trusted: between one and two such periods. After that it is
+// verified again, because the page cache may have reread it from a failing disk.
 const checkedFor = 10 * time.Second
 
-// maxSpans bounds the stretches that are remembered of one segment; the first is forgotten beyond.
+// maxSpans limits the verified ranges that are remembered per segment. Beyond it, the lowest is dropped.
 const maxSpans = 64
 
 type span struct{ from, to int64 }
 
-// checked remembers which bytes of a segment file this process wrote or checked lately: CRCs, and what no CRC covers
-// (safety rule 11). They go to a consumer from file to socket without another look.
+// checked tracks the byte ranges of a segment that this process has recently written or verified, including the fields
+// outside the CRC (safety rule 11). These ranges are sent from the file to consumers without being read again.
 type checked struct {
 	mu          sync.Mutex
-	now, before []span // sorted, apart from one another
+	now, before []span // the current and the previous period; sorted and disjoint
 	since       time.Time
 }
 
-// turn forgets what is older than two periods, and all when the clock went back. mu is held.
+// rotate drops the ranges that are older than two periods, or all of them if the clock went back. mu must be held.
 func (k *checked) turn(t time.Time) {
 	switch d := t.Sub(k.since); {
 	case d >= 2*checkedFor || d < 0:
@@ -43,11 +43,12 @@ func (k *checked) add(from, to int64, t time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.turn(t)
-	if n := len(k.now); n > 0 && k.now[n-1].to == from { // an append, or a reader that goes on
+	if n := len(k.now); n > 0 && k.now[n-1].to == from { // the common case: an append or a sequential read
 		k.now[n-1].to = to
 		return
 	}
-	i, _ := slices.BinarySearchFunc(k.now, from, func(s span, from int64) int { // the first that ends at from or later
+	// Find the first span that ends at or after from.
+	i, _ := slices.BinarySearchFunc(k.now, from, func(s span, from int64) int {
 		if s.to < from {
 			return -1
 		}
@@ -64,7 +65,7 @@ func (k *checked) add(from, to int64, t time.Time) {
 	}
 }
 
-// covers says whether from..to was checked lately.
+// covers reports whether the bytes from..to were verified recently.
 func (k *checked) covers(from, to int64, t time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -79,7 +80,7 @@ func (k *checked) covers(from, to int64, t time.Time) bool {
 	return true
 }
 
-// spanEnd is the end of the span that holds at; at itself when none does.
+// spanEnd returns the end of the span that contains at, or at if there is none.
 func spanEnd(spans []span, at int64) int64 {
 	for _, s := range spans {
 		if s.from <= at && at < s.to {
@@ -91,8 +92,8 @@ func spanEnd(spans []span, at int64) int64 {
 
 var tails = sync.Pool{New: func() any { return &tail{read: new(int64)} }}
 
-// checkRange reads the frames from c up to to and checks each whole, against its place too, unless that was done lately.
-// errBadFrame: one of them is none.
+// checkRange reads and verifies the frames between two cursors, unless that was done recently. It returns errBadFrame
+// for an invalid frame.
 func (l *Log) checkRange(f vfs.File, c, to cursor) error {
 	now := l.o.Now()
 	if c.s.checked.covers(c.pos, to.pos, now) {
@@ -106,7 +107,7 @@ func (l *Log) checkRange(f vfs.File, c, to cursor) error {
 	return nil
 }
 
-// checkFrames stops behind the frame with which step bytes are reached, and says where.
+// checkFrames verifies frames from c toward to. It stops after about step bytes, and returns where it stopped.
 func (l *Log) checkFrames(f vfs.File, c, to cursor, step int64) (at cursor, err error) {
 	t := tails.Get().(*tail)
 	t.f, t.size, t.start, t.have = f, to.pos, 0, nil
@@ -136,8 +137,8 @@ func (l *Log) checkFrames(f vfs.File, c, to cursor, step int64) (at cursor, err 
 	return c, nil
 }
 
-// inPlace checks a frame's offset and term against the place where it stands. ErrNotFound: the log does not hold that entry
-// any more.
+// checkPosition checks a frame's offset and term against its position in the log. It returns ErrNotFound if the log no
+// longer has that entry.
 func (l *Log) inPlace(e Entry, c cursor) error {
 	term, ok := l.Term(c.index)
 	if !ok {
@@ -154,9 +155,9 @@ func (l *Log) inPlace(e Entry, c cursor) error {
 	return nil
 }
 
-// ReadFrames appends the frames of entries first.. to buf: at most last, at most maxBytes unless the first alone is
-// larger. n is the number of entries from first to last that they stand for; a gap may begin before and end behind. The very bytes that are returned were checked, against their place too: ErrCorrupt says that
-// this replica is damaged.
+// ReadFrames appends the frames of entries first..last to buf, up to maxBytes but at least one frame. n is the number
+// of requested entries that they cover; a gap may extend beyond them on both sides. The returned copy is verified, and
+// ErrCorrupt means that this replica is corrupt.
 func (l *Log) ReadFrames(buf []byte, first, last uint64, maxBytes int) (out []byte, n int, err error) {
 	at := len(buf)
 	err = l.settled(func(uint64) error {
@@ -167,7 +168,7 @@ func (l *Log) ReadFrames(buf []byte, first, last uint64, maxBytes int) (out []by
 		}
 		defer r.Release()
 		if end := at + r.Len; end <= cap(out) {
-			out = out[:end] // not cleared: it is read over
+			out = out[:end] // no need to zero what the read overwrites
 		} else {
 			out = append(out, make([]byte, r.Len)...)
 		}

@@ -15,55 +15,56 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// cleanedSuffix ends the name of a file that is to take a segment's place. It counts only once the state file names its id.
+// cleanedSuffix marks a file that will replace a segment. It takes effect only once the state file lists its ID.
 const cleanedSuffix = ".cleaned"
 
-// Compaction says what Compact takes out. It has no policy of its own.
+// Compaction is the policy that Compact applies.
 type Compaction struct {
-	// UpTo: segments that are closed and end at or before this entry are rewritten, no others. All of it is committed.
+	// UpTo limits the compaction to closed segments that end at or before this index, which must be committed.
 	UpTo uint64
-	// Rewrite decides about a batch: frame itself when all of it stays, another batch with the same offsets, producer and
-	// term when some of it does, nil when nothing is left to keep. frame is good until it returns.
+	// Rewrite returns what is kept of a batch: frame itself, a smaller batch with the same offsets, producer and term,
+	// or nil. frame is valid only during the call.
 	Rewrite func(e Entry, frame []byte) ([]byte, error)
-	// Obsolete says whether a command is taken out. Nil: all stay.
+	// Obsolete reports whether a command is removed. If it is nil, all commands are kept.
 	Obsolete func(e Entry) bool
-	// Pace is called with the bytes that were read or written since its last call; its error ends the compaction.
+	// Pace is called with the number of bytes read or written since its last call. An error aborts the compaction.
 	Pace func(bytes int) error
 }
 
-// Compacted says what a Compact did.
+// Compacted reports what Compact did.
 type Compacted struct {
 	BytesBefore, BytesAfter       int64 // of the segments that were rewritten
 	SegmentsBefore, SegmentsAfter int
 }
 
-// Cleaned is what the log remembers durably about compaction; Reset forgets it.
+// Cleaned is the durable record of how far the log is compacted. Reset clears it.
 type Cleaned struct {
-	// Offset: of the records below, each key has one. End: so far the last pass went; what is between is to be done again.
+	// Below Offset, each key has only one record. End is how far the last pass went; the part between them must be
+	// compacted again.
 	Offset, End int64
-	// Horizon: tombstones and markers below it were let go in the last pass; Left are those of the pass that stayed.
+	// The last pass removed tombstones and markers below Horizon. Left is the number of those that it kept.
 	Horizon, Left int64
 }
 
-// ErrMoved: the segments that were being compacted are not the log's any more. Nothing is wrong; look again.
+// ErrMoved means that the segments changed during an operation. It is harmless, and the caller may retry.
 var ErrMoved = errors.New("segment: the log has changed under a compaction")
 
-// Cleaned: see the type.
+// Cleaned returns how far the log is compacted.
 func (l *Log) Cleaned() Cleaned {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.cleaned
 }
 
-// Generation changes when entries go or the log is replaced, but for compaction and what goes below the log start.
+// Generation returns a number that changes when the log is truncated or reset.
 func (l *Log) Generation() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.generation
 }
 
-// SetCleaned notes durably how far the log is compacted. generation is that of before the compaction: ErrMoved when it is
-// another log now.
+// SetCleaned durably records how far the log is compacted. It fails with ErrMoved if generation, read before the
+// compaction, is no longer current.
 func (l *Log) SetCleaned(c Cleaned, generation uint64) error {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
@@ -76,7 +77,7 @@ func (l *Log) SetCleaned(c Cleaned, generation uint64) error {
 	st := l.stateAt(l.durableEnd(), 0)
 	st.cleaned = c
 	if err := l.writeState(st); err != nil {
-		return err // what it says may be either: both are true
+		return err // the file has the old or the new value, and both are true
 	}
 	l.mu.Lock()
 	l.cleaned = c
@@ -84,15 +85,15 @@ func (l *Log) SetCleaned(c Cleaned, generation uint64) error {
 	return nil
 }
 
-// Compact rewrites closed segments, in order, without what Rewrite takes out: batches, and Raft's no-ops, barriers and void
-// entries beside them, become gap frames; so do obsolete commands. Configurations stay. Neighbours that together take no more than
-// Config.SegmentBytes become one segment. Their sizes count as they were before, as in Kafka, so segments that this call makes
-// small are merged by the next. Appends and reads go on; ranges that were handed out stay as they are.
+// Compact rewrites closed segments in order. Removed batches and obsolete commands become gap frames, which also absorb
+// adjacent no-ops, barriers and void entries. Configurations are kept. Adjacent segments that total at most
+// Config.SegmentBytes are merged. As in Kafka, their sizes before the compaction count, so segments that shrink are
+// merged by the next call. Appends and reads continue meanwhile, and existing ranges stay valid.
 //
-// A segment's new file is written and synced beside the old one, and then named by the state file, atomically; only after
-// that it takes the old one's name, and the segments that were merged into it go. A crash before the state file changed
-// leaves a leftover, one after it is finished by the next Open; a failure after it ends the log (ErrFailed), reads too. A
-// bad frame is ErrCorrupt: damage is not copied.
+// Each new file is written and synced next to the old one, and the state file then lists it atomically. Only after that
+// is it renamed, and the merged segments are deleted. A crash before the state file changes leaves a leftover file.
+// After it, the next Open finishes the work, and an I/O error fails the log (ErrFailed), including reads. A bad frame
+// gives ErrCorrupt, so corruption is never copied.
 func (l *Log) Compact(c Compaction) (Compacted, error) {
 	l.compacting.Lock()
 	defer l.compacting.Unlock()
@@ -113,7 +114,7 @@ func (l *Log) Compact(c Compaction) (Compacted, error) {
 	return done, nil
 }
 
-// closedUpTo lists the segments that end at or before entry upTo, but for the active one.
+// closedUpTo returns the closed segments that end at or before index upTo.
 func (l *Log) closedUpTo(upTo uint64) []*seg {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -127,7 +128,7 @@ func (l *Log) closedUpTo(upTo uint64) []*seg {
 	return out
 }
 
-// compactGroup makes one segment of a group of neighbours.
+// compactGroup rewrites adjacent segments into one.
 func (l *Log) compactGroup(group []*seg, c Compaction, done *Compacted) (err error) {
 	w, err := l.newRewriter(group[0])
 	if err != nil {
@@ -163,7 +164,7 @@ func (l *Log) compactGroup(group []*seg, c Compaction, done *Compacted) (err err
 	return nil
 }
 
-// frameReader reads whole frames one after another.
+// frameReader reads whole frames sequentially.
 type frameReader struct {
 	f     vfs.File
 	end   int64
@@ -190,7 +191,7 @@ func (r *frameReader) view(pos int64, n int) ([]byte, error) {
 		if errors.Is(err, io.EOF) {
 			err = errShort
 		}
-		if errors.Is(err, syscall.EIO) { // a bad sector; what cannot be written is another matter
+		if errors.Is(err, syscall.EIO) { // a bad sector counts as corruption, unlike a failed write
 			err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}
 		return nil, fmt.Errorf("read at %d: %w", pos, err)
@@ -199,8 +200,7 @@ func (r *frameReader) view(pos int64, n int) ([]byte, error) {
 	return r.have[:n], nil
 }
 
-// frames calls f with each whole frame of s, checked with CRC and place. frame is good until f returns; the entry's Payload
-// aliases it.
+// frames verifies each frame of s and calls f with it. frame and the entry's slices are valid only during the call.
 func (l *Log) frames(s *seg, from cursor, pace func(int) error, f func(e Entry, frame []byte) error) error {
 	file, err := s.pin(l.o.FS)
 	if err != nil {
@@ -254,9 +254,9 @@ func (l *Log) frames(s *seg, from cursor, pace func(int) error, f func(e Entry, 
 	return nil
 }
 
-// Frames calls f with the frames of the closed segments that hold offset from and later ones, up to those that end at or
-// before entry upTo: whole and checked. frame, and what e has of it, is good until f returns. It is not to run beside a
-// Compact; ErrNotFound or ErrMoved: the log start has moved meanwhile.
+// Frames calls f with each verified frame of the closed segments, from the segment that contains offset from to the
+// last one that ends at or before index upTo. frame and the entry's slices are valid only during the call. Frames must
+// not run concurrently with Compact. ErrNotFound or ErrMoved means that the log start has moved.
 func (l *Log) Frames(from int64, upTo uint64, pace func(bytes int) error, f func(e Entry, frame []byte) error) error {
 	for _, s := range l.closedUpTo(upTo) {
 		if s.nextOffset <= from && s.nextOffset > s.baseOffset {
@@ -277,11 +277,11 @@ type rewriter struct {
 	path string
 	f    vfs.File
 	info segInfo
-	pos  int64 // the end, with what waits in buf
+	pos  int64 // the end of the file, including buf
 	buf  []byte
 	recs []indexRec
 	runs []run
-	// gap is what was taken out since the last frame that stayed; alone is the one reserved frame that it is made of.
+	// gap covers the entries removed since the last kept frame. If that is a single reserved frame, alone holds it.
 	gap      GapInfo
 	alone    []byte
 	aloneE   Entry
@@ -315,10 +315,10 @@ func (w *rewriter) header() []byte {
 }
 
 func (w *rewriter) close(remove bool) {
-	_ = w.f.Close() // synced, or thrown away
+	_ = w.f.Close() // the file is either synced or discarded
 	if remove {
 		if _, err := w.l.o.FS.Stat(w.path); err == nil && !w.l.swapped(w.info.id) {
-			_ = w.l.o.FS.Remove(w.path) // Open removes what stays
+			_ = w.l.o.FS.Remove(w.path) // Open removes it if this fails
 		}
 	}
 }
@@ -334,7 +334,7 @@ func (w *rewriter) flush() error {
 	return nil
 }
 
-// copy takes over what stays of a segment.
+// copy writes the kept entries of a segment.
 func (w *rewriter) copy(s *seg, c Compaction) error {
 	return w.l.frames(s, s.begin(), c.Pace, func(e Entry, frame []byte) error {
 		switch e.Type {
@@ -370,7 +370,7 @@ func (w *rewriter) copy(s *seg, c Compaction) error {
 	})
 }
 
-// sameShape: what Rewrite gave stands for the same entry.
+// sameShape checks that the result of Rewrite still represents the same entry.
 func sameShape(out, frame []byte) error {
 	a, b := record.Batch(out), record.Batch(frame)
 	if len(out) < record.HeaderSize || a.Size() != len(out) || a.BaseOffset() != b.BaseOffset() || a.LastOffsetDelta() != b.LastOffsetDelta() ||
@@ -381,7 +381,8 @@ func sameShape(out, frame []byte) error {
 	return nil
 }
 
-// drop adds an entry to the gap. frame is that of a reserved one, which stays as it is when it finds no company.
+// drop adds an entry to the current gap. For a reserved frame the caller passes frame, which is kept unchanged if no
+// other entry joins the gap.
 func (w *rewriter) drop(e Entry, frame []byte) error {
 	g, err := gapOf(&e)
 	if err != nil {
@@ -396,7 +397,7 @@ func (w *rewriter) drop(e Entry, frame []byte) error {
 	return nil
 }
 
-// endGap writes the gap.
+// endGap writes the current gap, if there is one.
 func (w *rewriter) endGap() error {
 	switch {
 	case len(w.gap.Terms) == 0:
@@ -428,7 +429,7 @@ func (w *rewriter) put(e Entry, frame []byte) error {
 	return nil
 }
 
-// write adds a frame behind the last.
+// write appends a frame to the new segment.
 func (w *rewriter) write(e Entry, frame []byte) {
 	w.l.noteEmpty(&e)
 	s := &w.info
@@ -452,7 +453,7 @@ func (w *rewriter) write(e Entry, frame []byte) {
 	w.pos += int64(len(frame))
 }
 
-// finish makes the new file whole and durable, its name too. last is the last segment that went into it.
+// finish completes the new file, and makes it and its directory entry durable. last is the last segment merged into it.
 func (w *rewriter) finish(last *seg) error {
 	if err := w.endGap(); err != nil {
 		return err
@@ -482,7 +483,8 @@ func (w *rewriter) finish(last *seg) error {
 	return nil
 }
 
-// swap puts the new segment in the place of the old ones: durable on return, with an error one or the other.
+// swap durably replaces the old segments with the new one. After an error the log has either the old ones or the new
+// one.
 func (l *Log) swap(old []*seg, w *rewriter) error {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
@@ -497,7 +499,8 @@ func (l *Log) swap(old []*seg, w *rewriter) error {
 	st := l.stateAt(l.durableEnd(), 0)
 	st.segs = append(append(append([]segInfo(nil), st.segs[:at]...), n.segInfo), st.segs[at+len(old):]...)
 	st.runs = spliceRuns(st.runs, n.firstIndex, n.nextIndex, w.runs)
-	for _, s := range old { // readers on their way open no file by its name meanwhile
+	// Keep the old files open, so that a concurrent reader does not open the new file under the old name.
+	for _, s := range old {
 		if _, err := s.pin(l.o.FS); err != nil {
 			return err
 		}
@@ -505,7 +508,7 @@ func (l *Log) swap(old []*seg, w *rewriter) error {
 	}
 	if err := l.writeState(st); err != nil {
 		if now, rerr := l.loadState(); isFull(err) && rerr == nil && (now == nil || !now.names(n.id)) {
-			return err // the old state is whole
+			return err // the old state file is intact
 		}
 		return l.fail("compact", err)
 	}
@@ -519,7 +522,7 @@ func (l *Log) swap(old []*seg, w *rewriter) error {
 	}
 	for _, s := range old[1:] {
 		for _, name := range []string{s.indexPath(), s.logPath()} {
-			if err := vfs.Remove(l.o.FS, name); err != nil { // the next Open finds and deletes what stayed
+			if err := vfs.Remove(l.o.FS, name); err != nil { // the next Open deletes any leftovers
 				l.o.Logger.Warn("segment not deleted", "path", name, "error", err)
 			}
 		}
@@ -538,7 +541,8 @@ func (l *Log) swap(old []*seg, w *rewriter) error {
 	return nil
 }
 
-// position of the segments in the log, none of them active; -1 when they are not there any more. wmu is held.
+// position returns the index of the given closed segments in the log, or -1 if they are no longer there. wmu must be
+// held.
 func (l *Log) position(old []*seg) int {
 	for i := range l.segs {
 		if l.segs[i] == old[0] && i+len(old) < len(l.segs) {
@@ -553,10 +557,10 @@ func (l *Log) position(old []*seg) int {
 	return -1
 }
 
-// swapped says whether the segment with this id is the log's. A file that the state names must not be removed.
+// swapped reports whether the segment with this ID may be part of the log, in which case its file must not be removed.
 func (l *Log) swapped(id uint64) bool {
 	if l.failedNow() {
-		return true // it may be: the next Open knows
+		return true // only the next Open can tell
 	}
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -574,18 +578,19 @@ func (l *Log) failedNow() bool {
 	return l.failed != nil
 }
 
-// names says whether the state holds the segment with this id.
+// names reports whether the state lists the segment with this ID.
 func (s *state) names(id uint64) bool {
 	return slices.ContainsFunc(s.segs, func(i segInfo) bool { return i.id == id })
 }
 
-// mergedAway says whether a file of that base lies inside a segment that the state holds.
+// mergedAway reports whether the base offset lies inside a segment that the state lists.
 func (s *state) mergedAway(base int64) bool {
 	i := sort.Search(len(s.segs), func(i int) bool { return s.segs[i].baseOffset >= base })
 	return i > 0 && base < s.segs[i-1].nextOffset
 }
 
-// finishSwaps does what a crash left of swaps: a new file that the state names takes its place, any other is a leftover.
+// finishSwaps completes the swaps that a crash has interrupted. It renames the new files that the state lists, and
+// removes the others.
 func (l *Log) finishSwaps(st *state, bases []int64) error {
 	for _, base := range bases {
 		s := &seg{dir: l.o.Dir, segInfo: segInfo{baseOffset: base}}
@@ -622,7 +627,7 @@ func (l *Log) headerOf(name string) (fileHeader, error) {
 	return (&tail{f: f, size: size, read: &l.rec.BytesRead}).header()
 }
 
-// takePlace gives the new file of the segment at base, which the state names, the segment's name. Durable on return.
+// renameCleaned durably renames the compacted file of the segment at base to the segment's name.
 func (l *Log) takePlace(base int64) error {
 	s := &seg{dir: l.o.Dir, segInfo: segInfo{baseOffset: base}}
 	if err := l.o.FS.Rename(s.logPath()+cleanedSuffix, s.logPath()); err != nil {
@@ -631,7 +636,7 @@ func (l *Log) takePlace(base int64) error {
 	return l.o.FS.SyncDir(l.o.Dir)
 }
 
-// spliceRuns replaces the runs between two indexes. Runs do not reach over the ends of segments here: those that did are cut.
+// spliceRuns replaces the runs in the indexes [first, next). Runs that cross those bounds are cut.
 func spliceRuns(runs []run, first, next uint64, with []run) []run {
 	var out []run
 	put := func(r run, from, to uint64) {

@@ -16,7 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// DumpHeader is the first line of a dump in JSON.
+// DumpHeader is the first line of a JSON dump.
 type DumpHeader struct {
 	File       string    `json:"file"`
 	BaseOffset int64     `json:"base_offset"`
@@ -27,7 +27,7 @@ type DumpHeader struct {
 	BootID     string    `json:"boot_id,omitempty"`
 }
 
-// DumpEntry is the line of one entry in JSON. The fields of a batch are left out for other types.
+// DumpEntry is the line for one entry in a JSON dump. Other entry types omit the fields of a batch.
 type DumpEntry struct {
 	Position   int64  `json:"position"`
 	Size       int    `json:"size_bytes"`
@@ -50,7 +50,7 @@ type DumpEntry struct {
 	Control       bool   `json:"control,omitempty"`
 }
 
-// DumpSummary is the last line of a dump in JSON.
+// DumpSummary is the last line of a JSON dump.
 type DumpSummary struct {
 	Sound        bool   `json:"sound"`
 	Problem      string `json:"problem,omitempty"`
@@ -64,9 +64,9 @@ type DumpSummary struct {
 	Index        string `json:"index"`
 }
 
-// Dump writes what is in the segment file at path, a line per entry (JSON: an object per line), and whether it is
-// sound: every frame with its CRC, in order, and an index that agrees. err is for what could not be read or written;
-// damage is sound == false. The file of a running broker may end in a write that is under way.
+// Dump describes the segment file at path, with one line or JSON object per entry. sound reports that all frames are in
+// order with valid CRCs, and that the index agrees with them. err is only for I/O errors. On a running broker, the file
+// may end with a write in progress.
 func Dump(w io.Writer, fsys vfs.FS, path string, asJSON bool) (sound bool, err error) {
 	base, err := strconv.ParseInt(strings.TrimSuffix(filepath.Base(path), logSuffix), 10, 64)
 	if err != nil || !strings.HasSuffix(path, logSuffix) || base < 0 {
@@ -101,8 +101,8 @@ type dumper struct {
 	sum  DumpSummary
 
 	index  vfs.File
-	recs   int // in the index
-	rec    int // the next to be compared
+	recs   int // number of records in the index
+	rec    int // the next record to compare
 	recErr string
 }
 
@@ -171,7 +171,7 @@ func (d *dumper) dump(t *tail, path string) error {
 	return d.summary()
 }
 
-// compare checks the index records up to the boundary c; e is the frame there, nil at the end.
+// compare checks the index records up to the boundary c. e is the frame at c, or nil at the end.
 func (d *dumper) compare(c cursor, e *Entry) {
 	for d.recErr == "" && d.rec < d.recs {
 		r, err := readRec(d.index, d.s.id, d.rec)

@@ -19,30 +19,30 @@ const (
 	deletedSuffix = ".deleted"
 )
 
-// segInfo is what is known of one segment file. Changed by the writer under the log's mu.
+// segInfo is the metadata of one segment file. The writer changes it under the log's mu.
 type segInfo struct {
 	baseOffset  int64
 	firstIndex  uint64
-	prevTerm    uint64 // of the entry before the first
+	prevTerm    uint64 // the term of the entry before the first
 	id          uint64
-	created     int64 // ms
-	size        int64 // bytes of frames, with the header's
+	created     int64 // Unix ms
+	size        int64 // bytes of frames, including the header
 	nextOffset  int64
 	nextIndex   uint64
 	maxTS       int64 // -1: no batch
-	maxTSOffset int64 // base offset of the batch that has it; -1: to be searched
+	maxTSOffset int64 // base offset of the batch with maxTS; -1: not known yet
 	indexRecs   int   // records in the index file
 	headerSize  int64
 }
 
-// seg is one segment. Its log file is open while somebody has it pinned; the active one's is pinned by the log from
-// the first append on.
+// seg is one segment. Its log file is open while it is pinned. The log pins the active segment from the first append
+// on.
 type seg struct {
 	segInfo
 	dir         string
-	firstAppend time.Time // of a batch, in this process; zero: created counts
+	firstAppend time.Time // when this process appended its first batch; if zero, created is used
 
-	rebuild iolock.Mutex // one rebuild of the index at a time
+	rebuild iolock.Mutex // serializes rebuilds of the index
 	checked checked
 
 	mu   sync.Mutex
@@ -57,7 +57,7 @@ func (s *seg) logPath() string { return filepath.Join(s.dir, segmentName(s.baseO
 
 func (s *seg) indexPath() string { return filepath.Join(s.dir, segmentName(s.baseOffset)+indexSuffix) }
 
-// pin opens the log file, or shares the open one, until unpin.
+// pin opens the log file, or shares it if it is open, until unpin.
 func (s *seg) pin(fsys vfs.FS) (vfs.File, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,7 +75,7 @@ func (s *seg) pin(fsys vfs.FS) (vfs.File, error) {
 	return s.file, nil
 }
 
-// open opens the log file. A missing one is damage, unless the segment is gone: who deletes the file says that first.
+// open opens the log file. A missing file is corruption, because a segment is marked as gone before it is deleted.
 func (s *seg) open(fsys vfs.FS, flag int) (vfs.File, error) {
 	f, err := fsys.OpenFile(s.logPath(), flag, 0)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -89,13 +89,13 @@ func (s *seg) unpin() {
 	defer s.mu.Unlock()
 	s.refs--
 	if s.refs == 0 {
-		// Whatever had to be durable was synced before: an error of close loses nothing.
+		// Everything that must be durable has been synced, so an error from Close loses nothing.
 		_ = s.file.Close()
 		s.file = nil
 	}
 }
 
-// errGone: the segment was deleted, or compaction put another in its place.
+// errGone means that the segment was deleted, or replaced by a compaction.
 var errGone = fmt.Errorf("%w: the segment is gone", ErrNotFound)
 
 func (s *seg) isGone() bool {
@@ -110,8 +110,8 @@ func (s *seg) setGone() {
 	s.mu.Unlock()
 }
 
-// cursor is a frame boundary: the next frame stands at pos, is entry index and the next offset is offset. maxTS is the
-// largest timestamp of the batches before it in the segment.
+// cursor is a frame boundary. The next frame begins at byte pos, with the given index and offset. maxTS is the largest
+// timestamp of the earlier batches in the segment.
 type cursor struct {
 	s      *seg
 	pos    int64
@@ -124,7 +124,7 @@ func (s *seg) begin() cursor {
 	return cursor{s: s, pos: s.headerSize, index: s.firstIndex, offset: s.baseOffset, maxTS: -1}
 }
 
-// end is read under the log's mu.
+// end returns the cursor after the last frame. The log's mu must be held.
 func (s *seg) end() cursor {
 	return cursor{s: s, pos: s.size, index: s.nextIndex, offset: s.nextOffset, maxTS: s.maxTS}
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// A segment file is a sequence of frames and nothing else, until its end or the zeros of preallocated space. A frame
-// is a record batch (protocol/record draws it) or a reserved frame, which starts with the same 17 bytes and has in
-// the place of the batch's magic a value that is no magic of Kafka's:
+// A segment file is a sequence of frames, optionally followed by the zeros of preallocated space. A frame is either a
+// record batch (see protocol/record) or a reserved frame. A reserved frame begins with the same 17 bytes as a batch,
+// but with a magic byte that Kafka does not use:
 //
 //	offset size field
 //	     0    8 base offset: the offset that the next record gets
@@ -24,21 +24,21 @@ import (
 //	    29    8 term
 //	    37      payload
 //
-// A batch has no room for its Raft index: it is that of the frame before it plus one. Its epoch must be the term in
-// force, which only a reserved frame changes (every term begins with a no-op), and its base offset the next one:
-// both lie outside the batch's CRC (safety rule 11).
+// A batch has no field for its Raft index, which is that of the previous frame plus one. Its epoch and base offset lie
+// outside its CRC, so they are checked by context (safety rule 11). The base offset must be the next offset, and the
+// epoch must be the current term. Only a reserved frame changes the term, as every term begins with a no-op.
 const (
 	reservedSize = 37
 	reservedBit  = 0x80
 	typeHeader   = Type(0)
-	prefixSize   = 17 // what both kinds of frame share
+	prefixSize   = 17 // the bytes common to both kinds of frame
 	maxType      = Gap
 )
 
-// MaxFrame is the largest frame that is believed. A longer length is taken for damage.
+// MaxFrame is the maximum size of a frame. A larger length is treated as corruption.
 const MaxFrame = 1 << 30
 
-// errShort: the buffer ends before the frame does.
+// errShort means that the buffer ends inside a frame.
 var errShort = errors.New("segment: frame is cut short")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -65,9 +65,9 @@ func (t Type) String() string {
 	return fmt.Sprintf("type(%d)", uint8(t))
 }
 
-// parseHead reads what the first bytes of a frame say, without its checksum. b must hold reservedSize bytes for a
-// reserved frame, record.HeaderSize for a batch or a gap, else errShort. The entry's Header and Payload are not set; the index
-// of a batch is 0 and its term its epoch.
+// parseHead parses the first bytes of a frame, without verifying its CRC. It returns errShort unless b has reservedSize
+// bytes for a reserved frame, or record.HeaderSize bytes for a batch or a gap. Header and Payload are not set. For a
+// batch, the index is 0 and the term is its epoch.
 func parseHead(b []byte) (Entry, error) {
 	if len(b) < prefixSize {
 		return Entry{}, errShort
@@ -127,7 +127,7 @@ func parseHead(b []byte) (Entry, error) {
 	return e, nil
 }
 
-// checksumOK checks the CRC of one whole frame whose head was parsed.
+// checksumOK verifies the CRC of a whole frame of type t.
 func checksumOK(frame []byte, t Type) bool {
 	if t == Batch {
 		return record.Batch(frame).CRCValid()
@@ -139,8 +139,8 @@ func reservedCRC(frame []byte) uint32 {
 	return crc32.Update(crc32.Checksum(frame[:prefixSize], castagnoli), castagnoli, frame[21:])
 }
 
-// ParseFrame reads the frame that b starts with and checks its CRC. Header and Payload alias b. A batch does not
-// know its index (0 here). A segment's header is not a frame that travels: it is an error.
+// ParseFrame parses the frame at the start of b and verifies its CRC. Header and Payload alias b, and the index of a
+// batch is 0. A segment header is an error, because it is never replicated.
 func ParseFrame(b []byte) (e Entry, frameLen int, err error) {
 	e, err = parseHead(b)
 	if err != nil {
@@ -164,10 +164,11 @@ func ParseFrame(b []byte) (e Entry, frameLen int, err error) {
 	return e, e.Size, nil
 }
 
-// ParseFrames reads contiguous frames, as ReadIndexes' ranges hold them and peers exchange them, the first being
-// entry first or the gap that it lies in, and calls f with each and its bytes (aliasing b). It checks CRCs, that indexes
-// and offsets follow one another, that terms never fall, and that only a reserved frame changes the term. What comes before the first frame
-// (previous index, term, next offset) is the caller's to compare; see NewEntry.Stamped.
+// ParseFrames parses contiguous frames, as ReadIndexes returns them and brokers exchange them. It calls f with each
+// entry and its bytes, which alias b. The first frame is entry first, or the gap that contains it.
+//
+// It verifies the CRCs, that indexes and offsets are consecutive, that terms never decrease, and that only reserved
+// frames change the term. The caller checks the first frame against its own log; see NewEntry.Stamped.
 func ParseFrames(first uint64, b []byte, f func(e Entry, frame []byte) error) error {
 	var prev Entry
 	for index := first; len(b) > 0; index = prev.Last() + 1 {
@@ -200,7 +201,7 @@ func ParseFrames(first uint64, b []byte, f func(e Entry, frame []byte) error) er
 	return nil
 }
 
-// follows checks e against the entry before it. A previous term of 0 is unknown.
+// follows checks e against the previous entry. A previous term of 0 means unknown.
 func follows(prev, e Entry) error {
 	if e.BaseOffset != prev.NextOffset {
 		return fmt.Errorf("base offset %d, not %d", e.BaseOffset, prev.NextOffset)
@@ -211,8 +212,8 @@ func follows(prev, e Entry) error {
 	return nil
 }
 
-// AppendFrame appends the frame of e to buf, stamped with nextOffset and e's term, as it will stand in the file. The
-// Data of a batch is copied, and stamped in the copy only.
+// AppendFrame appends the frame of e to buf as it would be stored, with nextOffset and e's term. e.Data is not
+// modified.
 func AppendFrame(buf []byte, e NewEntry, nextOffset int64) []byte {
 	if e.Type == Batch {
 		n := len(buf)

@@ -8,43 +8,43 @@ import (
 	"sort"
 )
 
-// A gap frame stands in the place of neighbouring entries that compaction took out (docs/design/compaction.md): batches
-// without a record that is wanted, and no-ops, barriers and void entries. It keeps what Raft asks of them, the term of
-// each index, and what readers need, the offsets that they took: indexes stay contiguous, offsets where they were. It is
-// the reserved frame of type Gap; its index and term are those of the first entry. Its payload:
+// A gap frame replaces adjacent entries that compaction has removed (docs/design/compaction.md): batches without
+// remaining records, no-ops, barriers and void entries. It keeps the term of each index for Raft, and the range of
+// offsets for readers, so indexes stay contiguous and offsets do not change. It is a reserved frame of type Gap, with
+// the index and term of its first entry, and this payload:
 //
 //	offset size field
 //	     0    8 index of the last entry
-//	     8    8 offset after the last record that was there
+//	     8    8 offset after the last removed record
 //	    16    8 term of the last entry
 //	    24    4 number of terms after the first, each:
-//	              8 term, 8 index of its first entry, 8 offset of the next record at that place
+//	              8 term, 8 index of its first entry, 8 offset of the next record at that index
 //
-// A gap frame is never split: who reads an entry inside gets the whole frame. It travels whole to a follower, too, which
-// lets go of the entries that it has (GapInfo.From).
+// A gap frame is never split. Reading any entry in it returns the whole frame. A follower also receives it whole, and
+// drops the entries that it already has (GapInfo.From).
 const (
 	gapFixed    = 28
-	gapHead     = reservedSize + 24 // what parseHead looks at: no more than a batch's header
+	gapHead     = reservedSize + 24 // the bytes that parseHead needs; at most a batch header
 	gapTermSize = 24
 )
 
 // GapInfo is a gap frame's content.
 type GapInfo struct {
 	First, Last uint64
-	// BaseOffset is the offset of the next record at First, NextOffset that after Last.
+	// BaseOffset is the offset of the next record at First, and NextOffset the offset of the next record after Last.
 	BaseOffset, NextOffset int64
-	// Terms that begin in the gap, in order; the first is that of First.
+	// Terms lists the terms in the gap in order, beginning with the term of First.
 	Terms []TermStart
 }
 
-// TermStart says where a term begins: its first entry, and the offset of the next record there.
+// TermStart is the beginning of a term: its first entry, and the offset of the next record at that entry.
 type TermStart struct {
 	Term   uint64
 	Index  uint64
 	Offset int64
 }
 
-// TermAt is the term of an entry of the gap.
+// TermAt returns the term of an entry in the gap.
 func (g *GapInfo) TermAt(index uint64) uint64 {
 	i := sort.Search(len(g.Terms), func(i int) bool { return g.Terms[i].Index > index })
 	return g.Terms[max(i, 1)-1].Term
@@ -52,7 +52,7 @@ func (g *GapInfo) TermAt(index uint64) uint64 {
 
 func (g *GapInfo) lastTerm() uint64 { return g.Terms[len(g.Terms)-1].Term }
 
-// From is the gap without its entries before index, where the next record has that offset. Both must lie in the gap.
+// From returns the part of the gap that begins at the given index and offset. Both must lie in the gap.
 func (g *GapInfo) From(index uint64, offset int64) (GapInfo, error) {
 	if index < g.First || index > g.Last || offset < g.BaseOffset || offset > g.NextOffset {
 		return GapInfo{}, fmt.Errorf("%w: entry %d at offset %d is not in the gap %d..%d, offsets %d..%d", ErrInvalid, index,
@@ -71,13 +71,13 @@ func (g *GapInfo) From(index uint64, offset int64) (GapInfo, error) {
 	return out, nil
 }
 
-// Last is the index of the last entry that e stands for: e's own, but for a gap.
+// Last returns the index of a gap's last entry, or Index for other types.
 func (e *Entry) Last() uint64 { return max(e.Index, e.gapLast) }
 
-// EndTerm is the term of that entry.
+// EndTerm returns the term of the entry at Last.
 func (e *Entry) EndTerm() uint64 { return max(e.Term, e.gapTerm) }
 
-// Payload is what a gap frame's entry holds.
+// Payload encodes the payload of the gap frame.
 func (g *GapInfo) Payload() []byte {
 	b := make([]byte, 0, gapFixed+gapTermSize*len(g.Terms))
 	b = binary.BigEndian.AppendUint64(b, g.Last)
@@ -92,12 +92,12 @@ func (g *GapInfo) Payload() []byte {
 	return b
 }
 
-// Entry is g as Append takes it.
+// Entry returns the gap as an entry for Append.
 func (g *GapInfo) Entry() NewEntry {
 	return NewEntry{Index: g.First, Term: g.Terms[0].Term, Type: Gap, Data: g.Payload()}
 }
 
-// parseGapHead reads what the fixed part of a gap frame's payload says. b holds gapHead bytes of the frame.
+// parseGapHead parses the fixed part of a gap's payload. b must have the first gapHead bytes of the frame.
 func parseGapHead(e *Entry, b []byte) error {
 	e.gapLast = binary.BigEndian.Uint64(b[reservedSize:])
 	e.NextOffset = int64(binary.BigEndian.Uint64(b[reservedSize+8:]))
@@ -109,7 +109,7 @@ func parseGapHead(e *Entry, b []byte) error {
 	return nil
 }
 
-// ParseGap reads a gap frame's entry with its payload.
+// ParseGap parses a gap entry, which must include its payload.
 func ParseGap(e Entry) (GapInfo, error) {
 	g, err := parseGap(e.Index, e.Term, e.BaseOffset, e.Payload)
 	if err != nil {
@@ -150,7 +150,7 @@ func parseGap(index, term uint64, offset int64, p []byte) (GapInfo, error) {
 	return g, nil
 }
 
-// EndsGap says whether index is the last entry of a gap, from memory.
+// EndsGap reports whether index is the last entry of a gap. It does no I/O.
 func (l *Log) EndsGap(index uint64) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -162,7 +162,7 @@ func (l *Log) EndsGap(index uint64) bool {
 	return index == r.first+uint64(r.n)-1
 }
 
-// GapBehind says whether one of the entries from index on is in a gap, from memory.
+// HasGapFrom reports whether any entry from index on lies in a gap. It does no I/O.
 func (l *Log) GapBehind(index uint64) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -174,7 +174,7 @@ func (l *Log) GapBehind(index uint64) bool {
 	return false
 }
 
-// join extends g by e, which follows it.
+// join extends g by e, which directly follows it.
 func (g *GapInfo) join(e *GapInfo) {
 	if len(g.Terms) == 0 {
 		*g = *e
@@ -189,7 +189,7 @@ func (g *GapInfo) join(e *GapInfo) {
 	}
 }
 
-// gapOf is the gap that e leaves when it is taken out, or is already. e has its payload.
+// gapOf returns the gap that replaces e, or e's own content if it is a gap. e must include its payload.
 func gapOf(e *Entry) (GapInfo, error) {
 	if e.Type == Gap {
 		return ParseGap(*e)

@@ -6,17 +6,17 @@ import (
 	"fmt"
 )
 
-// The header of a segment file is a reserved frame of type 0. Its base offset is that of the segment, its index that
-// of the first entry, its term that of the entry before the first (0: none or unknown). It is written in one write
-// with the segment's first entries. Its payload:
+// The header of a segment file is a reserved frame of type 0. It has the segment's base offset, the index of the first
+// entry, and the term of the entry before that (0: none or unknown). It is written together with the segment's first
+// entries. Its payload:
 //
 //	offset size field
 //	     0    8 "BALSASEG"
 //	     8    2 format version = 1
 //	    10    2 length of the boot id
-//	    12    8 segment id, random: the index file names it
+//	    12    8 random segment id, which the index file repeats
 //	    20    8 time of creation, ms since 1970
-//	    28      boot id of the machine that made the file
+//	    28      boot id of the machine that created the file
 const (
 	headerMagic   = "BALSASEG"
 	headerVersion = 1
@@ -45,7 +45,7 @@ func (h fileHeader) append(buf []byte) []byte {
 	return appendReserved(buf, typeHeader, h.firstIndex, h.prevTerm, h.baseOffset, p)
 }
 
-// parseHeader reads the header that a file starts with, and its size.
+// parseHeader parses the header at the start of a file, and returns its size.
 func parseHeader(b []byte) (h fileHeader, size int, err error) {
 	e, err := parseHead(b)
 	if err != nil {

@@ -12,9 +12,9 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// The index file `<base offset>.index` beside a segment holds records in the order of positions, each naming a frame
-// boundary of the segment. It is a hint for reads and a record of what is durable for recovery; with its log file at
-// hand it can be thrown away. It starts with 48 bytes of header:
+// Each segment has an index file, `<base offset>.index`, whose records point to frame boundaries in ascending order.
+// The index speeds up reads, and tells recovery how much is durable. It can always be rebuilt from the log file. It
+// begins with a 48-byte header:
 //
 //	offset size field
 //	     0    8 "BALSAIDX"
@@ -23,32 +23,32 @@ import (
 //	    20   24 zeros
 //	    44    4 CRC-32C of the 44 bytes before
 //
-// followed by records of 48 bytes:
+// Records of 48 bytes follow:
 //
 //	 0    8 position of a frame in the log file (or of the end)
 //	 8    8 Raft index of that frame
-//	16    8 offset of the next record at that place
-//	24    8 largest timestamp of the batches before, in this segment; -1: none
-//	32    8 term of the frame; of kind durable: of the frame before
-//	40    1 kind: 1 a frame now and then, 2 a reserved frame (every one has a record), 3 all before is durable
+//	16    8 offset of the next record at that position
+//	24    8 largest timestamp of the earlier batches in this segment; -1: none
+//	32    8 term of the frame; for kind 3, of the previous frame
+//	40    1 kind: 1 a sparse entry, 2 a reserved frame (each has a record), 3 everything before is durable
 //	41    1 type of the frame, for kind 2
 //	42    2 zeros
 //	44    4 CRC-32C of the segment id and the 44 bytes before
 //
-// A record of kind durable, a mark, is written only after the log was synced up to its position, and truncation cuts the index
-// durably before it cuts the log, so such a record is never wrong, only possibly lost. It also says that every reserved frame
-// before has its record: whoever goes on with an index begins behind its last mark.
+// A record of kind 3 is called a mark. It is written only after the log is synced up to its position, and a truncation
+// durably cuts the index before the log. So a mark may be lost, but is never wrong. A mark also guarantees that every
+// earlier reserved frame has a record, so writing to an existing index resumes after its last mark.
 const (
 	indexMagic   = "BALSAIDX"
 	indexVersion = 1
 	recSize      = 48
 
-	// flushRecords is how many records wait in memory before they are written with a record of kind durable.
+	// flushRecords is how many records are buffered before they are written, followed by a mark.
 	flushRecords = 32
-	// maxPending bounds the records in memory when durability is long in coming (background flush).
+	// maxPending limits the buffered records while the log waits for a background sync.
 	maxPending = 1024
-	// markBytes is after how many durable bytes a record of kind durable is written even without others: what a start
-	// after a kill has to read again.
+	// markBytes is the number of durable bytes after which a mark is written in any case. It limits how much a restart
+	// after a crash has to read.
 	markBytes = 1 << 20
 )
 
@@ -80,7 +80,7 @@ func (r indexRec) put(b []byte, id uint64) {
 	binary.BigEndian.PutUint32(b[44:], recCRC(b, id))
 }
 
-// recCRC starts from the segment's id, so that records of an older file with the same name never check.
+// recCRC is seeded with the segment's ID, so that records from an older file with the same name are invalid.
 func recCRC(b []byte, id uint64) uint32 {
 	return crc32.Update(uint32(id)^uint32(id>>32), castagnoli, b[:44])
 }
@@ -109,7 +109,7 @@ func indexHeader(id uint64) []byte {
 	return b
 }
 
-// encodeIndex is a whole index file.
+// encodeIndex encodes a whole index file.
 func encodeIndex(id uint64, recs []indexRec) []byte {
 	buf := append(indexHeader(id), make([]byte, len(recs)*recSize)...)
 	for i, r := range recs {
@@ -118,25 +118,25 @@ func encodeIndex(id uint64, recs []indexRec) []byte {
 	return buf
 }
 
-// indexWriter is the writer's side of the active segment's index. Its fields are written under the log's mu by the
-// writer; readers take `written` and `pending` under it.
+// indexWriter appends to the index of the active segment. The writer changes its fields under the log's mu, under which
+// readers access pending.
 type indexWriter struct {
-	s       *seg     // whose index it is; nil: openActive has it go on with the active segment's
+	s       *seg     // the segment being indexed; if nil, openActive resumes the active one's index
 	f       vfs.File // nil until the first record is written
 	written int      // records in the file
 	pending []indexRec
 	lastPos int64 // position of the last record, or of the first frame
 	endPos  int64 // position of the last record in the file
-	markPos int64 // position of the last record of kind durable in the file
+	markPos int64 // position of the last mark in the file
 }
 
-// flush writes the pending records, and after them that all before d.pos is durable. Records beyond d stay. d nil:
-// everything is written without a promise. An index is advisory: the error is for the log only. wmu is held.
+// flushIndex writes the pending records below d.pos, followed by the mark d. If d is nil, it writes all pending records
+// and no mark. The index is advisory, so an error only needs to be logged. wmu must be held.
 func (l *Log) flushIndex(d *indexRec) error {
 	w, s := &l.idx, l.active()
 	n := len(w.pending)
 	if d != nil && d.pos < w.endPos {
-		d, n = nil, 0 // records beyond it were written without a promise; the next one will do
+		d, n = nil, 0 // later records are already written, so wait for the next mark
 	}
 	if d != nil {
 		for n > 0 && w.pending[n-1].pos >= d.pos {
@@ -189,15 +189,15 @@ func (l *Log) flushIndex(d *indexRec) error {
 	return nil
 }
 
-// markDue says whether the durable end at pos is worth a record.
+// markDue reports whether a mark should be written for the durable position pos.
 func (l *Log) markDue(pos int64) bool {
 	return len(l.idx.pending) >= flushRecords || pos-l.idx.markPos >= markBytes
 }
 
-// takeIndex has l.idx go on with the index of s, the active segment, which ends where s does: what the index had of frames
-// behind that is gone durably on return. wmu is held.
+// takeIndex points l.idx at the index of s, the active segment. It durably removes the records beyond the end of s. wmu
+// must be held.
 func (l *Log) takeIndex(s *seg) error {
-	s.rebuild.Lock() // a reader may have begun before s was the active segment
+	s.rebuild.Lock() // a reader may have started a rebuild before s became active
 	defer s.rebuild.Unlock()
 	n, kept, mark, err := l.openIndex(s)
 	if err != nil {
@@ -206,8 +206,8 @@ func (l *Log) takeIndex(s *seg) error {
 	return l.resumeIndex(s, n, kept, mark)
 }
 
-// openIndex opens the index of s for l.idx. It has n records; the first kept of them end with the last mark (a record of kind
-// durable) that is not behind the end of s.
+// openIndex opens the index of s for l.idx. The file has n records. The first kept of them end with the last mark that
+// is within s.
 func (l *Log) openIndex(s *seg) (n, kept int, mark cursor, err error) {
 	if l.idx.f != nil {
 		_ = l.idx.f.Close()
@@ -231,9 +231,8 @@ func (l *Log) openIndex(s *seg) (n, kept int, mark cursor, err error) {
 	return n, 0, s.begin(), nil
 }
 
-// resumeIndex has l.idx go on behind the first kept of the n records in the file that openIndex opened; the others are cut off,
-// durably. The last that is kept is a mark. The frames between it and the end of s get their records anew: the next mark
-// will say that the index has all of them.
+// resumeIndex durably cuts the file that openIndex opened to its first kept records, which end with a mark. It
+// regenerates the records from that mark to the end of s, because the next mark guarantees that none is missing.
 func (l *Log) resumeIndex(s *seg, n, kept int, mark cursor) error {
 	f := l.idx.f
 	l.mu.Lock()
@@ -266,7 +265,7 @@ func (l *Log) resumeIndex(s *seg, n, kept int, mark cursor) error {
 	return nil
 }
 
-// records are those that an index has of the frames from c to end.
+// records computes the index records for the frames from c to end.
 func (l *Log) records(c cursor, end int64) (recs []indexRec, err error) {
 	interval, last := int64(l.config().IndexIntervalBytes), c.pos
 	_, err = l.walkTo(c, end, func(h *head) bool {
@@ -296,13 +295,13 @@ func readRec(f vfs.File, id uint64, i int) (indexRec, error) {
 	return r, nil
 }
 
-// searchRecs returns the last of the n records in f for which before is true, and its number, -1 when there is none. before
-// must be true up to some record and false after it.
+// searchRecs returns the last of the n records in f for which before is true, and its number, or -1. before must be
+// true for a prefix of the records.
 func searchRecs(f vfs.File, id uint64, n int, before func(indexRec) bool) (at int, rec indexRec, err error) {
 	lo, hi := -1, n // before(lo) is true, before(hi) false
 	const block = 64
 	for hi-lo > 1 {
-		if hi-lo <= block { // the rest in one read
+		if hi-lo <= block { // read the remaining records at once
 			b := make([]byte, (hi-lo-1)*recSize)
 			if k, err := f.ReadAt(b, int64(lo+2)*recSize); k < len(b) {
 				return -1, indexRec{}, fmt.Errorf("index record %d: %w", lo+1, err)
@@ -333,7 +332,7 @@ func searchRecs(f vfs.File, id uint64, n int, before func(indexRec) bool) (at in
 	return lo, rec, nil
 }
 
-// searchIndex is searchRecs in the index file of s.
+// searchIndex runs searchRecs on the index file of s.
 func (s *seg) searchIndex(fsys vfs.FS, n int, before func(indexRec) bool) (indexRec, bool, error) {
 	f, err := fsys.OpenFile(s.indexPath(), os.O_RDONLY, 0)
 	if err != nil {
@@ -344,7 +343,7 @@ func (s *seg) searchIndex(fsys vfs.FS, n int, before func(indexRec) bool) (index
 	return r, i >= 0, err
 }
 
-// rebuildIndex writes the index of a closed segment anew from the log file. That of the active one is the writer's.
+// rebuildIndex rebuilds the index of a closed segment from its log file. It leaves the active segment to the writer.
 func (l *Log) rebuildIndex(s *seg) error {
 	s.rebuild.Lock()
 	defer s.rebuild.Unlock()
@@ -373,8 +372,8 @@ func (l *Log) rebuildIndex(s *seg) error {
 	return nil
 }
 
-// loadIndex opens the index of segment s (os.O_RDWR or O_RDONLY) and counts its whole records. An index that is
-// missing or of another file counts none.
+// loadIndex opens the index of s (os.O_RDWR or O_RDONLY) and counts its complete records. The count is 0 if the index
+// is missing or belongs to another segment.
 func loadIndex(fsys vfs.FS, s *seg, flag int) (f vfs.File, records int, err error) {
 	f, err = fsys.OpenFile(s.indexPath(), flag, 0)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -14,39 +14,38 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// Journal makes the small appends of many logs durable together: one write and one sync of one sequential file for all
-// that wait, instead of a sync of each log's own file. The logs' files hold the same bytes, written before and synced
-// later; what a loss of power took from them is written again from the journal before any of them is opened
-// (safety rule 10).
+// Journal makes the small appends of many logs durable together, with one write and one sync of a sequential file
+// instead of one sync per log. The same bytes are written to the logs' own files first, and synced there later. After a
+// power loss, the journal is replayed into those files before any log is opened (safety rule 10).
 //
-// Two files take turns. When one is full the other is begun, and the segment files that the full one speaks of are
-// synced; only then may it be written over. While there is no room, or after a failure, the answer is ErrNoJournal, and
-// the appender syncs its own file.
+// The journal alternates between two files. When one is full, it switches to the other and syncs the segment files that
+// the full one refers to. Only then may the full file be overwritten. While there is no space, or after a failure,
+// appends get ErrNoJournal and sync their own file.
 //
-// A file is a sequence of batches, each written and synced as one, at multiples of 512 bytes so that no two share a
-// sector. Integers are big endian:
+// A file is a sequence of batches, each written and synced as a unit. They are aligned to 512 bytes, so that no two
+// share a sector. Integers are big endian:
 //
 //	offset size field
 //	     0    4 "BJNB"
 //	     4    4 CRC-32C of what follows, to the end of the batch
-//	     8    8 generation: one more each time that the files change places; the first is random
-//	    16    8 number of the batch: one more than the last one's, in whichever file that is
-//	    24    4 length of the batch, with these 32 bytes
+//	     8    8 generation: starts at a random value, and increases with each switch of files
+//	    16    8 batch number: consecutive across both files
+//	    24    4 length of the batch, including these 32 bytes
 //	    28    4 number of records; each is
 //
-//	     0    1 kind: 1 bytes of a segment; 2 all before of this log is in its own files
-//	     1    2 length of the log's name: its folder below the root, with slashes
+//	     0    1 kind: 1 bytes of a segment; 2 forget all earlier records of this log
+//	     1    2 length of the log's name: its directory relative to the root, with slashes
 //	     3    8 base offset of the segment, as in the name of its file
 //	    11    8 id of the segment, as in its header
 //	    19    8 position in the segment's file
 //	    27    4 length of the bytes; then name and bytes
 //
-// The first batch of a generation is empty, and synced by itself: one sector, which is the old one or the new one, says to
-// which generation the file belongs.
+// The first batch of a generation is empty and is synced separately. So a single sector, which is written atomically,
+// determines the generation of the file.
 //
-// Records say where bytes stand, not which entries they are: a position in a segment of that id has one content only,
-// but for a truncation, and before each a record of kind 2 ends what was said before. The frames within say index and term,
-// and are checked against one another when the log is opened.
+// Records identify bytes by position, not by entry. The content at a position of a given segment ID changes only
+// through a truncation, which is always preceded by a record of kind 2. The frames themselves carry index and term, and
+// are checked against each other when the log is opened.
 type Journal struct {
 	o   JournalOptions
 	gen uint64
@@ -54,45 +53,45 @@ type Journal struct {
 	mu      sync.Mutex
 	files   [2]journalFile
 	current int
-	made    bool // the files are there, and in order
-	making  bool // or will be
-	reading bool // restore reads the files: none is written
+	made    bool // the files exist and are usable
+	making  bool // the files are being created
+	reading bool // restore is reading the files, so appends are rejected
 	number  uint64
 	next    *journalRound
 	writing bool
-	idle    *sync.Cond // writing, reading or busy became false
-	hurry   func()     // ends the pauses of the flush that is under way, if one is
-	spare   []byte     // of a round that was written
+	idle    *sync.Cond // signaled when writing, reading or busy becomes false
+	hurry   func()     // lifts the rate limit of the running flush, if there is one
+	spare   []byte     // the buffer of the last written round, for reuse
 	broken  error
 	closed  bool
 	triedAt time.Time
 
-	retiring iolock.Mutex          // one at a time retires the journal, or reads it
-	left     map[string][]replayed // see replay; replaced as a whole, holding retiring and mu
-	proven   map[string]replayed   // where the last record of each log ends, without bytes: see counted; guarded by mu
-	work     sync.WaitGroup        // flushes and the making of files
+	retiring iolock.Mutex          // serializes retiring and reading the journal
+	left     map[string][]replayed // records that could not be replayed; replaced under retiring and mu
+	proven   map[string]replayed   // where each log's last replayed record ended (see wasDurable); guarded by mu
+	work     sync.WaitGroup        // background flushes and file creation
 
 	appends, syncs, bytes atomic.Uint64
 	onSync                func(time.Duration) // see Syncer.OnSync
 }
 
-// JournalOptions of a Journal.
+// JournalOptions configure a Journal.
 type JournalOptions struct {
 	FS vfs.FS
-	// Dir holds the journal's files; Root is the folder below which all logs lie.
+	// Dir holds the journal's files. Root is the directory that contains all logs.
 	Dir, Root string
-	Bytes     int64 // of one file; default 32 MiB
+	Bytes     int64 // size of each file; default 32 MiB
 	Logger    *slog.Logger
-	// OnDamage is called when the journal is damaged, after what checks has been written and before it is removed: what it
-	// decides must be durable on return. nil: a damaged journal is not opened, and stays.
+	// OnDamage is called if the journal is corrupt, after its valid part is replayed and before it is removed. Its
+	// effects must be durable when it returns. If it is nil, OpenJournal fails and the journal is kept.
 	OnDamage func(error) error
 }
 
 var (
-	// ErrNoJournal: the journal takes nothing now; nothing was made durable.
+	// ErrNoJournal means that the journal cannot accept the append now. Nothing was made durable.
 	ErrNoJournal = errors.New("segment: the journal takes no appends now")
-	// ErrJournalDamaged: bytes of the journal that were durable do not check. Nobody knows which logs miss entries that
-	// counted: none that was written to since it was closed cleanly is to be believed (safety rules 12 and 13).
+	// ErrJournalDamaged means that durable journal data failed verification. Any log written since its last clean close
+	// may lack acknowledged entries, and cannot be trusted (safety rules 12 and 13).
 	ErrJournalDamaged = errors.New("segment: the journal is damaged")
 )
 
@@ -102,13 +101,13 @@ const (
 	journalRecord  = 31
 	journalAlign   = 512
 	journalBytes   = 32 << 20
-	journalBatch   = 1 << 20 // a round takes no more
+	journalBatch   = 1 << 20 // maximum size of a batch
 	journalRetry   = time.Minute
 	maxJournalFile = 1 << 30
 	maxJournalName = 1 << 10
 
-	// Of a full file's logs, so many are synced at once and so many a second while there is time: a thousand syncs in a row
-	// have all other appends wait for the disk.
+	// The logs of a full file are synced with this burst and rate per second, unless the file is needed soon. A
+	// thousand syncs in a row would stall all other appends.
 	journalFlushBurst = 100
 	journalFlushRate  = 200
 
@@ -116,27 +115,27 @@ const (
 	journalForget = 2
 )
 
-// journalFile is one of the two. Guarded by the journal's mu.
+// journalFile is one of the two files. It is guarded by the journal's mu.
 type journalFile struct {
 	f     vfs.File
 	gen   uint64 // 0: never written
 	pos   int64
-	dirty map[string]journaled // logs whose own files have not been synced since
-	named map[string]bool      // logs that any record here names
-	// before: those that it named in the generation before, which still stands on the disk; nil when the first batch of this
-	// one is durable.
+	dirty map[string]journaled // logs with records here that are not yet synced in their own files
+	named map[string]bool      // logs with any record here
+	// before is named from the previous generation, which is still on disk until the first batch of this generation is
+	// durable. After that it is nil.
 	before map[string]bool
-	busy   bool // dirty is being synced, or the file filled
-	blank  bool // see fill
+	busy   bool // the dirty logs are being synced, or the file is being filled
+	blank  bool // never written: see fill
 }
 
-// journaled is a log as the journal sees it.
+// journaled is the journal's view of a log.
 type journaled interface {
-	// flushJournaled makes all that was appended before durable in the log's own files.
+	// flushJournaled makes all earlier appends durable in the log's own files.
 	flushJournaled() error
 }
 
-// journalRound is one batch.
+// journalRound collects the appends of one batch.
 type journalRound struct {
 	buf   []byte
 	count uint32
@@ -146,10 +145,10 @@ type journalRound struct {
 	err   error
 }
 
-// OpenJournal reads what an earlier process left, brings the logs' files up to it, syncs them and removes it. Nothing may
-// have opened a log below o.Root before. The journal's own files are made when they are first needed.
+// OpenJournal replays the journal of an earlier process into the logs' files, syncs them, and removes it. No log below
+// o.Root may be open. The new journal's files are created when they are first needed.
 //
-// ErrJournalDamaged: see OnDamage.
+// For ErrJournalDamaged, see JournalOptions.OnDamage.
 func OpenJournal(o JournalOptions) (*Journal, error) {
 	if o.Bytes <= 0 {
 		o.Bytes = journalBytes
@@ -159,7 +158,8 @@ func OpenJournal(o JournalOptions) (*Journal, error) {
 		o.Logger = slog.Default()
 	}
 	o.Logger = loglevel.For(o.Logger, loglevel.Storage)
-	j := &Journal{o: o, hurry: func() {}, gen: rand.Uint64() >> 16} // random: no record's bytes can pass for a batch
+	// The generation is random, so that a producer cannot craft record data that looks like a batch.
+	j := &Journal{o: o, hurry: func() {}, gen: rand.Uint64() >> 16}
 	j.idle = sync.NewCond(&j.mu)
 	if err := j.replay(); err != nil {
 		return nil, err
@@ -167,7 +167,7 @@ func OpenJournal(o JournalOptions) (*Journal, error) {
 	return j, nil
 }
 
-// journalAppend is what one log wrote into its active segment.
+// journalAppend is one write of a log to its active segment.
 type journalAppend struct {
 	name string
 	base int64
@@ -178,11 +178,11 @@ type journalAppend struct {
 	log  journaled
 }
 
-// append makes the bytes durable. They are in the log's own file already. ErrNoJournal: they are not.
+// append makes bytes durable that are already written to the log's own file. After ErrNoJournal they are not durable.
 func (j *Journal) append(a *journalAppend) error { return j.add(journalData, a) }
 
-// forget makes durable that all that was journaled of the log is in its own files, or is no longer wanted. Whoever calls
-// it appends nothing meanwhile.
+// forget durably invalidates the journal's records of a log. They must be synced in the log's own files, or no longer
+// wanted. The log must not append meanwhile.
 func (j *Journal) forget(name string) error {
 	j.mu.Lock()
 	delete(j.proven, name)
@@ -198,7 +198,7 @@ func (j *Journal) forget(name string) error {
 		err = j.add(journalForget, &journalAppend{name: name})
 	}
 	j.clean(name)
-	if errors.Is(err, ErrNoJournal) { // then nothing of it may stay
+	if errors.Is(err, ErrNoJournal) { // the forget record cannot be written, so remove the whole journal
 		err = j.retire()
 	}
 	if err != nil {
@@ -207,8 +207,8 @@ func (j *Journal) forget(name string) error {
 	return j.forgetLeft(name)
 }
 
-// waitForRoom waits while appends are refused for a moment only: both files were in use in generation gen, and are, or they are
-// read. It says whether the journal goes on.
+// waitForRoom waits while appends are rejected only temporarily: both files are still busy in generation gen, or they
+// are being read. It reports whether the journal is still usable.
 func (j *Journal) waitForRoom(gen uint64) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -220,7 +220,7 @@ func (j *Journal) waitForRoom(gen uint64) bool {
 	return goesOn()
 }
 
-// clean notes that a log needs no flush.
+// clean records that a log needs no flush.
 func (j *Journal) clean(name string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -229,7 +229,7 @@ func (j *Journal) clean(name string) {
 	}
 }
 
-// names says whether a record of the log may stand in the journal.
+// mayContain reports whether the journal may have a record of the log.
 func (j *Journal) names(name string) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -255,7 +255,8 @@ func (j *Journal) add(kind byte, a *journalAppend) error {
 		}
 	}
 	room := min(journalBatch, int(j.o.Bytes)-2*journalAlign)
-	if kind == journalData { // it has another way to the disk; a log that is to be forgotten has none
+	// Reserve space for forget records. Data can fall back to a sync of its own file.
+	if kind == journalData {
 		room -= room / 16
 	}
 	if len(r.buf)+journalRecord+len(a.name)+a.size > room {
@@ -292,7 +293,7 @@ func (r *journalRound) add(kind byte, a *journalAppend) {
 	r.logs = append(r.logs, a.log)
 }
 
-// write writes a round, then has the one that gathered meanwhile written.
+// write writes a round, and then starts writing the round that has accumulated meanwhile.
 func (j *Journal) write(r *journalRound) {
 	r.err = j.writeRound(r)
 	j.mu.Lock()
@@ -323,15 +324,15 @@ func (j *Journal) writeRound(r *journalRound) error {
 	}
 	r.buf = j.seal(r.buf, c, r.count)
 	if c.pos > j.o.Bytes/2 {
-		j.hurry() // the other file is needed soon
+		j.hurry() // the other file will be needed soon
 		if o := &j.files[1-j.current]; o.blank {
 			j.fill(o)
 		}
 	}
 	for i, l := range r.logs {
-		c.named[r.names[i]] = true // nobody asks before: a log forgets nothing while it appends
+		c.named[r.names[i]] = true // early enough, because a log never forgets while it appends
 		if l != nil {
-			c.dirty[r.names[i]] = l // before it counts: a flush that begins now does no harm
+			c.dirty[r.names[i]] = l // set before the write; a flush that starts early is harmless
 		}
 	}
 	f, end := c.f, c.pos
@@ -374,14 +375,16 @@ func (j *Journal) sync(f vfs.File) error {
 	return err
 }
 
-// turn makes room for size bytes: false when both files are in use. mu is held, and no round is being written.
+// makeRoom switches to the other file if size bytes do not fit. It returns false if both files are in use. mu must be
+// held, and no round may be being written.
 func (j *Journal) turn(size int64) bool {
 	if c := &j.files[j.current]; c.pos+size <= j.o.Bytes && (c.pos > 0 || size+journalAlign <= j.o.Bytes) {
 		return true
 	}
 	old, o := &j.files[j.current], &j.files[1-j.current]
 	if o.busy || len(o.dirty) > 0 {
-		if !o.busy { // a log could not be synced: the journal is of use to the others when it has been made anew
+		// A log could not be synced. Recreating the journal makes it usable again for the other logs.
+		if !o.busy {
 			j.broken = ErrNoJournal
 			j.retireSoon()
 		}
@@ -390,7 +393,7 @@ func (j *Journal) turn(size int64) bool {
 	j.current = 1 - j.current
 	j.gen++
 	o.gen, o.pos, o.before, o.named = j.gen, 0, o.named, make(map[string]bool)
-	o.blank = false // a large batch may come here before fill did
+	o.blank = false // a large batch may cause the switch before fill has run
 	j.flush(old)
 	return true
 }

@@ -15,8 +15,8 @@ import (
 
 func (j *Journal) path(i int) string { return filepath.Join(j.o.Dir, fmt.Sprintf("journal-%d", i)) }
 
-// removeFiles durably removes both files: all that they hold is in the logs' own. The older one goes first, durably: without
-// the newer one it would bring back what logs forgot since (safety rule 9).
+// removeFiles durably removes both files, whose content must be synced in the logs' own files. The older file is
+// removed first: on its own, it would restore data that logs have since truncated (safety rule 9).
 func (j *Journal) removeFiles(newest int) error {
 	for _, i := range []int{1 - newest, newest} {
 		if err := j.remove(j.path(i)); err != nil {
@@ -26,19 +26,20 @@ func (j *Journal) removeFiles(newest int) error {
 	return nil
 }
 
-// remove removes a file of the journal. Durable on return, also when it is gone already: an earlier process, or an earlier
-// attempt, may not have got as far.
+// remove durably removes a journal file. It syncs the directory even if the file is missing, because an earlier attempt
+// may have stopped before its sync.
 func (j *Journal) remove(name string) error {
 	if err := vfs.Remove(j.o.FS, name); err != nil {
 		return err
 	}
-	if err := j.o.FS.SyncDir(j.o.Dir); err != nil && !errors.Is(err, fs.ErrNotExist) { // no folder, no file
+	if err := j.o.FS.SyncDir(j.o.Dir); err != nil && !errors.Is(err, fs.ErrNotExist) { // without the directory there is no file
 		return err
 	}
 	return nil
 }
 
-// make makes both files, with their space and without their zeros: it is needed at once, as many appends wait for the disk.
+// make creates both files and allocates their space. It does not fill them with zeros, because appends are already
+// waiting for the disk.
 func (j *Journal) make() (files [2]vfs.File, err error) {
 	defer func() {
 		if err != nil {
@@ -67,8 +68,8 @@ func (j *Journal) make() (files [2]vfs.File, err error) {
 	return files, errors.Join(j.o.FS.SyncDir(j.o.Dir), j.o.FS.SyncDir(filepath.Dir(j.o.Dir)))
 }
 
-// fill writes zeros into a file that was never written: a sync of what was written before costs the disk least. The first file goes
-// without, the second is filled while the first is in use, and a small one is not worth it. mu is held.
+// fill writes zeros into a new file in the background, because syncing blocks that were written before is cheapest. The
+// first file is used unfilled, and the second is filled meanwhile. Small files are not worth filling. mu must be held.
 func (j *Journal) fill(o *journalFile) {
 	o.blank = false
 	if j.o.Bytes < journalBatch {
@@ -94,14 +95,15 @@ func (j *Journal) fill(o *journalFile) {
 	})
 }
 
-// inUse says whether the journal's files are there.
+// inUse reports whether the journal's files exist.
 func (j *Journal) inUse() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.made
 }
 
-// ready says whether appends are taken; if the files are not there yet it has them made. mu is held.
+// ready reports whether the journal accepts appends. If its files do not exist, it starts creating them. mu must be
+// held.
 func (j *Journal) ready() bool {
 	if j.closed || j.broken != nil || j.reading {
 		return false
@@ -126,7 +128,7 @@ func (j *Journal) ready() bool {
 	return false
 }
 
-// prepare makes the files ready to be written.
+// prepare creates the files and enables appends.
 func (j *Journal) prepare() error {
 	files, err := j.make()
 	if err != nil {
@@ -146,7 +148,7 @@ func (j *Journal) prepare() error {
 
 func aligned(n int64) int64 { return (n + journalAlign - 1) / journalAlign * journalAlign }
 
-// seal makes b, whose head is free, the next batch of c. mu is held.
+// seal turns b, which has space for a header, into the next batch of c. mu must be held.
 func (j *Journal) seal(b []byte, c *journalFile, count uint32) []byte {
 	j.number++
 	b = sealJournal(b, c.gen, j.number, count)
@@ -154,7 +156,7 @@ func (j *Journal) seal(b []byte, c *journalFile, count uint32) []byte {
 	return b
 }
 
-// sealJournal fills in the head of a batch, and its last sector.
+// sealJournal fills in the header of a batch and pads it to a whole sector.
 func sealJournal(b []byte, gen, number uint64, count uint32) []byte {
 	n := len(b)
 	b = append(b, make([]byte, aligned(int64(n))-int64(n))...)

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// flush has the logs that a full file speaks of synced. mu is held.
+// flush starts syncing the logs that a full file refers to. mu must be held.
 func (j *Journal) flush(o *journalFile) {
 	o.busy = true
 	logs := maps.Clone(o.dirty)
@@ -27,7 +27,8 @@ func (j *Journal) flush(o *journalFile) {
 	})
 }
 
-// flushLogs syncs the logs' own files and returns those that are synced. More than a few are spread over time, until ctx ends.
+// flushLogs syncs the logs' own files, and returns the names of those that succeeded. The syncs are rate-limited until
+// ctx ends.
 func (j *Journal) flushLogs(ctx context.Context, perSecond rate.Limit, logs map[string]journaled) []string {
 	pace := rate.NewLimiter(perSecond, journalFlushBurst)
 	return forLogs(logs, func(n string, l journaled) bool {
@@ -40,8 +41,8 @@ func (j *Journal) flushLogs(ctx context.Context, perSecond rate.Limit, logs map[
 	})
 }
 
-// forLogs calls f for each log, for some at once: syncs that wait together share commits of the file system. It returns those for
-// which f says yes.
+// forLogs calls f for each log, and returns the names for which f returned true. It runs several calls concurrently,
+// because concurrent syncs share file system commits.
 func forLogs[T any](logs map[string]T, f func(name string, of T) bool) (yes []string) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -62,8 +63,8 @@ func forLogs[T any](logs map[string]T, f func(name string, of T) bool) (yes []st
 	return yes
 }
 
-// fail ends the use of the journal after an error of the disk (safety rule 8). What it made durable before is on the
-// disk, and is synced in the logs' own files at once.
+// fail stops using the journal after a disk error (safety rule 8). The earlier records are still durable, and their
+// logs are synced immediately.
 func (j *Journal) fail(err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -83,8 +84,8 @@ func (j *Journal) retireSoon() {
 	})
 }
 
-// retire syncs every log that was journaled in its own files, and removes the journal's; they are made again when they
-// are next needed. What they hold of a log that cannot be synced is left for when it is opened again.
+// retire syncs all journaled logs and removes the journal's files, which are recreated when next needed. The records of
+// a log that cannot be synced are kept until that log is reopened.
 func (j *Journal) retire() error {
 	j.retiring.Lock()
 	defer j.retiring.Unlock()
@@ -94,11 +95,11 @@ func (j *Journal) retire() error {
 		return nil
 	}
 	if j.broken == nil {
-		j.broken = ErrNoJournal // no more rounds are begun
+		j.broken = ErrNoJournal // rejects new rounds
 	}
 	j.hurry()
 	for j.writing || j.files[0].busy || j.files[1].busy {
-		j.idle.Wait() // a flush that ended later would speak of the files that are made next
+		j.idle.Wait() // a flush that finished later would modify the state of the next files
 	}
 	logs := make(map[string]journaled)
 	for i := range j.files {
@@ -111,7 +112,7 @@ func (j *Journal) retire() error {
 		delete(logs, n)
 	}
 	newest := j.current
-	if j.files[newest].before != nil { // on the disk it may still be the older one
+	if j.files[newest].before != nil { // on disk it may still have the older generation
 		newest = 1 - newest
 	}
 	j.mu.Unlock()
@@ -131,8 +132,8 @@ func (j *Journal) retire() error {
 	return nil
 }
 
-// Close syncs what was journaled and removes the journal's files. What they hold of a log that cannot be synced stays for
-// the next start. The logs are closed before.
+// Close syncs all journaled logs and removes the journal's files. The records of a log that cannot be synced are kept
+// for the next start. The logs must be closed first.
 func (j *Journal) Close() error {
 	j.mu.Lock()
 	j.closed = true

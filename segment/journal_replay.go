@@ -19,7 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// replayed is what a journal holds of one log, in order, since the log was last forgotten.
+// replayed is one data record of a log, as read back from the journal.
 type replayed struct {
 	base int64
 	id   uint64
@@ -27,10 +27,9 @@ type replayed struct {
 	data []byte
 }
 
-// replay writes what the journal holds into the logs' files, syncs them, and removes the journal's. What is left for logs for
-// which that failed is kept in a file of its own, durable on return, until they are opened: one bad file stops one replica,
-// not the broker.
-// Damage is told to OnDamage when all that checks was written, and before anything is removed.
+// replay writes the journal's records into the logs' files, syncs them, and removes the journal. If that fails for a
+// log, its records are kept durably in a separate file until it is opened, so one bad file stops one replica and not
+// the broker. Corruption is reported to OnDamage after the valid records are written and before anything is removed.
 func (j *Journal) replay() error {
 	scans, damage := j.scan()
 	var logs map[string][]replayed
@@ -71,8 +70,9 @@ func (j *Journal) replay() error {
 	return j.removeFiles(newestFile(scans))
 }
 
-// counted says whether what stands at a position of a segment was durable before the power went, by what the journal of an earlier
-// process held of its log: an append is written when those before it are durable. It says nothing of a log that was opened since.
+// wasDurable reports whether the replayed journal proves that a position of a segment was durable before the power
+// loss. The proof is a later append, because an append begins only when the previous ones are durable. It returns false
+// once the log has been opened.
 func (j *Journal) counted(name string, s *seg, pos int64) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -80,8 +80,8 @@ func (j *Journal) counted(name string, s *seg, pos int64) bool {
 	return ok && last.base == s.baseOffset && pos < last.pos
 }
 
-// newestFile is that of the later generation. One that has only the first batch of it counts as the older one: that batch may
-// not have reached the disk, which then holds the generation before the other file's.
+// newestFile returns the file with the later generation. A file with only its first batch counts as the older one: that
+// batch may not have reached the disk, which then still has the previous generation.
 func newestFile(scans []journalScan) int {
 	for _, s := range slices.Backward(scans) {
 		if len(s.batches) > 1 {
@@ -91,8 +91,8 @@ func newestFile(scans []journalScan) int {
 	return 0
 }
 
-// restore writes into a log's files what the journal holds of it, before it is opened: a start could not, or it has failed
-// in this process, and its files may lack what counted.
+// restore replays a log's records before the log is opened. That is needed if the replay at startup failed for it, or
+// if the log has failed in this process and its files may lack acknowledged entries.
 func (j *Journal) restore(name string) error {
 	j.retiring.Lock()
 	defer j.retiring.Unlock()
@@ -118,7 +118,8 @@ func (j *Journal) restore(name string) error {
 	return nil
 }
 
-// readQuiet is read while appends are refused: files that are written, or change places, meanwhile would look damaged.
+// readPaused reads the journal while appends are rejected. A concurrent write or switch of files would look like
+// corruption.
 func (j *Journal) readQuiet() (map[string][]replayed, error) {
 	j.mu.Lock()
 	j.reading = true
@@ -135,7 +136,8 @@ func (j *Journal) readQuiet() (map[string][]replayed, error) {
 	return j.read()
 }
 
-// leave keeps what the files, which nobody writes, hold of logs that cannot be synced. retiring is held.
+// keepUnsynced saves the records of the logs that could not be synced. retiring must be held, and no round may be being
+// written.
 func (j *Journal) leave(logs map[string]journaled) error {
 	if len(logs) == 0 {
 		return nil
@@ -150,7 +152,7 @@ func (j *Journal) leave(logs map[string]journaled) error {
 	}
 	for n := range logs {
 		for i := range all[n] {
-			all[n][i].data = bytes.Clone(all[n][i].data) // not the whole file
+			all[n][i].data = bytes.Clone(all[n][i].data) // do not retain the buffer of the whole file
 		}
 		if len(all[n]) > 0 {
 			left[n] = all[n]
@@ -159,7 +161,7 @@ func (j *Journal) leave(logs map[string]journaled) error {
 	return j.keepLeft(left)
 }
 
-// forgetLeft has nothing left of a log; durable on return.
+// forgetLeft durably drops the saved records of a log.
 func (j *Journal) forgetLeft(name string) error {
 	if !j.names(name) {
 		return nil
@@ -186,7 +188,7 @@ func (j *Journal) setLeft(left map[string][]replayed) {
 
 func (j *Journal) leftPath() string { return filepath.Join(j.o.Dir, "journal-left") }
 
-// keepLeft replaces what is left of an earlier journal; durable on return.
+// keepLeft durably replaces the saved records.
 func (j *Journal) keepLeft(left map[string][]replayed) error {
 	if len(left) == 0 {
 		if err := j.remove(j.leftPath()); err != nil {
@@ -205,7 +207,8 @@ func (j *Journal) keepLeft(left map[string][]replayed) error {
 		return fmt.Errorf("segment: keep what is left of the journal: %d bytes", len(r.buf))
 	}
 	if err := vfs.WriteFile(j.o.FS, j.o.Dir, j.leftPath(), sealJournal(r.buf, 1, 1, r.count)); err != nil {
-		// It may be there all the same, or the one before it: what either names is to be forgotten when its log is.
+		// Either the old or the new file may be on disk. Remember the logs of both, so that forget still removes their
+		// records.
 		either := maps.Clone(left)
 		maps.Copy(either, j.left)
 		j.setLeft(either)
@@ -215,18 +218,18 @@ func (j *Journal) keepLeft(left map[string][]replayed) error {
 	return nil
 }
 
-// journalScan is what one file holds.
+// journalScan is the content of one file.
 type journalScan struct {
 	file        int    // 0 or 1
-	gen         uint64 // 0: its first batch does not check
-	first, last uint64 // batches
+	gen         uint64 // 0: the first batch is invalid
+	first, last uint64 // batch numbers
 	batches     [][]byte
-	behind      []batchID // that check, behind the first that does not
+	behind      []batchID // valid batches after the first invalid one
 }
 
 type batchID struct{ gen, number uint64 }
 
-// read returns what both files hold, by log.
+// read returns the records of both files, by log.
 func (j *Journal) read() (map[string][]replayed, error) {
 	scans, err := j.scan()
 	if err != nil {
@@ -254,7 +257,7 @@ func (j *Journal) scan() ([]journalScan, error) {
 	return scans, nil
 }
 
-// parse returns what they hold by log, with what is left of an earlier journal.
+// parse returns the records of the scans and the saved records, by log.
 func (j *Journal) parse(scans []journalScan) (map[string][]replayed, error) {
 	damage := checkScans(scans)
 	logs := make(map[string][]replayed)
@@ -280,8 +283,8 @@ func (j *Journal) parse(scans []journalScan) (map[string][]replayed, error) {
 	return logs, damage
 }
 
-// unreadable is damage when the disk says so. Anything else (rights, too many open files) is for people to put right: what the
-// journal holds must not be given up for it.
+// unreadable treats EIO as corruption. Other errors, such as permissions or too many open files, are for the operator
+// to fix: the journal's content must not be discarded because of them.
 func unreadable(err error) error {
 	if errors.Is(err, syscall.EIO) {
 		return fmt.Errorf("%w: %w", ErrJournalDamaged, err)
@@ -289,9 +292,9 @@ func unreadable(err error) error {
 	return fmt.Errorf("segment: read the journal: %w", err)
 }
 
-// checkScans says whether the files, the older first, lack a batch that was synced: each is when the next is written. What
-// stands behind the last may be torn, or of a generation before, or what a producer made to look like a batch: of a generation
-// that nobody can guess.
+// checkScans returns an error if the files, older first, lack a batch that was synced. Each batch is synced before the
+// next is written. Data after the last batch may legitimately be a torn batch, an earlier generation, or record data
+// that imitates a batch, whose generation cannot match because it cannot be guessed.
 func checkScans(scans []journalScan) error {
 	newest := uint64(0)
 	for i, s := range scans {
@@ -310,7 +313,7 @@ func checkScans(scans []journalScan) error {
 	return nil
 }
 
-// scanJournal finds the batches of a file: those that follow one another from its beginning.
+// scanJournal finds the consecutive batches at the start of a file, and any valid batches after them.
 func scanJournal(b []byte) (s journalScan) {
 	at := 0
 	for {
@@ -333,7 +336,7 @@ func scanJournal(b []byte) (s journalScan) {
 	return s
 }
 
-// journalBatchAt returns the batch of at most longest bytes that stands at a position; nil: none that checks does.
+// journalBatchAt returns the valid batch of at most longest bytes at a position, or nil.
 func journalBatchAt(b []byte, at, longest int) (batch []byte, gen, number uint64) {
 	if at+journalHead > len(b) || string(b[at:at+4]) != journalMagic {
 		return nil, 0, 0
@@ -375,8 +378,8 @@ func parseJournalBatch(b []byte, logs map[string][]replayed) error {
 	return nil
 }
 
-// replayLog writes the records of one log that belong to its last segment. Earlier ones were synced when they were closed
-// (and may have been compacted since); a log that is gone was deleted.
+// replayLog writes the records that belong to a log's last segment. Earlier segments were synced when they were closed,
+// and may have been compacted since. A missing log was deleted.
 func (j *Journal) replayLog(name string, records []replayed) error {
 	dir := filepath.Join(j.o.Root, filepath.FromSlash(name))
 	entries, err := j.o.FS.ReadDir(dir)
@@ -387,7 +390,7 @@ func (j *Journal) replayLog(name string, records []replayed) error {
 		return err
 	}
 	last := ""
-	for _, e := range entries { // names are of one length: the highest is the last
+	for _, e := range entries { // all names have the same length, so the highest is the last segment
 		if n := e.Name(); strings.HasSuffix(n, logSuffix) && n > last {
 			last = n
 		}
@@ -410,7 +413,8 @@ func (j *Journal) replayLog(name string, records []replayed) error {
 	if h, _, err := parseHeader(head[:n]); err == nil {
 		id = h.id
 	} else if !slices.ContainsFunc(records, func(r replayed) bool { return r.id == id && r.pos == 0 }) {
-		return nil // nothing of this file ever counted, or it is damaged at a place that the journal does not have
+		// Either nothing in this file was ever acknowledged, or it is corrupt in a part that the journal does not have.
+		return nil
 	}
 	wrote := 0
 	for _, r := range records {

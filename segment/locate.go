@@ -11,22 +11,22 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// walkBuffer is read at a time when frames' heads are looked at one by one.
+// walkBuffer is the size of each read while walking over frame headers.
 const walkBuffer = 8 << 10
 
 var walkBuffers = sync.Pool{New: func() any { b := make([]byte, walkBuffer); return &b }}
 
-// errBadFrame: what stands at a place where a frame should be is none.
+// errBadFrame means that there is no valid frame where one is expected.
 var errBadFrame = errors.New("bad frame")
 
-// head is a frame as walk shows it: its description, with Header and Payload aliasing the buffer (Payload only when
-// the walk was told to read payloads), and the cursor at it.
+// head is a frame as walk reports it: its entry, and the cursor at its start. Header and Payload alias the walk's
+// buffer, and Payload is set only if payloads were requested.
 type head struct {
 	Entry
 	at cursor
 }
 
-// after is the cursor behind the frame.
+// after returns the cursor after the frame.
 func (h *head) after() cursor {
 	return cursor{
 		s: h.at.s, pos: h.at.pos + int64(h.Size), index: h.Last() + 1, offset: h.NextOffset,
@@ -34,7 +34,7 @@ func (h *head) after() cursor {
 	}
 }
 
-// batchTime is the largest timestamp of a batch's records; -1 when it has none any more, or is no batch.
+// batchTime returns the largest timestamp of a batch, or -1 for an empty batch or another type of entry.
 func batchTime(e *Entry) int64 {
 	if b := record.Batch(e.Header); e.Type == Batch && b.Count() > 0 {
 		return b.MaxTimestamp()
@@ -42,8 +42,8 @@ func batchTime(e *Entry) int64 {
 	return -1
 }
 
-// walk calls f with the frames from c on until f returns false or end is reached, and returns the cursor behind the
-// last frame for which f returned true.
+// walk calls visit with the frames from c on, until visit returns false or position end is reached. It returns the
+// cursor after the last frame for which visit returned true.
 func walk(f vfs.File, c cursor, end int64, payloads bool, visit func(*head) bool) (cursor, error) {
 	bp := walkBuffers.Get().(*[]byte)
 	buf := *bp
@@ -53,9 +53,9 @@ func walk(f vfs.File, c cursor, end int64, payloads bool, visit func(*head) bool
 		}
 		walkBuffers.Put(bp)
 	}()
-	var have []byte // of the file, from start on
+	var have []byte // the buffered bytes of the file, from position start
 	start := c.pos
-	fill := func(n int) error { // makes at least n bytes from c.pos on available
+	fill := func(n int) error { // buffers at least n bytes from c.pos
 		if off := c.pos - start; off >= 0 && off+int64(n) <= int64(len(have)) {
 			return nil
 		}
@@ -69,7 +69,7 @@ func walk(f vfs.File, c cursor, end int64, payloads bool, visit func(*head) bool
 		k, err := f.ReadAt(buf[:want], c.pos)
 		if k < n {
 			if err == nil || errors.Is(err, io.EOF) {
-				err = errBadFrame // shorter than it was: truncated under us
+				err = errBadFrame // the file was truncated concurrently
 			}
 			return err
 		}
@@ -110,7 +110,7 @@ func walk(f vfs.File, c cursor, end int64, payloads bool, visit func(*head) bool
 	return c, nil
 }
 
-// accepts checks a frame's head against the place where it stands.
+// accepts checks that a frame's index, offset and size fit the cursor's position.
 func (c cursor) accepts(e *Entry, end int64) error {
 	switch {
 	case e.Type == typeHeader:
@@ -125,8 +125,8 @@ func (c cursor) accepts(e *Entry, end int64) error {
 	return nil
 }
 
-// floor returns the last known boundary of s for which before is true, at least its beginning; end is that of the
-// picture in which s was seen. before must be true up to some boundary and false after it.
+// floor returns the last indexed boundary of s for which before is true, or else the beginning of s. before must be
+// true for a prefix of the boundaries.
 func (l *Log) floor(s *seg, before func(indexRec) bool) cursor {
 	c := s.begin()
 	l.mu.RLock()
@@ -168,7 +168,7 @@ func (r indexRec) cursor(s *seg) cursor {
 	return cursor{s: s, pos: r.pos, index: r.index, offset: r.offset, maxTS: r.maxTS}
 }
 
-// segmentFor returns the last segment for which starts is true, and where its next entry would stand. It returns nil if there is none.
+// segmentFor returns the last segment for which starts is true and the cursor at its end, or nil.
 func (l *Log) segmentFor(starts func(*seg) bool) (s *seg, end cursor) {
 	i := sort.Search(len(l.segs), func(i int) bool { return !starts(l.segs[i]) })
 	if i == 0 {
@@ -180,11 +180,12 @@ func (l *Log) segmentFor(starts func(*seg) bool) (s *seg, end cursor) {
 	return s, end
 }
 
-// seen changes when what was found in the log may not be there any more. mu is held.
+// layoutVersion returns a number that changes when a truncation, reset or compaction may have invalidated cursors. mu
+// must be held.
 func (l *Log) seen() uint64 { return l.generation + l.swaps }
 
-// settled runs find until it is not disturbed by a truncation or a compaction: a bad frame seen while one went on is none,
-// and what a segment held that is gone stands in another.
+// withRetry runs find, and runs it again if it failed during a truncation or compaction. A bad frame seen then is not
+// corruption, and the entries of a replaced segment are in its successor.
 func (l *Log) settled(find func(gen uint64) error) error {
 	for try := 0; ; try++ {
 		l.mu.RLock()
@@ -210,7 +211,8 @@ func (l *Log) settled(find func(gen uint64) error) error {
 	}
 }
 
-// locateIndex returns the cursor at entry index, or at the gap that it lies in; it must be in the log, or behind the last.
+// locateIndex returns the cursor at an entry, or at the gap that contains it. index must be in the log or directly
+// after its end.
 func (l *Log) locateIndex(index uint64) (c cursor, err error) {
 	err = l.settled(func(uint64) error {
 		l.mu.RLock()
@@ -243,8 +245,8 @@ func (l *Log) locateIndex(index uint64) (c cursor, err error) {
 	return c, err
 }
 
-// locateOffset returns the cursor at the batch that holds offset, or at the end of the log; reserved frames may stand
-// before it there.
+// locateOffset returns the cursor at the batch that contains offset, or at the end of the log. Reserved frames may lie
+// between the cursor and the batch.
 func (l *Log) locateOffset(offset int64) (c cursor, err error) {
 	err = l.settled(func(uint64) error {
 		l.mu.RLock()
@@ -290,8 +292,8 @@ func (r *ringEntry) cursor(s *seg, index uint64) cursor {
 	return cursor{s: s, pos: r.pos, index: index, offset: r.baseOffset, maxTS: r.maxTS}
 }
 
-// floorOffset returns the cursor at the batch that holds offset, when the ring has it; behind the last when offset is
-// the next one and the ring is not empty.
+// floorOffset returns the cursor at the batch that contains offset, or at the end of s if offset is the next one. It
+// returns the zero cursor if the ring does not reach back to offset.
 func (r *ring) floorOffset(s *seg, offset int64) cursor {
 	if r.n == 0 || r.at(0).baseOffset > offset {
 		return cursor{}

@@ -15,65 +15,66 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// Log is the log of one partition replica. Append, TruncateSuffix, AdvanceStart, Reset, Roll and Close exclude one
-// another; everything else may be called concurrently with them and with each other.
+// Log is the log of one partition replica. It is safe for concurrent use. Append, TruncateSuffix, AdvanceStart, Reset,
+// Roll and Close are serialized, and do not block readers.
 type Log struct {
 	o    Options
 	rec  Recovery
-	name string // in the journal; empty: it is not journaled
+	name string // its name in the journal; empty if it is not journaled
 
-	// wmu is held by the one writer. What follows is the writer's.
+	// wmu serializes the writers, and guards the fields down to distrusted.
 	wmu       iolock.Mutex
-	file      vfs.File // of the active segment, pinned; nil until the first append
-	allocated int64    // size of the active file, with preallocated space
+	file      vfs.File // the pinned file of the active segment; nil until the first append
+	allocated int64    // size of the active file, including preallocated space
 	idx       indexWriter
 	persisted persisted
 	onRoll    func(baseIndex uint64)
-	flushing  bool // a flush of the background is on its way
+	flushing  bool // a background flush has been started
 	closed    bool
 	failed    error
-	broken    atomic.Bool // failed is set, or will be
-	// distrusted: Open found that the log had failed in this run of the machine.
+	broken    atomic.Bool // failed is set, or is about to be
+	// distrusted means that Open found the distrust file: the log has failed since the machine booted.
 	distrusted bool
 
-	// mu guards the picture that readers take; it is never held over I/O. Only the writer changes it (holding wmu too),
-	// so the writer reads it without mu.
+	// mu guards the in-memory view of the log, in the following fields. It is never held during I/O. Changes also
+	// require wmu, so the writer may read these fields without mu.
 	mu          sync.RWMutex
 	segs        []*seg
-	firstIndex  uint64 // 0: nothing was ever held
-	prevTerm    uint64 // of entry firstIndex-1
-	nextIndex   uint64 // 0: any
+	firstIndex  uint64 // 0: the log never had an entry
+	prevTerm    uint64 // the term of entry firstIndex-1
+	nextIndex   uint64 // 0: the first append may have any index
 	nextOffset  int64
 	startOffset int64
-	synced      int64     // position in the active segment up to which it is durable
-	flushed     time.Time // all that was appended before is durable
+	synced      int64     // the active segment is durable up to this position
+	flushed     time.Time // everything appended before this time is durable
 	terms       []termStart
 	runs        []run
-	noCommands  atomic.Bool  // runs lack commands (Options.ManyCommands, ExpectCommands); it is never unset
-	emptyEnd    atomic.Int64 // the offset after the last batch without records that was written or checked (read_empty.go)
+	noCommands  atomic.Bool  // runs omits commands (Options.ManyCommands, ExpectCommands); never unset
+	emptyEnd    atomic.Int64 // the offset after the last known empty batch (read_empty.go)
 	configs     []configEntry
 	recent      ring
 	hints       hints
-	generation  uint64 // counts truncations
-	swaps       uint64 // counts what compaction put in the place of segments
+	generation  uint64 // counts truncations and resets
+	swaps       uint64 // counts replacements of segments by compaction
 	cleaned     Cleaned
 
-	compacting iolock.Mutex // one Compact at a time; taken before wmu
+	compacting iolock.Mutex // serializes Compact; taken before wmu
 }
 
-// persisted is what the state file says.
+// persisted mirrors the state file on disk.
 type persisted struct {
 	valid bool
 	next  uint64
 	clean bool
-	// unsure: it may be another one, that could not be read or replaced. It is replaced before the next change.
+	// unsure means that the file may differ, because it could not be read or replaced. It is rewritten before the next
+	// change.
 	unsure bool
-	// unsynced: entries may have counted before they were synced (Config.Fsync off).
+	// unsynced means that entries may have been acknowledged before they were synced (Config.Fsync off).
 	unsynced bool
 	boot     string
 }
 
-// withDefaults fills in Kafka's defaults.
+// withDefaults fills in the unset options.
 func (o Options) withDefaults() Options {
 	if o.FS == nil {
 		o.FS = vfs.OS()
@@ -97,7 +98,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// config returns the settings in force with the defaults filled in.
+// config returns the current settings with Kafka's defaults filled in.
 func (l *Log) config() Config {
 	c := l.o.Config()
 	if c.SegmentBytes <= 0 {
@@ -115,7 +116,7 @@ func (l *Log) config() Config {
 	return c
 }
 
-// active is the last segment, nil when there is none yet. wmu or mu is held.
+// active returns the last segment, or nil. wmu or mu must be held.
 func (l *Log) active() *seg {
 	if n := len(l.segs); n > 0 {
 		return l.segs[n-1]
@@ -130,13 +131,13 @@ func (l *Log) usable() error {
 	if l.failed != nil {
 		return fmt.Errorf("%w: %w", ErrFailed, l.failed)
 	}
-	if l.broken.Load() { // by a sync in the background, which is about to say so
+	if l.broken.Load() { // a background sync has failed, and is about to set failed
 		return ErrFailed
 	}
 	return nil
 }
 
-// fail ends all writing (safety rule 8) and returns the error for the call that met it.
+// fail makes the log reject all further writes (safety rule 8), and returns the error for the caller.
 func (l *Log) fail(what string, err error) error {
 	l.broken.Store(true)
 	if l.failed == nil {
@@ -147,9 +148,9 @@ func (l *Log) fail(what string, err error) error {
 	return fmt.Errorf("%w: %w", ErrFailed, l.failed)
 }
 
-// distrust notes, for the next start in this run of the machine, that the page cache may show entries as clean that never
-// reached the disk (safety rule 8): Open then writes what is not known durable once more. After a restart of the machine
-// the cache is gone, so the note need not be durable. When it cannot be written, little else can.
+// distrust leaves a file that warns the next Open: the page cache may show entries as clean that never reached the disk
+// (safety rule 8). Open then rewrites everything that is not known to be durable. The file need not be durable, because
+// a reboot clears the page cache. If it cannot be created, other writes are unlikely to succeed either.
 func (l *Log) distrust() {
 	f, err := l.o.FS.OpenFile(l.distrustPath(), os.O_RDWR|os.O_CREATE, 0o644)
 	if err == nil {
@@ -162,15 +163,15 @@ func (l *Log) distrust() {
 
 func (l *Log) distrustPath() string { return filepath.Join(l.o.Dir, "distrust") }
 
-// FirstIndex and LastIndex are 0 when the log is empty and never held anything; after prefix deletion of
-// everything FirstIndex is LastIndex+1.
+// FirstIndex returns the index of the first entry. It is 0 if the log never had an entry, and LastIndex+1 if all
+// entries were deleted.
 func (l *Log) FirstIndex() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.firstIndex
 }
 
-// LastIndex: see FirstIndex.
+// LastIndex returns the index of the last entry, or 0 if the log never had one.
 func (l *Log) LastIndex() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -184,21 +185,21 @@ func (l *Log) lastIndex() uint64 {
 	return l.nextIndex - 1
 }
 
-// StartOffset is the lowest Kafka offset that may be read, NextOffset the one that the next record gets.
+// StartOffset returns the lowest offset that may be read.
 func (l *Log) StartOffset() int64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.startOffset
 }
 
-// NextOffset: see StartOffset.
+// NextOffset returns the offset that the next record gets.
 func (l *Log) NextOffset() int64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.nextOffset
 }
 
-// Term of an entry, answered from memory, also for FirstIndex-1.
+// Term returns the term of an entry or of FirstIndex-1. It does no I/O.
 func (l *Log) Term(index uint64) (uint64, bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -219,7 +220,7 @@ func (l *Log) term(index uint64) (uint64, bool) {
 	return l.terms[i-1].term, true
 }
 
-// lastTerm is the term in force at the end. wmu or mu is held.
+// lastTerm returns the term at the end of the log. wmu or mu must be held.
 func (l *Log) lastTerm() uint64 {
 	if n := len(l.terms); n > 0 {
 		return l.terms[n-1].term
@@ -227,7 +228,8 @@ func (l *Log) lastTerm() uint64 {
 	return l.prevTerm
 }
 
-// Type of an entry, answered from memory, with the payload of a configuration. With Options.ManyCommands a command counts as a Batch.
+// Type returns the type of an entry, and the payload if it is a configuration. It does no I/O. With
+// Options.ManyCommands, a command is reported as a Batch.
 func (l *Log) Type(index uint64) (t Type, payload []byte, ok bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -244,8 +246,8 @@ func (l *Log) Type(index uint64) (t Type, payload []byte, ok bool) {
 	return t, payload, true
 }
 
-// ConfigurationAt returns the last configuration at or below index, also when it stands before FirstIndex (the last
-// of those is kept in memory and in the state file). index 0 and nil when there is none.
+// ConfigurationAt returns the last configuration at or below index, or 0 and nil. The last one before FirstIndex is
+// retained, in memory and in the state file.
 func (l *Log) ConfigurationAt(index uint64) (at uint64, payload []byte) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -286,14 +288,15 @@ func (l *Log) Segments() []Segment {
 	return out
 }
 
-// Expired says whether the oldest segment holds nothing from an offset on. The active one counts as if it did.
+// Expired reports whether the oldest segment is closed and lies entirely below offset.
 func (l *Log) Expired(offset int64) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return len(l.segs) > 1 && l.segs[1].baseOffset <= offset
 }
 
-// Recordless is the size of the active segment if it has no records yet, else 0. Such a segment cannot be closed.
+// RecordlessSize returns the size of the active segment if it has no records, and otherwise 0. Such a segment cannot be
+// closed.
 func (l *Log) Recordless() int64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -303,7 +306,7 @@ func (l *Log) Recordless() int64 {
 	return 0
 }
 
-// EndsWithin says whether a closed segment with records ends behind offset from, and not behind offset to.
+// EndsWithin reports whether a closed segment ends at an offset in (from, to].
 func (l *Log) EndsWithin(from, to int64) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -315,7 +318,7 @@ func (l *Log) EndsWithin(from, to int64) bool {
 	return false
 }
 
-// Size is the sum of the segments' sizes.
+// Size returns the total size of the segments.
 func (l *Log) Size() int64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -326,16 +329,16 @@ func (l *Log) Size() int64 {
 	return n
 }
 
-// OnRoll registers f, called by the writer after a roll with the base index of the new segment, before its first
-// entry is stored: everything up to base-1 is in closed, synced segments. f must not call Append, TruncateSuffix,
-// AdvanceStart, Reset, Roll or Close. Register before the first append.
+// OnRoll registers f, which the writer calls after each roll with the first index of the new segment. All earlier
+// entries are then in closed, synced segments, and the new segment is still empty. f must not call a method that
+// writes. Register it before the first append.
 func (l *Log) OnRoll(f func(baseIndex uint64)) {
 	l.wmu.Lock()
 	l.onRoll = f
 	l.wmu.Unlock()
 }
 
-// Durable says whether the entries up to index are known to be on disk.
+// Durable reports whether the entries up to index are known to be on disk.
 func (l *Log) Durable(index uint64) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -343,7 +346,7 @@ func (l *Log) Durable(index uint64) bool {
 	return index < l.nextIndex && (s == nil || l.synced >= s.size || index < s.firstIndex)
 }
 
-// Flushed is a time before which all that was appended is on disk; zero when none is known.
+// Flushed returns a time before which all appends are known to be on disk, or zero.
 func (l *Log) Flushed() time.Time {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -353,14 +356,14 @@ func (l *Log) Flushed() time.Time {
 	return l.flushed
 }
 
-// Recovery says what Open found.
+// Recovery describes what Open found.
 type Recovery struct {
-	Clean    bool // closed by Close
-	SameBoot bool // the machine did not restart since
-	// Unsynced: entries may have counted before they were synced (Config.Fsync was off). Unless Clean or SameBoot, the
-	// end of what was appended may be missing (safety rule 13).
+	Clean    bool // the log was closed by Close
+	SameBoot bool // the machine has not rebooted since the log was last written
+	// Unsynced means that entries may have been acknowledged before they were synced (Config.Fsync was off). Unless
+	// Clean or SameBoot is set, the end of the log may be missing (safety rule 13).
 	Unsynced  bool
-	TornBytes int64 // cut from the tail of the last segment
+	TornBytes int64 // bytes of a torn write that were truncated
 	BytesRead int64
 }
 

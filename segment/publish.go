@@ -6,7 +6,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// publish shows the written entries to readers and indexes them.
+// publish makes the written entries visible to readers and indexes them.
 func (l *Log) publish(cfg Config, s *seg, entries []NewEntry, end int64) {
 	l.mu.Lock()
 	pos, now := s.size, l.o.Now()
@@ -33,7 +33,7 @@ func (l *Log) publish(cfg Config, s *seg, entries []NewEntry, end int64) {
 		} else {
 			f.Payload = e.Data
 			f.Size = reservedSize + len(e.Data)
-			if e.Type == Gap { // check has looked at it
+			if e.Type == Gap { // already validated by check
 				_ = parseGapHead(&f, appendReserved(nil, Gap, e.Index, e.Term, f.BaseOffset, e.Data))
 			}
 		}
@@ -62,7 +62,7 @@ func (l *Log) publish(cfg Config, s *seg, entries []NewEntry, end int64) {
 	}
 }
 
-// note adds one entry, which stands at pos, to the picture in memory. mu is held; also used by recovery.
+// note adds the entry at position pos to the in-memory view. mu must be held, except during recovery.
 func (l *Log) note(s *seg, e Entry, pos int64, interval int) {
 	if e.Type == Gap {
 		l.noteGap(s, &e, pos)
@@ -91,7 +91,7 @@ func (l *Log) note(s *seg, e Entry, pos int64, interval int) {
 	l.nextIndex, l.nextOffset = s.nextIndex, s.nextOffset
 }
 
-// noteGap adds a gap. The ring, whose entries are one frame each, begins anew behind it.
+// noteGap adds a gap. It clears the ring, which can hold only frames of one entry each.
 func (l *Log) noteGap(s *seg, e *Entry, pos int64) {
 	l.recent.clear()
 	l.addRec(indexRec{
@@ -103,7 +103,7 @@ func (l *Log) noteGap(s *seg, e *Entry, pos int64) {
 	l.nextIndex, l.nextOffset = s.nextIndex, s.nextOffset
 }
 
-// noteGapRun adds a gap's indexes and terms. e has its payload, which was checked.
+// noteGapRun adds the indexes and terms of a gap. e must include its validated payload.
 func (l *Log) noteGapRun(e *Entry) {
 	for first, last := e.Index, e.Last(); first <= last; {
 		n := min(last-first+1, math.MaxUint32)
@@ -143,13 +143,13 @@ func (l *Log) noteReserved(index uint64, t Type, payload []byte) {
 	}
 }
 
-// mark is a record that says all up to the end is durable.
+// mark returns the index record that declares the active segment durable up to its end.
 func (l *Log) mark() *indexRec {
 	e := l.active().end()
 	return &indexRec{pos: e.pos, index: e.index, offset: e.offset, maxTS: e.maxTS, term: l.lastTerm(), kind: recDurable}
 }
 
-// flushIndexLogged: an index that cannot be written costs time at the next start, not data.
+// flushIndexLogged only logs an error: an incomplete index slows the next start, but loses no data.
 func (l *Log) flushIndexLogged(d *indexRec) {
 	if err := l.flushIndex(d); err != nil {
 		l.o.Logger.Warn("index not written", "dir", l.o.Dir, "error", err)

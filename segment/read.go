@@ -8,11 +8,10 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// maxRanges bounds the ranges of one ReadOffsets.
+// maxRanges limits the number of ranges that ReadOffsets returns.
 const maxRanges = 512
 
-// Entry reads the description of an entry (memory for recent ones, else a read near an index entry). The caller owns
-// Header and Payload.
+// Entry returns the description of an entry, from memory if it is recent. The caller owns Header and Payload.
 func (l *Log) Entry(index uint64) (Entry, error) {
 	l.mu.RLock()
 	if r := l.recent.get(index); r != nil && (r.typ == Batch || r.size == reservedSize) {
@@ -55,7 +54,7 @@ func (l *Log) Entry(index uint64) (Entry, error) {
 	return e, err
 }
 
-// own copies what aliases the walk's buffer.
+// clone returns the entry with its own copy of Header or Payload.
 func (h *head) own() Entry {
 	e := h.Entry
 	if e.Type == Batch {
@@ -66,9 +65,8 @@ func (h *head) own() Entry {
 	return e
 }
 
-// Scan calls f with each entry from index first on (or the gap that it lies in), in order, until f returns false or the
-// log ends. f owns the
-// entry's slices. Bytes of batches beyond their headers are not read.
+// Scan calls f with each entry in order, starting at index first or the gap that contains it, until f returns false. f
+// may keep the entry's slices. Of a batch, only the header is read.
 func (l *Log) Scan(first uint64, f func(Entry) bool) error {
 	index, more := first, true
 	for more {
@@ -111,7 +109,8 @@ func (l *Log) Scan(first uint64, f func(Entry) bool) error {
 	return nil
 }
 
-// SizeFrom is how many bytes the entries from index on take in the files; all when index lies below the first, 0 behind the last.
+// SizeFrom returns the size in bytes of the entries from index on. It is the whole size below the first entry, and 0
+// after the last.
 func (l *Log) SizeFrom(index uint64) (int64, error) {
 	switch {
 	case index > l.LastIndex():
@@ -137,8 +136,8 @@ func (l *Log) SizeFrom(index uint64) (int64, error) {
 	return n, nil
 }
 
-// ReadIndexes returns the frames of entries first.. as one range of one file: at most last, at most maxBytes unless
-// the first frame alone is larger. A gap that first lies in comes whole, and one that begins at or before last. Their bytes are not checked, see ReadFrames.
+// ReadIndexes returns the frames of entries first..last as one range of one file, up to maxBytes but at least one
+// frame. A gap that overlaps those entries is included whole. Unlike with ReadFrames, the bytes are not verified.
 func (l *Log) ReadIndexes(first, last uint64, maxBytes int) (Range, error) {
 	var r Range
 	err := l.settled(func(gen uint64) error {
@@ -159,12 +158,13 @@ func (l *Log) ReadIndexes(first, last uint64, maxBytes int) (Range, error) {
 	return r, err
 }
 
-// ReadOffsets returns stretches of batches from the one holding offset on, only batches that lie below limit
-// (NextOffset of the batch <= limit), at most maxBytes in all; when minOne, the first batch even if larger.
-// Reserved frames are never inside a range. ErrNotFound when offset < StartOffset or > NextOffset; no ranges at the
-// end. There are at most 512 ranges (compaction leaves gaps between them), so the end may not be reached although
-// maxBytes is not. What this process has not
-// written or checked lately is read and checked first (checked.go): ErrCorrupt says that this replica is damaged.
+// ReadOffsets returns ranges of batches, starting with the batch that contains offset. It includes only batches that
+// end at or below limit, up to maxBytes in total; with minOne, the first batch may be larger. Ranges never contain
+// reserved frames. There are at most maxRanges of them, so a read of a compacted log may stop before both limits.
+//
+// An offset outside StartOffset..NextOffset gives ErrNotFound, and NextOffset itself gives no ranges. Bytes that this
+// process has not recently written or verified are verified first (checked.go), and ErrCorrupt means that this replica
+// is corrupt.
 func (l *Log) ReadOffsets(offset, limit int64, maxBytes int, minOne bool) ([]Range, error) {
 	var out []Range
 	release := func() {
@@ -205,7 +205,8 @@ func (l *Log) ReadOffsets(offset, limit int64, maxBytes int, minOne bool) ([]Ran
 		}
 		return nil
 	})
-	if around != l.noCommands.Load() { // ExpectCommands came in between: a command may have passed for a batch
+	// ExpectCommands was called during the read, so a command may have been mistaken for a batch.
+	if around != l.noCommands.Load() {
 		release()
 		return l.ReadOffsets(offset, limit, maxBytes, minOne)
 	}
@@ -215,13 +216,13 @@ func (l *Log) ReadOffsets(offset, limit int64, maxBytes int, minOne bool) ([]Ran
 	return out, err
 }
 
-// nextBatches moves c over reserved frames and ends of segments to the next batch, and returns the last index of the
-// stretch of batches there. A cursor without segment: the log ends.
+// nextBatches advances c over reserved frames and segment ends to the next batch. last is the index of the last
+// consecutive batch from there. At the end of the log, the cursor has no segment.
 func (l *Log) nextBatches(c cursor) (at cursor, last uint64, err error) {
 	for {
 		l.mu.RLock()
 		end := c.s.end()
-		skip := uint64(0) // the entry behind the reserved frames at c
+		skip := uint64(0) // the first index after the reserved frames at c
 		if c.index >= end.index {
 			s, to := l.segmentFor(func(s *seg) bool { return s.firstIndex <= c.index })
 			switch {
@@ -231,7 +232,7 @@ func (l *Log) nextBatches(c cursor) (at cursor, last uint64, err error) {
 			case s.firstIndex == c.index:
 				c = s.begin()
 				l.mu.RUnlock()
-			default: // compaction made one segment of this and the next
+			default: // compaction has merged this segment with the next
 				l.mu.RUnlock()
 				if c, err = l.locateIndex(c.index); err != nil {
 					return cursor{}, 0, err
@@ -262,11 +263,11 @@ func (l *Log) nextBatches(c cursor) (at cursor, last uint64, err error) {
 	}
 }
 
-// reach returns the last boundary from c on such that entries are at most last, lie below limit and take at most
-// maxBytes; with minOne the first entry may be larger. It is c itself when nothing fits.
+// reach returns the furthest boundary after c such that the entries in between end at or before index last and offset
+// limit, and total at most maxBytes. With minOne the first entry may be larger. It returns c if nothing fits.
 func (l *Log) reach(c cursor, last uint64, limit int64, maxBytes int, minOne bool) (cursor, error) {
 	stop := c.pos + int64(max(maxBytes, 0))
-	// within: all that stands before this boundary fits.
+	// within reports whether everything before a boundary fits.
 	within := func(index uint64, offset, pos int64) bool { return index-1 <= last && offset <= limit && pos <= stop }
 	l.mu.RLock()
 	end := c.s.end()
@@ -291,7 +292,7 @@ func (l *Log) reach(c cursor, last uint64, limit int64, maxBytes int, minOne boo
 				return to, nil
 			}
 			if e.pos >= c.pos && within(r.first+uint64(i), e.baseOffset, e.pos) {
-				to := e.cursor(c.s, r.first+uint64(i)) // while the entry is sure to be this one
+				to := e.cursor(c.s, r.first+uint64(i)) // computed under mu, because the ring slot may be reused
 				l.mu.RUnlock()
 				return to, nil
 			}
@@ -310,7 +311,8 @@ func (l *Log) reach(c cursor, last uint64, limit int64, maxBytes int, minOne boo
 	})
 }
 
-// rangeOf pins the frames between two cursors of one segment, found in the given generation.
+// rangeOf pins the frames between two cursors of one segment, and remembers the end as a hint. gen is the layout
+// version in which the cursors were found.
 func (l *Log) rangeOf(c, to cursor, gen uint64) (Range, error) {
 	r, err := c.rangeTo(l.o.FS, to)
 	if err == nil {
@@ -319,7 +321,7 @@ func (l *Log) rangeOf(c, to cursor, gen uint64) (Range, error) {
 	return r, err
 }
 
-// hint remembers where a reader stopped, unless what it found may be gone by now.
+// hint remembers where a reader stopped, unless the layout has changed since version gen.
 func (l *Log) hint(at cursor, gen uint64) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

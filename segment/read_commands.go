@@ -2,34 +2,35 @@ package segment
 
 import "fmt"
 
-// A log with many commands (Options.ManyCommands) keeps in memory no word of where they stand: 16 bytes for each would grow without end.
-// ReadOffsets looks at the heads of the frames on its way instead, each once, and takes the batches between the commands.
+// A log with many commands (Options.ManyCommands) does not track their positions in memory, which would cost 16 bytes
+// each without limit. Instead, ReadOffsets walks over the frame headers once and collects the batches between the
+// commands.
 
-// ExpectCommands makes the log one with many commands from now on, as Options.ManyCommands does from its start.
+// ExpectCommands enables Options.ManyCommands on an open log.
 func (l *Log) ExpectCommands() {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
 	l.noCommands.Store(true)
 }
 
-// stretch is a run of batches in one segment, with nothing between them.
+// stretch is a sequence of adjacent batches in one segment.
 type stretch struct{ from, to cursor }
 
-// gather takes the batches that a read wants from the frames that it is shown in order.
+// collector selects the batches for a read from the frames that it receives in order.
 type gather struct {
-	limit  int64 // no batch that ends behind this offset
-	left   int   // bytes that may still be taken
-	minOne bool  // the first batch may be larger
-	room   int   // stretches that may still begin
+	limit  int64 // batches must end at or below this offset
+	left   int   // remaining bytes
+	minOne bool  // the first batch may exceed left
+	room   int   // remaining number of stretches
 	found  []stretch
-	inside bool // the frame before was taken
-	full   bool // no more is wanted
+	inside bool // the previous frame was selected
+	full   bool // a limit is reached
 
-	skipEmpty bool    // batches without records are not taken
+	skipEmpty bool    // skip batches without records
 	skipped   stretch // the last batch that was skipped, unless a batch below limit follows it
 }
 
-// take is called with each frame and returns false when no more is wanted.
+// take examines one frame. It returns false when a limit is reached.
 func (g *gather) take(h *head) bool {
 	if h.Type != Batch {
 		g.inside = false
@@ -58,7 +59,8 @@ func (g *gather) take(h *head) bool {
 	return true
 }
 
-// readAround shows g the frames from c on, and returns the batches that g takes. The caller releases them, also after an error.
+// collect passes the frames from c on to g, and returns the selected batches. The caller releases them, even after an
+// error.
 func (l *Log) readAround(c cursor, g *gather, gen uint64) (out []Range, err error) {
 	for {
 		if c, err = l.visit(c, g.take); err != nil {
@@ -74,7 +76,7 @@ func (l *Log) readAround(c cursor, g *gather, gen uint64) (out []Range, err erro
 			}
 			last := g.found[len(g.found)-1].to
 			l.hint(last, gen)
-			// With the commands between them: what is checked in one piece is remembered in one.
+			// Verify the commands in between too, so that the verified bytes form a single span.
 			if err := l.checkRange(out[len(out)-1].File, g.found[0].from, last); err != nil {
 				return out, err
 			}
@@ -89,8 +91,9 @@ func (l *Log) readAround(c cursor, g *gather, gen uint64) (out []Range, err erro
 	}
 }
 
-// visit calls f with the frames from c to the end of its segment until f returns false, and returns the cursor behind the last frame for
-// which it returned true. The last entries of the log are in memory; f must not keep a head, nor block.
+// visit calls f with the frames from c to the end of its segment, until f returns false. It returns the cursor after
+// the last frame for which f returned true. Recent entries are served from memory under mu, so f must neither block nor
+// keep the head.
 func (l *Log) visit(c cursor, f func(*head) bool) (cursor, error) {
 	l.mu.RLock()
 	end, r := c.s.end(), &l.recent
@@ -115,8 +118,8 @@ func (l *Log) visit(c cursor, f func(*head) bool) (cursor, error) {
 	return c, nil
 }
 
-// nextSegment returns the cursor at the beginning of the segment behind c, which stood at the end of its own. If that has grown since, it
-// returns c. A cursor without segment: the log ends.
+// nextSegment returns the cursor at which to continue after c, which was at the end of its segment. That is c itself if
+// the segment has grown since. At the end of the log, the cursor has no segment.
 func (l *Log) nextSegment(c cursor) (cursor, error) {
 	l.mu.RLock()
 	s, end := l.segmentFor(func(s *seg) bool { return s.firstIndex <= c.index })
@@ -136,5 +139,5 @@ func (l *Log) nextSegment(c cursor) (cursor, error) {
 	case s == c.s:
 		return cursor{}, fmt.Errorf("%w: entry %d is not behind the end of segment %d", errBadFrame, c.index, s.baseOffset)
 	}
-	return l.locateIndex(c.index) // compaction made one segment of this and the next
+	return l.locateIndex(c.index) // compaction has merged this segment with the next
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// ring keeps the descriptions of the last entries of the active segment, contiguous in index: what Raft, the followers
-// and the readers at the end ask for is answered without I/O. It grows as needed up to ringMax.
+// The ring caches the descriptions of the active segment's last entries, so that Raft, replication and consumers at the
+// end of the log need no I/O to locate them. It grows from ringMin to ringMax entries.
 const (
 	ringMin = 8
 	ringMax = 512
@@ -21,18 +21,18 @@ type ringEntry struct {
 	term       uint64
 	size       int32
 	typ        Type
-	header     [record.HeaderSize]byte // of a batch
+	header     [record.HeaderSize]byte // set only for a batch
 }
 
 type ring struct {
 	buf   []ringEntry
-	first uint64 // index of the oldest
+	first uint64 // index of the oldest entry
 	n     int
 }
 
 func (r *ring) at(i int) *ringEntry { return &r.buf[(int(r.first)+i)&(len(r.buf)-1)] }
 
-// get returns the entry, nil when the ring does not hold it.
+// get returns the entry, or nil if the ring does not have it.
 func (r *ring) get(index uint64) *ringEntry {
 	if index < r.first || index >= r.first+uint64(r.n) {
 		return nil
@@ -40,7 +40,7 @@ func (r *ring) get(index uint64) *ringEntry {
 	return r.at(int(index - r.first))
 }
 
-// push adds the entry with this index, which follows the last one, and returns it to be filled.
+// push adds the entry after the last one, and returns it for the caller to fill in.
 func (r *ring) push(index uint64) *ringEntry {
 	if r.n == 0 {
 		r.first = index
@@ -76,7 +76,7 @@ func (r *ring) cut(index uint64) {
 
 func (r *ring) clear() { r.n = 0 }
 
-// hints remember where sequential readers stopped, so that going on needs no search.
+// hints remembers where sequential readers stopped, so that their next read needs no search.
 type hints struct {
 	mu   sync.Mutex
 	at   [8]cursor

@@ -13,11 +13,11 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// Open recovers the log in o.Dir, or makes an empty one. On return all that the log holds is durable (safety rule 8).
+// Open recovers the log in o.Dir, or creates an empty one. On return, all of its entries are durable (safety rule 8).
 //
-// After Close it reads the state file alone. Otherwise what the state file covers is taken as it is, of the segment
-// that goes on beyond it the index says what more was synced, and only the rest is read and checked, CRCs too. The
-// end of the last segment may be torn and is cut there; anything else that does not check is ErrCorrupt (rule 12).
+// After a clean Close, Open reads only the state file. Otherwise it trusts what the state file covers and what the
+// index marks as durable, and verifies the rest. A torn write at the end of the last segment is truncated. Any other
+// invalid data gives ErrCorrupt (rule 12).
 func Open(o Options) (*Log, error) {
 	o = o.withDefaults()
 	l := &Log{o: o}
@@ -40,7 +40,7 @@ func (l *Log) open() error {
 	}
 	st, stateErr := l.loadState()
 	if stateErr != nil {
-		// What it said can be read from the segments, but for the log start, which the caller has in a checkpoint.
+		// The segments contain the same information, except for the log start, which the caller has in a checkpoint.
 		l.o.Logger.Error("state file is damaged; reading all segments", "dir", l.o.Dir, "error", stateErr)
 		st = nil
 	}
@@ -53,7 +53,8 @@ func (l *Log) open() error {
 	if err != nil {
 		return err
 	}
-	l.rec.Unsynced = !l.config().Fsync // to be believed when the state file is lost only: without Fsync there is one
+	// This value is used only if the state file was lost. A log written without Fsync always has one.
+	l.rec.Unsynced = !l.config().Fsync
 	if st != nil {
 		l.adopt(st)
 		l.rec.Unsynced = l.persisted.unsynced
@@ -68,7 +69,7 @@ func (l *Log) open() error {
 	if err := l.recoverSegments(st, bases); err != nil {
 		return err
 	}
-	if stateErr != nil { // it may be readable the next time
+	if stateErr != nil { // the file may be readable at the next start, so it must be replaced
 		l.persisted.valid, l.persisted.unsure = true, true
 	}
 	if l.distrusted {
@@ -77,28 +78,30 @@ func (l *Log) open() error {
 		}
 		l.distrusted = false
 	}
-	if err := l.forgetJournaled(); err != nil { // all of it is in the files now, and synced
+	if err := l.forgetJournaled(); err != nil { // the log's own files now have everything, durably
 		return err
 	}
-	if !l.rec.Clean { // a process that was killed may have made files whose names are not durable
+	// A killed process may have created files whose directory entries are not durable.
+	if !l.rec.Clean {
 		if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 			return fmt.Errorf("sync the folder: %w", err)
 		}
-		if st == nil { // nor the folder's own, perhaps
+		if st == nil { // the same may be true of the directory itself
 			if err := l.o.FS.SyncDir(filepath.Dir(l.o.Dir)); err != nil {
 				return fmt.Errorf("sync the folder above: %w", err)
 			}
 		}
 	}
-	l.startOffset = min(l.startOffset, l.nextOffset) // what it named may be lost without Config.Fsync
+	// Without Config.Fsync, the records up to the log start may be lost.
+	l.startOffset = min(l.startOffset, l.nextOffset)
 	if last := l.lastIndex(); l.o.DurableIndex > last {
 		return fmt.Errorf("%w: entries up to %d were durable, the log ends at %d", ErrCorrupt, l.o.DurableIndex, last)
 	}
 	return nil
 }
 
-// restoreJournaled writes into the log's files what they may lack of what the journal holds, after a failure in this
-// process. What an earlier process left was written when the journal was opened.
+// restoreJournaled replays the log's journal records, which its files may lack after a failure in this process. The
+// records of an earlier process were replayed by OpenJournal.
 func (l *Log) restoreJournaled() error {
 	j := l.o.Sync.journal
 	if j == nil {
@@ -112,8 +115,8 @@ func (l *Log) restoreJournaled() error {
 	return j.restore(l.name)
 }
 
-// forgetJournaled has the journal forget what it holds of the log; durable on return. All of it that is still wanted is
-// synced in the log's own files.
+// forgetJournaled durably drops the log's journal records. All data that is still wanted must be synced in the log's
+// own files.
 func (l *Log) forgetJournaled() error {
 	if l.name == "" {
 		return nil
@@ -121,8 +124,8 @@ func (l *Log) forgetJournaled() error {
 	return l.o.Sync.journal.forget(l.name)
 }
 
-// flushJournaled syncs the active segment's file. It takes no lock of the writer: one that waits for the journal may be
-// waiting for this. Closed segments were synced when they were closed, and a deleted log needs nothing.
+// flushJournaled syncs the active segment. It must not take wmu, because a writer that waits for the journal may be
+// waiting for this flush. Closed segments are already synced, and a deleted log needs nothing.
 func (l *Log) flushJournaled() error {
 	if _, err := l.o.FS.Stat(l.o.Dir); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -138,7 +141,7 @@ func (l *Log) flushJournaled() error {
 	}
 	f, err := s.pin(l.o.FS)
 	if errors.Is(err, ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
-		return nil // truncated away, which synced what was before, or deleted with the log
+		return nil // removed by a truncation, which synced the rest, or deleted with the log
 	}
 	if err != nil {
 		return err
@@ -156,8 +159,8 @@ func (l *Log) flushJournaled() error {
 	return nil
 }
 
-// listFiles returns the base offsets of the segment files in order, and deletes leftovers: deleted segments, temporary
-// files, and what stands before the first segment of the state file.
+// listFiles returns the sorted base offsets of the segment files. It deletes leftovers: deleted segments, temporary
+// files, and files before the first segment in the state file.
 func (l *Log) listFiles(st *state, stateErr error) ([]int64, error) {
 	entries, err := l.o.FS.ReadDir(l.o.Dir)
 	if err != nil {
@@ -208,13 +211,13 @@ func (l *Log) listFiles(st *state, stateErr error) ([]int64, error) {
 		}
 	}
 	slices.Sort(bases)
-	if len(swaps) > 0 && isIO(stateErr) { // only it knows which file of a compaction counts
+	if len(swaps) > 0 && isIO(stateErr) { // only the state file knows which file of a compaction is current
 		return nil, stateErr
 	}
 	if err := l.finishSwaps(st, swaps); err != nil {
 		return nil, err
 	}
-	if st != nil { // segments that were merged into the one before them
+	if st != nil { // remove segments that were merged into their predecessor
 		bases = slices.DeleteFunc(bases, func(b int64) bool {
 			merged := st.mergedAway(b)
 			if merged {
@@ -231,7 +234,7 @@ func (l *Log) listFiles(st *state, stateErr error) ([]int64, error) {
 	return bases, nil
 }
 
-// adopt takes the picture of the state file.
+// applyState initializes the in-memory view from the state file.
 func (l *Log) adopt(st *state) {
 	l.startOffset, l.firstIndex, l.prevTerm = st.startOffset, st.firstIndex, st.prevTerm
 	l.nextIndex, l.nextOffset = st.nextIndex, st.nextOffset
@@ -245,8 +248,8 @@ func (l *Log) adopt(st *state) {
 	l.rec.SameBoot = st.boot == l.o.BootID && st.boot != ""
 }
 
-// recoverSegments goes through the files in order: those that the state covers, the one that it covers in part, and
-// those behind.
+// recoverSegments recovers the files in order: those that the state file covers, the one that it covers partly, and the
+// later ones.
 func (l *Log) recoverSegments(st *state, bases []int64) error {
 	covered := 0
 	if st != nil {
@@ -294,7 +297,7 @@ func (l *Log) recoverSegments(st *state, bases []int64) error {
 	return nil
 }
 
-// openClean takes the state file's word when the last file is as Close left it.
+// openClean trusts the state file if the last segment still has the size that Close recorded.
 func (l *Log) openClean() (done bool, err error) {
 	if s := l.active(); s != nil {
 		fi, err := l.o.FS.Stat(s.logPath())

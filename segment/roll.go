@@ -2,8 +2,8 @@ package segment
 
 import "fmt"
 
-// Roll closes the active segment, if it holds a batch, so that retention can delete it. What it held is durable on
-// return; the next append makes a new segment. OnRoll's function is called.
+// Roll closes the active segment if it has a batch, so that retention can delete it. On return the segment is durable,
+// and the OnRoll function has been called.
 func (l *Log) Roll() error {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
@@ -19,8 +19,8 @@ func (l *Log) Roll() error {
 	return l.roll()
 }
 
-// roll closes the active segment and makes an empty one. On return the old one is durable, without preallocated
-// space, with a complete index, and the state file covers it. Four syncs.
+// roll closes the active segment and creates an empty one. On return the old segment is durable, has no preallocated
+// space and a complete index, and is covered by the state file. This costs four syncs.
 func (l *Log) roll() error {
 	if err := l.openActive(0); err != nil {
 		return err
@@ -30,11 +30,11 @@ func (l *Log) roll() error {
 	}
 	old := l.active()
 	if err := l.create(l.nextIndex); err != nil {
-		return err // the old segment stays the active one; its space is preallocated again
+		return err // the old segment stays active, and preallocates space again
 	}
 	old.unpin()
 	if err := l.writeState(l.stateAt(old.end(), 0)); err != nil {
-		// The state of before is still true, only recovery takes longer.
+		// The previous state file is still valid. Recovery only takes longer.
 		l.o.Logger.Warn("state not written", "dir", l.o.Dir, "error", err)
 	}
 	l.o.Logger.Debug("rolled segment", "dir", l.o.Dir, "base_offset", l.nextOffset, "base_index", l.nextIndex)
@@ -44,7 +44,7 @@ func (l *Log) roll() error {
 	return nil
 }
 
-// settle releases the active segment's preallocated space and makes it and its index durable.
+// sealActive releases the active segment's preallocated space, and makes the segment and its index durable.
 func (l *Log) settle() error {
 	s := l.active()
 	if l.allocated != s.size {
@@ -67,13 +67,13 @@ func (l *Log) settle() error {
 		l.o.Logger.Warn("index not written", "dir", l.o.Dir, "error", err)
 	}
 	if l.idx.f != nil {
-		_ = l.idx.f.Close() // it can be rebuilt
+		_ = l.idx.f.Close() // the index can be rebuilt
 		l.idx.f = nil
 	}
 	return nil
 }
 
-// syncActive makes the open active segment durable.
+// syncActive makes the active segment durable.
 func (l *Log) syncActive() error {
 	s := l.active()
 	if err := l.openActive(s.nextIndex); err != nil {
@@ -89,7 +89,7 @@ func (l *Log) syncActive() error {
 	return nil
 }
 
-// Sync makes all that was written durable.
+// Sync makes all appended entries durable.
 func (l *Log) Sync() error {
 	l.wmu.Lock()
 	if err := l.usable(); err != nil {
@@ -110,7 +110,7 @@ func (l *Log) Sync() error {
 	}
 	defer s.unpin()
 	a.File = f
-	err = l.o.Sync.Sync(a) // appends go on meanwhile
+	err = l.o.Sync.Sync(a) // appends continue meanwhile
 
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
@@ -129,7 +129,7 @@ func (l *Log) Sync() error {
 	return nil
 }
 
-// flushBackground is Sync on behalf of the Syncer.
+// flushBackground runs Sync for the background flush, and schedules another one if necessary.
 func (l *Log) flushBackground() {
 	err := l.Sync()
 	l.wmu.Lock()
@@ -140,7 +140,7 @@ func (l *Log) flushBackground() {
 	}
 }
 
-// Abandon closes the files without a clean mark: the next Open says of the log what this one said (Recovery).
+// Abandon closes the files without marking the log as clean, so the next Open reports the same Recovery as this one.
 func (l *Log) Abandon() {
 	l.o.Sync.forget(l)
 	l.wmu.Lock()
@@ -151,7 +151,7 @@ func (l *Log) Abandon() {
 	}
 }
 
-// closeFiles is the end of Close. wmu is held.
+// closeFiles closes the active segment and its index. wmu must be held.
 func (l *Log) closeFiles() {
 	if l.idx.f != nil {
 		_ = l.idx.f.Close()
@@ -164,8 +164,8 @@ func (l *Log) closeFiles() {
 	}
 }
 
-// Close syncs, releases preallocated space, writes the clean mark and closes the files. Ranges handed out stay
-// readable until they are released. After a failure there is no clean mark, and the error says why.
+// Close syncs the log, releases preallocated space, marks the log as clean, and closes the files. Existing ranges stay
+// readable until they are released. A failed log is not marked as clean, and Close returns its error.
 func (l *Log) Close() error {
 	l.o.Sync.forget(l)
 	l.wmu.Lock()

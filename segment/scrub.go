@@ -9,30 +9,30 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// scrubStep is how much is read between two calls of Scrub's pace, a frame more or less.
+// scrubStep is roughly how many bytes are read between two calls of pace.
 const scrubStep = 256 << 10
 
-// Scrub reads the whole log as it is now and checks every byte of it: headers, frames, and the records of the indexes of
-// closed segments, which it writes anew where they do not check. pace is called after each step with the number of bytes
-// read; its error ends the scrub. It returns ErrCorrupt when the log is damaged. Reads and appends go on meanwhile; the
-// files are opened apart, and the system is told that their pages are not worth keeping for this.
+// Scrub verifies every byte of the log: headers, frames, and the indexes of closed segments. It rebuilds corrupt
+// indexes, and returns ErrCorrupt if the log itself is corrupt. pace is called after each step with the number of bytes
+// read; an error from it aborts the scrub. Reads and appends continue meanwhile. The files are opened separately, with
+// advice to the kernel not to cache their pages for this read.
 func (l *Log) Scrub(pace func(bytes int) error) error {
 	l.mu.RLock()
 	segs := append([]*seg(nil), l.segs...)
 	l.mu.RUnlock()
 	for _, s := range segs {
-		var from *cursor // where the last step ended: a truncation repeats no more than a step
+		var from *cursor // where the last step ended, so that a retry repeats only one step
 		for done := false; !done; {
 			read := 0
 			err := l.settled(func(uint64) (err error) {
 				from, read, done, err = l.scrubFrom(s, from)
-				if err != nil && s.isGone() { // its name is another's now
+				if err != nil && s.isGone() { // another file may have its name now
 					return errGone
 				}
 				return err
 			})
 			if errors.Is(err, ErrNotFound) {
-				break // deleted or cut meanwhile
+				break // deleted or truncated meanwhile
 			}
 			if err != nil {
 				return err
@@ -48,7 +48,7 @@ func (l *Log) Scrub(pace func(bytes int) error) error {
 	return nil
 }
 
-// scrubFrom checks the next step of a segment; from nil: its header and the first.
+// scrubFrom verifies the next step of a segment. If from is nil, it begins with the header.
 func (l *Log) scrubFrom(s *seg, from *cursor) (to *cursor, read int, done bool, err error) {
 	f, err := s.open(l.o.FS, os.O_RDONLY)
 	if err != nil {
@@ -77,7 +77,7 @@ func (l *Log) scrubFrom(s *seg, from *cursor) (to *cursor, read int, done bool, 
 		}
 	}
 	if c.pos > end.pos {
-		return from, 0, true, nil // cut meanwhile: what came since was written by this process
+		return from, 0, true, nil // truncated meanwhile; this process wrote everything after that
 	}
 	now := l.o.Now()
 	next, err := l.checkFrames(f, c, end, scrubStep)
@@ -88,7 +88,7 @@ func (l *Log) scrubFrom(s *seg, from *cursor) (to *cursor, read int, done bool, 
 	return &next, int(next.pos - c.pos), next.pos >= end.pos, nil
 }
 
-// isIO: the file could not be read, which says nothing about its bytes.
+// isIO reports whether a file could not be read, as opposed to having invalid content.
 func isIO(err error) bool {
 	_, ok := errors.AsType[*fs.PathError](err)
 	return ok

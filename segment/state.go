@@ -13,19 +13,19 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// The file `state` holds what is known of the log up to some durable entry, so that Open need not read it again. It is
-// replaced atomically at each roll, on a clean close, before any truncation of what it covers, and whenever the log
-// start moves; a log without it is read as a whole. Integers are big endian:
+// The file `state` describes the log up to some durable entry, so that Open need not read that part. It is replaced
+// atomically at each roll, on a clean close, before truncating anything that it covers, and when the log start moves.
+// Without it, Open reads the whole log. Integers are big endian:
 //
 //	offset size field
 //	     0    8 "BALSASTA"
-//	     8    4 format version = 2, or 3: the reserved runs lack the commands (Options.ManyCommands)
-//	    12    4 flags: 1 closed cleanly, 2 a reset is under way (files are to be deleted), 4 what is appended is not
-//	          synced before it counts (Config.Fsync was off)
+//	     8    4 format version = 2, or 3 if the reserved runs omit commands (Options.ManyCommands)
+//	    12    4 flags: 1 closed cleanly, 2 a reset is in progress (the files must be deleted), 4 appends are
+//	          acknowledged before they are synced (Config.Fsync was off)
 //	    16    8 log start offset
 //	    24    8 index of the first entry
 //	    32    8 term of the entry before it
-//	    40    8 next index   ) the end of what is covered
+//	    40    8 next index   ) the end of the covered part
 //	    48    8 next offset  )
 //	    56    8 term of the last entry
 //	    64    4 length of the boot id, then the boot id
@@ -35,14 +35,14 @@ import (
 //	       4+.. reserved runs:  first index (8), count (4), type (1)
 //	       4+.. configurations: index (8), length (4), payload
 //	          from version 2 on: 8 offset below which the log is compacted, 8 end of the last compaction, 8 its horizon,
-//	          8 tombstones and markers that it left
+//	          8 number of tombstones and markers that it kept
 //	          4 CRC-32C of all before
 //
-// The last segment may go on beyond its recorded size: recovery starts there.
+// The last segment may be longer than its recorded size. Recovery starts at that size.
 const (
 	stateMagic   = "BALSASTA"
 	stateVersion = 2
-	stateSparse  = 3 // only of logs in data folders that older versions refuse
+	stateSparse  = 3 // used only in data directories that older releases refuse to open
 	maxState     = 256 << 20
 
 	stateClean     = 1
@@ -52,11 +52,11 @@ const (
 
 type termStart struct {
 	term   uint64
-	index  uint64 // of the first entry
-	offset int64  // next offset at that place
+	index  uint64 // the term's first entry
+	offset int64  // the offset of the next record at that entry
 }
 
-// run is a stretch of reserved frames of one type.
+// run is a sequence of adjacent reserved frames of one type.
 type run struct {
 	first uint64
 	n     uint32
@@ -80,7 +80,7 @@ type state struct {
 	segs        []segInfo
 	terms       []termStart
 	runs        []run
-	noCommands  bool // runs lack the commands
+	noCommands  bool // runs omits commands
 	configs     []configEntry
 	cleaned     Cleaned
 }
@@ -211,8 +211,8 @@ func (l *Log) loadState() (*state, error) {
 	return decodeState(b)
 }
 
-// stateAt describes the log up to c, a frame boundary below which all is durable. wmu is held, mu is not: all but what readers note of a
-// segment is changed by the writer only.
+// stateAt describes the log up to c, below which everything must be durable. wmu must be held, and mu must not. stateAt
+// takes mu itself, because readers update a few fields of a segment.
 func (l *Log) stateAt(c cursor, flags uint32) *state {
 	if l.persisted.unsynced && flags&stateClean == 0 {
 		flags |= stateUnsynced
@@ -267,11 +267,11 @@ func (l *Log) stateAt(c cursor, flags uint32) *state {
 	return st
 }
 
-// writeState makes st durable. wmu is held.
+// writeState durably replaces the state file. wmu must be held.
 func (l *Log) writeState(st *state) error {
 	if err := vfs.WriteFile(l.o.FS, l.o.Dir, l.statePath(), st.encode()); err != nil {
 		if now, rerr := l.loadState(); rerr != nil || now != nil && bytes.Equal(now.encode(), st.encode()) {
-			l.persisted.valid, l.persisted.unsure = true, true // it is there all the same, or may be
+			l.persisted.valid, l.persisted.unsure = true, true // the new file may be on disk despite the error
 		}
 		return fmt.Errorf("segment: write state: %w", err)
 	}

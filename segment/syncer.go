@@ -10,27 +10,25 @@ import (
 	"github.com/balsa-broker/balsa/internal/wake"
 )
 
-// flushInterval and flushBytes bound what a log under the `replicated` policy leaves unsynced.
+// flushInterval and flushBytes limit how much a log leaves unsynced with flush.policy=replicated.
 const (
 	flushInterval = time.Second
 	flushBytes    = 1 << 20
 )
 
-// Syncer is the one component of a broker that makes appended bytes durable, so that the syncs of many partitions
-// can be shared. Logs hand it the range they wrote; how it becomes durable is the Syncer's business.
-//
-// It syncs the file itself, a bounded number of files at a time. Small appends go to the journal instead, if there is one, and
-// their files are synced later.
+// Syncer makes the appends of all logs on a broker durable, so that partitions can share syncs. It syncs a limited
+// number of files at a time. If it has a journal, small appends are written to that instead, and their files are synced
+// later.
 type Syncer struct {
-	// OnSync, set before the first sync or not at all, is told how long each sync of a file took, also one that failed. Calls
-	// overlap.
+	// OnSync receives the duration of each file sync, including failed ones. It may be called concurrently. Set it
+	// before the first sync.
 	OnSync func(time.Duration)
 
 	slots       chan struct{}
 	journal     *Journal
 	journalFrom int32
 
-	asking atomic.Int32 // appends that wait for their bytes to be durable
+	asking atomic.Int32 // number of appends that are waiting to become durable
 
 	mu    sync.Mutex
 	files map[vfs.File]*fileSync
@@ -40,11 +38,11 @@ type Syncer struct {
 	syncs, waits, nanos, failures atomic.Uint64
 }
 
-// fileSync is the syncs of one file: at most one runs and one waits to start. Whoever comes while one runs joins the
-// one that waits: only a sync that starts after the write covers it.
+// fileSync coordinates the syncs of one file: at most one is running and one is waiting. A caller that arrives during a
+// sync joins the waiting one, because only a sync that starts after a write covers it.
 //
-// After a sync that failed every later one of the file fails, too: the system tells the error once, and the pages that
-// it lost count as clean (safety rule 8).
+// After a failed sync, all later syncs of the file fail too. The kernel reports the error only once, and marks the lost
+// pages as clean (safety rule 8).
 type fileSync struct {
 	running bool
 	next    *syncRound
@@ -56,7 +54,7 @@ type syncRound struct {
 	err  error
 }
 
-// Append says what one log wrote.
+// Append describes the bytes that one log has written.
 type Append struct {
 	File vfs.File
 	Pos  int64
@@ -64,26 +62,28 @@ type Append struct {
 }
 
 const (
-	// journalFrom is how many appends must wait at once for the journal to be made: a broker that does little needs none.
+	// journalFrom is how many appends must be waiting at once before the journal is created. An idle broker needs none.
 	journalFrom = 4
-	// maxJournaled is the largest append that is journaled: writing a larger one twice costs more than its sync.
+	// maxJournaled is the size of the largest journaled append. Writing a larger one twice costs more than its own
+	// sync.
 	maxJournaled = 32 << 10
 )
 
-// UseJournal gives the Syncer a journal, for small appends from the moment on when from of them (0: 4; negative: never) wait at
-// once. Logs that are opened get from it what an earlier journal left of them. Call it before any log is opened.
+// UseJournal makes the Syncer use j for small appends, starting when from appends are waiting at once (0: the default;
+// negative: never). In any case, logs recover their saved records from j when they are opened. Call it before opening
+// any log.
 func (s *Syncer) UseJournal(j *Journal, from int) {
 	s.journal, s.journalFrom = j, int32(cmp.Or(from, journalFrom))
 	j.onSync = s.OnSync
 }
 
-// syncAppend is Sync of bytes which the active segment of l was just given: file or journal, whichever is faster. Only a whole
-// append is journaled: a part may be taken back (see Log.undo).
+// syncAppend makes bytes durable that were just written to l's active segment, through the journal or by a sync of the
+// file. Only a whole append is journaled, because a part may be rolled back (see Log.undo).
 func (s *Syncer) syncAppend(l *Log, pos int64, data [][]byte, size int, whole bool) error {
 	if vfs.DeferSync(l.file) {
 		return nil
 	}
-	defer wake.Busy() // behind the wait, which may have moved the goroutine to another thread
+	defer wake.Busy() // deferred, because the goroutine may be on another thread after the wait
 	if l.name == "" || s.journalFrom < 0 {
 		return s.Sync(Append{File: l.file, Pos: pos, Len: size})
 	}
@@ -113,8 +113,8 @@ func NewSyncer(parallel int) *Syncer {
 	}
 }
 
-// Sync returns when the range is durable, or with the error that says it may not be: then the file's pages are not
-// to be believed (safety rule 8). Concurrent calls for one file share a sync.
+// Sync returns when the range is durable. After an error, the file's cached pages cannot be trusted (safety rule 8).
+// Concurrent calls for one file share a sync.
 func (s *Syncer) Sync(a Append) error {
 	s.mu.Lock()
 	s.waits.Add(1)
@@ -147,7 +147,7 @@ func (s *Syncer) Sync(a Append) error {
 	return r.err
 }
 
-// after starts the sync that gathered waiters during the one that ended with err.
+// after finishes a sync that ended with err, and starts the waiting one if there is any.
 func (s *Syncer) after(f vfs.File, fs *fileSync, err error) {
 	s.mu.Lock()
 	if err != nil {
@@ -170,7 +170,7 @@ func (s *Syncer) after(f vfs.File, fs *fileSync, err error) {
 	go func() {
 		s.slots <- struct{}{}
 		s.mu.Lock()
-		r := fs.next // joined until now
+		r := fs.next // callers could join until now
 		fs.next = nil
 		s.mu.Unlock()
 		r.err = s.sync(f)
@@ -180,7 +180,7 @@ func (s *Syncer) after(f vfs.File, fs *fileSync, err error) {
 	}()
 }
 
-// dismiss forgets a file that is closed.
+// release drops the state of a file that is being closed.
 func (s *Syncer) dismiss(f vfs.File) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -210,7 +210,7 @@ func (s *Syncer) sync(f vfs.File) error {
 	return err
 }
 
-// later has l flushed in the background within flushInterval.
+// scheduleFlush makes the background flush sync l within flushInterval.
 func (s *Syncer) later(l *Log) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -223,7 +223,7 @@ func (s *Syncer) later(l *Log) {
 	}
 }
 
-// forget takes l from the list of the background flush.
+// forget removes l from the background flush.
 func (s *Syncer) forget(l *Log) {
 	s.mu.Lock()
 	delete(s.dirty, l)
@@ -248,16 +248,16 @@ func (s *Syncer) flush() {
 	wg.Wait()
 }
 
-// SyncerStats counts since the start.
+// SyncerStats holds a Syncer's counters.
 type SyncerStats struct {
-	Syncs    uint64        // file syncs done
-	Requests uint64        // ranges made durable; more than Syncs when they were shared
+	Syncs    uint64        // completed file syncs
+	Requests uint64        // ranges made durable; exceeds Syncs when syncs are shared
 	Failures uint64        // syncs that failed
-	Time     time.Duration // sum over the syncs
+	Time     time.Duration // total duration of the file syncs
 
 	Journaled    uint64 // appends that the journal made durable
 	JournalSyncs uint64 // syncs of the journal
-	JournalBytes uint64 // written to the journal
+	JournalBytes uint64 // bytes written to the journal
 }
 
 // Stats returns the counters.

@@ -12,8 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// recoverSegment brings one segment file that the state file does not cover, or not to its end, into the picture. s
-// is in l.segs already when covered. last: its end may be torn.
+// recoverSegment adds a segment file that the state file does not cover completely to the in-memory view. If covered is
+// set, s is already in l.segs. Only the last segment may end with a torn write.
 func (l *Log) recoverSegment(s *seg, covered, last bool) error {
 	f, err := s.pin(l.o.FS)
 	if err != nil {
@@ -24,7 +24,7 @@ func (l *Log) recoverSegment(s *seg, covered, last bool) error {
 	if err != nil {
 		return err
 	}
-	// Asked before anything is read: what was read counts as data.
+	// DataEnd comes before any read, because a hole that was read is reported as data.
 	t := &tail{f: f, size: size, hole: size - max(vfs.DataEnd(f, s.size, size), min(s.size, size)), read: &l.rec.BytesRead}
 	if covered && s.size == 0 { // it was empty when the state was written
 		s.segInfo = segInfo{baseOffset: s.baseOffset, maxTS: -1, maxTSOffset: -1}
@@ -56,7 +56,7 @@ func (l *Log) recoverSegment(s *seg, covered, last bool) error {
 	return l.recoverTail(s, t, last)
 }
 
-// enter adds a segment with a sound header to the picture.
+// enter adds a segment with a valid header to the in-memory view.
 func (l *Log) enter(s *seg, h fileHeader, headerSize int64) error {
 	if h.baseOffset != s.baseOffset {
 		return fmt.Errorf("%w: the header says segment %d", ErrCorrupt, h.baseOffset)
@@ -83,14 +83,14 @@ func (l *Log) enter(s *seg, h fileHeader, headerSize int64) error {
 	return nil
 }
 
-// recoverHeadless: the last file has no sound header, which is written together with the first entries. Nothing of
-// it was ever durable, or there would be.
+// recoverHeadless recovers a last segment without a valid header. The header is written with the first entries, so
+// unless the file is corrupt, none of its entries was ever durable.
 func (l *Log) recoverHeadless(s *seg, t *tail, cause error) error {
 	if l.nextIndex != 0 && s.baseOffset != l.nextOffset {
 		return fmt.Errorf("%w: %w", ErrCorrupt, cause)
 	}
 	if l.nextIndex == 0 && s.baseOffset != 0 && len(l.segs) == 0 && !l.persisted.valid {
-		return fmt.Errorf("%w: %w", ErrCorrupt, cause) // not the first file of a log, and nothing before it
+		return fmt.Errorf("%w: %w", ErrCorrupt, cause) // it is not a log's first segment, but no earlier one exists
 	}
 	known, err := l.indexedDurably(s)
 	if err != nil {
@@ -124,12 +124,12 @@ func (l *Log) recoverHeadless(s *seg, t *tail, cause error) error {
 	}
 	s.headerSize = int64(len(l.header(s)))
 	l.segs = append(l.segs, s)
-	l.recent.clear() // it holds the active segment's entries only
+	l.recent.clear() // the ring holds only entries of the active segment
 	l.idx = indexWriter{s: s, lastPos: s.headerSize}
 	return nil
 }
 
-// indexedDurably says whether the index of s, whose header cannot be read, knows of durable entries.
+// indexedDurably reports whether the index of s, whose header is unreadable, contains a mark.
 func (l *Log) indexedDurably(s *seg) (bool, error) {
 	f, err := l.o.FS.OpenFile(s.indexPath(), os.O_RDONLY, 0)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -161,7 +161,7 @@ func (l *Log) indexedDurably(s *seg) (bool, error) {
 	}
 }
 
-// corrupt: a bad frame where a sound one has to be is corruption. Other errors stay what they are.
+// asCorrupt turns errBadFrame into ErrCorrupt, for places where a valid frame must exist. Other errors are unchanged.
 func corrupt(err error) error {
 	if errors.Is(err, errBadFrame) {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
@@ -176,7 +176,7 @@ func unlessEOF(err error) error {
 	return err
 }
 
-// replayIndex takes from the index what was durable beyond the state file's word, and has l.idx go on behind it.
+// replayIndex adds the entries that the index marks as durable beyond the state file, and resumes l.idx after them.
 func (l *Log) replayIndex(s *seg, f vfs.File, size int64) error {
 	n, kept, mark, err := l.openIndex(s)
 	if err != nil {
@@ -203,7 +203,7 @@ func (l *Log) replayIndex(s *seg, f vfs.File, size int64) error {
 		}
 		prev = r.pos
 		switch {
-		case r.kind == recReserved && r.pos >= s.size: // the state has those before
+		case r.kind == recReserved && r.pos >= s.size: // the state file covers the earlier ones
 			seen = append(seen, r)
 		case r.kind == recDurable && r.pos > size:
 			return fmt.Errorf("%w: %d bytes were durable, there are %d", ErrCorrupt, r.pos, size)
@@ -219,9 +219,9 @@ func (l *Log) replayIndex(s *seg, f vfs.File, size int64) error {
 	return l.resumeIndex(s, n, kept, mark)
 }
 
-// replay adds the stretch up to a durable record to the picture, in which seen are the reserved frames.
+// replay adds the entries up to the mark end to the in-memory view. seen lists the reserved frames among them.
 func (l *Log) replay(s *seg, f vfs.File, seen []indexRec, end indexRec) error {
-	if len(l.terms) == 0 && end.index > s.nextIndex { // no record says the term of a batch that comes first
+	if len(l.terms) == 0 && end.index > s.nextIndex { // no index record gives the term of a batch at the start of the log
 		_, err := walk(f, s.end(), end.pos, false, func(h *head) bool {
 			l.noteTerm(h.Term, h.Index, h.BaseOffset)
 			return false
@@ -261,7 +261,7 @@ func (l *Log) replay(s *seg, f vfs.File, seen []indexRec, end indexRec) error {
 	return nil
 }
 
-// recoverTail reads and checks all frames from s.size on, cuts a torn end, and makes the rest durable.
+// recoverTail verifies all frames from s.size on, truncates a torn write, and makes the rest durable.
 func (l *Log) recoverTail(s *seg, t *tail, last bool) error {
 	interval := l.config().IndexIntervalBytes
 	durable := s.size
@@ -309,7 +309,7 @@ func (l *Log) recoverTail(s *seg, t *tail, last bool) error {
 	return nil
 }
 
-// tailEnd decides what the bad frame at c is: the end, a torn write to be cut, or corruption.
+// tailEnd handles the bad frame at c, which is the end of the data, a torn write to truncate, or corruption.
 func (l *Log) tailEnd(s *seg, t *tail, c cursor, last bool, cause error) error {
 	used, err := t.used(c.pos)
 	if err != nil || used == 0 {
@@ -329,9 +329,10 @@ func (l *Log) tailEnd(s *seg, t *tail, c cursor, last bool, cause error) error {
 	return nil
 }
 
-// judge returns an error when the bad frame at c cannot be a torn write: it was known durable, or a sound frame stands behind it. While
-// the machine ran through (same boot) any proves that; after a power cut of a log that was written under Config.Fsync one that
-// the journal had, or that stands further behind than one write leaves unsynced; without Fsync none, for pages reach the disk in any order.
+// checkTorn returns ErrCorrupt if the bad frame at c cannot be a torn write, because it was known to be durable or
+// because of what follows it. Without a reboot, any later valid frame proves corruption. After a power loss with
+// Config.Fsync, a later append in the journal does, or a valid frame more than maxUnsynced later. Without Fsync nothing
+// does, because pages reach the disk in any order.
 func (l *Log) judge(t *tail, c cursor, cause error) error {
 	if l.o.DurableIndex >= max(c.index, 1) {
 		return fmt.Errorf("%w: %w, and entries up to %d were durable", ErrCorrupt, cause, l.o.DurableIndex)

@@ -14,37 +14,38 @@ import (
 
 const (
 	tailBuffer = 256 << 10
-	// maxConfig bounds the payload of a configuration frame that is believed.
+	// maxConfig limits the size of a configuration or gap frame. A larger one is treated as a bad frame.
 	maxConfig = 16 << 20
 )
 
-// tail reads the end of a segment file.
+// tail reads and verifies the frames of a segment file.
 type tail struct {
 	f          vfs.File
 	size       int64
-	hole       int64 // so many bytes at the end are zeros by the file system's word; a record may end in such
+	hole       int64 // trailing bytes that the file system reports as a hole; a frame may end in them
 	headerSize int64
 	read       *int64
 
 	buf   []byte
-	start int64 // of have
+	start int64 // the file position of have
 	have  []byte
 }
 
-// data is where the last byte ends that the file system keeps.
+// data returns the position at which the trailing hole begins.
 func (t *tail) data() int64 { return t.size - t.hole }
 
-// view returns n bytes at pos, or fewer at the end of the file. n is at most tailBuffer. Valid until the next call.
+// view returns n bytes at pos, or fewer at the end of the file. n must not exceed tailBuffer. The result is valid until
+// the next call.
 func (t *tail) view(pos int64, n int) ([]byte, error) {
 	n = int(min(int64(n), t.size-pos))
 	if off := pos - t.start; off >= 0 && off+int64(n) <= int64(len(t.have)) {
 		return t.have[off : off+int64(n)], nil
 	}
 	ahead := min(tailBuffer, t.data()-pos)
-	if ahead < int64(n) { // zeros are asked for
+	if ahead < int64(n) { // the request reaches into the hole
 		ahead = min(tailBuffer, t.size-pos)
 	}
-	if int64(len(t.buf)) < ahead { // thousands of logs have little more than a header
+	if int64(len(t.buf)) < ahead { // sized on demand: thousands of logs have little more than a header
 		t.buf = make([]byte, ahead)
 	}
 	k, err := t.f.ReadAt(t.buf[:ahead], pos)
@@ -59,8 +60,7 @@ func (t *tail) view(pos int64, n int) ([]byte, error) {
 	return t.have[:n], nil
 }
 
-// rewrite writes the bytes from..to, which were read and checked, once more where they are, so that a sync has to bring
-// them to the disk.
+// rewrite writes the verified bytes from..to again in place, so that the next sync must write them to the disk.
 func (t *tail) rewrite(from, to int64) error {
 	buf := make([]byte, tailBuffer)
 	for at := from; at < to; {
@@ -76,10 +76,10 @@ func (t *tail) rewrite(from, to int64) error {
 	return nil
 }
 
-// header parses the file's header. errBadFrame: there is no sound one.
+// header parses the file's header. It returns errBadFrame if that is invalid.
 func (t *tail) header() (fileHeader, error) {
 	b, err := t.view(0, maxHeader)
-	if errors.Is(err, io.ErrUnexpectedEOF) { // shorter than it was
+	if errors.Is(err, io.ErrUnexpectedEOF) { // the file has shrunk
 		err = fmt.Errorf("%w: %w", errBadFrame, err)
 	}
 	if err != nil {
@@ -93,8 +93,8 @@ func (t *tail) header() (fileHeader, error) {
 	return h, nil
 }
 
-// sound checks the whole frame at c, with its CRC, where term is in force, and describes it without header and payload.
-// errBadFrame: it is none.
+// verify checks the whole frame at c, including its CRC, given the current term. It returns the entry without Header
+// and Payload, or errBadFrame.
 func (t *tail) sound(c cursor, term uint64) (e Entry, err error) {
 	bad := func(err error) (Entry, error) {
 		return Entry{}, fmt.Errorf("%w at position %d: %w", errBadFrame, c.pos, err)
@@ -123,7 +123,7 @@ func (t *tail) sound(c cursor, term uint64) (e Entry, err error) {
 	return e, nil
 }
 
-// frame is sound with the header of a batch and the payload of a configuration.
+// frame is like verify, but also returns the header of a batch and the payload of a configuration or gap.
 func (t *tail) frame(c cursor, term uint64) (Entry, error) {
 	var head [record.HeaderSize]byte
 	b, err := t.view(c.pos, record.HeaderSize)
@@ -155,7 +155,7 @@ func (t *tail) frame(c cursor, term uint64) (Entry, error) {
 	return e, nil
 }
 
-// checksum computes the CRC of the frame at pos, whose head is e, piece by piece: a damaged length costs no memory.
+// checksum verifies the CRC of frame e at pos. It reads in pieces, so a corrupt length cannot cause a large allocation.
 func (t *tail) checksum(pos int64, e Entry) (bool, error) {
 	b, err := t.view(pos, 21)
 	if err != nil {
@@ -178,7 +178,7 @@ func (t *tail) checksum(pos int64, e Entry) (bool, error) {
 	return crc == want, nil
 }
 
-// used returns how many bytes from pos on are there before the zeros at the end.
+// used returns the number of bytes from pos up to the trailing zeros.
 func (t *tail) used(pos int64) (int64, error) {
 	end := pos
 	for at := pos; at < t.data(); {
@@ -197,9 +197,9 @@ func (t *tail) used(pos int64) (int64, error) {
 	return end - pos, nil
 }
 
-// search returns the position of the first sound frame at or after from that may follow c, -1 when there is none.
-// Records may hold anything, frames too: inside the length that the bad frame at c claims, only frames that follow one
-// another to the end of what is written count.
+// search returns the position of the first valid frame at or after from that could follow c, or -1. Record data may
+// itself look like frames. So within the length that the bad frame at c claims, only a chain of frames that reaches the
+// end of the data counts.
 func (t *tail) search(from int64, c cursor, term uint64) (int64, error) {
 	claimed := from
 	if b, err := t.view(c.pos, record.HeaderSize); err != nil {
@@ -218,7 +218,7 @@ func (t *tail) search(from int64, c cursor, term uint64) (int64, error) {
 		if err != nil {
 			return -1, err
 		}
-		b = append([]byte(nil), b...) // checksum moves the view
+		b = append([]byte(nil), b...) // copied, because checksum invalidates the view
 		for i := 0; i < step && i+prefixSize < len(b); i++ {
 			if m := b[i+16]; m != 2 && m&reservedBit == 0 {
 				continue
@@ -241,8 +241,7 @@ func (t *tail) search(from int64, c cursor, term uint64) (int64, error) {
 	return -1, nil
 }
 
-// chain returns where the sound frames end that follow one another from pos on; all says whether to look further
-// than the first.
+// chain returns the end of the consecutive valid frames that begin at pos. Unless all is set, it checks only the first.
 func (t *tail) chain(pos int64, all bool, end int64) (int64, error) {
 	var prev Entry
 	for first := true; pos < end && (first || all); first = false {

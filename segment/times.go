@@ -6,9 +6,9 @@ import (
 	"sort"
 )
 
-// EpochEnd answers OffsetForLeaderEpoch: the largest epoch <= epoch that the log knows and the offset where it ends
-// (NextOffset for the last one). An epoch from before the first known one ended where that began, at the latest: its
-// records are gone, and who has read them all may go on there. -1, -1 when the log knows of no epoch.
+// EpochEnd answers OffsetForLeaderEpoch. It returns the largest known epoch <= epoch and its end offset, which is
+// NextOffset for the last epoch. For an epoch before the first known one, whose records are deleted, it returns the
+// start of the first known epoch. It returns -1, -1 if the log has no epoch.
 func (l *Log) EpochEnd(epoch int32) (int32, int64) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -25,7 +25,7 @@ func (l *Log) EpochEnd(epoch int32) (int32, int64) {
 	return int32(l.terms[i-1].term), l.terms[i].offset
 }
 
-// EpochAt is the leader epoch of the batch that holds offset (or would), from memory.
+// EpochAt returns the leader epoch of the batch that contains offset, or would contain it. It does no I/O.
 func (l *Log) EpochAt(offset int64) (int32, bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -39,8 +39,8 @@ func (l *Log) EpochAt(offset int64) (int32, bool) {
 	return int32(l.terms[i-1].term), true
 }
 
-// OffsetForTime returns the base offset of the first batch with a max timestamp >= ts (ms), at or behind the log
-// start; ok false when there is none. The caller looks into the batch for the record.
+// OffsetForTime returns the base offset of the first batch after the log start with a max timestamp >= ts (ms). The
+// caller finds the record within the batch.
 func (l *Log) OffsetForTime(ts int64) (offset int64, ok bool, err error) {
 	err = l.settled(func(uint64) error {
 		offset, ok = 0, false
@@ -64,7 +64,7 @@ func (l *Log) OffsetForTime(ts int64) (offset int64, ok bool, err error) {
 	return offset, ok, err
 }
 
-// firstAtTime finds in one segment the first batch that ends beyond start and has a timestamp of at least ts.
+// firstAtTime finds the first batch in a segment that ends after start and has a timestamp of at least ts.
 func (l *Log) firstAtTime(end cursor, ts, start int64) (offset int64, ok bool, err error) {
 	from := l.floor(end.s, func(r indexRec) bool { return r.maxTS < ts })
 	if from.offset < start {
@@ -81,7 +81,8 @@ func (l *Log) firstAtTime(end cursor, ts, start int64) (offset int64, ok bool, e
 	return offset, ok, err
 }
 
-// latestBehind finds in one segment the first batch with the largest timestamp of those that end behind from.
+// maxTimestampAfter finds the largest timestamp among a segment's batches that end after from, and the first batch with
+// it.
 func (l *Log) latestBehind(end cursor, from int64) (ts, offset int64, err error) {
 	ts, offset = -1, -1
 	_, err = l.walkTo(l.floor(end.s, func(r indexRec) bool { return r.offset <= from }), end.pos, func(h *head) bool {
@@ -93,8 +94,8 @@ func (l *Log) latestBehind(end cursor, from int64) (ts, offset int64, err error)
 	return ts, offset, err
 }
 
-// MaxTimestamp returns the largest timestamp of the batches that end behind offset from, and the base offset of the (first)
-// one that has it; -1, -1 when there is none.
+// MaxTimestamp returns the largest timestamp among the batches that end after offset from, and the base offset of the
+// first batch with it. It returns -1, -1 if there is no such batch.
 func (l *Log) MaxTimestamp(from int64) (ts, offset int64) {
 	_ = l.settled(func(uint64) error {
 		var err error
@@ -104,7 +105,7 @@ func (l *Log) MaxTimestamp(from int64) (ts, offset int64) {
 	return ts, offset
 }
 
-// maxTimestamp returns errGone alone: any other error is logged, and the answer is near.
+// maxTimestamp returns no error but errGone. It logs other errors, and then gives an approximate result.
 func (l *Log) maxTimestamp(from int64) (ts, offset int64, _ error) {
 	l.mu.RLock()
 	ts, offset = -1, -1
@@ -113,7 +114,7 @@ func (l *Log) maxTimestamp(from int64) (ts, offset int64, _ error) {
 		switch {
 		case s.nextOffset <= from || s.maxTS <= ts:
 		case s.baseOffset < from && s.maxTSOffset < from:
-			split = s.end() // its batch may be one of those before
+			split = s.end() // the segment's maximum may be in a batch before from
 		default:
 			ts, offset, at = s.maxTS, s.maxTSOffset, s.end()
 		}

@@ -12,13 +12,13 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// TruncateSuffix removes the entries from index first on; durable on return (safety rule 9). A first below FirstIndex
-// removes every entry.
+// TruncateSuffix durably removes the entries from index first on (safety rule 9). If first is below FirstIndex, it
+// removes all entries.
 //
-// The order makes a crash harmless: the state file forgets what goes, then the segments behind go, the newest first,
-// then the index is cut, then the log. Entries that reappear after a crash in the midst were never said to be gone.
-// Ranges handed out before may then hold other entries: whoever reads beyond the high watermark checks epoch, offset
-// and CRC of what it got.
+// The order makes a crash harmless: it updates the state file, deletes the later segments (newest first), truncates the
+// index, and then truncates the log file. Entries may reappear after a crash only if TruncateSuffix had not returned.
+// Existing ranges may then contain different entries, so a reader beyond the high watermark must check the epoch,
+// offset and CRC of what it reads.
 func (l *Log) TruncateSuffix(first uint64) error {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
@@ -33,16 +33,16 @@ func (l *Log) TruncateSuffix(first uint64) error {
 	if err != nil {
 		return fmt.Errorf("segment: truncate at %d: %w", first, err)
 	}
-	if c.index != first { // compacted, so committed
+	if c.index != first { // a gap is committed, and is never truncated
 		return fmt.Errorf("%w: truncate at %d, inside a gap that begins at %d", ErrInvalid, first, c.index)
 	}
 	journaled := l.name != "" && l.o.Sync.journal.names(l.name)
-	if journaled || c.s == l.active() && l.synced < c.pos { // the state file speaks of what is durable only
+	if journaled || c.s == l.active() && l.synced < c.pos { // the state file may cover only durable entries
 		if err := l.syncActive(); err != nil {
 			return err
 		}
 	}
-	if journaled { // from here on what it holds would bring back what goes (safety rule 9)
+	if journaled { // a replay must not restore the truncated entries (safety rule 9)
 		if err := l.forgetJournaled(); err != nil {
 			return l.fail("truncate", err)
 		}
@@ -82,7 +82,7 @@ func (l *Log) TruncateSuffix(first uint64) error {
 	return nil
 }
 
-// forget takes the entries from c on out of the picture and returns the segments behind c's, in order.
+// dropTail removes the entries from c on from the in-memory view. It returns the segments after that of c, in order.
 func (l *Log) forget(c cursor) (behind []*seg) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -125,7 +125,7 @@ func (l *Log) forget(c cursor) (behind []*seg) {
 	return behind
 }
 
-// closeActive lets go of the files of s, which was the active segment.
+// closeActive releases the files of s, which was the active segment.
 func (l *Log) closeActive(s *seg) {
 	if l.idx.f != nil {
 		_ = l.idx.f.Close()
@@ -139,7 +139,7 @@ func (l *Log) closeActive(s *seg) {
 	}
 }
 
-// remove deletes a segment's files; durable on return.
+// remove durably deletes a segment's files.
 func (l *Log) remove(s *seg) error {
 	s.setGone()
 	if err := vfs.Remove(l.o.FS, s.indexPath()); err != nil {
@@ -151,10 +151,11 @@ func (l *Log) remove(s *seg) error {
 	return l.o.FS.SyncDir(l.o.Dir)
 }
 
-// AdvanceStart moves the log start to offset (retention, DeleteRecords): whole closed segments below it are deleted,
-// and FirstIndex moves to the first kept segment's. The active segment always stays; Roll comes before when it should
-// not. The new start is durable on return; the files go after Config.FileDeleteDelay. first is the entry that the log is
-// to begin with, 0: any; ErrMoved when it would be another, as a compaction has merged its segment.
+// AdvanceStart durably moves the log start to offset, for retention and DeleteRecords. It deletes the closed segments
+// entirely below offset, after Config.FileDeleteDelay, and FirstIndex becomes that of the first remaining segment. The
+// active segment is never deleted, so call Roll first if it should be.
+//
+// first is the expected new FirstIndex, or 0 for any. If a compaction has merged that segment, the error is ErrMoved.
 func (l *Log) AdvanceStart(offset int64, first uint64) error {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
@@ -185,7 +186,8 @@ func (l *Log) AdvanceStart(offset int64, first uint64) error {
 	l.mu.Unlock()
 	st := l.stateAt(l.durableEnd(), 0)
 	err := l.writeState(st)
-	if isFull(err) && !l.persisted.unsure { // the indexes of what is to go take room, and could be made anew
+	// Free some space by deleting the indexes of the expiring segments, which could be rebuilt.
+	if isFull(err) && !l.persisted.unsure {
 		for _, s := range gone {
 			if rerr := vfs.Remove(l.o.FS, s.indexPath()); rerr != nil {
 				l.o.Logger.Warn("index not deleted", "path", s.indexPath(), "error", rerr)
@@ -196,7 +198,7 @@ func (l *Log) AdvanceStart(offset int64, first uint64) error {
 	if err != nil && n > 0 && l.persisted.unsure {
 		return l.fail("move log start", err)
 	}
-	if err != nil { // nothing has changed
+	if err != nil { // the state file is unchanged, so roll back
 		l.mu.Lock()
 		l.segs, l.terms, l.runs, l.configs = segs, terms, runs, configs
 		l.startOffset, l.firstIndex, l.prevTerm = start, firstIndex, prevTerm
@@ -206,14 +208,14 @@ func (l *Log) AdvanceStart(offset int64, first uint64) error {
 	delay := l.config().FileDeleteDelay
 	for _, s := range gone {
 		s.setGone()
-		if err := l.retire(s, delay); err != nil { // the next Open finds and deletes what stayed
+		if err := l.retire(s, delay); err != nil { // the next Open deletes any leftovers
 			l.o.Logger.Warn("segment not deleted", "path", s.logPath(), "error", err)
 		}
 	}
 	return nil
 }
 
-// dropHead takes the first n segments out of the picture. mu is held.
+// dropHead removes the first n segments from the in-memory view. mu must be held.
 func (l *Log) dropHead(n int) {
 	first := l.segs[n]
 	l.firstIndex, l.prevTerm = first.firstIndex, first.prevTerm
@@ -228,15 +230,16 @@ func (l *Log) dropHead(n int) {
 		k++
 	}
 	l.runs = append([]run(nil), l.runs[k:]...)
-	k = 0 // the last configuration below the first entry stays
+	k = 0 // the last configuration before the first entry is kept
 	for k < len(l.configs)-1 && l.configs[k+1].index < l.firstIndex {
 		k++
 	}
 	l.configs = append([]configEntry(nil), l.configs[k:]...)
 }
 
-// retire renames a segment's files, so that a look into the folder shows what is part of the log, and removes them
-// after the delay. Nothing here needs to be durable: files before the first segment of the state file are leftovers.
+// retire renames a segment's files, so that a directory listing shows that they are no longer part of the log, and
+// removes them after the delay. This need not be durable: Open deletes files before the first segment in the state
+// file.
 func (l *Log) retire(s *seg, delay time.Duration) error {
 	fsys := l.o.FS
 	var names []string
@@ -252,7 +255,7 @@ func (l *Log) retire(s *seg, delay time.Duration) error {
 	}
 	del := func() {
 		for _, name := range names {
-			_ = fsys.Remove(name) // Open removes what stays
+			_ = fsys.Remove(name) // Open removes it if this fails
 		}
 	}
 	if delay <= 0 {
@@ -263,9 +266,9 @@ func (l *Log) retire(s *seg, delay time.Duration) error {
 	return nil
 }
 
-// Reset empties the log durably (a mark first, so that a crash finishes it), the next entry to be index next with
-// Kafka offset offset, following an entry of term prevTerm (safety rule 6, and the start of an empty replica from a
-// checkpoint).
+// Reset durably empties the log. The next entry gets index next and the given offset, and follows an entry of term
+// prevTerm. It is used for a wipe (safety rule 6) and to install a checkpoint. It first sets a flag in the state file,
+// so that Open finishes the reset after a crash.
 func (l *Log) Reset(next uint64, offset int64, prevTerm uint64) error {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
@@ -303,12 +306,12 @@ func (l *Log) Reset(next uint64, offset int64, prevTerm uint64) error {
 	if err := l.finishReset(st); err != nil {
 		return l.fail("reset", err)
 	}
-	l.failed = nil // its files are gone
+	l.failed = nil // the files that failed are deleted
 	l.broken.Store(false)
 	return nil
 }
 
-// finishReset deletes every segment file and then takes the mark of st away.
+// finishReset deletes all segment files, and then clears the reset flag of st.
 func (l *Log) finishReset(st *state) error {
 	names, err := l.o.FS.ReadDir(l.o.Dir)
 	if err != nil {

@@ -1,12 +1,13 @@
-// Package filter decides by a message's properties whether somebody wants it: by an expression of SQL's, or by tags. It is pure.
+// Package filter matches messages by their properties, with an SQL expression or a list of tags. It does no I/O.
 //
-// SQL's conditions are those of a WHERE clause over the properties, with three values: what compares a missing property is neither true nor false but
-// unknown, and an unknown condition does not match.
+// An SQL expression is a WHERE clause over the properties, with three-valued logic: a comparison with a missing
+// property is unknown, and an unknown condition does not match.
 //
 //	region = 'eu' AND (amount > 100 OR vip) AND code NOT LIKE 'test\_%' ESCAPE '\'
 //
-// The other side of a comparison decides what kind of value a property is. Compared with a number it is read as a number, compared with text it is text:
-// the headers of Kafka's clients are always text, and those of AMQP's clients may be either.
+// The other operand of a comparison determines a property's type. Compared with a number it is read as a number, and
+// compared with a string as a string. This is needed because Kafka headers are always strings, while AMQP headers may
+// be either.
 package filter
 
 import (
@@ -16,29 +17,29 @@ import (
 )
 
 const (
-	// MaxLength bounds an expression, in bytes.
+	// MaxLength limits the length of an expression, in bytes.
 	MaxLength = 32 << 10
-	maxDepth  = 200 // of parentheses, NOTs and signs
+	maxDepth  = 200 // nesting of parentheses, NOTs and signs
 )
 
 // Filter is a compiled expression. It is immutable.
 type Filter struct{ root node }
 
-// Match says whether the message matches whose properties get returns. The zero Value is a missing property.
+// Match reports whether a message matches. get returns the message's properties, and the zero Value for a missing one.
 func (f *Filter) Match(get func(name string) Value) bool { return f.root.eval(get).truth() == yes }
 
-// SyntaxError says what is wrong with an expression, and where.
+// SyntaxError describes an error in an expression.
 type SyntaxError struct {
-	Place int // bytes before it
+	Place int // byte offset of the error
 	Msg   string
 }
 
 func (e *SyntaxError) Error() string { return fmt.Sprintf("at character %d: %s", e.Place+1, e.Msg) }
 
-// TagProperty is the property that Tags looks at. RocketMQ's clients give it to messages.
+// TagProperty is the property that Tags matches. RocketMQ clients set it on messages.
 const TagProperty = "TAGS"
 
-// Tags compiles a list of tags, "a || b". The tag * stands for every message, also for one without a tag.
+// Tags compiles a list of tags, "a || b". The tag * matches every message, including one without a tag.
 func Tags(expression string) (*Filter, error) {
 	if len(expression) > MaxLength {
 		return nil, &SyntaxError{Msg: fmt.Sprintf("the list of tags has %d bytes, the limit is %d", len(expression), MaxLength)}
@@ -91,11 +92,11 @@ func (f *Filter) Properties() []string {
 	return slices.Compact(names)
 }
 
-// MaxCost bounds how often an expression may read through the properties of one message.
+// MaxCost limits how many passes over property values an expression may make for one message.
 const MaxCost = 500
 
-// CheckCost refuses an expression that could take long for one message. Callers ask when a client gives the expression. An expression
-// that is already stored is never checked again, so it keeps working.
+// CheckCost rejects an expression that could be slow to evaluate. Call it when a client supplies the expression. Stored
+// expressions are not checked again, so they keep working.
 func (f *Filter) CheckCost() error {
 	cost := 0
 	f.root.walk(func(n node) {

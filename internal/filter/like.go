@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 )
 
-// The wildcards % and _ among the characters of a pattern.
+// These values represent the wildcards % and _ in a parsed pattern.
 const (
 	anyText      rune = -1
 	anyCharacter rune = -2
@@ -73,7 +73,8 @@ func (n like) matches(s string) bool {
 	return ok
 }
 
-// passes is how often matches may read each character of a value. Only a segment with _ between two % is tried at every position.
+// passes returns how often matches may read each character of a value. Only a segment with _ between two % is tried at
+// every position.
 func (n like) passes() int {
 	passes := 1
 	for i, s := range n.segments {

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// node is a part of an expression. A condition gives a boolean, or the zero Value if it is unknown.
+// node is a node of the syntax tree. A condition evaluates to a boolean, or to the zero Value if it is unknown.
 type node interface {
 	eval(get func(string) Value) Value
 	walk(f func(node))
@@ -16,7 +16,7 @@ type constant struct{ v Value }
 func (n constant) eval(func(string) Value) Value { return n.v }
 func (n constant) walk(f func(node))             { f(n) }
 
-// property is the value of the property of this name.
+// property evaluates to the property with this name.
 type property string
 
 func (n property) eval(get func(string) Value) Value { return get(string(n)) }
@@ -27,7 +27,7 @@ type not struct{ x node }
 func (n not) eval(get func(string) Value) Value { return (-n.x.eval(get).truth()).value() }
 func (n not) walk(f func(node))                 { f(n); n.x.walk(f) }
 
-// every is true if each condition is, some if one is.
+// every is an AND of conditions, and some is an OR.
 type (
 	every []node
 	some  []node
@@ -62,7 +62,7 @@ func walk[N ~[]node](n N, f func(node)) {
 	}
 }
 
-// comparison is true if the order of the two values is one of those in accept: bit 0 less, 1 equal, 2 greater.
+// comparison is true if the ordering of a and b is in accept, a bit set of less, equal and greater.
 type comparison struct {
 	a, b   node
 	accept uint8
@@ -78,7 +78,7 @@ func (n comparison) eval(get func(string) Value) Value {
 	return ordered(n.a.eval(get), n.b.eval(get), n.accept).value()
 }
 
-// ordered tells whether the order of two values is one of those in accept.
+// ordered reports whether the ordering of a and b is in accept.
 func ordered(a, b Value, accept uint8) logic {
 	c, ok := compare(a, b)
 	if !ok {
@@ -106,7 +106,8 @@ type isNull struct{ x node }
 func (n isNull) eval(get func(string) Value) Value { return boolean(n.x.eval(get).kind == null) }
 func (n isNull) walk(f func(node))                 { n.x.walk(f) }
 
-// in is true if x is one of the texts or equals one of the numbers. It is unknown where these comparisons are, joined by OR.
+// in is true if x equals one of the strings or numbers. It is unknown whenever the equivalent OR of comparisons would
+// be.
 type in struct {
 	x       node
 	texts   map[string]bool
@@ -122,7 +123,7 @@ func (n in) eval(get func(string) Value) Value {
 	if n.texts[s] {
 		return boolean(true)
 	}
-	if v.kind == raw && len(n.numbers) > 0 { // it is parsed once, however long the list is
+	if v.kind == raw && len(n.numbers) > 0 { // parse it once, not once per list element
 		if v, ok = v.number(); !ok {
 			return Value{}
 		}
@@ -130,7 +131,7 @@ func (n in) eval(get func(string) Value) Value {
 	for _, other := range n.numbers {
 		c, ok := compare(v, other)
 		if !ok {
-			return Value{} // x is no number
+			return Value{} // x is not a number
 		}
 		if c == 0 {
 			return boolean(true)
@@ -141,7 +142,7 @@ func (n in) eval(get func(string) Value) Value {
 
 func (n in) walk(f func(node)) { n.x.walk(f) }
 
-// part looks for a text in a value: at its beginning, at its end or anywhere.
+// part implements STARTSWITH, ENDSWITH and CONTAINS.
 type part struct {
 	x    node
 	find func(s, part string) bool
@@ -158,7 +159,8 @@ func (n part) eval(get func(string) Value) Value {
 
 func (n part) walk(f func(node)) { n.x.walk(f) }
 
-// arithmetic is a sum, difference, product or quotient. Integers stay integers as long as the result is one that fits.
+// arithmetic is a sum, difference, product or quotient. Integer operands give an integer if the exact result fits an
+// int64.
 type arithmetic struct {
 	op   byte
 	a, b node
@@ -192,7 +194,7 @@ func (n arithmetic) eval(get func(string) Value) Value {
 	return Float(x)
 }
 
-// integers returns false if the result is no int64.
+// integers applies op to two integers. It returns false if the exact result is not an int64.
 func integers(op byte, a, b int64) (Value, bool) {
 	switch op {
 	case '+':

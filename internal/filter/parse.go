@@ -10,26 +10,27 @@ import (
 	"unicode/utf8"
 )
 
-// The grammar. Words are read in any case.
+// parser parses this grammar. Keywords are case-insensitive.
 //
 //	condition:  conjunction { OR conjunction }
 //	conjunction: negation { AND negation }
 //	negation:   NOT negation | predicate
 //	predicate:  sum [ (= | <> | != | < | <= | > | >=) sum | IS [NOT] NULL
-//	                  | [NOT] (BETWEEN sum AND sum | IN (literal, ...) | LIKE text [ESCAPE text] | CONTAINS text | STARTSWITH text | ENDSWITH text) ]
+//	                  | [NOT] (BETWEEN sum AND sum | IN (literal, ...) | LIKE text [ESCAPE text]
+//	                           | CONTAINS text | STARTSWITH text | ENDSWITH text) ]
 //	sum:        product { (+ | -) product }
 //	product:    factor { (* | /) factor }
 //	factor:     (+ | -) factor | number | 'text' | TRUE | FALSE | name | "name" | ( condition )
 type parser struct {
 	text string
-	at   int // behind now
+	at   int // the position after the current token
 	now  token
 	err  *SyntaxError
 }
 
 type token struct {
 	kind  tokenKind
-	s     string // a word as written, a text without quotes, a sign
+	s     string // the token's text, without quotes
 	place int
 }
 
@@ -91,7 +92,7 @@ func (p *parser) advance() {
 
 func nameStart(r rune) bool { return r == '_' || r == '$' || unicode.IsLetter(r) }
 
-// numberLength returns the length of the number at the beginning of s: digits with one point, and an exponent.
+// numberLength returns the length of the number at the start of s: digits, with an optional point and exponent.
 func numberLength(s string) int {
 	digits := func(i int) int {
 		for i < len(s) && s[i] >= '0' && s[i] <= '9' {
@@ -138,7 +139,7 @@ func (p *parser) quoted(quote byte) {
 	p.fail("the closing %c is missing", quote)
 }
 
-// keyword says whether the next token is this word, and takes it if so.
+// keyword consumes the current token if it is the keyword w, and reports whether it did.
 func (p *parser) keyword(w string) bool {
 	if p.now.kind != word || !strings.EqualFold(p.now.s, w) {
 		return false
@@ -359,7 +360,7 @@ func (p *parser) product(depth int) node {
 	}
 }
 
-// reserved words are no names of properties. "name" in double quotes is one all the same.
+// reserved words are property names only in double quotes.
 var reserved = []string{"AND", "OR", "NOT", "IS", "NULL", "BETWEEN", "IN", "LIKE", "ESCAPE", "CONTAINS", "STARTSWITH", "ENDSWITH"}
 
 func (p *parser) factor(depth int) node {

@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// Value is a property, or what an expression gives. The zero Value is SQL's NULL: missing, or unknown.
+// Value is a property or the result of an expression. The zero Value is SQL's NULL: missing or unknown.
 type Value struct {
 	kind kind
-	i    int64 // of an integer, and 1 for true
+	i    int64 // the integer, or 1 for true
 	f    float64
 	s    string
 }
@@ -21,12 +21,12 @@ const (
 	null kind = iota
 	integer
 	float
-	text // written in the expression
-	raw  // text of a property, which may be meant as a number
+	text // a string literal
+	raw  // a string property, which may represent a number
 	truth
 )
 
-// Text, Int, Float and Bool make values.
+// Text, Int, Float and Bool return the Value of a property.
 func Text(s string) Value   { return Value{kind: raw, s: s} }
 func Int(i int64) Value     { return Value{kind: integer, i: i} }
 func Float(f float64) Value { return Value{kind: float, f: f} }
@@ -55,7 +55,7 @@ func (l logic) value() Value {
 	return boolean(l == yes)
 }
 
-// truth reads a value as a condition: a boolean, or the text true or false.
+// truth converts a boolean, or the string true or false, to a truth value.
 func (v Value) truth() logic {
 	switch {
 	case v.kind == truth && v.i == 1, v.kind == raw && strings.EqualFold(v.s, "true"):
@@ -66,20 +66,20 @@ func (v Value) truth() logic {
 	return unknown
 }
 
-// number reads a value as a number. ok is false if it is none.
+// number converts a value to a number, if possible.
 func (v Value) number() (n Value, ok bool) {
 	switch v.kind {
 	case integer, float:
 		return v, true
 	case raw:
 		s := strings.TrimSpace(v.s)
-		if s == "" || strings.IndexByte("+-.0123456789", s[0]) < 0 { // strconv's errors take memory
+		if s == "" || strings.IndexByte("+-.0123456789", s[0]) < 0 { // avoids allocating a strconv error
 			return v, false
 		}
 		if i, err := strconv.ParseInt(s, 10, 64); err == nil {
 			return Int(i), true
 		}
-		if strings.ContainsAny(s, "xXpP_nN") { // Go's own spellings: 0x1p-2, 1_000, inf, nan
+		if strings.ContainsAny(s, "xXpP_nN") { // rejects Go-only syntax: 0x1p-2, 1_000, inf, nan
 			return v, false
 		}
 		if f, err := strconv.ParseFloat(s, 64); err == nil {
@@ -89,7 +89,7 @@ func (v Value) number() (n Value, ok bool) {
 	return v, false
 }
 
-// string reads a value as text. ok is false for a missing one.
+// string converts a value to a string. ok is false for NULL.
 func (v Value) string() (s string, ok bool) {
 	switch v.kind {
 	case text, raw:
@@ -111,7 +111,7 @@ func (v Value) float() float64 {
 	return v.f
 }
 
-// compareNumbers compares exactly, also integers that no float64 can hold. ok is false for what is not a number (NaN).
+// compareNumbers compares exactly, even integers that a float64 cannot represent. ok is false for NaN.
 func compareNumbers(a, b Value) (c int, ok bool) {
 	switch {
 	case a.kind == integer && b.kind == integer:
@@ -135,8 +135,8 @@ func compareNumbers(a, b Value) (c int, ok bool) {
 	return cmp.Compare(a.f, whole), true
 }
 
-// compare compares two values. Text in the expression makes it a comparison of text, and so do two properties of which one is no number. ok is false if
-// one is missing, or they cannot be compared.
+// compare compares two values. They are compared as strings if one is a string literal, or if both are string
+// properties and one is not numeric. ok is false if one is NULL or they are not comparable.
 func compare(a, b Value) (c int, ok bool) {
 	switch {
 	case a.kind == null || b.kind == null:
@@ -152,7 +152,7 @@ func compare(a, b Value) (c int, ok bool) {
 			return compareNumbers(x, y)
 		}
 		if a.kind != raw || b.kind != raw {
-			return 0, false // a number beside a property that is none
+			return 0, false // a number and a non-numeric property
 		}
 	}
 	s, _ := a.string()

@@ -1,10 +1,10 @@
-// Package record is the view of a Kafka record batch, format v2 (KIP-98), as it lies in a request, in a
-// segment file and in a fetch response.
+// Package record reads and writes Kafka record batches of format v2 (KIP-98). The format is the same in a produce
+// request, a segment file and a fetch response.
 //
 //	offset size field                    covered by the CRC
-//	     0    8 base offset              no: stamped when the entry is stored
+//	     0    8 base offset              no: set when the entry is stored
 //	     8    4 length of all that follows
-//	    12    4 partition leader epoch   no: stamped (= Raft term)
+//	    12    4 partition leader epoch   no: set to the Raft term
 //	    16    1 magic = 2                no
 //	    17    4 CRC-32C of all that follows
 //	    21    2 attributes               yes, from here on

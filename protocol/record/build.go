@@ -5,13 +5,13 @@ import (
 	"encoding/binary"
 )
 
-// Builder makes a batch: for tests, the command line, and the broker's own records. The zero value makes an
+// Builder builds a batch, for tests, the command line and the broker's own records. The zero value builds an
 // uncompressed batch without a producer.
 type Builder struct {
 	Codec         int8
 	Level         int
 	Transactional bool
-	// Producer fields, used when HasProducer; -1 otherwise.
+	// The producer fields are used only with HasProducer. Otherwise the batch has -1 in them.
 	HasProducer   bool
 	ProducerID    int64
 	ProducerEpoch int16
@@ -25,7 +25,7 @@ type Builder struct {
 	scratch []byte
 }
 
-// Add appends a record; key or value nil is null. The slices are copied.
+// Add appends a record, copying the slices. A nil key or value is null.
 func (b *Builder) Add(timestamp int64, key, value []byte, headers ...Header) {
 	if b.n == 0 {
 		b.base, b.max = timestamp, timestamp
@@ -59,7 +59,7 @@ func appendBytes(dst, b []byte) []byte {
 func (b *Builder) Len() int   { return int(b.n) }
 func (b *Builder) Bytes() int { return len(b.recs) }
 
-// Build returns the batch in a buffer of its own, base offset 0 and leader epoch -1, and empties the builder.
+// Build returns the batch in a new buffer, with base offset 0 and leader epoch -1, and resets the builder.
 func (b *Builder) Build() Batch {
 	out := bytes.NewBuffer(make([]byte, 0, HeaderSize+len(b.recs)))
 	out.Write(make([]byte, HeaderSize))
@@ -94,8 +94,9 @@ func (b *Builder) Build() Batch {
 	return h
 }
 
-// Seal writes the header of a batch whose records stand behind HeaderSize free bytes. Base offset and leader epoch are left for the
-// partition. Timestamps are in milliseconds; the records' own are deltas to base. Without a producer id, epoch and sequence are -1.
+// Seal writes the header into the first HeaderSize bytes of b, which the records must follow. The partition sets the
+// base offset and leader epoch later. Timestamps are in milliseconds, and those of the records are deltas to base.
+// Without a producer, its ID, epoch and sequence are -1.
 func (b Batch) Seal(attributes int16, count int32, base, latest int64, producerID int64, producerEpoch int16, sequence int32) {
 	b.SetBaseOffset(0)
 	binary.BigEndian.PutUint32(b[8:], uint32(len(b)-Overhead))
@@ -116,16 +117,15 @@ func (b Batch) setProducer(id int64, epoch int16, seq int32) {
 	binary.BigEndian.PutUint32(b[53:], uint32(seq))
 }
 
-// BuildFiller makes a control batch that says nothing, for a log that needs a record. Its type, -1, is none of Kafka's, and clients pass
-// over such batches.
+// BuildFiller builds a control batch without meaning, for a segment that needs a record. Kafka does not define its
+// type, -1, so clients skip it.
 func BuildFiller(timestamp int64) Batch {
 	b := Builder{control: true}
 	b.Add(timestamp, []byte{0, 0, 0xff, 0xff}, nil)
 	return b.Build()
 }
 
-// BuildControl makes the control batch that ends a transaction: one record whose key is version and type (0 abort,
-// 1 commit), whose value is version and coordinator epoch.
+// BuildControl builds the control batch that ends a transaction. See ParseEndTxn for the format.
 func BuildControl(producerID int64, producerEpoch int16, timestamp int64, commit bool, coordinatorEpoch int32) Batch {
 	b := Builder{HasProducer: true, ProducerID: producerID, ProducerEpoch: producerEpoch, BaseSequence: -1, Transactional: true, control: true}
 	key := []byte{0, 0, 0, 0}

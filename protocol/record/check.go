@@ -8,19 +8,19 @@ import (
 )
 
 var (
-	// ErrShort: the bytes end before the batch does.
+	// ErrShort means that the data ends inside the batch.
 	ErrShort = errors.New("record: batch is cut off")
-	// ErrCorrupt: the CRC does not match (CORRUPT_MESSAGE).
+	// ErrCorrupt means that the CRC does not match (CORRUPT_MESSAGE).
 	ErrCorrupt = errors.New("record: batch checksum does not match")
-	// ErrInvalid: the batch or a record in it cannot be accepted (INVALID_RECORD).
+	// ErrInvalid means that the batch or one of its records is invalid (INVALID_RECORD).
 	ErrInvalid = errors.New("record: invalid batch")
-	// ErrMagic: not a batch of format v2; it wraps ErrInvalid.
+	// ErrMagic means that the batch is not of format v2. It wraps ErrInvalid.
 	ErrMagic = fmt.Errorf("%w: not of format v2", ErrInvalid)
-	// ErrTooLarge: the batch, a record or the decompressed payload is above a limit (MESSAGE_TOO_LARGE).
+	// ErrTooLarge means that the batch, a record or the decompressed payload exceeds a limit (MESSAGE_TOO_LARGE).
 	ErrTooLarge = errors.New("record: too large")
-	// ErrTimestamp: a timestamp is outside what the topic accepts (INVALID_TIMESTAMP).
+	// ErrTimestamp means that a timestamp is outside the range that the topic accepts (INVALID_TIMESTAMP).
 	ErrTimestamp = errors.New("record: timestamp out of range")
-	// ErrCodec: the compression codec is not known or not allowed here (UNSUPPORTED_COMPRESSION_TYPE).
+	// ErrCodec means that the compression codec is unknown or not allowed (UNSUPPORTED_COMPRESSION_TYPE).
 	ErrCodec = errors.New("record: compression type is not supported")
 )
 
@@ -33,8 +33,8 @@ const (
 	CodecZstd   int8 = 4
 )
 
-// Check checks the frame of the batch at the head of b (length, magic, count against last offset delta, CRC) and
-// returns exactly its bytes, a sub-slice of b. The records are not looked at: Validate and ForEach do that.
+// Check verifies the length, magic, record count and CRC of the batch at the start of b, and returns it as a sub-slice
+// of b. It does not examine the records: Validate and ForEach do that.
 func Check(b []byte) (Batch, error) {
 	if len(b) < HeaderSize {
 		return nil, ErrShort
@@ -53,7 +53,7 @@ func Check(b []byte) (Batch, error) {
 	if !batch.CRCValid() {
 		return nil, ErrCorrupt
 	}
-	// A compacted batch holds fewer records than offsets, never more.
+	// A compacted batch may have fewer records than offsets, but never more.
 	if last, count := batch.LastOffsetDelta(), batch.Count(); last < 0 || count < 0 || int64(count) > int64(last)+1 {
 		return nil, fmt.Errorf("%w: %d records up to offset delta %d", ErrInvalid, count, last)
 	}
@@ -63,13 +63,12 @@ func Check(b []byte) (Batch, error) {
 // NextOffset is the offset after the batch.
 func (b Batch) NextOffset() int64 { return b.LastOffset() + 1 }
 
-// The setters below change bytes under the CRC: StampCRC afterwards.
+// The following setters change bytes that the CRC covers, so call StampCRC afterwards.
 
 func (b Batch) setAttributes(a int16)   { binary.BigEndian.PutUint16(b[21:], uint16(a)) }
 func (b Batch) setMaxTimestamp(t int64) { binary.BigEndian.PutUint64(b[35:], uint64(t)) }
 
-// SetMaxTimestamp puts right the max timestamp of a batch whose producer got it wrong, and the CRC with it. It does
-// nothing when t is there already.
+// SetMaxTimestamp corrects a max timestamp that the producer set wrongly, and updates the CRC.
 func (b Batch) SetMaxTimestamp(t int64) {
 	if b.MaxTimestamp() != t {
 		b.setMaxTimestamp(t)
@@ -77,7 +76,7 @@ func (b Batch) SetMaxTimestamp(t int64) {
 	}
 }
 
-// SetLogAppendTime stamps the batch as one whose records all have the time t (ms): attribute, max timestamp, CRC.
+// SetLogAppendTime marks the batch as having the log append time t (ms), and updates the CRC.
 func (b Batch) SetLogAppendTime(t int64) {
 	b.setAttributes(b.Attributes() | 8)
 	b.setMaxTimestamp(t)

@@ -15,20 +15,20 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// Bounds of decompression. A batch in flight is bounded by max.message.bytes; what it expands to is not, so payloads
-// are streamed: the memory of a walk is one decoder's.
+// Limits of decompression. max.message.bytes limits only the compressed size of a batch, so payloads are streamed, and
+// a walk needs only the memory of one decoder.
 const (
-	// windowSize is the part of the decompressed stream that a walk holds.
+	// windowSize is how much of the decompressed stream a walk buffers.
 	windowSize = 64 << 10
-	// maxSnappyBlock bounds a snappy block, which is decoded as a whole. A megabyte of snappy cannot decode to more
-	// than some 22 MiB.
+	// maxSnappyBlock limits a snappy block, which is decoded as a whole. A megabyte of snappy decodes to at most about
+	// 22 MiB.
 	maxSnappyBlock = 32 << 20
 	// keepSnappy is the largest block buffer that an idle decoder keeps.
 	keepSnappy = 1 << 20
 )
 
-// decoder is what one walk over a compressed payload needs. There are few in the process (decoders), so that the memory
-// of all walks together is bounded; a walk waits for a free one.
+// decoder holds the state for one walk over a compressed payload. The process has a fixed number of them, which limits
+// the total memory of all walks. A walk waits for a free decoder.
 type decoder struct {
 	window [windowSize]byte
 	stream io.Reader
@@ -49,7 +49,7 @@ var decoders = func() chan *decoder {
 	return c
 }()
 
-// openDecoder waits for a free decoder and points it at src. release gives it back.
+// openDecoder waits for a free decoder and starts it on src. The caller must call release.
 func openDecoder(codec int8, src []byte) (*decoder, error) {
 	if codec < CodecGzip || codec > CodecZstd {
 		return nil, fmt.Errorf("%w: %d", ErrCodec, codec)
@@ -99,7 +99,7 @@ func (d *decoder) release() {
 	decoders <- d
 }
 
-// decodeError makes an error of a decompressor one of ours.
+// decodeError converts a decompressor's error to one of this package.
 func decodeError(err error) error {
 	switch {
 	case errors.Is(err, ErrTooLarge), errors.Is(err, ErrInvalid):
@@ -113,8 +113,8 @@ func decodeError(err error) error {
 
 const lz4Magic = 0x184D2204
 
-// checkLZ4 refuses what our decoder reads and Java's does not: frames of other formats, blocks that build on the ones before
-// (Java's consumer throws there, on every poll), and anything behind the first frame, which it takes for the end.
+// checkLZ4 rejects data that our decoder accepts but Java's does not: other frame formats, dependent blocks (on which
+// the Java consumer throws at every poll), and data after the first frame, which Java ignores.
 //
 //	magic (4), flags, block size, content size (8, if flag 8), header checksum
 //	blocks: length (4, top bit: not compressed), bytes, checksum (4, if flag 16); then length 0, checksum (4, if flag 4)
@@ -128,7 +128,7 @@ func checkLZ4(b []byte) error {
 	}
 	for more := true; more; {
 		if at+4 > int64(len(b)) {
-			return nil // cut off, as the decoder will find
+			return nil // truncated, which the decoder will report
 		}
 		size := int64(binary.LittleEndian.Uint32(b[at:]) &^ (1 << 31))
 		at += 4 + size
@@ -157,8 +157,8 @@ const (
 type snappyReader struct {
 	src    []byte
 	xerial bool
-	block  []byte // decoded, reused
-	out    []byte // part of block that was not read yet
+	block  []byte // the decoded block; the buffer is reused
+	out    []byte // the unread part of block
 }
 
 func (s *snappyReader) reset(src []byte) error {
@@ -196,7 +196,7 @@ func (s *snappyReader) Read(p []byte) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		// Believe a length only as far as snappy can compress: 64 bytes by a copy of 3.
+		// Reject a length beyond snappy's best ratio, which is 64 bytes from a 3-byte copy.
 		if n > 24*len(block) {
 			return 0, fmt.Errorf("%w: a snappy block of %d bytes from %d", ErrInvalid, n, len(block))
 		}
@@ -215,8 +215,8 @@ func (s *snappyReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// encoders keeps those that are idle, by codec and level: the tables of a new one take a megabyte and more.
-var encoders sync.Map // of encoderKind to *sync.Pool of resettable
+// encoders pools idle encoders by codec and level, because a new one allocates a megabyte or more.
+var encoders sync.Map // encoderKind to *sync.Pool of resettable
 
 type encoderKind struct {
 	codec int8
@@ -228,7 +228,7 @@ type resettable interface {
 	Reset(io.Writer)
 }
 
-// pooled is an encoder that goes back when it is closed, which is done once.
+// pooled is an encoder that returns to its pool on Close, which must be called only once.
 type pooled struct {
 	resettable
 	idle *sync.Pool
@@ -236,13 +236,12 @@ type pooled struct {
 
 func (p pooled) Close() error {
 	err := p.resettable.Close()
-	p.Reset(io.Discard) // not to keep where it wrote to
+	p.Reset(io.Discard) // drops the reference to the destination
 	p.idle.Put(p.resettable)
 	return err
 }
 
-// newEncoder writes the compressed form of what is written to it to dst; Close finishes it, once. Level 0 is the codec's
-// default.
+// newEncoder returns a writer that compresses into dst. Close it exactly once. Level 0 is the codec's default.
 func newEncoder(codec int8, level int, dst io.Writer) (io.WriteCloser, error) {
 	if codec == CodecSnappy {
 		return &xerialWriter{dst: dst}, nil
@@ -269,7 +268,8 @@ func makeEncoder(codec int8, level int, dst io.Writer) (resettable, error) {
 		return gzip.NewWriterLevel(dst, level)
 	case CodecLZ4:
 		w := lz4.NewWriter(dst)
-		// Kafka's levels are those of the reference encoder: up to 2 fast, from 3 (here 9 at most) high compression.
+		// Kafka uses the reference encoder's levels: up to 2 is fast, and from 3 on is high compression (at most 9
+		// here).
 		l := lz4.Fast
 		if level >= 3 {
 			l = lz4.CompressionLevel(1 << (8 + min(level, 9)))

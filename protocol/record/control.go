@@ -2,17 +2,17 @@ package record
 
 import "encoding/binary"
 
-// EndTxn is what a control batch says that ends a transaction of its producer in a partition (KIP-98).
+// EndTxn is the content of a transaction marker, the control batch that ends a transaction in a partition (KIP-98).
 type EndTxn struct {
 	Commit           bool
 	CoordinatorEpoch int32 // of the transaction coordinator that wrote it
 }
 
-// controlLimits: a marker takes a few bytes.
+// controlLimits are small, because a marker has only a few bytes.
 var controlLimits = Limits{MaxRecordBytes: 4 << 10, MaxDecompressedBytes: 64 << 10}
 
-// ParseEndTxn reads the marker of a control batch that went through Check. ok is false when b is not a control batch of a
-// producer, or its record is of a type or layout that is not known: readers pass over such a batch, as Kafka's do.
+// ParseEndTxn parses the marker in a control batch that has passed Check. ok is false if b is not a producer's control
+// batch, or if its record has an unknown type or layout. Readers skip such a batch, as in Kafka.
 //
 //	key    int16 version, int16 type (0 abort, 1 commit)
 //	value  int16 version, int32 coordinator epoch

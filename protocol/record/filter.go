@@ -7,10 +7,11 @@ import (
 	"math"
 )
 
-// Filter returns b without the records that keep refuses, as compaction leaves a batch: the records that stay keep their
-// offsets and times; base offset, last offset delta, producer and codec stay; count, max timestamp, length and CRC follow.
-// It is b itself when all stay, and a batch without records (and codec) when none does, with b's max timestamp: that is the
-// append time which the producer's state remembers. kept is the number of records that stay. b went through Validate.
+// Filter returns b with only the records that keep accepts, and their number. b must have passed Validate. The records
+// keep their offsets and timestamps, and the batch keeps its offset range, producer and codec. Its count, max
+// timestamp, length and CRC are updated.
+//
+// If all records are kept, the result is b itself. If none is, it is Emptied(b).
 func Filter(b Batch, limits Limits, keep func(*Record) bool) (out Batch, kept int, err error) {
 	stay := make([]bool, 0, b.Count())
 	latest := int64(-1)
@@ -71,7 +72,8 @@ func Filter(b Batch, limits Limits, keep func(*Record) bool) (out Batch, kept in
 	return out, kept, nil
 }
 
-// Emptied is b without any record: its header, with the offsets that it takes, its producer and its times.
+// Emptied returns the header of b as an uncompressed batch without records. It keeps the offset range, the producer and
+// the timestamps, because the producer state is rebuilt from them.
 func Emptied(b Batch) Batch {
 	out := Batch(append(make([]byte, 0, HeaderSize), b[:HeaderSize]...))
 	out.setAttributes(out.Attributes() &^ 7)

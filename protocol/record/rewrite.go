@@ -8,10 +8,9 @@ import (
 	"math"
 )
 
-// Rewrite returns b with its records compressed by codec at level (0: the codec's default), in a buffer of its own. The
-// records and the header's other fields stay as they are, with a new CRC; b is not changed. When b has that codec
-// already a plain copy is made. b went through Validate. limits.MaxRecordBytes bounds the result: what expands beyond it is
-// ErrTooLarge, and no more memory than that is taken.
+// Rewrite returns a copy of b with its records compressed by codec at level (0: the codec's default). The records and
+// the other header fields are unchanged. b must have passed Validate. If the recompressed records exceed
+// limits.MaxRecordBytes, Rewrite stops there and returns ErrTooLarge.
 func Rewrite(b Batch, codec int8, level int, limits Limits) (Batch, error) {
 	limits = limits.orDefault()
 	out := bytes.NewBuffer(make([]byte, 0, len(b)))
@@ -61,7 +60,7 @@ func Rewrite(b Batch, codec int8, level int, limits Limits) (Batch, error) {
 	return nb, nil
 }
 
-// boundedWriter takes bytes until there are too many.
+// boundedWriter fails once its buffer would exceed max bytes.
 type boundedWriter struct {
 	out *bytes.Buffer
 	max int

@@ -5,45 +5,47 @@ import (
 	"time"
 )
 
-// ValidateOptions say what a leader accepts from a client.
+// ValidateOptions specify what a leader accepts from a client.
 type ValidateOptions struct {
-	Now int64 // ms
-	// LogAppendTime: the topic stamps its own time, so timestamps are not checked.
+	Now int64 // Unix ms
+	// LogAppendTime means that the broker sets the timestamps, so the client's are not checked.
 	LogAppendTime bool
-	// BeforeMax and AfterMax bound how far a timestamp may lie before and after Now; <= 0: no bound.
+	// BeforeMax and AfterMax limit how far a timestamp may be before and after Now. A value <= 0 means no limit.
 	BeforeMax, AfterMax time.Duration
-	// Compacted: records need a key, and are not larger than compaction reads (Limits.MaxRecordBytes).
+	// Compacted requires records to have a key, and to be small enough for compaction (Limits.MaxRecordBytes).
 	Compacted bool
-	// MaxBytes of the batch (max.message.bytes); 0: no limit.
+	// MaxBytes limits the batch (max.message.bytes). 0 means no limit.
 	MaxBytes int
-	// MaxRecordBytes of a record of a compressed batch, after decompression (max.decompressed.message.bytes); 0: no limit.
+	// MaxRecordBytes limits the decompressed size of a record in a compressed batch (max.decompressed.message.bytes). 0
+	// means no limit.
 	MaxRecordBytes int
-	// NoZstd: the client's protocol version is from before zstd.
+	// NoZstd means that the client's protocol version predates zstd.
 	NoZstd bool
-	// Limits of the walk; MaxRecordBytes has a meaning with Compacted only: records are never held whole.
+	// Limits apply to the walk. Limits.MaxRecordBytes matters only with Compacted, because validation never buffers a
+	// large record.
 	Limits Limits
-	// FirstHeader is a header name to look for: see Info.HasFirstHeader. Empty: none.
+	// FirstHeader is an optional header name to look for. See Info.HasFirstHeader.
 	FirstHeader string
 }
 
-// Info is what a validated batch turned out to hold.
+// Info is what Validate found in a batch.
 type Info struct {
-	// MaxTimestamp of the records. A batch whose header says another is put right with SetMaxTimestamp.
+	// MaxTimestamp is the largest timestamp of the records. If the header differs, correct it with SetMaxTimestamp.
 	MaxTimestamp int64
 	// HasFirstHeader says that the first header of some record has the name ValidateOptions.FirstHeader.
 	HasFirstHeader bool
 }
 
-// Fault is what is wrong with one record.
+// Fault describes an invalid record.
 type Fault struct {
 	Index   int32 // of the record in the batch
 	Message string
 }
 
-// maxFaults bounds the faults that are listed; the batch is refused whole anyway.
+// maxFaults limits how many faults are listed. One is enough to reject the whole batch.
 const maxFaults = 64
 
-// InvalidError refuses a batch because of some of its records. It wraps ErrInvalid or ErrTimestamp.
+// InvalidError rejects a batch because of some of its records. It wraps ErrInvalid or ErrTimestamp.
 type InvalidError struct {
 	Err    error
 	Faults []Fault
@@ -55,8 +57,8 @@ func (e *InvalidError) Error() string {
 
 func (e *InvalidError) Unwrap() error { return e.Err }
 
-// Validate checks everything about a client's batch that needs no log: b went through Check. It walks the records,
-// decompressing in bounded memory, and changes nothing. Errors wrap ErrInvalid, ErrTimestamp, ErrTooLarge or ErrCodec.
+// Validate runs all checks on a client's batch that do not depend on the log. b must have passed Check, and is not
+// modified. Decompression uses bounded memory. Errors wrap ErrInvalid, ErrTimestamp, ErrTooLarge or ErrCodec.
 func Validate(b Batch, o *ValidateOptions) (Info, error) {
 	if o.MaxBytes > 0 && len(b) > o.MaxBytes {
 		return Info{}, fmt.Errorf("%w: a batch of %d bytes, the topic takes %d", ErrTooLarge, len(b), o.MaxBytes)
@@ -124,7 +126,7 @@ func (v *validator) record(r *Record) bool {
 	if ts > v.max {
 		v.max = ts
 	}
-	if ts != -1 { // -1: none
+	if ts != -1 { // -1 means no timestamp
 		if v.checkAfter && ts > v.after {
 			v.fault(ErrTimestamp, i, "timestamp is too far in the future (message.timestamp.after.max.ms)")
 		} else if v.checkBefore && ts < v.before {
@@ -138,7 +140,7 @@ func (v *validator) record(r *Record) bool {
 }
 
 func (v *validator) fault(err error, i int32, msg string) {
-	// INVALID_RECORD outranks INVALID_TIMESTAMP: the client must not retry with other times.
+	// INVALID_RECORD takes precedence over INVALID_TIMESTAMP, so that the client does not retry with other timestamps.
 	if v.err == nil || err == ErrInvalid { //nolint:errorlint // our own bare value
 		v.err = err
 	}

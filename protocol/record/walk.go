@@ -21,14 +21,14 @@ type Record struct {
 	Timestamp int64
 	Key       []byte // nil: null
 	Value     []byte // nil: null
-	// OffsetDelta and TimestampDelta as they stand in the record.
+	// OffsetDelta and TimestampDelta are the values as encoded in the record.
 	OffsetDelta    int32
 	TimestampDelta int64
 	NumHeaders     int
 	headers        []byte
 }
 
-// Header of a record; the slices alias the record's buffer.
+// Header is a record header. Its slices alias the record's buffer.
 type Header struct{ Key, Value []byte }
 
 // Headers calls f with each header until it returns false. They were checked when the record was parsed.
@@ -47,7 +47,7 @@ func (r *Record) Headers(f func(Header) bool) {
 	}
 }
 
-// lengthBytes reads bytes that were checked before; null gives nil.
+// lengthBytes reads a validated length-prefixed field. Null gives nil.
 func lengthBytes(b []byte) ([]byte, int) {
 	l, n := uvarint(b, anyVarint)
 	size := int(unzigzag(l))
@@ -57,17 +57,17 @@ func lengthBytes(b []byte) ([]byte, int) {
 	return b[n : n+size : n+size], n + size
 }
 
-// Limits bound what a walk takes. Zero values mean the defaults.
+// Limits restrict the memory and work of a walk over a batch. Zero values select the defaults.
 type Limits struct {
-	// MaxRecordBytes is the largest record that is brought into memory as a whole (default 128 MiB).
+	// MaxRecordBytes is the size of the largest record that is buffered whole (default 128 MiB).
 	MaxRecordBytes int
-	// MaxDecompressedBytes of one batch (default 512 MiB). Only uncompressing counts: a batch that was not compressed
-	// is as large as it is.
+	// MaxDecompressedBytes limits the decompressed size of a batch (default 512 MiB). It does not apply to uncompressed
+	// batches.
 	MaxDecompressedBytes int64
 }
 
-// maxHeaders of the records of a batch that are walked piece by piece: half a gigabyte of empty ones, which a batch of some kilobytes can expand to, takes
-// seconds.
+// maxHeaders limits the total number of headers in a batch's large, skipped records. A batch of a few kilobytes can
+// expand to half a gigabyte of empty headers, which would take seconds to walk.
 const maxHeaders = 1 << 20
 
 const (
@@ -85,15 +85,17 @@ func (l Limits) orDefault() Limits {
 	return l
 }
 
-// ForEach calls f with each record of b, in order, until f returns false. b went through Check. The record and what it
-// points to are good until f returns. Memory: a decoder and a window of the stream, or the largest record if that is
-// larger; the number of decoders in the process is bounded, so f must not wait for another ForEach or Validate.
+// ForEach calls f with each record of b, in order, until f returns false. b must have passed Check. The record and its
+// slices are valid only during the call.
+//
+// A compressed batch needs a decoder, and a buffer of one window or the largest record. The number of decoders is
+// limited, so f must not wait for another ForEach or Validate.
 func ForEach(b Batch, limits Limits, f func(*Record) bool) error {
 	return forEach(b, limits, true, f)
 }
 
-// Scan is ForEach for who wants offsets and times only: records that are larger than a window come without key, value and
-// headers, so that memory is bounded whatever a batch expands to.
+// Scan is ForEach for callers that need only offsets and timestamps. Records larger than the window are reported
+// without key, value and headers, so memory stays bounded.
 func Scan(b Batch, limits Limits, f func(*Record) bool) error {
 	return forEach(b, limits, false, f)
 }
@@ -111,25 +113,26 @@ func forEach(b Batch, limits Limits, whole bool, f func(*Record) bool) error {
 	})
 }
 
-// walker goes over the records of one batch. An uncompressed payload is walked in place; of a compressed one a window
-// is held, which grows to one record only when records are wanted whole.
+// walker iterates over the records of one batch. It reads an uncompressed payload in place. Of a compressed payload it
+// buffers a window, which grows to the size of a record only if whole is set.
 type walker struct {
 	batch  Batch
 	limits Limits
-	whole  bool  // records larger than the window are brought in whole; otherwise skipped through, Key/Value not set
-	bound  bool  // records larger than Limits.MaxRecordBytes are refused though they are skipped through
-	most   int64 // records with more bytes are invalid; 0: no limit
-	// varint is how many bytes a number may take, but for the timestamp's delta: Java reads javaVarint. What is stored may have more.
+	whole  bool  // buffer records larger than the window; otherwise skip their content
+	bound  bool  // reject records above Limits.MaxRecordBytes even when skipping them
+	most   int64 // larger records are invalid; 0: no limit
+	// varint is the maximum length of a varint other than the timestamp delta. Java accepts only javaVarint, but stored
+	// batches may have longer ones.
 	varint int
-	// found is set when the first header of a record has the name sought, unless that is empty.
+	// found is set when a record's first header has the name sought, unless sought is empty.
 	sought string
 	found  bool
 
-	src     io.Reader // nil: uncompressed, all is in buf
+	src     io.Reader // nil if the batch is uncompressed and entirely in buf
 	buf     []byte    // window; [r:n] is unread
 	r, n    int
-	raw     []byte // the record that was parsed last, with its length
-	headers int64  // of records that are skipped through
+	raw     []byte // the last parsed record, including its length
+	headers int64  // number of headers in the skipped records
 	left    int64  // decompressed bytes still allowed
 	eof     bool
 	srcErr  error
@@ -140,7 +143,7 @@ const (
 	anyVarint  = binary.MaxVarintLen64
 )
 
-// nonNull stands for a key or value that was skipped through.
+// nonNull represents a key or value whose content was skipped.
 var nonNull = []byte{}
 
 func (w *walker) run(f func(*Record) bool) error {
@@ -199,7 +202,7 @@ func (w *walker) next(rec *Record) error {
 				return w.skipLarge(rec, int(size))
 			}
 		}
-		// Grow with what really arrives, not with what the length claims.
+		// Grow the buffer as bytes arrive, not to the claimed length.
 		for w.n-w.r < total {
 			if w.r > 0 && total > len(w.buf)-w.r {
 				w.n = copy(w.buf, w.buf[w.r:w.n])
@@ -227,7 +230,7 @@ func (w *walker) next(rec *Record) error {
 	return nil
 }
 
-// seek compares the name of the header at the start of b with the one that is sought.
+// seek sets found if the header at the start of b has the sought name.
 func (w *walker) seek(b []byte) {
 	if w.sought == "" {
 		return
@@ -245,7 +248,7 @@ func (w *walker) malformed(what string) error {
 	return fmt.Errorf("%w: record %s", ErrInvalid, what)
 }
 
-// more reads from the stream into the window; false at the end or on an error (srcErr).
+// more reads from the stream into the window. It returns false at the end, or after an error, which is in srcErr.
 func (w *walker) more() bool {
 	if w.eof {
 		return false
@@ -284,7 +287,7 @@ func (w *walker) more() bool {
 	return false
 }
 
-// skipLarge goes through a record that does not fit the window, checking its fields, without keeping it.
+// skipLarge validates the fields of a record that does not fit the window, without buffering it.
 func (w *walker) skipLarge(rec *Record, size int) error {
 	left := size
 	get := func(most int) (int64, bool) {
@@ -369,7 +372,7 @@ func (w *walker) skipLarge(rec *Record, size int) error {
 	return nil
 }
 
-// parseRecord parses the fields of a record (without its length), which must fill b exactly. most is walker.varint.
+// parseRecord parses the fields of a record after its length, which must fill b exactly. most is walker.varint.
 func parseRecord(b []byte, rec *Record, most int) bool {
 	if len(b) < 6 {
 		return false
@@ -377,8 +380,7 @@ func parseRecord(b []byte, rec *Record, most int) bool {
 	p := 1
 	var v uint64
 	var n int
-	// The one-byte varint is the common case of every field but the timestamp and the value's length; spelled out,
-	// the compiler keeps the walk in registers.
+	// The one-byte case is handled inline, so that the compiler keeps the walk in registers.
 	if c := b[p]; c < 0x80 {
 		v, n = uint64(c), 1
 	} else if v, n = uvarint(b[p:], anyVarint); n <= 0 {
@@ -456,7 +458,7 @@ func parseHeaders(b []byte, rec *Record, most int) bool {
 			return false
 		}
 		p += n
-		if v = uint64(unzigzag(v)); v > uint64(len(b)-p) { // a null key is refused too: -1 is huge
+		if v = uint64(unzigzag(v)); v > uint64(len(b)-p) { // also rejects a null key, because -1 converts to a huge length
 			return false
 		}
 		p += int(v)
@@ -477,7 +479,8 @@ func parseHeaders(b []byte, rec *Record, most int) bool {
 	return p == len(b)
 }
 
-// uvarint is binary.Uvarint with the short forms first; n <= 0 when b is cut off or the number takes more than most bytes.
+// uvarint is binary.Uvarint with a fast path for short values. n <= 0 if b is truncated or the value has more than most
+// bytes.
 func uvarint(b []byte, most int) (v uint64, n int) {
 	if len(b) > 1 {
 		if b[0] < 0x80 {

@@ -8,23 +8,23 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// A zstd frame names its window: how far back its matches may reach, and so how much a decoder has to remember. Encoders that
-// do not know the length of their input name the window of their level, at levels 20 to 22 up to 128 MiB for a record
-// of ten bytes. A decoder that believes it takes that much memory.
+// zstdReader decompresses zstd without trusting the declared window size. A frame declares how far back its matches may
+// reach, and so how much memory a decoder needs. Streaming encoders declare the window of their level, which is up to
+// 128 MiB at levels 20 to 22, even for a record of ten bytes.
 //
-// zstdReader begins with a window of 8 MiB, whatever the frame says. A match that reaches farther back is an error of the
-// decoder, never wrong data. Then it begins again with a larger window, and passes over what was read already. Only one
-// reader of the process has a large window at a time.
+// zstdReader therefore starts with a window of 8 MiB. A match that reaches further back causes a decoder error, never
+// wrong data. The reader then restarts with a larger window and skips what it has already returned. Only one reader in
+// the process has a large window at a time.
 type zstdReader struct {
 	src    []byte
 	header zstd.Header // of the first frame
 	step   int
 	read   int64
 
-	small, large *zstd.Decoder // small is kept for the next stream
+	small, large *zstd.Decoder // small is reused for the next stream
 }
 
-// zstdWindows are the windows that are tried, as powers of two. The last is what Java's and the reference decoder take.
+// zstdWindows are the window sizes to try, as powers of two. The last is the limit of Java's and the reference decoder.
 var zstdWindows = []int{23, 25, 27}
 
 // wideZstd is held by the reader that has a large window.
@@ -38,7 +38,7 @@ func newZstdDecoder(windowLog int) (*zstd.Decoder, error) {
 func (z *zstdReader) reset(src []byte) (err error) {
 	z.src, z.step, z.read = src, 0, 0
 	if err := z.header.Decode(src); err != nil {
-		z.header = zstd.Header{} // the decoder finds what is wrong
+		z.header = zstd.Header{} // the decoder will report the error
 	}
 	if z.small == nil {
 		if z.small, err = newZstdDecoder(zstdWindows[0]); err != nil {
@@ -48,7 +48,7 @@ func (z *zstdReader) reset(src []byte) (err error) {
 	return z.small.Reset(z.input())
 }
 
-// input is the stream with a first frame that names no larger window than the one that is tried.
+// input returns the stream, with the first frame's declared window reduced to the size being tried.
 //
 //	magic (4), descriptor (1; flag 0x20: no window follows, it is the content's size), window (1), the rest
 func (z *zstdReader) input() io.Reader {
@@ -65,7 +65,7 @@ func (z *zstdReader) input() io.Reader {
 	return io.MultiReader(bytes.NewReader(head), bytes.NewReader(rest))
 }
 
-// tooWide says that the first frame names a larger window than any decoder takes.
+// tooWide reports whether the first frame declares a larger window than any decoder accepts.
 func (z *zstdReader) tooWide() bool {
 	return z.header.WindowSize > 1<<zstdWindows[len(zstdWindows)-1]
 }
@@ -90,7 +90,7 @@ func (z *zstdReader) Read(p []byte) (int, error) {
 	}
 }
 
-// notEnd keeps an error for the next call if there are bytes.
+// notEnd postpones an error to the next call if bytes were read.
 func notEnd(n int, err error) error {
 	if n > 0 {
 		return nil
@@ -98,7 +98,7 @@ func notEnd(n int, err error) error {
 	return err
 }
 
-// mayWiden says whether err may come from the window.
+// mayWiden reports whether a larger window might avoid err.
 func (z *zstdReader) mayWiden(err error) bool {
 	if z.step == len(zstdWindows)-1 || z.tooWide() {
 		return false
@@ -106,7 +106,7 @@ func (z *zstdReader) mayWiden(err error) bool {
 	return errors.Is(err, zstd.ErrWindowSizeExceeded) || max(z.header.WindowSize, z.header.FrameContentSize) > 1<<zstdWindows[z.step]
 }
 
-// widen begins again with the next larger window, and goes on behind what was read.
+// widen restarts with the next larger window, and skips the bytes that were already returned.
 func (z *zstdReader) widen() error {
 	if z.large == nil {
 		wideZstd <- struct{}{}
