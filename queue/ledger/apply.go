@@ -8,9 +8,10 @@ import (
 	"github.com/balsa-broker/balsa/internal/fields"
 )
 
-// The rules in this file decide what a log means. They never change once released (rule Q5): a new rule is a new command or setting.
+// The rules in this file define what a log means, so they never change once released (rule Q5). New behavior needs a
+// new command or setting.
 
-// Extend says that the log has records up to end, and assigns what it can.
+// Extend reports that the log has records up to end, and assigns ready records.
 func (l *Ledger) Extend(end int64) {
 	l.stored, l.end = l.end, max(l.end, end)
 	l.assign()
@@ -18,8 +19,8 @@ func (l *Ledger) Extend(end int64) {
 	l.trim()
 }
 
-// Skip says that the log has a batch without messages up to end. It is settled at once, unless older records wait: then the leader removes
-// it in its turn.
+// Skip reports that the log has a batch without messages up to end. The batch is settled immediately, unless older
+// records are still waiting. In that case the leader removes it when its turn comes.
 func (l *Ledger) Skip(end int64) {
 	if l.next == l.end {
 		l.next = max(l.next, end)
@@ -27,8 +28,8 @@ func (l *Ledger) Skip(end int64) {
 	l.end = max(l.end, end)
 }
 
-// Apply changes the ledger by one frame, and assigns what it can. removed is how many records the Remove commands took. After an error
-// the ledger must not be used.
+// Apply applies one frame, and assigns ready records. removed is the number of records that its commands removed. After
+// an error the ledger must not be used.
 func (l *Ledger) Apply(frame []byte) (removed int64, err error) {
 	d := &l.decoder
 	*d = decoder{r: fields.Reader{Rest: frame}, ranges: d.ranges}
@@ -67,7 +68,8 @@ func (l *Ledger) Apply(frame []byte) (removed int64, err error) {
 	return removed, nil
 }
 
-// accept checks and counts the command of a session (rule Q1). The leader's own are always accepted.
+// accept checks that a session's command is the next in sequence, and counts it (rule Q1). The leader's own commands
+// have no sequence number.
 func (l *Ledger) accept(c *Command) bool {
 	if c.Seq == 0 {
 		return c.Kind != Open
@@ -83,7 +85,7 @@ func (l *Ledger) accept(c *Command) bool {
 	return c.Seq == 1 && c.Session.Number > 0 && (s == nil || s.number < c.Session.Number)
 }
 
-// apply does what a command says. If follows is set, the numbers of its only range begin behind the mark of its consumer.
+// apply executes a command. If follows is set, its only range is relative to the consumer's lastSettled.
 func (l *Ledger) apply(c *Command, follows bool) {
 	s := l.session(c.Session.Broker)
 	switch c.Kind {
@@ -124,7 +126,7 @@ func (l *Ledger) apply(c *Command, follows bool) {
 	case Set:
 		l.set(c.Setting, c.Value)
 	case Admit:
-		if l.screened && c.First == l.next { // else another leader was faster
+		if l.screened && c.First == l.next { // otherwise an earlier Admit has already covered these records
 			l.admit(c.Admitted)
 		}
 	case EndDelay:
@@ -149,7 +151,8 @@ func (l *Ledger) apply(c *Command, follows bool) {
 	}
 }
 
-// move puts the record at next in the place of a delayed one. It keeps that one's time, priority, failures and key (rule Q18).
+// relocate replaces a delayed record with its copy at next. The copy inherits the due time, priority, failures and key
+// (rule Q18).
 func (l *Ledger) move(offset, due int64) {
 	r, ok := l.delayed.remove(due, offset)
 	if !ok {
@@ -211,16 +214,17 @@ func (l *Ledger) attach(s *session, a *Command) {
 func (l *Ledger) settle(c *consumer, s *Command) {
 	outcome := s.Outcome
 	if c.session == nil && outcome != Released {
-		outcome = Acked // nothing dies twice
+		outcome = Acked // a dead record cannot be dead-lettered again
 	}
-	last := c.last // a record that the Worker returns may come to it again at once
+	// A record that the Republisher releases may be reassigned to it at once, and must not be settled again.
+	last := c.last
 	ended := l.ended[:0]
 	for _, r := range s.Ranges {
 		for i := c.held.from(r.First); i < len(c.held.list) && c.held.list[i].number <= min(r.Last, last); i++ {
 			switch {
 			case c.held.list[i].offset == settled:
 			case c.session == nil:
-				ended = append(ended, c.held.end(i)) // finish may change the list
+				ended = append(ended, c.held.end(i)) // finish may modify the list
 			default:
 				l.held--
 				if outcome == Acked {
@@ -242,7 +246,7 @@ func (l *Ledger) settle(c *consumer, s *Command) {
 	l.forget(c)
 }
 
-// finish decides what becomes of a record that a consumer held.
+// finish applies an outcome to a record that a consumer held.
 func (l *Ledger) finish(r record, outcome Outcome, due int64) {
 	switch outcome {
 	case Acked:
@@ -268,7 +272,8 @@ func (l *Ledger) finish(r record, outcome Outcome, due int64) {
 	l.offer(r, due)
 }
 
-// offer makes a record ready, or delays it. With the setting Forward a record that is ready goes to the Worker.
+// offer makes a record ready, or delays it until due. With the Forward setting, a ready record is assigned to the
+// Republisher.
 func (l *Ledger) offer(r record, due int64) {
 	switch {
 	case due > l.time:
@@ -281,20 +286,21 @@ func (l *Ledger) offer(r record, due int64) {
 	}
 }
 
-// leave settles a record.
+// markSettled settles a record.
 func (l *Ledger) leave(offset int64) {
 	l.unsettled.remove(offset)
 	l.advance(offset)
 }
 
-// advance offers the next record with the key of one that has left the queue.
+// unblockKey offers the next record with the same key as the one at offset, which has left the queue.
 func (l *Ledger) advance(offset int64) {
 	if p, ok := l.keys.next(offset); ok {
 		l.offer(p.record, p.due)
 	}
 }
 
-// admit takes the records from Next on into the queue, as the leader says. It stops when too many wait: then Next tells the leader where to go on.
+// admit applies the leader's admissions to the records from Next on. It stops at the pending limit, and the leader
+// later continues from Next.
 func (l *Ledger) admit(list []Admission) {
 	l.stored = min(l.stored, l.next)
 	for _, a := range list {
@@ -317,7 +323,7 @@ func (l *Ledger) admit(list []Admission) {
 	}
 }
 
-// die gives a record to the Worker, or settles it if there are no dead letters.
+// deadLetter assigns a record to the Republisher, or settles it if dead-lettering is off.
 func (l *Ledger) die(r record, reason Reason) {
 	if !l.deadLetters || reason == ReasonPurged {
 		l.leave(r.offset)
@@ -328,8 +334,8 @@ func (l *Ledger) die(r record, reason Reason) {
 	l.advance(r.offset)
 }
 
-// remove takes out the ready records of a range, and if they are purged the delayed ones, too. Of the records that were never assigned
-// it takes those from Next on, and only if the range has Next.
+// remove removes the ready records in a range. A purge also removes the delayed and blocked ones. Records that were
+// never assigned are removed only if the range includes Next.
 func (l *Ledger) remove(r Range, reason Reason) {
 	if r.First >= uint64(l.end) {
 		return
@@ -377,7 +383,7 @@ func (l *Ledger) remove(r Range, reason Reason) {
 	}
 }
 
-// trim removes the oldest ready records while there are too many.
+// trim removes the oldest ready records while there are more than MaxLength.
 func (l *Ledger) trim() {
 	if l.maxLength < 0 {
 		return
@@ -390,12 +396,12 @@ func (l *Ledger) trim() {
 	}
 }
 
-// returned counts the records below next that no consumer holds.
+// pending counts the unsettled records below next that no consumer holds.
 func (l *Ledger) returned() int {
 	return l.ready.n + l.delayed.n + l.keys.waiting + l.worker.held.held
 }
 
-// take returns the record at next and moves next on.
+// takeNext returns the record at next, and advances next.
 func (l *Ledger) take(reason Reason) record {
 	r := record{offset: l.next, mark: mark(reason)}
 	if r.offset < l.seen {
@@ -406,14 +412,14 @@ func (l *Ledger) take(reason Reason) record {
 	return r
 }
 
-// give adds a record to those that c holds.
+// give assigns a record to c, with the next delivery number.
 func (c *consumer) give(r record) {
 	c.last++
 	c.held.push(delivery{c.last, r})
 }
 
-// assign gives ready records to consumers: the record with the highest priority and the lowest offset to the consumer that has the highest priority
-// and has waited longest.
+// assign assigns ready records to consumers. The record with the highest priority and lowest offset goes to the
+// consumer with the highest priority that has waited longest.
 func (l *Ledger) assign() {
 	for l.waiting.first() != nil && l.ready.n > 0 && l.held < l.heldLimit {
 		l.deliver(l.waiting.first(), l.ready.shift())
@@ -426,7 +432,7 @@ func (l *Ledger) assign() {
 	}
 }
 
-// deliver assigns a record to c, which waits. It then waits behind all others, or no longer.
+// deliver assigns a record to the waiting consumer c. If c has credit left, it moves to the back of its priority level.
 func (l *Ledger) deliver(c *consumer, r record) {
 	r.count = min(r.count, 1<<32-2) + 1
 	if r.offset >= l.stored {

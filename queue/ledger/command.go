@@ -8,179 +8,198 @@ import (
 	"github.com/balsa-broker/balsa/internal/fields"
 )
 
-// Kind says what a Command does.
+// Kind is the type of a Command.
 type Kind uint8
 
 const (
-	Open              Kind = iota + 1 // begins a session. Records that an older session of the same broker holds return, as Failed
-	Attach                            // adds a consumer, or changes how many records it may hold. See Command.Once
-	Detach                            // removes a consumer, or ends the session if Command.Consumer is 0. What it holds returns with Command.Outcome
-	Settle                            // ends deliveries of a consumer, named by their numbers
-	Remove                            // settles records that no consumer holds, named by their offsets: returned ones, and those from Next on
+	Open              Kind = iota + 1 // begins a session; the broker's older session ends with Modified
+	Attach                            // adds a consumer, or changes its prefetch; see Command.Once
+	Detach                            // removes a consumer, or ends the session; its deliveries end with Command.Outcome
+	Settle                            // ends a consumer's deliveries, identified by their numbers
+	Remove                            // removes records that no consumer holds, identified by their offsets
 	Set                               // changes a setting
-	Admit                             // by the leader: what to do with the records from Next on. Only for a ledger with the setting Screened
-	EndDelay                          // by the leader: ends the delay of a record, or removes it
-	Reschedule                        // by the leader: gives a delayed record another time. It needs balsa.version 8
-	DeadLetterDelayed                 // by the leader: a delayed record dies, with ReasonUnanswered. It needs balsa.version 8
-	Relocate                          // by the leader: the record at Next takes the place of a delayed one, or is settled if there is none. It needs balsa.version 8
+	Admit                             // leader only: admits the records from Next on; requires NeedsAdmission
+	EndDelay                          // leader only: makes a delayed record ready, or discards it
+	Reschedule                        // leader only: gives a delayed record a new due time (balsa.version 8)
+	DeadLetterDelayed                 // leader only: dead-letters a delayed record with ReasonUnanswered (version 8)
+	Relocate                          // leader only: replaces a delayed record with its copy at Next (version 8)
 )
 
 // Outcome is how a delivery ended. The values are stored in the log and never change.
 type Outcome uint8
 
 const (
-	Acked    Outcome = iota // the record is settled: it is never delivered again
-	Released                // ready again, at its old place
-	Modified                // the same, and the failure counts for the delivery limit
-	Rejected                // dead, because a consumer rejected it
-	Expired                 // dead, because its time to live had passed before it was sent to the consumer
+	Acked    Outcome = iota // settled, and never delivered again
+	Released                // requeued at its original position
+	Modified                // requeued, and counted toward the delivery limit
+	Rejected                // dead-lettered, because a consumer rejected it
+	Expired                 // dead-lettered, because its TTL expired before it was sent
 )
 
-// Reason is why a record is dead, or why the leader removes it.
+// Reason is why a record is dead-lettered or removed.
 type Reason uint8
 
 const (
-	ReasonPurged        Reason = iota // it is settled at once, without a dead letter
-	ReasonRejected                    // the others make a record dead
-	ReasonExpired                     //
-	ReasonMaxLength                   //
-	ReasonDeliveryLimit               //
-	ReasonForward                     // it is not dead: the Worker passes it on (setting Forward)
-	ReasonUnanswered                  // the leader has given up waiting for a decision about it
+	ReasonPurged        Reason = iota // settled without dead-lettering
+	ReasonRejected
+	ReasonExpired
+	ReasonMaxLength
+	ReasonDeliveryLimit
+	ReasonForward                     // not dead: the Republisher forwards it (the Forward setting)
+	ReasonUnanswered                  // the leader has stopped waiting for the decision on a half message
 )
 
-// Setting names what a Set command changes.
+// Setting identifies what a Set command changes.
 type Setting uint8
 
 const (
-	DeliveryLimit   Setting = iota + 1 // a record that failed more often is dead; 65,535 and more: no limit. At first there is none
-	DeadLetters                        // 1: dead records are assigned to the Worker; 0, as at first: they are settled
-	SingleActive                       // 1: only the consumer that was attached first gets records; 0: all do
-	Closed                             // 0: the ledger takes consumers; otherwise see CloseAlways, CloseUnused and CloseEmpty
-	Start                              // records below this offset are settled, all others ready: a rewind, or a skip
-	Recovered                          // the end of the log was lost: all sessions end, and all records count as delivered before
-	UnackedLimit                       // how many records all consumers together may hold; 1,000,000 at first
-	PendingLimit                       // no new record is assigned while as many are returned or dead; 1,000,000 at first
-	MaxLength                          // while more records are ready, the oldest one dies; negative, as at first: there is no limit
-	RetryOn                            // which returned records are delayed: see RetryReturned and RetryFailed. At first none are
-	RetryDelay                         // for so long, in ms, times the failures of the record
-	RetryDelayLimit                    // but no longer than this, in ms. 0, as at first: there is no limit
-	NeedsAdmission                     // 1: no record is assigned before an Admit says how. These settings and commands need balsa.version 7
-	OrderByKey                         // 1: of the records with the same key only the oldest can be ready, held or delayed. The others wait behind it
-	Forward                            // 1: records that are ready go to the Worker, not to consumers
-	RetryBackoff                       // how the delay grows with each failure: see GrowLinear. This setting needs balsa.version 8
+	// DeliveryLimit dead-letters a record that has failed more often. 65,535 or more, the default, means no limit.
+	DeliveryLimit   Setting = iota + 1
+	// DeadLetters assigns dead records to the Republisher if it is 1. By default they are settled.
+	DeadLetters
+	// SingleActive delivers only to the first attached consumer if it is 1.
+	SingleActive
+	// Closed rejects new consumers unless it is 0. See CloseAlways, CloseUnused and CloseEmpty.
+	Closed
+	// Start rewinds or skips: records below this offset become settled, and all others ready.
+	Start
+	// Recovered reports that the end of the log was lost. All sessions end, and all records count as redelivered.
+	Recovered
+	// UnackedLimit limits the unacknowledged records of all consumers together.
+	UnackedLimit
+	// PendingLimit stops taking new records while this many are requeued, admitted, delayed, blocked or dead.
+	PendingLimit
+	// MaxLength dead-letters the oldest ready record while more are ready. Negative, the default, means no limit.
+	MaxLength
+	// RetryOn selects the outcomes that delay a requeued record: RetryReleased and RetryModified. By default none do.
+	RetryOn
+	// RetryDelay is the base delay in ms. See RetryBackoff.
+	RetryDelay
+	// RetryDelayLimit caps the delay, in ms. 0, the default, means no limit.
+	RetryDelayLimit
+	// NeedsAdmission holds back each record until an Admit command covers it, if it is 1. This and the following
+	// settings need balsa.version 7.
+	NeedsAdmission
+	// OrderByKey blocks each record until the older records with its key have left the queue, if it is 1.
+	OrderByKey
+	// Forward assigns ready records to the Republisher instead of consumers, if it is 1.
+	Forward
+	// RetryBackoff selects how the delay grows with each failure: see BackoffLinear. It needs balsa.version 8.
+	RetryBackoff
 
-	SettingsEnd // above all of them
+	// SettingsEnd is one above the last setting.
+	SettingsEnd
 )
 
-// Values of the setting RetryOf. They can be added up.
+// Values of the RetryOn setting, which can be combined.
 const (
 	RetryReleased = 1
 	RetryModified = 2
 )
 
-// Values of the setting RetryGrowth.
+// Values of the RetryBackoff setting.
 const (
-	BackoffLinear      = 0 // RetryDelay times the failures
-	BackoffExponential = 1 // RetryDelay after the first failure, and twice as long after each further one
-	BackoffRocketMQ    = 2 // RocketMQ's table, from 10 s to 2 h. RetryDelay does not count
+	BackoffLinear      = 0 // RetryDelay times the number of failures
+	BackoffExponential = 1 // RetryDelay, doubled with each failure after the first
+	BackoffRocketMQ    = 2 // RocketMQ's table, from 10 s to 2 h; RetryDelay is ignored
 )
 
-// Values of the setting Closed. The last two can be added up. A ledger that does not meet the condition stays open.
+// Values of the Closed setting. The last two can be combined. If a condition is not met, the ledger stays open.
 const (
 	CloseAlways = 1
 	CloseUnused = 2 // only if it has no consumer
-	CloseEmpty  = 4 // only if it has no record but those that consumers hold
-	// CloseBits are the bits of the conditions. The ones above them name who closes the ledger, for Closer.
+	CloseEmpty  = 4 // only if it has no ready, delayed or dead records
+	// CloseBits is the number of bits that the conditions use. The higher bits identify the closer, for ClosedBy.
 	CloseBits = 3
 )
 
-// Session is one run of a gateway with one ledger. A broker's later sessions have higher numbers.
+// Session identifies one session between a gateway and a ledger. A broker's later sessions have higher numbers.
 type Session struct {
 	Broker int32
 	Number uint64
 }
 
-// Consumer names a consumer. The gateway gives the IDs, from 1 on, and uses none twice in a session.
+// Consumer identifies a consumer. The gateway assigns IDs from 1 on, and never reuses one within a session.
 type Consumer struct {
 	Session
 	ID uint64
 }
 
-// Republisher is the consumer that gets all dead records. It runs at the leader, which settles them in the Worker's name when their dead
-// letters are confirmed. It is always attached, and may hold any number of records.
+// Republisher is the built-in consumer that receives all dead records. It runs on the leader, which settles each record
+// when its dead-lettered message is confirmed. It is always attached, and has no prefetch limit.
 var Republisher = Consumer{}
 
-// Range is a range of delivery numbers or offsets. Both ends belong to it.
+// Range is an inclusive range of delivery numbers or offsets.
 type Range struct{ First, Last uint64 }
 
-// Command changes a ledger. A gateway numbers the commands of its session; the leader's own have no number.
+// Command is one change to a ledger. The comment of each field names the kinds that use it.
 type Command struct {
 	Kind     Kind
-	Session  Session // whose command it is. For one of the leader: whose consumer it is about
-	Seq      uint64  // 1 is the session's Open, 2 the next command. 0: the leader's own
-	Consumer uint64  // Attach, Detach, Settle: the consumer's ID. 0: the whole session (Detach), or the Worker (Settle by the leader)
+	Session  Session // the sender; for a leader's command, the session of the consumer concerned
+	Seq      uint64  // the sequence number within the session, 1 for Open; 0 for a leader's command
+	Consumer uint64  // Attach, Detach, Settle: the ID. 0 is the whole session (Detach) or the Republisher (Settle)
 
-	Prefetch  uint32 // Attach: how many records the consumer may hold
-	Once      bool   // Attach: it gets up to Prefetch records now, and none later (basic.get). With Prefetch 0 this is basic.cancel
-	Exclusive bool   // Attach: refused beside another consumer, and refuses others
-	Priority  int32  // Attach: while a consumer with a higher one wants records, others get none. Other values than 0 need balsa.version 7
+	Prefetch  uint32 // Attach: the limit of unacknowledged records
+	Once      bool   // Attach: assign up to Prefetch records now and none later (basic.get; with 0, basic.cancel)
+	Exclusive bool   // Attach: it must be the only consumer
+	Priority  int32  // Attach: consumers with a higher priority are served first. Needs balsa.version 7 unless 0
 
 	Outcome Outcome // Settle, Detach
-	Due     int64   // Settle with Returned or Failed: not delivered before this time, in ms since 1970. 0: as the settings say. Defer: the new time
+	Due     int64   // Settle: the earliest redelivery in Unix ms, or 0 for the retry settings. Reschedule: the new time
 	Reason  Reason  // Remove
 	Ranges  []Range // Settle: delivery numbers. Remove: offsets. At most MaxRanges
 
 	Setting Setting // Set
 	Value   int64   // Set
 
-	First    int64       // Admit: the offset of the first record, which must be Next. Hasten, Defer, GiveUp, Move: the delayed record
+	First    int64       // Admit: the first offset, which must be Next. Commands on a delayed record: its offset
 	Admitted []Admission // Admit: at most MaxRanges
-	Until    int64       // Hasten, Defer, GiveUp, Move: the time until which the record is delayed. With another one it is not found
-	Discard  bool        // Hasten: the record is settled, otherwise it is ready
-	Copy     int64       // Move: the offset of the copy, which must be Next
+	Until    int64       // commands on a delayed record: its current due time, which must match
+	Discard  bool        // EndDelay: settle the record instead of making it ready
+	Copy     int64       // Relocate: the offset of the copy, which must be Next. It is settled if the original is gone
 }
 
-// Admission says what to do with one record, or several that follow each other.
+// Admission is the leader's decision on one or more consecutive records.
 type Admission struct {
-	N        uint32 // how many records
-	Discard  bool   // they are settled; the other fields do not count
-	Priority uint8  // records with a higher one come first
-	Due      int64  // not delivered before this time, in ms since 1970; 0: at once
-	Key      uint64 // for the setting ByKey: equal for equal keys; 0: no key
+	N        uint32 // number of records
+	Discard  bool   // settle them, and ignore the other fields
+	Priority uint8  // higher priorities are delivered first
+	Due      int64  // the earliest delivery in Unix ms; 0: immediately
+	Key      uint64 // the hash of the ordering key, for OrderByKey; 0: no key
 }
 
 const (
 	version = 1
 
-	// MaxFrame is the size at which AppendFrame takes no further command.
+	// MaxFrame is the size at which AppendFrame stops adding commands.
 	MaxFrame = 1 << 20
-	// MaxRanges is how many ranges a command may have. Such a command fits into a frame.
+	// MaxRanges limits the ranges of a command, so that it fits into a frame.
 	MaxRanges = 10_000
 )
 
-// ErrCorrupt is returned for bytes that no version of this package has written, or a later one. Nothing may be applied after it
+// ErrCorrupt is returned for data that is invalid or was written by a newer version. Nothing may be applied after it
 // (rule Q5).
 var ErrCorrupt = errors.New("ledger: not understood")
 
-// A frame is what one log entry does to a ledger. Numbers are varints; those marked with ± are signed.
+// A frame is the payload of one log entry. Numbers are varints; those marked with ± are signed.
 //
-//	frame:    version (1 byte), the leader's time in ms, items
-//	session:  1, broker ±, number, seq. The commands behind it have the numbers seq, seq+1 and so on, or all 0 if seq is 0
-//	open:     2
-//	attach:   3, consumer, prefetch, flags (1 byte: 1 once, 2 exclusive, 4 a priority ± follows)
-//	detach:   4, consumer, outcome (1 byte)
-//	remove:   5, reason (1 byte), ranges
-//	set:      6, setting (1 byte), value ±
-//	admit:    7, first, how many; for each: 16 * n + (1 discard, 2 priority, 4 due, 8 key), then those that it names: 1 byte, ± time, 8 bytes
-//	hasten:   8 + (1 if it is discarded), offset, until ±
-//	defer:    10, offset, until ±, due
-//	give up:  11, offset, until ±
-//	move:     12, offset, until ±, the copy's offset
-//	settle:   16 + outcome, consumer, ranges
-//	settle:   32 + outcome, consumer, due ±, ranges
-//	settle:   48 + outcome, consumer, n - 1. The n numbers behind the last one that the session has settled for this consumer
-//	ranges:   for each: first - (last of the range before, or 0) ±, then 2 * (last - first) + (1 if another range follows)
+//	frame:       version (1 byte), the leader's time in ms, items
+//	session:     1, broker ±, number, seq. The following commands are numbered seq, seq+1, ..., or all 0 if seq is 0
+//	open:        2
+//	attach:      3, consumer, prefetch, flags (1 byte: 1 once, 2 exclusive, 4 a priority ± follows)
+//	detach:      4, consumer, outcome (1 byte)
+//	remove:      5, reason (1 byte), ranges
+//	set:         6, setting (1 byte), value ±
+//	admit:       7, first, count; for each: 16 * n + (1 discard, 2 priority, 4 due, 8 key), then the flagged
+//	             fields: priority (1 byte), due ±, key (8 bytes)
+//	end delay:   8 + (1 if it is discarded), offset, until ±
+//	reschedule:  10, offset, until ±, due
+//	dead-letter: 11, offset, until ±
+//	relocate:    12, offset, until ±, the copy's offset
+//	settle:      16 + outcome, consumer, ranges
+//	settle:      32 + outcome, consumer, due ±, ranges
+//	settle:      48 + outcome, consumer, n - 1. It settles the n numbers after the consumer's last settled one
+//	ranges:      for each: first - (last of the previous range, or 0) ±, 2 * (last - first) + (1 if more follow)
 const (
 	itemSession = 1
 	itemOpen    = 2
@@ -208,10 +227,12 @@ const (
 	admitKey      = 8
 )
 
-// AppendFrame appends a frame to dst, for Apply. time is the leader's, in ms since 1970. It takes commands until the frame is full, and
-// returns how many it took: at least one. A frame without commands only brings the time, which makes delayed records ready.
+// AppendFrame appends a frame for Apply to dst. time is the leader's clock in Unix ms. It encodes commands until the
+// frame is full, and returns their number, which is at least one if there are any. A frame without commands only
+// advances the time, which releases delayed records.
 //
-// It writes settlements in order in three bytes each, by what this ledger has applied. The frame fits every later state, too.
+// In-order settlements are encoded in three bytes, relative to this ledger's state. The frame is also valid for every
+// later state.
 func (l *Ledger) AppendFrame(dst []byte, time int64, commands []Command) (frame []byte, n int) {
 	begin := len(dst)
 	dst = append(dst, version)
@@ -225,7 +246,7 @@ func (l *Ledger) AppendFrame(dst []byte, time int64, commands []Command) (frame 
 	return dst, n
 }
 
-// AppendCommands appends all commands to dst, for ReadCommands: a gateway sends them so to the leader.
+// AppendCommands encodes commands for a gateway to send to the leader, which decodes them with ReadCommands.
 func AppendCommands(dst []byte, commands []Command) []byte {
 	var e encoder
 	for i := range commands {
@@ -234,8 +255,8 @@ func AppendCommands(dst []byte, commands []Command) []byte {
 	return dst
 }
 
-// ReadCommands reads what AppendCommands wrote. It refuses what a ledger does not understand, and what only the leader may do, so that
-// no such command is logged.
+// ReadCommands decodes the output of AppendCommands. It rejects unknown and leader-only commands, so that they are
+// never logged.
 func ReadCommands(b []byte) ([]Command, error) {
 	d := decoder{r: fields.Reader{Rest: b}}
 	var commands []Command
@@ -250,16 +271,17 @@ func ReadCommands(b []byte) ([]Command, error) {
 	return commands, d.err
 }
 
-// encoder remembers the session and the number that the next command has if nothing says otherwise.
+// encoder tracks the session and sequence number that the next command has implicitly.
 type encoder struct {
 	session Session
 	seq     uint64
-	ledger  *Ledger // nil: the commands are for ReadCommands
+	ledger  *Ledger // nil when encoding for ReadCommands
 }
 
-// follows says whether c settles one range that begins behind the mark of its consumer, and whether the mark will stand there when c is
-// applied. It does, because a ledger accepts each command of a session once and in order (rule Q1): the frame has all commands of the
-// session that were not applied and come before c, and none of them settles for the same consumer.
+// follows reports whether c can use the short encoding: it settles one range that begins directly after the consumer's
+// lastSettled, and lastSettled will not change before c is applied. The latter holds if the frame contains all earlier
+// unapplied commands of the session and none of them settles for this consumer, because a ledger accepts a session's
+// commands once and in order (rule Q1).
 func (e *encoder) follows(c *Command) bool {
 	if e.ledger == nil || c.Seq == 0 {
 		return false
@@ -388,7 +410,7 @@ func appendRanges(b []byte, ranges []Range) []byte {
 	return b
 }
 
-// decoder reads items. next puts the next command into c, whose Ranges are good until the call after.
+// decoder decodes items. next stores each command in c, whose slices are valid until the following call.
 type decoder struct {
 	r       fields.Reader
 	c       Command
@@ -396,11 +418,11 @@ type decoder struct {
 	seq     uint64
 	ranges  []Range
 	list    []Admission
-	follows bool // c.Ranges is one range, and counts from the mark of the consumer
+	follows bool // c.Ranges is one range, relative to the consumer's lastSettled
 	err     error
 }
 
-// next returns false at the end, and when d.err says what is wrong.
+// next returns false at the end, or after an error, which is in d.err.
 func (d *decoder) next() bool {
 	for len(d.r.Rest) > 0 {
 		item := d.r.Byte()

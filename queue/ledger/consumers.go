@@ -6,39 +6,40 @@ import (
 	"slices"
 )
 
-// consumer is one consumer and what it holds. One that gets no more records has a prefetch of 0, and is forgotten when it holds none.
+// consumer is a consumer and its unacknowledged records. A canceled consumer has a prefetch of 0, and is removed once
+// it holds no records.
 type consumer struct {
-	session   *session // nil for the Worker
+	session   *session // nil for the Republisher
 	id        uint64
 	prefetch  int
-	until     uint64 // it gets deliveries up to this number in the present frame; 0 between frames
+	until     uint64 // for Once: the last delivery number that it may get in this frame; otherwise 0
 	exclusive bool
 	priority  int32
 	last      uint64 // the number of its last delivery
-	mark      uint64 // the last number that its session has settled
+	mark      uint64 // the last delivery number that its session has settled
 	held      deliveries
 
 	links [3]link
-	frame uint64 // the last frame that settled for it: see encoder.follows
+	frame uint64 // the last encoded frame with a Settle for it: see encoder.follows
 }
 
 // session is the latest session of a broker.
 type session struct {
 	broker    int32
 	number    uint64
-	last      uint64 // its last command
+	last      uint64 // the sequence number of its last command
 	open      bool
 	consumers map[uint64]*consumer
-	fresh     list // consumers with new deliveries, for Ledger.Fresh. It is no part of the state
+	fresh     list // consumers with new deliveries, for DrainAssigned; not replicated
 
-	frame, framed uint64 // the last frame with a command of the session, and the number of this command: see encoder.follows
+	frame, framed uint64 // the last encoded frame with a command of this session, and that command's number
 }
 
 func (s *session) sorted() []*consumer {
 	return slices.SortedFunc(maps.Values(s.consumers), func(a, b *consumer) int { return cmp.Compare(a.id, b.id) })
 }
 
-// list is a list of consumers. Each consumer has a link for each kind of list.
+// list is an intrusive list of consumers. Each consumer has one link for each kind of list.
 type list struct {
 	kind        int
 	first, last *consumer
@@ -55,7 +56,7 @@ type link struct {
 	in            bool
 }
 
-// push puts c at the end, unless it is in the list.
+// push appends c, unless it is already in the list.
 func (l *list) push(c *consumer) {
 	k := &c.links[l.kind]
 	if k.in {
@@ -70,7 +71,7 @@ func (l *list) push(c *consumer) {
 	l.last = c
 }
 
-// drop takes c out, if it is in the list.
+// drop removes c, if it is in the list.
 func (l *list) drop(c *consumer) {
 	k := &c.links[l.kind]
 	if !k.in {
@@ -89,10 +90,10 @@ func (l *list) drop(c *consumer) {
 	*k = link{}
 }
 
-// ranked is a list of consumers by priority, the highest first. Consumers of the same priority stand as they came.
+// ranked lists consumers by descending priority, and in insertion order within a priority.
 type ranked struct {
 	kind   int
-	levels []level // none is empty
+	levels []level // no level is empty
 }
 
 type level struct {
@@ -111,7 +112,7 @@ func (r *ranked) find(priority int32) (int, bool) {
 	return slices.BinarySearchFunc(r.levels, priority, func(l level, p int32) int { return cmp.Compare(p, l.priority) })
 }
 
-// push puts c behind all others of its priority, unless it is in the list.
+// push appends c to its priority level, unless it is already in the list.
 func (r *ranked) push(c *consumer) {
 	if c.links[r.kind].in {
 		return
@@ -123,7 +124,7 @@ func (r *ranked) push(c *consumer) {
 	r.levels[i].push(c)
 }
 
-// drop takes c out, if it is in the list.
+// drop removes c, if it is in the list.
 func (r *ranked) drop(c *consumer) {
 	if !c.links[r.kind].in {
 		return
@@ -134,7 +135,7 @@ func (r *ranked) drop(c *consumer) {
 	}
 }
 
-// turn puts c, which is in the list, behind all others of its priority.
+// turn moves c, which must be in the list, to the back of its priority level.
 func (r *ranked) turn(c *consumer) {
 	if c.links[r.kind].after == nil {
 		return
@@ -164,7 +165,7 @@ func (l *Ledger) findSession(broker int32) (int, bool) {
 	return slices.BinarySearchFunc(l.sessions, broker, func(s *session, b int32) int { return cmp.Compare(s.broker, b) })
 }
 
-// consumer returns the consumer that c names, or nil.
+// consumer looks up c, and returns nil if it is unknown.
 func (l *Ledger) consumer(c Consumer) *consumer {
 	if c == Republisher {
 		return &l.worker
@@ -175,29 +176,29 @@ func (l *Ledger) consumer(c Consumer) *consumer {
 	return nil
 }
 
-// wants says whether c may hold one more record.
+// wants reports whether c may be assigned another record.
 func (l *Ledger) wants(c *consumer) bool {
 	return c.until > c.last || c.prefetch > c.held.held && (!l.single || c == l.active && c == l.attached.first())
 }
 
-// choose decides which consumer is active with the setting SingleActive: the first one with the highest priority. Another one stays active until it
-// holds nothing, so that no two work at the same time.
+// chooseActive selects the active consumer for SingleActive: the first one with the highest priority. The previous one
+// stays active until it has settled all its records, so that two consumers never work at the same time.
 func (l *Ledger) choose() {
 	first, before := l.attached.first(), l.active
 	if before == nil || before.held.held == 0 || !before.links[attached].in {
 		l.active = first
 	}
-	for _, c := range []*consumer{before, first} { // one may get records now, the other none
+	for _, c := range []*consumer{before, first} { // the eligibility of both may have changed
 		if c != nil && c.links[attached].in {
 			l.refresh(c)
 		}
 	}
 }
 
-// refresh puts c into the list of waiting consumers or takes it out. It must be called whenever the answer may have changed.
+// refresh adds c to the waiting list or removes it. It must be called whenever the result of wants may have changed.
 func (l *Ledger) refresh(c *consumer) {
 	if c == l.active && c.held.held == 0 && c != l.attached.first() && c.links[attached].in {
-		l.choose() // which refreshes c
+		l.choose() // this refreshes c too
 		return
 	}
 	if l.wants(c) {
@@ -207,7 +208,7 @@ func (l *Ledger) refresh(c *consumer) {
 	}
 }
 
-// retire ends the assignments to c. The caller calls forget when it is done with c.
+// retire stops assignments to c. The caller must call forget afterwards.
 func (l *Ledger) retire(c *consumer) {
 	if c.links[attached].in {
 		l.attached.drop(c)
@@ -218,7 +219,7 @@ func (l *Ledger) retire(c *consumer) {
 	l.waiting.drop(c)
 }
 
-// forget removes c if it gets no more records and holds none.
+// forget removes c if it is retired and holds no records.
 func (l *Ledger) forget(c *consumer) {
 	if c.prefetch == 0 && c.until == 0 && c.held.held == 0 && c.session != nil {
 		c.session.fresh.drop(c)
@@ -227,7 +228,7 @@ func (l *Ledger) forget(c *consumer) {
 	}
 }
 
-// release returns all that c holds, and removes it.
+// release ends all deliveries of c with the outcome, and removes c.
 func (l *Ledger) release(c *consumer, outcome Outcome) {
 	for i := c.held.head; i < len(c.held.list); i++ {
 		if c.held.list[i].offset != settled {
@@ -240,7 +241,7 @@ func (l *Ledger) release(c *consumer, outcome Outcome) {
 	l.forget(c)
 }
 
-// endSession returns all that the consumers of s hold, and removes them. The order matters if records die.
+// endSession releases all consumers of s. The order is fixed, because it determines the order of dead letters.
 func (l *Ledger) endSession(s *session, outcome Outcome) {
 	s.open = false
 	for _, c := range s.sorted() {

@@ -2,17 +2,17 @@ package ledger
 
 import "sort"
 
-// record is a record that was assigned at least once, or is dead.
+// record is the state of an unsettled record below Next.
 type record struct {
 	offset   int64
-	count    uint32 // how often it was delivered
-	failures uint16 // how often a delivery failed; it stops at the highest value
+	count    uint32 // number of deliveries
+	failures uint16 // number of failed deliveries, saturating
 	priority uint8
 	mark     mark
 }
 
-// mark is why a record is dead, and promptly if it was assigned when it was stored, and not returned since. One byte, because ledgers have millions of
-// records.
+// mark packs a dead record's Reason and the immediate flag (see Delivery.Immediate) into one byte, because a ledger may
+// have millions of records.
 type mark uint8
 
 const promptly mark = 1 << 7
@@ -20,7 +20,7 @@ const promptly mark = 1 << 7
 func (m mark) reason() Reason { return Reason(m &^ promptly) }
 func (m mark) prompt() bool   { return m&promptly != 0 }
 
-// delivery is a record that a consumer holds. Its offset is settled if it does not hold it any more.
+// delivery is a record that was assigned to a consumer. When the delivery ends, its offset is set to settled.
 type delivery struct {
 	number uint64
 	record
@@ -28,11 +28,11 @@ type delivery struct {
 
 const settled = -1
 
-// deliveries are what one consumer holds, in the order of their numbers. Those that have ended stay in the list until they come to its
-// head, or are more than the others. So finding one by its number mostly takes one look.
+// deliveries lists one consumer's deliveries by number. Ended ones stay in the list until they reach its head or
+// outnumber the others, so a lookup by number is usually a direct index.
 type deliveries struct {
 	list []delivery
-	head int // those before have ended
+	head int // all earlier deliveries have ended
 	held int
 }
 
@@ -51,7 +51,7 @@ func (d *deliveries) from(number uint64) int {
 	if len(list) == 0 || number <= list[0].number {
 		return d.head
 	}
-	// Numbers rise by one or more, so it stands here or before.
+	// Numbers increase by at least one, so the delivery is at index i or before.
 	i := min(number-list[0].number, uint64(len(list)))
 	if i < uint64(len(list)) && list[i].number == number {
 		return d.head + int(i)
@@ -59,7 +59,7 @@ func (d *deliveries) from(number uint64) int {
 	return d.head + sort.Search(int(i), func(k int) bool { return list[k].number >= number })
 }
 
-// end takes out the delivery at index i. The caller calls tidy when it has taken out all that it wants: until then indexes stay.
+// end ends the delivery at index i. Indexes stay valid until the caller calls compact.
 func (d *deliveries) end(i int) record {
 	r := d.list[i].record
 	d.list[i].offset = settled
@@ -67,7 +67,7 @@ func (d *deliveries) end(i int) record {
 	return r
 }
 
-// tidy drops deliveries that have ended from the head of the list, and all of them if they are more than the others.
+// compact drops ended deliveries from the head of the list, or all of them if they outnumber the others.
 func (d *deliveries) tidy() {
 	if d.held == 0 {
 		d.list, d.head = d.list[:0], 0
@@ -91,7 +91,7 @@ func (d *deliveries) tidy() {
 	d.list, d.head = kept, 0
 }
 
-// each calls f for those that are held, from number on, until f returns false.
+// each calls f for the unacknowledged deliveries from number on, until f returns false.
 func (d *deliveries) each(number uint64, f func(*delivery) bool) {
 	for i := d.from(number); i < len(d.list); i++ {
 		if d.list[i].offset != settled && !f(&d.list[i]) {

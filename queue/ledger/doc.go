@@ -1,41 +1,47 @@
-// Package ledger says which records of a partition are ready, held by a consumer, or settled. Every replica applies the same log, so
-// every replica has the same ledger, and a new leader asks nobody. The package is pure: no clock, no random choice, no I/O.
+// Package ledger tracks which records of a queue partition are ready, unacknowledged or settled. Every replica applies
+// the same log and has the same ledger, so a new leader needs no recovery. The package is deterministic: no clock, no
+// randomness, no I/O.
 //
 // # Changing a ledger
 //
-// Extend tells it of new records, and Apply of a frame: one log entry with the leader's time and commands. Both then assign ready records
-// to the consumers that wait. A gateway numbers the commands of its session. The ledger accepts only the next one, so a gateway may send
-// a command again until the number that Session returns shows that it was applied. The leader's own commands have no number.
+// Extend reports new records. Apply applies a frame, which is one log entry with the leader's time and commands. Both
+// then assign ready records to waiting consumers. A gateway numbers the commands of its session, and the ledger accepts
+// only the next number. So a gateway can safely resend a command until Session shows that it was applied. The leader's
+// own commands have no number.
 //
-//	basic.consume    Attach with a prefetch, and the priority of x-priority. Each consumer has an ID of its own. Then Attached, or Admits for the reason of a refusal
-//	basic.get        Attach with Once and a prefetch of 1, and a new ID each time. Then Held: nothing means that the queue is empty
-//	basic.cancel     Attach with Once and a prefetch of 0. The consumer settles what it holds, and is then forgotten
+//	basic.consume    Attach with a prefetch and the x-priority. Then call Attached, and CheckAttach for a refusal
+//	basic.get        Attach with Once, a prefetch of 1 and a new ID. If EachUnacked finds nothing, the queue is empty
+//	basic.cancel     Attach with Once and a prefetch of 0. The consumer is removed when it has settled its records
 //	ack, nack        Settle
-//	channel closed   Detach of the consumer with Failed. A whole session ends with Detach of consumer 0
-//	queue.purge      Remove with ReasonPurged of everything. Apply returns how many records were removed
-//	queue.delete     Set Closed with a condition. Then Closed
+//	channel closed   Detach with Modified. Detach of consumer 0 ends the whole session
+//	queue.purge      Remove of all offsets with ReasonPurged. Apply returns the number of removed records
+//	queue.delete     Set Closed with a condition. Then call Closed
 //
-// # Reading it
+// # Reading a ledger
 //
-// Fresh names the consumers that got something, and Held what they hold. A leader that finds an assigned record expired, or no message at
-// its offset, settles it in the consumer's name before it sends anything.
+// DrainAssigned reports the consumers with new deliveries, and EachUnacked their records. If an assigned record has
+// expired or is not a message, the leader settles it on the consumer's behalf instead of sending it.
 //
 // # Dead records
 //
-// A record dies if it is rejected, expires, is dropped by max-length, or fails more often than the delivery limit allows. With the setting
-// DeadLetters the ledger assigns it to the Worker, a consumer at the leader: Held(Worker, ...) tells what it holds, and why. The leader
-// publishes the dead letters and settles the records in the Worker's name. Without the setting a dead record is settled.
+// A record is dead if it is rejected, expires, is dropped by max-length, or exceeds the delivery limit. With the
+// DeadLetters setting it is assigned to the Republisher, a built-in consumer. The leader reads these records with
+// EachUnacked, publishes them to the dead-letter exchange, and settles them. Without the setting, a dead record is
+// settled immediately.
 //
 // # Delays
 //
-// A record that is returned may have to wait: until the time that its Settle names, or as the settings RetryOf, RetryDelay,
-// RetryDelayLimit and RetryGrowth say. It becomes ready with the first frame that has its time. NextDue tells when the leader has to log one.
+// A requeued record may be delayed, either until the time in its Settle command or according to the Retry settings. It
+// becomes ready with the first frame whose time is late enough. NextDue tells the leader when to log such a frame.
 //
-// # Priorities, delayed messages, order by key, filters
+// # Priorities, delayed messages, ordering by key, and filters
 //
-// These need the content of records, which only the leader reads. With the setting Screened nothing is assigned from Next on before the leader has
-// read it and logged an Admit: it gives each record a priority, a time and a key, or discards it. With ByKey the records of one key come one at a time,
-// in order, also while the first one is delayed after a failure. With Forward records go to the Worker when their time has come, which passes them on.
-// Hasten ends the delay of one record, or cancels it. Defer gives it another time, and GiveUp makes it dead: half messages wait as delayed records.
-// Move puts a copy at the end of the log in the place of a delayed record, so that Start can go on.
+// These features depend on the content of records, which only the leader reads. With NeedsAdmission, no record is
+// assigned until the leader has logged an Admit, which gives it a priority, a due time and a key, or discards it. With
+// OrderByKey, the records of a key are delivered one at a time and in order, even while the first is delayed after a
+// failure. With Forward, due records are assigned to the Republisher.
+//
+// Four commands act on a delayed record. EndDelay makes it ready or cancels it. Reschedule and DeadLetterDelayed serve
+// half messages, which wait as delayed records. Relocate replaces it with a copy at the end of the log, so that Start
+// can advance.
 package ledger

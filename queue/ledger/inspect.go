@@ -8,32 +8,32 @@ import (
 	"github.com/balsa-broker/balsa/internal/fields"
 )
 
-// What people who look for a message want to know of a ledger. Nothing in this file changes one.
+// This file serves message search and tracing. Nothing in it changes a ledger.
 
-// State says how a record stands.
+// State is the state of a record.
 type State uint8
 
 const (
-	StateAbsent  State = iota // the log does not have it yet
-	StateNew                  // from Next on: it was never assigned, nor admitted
-	StateReady                // below Next, and any consumer can get it
-	StateBlocked              // it waits for an older record of its key
-	StateDelayed              // it waits for its time
-	StateUnacked              // by a consumer
-	StateDead                 // the Worker holds it
+	StateAbsent  State = iota // not in the log yet
+	StateNew                  // at or above Next: neither assigned nor admitted yet
+	StateReady                // below Next, and available to any consumer
+	StateBlocked              // waiting for an older record with its key
+	StateDelayed              // waiting for its due time
+	StateUnacked              // assigned to a consumer
+	StateDead                 // assigned to the Republisher
 	StateSettled
 )
 
-// Location is where a record is in a ledger.
+// Location describes where a record is in a ledger.
 type Location struct {
 	State    State
-	Consumer Consumer // StateHeld
-	Number   uint64   // StateHeld, StateDead: of the delivery
+	Consumer Consumer // for StateUnacked
+	Number   uint64   // the delivery number, for StateUnacked and StateDead
 	Count    uint32   // deliveries so far
 	Failures uint32
 	Priority uint8
-	Due      int64  // StateDelayed: in ms since 1970
-	Reason   Reason // StateDead
+	Due      int64  // Unix ms, for StateDelayed
+	Reason   Reason // for StateDead
 }
 
 func (r *record) place(s State) Location {
@@ -44,7 +44,8 @@ func (r *record) place(s State) Location {
 	return p
 }
 
-// Locate returns where the records at offsets are. The offsets are sorted. It may look at all records that are held or returned, once.
+// Locate returns the locations of the records at the sorted offsets. It may scan all unacknowledged and pending records
+// once.
 func (l *Ledger) Locate(offsets []int64) []Location {
 	places := make([]Location, len(offsets))
 	missing := 0
@@ -57,7 +58,7 @@ func (l *Ledger) Locate(offsets []int64) []Location {
 		case !l.unsettled.has(offset):
 			places[i].State = StateSettled
 		default:
-			places[i].State = StateBlocked // unless one of the lists has it
+			places[i].State = StateBlocked // unless it is found in one of the lists
 			missing++
 		}
 	}
@@ -97,7 +98,7 @@ func (d *delivery) placeAt(who Consumer) Location {
 	return p
 }
 
-// eachHolder calls f for the Worker and all consumers, in no order.
+// eachHolder calls f for the Republisher and all consumers, in no particular order.
 func (l *Ledger) eachHolder(f func(Consumer, *consumer)) {
 	f(Republisher, &l.worker)
 	for _, s := range l.sessions {
@@ -107,7 +108,7 @@ func (l *Ledger) eachHolder(f func(Consumer, *consumer)) {
 	}
 }
 
-// Waiting returns up to limit offsets, in order, from one offset on and below another. Their records are not settled, held, dead or delayed.
+// Waiting returns, in order, up to limit offsets in [from, below) whose records are new, ready or blocked.
 func (l *Ledger) Waiting(from, below int64, limit int) (offsets []int64) {
 	below = min(below, l.end)
 	busy := map[int64]bool{}
@@ -136,10 +137,10 @@ func (l *Ledger) Waiting(from, below int64, limit int) (offsets []int64) {
 	return offsets
 }
 
-// AdmissionEnd is the offset below which every record is below Next, or would be if the ledger were screened: the limit of returned records has room for them.
+// AdmissionEnd returns the offset up to which the pending limit allows records to be admitted.
 func (l *Ledger) AdmissionEnd() int64 { return l.next + int64(max(l.returnedLimit-l.returned(), 0)) }
 
-// from returns the block that would have an offset, and those behind it.
+// from returns the blocks, starting with the one that would contain offset.
 func (u *unsettled) from(offset int64) []block {
 	rest := u.blocks[u.head:]
 	return rest[sort.Search(len(rest), func(i int) bool { return rest[i].number >= uint64(offset)/64 }):]
@@ -150,19 +151,19 @@ func (u *unsettled) has(offset int64) bool {
 	return len(rest) > 0 && rest[0].number == uint64(offset)/64 && rest[0].bits&(1<<(offset%64)) != 0
 }
 
-// Tracker follows one record through a ledger that is being replayed. The zero Place is that of a record that is not stored yet.
+// Tracker follows one record through a replay of a ledger. The zero Location means that the record is not stored yet.
 type Tracker struct {
 	Offset   int64
 	Location Location
 
-	died uint64 // how many records the Worker had got at the last Look
+	died uint64 // the Republisher's last delivery number at the last Update
 
-	// Of the consumer that held the record at the last Look.
+	// The lastSettled of the consumer that held the record at the last Update.
 	mark uint64
-	last uint64 // the last command of its session
+	last uint64 // the last command of that consumer's session
 }
 
-// Update finds the record after the ledger has changed, and says whether its place is another one. It is quick while the place is the same.
+// Update locates the record after the ledger has changed, and reports whether it has moved. It is fast if it has not.
 func (t *Tracker) Update(l *Ledger) (moved bool) {
 	if !t.stays(l) {
 		before := t.Location
@@ -177,7 +178,7 @@ func (t *Tracker) Update(l *Ledger) (moved bool) {
 	return moved
 }
 
-// stays says that the record is still at its place. If it returns false, that is not known.
+// stays reports whether the record is certain to be at the same location.
 func (t *Tracker) stays(l *Ledger) bool {
 	p := &t.Location
 	among := func(list *returnedList, due int64) bool {
@@ -207,8 +208,9 @@ func (t *Tracker) stays(l *Ledger) bool {
 	return false
 }
 
-// Cause returns the command of a frame that has taken the record from the place of the last Look before the frame. Its kind is 0 if there is none: then
-// time has passed, a consumer had room, or the queue was too long. Of an Admit only Discard is set, and is about this record.
+// Cause returns the command in frame that moved the record from its location before the frame. Its Kind is 0 if no
+// command did, which means that time passed, a consumer had credit, or the queue was too long. For an Admit, only
+// Discard is set, and refers to this record.
 func (t *Tracker) Cause(frame []byte) Command {
 	d := decoder{r: fields.Reader{Rest: frame}}
 	d.r.Byte()
@@ -232,7 +234,7 @@ func (t *Tracker) Cause(frame []byte) Command {
 	return Command{}
 }
 
-// endsDelivery says whether a command takes the record from the consumer that holds it.
+// endsDelivery reports whether a command ends the record's current delivery.
 func (t *Tracker) endsDelivery(c *Command, follows bool) bool {
 	holder := t.Location.Consumer
 	switch {
@@ -240,13 +242,13 @@ func (t *Tracker) endsDelivery(c *Command, follows bool) bool {
 		return c.Setting == Recovered
 	case c.Kind == Open:
 		return c.Session.Broker == holder.Broker && c.Session.Number > holder.Number
-	case c.Session != holder.Session || c.Seq > 0 && c.Seq <= t.last: // or it was applied before
+	case c.Session != holder.Session || c.Seq > 0 && c.Seq <= t.last: // another session's command, or a duplicate
 		return false
 	case c.Kind == Detach:
 		return c.Consumer == 0 || c.Consumer == holder.ID
 	case c.Kind != Settle || c.Consumer != holder.ID:
 		return false
-	case follows: // it is the first one of this consumer in the frame
+	case follows: // only the consumer's first Settle in a frame uses this encoding
 		return t.Location.Number > t.mark && within(c.Ranges, t.Location.Number-t.mark)
 	}
 	return within(c.Ranges, t.Location.Number)
@@ -256,7 +258,7 @@ func within(ranges []Range, n uint64) bool {
 	return slices.ContainsFunc(ranges, func(r Range) bool { return r.First <= n && n <= r.Last })
 }
 
-// discards says whether an Admit settles the record at an offset.
+// discards reports whether an Admit discards the record at offset.
 func discards(c *Command, offset int64) bool {
 	behind := c.First
 	for _, a := range c.Admitted {

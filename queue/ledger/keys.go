@@ -2,21 +2,21 @@ package ledger
 
 import "slices"
 
-// keys keeps records with the same key apart (setting ByKey). The oldest record of a key is the key's head. The others wait until it has left the
-// queue, also while it is delayed after a failure.
+// keys serializes the records that share a key (OrderByKey). The oldest record of a key is its head. The others are
+// blocked until the head has left the queue, even while it is delayed after a failure.
 type keys struct {
 	heads   map[int64]uint64       // the key of each head, by offset
-	behind  map[uint64][]postponed // what waits behind the head of a key. Every key that has a head is there
-	waiting int                    // records in behind
+	behind  map[uint64][]postponed // the blocked records of each key; every key with a head has an entry
+	waiting int                    // total number of blocked records
 }
 
-// postponed is a record that waits for an older one of its key, and what its admission said.
+// blockedRecord waits for an older record with its key. due comes from its admission.
 type postponed struct {
 	record
 	due int64
 }
 
-// postpone says whether r has to wait behind another record of its key. Otherwise r is the key's head.
+// block blocks r if its key has a head, and reports whether it did. Otherwise r becomes the head.
 func (k *keys) postpone(key uint64, r record, due int64) bool {
 	if list, busy := k.behind[key]; busy {
 		k.behind[key] = append(list, postponed{r, due})
@@ -30,7 +30,7 @@ func (k *keys) postpone(key uint64, r record, due int64) bool {
 	return false
 }
 
-// next returns the record that waited for the one at offset, which has left the queue. It is its key's head now.
+// next removes the head at offset, which has left the queue, and returns the key's new head.
 func (k *keys) next(offset int64) (p postponed, ok bool) {
 	if len(k.heads) == 0 {
 		return p, false
@@ -51,7 +51,7 @@ func (k *keys) next(offset int64) (p postponed, ok bool) {
 	return p, true
 }
 
-// cut takes out the records that wait and have offsets from first to last, and calls f for each, in no order.
+// cut removes the blocked records with offsets from first to last, and calls f for each, in no particular order.
 func (k *keys) cut(first, last int64, f func(record)) {
 	if k.waiting == 0 {
 		return

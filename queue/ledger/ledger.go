@@ -5,7 +5,7 @@ import (
 	"math"
 )
 
-// Why a consumer is refused.
+// Reasons for refusing a consumer.
 var (
 	ErrClosed    = errors.New("the queue is being deleted")
 	ErrExclusive = errors.New("the queue has an exclusive consumer")
@@ -15,27 +15,27 @@ var (
 
 const (
 	maxConsumers    = 100_000
-	defaultPrefetch = 2_000 // of a consumer that asks for 0
+	defaultPrefetch = 2_000 // used when a consumer asks for 0
 	noDeliveryLimit = 1<<16 - 1
 )
 
-// The settings HeldLimit and ReturnedLimit begin at DefaultLimit, and cannot exceed MaxLimit.
+// DefaultLimit and MaxLimit are the default and the maximum of the UnackedLimit and PendingLimit settings.
 const (
 	DefaultLimit = 1_000_000
 	MaxLimit     = 16_000_000
 )
 
-// Ledger is the state of one queue partition. It is used by one goroutine at a time.
+// Ledger is the state of one queue partition. It is not safe for concurrent use.
 //
 //	0              Start                                  Next                         End
-//	|-- settled ---|--- settled, held, returned, dead ----|--- ready, never assigned ---|
+//	|-- settled ---|--- settled, unacked or pending ------|--- ready, never assigned ---|
 //
-// A record below Next that is neither held nor returned nor dead is settled. So a backlog of any length costs no memory.
+// Only the unsettled records below Next are stored individually, so a backlog of any length costs no memory.
 type Ledger struct {
-	time int64 // the leader's, in ms. It never falls
+	time int64 // the leader's clock in Unix ms; never decreases
 	next int64
 	end  int64
-	seen int64 // records below it count as delivered before
+	seen int64 // records below this offset count as redelivered
 
 	// Settings.
 	deliveryLimit int
@@ -44,44 +44,44 @@ type Ledger struct {
 	closed        bool
 	heldLimit     int
 	returnedLimit int
-	maxLength     int64 // of ready records; -1: none
+	maxLength     int64 // limit of ready records; -1: none
 	retry         retry
 	screened      bool
 	byKey         bool
 	forward       bool
-	more          bool // it has used a setting or a priority that needs balsa.version 7
+	more          bool // a setting or priority that needs balsa.version 7 was used
 
-	sessions []*session // by broker
+	sessions []*session // sorted by broker
 	worker   consumer   // holds the dead records
-	attached ranked     // consumers that get records, as they came
-	waiting  ranked     // consumers that may hold more records. The first of a priority has waited longest
-	active   *consumer  // see choose
-	used     bool       // it had a consumer
+	attached ranked     // consumers that receive records, in the order in which they attached
+	waiting  ranked     // consumers with credit; the first of a priority has waited longest
+	active   *consumer  // see chooseActive
+	used     bool       // it has ever had a consumer
 
-	ready   returnedList // by priority: see returned.due
+	ready   returnedList // sorted by priority: see pendingRecord
 	delayed returnedList
 	keys    keys
 
-	// Sums of the above.
+	// Derived from the fields above.
 	unsettled unsettled
-	held      int // by consumers; the dead records of the worker are not among them
-	consumers int // in the list attached
-	known     int // in all sessions
+	held      int // records held by consumers, not counting the Republisher
+	consumers int // length of attached
+	known     int // consumers in all sessions, including canceled ones
 
-	once    []*consumer // those attached for the present frame only
-	ended   []record    // scratch memory of settle
-	removed int64       // by the present frame
-	stored  int64       // records from here on are being stored: see Delivery.Prompt
+	once    []*consumer // consumers attached for the current frame only
+	ended   []record    // scratch space for settle
+	removed int64       // records removed by the current frame
+	stored  int64       // records from this offset on are just arriving: see Delivery.Immediate
 	decoder decoder
-	frames  uint64 // that this replica has written
-	closer  int64  // see Closer
+	frames  uint64 // number of frames that this replica has encoded
+	closer  int64  // see ClosedBy
 	traffic struct{ delivered, done uint64 }
 }
 
-// retry says how returned records are delayed: the settings RetryOf, RetryDelay, RetryDelayLimit and RetryGrowth.
+// retry holds the settings RetryOn, RetryDelay, RetryDelayLimit and RetryBackoff.
 type retry struct{ of, delay, limit, growth int64 }
 
-// New returns the ledger of a log without records.
+// New returns the ledger of an empty log.
 func New() *Ledger {
 	return &Ledger{
 		deliveryLimit: noDeliveryLimit, heldLimit: DefaultLimit, returnedLimit: DefaultLimit, maxLength: -1,
@@ -89,17 +89,17 @@ func New() *Ledger {
 	}
 }
 
-// Delivery is a record that a consumer holds.
+// Delivery is an unacknowledged record of a consumer.
 type Delivery struct {
-	Number    uint64 // counts the records that were assigned to this consumer
+	Number    uint64 // the consumer's delivery number, counted from 1
 	Offset    int64
-	Count     uint32 // 1: it was never delivered before
-	Failures  uint32 // how many of the deliveries before failed: those that count for the delivery limit
-	Reason    Reason // of the Worker's records: why it is dead
-	Immediate bool   // a consumer waited for it when it was stored: it does not expire, whatever its time to live
+	Count     uint32 // number of deliveries, including this one
+	Failures  uint32 // earlier deliveries that count toward the delivery limit
+	Reason    Reason // why it is dead, for the Republisher's records
+	Immediate bool   // a consumer was waiting when it arrived, so it does not expire, whatever its TTL
 }
 
-// Start is the lowest offset that is not settled.
+// Start returns the lowest offset that is not settled.
 func (l *Ledger) Start() int64 {
 	if first := l.unsettled.first(); first >= 0 {
 		return first
@@ -108,33 +108,33 @@ func (l *Ledger) Start() int64 {
 }
 
 func (l *Ledger) Next() int64 { return l.next } // no record from here on was ever assigned
-func (l *Ledger) End() int64  { return l.end }  // behind the last record
-func (l *Ledger) Time() int64 { return l.time } // the latest time of a frame, in ms since 1970
+func (l *Ledger) End() int64  { return l.end }  // the offset after the last record
+func (l *Ledger) Time() int64 { return l.time } // the latest time of a frame, in Unix ms
 
-// Ready counts the records that any consumer can get. Records that the leader has not admitted yet are among them.
+// Ready counts the records that are available to consumers, including those that the leader has not admitted yet.
 func (l *Ledger) Ready() int64 { return int64(l.ready.n) + l.end - l.next }
 
-func (l *Ledger) Unacked() int64    { return int64(l.held) }             // records that consumers hold, the Worker not among them
-func (l *Ledger) Delayed() int64    { return int64(l.delayed.n) }        // records whose time has not come
-func (l *Ledger) Blocked() int64    { return int64(l.keys.waiting) }     // records that wait for an older one of their key
-func (l *Ledger) Dead() int64       { return int64(l.worker.held.held) } // records that the Worker holds
-func (l *Ledger) Consumers() int    { return l.consumers }               // attached ones. Those that only settle what they hold do not count
-func (l *Ledger) HadConsumer() bool { return l.used }                    // it has had a consumer
-func (l *Ledger) Closed() bool      { return l.closed }                  // it takes no consumer
+func (l *Ledger) Unacked() int64    { return int64(l.held) }             // held by consumers
+func (l *Ledger) Delayed() int64    { return int64(l.delayed.n) }        // not due yet
+func (l *Ledger) Blocked() int64    { return int64(l.keys.waiting) }     // waiting for their key
+func (l *Ledger) Dead() int64       { return int64(l.worker.held.held) } // held by the Republisher
+func (l *Ledger) Consumers() int    { return l.consumers }               // attached, and not canceled
+func (l *Ledger) HadConsumer() bool { return l.used }
+func (l *Ledger) Closed() bool      { return l.closed }
 
-// Traffic counts the deliveries to consumers, and the records that they have settled as Done, since this replica was opened.
+// Traffic returns the number of deliveries and acknowledgements since this replica was opened.
 func (l *Ledger) Traffic() (delivered, done uint64) { return l.traffic.delivered, l.traffic.done }
 
-// ClosedBy tells who has closed the ledger, as the command said. It is 0 if that is not known: checkpoints do not have it.
+// ClosedBy returns the identifier in the command that closed the ledger, or 0 if it is unknown. Snapshots omit it.
 func (l *Ledger) ClosedBy() int64 { return l.closer }
 
-// Memory is about how many bytes the ledger takes. A record that was never assigned takes none.
+// Memory estimates the ledger's size in bytes. Records at or above Next cost nothing.
 func (l *Ledger) Memory() int64 {
-	const perRecord, perKey, perConsumer = 32, 200, 300 // with the room that lists have left
+	const perRecord, perKey, perConsumer = 32, 200, 300 // including the spare capacity of lists
 	return perRecord*int64(l.held+l.returned()) + perKey*int64(len(l.keys.heads)) + perConsumer*int64(l.known)
 }
 
-// Unadmitted returns how many records from Next on wait for an Admit. It is 0 while the ledger takes none, because too many are returned.
+// Unadmitted returns how many records are waiting for an Admit. It is 0 while the pending limit is reached.
 func (l *Ledger) Unadmitted() int64 {
 	if !l.screened || l.returned() >= l.returnedLimit {
 		return 0
@@ -142,18 +142,18 @@ func (l *Ledger) Unadmitted() int64 {
 	return l.end - l.next
 }
 
-// EachDelayed calls f for the records whose time has not come, by their times, until it returns false.
+// EachDelayed calls f for the delayed records in the order of their due times, until f returns false.
 func (l *Ledger) EachDelayed(f func(offset, due int64) bool) {
 	l.delayed.each(func(r *returned) bool { return f(r.offset, r.due) })
 }
 
-// DelayedUntil says whether the record at an offset is delayed until this time.
+// DelayedUntil reports whether the record at offset is delayed until exactly due.
 func (l *Ledger) DelayedUntil(offset, due int64) bool {
 	_, _, ok := l.delayed.locate(due, offset)
 	return ok
 }
 
-// NextDue returns when the next delayed record becomes ready. It does so with the first frame that has this time.
+// NextDue returns the earliest due time of a delayed record. The first frame with at least that time releases it.
 func (l *Ledger) NextDue() (ms int64, ok bool) {
 	if l.delayed.n == 0 {
 		return 0, false
@@ -161,7 +161,7 @@ func (l *Ledger) NextDue() (ms int64, ok bool) {
 	return l.delayed.first().due, true
 }
 
-// Session returns the latest session of a broker: its number, its last command, and whether it takes more.
+// Session returns the number of a broker's latest session, the number of its last command, and whether it is open.
 func (l *Ledger) Session(broker int32) (number, last uint64, open bool) {
 	if s := l.session(broker); s != nil {
 		return s.number, s.last, s.open
@@ -176,7 +176,8 @@ func (l *Ledger) EachSession(f func(s Session, open bool)) {
 	}
 }
 
-// CheckAttach says whether an Attach would be accepted now, and if not, why. A basic.get is never exclusive, and minds no exclusive consumer.
+// CheckAttach returns the reason why an Attach would be refused now, or nil. A basic.get (once) is never exclusive, and
+// is allowed even if there is an exclusive consumer.
 func (l *Ledger) CheckAttach(exclusive, once bool) error {
 	switch {
 	case l.closed:
@@ -193,13 +194,13 @@ func (l *Ledger) CheckAttach(exclusive, once bool) error {
 	return nil
 }
 
-// Attached says whether c gets records. After its Attach was applied, Admits tells why it does not.
+// Attached reports whether c receives records. If its Attach was refused, CheckAttach gives the reason.
 func (l *Ledger) Attached(c Consumer) bool {
 	found := l.consumer(c)
 	return found != nil && found.prefetch > 0
 }
 
-// EachConsumer calls f for each consumer of a broker's latest session, also for those that only settle what they hold.
+// EachConsumer calls f for each consumer of a broker's latest session, including canceled ones that still hold records.
 func (l *Ledger) EachConsumer(broker int32, f func(id uint64)) {
 	if s := l.session(broker); s != nil {
 		for _, c := range s.sorted() {
@@ -218,8 +219,8 @@ func (l *Ledger) DrainAssigned(broker int32, f func(id uint64)) {
 	}
 }
 
-// EachUnacked calls f for the records that c holds, in the order of their delivery numbers, from the first number above after. It ends when f
-// returns false.
+// EachUnacked calls f for c's unacknowledged records with delivery numbers above after, in order, until f returns
+// false.
 func (l *Ledger) EachUnacked(c Consumer, after uint64, f func(Delivery) bool) {
 	found := l.consumer(c)
 	if found == nil || after >= found.last {
@@ -230,8 +231,8 @@ func (l *Ledger) EachUnacked(c Consumer, after uint64, f func(Delivery) bool) {
 	})
 }
 
-// OldestReady returns the first ready records: n at most, and none from offset below on. They are ranges for a Remove command, so there may be
-// fewer: call it again when that is applied.
+// OldestReady returns up to n of the first ready records below offset below, as ranges for a Remove command. A command
+// has a limited number of ranges, so call it again after that is applied.
 func (l *Ledger) OldestReady(n, below int64) (ranges []Range) {
 	l.ready.each(func(r *returned) bool {
 		if n <= 0 || r.offset >= below {

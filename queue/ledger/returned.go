@@ -7,8 +7,8 @@ import (
 	"sort"
 )
 
-// returned is a record that no consumer holds. due is the earliest time of its next delivery. Of a record that is ready it is the priority below 0, so that
-// the highest one comes first.
+// pendingRecord is a ready or delayed record below Next. For a delayed record, due is its due time. For a ready record
+// it is the negated priority, so that the highest priority sorts first.
 type returned struct {
 	due int64
 	record
@@ -18,11 +18,11 @@ func (r *returned) before(due, offset int64) bool {
 	return r.due < due || r.due == due && r.offset < offset
 }
 
-// chunkSize is what one chunk may have. An insertion moves up to so many records.
+// chunkSize limits the length of a chunk, and so the number of records that an insertion moves.
 const chunkSize = 256
 
-// returnedList is a list of returned records, by due and then by offset. It is cut into chunks, none of them empty. New records wait in
-// late until somebody reads the list: when a session ends a million may come at once, in any order.
+// pendingList is a list of records sorted by due and then by offset, stored in non-empty chunks. New records are
+// buffered in late until the list is next read, because the end of a session may requeue a million in any order.
 type returnedList struct {
 	chunks [][]returned
 	late   []returned
@@ -34,7 +34,7 @@ func (l *returnedList) insert(r returned) {
 	l.n++
 }
 
-// sort brings the late records to their places. Everything that reads the list calls it first.
+// sort moves the late records into the chunks. Every reader of the list calls it first.
 func (l *returnedList) sort() {
 	if len(l.late) == 0 {
 		return
@@ -54,7 +54,7 @@ func (l *returnedList) sort() {
 	}
 }
 
-// merge writes all chunks anew, with the late records among them.
+// merge rebuilds all chunks, merging in the late records.
 func (l *returnedList) merge() {
 	old, late := l.chunks, l.late
 	l.chunks = make([][]returned, 0, l.n/chunkSize+1)
@@ -82,7 +82,7 @@ func (l *returnedList) merge() {
 	l.chunks = append(l.chunks, chunk)
 }
 
-// find returns the place of the first record that does not stand before (due, offset). The chunk is len(chunks) if there is none.
+// find returns the position of the first record at or after (due, offset). chunk is len(chunks) if there is none.
 func (l *returnedList) find(due, offset int64) (chunk, i int) {
 	chunk = sort.Search(len(l.chunks), func(k int) bool {
 		c := l.chunks[k]
@@ -98,7 +98,7 @@ func (l *returnedList) find(due, offset int64) (chunk, i int) {
 // place inserts one record.
 func (l *returnedList) place(r returned) {
 	k, i := l.find(r.due, r.offset)
-	if k == len(l.chunks) { // behind all others
+	if k == len(l.chunks) { // after all others
 		if k == 0 || len(l.chunks[k-1]) >= chunkSize {
 			l.chunks = append(l.chunks, []returned{r})
 			return
@@ -118,7 +118,8 @@ func (l *returnedList) place(r returned) {
 	}
 }
 
-// withRoom copies a chunk, with room for some more records. append would double it, and with it the memory of a million delayed records.
+// withRoom copies a chunk with a little spare capacity. append would double it, which is costly with a million delayed
+// records.
 func withRoom(c []returned) []returned {
 	return append(make([]returned, 0, len(c)+chunkSize/8), c...)
 }
@@ -129,7 +130,7 @@ func (l *returnedList) first() *returned {
 	return &l.chunks[0][0]
 }
 
-// shift takes out the first record. The list must not be empty.
+// shift removes and returns the first record. The list must not be empty.
 func (l *returnedList) shift() record {
 	l.sort()
 	r := l.chunks[0][0].record
@@ -141,7 +142,7 @@ func (l *returnedList) shift() record {
 	return r
 }
 
-// cut takes out the ready records from offset first to last, and calls f for each. f may insert others.
+// cut removes the ready records with offsets from first to last, and calls f for each. f may insert records.
 func (l *returnedList) cut(first, last int64, f func(record)) {
 	l.sort()
 	for due := int64(-math.MaxUint8); due <= 0; due++ {
@@ -149,7 +150,7 @@ func (l *returnedList) cut(first, last int64, f func(record)) {
 		if k == len(l.chunks) || l.chunks[k][i].due > 0 {
 			return
 		}
-		due = l.chunks[k][i].due // the next priority that there is
+		due = l.chunks[k][i].due // skip to the next priority that exists
 		l.cutPriority(due, first, last, f)
 	}
 }
@@ -172,14 +173,14 @@ func (l *returnedList) cutPriority(due, first, last int64, f func(record)) {
 	l.chunks = slices.Delete(l.chunks, begin+len(kept), end)
 }
 
-// locate returns the place of one record.
+// locate returns the position of one record.
 func (l *returnedList) locate(due, offset int64) (chunk, i int, ok bool) {
 	l.sort()
 	chunk, i = l.find(due, offset)
 	return chunk, i, chunk < len(l.chunks) && l.chunks[chunk][i].due == due && l.chunks[chunk][i].offset == offset
 }
 
-// remove takes out one record.
+// remove removes and returns one record.
 func (l *returnedList) remove(due, offset int64) (r record, ok bool) {
 	k, i, ok := l.locate(due, offset)
 	if !ok {

@@ -1,6 +1,6 @@
 package ledger
 
-// set changes a setting. Any value is understood, so that every replica does the same with it.
+// set changes a setting. Out-of-range values are clamped instead of rejected, so every replica handles them alike.
 func (l *Ledger) set(s Setting, value int64) {
 	l.more = l.more || s >= NeedsAdmission
 	switch s {
@@ -46,13 +46,13 @@ func (l *Ledger) set(s Setting, value int64) {
 	}
 }
 
-// maxDelay is longer than anybody waits for a retry, and has room for a multiplication.
+// maxDelay exceeds any useful retry delay, and cannot overflow when multiplied by the number of failures.
 const maxDelay = 1 << 40 // ms, 34 years
 
-// rocketMQRetries are the seconds for which RocketMQ delays a message after its first failure, its second, and so on.
+// rocketMQRetries are RocketMQ's retry delays in seconds, after the first failure, the second, and so on.
 var rocketMQRetries = [...]int64{10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1200, 1800, 3600, 7200}
 
-// due returns when a record that comes back now may be delivered again; 0 is at once.
+// due returns when a record that is requeued now may be redelivered. 0 means immediately.
 func (r *retry) due(now int64, outcome Outcome, failures uint16) int64 {
 	if r.of&RetryReleased == 0 && outcome == Released || r.of&RetryModified == 0 && outcome == Modified {
 		return 0
@@ -74,7 +74,7 @@ func (r *retry) due(now int64, outcome Outcome, failures uint16) int64 {
 	return now + delay
 }
 
-// Setting returns the value of a setting, as a Set command would give it; of Start and Recovered 0.
+// Setting returns the value of a setting in the form of a Set command. It returns 0 for Start and Recovered.
 func (l *Ledger) Setting(s Setting) int64 {
 	switch s {
 	case DeliveryLimit:
@@ -130,8 +130,9 @@ func (l *Ledger) close(condition int64) {
 	}
 }
 
-// restart settles all records below start and makes the others ready, as if none had been assigned. Only the Worker keeps what it holds
-// below start. The numbers of deliveries go on, so a late settlement finds nothing (rule Q2).
+// restart settles all records below start and makes the others ready, as if they had never been assigned. Only the
+// Republisher keeps its records below start. Delivery numbers are not reused, so a late settlement has no effect (rule
+// Q2).
 func (l *Ledger) restart(start int64) {
 	l.seen = max(l.seen, l.next)
 	l.next, l.held = start, 0

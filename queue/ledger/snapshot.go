@@ -9,28 +9,31 @@ import (
 	"github.com/balsa-broker/balsa/internal/fields"
 )
 
-// A snapshot is a ledger's whole state. Equal states give equal bytes. Numbers are varints; those marked with ± are signed.
+// A snapshot encodes a ledger's whole state, and equal states give equal bytes. Numbers are varints; those marked with
+// ± are signed.
 //
-//	version (1 byte), time, end, next, seen
-//	delivery limit, held limit, returned limit, max length ±, retry: of, delay, delay limit; flags (1 byte: 1 dead letters, 2 single active, 4 closed, 8 used)
-//	the worker: last number, deliveries
-//	how many sessions; for each: broker ±, number, last command, open (1 byte), how many consumers; for each of these:
-//	  id - the id before, prefetch, exclusive (1 byte), last number, mark, deliveries
-//	how many consumers are attached, and the place of each in the list above, in their order; the same for those that wait
-//	how many records are ready; for each: offset - the offset before, record
-//	how many records are delayed; for each: due - the one before, offset, record
-//	deliveries: how many; for each: number - the number before, offset - the offset before ±, record
-//	record: 8 * deliveries + (1 if failures follow) + (2 if a reason follows) + (4 if it was assigned at once), failures, reason
+//	version (1 byte), time, end, next, redelivered below
+//	delivery limit, unacked limit, pending limit, max length ±, retry: on, delay, delay limit
+//	flags (1 byte: 1 dead letters, 2 single active, 4 closed, 8 had a consumer)
+//	the Republisher: last number, deliveries
+//	number of sessions; for each: broker ±, number, last command, open (1 byte), number of consumers; for each:
+//	  id - the previous id, prefetch, exclusive (1 byte), last number, last settled, deliveries
+//	number of attached consumers, and their positions in the list above, in order; the same for the waiting ones
+//	number of ready records; for each: offset - the previous offset, record
+//	number of delayed records; for each: due - the previous due, offset, record
+//	deliveries: count; for each: number - the previous number, offset - the previous offset ±, record
+//	record: 8 * deliveries + (1 if failures follow) + (2 if a reason follows) + (4 if immediate), failures, reason
 //
-// A ledger that has never used what needs balsa.version 7 gives version 1. Version 2 also has
+// A ledger that has never used a feature of balsa.version 7 is encoded as version 1. Version 2 adds:
 //
-//	behind the flags: more flags (1 byte: 1 screened, 2 by key, 4 forward; from balsa.version 8 on also 8 * the growth of retries)
-//	behind each consumer's exclusive: its priority ±
-//	behind each record's first number: its priority (1 byte)
+//	after the flags: more flags (1 byte: 1 needs admission, 2 order by key, 4 forward; from balsa.version 8 on,
+//	  also 8 * the retry backoff)
+//	after each consumer's exclusive: its priority ±
+//	after each record's first number: its priority (1 byte)
 //	for ready records: the offset itself instead of the difference
-//	behind the attached consumers: 1 + the place of the active one, or 0
-//	at the end: how many keys; for each, in order: the key, its head's offset, how many records wait, and for
-//	each of them: offset - the offset before, due ±, record
+//	after the attached consumers: 1 + the position of the active one, or 0
+//	at the end: number of keys; for each, in order: the key, its head's offset, number of blocked records; for each:
+//	  offset - the previous offset, due ±, record
 const (
 	snapshotVersion = 2
 
@@ -95,7 +98,7 @@ func (l *Ledger) Snapshot() []byte {
 	l.ready.each(func(r *returned) bool {
 		w.numbers(uint64(r.offset - before))
 		w.record(&r.record)
-		if !w.more { // records with priorities are not in the order of their offsets
+		if !w.more { // with priorities, ready records are not in offset order
 			before = r.offset
 		}
 		return true
@@ -185,7 +188,8 @@ func (w *writer) list(l *ranked, places map[*consumer]uint64) {
 	l.each(func(c *consumer) { w.numbers(places[c]) })
 }
 
-// Restore replaces the state by the one that Snapshot encoded, or by that of New if b is empty. After an error the ledger is as before.
+// Restore replaces the state with a snapshot, or with the initial state if b is empty. After an error the ledger is
+// unchanged.
 func (l *Ledger) Restore(b []byte) error {
 	if len(b) == 0 {
 		*l = *New()
@@ -203,12 +207,12 @@ func (l *Ledger) Restore(b []byte) error {
 	return nil
 }
 
-// reader reads a snapshot and checks it: what it accepts is a state that a log can lead to, or one that behaves like it.
+// reader decodes and validates a snapshot. It accepts only states that a log could produce, or that behave like one.
 type reader struct {
 	fields.Reader
 	l       *Ledger
 	more    bool    // version 2
-	offsets []int64 // of all records that are not settled
+	offsets []int64 // the offsets of all unsettled records
 	places  []*consumer
 }
 
@@ -218,7 +222,7 @@ func (r *reader) must(ok bool) {
 	}
 }
 
-// number reads a number that is not above most.
+// number reads a number that must not exceed most.
 func (r *reader) number(most uint64) uint64 {
 	n := r.Uvarint()
 	r.must(n <= most)
@@ -234,7 +238,7 @@ func (r *reader) flags(all byte) byte {
 	return b
 }
 
-// most is above all numbers that count or measure something. Sums of two do not overflow.
+// maxNumber limits all counts, offsets and times, so that the sum of two fits into 64 bits.
 const most = 1 << 62
 
 func (r *reader) all() {
@@ -285,7 +289,7 @@ func (r *reader) all() {
 	if r.Bad {
 		return
 	}
-	r.must(l.unsettled.fill(r.offsets)) // which sorts them
+	r.must(l.unsettled.fill(r.offsets)) // this also sorts the offsets
 	for head := range l.keys.heads {
 		_, found := slices.BinarySearch(r.offsets, head)
 		r.must(found)
@@ -351,7 +355,7 @@ func (r *reader) session() {
 	}
 }
 
-// lists reads the order of the consumers. Who is in which list follows from the rest of the state.
+// lists reads the order of the consumers, and checks that each is in the lists that the rest of the state implies.
 func (r *reader) lists() {
 	l := r.l
 	for range r.Count(r.Uvarint(), 1) {

@@ -6,18 +6,18 @@ import (
 	"sort"
 )
 
-// unsettled is the set of offsets below Next that are not settled. Its first one is the ledger's Start. Offsets come in at the end only,
-// because a record that is returned and assigned again stays in the set.
+// unsettled is the set of unsettled offsets below Next. The lowest one is the ledger's Start. Offsets are added only at
+// the end, because a requeued record never leaves the set.
 type unsettled struct {
-	blocks []block // by their number, without gaps at first. Empty ones stay until they are at the head, or more than the others
+	blocks []block // sorted by number; empty ones stay until they reach the head or outnumber the others
 	head   int
-	empty  int // behind head
+	empty  int // number of empty blocks after head
 }
 
 // block has a bit for each of 64 offsets.
 type block struct{ number, bits uint64 }
 
-// add takes in an offset above all others.
+// add adds an offset, which must be above all others.
 func (u *unsettled) add(offset int64) {
 	number, bit := uint64(offset)/64, uint64(1)<<(offset%64)
 	if last := len(u.blocks) - 1; last >= u.head && u.blocks[last].number == number {
@@ -34,7 +34,7 @@ func (u *unsettled) add(offset int64) {
 	u.blocks = append(u.blocks, block{number, bit})
 }
 
-// fill makes offsets the set. It sorts them, and returns false if one of them is there twice.
+// fill replaces the set with offsets, which it sorts. It returns false if there is a duplicate.
 func (u *unsettled) fill(offsets []int64) bool {
 	*u = unsettled{}
 	slices.Sort(offsets)
@@ -47,13 +47,13 @@ func (u *unsettled) fill(offsets []int64) bool {
 	return true
 }
 
-// remove takes out an offset, which must be in the set.
+// remove removes an offset, which must be in the set.
 func (u *unsettled) remove(offset int64) {
 	number, i := uint64(offset)/64, len(u.blocks)-1
 	if at := number - u.blocks[u.head].number; at < uint64(i-u.head) {
 		i = u.head + int(at)
 	}
-	if u.blocks[i].number != number { // there are gaps, so it stands before
+	if u.blocks[i].number != number { // some numbers are missing, so the block is at a lower index
 		rest := u.blocks[u.head:i]
 		i = u.head + sort.Search(len(rest), func(k int) bool { return rest[k].number >= number })
 	}
@@ -62,7 +62,7 @@ func (u *unsettled) remove(offset int64) {
 	}
 }
 
-// tidy is called when a block has become empty.
+// compact is called when a block has become empty. It drops empty blocks when that is worthwhile.
 func (u *unsettled) tidy() {
 	u.empty++
 	for u.head < len(u.blocks) && u.blocks[u.head].bits == 0 {

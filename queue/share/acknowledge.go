@@ -6,24 +6,24 @@ import (
 	"time"
 )
 
-// Outcome is what a consumer says of a record. The numbers are those of Kafka's protocol.
+// Outcome is the acknowledgement type of a record. The values are those of the Kafka protocol.
 type Outcome int8
 
 const (
 	Gap     Outcome = iota // there is no record at the offset
 	Accept                 // the record is settled
-	Release                // the delivery has failed
-	Reject                 // the record is given up
+	Release                // the delivery has failed, and the record may be redelivered
+	Reject                 // the record is dead-lettered or discarded
 	Renew                  // the consumer needs more time
 )
 
-// Ack is the outcome of the offsets from First to Last.
+// Ack acknowledges the offsets from First to Last.
 type Ack struct {
 	First, Last int64
 	Outcome     Outcome
 }
 
-// Wait returns nil when what was decided is in the log. After an error that may or may not be so.
+// Wait returns nil when a change is committed. After an error, it may or may not be committed.
 type Wait func(ctx context.Context) error
 
 func (b *book) acknowledge(c *Session, acks []Ack, set *settings) (Wait, error) {
@@ -42,7 +42,7 @@ func (b *book) acknowledge(c *Session, acks []Ack, set *settings) (Wait, error) 
 	for _, a := range acks {
 		for _, s := range b.ledger.within(a.First, a.Last) {
 			if s.holder != c {
-				continue // below the floor
+				continue // below the start offset
 			}
 			b.decide(s, a.Outcome, until, set)
 			if a.Outcome == Reject && set.DeadLetterTopic != "" {
@@ -51,7 +51,7 @@ func (b *book) acknowledge(c *Session, acks []Ack, set *settings) (Wait, error) 
 		}
 	}
 	b.publish()
-	commit, ledger := l.latest(), b.ledger // also what was settled a moment ago may not be committed yet
+	commit, ledger := l.latest(), b.ledger // an earlier settlement of these records may be uncommitted too
 	deadline := time.Now().Add(l.s.letterWait)
 	return func(ctx context.Context) error {
 		if err := commit.wait(ctx); err != nil {
@@ -62,7 +62,7 @@ func (b *book) acknowledge(c *Session, acks []Ack, set *settings) (Wait, error) 
 	}, nil
 }
 
-// holds says whether a session holds all records from first to last.
+// holds reports whether a session holds all records from first to last.
 func (b *book) holds(c *Session, first, last int64) bool {
 	spans := b.ledger.spans
 	for i := b.ledger.from(first); first <= last; i++ {
@@ -74,7 +74,7 @@ func (b *book) holds(c *Session, first, last int64) bool {
 	return true
 }
 
-// decide carries out what a consumer says of records that it holds.
+// applyAck applies an outcome to records that a session holds.
 func (b *book) decide(s span, outcome Outcome, until time.Time, set *settings) {
 	switch outcome {
 	case Accept:
@@ -89,7 +89,7 @@ func (b *book) decide(s span, outcome Outcome, until time.Time, set *settings) {
 		b.kill(s, rejected, set)
 	case Renew:
 		s.until = until
-		b.ledger.write(s) // a lock is not logged
+		b.ledger.write(s) // locks are not logged
 		b.watch(until)
 	}
 }

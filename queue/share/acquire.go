@@ -8,44 +8,44 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// maxScan bounds the bytes of batches that one Acquire reads or passes over. Others wait for the book meanwhile.
+// maxScan limits the bytes of batches that one Acquire reads or skips, because it holds the share partition's lock.
 const maxScan = 4 << 20
 
-// Limits bound what a session acquires from a partition.
+// Limits restrict what a session acquires from a partition.
 type Limits struct {
 	Records int64
-	Strict  bool // Records counts also in the middle of a batch; otherwise that batch is acquired to its end
+	Strict  bool // stop at exactly Records; otherwise the last batch is acquired to its end
 	Bytes   int
 	MinOne  bool // the first batch may be larger than Bytes
 }
 
-// Acquired is a run of records that a session holds now. Both ends belong to it.
+// Acquired is an inclusive range of records that a session has acquired.
 type Acquired struct {
 	First, Last int64
-	Deliveries  int16 // this one included
+	Deliveries  int16 // the delivery count, including this delivery
 }
 
-// Delivery is the result of Acquire. Nothing of it may reach the consumer before Wait has returned nil (rule S2).
+// Delivery is the result of Acquire. It must not be sent to the consumer before Wait has returned nil (rule S2).
 type Delivery struct {
 	Acquired []Acquired
 	Records  int64
-	Batches  []segment.Range // those with the acquired records; pinned until Release
+	Batches  []segment.Range // the batches with the acquired records; pinned until Release
 	Bytes    int
 	Wait     Wait
 
-	// Without records: one of these is closed when another try may find some.
+	// If there are no records, one of these channels is closed when another attempt may find some.
 	Changed [2]<-chan struct{}
 
 	batches partition.BatchIterator
-	sent    int64 // the offset behind the last batch in Batches
+	sent    int64 // the offset after the last batch in Batches
 }
 
-// fits says whether the limit of bytes leaves room for a batch.
+// fits reports whether the byte limit leaves room for a batch.
 func (d *Delivery) fits(b *partition.Batch, limits Limits) bool {
 	return b.Last < d.sent || d.Bytes+b.Size <= limits.Bytes || (d.Bytes == 0 && limits.MinOne)
 }
 
-// add adds records behind all others, and their batch unless it is there.
+// add appends acquired records, and their batch unless it is already included.
 func (d *Delivery) add(b *partition.Batch, a Acquired) {
 	d.Records += a.Last - a.First + 1
 	if k := len(d.Acquired) - 1; k >= 0 && d.Acquired[k].Last+1 == a.First && d.Acquired[k].Deliveries == a.Deliveries {
@@ -65,7 +65,7 @@ func (d *Delivery) add(b *partition.Batch, a Acquired) {
 	}
 }
 
-// Release lets the batches go. It is safe on a zero Delivery, and more than once.
+// Release unpins the batches. It may be called on a zero Delivery, and more than once.
 func (d *Delivery) Release() {
 	d.batches.Release()
 	d.Batches = nil
@@ -92,7 +92,8 @@ func (b *book) acquire(c *Session, limits Limits) (Delivery, error) {
 		return Delivery{}, set.err
 	}
 	a := acquisition{b: b, holder: c, limits: limits, set: set, until: time.Now().Add(set.LockDuration)}
-	a.Changed = [2]<-chan struct{}{b.l.log.Changed(), b.changes()} // before the end is read: no record is missed
+	// Get the channels before reading the end offset, so that no record is missed.
+	a.Changed = [2]<-chan struct{}{b.l.log.Changed(), b.changes()}
 	a.batches = partition.BatchIterator{
 		Log: b.l.log, End: b.end(set), ReadCommitted: set.ReadCommitted, HeadersOnly: true,
 	}
@@ -107,10 +108,10 @@ func (b *book) acquire(c *Session, limits Limits) (Delivery, error) {
 	}
 	c.s.count(acquiredRecords, a.Records)
 	b.watch(a.until)
-	return a.Delivery, nil // the next call meets the error again
+	return a.Delivery, nil // if there was an error, the next call will report it
 }
 
-// acquisition is one call of Acquire. The book's lock is held.
+// acquisition is the state of one call of Acquire, which holds the share partition's lock.
 type acquisition struct {
 	Delivery
 	b      *book
@@ -118,10 +119,10 @@ type acquisition struct {
 	limits Limits
 	set    *settings
 	until  time.Time
-	full   bool // no more is wanted
+	full   bool // a limit is reached
 }
 
-// run goes through the records that are ready again, and then through those that were never delivered.
+// run acquires released records first, and then records that were never delivered.
 func (a *acquisition) run() error {
 	ledger := a.b.ledger
 	for at := int64(0); !a.full; {
@@ -138,7 +139,7 @@ func (a *acquisition) run() error {
 			return err
 		}
 		switch {
-		case b == nil || b.First > want.first: // compaction has taken these
+		case b == nil || b.First > want.first: // compaction has removed these records
 			if b != nil {
 				want = want.cut(0, b.First-1)
 			}
@@ -161,7 +162,7 @@ func (a *acquisition) run() error {
 	return nil
 }
 
-// candidate returns the first records from an offset on that may be acquired.
+// candidate returns the first span at or after offset at that may be acquired.
 func (a *acquisition) candidate(at int64) (span, bool) {
 	ledger := a.b.ledger
 	for i := ledger.from(at); i < len(ledger.spans); i++ {
@@ -174,7 +175,7 @@ func (a *acquisition) candidate(at int64) (span, bool) {
 	return fresh, fresh.first <= fresh.last && ledger.unsettled < a.set.MaxLocks
 }
 
-// leaves says whether the session leaves ready records to others for now.
+// defersToOthers reports whether the session must leave ready records to other sessions for now. See othersFirst.
 func (a *acquisition) leaves(s *span) bool {
 	if s.failed != a.holder || len(a.b.sessions) == 1 || !time.Now().Before(s.until) {
 		return false
@@ -183,7 +184,7 @@ func (a *acquisition) leaves(s *span) bool {
 	return true
 }
 
-// takeMatches takes the records that the group's filter matches, and settles the others.
+// takeMatches acquires the records that match the group's filter, and settles the others.
 func (a *acquisition) takeMatches(want span, b *partition.Batch) error {
 	matches, more, err := matchingSpans(&a.batches, want, a.set)
 	if err != nil {
@@ -207,7 +208,7 @@ func (a *acquisition) takeMatches(want span, b *partition.Batch) error {
 	return nil
 }
 
-// take acquires as many of the wanted records of a batch as the limits allow. If that is not all, the acquisition is full.
+// take acquires as many of the wanted records of a batch as the limits allow. If some remain, it sets full.
 func (a *acquisition) take(want span, b *partition.Batch) {
 	n := want.size()
 	if want.first >= a.b.ledger.next {
@@ -230,8 +231,9 @@ func (a *acquisition) take(want span, b *partition.Batch) {
 	a.add(b, Acquired{want.first, want.last, int16(want.deliveries)})
 }
 
-// portion says how many records of a batch may go together. Records that have failed often are suspect: they go without others, in ever
-// smaller parts, and for their last delivery one at a time. So a record that kills its consumer does not take its neighbours along.
+// portion returns how many records of a batch may be delivered together. Records that have failed repeatedly are
+// suspect. They are delivered without other records, in shrinking groups, and alone on their last attempt. So a poison
+// message does not use up the deliveries of its neighbors.
 func (a *acquisition) portion(want span, b *partition.Batch) (n int64, suspect bool) {
 	failures, limit := int(want.failures), a.set.DeliveryLimit
 	from := max(2, (limit+1)/2)

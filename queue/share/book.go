@@ -6,27 +6,28 @@ import (
 	"github.com/balsa-broker/balsa/internal/iolock"
 )
 
-// book is the leader's copy of one group's ledger, with the locks. Each change of it goes into the log by flush.
+// sharePartition is the leader's working copy of one group's ledger, together with the acquisition locks. flush logs
+// its changes.
 type book struct {
 	l     *lead
 	group string
 
-	// Guarded by the lead's mu.
-	id       uint64 // of the ledger, as the submitted frames have it; 0: there is none
-	checkers int    // calls of check that are under way
+	// Guarded by the leadership's mu.
+	id       uint64 // the ledger's ID as of the submitted frames; 0: there is no ledger
+	checkers int    // number of running calls of syncGrant
 
-	asking iolock.Mutex // held from a question to the coordinator until its answer is carried out (rule S4)
+	asking iolock.Mutex // held from a grant request until its response is applied (rule S4)
 
-	mu       iolock.Mutex // guards the following. It is held while batches are read
-	ledger   *ledger      // nil: the group has not begun to read the partition
-	checked  uint64       // the tick before the last question whose answer was carried out
+	mu       iolock.Mutex // guards the following fields, and is held while batches are read
+	ledger   *ledger      // nil until the group begins to read the partition
+	checked  uint64       // the tick taken before the last grant request that was applied
 	unlogged []span
-	sessions map[*Session]bool // those that have fetched and are not closed
+	sessions map[*Session]bool // open sessions that have fetched
 	changed  chan struct{}     // see changes
-	alarm    *time.Timer       // goes off when a lock may have run out; nil: it is not set
+	alarm    *time.Timer       // fires when a lock may have expired; nil if not scheduled
 	alarmAt  time.Time
-	burying  bool // writeLetters runs
-	stalled  bool // the latest dead letters failed or were late, so rejections do not wait for theirs
+	burying  bool // writeLetters is running
+	stalled  bool // the last dead-letter write failed or was late, so rejections do not wait
 }
 
 func (b *book) lives() bool { return b.l.leads() }
@@ -36,10 +37,10 @@ func (b *book) release(c *Session) {
 	defer b.mu.Unlock()
 	delete(b.sessions, c)
 	b.failHeld(func(s *span) bool { return s.holder == c })
-	b.wake() // the last session need not leave records to others
+	b.wake() // a single remaining session no longer defers to others
 }
 
-// write changes how records stand.
+// write changes the state of records, and queues the change for flush.
 func (b *book) write(s span) {
 	b.ledger.write(s)
 	s.claim = claim{}
@@ -52,7 +53,8 @@ func (b *book) write(s span) {
 
 func (b *book) settle(first, last int64) { b.write(span{first: first, last: last}) }
 
-// flush submits what was written, and returns its commit; nil if nothing was. It is called before b.mu is given back.
+// flush submits the queued changes and returns their commit, or nil if there are none. It must be called before b.mu is
+// released.
 func (b *book) flush() *commit {
 	if len(b.unlogged) == 0 {
 		return nil
@@ -77,7 +79,7 @@ func (b *book) wake() {
 	}
 }
 
-// publish follows the end of deliveries: it logs them, wakes who waits, and sees to the dead letters.
+// publish is called after deliveries have ended. It flushes, wakes waiting sessions, and starts dead-lettering.
 func (b *book) publish() *commit {
 	c := b.flush()
 	if c != nil {
@@ -87,11 +89,12 @@ func (b *book) publish() *commit {
 	return c
 }
 
-// othersFirst is how long a record is kept from the session that has failed with it, if the group has others. So one faulty consumer does not
-// use up all deliveries at once.
+// othersFirst is how long a record is withheld from the session that failed it, if the group has other sessions. It
+// keeps one faulty consumer from using up all delivery attempts at once.
 const othersFirst = time.Second
 
-// fail ends deliveries that were not accepted. The records are ready again, unless that has happened too often.
+// fail ends deliveries that were not accepted. The records become ready again, unless they have reached the delivery
+// limit.
 func (b *book) fail(s span, set *settings) {
 	s.claim = claim{failed: s.holder, until: time.Now().Add(othersFirst)}
 	s.failures = min(s.failures+1, maxDeliveries)
@@ -104,7 +107,8 @@ func (b *book) fail(s span, set *settings) {
 	b.write(s)
 }
 
-// kill gives records up. They wait for their dead letters if the group has a topic for them.
+// archive ends all deliveries of records. If the group has a dead-letter topic, they stay in the ledger until they are
+// written to it.
 func (b *book) kill(s span, why fate, set *settings) {
 	if set.DeadLetterTopic == "" {
 		b.settle(s.first, s.last)
@@ -114,7 +118,7 @@ func (b *book) kill(s span, why fate, set *settings) {
 	b.write(s)
 }
 
-// failHeld fails the held records that which chooses.
+// failHeld fails the acquired records for which which returns true.
 func (b *book) failHeld(which func(*span) bool) {
 	if b.ledger == nil || b.l.ctx.Err() != nil {
 		return
@@ -131,7 +135,7 @@ func (b *book) failHeld(which func(*span) bool) {
 	b.publish()
 }
 
-// watch sees to it that the locks are looked at when until has come.
+// scheduleExpiry makes sure that expire runs no later than until.
 func (b *book) watch(until time.Time) {
 	if b.alarm != nil {
 		if !until.Before(b.alarmAt) {
@@ -142,7 +146,7 @@ func (b *book) watch(until time.Time) {
 	b.alarm, b.alarmAt = time.AfterFunc(time.Until(until), b.expire), until
 }
 
-// expire ends the locks that have run out, and wakes the sessions from which records were kept.
+// expire fails the deliveries whose locks have expired, and wakes the sessions from which records were withheld.
 func (b *book) expire() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -159,7 +163,7 @@ func (b *book) expire() {
 	b.wake()
 }
 
-// trim settles what lies below the log start. Records that wait for their dead letters go on waiting.
+// trim settles the records below the log start, except those that await dead-lettering.
 func (b *book) trim() {
 	start := b.l.log.LogStart()
 	if start <= b.ledger.start() {
@@ -176,7 +180,7 @@ func (b *book) trim() {
 	b.publish()
 }
 
-// end is the offset below which the group may read.
+// end returns the offset below which the group may read.
 func (b *book) end(set *settings) int64 {
 	if set.ReadCommitted {
 		return b.l.log.LastStableOffset()

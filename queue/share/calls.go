@@ -16,21 +16,21 @@ import (
 	"github.com/balsa-broker/balsa/internal/fields"
 )
 
-// Two calls between brokers. Both have the same question. Numbers are varints; those marked with ± are signed.
+// Two calls between brokers share one request format. Numbers are varints; those marked with ± are signed.
 //
-//	question:    length and name of the group, then for each partition: topic (16 bytes), number (4 bytes)
+//	request:     length and name of the group, then for each partition: topic (16 bytes), number (4 bytes)
 //	KindGrant:   leader to coordinator, for one partition -> ID (8 bytes), start ±
-//	KindShares:  coordinator to leader -> for each partition: start ±, lag ±, leader epoch ± (-1: the leader cannot tell)
+//	KindShares:  coordinator to leader -> for each partition: start ±, lag ±, leader epoch ± (-1: unknown)
 
 const (
-	// maxAsked bounds the partitions of one question, and atOnce those that a leader looks at side by side.
+	// maxAsked limits the partitions in one request, and atOnce those that a leader handles concurrently.
 	maxAsked = 1000
 	atOnce   = 32
-	// callTimeout bounds one call of a coordinator.
+	// callTimeout limits one call from a coordinator to a leader.
 	callTimeout = 2 * askTimeout
 )
 
-// ErrNoLeader is the error of a Standing that no leader has told in time.
+// ErrNoLeader is the error of a Standing if no leader has answered in time.
 var ErrNoLeader = errors.New("the leader of the partition does not answer")
 
 func appendQuestion(group string, keys ...meta.PartitionKey) []byte {
@@ -56,7 +56,8 @@ func readQuestion(b []byte) (group string, keys []meta.PartitionKey, err error) 
 	return group, keys, nil
 }
 
-// askGrant asks the group's coordinator. The error is ErrNoCoordinator and nothing else: the cause is no news about the partition.
+// askGrant asks the group's coordinator for its grant. The error wraps only ErrNoCoordinator, so that callers do not
+// mistake the cause for an error of this partition.
 func (s *Service) askGrant(ctx context.Context, group string, key meta.PartitionKey) (Grant, error) {
 	grant, err := s.callCoordinator(ctx, group, key)
 	if err != nil {
@@ -94,8 +95,8 @@ func (s *Service) serveGrant(ctx context.Context, _ int32, payload []byte) ([]by
 	return binary.AppendVarint(binary.BigEndian.AppendUint64(nil, grant.ID), grant.Start), nil
 }
 
-// Standings has the leaders of partitions follow the group's coordinator, and returns how the group stands there. It tries again until all
-// have answered, or ctx ends.
+// Standings makes the leaders of the partitions apply the group's current grants, and returns the group's offsets. It
+// retries until all leaders have answered or ctx ends.
 func (s *Service) Standings(ctx context.Context, group string, keys []meta.PartitionKey) map[meta.PartitionKey]Standing {
 	all := make(map[meta.PartitionKey]Standing, len(keys))
 	for _, k := range keys {
@@ -135,7 +136,7 @@ func (s *Service) Standings(ctx context.Context, group string, keys []meta.Parti
 	}
 }
 
-// askStandings returns what one broker can tell.
+// askStandings returns the offsets that one broker can provide.
 func (s *Service) askStandings(ctx context.Context, node int32, group string, keys []meta.PartitionKey) map[meta.PartitionKey]Standing {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -158,7 +159,7 @@ func (s *Service) serveStandings(ctx context.Context, _ int32, payload []byte) (
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout) // one partition that hangs does not cost the answer of the others
+	ctx, cancel := context.WithTimeout(ctx, askTimeout) // one stalled partition must not fail the others
 	defer cancel()
 	standings := make([]Standing, len(keys))
 	var g errgroup.Group

@@ -10,15 +10,17 @@ import (
 	"github.com/balsa-broker/balsa/internal/fields"
 )
 
-// A frame is one log entry. It says how records stand, not why: the leader has decided that. A snapshot is a frame, too, with an item
-// "whole" for each ledger. Numbers are varints; those marked with ± are signed.
+// A frame is the payload of one log entry. It records the resulting state of records, not the reason, which only the
+// leader knows. A snapshot is a frame with a "whole" item for each ledger. Numbers are varints; those marked with ± are
+// signed.
 //
 //	frame:  version (1 byte), items
-//	whole:  1, id (8 bytes), length and name of the group, next, spans. It makes or replaces a ledger
+//	whole:  1, id (8 bytes), length and name of the group, next, spans. It creates or replaces a ledger
 //	write:  2, id (8 bytes), spans
 //	drop:   3, id (8 bytes)
-//	roster: 4, how many, ids (8 bytes each). All other ledgers are dropped
-//	spans:  how many; for each: first - (last of the one before, or 0) ±, last - first, fate (1 byte), and unless it is settled: deliveries, failures
+//	roster: 4, count, ids (8 bytes each). All other ledgers are dropped
+//	spans:  count; for each: first - (last of the previous span, or 0) ±, last - first, status (1 byte),
+//	        and unless it is settled: deliveries, failures
 const (
 	version = 1
 
@@ -27,13 +29,13 @@ const (
 	itemDrop   = 3
 	itemRoster = 4
 
-	// maxOffset leaves room to count beyond any offset.
+	// maxOffset is above every real offset, and leaves room for arithmetic without overflow.
 	maxOffset = 1 << 62
-	// maxDeliveries is where the counts stop: Kafka's protocol has 16 bits for them.
+	// maxDeliveries caps the counts, because the Kafka protocol has an int16 for them.
 	maxDeliveries = 1<<15 - 1
 )
 
-// errCorrupt is returned for bytes that no version of this package has written, or a later one.
+// errCorrupt is returned for data that is invalid or was written by a newer version.
 var errCorrupt = errors.New("share: not understood")
 
 func appendItem(b []byte, item byte, id uint64) []byte {
@@ -78,7 +80,7 @@ func appendSpans(b []byte, spans []span) []byte {
 	return b
 }
 
-// readUpTo reads a number that is at most limit.
+// readUpTo reads a number that must not exceed limit.
 func readUpTo(r *fields.Reader, limit int64) int64 {
 	n := r.Uvarint()
 	if n > uint64(limit) {
@@ -88,7 +90,7 @@ func readUpTo(r *fields.Reader, limit int64) int64 {
 	return int64(n)
 }
 
-// readSpans writes spans into a ledger.
+// readSpans decodes spans and writes them to a ledger.
 func readSpans(r *fields.Reader, l *ledger) {
 	before := int64(0)
 	for range r.Count(r.Uvarint(), 3) {
@@ -111,11 +113,12 @@ func readSpans(r *fields.Reader, l *ledger) {
 	}
 }
 
-// ledgers are those of one partition, by ID.
+// ledgers holds the ledgers of one partition, by ID.
 type ledgers map[uint64]*ledger
 
-// apply takes in a frame. Any frame fits any state: a replica that is filled from a compacted log lacks the older frames, and is put right by
-// the items "whole" and "roster" that made them obsolete. After an error the ledgers must not be used.
+// apply applies a frame. Every frame is valid in every state: a replica that copies a compacted log lacks the older
+// frames, and is corrected by the "whole" and "roster" items that made them obsolete. After an error the ledgers must
+// not be used.
 func (all ledgers) apply(frame []byte) error {
 	r := &fields.Reader{Rest: frame}
 	if v := r.Byte(); v != version {
@@ -151,7 +154,7 @@ func (all ledgers) apply(frame []byte) error {
 	return nil
 }
 
-// snapshot is empty without a ledger. Equal states give equal bytes.
+// snapshot encodes all ledgers, or returns nil if there are none. Equal states give equal bytes.
 func (all ledgers) snapshot() []byte {
 	if len(all) == 0 {
 		return nil

@@ -5,29 +5,30 @@ import (
 	"time"
 )
 
-// Grant is the coordinator's word that a group reads a partition. The leader's ledger follows it.
+// Grant is the coordinator's record that a group reads a partition. The leader keeps its ledger in line with it.
 type Grant struct {
-	// ID is new whenever the group's state in the partition is to begin anew. 0: the group does not read the partition.
+	// ID changes whenever the group's state in the partition must be reset. 0 means that the group does not read it.
 	ID uint64
-	// Start is where the group begins: an offset, BySetting or Earliest.
+	// Start is the group's initial offset, BySetting or Earliest.
 	Start int64
 }
 
 // Values of Grant.Start.
 const (
-	BySetting = -1 // as share.auto.offset.reset says at the first fetch
+	BySetting = -1 // decided by share.auto.offset.reset at the first fetch
 	Earliest  = -2
 )
 
 const (
-	// maxGroups bounds the ledgers of a partition.
+	// maxGroups limits the ledgers of a partition.
 	maxGroups = 1000
-	// askTimeout bounds a question to the coordinator.
+	// askTimeout limits a request to the coordinator.
 	askTimeout = 3 * time.Second
 )
 
-// check makes a group's ledger follow the coordinator, unless that was asked after the tick since. A fetch fixes where the group begins if
-// nothing else has. The book that check returns may have no ledger.
+// syncGrant asks the coordinator for the group's grant and applies it, unless a request after the tick since has
+// already done so. If the grant has no explicit start offset, only a fetch creates the ledger. So the returned share
+// partition may have no ledger.
 func (l *lead) check(ctx context.Context, group string, since uint64, fetch bool) (*book, error) {
 	b := l.enter(group)
 	defer l.leave(b)
@@ -61,7 +62,7 @@ func (l *lead) check(ctx context.Context, group string, since uint64, fetch bool
 	return b, b.begin(ctx, grant)
 }
 
-// enter returns the book of a group, which stays the group's until leave.
+// enter returns the group's share partition, creating it if necessary. It is not removed before leave is called.
 func (l *lead) enter(group string) *book {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -83,7 +84,7 @@ func (l *lead) leave(b *book) {
 	}
 }
 
-// begin makes the ledger.
+// begin creates the ledger.
 func (b *book) begin(ctx context.Context, grant Grant) error {
 	l := b.l
 	l.mu.Lock()
@@ -118,15 +119,16 @@ func (b *book) firstOffset(ctx context.Context, grant Grant) (int64, error) {
 	return offset, err
 }
 
-// Standing is how a group stands in a partition.
+// Standing holds a group's start offset and lag in one partition.
 type Standing struct {
-	Start int64 // the lowest offset that is not settled; -1: the group has not begun
-	Lag   int64 // records that are not settled; -1 likewise
-	Epoch int32 // the leader's
+	Start int64 // the lowest unsettled offset; -1 if the group has not begun
+	Lag   int64 // number of unsettled records; -1 if the group has not begun
+	Epoch int32 // the leader epoch
 	Err   error
 }
 
-// standing follows the coordinator first. A majority confirms the answer (safety rule 16).
+// offsets applies the group's current grant and returns its offsets, after a majority has confirmed the leadership
+// (safety rule 16).
 func (l *lead) standing(ctx context.Context, group string) Standing {
 	st := Standing{Epoch: l.epoch}
 	if l.m.queue {
@@ -150,7 +152,7 @@ func (l *lead) standing(ctx context.Context, group string) Standing {
 	return st
 }
 
-// backlog returns the start offset, and how many records are not settled; -1 twice without a ledger.
+// backlog returns the start offset and the number of unsettled records, or -1, -1 without a ledger.
 func (b *book) backlog() (start, records int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -11,33 +11,35 @@ import (
 )
 
 const (
-	// fullFrame is the size at which a frame takes no more. What one decision adds is bounded by the limit of a group's locks.
+	// fullFrame is the size at which a new frame is started. One change can exceed it only by an amount that the
+	// group's lock limit bounds.
 	fullFrame = 256 << 10
-	// commitTimeout bounds the wait for the commit of a frame.
+	// commitTimeout limits the wait for the commit of a frame.
 	commitTimeout = 30 * time.Second
-	// retryPause is the time between two attempts at what no client waits for.
+	// retryPause is the retry interval for background work.
 	retryPause = 200 * time.Millisecond
 )
 
-// lead is one leadership of this broker over a partition that share groups read. Its books are ahead of the committed ledgers by the frames
-// that are on their way. So nothing is answered before its frame is committed, and the lead ends with the first frame that fails (rule S2).
+// leadership is one period in which this broker leads a partition for share groups. Its share partitions are ahead of
+// the committed ledgers by the uncommitted frames. So no response is sent before its frame is committed, and the first
+// failed frame ends the leadership (rule S2).
 type lead struct {
 	m     *machine
 	s     *Service
 	log   *partition.Partition
 	epoch int32
-	ctx   context.Context // ends with the lead
+	ctx   context.Context // canceled when the leadership ends
 	stop  context.CancelFunc
 
-	mu      sync.Mutex       // guards the following; a book's lock is taken before it
+	mu      sync.Mutex       // guards the following fields; taken after a share partition's mu
 	books   map[string]*book // by group
-	waiting []*commit        // frames that are not logged yet
-	last    *commit          // the latest frame; nil: there was none
+	waiting []*commit        // frames that are not proposed yet
+	last    *commit          // the latest frame, or nil
 	logging bool
-	grown   int // bytes of frames since all ledgers were logged as a whole
+	grown   int // bytes of frames since the last logSnapshots
 }
 
-// commit is a frame on its way into the log.
+// commit is a frame that is waiting to be committed.
 type commit struct {
 	frame    []byte
 	obsolete uint64 // see Partition.ProposeShares
@@ -45,7 +47,7 @@ type commit struct {
 	err      error // set before done is closed
 }
 
-// wait returns nil when the frame is committed. A nil commit is.
+// wait returns nil when the frame is committed, or immediately if c is nil.
 func (c *commit) wait(ctx context.Context) error {
 	if c == nil {
 		return nil
@@ -56,14 +58,14 @@ func (c *commit) wait(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 	select {
-	case <-c.done: // another partition of the request may have used up the time
+	case <-c.done: // prefer the result: another partition of the request may have used up the time
 		return c.err
 	default:
 		return ctx.Err()
 	}
 }
 
-// newLead begins with the committed ledgers, in which no record has a holder. m.mu is held.
+// newLeadership starts from the committed ledgers, in which no record is acquired. m.mu must be held.
 func newLead(m *machine) *lead {
 	l := &lead{m: m, s: m.s, log: m.log, epoch: m.epoch, books: map[string]*book{}}
 	l.ctx, l.stop = context.WithCancel(m.s.ctx)
@@ -71,7 +73,7 @@ func newLead(m *machine) *lead {
 		l.books[committed.group] = &book{l: l, group: committed.group, id: committed.id, ledger: committed.clone(), sessions: map[*Session]bool{}}
 	}
 	if len(l.books) > 0 {
-		l.grown = l.s.wholeEvery // what earlier leaders have logged is not known
+		l.grown = l.s.wholeEvery // how much earlier leaders have logged is unknown
 	}
 	l.s.leads.Store(l, nil)
 	l.s.spawn(l.tend)
@@ -83,13 +85,13 @@ func (l *lead) end() {
 	l.s.leads.Delete(l)
 }
 
-// leads says whether the lead goes on.
+// leads reports whether the leadership is still valid.
 func (l *lead) leads() bool {
 	epoch, ok := l.log.Leading()
 	return ok && epoch == l.epoch && l.ctx.Err() == nil
 }
 
-// book returns the book of a group, or nil.
+// sharePartition returns the share partition of a group, or nil.
 func (l *lead) book(group string) *book {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -102,7 +104,7 @@ func (l *lead) allBooks() []*book {
 	return slices.Collect(maps.Values(l.books))
 }
 
-// submit has add append items to a frame, behind all that was submitted before. add runs under l.mu.
+// submit calls add, under l.mu, to append items to the newest unproposed frame. It returns that frame's commit.
 func (l *lead) submit(add func(c *commit)) *commit {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -120,14 +122,14 @@ func (l *lead) submit(add func(c *commit)) *commit {
 	return l.last
 }
 
-// latest returns the commit behind which all that was decided so far is in the log.
+// latest returns the commit that covers all changes submitted so far.
 func (l *lead) latest() *commit {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.last
 }
 
-// logWaiting logs one frame after the other. What is decided while one is on its way shares the next.
+// logWaiting proposes the waiting frames one at a time. Changes made during one commit share the next frame.
 func (l *lead) logWaiting() {
 	for {
 		l.mu.Lock()
@@ -149,7 +151,7 @@ func (l *lead) logWaiting() {
 	}
 }
 
-// failWaiting gives up the frames that are not logged. l.mu is held.
+// failWaiting fails the frames that are not proposed yet. l.mu must be held.
 func (l *lead) failWaiting() {
 	for _, c := range l.waiting {
 		c.err = partition.ErrNotLeader
@@ -158,8 +160,8 @@ func (l *lead) failWaiting() {
 	l.waiting, l.logging = nil, false
 }
 
-// recover follows a frame that failed, and may be committed all the same. Once an empty frame behind it is applied, the committed ledgers
-// are all that there is, and a new lead can begin with them.
+// recover runs after a frame has failed, although it may still be committed. Once a later empty frame is applied, the
+// committed ledgers are final, and a new leadership can start from them.
 func (l *lead) recover() {
 	for l.log.ProposeShares(l.epoch, []byte{version}, 0, commitTimeout).Result().Err != nil {
 		l.m.mu.Lock()

@@ -6,33 +6,34 @@ import (
 	"time"
 )
 
-// fate says what is to become of a record.
+// status is the replicated status of a record.
 type fate uint8
 
 const (
 	settled   fate = iota // it is never delivered again
-	open                  // a consumer holds it, or it is ready for one
-	rejected              // it waits for its dead letter, because a consumer rejected it
-	exhausted             // it waits for its dead letter, because too many deliveries failed
+	open                  // acquired by a consumer, or ready for one
+	rejected              // awaits dead-lettering, because a consumer rejected it
+	exhausted             // awaits dead-lettering, because it reached the delivery limit
 )
 
-// state is what every replica knows of a record.
+// state is the replicated state of a record.
 type state struct {
 	fate       fate
 	deliveries uint16
-	failures   uint16 // deliveries that ended in a release or a lost lock. A change of leader is no failure
+	failures   uint16 // deliveries that ended with a release or an expired lock, not with a leader change
 }
 
 func (s state) dead() bool { return s.fate > open }
 
-// span is a run of records that stand alike. Both ends belong to it.
+// span is an inclusive range of records with the same state and claim.
 type span struct {
 	first, last int64
 	state
 	claim
 }
 
-// claim is what only the leader knows of a record. Until a time it has a holder, or else it is kept from the session that has failed last.
+// claim is the part of a record's state that only the leader has. Up to the time until, the record is locked by holder,
+// or else withheld from the session that failed it last.
 type claim struct {
 	holder, failed *Session
 	until          time.Time
@@ -40,7 +41,7 @@ type claim struct {
 
 func (s *span) size() int64 { return s.last - s.first + 1 }
 
-// ready says whether a consumer may acquire the records.
+// ready reports whether a consumer may acquire the records.
 func (s *span) ready() bool { return s.fate == open && s.holder == nil }
 
 // cut returns the part of s from first to last.
@@ -49,24 +50,24 @@ func (s span) cut(first, last int64) span {
 	return s
 }
 
-// joins says whether next goes on where s ends, and stands alike.
+// joins reports whether next directly follows s and can be merged with it.
 func (s *span) joins(next *span) bool {
 	return s.last+1 == next.first && s.state == next.state && s.claim == next.claim
 }
 
-// ledger is what one share group has done with the records of one partition. It is used by one goroutine at a time.
+// ledger is the replicated state of one share group in one partition. It is not safe for concurrent use.
 //
 //	0              start                          next
 //	|-- settled ---|--- settled, or in a span ----|--- never delivered ---
 type ledger struct {
-	id        uint64 // of the coordinator's Grant
+	id        uint64 // the ID of the coordinator's Grant
 	group     string
 	next      int64
-	spans     []span // in order; no two of them join
-	unsettled int64  // records in spans
+	spans     []span // sorted, with mergeable neighbors merged
+	unsettled int64  // number of records in spans
 }
 
-// start is the lowest offset that is not settled.
+// start returns the lowest offset that is not settled.
 func (l *ledger) start() int64 {
 	if len(l.spans) > 0 {
 		return l.spans[0].first
@@ -74,7 +75,7 @@ func (l *ledger) start() int64 {
 	return l.next
 }
 
-// from returns the index of the first span that has offset or lies behind it.
+// from returns the index of the first span that ends at or after offset.
 func (l *ledger) from(offset int64) int {
 	return sort.Search(len(l.spans), func(i int) bool { return l.spans[i].last >= offset })
 }
@@ -88,11 +89,11 @@ func (l *ledger) within(first, last int64) []span {
 	return found
 }
 
-// write makes the records of s stand as it says. Records between next and s are settled. This is the only rule of applying, and it never
-// changes (rule Q5).
+// write sets the state of the records in s. Records between next and s become settled. This is the only rule for
+// applying a span, and it must never change (rule Q5).
 func (l *ledger) write(s span) {
 	l.next = max(l.next, s.last+1)
-	// The neighbours are written anew too, as they may join.
+	// Rewrite the neighbors too, because they may merge with s.
 	begin := l.from(s.first - 1)
 	end := begin
 	for end < len(l.spans) && l.spans[end].first <= s.last+1 {

@@ -13,28 +13,28 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// A record that is given up stays in the ledger until its dead letter is committed (rule S6). If the leader fails in between, the next one
-// writes the letter again.
+// A rejected or exhausted record stays in the ledger until it is committed to the dead-letter topic (rule S6). If the
+// leader fails in between, the next leader writes it again.
 
 const (
-	// letterTimeout bounds one attempt to store a batch of letters.
+	// letterTimeout limits one attempt to store a batch of dead letters.
 	letterTimeout = 15 * time.Second
-	// maxLetterPause bounds the time between two attempts.
+	// maxLetterPause limits the backoff between attempts.
 	maxLetterPause = 10 * time.Second
-	// maxLetterBatch bounds a batch of letters, unless a single one is larger.
+	// maxLetterBatch limits the size of a batch of dead letters, unless a single one is larger.
 	maxLetterBatch = 512 << 10
-	// recordOverhead is room for the lengths in a record and for its batch.
+	// recordOverhead allows for a record's length fields and the batch header.
 	recordOverhead = 128
 )
 
-// bury starts writeLetters if records wait for it. b.mu is held.
+// startDeadLetters starts writeLetters if records await dead-lettering. b.mu must be held.
 func (b *book) bury() {
 	if !b.burying && b.ledger != nil && slices.ContainsFunc(b.ledger.spans, span.dead) {
 		b.burying = b.l.s.spawn(b.writeLetters)
 	}
 }
 
-// writeLetters runs until no record waits for its dead letter, or the lead ends.
+// writeLetters runs until no record awaits dead-lettering, or the leadership ends.
 func (b *book) writeLetters() {
 	for wait := retryPause; ; {
 		b.mu.Lock()
@@ -45,7 +45,8 @@ func (b *book) writeLetters() {
 		}
 		b.burying = len(dead) > 0
 		b.mu.Unlock()
-		if len(dead) == 0 || b.l.latest().wait(b.l.ctx) != nil { // no letter for a death that may not count
+		// Dead-letter a record only after its rejection is committed.
+		if len(dead) == 0 || b.l.latest().wait(b.l.ctx) != nil {
 			return
 		}
 		upTo, err := b.sendLetters(dead)
@@ -78,11 +79,11 @@ func (b *book) writeLetters() {
 	}
 }
 
-// sendLetters stores one batch with the letters of the first dead records, and returns the offset of the last one.
+// sendLetters stores one batch with the first dead records, and returns the offset of the last one that it covers.
 func (b *book) sendLetters(dead []span) (upTo int64, err error) {
 	s := b.l.s
 	set := s.settings(b.group)
-	if set.DeadLetterTopic == "" { // not any more
+	if set.DeadLetterTopic == "" { // the setting was removed meanwhile
 		return maxOffset, nil
 	}
 	ctx, cancel := context.WithTimeout(b.l.ctx, letterTimeout)
@@ -121,13 +122,13 @@ func (s *Service) findLetterTopic(ctx context.Context, name string) (*meta.Topic
 type letterWriter struct {
 	b       *book
 	copies  bool
-	largest int // batch that the target takes
+	largest int // the target topic's max.message.bytes
 	now     int64
 	batch   record.Builder
 }
 
-// writeAll adds letters until the batch is full, and returns the last offset that it has dealt with. Offsets without a record get no letter,
-// but those that retention has taken get one without key and value.
+// writeAll adds dead letters until the batch is full, and returns the last offset that it has handled. It skips offsets
+// without a record. For a record that retention has deleted, it adds a dead letter without key and value.
 func (w *letterWriter) writeAll(dead []span) (upTo int64, err error) {
 	log := w.b.l.log
 	it := partition.BatchIterator{Log: log, End: log.HighWatermark(), HeadersOnly: true}
@@ -164,7 +165,8 @@ func (w *letterWriter) writeAll(dead []span) (upTo int64, err error) {
 	return maxOffset, nil
 }
 
-// add returns false if the batch is full. A record that the target cannot take gets a letter without key and value.
+// add adds a dead letter, or returns false if the batch is full. It omits the key and value if they are too large for
+// the target topic.
 func (w *letterWriter) add(st state, rec *record.Record) bool {
 	why := "Offset rejected by client."
 	if st.fate == exhausted {

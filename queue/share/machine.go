@@ -7,23 +7,24 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// machine keeps the committed ledgers of one replica. The partition applies frames on one goroutine; any goroutine may ask for the lead.
+// machine holds the committed ledgers of one replica. The partition applies frames on one goroutine, and any goroutine
+// may ask for the leadership.
 type machine struct {
 	s     *Service
 	key   meta.PartitionKey
 	topic string
-	queue bool // the topic is that of an AMQP queue, in which groups have no ledgers
+	queue bool // the topic belongs to an AMQP queue, so groups have no ledgers here
 
-	mu      sync.Mutex // guards the following
+	mu      sync.Mutex // guards the following fields
 	ledgers ledgers
-	log     *partition.Partition // nil: this replica does not lead
+	log     *partition.Partition // nil unless this replica leads
 	epoch   int32
-	lead    *lead // nil: no share group has come in this leadership
+	lead    *lead // nil until a share group uses the partition in this epoch
 }
 
 var _ partition.Shares = (*machine)(nil)
 
-// Apply takes in a committed frame.
+// Apply applies a committed frame.
 func (m *machine) Apply(frame []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -51,7 +52,7 @@ func (m *machine) Restore(state []byte) error {
 	return nil
 }
 
-// Leads is called in order when the replica begins and ceases to serve as the leader.
+// Leads is called, in order, when the replica becomes the serving leader and when it stops being one.
 func (m *machine) Leads(p *partition.Partition, leading bool, epoch int32) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -62,12 +63,12 @@ func (m *machine) Leads(p *partition.Partition, leading bool, epoch int32) {
 	if leading {
 		m.log = p
 	}
-	if leading && len(m.ledgers) > 0 { // an earlier leader may have left dead letters to write
+	if leading && len(m.ledgers) > 0 { // the previous leader may have left dead letters to write
 		m.lead = newLead(m)
 	}
 }
 
-// leading returns the present lead, and begins one if there is none. It returns nil if this replica does not lead.
+// leading returns the current leadership, creating it if necessary. It returns nil if this replica does not lead.
 func (m *machine) leading() *lead {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -80,7 +81,7 @@ func (m *machine) leading() *lead {
 	return m.lead
 }
 
-// renew puts a new lead in the place of one that has failed, if the leadership goes on.
+// renew replaces a failed leadership, if the replica still leads in the same epoch.
 func (m *machine) renew(failed *lead) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -2,7 +2,7 @@ package share
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// counter names something that a Service counts.
+// counter identifies one of a Service's counters.
 type counter int
 
 const (
@@ -38,8 +38,8 @@ var (
 	plainCounters = map[counter]*prometheus.Desc{expiredLocks: expiredDesc, writtenLetters: lettersDesc, failedLetters: failuresDesc}
 )
 
-// Collector returns the metrics of the share groups in the partitions that this broker leads. No label is a group's name, because clients
-// could grow the registry by making groups.
+// Collector returns the metrics of the share groups in the partitions that this broker leads. Group names are not
+// labels, because clients could then create any number of series.
 func (s *Service) Collector() prometheus.Collector { return collector{s} }
 
 type collector struct{ s *Service }

@@ -23,9 +23,9 @@ import (
 //	KindShareWake: the number is the sender's count of visits, see Session.Visited
 
 const (
-	// maxWatch bounds how long a session is watched for one fetch.
+	// maxWatch limits how long a session is watched for one fetch.
 	maxWatch = 5 * time.Minute
-	// maxExtraRedirects bounds the doubling of the delay in serveWake. Later fetches wait for their full time.
+	// maxExtraRedirects limits the doubling of the delay in serveWake. Later fetches wait for their full time.
 	maxExtraRedirects = 9
 )
 
@@ -34,17 +34,17 @@ type memberKey struct{ group, member string }
 // rotation is the state of a session whose client may fetch from one broker at a time. It is guarded by the session's mu.
 type rotation struct {
 	member     string              // empty until Announce
-	partitions []meta.PartitionKey // never changed in place
+	partitions []meta.PartitionKey // replaced, never modified
 	visits     uint64
 
-	// As the session at an idle broker:
-	waiting   chan struct{}       // of the fetch that waits; nil if there is none
-	ending    chan struct{}       // of the last fetch that a report has ended, or is about to end
+	// Used while this broker is idle:
+	waiting   chan struct{}       // closed to end the waiting fetch; nil if there is none
+	ending    chan struct{}       // the waiting channel of the last fetch that a report has ended, or is about to end
 	redirects map[int32]redirects // by the broker that had records
 
-	// As the session that may have records:
+	// Used while another broker is idle:
 	watchers map[int32]time.Time // brokers to wake, and until when
-	watching bool                // watch runs
+	watching bool                // watch is running
 	poke     chan struct{}       // tells watch that the session has changed; not replaced after Announce
 }
 
@@ -72,7 +72,7 @@ func (c *Session) Announce(member string, partitions []meta.PartitionKey) {
 		r.member, r.poke = member, make(chan struct{}, 1)
 		r.redirects, r.watchers = map[int32]redirects{}, map[int32]time.Time{}
 		c.s.announced.Store(memberKey{c.group, member}, c)
-		for _, node := range c.s.peers() { // a fetch may be waiting there since before this session existed
+		for _, node := range c.s.peers() { // a fetch there may have started waiting before this session existed
 			c.addWatcher(node, time.Second)
 		}
 	}
@@ -105,7 +105,7 @@ func (c *Session) ReadyElsewhere(within time.Duration) (ready <-chan struct{}, s
 	}
 }
 
-// peers returns the other brokers, if all of them know the two calls.
+// peers returns the other brokers, if the feature level says that all of them support the two calls.
 func (s *Service) peers() (nodes []int32) {
 	img := s.node.Image()
 	if img.Feature(meta.FeatureBalsa) < meta.TrustLevel {
@@ -119,7 +119,7 @@ func (s *Service) peers() (nodes []int32) {
 	return nodes
 }
 
-// tell makes one of the two calls in the background. c.mu is held.
+// tell makes one of the two calls in the background. c.mu must be held.
 func (c *Session) tell(node int32, kind wire.Kind, number uint64) {
 	payload := binary.AppendUvarint(appendString(appendString(nil, c.group), c.rotation.member), number)
 	c.s.spawn(func() {
@@ -186,7 +186,7 @@ func (c *Session) serveWake(from int32, visits uint64) {
 	})
 }
 
-// addWatcher has a broker woken once if a record is ready within the given time. c.mu is held.
+// addWatcher arranges to wake a broker once if a record becomes ready within the given time. c.mu must be held.
 func (c *Session) addWatcher(node int32, within time.Duration) {
 	r := &c.rotation
 	if until := time.Now().Add(within); until.After(r.watchers[node]) {
@@ -213,7 +213,7 @@ func (c *Session) watch() {
 			return
 		}
 		for _, until := range r.watchers {
-			timer.Reset(until.Sub(now)) // any of them: the next round deals with the others
+			timer.Reset(until.Sub(now)) // any deadline will do: the next iteration handles the others
 			break
 		}
 		partitions := r.partitions
@@ -263,7 +263,8 @@ func (b *book) ready(c *Session) (bool, [2]<-chan struct{}) {
 	if b.ledger == nil {
 		return true, [2]<-chan struct{}{} // a fetch has to open the partition again
 	}
-	changed := [2]<-chan struct{}{b.l.log.Changed(), b.changes()} // before the end is read, so that no record is missed
+	// Get the channels before reading the end offset, so that no record is missed.
+	changed := [2]<-chan struct{}{b.l.log.Changed(), b.changes()}
 	set := c.s.settings(c.group)
 	a := acquisition{b: b, holder: c, set: set}
 	a.batches.End = b.end(set)

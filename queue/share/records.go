@@ -7,10 +7,11 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// eachRecord calls f with the records of the current batch from offset first to last, until it returns false. A marker has none.
+// eachRecord calls f with the records of the current batch from offset first to last, until f returns false. It skips
+// control batches.
 //
-// A compressed record may be too large to be brought into memory. From that one on the records of the batch are not whole: they have
-// nothing but their offsets.
+// A compressed record may be too large to buffer. It and the rest of the batch are then reported with only their
+// offsets, and with whole set to false.
 func eachRecord(it *partition.BatchIterator, first, last int64, f func(rec *record.Record, whole bool) bool) error {
 	data, err := it.Load()
 	if err != nil || data.Control() {
@@ -31,8 +32,8 @@ func eachRecord(it *partition.BatchIterator, first, last int64, f func(rec *reco
 	})
 }
 
-// matchingSpans returns the parts of want whose records the group's filter matches. more says that it has stopped at as many as can be locked.
-// A record that is not whole counts as a match: it may be one.
+// matchingSpans returns the parts of want whose records match the group's filter. more means that it stopped at the
+// lock limit. A record that is too large to examine counts as a match.
 func matchingSpans(it *partition.BatchIterator, want span, set *settings) (found []span, more bool, err error) {
 	n := int64(0)
 	err = eachRecord(it, want.first, want.last, func(rec *record.Record, whole bool) bool {

@@ -13,8 +13,9 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// seat is a session's place among the consumers of an AMQP queue, in one partition. The group has no ledger there: the queue's own one assigns
-// the messages, by its priorities, delays and retries. The seat translates between offsets and the numbers of deliveries, and keeps the locks.
+// queueBridge connects a session to one partition of an AMQP queue, as a consumer of that queue. The group has no
+// ledger there: the queue's ledger assigns the messages, with its priorities, delays and retries. The bridge maps
+// offsets to delivery numbers, and keeps the acquisition locks.
 type seat struct {
 	c     *Session
 	key   meta.PartitionKey
@@ -24,24 +25,24 @@ type seat struct {
 	wakeMu  sync.Mutex // guards changed
 	changed chan struct{}
 
-	mu       iolock.Mutex   // guards the following. It is held while batches are read
-	waiting  []queue.Taken  // messages for which the last fetch had no room
+	mu       iolock.Mutex   // guards the following fields, and is held while batches are read
+	waiting  []queue.Taken  // assigned messages that did not fit into the last fetch
 	locks    map[int64]lock // by offset
 	prefetch int
 	fetched  time.Time // when the session last asked for records
 	alarm    *time.Timer
 }
 
-// lock is a message that the consumer has.
+// lock is the acquisition lock of a delivered message.
 type lock struct {
 	number uint64
 	until  time.Time
 }
 
-// lookEvery is how often a seat looks at its locks.
+// expiryInterval is how often a bridge checks its locks.
 const lookEvery = 250 * time.Millisecond
 
-// openSeat makes the session a consumer of a queue.
+// openBridge makes the session a consumer of a queue.
 func (c *Session) openSeat(ctx context.Context, l *lead) (*seat, error) {
 	key := l.m.key
 	grant, err := c.s.askGrant(ctx, c.group, key)
@@ -81,13 +82,14 @@ func (st *seat) changes() <-chan struct{} {
 	return st.changed
 }
 
-// acquire sends what the ledger has assigned. That is committed already, so there is nothing to wait for.
+// acquire delivers the messages that the queue's ledger has assigned. The assignment is already committed, so Wait
+// returns immediately.
 func (st *seat) acquire(c *Session, limits Limits) (Delivery, error) {
 	set := c.s.settings(c.group)
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	st.fetched = time.Now()
-	// A client asks for more before it acknowledges what it has.
+	// Clients fetch more before they acknowledge, so the prefetch covers both.
 	if n := int(min(int64(len(st.locks))+limits.Records, set.MaxLocks)); n != st.prefetch {
 		st.prefetch = n
 		st.taker.Limit(n)
@@ -104,7 +106,7 @@ func (st *seat) acquire(c *Session, limits Limits) (Delivery, error) {
 	for _, m := range chosen {
 		var b *partition.Batch
 		if b, err = d.batches.Seek(c.s.ctx, m.Offset); err == nil && (b == nil || b.First > m.Offset) {
-			// The ledger learns of a record before the high watermark moves.
+			// The ledger assigns a record before the high watermark moves, so retry.
 			d.Changed[1] = alreadyClosed
 			break
 		}
@@ -117,16 +119,16 @@ func (st *seat) acquire(c *Session, limits Limits) (Delivery, error) {
 	st.waiting = slices.Delete(st.waiting, 0, int(d.Records))
 	c.s.count(acquiredRecords, d.Records)
 	if d.Records > 0 {
-		return d, nil // the next call meets the error again
+		return d, nil // if there was an error, the next call will report it
 	}
 	d.Release()
-	if err != nil { // the messages that wait here must not wait for ever
+	if err != nil { // requeue the waiting messages instead of holding them forever
 		st.taker.Close()
 	}
 	return d, err
 }
 
-// queueOutcomes are what acknowledgements mean to a queue, and how they are counted.
+// queueOutcomes maps each acknowledgement type to a queue outcome and a counter.
 var queueOutcomes = map[Outcome]struct {
 	outcome queue.Outcome
 	counter counter
@@ -166,7 +168,7 @@ func (st *seat) settle(o Outcome, numbers []uint64) {
 	st.taker.Settle(queueOutcomes[o].outcome, numbers...)
 }
 
-// failLocks ends the locks that which chooses, and returns how many they were.
+// failLocks releases the messages for whose locks which returns true, and returns their number.
 func (st *seat) failLocks(which func(lock) bool) int {
 	var numbers []uint64
 	for offset, l := range st.locks {
@@ -180,8 +182,8 @@ func (st *seat) failLocks(which func(lock) bool) int {
 	return len(numbers)
 }
 
-// expire ends the locks that have run out. It gives the seat up if the session has not fetched for as long as a lock lasts, so that no
-// message waits here for a consumer that has paused.
+// expire releases the messages whose locks have expired. It closes the bridge if the session has not fetched for a
+// whole lock duration, so that a paused consumer does not hold back messages.
 func (st *seat) expire() {
 	st.mu.Lock()
 	defer st.mu.Unlock()

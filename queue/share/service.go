@@ -1,8 +1,8 @@
-// Package share gives Kafka's share groups (KIP-932) their records. The leader of a partition decides which consumer gets which record,
-// and logs how the records stand into the partition's own log. So every replica has each group's ledger. docs/design/share.md explains
-// the parts.
+// Package share delivers records to Kafka share groups (KIP-932). The leader of a partition decides which consumer
+// acquires which record, and logs the resulting state in the partition's own log, so every replica has each group's
+// ledger. See docs/design/share.md.
 //
-// Package coordinator/group keeps the members of the groups, and package broker speaks the protocol.
+// Package coordinator/group manages the group members, and package kafka implements the protocol.
 package share
 
 import (
@@ -26,7 +26,7 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// Errors beside those of package partition.
+// Errors in addition to those of package partition.
 var (
 	ErrNotLeader     = partition.ErrNotLeader
 	ErrNotOpen       = errors.New("the share session has not opened the partition")
@@ -38,50 +38,50 @@ var (
 	ErrNoRenew       = errors.New("the group does not renew locks (share.renew.acknowledge.enable)")
 )
 
-// Coordinator is what the service needs of the group coordinator.
+// Coordinator is the service's view of the group coordinator.
 type Coordinator interface {
 	// Find returns the broker that coordinates a group.
 	Find(ctx context.Context, group string) (int32, error)
-	// ShareGrant answers for a group that this broker coordinates. The answer is not older than the call.
+	// ShareGrant returns the grant of a group that this broker coordinates. It reflects all changes before the call.
 	ShareGrant(ctx context.Context, group string, key meta.PartitionKey) (Grant, error)
 }
 
-// Options of a Service.
+// Options configure a Service.
 type Options struct {
 	Logger *slog.Logger // default: none
-	// Queues has the AMQP queues that groups may read, and stores dead letters.
+	// Queues provides the AMQP queues that groups may read, and stores dead letters.
 	Queues *queue.Service
-	// LetterWait bounds how long the response to a rejection waits for the dead letter. Default: one second.
+	// LetterWait limits how long the response to a rejection waits for the dead letter. The default is one second.
 	LetterWait time.Duration
 }
 
-// Service is this broker's part of all share groups. Its methods may be called concurrently.
+// Service is this broker's part of all share groups. It is safe for concurrent use.
 type Service struct {
 	log    *slog.Logger
 	queues *queue.Service
-	store  func(context.Context, meta.PartitionKey, record.Batch) error // that of queues, but in tests
+	store  func(context.Context, meta.PartitionKey, record.Batch) error // queues.Store, except in tests
 
 	node        *cluster.Node // set before started is closed
-	coordinator Coordinator   // likewise
+	coordinator Coordinator   // set before started is closed
 	started     chan struct{}
 
 	letterWait time.Duration
-	tendEvery  time.Duration // the constant of that name, but in tests
-	wholeEvery int           // the same
+	tendEvery  time.Duration
+	wholeEvery int
 
 	ticks     atomic.Uint64
-	leads     sync.Map // keys: *lead
+	leads     sync.Map // a set of *leadership
 	announced sync.Map // memberKey to *Session; see Announce
 	resolved  atomic.Pointer[resolved]
 	counts    [counters]atomic.Int64
 
-	ctx     context.Context // ends with Close
+	ctx     context.Context // canceled by Close
 	cancel  context.CancelFunc
-	spawnMu sync.RWMutex // Close takes it, so that no goroutine begins after
+	spawnMu sync.RWMutex // taken by Close, so that no goroutine starts afterwards
 	wg      sync.WaitGroup
 }
 
-// New returns a Service whose Machine is ready. Start makes it serve.
+// New returns a Service. Machine may be called at once, and everything else after Start.
 func New(o Options) *Service {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -92,7 +92,7 @@ func New(o Options) *Service {
 	return s
 }
 
-// Machine keeps the ledgers of a replica that is being opened. It is cluster.Options.Shares.
+// Machine returns the share group state machine for a replica that is being opened. It is cluster.Options.Shares.
 func (s *Service) Machine(t *meta.Topic, p int32) partition.Shares {
 	return &machine{s: s, key: meta.PartitionKey{Topic: t.ID, Partition: p}, topic: t.Name, queue: t.HasLedger(), ledgers: ledgers{}}
 }
@@ -107,7 +107,7 @@ func (s *Service) Start(n *cluster.Node, c Coordinator) {
 	n.OnCall(wire.KindShareWake, s.serveSession((*Session).serveWake))
 }
 
-// Close ends the service. Call it after the node has ended, which ends the waits for commits.
+// Close stops the service. Close the node first, which ends all waits for commits.
 func (s *Service) Close() {
 	s.spawnMu.Lock()
 	s.cancel()
@@ -115,7 +115,7 @@ func (s *Service) Close() {
 	s.wg.Wait()
 }
 
-// spawn runs f in a goroutine, unless the service has ended.
+// spawn runs f in a goroutine, unless the service is closed.
 func (s *Service) spawn(f func()) bool {
 	s.spawnMu.RLock()
 	defer s.spawnMu.RUnlock()
@@ -126,10 +126,10 @@ func (s *Service) spawn(f func()) bool {
 	return true
 }
 
-// tick returns a number above all that it has returned before. Ticks tell which of two events came first.
+// tick returns a strictly increasing number, for ordering events.
 func (s *Service) tick() uint64 { return s.ticks.Add(1) }
 
-// lead returns this broker's lead over a partition.
+// lead returns this broker's leadership of a partition.
 func (s *Service) lead(key meta.PartitionKey) (*lead, error) {
 	if p, ok := s.node.Partition(key.Topic, key.Partition); ok {
 		if m, ok := p.Shares().(*machine); ok {
@@ -141,7 +141,7 @@ func (s *Service) lead(key meta.PartitionKey) (*lead, error) {
 	return nil, ErrNotLeader
 }
 
-// Enabled says why a cluster has no share groups, or returns nil.
+// Enabled returns an error if the cluster's feature levels do not allow share groups.
 func Enabled(img *meta.Image) error {
 	if img.Feature(meta.FeatureShare) < 1 || img.Feature(meta.FeatureBalsa) < meta.ShareLevel {
 		return fmt.Errorf("share groups need share.version 1 and balsa.version %d: `balsa feature upgrade` raises them when every broker has this version", meta.ShareLevel)
@@ -149,8 +149,8 @@ func Enabled(img *meta.Image) error {
 	return nil
 }
 
-// Readable says why a share group cannot read a topic, or returns nil. A group takes messages away from the other consumers of an AMQP queue,
-// so its settings have to name the queue's topic.
+// Readable returns an error if a share group may not read a topic. A group that reads an AMQP queue takes messages away
+// from its other consumers, so the group's settings must list the queue's topic explicitly.
 func Readable(img *meta.Image, group string, t *meta.Topic) error {
 	set := img.GroupConfig[group]
 	switch {

@@ -8,20 +8,21 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// Session is one consumer's run with this broker. It holds the records that it has acquired until it acknowledges them, until their locks run
-// out, or until Close. Its methods may be called concurrently.
+// Session is one consumer's share session with this broker. It holds the records that it has acquired until they are
+// acknowledged, their locks expire, or it is closed. It is safe for concurrent use.
 type Session struct {
 	s     *Service
 	group string
-	began uint64 // a tick
+	began uint64 // the tick at which it was created
 
-	mu       sync.Mutex                   // guards the following; a source's lock is taken before it
-	sources  map[meta.PartitionKey]source // those that Open has found
+	mu       sync.Mutex                   // guards the following fields; taken after a source's lock
+	sources  map[meta.PartitionKey]source // the opened partitions
 	closed   bool
 	rotation rotation
 }
 
-// source is where a session gets the records of a partition: the group's book on a plain topic, or a seat in a queue.
+// source provides a session with the records of one partition. It is a sharePartition for a topic, or a queueBridge for
+// a queue.
 type source interface {
 	lives() bool
 	acquire(c *Session, limits Limits) (Delivery, error)
@@ -31,12 +32,12 @@ type source interface {
 	release(c *Session)
 }
 
-// NewSession begins a session of a consumer of a group.
+// NewSession creates a session for a consumer of a group.
 func (s *Service) NewSession(group string) *Session {
 	return &Session{s: s, group: group, began: s.tick(), sources: map[meta.PartitionKey]source{}}
 }
 
-// Opened says whether Open has succeeded for a partition, and still counts.
+// Opened reports whether Open has succeeded for a partition and is still in effect.
 func (c *Session) Opened(key meta.PartitionKey) bool { return c.source(key) != nil }
 
 func (c *Session) source(key meta.PartitionKey) source {
@@ -49,8 +50,8 @@ func (c *Session) source(key meta.PartitionKey) source {
 	return from
 }
 
-// Open prepares a partition for Acquire. It asks the group's coordinator, so that the session sees all changes of the group's offsets that
-// came before it. The group's first fetch fixes where it begins, and that is in the log on return.
+// Open prepares a partition for Acquire. It asks the group's coordinator, so that the session sees all earlier changes
+// of the group's offsets. The group's first fetch determines its start offset, which is committed when Open returns.
 func (c *Session) Open(ctx context.Context, key meta.PartitionKey) error {
 	l, err := c.s.lead(key)
 	if err != nil {
@@ -92,8 +93,8 @@ func (c *Session) openBook(ctx context.Context, l *lead) (*book, error) {
 	return b, l.latest().wait(ctx)
 }
 
-// Acquire locks ready records for the session: on a plain topic those with the lowest offsets. The error is ErrNotOpen if Open has to come
-// first.
+// Acquire locks ready records for the session. On a topic, these are the ones with the lowest offsets. It fails with
+// ErrNotOpen if Open must be called first.
 func (c *Session) Acquire(key meta.PartitionKey, limits Limits) (Delivery, error) {
 	from := c.source(key)
 	if from == nil {
@@ -102,9 +103,9 @@ func (c *Session) Acquire(key meta.PartitionKey, limits Limits) (Delivery, error
 	return from.acquire(c, limits)
 }
 
-// Acknowledge ends deliveries, or renews their locks. The acks are in order and do not overlap. It takes all of them or none. The session must
-// hold all records but those below the start offset of a ledger (rule S3). Wait returns nil if the acknowledgements are committed, whether or not
-// the dead letters of rejected records could be written.
+// Acknowledge ends deliveries or renews their locks. The acks must be sorted and must not overlap. They are applied all
+// or none. The session must hold all the records, except those below the ledger's start offset (rule S3). Wait returns
+// nil once the acknowledgements are committed, even if rejected records could not be dead-lettered yet.
 func (c *Session) Acknowledge(key meta.PartitionKey, acks []Ack) (Wait, error) {
 	l, err := c.s.lead(key)
 	if err != nil {
@@ -123,7 +124,7 @@ func (c *Session) Acknowledge(key meta.PartitionKey, acks []Ack) (Wait, error) {
 	return nil, ErrNotHeld
 }
 
-// lost notes that a partition has to be opened again.
+// lost records that a partition must be opened again.
 func (c *Session) lost(b *book) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -138,7 +139,8 @@ func (c *Session) isClosed() bool {
 	return c.closed
 }
 
-// Close ends the session. The deliveries of all records that it holds have failed. The Wait of an acknowledgement has to come before.
+// Close ends the session, and fails the deliveries of all records that it holds. Call the Wait of any acknowledgement
+// first.
 func (c *Session) Close() {
 	c.mu.Lock()
 	sources := c.sources

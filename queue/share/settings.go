@@ -13,15 +13,15 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// settings are those of a group, with its filters compiled. Immutable.
+// settings are a group's settings, with its filters compiled. They are immutable.
 type settings struct {
 	config.Share
-	filters []*filter.Filter // a record must match all
-	err     error            // a filter is not understood: the group gets nothing, rather than what it does not want
+	filters []*filter.Filter // a record must match all of them
+	err     error            // a filter is invalid, so the group receives nothing rather than unwanted records
 }
 
 func newSettings(overrides map[string]string, b *config.Broker) *settings {
-	group, _ := config.ResolveGroup(overrides, b) // what is not valid is as if it were not set
+	group, _ := config.ResolveGroup(overrides, b) // invalid values are treated as unset
 	set := &settings{Share: group.Share}
 	for name, expression := range map[string]string{config.FilterTags: set.FilterTags, config.FilterSQL: set.FilterSQL} {
 		if f, err := compile(name, expression); err != nil {
@@ -46,7 +46,7 @@ func compile(setting, expression string) (*filter.Filter, error) {
 
 func (s *settings) filtered() bool { return len(s.filters) > 0 }
 
-// match says whether the group wants a record. Of several headers with one name the last counts.
+// match reports whether a record passes the group's filters. If several headers have the same name, the last is used.
 func (s *settings) match(r *record.Record) bool {
 	header := func(name string) (v filter.Value) {
 		r.Headers(func(h record.Header) bool {
@@ -65,15 +65,15 @@ func (s *settings) match(r *record.Record) bool {
 	return true
 }
 
-// resolved are the settings of the groups as of one image.
+// resolved caches the settings of the groups for one metadata image.
 type resolved struct {
 	image  *meta.Image
 	broker *config.Broker
-	common *settings // of the groups without settings of their own
+	common *settings // for groups without overrides
 	groups sync.Map  // *settings by group
 }
 
-// settings returns those of a group as they are now.
+// settings returns the current settings of a group.
 func (s *Service) settings(group string) *settings {
 	img, b := s.node.Image(), s.node.Config()
 	r := s.resolved.Load()
@@ -92,10 +92,10 @@ func (s *Service) settings(group string) *settings {
 	return set.(*settings)
 }
 
-// LockDuration is how long a consumer of a group has a record for itself.
+// LockDuration returns the duration of a group's acquisition locks.
 func (s *Service) LockDuration(group string) time.Duration { return s.settings(group).LockDuration }
 
-// CheckSetting says why a group may not get a setting that names a filter or topics. The error is a *config.Error.
+// CheckSetting validates a group setting that contains a filter or topic names. The error is a *config.Error.
 func CheckSetting(name, value string, img *meta.Image, b *config.Broker) error {
 	var err error
 	switch value = strings.TrimSpace(value); name {
@@ -120,10 +120,10 @@ func CheckSetting(name, value string, img *meta.Image, b *config.Broker) error {
 	return nil
 }
 
-// takesLetters is the setting by which a topic allows dead letters.
+// takesLetters is the topic setting that allows its use as a dead-letter topic.
 const takesLetters = "errors.deadletterqueue.group.enable"
 
-// letterTopic returns a dead-letter topic, or says why it cannot be one. It returns nil for one that is to be created.
+// letterTopic validates and returns a dead-letter topic. It returns nil, nil if the topic should be created.
 func letterTopic(name string, img *meta.Image, b *config.Broker) (*meta.Topic, error) {
 	t := img.Topics[name]
 	switch {

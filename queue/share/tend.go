@@ -4,18 +4,18 @@ import (
 	"time"
 )
 
-// What a leader does without being asked.
+// This file contains the leader's background maintenance.
 
 const (
-	// tendEvery is how often a leader looks after its ledgers, and checkEvery after how many such looks it asks their coordinators. So it
-	// learns of a deleted group also if the coordinator's call did not reach it.
+	// maintainEvery is the default interval of the maintenance. Every checkEvery rounds, the leader also asks for the
+	// grants, so it learns of a deleted group even if the coordinator's call was lost.
 	tendEvery  = 10 * time.Second
 	checkEvery = 30
-	// wholeEvery is after how many bytes of frames a compacted partition logs its ledgers as a whole.
+	// snapshotEvery is the default number of frame bytes after which a compacted partition logs its whole ledgers.
 	wholeEvery = 1 << 20
 )
 
-// tend runs until the lead ends.
+// maintain runs until the leadership ends.
 func (l *lead) tend() {
 	select {
 	case <-l.s.started:
@@ -30,7 +30,7 @@ func (l *lead) tend() {
 	for round := 1; pause(l.ctx, l.s.tendEvery); round++ {
 		if round%checkEvery == 0 {
 			for _, b := range l.allBooks() {
-				_, _ = l.check(l.ctx, b.group, l.s.tick(), false) // the next round tries again
+				_, _ = l.check(l.ctx, b.group, l.s.tick(), false) // a later round retries
 			}
 		}
 		if l.log.Config().CleanupCompact {
@@ -39,8 +39,8 @@ func (l *lead) tend() {
 	}
 }
 
-// logWhole logs each ledger as a whole, and then which ones there are. That makes all older frames obsolete, so that compaction can take them
-// out (rule S5). It does nothing until there are enough of them.
+// logSnapshots logs each whole ledger, followed by the list of ledgers. That makes all older frames obsolete, so
+// compaction can remove them (rule S5). It does nothing until enough frames have accumulated.
 func (l *lead) logWhole() {
 	l.mu.Lock()
 	due := l.grown >= l.s.wholeEvery
@@ -66,6 +66,7 @@ func (l *lead) logWhole() {
 			}
 		}
 		c.frame, c.obsolete = appendRoster(c.frame, ids), obsolete
-		l.grown = -2 * size // these frames do not count, and large ledgers are logged less often
+		// Do not count these frames, and log large ledgers less often.
+		l.grown = -2 * size
 	})
 }
