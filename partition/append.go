@@ -62,16 +62,16 @@ func failedPending(err error) *Pending {
 
 // proposal is an entry that this leader has submitted to Raft and not yet answered. Raft owns its buffer until the
 // entry is applied or rejected, even if no caller is waiting any more.
-type op struct {
-	ticket   ticket
-	ext      [ticketSize]byte
-	data     []byte
-	since    time.Time
-	acks     int16
-	inEpoch  int32 // the only leader epoch in which the entry may be logged; -1: any
-	need     int   // min.insync.replicas if that exceeds a majority, otherwise 0
-	index    uint64
-	deadline time.Time
+type proposal struct {
+	ticket      ticket
+	ext         [ticketSize]byte
+	data        []byte
+	since       time.Time
+	acks        int16
+	inEpoch     int32 // the only leader epoch in which the entry may be logged; -1: any
+	minReplicas int   // min.insync.replicas if that exceeds a majority, otherwise 0
+	index       uint64
+	deadline    time.Time
 
 	committed atomic.Bool // committed, and still waiting for minReplicas
 
@@ -80,7 +80,7 @@ type op struct {
 	seq           seqBatch
 	txn           bool // the batch is transactional
 	guard         TxnGuard
-	repeated      bool    // the client has sent it again, with no earlier batch in between: see Sender
+	resent        bool    // the client has sent it again, with no earlier batch in between: see Sender
 	marker        *Marker // nil unless the entry is a transaction marker
 
 	waiters []*Pending // guarded by Partition.mu while the proposal is in flight
@@ -88,7 +88,7 @@ type op struct {
 }
 
 // complete delivers the result to all waiters. The proposal must have been removed from the partition's lists.
-func (o *op) complete() {
+func (o *proposal) complete() {
 	for _, w := range o.waiters {
 		w.complete(o.result)
 	}
@@ -114,7 +114,7 @@ func timeoutOrDefault(d time.Duration) time.Duration {
 // Every append waits for a majority. With acks=-1 it also waits for min.insync.replicas, and is rejected while fewer
 // replicas are in sync.
 func (p *Partition) Append(b record.Batch, acks int16, timeout time.Duration) *Pending {
-	return p.appendBatch(&op{data: b, acks: acks, inEpoch: -1}, timeout)
+	return p.appendBatch(&proposal{data: b, acks: acks, inEpoch: -1}, timeout)
 }
 
 // AppendIn is Append with acks=-1 for a decision that this replica made as the leader of epoch. In any other epoch it
@@ -122,7 +122,7 @@ func (p *Partition) Append(b record.Batch, acks int16, timeout time.Duration) *P
 // entry that a majority has stored succeeds, even if fewer than min.insync.replicas are in sync by then. AppendIn is
 // accepted even when the disk is full.
 func (p *Partition) AppendIn(epoch int32, b record.Batch, timeout time.Duration) *Pending {
-	return p.appendBatch(&op{data: b, acks: -1, inEpoch: epoch}, timeout)
+	return p.appendBatch(&proposal{data: b, acks: -1, inEpoch: epoch}, timeout)
 }
 
 // maxEntry limits the size of an entry in bytes. Replication must send it in one frame
@@ -130,7 +130,7 @@ func (p *Partition) AppendIn(epoch int32, b record.Batch, timeout time.Duration)
 const maxEntry = 100 << 20
 
 // appendBatch appends o. The caller has set data, acks, inEpoch and guard.
-func (p *Partition) appendBatch(o *op, timeout time.Duration) *Pending {
+func (p *Partition) appendBatch(o *proposal, timeout time.Duration) *Pending {
 	b := record.Batch(o.data)
 	if len(b) > maxEntry {
 		return failedPending(record.ErrTooLarge)
@@ -156,7 +156,7 @@ func (p *Partition) appendBatch(o *op, timeout time.Duration) *Pending {
 				return failedPending(ErrNotEnoughReplicas)
 			}
 			if least > int(p.quorum.Load()) {
-				o.need = least
+				o.minReplicas = least
 			}
 		}
 	}
@@ -187,13 +187,13 @@ func (p *Partition) proposeIn(epoch int32, head, payload []byte, timeout time.Du
 	case len(payload) > MaxCommand:
 		return failedPending(fmt.Errorf("%w: a command of %d bytes, the limit is %d", record.ErrTooLarge, len(payload), MaxCommand))
 	}
-	o := &op{data: append(head, payload...), inEpoch: epoch, producerID: -1}
+	o := &proposal{data: append(head, payload...), inEpoch: epoch, producerID: -1}
 	o.ticket.kind = kindCommand
 	return p.submit(o, timeoutOrDefault(timeout), nil)
 }
 
 func (p *Partition) propose(ctx context.Context, data []byte) (any, error) {
-	o := &op{data: data, inEpoch: -1, producerID: -1}
+	o := &proposal{data: data, inEpoch: -1, producerID: -1}
 	o.ticket.kind = kindCommand
 	timeout := time.Minute
 	if d, ok := ctx.Deadline(); ok {
@@ -213,7 +213,7 @@ func (p *Partition) propose(ctx context.Context, data []byte) (any, error) {
 }
 
 // submit waits for capacity, assigns o a ticket and submits it to Raft. It gives up when stop is closed.
-func (p *Partition) submit(o *op, timeout time.Duration, stop <-chan struct{}) *Pending {
+func (p *Partition) submit(o *proposal, timeout time.Duration, stop <-chan struct{}) *Pending {
 	o.since = time.Now()
 	o.deadline = o.since.Add(timeout)
 	w := &Pending{done: make(chan struct{})}
@@ -225,8 +225,8 @@ func (p *Partition) submit(o *op, timeout time.Duration, stop <-chan struct{}) *
 		default:
 		}
 		room, err := p.trySubmit(o, w)
-		if final(err) {
-			go p.confirm(w, err, o.deadline)
+		if isFinal(err) {
+			go p.completeAfterVerify(w, err, o.deadline)
 			return w
 		}
 		if err != nil {
@@ -253,7 +253,7 @@ func (p *Partition) submit(o *op, timeout time.Duration, stop <-chan struct{}) *
 // isFinal reports whether a client treats err as the final verdict on its producer. A stale leader must not return such
 // an error: a client that is wrongly told of a sequence gap starts a new epoch and resends batches that are already in
 // the log.
-func final(err error) bool {
+func isFinal(err error) bool {
 	if errors.Is(err, ErrUnknownProducer) {
 		return false
 	}
@@ -264,7 +264,7 @@ func final(err error) bool {
 // completeAfterVerify completes w with a final error, or with nil for a redundant marker, after a majority has
 // confirmed that this replica still leads. A stale leader does not know what its successor has stored or fenced (safety
 // rule 16).
-func (p *Partition) confirm(w *Pending, err error, deadline time.Time) {
+func (p *Partition) completeAfterVerify(w *Pending, err error, deadline time.Time) {
 	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()
 	if stale := p.VerifyLeader(ctx); stale != nil {
@@ -274,7 +274,7 @@ func (p *Partition) confirm(w *Pending, err error, deadline time.Time) {
 }
 
 // trySubmit submits o if there is capacity. Otherwise it returns a channel that is closed when the caller should retry.
-func (p *Partition) trySubmit(o *op, w *Pending) (room <-chan struct{}, err error) {
+func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, err error) {
 	p.appendMu.Lock()
 	defer p.appendMu.Unlock()
 	p.mu.Lock()
@@ -293,7 +293,7 @@ func (p *Partition) trySubmit(o *op, w *Pending) (room <-chan struct{}, err erro
 	var st *producer
 	if o.producerID >= 0 {
 		st = p.producers[o.producerID]
-		var v verdict
+		var v checkResult
 		if o.marker != nil {
 			v = st.checkMarker(o.marker)
 		} else {
@@ -309,7 +309,7 @@ func (p *Partition) trySubmit(o *op, w *Pending) (room <-chan struct{}, err erro
 		}
 		if st == nil && len(p.producers) >= 2*p.o.MaxProducers {
 			p.mu.Unlock()
-			p.kick()
+			p.wakeLoop()
 			return nil, ErrOverloaded
 		}
 	}
@@ -338,7 +338,7 @@ func (p *Partition) trySubmit(o *op, w *Pending) (room <-chan struct{}, err erro
 	}
 	p.await(o, w)
 	p.mu.Unlock()
-	p.kickLater()
+	p.wakeLoopSoon()
 	// The future is ignored, because Raft's futures may hang forever at shutdown. The FSM reports applied entries, and
 	// the ticket gate reports rejected ones. An entry that Raft drops is detected by the next ticket or by a fence.
 	p.Raft().ApplyLog(raft.Log{Data: o.data, Extensions: o.ticket.put(&o.ext)}, 0)
@@ -346,16 +346,16 @@ func (p *Partition) trySubmit(o *op, w *Pending) (room <-chan struct{}, err erro
 }
 
 // fits reports whether the in-flight limits leave room for o. mu must be held.
-func (p *Partition) fits(o *op) bool {
+func (p *Partition) fits(o *proposal) bool {
 	if o.ticket.kind == kindCommand && o.inEpoch >= 0 {
-		return len(p.inflight) < maxInflight+commandPlaces
+		return len(p.inflight) < maxInflight+commandSlots
 	}
 	return len(p.inflight) < maxInflight &&
 		(len(p.inflight) == 0 || p.inflightBytes+int64(len(o.data)) <= p.o.MaxInflightBytes)
 }
 
 // await adds a waiter with its own timeout. mu must be held.
-func (p *Partition) await(o *op, w *Pending) {
+func (p *Partition) await(o *proposal, w *Pending) {
 	w.timer = time.AfterFunc(time.Until(o.deadline), func() {
 		err := ErrTimedOut
 		if o.committed.Load() {
@@ -368,7 +368,7 @@ func (p *Partition) await(o *op, w *Pending) {
 
 // answerDuplicate answers a duplicate with the outcome of the original if that is in flight, or with the original's
 // offset if it is applied. mu must be held.
-func (p *Partition) answerDuplicate(v verdict, o *op, w *Pending) {
+func (p *Partition) answerDuplicate(v checkResult, o *proposal, w *Pending) {
 	switch {
 	case v.dup != nil:
 		v.dup.waiters = append(v.dup.waiters, w)
@@ -376,12 +376,12 @@ func (p *Partition) answerDuplicate(v verdict, o *op, w *Pending) {
 			w.expire(AppendResult{BaseOffset: -1, LogAppendTime: -1, LogStartOffset: p.LogStart(), Err: ErrTimedOut})
 		})
 	case v.done:
-		go p.confirm(w, nil, o.deadline)
+		go p.completeAfterVerify(w, nil, o.deadline)
 	case v.applied != nil:
 		o.result = AppendResult{
 			BaseOffset: v.applied.offset, LogAppendTime: v.applied.appendTime, LogStartOffset: p.LogStart(),
 		}
-		if o.need == 0 {
+		if o.minReplicas == 0 {
 			w.complete(o.result)
 			return
 		}
@@ -389,7 +389,7 @@ func (p *Partition) answerDuplicate(v verdict, o *op, w *Pending) {
 		o.committed.Store(true)
 		p.await(o, w)
 		p.late = append(p.late, o)
-		p.kick()
+		p.wakeLoop()
 	}
 }
 

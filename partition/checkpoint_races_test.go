@@ -185,7 +185,7 @@ func TestCompactionHoldsTheCheckpoints(t *testing.T) {
 			}
 			return nil
 		})
-		must(t, l.p.dropCheckpoints(&filter{p: l.p, purging: true, upTo: l.p.LastIndex()}))
+		must(t, l.p.dropCheckpoints(&compactionPass{p: l.p, purging: true, upTo: l.p.LastIndex()}))
 		if removed == 0 {
 			t.Error("no checkpoint went")
 		}

@@ -72,7 +72,7 @@ func TestMarkSurvivesTornWrites(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range uint64(5) {
-		if err := m.write(mark{index: i + 1, term: 2, durable: true}, i == 4); err != nil {
+		if err := m.write(hwMark{index: i + 1, term: 2, durable: true}, i == 4); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -695,7 +695,7 @@ func TestProducerThatWroteIsNotForgotten(t *testing.T) {
 		}
 		decided := l.p.HighWatermark()
 		at := c.append(l, batch(1, 1, 0, 1, "b"))
-		_, err := l.p.propose(t.Context(), encodeForget([]int64{0, 1}, decided))
+		_, err := l.p.propose(t.Context(), encodeExpire([]int64{0, 1}, decided))
 		must(t, err)
 		if r := l.p.Append(batch(1, 1, 0, 1, "b"), -1, time.Second).Result(); r.Err != nil || r.BaseOffset != at {
 			t.Errorf("repeated: offset %d, %v; it is at %d", r.BaseOffset, r.Err, at)
@@ -797,8 +797,8 @@ func TestSequenceChecks(t *testing.T) {
 
 func TestSequenceWraps(t *testing.T) {
 	p := newProducer()
-	check := func(first, last int32) verdict {
-		return p.check(&op{producerEpoch: 3, seq: seqBatch{first: first, last: last}}, false)
+	check := func(first, last int32) checkResult {
+		return p.check(&proposal{producerEpoch: 3, seq: seqBatch{first: first, last: last}}, false)
 	}
 	for i := range int32(4) {
 		p.apply(3, seqBatch{first: seqMask - 9 + i, last: seqMask - 9 + i})
@@ -986,13 +986,13 @@ func TestFirstCheckpointIsLostAndNobodyLeads(t *testing.T) {
 		c.fill(l, 1, 0, 3)
 		c.converge()
 		behind.Store(true)
-		l.p.cannotFill(errBadCheckpoint)
+		l.p.firstCheckpointLost(errBadCheckpoint)
 		time.Sleep(2 * time.Minute)
 		if l.p.Err() != nil || c.leader() != l {
 			t.Fatalf("it gave way to a replica that lags: %v", l.p.Err())
 		}
 		behind.Store(false)
-		l.p.cannotFill(errBadCheckpoint)
+		l.p.firstCheckpointLost(errBadCheckpoint)
 		c.until("another leader", func() bool { return c.leader() != l })
 		if l.p.Err() != nil {
 			t.Error(l.p.Err())

@@ -22,8 +22,8 @@ import (
 const (
 	cmdMachine  = 0
 	cmdLogStart = 1
-	cmdForget   = 2
-	cmdMark     = 3
+	cmdExpire   = 2
+	cmdHorizon  = 3
 	cmdPurge    = 4
 	cmdShares   = 5
 )
@@ -32,16 +32,16 @@ func encodeLogStart(offset int64) []byte {
 	return binary.BigEndian.AppendUint64([]byte{cmdLogStart}, uint64(offset))
 }
 
-func encodeForget(ids []int64, decided int64) []byte {
-	b := binary.BigEndian.AppendUint32([]byte{cmdForget}, uint32(len(ids)))
+func encodeExpire(ids []int64, decided int64) []byte {
+	b := binary.BigEndian.AppendUint32([]byte{cmdExpire}, uint32(len(ids)))
 	for _, id := range ids {
 		b = binary.BigEndian.AppendUint64(b, uint64(id))
 	}
 	return binary.BigEndian.AppendUint64(b, uint64(decided))
 }
 
-func encodePurgeMark(offset int64, at time.Time) []byte {
-	b := binary.BigEndian.AppendUint64([]byte{cmdMark}, uint64(offset))
+func encodeHorizon(offset int64, at time.Time) []byte {
+	b := binary.BigEndian.AppendUint64([]byte{cmdHorizon}, uint64(offset))
 	return binary.BigEndian.AppendUint64(b, uint64(at.UnixMilli()))
 }
 
@@ -64,16 +64,16 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 			p.logStart.Store(min(offset, p.next))
 			p.txns.prune(p.logStart.Load())
 		}
-	case cmdForget:
+	case cmdExpire:
 		ids := fields.Reader{Rest: d.Bytes(8 * int(d.Uint32()))}
 		decided := int64(0)
 		if len(d.Rest) > 0 {
 			decided = d.Int64()
 		}
 		for !d.Bad && len(ids.Rest) > 0 {
-			ended = p.forgetProducer(ids.Int64(), decided, ended)
+			ended = p.expireProducer(ids.Int64(), decided, ended)
 		}
-	case cmdMark:
+	case cmdHorizon:
 		if offset, at := d.Int64(), d.Int64(); !d.Bad && offset > p.purge.horizon {
 			p.purge.pending, p.purge.at = offset, at
 		}
@@ -97,7 +97,7 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 // batch from one replica and the following entries from another, which had already compacted the marker away.
 // Compaction removes a marker only when no record of an aborted transaction is left, so this transaction was committed.
 // Its marker is appended to ended.
-func (p *Partition) forgetProducer(id, decided int64, ended []record.Batch) []record.Batch {
+func (p *Partition) expireProducer(id, decided int64, ended []record.Batch) []record.Batch {
 	s := p.producers[id]
 	if s == nil || s.txnFirst >= decided || decided > 0 && s.n > 0 && s.batches[s.n-1].offset >= decided {
 		return ended

@@ -158,7 +158,7 @@ func (p *Partition) roll() error {
 		return err
 	}
 	if err := p.log.Roll(); err != nil {
-		return p.unwritten(err)
+		return p.checkWriteError(err)
 	}
 	return nil
 }
@@ -182,7 +182,7 @@ func (p *Partition) Clean(c Cleaner) (Cleaned, error) {
 			return done, nil // the log start moved or the log was replaced; the next call retries
 		}
 		if err != nil || !more {
-			return done, p.unwritten(err)
+			return done, p.checkWriteError(err)
 		}
 	}
 }
@@ -194,7 +194,7 @@ func (p *Partition) cleanPass(c Cleaner, done *Cleaned) (more bool, err error) {
 	if r.index == 0 || r.short() {
 		return false, nil
 	}
-	f, err := p.newFilter(r, c)
+	f, err := p.newCompactionPass(r, c)
 	if err != nil {
 		return false, err
 	}
@@ -236,7 +236,7 @@ func (p *Partition) cleanPass(c Cleaner, done *Cleaned) (more bool, err error) {
 }
 
 // compactionPass decides which batches and records one pass keeps.
-type filter struct {
+type compactionPass struct {
 	p     *Partition
 	r     cleanable
 	start int64 // the log start
@@ -299,8 +299,8 @@ func (w *abortedWalk) aborted(b record.Batch) bool {
 	return b.Transactional() && w.now[b.ProducerID()]
 }
 
-func (p *Partition) newFilter(r cleanable, c Cleaner) (*filter, error) {
-	f := &filter{
+func (p *Partition) newCompactionPass(r cleanable, c Cleaner) (*compactionPass, error) {
+	f := &compactionPass{
 		p: p, r: r, start: p.LogStart(), keys: newKeyMap(c.BufferBytes, c.Load), remembered: map[int64]bool{}, known: map[int64]bool{},
 		lastMarker: map[int64]int64{}, txnLeft: map[int64]bool{}, mustClose: map[int64]bool{},
 	}
@@ -334,7 +334,7 @@ var anyRecord = record.Limits{MaxRecordBytes: math.MaxInt32}
 var errFull = errors.New("no more keys fit")
 
 // readKeys adds the keys of the dirty part of the log to the key map, until the map is full.
-func (f *filter) readKeys(pace func(int) error) error {
+func (f *compactionPass) readKeys(pace func(int) error) error {
 	from := max(f.r.was.Offset, f.start)
 	f.end, f.offset = f.r.end, f.r.end
 	f.walk.reset(f.aborted)
@@ -379,7 +379,7 @@ func (f *filter) readKeys(pace func(int) error) error {
 }
 
 // readMarkers finds the last marker of each producer in the cleanable range.
-func (f *filter) readMarkers() error {
+func (f *compactionPass) readMarkers() error {
 	if !f.purging {
 		return nil
 	}
@@ -396,7 +396,7 @@ func (f *filter) readMarkers() error {
 // dropCheckpoints protects replays from checkpoints inside the range against the removal of tombstones and markers. If
 // the state machine is built from the records, it removes all such checkpoints except the one below the log's first
 // entry. For the checkpoints that remain, it notes the open transactions, whose markers must be kept.
-func (p *Partition) dropCheckpoints(f *filter) error {
+func (p *Partition) dropCheckpoints(f *compactionPass) error {
 	if !f.purging {
 		return nil
 	}
@@ -436,7 +436,7 @@ func (p *Partition) dropCheckpoints(f *filter) error {
 }
 
 // rewrite returns what is kept of one batch, or nil. It is called in log order.
-func (f *filter) rewrite(e segment.Entry, frame []byte) ([]byte, error) {
+func (f *compactionPass) rewrite(e segment.Entry, frame []byte) ([]byte, error) {
 	b := record.Batch(frame)
 	for len(f.openAt) > 0 && f.openAt[0].next <= e.BaseOffset {
 		f.mustClose[f.openAt[0].producerID] = true
@@ -463,7 +463,7 @@ func (f *filter) rewrite(e segment.Entry, frame []byte) ([]byte, error) {
 }
 
 // filter keeps the records of a batch that are the latest of their keys.
-func (f *filter) filter(b record.Batch) (record.Batch, error) {
+func (f *compactionPass) filter(b record.Batch) (record.Batch, error) {
 	if b.Count() == 0 {
 		return f.emptied(b), nil
 	}
@@ -499,7 +499,7 @@ func (f *filter) filter(b record.Batch) (record.Batch, error) {
 
 // emptied returns what remains of a batch whose records are all removed. That is nil, unless the producer state refers
 // to the batch, so that a replay needs its header, or it is the last readable batch.
-func (f *filter) emptied(b record.Batch) record.Batch {
+func (f *compactionPass) emptied(b record.Batch) record.Batch {
 	switch {
 	case !f.remembered[b.BaseOffset()] && b.NextOffset() != f.r.last:
 		return nil
@@ -511,7 +511,7 @@ func (f *filter) emptied(b record.Batch) record.Batch {
 
 // marker keeps a control batch if it is above the horizon, if its transaction still has a batch or is open in a
 // checkpoint, if it is the last marker of a known producer, or if it is the last readable batch.
-func (f *filter) marker(b record.Batch, frame []byte) []byte {
+func (f *compactionPass) marker(b record.Batch, frame []byte) []byte {
 	id := b.ProducerID()
 	left, waited := f.txnLeft[id], f.mustClose[id]
 	delete(f.txnLeft, id)
@@ -560,11 +560,11 @@ func segmentAge(c config.Topic) time.Duration {
 // dropCompactedAborts removes from the index the aborted transactions whose markers compaction has removed. Normally
 // the compacted offset hides them from readers. But that offset is lost with the log's state file, while the checkpoint
 // still lists them. A removed marker always leaves a gap frame, so a log without gaps is not scanned.
-func (p *Partition) forgetGone() error {
+func (p *Partition) dropCompactedAborts() error {
 	from := p.log.Cleaned().Offset
 	segments := p.log.Segments()
 	i := slices.IndexFunc(segments, func(s segment.Segment) bool { return s.NextOffset > from })
-	if len(p.txns.aborted) == 0 || i < 0 || !p.log.GapBehind(segments[i].FirstIndex) {
+	if len(p.txns.aborted) == 0 || i < 0 || !p.log.HasGapFrom(segments[i].FirstIndex) {
 		return nil
 	}
 	there := map[int64]bool{}
@@ -637,7 +637,7 @@ func (p *Partition) Purge(ctx context.Context, cleaned func(Replica) (int64, boo
 		if all <= now.horizon || all == math.MaxInt64 {
 			return nil
 		}
-		command = encodePurgeMark(all, wall)
+		command = encodeHorizon(all, wall)
 	}
 	_, err := p.propose(ctx, command)
 	if errors.Is(err, ErrNotLeader) || errors.Is(err, ErrClosed) {

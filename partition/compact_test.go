@@ -309,7 +309,7 @@ func compactionOnce(t *testing.T, rnd *rand.Rand) {
 		case 23:
 			ids := []int64{k.id}
 			if !k.open && rnd.IntN(3) == 0 { // as after producer.id.expiration.ms
-				if _, err := l.p.propose(t.Context(), encodeForget(ids, l.p.HighWatermark())); err == nil {
+				if _, err := l.p.propose(t.Context(), encodeExpire(ids, l.p.HighWatermark())); err == nil {
 					k.epoch, k.seq = k.epoch+1, 0
 				}
 			}
@@ -608,7 +608,7 @@ func TestCompactionReadsWhatFits(t *testing.T) {
 		l.p.captureIdle()
 		synctest.Wait()
 		r := l.p.cleanable()
-		f, err := l.p.newFilter(r, cleaner(1))
+		f, err := l.p.newCompactionPass(r, cleaner(1))
 		must(t, err)
 		read := int64(0)
 		must(t, f.readKeys(func(n int) error {
@@ -801,7 +801,7 @@ func TestRule20MarkerGoneBehindItsBatch(t *testing.T) {
 		begun := fast.p.log.LastIndex()
 		c.mark(fast, Marker{ProducerID: 7, Commit: true})
 		c.append(fast, keyedBatch("other", "y"))
-		_, err := fast.p.propose(t.Context(), encodeForget([]int64{7}, fast.p.HighWatermark()))
+		_, err := fast.p.propose(t.Context(), encodeExpire([]int64{7}, fast.p.HighWatermark()))
 		must(t, err)
 		c.converge()
 		c.settleAll(slow, fast)

@@ -55,7 +55,7 @@ func (p *Partition) checkDamageNote() error {
 
 // checkReadError stops the replica if err, from reading the log, means corruption or an I/O error. Another replica then
 // leads, and this one is rebuilt. It returns err.
-func (p *Partition) spoiled(err error) error {
+func (p *Partition) checkReadError(err error) error {
 	if IsDamage(err) || errors.Is(err, syscall.EIO) {
 		p.failStop(fmt.Errorf("%w: %w", ErrCorrupt, err))
 	}
@@ -64,7 +64,7 @@ func (p *Partition) spoiled(err error) error {
 
 // checkWriteError is checkReadError for operations that also write. It stops the replica only for corruption or a
 // failed log. Other write and sync errors are retried, and the scrubber detects unreadable sectors.
-func (p *Partition) unwritten(err error) error {
+func (p *Partition) checkWriteError(err error) error {
 	if IsDamage(err) {
 		p.failStop(fmt.Errorf("%w: %w", ErrCorrupt, err))
 	} else if errors.Is(err, segment.ErrFailed) {

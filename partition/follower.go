@@ -55,33 +55,33 @@ func (p *Partition) reaches(index uint64, offset int64) bool {
 }
 
 // followerState is a consistent view of what a follower has applied.
-type followed struct {
+type followerState struct {
 	offsets ReadResult
 	resets  uint64
 }
 
 // followerView returns the offsets that this follower may serve, or ErrNotServing.
-func (p *Partition) following() (followed, error) {
+func (p *Partition) followerView() (followerState, error) {
 	if err := p.failed(); err != nil {
-		return followed{}, fmt.Errorf("%w: %w", ErrNotServing, err)
+		return followerState{}, fmt.Errorf("%w: %w", ErrNotServing, err)
 	}
 	g := p.group.Load()
 	if g == nil || p.isClosing() || g.raft.State() != raft.Follower {
-		return followed{}, ErrNotServing
+		return followerState{}, ErrNotServing
 	}
 	if leader, _ := g.raft.LeaderWithID(); leader == "" {
-		return followed{}, ErrNotServing
+		return followerState{}, ErrNotServing
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	hw, start := p.hw.Load(), p.LogStart()
 	if p.next < hw || p.restart != nil {
 		// The log was wiped and is catching up. Until it has, the open and aborted transactions are not known.
-		return followed{}, ErrNotServing
+		return followerState{}, ErrNotServing
 	}
 	// Compute the last stable offset from the applied state: the published one may be older.
 	stable := p.txns.stableAt(hw, start)
-	return followed{ReadResult{HighWatermark: hw, LastStableOffset: stable, LogStartOffset: start}, p.resets}, nil
+	return followerState{ReadResult{HighWatermark: hw, LastStableOffset: stable, LogStartOffset: start}, p.resets}, nil
 }
 
 // ReadFollower is Read on a follower. It returns committed batches below the follower's high watermark, or with
@@ -92,7 +92,7 @@ func (p *Partition) following() (followed, error) {
 // moves only by a committed command, and with ErrOffsetNotAvailable beyond the follower's log. An offset between the
 // high watermark and the end of the log gives an empty result.
 func (p *Partition) ReadFollower(r ReadRequest) (ReadResult, error) {
-	f, err := p.following()
+	f, err := p.followerView()
 	if err != nil {
 		return ReadResult{}, err
 	}
@@ -110,9 +110,9 @@ func (p *Partition) ReadFollower(r ReadRequest) (ReadResult, error) {
 	if r.Offset >= limit {
 		return res, nil
 	}
-	out, err := p.readSettled(r, res, limit)
+	out, err := p.readConsistent(r, res, limit)
 	// If the log was replaced during the read, neither the ranges nor the aborted transactions can be trusted.
-	if again, ferr := p.following(); ferr != nil || again.resets != f.resets || errors.Is(err, segment.ErrNotFound) {
+	if again, ferr := p.followerView(); ferr != nil || again.resets != f.resets || errors.Is(err, segment.ErrNotFound) {
 		out.Release()
 		return ReadResult{}, ErrNotServing
 	}

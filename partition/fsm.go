@@ -29,7 +29,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		p.hung.Store(nil)
 	}
 	out := make([]any, len(logs))
-	var done []*op
+	var done []*proposal
 	kick := false
 	for _, l := range logs {
 		if p.failed() != nil {
@@ -44,11 +44,11 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 					// After the fence this replica may serve at once, so all earlier entries must be visible.
 					p.raiseApplied()
 				}
-				var o *op
-				if o, err = p.settle(t, e, resp); o != nil {
+				var o *proposal
+				if o, err = p.finishProposal(t, e, resp); o != nil {
 					done = append(done, o)
 				}
-				kick = kick || t.kind == kindFence || (o != nil && o.need > 0)
+				kick = kick || t.kind == kindFence || (o != nil && o.minReplicas > 0)
 			}
 		}
 		if err != nil {
@@ -58,14 +58,14 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	}
 	p.raiseApplied()
 	for _, o := range done {
-		if o.need == 0 {
+		if o.minReplicas == 0 {
 			o.complete()
 		}
 	}
 	if kick {
-		p.kick()
+		p.wakeLoop()
 	}
-	p.kickLater()
+	p.wakeLoopSoon()
 	return out
 }
 
@@ -112,7 +112,7 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 	case segment.Batch:
 		b := record.Batch(e.Header)
 		if p.ledger != nil {
-			resp = p.tell(e, nil)
+			resp = p.applyToLedger(e, nil)
 		} else if p.o.Machine != nil {
 			resp = p.o.Machine.Apply(e, data)
 		}
@@ -130,7 +130,7 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 		if len(e.Payload) > 0 && e.Payload[0] == cmdMachine {
 			e.Payload = e.Payload[1:]
 			if p.ledger != nil {
-				resp = p.tell(e, e.Payload)
+				resp = p.applyToLedger(e, e.Payload)
 				// A ledger that rejects a command would diverge from those of the other replicas.
 				err, _ = resp.(error)
 			} else if p.o.Machine != nil {
@@ -143,7 +143,7 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 			break
 		}
 		var ended []record.Batch
-		needed := p.needed() // must be read first: the ledger's lock is never taken under mu
+		needed := p.ledgerStart() // must be read first: the ledger's lock is never taken under mu
 		p.mu.Lock()
 		ended, err = p.applyCommand(e.Payload, needed)
 		p.mu.Unlock()
@@ -170,7 +170,7 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 
 // applyToLedger passes an entry to the ledger. Leaders and followers fill in different fields of an entry, so it
 // normalizes them first.
-func (p *Partition) tell(e segment.Entry, command []byte) any {
+func (p *Partition) applyToLedger(e segment.Entry, command []byte) any {
 	if e.Type == segment.Command {
 		e.BaseOffset, e.NextOffset = p.next, p.next
 	}
@@ -202,7 +202,7 @@ func (p *Partition) raiseHighWatermark(next int64) {
 	p.stable.Store(stable)
 	p.mu.Unlock()
 	if moved {
-		p.wake()
+		p.notifyChanged()
 	}
 }
 
@@ -215,7 +215,7 @@ func (p *Partition) raiseApplied() {
 }
 
 // notifyChanged closes the channel that Changed has returned.
-func (p *Partition) wake() {
+func (p *Partition) notifyChanged() {
 	p.mu.Lock()
 	if p.changed != nil {
 		close(p.changed)
@@ -255,7 +255,7 @@ func (p *Partition) captureBefore(index uint64, all bool) {
 			continue
 		}
 		p.captured = captured{at, int64(len(c.machine))}
-		keep := func() { p.keepOrLater(c.index, body) }
+		keep := func() { p.saveOrDefer(c.index, body) }
 		if p.group.Load() == nil {
 			keep()
 			continue
@@ -288,7 +288,7 @@ func (p *Partition) capture(index uint64) (*checkpoint, []byte, error) {
 }
 
 // unsavedCheckpoint is a checkpoint that could not be written, with the time of the next attempt.
-type unkept struct {
+type unsavedCheckpoint struct {
 	index uint64
 	body  []byte
 	due   time.Time
@@ -296,22 +296,22 @@ type unkept struct {
 
 // saveOrDefer writes a checkpoint. If that fails, it keeps the newest one for a retry: deleting segments depends on it,
 // and an idle partition produces no other.
-func (p *Partition) keepOrLater(index uint64, body []byte) {
-	err := p.keep(index, body)
+func (p *Partition) saveOrDefer(index uint64, body []byte) {
+	err := p.saveCheckpoint(index, body)
 	if err == nil {
 		return
 	}
 	p.logger.Error("cannot keep a checkpoint", "index", index, "error", err)
 	p.mu.Lock()
 	if p.unkept == nil || p.unkept.index < index {
-		p.unkept = &unkept{index, body, time.Now().Add(reconcileEvery)}
+		p.unkept = &unsavedCheckpoint{index, body, time.Now().Add(reconcileEvery)}
 	}
 	p.mu.Unlock()
 }
 
 // retrySave retries the unsaved checkpoint when it is due, unless a newer one is durable. Compaction may already rely
 // on the newer one.
-func (p *Partition) keepAgain(now time.Time) {
+func (p *Partition) retrySave(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	u := p.unkept
@@ -324,11 +324,11 @@ func (p *Partition) keepAgain(now time.Time) {
 			return
 		}
 	}
-	p.bg.Go(func() { p.keepOrLater(u.index, u.body) })
+	p.bg.Go(func() { p.saveOrDefer(u.index, u.body) })
 }
 
 // saveCheckpoint writes a checkpoint durably and removes the obsolete ones.
-func (p *Partition) keep(index uint64, body []byte) error {
+func (p *Partition) saveCheckpoint(index uint64, body []byte) error {
 	p.ckptMu.Lock()
 	defer p.ckptMu.Unlock()
 	if err := writeCheckpoint(p.o.FS, p.o.Dir, index, checkpointSuffix, body); err != nil {
@@ -338,7 +338,7 @@ func (p *Partition) keep(index uint64, body []byte) error {
 	p.durable[index] = true
 	p.mu.Unlock()
 	p.prune()
-	p.kick() // segments may be waiting for this checkpoint to be deleted
+	p.wakeLoop() // segments may be waiting for this checkpoint to be deleted
 	return nil
 }
 
@@ -397,7 +397,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		return fmt.Errorf("restore: the log already reaches entry %d", c.index)
 	}
 	if len(c.shares) > 0 {
-		if err := p.admitShares(); err != nil {
+		if err := p.enableShares(); err != nil {
 			return fmt.Errorf("restore: %w", err)
 		}
 	}
@@ -420,6 +420,6 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		}
 	}
 	p.logger.Info("log replaced by the leader's checkpoint", "index", c.index, "offset", c.next)
-	p.kickLater()
+	p.wakeLoopSoon()
 	return nil
 }

@@ -95,9 +95,9 @@ func TestCheckpointVersion1(t *testing.T) {
 // FuzzMark: any bytes are a mark or none; a mark written over them is the one that is read.
 func FuzzMark(f *testing.F) {
 	fsys := crashfs.New(1)
-	m := &markFile{fsys: fsys, dir: "/"}
+	m := &hwFile{fsys: fsys, dir: "/"}
 	for i := range uint64(3) {
-		must(f, m.write(mark{index: i + 1, term: 2, durable: true}, true))
+		must(f, m.write(hwMark{index: i + 1, term: 2, durable: true}, true))
 	}
 	b, err := vfs.ReadFile(fsys, "/"+markName, 1<<20)
 	must(f, err)
@@ -115,7 +115,7 @@ func FuzzMark(f *testing.F) {
 			if err != nil || m.seq == 1<<64-1 {
 				continue // a file too large; the last sequence number is one that is never reached
 			}
-			want := mark{index: 7, term: 3}
+			want := hwMark{index: 7, term: 3}
 			must(t, m.write(want, false))
 			if m, err = openMark(fsys, "/"); err != nil || m.last != want {
 				t.Fatalf("%+v, %v", m, err)
@@ -143,14 +143,14 @@ func FuzzDecodeIdentity(f *testing.F) {
 // a transaction that began since the leader decided; or it is refused.
 func FuzzApplyCommand(f *testing.F) {
 	f.Add(encodeLogStart(7))
-	f.Add(encodeForget([]int64{1, 2, 3}, 9))
+	f.Add(encodeExpire([]int64{1, 2, 3}, 9))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p := &Partition{next: 10, producers: map[int64]*producer{}}
 		for id := range int64(4) {
 			p.producers[id] = newProducer()
 			p.producers[id].enter(0)
 		}
-		p.producers[2].inflight = []*op{{}}
+		p.producers[2].inflight = []*proposal{{}}
 		p.producers[3].txnFirst = math.MaxInt64
 		p.txns.begin(3, math.MaxInt64)
 		p.logStart.Store(3)
@@ -195,12 +195,12 @@ func FuzzOpen(f *testing.F) {
 	}
 	id := identity{self: self}
 	c := checkpoint{index: 3, term: 2, next: 1, confIndex: 1, conf: testConfiguration()}
-	m := mark{index: 4, term: 2, durable: true}
+	m := hwMark{index: 4, term: 2, durable: true}
 	build := func(t testing.TB) *crashfs.FS {
 		fsys := crashfs.New(1)
 		must(t, vfs.MakeDir(fsys, dir))
 		must(t, writeIdentity(fsys, dir, id))
-		p := &Partition{o: options(fsys), mark: &markFile{}}
+		p := &Partition{o: options(fsys), mark: &hwFile{}}
 		p.o.setDefaults()
 		l, err := segment.Open(p.segmentOptions())
 		must(t, err)
@@ -211,7 +211,7 @@ func FuzzOpen(f *testing.F) {
 			must(t, l.Append([]segment.NewEntry{{Index: i + 3, Term: 2, Type: segment.Batch, Data: b}}))
 		}
 		must(t, l.Close())
-		must(t, (&markFile{fsys: fsys, dir: dir}).write(m, true))
+		must(t, (&hwFile{fsys: fsys, dir: dir}).write(m, true))
 		return fsys
 	}
 	fsys := build(f)

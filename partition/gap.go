@@ -37,7 +37,7 @@ type gapStore struct {
 }
 
 // stored reports whether the log already has the entry, as part of a gap.
-func (s *gapStore) held(l *raft.Log) (bool, error) {
+func (s *gapStore) stored(l *raft.Log) (bool, error) {
 	if l.Index >= s.next {
 		return false, nil
 	}

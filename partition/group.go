@@ -85,7 +85,7 @@ func (p *Partition) EncodeEntries(buf []byte, entries []*raft.Log, maxBytes int)
 	at := len(buf)
 	buf, n, err := p.log.ReadFrames(buf, first, first+uint64(len(entries))-1, maxBytes)
 	if err != nil {
-		return buf, 0, fmt.Errorf("encode entry %d: %w", first, p.spoiled(err))
+		return buf, 0, fmt.Errorf("encode entry %d: %w", first, p.checkReadError(err))
 	}
 	// The log may have been truncated meanwhile. An entry with the same index and term is still the same entry.
 	for _, e := range entries[:n] {
@@ -141,41 +141,41 @@ func (p *Partition) DecodeEntries(first uint64, count int, payload []byte) ([]*r
 
 // guardedTransport wraps Raft's transport. It keeps a replica whose log lacks acknowledged entries from requesting
 // votes (safety rule 6), records which requests followers have accepted (rule 16), and makes Close idempotent.
-type guard struct {
+type guardedTransport struct {
 	raft.Transport
 	p    *Partition
 	once sync.Once
 }
 
 // guardedPreVote is a guardedTransport over a transport that supports pre-votes.
-type guardPreVote struct {
-	*guard
+type guardedPreVote struct {
+	*guardedTransport
 	pre raft.WithPreVote
 }
 
 var errMayNotVote = errors.New("partition: the log does not reach what this replica acknowledged")
 
 func guardTransport(p *Partition, t raft.Transport) raft.Transport {
-	g := &guard{Transport: t, p: p}
+	g := &guardedTransport{Transport: t, p: p}
 	if pre, ok := t.(raft.WithPreVote); ok {
-		return &guardPreVote{g, pre}
+		return &guardedPreVote{g, pre}
 	}
 	return g
 }
 
 // AppendEntries records accepted requests, including heartbeats, for VerifyLeader.
-func (g *guard) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest,
+func (g *guardedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse,
 ) error {
-	n := g.p.witness.asked.Add(1)
+	n := g.p.acks.asked.Add(1)
 	err := g.Transport.AppendEntries(id, to, args, resp)
 	if err == nil && resp.Success {
-		g.p.witness.accept(id, args.Term, n)
+		g.p.acks.accept(id, args.Term, n)
 	}
 	return err
 }
 
-func (g *guard) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest,
+func (g *guardedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest,
 	resp *raft.RequestVoteResponse,
 ) error {
 	if !g.p.mayVote() {
@@ -184,7 +184,7 @@ func (g *guard) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.
 	return g.Transport.RequestVote(id, to, args, resp)
 }
 
-func (g *guardPreVote) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest,
+func (g *guardedPreVote) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest,
 	resp *raft.RequestPreVoteResponse,
 ) error {
 	if !g.p.mayVote() {
@@ -193,7 +193,7 @@ func (g *guardPreVote) RequestPreVote(id raft.ServerID, to raft.ServerAddress, a
 	return g.pre.RequestPreVote(id, to, args, resp)
 }
 
-func (g *guard) Close() (err error) {
+func (g *guardedTransport) Close() (err error) {
 	g.once.Do(func() {
 		if c, ok := g.Transport.(raft.WithClose); ok {
 			err = c.Close()
@@ -215,7 +215,7 @@ type Heartbeats interface {
 // Raft handles heartbeats concurrently with its main goroutine, which could lower the term. The transport prevents that
 // (see Heartbeats). If it happens anyway, the newer term is kept and the group restarts. The heartbeat blocks until
 // Raft has stopped, because in the older term Raft would accept entries from a leader that this replica has voted out.
-type votes struct {
+type voteStore struct {
 	raft.StableStore
 	p *Partition
 
@@ -223,7 +223,7 @@ type votes struct {
 	high uint64 // the highest term that Raft has asked to save
 }
 
-func (v *votes) SetUint64(key []byte, val uint64) error {
+func (v *voteStore) SetUint64(key []byte, val uint64) error {
 	if string(key) == keyCurrentTerm && v.termBack(val) {
 		g := v.p.group.Load()
 		v.p.requestRestart(restartRequest{why: "the term was about to be set back"})
@@ -245,7 +245,7 @@ func (v *votes) SetUint64(key []byte, val uint64) error {
 	return err
 }
 
-func (v *votes) termBack(val uint64) bool {
+func (v *voteStore) termBack(val uint64) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.high == 0 {
@@ -258,7 +258,7 @@ func (v *votes) termBack(val uint64) bool {
 	return false
 }
 
-func (v *votes) Set(key, val []byte) error {
+func (v *voteStore) Set(key, val []byte) error {
 	if err := v.p.failed(); err != nil {
 		return err
 	}

@@ -64,7 +64,7 @@ type identity struct {
 	emptyOK   bool
 	unclean   bool
 	chosen    bool
-	doubted   bool
+	suspect   bool
 	voteFloor uint64
 }
 
@@ -90,7 +90,7 @@ func (i identity) encode() []byte {
 	if i.chosen {
 		flags |= 4
 	}
-	if i.doubted {
+	if i.suspect {
 		flags |= 8
 	}
 	b = append(b, flags, 0)
@@ -107,7 +107,7 @@ func decodeIdentity(b []byte) (i identity, ok bool) {
 		crc32.Checksum(b[:48], castagnoli) != binary.BigEndian.Uint32(b[48:]) {
 		return identity{}, false
 	}
-	i.emptyOK, i.unclean, i.chosen, i.doubted = b[6]&1 != 0, b[6]&2 != 0, b[6]&4 != 0, b[6]&8 != 0
+	i.emptyOK, i.unclean, i.chosen, i.suspect = b[6]&1 != 0, b[6]&2 != 0, b[6]&4 != 0, b[6]&8 != 0
 	copy(i.topicID[:], b[8:])
 	i.partition = int32(binary.BigEndian.Uint32(b[24:]))
 	i.self.Node = int32(binary.BigEndian.Uint32(b[28:]))
@@ -141,9 +141,9 @@ func writeIdentity(fsys vfs.FS, dir string, i identity) error {
 // Open then returns *Unclean, unless the log was closed cleanly. The replica must not be open.
 func Doubt(fsys vfs.FS, dir string) error {
 	i, known, err := readIdentity(fsys, dir)
-	if err != nil || !known || i.doubted { // without an identity the replica is empty or lost
+	if err != nil || !known || i.suspect { // without an identity the replica is empty or lost
 		return err
 	}
-	i.doubted = true
+	i.suspect = true
 	return writeIdentity(fsys, dir, i)
 }

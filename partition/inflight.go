@@ -13,14 +13,14 @@ import (
 // finishProposal removes the proposal of an applied entry from the in-flight list and fills in its result. The caller
 // completes it after advancing the high watermark. A proposal that needs more than a majority is added to awaitingISR
 // instead.
-func (p *Partition) settle(t ticket, e segment.Entry, resp any) (*op, error) {
+func (p *Partition) finishProposal(t ticket, e segment.Entry, resp any) (*proposal, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if t.kind == kindFence {
 		p.fenceApplied(t)
 		return nil, nil
 	}
-	var o *op
+	var o *proposal
 	for i, x := range p.inflight { // normally the first one, unless proposals were rejected
 		if x.ticket.epoch == t.epoch && x.ticket.n == t.n {
 			o = x
@@ -31,7 +31,7 @@ func (p *Partition) settle(t ticket, e segment.Entry, resp any) (*op, error) {
 	if o == nil {
 		return nil, nil // leadership was lost meanwhile, and the proposal has been answered
 	}
-	p.forget(o)
+	p.untrack(o)
 	o.index = e.Index
 	o.result = AppendResult{
 		BaseOffset: e.BaseOffset, LogAppendTime: -1, LogStartOffset: p.LogStart(), Response: resp,
@@ -41,16 +41,16 @@ func (p *Partition) settle(t ticket, e segment.Entry, resp any) (*op, error) {
 			o.result.LogAppendTime = b.MaxTimestamp()
 		}
 	}
-	if o.need > 0 {
+	if o.minReplicas > 0 {
 		o.committed.Store(true)
 		p.late = append(p.late, o)
 	}
-	p.drained()
+	p.signalCapacity()
 	return o, nil
 }
 
 // untrack releases the accounting of a proposal that has left the in-flight list. mu must be held.
-func (p *Partition) forget(o *op) {
+func (p *Partition) untrack(o *proposal) {
 	p.inflightBytes -= int64(len(o.data))
 	if o.producerID < 0 {
 		return
@@ -65,7 +65,7 @@ func (p *Partition) forget(o *op) {
 
 // signalCapacity wakes the callers that wait for capacity. It begins a new ticket epoch if the current one is broken
 // and has drained. mu must be held.
-func (p *Partition) drained() {
+func (p *Partition) signalCapacity() {
 	if p.broken && len(p.inflight) == 0 {
 		p.newEpoch()
 	}
@@ -79,7 +79,7 @@ func (p *Partition) drained() {
 func (p *Partition) newEpoch() {
 	p.epoch++
 	p.nextTicket, p.storedTickets, p.broken = 0, 0, false
-	p.kick()
+	p.wakeLoop()
 }
 
 // breakEpoch fails the proposals of a ticket epoch from ticket n on, because the log has rejected them or will (safety
@@ -92,13 +92,13 @@ func (p *Partition) breakEpoch(epoch, n uint64, err error) {
 		return // every ticket that was issued is stored
 	}
 	p.broken = true
-	p.failInflight(func(o *op) bool { return o.ticket.n >= n }, err)
+	p.failInflight(func(o *proposal) bool { return o.ticket.n >= n }, err)
 }
 
 // failInflight fails the chosen proposals with err. mu must be held.
-func (p *Partition) failInflight(chosen func(*op) bool, err error) {
+func (p *Partition) failInflight(chosen func(*proposal) bool, err error) {
 	kept := p.inflight[:0]
-	var gone []*op
+	var gone []*proposal
 	for _, o := range p.inflight {
 		if chosen(o) {
 			gone = append(gone, o)
@@ -109,9 +109,9 @@ func (p *Partition) failInflight(chosen func(*op) bool, err error) {
 	clear(p.inflight[len(kept):])
 	p.inflight = kept
 	for _, o := range gone {
-		p.forget(o)
+		p.untrack(o)
 		o.result = AppendResult{BaseOffset: -1, LogAppendTime: -1, LogStartOffset: p.LogStart(), Err: err}
 		o.complete()
 	}
-	p.drained()
+	p.signalCapacity()
 }

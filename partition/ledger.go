@@ -17,7 +17,7 @@ type captured struct {
 
 // checkpointGrowth is how much the log must grow between two checkpoints, as a multiple of the ledger's size. So
 // checkpoints add at most a quarter to the writes, and a restart replays at most four times the ledger's size.
-const growth = 4
+const checkpointGrowth = 4
 
 // perRecord and perLedger give an upper bound for the size of a ledger's snapshot, not counting its consumers. With it,
 // a large ledger that has drained counts as small again, and its segments can be deleted without waiting for the log to
@@ -35,14 +35,14 @@ func (p *Partition) worthCapture() bool {
 	}
 	size := min(p.captured.size, perLedger+perRecord*(p.next-p.ledger.Start()))
 	n, err := p.log.SizeFrom(p.captured.index + 1)
-	return err != nil || n >= growth*size
+	return err != nil || n >= checkpointGrowth*size
 }
 
 // fillSegment makes the leader append a filler batch when a segment is full of commands. Segments are named by their
 // first offset, so one without a record cannot be closed. It would grow without limit, and every restart would read all
 // of it.
 func (p *Partition) fillSegment() {
-	if (p.ledger == nil && !p.shared.Load()) || p.log.Recordless() < p.o.Config().SegmentBytes {
+	if (p.ledger == nil && !p.sharesEnabled.Load()) || p.log.RecordlessSize() < p.o.Config().SegmentBytes {
 		return
 	}
 	epoch, ok := p.Leading()
@@ -55,7 +55,7 @@ func (p *Partition) fillSegment() {
 		if p.o.Config().LogAppendTime {
 			b.SetLogAppendTime(now)
 		}
-		o := &op{data: b, acks: 1, inEpoch: epoch, producerID: -1}
+		o := &proposal{data: b, acks: 1, inEpoch: epoch, producerID: -1}
 		o.ticket.kind = kindBatch
 		return p.submit(o, 30*time.Second, ctx.Done()).Result().Err
 	})

@@ -189,7 +189,7 @@ func TestRuleQ17CommandsHaveRoom(t *testing.T) {
 		if r := l.p.Append(batch(1, -1, 0, 0, "x"), 1, time.Millisecond).Result(); !errors.Is(r.Err, ErrOverloaded) {
 			t.Errorf("one batch too many: %+v", r)
 		}
-		for range commandPlaces {
+		for range commandSlots {
 			under = append(under, l.p.ProposeIn(epoch, settleTo(2), time.Minute))
 		}
 		if r := l.p.ProposeIn(epoch, settleTo(2), time.Millisecond).Result(); !errors.Is(r.Err, ErrOverloaded) {

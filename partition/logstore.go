@@ -98,7 +98,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	var firstOwn *ticket
 	gaps := gapStore{p: p, next: p.log.LastIndex() + 1}
 	for _, l := range logs {
-		if held, err := gaps.held(l); err != nil {
+		if held, err := gaps.stored(l); err != nil {
 			p.failStop(err)
 			return err
 		} else if held {
@@ -127,12 +127,12 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	if firstOwn == nil && !p.ownRecords() && p.o.DiskReserved.Load() && slices.ContainsFunc(entries, ofClient) {
+	if firstOwn == nil && !p.ownRecords() && p.o.DiskReserved.Load() && slices.ContainsFunc(entries, isClientBatch) {
 		return p.storeFailed(errReserved, nil, false)
 	}
 	conf := slices.ContainsFunc(entries, func(e segment.NewEntry) bool { return e.Type == segment.Configuration })
-	if !p.shared.Load() && slices.ContainsFunc(entries, ofShares) {
-		if err := p.admitShares(); err != nil {
+	if !p.sharesEnabled.Load() && slices.ContainsFunc(entries, isSharesEntry) {
+		if err := p.enableShares(); err != nil {
 			return p.storeFailed(err, firstOwn, conf)
 		}
 	}
@@ -158,7 +158,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 var errReserved = fmt.Errorf("partition: the room that is left is for commands: %w", syscall.ENOSPC)
 
 // isClientBatch reports whether an entry is a batch other than a transaction marker.
-func ofClient(e segment.NewEntry) bool { return e.Type == segment.Batch && !isMarker(e) }
+func isClientBatch(e segment.NewEntry) bool { return e.Type == segment.Batch && !isMarker(e) }
 
 func isMarker(e segment.NewEntry) bool {
 	return e.Type == segment.Batch && record.Batch(e.Data).Control()

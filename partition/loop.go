@@ -22,15 +22,15 @@ const (
 	markSyncEvery  = 10 * time.Second       // how often that policy also syncs the high watermark
 	fenceEvery     = 200 * time.Millisecond // retry interval for a lost fence
 	stuckAfter     = time.Second            // an append that is not stored by then triggers a fence
-	lateEvery      = 5 * time.Millisecond
+	isrPoll        = 5 * time.Millisecond
 	expiryEvery    = 10 * time.Minute
-	forgetAtOnce   = 1000
+	expireAtOnce   = 1000
 	// The most recent 1/keptIdleShare of MaxProducers never expire by age, because an expired producer has to send a
 	// batch twice (see Sender).
-	keptQuiet      = 100
+	keptIdleShare = 100
 )
 
-func (p *Partition) kick() {
+func (p *Partition) wakeLoop() {
 	select {
 	case p.kickC <- struct{}{}:
 	default:
@@ -39,7 +39,7 @@ func (p *Partition) kick() {
 
 // wakeLoopSoon makes the loop check the in-flight proposals and the high watermark file within a second. Calls in that
 // time share one wakeup: most partitions get only an occasional batch, and a wakeup costs more than the batch.
-func (p *Partition) kickLater() {
+func (p *Partition) wakeLoopSoon() {
 	if !p.later.Swap(true) {
 		p.laterT.Reset(stuckAfter)
 	}
@@ -47,7 +47,7 @@ func (p *Partition) kickLater() {
 
 // run is the loop, the partition's own goroutine. It handles leadership changes, housekeeping and restarts. It examines
 // the current state instead of receiving events, so it cannot miss one.
-func (p *Partition) loop() {
+func (p *Partition) run() {
 	defer close(p.loopEnd)
 	timer := time.NewTimer(reconcileEvery)
 	defer timer.Stop()
@@ -59,7 +59,7 @@ func (p *Partition) loop() {
 		case <-p.kickC:
 		case <-timer.C:
 		case <-p.closing:
-			p.lead(0)
+			p.setLeaderTerm(0)
 			return
 		}
 	}
@@ -70,7 +70,7 @@ func (p *Partition) step() time.Duration {
 	next := reconcileEvery
 	soon := func(d time.Duration) { next = min(next, max(d, time.Millisecond)) }
 	p.restartIfAsked()
-	p.lead(leadingTerm(p.Raft()))
+	p.setLeaderTerm(leadingTerm(p.Raft()))
 	if p.failed() != nil {
 		return next
 	}
@@ -80,7 +80,7 @@ func (p *Partition) step() time.Duration {
 		if d := p.markDue.Sub(now); d > 0 {
 			soon(d)
 		} else {
-			p.keepMark(false)
+			p.saveMark(false)
 			p.markDue = now.Add(markEvery)
 			if !p.fsynced {
 				p.markDue, p.markSyncing = now.Add(markSoonEvery), true
@@ -92,7 +92,7 @@ func (p *Partition) step() time.Duration {
 			soon(d)
 		} else {
 			p.markSyncing = false
-			p.keepMark(true)
+			p.saveMark(true)
 			p.markSyncDue = now.Add(markSyncEvery)
 		}
 	}
@@ -102,13 +102,13 @@ func (p *Partition) step() time.Duration {
 	} else if d > 0 {
 		soon(d)
 	}
-	if p.completeLate(now) {
-		soon(lateEvery)
+	if p.completeAwaitingISR(now) {
+		soon(isrPoll)
 	}
-	p.keepAgain(now)
-	p.offerSettled()
+	p.retrySave(now)
+	p.requestRetention()
 	p.fillSegment()
-	p.advance()
+	p.deleteSegments()
 	p.expireProducers(now)
 	return next
 }
@@ -124,7 +124,7 @@ func leadingTerm(r *raft.Raft) uint64 {
 }
 
 // setLeaderTerm records the term in which this replica leads (0: none), and reports changes to OnLeader in order.
-func (p *Partition) lead(term uint64) {
+func (p *Partition) setLeaderTerm(term uint64) {
 	if p.failed() != nil {
 		term = 0
 	}
@@ -132,7 +132,7 @@ func (p *Partition) lead(term uint64) {
 	if p.term != 0 && p.term != term {
 		p.leading.Store(-1)
 		p.term, p.ready, p.paused, p.refence = 0, false, false, false
-		p.failInflight(func(*op) bool { return true }, ErrNotLeader)
+		p.failInflight(func(*proposal) bool { return true }, ErrNotLeader)
 		late := p.late
 		p.late = nil
 		for _, o := range late {
@@ -151,13 +151,13 @@ func (p *Partition) lead(term uint64) {
 	p.mu.Unlock()
 	if p.announced && (!serve || uint64(p.announcedEpoch) != term) {
 		p.announced = false
-		p.wake()
+		p.notifyChanged()
 		p.o.OnLeader(p, false, p.announcedEpoch)
 	}
 	if serve && !p.announced {
 		p.announced, p.announcedEpoch = true, int32(term)
 		p.leading.Store(int32(term))
-		p.wake()
+		p.notifyChanged()
 		p.o.OnLeader(p, true, int32(term))
 	}
 }
@@ -184,7 +184,7 @@ func (p *Partition) fenceWanted(now time.Time) (time.Duration, bool) {
 	case p.refence:
 	case len(p.inflight) > 0 && p.storedTickets <= p.inflight[len(p.inflight)-1].ticket.n:
 		// The oldest append that was not stored.
-		i, _ := slices.BinarySearchFunc(p.inflight, p.storedTickets, func(o *op, n uint64) int {
+		i, _ := slices.BinarySearchFunc(p.inflight, p.storedTickets, func(o *proposal, n uint64) int {
 			if o.ticket.n < n {
 				return -1
 			}
@@ -221,23 +221,23 @@ func (p *Partition) fenceApplied(t ticket) {
 	p.ready = true
 	if p.refence {
 		p.refence, p.paused = false, false
-		p.drained()
+		p.signalCapacity()
 	}
 }
 
 // completeAwaitingISR completes the committed proposals that have reached min.insync.replicas or no longer can. It
 // reports whether any are still waiting.
-func (p *Partition) completeLate(now time.Time) bool {
+func (p *Partition) completeAwaitingISR(now time.Time) bool {
 	p.mu.Lock()
 	late := p.late
 	p.late = nil
 	p.mu.Unlock()
-	var wait []*op
+	var wait []*proposal
 	for _, o := range late {
 		switch {
-		case p.holders(o.index) >= o.need:
+		case p.replicasWith(o.index) >= o.minReplicas:
 			o.complete()
-		case now.After(o.deadline) || p.inSyncCount() < o.need:
+		case now.After(o.deadline) || p.inSyncCount() < o.minReplicas:
 			// A coordinator's write succeeds regardless: it is committed, so the next leader has it too.
 			if o.inEpoch < 0 {
 				o.result.Err = ErrNotEnoughAfterAppend
@@ -268,7 +268,7 @@ func (p *Partition) followPolicy() {
 	p.fsynced = fsync
 }
 
-func (p *Partition) keepMark(sync bool) {
+func (p *Partition) saveMark(sync bool) {
 	if err := p.writeMark(sync); err != nil {
 		p.logger.Warn("cannot keep the high watermark", "error", err)
 	}
@@ -281,7 +281,7 @@ func (p *Partition) writeMark(sync bool) error {
 	if index == 0 || !ok {
 		return nil
 	}
-	k := mark{index: index, term: term, durable: p.log.Durable(index), offset: p.HighWatermark()}
+	k := hwMark{index: index, term: term, durable: p.log.Durable(index), offset: p.HighWatermark()}
 	if t := p.log.Flushed(); !t.IsZero() {
 		k.flushed = t.UnixMilli()
 	}
@@ -290,13 +290,13 @@ func (p *Partition) writeMark(sync bool) error {
 
 // deleteSegments deletes a limited number of segments below the log start. It stops at a segment whose preceding
 // checkpoint is durable (safety rule 19).
-func (p *Partition) advance() {
-	if to, _ := p.nextStart(); to < 0 {
+func (p *Partition) deleteSegments() {
+	if to, _ := p.deletableUpTo(); to < 0 {
 		return
 	}
 	p.ckptMu.Lock() // keeps that checkpoint from being removed meanwhile
 	defer p.ckptMu.Unlock()
-	to, first := p.nextStart()
+	to, first := p.deletableUpTo()
 	if to < 0 {
 		return
 	}
@@ -319,7 +319,7 @@ func (p *Partition) advance() {
 	}
 	p.prune()
 	p.logger.Debug("segments deleted", "offset", to, "first", p.log.FirstIndex())
-	p.kick()
+	p.wakeLoop()
 }
 
 // FollowStart allows deleting segments below the leader's log start. A follower that rejects records
@@ -329,16 +329,16 @@ func (p *Partition) FollowStart(offset int64) {
 	p.mu.Lock()
 	offset = min(offset, p.next)
 	p.mu.Unlock()
-	if offset > p.toldStart.Load() {
-		p.toldStart.Store(offset)
-		p.kick()
+	if offset > p.leaderStart.Load() {
+		p.leaderStart.Store(offset)
+		p.wakeLoop()
 	}
 }
 
 // deletableUpTo returns the offset below which segments may be deleted now, and the index that then becomes the first.
 // The offset is -1 if no segment may be deleted.
-func (p *Partition) nextStart() (to int64, first uint64) {
-	start := max(p.logStart.Load(), p.toldStart.Load())
+func (p *Partition) deletableUpTo() (to int64, first uint64) {
+	start := max(p.logStart.Load(), p.leaderStart.Load())
 	const step = 16
 	to = -1
 	if start <= p.fileStart.Load() || !p.log.Expired(start) {
@@ -398,8 +398,8 @@ func (p *Partition) expireProducers(now time.Time) {
 	}
 	var ids []int64
 	for i, c := range all {
-		old := c.used < limit && i < len(all)-p.o.MaxProducers/keptQuiet
-		if (old || (tooMany && i < excess)) && len(ids) < forgetAtOnce {
+		old := c.used < limit && i < len(all)-p.o.MaxProducers/keptIdleShare
+		if (old || (tooMany && i < excess)) && len(ids) < expireAtOnce {
 			ids = append(ids, c.id)
 		}
 	}
@@ -407,7 +407,7 @@ func (p *Partition) expireProducers(now time.Time) {
 		return
 	}
 	p.background(func(ctx context.Context) error {
-		_, err := p.propose(ctx, encodeForget(ids, decided))
+		_, err := p.propose(ctx, encodeExpire(ids, decided))
 		return err
 	})
 }
@@ -437,7 +437,7 @@ func (p *Partition) restartIfAsked() {
 		return
 	}
 	p.logger.Warn("group restarts", "why", r.why)
-	p.lead(0)
+	p.setLeaderTerm(0)
 	p.group.Load().stop()
 	wipe := func() error {
 		p.applyMu.Lock() // keeps captureIdle from checkpointing a log that is being wiped
@@ -513,10 +513,10 @@ func (p *Partition) failStop(err error) {
 		go g.stop()
 	}
 	p.mu.Lock()
-	p.failInflight(func(*op) bool { return true }, ErrStorage)
+	p.failInflight(func(*proposal) bool { return true }, ErrStorage)
 	p.mu.Unlock()
-	p.wake()
-	p.kick()
+	p.notifyChanged()
+	p.wakeLoop()
 }
 
 func (p *Partition) failed() error {
@@ -561,7 +561,7 @@ func (p *Partition) end(closeLog func() error) error {
 	p.applyMu.Lock() // keeps captureIdle from starting goroutines during the wait
 	p.bg.Wait()
 	p.applyMu.Unlock()
-	p.wake()
+	p.notifyChanged()
 	err := closeLog()
 	close(p.closed)
 	return err
@@ -572,7 +572,7 @@ func (p *Partition) closeLog() error {
 		return p.log.Close()
 	}
 	// Retry an unsaved checkpoint now, because the next start resumes after its index.
-	p.keepAgain(time.Now().Add(reconcileEvery))
+	p.retrySave(time.Now().Add(reconcileEvery))
 	p.bg.Wait()
 	var errs []error
 	index, last := p.applied.Load(), p.log.LastIndex()
@@ -587,7 +587,7 @@ func (p *Partition) closeLog() error {
 		if !have {
 			c, body, err := p.capture(index)
 			if err == nil {
-				err = p.keep(c.index, body)
+				err = p.saveCheckpoint(c.index, body)
 			}
 			errs = append(errs, err)
 		}

@@ -124,7 +124,7 @@ func TestRule12LossIsNotClampedAway(t *testing.T) {
 			t.Fatal(err)
 		}
 		good := mf.last
-		for _, bad := range []mark{
+		for _, bad := range []hwMark{
 			{index: good.index + 1, term: good.term, durable: true},
 			{index: good.index, term: good.term + 1, durable: true},
 		} {
@@ -241,7 +241,9 @@ func TestRule7TermDoesNotGoBack(t *testing.T) {
 		before := l.p.group.Load()
 		term := before.raft.CurrentTerm()
 		saved := make(chan error, 1)
-		go func() { saved <- (&votes{StableStore: l.p.o.Votes, p: l.p}).SetUint64([]byte(keyCurrentTerm), term-1) }()
+		go func() {
+			saved <- (&voteStore{StableStore: l.p.o.Votes, p: l.p}).SetUint64([]byte(keyCurrentTerm), term-1)
+		}()
 		select {
 		case err := <-saved:
 			if err != nil {

@@ -17,7 +17,7 @@ func (p *Partition) OffsetForTime(ctx context.Context, ts int64) (offset, timest
 	start := p.LogStart()
 	at, ok, err := p.log.OffsetForTime(ts)
 	if err != nil {
-		return -1, -1, -1, fmt.Errorf("%w: %w", ErrStorage, p.spoiled(err))
+		return -1, -1, -1, fmt.Errorf("%w: %w", ErrStorage, p.checkReadError(err))
 	}
 	if ok {
 		offset, timestamp, epoch, err = p.firstRecord(max(at, start), func(r *record.Record) bool {

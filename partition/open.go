@@ -29,7 +29,7 @@ const MaxCommand = 1 << 20
 const (
 	maxAppendEntries  = 256
 	maxInflight       = 128
-	commandPlaces     = 16 // additional in-flight slots for ProposeIn
+	commandSlots      = 16 // additional in-flight slots for ProposeIn
 	defInflightBytes  = 64 << 20
 	defReplicaLagMax  = 30 * time.Second
 	defMaxProducers   = 10_000
@@ -94,14 +94,14 @@ func newPartition(o Options) *Partition {
 		o: o, logger: loglevel.For(o.Logger, loglevel.Partition).With("topic", o.Topic, "partition", o.ID, "replica", o.Self.String()),
 		producers: map[int64]*producer{}, durable: map[uint64]bool{},
 		kickC: make(chan struct{}, 1), closing: make(chan struct{}), closed: make(chan struct{}),
-		loopEnd: make(chan struct{}), witness: witness{news: make(chan struct{}, 1)},
+		loopEnd: make(chan struct{}), acks: ackTracker{news: make(chan struct{}, 1)},
 	}
 	if l, ok := o.Machine.(Ledger); ok && l.HeadersOnly() {
 		p.ledger = l
 	}
 	p.laterT = time.AfterFunc(time.Hour, func() {
 		p.later.Store(false)
-		p.kick()
+		p.wakeLoop()
 	})
 	p.laterT.Stop()
 	p.leading.Store(-1)
@@ -122,7 +122,7 @@ func Open(o Options) (*Partition, error) {
 	if err := p.startRaft(); err != nil {
 		return nil, fmt.Errorf("start %s-%d: %w", o.Topic, o.ID, errors.Join(err, p.log.Close()))
 	}
-	go p.loop()
+	go p.run()
 	return p, nil
 }
 
@@ -212,7 +212,7 @@ func (p *Partition) segmentOptions() segment.Options {
 			c := p.o.Config()
 			// A busy queue would fill the disk with files that await deletion. One second is still enough to keep
 			// appends from waiting for the deletion.
-			if p.keepsNoneSettled() {
+			if p.deletesSettled() {
 				c.FileDeleteDelay = min(c.FileDeleteDelay, time.Second)
 			}
 			return segment.Config{
@@ -283,7 +283,7 @@ func (p *Partition) checkLoss(voted, termOne bool) error {
 		return fmt.Errorf("%w: votes without a log", ErrLost)
 	}
 	if p.identity.unclean {
-		return &Unclean{Standing: p.resting()}
+		return &Unclean{Standing: p.storedPosition()}
 	}
 	return nil
 }
@@ -369,7 +369,7 @@ func (p *Partition) recoverState() error {
 	if p.FillsNone() {
 		p.logger.Error("no other replica can be filled from this one: a checkpoint is missing", "index", first-1)
 	}
-	return p.forgetGone()
+	return p.dropCompactedAborts()
 }
 
 // removeLeftovers removes partly written checkpoints, and those older than the one below the first entry.
@@ -469,13 +469,13 @@ func (p *Partition) startRaft() error {
 	c.ShutdownOnRemove = false
 	c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs = 1<<62, 1000*time.Hour, 1<<64-1
 	c.NoSnapshotRestoreOnStart, c.NoLegacyTelemetry = true, true
-	c.Logger = raftlog.New(slog.New(quiet{loglevel.For(p.logger, loglevel.Raft).Handler()}))
+	c.Logger = raftlog.New(slog.New(demotedHandler{loglevel.For(p.logger, loglevel.Raft).Handler()}))
 	inner, err := p.o.NewTransport(p)
 	if err != nil {
 		return err
 	}
 	trans := guardTransport(p, inner)
-	var stable raft.StableStore = &votes{StableStore: p.o.Votes, p: p}
+	var stable raft.StableStore = &voteStore{StableStore: p.o.Votes, p: p}
 	if t, ok := inner.(Heartbeats); ok {
 		stable = t.Stable(stable)
 	}
@@ -494,12 +494,12 @@ func (p *Partition) startRaft() error {
 	// The filter runs on Raft's goroutines. It only wakes the loop, which reads the state itself.
 	r.RegisterObserver(raft.NewObserver(nil, false, func(ob *raft.Observation) bool {
 		if _, ok := ob.Data.(raft.RaftState); ok {
-			p.kick()
+			p.wakeLoop()
 		}
 		return false
 	}))
 	p.group.Store(&group{raft: r, trans: trans, ended: make(chan struct{})})
-	p.kick()
+	p.wakeLoop()
 	return nil
 }
 

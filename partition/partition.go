@@ -170,27 +170,27 @@ type Partition struct {
 	ledger Ledger // Options.Machine, if it is one
 	log    *segment.Log
 	logger *slog.Logger
-	mark   *markFile // the loop's, and Close's after it
+	mark   *hwFile // the loop's, and Close's after it
 	group  atomic.Pointer[group]
 	quorum atomic.Int32 // voters / 2 + 1 of the latest configuration that was applied
 
 	appendMu sync.Mutex
 
 	storeMu   iolock.Mutex
-	gate      gate
+	gate      ticketGate
 	truncated bool // a suffix was cut and nothing stored since (safety rule 7)
 	scratch   []segment.NewEntry
 
-	hw        atomic.Int64 // never falls
-	stable    atomic.Int64 // the last stable offset
-	logStart  atomic.Int64 // as the log's commands say; the files may begin lower (Partition.advance)
-	fileStart atomic.Int64 // where the files begin
-	toldStart atomic.Int64 // the leader's log start (FollowStart)
-	applied   atomic.Uint64
-	leading   atomic.Int32 // the epoch while serving, else -1
-	hasConf   atomic.Bool
-	shared    atomic.Bool // admitShares has succeeded
-	failure   atomic.Pointer[error]
+	hw            atomic.Int64 // never falls
+	stable        atomic.Int64 // the last stable offset
+	logStart      atomic.Int64 // as the log's commands say; the files may begin lower (Partition.advance)
+	fileStart     atomic.Int64 // where the files begin
+	leaderStart   atomic.Int64 // the leader's log start (FollowStart)
+	applied       atomic.Uint64
+	leading       atomic.Int32 // the epoch while serving, else -1
+	hasConf       atomic.Bool
+	sharesEnabled atomic.Bool // admitShares has succeeded
+	failure       atomic.Pointer[error]
 
 	mu sync.Mutex
 	// State built by the log: only the FSM's goroutine changes it.
@@ -203,7 +203,7 @@ type Partition struct {
 	rolls     []uint64 // bases of new segments whose checkpoint (base-1) is to be captured
 	captured  captured // guarded by applyMu
 	durable   map[uint64]bool
-	unkept    *unkept
+	unkept    *unsavedCheckpoint
 	// The leader's.
 	term          uint64 // in which this replica leads; 0: it does not
 	ready         bool   // a fence of this term was applied
@@ -214,11 +214,11 @@ type Partition struct {
 	nextTicket    uint64
 	storedTickets uint64
 	broken        bool // the epoch takes no more; a new one begins when it has drained
-	inflight      []*op
+	inflight      []*proposal
 	inflightBytes int64
 	marks         uint64        // counts appended markers; never reused in this process
 	marksGone     uint64        // the highest mark of a producer that is not known any more
-	late          []*op         // committed, waiting for min.insync.replicas
+	late          []*proposal   // committed, waiting for min.insync.replicas
 	room          chan struct{} // closed when anything of the above changes for the better; nil: nobody waits
 	ledSince      int64         // ms
 	changed       chan struct{} // see Changed
@@ -228,24 +228,24 @@ type Partition struct {
 
 	verify  verifier
 	refused atomic.Pointer[time.Time] // when the log last failed to take entries, and was rolled back
-	witness witness
+	acks    ackTracker
 	storing stopwatch.Watch // of StoreLogs
 	// hung is the last entry of a write that stalled, until it or one of a later term is applied: another replica may lead.
-	hung     atomic.Pointer[raft.Log]
-	inSync   inSyncCache
-	kickC    chan struct{}
-	later    atomic.Bool // laterT runs
-	laterT   *time.Timer // see kickLater
-	closing  chan struct{}
-	stopping atomic.Bool
-	closed   chan struct{}
-	loopEnd  chan struct{}
-	bg       sync.WaitGroup // checkpoints, commands of the loop
-	busy     atomic.Bool    // a command of the loop is under way
-	ckptMu   iolock.Mutex
-	gaveWay  atomic.Bool  // see cannotFill
-	cleanMu  iolock.Mutex // one compaction at a time
-	applyMu  iolock.Mutex // what is applied, and the checkpoints of it
+	hung          atomic.Pointer[raft.Log]
+	inSync        inSyncCache
+	kickC         chan struct{}
+	later         atomic.Bool // laterT runs
+	laterT        *time.Timer // see kickLater
+	closing       chan struct{}
+	stopping      atomic.Bool
+	closed        chan struct{}
+	loopEnd       chan struct{}
+	bg            sync.WaitGroup // checkpoints, commands of the loop
+	busy          atomic.Bool    // a command of the loop is under way
+	ckptMu        iolock.Mutex
+	transferTried atomic.Bool  // see cannotFill
+	cleanMu       iolock.Mutex // one compaction at a time
+	applyMu       iolock.Mutex // what is applied, and the checkpoints of it
 
 	fsynced        bool // the loop's: the log is known to follow flush policy fsync
 	announced      bool // the loop's: OnLeader(true) was called last

@@ -31,9 +31,9 @@ type producer struct {
 	n           uint8 // number of batches remembered from this epoch, oldest first
 	batches     [rememberedBatches]seqBatch
 
-	inflight []*op  // submitted and not yet applied, in order
-	used     int64  // time of its last append under this leader, in ms; 0: none
-	marked   uint64 // leaderState.markers after its last marker was submitted
+	inflight []*proposal // submitted and not yet applied, in order
+	used     int64       // time of its last append under this leader, in ms; 0: none
+	marked   uint64      // leaderState.markers after its last marker was submitted
 }
 
 func newProducer() *producer { return &producer{coordinator: -1, lastTime: -1, txnFirst: -1} }
@@ -72,7 +72,7 @@ func (p *producer) enter(epoch int16) {
 }
 
 // removeInflight removes a proposal that was applied or has failed.
-func (p *producer) removeInflight(o *op) {
+func (p *producer) removeInflight(o *proposal) {
 	for i, x := range p.inflight {
 		if x == o {
 			p.inflight = slices.Delete(p.inflight, i, i+1) // also drops the reference to its batch
@@ -82,7 +82,7 @@ func (p *producer) removeInflight(o *op) {
 }
 
 // producerState is a producer's applied state with its in-flight proposals added. New batches are checked against it.
-type standing struct {
+type producerState struct {
 	known       bool
 	epoch       int16
 	end         int32 // last sequence number of the epoch; -1: it has none yet
@@ -90,12 +90,12 @@ type standing struct {
 	n           int   // number of remembered and in-flight batches of the epoch
 	open        bool  // a transaction is open
 	coordinator int32
-	marker      *op // the last marker in flight
+	marker      *proposal // the last marker in flight
 }
 
 // state returns the producerState of p, which may be nil.
-func (p *producer) standing() standing {
-	s := standing{end: -1, coordinator: -1}
+func (p *producer) state() producerState {
+	s := producerState{end: -1, coordinator: -1}
 	if p == nil {
 		return s
 	}
@@ -127,8 +127,8 @@ func (p *producer) standing() standing {
 
 // checkResult is the outcome of checking a batch or marker. The zero value means that it may be appended. dup and
 // applied point to the original of a duplicate, in flight or in the log.
-type verdict struct {
-	dup     *op
+type checkResult struct {
+	dup     *proposal
 	applied *seqBatch
 	done    bool // the marker is redundant
 	err     error
@@ -139,12 +139,12 @@ type verdict struct {
 //
 // An unknown producer must begin at sequence 0, or with a batch that its client has resent (see Sender). Kafka accepts
 // any first sequence number, even if an earlier batch was rejected.
-func (p *producer) check(o *op, verified bool) verdict {
-	s := p.standing()
+func (p *producer) check(o *proposal, verified bool) checkResult {
+	s := p.state()
 	epoch, first, last := o.producerEpoch, o.seq.first, o.seq.last
 	sequenced := first >= 0
 	if s.known && epoch < s.epoch {
-		return verdict{err: ErrProducerFenced}
+		return checkResult{err: ErrProducerFenced}
 	}
 	if p != nil && sequenced {
 		if v := p.duplicate(epoch, first, last); v.dup != nil || v.applied != nil {
@@ -155,11 +155,11 @@ func (p *producer) check(o *op, verified bool) verdict {
 	// A batch without a sequence number always needs verification: it could be a delayed batch of the previous
 	// transaction.
 	case o.txn && !verified && !(sequenced && s.open && s.epoch == epoch):
-		return verdict{err: ErrInvalidTxnState}
+		return checkResult{err: ErrInvalidTxnState}
 	case !o.txn && s.open:
-		return verdict{err: ErrInvalidTxnState}
+		return checkResult{err: ErrInvalidTxnState}
 	case !sequenced:
-		return verdict{}
+		return checkResult{}
 	}
 	newEpoch := s.known && epoch > s.epoch
 	if newEpoch {
@@ -167,42 +167,42 @@ func (p *producer) check(o *op, verified bool) verdict {
 	}
 	switch {
 	case first == (s.end+1)&seqMask:
-		return verdict{}
-	case s.end < 0 && !newEpoch && o.repeated:
-		return verdict{}
+		return checkResult{}
+	case s.end < 0 && !newEpoch && o.resent:
+		return checkResult{}
 	case s.end < 0 && !newEpoch:
-		return verdict{err: ErrUnknownProducer}
-	case s.end < 0 || behind(s.end, last):
-		return verdict{err: ErrOutOfOrderSequence}
+		return checkResult{err: ErrUnknownProducer}
+	case s.end < 0 || seqBefore(s.end, last):
+		return checkResult{err: ErrOutOfOrderSequence}
 	// The batch precedes the producer's first one here, so it is not in the log.
-	case s.n < rememberedBatches && behind(first, s.begin):
-		return verdict{err: ErrOutOfOrderSequence}
+	case s.n < rememberedBatches && seqBefore(first, s.begin):
+		return checkResult{err: ErrOutOfOrderSequence}
 	default: // the whole batch is at or before the last sequence number
-		return verdict{err: ErrDuplicateSequence}
+		return checkResult{err: ErrDuplicateSequence}
 	}
 }
 
 // duplicate looks for the same batch among those in flight and those remembered.
-func (p *producer) duplicate(epoch int16, first, last int32) verdict {
+func (p *producer) duplicate(epoch int16, first, last int32) checkResult {
 	for _, o := range p.inflight {
 		if o.producerEpoch == epoch && o.seq.first == first && o.seq.last == last {
-			return verdict{dup: o}
+			return checkResult{dup: o}
 		}
 	}
 	if p.known && p.epoch == epoch {
 		for i := range p.batches[:p.n] {
 			if s := &p.batches[i]; s.first == first && s.last == last {
-				return verdict{applied: s}
+				return checkResult{applied: s}
 			}
 		}
 	}
-	return verdict{}
+	return checkResult{}
 }
 
 // checkMarker checks a marker against the producer's state. p may be nil: a coordinator's marker is appended even then,
 // to fence late batches from older epochs.
-func (p *producer) checkMarker(m *Marker) verdict {
-	s := p.standing()
+func (p *producer) checkMarker(m *Marker) checkResult {
+	s := p.state()
 	same := s.known && m.ProducerEpoch == s.epoch
 	highest := int(s.epoch)                  // the highest epoch that a client's marker may have
 	if m.TransactionVersion >= 2 && s.open { // the marker raises the epoch by one
@@ -210,21 +210,21 @@ func (p *producer) checkMarker(m *Marker) verdict {
 	}
 	switch {
 	case m.Client && m.CoordinatorEpoch > max(s.coordinator, 0): // tools send 0 if they know no epoch
-		return verdict{err: ErrUnknownCoordinator}
+		return checkResult{err: ErrUnknownCoordinator}
 	case m.Client && !s.known:
-		return verdict{done: true}
+		return checkResult{done: true}
 	case m.Client && int(m.ProducerEpoch) > highest:
-		return verdict{err: ErrProducerFenced}
+		return checkResult{err: ErrProducerFenced}
 	case !s.known:
-		return verdict{}
+		return checkResult{}
 	case m.ProducerEpoch < s.epoch:
-		return verdict{err: ErrProducerFenced}
+		return checkResult{err: ErrProducerFenced}
 	case m.CoordinatorEpoch < s.coordinator:
-		return verdict{err: ErrCoordinatorFenced}
+		return checkResult{err: ErrCoordinatorFenced}
 	case same && !s.open && (m.CoordinatorEpoch == s.coordinator || m.TransactionVersion >= 2):
-		return verdict{dup: s.marker, done: s.marker == nil}
+		return checkResult{dup: s.marker, done: s.marker == nil}
 	case same && m.TransactionVersion >= 2:
-		return verdict{err: ErrProducerFenced}
+		return checkResult{err: ErrProducerFenced}
 	}
-	return verdict{}
+	return checkResult{}
 }

@@ -97,11 +97,11 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	if r.Offset >= limit {
 		return res, nil
 	}
-	return p.readSettled(r, res, limit)
+	return p.readConsistent(r, res, limit)
 }
 
 // readConsistent calls readRanges until the ranges and the aborted transactions come from the same compaction state.
-func (p *Partition) readSettled(r ReadRequest, res ReadResult, limit int64) (ReadResult, error) {
+func (p *Partition) readConsistent(r ReadRequest, res ReadResult, limit int64) (ReadResult, error) {
 	for {
 		cleaned := p.log.Cleaned().Offset
 		out, err := p.readRanges(r, res, limit)
@@ -120,7 +120,7 @@ func (p *Partition) readRanges(r ReadRequest, res ReadResult, limit int64) (Read
 		if errors.Is(err, segment.ErrNotFound) && r.Offset < p.LogStart() {
 			return p.offsets(), ErrOffsetOutOfRange
 		}
-		return res, fmt.Errorf("%w: read at offset %d: %w", ErrStorage, r.Offset, p.spoiled(err))
+		return res, fmt.Errorf("%w: read at offset %d: %w", ErrStorage, r.Offset, p.checkReadError(err))
 	}
 	for i := range res.Ranges {
 		res.Bytes += res.Ranges[i].Len
@@ -172,7 +172,7 @@ func (p *Partition) ReadBatch(offset, end int64, buf []byte) (record.Batch, erro
 	case errors.Is(err, segment.ErrNotFound) && offset < p.LogStart(): // the log start moved meanwhile
 		return nil, ErrOffsetOutOfRange
 	}
-	return nil, fmt.Errorf("%w: read at offset %d: %w", ErrStorage, offset, p.spoiled(err))
+	return nil, fmt.Errorf("%w: read at offset %d: %w", ErrStorage, offset, p.checkReadError(err))
 }
 
 // readRange reads r into buf, or into a new buffer if buf is too small.

@@ -52,10 +52,10 @@ func (p *Partition) Standing() Standing {
 // because a write would make the log look clean.
 func (p *Partition) checkClean(voted bool) error {
 	rec, was := p.log.Recovery(), p.identity
-	if voted && !rec.Clean && (was.doubted || rec.Unsynced && !rec.SameBoot) {
+	if voted && !rec.Clean && (was.suspect || rec.Unsynced && !rec.SameBoot) {
 		p.identity.unclean = true
 	}
-	p.identity.doubted = false
+	p.identity.suspect = false
 	if p.identity == was {
 		return nil
 	}
@@ -63,7 +63,7 @@ func (p *Partition) checkClean(voted bool) error {
 }
 
 // storedPosition returns the position of a replica whose log is open but whose Raft group is not running.
-func (p *Partition) resting() Standing {
+func (p *Partition) storedPosition() Standing {
 	last := p.log.LastIndex()
 	s := Standing{LastIndex: last, LogEnd: p.log.NextOffset(), Known: -1}
 	if p.mark.last.index > 0 {
@@ -127,7 +127,7 @@ func (p *Partition) recoverAlone(term, wantTerm, wantIndex uint64) error {
 	alone := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{
 		Suffrage: raft.Voter, ID: p.o.Self.ServerID(), Address: raft.ServerAddress(p.o.Self.String()),
 	}}})
-	command, told, err := p.toldLedger(last)
+	command, told, err := p.recoveryCommand(last)
 	if err != nil {
 		return err
 	}
@@ -187,7 +187,7 @@ func (p *Partition) recoverAlone(term, wantTerm, wantIndex uint64) error {
 
 // recoveryCommand returns the command that tells the ledger of a recovery, or nil without a ledger. told reports
 // whether it is already the last entry. Recover appends it directly, so it precedes everything that a new leader logs.
-func (p *Partition) toldLedger(last uint64) (command []byte, told bool, err error) {
+func (p *Partition) recoveryCommand(last uint64) (command []byte, told bool, err error) {
 	if p.ledger == nil {
 		return nil, false, nil
 	}

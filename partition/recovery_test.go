@@ -38,14 +38,14 @@ func TestRule12SwitchToFsyncIsNoDamage(t *testing.T) {
 				c.append(m, batch(1, 1, 0, int32(i), "x"))
 			}
 			index := m.p.applied.Load()
-			kept := func() mark {
+			kept := func() hwMark {
 				mf, err := openMark(disk, m.dir)
 				if err != nil {
 					t.Fatal(err)
 				}
 				return mf.last
 			}
-			m.p.kick() // by itself it looks within a second, after a flush
+			m.p.wakeLoop() // by itself it looks within a second, after a flush
 			c.until("the mark to be written", func() bool { return kept().index == index })
 			f, err := disk.OpenFile(filepath.Join(m.dir, markName), os.O_RDWR, 0)
 			if err != nil {

@@ -26,14 +26,14 @@ func (p *Partition) DeleteRecords(ctx context.Context, offset int64) (int64, err
 		}
 		return -1, ErrOffsetOutOfRange
 	}
-	if offset > p.needed() {
+	if offset > p.ledgerStart() {
 		if purge := p.ledger.Purge(offset); purge != nil {
 			if _, err := p.Propose(ctx, purge); err != nil {
 				return -1, err
 			}
 		}
 	}
-	if needed := p.needed(); offset > needed {
+	if needed := p.ledgerStart(); offset > needed {
 		return -1, fmt.Errorf("%w: the first one is at offset %d", ErrUnsettled, needed)
 	}
 	if offset > p.LogStart() {
@@ -74,7 +74,7 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 	now := p.o.Now()
 	byTime := c.RetentionTime >= 0 && p.o.ClockTrusted(now) == nil // the clock monitor logs the error
 	oldest := now.Add(-c.RetentionTime).UnixMilli()
-	if p.keepsNoneSettled() {
+	if p.deletesSettled() {
 		byTime, oldest = true, math.MaxInt64
 	}
 	closeBefore := oldest
@@ -93,7 +93,7 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 	if _, ok := p.Leading(); !ok {
 		return false, nil
 	}
-	segments, needed := p.log.Segments(), p.needed()
+	segments, needed := p.log.Segments(), p.ledgerStart()
 	size := int64(0)
 	for _, s := range segments {
 		if s.NextOffset <= needed {
@@ -107,7 +107,7 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 		waits := s.NextOffset <= from // already below the log start, waiting for deleteSegments
 		tooOld := byTime && newestIn(&s) < oldest
 		tooMuch := c.RetentionBytes >= 0 && size-s.Size >= c.RetentionBytes
-		if s.Active || s.NextOffset > end || !(waits || tooOld || tooMuch) || p.ledger != nil && p.holders(s.LastIndex) < p.inSyncCount() {
+		if s.Active || s.NextOffset > end || !(waits || tooOld || tooMuch) || p.ledger != nil && p.replicasWith(s.LastIndex) < p.inSyncCount() {
 			break
 		}
 		if more = steps == retainStep; more {
@@ -123,7 +123,7 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 			to = s.NextOffset
 		}
 	}
-	if p.keepsNoneSettled() {
+	if p.deletesSettled() {
 		more = false // OnSettled requests the next step as soon as this one is applied
 	}
 	if to <= from {
@@ -134,14 +134,14 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 	if _, err = p.propose(ctx, encodeLogStart(to)); errors.Is(err, ErrNotLeader) || errors.Is(err, ErrClosed) {
 		return false, nil
 	}
-	if err == nil && !p.keepsNoneSettled() { // a queue does this every second, so it is not logged
+	if err == nil && !p.deletesSettled() { // a queue does this every second, so it is not logged
 		gone.log(p, from, to)
 	}
 	return more, err
 }
 
 // ledgerStart returns the lowest offset that the ledger still needs, or MaxInt64 without a ledger.
-func (p *Partition) needed() int64 {
+func (p *Partition) ledgerStart() int64 {
 	if p.ledger == nil {
 		return math.MaxInt64
 	}
@@ -149,14 +149,14 @@ func (p *Partition) needed() int64 {
 }
 
 // deletesSettled reports whether settled records are deleted immediately.
-func (p *Partition) keepsNoneSettled() bool {
+func (p *Partition) deletesSettled() bool {
 	c := p.o.Config()
 	return p.ledger != nil && c.CleanupDelete && c.RetentionTime == 0
 }
 
 // requestRetention calls OnSettled if this replica leads and a segment can be deleted immediately.
-func (p *Partition) offerSettled() {
-	if _, ok := p.Leading(); ok && p.keepsNoneSettled() && p.log.EndsWithin(p.LogStart(), p.needed()) {
+func (p *Partition) requestRetention() {
+	if _, ok := p.Leading(); ok && p.deletesSettled() && p.log.EndsWithin(p.LogStart(), p.ledgerStart()) {
 		p.o.OnSettled()
 	}
 }
@@ -169,7 +169,7 @@ func (p *Partition) closeExpired(oldest int64) error {
 		return nil
 	}
 	s := &segments[len(segments)-1]
-	if s.NextOffset == s.BaseOffset || newestIn(s) >= oldest || s.NextOffset > p.needed() {
+	if s.NextOffset == s.BaseOffset || newestIn(s) >= oldest || s.NextOffset > p.ledgerStart() {
 		return nil
 	}
 	return p.roll()

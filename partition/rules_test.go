@@ -637,10 +637,10 @@ func TestLogStartWithinASegmentCostsNothing(t *testing.T) {
 		}
 		c.until("segments to go", func() bool { return l.p.log.StartOffset() == start })
 		synctest.Wait()
-		if to, _ := l.p.nextStart(); to >= 0 {
+		if to, _ := l.p.deletableUpTo(); to >= 0 {
 			t.Fatalf("files may go up to offset %d", to)
 		}
-		if n := testing.AllocsPerRun(100, func() { l.p.nextStart() }); n > 0 {
+		if n := testing.AllocsPerRun(100, func() { l.p.deletableUpTo() }); n > 0 {
 			t.Errorf("a look takes %v allocations", n)
 		}
 		c.stopAll()

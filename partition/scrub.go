@@ -15,7 +15,7 @@ import (
 // bytes read since its last call; an error from it aborts the scrub.
 func (p *Partition) Scrub(pace func(bytes int) error) error {
 	if err := p.log.Scrub(pace); err != nil {
-		return p.spoiled(err)
+		return p.checkReadError(err)
 	}
 	if err := p.scrubCheckpoints(pace); err != nil {
 		return err
@@ -53,7 +53,7 @@ func (p *Partition) scrubCheckpoints(pace func(bytes int) error) error {
 			}
 		case errors.Is(err, fs.ErrNotExist): // pruned meanwhile
 		case err != nil:
-			return p.spoiled(err)
+			return p.checkReadError(err)
 		}
 		if err := pace(len(body)); err != nil {
 			return err

@@ -18,11 +18,11 @@ import (
 //
 // The zero value is ready to use. A Sender belongs to the goroutine that reads the connection.
 type Sender struct {
-	refused map[series][]int32 // base sequences of the rejected batches, ascending
+	refused map[producerKey][]int32 // base sequences of the rejected batches, ascending
 }
 
 // producerKey identifies one epoch of one producer in one partition.
-type series struct {
+type producerKey struct {
 	topic     [16]byte
 	partition int32
 	producer  int64
@@ -45,18 +45,18 @@ func (s *Sender) Arrived(topic [16]byte, partition int32, records []byte) {
 		clear(s.refused) // the producer of a malformed batch is unknown
 		return
 	}
-	k := series{topic, partition, b.ProducerID(), b.ProducerEpoch()}
+	k := producerKey{topic, partition, b.ProducerID(), b.ProducerEpoch()}
 	list := s.refused[k]
-	for len(list) > 0 && behind(b.BaseSequence(), list[len(list)-1]) {
+	for len(list) > 0 && seqBefore(b.BaseSequence(), list[len(list)-1]) {
 		list = list[:len(list)-1]
 	}
 	s.set(k, list)
 }
 
 // seqBefore reports whether sequence number a precedes b, allowing for wraparound.
-func behind(a, b int32) bool { return a != b && (b-a)&seqMask < 1<<30 }
+func seqBefore(a, b int32) bool { return a != b && (b-a)&seqMask < 1<<30 }
 
-func (s *Sender) set(k series, list []int32) {
+func (s *Sender) set(k producerKey, list []int32) {
 	if len(list) == 0 {
 		delete(s.refused, k)
 		return
@@ -65,19 +65,19 @@ func (s *Sender) set(k series, list []int32) {
 }
 
 // repeats reports whether the batch was rejected before, and no earlier batch has arrived since.
-func (s *Sender) repeats(k series, first int32) bool {
+func (s *Sender) repeats(k producerKey, first int32) bool {
 	return s != nil && slices.Contains(s.refused[k], first)
 }
 
 // answered records the outcome of a batch.
-func (s *Sender) answered(k series, first int32, err error) {
+func (s *Sender) answered(k producerKey, first int32, err error) {
 	switch {
 	case s == nil:
 	case err == nil:
 		delete(s.refused, k)
 	case errors.Is(err, ErrUnknownProducer):
 		if s.refused == nil {
-			s.refused = map[series][]int32{}
+			s.refused = map[producerKey][]int32{}
 		}
 		if s.refused[k] == nil && len(s.refused) >= maxRefused {
 			for other := range s.refused {
@@ -94,12 +94,12 @@ func (s *Sender) answered(k series, first int32, err error) {
 // number: its batch first fails with ErrUnknownProducer, and is accepted when the client resends it. Arrived must have
 // been called for the batch.
 func (p *Partition) AppendFrom(s *Sender, b record.Batch, acks int16, guard TxnGuard, timeout time.Duration) *Pending {
-	o := &op{data: b, acks: acks, inEpoch: -1, guard: guard}
+	o := &proposal{data: b, acks: acks, inEpoch: -1, guard: guard}
 	if len(b) < record.HeaderSize || b.ProducerID() < 0 || b.BaseSequence() < 0 {
 		return p.appendBatch(o, timeout)
 	}
-	k, first := series{p.o.TopicID, p.o.ID, b.ProducerID(), b.ProducerEpoch()}, b.BaseSequence()
-	o.repeated = s.repeats(k, first)
+	k, first := producerKey{p.o.TopicID, p.o.ID, b.ProducerID(), b.ProducerEpoch()}, b.BaseSequence()
+	o.resent = s.repeats(k, first)
 	w := p.appendBatch(o, timeout)
 	select {
 	case <-w.Done():

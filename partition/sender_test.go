@@ -125,13 +125,13 @@ func TestSenderIsBounded(t *testing.T) {
 	s := &Sender{}
 	for id := range int64(3 * maxRefused) {
 		for seq := range int32(9) {
-			s.answered(series{producer: id}, 1+seq, ErrUnknownProducer)
+			s.answered(producerKey{producer: id}, 1+seq, ErrUnknownProducer)
 		}
 	}
 	if n := len(s.refused); n > maxRefused {
 		t.Errorf("%d series", n)
 	}
-	k := series{producer: 3*maxRefused - 1}
+	k := producerKey{producer: 3*maxRefused - 1}
 	if got := s.refused[k]; !slices.Equal(got, []int32{5, 6, 7, 8, 9}) {
 		t.Errorf("the newest has %v", got)
 	}
@@ -145,7 +145,7 @@ func TestSenderIsBounded(t *testing.T) {
 // A client that begins anew in more partitions than a Sender remembers, and sends to them in turn, gets into all of them.
 func TestSenderLetsManySeriesBegin(t *testing.T) {
 	s := &Sender{}
-	waiting := make([]series, 2*maxRefused)
+	waiting := make([]producerKey, 2*maxRefused)
 	for i := range waiting {
 		waiting[i].partition = int32(i)
 	}
@@ -153,7 +153,7 @@ func TestSenderLetsManySeriesBegin(t *testing.T) {
 		if round == 100 {
 			t.Fatalf("%d series have not begun after %d rounds", len(waiting), round)
 		}
-		waiting = slices.DeleteFunc(waiting, func(k series) bool {
+		waiting = slices.DeleteFunc(waiting, func(k producerKey) bool {
 			if s.repeats(k, 7) {
 				s.answered(k, 7, nil)
 				return true
@@ -172,7 +172,7 @@ func TestBatchFromBeforeTheBeginning(t *testing.T) {
 		first, last int32
 		err         error
 	}{{5, 9, ErrOutOfOrderSequence}, {5, 14, ErrOutOfOrderSequence}, {12, 13, ErrDuplicateSequence}, {15, 19, nil}} {
-		if v := p.check(&op{seq: seqBatch{first: x.first, last: x.last}}, false); !errors.Is(v.err, x.err) || (x.err == nil && v.err != nil) {
+		if v := p.check(&proposal{seq: seqBatch{first: x.first, last: x.last}}, false); !errors.Is(v.err, x.err) || (x.err == nil && v.err != nil) {
 			t.Errorf("%+v: %v", x, v.err)
 		}
 	}

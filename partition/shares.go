@@ -38,7 +38,7 @@ func (p *Partition) ProposeShares(epoch int32, frame []byte, obsolete uint64, ti
 
 func isShares(command []byte) bool { return len(command) > 0 && command[0] == cmdShares }
 
-func ofShares(e segment.NewEntry) bool { return e.Type == segment.Command && isShares(e.Data) }
+func isSharesEntry(e segment.NewEntry) bool { return e.Type == segment.Command && isShares(e.Data) }
 
 // splitShares splits a share group command into its two parts. The frame is empty if the command is malformed.
 func splitShares(command []byte) (obsolete uint64, frame []byte) {
@@ -67,18 +67,18 @@ func (p *Partition) restoreShares(state []byte) error {
 
 // enableShares prepares the data directory and the log for the first command or checkpoint with share group state (rule
 // S1).
-func (p *Partition) admitShares() error {
+func (p *Partition) enableShares() error {
 	if err := p.o.BeforeShares(); err != nil {
 		return err
 	}
 	p.log.ExpectCommands()
-	p.shared.Store(true)
+	p.sharesEnabled.Store(true)
 	return nil
 }
 
 // noteShares is called with each command in the segments that are being compacted. Only such a command may make others
 // obsolete, because it cannot be lost with the end of the log (rule S5).
-func (f *filter) noteShares(command []byte) {
+func (f *compactionPass) noteShares(command []byte) {
 	if isShares(command) {
 		upTo, _ := splitShares(command)
 		f.sharesUpTo = max(f.sharesUpTo, upTo)
@@ -86,6 +86,6 @@ func (f *filter) noteShares(command []byte) {
 }
 
 // obsolete reports whether compaction removes a command.
-func (f *filter) obsolete(e segment.Entry) bool {
+func (f *compactionPass) obsolete(e segment.Entry) bool {
 	return e.Index <= f.sharesUpTo && isShares(e.Payload)
 }

@@ -46,7 +46,7 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	c, body, err := readCheckpoint(p.o.FS, p.o.Dir, first-1, checkpointSuffix)
 	if err != nil {
 		if p.isLost(first-1, err) {
-			p.cannotFill(err)
+			p.firstCheckpointLost(err)
 		}
 		return nil, err
 	}
@@ -56,14 +56,14 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 // firstCheckpointLost handles a leader that cannot send a snapshot because its first checkpoint is lost. If the other
 // in-sync replicas are a majority, it stops so that it is rebuilt. Otherwise it tries to transfer the leadership, at
 // most once a minute.
-func (p *Partition) cannotFill(err error) {
+func (p *Partition) firstCheckpointLost(err error) {
 	err = errors.Join(errFirstCheckpoint, err)
 	voters := p.lastVoters()
 	if others := len(p.inSyncVoters(voters)) - 1; others > len(voters)/2 {
 		p.failStop(err)
 		return
 	}
-	if p.gaveWay.Swap(true) {
+	if p.transferTried.Swap(true) {
 		return
 	}
 	p.logger.Error("this leader cannot fill other replicas", "error", err)
@@ -71,7 +71,7 @@ func (p *Partition) cannotFill(err error) {
 		if err := p.TransferLeadership(context.Background(), Replica{}); err != nil {
 			p.logger.Warn("no other replica leads", "error", err)
 		}
-		time.AfterFunc(time.Minute, func() { p.gaveWay.Store(false) })
+		time.AfterFunc(time.Minute, func() { p.transferTried.Store(false) })
 	})
 }
 

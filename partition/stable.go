@@ -215,7 +215,7 @@ func (p *Partition) walkAborted(from, to int64) ([]AbortedTxn, error) {
 		err = fail
 	}
 	if err != nil {
-		return nil, fmt.Errorf("aborted transactions from offset %d: %w", from, p.spoiled(err))
+		return nil, fmt.Errorf("aborted transactions from offset %d: %w", from, p.checkReadError(err))
 	}
 	return out, nil
 }

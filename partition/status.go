@@ -194,7 +194,7 @@ func (p *Partition) inSyncCount() int {
 }
 
 // replicasWith counts the voters that have the entry, including this replica.
-func (p *Partition) holders(index uint64) int {
+func (p *Partition) replicasWith(index uint64) int {
 	voters, _ := p.members()
 	n := 0
 	for _, v := range voters {

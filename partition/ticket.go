@@ -65,18 +65,18 @@ func parseExt(b []byte) (k kind, t ticket, ticketed bool) {
 }
 
 // ticketGate checks the order of tickets as the leader stores entries. It is not safe for concurrent use.
-type gate struct {
+type ticketGate struct {
 	epoch, next uint64
 	void        bool // a ticket was skipped or rejected, so the rest of this epoch is rejected
 }
 
 // admit reports whether the entry with ticket t may be stored in term logTerm. Otherwise it becomes a void frame.
-func (g *gate) admit(t ticket, logTerm uint64) bool {
+func (g *ticketGate) admit(t ticket, logTerm uint64) bool {
 	if t.term != logTerm || t.epoch < g.epoch || (t.epoch == g.epoch && g.void) {
 		return false
 	}
 	if t.epoch > g.epoch {
-		*g = gate{epoch: t.epoch}
+		*g = ticketGate{epoch: t.epoch}
 	}
 	if t.n != g.next {
 		g.void = true

@@ -23,7 +23,7 @@ import (
 // beginning of it: 0, 1, 2, ... without a gap, in the term of the tickets.
 func TestRule15GateLetsInABeginning(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var g gate
+		var g ticketGate
 		in := map[uint64][]uint64{}
 		terms := map[uint64]uint64{}
 		term, epoch := uint64(2), uint64(0)
@@ -253,7 +253,7 @@ func TestRule15FenceFindsDroppedAppends(t *testing.T) {
 		p := l.p
 		c.append(l, batch(1, 1, 0, 0, "a"))
 		// Lose one on its way: give out a ticket and never hand it over.
-		o := &op{data: batch(1, 1, 0, 1, "b"), producerID: 1, seq: seqBatch{first: 1, last: 1}, since: time.Now(), deadline: time.Now().Add(time.Minute)}
+		o := &proposal{data: batch(1, 1, 0, 1, "b"), producerID: 1, seq: seqBatch{first: 1, last: 1}, since: time.Now(), deadline: time.Now().Add(time.Minute)}
 		w := &Pending{done: make(chan struct{})}
 		p.mu.Lock()
 		o.ticket = ticket{kindBatch, p.term, p.epoch, p.nextTicket}
@@ -263,7 +263,7 @@ func TestRule15FenceFindsDroppedAppends(t *testing.T) {
 		p.producers[1].inflight = append(p.producers[1].inflight, o)
 		p.await(o, w)
 		p.mu.Unlock()
-		p.kick()
+		p.wakeLoop()
 		start := time.Now()
 		if r := w.Result(); !errors.Is(r.Err, ErrNotLeader) {
 			t.Fatalf("%+v", r)

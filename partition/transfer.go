@@ -44,7 +44,7 @@ func (p *Partition) TransferLeadership(ctx context.Context, r Replica) error {
 	}
 	p.refence = true
 	p.fenceSent = p.fenceSent.Add(-fenceEvery)
-	p.kick()
+	p.wakeLoop()
 	return err
 }
 
@@ -96,7 +96,7 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 	if err != nil {
 		return err
 	}
-	if gone, err := p.awaitEqual(ctx, target, term); err != nil || gone {
+	if gone, err := p.awaitCaughtUp(ctx, target, term); err != nil || gone {
 		return err
 	}
 	done := make(chan error, 1)
@@ -112,7 +112,7 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 	case <-p.closing:
 		return ErrClosed
 	}
-	p.kick()
+	p.wakeLoop()
 	if err != nil {
 		return fmt.Errorf("hand over leadership to %s: %w", target, err)
 	}
@@ -139,16 +139,16 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 }
 
 // catchUpLimit limits the wait for the target to catch up.
-const equalLimit = 5 * time.Second
+const catchUpLimit = 5 * time.Second
 
 // awaitCaughtUp waits until the target has the whole log. Raft would wait for that without a time limit: with a target
 // whose disk hangs, it would reject appends in this and every later term that it leads. gone means that this replica no
 // longer leads in term.
-func (p *Partition) awaitEqual(ctx context.Context, target Replica, term uint64) (gone bool, err error) {
+func (p *Partition) awaitCaughtUp(ctx context.Context, target Replica, term uint64) (gone bool, err error) {
 	if p.o.ReplicaLag == nil {
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, equalLimit)
+	ctx, cancel := context.WithTimeout(ctx, catchUpLimit)
 	defer cancel()
 	for {
 		_, match, ok := p.o.ReplicaLag(target)

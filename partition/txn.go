@@ -51,7 +51,7 @@ func (p *Partition) AppendMarker(ctx context.Context, m Marker, timeout time.Dur
 	if p.o.Config().LogAppendTime {
 		b.SetLogAppendTime(now)
 	}
-	o := &op{data: b, acks: 1, inEpoch: -1, producerID: m.ProducerID, producerEpoch: m.ProducerEpoch, marker: &m}
+	o := &proposal{data: b, acks: 1, inEpoch: -1, producerID: m.ProducerID, producerEpoch: m.ProducerEpoch, marker: &m}
 	o.ticket.kind = kindBatch
 	_, _, o.seq = headerOf(b)
 	return p.submit(o, timeoutOrDefault(timeout), ctx.Done())
@@ -92,7 +92,7 @@ func (p *Partition) Voided(g TxnGuard) bool {
 }
 
 // guarded reports whether g allows o to begin a transaction. mu must be held, on the serving leader.
-func (p *Partition) guarded(g TxnGuard, st *producer, o *op) bool {
+func (p *Partition) guarded(g TxnGuard, st *producer, o *proposal) bool {
 	return g.term == p.term && g.producerID == o.producerID && g.epoch == o.producerEpoch &&
 		g.marks >= p.marksGone && (st == nil || g.marks >= st.marked)
 }
@@ -113,12 +113,12 @@ func (p *Partition) dropProducer(id int64, st *producer) {
 // guard, or it fails with ErrInvalidTxnState. Later batches need none. A batch without sequence numbers, from a group
 // coordinator, always needs a guard and is not deduplicated.
 func (p *Partition) AppendTxn(b record.Batch, acks int16, guard TxnGuard, timeout time.Duration) *Pending {
-	return p.appendBatch(&op{data: b, acks: acks, inEpoch: -1, guard: guard}, timeout)
+	return p.appendBatch(&proposal{data: b, acks: acks, inEpoch: -1, guard: guard}, timeout)
 }
 
 // AppendTxnIn combines AppendTxn and AppendIn.
 func (p *Partition) AppendTxnIn(epoch int32, b record.Batch, guard TxnGuard, timeout time.Duration) *Pending {
-	return p.appendBatch(&op{data: b, acks: -1, inEpoch: epoch, guard: guard}, timeout)
+	return p.appendBatch(&proposal{data: b, acks: -1, inEpoch: epoch, guard: guard}, timeout)
 }
 
 // TxnOngoing reports whether the producer has an open transaction here in that epoch, so that no verification is
@@ -126,7 +126,7 @@ func (p *Partition) AppendTxnIn(epoch int32, b record.Batch, guard TxnGuard, tim
 func (p *Partition) TxnOngoing(producerID int64, epoch int16) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s := p.producers[producerID].standing()
+	s := p.producers[producerID].state()
 	return s.open && s.epoch == epoch
 }
 

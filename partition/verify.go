@@ -63,7 +63,7 @@ var errGroupEnded = errors.New("the group ended")
 // verifyOnce returns nil when a majority of the voters has accepted a request that was sent after the call. Raft's own
 // check is not enough: it also counts learners, and responses that were already in transit.
 func (p *Partition) verifyOnce(g *group) error {
-	w, term := &p.witness, g.raft.CurrentTerm()
+	w, term := &p.acks, g.raft.CurrentTerm()
 	since := w.asked.Load()
 	answer := make(chan error, 1)
 	go func() { answer <- g.raft.VerifyLeader().Error() }()
@@ -84,17 +84,17 @@ func (p *Partition) verifyOnce(g *group) error {
 		}
 		select {
 		case <-w.news:
-		case <-time.After(witnessPause):
+		case <-time.After(verifyPoll):
 		case <-g.ended:
 			return errGroupEnded
 		}
 	}
 }
 
-const witnessPause = 100 * time.Millisecond // how often verifyOnce checks that this replica still leads
+const verifyPoll = 100 * time.Millisecond // how often verifyOnce checks that this replica still leads
 
 // ackTracker records which of the leader's requests each follower has accepted.
-type witness struct {
+type ackTracker struct {
 	asked atomic.Uint64 // number of requests sent so far
 	news  chan struct{} // signals an accepted request; capacity 1
 
@@ -103,7 +103,7 @@ type witness struct {
 	accepted map[raft.ServerID]uint64 // the number of the newest request that each replica has accepted in term
 }
 
-func (w *witness) accept(id raft.ServerID, term, request uint64) {
+func (w *ackTracker) accept(id raft.ServerID, term, request uint64) {
 	w.mu.Lock()
 	if term > w.term {
 		w.term, w.accepted = term, make(map[raft.ServerID]uint64)
@@ -120,7 +120,7 @@ func (w *witness) accept(id raft.ServerID, term, request uint64) {
 
 // majority reports whether a majority of the voters, counting self, has accepted a request numbered above since in
 // term.
-func (w *witness) majority(c raft.Configuration, self raft.ServerID, term, since uint64) bool {
+func (w *ackTracker) majority(c raft.Configuration, self raft.ServerID, term, since uint64) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	n, voters := 0, 0

@@ -44,7 +44,7 @@ func (p *Partition) requestRestart(r restartRequest) {
 		p.restart = &r
 	}
 	p.mu.Unlock()
-	p.kick()
+	p.wakeLoop()
 }
 
 // startWipe records the decision to wipe durably, and then wipes the log. After a crash, the next start finishes the

@@ -57,7 +57,7 @@ func (l *Log) Append(entries []NewEntry) error {
 		return err
 	}
 	cfg := l.config()
-	if err := l.unclean(cfg); err != nil {
+	if err := l.markUnclean(cfg); err != nil {
 		return err
 	}
 	if l.mustRoll(cfg, total) {
@@ -127,7 +127,7 @@ func (l *Log) check(entries []NewEntry) (total int64, err error) {
 
 // markUnclean updates the state file before the log is changed, if necessary. It clears the clean flag, records the
 // boot ID unless the last segment's header has it, and records whether appends are acknowledged before they are synced.
-func (l *Log) unclean(cfg Config) error {
+func (l *Log) markUnclean(cfg Config) error {
 	was := l.persisted.unsynced
 	if was == !cfg.Fsync && !l.persisted.clean && !l.persisted.unsure && (l.persisted.boot == l.o.BootID || len(l.segs) == 0) {
 		return nil
@@ -155,7 +155,7 @@ func (l *Log) ApplyPolicy() error {
 	if err := l.usable(); err != nil || !cfg.Fsync || !l.persisted.unsynced {
 		return err
 	}
-	return l.unclean(cfg)
+	return l.markUnclean(cfg)
 }
 
 // durableEnd returns a frame boundary that is known to be durable: the end of the log, or else of the closed segments.

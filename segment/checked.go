@@ -30,7 +30,7 @@ type checked struct {
 }
 
 // rotate drops the ranges that are older than two periods, or all of them if the clock went back. mu must be held.
-func (k *checked) turn(t time.Time) {
+func (k *checked) rotate(t time.Time) {
 	switch d := t.Sub(k.since); {
 	case d >= 2*checkedFor || d < 0:
 		k.now, k.before, k.since = nil, nil, t
@@ -42,7 +42,7 @@ func (k *checked) turn(t time.Time) {
 func (k *checked) add(from, to int64, t time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.turn(t)
+	k.rotate(t)
 	if n := len(k.now); n > 0 && k.now[n-1].to == from { // the common case: an append or a sequential read
 		k.now[n-1].to = to
 		return
@@ -69,7 +69,7 @@ func (k *checked) add(from, to int64, t time.Time) {
 func (k *checked) covers(from, to int64, t time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.turn(t)
+	k.rotate(t)
 	for at := from; at < to; {
 		next := max(spanEnd(k.now, at), spanEnd(k.before, at))
 		if next <= at {
@@ -117,14 +117,14 @@ func (l *Log) checkFrames(f vfs.File, c, to cursor, step int64) (at cursor, err 
 	}()
 	begin := c.pos
 	for c.pos < to.pos && c.pos-begin < step {
-		e, err := t.sound(c, 0)
+		e, err := t.verify(c, 0)
 		if errors.Is(err, io.ErrUnexpectedEOF) {
 			return c, fmt.Errorf("%w at position %d of segment %d: %w", errBadFrame, c.pos, c.s.baseOffset, errShort)
 		}
 		if err != nil {
 			return c, fmt.Errorf("segment %d: %w", c.s.baseOffset, err)
 		}
-		if err := l.inPlace(e, c); err != nil {
+		if err := l.checkPosition(e, c); err != nil {
 			return c, err
 		}
 		l.noteEmpty(&e)
@@ -139,7 +139,7 @@ func (l *Log) checkFrames(f vfs.File, c, to cursor, step int64) (at cursor, err 
 
 // checkPosition checks a frame's offset and term against its position in the log. It returns ErrNotFound if the log no
 // longer has that entry.
-func (l *Log) inPlace(e Entry, c cursor) error {
+func (l *Log) checkPosition(e Entry, c cursor) error {
 	term, ok := l.Term(c.index)
 	if !ok {
 		return fmt.Errorf("%w: entry %d", ErrNotFound, c.index)
@@ -160,7 +160,7 @@ func (l *Log) inPlace(e Entry, c cursor) error {
 // ErrCorrupt means that this replica is corrupt.
 func (l *Log) ReadFrames(buf []byte, first, last uint64, maxBytes int) (out []byte, n int, err error) {
 	at := len(buf)
-	err = l.settled(func(uint64) error {
+	err = l.withRetry(func(uint64) error {
 		out = buf[:at]
 		r, err := l.ReadIndexes(first, last, maxBytes)
 		if err != nil {
@@ -180,7 +180,7 @@ func (l *Log) ReadFrames(buf []byte, first, last uint64, maxBytes int) (out []by
 		}
 		offset := r.offset
 		err = ParseFrames(first, out[at:], func(e Entry, _ []byte) error {
-			if err := l.inPlace(e, cursor{index: e.Index, offset: offset}); err != nil {
+			if err := l.checkPosition(e, cursor{index: e.Index, offset: offset}); err != nil {
 				return err
 			}
 			offset = e.NextOffset

@@ -232,8 +232,8 @@ func (l *Log) frames(s *seg, from cursor, pace func(int) error, f func(e Entry, 
 			return fmt.Errorf("%w: position %d of segment %d: CRC", ErrCorrupt, c.pos, s.baseOffset)
 		}
 		e.Index = c.index
-		if err := l.inPlace(e, c); err != nil {
-			return corrupt(err)
+		if err := l.checkPosition(e, c); err != nil {
+			return asCorrupt(err)
 		}
 		if e.Type == Batch {
 			e.Header = frame[:record.HeaderSize:record.HeaderSize]
@@ -517,7 +517,7 @@ func (l *Log) swap(old []*seg, w *rewriter) error {
 		s.setGone()
 		s.rebuild.Unlock()
 	}
-	if err := l.takePlace(old[0].baseOffset); err != nil {
+	if err := l.renameCleaned(old[0].baseOffset); err != nil {
 		return l.fail("compact", err)
 	}
 	for _, s := range old[1:] {
@@ -597,7 +597,7 @@ func (l *Log) finishSwaps(st *state, bases []int64) error {
 		name := s.logPath() + cleanedSuffix
 		h, err := l.headerOf(name)
 		if err == nil && st != nil && st.names(h.id) && h.baseOffset == base {
-			if err := l.takePlace(base); err != nil {
+			if err := l.renameCleaned(base); err != nil {
 				return err
 			}
 			l.o.Logger.Info("finished a compaction that a crash cut short", "path", s.logPath())
@@ -628,7 +628,7 @@ func (l *Log) headerOf(name string) (fileHeader, error) {
 }
 
 // renameCleaned durably renames the compacted file of the segment at base to the segment's name.
-func (l *Log) takePlace(base int64) error {
+func (l *Log) renameCleaned(base int64) error {
 	s := &seg{dir: l.o.Dir, segInfo: segInfo{baseOffset: base}}
 	if err := l.o.FS.Rename(s.logPath()+cleanedSuffix, s.logPath()); err != nil {
 		return err

@@ -163,7 +163,7 @@ func (l *Log) EndsGap(index uint64) bool {
 }
 
 // HasGapFrom reports whether any entry from index on lies in a gap. It does no I/O.
-func (l *Log) GapBehind(index uint64) bool {
+func (l *Log) HasGapFrom(index uint64) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	for _, r := range slices.Backward(l.runs) {

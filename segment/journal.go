@@ -187,7 +187,7 @@ func (j *Journal) forget(name string) error {
 	j.mu.Lock()
 	delete(j.proven, name)
 	j.mu.Unlock()
-	if !j.names(name) {
+	if !j.mayContain(name) {
 		return nil
 	}
 	j.mu.Lock()
@@ -230,7 +230,7 @@ func (j *Journal) clean(name string) {
 }
 
 // mayContain reports whether the journal may have a record of the log.
-func (j *Journal) names(name string) bool {
+func (j *Journal) mayContain(name string) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for i := range j.files {
@@ -313,7 +313,7 @@ func (j *Journal) write(r *journalRound) {
 func (j *Journal) writeRound(r *journalRound) error {
 	size := aligned(int64(len(r.buf)))
 	j.mu.Lock()
-	if j.broken != nil || j.closed || !j.turn(size) {
+	if j.broken != nil || j.closed || !j.makeRoom(size) {
 		j.mu.Unlock()
 		return ErrNoJournal
 	}
@@ -377,7 +377,7 @@ func (j *Journal) sync(f vfs.File) error {
 
 // makeRoom switches to the other file if size bytes do not fit. It returns false if both files are in use. mu must be
 // held, and no round may be being written.
-func (j *Journal) turn(size int64) bool {
+func (j *Journal) makeRoom(size int64) bool {
 	if c := &j.files[j.current]; c.pos+size <= j.o.Bytes && (c.pos > 0 || size+journalAlign <= j.o.Bytes) {
 		return true
 	}

@@ -116,7 +116,7 @@ func (j *Journal) retire() error {
 		newest = 1 - newest
 	}
 	j.mu.Unlock()
-	err := j.leave(logs)
+	err := j.keepUnsynced(logs)
 	if err == nil {
 		err = j.removeFiles(newest)
 	}

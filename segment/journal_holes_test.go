@@ -150,8 +150,8 @@ func TestRule10NamedWhereWritten(t *testing.T) {
 	for range 8 {
 		logs, err := j.read()
 		must(t, err)
-		if len(logs["x"]) > 0 != j.names("x") {
-			t.Fatalf("generation %d after %d: %d records, named: %v", j.gen, gen, len(logs["x"]), j.names("x"))
+		if len(logs["x"]) > 0 != j.mayContain("x") {
+			t.Fatalf("generation %d after %d: %d records, named: %v", j.gen, gen, len(logs["x"]), j.mayContain("x"))
 		}
 		j.work.Wait()
 		must(t, j.append(noise(3000)))

@@ -73,7 +73,7 @@ func (j *Journal) replay() error {
 // wasDurable reports whether the replayed journal proves that a position of a segment was durable before the power
 // loss. The proof is a later append, because an append begins only when the previous ones are durable. It returns false
 // once the log has been opened.
-func (j *Journal) counted(name string, s *seg, pos int64) bool {
+func (j *Journal) wasDurable(name string, s *seg, pos int64) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	last, ok := j.proven[name]
@@ -104,10 +104,10 @@ func (j *Journal) restore(name string) error {
 			return err
 		}
 	}
-	if !j.names(name) {
+	if !j.mayContain(name) {
 		return nil
 	}
-	logs, err := j.readQuiet()
+	logs, err := j.readPaused()
 	if err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (j *Journal) restore(name string) error {
 
 // readPaused reads the journal while appends are rejected. A concurrent write or switch of files would look like
 // corruption.
-func (j *Journal) readQuiet() (map[string][]replayed, error) {
+func (j *Journal) readPaused() (map[string][]replayed, error) {
 	j.mu.Lock()
 	j.reading = true
 	for j.writing {
@@ -138,7 +138,7 @@ func (j *Journal) readQuiet() (map[string][]replayed, error) {
 
 // keepUnsynced saves the records of the logs that could not be synced. retiring must be held, and no round may be being
 // written.
-func (j *Journal) leave(logs map[string]journaled) error {
+func (j *Journal) keepUnsynced(logs map[string]journaled) error {
 	if len(logs) == 0 {
 		return nil
 	}
@@ -163,7 +163,7 @@ func (j *Journal) leave(logs map[string]journaled) error {
 
 // forgetLeft durably drops the saved records of a log.
 func (j *Journal) forgetLeft(name string) error {
-	if !j.names(name) {
+	if !j.mayContain(name) {
 		return nil
 	}
 	j.retiring.Lock()
@@ -224,7 +224,7 @@ type journalScan struct {
 	gen         uint64 // 0: the first batch is invalid
 	first, last uint64 // batch numbers
 	batches     [][]byte
-	behind      []batchID // valid batches after the first invalid one
+	stray       []batchID // valid batches after the first invalid one
 }
 
 type batchID struct{ gen, number uint64 }
@@ -304,7 +304,7 @@ func checkScans(scans []journalScan) error {
 		}
 	}
 	for _, s := range scans {
-		for _, b := range s.behind {
+		for _, b := range s.stray {
 			if s.gen == 0 || b.gen == newest+1 || b.gen == s.gen && b.number > s.last {
 				return fmt.Errorf("%w: batch %d checks, %d does not", ErrJournalDamaged, b.number, s.last+1)
 			}
@@ -330,7 +330,7 @@ func scanJournal(b []byte) (s journalScan) {
 	}
 	for ; at < len(b); at += journalAlign {
 		if batch, gen, number := journalBatchAt(b, at, journalBatch); batch != nil {
-			s.behind = append(s.behind, batchID{gen, number})
+			s.stray = append(s.stray, batchID{gen, number})
 		}
 	}
 	return s

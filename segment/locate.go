@@ -182,14 +182,14 @@ func (l *Log) segmentFor(starts func(*seg) bool) (s *seg, end cursor) {
 
 // layoutVersion returns a number that changes when a truncation, reset or compaction may have invalidated cursors. mu
 // must be held.
-func (l *Log) seen() uint64 { return l.generation + l.swaps }
+func (l *Log) layoutVersion() uint64 { return l.generation + l.swaps }
 
 // withRetry runs find, and runs it again if it failed during a truncation or compaction. A bad frame seen then is not
 // corruption, and the entries of a replaced segment are in its successor.
-func (l *Log) settled(find func(gen uint64) error) error {
+func (l *Log) withRetry(find func(gen uint64) error) error {
 	for try := 0; ; try++ {
 		l.mu.RLock()
-		gen := l.seen()
+		gen := l.layoutVersion()
 		l.mu.RUnlock()
 		err := find(gen)
 		gone := errors.Is(err, errGone)
@@ -197,7 +197,7 @@ func (l *Log) settled(find func(gen uint64) error) error {
 			return err
 		}
 		l.mu.RLock()
-		same := gen == l.seen()
+		same := gen == l.layoutVersion()
 		l.mu.RUnlock()
 		switch {
 		case same && gone:
@@ -214,7 +214,7 @@ func (l *Log) settled(find func(gen uint64) error) error {
 // locateIndex returns the cursor at an entry, or at the gap that contains it. index must be in the log or directly
 // after its end.
 func (l *Log) locateIndex(index uint64) (c cursor, err error) {
-	err = l.settled(func(uint64) error {
+	err = l.withRetry(func(uint64) error {
 		l.mu.RLock()
 		if l.firstIndex == 0 || index < l.firstIndex || index > l.nextIndex {
 			l.mu.RUnlock()
@@ -248,7 +248,7 @@ func (l *Log) locateIndex(index uint64) (c cursor, err error) {
 // locateOffset returns the cursor at the batch that contains offset, or at the end of the log. Reserved frames may lie
 // between the cursor and the batch.
 func (l *Log) locateOffset(offset int64) (c cursor, err error) {
-	err = l.settled(func(uint64) error {
+	err = l.withRetry(func(uint64) error {
 		l.mu.RLock()
 		if offset < l.startOffset || offset > l.nextOffset {
 			l.mu.RUnlock()

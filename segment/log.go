@@ -297,7 +297,7 @@ func (l *Log) Expired(offset int64) bool {
 
 // RecordlessSize returns the size of the active segment if it has no records, and otherwise 0. Such a segment cannot be
 // closed.
-func (l *Log) Recordless() int64 {
+func (l *Log) RecordlessSize() int64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	if s := l.active(); s != nil && s.nextOffset == s.baseOffset {

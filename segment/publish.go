@@ -58,7 +58,7 @@ func (l *Log) publish(cfg Config, s *seg, entries []NewEntry, end int64) {
 		l.flushing = true
 		go l.flushBackground()
 	} else if unsynced > 0 {
-		l.o.Sync.later(l)
+		l.o.Sync.scheduleFlush(l)
 	}
 }
 

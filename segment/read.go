@@ -28,7 +28,7 @@ func (l *Log) Entry(index uint64) (Entry, error) {
 	}
 	l.mu.RUnlock()
 	var e Entry
-	err := l.settled(func(uint64) error {
+	err := l.withRetry(func(uint64) error {
 		c, err := l.locateIndex(index)
 		if err != nil {
 			return err
@@ -43,7 +43,7 @@ func (l *Log) Entry(index uint64) (Entry, error) {
 		}
 		defer c.s.unpin()
 		_, err = walk(f, c, end, true, func(h *head) bool {
-			e, found = h.own(), true
+			e, found = h.clone(), true
 			return false
 		})
 		if err == nil && !found {
@@ -55,7 +55,7 @@ func (l *Log) Entry(index uint64) (Entry, error) {
 }
 
 // clone returns the entry with its own copy of Header or Payload.
-func (h *head) own() Entry {
+func (h *head) clone() Entry {
 	e := h.Entry
 	if e.Type == Batch {
 		e.Header = append([]byte(nil), h.Header...)
@@ -70,7 +70,7 @@ func (h *head) own() Entry {
 func (l *Log) Scan(first uint64, f func(Entry) bool) error {
 	index, more := first, true
 	for more {
-		err := l.settled(func(uint64) error {
+		err := l.withRetry(func(uint64) error {
 			l.mu.RLock()
 			atEnd := index >= l.nextIndex
 			l.mu.RUnlock()
@@ -94,7 +94,7 @@ func (l *Log) Scan(first uint64, f func(Entry) bool) error {
 			before := index
 			_, err = walk(file, c, end, true, func(h *head) bool {
 				index = h.Last() + 1
-				more = f(h.own())
+				more = f(h.clone())
 				return more
 			})
 			if err == nil && more && index == before {
@@ -140,7 +140,7 @@ func (l *Log) SizeFrom(index uint64) (int64, error) {
 // frame. A gap that overlaps those entries is included whole. Unlike with ReadFrames, the bytes are not verified.
 func (l *Log) ReadIndexes(first, last uint64, maxBytes int) (Range, error) {
 	var r Range
-	err := l.settled(func(gen uint64) error {
+	err := l.withRetry(func(gen uint64) error {
 		c, err := l.locateIndex(first)
 		if err != nil {
 			return err
@@ -172,14 +172,14 @@ func (l *Log) ReadOffsets(offset, limit int64, maxBytes int, minOne bool) ([]Ran
 		out = nil
 	}
 	around := l.noCommands.Load()
-	err := l.settled(func(gen uint64) error {
+	err := l.withRetry(func(gen uint64) error {
 		release()
 		c, err := l.locateOffset(offset)
 		if err != nil || c.s == nil {
 			return err
 		}
 		if around {
-			out, err = l.readAround(c, &gather{limit: limit, left: maxBytes, minOne: minOne, room: maxRanges}, gen)
+			out, err = l.collect(c, &collector{limit: limit, left: maxBytes, minOne: minOne, room: maxRanges}, gen)
 			return err
 		}
 		for left := maxBytes; len(out) < maxRanges; {
@@ -325,7 +325,7 @@ func (l *Log) rangeOf(c, to cursor, gen uint64) (Range, error) {
 func (l *Log) hint(at cursor, gen uint64) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if gen == l.seen() {
+	if gen == l.layoutVersion() {
 		l.hints.add(at)
 	}
 }

@@ -17,7 +17,7 @@ func (l *Log) ExpectCommands() {
 type stretch struct{ from, to cursor }
 
 // collector selects the batches for a read from the frames that it receives in order.
-type gather struct {
+type collector struct {
 	limit  int64 // batches must end at or below this offset
 	left   int   // remaining bytes
 	minOne bool  // the first batch may exceed left
@@ -31,7 +31,7 @@ type gather struct {
 }
 
 // take examines one frame. It returns false when a limit is reached.
-func (g *gather) take(h *head) bool {
+func (g *collector) take(h *head) bool {
 	if h.Type != Batch {
 		g.inside = false
 		return true
@@ -61,7 +61,7 @@ func (g *gather) take(h *head) bool {
 
 // collect passes the frames from c on to g, and returns the selected batches. The caller releases them, even after an
 // error.
-func (l *Log) readAround(c cursor, g *gather, gen uint64) (out []Range, err error) {
+func (l *Log) collect(c cursor, g *collector, gen uint64) (out []Range, err error) {
 	for {
 		if c, err = l.visit(c, g.take); err != nil {
 			return out, err

@@ -36,15 +36,15 @@ func (l *Log) ReadRecords(offset, limit int64, maxBytes int, minOne bool) ([]Ran
 		releaseAll(out) // an empty batch was discovered during the read
 	}
 	var out []Range
-	err := l.settled(func(gen uint64) error {
+	err := l.withRetry(func(gen uint64) error {
 		releaseAll(out)
 		out = nil
 		c, err := l.locateOffset(offset)
 		if err != nil || c.s == nil {
 			return err
 		}
-		g := gather{limit: limit, left: maxBytes, minOne: minOne, room: maxRanges, skipEmpty: true}
-		out, err = l.readAround(c, &g, gen)
+		g := collector{limit: limit, left: maxBytes, minOne: minOne, room: maxRanges, skipEmpty: true}
+		out, err = l.collect(c, &g, gen)
 		if err != nil || len(out) > 0 || g.skipped.from.s == nil {
 			return err
 		}

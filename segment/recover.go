@@ -56,7 +56,7 @@ func (l *Log) open() error {
 	// This value is used only if the state file was lost. A log written without Fsync always has one.
 	l.rec.Unsynced = !l.config().Fsync
 	if st != nil {
-		l.adopt(st)
+		l.applyState(st)
 		l.rec.Unsynced = l.persisted.unsynced
 	}
 	switch _, err := l.o.FS.Stat(l.distrustPath()); {
@@ -235,7 +235,7 @@ func (l *Log) listFiles(st *state, stateErr error) ([]int64, error) {
 }
 
 // applyState initializes the in-memory view from the state file.
-func (l *Log) adopt(st *state) {
+func (l *Log) applyState(st *state) {
 	l.startOffset, l.firstIndex, l.prevTerm = st.startOffset, st.firstIndex, st.prevTerm
 	l.nextIndex, l.nextOffset = st.nextIndex, st.nextOffset
 	l.terms, l.runs, l.configs, l.cleaned = st.terms, st.runs, st.configs, st.cleaned

@@ -13,7 +13,7 @@ func (l *Log) Roll() error {
 	if s := l.active(); s == nil || s.nextOffset == s.baseOffset {
 		return nil
 	}
-	if err := l.unclean(l.config()); err != nil {
+	if err := l.markUnclean(l.config()); err != nil {
 		return err
 	}
 	return l.roll()
@@ -25,7 +25,7 @@ func (l *Log) roll() error {
 	if err := l.openActive(0); err != nil {
 		return err
 	}
-	if err := l.settle(); err != nil {
+	if err := l.sealActive(); err != nil {
 		return err
 	}
 	old := l.active()
@@ -45,7 +45,7 @@ func (l *Log) roll() error {
 }
 
 // sealActive releases the active segment's preallocated space, and makes the segment and its index durable.
-func (l *Log) settle() error {
+func (l *Log) sealActive() error {
 	s := l.active()
 	if l.allocated != s.size {
 		if err := l.file.Truncate(s.size); err != nil {
@@ -136,7 +136,7 @@ func (l *Log) flushBackground() {
 	defer l.wmu.Unlock()
 	l.flushing = false
 	if err == nil && !l.closed && l.active() != nil && l.synced < l.active().size {
-		l.o.Sync.later(l)
+		l.o.Sync.scheduleFlush(l)
 	}
 }
 
@@ -158,7 +158,7 @@ func (l *Log) closeFiles() {
 		l.idx.f = nil
 	}
 	if l.file != nil {
-		l.o.Sync.dismiss(l.file)
+		l.o.Sync.release(l.file)
 		l.active().unpin()
 		l.file = nil
 	}
@@ -185,7 +185,7 @@ func (l *Log) Close() error {
 		if err := l.openActive(l.nextIndex); err != nil {
 			return err
 		}
-		if err := l.settle(); err != nil {
+		if err := l.sealActive(); err != nil {
 			return err
 		}
 	}

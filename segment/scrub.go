@@ -24,7 +24,7 @@ func (l *Log) Scrub(pace func(bytes int) error) error {
 		var from *cursor // where the last step ended, so that a retry repeats only one step
 		for done := false; !done; {
 			read := 0
-			err := l.settled(func(uint64) (err error) {
+			err := l.withRetry(func(uint64) (err error) {
 				from, read, done, err = l.scrubFrom(s, from)
 				if err != nil && s.isGone() { // another file may have its name now
 					return errGone

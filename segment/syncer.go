@@ -28,7 +28,7 @@ type Syncer struct {
 	journal     *Journal
 	journalFrom int32
 
-	asking atomic.Int32 // number of appends that are waiting to become durable
+	waiting atomic.Int32 // number of appends that are waiting to become durable
 
 	mu    sync.Mutex
 	files map[vfs.File]*fileSync
@@ -87,8 +87,8 @@ func (s *Syncer) syncAppend(l *Log, pos int64, data [][]byte, size int, whole bo
 	if l.name == "" || s.journalFrom < 0 {
 		return s.Sync(Append{File: l.file, Pos: pos, Len: size})
 	}
-	waiting := s.asking.Add(1)
-	defer s.asking.Add(-1)
+	waiting := s.waiting.Add(1)
+	defer s.waiting.Add(-1)
 	if whole && size <= maxJournaled && (waiting >= s.journalFrom || s.journal.inUse()) {
 		g := l.active()
 		err := s.journal.append(&journalAppend{
@@ -181,7 +181,7 @@ func (s *Syncer) after(f vfs.File, fs *fileSync, err error) {
 }
 
 // release drops the state of a file that is being closed.
-func (s *Syncer) dismiss(f vfs.File) {
+func (s *Syncer) release(f vfs.File) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if fs := s.files[f]; fs != nil && !fs.running && fs.next == nil {
@@ -211,7 +211,7 @@ func (s *Syncer) sync(f vfs.File) error {
 }
 
 // scheduleFlush makes the background flush sync l within flushInterval.
-func (s *Syncer) later(l *Log) {
+func (s *Syncer) scheduleFlush(l *Log) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.dirty[l] {

@@ -36,7 +36,7 @@ func (l *Log) recoverSegment(s *seg, covered, last bool) error {
 	case errors.Is(err, errBadFrame) && !covered && last:
 		return l.recoverHeadless(s, t, err)
 	case err != nil:
-		return corrupt(err)
+		return asCorrupt(err)
 	}
 	if h.boot == l.o.BootID && h.boot != "" {
 		l.rec.SameBoot = true
@@ -51,7 +51,7 @@ func (l *Log) recoverSegment(s *seg, covered, last bool) error {
 	}
 	l.recent.clear()
 	if err := l.replayIndex(s, f, size); err != nil {
-		return corrupt(err)
+		return asCorrupt(err)
 	}
 	return l.recoverTail(s, t, last)
 }
@@ -108,7 +108,7 @@ func (l *Log) recoverHeadless(s *seg, t *tail, cause error) error {
 	s.nextOffset, s.maxTS, s.maxTSOffset = s.baseOffset, -1, -1
 	c := cursor{s: s, index: l.nextIndex, offset: s.baseOffset, maxTS: -1}
 	if used > 0 {
-		if err := l.judge(t, c, cause); err != nil {
+		if err := l.checkTorn(t, c, cause); err != nil {
 			return err
 		}
 		l.rec.TornBytes = used
@@ -162,7 +162,7 @@ func (l *Log) indexedDurably(s *seg) (bool, error) {
 }
 
 // asCorrupt turns errBadFrame into ErrCorrupt, for places where a valid frame must exist. Other errors are unchanged.
-func corrupt(err error) error {
+func asCorrupt(err error) error {
 	if errors.Is(err, errBadFrame) {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
@@ -235,7 +235,7 @@ func (l *Log) replay(s *seg, f vfs.File, seen []indexRec, end indexRec) error {
 		if r.typ == Configuration || r.typ == Gap {
 			var e Entry
 			_, err := walk(f, r.cursor(s), end.pos, true, func(h *head) bool {
-				e = h.own()
+				e = h.clone()
 				return false
 			})
 			if err == nil && r.typ == Gap {
@@ -292,7 +292,7 @@ func (l *Log) recoverTail(s *seg, t *tail, last bool) error {
 	}
 	if err := l.o.Sync.Sync(Append{File: t.f, Len: int(s.size)}); err != nil {
 		l.distrust()
-		l.o.Sync.dismiss(t.f)
+		l.o.Sync.release(t.f)
 		return fmt.Errorf("sync: %w", err)
 	}
 	if last && !l.markDue(s.size) {
@@ -318,7 +318,7 @@ func (l *Log) tailEnd(s *seg, t *tail, c cursor, last bool, cause error) error {
 	if !last {
 		return fmt.Errorf("%w: %w", ErrCorrupt, cause)
 	}
-	if err := l.judge(t, c, cause); err != nil {
+	if err := l.checkTorn(t, c, cause); err != nil {
 		return err
 	}
 	if err := t.f.Truncate(c.pos); err != nil {
@@ -333,7 +333,7 @@ func (l *Log) tailEnd(s *seg, t *tail, c cursor, last bool, cause error) error {
 // because of what follows it. Without a reboot, any later valid frame proves corruption. After a power loss with
 // Config.Fsync, a later append in the journal does, or a valid frame more than maxUnsynced later. Without Fsync nothing
 // does, because pages reach the disk in any order.
-func (l *Log) judge(t *tail, c cursor, cause error) error {
+func (l *Log) checkTorn(t *tail, c cursor, cause error) error {
 	if l.o.DurableIndex >= max(c.index, 1) {
 		return fmt.Errorf("%w: %w, and entries up to %d were durable", ErrCorrupt, cause, l.o.DurableIndex)
 	}
@@ -342,7 +342,7 @@ func (l *Log) judge(t *tail, c cursor, cause error) error {
 	case l.rec.SameBoot:
 	case l.rec.Unsynced:
 		return nil
-	case l.name != "" && l.o.Sync.journal.counted(l.name, c.s, c.pos):
+	case l.name != "" && l.o.Sync.journal.wasDurable(l.name, c.s, c.pos):
 		return fmt.Errorf("%w: %w, and the journal had later appends", ErrCorrupt, cause)
 	default:
 		from = c.pos + maxUnsynced
@@ -352,7 +352,7 @@ func (l *Log) judge(t *tail, c cursor, cause error) error {
 		return err
 	}
 	if at >= 0 {
-		return fmt.Errorf("%w: %w, and a sound frame behind it at position %d", ErrCorrupt, cause, at)
+		return fmt.Errorf("%w: %w, and a valid frame follows at position %d", ErrCorrupt, cause, at)
 	}
 	return nil
 }

@@ -95,7 +95,7 @@ func (t *tail) header() (fileHeader, error) {
 
 // verify checks the whole frame at c, including its CRC, given the current term. It returns the entry without Header
 // and Payload, or errBadFrame.
-func (t *tail) sound(c cursor, term uint64) (e Entry, err error) {
+func (t *tail) verify(c cursor, term uint64) (e Entry, err error) {
 	bad := func(err error) (Entry, error) {
 		return Entry{}, fmt.Errorf("%w at position %d: %w", errBadFrame, c.pos, err)
 	}
@@ -131,7 +131,7 @@ func (t *tail) frame(c cursor, term uint64) (Entry, error) {
 		return Entry{}, err
 	}
 	n := copy(head[:], b)
-	e, err := t.sound(c, term)
+	e, err := t.verify(c, term)
 	if err != nil {
 		return Entry{}, err
 	}

@@ -42,7 +42,7 @@ func (l *Log) EpochAt(offset int64) (int32, bool) {
 // OffsetForTime returns the base offset of the first batch after the log start with a max timestamp >= ts (ms). The
 // caller finds the record within the batch.
 func (l *Log) OffsetForTime(ts int64) (offset int64, ok bool, err error) {
-	err = l.settled(func(uint64) error {
+	err = l.withRetry(func(uint64) error {
 		offset, ok = 0, false
 		l.mu.RLock()
 		start := l.startOffset
@@ -83,7 +83,7 @@ func (l *Log) firstAtTime(end cursor, ts, start int64) (offset int64, ok bool, e
 
 // maxTimestampAfter finds the largest timestamp among a segment's batches that end after from, and the first batch with
 // it.
-func (l *Log) latestBehind(end cursor, from int64) (ts, offset int64, err error) {
+func (l *Log) maxTimestampAfter(end cursor, from int64) (ts, offset int64, err error) {
 	ts, offset = -1, -1
 	_, err = l.walkTo(l.floor(end.s, func(r indexRec) bool { return r.offset <= from }), end.pos, func(h *head) bool {
 		if t := batchTime(&h.Entry); t > ts && h.NextOffset > from {
@@ -97,7 +97,7 @@ func (l *Log) latestBehind(end cursor, from int64) (ts, offset int64, err error)
 // MaxTimestamp returns the largest timestamp among the batches that end after offset from, and the base offset of the
 // first batch with it. It returns -1, -1 if there is no such batch.
 func (l *Log) MaxTimestamp(from int64) (ts, offset int64) {
-	_ = l.settled(func(uint64) error {
+	_ = l.withRetry(func(uint64) error {
 		var err error
 		ts, offset, err = l.maxTimestamp(from)
 		return err
@@ -119,10 +119,10 @@ func (l *Log) maxTimestamp(from int64) (ts, offset int64, _ error) {
 			ts, offset, at = s.maxTS, s.maxTSOffset, s.end()
 		}
 	}
-	gen := l.seen()
+	gen := l.layoutVersion()
 	l.mu.RUnlock()
 	if split.s != nil && split.maxTS >= ts {
-		latest, o, err := l.latestBehind(split, from)
+		latest, o, err := l.maxTimestampAfter(split, from)
 		if errors.Is(err, errGone) {
 			return ts, offset, err
 		}
@@ -145,7 +145,7 @@ func (l *Log) maxTimestamp(from int64) (ts, offset int64, _ error) {
 		return ts, at.s.baseOffset, nil
 	}
 	l.mu.Lock()
-	if gen == l.seen() && at.s.maxTS == ts {
+	if gen == l.layoutVersion() && at.s.maxTS == ts {
 		at.s.maxTSOffset = o
 	}
 	l.mu.Unlock()

@@ -36,7 +36,7 @@ func (l *Log) TruncateSuffix(first uint64) error {
 	if c.index != first { // a gap is committed, and is never truncated
 		return fmt.Errorf("%w: truncate at %d, inside a gap that begins at %d", ErrInvalid, first, c.index)
 	}
-	journaled := l.name != "" && l.o.Sync.journal.names(l.name)
+	journaled := l.name != "" && l.o.Sync.journal.mayContain(l.name)
 	if journaled || c.s == l.active() && l.synced < c.pos { // the state file may cover only durable entries
 		if err := l.syncActive(); err != nil {
 			return err
@@ -48,7 +48,7 @@ func (l *Log) TruncateSuffix(first uint64) error {
 		}
 	}
 	start := l.startOffset
-	behind := l.forget(c)
+	behind := l.dropTail(c)
 	if l.persisted.clean || l.persisted.unsure || l.startOffset != start || l.persisted.valid && l.persisted.next > first {
 		st := l.stateAt(c, 0)
 		if err := l.writeState(st); err != nil {
@@ -83,7 +83,7 @@ func (l *Log) TruncateSuffix(first uint64) error {
 }
 
 // dropTail removes the entries from c on from the in-memory view. It returns the segments after that of c, in order.
-func (l *Log) forget(c cursor) (behind []*seg) {
+func (l *Log) dropTail(c cursor) (behind []*seg) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.generation++

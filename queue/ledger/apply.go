@@ -112,10 +112,10 @@ func (l *Ledger) apply(c *Command, follows bool) {
 	case Settle:
 		if found := l.consumer(Consumer{c.Session, c.Consumer}); found != nil {
 			if r := &c.Ranges[0]; follows {
-				*r = Range{found.mark + r.First, max(found.mark+r.Last, found.mark)}
+				*r = Range{found.lastSettled + r.First, max(found.lastSettled+r.Last, found.lastSettled)}
 			}
 			if c.Seq > 0 {
-				found.mark = c.Ranges[len(c.Ranges)-1].Last
+				found.lastSettled = c.Ranges[len(c.Ranges)-1].Last
 			}
 			l.settle(found, c)
 		}
@@ -126,13 +126,13 @@ func (l *Ledger) apply(c *Command, follows bool) {
 	case Set:
 		l.set(c.Setting, c.Value)
 	case Admit:
-		if l.screened && c.First == l.next { // otherwise an earlier Admit has already covered these records
+		if l.needsAdmission && c.First == l.next { // otherwise an earlier Admit has already covered these records
 			l.admit(c.Admitted)
 		}
 	case EndDelay:
 		if r, ok := l.delayed.remove(c.Until, c.First); ok && c.Discard {
 			l.removed++
-			l.leave(r.offset)
+			l.markSettled(r.offset)
 		} else if ok {
 			l.offer(r, 0)
 		}
@@ -142,25 +142,25 @@ func (l *Ledger) apply(c *Command, follows bool) {
 		}
 	case DeadLetterDelayed:
 		if r, ok := l.delayed.remove(c.Until, c.First); ok {
-			l.die(r, ReasonUnanswered)
+			l.deadLetter(r, ReasonUnanswered)
 		}
 	case Relocate:
-		if l.screened && c.Copy == l.next && l.next < l.end {
-			l.move(c.First, c.Until)
+		if l.needsAdmission && c.Copy == l.next && l.next < l.end {
+			l.relocate(c.First, c.Until)
 		}
 	}
 }
 
 // relocate replaces a delayed record with its copy at next. The copy inherits the due time, priority, failures and key
 // (rule Q18).
-func (l *Ledger) move(offset, due int64) {
+func (l *Ledger) relocate(offset, due int64) {
 	r, ok := l.delayed.remove(due, offset)
 	if !ok {
 		l.next++
 		return
 	}
-	r.offset = l.take(0).offset
-	l.delayed.insert(returned{due, r})
+	r.offset = l.takeNext(0).offset
+	l.delayed.insert(pendingRecord{due, r})
 	l.unsettled.remove(offset)
 	if key, head := l.keys.heads[offset]; head {
 		delete(l.keys.heads, offset)
@@ -180,7 +180,7 @@ func (l *Ledger) attach(s *session, a *Command) {
 	if (c == nil || !c.links[attached].in) && l.CheckAttach(a.Exclusive, a.Once) != nil {
 		return
 	}
-	l.more = l.more || a.Priority != 0
+	l.extended = l.extended || a.Priority != 0
 	if c == nil {
 		c = &consumer{session: s, id: a.Consumer, priority: a.Priority}
 		s.consumers[c.id] = c
@@ -205,8 +205,8 @@ func (l *Ledger) attach(s *session, a *Command) {
 		}
 		l.attached.push(c)
 		l.consumers++
-		l.used = true
-		l.choose()
+		l.hadConsumer = true
+		l.chooseActive()
 	}
 	l.refresh(c)
 }
@@ -220,20 +220,20 @@ func (l *Ledger) settle(c *consumer, s *Command) {
 	last := c.last
 	ended := l.ended[:0]
 	for _, r := range s.Ranges {
-		for i := c.held.from(r.First); i < len(c.held.list) && c.held.list[i].number <= min(r.Last, last); i++ {
+		for i := c.unacked.from(r.First); i < len(c.unacked.list) && c.unacked.list[i].number <= min(r.Last, last); i++ {
 			switch {
-			case c.held.list[i].offset == settled:
+			case c.unacked.list[i].offset == settled:
 			case c.session == nil:
-				ended = append(ended, c.held.end(i)) // finish may modify the list
+				ended = append(ended, c.unacked.end(i)) // finish may modify the list
 			default:
-				l.held--
+				l.unacked--
 				if outcome == Acked {
 					l.traffic.done++
 				}
-				l.finish(c.held.end(i), outcome, s.Due)
+				l.finish(c.unacked.end(i), outcome, s.Due)
 			}
 		}
-		c.held.tidy()
+		c.unacked.compact()
 		for _, r := range ended {
 			l.finish(r, outcome, s.Due)
 		}
@@ -250,18 +250,18 @@ func (l *Ledger) settle(c *consumer, s *Command) {
 func (l *Ledger) finish(r record, outcome Outcome, due int64) {
 	switch outcome {
 	case Acked:
-		l.leave(r.offset)
+		l.markSettled(r.offset)
 		return
 	case Rejected:
-		l.die(r, ReasonRejected)
+		l.deadLetter(r, ReasonRejected)
 		return
 	case Expired:
-		l.die(r, ReasonExpired)
+		l.deadLetter(r, ReasonExpired)
 		return
 	case Modified:
 		r.failures = min(r.failures, noDeliveryLimit-1) + 1
 		if int(r.failures) > l.deliveryLimit {
-			l.die(r, ReasonDeliveryLimit)
+			l.deadLetter(r, ReasonDeliveryLimit)
 			return
 		}
 	}
@@ -277,23 +277,23 @@ func (l *Ledger) finish(r record, outcome Outcome, due int64) {
 func (l *Ledger) offer(r record, due int64) {
 	switch {
 	case due > l.time:
-		l.delayed.insert(returned{due, r})
+		l.delayed.insert(pendingRecord{due, r})
 	case l.forward:
 		r.mark = mark(ReasonForward)
-		l.worker.give(r)
+		l.republisher.give(r)
 	default:
-		l.ready.insert(returned{-int64(r.priority), r})
+		l.ready.insert(pendingRecord{-int64(r.priority), r})
 	}
 }
 
 // markSettled settles a record.
-func (l *Ledger) leave(offset int64) {
+func (l *Ledger) markSettled(offset int64) {
 	l.unsettled.remove(offset)
-	l.advance(offset)
+	l.unblockKey(offset)
 }
 
 // unblockKey offers the next record with the same key as the one at offset, which has left the queue.
-func (l *Ledger) advance(offset int64) {
+func (l *Ledger) unblockKey(offset int64) {
 	if p, ok := l.keys.next(offset); ok {
 		l.offer(p.record, p.due)
 	}
@@ -311,12 +311,12 @@ func (l *Ledger) admit(list []Admission) {
 			continue
 		}
 		for ; n > 0; n-- {
-			if l.returned() >= l.returnedLimit {
+			if l.pending() >= l.pendingLimit {
 				return
 			}
-			r := l.take(0)
+			r := l.takeNext(0)
 			r.priority = a.Priority
-			if !l.byKey || a.Key == 0 || !l.keys.postpone(a.Key, r, a.Due) {
+			if !l.byKey || a.Key == 0 || !l.keys.block(a.Key, r, a.Due) {
 				l.offer(r, a.Due)
 			}
 		}
@@ -324,14 +324,14 @@ func (l *Ledger) admit(list []Admission) {
 }
 
 // deadLetter assigns a record to the Republisher, or settles it if dead-lettering is off.
-func (l *Ledger) die(r record, reason Reason) {
+func (l *Ledger) deadLetter(r record, reason Reason) {
 	if !l.deadLetters || reason == ReasonPurged {
-		l.leave(r.offset)
+		l.markSettled(r.offset)
 		return
 	}
 	r.mark = mark(reason)
-	l.worker.give(r)
-	l.advance(r.offset)
+	l.republisher.give(r)
+	l.unblockKey(r.offset)
 }
 
 // remove removes the ready records in a range. A purge also removes the delayed and blocked ones. Records that were
@@ -351,11 +351,11 @@ func (l *Ledger) remove(r Range, reason Reason) {
 	l.ready.cut(first, behind-1, func(r record) {
 		others--
 		l.removed++
-		l.die(r, reason)
+		l.deadLetter(r, reason)
 	})
 	if reason == ReasonPurged && l.delayed.n > 0 && others > 0 {
-		kept, gone := returnedList{}, []int64(nil)
-		l.delayed.each(func(r *returned) bool {
+		kept, gone := pendingList{}, []int64(nil)
+		l.delayed.each(func(r *pendingRecord) bool {
 			if first <= r.offset && r.offset < behind {
 				gone = append(gone, r.offset)
 			} else {
@@ -366,7 +366,7 @@ func (l *Ledger) remove(r Range, reason Reason) {
 		l.delayed = kept
 		l.removed += int64(len(gone))
 		for _, offset := range gone {
-			l.leave(offset)
+			l.markSettled(offset)
 		}
 	}
 	if first > l.next || behind <= l.next {
@@ -377,9 +377,9 @@ func (l *Ledger) remove(r Range, reason Reason) {
 		l.next = behind
 		return
 	}
-	for l.next < behind && l.returned() < l.returnedLimit {
+	for l.next < behind && l.pending() < l.pendingLimit {
 		l.removed++
-		l.worker.give(l.take(reason))
+		l.republisher.give(l.takeNext(reason))
 	}
 }
 
@@ -389,7 +389,7 @@ func (l *Ledger) trim() {
 		return
 	}
 	for l.ready.n > 0 && l.Ready() > l.maxLength {
-		l.die(l.ready.shift(), ReasonMaxLength)
+		l.deadLetter(l.ready.shift(), ReasonMaxLength)
 	}
 	if excess := l.Ready() - l.maxLength; excess > 0 {
 		l.remove(Range{uint64(l.next), uint64(l.next + excess - 1)}, ReasonMaxLength)
@@ -397,14 +397,14 @@ func (l *Ledger) trim() {
 }
 
 // pending counts the unsettled records below next that no consumer holds.
-func (l *Ledger) returned() int {
-	return l.ready.n + l.delayed.n + l.keys.waiting + l.worker.held.held
+func (l *Ledger) pending() int {
+	return l.ready.n + l.delayed.n + l.keys.waiting + l.republisher.unacked.n
 }
 
 // takeNext returns the record at next, and advances next.
-func (l *Ledger) take(reason Reason) record {
+func (l *Ledger) takeNext(reason Reason) record {
 	r := record{offset: l.next, mark: mark(reason)}
-	if r.offset < l.seen {
+	if r.offset < l.redeliveredBelow {
 		r.count = 1
 	}
 	l.unsettled.add(r.offset)
@@ -415,20 +415,20 @@ func (l *Ledger) take(reason Reason) record {
 // give assigns a record to c, with the next delivery number.
 func (c *consumer) give(r record) {
 	c.last++
-	c.held.push(delivery{c.last, r})
+	c.unacked.push(delivery{c.last, r})
 }
 
 // assign assigns ready records to consumers. The record with the highest priority and lowest offset goes to the
 // consumer with the highest priority that has waited longest.
 func (l *Ledger) assign() {
-	for l.waiting.first() != nil && l.ready.n > 0 && l.held < l.heldLimit {
+	for l.waiting.first() != nil && l.ready.n > 0 && l.unacked < l.unackedLimit {
 		l.deliver(l.waiting.first(), l.ready.shift())
 	}
-	if l.screened || l.ready.n > 0 || l.returned() >= l.returnedLimit {
+	if l.needsAdmission || l.ready.n > 0 || l.pending() >= l.pendingLimit {
 		return
 	}
-	for l.waiting.first() != nil && l.next < l.end && l.held < l.heldLimit {
-		l.deliver(l.waiting.first(), l.take(0))
+	for l.waiting.first() != nil && l.next < l.end && l.unacked < l.unackedLimit {
+		l.deliver(l.waiting.first(), l.takeNext(0))
 	}
 }
 
@@ -436,10 +436,10 @@ func (l *Ledger) assign() {
 func (l *Ledger) deliver(c *consumer, r record) {
 	r.count = min(r.count, 1<<32-2) + 1
 	if r.offset >= l.stored {
-		r.mark |= promptly
+		r.mark |= immediate
 	}
 	c.give(r)
-	l.held++
+	l.unacked++
 	l.traffic.delivered++
 	c.session.fresh.push(c)
 	if !l.wants(c) {

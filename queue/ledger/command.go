@@ -40,13 +40,13 @@ const (
 type Reason uint8
 
 const (
-	ReasonPurged        Reason = iota // settled without dead-lettering
+	ReasonPurged Reason = iota // settled without dead-lettering
 	ReasonRejected
 	ReasonExpired
 	ReasonMaxLength
 	ReasonDeliveryLimit
-	ReasonForward                     // not dead: the Republisher forwards it (the Forward setting)
-	ReasonUnanswered                  // the leader has stopped waiting for the decision on a half message
+	ReasonForward    // not dead: the Republisher forwards it (the Forward setting)
+	ReasonUnanswered // the leader has stopped waiting for the decision on a half message
 )
 
 // Setting identifies what a Set command changes.
@@ -54,7 +54,7 @@ type Setting uint8
 
 const (
 	// DeliveryLimit dead-letters a record that has failed more often. 65,535 or more, the default, means no limit.
-	DeliveryLimit   Setting = iota + 1
+	DeliveryLimit Setting = iota + 1
 	// DeadLetters assigns dead records to the Republisher if it is 1. By default they are settled.
 	DeadLetters
 	// SingleActive delivers only to the first attached consumer if it is 1.
@@ -201,21 +201,21 @@ var ErrCorrupt = errors.New("ledger: not understood")
 //	settle:      48 + outcome, consumer, n - 1. It settles the n numbers after the consumer's last settled one
 //	ranges:      for each: first - (last of the previous range, or 0) ±, 2 * (last - first) + (1 if more follow)
 const (
-	itemSession = 1
-	itemOpen    = 2
-	itemAttach  = 3
-	itemDetach  = 4
-	itemRemove  = 5
-	itemSet     = 6
-	itemAdmit   = 7
-	itemHasten  = 8
-	itemDiscard = 9
-	itemDefer   = 10
-	itemGiveUp  = 11
-	itemMove    = 12
-	itemSettle  = 16
-	itemDelayed = 32
-	itemNext    = 48
+	itemSession    = 1
+	itemOpen       = 2
+	itemAttach     = 3
+	itemDetach     = 4
+	itemRemove     = 5
+	itemSet        = 6
+	itemAdmit      = 7
+	itemEndDelay   = 8
+	itemDiscard    = 9
+	itemReschedule = 10
+	itemDeadLetter = 11
+	itemRelocate   = 12
+	itemSettle     = 16
+	itemDelayed    = 32
+	itemNext       = 48
 
 	flagOnce      = 1
 	flagExclusive = 2
@@ -305,7 +305,7 @@ func (e *encoder) follows(c *Command) bool {
 		return false
 	}
 	found.frame = frame
-	return c.Due == 0 && len(c.Ranges) == 1 && c.Ranges[0].First == found.mark+1
+	return c.Due == 0 && len(c.Ranges) == 1 && c.Ranges[0].First == found.lastSettled+1
 }
 
 func (e *encoder) append(b []byte, c *Command) []byte {
@@ -358,16 +358,16 @@ func (e *encoder) append(b []byte, c *Command) []byte {
 	case Admit:
 		return appendAdmissions(binary.AppendUvarint(append(b, itemAdmit), uint64(c.First)), c.Admitted)
 	case EndDelay:
-		b = binary.AppendUvarint(append(b, itemHasten+flag(c.Discard, 1)), uint64(c.First))
+		b = binary.AppendUvarint(append(b, itemEndDelay+flag(c.Discard, 1)), uint64(c.First))
 		return binary.AppendVarint(b, c.Until)
 	case Reschedule:
-		b = binary.AppendUvarint(append(b, itemDefer), uint64(c.First))
+		b = binary.AppendUvarint(append(b, itemReschedule), uint64(c.First))
 		return binary.AppendUvarint(binary.AppendVarint(b, c.Until), uint64(c.Due))
 	case Relocate:
-		b = binary.AppendUvarint(append(b, itemMove), uint64(c.First))
+		b = binary.AppendUvarint(append(b, itemRelocate), uint64(c.First))
 		return binary.AppendUvarint(binary.AppendVarint(b, c.Until), uint64(c.Copy))
 	case DeadLetterDelayed:
-		b = binary.AppendUvarint(append(b, itemGiveUp), uint64(c.First))
+		b = binary.AppendUvarint(append(b, itemDeadLetter), uint64(c.First))
 		return binary.AppendVarint(b, c.Until)
 	}
 	panic(fmt.Sprintf("ledger: a command of kind %d", c.Kind))
@@ -481,15 +481,15 @@ func (d *decoder) command(item byte) bool {
 	case itemAdmit:
 		c.Kind, c.First = Admit, d.offset()
 		d.readAdmissions()
-	case itemHasten, itemDiscard:
+	case itemEndDelay, itemDiscard:
 		c.Kind, c.Discard, c.First, c.Until = EndDelay, item == itemDiscard, d.offset(), r.Varint()
-	case itemDefer:
+	case itemReschedule:
 		c.Kind, c.First = Reschedule, d.offset()
 		c.Until, c.Due = r.Varint(), d.offset()
-	case itemMove:
+	case itemRelocate:
 		c.Kind, c.First = Relocate, d.offset()
 		c.Until, c.Copy = r.Varint(), d.offset()
-	case itemGiveUp:
+	case itemDeadLetter:
 		c.Kind, c.First, c.Until = DeadLetterDelayed, d.offset(), r.Varint()
 	default:
 		c.Kind = Settle
@@ -514,7 +514,7 @@ func (d *decoder) command(item byte) bool {
 
 func (d *decoder) offset() int64 {
 	offset := d.r.Uvarint()
-	d.must(offset <= most)
+	d.must(offset <= maxNumber)
 	return int64(offset)
 }
 

@@ -9,15 +9,15 @@ import (
 // consumer is a consumer and its unacknowledged records. A canceled consumer has a prefetch of 0, and is removed once
 // it holds no records.
 type consumer struct {
-	session   *session // nil for the Republisher
-	id        uint64
-	prefetch  int
-	until     uint64 // for Once: the last delivery number that it may get in this frame; otherwise 0
-	exclusive bool
-	priority  int32
-	last      uint64 // the number of its last delivery
-	mark      uint64 // the last delivery number that its session has settled
-	held      deliveries
+	session     *session // nil for the Republisher
+	id          uint64
+	prefetch    int
+	until       uint64 // for Once: the last delivery number that it may get in this frame; otherwise 0
+	exclusive   bool
+	priority    int32
+	last        uint64 // the number of its last delivery
+	lastSettled uint64 // the last delivery number that its session has settled
+	unacked     deliveries
 
 	links [3]link
 	frame uint64 // the last encoded frame with a Settle for it: see encoder.follows
@@ -168,7 +168,7 @@ func (l *Ledger) findSession(broker int32) (int, bool) {
 // consumer looks up c, and returns nil if it is unknown.
 func (l *Ledger) consumer(c Consumer) *consumer {
 	if c == Republisher {
-		return &l.worker
+		return &l.republisher
 	}
 	if s := l.session(c.Broker); s != nil && s.number == c.Number {
 		return s.consumers[c.ID]
@@ -178,14 +178,14 @@ func (l *Ledger) consumer(c Consumer) *consumer {
 
 // wants reports whether c may be assigned another record.
 func (l *Ledger) wants(c *consumer) bool {
-	return c.until > c.last || c.prefetch > c.held.held && (!l.single || c == l.active && c == l.attached.first())
+	return c.until > c.last || c.prefetch > c.unacked.n && (!l.single || c == l.active && c == l.attached.first())
 }
 
 // chooseActive selects the active consumer for SingleActive: the first one with the highest priority. The previous one
 // stays active until it has settled all its records, so that two consumers never work at the same time.
-func (l *Ledger) choose() {
+func (l *Ledger) chooseActive() {
 	first, before := l.attached.first(), l.active
-	if before == nil || before.held.held == 0 || !before.links[attached].in {
+	if before == nil || before.unacked.n == 0 || !before.links[attached].in {
 		l.active = first
 	}
 	for _, c := range []*consumer{before, first} { // the eligibility of both may have changed
@@ -197,8 +197,8 @@ func (l *Ledger) choose() {
 
 // refresh adds c to the waiting list or removes it. It must be called whenever the result of wants may have changed.
 func (l *Ledger) refresh(c *consumer) {
-	if c == l.active && c.held.held == 0 && c != l.attached.first() && c.links[attached].in {
-		l.choose() // this refreshes c too
+	if c == l.active && c.unacked.n == 0 && c != l.attached.first() && c.links[attached].in {
+		l.chooseActive() // this refreshes c too
 		return
 	}
 	if l.wants(c) {
@@ -213,7 +213,7 @@ func (l *Ledger) retire(c *consumer) {
 	if c.links[attached].in {
 		l.attached.drop(c)
 		l.consumers--
-		l.choose()
+		l.chooseActive()
 	}
 	c.prefetch, c.until, c.exclusive = 0, 0, false
 	l.waiting.drop(c)
@@ -221,7 +221,7 @@ func (l *Ledger) retire(c *consumer) {
 
 // forget removes c if it is retired and holds no records.
 func (l *Ledger) forget(c *consumer) {
-	if c.prefetch == 0 && c.until == 0 && c.held.held == 0 && c.session != nil {
+	if c.prefetch == 0 && c.until == 0 && c.unacked.n == 0 && c.session != nil {
 		c.session.fresh.drop(c)
 		delete(c.session.consumers, c.id)
 		l.known--
@@ -230,13 +230,13 @@ func (l *Ledger) forget(c *consumer) {
 
 // release ends all deliveries of c with the outcome, and removes c.
 func (l *Ledger) release(c *consumer, outcome Outcome) {
-	for i := c.held.head; i < len(c.held.list); i++ {
-		if c.held.list[i].offset != settled {
-			l.held--
-			l.finish(c.held.end(i), outcome, 0)
+	for i := c.unacked.head; i < len(c.unacked.list); i++ {
+		if c.unacked.list[i].offset != settled {
+			l.unacked--
+			l.finish(c.unacked.end(i), outcome, 0)
 		}
 	}
-	c.held = deliveries{}
+	c.unacked = deliveries{}
 	l.retire(c)
 	l.forget(c)
 }

@@ -15,10 +15,10 @@ type record struct {
 // have millions of records.
 type mark uint8
 
-const promptly mark = 1 << 7
+const immediate mark = 1 << 7
 
-func (m mark) reason() Reason { return Reason(m &^ promptly) }
-func (m mark) prompt() bool   { return m&promptly != 0 }
+func (m mark) reason() Reason    { return Reason(m &^ immediate) }
+func (m mark) isImmediate() bool { return m&immediate != 0 }
 
 // delivery is a record that was assigned to a consumer. When the delivery ends, its offset is set to settled.
 type delivery struct {
@@ -33,7 +33,7 @@ const settled = -1
 type deliveries struct {
 	list []delivery
 	head int // all earlier deliveries have ended
-	held int
+	n    int
 }
 
 func (d *deliveries) push(x delivery) {
@@ -42,7 +42,7 @@ func (d *deliveries) push(x delivery) {
 		d.head = 0
 	}
 	d.list = append(d.list, x)
-	d.held++
+	d.n++
 }
 
 // from returns the index of the first delivery with this number or a higher one.
@@ -63,13 +63,13 @@ func (d *deliveries) from(number uint64) int {
 func (d *deliveries) end(i int) record {
 	r := d.list[i].record
 	d.list[i].offset = settled
-	d.held--
+	d.n--
 	return r
 }
 
 // compact drops ended deliveries from the head of the list, or all of them if they outnumber the others.
-func (d *deliveries) tidy() {
-	if d.held == 0 {
+func (d *deliveries) compact() {
+	if d.n == 0 {
 		d.list, d.head = d.list[:0], 0
 		if cap(d.list) > 4096 {
 			d.list = nil
@@ -79,7 +79,7 @@ func (d *deliveries) tidy() {
 	for d.list[d.head].offset == settled {
 		d.head++
 	}
-	if len(d.list)-d.head <= 2*d.held+16 {
+	if len(d.list)-d.head <= 2*d.n+16 {
 		return
 	}
 	kept := d.list[:0]

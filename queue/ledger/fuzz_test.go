@@ -20,29 +20,29 @@ func consistent(t *testing.T, l *Ledger) {
 	held := 0
 	for _, s := range l.sessions {
 		for _, c := range s.sorted() {
-			c.held.each(0, func(d *delivery) bool { held++; note(d.offset); return true })
+			c.unacked.each(0, func(d *delivery) bool { held++; note(d.offset); return true })
 		}
 	}
-	l.worker.held.each(0, func(d *delivery) bool { note(d.offset); return true })
-	l.ready.each(func(r *returned) bool { note(r.offset); return true })
-	l.delayed.each(func(r *returned) bool { note(r.offset); return true })
+	l.republisher.unacked.each(0, func(d *delivery) bool { note(d.offset); return true })
+	l.ready.each(func(r *pendingRecord) bool { note(r.offset); return true })
+	l.delayed.each(func(r *pendingRecord) bool { note(r.offset); return true })
 	behind := 0
-	for _, list := range l.keys.behind {
+	for _, list := range l.keys.blocked {
 		for _, p := range list {
 			behind++
 			note(p.offset)
 		}
 	}
 	for offset, key := range l.keys.heads {
-		if _, ok := l.keys.behind[key]; !ok || !seen[offset] {
+		if _, ok := l.keys.blocked[key]; !ok || !seen[offset] {
 			t.Fatalf("offset %d is the head of key %d, and not in the queue", offset, key)
 		}
 	}
-	if behind != l.keys.waiting || len(l.keys.heads) != len(l.keys.behind) {
-		t.Fatalf("%d records wait behind others, want %d; %d keys, want %d", behind, l.keys.waiting, len(l.keys.heads), len(l.keys.behind))
+	if behind != l.keys.waiting || len(l.keys.heads) != len(l.keys.blocked) {
+		t.Fatalf("%d records wait behind others, want %d; %d keys, want %d", behind, l.keys.waiting, len(l.keys.heads), len(l.keys.blocked))
 	}
-	if l.Start() != start || l.held != held || len(seen) != held+l.returned() || l.next > l.end {
-		t.Fatalf("start %d, want %d; %d held, want %d; %d unsettled; next %d, end %d", l.Start(), start, l.held, held, len(seen), l.next, l.end)
+	if l.Start() != start || l.unacked != held || len(seen) != held+l.pending() || l.next > l.end {
+		t.Fatalf("start %d, want %d; %d held, want %d; %d unsettled; next %d, end %d", l.Start(), start, l.unacked, held, len(seen), l.next, l.end)
 	}
 }
 

@@ -36,7 +36,7 @@ type Location struct {
 	Reason   Reason // for StateDead
 }
 
-func (r *record) place(s State) Location {
+func (r *record) location(s State) Location {
 	p := Location{State: s, Count: r.count, Failures: uint32(r.failures), Priority: r.priority}
 	if s == StateDead {
 		p.Reason = r.mark.reason()
@@ -71,16 +71,16 @@ func (l *Ledger) Locate(offsets []int64) []Location {
 	}
 	l.eachHolder(func(who Consumer, c *consumer) {
 		if missing > 0 {
-			c.held.each(0, func(d *delivery) bool { return note(d.offset, func() Location { return d.placeAt(who) }) })
+			c.unacked.each(0, func(d *delivery) bool { return note(d.offset, func() Location { return d.locationAt(who) }) })
 		}
 	})
 	if missing > 0 {
-		l.ready.each(func(r *returned) bool { return note(r.offset, func() Location { return r.place(StateReady) }) })
+		l.ready.each(func(r *pendingRecord) bool { return note(r.offset, func() Location { return r.location(StateReady) }) })
 	}
 	if missing > 0 {
-		l.delayed.each(func(r *returned) bool {
+		l.delayed.each(func(r *pendingRecord) bool {
 			return note(r.offset, func() Location {
-				p := r.place(StateDelayed)
+				p := r.location(StateDelayed)
 				p.Due = r.due
 				return p
 			})
@@ -89,10 +89,10 @@ func (l *Ledger) Locate(offsets []int64) []Location {
 	return places
 }
 
-func (d *delivery) placeAt(who Consumer) Location {
-	p := d.place(StateUnacked)
+func (d *delivery) locationAt(who Consumer) Location {
+	p := d.location(StateUnacked)
 	if who == Republisher {
-		p = d.place(StateDead)
+		p = d.location(StateDead)
 	}
 	p.Consumer, p.Number = who, d.number
 	return p
@@ -100,7 +100,7 @@ func (d *delivery) placeAt(who Consumer) Location {
 
 // eachHolder calls f for the Republisher and all consumers, in no particular order.
 func (l *Ledger) eachHolder(f func(Consumer, *consumer)) {
-	f(Republisher, &l.worker)
+	f(Republisher, &l.republisher)
 	for _, s := range l.sessions {
 		for id, c := range s.consumers {
 			f(Consumer{Session{s.broker, s.number}, id}, c)
@@ -118,8 +118,8 @@ func (l *Ledger) Waiting(from, below int64, limit int) (offsets []int64) {
 		}
 		return true
 	}
-	l.eachHolder(func(_ Consumer, c *consumer) { c.held.each(0, func(d *delivery) bool { return note(d.offset) }) })
-	l.delayed.each(func(r *returned) bool { return note(r.offset) })
+	l.eachHolder(func(_ Consumer, c *consumer) { c.unacked.each(0, func(d *delivery) bool { return note(d.offset) }) })
+	l.delayed.each(func(r *pendingRecord) bool { return note(r.offset) })
 	for _, b := range l.unsettled.from(from) {
 		for rest := b.bits; rest != 0; rest &= rest - 1 {
 			offset := int64(b.number)*64 + int64(bits.TrailingZeros64(rest))
@@ -138,7 +138,7 @@ func (l *Ledger) Waiting(from, below int64, limit int) (offsets []int64) {
 }
 
 // AdmissionEnd returns the offset up to which the pending limit allows records to be admitted.
-func (l *Ledger) AdmissionEnd() int64 { return l.next + int64(max(l.returnedLimit-l.returned(), 0)) }
+func (l *Ledger) AdmissionEnd() int64 { return l.next + int64(max(l.pendingLimit-l.pending(), 0)) }
 
 // from returns the blocks, starting with the one that would contain offset.
 func (u *unsettled) from(offset int64) []block {
@@ -159,8 +159,8 @@ type Tracker struct {
 	died uint64 // the Republisher's last delivery number at the last Update
 
 	// The lastSettled of the consumer that held the record at the last Update.
-	mark uint64
-	last uint64 // the last command of that consumer's session
+	lastSettled uint64
+	last        uint64 // the last command of that consumer's session
 }
 
 // Update locates the record after the ledger has changed, and reports whether it has moved. It is fast if it has not.
@@ -170,10 +170,10 @@ func (t *Tracker) Update(l *Ledger) (moved bool) {
 		t.Location = l.Locate([]int64{t.Offset})[0]
 		moved = t.Location != before
 	}
-	t.died = l.worker.last
+	t.died = l.republisher.last
 	if t.Location.State == StateUnacked {
 		c := l.consumer(t.Location.Consumer)
-		t.mark, t.last = c.mark, c.session.last
+		t.lastSettled, t.last = c.lastSettled, c.session.last
 	}
 	return moved
 }
@@ -181,7 +181,7 @@ func (t *Tracker) Update(l *Ledger) (moved bool) {
 // stays reports whether the record is certain to be at the same location.
 func (t *Tracker) stays(l *Ledger) bool {
 	p := &t.Location
-	among := func(list *returnedList, due int64) bool {
+	among := func(list *pendingList, due int64) bool {
 		k, i, ok := list.locate(due, t.Offset)
 		return ok && list.chunks[k][i].count == p.Count
 	}
@@ -196,14 +196,14 @@ func (t *Tracker) stays(l *Ledger) bool {
 		return among(&l.delayed, p.Due)
 	case StateBlocked:
 		_, head := l.keys.heads[t.Offset]
-		return !head && l.unsettled.has(t.Offset) && l.worker.last == t.died
+		return !head && l.unsettled.has(t.Offset) && l.republisher.last == t.died
 	case StateUnacked, StateDead:
 		c := l.consumer(p.Consumer)
 		if c == nil {
 			return false
 		}
-		i := c.held.from(p.Number)
-		return i < len(c.held.list) && c.held.list[i].number == p.Number && c.held.list[i].offset == t.Offset
+		i := c.unacked.from(p.Number)
+		return i < len(c.unacked.list) && c.unacked.list[i].number == p.Number && c.unacked.list[i].offset == t.Offset
 	}
 	return false
 }
@@ -249,7 +249,7 @@ func (t *Tracker) endsDelivery(c *Command, follows bool) bool {
 	case c.Kind != Settle || c.Consumer != holder.ID:
 		return false
 	case follows: // only the consumer's first Settle in a frame uses this encoding
-		return t.Location.Number > t.mark && within(c.Ranges, t.Location.Number-t.mark)
+		return t.Location.Number > t.lastSettled && within(c.Ranges, t.Location.Number-t.lastSettled)
 	}
 	return within(c.Ranges, t.Location.Number)
 }

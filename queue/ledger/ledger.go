@@ -32,59 +32,59 @@ const (
 //
 // Only the unsettled records below Next are stored individually, so a backlog of any length costs no memory.
 type Ledger struct {
-	time int64 // the leader's clock in Unix ms; never decreases
-	next int64
-	end  int64
-	seen int64 // records below this offset count as redelivered
+	time             int64 // the leader's clock in Unix ms; never decreases
+	next             int64
+	end              int64
+	redeliveredBelow int64 // records below this offset count as redelivered
 
 	// Settings.
-	deliveryLimit int
-	deadLetters   bool
-	single        bool
-	closed        bool
-	heldLimit     int
-	returnedLimit int
-	maxLength     int64 // limit of ready records; -1: none
-	retry         retry
-	screened      bool
-	byKey         bool
-	forward       bool
-	more          bool // a setting or priority that needs balsa.version 7 was used
+	deliveryLimit  int
+	deadLetters    bool
+	single         bool
+	closed         bool
+	unackedLimit   int
+	pendingLimit   int
+	maxLength      int64 // limit of ready records; -1: none
+	retry          retry
+	needsAdmission bool
+	byKey          bool
+	forward        bool
+	extended       bool // a setting or priority that needs balsa.version 7 was used
 
-	sessions []*session // sorted by broker
-	worker   consumer   // holds the dead records
-	attached ranked     // consumers that receive records, in the order in which they attached
-	waiting  ranked     // consumers with credit; the first of a priority has waited longest
-	active   *consumer  // see chooseActive
-	used     bool       // it has ever had a consumer
+	sessions    []*session // sorted by broker
+	republisher consumer   // holds the dead records
+	attached    ranked     // consumers that receive records, in the order in which they attached
+	waiting     ranked     // consumers with credit; the first of a priority has waited longest
+	active      *consumer  // see chooseActive
+	hadConsumer bool       // it has ever had a consumer
 
-	ready   returnedList // sorted by priority: see pendingRecord
-	delayed returnedList
+	ready   pendingList // sorted by priority: see pendingRecord
+	delayed pendingList
 	keys    keys
 
 	// Derived from the fields above.
 	unsettled unsettled
-	held      int // records held by consumers, not counting the Republisher
+	unacked   int // records held by consumers, not counting the Republisher
 	consumers int // length of attached
 	known     int // consumers in all sessions, including canceled ones
 
-	once    []*consumer // consumers attached for the current frame only
-	ended   []record    // scratch space for settle
-	removed int64       // records removed by the current frame
-	stored  int64       // records from this offset on are just arriving: see Delivery.Immediate
-	decoder decoder
-	frames  uint64 // number of frames that this replica has encoded
-	closer  int64  // see ClosedBy
-	traffic struct{ delivered, done uint64 }
+	once     []*consumer // consumers attached for the current frame only
+	ended    []record    // scratch space for settle
+	removed  int64       // records removed by the current frame
+	stored   int64       // records from this offset on are just arriving: see Delivery.Immediate
+	decoder  decoder
+	frames   uint64 // number of frames that this replica has encoded
+	closedBy int64  // see ClosedBy
+	traffic  struct{ delivered, done uint64 }
 }
 
 // retry holds the settings RetryOn, RetryDelay, RetryDelayLimit and RetryBackoff.
-type retry struct{ of, delay, limit, growth int64 }
+type retry struct{ on, delay, limit, backoff int64 }
 
 // New returns the ledger of an empty log.
 func New() *Ledger {
 	return &Ledger{
-		deliveryLimit: noDeliveryLimit, heldLimit: DefaultLimit, returnedLimit: DefaultLimit, maxLength: -1,
+		deliveryLimit: noDeliveryLimit, unackedLimit: DefaultLimit, pendingLimit: DefaultLimit, maxLength: -1,
 		stored: math.MaxInt64, attached: ranked{kind: attached}, waiting: ranked{kind: waiting},
 	}
 }
@@ -114,29 +114,29 @@ func (l *Ledger) Time() int64 { return l.time } // the latest time of a frame, i
 // Ready counts the records that are available to consumers, including those that the leader has not admitted yet.
 func (l *Ledger) Ready() int64 { return int64(l.ready.n) + l.end - l.next }
 
-func (l *Ledger) Unacked() int64    { return int64(l.held) }             // held by consumers
-func (l *Ledger) Delayed() int64    { return int64(l.delayed.n) }        // not due yet
-func (l *Ledger) Blocked() int64    { return int64(l.keys.waiting) }     // waiting for their key
-func (l *Ledger) Dead() int64       { return int64(l.worker.held.held) } // held by the Republisher
-func (l *Ledger) Consumers() int    { return l.consumers }               // attached, and not canceled
-func (l *Ledger) HadConsumer() bool { return l.used }
+func (l *Ledger) Unacked() int64    { return int64(l.unacked) }               // held by consumers
+func (l *Ledger) Delayed() int64    { return int64(l.delayed.n) }             // not due yet
+func (l *Ledger) Blocked() int64    { return int64(l.keys.waiting) }          // waiting for their key
+func (l *Ledger) Dead() int64       { return int64(l.republisher.unacked.n) } // held by the Republisher
+func (l *Ledger) Consumers() int    { return l.consumers }                    // attached, and not canceled
+func (l *Ledger) HadConsumer() bool { return l.hadConsumer }
 func (l *Ledger) Closed() bool      { return l.closed }
 
 // Traffic returns the number of deliveries and acknowledgements since this replica was opened.
 func (l *Ledger) Traffic() (delivered, done uint64) { return l.traffic.delivered, l.traffic.done }
 
 // ClosedBy returns the identifier in the command that closed the ledger, or 0 if it is unknown. Snapshots omit it.
-func (l *Ledger) ClosedBy() int64 { return l.closer }
+func (l *Ledger) ClosedBy() int64 { return l.closedBy }
 
 // Memory estimates the ledger's size in bytes. Records at or above Next cost nothing.
 func (l *Ledger) Memory() int64 {
 	const perRecord, perKey, perConsumer = 32, 200, 300 // including the spare capacity of lists
-	return perRecord*int64(l.held+l.returned()) + perKey*int64(len(l.keys.heads)) + perConsumer*int64(l.known)
+	return perRecord*int64(l.unacked+l.pending()) + perKey*int64(len(l.keys.heads)) + perConsumer*int64(l.known)
 }
 
 // Unadmitted returns how many records are waiting for an Admit. It is 0 while the pending limit is reached.
 func (l *Ledger) Unadmitted() int64 {
-	if !l.screened || l.returned() >= l.returnedLimit {
+	if !l.needsAdmission || l.pending() >= l.pendingLimit {
 		return 0
 	}
 	return l.end - l.next
@@ -144,7 +144,7 @@ func (l *Ledger) Unadmitted() int64 {
 
 // EachDelayed calls f for the delayed records in the order of their due times, until f returns false.
 func (l *Ledger) EachDelayed(f func(offset, due int64) bool) {
-	l.delayed.each(func(r *returned) bool { return f(r.offset, r.due) })
+	l.delayed.each(func(r *pendingRecord) bool { return f(r.offset, r.due) })
 }
 
 // DelayedUntil reports whether the record at offset is delayed until exactly due.
@@ -226,15 +226,15 @@ func (l *Ledger) EachUnacked(c Consumer, after uint64, f func(Delivery) bool) {
 	if found == nil || after >= found.last {
 		return
 	}
-	found.held.each(after+1, func(d *delivery) bool {
-		return f(Delivery{Number: d.number, Offset: d.offset, Count: d.count, Failures: uint32(d.failures), Reason: d.mark.reason(), Immediate: d.mark.prompt()})
+	found.unacked.each(after+1, func(d *delivery) bool {
+		return f(Delivery{Number: d.number, Offset: d.offset, Count: d.count, Failures: uint32(d.failures), Reason: d.mark.reason(), Immediate: d.mark.isImmediate()})
 	})
 }
 
 // OldestReady returns up to n of the first ready records below offset below, as ranges for a Remove command. A command
 // has a limited number of ranges, so call it again after that is applied.
 func (l *Ledger) OldestReady(n, below int64) (ranges []Range) {
-	l.ready.each(func(r *returned) bool {
+	l.ready.each(func(r *pendingRecord) bool {
 		if n <= 0 || r.offset >= below {
 			return false
 		}

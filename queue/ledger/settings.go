@@ -2,7 +2,7 @@ package ledger
 
 // set changes a setting. Out-of-range values are clamped instead of rejected, so every replica handles them alike.
 func (l *Ledger) set(s Setting, value int64) {
-	l.more = l.more || s >= NeedsAdmission
+	l.extended = l.extended || s >= NeedsAdmission
 	switch s {
 	case DeliveryLimit:
 		if value < 0 {
@@ -22,27 +22,27 @@ func (l *Ledger) set(s Setting, value int64) {
 		for _, s := range l.sessions {
 			l.endSession(s, Released)
 		}
-		l.seen = l.end
+		l.redeliveredBelow = l.end
 	case UnackedLimit:
-		l.heldLimit = int(min(max(value, 1), MaxLimit))
+		l.unackedLimit = int(min(max(value, 1), MaxLimit))
 	case PendingLimit:
-		l.returnedLimit = int(min(max(value, 1), MaxLimit))
+		l.pendingLimit = int(min(max(value, 1), MaxLimit))
 	case MaxLength:
 		l.maxLength = max(value, -1)
 	case RetryOn:
-		l.retry.of = value & (RetryReleased | RetryModified)
+		l.retry.on = value & (RetryReleased | RetryModified)
 	case RetryDelay:
 		l.retry.delay = min(max(value, 0), maxDelay)
 	case RetryDelayLimit:
 		l.retry.limit = min(max(value, 0), maxDelay)
 	case NeedsAdmission:
-		l.screened = value != 0
+		l.needsAdmission = value != 0
 	case OrderByKey:
 		l.byKey = value != 0
 	case Forward:
 		l.forward = value != 0
 	case RetryBackoff:
-		l.retry.growth = min(max(value, BackoffLinear), BackoffRocketMQ)
+		l.retry.backoff = min(max(value, BackoffLinear), BackoffRocketMQ)
 	}
 }
 
@@ -54,12 +54,12 @@ var rocketMQRetries = [...]int64{10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 
 
 // due returns when a record that is requeued now may be redelivered. 0 means immediately.
 func (r *retry) due(now int64, outcome Outcome, failures uint16) int64 {
-	if r.of&RetryReleased == 0 && outcome == Released || r.of&RetryModified == 0 && outcome == Modified {
+	if r.on&RetryReleased == 0 && outcome == Released || r.on&RetryModified == 0 && outcome == Modified {
 		return 0
 	}
 	n := int(max(failures, 1))
 	delay := r.delay * int64(n)
-	switch r.growth {
+	switch r.backoff {
 	case BackoffExponential:
 		delay = maxDelay
 		if shift := min(n-1, 40); r.delay <= maxDelay>>shift {
@@ -89,25 +89,25 @@ func (l *Ledger) Setting(s Setting) int64 {
 	case Closed:
 		return number(l.closed)
 	case UnackedLimit:
-		return int64(l.heldLimit)
+		return int64(l.unackedLimit)
 	case PendingLimit:
-		return int64(l.returnedLimit)
+		return int64(l.pendingLimit)
 	case MaxLength:
 		return l.maxLength
 	case RetryOn:
-		return l.retry.of
+		return l.retry.on
 	case RetryDelay:
 		return l.retry.delay
 	case RetryDelayLimit:
 		return l.retry.limit
 	case NeedsAdmission:
-		return number(l.screened)
+		return number(l.needsAdmission)
 	case OrderByKey:
 		return number(l.byKey)
 	case Forward:
 		return number(l.forward)
 	case RetryBackoff:
-		return l.retry.growth
+		return l.retry.backoff
 	}
 	return 0
 }
@@ -122,11 +122,11 @@ func number(b bool) int64 {
 func (l *Ledger) close(condition int64) {
 	switch {
 	case condition == 0:
-		l.closed, l.closer = false, 0
+		l.closed, l.closedBy = false, 0
 	case condition&CloseUnused != 0 && l.consumers > 0:
 	case condition&CloseEmpty != 0 && l.Ready()+l.Delayed()+l.Dead() > 0:
 	default:
-		l.closed, l.closer = true, condition>>CloseBits
+		l.closed, l.closedBy = true, condition>>CloseBits
 	}
 }
 
@@ -134,22 +134,22 @@ func (l *Ledger) close(condition int64) {
 // Republisher keeps its records below start. Delivery numbers are not reused, so a late settlement has no effect (rule
 // Q2).
 func (l *Ledger) restart(start int64) {
-	l.seen = max(l.seen, l.next)
-	l.next, l.held = start, 0
-	l.ready, l.delayed, l.keys = returnedList{}, returnedList{}, keys{}
+	l.redeliveredBelow = max(l.redeliveredBelow, l.next)
+	l.next, l.unacked = start, 0
+	l.ready, l.delayed, l.keys = pendingList{}, pendingList{}, keys{}
 	for _, s := range l.sessions {
 		for _, c := range s.sorted() {
-			c.held = deliveries{}
+			c.unacked = deliveries{}
 			l.forget(c)
 		}
 	}
 	l.attached.each(l.refresh)
-	dead := l.worker.held
-	l.worker.held = deliveries{}
+	dead := l.republisher.unacked
+	l.republisher.unacked = deliveries{}
 	var offsets []int64
 	dead.each(0, func(d *delivery) bool {
 		if d.offset < start {
-			l.worker.held.push(*d)
+			l.republisher.unacked.push(*d)
 			offsets = append(offsets, d.offset)
 		}
 		return true

@@ -42,26 +42,26 @@ const (
 	stateClosed      = 4
 	stateUsed        = 8
 
-	stateScreened = 1
-	stateByKey    = 2
-	stateForward  = 4
-	stateGrowth   = 8
+	stateNeedsAdmission = 1
+	stateByKey          = 2
+	stateForward        = 4
+	stateBackoff        = 8
 )
 
 // Snapshot encodes the state.
 func (l *Ledger) Snapshot() []byte {
-	w := writer{b: make([]byte, 0, 128+6*(l.held+l.returned())), more: l.more}
-	w.b = append(w.b, 1+flag(w.more, 1))
-	w.numbers(uint64(l.time), uint64(l.end), uint64(l.next), uint64(l.seen))
-	w.numbers(uint64(l.deliveryLimit), uint64(l.heldLimit), uint64(l.returnedLimit))
+	w := writer{b: make([]byte, 0, 128+6*(l.unacked+l.pending())), extended: l.extended}
+	w.b = append(w.b, 1+flag(w.extended, 1))
+	w.numbers(uint64(l.time), uint64(l.end), uint64(l.next), uint64(l.redeliveredBelow))
+	w.numbers(uint64(l.deliveryLimit), uint64(l.unackedLimit), uint64(l.pendingLimit))
 	w.signed(l.maxLength)
-	w.numbers(uint64(l.retry.of), uint64(l.retry.delay), uint64(l.retry.limit))
-	w.b = append(w.b, flag(l.deadLetters, stateDeadLetters)|flag(l.single, stateSingle)|flag(l.closed, stateClosed)|flag(l.used, stateUsed))
-	if w.more {
-		w.b = append(w.b, flag(l.screened, stateScreened)|flag(l.byKey, stateByKey)|flag(l.forward, stateForward)|byte(l.retry.growth)*stateGrowth)
+	w.numbers(uint64(l.retry.on), uint64(l.retry.delay), uint64(l.retry.limit))
+	w.b = append(w.b, flag(l.deadLetters, stateDeadLetters)|flag(l.single, stateSingle)|flag(l.closed, stateClosed)|flag(l.hadConsumer, stateUsed))
+	if w.extended {
+		w.b = append(w.b, flag(l.needsAdmission, stateNeedsAdmission)|flag(l.byKey, stateByKey)|flag(l.forward, stateForward)|byte(l.retry.backoff)*stateBackoff)
 	}
-	w.numbers(l.worker.last)
-	w.deliveries(&l.worker.held)
+	w.numbers(l.republisher.last)
+	w.deliveries(&l.republisher.unacked)
 
 	places := make(map[*consumer]uint64, l.known)
 	w.numbers(uint64(len(l.sessions)))
@@ -75,16 +75,16 @@ func (l *Ledger) Snapshot() []byte {
 			places[c] = uint64(len(places))
 			w.numbers(c.id-before, uint64(c.prefetch))
 			w.b = append(w.b, flag(c.exclusive, 1))
-			if w.more {
+			if w.extended {
 				w.signed(int64(c.priority))
 			}
-			w.numbers(c.last, c.mark)
-			w.deliveries(&c.held)
+			w.numbers(c.last, c.lastSettled)
+			w.deliveries(&c.unacked)
 			before = c.id
 		}
 	}
 	w.list(&l.attached, places)
-	if w.more {
+	if w.extended {
 		active := uint64(0)
 		if l.active != nil {
 			active = places[l.active] + 1
@@ -95,23 +95,23 @@ func (l *Ledger) Snapshot() []byte {
 
 	w.numbers(uint64(l.ready.n))
 	before := int64(0)
-	l.ready.each(func(r *returned) bool {
+	l.ready.each(func(r *pendingRecord) bool {
 		w.numbers(uint64(r.offset - before))
 		w.record(&r.record)
-		if !w.more { // with priorities, ready records are not in offset order
+		if !w.extended { // with priorities, ready records are not in offset order
 			before = r.offset
 		}
 		return true
 	})
 	w.numbers(uint64(l.delayed.n))
 	before = 0
-	l.delayed.each(func(r *returned) bool {
+	l.delayed.each(func(r *pendingRecord) bool {
 		w.numbers(uint64(r.due-before), uint64(r.offset))
 		w.record(&r.record)
 		before = r.due
 		return true
 	})
-	if w.more {
+	if w.extended {
 		w.keys(&l.keys)
 	}
 	return w.b
@@ -125,8 +125,8 @@ func flag(set bool, bit byte) byte {
 }
 
 type writer struct {
-	b    []byte
-	more bool // version 2
+	b        []byte
+	extended bool // version 2
 }
 
 func (w *writer) keys(k *keys) {
@@ -136,9 +136,9 @@ func (w *writer) keys(k *keys) {
 		heads[key] = offset
 	}
 	for _, key := range slices.Sorted(maps.Keys(heads)) {
-		w.numbers(key, uint64(heads[key]), uint64(len(k.behind[key])))
+		w.numbers(key, uint64(heads[key]), uint64(len(k.blocked[key])))
 		before := int64(0)
-		for _, p := range k.behind[key] {
+		for _, p := range k.blocked[key] {
 			w.numbers(uint64(p.offset - before))
 			w.signed(p.due)
 			w.record(&p.record)
@@ -157,8 +157,8 @@ func (w *writer) signed(n int64) { w.b = binary.AppendVarint(w.b, n) }
 
 func (w *writer) record(r *record) {
 	reason := r.mark.reason()
-	w.numbers(uint64(r.count)<<3 | uint64(flag(r.failures > 0, 1)|flag(reason > 0, 2)|flag(r.mark.prompt(), 4)))
-	if w.more {
+	w.numbers(uint64(r.count)<<3 | uint64(flag(r.failures > 0, 1)|flag(reason > 0, 2)|flag(r.mark.isImmediate(), 4)))
+	if w.extended {
 		w.b = append(w.b, r.priority)
 	}
 	if r.failures > 0 {
@@ -170,7 +170,7 @@ func (w *writer) record(r *record) {
 }
 
 func (w *writer) deliveries(d *deliveries) {
-	w.numbers(uint64(d.held))
+	w.numbers(uint64(d.n))
 	number, offset := uint64(0), int64(0)
 	d.each(0, func(x *delivery) bool {
 		w.numbers(x.number - number)
@@ -198,7 +198,7 @@ func (l *Ledger) Restore(b []byte) error {
 	if b[0] == 0 || b[0] > snapshotVersion {
 		return fmt.Errorf("%w: a snapshot of version %d", ErrCorrupt, b[0])
 	}
-	r := reader{Reader: fields.Reader{Rest: b[1:]}, l: New(), more: b[0] == 2}
+	r := reader{Reader: fields.Reader{Rest: b[1:]}, l: New(), extended: b[0] == 2}
 	r.all()
 	if r.Bad || len(r.Rest) > 0 {
 		return fmt.Errorf("%w: a snapshot that contradicts itself", ErrCorrupt)
@@ -210,10 +210,10 @@ func (l *Ledger) Restore(b []byte) error {
 // reader decodes and validates a snapshot. It accepts only states that a log could produce, or that behave like one.
 type reader struct {
 	fields.Reader
-	l       *Ledger
-	more    bool    // version 2
-	offsets []int64 // the offsets of all unsettled records
-	places  []*consumer
+	l        *Ledger
+	extended bool    // version 2
+	offsets  []int64 // the offsets of all unsettled records
+	places   []*consumer
 }
 
 func (r *reader) must(ok bool) {
@@ -239,51 +239,51 @@ func (r *reader) flags(all byte) byte {
 }
 
 // maxNumber limits all counts, offsets and times, so that the sum of two fits into 64 bits.
-const most = 1 << 62
+const maxNumber = 1 << 62
 
 func (r *reader) all() {
 	l := r.l
-	l.time, l.end = int64(r.number(most)), int64(r.number(most))
-	l.next, l.seen = int64(r.number(uint64(l.end))), int64(r.number(uint64(l.end)))
-	l.deliveryLimit, l.heldLimit, l.returnedLimit = int(r.number(noDeliveryLimit)), int(r.number(MaxLimit)), int(r.number(MaxLimit))
-	r.must(l.heldLimit > 0 && l.returnedLimit > 0)
+	l.time, l.end = int64(r.number(maxNumber)), int64(r.number(maxNumber))
+	l.next, l.redeliveredBelow = int64(r.number(uint64(l.end))), int64(r.number(uint64(l.end)))
+	l.deliveryLimit, l.unackedLimit, l.pendingLimit = int(r.number(noDeliveryLimit)), int(r.number(MaxLimit)), int(r.number(MaxLimit))
+	r.must(l.unackedLimit > 0 && l.pendingLimit > 0)
 	l.maxLength = r.Varint()
 	r.must(l.maxLength >= -1)
-	l.retry = retry{of: int64(r.number(RetryReleased | RetryModified)), delay: int64(r.number(maxDelay)), limit: int64(r.number(maxDelay))}
+	l.retry = retry{on: int64(r.number(RetryReleased | RetryModified)), delay: int64(r.number(maxDelay)), limit: int64(r.number(maxDelay))}
 	flags := r.flags(15)
 	l.deadLetters, l.single = flags&stateDeadLetters != 0, flags&stateSingle != 0
-	l.closed, l.used = flags&stateClosed != 0, flags&stateUsed != 0
-	if r.more {
-		more := r.flags(BackoffRocketMQ*stateGrowth + 7)
-		l.retry.growth = int64(more / stateGrowth)
-		l.more, l.screened, l.byKey, l.forward = true, more&stateScreened != 0, more&stateByKey != 0, more&stateForward != 0
+	l.closed, l.hadConsumer = flags&stateClosed != 0, flags&stateUsed != 0
+	if r.extended {
+		more := r.flags(BackoffRocketMQ*stateBackoff + 7)
+		l.retry.backoff = int64(more / stateBackoff)
+		l.extended, l.needsAdmission, l.byKey, l.forward = true, more&stateNeedsAdmission != 0, more&stateByKey != 0, more&stateForward != 0
 	}
-	l.worker.last = r.number(most)
-	r.deliveries(&l.worker)
+	l.republisher.last = r.number(maxNumber)
+	r.deliveries(&l.republisher)
 	for range r.Count(r.Uvarint(), 5) {
 		r.session()
 	}
 	r.lists()
 
-	before := returned{due: -1 << 10}
+	before := pendingRecord{due: -1 << 10}
 	for range r.Count(r.Uvarint(), 2) {
-		offset := int64(r.number(most))
-		if !r.more {
+		offset := int64(r.number(maxNumber))
+		if !r.extended {
 			offset += before.offset
 		}
 		x := r.record(offset)
-		next := returned{-int64(x.priority), x}
+		next := pendingRecord{-int64(x.priority), x}
 		r.must(before.before(next.due, offset))
 		before = next
 		l.ready.insert(next)
 	}
 	due := int64(0)
 	for range r.Count(r.Uvarint(), 3) {
-		due += int64(r.number(most))
-		r.must(due > l.time && due <= most)
-		l.delayed.insert(returned{due, r.record(int64(r.number(most)))})
+		due += int64(r.number(maxNumber))
+		r.must(due > l.time && due <= maxNumber)
+		l.delayed.insert(pendingRecord{due, r.record(int64(r.number(maxNumber)))})
 	}
-	if r.more {
+	if r.extended {
 		r.keys()
 	}
 	if r.Bad {
@@ -299,21 +299,21 @@ func (r *reader) all() {
 func (r *reader) keys() {
 	k, last := &r.l.keys, uint64(0)
 	for range r.Count(r.Uvarint(), 3) {
-		key, head := r.Uvarint(), int64(r.number(most))
+		key, head := r.Uvarint(), int64(r.number(maxNumber))
 		r.must(key > last && head < r.l.next)
 		last = key
 		if r.Bad {
 			return
 		}
 		_, twice := k.heads[head]
-		r.must(!twice && !k.postpone(key, record{offset: head}, 0))
+		r.must(!twice && !k.block(key, record{offset: head}, 0))
 		offset := int64(0)
 		for i := range r.Count(r.Uvarint(), 4) {
-			gap := int64(r.number(most))
+			gap := int64(r.number(maxNumber))
 			r.must(i == 0 || gap > 0)
 			offset += gap
 			due := r.Varint()
-			k.postpone(key, r.record(offset), due)
+			k.block(key, r.record(offset), due)
 		}
 	}
 }
@@ -325,7 +325,7 @@ func (r *reader) session() {
 	if n := len(r.l.sessions); n > 0 {
 		r.must(r.l.sessions[n-1].broker < s.broker)
 	}
-	s.number, s.last, s.open = r.Uvarint(), r.number(most), r.flags(1) == 1
+	s.number, s.last, s.open = r.Uvarint(), r.number(maxNumber), r.flags(1) == 1
 	r.must(s.number > 0 && s.last > 0)
 	r.l.sessions = append(r.l.sessions, s)
 	id := uint64(0)
@@ -334,22 +334,22 @@ func (r *reader) session() {
 		r.must(s.open && c.id > id)
 		id = c.id
 		c.prefetch, c.exclusive = int(r.number(1<<32-1)), r.flags(1) == 1
-		if r.more {
+		if r.extended {
 			priority := r.Varint()
 			c.priority = int32(priority)
 			r.must(int64(c.priority) == priority)
 		}
-		c.last, c.mark = r.number(most), r.Uvarint()
+		c.last, c.lastSettled = r.number(maxNumber), r.Uvarint()
 		r.deliveries(c)
-		r.must(c.prefetch > 0 || c.held.held > 0 && !c.exclusive)
+		r.must(c.prefetch > 0 || c.unacked.n > 0 && !c.exclusive)
 		if r.Bad {
 			return
 		}
-		r.l.held += c.held.held
+		r.l.unacked += c.unacked.n
 		r.l.known++
 		s.consumers[id] = c
 		r.places = append(r.places, c)
-		if c.held.held > 0 {
+		if c.unacked.n > 0 {
 			s.fresh.push(c)
 		}
 	}
@@ -366,12 +366,12 @@ func (r *reader) lists() {
 		}
 	}
 	l.active = l.attached.first()
-	if r.more {
+	if r.extended {
 		n := r.number(uint64(len(r.places)))
 		r.must((n > 0) == (l.active != nil))
 		if n > 0 && r.places[n-1] != l.active {
 			l.active = r.places[n-1]
-			r.must(l.active.links[attached].in && l.active.held.held > 0)
+			r.must(l.active.links[attached].in && l.active.unacked.n > 0)
 		}
 	}
 	waiting := r.Count(r.Uvarint(), 1)
@@ -404,9 +404,9 @@ func (r *reader) record(offset int64) record {
 	n := r.Uvarint()
 	x := record{offset: offset, count: uint32(n >> 3)}
 	if n&4 != 0 {
-		x.mark = promptly
+		x.mark = immediate
 	}
-	if r.more {
+	if r.extended {
 		x.priority = r.Byte()
 	}
 	r.must(n>>3 <= 1<<32-1 && offset >= 0 && offset < r.l.next)
@@ -430,7 +430,7 @@ func (r *reader) deliveries(c *consumer) {
 		number += r.Uvarint()
 		offset += r.Varint()
 		r.must(number > before && number <= c.last)
-		c.held.push(delivery{number, r.record(offset)})
+		c.unacked.push(delivery{number, r.record(offset)})
 		if r.Bad {
 			return
 		}

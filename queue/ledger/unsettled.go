@@ -58,12 +58,12 @@ func (u *unsettled) remove(offset int64) {
 		i = u.head + sort.Search(len(rest), func(k int) bool { return rest[k].number >= number })
 	}
 	if u.blocks[i].bits &^= 1 << (offset % 64); u.blocks[i].bits == 0 {
-		u.tidy()
+		u.compact()
 	}
 }
 
 // compact is called when a block has become empty. It drops empty blocks when that is worthwhile.
-func (u *unsettled) tidy() {
+func (u *unsettled) compact() {
 	u.empty++
 	for u.head < len(u.blocks) && u.blocks[u.head].bits == 0 {
 		u.head++

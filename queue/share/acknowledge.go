@@ -26,7 +26,7 @@ type Ack struct {
 // Wait returns nil when a change is committed. After an error, it may or may not be committed.
 type Wait func(ctx context.Context) error
 
-func (b *book) acknowledge(c *Session, acks []Ack, set *settings) (Wait, error) {
+func (b *sharePartition) acknowledge(c *Session, acks []Ack, set *settings) (Wait, error) {
 	l := b.l
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -44,7 +44,7 @@ func (b *book) acknowledge(c *Session, acks []Ack, set *settings) (Wait, error) 
 			if s.holder != c {
 				continue // below the start offset
 			}
-			b.decide(s, a.Outcome, until, set)
+			b.applyAck(s, a.Outcome, until, set)
 			if a.Outcome == Reject && set.DeadLetterTopic != "" {
 				letters = append(letters, s)
 			}
@@ -63,7 +63,7 @@ func (b *book) acknowledge(c *Session, acks []Ack, set *settings) (Wait, error) 
 }
 
 // holds reports whether a session holds all records from first to last.
-func (b *book) holds(c *Session, first, last int64) bool {
+func (b *sharePartition) holds(c *Session, first, last int64) bool {
 	spans := b.ledger.spans
 	for i := b.ledger.from(first); first <= last; i++ {
 		if i == len(spans) || spans[i].first > first || spans[i].holder != c {
@@ -75,7 +75,7 @@ func (b *book) holds(c *Session, first, last int64) bool {
 }
 
 // applyAck applies an outcome to records that a session holds.
-func (b *book) decide(s span, outcome Outcome, until time.Time, set *settings) {
+func (b *sharePartition) applyAck(s span, outcome Outcome, until time.Time, set *settings) {
 	switch outcome {
 	case Accept:
 		b.l.s.count(acceptedRecords, s.size())
@@ -86,10 +86,10 @@ func (b *book) decide(s span, outcome Outcome, until time.Time, set *settings) {
 		b.fail(s, set)
 	case Reject:
 		b.l.s.count(rejectedRecords, s.size())
-		b.kill(s, rejected, set)
+		b.archive(s, rejected, set)
 	case Renew:
 		s.until = until
 		b.ledger.write(s) // locks are not logged
-		b.watch(until)
+		b.scheduleExpiry(until)
 	}
 }

@@ -77,7 +77,7 @@ var alreadyClosed = func() chan struct{} {
 	return c
 }()
 
-func (b *book) acquire(c *Session, limits Limits) (Delivery, error) {
+func (b *sharePartition) acquire(c *Session, limits Limits) (Delivery, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.ledger == nil || c.isClosed() {
@@ -107,14 +107,14 @@ func (b *book) acquire(c *Session, limits Limits) (Delivery, error) {
 		return a.Delivery, err
 	}
 	c.s.count(acquiredRecords, a.Records)
-	b.watch(a.until)
+	b.scheduleExpiry(a.until)
 	return a.Delivery, nil // if there was an error, the next call will report it
 }
 
 // acquisition is the state of one call of Acquire, which holds the share partition's lock.
 type acquisition struct {
 	Delivery
-	b      *book
+	b      *sharePartition
 	holder *Session
 	limits Limits
 	set    *settings
@@ -166,21 +166,21 @@ func (a *acquisition) run() error {
 func (a *acquisition) candidate(at int64) (span, bool) {
 	ledger := a.b.ledger
 	for i := ledger.from(at); i < len(ledger.spans); i++ {
-		if s := &ledger.spans[i]; s.ready() && !a.leaves(s) {
+		if s := &ledger.spans[i]; s.ready() && !a.defersToOthers(s) {
 			want := s.cut(at, a.batches.End-1)
 			return want, want.first <= want.last
 		}
 	}
-	fresh := span{first: ledger.next, last: a.batches.End - 1, state: state{fate: open}}
+	fresh := span{first: ledger.next, last: a.batches.End - 1, state: state{status: open}}
 	return fresh, fresh.first <= fresh.last && ledger.unsettled < a.set.MaxLocks
 }
 
 // defersToOthers reports whether the session must leave ready records to other sessions for now. See othersFirst.
-func (a *acquisition) leaves(s *span) bool {
+func (a *acquisition) defersToOthers(s *span) bool {
 	if s.failed != a.holder || len(a.b.sessions) == 1 || !time.Now().Before(s.until) {
 		return false
 	}
-	a.b.watch(s.until)
+	a.b.scheduleExpiry(s.until)
 	return true
 }
 

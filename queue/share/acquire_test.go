@@ -107,7 +107,7 @@ func TestLogStartPassesALedger(t *testing.T) {
 	must(t, w.ack(c, Ack{3, 3, Accept}))
 	w.refuseLetters(nil)
 	must(t, wait(w.ctx))
-	until(t, "the rejected record is settled", func() bool { return w.leader().standing(w.ctx, "g").Start > 1 })
+	until(t, "the rejected record is settled", func() bool { return w.leader().offsets(w.ctx, "g").Start > 1 })
 	if got := w.written(); got != "1:" {
 		t.Errorf("letters: %q", got)
 	}
@@ -136,7 +136,7 @@ func TestRandomSessions(t *testing.T) {
 		for slices.ContainsFunc(m.records, func(r modelRecord) bool { return !r.over }) && w.ctx.Err() == nil {
 			m.step()
 		}
-		until(t, "all letters", func() bool { return w.leader().standing(w.ctx, "g").Lag == 0 })
+		until(t, "all letters", func() bool { return w.leader().offsets(w.ctx, "g").Lag == 0 })
 		if len(w.letters) != m.dead || len(slices.Compact(slices.Sorted(slices.Values(w.letters)))) != m.dead {
 			t.Errorf("seed %d: %d letters for %d dead records", seed, len(w.letters), m.dead)
 		}

@@ -33,7 +33,7 @@ const (
 // ErrNoLeader is the error of a Standing if no leader has answered in time.
 var ErrNoLeader = errors.New("the leader of the partition does not answer")
 
-func appendQuestion(group string, keys ...meta.PartitionKey) []byte {
+func appendRequest(group string, keys ...meta.PartitionKey) []byte {
 	b := appendString(nil, group)
 	for _, k := range keys {
 		b = binary.BigEndian.AppendUint32(append(b, k.Topic[:]...), uint32(k.Partition))
@@ -41,7 +41,7 @@ func appendQuestion(group string, keys ...meta.PartitionKey) []byte {
 	return b
 }
 
-func readQuestion(b []byte) (group string, keys []meta.PartitionKey, err error) {
+func readRequest(b []byte) (group string, keys []meta.PartitionKey, err error) {
 	r := &fields.Reader{Rest: b}
 	group = readString(r)
 	for len(r.Rest) > 0 && len(keys) < maxAsked {
@@ -71,7 +71,7 @@ func (s *Service) callCoordinator(ctx context.Context, group string, key meta.Pa
 	if err != nil {
 		return Grant{}, err
 	}
-	answer, err := s.node.Call(ctx, node, wire.KindGrant, appendQuestion(group, key))
+	answer, err := s.node.Call(ctx, node, wire.KindGrant, appendRequest(group, key))
 	if err != nil {
 		return Grant{}, err
 	}
@@ -84,7 +84,7 @@ func (s *Service) callCoordinator(ctx context.Context, group string, key meta.Pa
 }
 
 func (s *Service) serveGrant(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
-	group, keys, err := readQuestion(payload)
+	group, keys, err := readRequest(payload)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func (s *Service) serveGrant(ctx context.Context, _ int32, payload []byte) ([]by
 func (s *Service) Standings(ctx context.Context, group string, keys []meta.PartitionKey) map[meta.PartitionKey]Standing {
 	all := make(map[meta.PartitionKey]Standing, len(keys))
 	for _, k := range keys {
-		all[k] = failedStanding(ErrNoLeader)
+		all[k] = failedOffsets(ErrNoLeader)
 	}
 	for wait := 10 * time.Millisecond; ; wait = min(2*wait, retryPause) {
 		byLeader, missing := map[int32][]meta.PartitionKey{}, false
@@ -140,7 +140,7 @@ func (s *Service) Standings(ctx context.Context, group string, keys []meta.Parti
 func (s *Service) askStandings(ctx context.Context, node int32, group string, keys []meta.PartitionKey) map[meta.PartitionKey]Standing {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	answer, err := s.node.Call(ctx, node, wire.KindShares, appendQuestion(group, keys...))
+	answer, err := s.node.Call(ctx, node, wire.KindShares, appendRequest(group, keys...))
 	if err != nil {
 		return nil
 	}
@@ -155,7 +155,7 @@ func (s *Service) askStandings(ctx context.Context, node int32, group string, ke
 }
 
 func (s *Service) serveStandings(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
-	group, keys, err := readQuestion(payload)
+	group, keys, err := readRequest(payload)
 	if err != nil {
 		return nil, err
 	}
@@ -167,9 +167,9 @@ func (s *Service) serveStandings(ctx context.Context, _ int32, payload []byte) (
 	for i, k := range keys {
 		g.Go(func() error {
 			if l, err := s.lead(k); err != nil {
-				standings[i] = failedStanding(err)
+				standings[i] = failedOffsets(err)
 			} else {
-				standings[i] = l.standing(ctx, group)
+				standings[i] = l.offsets(ctx, group)
 			}
 			return nil
 		})

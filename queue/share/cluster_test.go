@@ -82,7 +82,7 @@ func (w *world) start(i int) {
 	must(w.t, err)
 	s := New(Options{})
 	s.store = w.store
-	s.tendEvery, s.wholeEvery = 20*time.Millisecond, 1000
+	s.maintainEvery, s.snapshotEvery = 20*time.Millisecond, 1000
 	n, err := cluster.Start(w.ctx, cluster.Options{
 		NodeID: int32(i + 1), DataDir: w.dirs[i], ClusterListen: loopback.Any(w.t), GossipListen: loopback.Any(w.t), Join: slices.Clone(w.join),
 		BootstrapExpect: len(w.brokers), Version: "test", Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9000 + int32(i)}},
@@ -170,7 +170,7 @@ func (w *world) set(pairs ...string) {
 	n.Everywhere(w.ctx)
 }
 
-func (w *world) leader() (l *lead) {
+func (w *world) leader() (l *leadership) {
 	w.t.Helper()
 	until(w.t, "a leader", func() bool {
 		for _, b := range w.brokers {
@@ -183,7 +183,7 @@ func (w *world) leader() (l *lead) {
 	return l
 }
 
-func (w *world) index(l *lead) int { return slices.Index(w.brokers, l.s) }
+func (w *world) index(l *leadership) int { return slices.Index(w.brokers, l.s) }
 
 // produce appends one batch with a record for each key. The value of a record is "v" and its key.
 func (w *world) produce(keys ...string) {

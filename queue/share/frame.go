@@ -71,8 +71,8 @@ func appendSpans(b []byte, spans []span) []byte {
 	for i := range spans {
 		s := &spans[i]
 		b = binary.AppendVarint(b, s.first-before)
-		b = append(binary.AppendUvarint(b, uint64(s.last-s.first)), byte(s.fate))
-		if s.fate != settled {
+		b = append(binary.AppendUvarint(b, uint64(s.last-s.first)), byte(s.status))
+		if s.status != settled {
 			b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(s.deliveries)), uint64(s.failures))
 		}
 		before = s.last
@@ -100,8 +100,8 @@ func readSpans(r *fields.Reader, l *ledger) {
 			return
 		}
 		s.last = s.first + readUpTo(r, maxOffset-1-s.first)
-		s.fate = fate(readUpTo(r, int64(exhausted)))
-		if s.fate != settled {
+		s.status = status(readUpTo(r, int64(exhausted)))
+		if s.status != settled {
 			s.deliveries = uint16(readUpTo(r, maxDeliveries))
 			s.failures = uint16(readUpTo(r, maxDeliveries))
 		}

@@ -29,11 +29,11 @@ const (
 // syncGrant asks the coordinator for the group's grant and applies it, unless a request after the tick since has
 // already done so. If the grant has no explicit start offset, only a fetch creates the ledger. So the returned share
 // partition may have no ledger.
-func (l *lead) check(ctx context.Context, group string, since uint64, fetch bool) (*book, error) {
+func (l *leadership) syncGrant(ctx context.Context, group string, since uint64, fetch bool) (*sharePartition, error) {
 	b := l.enter(group)
 	defer l.leave(b)
-	b.asking.Lock()
-	defer b.asking.Unlock()
+	b.grantMu.Lock()
+	defer b.grantMu.Unlock()
 	b.mu.Lock()
 	known := b.checked > since && b.ledger != nil
 	b.mu.Unlock()
@@ -63,32 +63,32 @@ func (l *lead) check(ctx context.Context, group string, since uint64, fetch bool
 }
 
 // enter returns the group's share partition, creating it if necessary. It is not removed before leave is called.
-func (l *lead) enter(group string) *book {
+func (l *leadership) enter(group string) *sharePartition {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	b := l.books[group]
+	b := l.groups[group]
 	if b == nil {
-		b = &book{l: l, group: group, sessions: map[*Session]bool{}}
-		l.books[group] = b
+		b = &sharePartition{l: l, group: group, sessions: map[*Session]bool{}}
+		l.groups[group] = b
 	}
 	b.checkers++
 	return b
 }
 
-func (l *lead) leave(b *book) {
+func (l *leadership) leave(b *sharePartition) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b.checkers--
 	if b.checkers == 0 && b.id == 0 {
-		delete(l.books, b.group)
+		delete(l.groups, b.group)
 	}
 }
 
 // begin creates the ledger.
-func (b *book) begin(ctx context.Context, grant Grant) error {
+func (b *sharePartition) begin(ctx context.Context, grant Grant) error {
 	l := b.l
 	l.mu.Lock()
-	groups := len(l.books)
+	groups := len(l.groups)
 	l.mu.Unlock()
 	if groups > maxGroups {
 		return ErrTooManyGroups
@@ -102,7 +102,7 @@ func (b *book) begin(ctx context.Context, grant Grant) error {
 	return nil
 }
 
-func (b *book) firstOffset(ctx context.Context, grant Grant) (int64, error) {
+func (b *sharePartition) firstOffset(ctx context.Context, grant Grant) (int64, error) {
 	set := b.l.s.settings(b.group)
 	switch {
 	case grant.Start >= 0:
@@ -129,31 +129,31 @@ type Standing struct {
 
 // offsets applies the group's current grant and returns its offsets, after a majority has confirmed the leadership
 // (safety rule 16).
-func (l *lead) standing(ctx context.Context, group string) Standing {
+func (l *leadership) offsets(ctx context.Context, group string) Standing {
 	st := Standing{Epoch: l.epoch}
 	if l.m.queue {
 		var leads bool
 		if st.Start, st.Lag, leads = l.s.queues.Backlog(l.m.key); !leads {
-			return failedStanding(ErrNotLeader)
+			return failedOffsets(ErrNotLeader)
 		}
 	} else {
-		b, err := l.check(ctx, group, l.s.tick(), false)
+		b, err := l.syncGrant(ctx, group, l.s.tick(), false)
 		if err != nil {
-			return failedStanding(err)
+			return failedOffsets(err)
 		}
 		st.Start, st.Lag = b.backlog()
 	}
 	if err := l.latest().wait(ctx); err != nil {
-		return failedStanding(err)
+		return failedOffsets(err)
 	}
 	if err := l.log.VerifyLeader(ctx); err != nil || !l.leads() {
-		return failedStanding(ErrNotLeader)
+		return failedOffsets(ErrNotLeader)
 	}
 	return st
 }
 
 // backlog returns the start offset and the number of unsettled records, or -1, -1 without a ledger.
-func (b *book) backlog() (start, records int64) {
+func (b *sharePartition) backlog() (start, records int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.ledger == nil {
@@ -163,4 +163,4 @@ func (b *book) backlog() (start, records int64) {
 	return b.ledger.start(), b.ledger.unsettled + max(b.end(b.l.s.settings(b.group))-b.ledger.next, 0)
 }
 
-func failedStanding(err error) Standing { return Standing{Start: -1, Lag: -1, Epoch: -1, Err: err} }
+func failedOffsets(err error) Standing { return Standing{Start: -1, Lag: -1, Epoch: -1, Err: err} }

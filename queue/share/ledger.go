@@ -7,23 +7,23 @@ import (
 )
 
 // status is the replicated status of a record.
-type fate uint8
+type status uint8
 
 const (
-	settled   fate = iota // it is never delivered again
-	open                  // acquired by a consumer, or ready for one
-	rejected              // awaits dead-lettering, because a consumer rejected it
-	exhausted             // awaits dead-lettering, because it reached the delivery limit
+	settled   status = iota // it is never delivered again
+	open                    // acquired by a consumer, or ready for one
+	rejected                // awaits dead-lettering, because a consumer rejected it
+	exhausted               // awaits dead-lettering, because it reached the delivery limit
 )
 
 // state is the replicated state of a record.
 type state struct {
-	fate       fate
+	status     status
 	deliveries uint16
 	failures   uint16 // deliveries that ended with a release or an expired lock, not with a leader change
 }
 
-func (s state) dead() bool { return s.fate > open }
+func (s state) dead() bool { return s.status > open }
 
 // span is an inclusive range of records with the same state and claim.
 type span struct {
@@ -42,7 +42,7 @@ type claim struct {
 func (s *span) size() int64 { return s.last - s.first + 1 }
 
 // ready reports whether a consumer may acquire the records.
-func (s *span) ready() bool { return s.fate == open && s.holder == nil }
+func (s *span) ready() bool { return s.status == open && s.holder == nil }
 
 // cut returns the part of s from first to last.
 func (s span) cut(first, last int64) span {
@@ -102,7 +102,7 @@ func (l *ledger) write(s span) {
 	}
 	parts := make([]span, 0, 3)
 	add := func(p span) {
-		if p.first > p.last || p.fate == settled {
+		if p.first > p.last || p.status == settled {
 			return
 		}
 		l.unsettled += p.size()

@@ -18,7 +18,7 @@ func checkShape(t testing.TB, l *ledger) {
 	for i := range l.spans {
 		s := &l.spans[i]
 		sum += s.size()
-		if s.first > s.last || s.last >= l.next || s.fate == settled || (i > 0 && (l.spans[i-1].last >= s.first || l.spans[i-1].joins(s))) {
+		if s.first > s.last || s.last >= l.next || s.status == settled || (i > 0 && (l.spans[i-1].last >= s.first || l.spans[i-1].joins(s))) {
 			t.Fatalf("span %d is wrong: %+v", i, l)
 		}
 	}
@@ -28,9 +28,9 @@ func checkShape(t testing.TB, l *ledger) {
 }
 
 func randomSpan(rnd *rand.Rand) span {
-	s := span{first: rnd.Int64N(60), state: state{fate: fate(rnd.IntN(4))}}
+	s := span{first: rnd.Int64N(60), state: state{status: status(rnd.IntN(4))}}
 	s.last = s.first + rnd.Int64N(8)
-	if s.fate != settled {
+	if s.status != settled {
 		s.deliveries, s.failures = uint16(rnd.IntN(2)), uint16(rnd.IntN(2))
 	}
 	return s

@@ -19,7 +19,7 @@ type machine struct {
 	ledgers ledgers
 	log     *partition.Partition // nil unless this replica leads
 	epoch   int32
-	lead    *lead // nil until a share group uses the partition in this epoch
+	lead    *leadership // nil until a share group uses the partition in this epoch
 }
 
 var _ partition.Shares = (*machine)(nil)
@@ -64,16 +64,16 @@ func (m *machine) Leads(p *partition.Partition, leading bool, epoch int32) {
 		m.log = p
 	}
 	if leading && len(m.ledgers) > 0 { // the previous leader may have left dead letters to write
-		m.lead = newLead(m)
+		m.lead = newLeadership(m)
 	}
 }
 
 // leading returns the current leadership, creating it if necessary. It returns nil if this replica does not lead.
-func (m *machine) leading() *lead {
+func (m *machine) leading() *leadership {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.lead == nil && m.log != nil {
-		m.lead = newLead(m)
+		m.lead = newLeadership(m)
 	}
 	if m.lead == nil || !m.lead.leads() {
 		return nil
@@ -82,10 +82,10 @@ func (m *machine) leading() *lead {
 }
 
 // renew replaces a failed leadership, if the replica still leads in the same epoch.
-func (m *machine) renew(failed *lead) {
+func (m *machine) renew(failed *leadership) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.lead == failed {
-		m.lead = newLead(m)
+		m.lead = newLeadership(m)
 	}
 }

@@ -56,8 +56,8 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	var ledgers, lag int64
 	unsettled := map[string]int64{"held": 0, "ready": 0, "dead": 0}
 	for key := range c.s.leads.Range {
-		l := key.(*lead)
-		for _, b := range l.allBooks() {
+		l := key.(*leadership)
+		for _, b := range l.sharePartitions() {
 			b.mu.Lock()
 			if b.ledger != nil {
 				ledgers++
@@ -74,7 +74,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-func (b *book) tally(unsettled map[string]int64) {
+func (b *sharePartition) tally(unsettled map[string]int64) {
 	for i := range b.ledger.spans {
 		switch s := &b.ledger.spans[i]; {
 		case s.dead():

@@ -257,7 +257,7 @@ func receiveFrom[T any](ch <-chan T) reflect.SelectCase {
 	return reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(ch)}
 }
 
-func (b *book) ready(c *Session) (bool, [2]<-chan struct{}) {
+func (b *sharePartition) ready(c *Session) (bool, [2]<-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.ledger == nil {
@@ -272,7 +272,7 @@ func (b *book) ready(c *Session) (bool, [2]<-chan struct{}) {
 	return found, changed
 }
 
-func (st *seat) ready(*Session) (bool, [2]<-chan struct{}) {
+func (st *queueBridge) ready(*Session) (bool, [2]<-chan struct{}) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	changed := [2]<-chan struct{}{st.changes()}

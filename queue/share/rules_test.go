@@ -78,7 +78,7 @@ func TestRuleS2BooksAreMadeAnew(t *testing.T) {
 	w.produce(numbers(4)...)
 	c, l := w.session("g"), w.leader()
 	w.gets(c, upTo(4), Acquired{0, 3, 1})
-	b := l.book("g")
+	b := l.sharePartition("g")
 	b.mu.Lock()
 	b.ledger.write(span{first: 0, last: 1})
 	failing := l.submit(func(c *commit) { c.frame = append(c.frame, make([]byte, 2<<20)...) }) // too large for the log
@@ -131,8 +131,8 @@ func TestRuleS4LedgerFollowsTheGrant(t *testing.T) {
 	if _, err := old.Acquire(w.key, upTo(1)); !errors.Is(err, ErrNotOpen) {
 		t.Errorf("Acquire: %v", err)
 	}
-	if err := old.Open(w.ctx, w.key); !errors.Is(err, ErrNotGranted) || len(w.leader().allBooks()) > 0 {
-		t.Errorf("Open: %v, %d books", err, len(w.leader().allBooks()))
+	if err := old.Open(w.ctx, w.key); !errors.Is(err, ErrNotGranted) || len(w.leader().sharePartitions()) > 0 {
+		t.Errorf("Open: %v, %d books", err, len(w.leader().sharePartitions()))
 	}
 }
 
@@ -206,5 +206,5 @@ func TestRuleS6RecordWaitsForItsLetter(t *testing.T) {
 	w.kill(w.index(l))
 	w.refuseLetters(nil)
 	until(t, "the letters", func() bool { return w.written() == "1:v1 2:v2" })
-	until(t, "their records are settled", func() bool { return w.leader().standing(w.ctx, "g").Start == 3 })
+	until(t, "their records are settled", func() bool { return w.leader().offsets(w.ctx, "g").Start == 3 })
 }

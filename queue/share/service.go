@@ -65,9 +65,9 @@ type Service struct {
 	coordinator Coordinator   // set before started is closed
 	started     chan struct{}
 
-	letterWait time.Duration
-	tendEvery  time.Duration
-	wholeEvery int
+	letterWait    time.Duration
+	maintainEvery time.Duration
+	snapshotEvery int
 
 	ticks     atomic.Uint64
 	leads     sync.Map // a set of *leadership
@@ -86,7 +86,7 @@ func New(o Options) *Service {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Service{log: o.Logger, queues: o.Queues, store: o.Queues.Store, started: make(chan struct{}), tendEvery: tendEvery, wholeEvery: wholeEvery}
+	s := &Service{log: o.Logger, queues: o.Queues, store: o.Queues.Store, started: make(chan struct{}), maintainEvery: maintainEvery, snapshotEvery: snapshotEvery}
 	s.letterWait = cmp.Or(o.LetterWait, time.Second)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
@@ -130,7 +130,7 @@ func (s *Service) spawn(f func()) bool {
 func (s *Service) tick() uint64 { return s.ticks.Add(1) }
 
 // lead returns this broker's leadership of a partition.
-func (s *Service) lead(key meta.PartitionKey) (*lead, error) {
+func (s *Service) lead(key meta.PartitionKey) (*leadership, error) {
 	if p, ok := s.node.Partition(key.Topic, key.Partition); ok {
 		if m, ok := p.Shares().(*machine); ok {
 			if l := m.leading(); l != nil {

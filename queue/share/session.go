@@ -24,7 +24,7 @@ type Session struct {
 // source provides a session with the records of one partition. It is a sharePartition for a topic, or a queueBridge for
 // a queue.
 type source interface {
-	lives() bool
+	alive() bool
 	acquire(c *Session, limits Limits) (Delivery, error)
 	// ready reports whether acquire may find a record. If not, one of the channels is closed when that may have changed.
 	ready(c *Session) (bool, [2]<-chan struct{})
@@ -44,7 +44,7 @@ func (c *Session) source(key meta.PartitionKey) source {
 	c.mu.Lock()
 	from := c.sources[key]
 	c.mu.Unlock()
-	if from == nil || !from.lives() {
+	if from == nil || !from.alive() {
 		return nil
 	}
 	return from
@@ -59,9 +59,9 @@ func (c *Session) Open(ctx context.Context, key meta.PartitionKey) error {
 	}
 	var from source
 	if l.m.queue {
-		from, err = c.openSeat(ctx, l)
+		from, err = c.openBridge(ctx, l)
 	} else {
-		from, err = c.openBook(ctx, l)
+		from, err = c.openSharePartition(ctx, l)
 	}
 	if err != nil {
 		return err
@@ -79,8 +79,8 @@ func (c *Session) Open(ctx context.Context, key meta.PartitionKey) error {
 	return nil
 }
 
-func (c *Session) openBook(ctx context.Context, l *lead) (*book, error) {
-	b, err := l.check(ctx, c.group, c.began, true)
+func (c *Session) openSharePartition(ctx context.Context, l *leadership) (*sharePartition, error) {
+	b, err := l.syncGrant(ctx, c.group, c.began, true)
 	if err != nil {
 		return nil, err
 	}
@@ -115,17 +115,17 @@ func (c *Session) Acknowledge(key meta.PartitionKey, acks []Ack) (Wait, error) {
 	if !set.Renew && slices.ContainsFunc(acks, func(a Ack) bool { return a.Outcome == Renew }) {
 		return nil, ErrNoRenew
 	}
-	if st, ok := c.source(key).(*seat); ok {
+	if st, ok := c.source(key).(*queueBridge); ok {
 		return st.acknowledge(acks, set)
 	}
-	if b := l.book(c.group); b != nil {
+	if b := l.sharePartition(c.group); b != nil {
 		return b.acknowledge(c, acks, set)
 	}
 	return nil, ErrNotHeld
 }
 
 // lost records that a partition must be opened again.
-func (c *Session) lost(b *book) {
+func (c *Session) lost(b *sharePartition) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.sources[b.l.m.key] == source(b) {

@@ -109,7 +109,7 @@ var ofQueues = []removal{
 	},
 	{
 		q + 12, "after a recovery all records count as delivered before", "queue/ledger/settings.go",
-		"		l.seen = l.end\n", "",
+		"		l.redeliveredBelow = l.end\n", "",
 		"queue/ledger", "TestRuleQ12Recovered",
 	},
 	{
@@ -124,7 +124,7 @@ var ofQueues = []removal{
 	},
 	{
 		q + 13, "DeleteRecords says that it would delete what is not settled", "partition/retain.go",
-		"needed := p.needed(); offset > needed {", "needed := p.needed(); false {",
+		"needed := p.ledgerStart(); offset > needed {", "needed := p.ledgerStart(); false {",
 		"partition", "TestRuleQ13UnsettledRecordsStay",
 	},
 	{
@@ -154,7 +154,7 @@ var ofQueues = []removal{
 	},
 	{
 		q + 17, "commands have places beside the batches in flight", "partition/append.go",
-		"maxInflight+commandPlaces", "maxInflight",
+		"maxInflight+commandSlots", "maxInflight",
 		"partition", "TestRuleQ17CommandsHaveRoom",
 	},
 	{

@@ -4,7 +4,7 @@ package main
 var ofShares = []removal{
 	{
 		sh + 1, "the folder is marked before a frame is stored", "partition/logstore.go",
-		"!p.shared.Load() && slices", "p.shared.Load() && slices",
+		"!p.sharesEnabled.Load() && slices", "p.sharesEnabled.Load() && slices",
 		"partition", "TestRuleS1FolderIsMarkedBeforeAFrame",
 	},
 	{
@@ -28,7 +28,7 @@ var ofShares = []removal{
 		"queue/share", "TestRuleS2NothingCountsBeforeItsCommit",
 	},
 	{
-		sh + 2, "the books are made anew after a frame has failed", "queue/share/lead.go",
+		sh + 2, "the books are made anew after a frame has failed", "queue/share/leadership.go",
 		"			l.end()\n			l.s.spawn(l.recover)\n", "",
 		"queue/share", "TestRuleS2BooksAreMadeAnew",
 	},
@@ -53,7 +53,7 @@ var ofShares = []removal{
 		"queue/share", "TestRuleS5RoundPutsAnyReplicaRight",
 	},
 	{
-		sh + 6, "a rejected record stays in the ledger until its letter is written", "queue/share/letters.go",
+		sh + 6, "a rejected record stays in the ledger until its letter is written", "queue/share/dead_letters.go",
 		"		if err != nil {\n			b.mu.Lock()\n			b.stalled = true\n", "		if err != nil {\n			b.mu.Lock()\n			b.settle(dead[0].first, dead[0].last)\n			b.publish()\n",
 		"queue/share", "TestRuleS6RecordWaitsForItsLetter",
 	},

@@ -322,7 +322,7 @@ var ofLogs = []removal{
 	},
 	{
 		10, "a truncation has the journal forget", "segment/truncate.go",
-		"	if journaled { // from", "	if false { // from",
+		"	if journaled { // a replay", "	if false { // a replay",
 		"segment", "TestRule10CrashAtEverySync",
 	},
 	{
@@ -457,12 +457,12 @@ var ofLogs = []removal{
 	},
 	{
 		12, "a bad frame with a sound one behind it is damage", "segment/tail.go",
-		"	if at >= 0 {\n		return fmt.Errorf(\"%w: %w, and a sound frame", "	if false {\n		return fmt.Errorf(\"%w: %w, and a sound frame",
+		"	if at >= 0 {\n		return fmt.Errorf(\"%w: %w, and a valid frame", "	if false {\n		return fmt.Errorf(\"%w: %w, and a valid frame",
 		"segment", "TestFlippedBits",
 	},
 	{
 		12, "what stands before an append that the journal has was durable", "segment/tail.go",
-		"	case l.name != \"\" && l.o.Sync.journal.counted", "	case false && l.o.Sync.journal.counted",
+		"	case l.name != \"\" && l.o.Sync.journal.wasDurable", "	case false && l.o.Sync.journal.wasDurable",
 		"segment", "TestRule12JournalProvesWhatCounted",
 	},
 	{
@@ -472,12 +472,12 @@ var ofLogs = []removal{
 	},
 	{
 		13, "a replica that lost power without sync rests", "partition/recovery.go",
-		"	if voted && !rec.Clean && (was.doubted || rec.Unsynced && !rec.SameBoot) {", "	if voted && !rec.Clean && was.doubted {",
+		"	if voted && !rec.Clean && (was.suspect || rec.Unsynced && !rec.SameBoot) {", "	if voted && !rec.Clean && was.suspect {",
 		"partition", "TestRule13UncleanReplicaRests",
 	},
 	{
 		13, "a replica rests when its broker's journal is damaged", "partition/recovery.go",
-		"	if voted && !rec.Clean && (was.doubted || rec.Unsynced && !rec.SameBoot) {", "	if voted && !rec.Clean && rec.Unsynced && !rec.SameBoot {",
+		"	if voted && !rec.Clean && (was.suspect || rec.Unsynced && !rec.SameBoot) {", "	if voted && !rec.Clean && rec.Unsynced && !rec.SameBoot {",
 		"partition", "TestRule13DoubtedReplicaRests",
 	},
 	{
@@ -589,7 +589,7 @@ var ofLogs = []removal{
 	},
 	{
 		15, "an entry without a ticket is void", "partition/ticket.go",
-		"	return 0, ticket{}, false\n}\n\n// gate", "	return kindBatch, ticket{}, false\n}\n\n// gate",
+		"	return 0, ticket{}, false\n}\n\n// ticketGate", "	return kindBatch, ticket{}, false\n}\n\n// ticketGate",
 		"partition", "TestRule15EntriesWithoutTicketAreVoid",
 	},
 	{
@@ -614,7 +614,7 @@ var ofLogs = []removal{
 	},
 	{
 		15, "a producer that is not known begins where its client sends again from", "partition/producers.go",
-		"	case s.end < 0 && !newEpoch && o.repeated:", "	case s.end < 0 && !newEpoch:",
+		"	case s.end < 0 && !newEpoch && o.resent:", "	case s.end < 0 && !newEpoch:",
 		"partition", "TestRule15UnknownProducerBeginsInOrder",
 	},
 	{

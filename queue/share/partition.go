@@ -8,31 +8,31 @@ import (
 
 // sharePartition is the leader's working copy of one group's ledger, together with the acquisition locks. flush logs
 // its changes.
-type book struct {
-	l     *lead
+type sharePartition struct {
+	l     *leadership
 	group string
 
 	// Guarded by the leadership's mu.
 	id       uint64 // the ledger's ID as of the submitted frames; 0: there is no ledger
 	checkers int    // number of running calls of syncGrant
 
-	asking iolock.Mutex // held from a grant request until its response is applied (rule S4)
+	grantMu iolock.Mutex // held from a grant request until its response is applied (rule S4)
 
-	mu       iolock.Mutex // guards the following fields, and is held while batches are read
-	ledger   *ledger      // nil until the group begins to read the partition
-	checked  uint64       // the tick taken before the last grant request that was applied
-	unlogged []span
-	sessions map[*Session]bool // open sessions that have fetched
-	changed  chan struct{}     // see changes
-	alarm    *time.Timer       // fires when a lock may have expired; nil if not scheduled
-	alarmAt  time.Time
-	burying  bool // writeLetters is running
-	stalled  bool // the last dead-letter write failed or was late, so rejections do not wait
+	mu            iolock.Mutex // guards the following fields, and is held while batches are read
+	ledger        *ledger      // nil until the group begins to read the partition
+	checked       uint64       // the tick taken before the last grant request that was applied
+	unlogged      []span
+	sessions      map[*Session]bool // open sessions that have fetched
+	changed       chan struct{}     // see changes
+	timer         *time.Timer       // fires when a lock may have expired; nil if not scheduled
+	timerAt       time.Time
+	deadLettering bool // writeLetters is running
+	stalled       bool // the last dead-letter write failed or was late, so rejections do not wait
 }
 
-func (b *book) lives() bool { return b.l.leads() }
+func (b *sharePartition) alive() bool { return b.l.leads() }
 
-func (b *book) release(c *Session) {
+func (b *sharePartition) release(c *Session) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.sessions, c)
@@ -41,7 +41,7 @@ func (b *book) release(c *Session) {
 }
 
 // write changes the state of records, and queues the change for flush.
-func (b *book) write(s span) {
+func (b *sharePartition) write(s span) {
 	b.ledger.write(s)
 	s.claim = claim{}
 	if n := len(b.unlogged); n > 0 && b.unlogged[n-1].joins(&s) {
@@ -51,11 +51,11 @@ func (b *book) write(s span) {
 	}
 }
 
-func (b *book) settle(first, last int64) { b.write(span{first: first, last: last}) }
+func (b *sharePartition) settle(first, last int64) { b.write(span{first: first, last: last}) }
 
 // flush submits the queued changes and returns their commit, or nil if there are none. It must be called before b.mu is
 // released.
-func (b *book) flush() *commit {
+func (b *sharePartition) flush() *commit {
 	if len(b.unlogged) == 0 {
 		return nil
 	}
@@ -65,14 +65,14 @@ func (b *book) flush() *commit {
 }
 
 // changes returns a channel that is closed when records become ready or are settled.
-func (b *book) changes() <-chan struct{} {
+func (b *sharePartition) changes() <-chan struct{} {
 	if b.changed == nil {
 		b.changed = make(chan struct{})
 	}
 	return b.changed
 }
 
-func (b *book) wake() {
+func (b *sharePartition) wake() {
 	if b.changed != nil {
 		close(b.changed)
 		b.changed = nil
@@ -80,11 +80,11 @@ func (b *book) wake() {
 }
 
 // publish is called after deliveries have ended. It flushes, wakes waiting sessions, and starts dead-lettering.
-func (b *book) publish() *commit {
+func (b *sharePartition) publish() *commit {
 	c := b.flush()
 	if c != nil {
 		b.wake()
-		b.bury()
+		b.startDeadLetters()
 	}
 	return c
 }
@@ -95,13 +95,13 @@ const othersFirst = time.Second
 
 // fail ends deliveries that were not accepted. The records become ready again, unless they have reached the delivery
 // limit.
-func (b *book) fail(s span, set *settings) {
+func (b *sharePartition) fail(s span, set *settings) {
 	s.claim = claim{failed: s.holder, until: time.Now().Add(othersFirst)}
 	s.failures = min(s.failures+1, maxDeliveries)
 	b.l.s.count(returnedRecords, s.size())
 	if int(s.failures) >= set.DeliveryLimit {
 		b.l.s.count(exhaustedRecords, s.size())
-		b.kill(s, exhausted, set)
+		b.archive(s, exhausted, set)
 		return
 	}
 	b.write(s)
@@ -109,17 +109,17 @@ func (b *book) fail(s span, set *settings) {
 
 // archive ends all deliveries of records. If the group has a dead-letter topic, they stay in the ledger until they are
 // written to it.
-func (b *book) kill(s span, why fate, set *settings) {
+func (b *sharePartition) archive(s span, why status, set *settings) {
 	if set.DeadLetterTopic == "" {
 		b.settle(s.first, s.last)
 		return
 	}
-	s.fate, s.claim = why, claim{}
+	s.status, s.claim = why, claim{}
 	b.write(s)
 }
 
 // failHeld fails the acquired records for which which returns true.
-func (b *book) failHeld(which func(*span) bool) {
+func (b *sharePartition) failHeld(which func(*span) bool) {
 	if b.ledger == nil || b.l.ctx.Err() != nil {
 		return
 	}
@@ -136,25 +136,25 @@ func (b *book) failHeld(which func(*span) bool) {
 }
 
 // scheduleExpiry makes sure that expire runs no later than until.
-func (b *book) watch(until time.Time) {
-	if b.alarm != nil {
-		if !until.Before(b.alarmAt) {
+func (b *sharePartition) scheduleExpiry(until time.Time) {
+	if b.timer != nil {
+		if !until.Before(b.timerAt) {
 			return
 		}
-		b.alarm.Stop()
+		b.timer.Stop()
 	}
-	b.alarm, b.alarmAt = time.AfterFunc(time.Until(until), b.expire), until
+	b.timer, b.timerAt = time.AfterFunc(time.Until(until), b.expire), until
 }
 
 // expire fails the deliveries whose locks have expired, and wakes the sessions from which records were withheld.
-func (b *book) expire() {
+func (b *sharePartition) expire() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.alarm = nil
+	b.timer = nil
 	now := time.Now()
 	b.failHeld(func(s *span) bool {
 		if s.until.After(now) {
-			b.watch(s.until)
+			b.scheduleExpiry(s.until)
 			return false
 		}
 		b.l.s.count(expiredLocks, s.size())
@@ -164,7 +164,7 @@ func (b *book) expire() {
 }
 
 // trim settles the records below the log start, except those that await dead-lettering.
-func (b *book) trim() {
+func (b *sharePartition) trim() {
 	start := b.l.log.LogStart()
 	if start <= b.ledger.start() {
 		return
@@ -181,7 +181,7 @@ func (b *book) trim() {
 }
 
 // end returns the offset below which the group may read.
-func (b *book) end(set *settings) int64 {
+func (b *sharePartition) end(set *settings) int64 {
 	if set.ReadCommitted {
 		return b.l.log.LastStableOffset()
 	}

@@ -23,7 +23,7 @@ const (
 // leadership is one period in which this broker leads a partition for share groups. Its share partitions are ahead of
 // the committed ledgers by the uncommitted frames. So no response is sent before its frame is committed, and the first
 // failed frame ends the leadership (rule S2).
-type lead struct {
+type leadership struct {
 	m     *machine
 	s     *Service
 	log   *partition.Partition
@@ -31,10 +31,10 @@ type lead struct {
 	ctx   context.Context // canceled when the leadership ends
 	stop  context.CancelFunc
 
-	mu      sync.Mutex       // guards the following fields; taken after a share partition's mu
-	books   map[string]*book // by group
-	waiting []*commit        // frames that are not proposed yet
-	last    *commit          // the latest frame, or nil
+	mu      sync.Mutex                 // guards the following fields; taken after a share partition's mu
+	groups  map[string]*sharePartition // by group
+	waiting []*commit                  // frames that are not proposed yet
+	last    *commit                    // the latest frame, or nil
 	logging bool
 	grown   int // bytes of frames since the last logSnapshots
 }
@@ -66,46 +66,46 @@ func (c *commit) wait(ctx context.Context) error {
 }
 
 // newLeadership starts from the committed ledgers, in which no record is acquired. m.mu must be held.
-func newLead(m *machine) *lead {
-	l := &lead{m: m, s: m.s, log: m.log, epoch: m.epoch, books: map[string]*book{}}
+func newLeadership(m *machine) *leadership {
+	l := &leadership{m: m, s: m.s, log: m.log, epoch: m.epoch, groups: map[string]*sharePartition{}}
 	l.ctx, l.stop = context.WithCancel(m.s.ctx)
 	for _, committed := range m.ledgers {
-		l.books[committed.group] = &book{l: l, group: committed.group, id: committed.id, ledger: committed.clone(), sessions: map[*Session]bool{}}
+		l.groups[committed.group] = &sharePartition{l: l, group: committed.group, id: committed.id, ledger: committed.clone(), sessions: map[*Session]bool{}}
 	}
-	if len(l.books) > 0 {
-		l.grown = l.s.wholeEvery // how much earlier leaders have logged is unknown
+	if len(l.groups) > 0 {
+		l.grown = l.s.snapshotEvery // how much earlier leaders have logged is unknown
 	}
 	l.s.leads.Store(l, nil)
-	l.s.spawn(l.tend)
+	l.s.spawn(l.maintain)
 	return l
 }
 
-func (l *lead) end() {
+func (l *leadership) end() {
 	l.stop()
 	l.s.leads.Delete(l)
 }
 
 // leads reports whether the leadership is still valid.
-func (l *lead) leads() bool {
+func (l *leadership) leads() bool {
 	epoch, ok := l.log.Leading()
 	return ok && epoch == l.epoch && l.ctx.Err() == nil
 }
 
 // sharePartition returns the share partition of a group, or nil.
-func (l *lead) book(group string) *book {
+func (l *leadership) sharePartition(group string) *sharePartition {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.books[group]
+	return l.groups[group]
 }
 
-func (l *lead) allBooks() []*book {
+func (l *leadership) sharePartitions() []*sharePartition {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Collect(maps.Values(l.books))
+	return slices.Collect(maps.Values(l.groups))
 }
 
 // submit calls add, under l.mu, to append items to the newest unproposed frame. It returns that frame's commit.
-func (l *lead) submit(add func(c *commit)) *commit {
+func (l *leadership) submit(add func(c *commit)) *commit {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if n := len(l.waiting); n == 0 || len(l.waiting[n-1].frame) >= fullFrame {
@@ -123,14 +123,14 @@ func (l *lead) submit(add func(c *commit)) *commit {
 }
 
 // latest returns the commit that covers all changes submitted so far.
-func (l *lead) latest() *commit {
+func (l *leadership) latest() *commit {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.last
 }
 
 // logWaiting proposes the waiting frames one at a time. Changes made during one commit share the next frame.
-func (l *lead) logWaiting() {
+func (l *leadership) logWaiting() {
 	for {
 		l.mu.Lock()
 		if len(l.waiting) == 0 || l.ctx.Err() != nil {
@@ -152,7 +152,7 @@ func (l *lead) logWaiting() {
 }
 
 // failWaiting fails the frames that are not proposed yet. l.mu must be held.
-func (l *lead) failWaiting() {
+func (l *leadership) failWaiting() {
 	for _, c := range l.waiting {
 		c.err = partition.ErrNotLeader
 		close(c.done)
@@ -162,7 +162,7 @@ func (l *lead) failWaiting() {
 
 // recover runs after a frame has failed, although it may still be committed. Once a later empty frame is applied, the
 // committed ledgers are final, and a new leadership can start from them.
-func (l *lead) recover() {
+func (l *leadership) recover() {
 	for l.log.ProposeShares(l.epoch, []byte{version}, 0, commitTimeout).Result().Err != nil {
 		l.m.mu.Lock()
 		over := l.m.lead != l

@@ -28,14 +28,14 @@ const (
 )
 
 // startDeadLetters starts writeLetters if records await dead-lettering. b.mu must be held.
-func (b *book) bury() {
-	if !b.burying && b.ledger != nil && slices.ContainsFunc(b.ledger.spans, span.dead) {
-		b.burying = b.l.s.spawn(b.writeLetters)
+func (b *sharePartition) startDeadLetters() {
+	if !b.deadLettering && b.ledger != nil && slices.ContainsFunc(b.ledger.spans, span.dead) {
+		b.deadLettering = b.l.s.spawn(b.writeLetters)
 	}
 }
 
 // writeLetters runs until no record awaits dead-lettering, or the leadership ends.
-func (b *book) writeLetters() {
+func (b *sharePartition) writeLetters() {
 	for wait := retryPause; ; {
 		b.mu.Lock()
 		ledger := b.ledger
@@ -43,7 +43,7 @@ func (b *book) writeLetters() {
 		if ledger != nil {
 			dead = slices.DeleteFunc(slices.Clone(ledger.spans), func(s span) bool { return !s.dead() })
 		}
-		b.burying = len(dead) > 0
+		b.deadLettering = len(dead) > 0
 		b.mu.Unlock()
 		// Dead-letter a record only after its rejection is committed.
 		if len(dead) == 0 || b.l.latest().wait(b.l.ctx) != nil {
@@ -80,7 +80,7 @@ func (b *book) writeLetters() {
 }
 
 // sendLetters stores one batch with the first dead records, and returns the offset of the last one that it covers.
-func (b *book) sendLetters(dead []span) (upTo int64, err error) {
+func (b *sharePartition) sendLetters(dead []span) (upTo int64, err error) {
 	s := b.l.s
 	set := s.settings(b.group)
 	if set.DeadLetterTopic == "" { // the setting was removed meanwhile
@@ -120,7 +120,7 @@ func (s *Service) findLetterTopic(ctx context.Context, name string) (*meta.Topic
 
 // letterWriter builds one batch of dead letters.
 type letterWriter struct {
-	b       *book
+	b       *sharePartition
 	copies  bool
 	largest int // the target topic's max.message.bytes
 	now     int64
@@ -169,7 +169,7 @@ func (w *letterWriter) writeAll(dead []span) (upTo int64, err error) {
 // the target topic.
 func (w *letterWriter) add(st state, rec *record.Record) bool {
 	why := "Offset rejected by client."
-	if st.fate == exhausted {
+	if st.status == exhausted {
 		why = "Offset delivery count exceeded the threshold."
 	}
 	m := w.b.l.m
@@ -200,7 +200,7 @@ func (w *letterWriter) add(st state, rec *record.Record) bool {
 
 // awaitLetters delays the response to a rejection until the dead letters are written, which is normally a matter of milliseconds.
 // It gives up at the deadline or when an attempt fails: the rejection is committed, and the letters follow later (rule S6).
-func (b *book) awaitLetters(ctx context.Context, deadline time.Time, of *ledger, rejected []span) {
+func (b *sharePartition) awaitLetters(ctx context.Context, deadline time.Time, of *ledger, rejected []span) {
 	if len(rejected) == 0 {
 		return
 	}

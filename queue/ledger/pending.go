@@ -9,12 +9,12 @@ import (
 
 // pendingRecord is a ready or delayed record below Next. For a delayed record, due is its due time. For a ready record
 // it is the negated priority, so that the highest priority sorts first.
-type returned struct {
+type pendingRecord struct {
 	due int64
 	record
 }
 
-func (r *returned) before(due, offset int64) bool {
+func (r *pendingRecord) before(due, offset int64) bool {
 	return r.due < due || r.due == due && r.offset < offset
 }
 
@@ -23,23 +23,23 @@ const chunkSize = 256
 
 // pendingList is a list of records sorted by due and then by offset, stored in non-empty chunks. New records are
 // buffered in late until the list is next read, because the end of a session may requeue a million in any order.
-type returnedList struct {
-	chunks [][]returned
-	late   []returned
+type pendingList struct {
+	chunks [][]pendingRecord
+	late   []pendingRecord
 	n      int
 }
 
-func (l *returnedList) insert(r returned) {
+func (l *pendingList) insert(r pendingRecord) {
 	l.late = append(l.late, r)
 	l.n++
 }
 
 // sort moves the late records into the chunks. Every reader of the list calls it first.
-func (l *returnedList) sort() {
+func (l *pendingList) sort() {
 	if len(l.late) == 0 {
 		return
 	}
-	slices.SortFunc(l.late, func(a, b returned) int {
+	slices.SortFunc(l.late, func(a, b pendingRecord) int {
 		return cmp.Or(cmp.Compare(a.due, b.due), cmp.Compare(a.offset, b.offset))
 	})
 	if len(l.late) > l.n/32 {
@@ -55,14 +55,14 @@ func (l *returnedList) sort() {
 }
 
 // merge rebuilds all chunks, merging in the late records.
-func (l *returnedList) merge() {
+func (l *pendingList) merge() {
 	old, late := l.chunks, l.late
-	l.chunks = make([][]returned, 0, l.n/chunkSize+1)
-	chunk := make([]returned, 0, min(l.n, chunkSize))
-	add := func(r returned) {
+	l.chunks = make([][]pendingRecord, 0, l.n/chunkSize+1)
+	chunk := make([]pendingRecord, 0, min(l.n, chunkSize))
+	add := func(r pendingRecord) {
 		if len(chunk) == chunkSize {
 			l.chunks = append(l.chunks, chunk)
-			chunk = make([]returned, 0, chunkSize)
+			chunk = make([]pendingRecord, 0, chunkSize)
 		}
 		chunk = append(chunk, r)
 	}
@@ -83,7 +83,7 @@ func (l *returnedList) merge() {
 }
 
 // find returns the position of the first record at or after (due, offset). chunk is len(chunks) if there is none.
-func (l *returnedList) find(due, offset int64) (chunk, i int) {
+func (l *pendingList) find(due, offset int64) (chunk, i int) {
 	chunk = sort.Search(len(l.chunks), func(k int) bool {
 		c := l.chunks[k]
 		return !c[len(c)-1].before(due, offset)
@@ -96,11 +96,11 @@ func (l *returnedList) find(due, offset int64) (chunk, i int) {
 }
 
 // place inserts one record.
-func (l *returnedList) place(r returned) {
+func (l *pendingList) place(r pendingRecord) {
 	k, i := l.find(r.due, r.offset)
 	if k == len(l.chunks) { // after all others
 		if k == 0 || len(l.chunks[k-1]) >= chunkSize {
-			l.chunks = append(l.chunks, []returned{r})
+			l.chunks = append(l.chunks, []pendingRecord{r})
 			return
 		}
 		l.chunks[k-1] = append(l.chunks[k-1], r)
@@ -120,18 +120,18 @@ func (l *returnedList) place(r returned) {
 
 // withRoom copies a chunk with a little spare capacity. append would double it, which is costly with a million delayed
 // records.
-func withRoom(c []returned) []returned {
-	return append(make([]returned, 0, len(c)+chunkSize/8), c...)
+func withRoom(c []pendingRecord) []pendingRecord {
+	return append(make([]pendingRecord, 0, len(c)+chunkSize/8), c...)
 }
 
 // first returns the first record. The list must not be empty.
-func (l *returnedList) first() *returned {
+func (l *pendingList) first() *pendingRecord {
 	l.sort()
 	return &l.chunks[0][0]
 }
 
 // shift removes and returns the first record. The list must not be empty.
-func (l *returnedList) shift() record {
+func (l *pendingList) shift() record {
 	l.sort()
 	r := l.chunks[0][0].record
 	l.n--
@@ -143,7 +143,7 @@ func (l *returnedList) shift() record {
 }
 
 // cut removes the ready records with offsets from first to last, and calls f for each. f may insert records.
-func (l *returnedList) cut(first, last int64, f func(record)) {
+func (l *pendingList) cut(first, last int64, f func(record)) {
 	l.sort()
 	for due := int64(-math.MaxUint8); due <= 0; due++ {
 		k, i := l.find(due, 0)
@@ -155,7 +155,7 @@ func (l *returnedList) cut(first, last int64, f func(record)) {
 	}
 }
 
-func (l *returnedList) cutPriority(due, first, last int64, f func(record)) {
+func (l *pendingList) cutPriority(due, first, last int64, f func(record)) {
 	begin, i := l.find(due, first)
 	end := begin
 	for more := true; more && end < len(l.chunks); end++ {
@@ -169,19 +169,19 @@ func (l *returnedList) cutPriority(due, first, last int64, f func(record)) {
 		l.chunks[end] = slices.Delete(c, i, j)
 		i = 0
 	}
-	kept := slices.DeleteFunc(l.chunks[begin:end], func(c []returned) bool { return len(c) == 0 })
+	kept := slices.DeleteFunc(l.chunks[begin:end], func(c []pendingRecord) bool { return len(c) == 0 })
 	l.chunks = slices.Delete(l.chunks, begin+len(kept), end)
 }
 
 // locate returns the position of one record.
-func (l *returnedList) locate(due, offset int64) (chunk, i int, ok bool) {
+func (l *pendingList) locate(due, offset int64) (chunk, i int, ok bool) {
 	l.sort()
 	chunk, i = l.find(due, offset)
 	return chunk, i, chunk < len(l.chunks) && l.chunks[chunk][i].due == due && l.chunks[chunk][i].offset == offset
 }
 
 // remove removes and returns one record.
-func (l *returnedList) remove(due, offset int64) (r record, ok bool) {
+func (l *pendingList) remove(due, offset int64) (r record, ok bool) {
 	k, i, ok := l.locate(due, offset)
 	if !ok {
 		return r, false
@@ -195,7 +195,7 @@ func (l *returnedList) remove(due, offset int64) (r record, ok bool) {
 }
 
 // each calls f for all records until it returns false.
-func (l *returnedList) each(f func(*returned) bool) {
+func (l *pendingList) each(f func(*pendingRecord) bool) {
 	l.sort()
 	for _, c := range l.chunks {
 		for i := range c {

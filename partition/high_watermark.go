@@ -15,7 +15,7 @@ import (
 // hwMark is the persisted high watermark: an index that is known to be committed and stored here. A restart replays the
 // log up to it without asking the leader. It also detects data loss: a log that ends below it has lost acknowledged
 // entries (safety rule 12).
-type mark struct {
+type hwMark struct {
 	index, term uint64
 	durable     bool  // the entry was on disk when the mark was written
 	offset      int64 // the high watermark as an offset
@@ -41,17 +41,17 @@ const (
 )
 
 // hwFile is the high watermark file. It is not safe for concurrent use.
-type markFile struct {
+type hwFile struct {
 	fsys  vfs.FS
 	dir   string
 	seq   uint64
-	last  mark
+	last  hwMark
 	named bool // the file's directory entry is durable
 }
 
 // openMark reads the high watermark file. The mark is zero if the file has no valid slot.
-func openMark(fsys vfs.FS, dir string) (*markFile, error) {
-	m := &markFile{fsys: fsys, dir: dir}
+func openMark(fsys vfs.FS, dir string) (*hwFile, error) {
+	m := &hwFile{fsys: fsys, dir: dir}
 	b, err := vfs.ReadFile(fsys, filepath.Join(dir, markName), 2*markStride)
 	if errors.Is(err, fs.ErrNotExist) {
 		return m, nil
@@ -66,7 +66,7 @@ func openMark(fsys vfs.FS, dir string) (*markFile, error) {
 		}
 		if seq := binary.BigEndian.Uint64(s[24:]); seq > m.seq {
 			m.seq = seq
-			m.last = mark{
+			m.last = hwMark{
 				index:   binary.BigEndian.Uint64(s[8:]),
 				term:    binary.BigEndian.Uint64(s[16:]),
 				durable: binary.BigEndian.Uint32(s[4:])&1 != 0,
@@ -79,7 +79,7 @@ func openMark(fsys vfs.FS, dir string) (*markFile, error) {
 }
 
 // write stores k, durably if sync is set. Losing an unsynced mark is harmless, because the previous one is only lower.
-func (m *markFile) write(k mark, sync bool) error {
+func (m *hwFile) write(k hwMark, sync bool) error {
 	if k == m.last && !sync {
 		return nil
 	}
@@ -120,8 +120,8 @@ func (m *markFile) write(k mark, sync bool) error {
 }
 
 // reset durably removes the mark, as is required before a log is wiped (safety rule 6).
-func (m *markFile) reset() error {
-	m.last, m.seq, m.named = mark{}, 0, false
+func (m *hwFile) reset() error {
+	m.last, m.seq, m.named = hwMark{}, 0, false
 	err := m.fsys.Remove(filepath.Join(m.dir, markName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("reset high watermark: %w", err)

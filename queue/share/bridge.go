@@ -16,7 +16,7 @@ import (
 // queueBridge connects a session to one partition of an AMQP queue, as a consumer of that queue. The group has no
 // ledger there: the queue's ledger assigns the messages, with its priorities, delays and retries. The bridge maps
 // offsets to delivery numbers, and keeps the acquisition locks.
-type seat struct {
+type queueBridge struct {
 	c     *Session
 	key   meta.PartitionKey
 	log   *partition.Partition
@@ -30,7 +30,7 @@ type seat struct {
 	locks    map[int64]lock // by offset
 	prefetch int
 	fetched  time.Time // when the session last asked for records
-	alarm    *time.Timer
+	timer    *time.Timer
 }
 
 // lock is the acquisition lock of a delivered message.
@@ -40,10 +40,10 @@ type lock struct {
 }
 
 // expiryInterval is how often a bridge checks its locks.
-const lookEvery = 250 * time.Millisecond
+const expiryInterval = 250 * time.Millisecond
 
 // openBridge makes the session a consumer of a queue.
-func (c *Session) openSeat(ctx context.Context, l *lead) (*seat, error) {
+func (c *Session) openBridge(ctx context.Context, l *leadership) (*queueBridge, error) {
 	key := l.m.key
 	grant, err := c.s.askGrant(ctx, c.group, key)
 	if err != nil {
@@ -52,19 +52,19 @@ func (c *Session) openSeat(ctx context.Context, l *lead) (*seat, error) {
 	if grant.ID == 0 {
 		return nil, ErrNotGranted
 	}
-	st := &seat{c: c, key: key, log: l.log, locks: map[int64]lock{}, prefetch: 1, fetched: time.Now()}
+	st := &queueBridge{c: c, key: key, log: l.log, locks: map[int64]lock{}, prefetch: 1, fetched: time.Now()}
 	if st.taker, err = c.s.queues.NewTaker(ctx, key, "share group "+c.group, st.wake); err != nil {
 		return nil, err
 	}
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	st.alarm = time.AfterFunc(lookEvery, st.expire)
+	st.timer = time.AfterFunc(expiryInterval, st.expire)
 	return st, nil
 }
 
-func (st *seat) lives() bool { return st.taker.Lives() }
+func (st *queueBridge) alive() bool { return st.taker.Lives() }
 
-func (st *seat) wake() {
+func (st *queueBridge) wake() {
 	st.wakeMu.Lock()
 	defer st.wakeMu.Unlock()
 	if st.changed != nil {
@@ -73,7 +73,7 @@ func (st *seat) wake() {
 	}
 }
 
-func (st *seat) changes() <-chan struct{} {
+func (st *queueBridge) changes() <-chan struct{} {
 	st.wakeMu.Lock()
 	defer st.wakeMu.Unlock()
 	if st.changed == nil {
@@ -84,7 +84,7 @@ func (st *seat) changes() <-chan struct{} {
 
 // acquire delivers the messages that the queue's ledger has assigned. The assignment is already committed, so Wait
 // returns immediately.
-func (st *seat) acquire(c *Session, limits Limits) (Delivery, error) {
+func (st *queueBridge) acquire(c *Session, limits Limits) (Delivery, error) {
 	set := c.s.settings(c.group)
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -137,7 +137,7 @@ var queueOutcomes = map[Outcome]struct {
 	Release: {queue.Failed, returnedRecords}, Reject: {queue.Rejected, rejectedRecords},
 }
 
-func (st *seat) acknowledge(acks []Ack, set *settings) (Wait, error) {
+func (st *queueBridge) acknowledge(acks []Ack, set *settings) (Wait, error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	for _, a := range acks {
@@ -163,13 +163,13 @@ func (st *seat) acknowledge(acks []Ack, set *settings) (Wait, error) {
 	return st.taker.Flush, nil
 }
 
-func (st *seat) settle(o Outcome, numbers []uint64) {
+func (st *queueBridge) settle(o Outcome, numbers []uint64) {
 	st.c.s.count(queueOutcomes[o].counter, int64(len(numbers)))
 	st.taker.Settle(queueOutcomes[o].outcome, numbers...)
 }
 
 // failLocks releases the messages for whose locks which returns true, and returns their number.
-func (st *seat) failLocks(which func(lock) bool) int {
+func (st *queueBridge) failLocks(which func(lock) bool) int {
 	var numbers []uint64
 	for offset, l := range st.locks {
 		if which(l) {
@@ -184,11 +184,11 @@ func (st *seat) failLocks(which func(lock) bool) int {
 
 // expire releases the messages whose locks have expired. It closes the bridge if the session has not fetched for a
 // whole lock duration, so that a paused consumer does not hold back messages.
-func (st *seat) expire() {
+func (st *queueBridge) expire() {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	now, s := time.Now(), st.c.s
-	if s.ctx.Err() != nil || !st.lives() {
+	if s.ctx.Err() != nil || !st.alive() {
 		return
 	}
 	s.count(expiredLocks, int64(st.failLocks(func(l lock) bool { return !l.until.After(now) })))
@@ -196,14 +196,14 @@ func (st *seat) expire() {
 		st.taker.Close()
 		return
 	}
-	st.alarm.Reset(lookEvery)
+	st.timer.Reset(expiryInterval)
 }
 
-func (st *seat) release(*Session) {
+func (st *queueBridge) release(*Session) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	st.alarm.Stop()
-	if st.lives() {
+	st.timer.Stop()
+	if st.alive() {
 		st.failLocks(func(lock) bool { return true })
 	}
 	st.taker.Close()

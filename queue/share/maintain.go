@@ -9,47 +9,47 @@ import (
 const (
 	// maintainEvery is the default interval of the maintenance. Every checkEvery rounds, the leader also asks for the
 	// grants, so it learns of a deleted group even if the coordinator's call was lost.
-	tendEvery  = 10 * time.Second
-	checkEvery = 30
+	maintainEvery = 10 * time.Second
+	checkEvery    = 30
 	// snapshotEvery is the default number of frame bytes after which a compacted partition logs its whole ledgers.
-	wholeEvery = 1 << 20
+	snapshotEvery = 1 << 20
 )
 
 // maintain runs until the leadership ends.
-func (l *lead) tend() {
+func (l *leadership) maintain() {
 	select {
 	case <-l.s.started:
 	case <-l.ctx.Done():
 		return
 	}
-	for _, b := range l.allBooks() {
+	for _, b := range l.sharePartitions() {
 		b.mu.Lock()
-		b.bury()
+		b.startDeadLetters()
 		b.mu.Unlock()
 	}
-	for round := 1; pause(l.ctx, l.s.tendEvery); round++ {
+	for round := 1; pause(l.ctx, l.s.maintainEvery); round++ {
 		if round%checkEvery == 0 {
-			for _, b := range l.allBooks() {
-				_, _ = l.check(l.ctx, b.group, l.s.tick(), false) // a later round retries
+			for _, b := range l.sharePartitions() {
+				_, _ = l.syncGrant(l.ctx, b.group, l.s.tick(), false) // a later round retries
 			}
 		}
 		if l.log.Config().CleanupCompact {
-			l.logWhole()
+			l.logSnapshots()
 		}
 	}
 }
 
 // logSnapshots logs each whole ledger, followed by the list of ledgers. That makes all older frames obsolete, so
 // compaction can remove them (rule S5). It does nothing until enough frames have accumulated.
-func (l *lead) logWhole() {
+func (l *leadership) logSnapshots() {
 	l.mu.Lock()
-	due := l.grown >= l.s.wholeEvery
+	due := l.grown >= l.s.snapshotEvery
 	l.mu.Unlock()
 	if !due {
 		return
 	}
 	obsolete, size := l.log.Applied(), 0
-	for _, b := range l.allBooks() {
+	for _, b := range l.sharePartitions() {
 		b.mu.Lock()
 		if b.ledger != nil {
 			whole := appendWhole(nil, b.ledger)
@@ -60,7 +60,7 @@ func (l *lead) logWhole() {
 	}
 	l.submit(func(c *commit) {
 		var ids []uint64
-		for _, b := range l.books {
+		for _, b := range l.groups {
 			if b.id != 0 {
 				ids = append(ids, b.id)
 			}
