@@ -244,7 +244,7 @@ func (p *Partition) submit(o *proposal, timeout time.Duration, stop <-chan struc
 		case <-timer.C:
 			return failedPending(ErrOverloaded)
 		case <-stop:
-		case <-p.closing:
+		case <-p.life.closing:
 			return failedPending(ErrClosed)
 		}
 	}
@@ -286,13 +286,13 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 		p.mu.Unlock()
 		return nil, ErrLeaderNotReady
 	}
-	if p.broken || (o.inEpoch >= 0 && uint64(o.inEpoch) != p.term) || (o.guard.term != 0 && o.guard.term != p.term) {
+	if p.leader.broken || (o.inEpoch >= 0 && uint64(o.inEpoch) != p.leader.term) || (o.guard.term != 0 && o.guard.term != p.leader.term) {
 		p.mu.Unlock()
 		return nil, ErrNotLeader
 	}
 	var st *producer
 	if o.producerID >= 0 {
-		st = p.producers[o.producerID]
+		st = p.state.producers[o.producerID]
 		var v checkResult
 		if o.marker != nil {
 			v = st.checkMarker(o.marker)
@@ -307,28 +307,28 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 			p.answerDuplicate(v, o, w)
 			return nil, v.err
 		}
-		if st == nil && len(p.producers) >= 2*p.o.MaxProducers {
+		if st == nil && len(p.state.producers) >= 2*p.o.MaxProducers {
 			p.mu.Unlock()
 			p.wakeLoop()
 			return nil, ErrOverloaded
 		}
 	}
-	if p.paused || !p.fits(o) {
-		if p.room == nil {
-			p.room = make(chan struct{})
+	if p.leader.paused || !p.fits(o) {
+		if p.leader.capacity == nil {
+			p.leader.capacity = make(chan struct{})
 		}
-		room = p.room
+		room = p.leader.capacity
 		p.mu.Unlock()
 		return room, nil
 	}
-	o.ticket.term, o.ticket.epoch, o.ticket.n = p.term, p.epoch, p.nextTicket
-	p.nextTicket++
-	p.inflight = append(p.inflight, o)
-	p.inflightBytes += int64(len(o.data))
+	o.ticket.term, o.ticket.epoch, o.ticket.n = p.leader.term, p.leader.epoch, p.leader.nextTicket
+	p.leader.nextTicket++
+	p.leader.inflight = append(p.leader.inflight, o)
+	p.leader.inflightBytes += int64(len(o.data))
 	if o.producerID >= 0 {
 		if st == nil {
 			st = newProducer()
-			p.producers[o.producerID] = st
+			p.state.producers[o.producerID] = st
 			if o.marker != nil {
 				p.voidGuards(st)
 			}
@@ -348,10 +348,10 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 // fits reports whether the in-flight limits leave room for o. mu must be held.
 func (p *Partition) fits(o *proposal) bool {
 	if o.ticket.kind == kindCommand && o.inEpoch >= 0 {
-		return len(p.inflight) < maxInflight+commandSlots
+		return len(p.leader.inflight) < maxInflight+commandSlots
 	}
-	return len(p.inflight) < maxInflight &&
-		(len(p.inflight) == 0 || p.inflightBytes+int64(len(o.data)) <= p.o.MaxInflightBytes)
+	return len(p.leader.inflight) < maxInflight &&
+		(len(p.leader.inflight) == 0 || p.leader.inflightBytes+int64(len(o.data)) <= p.o.MaxInflightBytes)
 }
 
 // await adds a waiter with its own timeout. mu must be held.
@@ -388,7 +388,7 @@ func (p *Partition) answerDuplicate(v checkResult, o *proposal, w *Pending) {
 		o.index = p.applied.Load()
 		o.committed.Store(true)
 		p.await(o, w)
-		p.late = append(p.late, o)
+		p.leader.awaitingISR = append(p.leader.awaitingISR, o)
 		p.wakeLoop()
 	}
 }
@@ -400,7 +400,7 @@ func (p *Partition) servingLocked() error {
 		return ErrClosed
 	case p.failed() != nil:
 		return ErrStorage
-	case p.term == 0 || p.Stalled() || p.deposed():
+	case p.leader.term == 0 || p.Stalled() || p.deposed():
 		return ErrNotLeader
 	case p.leading.Load() < 0:
 		return ErrLeaderNotReady

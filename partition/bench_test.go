@@ -95,7 +95,7 @@ func BenchmarkClean(b *testing.B) {
 					must(b, r.Err)
 					size = int(p.log.Size())
 				}
-				p.bg.Wait()
+				p.life.bg.Wait()
 				b.SetBytes(int64(size))
 				b.StartTimer()
 				_, err = p.Clean(cleaner(64 << 20))

@@ -75,7 +75,7 @@ func TestNoCheckpointBeginsDuringTheWait(t *testing.T) {
 				synctest.Wait()
 
 				written := make(chan struct{})
-				p.bg.Go(func() { <-written }) // a checkpoint on a slow disk
+				p.life.bg.Go(func() { <-written }) // a checkpoint on a slow disk
 				before := p.group.Load()
 				closed := make(chan error, 1)
 				if what == "close" {

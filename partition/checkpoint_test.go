@@ -130,7 +130,7 @@ func TestCheckpointsAtSegmentBoundaries(t *testing.T) {
 		c.sameState()
 		states := map[uint64][]byte{}
 		for _, m := range c.members {
-			m.p.bg.Wait()
+			m.p.life.bg.Wait()
 			files := checkpointFiles(t, m.dir)
 			segs := m.p.log.Segments()
 			if len(segs) < 5 {
@@ -412,7 +412,7 @@ func TestRetentionAfterAFailedCheckpoint(t *testing.T) {
 				return nil
 			})
 			retain(t, l.p)
-			l.p.bg.Wait()
+			l.p.life.bg.Wait()
 			if !failed.Load() || l.p.LogStart() != 5 {
 				t.Fatalf("a checkpoint failed: %v; the log start is %d", failed.Load(), l.p.LogStart())
 			}
@@ -435,7 +435,7 @@ func TestLeftoversOfCheckpoints(t *testing.T) {
 		c.startAll()
 		l := c.leader()
 		c.fill(l, 1, 0, 20)
-		l.p.bg.Wait()
+		l.p.life.bg.Wait()
 		files := func() []string {
 			entries, err := disks[l].ReadDir(l.dir)
 			must(t, err)
@@ -655,7 +655,7 @@ func TestProducersExpireByLoggedDecision(t *testing.T) {
 		count := func(m *member) int {
 			m.p.mu.Lock()
 			defer m.p.mu.Unlock()
-			return len(m.p.producers)
+			return len(m.p.state.producers)
 		}
 		for id := range int64(35) {
 			c.append(l, batch(1, id, 0, 0, "a"))
@@ -745,7 +745,7 @@ func TestNewLeaderKeepsTheLatestProducers(t *testing.T) {
 		c.until("some to be forgotten", func() bool {
 			l.p.mu.Lock()
 			defer l.p.mu.Unlock()
-			return len(l.p.producers) <= 20
+			return len(l.p.state.producers) <= 20
 		})
 		if r := l.p.Append(batch(1, 0, 0, 0, "a"), -1, time.Second).Result(); r.Err != nil || r.BaseOffset != 19 {
 			t.Errorf("the last batch before the change of the leader, repeated: %+v", r)

@@ -61,8 +61,8 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 		// A record below the offset may have been requeued since the leader decided.
 		offset := min(d.Int64(), needed)
 		if !d.Bad && offset > p.logStart.Load() {
-			p.logStart.Store(min(offset, p.next))
-			p.txns.prune(p.logStart.Load())
+			p.logStart.Store(min(offset, p.state.next))
+			p.state.txns.prune(p.logStart.Load())
 		}
 	case cmdExpire:
 		ids := fields.Reader{Rest: d.Bytes(8 * int(d.Uint32()))}
@@ -74,12 +74,12 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 			ended = p.expireProducer(ids.Int64(), decided, ended)
 		}
 	case cmdHorizon:
-		if offset, at := d.Int64(), d.Int64(); !d.Bad && offset > p.purge.horizon {
-			p.purge.pending, p.purge.at = offset, at
+		if offset, at := d.Int64(), d.Int64(); !d.Bad && offset > p.state.purge.horizon {
+			p.state.purge.pending, p.state.purge.at = offset, at
 		}
 	case cmdPurge:
-		if offset := d.Int64(); !d.Bad && offset == p.purge.pending {
-			p.purge = purge{horizon: offset}
+		if offset := d.Int64(); !d.Bad && offset == p.state.purge.pending {
+			p.state.purge = purge{horizon: offset}
 		}
 	default:
 		return nil, fmt.Errorf("%w: command %d", ErrCorrupt, payload[0])
@@ -98,12 +98,12 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 // Compaction removes a marker only when no record of an aborted transaction is left, so this transaction was committed.
 // Its marker is appended to ended.
 func (p *Partition) expireProducer(id, decided int64, ended []record.Batch) []record.Batch {
-	s := p.producers[id]
+	s := p.state.producers[id]
 	if s == nil || s.txnFirst >= decided || decided > 0 && s.n > 0 && s.batches[s.n-1].offset >= decided {
 		return ended
 	}
 	if s.txnFirst >= 0 {
-		p.txns.end(id, s.txnFirst, p.next, false)
+		p.state.txns.end(id, s.txnFirst, p.state.next, false)
 		s.txnFirst = -1
 		ended = append(ended, record.BuildControl(id, s.epoch, s.lastTime, true, s.coordinator))
 	}

@@ -78,10 +78,10 @@ func (p *Partition) cleanable() cleanable {
 	now, stable, applied := p.o.Now(), p.LastStableOffset(), p.applied.Load()
 	var kept uint64
 	p.mu.Lock()
-	for i := range p.durable {
+	for i := range p.checkpoints.durable {
 		kept = max(kept, i)
 	}
-	horizon := p.purge.horizon
+	horizon := p.state.purge.horizon
 	p.mu.Unlock()
 	limit := min(kept, applied)
 	oldest := now.Add(-c.MinCompactionLag).UnixMilli()
@@ -152,8 +152,8 @@ func (p *Partition) RollForCompaction() error {
 
 // roll closes the active segment.
 func (p *Partition) roll() error {
-	p.storeMu.Lock()
-	defer p.storeMu.Unlock()
+	p.store.mu.Lock()
+	defer p.store.mu.Unlock()
 	if err := p.failed(); err != nil {
 		return err
 	}
@@ -202,7 +202,7 @@ func (p *Partition) cleanPass(c Cleaner, done *Cleaned) (more bool, err error) {
 		if p.isClosing() {
 			return ErrClosed
 		}
-		return c.Pace(n, p.closing)
+		return c.Pace(n, p.life.closing)
 	}
 	if err := f.readKeys(pace); err != nil {
 		return false, err
@@ -305,7 +305,7 @@ func (p *Partition) newCompactionPass(r cleanable, c Cleaner) (*compactionPass, 
 		lastMarker: map[int64]int64{}, txnLeft: map[int64]bool{}, mustClose: map[int64]bool{},
 	}
 	p.mu.Lock()
-	for id, st := range p.producers {
+	for id, st := range p.state.producers {
 		if st.known {
 			f.known[id] = true
 			for _, b := range st.batches[:st.n] {
@@ -315,7 +315,7 @@ func (p *Partition) newCompactionPass(r cleanable, c Cleaner) (*compactionPass, 
 	}
 	// Purge only what this replica has already compacted: below that offset, its index of aborted transactions is not
 	// needed.
-	f.horizon = min(p.purge.horizon, r.was.Offset)
+	f.horizon = min(p.state.purge.horizon, r.was.Offset)
 	f.seen = f.horizon
 	p.mu.Unlock()
 	if p.ownRecords() && p.log.FirstIndex() > 1 {
@@ -403,7 +403,7 @@ func (p *Partition) dropCheckpoints(f *compactionPass) error {
 	p.ckptMu.Lock()
 	defer p.ckptMu.Unlock()
 	p.mu.Lock()
-	indexes := slices.Sorted(maps.Keys(p.durable))
+	indexes := slices.Sorted(maps.Keys(p.checkpoints.durable))
 	p.mu.Unlock()
 	first := p.log.FirstIndex()
 	for i, index := range indexes {
@@ -412,7 +412,7 @@ func (p *Partition) dropCheckpoints(f *compactionPass) error {
 		}
 		if index+1 != first && p.ownRecords() {
 			p.mu.Lock()
-			delete(p.durable, index)
+			delete(p.checkpoints.durable, index)
 			p.mu.Unlock()
 			if err := vfs.Remove(p.o.FS, checkpointPath(p.o.Dir, index, checkpointSuffix)); err != nil {
 				return fmt.Errorf("compact: remove checkpoint %d: %w", index, err)
@@ -534,8 +534,8 @@ func (p *Partition) captureIdle() {
 	}
 	p.mu.Lock()
 	at := uint64(0)
-	if len(p.rolls) > 0 {
-		at = p.rolls[0] - 1
+	if len(p.checkpoints.rolls) > 0 {
+		at = p.checkpoints.rolls[0] - 1
 	}
 	p.mu.Unlock()
 	if at == 0 || at > p.Committed() {
@@ -564,7 +564,7 @@ func (p *Partition) dropCompactedAborts() error {
 	from := p.log.Cleaned().Offset
 	segments := p.log.Segments()
 	i := slices.IndexFunc(segments, func(s segment.Segment) bool { return s.NextOffset > from })
-	if len(p.txns.aborted) == 0 || i < 0 || !p.log.HasGapFrom(segments[i].FirstIndex) {
+	if len(p.state.txns.aborted) == 0 || i < 0 || !p.log.HasGapFrom(segments[i].FirstIndex) {
 		return nil
 	}
 	there := map[int64]bool{}
@@ -577,7 +577,7 @@ func (p *Partition) dropCompactedAborts() error {
 	if err != nil {
 		return fmt.Errorf("look for markers: %w", err)
 	}
-	p.txns.aborted = slices.DeleteFunc(p.txns.aborted, func(a abortedTxn) bool { return a.last >= from && !there[a.last] })
+	p.state.txns.aborted = slices.DeleteFunc(p.state.txns.aborted, func(a abortedTxn) bool { return a.last >= from && !there[a.last] })
 	return nil
 }
 
@@ -587,7 +587,7 @@ func (p *Partition) PurgeAsks() []Replica {
 		return nil
 	}
 	p.mu.Lock()
-	now := p.purge
+	now := p.state.purge
 	p.mu.Unlock()
 	if now.pending > now.horizon || p.CleanedOffset() <= now.horizon {
 		return nil
@@ -609,7 +609,7 @@ func (p *Partition) Purge(ctx context.Context, cleaned func(Replica) (int64, boo
 		return nil
 	}
 	p.mu.Lock()
-	now := p.purge
+	now := p.state.purge
 	p.mu.Unlock()
 	wall := p.o.Now()
 	if p.o.ClockTrusted(wall) != nil {

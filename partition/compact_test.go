@@ -165,7 +165,7 @@ func (c *testCluster) clean(m *member) Cleaned {
 	c.t.Helper()
 	m.p.captureIdle()
 	m.p.applyMu.Lock() // one that catches up begins checkpoints meanwhile, which a WaitGroup does not allow
-	m.p.bg.Wait()
+	m.p.life.bg.Wait()
 	m.p.applyMu.Unlock()
 	done, err := m.p.Clean(cleaner(1))
 	if err != nil {
@@ -355,9 +355,9 @@ func keyedBatch(key, value string) record.Batch {
 // roll closes the active segment of a replica and keeps the checkpoint below the next, as an append that does not fit does.
 func (c *testCluster) roll(m *member) {
 	c.t.Helper()
-	m.p.storeMu.Lock()
+	m.p.store.mu.Lock()
 	err := m.p.log.Roll()
-	m.p.storeMu.Unlock()
+	m.p.store.mu.Unlock()
 	must(c.t, err)
 }
 
@@ -540,7 +540,7 @@ func TestCompactionAfterAFailedSync(t *testing.T) {
 		})
 		l.p.captureIdle()
 		l.p.applyMu.Lock()
-		l.p.bg.Wait()
+		l.p.life.bg.Wait()
 		l.p.applyMu.Unlock()
 		if _, err := l.p.Clean(cleaner(1)); err == nil || refused == 0 {
 			t.Fatalf("%v after %d failures", err, refused)
@@ -659,7 +659,7 @@ func TestCompactionLags(t *testing.T) {
 		}
 		c.roll(l)
 		l.p.captureIdle()
-		l.p.bg.Wait()
+		l.p.life.bg.Wait()
 		if d := l.p.Dirt(); d.Due || d.Dirty != 0 {
 			t.Fatalf("younger than the minimum: %+v", d)
 		}
@@ -684,7 +684,7 @@ func TestCompactionLags(t *testing.T) {
 		time.Sleep(4 * time.Hour)
 		must(t, l.p.RollForCompaction())
 		l.p.Dirt()
-		l.p.bg.Wait()
+		l.p.life.bg.Wait()
 		if d := l.p.Dirt(); !d.Overdue || l.p.log.Segments()[0].Active {
 			t.Fatalf("%+v", d)
 		}
@@ -849,7 +849,7 @@ func TestCompactionBeyondTheIndexOfAborted(t *testing.T) {
 		c.append(l, keyedBatch("other", "y"))
 		c.settleAll(l)
 		l.p.mu.Lock()
-		l.p.txns.dropAborted(len(l.p.txns.aborted))
+		l.p.state.txns.dropAborted(len(l.p.state.txns.aborted))
 		l.p.mu.Unlock()
 		c.append(l, keyedBatch("k", "v"))
 		txn(1, "k", "", true)
@@ -915,7 +915,7 @@ func TestCompactionNeverForgetsItsEnd(t *testing.T) {
 			c.append(l, keyedBatch(fmt.Sprint(i), strings.Repeat("v", 900)))
 			c.roll(l)
 			l.p.captureIdle()
-			l.p.bg.Wait()
+			l.p.life.bg.Wait()
 		}
 		c.clean(l)
 		end, first := l.p.CleanedOffset(), l.p.log.Segments()[0]
@@ -923,8 +923,8 @@ func TestCompactionNeverForgetsItsEnd(t *testing.T) {
 			t.Fatalf("compacted up to offset %d, the first segment ends at %d", end, first.NextOffset)
 		}
 		l.p.mu.Lock()
-		clear(l.p.durable)
-		l.p.durable[first.LastIndex] = true
+		clear(l.p.checkpoints.durable)
+		l.p.checkpoints.durable[first.LastIndex] = true
 		l.p.mu.Unlock()
 		if _, err := l.p.cleanPass(cleaner(1), &Cleaned{}); err != nil {
 			t.Fatal(err)

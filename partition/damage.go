@@ -78,7 +78,7 @@ func (p *Partition) checkWriteError(err error) error {
 func (p *Partition) isLost(index uint64, err error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return errors.Is(err, errBadCheckpoint) || errors.Is(err, fs.ErrNotExist) && (p.durable[index] || index+1 == p.log.FirstIndex())
+	return errors.Is(err, errBadCheckpoint) || errors.Is(err, fs.ErrNotExist) && (p.checkpoints.durable[index] || index+1 == p.log.FirstIndex())
 }
 
 // FillsNone reports that the checkpoint below the log's first entry is lost. No record is lost, and the replica still
@@ -89,7 +89,7 @@ func (p *Partition) FillsNone() bool {
 	defer p.mu.Unlock()
 	first := p.log.FirstIndex()
 	replaced := p.applied.Load()+1 < first // a checkpoint from the leader is being installed
-	return first > 1 && !replaced && !p.durable[first-1]
+	return first > 1 && !replaced && !p.checkpoints.durable[first-1]
 }
 
 // soleVoter reports whether this replica is the only voter in the log's last configuration. No later configuration can

@@ -75,13 +75,13 @@ func (p *Partition) followerView() (followerState, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	hw, start := p.hw.Load(), p.LogStart()
-	if p.next < hw || p.restart != nil {
+	if p.state.next < hw || p.restart != nil {
 		// The log was wiped and is catching up. Until it has, the open and aborted transactions are not known.
 		return followerState{}, ErrNotServing
 	}
 	// Compute the last stable offset from the applied state: the published one may be older.
-	stable := p.txns.stableAt(hw, start)
-	return followerState{ReadResult{HighWatermark: hw, LastStableOffset: stable, LogStartOffset: start}, p.resets}, nil
+	stable := p.state.txns.stableAt(hw, start)
+	return followerState{ReadResult{HighWatermark: hw, LastStableOffset: stable, LogStartOffset: start}, p.state.resets}, nil
 }
 
 // ReadFollower is Read on a follower. It returns committed batches below the follower's high watermark, or with

@@ -109,14 +109,14 @@ func TestFollowerReadsWhatIsCommitted(t *testing.T) {
 		}
 		// One whose log was emptied has to apply again all that it had applied.
 		f.p.mu.Lock()
-		next := f.p.next
-		f.p.next--
+		next := f.p.state.next
+		f.p.state.next--
 		f.p.mu.Unlock()
 		if _, _, err := readFollower(t, f.p, 5, true); !errors.Is(err, ErrNotServing) {
 			t.Fatal(err)
 		}
 		f.p.mu.Lock()
-		f.p.next = next
+		f.p.state.next = next
 		f.p.mu.Unlock()
 		c.stopAll()
 	})

@@ -25,8 +25,8 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	p := (*Partition)(f)
 	p.applyMu.Lock()
 	defer p.applyMu.Unlock()
-	if h, l := p.hung.Load(), logs[len(logs)-1]; h != nil && (l.Term > h.Term || l.Term == h.Term && l.Index >= h.Index) {
-		p.hung.Store(nil)
+	if h, l := p.store.stalledEntry.Load(), logs[len(logs)-1]; h != nil && (l.Term > h.Term || l.Term == h.Term && l.Index >= h.Index) {
+		p.store.stalledEntry.Store(nil)
 	}
 	out := make([]any, len(logs))
 	var done []*proposal
@@ -117,10 +117,10 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 			resp = p.o.Machine.Apply(e, data)
 		}
 		p.mu.Lock()
-		if e.BaseOffset < p.next {
-			err = fmt.Errorf("%w: entry %d begins at offset %d, applied up to %d", ErrCorrupt, e.Index, e.BaseOffset, p.next)
+		if e.BaseOffset < p.state.next {
+			err = fmt.Errorf("%w: entry %d begins at offset %d, applied up to %d", ErrCorrupt, e.Index, e.BaseOffset, p.state.next)
 		} else {
-			p.next = e.NextOffset
+			p.state.next = e.NextOffset
 			if b.ProducerID() >= 0 {
 				p.applyProducer(b, data)
 			}
@@ -154,11 +154,11 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 		}
 	case segment.Gap:
 		p.mu.Lock()
-		p.next = max(p.next, e.NextOffset)
+		p.state.next = max(p.state.next, e.NextOffset)
 		p.mu.Unlock()
 	case segment.Configuration:
 		p.mu.Lock()
-		p.conf, p.confIndex = append([]byte(nil), e.Payload...), e.Index
+		p.state.conf, p.state.confIndex = append([]byte(nil), e.Payload...), e.Index
 		p.mu.Unlock()
 		p.setQuorum(e.Payload)
 	}
@@ -172,7 +172,7 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 // normalizes them first.
 func (p *Partition) applyToLedger(e segment.Entry, command []byte) any {
 	if e.Type == segment.Command {
-		e.BaseOffset, e.NextOffset = p.next, p.next
+		e.BaseOffset, e.NextOffset = p.state.next, p.state.next
 	}
 	e.Size = 0
 	return p.ledger.Apply(e, command)
@@ -196,7 +196,7 @@ func (p *Partition) setQuorum(conf []byte) {
 func (p *Partition) raiseHighWatermark(next int64) {
 	p.mu.Lock()
 	hw := max(next, p.hw.Load())
-	stable := p.txns.stableAt(hw, p.LogStart())
+	stable := p.state.txns.stableAt(hw, p.LogStart())
 	moved := hw != p.hw.Load() || stable != p.stable.Load()
 	p.hw.Store(hw) // stored first, so that it is never seen below the last stable offset
 	p.stable.Store(stable)
@@ -209,7 +209,7 @@ func (p *Partition) raiseHighWatermark(next int64) {
 // raiseApplied advances the high watermark to the end of the applied records.
 func (p *Partition) raiseApplied() {
 	p.mu.Lock()
-	next := p.next
+	next := p.state.next
 	p.mu.Unlock()
 	p.raiseHighWatermark(next)
 }
@@ -227,7 +227,7 @@ func (p *Partition) notifyChanged() {
 // rolled is called by the log when a segment begins at index base. It requests a checkpoint of base-1.
 func (p *Partition) rolled(base uint64) {
 	p.mu.Lock()
-	p.rolls = append(p.rolls, base)
+	p.checkpoints.rolls = append(p.checkpoints.rolls, base)
 	p.mu.Unlock()
 }
 
@@ -236,12 +236,12 @@ func (p *Partition) rolled(base uint64) {
 func (p *Partition) captureBefore(index uint64, all bool) {
 	for {
 		p.mu.Lock()
-		if len(p.rolls) == 0 || p.rolls[0] > index {
+		if len(p.checkpoints.rolls) == 0 || p.checkpoints.rolls[0] > index {
 			p.mu.Unlock()
 			return
 		}
-		at := p.rolls[0] - 1
-		p.rolls = p.rolls[1:]
+		at := p.checkpoints.rolls[0] - 1
+		p.checkpoints.rolls = p.checkpoints.rolls[1:]
 		p.mu.Unlock()
 		if at < p.applied.Load() {
 			continue // that segment was truncated and rolled again
@@ -260,7 +260,7 @@ func (p *Partition) captureBefore(index uint64, all bool) {
 			keep()
 			continue
 		}
-		p.bg.Go(keep)
+		p.life.bg.Go(keep)
 	}
 }
 
@@ -279,7 +279,9 @@ func (p *Partition) capture(index uint64) (*checkpoint, []byte, error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	c.next, c.confIndex, c.conf, c.producers, c.txns, c.purge = p.next, p.confIndex, p.conf, p.producers, p.txns, p.purge
+	s := &p.state
+	c.next, c.confIndex, c.conf = s.next, s.confIndex, s.conf
+	c.producers, c.txns, c.purge = s.producers, s.txns, s.purge
 	body := c.encode()
 	if len(body) > maxCheckpoint {
 		return nil, nil, fmt.Errorf("the state takes %d bytes", len(body))
@@ -303,8 +305,8 @@ func (p *Partition) saveOrDefer(index uint64, body []byte) {
 	}
 	p.logger.Error("cannot keep a checkpoint", "index", index, "error", err)
 	p.mu.Lock()
-	if p.unkept == nil || p.unkept.index < index {
-		p.unkept = &unsavedCheckpoint{index, body, time.Now().Add(reconcileEvery)}
+	if p.checkpoints.unsaved == nil || p.checkpoints.unsaved.index < index {
+		p.checkpoints.unsaved = &unsavedCheckpoint{index, body, time.Now().Add(reconcileEvery)}
 	}
 	p.mu.Unlock()
 }
@@ -314,17 +316,17 @@ func (p *Partition) saveOrDefer(index uint64, body []byte) {
 func (p *Partition) retrySave(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	u := p.unkept
+	u := p.checkpoints.unsaved
 	if u == nil || now.Before(u.due) {
 		return
 	}
-	p.unkept = nil
-	for i := range p.durable {
+	p.checkpoints.unsaved = nil
+	for i := range p.checkpoints.durable {
 		if i >= u.index {
 			return
 		}
 	}
-	p.bg.Go(func() { p.saveOrDefer(u.index, u.body) })
+	p.life.bg.Go(func() { p.saveOrDefer(u.index, u.body) })
 }
 
 // saveCheckpoint writes a checkpoint durably and removes the obsolete ones.
@@ -335,7 +337,7 @@ func (p *Partition) saveCheckpoint(index uint64, body []byte) error {
 		return err
 	}
 	p.mu.Lock()
-	p.durable[index] = true
+	p.checkpoints.durable[index] = true
 	p.mu.Unlock()
 	p.prune()
 	p.wakeLoop() // segments may be waiting for this checkpoint to be deleted
@@ -356,13 +358,13 @@ func (p *Partition) prune() {
 	p.mu.Lock()
 	var drop []uint64
 	newest := uint64(0)
-	for i := range p.durable {
+	for i := range p.checkpoints.durable {
 		newest = max(newest, i)
 	}
-	for i := range p.durable {
+	for i := range p.checkpoints.durable {
 		if i != newest && !needed[i] {
 			drop = append(drop, i)
-			delete(p.durable, i)
+			delete(p.checkpoints.durable, i)
 		}
 	}
 	p.mu.Unlock()
@@ -391,8 +393,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	}
 	p.ckptMu.Lock()
 	defer p.ckptMu.Unlock()
-	p.storeMu.Lock()
-	defer p.storeMu.Unlock()
+	p.store.mu.Lock()
+	defer p.store.mu.Unlock()
 	if c.index <= p.log.LastIndex() || c.index <= p.Committed() {
 		return fmt.Errorf("restore: the log already reaches entry %d", c.index)
 	}
@@ -406,8 +408,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		return err
 	}
 	p.mu.Lock()
-	old := p.durable
-	p.durable, p.rolls, p.unkept = map[uint64]bool{c.index: true}, nil, nil
+	old := p.checkpoints.durable
+	p.checkpoints = checkpointSet{durable: map[uint64]bool{c.index: true}}
 	p.mu.Unlock()
 	if err := p.load(c); err != nil {
 		p.failStop(err)

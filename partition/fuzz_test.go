@@ -145,18 +145,18 @@ func FuzzApplyCommand(f *testing.F) {
 	f.Add(encodeLogStart(7))
 	f.Add(encodeExpire([]int64{1, 2, 3}, 9))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		p := &Partition{next: 10, producers: map[int64]*producer{}}
+		p := &Partition{state: appliedState{next: 10, producers: map[int64]*producer{}}}
 		for id := range int64(4) {
-			p.producers[id] = newProducer()
-			p.producers[id].enter(0)
+			p.state.producers[id] = newProducer()
+			p.state.producers[id].enter(0)
 		}
-		p.producers[2].inflight = []*proposal{{}}
-		p.producers[3].txnFirst = math.MaxInt64
-		p.txns.begin(3, math.MaxInt64)
+		p.state.producers[2].inflight = []*proposal{{}}
+		p.state.producers[3].txnFirst = math.MaxInt64
+		p.state.txns.begin(3, math.MaxInt64)
 		p.logStart.Store(3)
 		_, _ = p.applyCommand(b, math.MaxInt64)
-		if s := p.logStart.Load(); s < 3 || s > 10 || p.producers[2] == nil || p.producers[3] == nil || !p.producers[3].known {
-			t.Fatalf("log start %d, %d producers", s, len(p.producers))
+		if s := p.logStart.Load(); s < 3 || s > 10 || p.state.producers[2] == nil || p.state.producers[3] == nil || !p.state.producers[3].known {
+			t.Fatalf("log start %d, %d producers", s, len(p.state.producers))
 		}
 		_, _, _ = parseExt(b)
 		_, _ = ParseReplica(string(b))
@@ -200,7 +200,7 @@ func FuzzOpen(f *testing.F) {
 		fsys := crashfs.New(1)
 		must(t, vfs.MakeDir(fsys, dir))
 		must(t, writeIdentity(fsys, dir, id))
-		p := &Partition{o: options(fsys), mark: &hwFile{}}
+		p := &Partition{o: options(fsys), loop: loopState{mark: &hwFile{}}}
 		p.o.setDefaults()
 		l, err := segment.Open(p.segmentOptions())
 		must(t, err)
@@ -230,11 +230,7 @@ func FuzzOpen(f *testing.F) {
 					put(t, fsys, name, seal(b))
 				}
 			}
-			p := &Partition{
-				o: options(fsys), producers: map[int64]*producer{}, durable: map[uint64]bool{}, kickC: make(chan struct{}, 1),
-			}
-			p.o.setDefaults()
-			p.logger = p.o.Logger
+			p := newPartition(options(fsys))
 			err := p.open()
 			if p.log == nil {
 				continue

@@ -39,7 +39,7 @@ func (p *Partition) HasConfiguration() bool { return p.hasConf.Load() && p.mayVo
 func (p *Partition) ConfigurationIndex() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.confIndex
+	return p.state.confIndex
 }
 
 // Voter implements transport.Group.
@@ -53,7 +53,7 @@ func (p *Partition) Voter() raft.ServerID {
 }
 
 // Stalled implements transport.Group.
-func (p *Partition) Stalled() bool { return p.storing.Longer(p.o.Timing.Heartbeat) }
+func (p *Partition) Stalled() bool { return p.store.storing.Longer(p.o.Timing.Heartbeat) }
 
 // Verifying implements transport.Group.
 func (p *Partition) Verifying() bool {

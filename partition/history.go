@@ -20,7 +20,7 @@ func (p *Partition) Checkpoints() (indexes []uint64) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for i := range p.durable {
+	for i := range p.checkpoints.durable {
 		if i > 0 && i+1 >= first && i <= applied {
 			indexes = append(indexes, i)
 		}

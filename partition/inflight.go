@@ -21,10 +21,10 @@ func (p *Partition) finishProposal(t ticket, e segment.Entry, resp any) (*propos
 		return nil, nil
 	}
 	var o *proposal
-	for i, x := range p.inflight { // normally the first one, unless proposals were rejected
+	for i, x := range p.leader.inflight { // normally the first one, unless proposals were rejected
 		if x.ticket.epoch == t.epoch && x.ticket.n == t.n {
 			o = x
-			p.inflight = slices.Delete(p.inflight, i, i+1)
+			p.leader.inflight = slices.Delete(p.leader.inflight, i, i+1)
 			break
 		}
 	}
@@ -43,7 +43,7 @@ func (p *Partition) finishProposal(t ticket, e segment.Entry, resp any) (*propos
 	}
 	if o.minReplicas > 0 {
 		o.committed.Store(true)
-		p.late = append(p.late, o)
+		p.leader.awaitingISR = append(p.leader.awaitingISR, o)
 	}
 	p.signalCapacity()
 	return o, nil
@@ -51,11 +51,11 @@ func (p *Partition) finishProposal(t ticket, e segment.Entry, resp any) (*propos
 
 // untrack releases the accounting of a proposal that has left the in-flight list. mu must be held.
 func (p *Partition) untrack(o *proposal) {
-	p.inflightBytes -= int64(len(o.data))
+	p.leader.inflightBytes -= int64(len(o.data))
 	if o.producerID < 0 {
 		return
 	}
-	if st := p.producers[o.producerID]; st != nil {
+	if st := p.state.producers[o.producerID]; st != nil {
 		st.removeInflight(o)
 		if !st.known && len(st.inflight) == 0 {
 			p.dropProducer(o.producerID, st)
@@ -66,48 +66,48 @@ func (p *Partition) untrack(o *proposal) {
 // signalCapacity wakes the callers that wait for capacity. It begins a new ticket epoch if the current one is broken
 // and has drained. mu must be held.
 func (p *Partition) signalCapacity() {
-	if p.broken && len(p.inflight) == 0 {
+	if p.leader.broken && len(p.leader.inflight) == 0 {
 		p.newEpoch()
 	}
-	if p.room != nil {
-		close(p.room)
-		p.room = nil
+	if p.leader.capacity != nil {
+		close(p.leader.capacity)
+		p.leader.capacity = nil
 	}
 }
 
 // newEpoch begins a new ticket epoch. mu must be held, and nothing of the old epoch may be in flight.
 func (p *Partition) newEpoch() {
-	p.epoch++
-	p.nextTicket, p.storedTickets, p.broken = 0, 0, false
+	p.leader.epoch++
+	p.leader.nextTicket, p.leader.storedTickets, p.leader.broken = 0, 0, false
 	p.wakeLoop()
 }
 
 // breakEpoch fails the proposals of a ticket epoch from ticket n on, because the log has rejected them or will (safety
 // rule 15). Earlier ones are stored and continue. mu must be held.
 func (p *Partition) breakEpoch(epoch, n uint64, err error) {
-	if epoch != p.epoch || p.term == 0 {
+	if epoch != p.leader.epoch || p.leader.term == 0 {
 		return
 	}
-	if n >= p.nextTicket {
+	if n >= p.leader.nextTicket {
 		return // every ticket that was issued is stored
 	}
-	p.broken = true
+	p.leader.broken = true
 	p.failInflight(func(o *proposal) bool { return o.ticket.n >= n }, err)
 }
 
 // failInflight fails the chosen proposals with err. mu must be held.
 func (p *Partition) failInflight(chosen func(*proposal) bool, err error) {
-	kept := p.inflight[:0]
+	kept := p.leader.inflight[:0]
 	var gone []*proposal
-	for _, o := range p.inflight {
+	for _, o := range p.leader.inflight {
 		if chosen(o) {
 			gone = append(gone, o)
 		} else {
 			kept = append(kept, o)
 		}
 	}
-	clear(p.inflight[len(kept):])
-	p.inflight = kept
+	clear(p.leader.inflight[len(kept):])
+	p.leader.inflight = kept
 	for _, o := range gone {
 		p.untrack(o)
 		o.result = AppendResult{BaseOffset: -1, LogAppendTime: -1, LogStartOffset: p.LogStart(), Err: err}

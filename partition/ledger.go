@@ -33,7 +33,7 @@ func (p *Partition) worthCapture() bool {
 	if p.ledger == nil {
 		return true
 	}
-	size := min(p.captured.size, perLedger+perRecord*(p.next-p.ledger.Start()))
+	size := min(p.captured.size, perLedger+perRecord*(p.state.next-p.ledger.Start()))
 	n, err := p.log.SizeFrom(p.captured.index + 1)
 	return err != nil || n >= checkpointGrowth*size
 }

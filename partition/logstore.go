@@ -76,23 +76,23 @@ func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 // the fields that the batch CRC does not cover.
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	p := (*Partition)(s)
-	p.storing.Begin()
+	p.store.storing.Begin()
 	defer func() {
 		if p.Stalled() {
 			last := logs[len(logs)-1]
-			p.hung.Store(&raft.Log{Index: last.Index, Term: last.Term})
+			p.store.stalledEntry.Store(&raft.Log{Index: last.Index, Term: last.Term})
 		}
-		p.storing.End()
+		p.store.storing.End()
 	}()
-	p.storeMu.Lock()
-	defer p.storeMu.Unlock()
+	p.store.mu.Lock()
+	defer p.store.mu.Unlock()
 	if err := p.failed(); err != nil {
 		return err
 	}
-	entries := p.scratch[:0]
+	entries := p.store.scratch[:0]
 	defer func() {
 		clear(entries)
-		p.scratch = entries[:0]
+		p.store.scratch = entries[:0]
 	}()
 	next := p.log.NextOffset()
 	var firstOwn *ticket
@@ -145,7 +145,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if err != nil {
 		return p.storeFailed(err, firstOwn, conf)
 	}
-	p.truncated = false
+	p.store.truncated = false
 	if conf {
 		p.hasConf.Store(true)
 	}
@@ -186,7 +186,7 @@ func (p *Partition) frame(l *raft.Log, next *int64) (segment.NewEntry, *ticket, 
 		return e, nil, fmt.Errorf("%w: entry %d is of Raft's type %s", ErrCorrupt, l.Index, l.Type)
 	}
 	k, t, own := parseExt(l.Extensions)
-	if own && !p.gate.admit(t, l.Term) {
+	if own && !p.store.gate.admit(t, l.Term) {
 		k = kindVoid
 	}
 	switch k {
@@ -221,18 +221,18 @@ func (p *Partition) frame(l *raft.Log, next *int64) (segment.NewEntry, *ticket, 
 func (p *Partition) stored() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.gate.epoch == p.epoch {
-		p.storedTickets = p.gate.next
+	if p.store.gate.epoch == p.leader.epoch {
+		p.leader.storedTickets = p.store.gate.next
 	}
-	if p.gate.void {
-		p.breakEpoch(p.gate.epoch, p.gate.next, ErrNotLeader)
+	if p.store.gate.void {
+		p.breakEpoch(p.store.gate.epoch, p.store.gate.next, ErrNotLeader)
 	}
 }
 
 // StoresAgain reports whether the log has had no failed append in the last ten seconds. Otherwise another replica
 // should lead: one that wins elections but cannot store entries blocks the whole group.
 func (p *Partition) StoresAgain() bool {
-	at := p.refused.Load()
+	at := p.store.lastFailure.Load()
 	return at == nil || time.Since(*at) > 10*time.Second
 }
 
@@ -241,14 +241,14 @@ func (p *Partition) StoresAgain() bool {
 func (p *Partition) storeFailed(err error, own *ticket, conf bool) error {
 	if !errors.Is(err, errReserved) {
 		now := time.Now()
-		p.refused.Store(&now)
+		p.store.lastFailure.Store(&now)
 	}
 	answer := ErrStorage
 	if errors.Is(err, syscall.ENOSPC) {
 		answer = ErrDiskFull
 	}
 	if own != nil {
-		p.gate.void = true
+		p.store.gate.void = true
 		p.mu.Lock()
 		p.breakEpoch(own.epoch, own.n, fmt.Errorf("%w: %w", answer, err))
 		p.mu.Unlock()
@@ -256,7 +256,7 @@ func (p *Partition) storeFailed(err error, own *ticket, conf bool) error {
 	switch {
 	case errors.Is(err, segment.ErrFailed) || errors.Is(err, segment.ErrCorrupt):
 		p.failStop(err)
-	case p.truncated:
+	case p.store.truncated:
 		// The log has rolled this append back, but Raft still believes that the truncated entries exist.
 		p.requestRestart(restartRequest{why: "a store failed after a truncation"})
 	case conf:
@@ -270,8 +270,8 @@ func (p *Partition) storeFailed(err error, own *ticket, conf bool) error {
 // only retention may move the log start (safety rule 19).
 func (s *logStore) DeleteRange(lo, hi uint64) error {
 	p := (*Partition)(s)
-	p.storeMu.Lock()
-	defer p.storeMu.Unlock()
+	p.store.mu.Lock()
+	defer p.store.mu.Unlock()
 	if err := p.failed(); err != nil {
 		return err
 	}
@@ -289,10 +289,10 @@ func (s *logStore) DeleteRange(lo, hi uint64) error {
 		p.failStop(err)
 		return fmt.Errorf("%w: %w", ErrStorage, err)
 	}
-	p.truncated = true
+	p.store.truncated = true
 	p.mu.Lock()
 	// The segments that began after lo are deleted, so they need no checkpoints.
-	p.rolls = slices.DeleteFunc(p.rolls, func(base uint64) bool { return base > lo })
+	p.checkpoints.rolls = slices.DeleteFunc(p.checkpoints.rolls, func(base uint64) bool { return base > lo })
 	p.mu.Unlock()
 	p.findConfiguration()
 	return nil

@@ -32,7 +32,7 @@ const (
 
 func (p *Partition) wakeLoop() {
 	select {
-	case p.kickC <- struct{}{}:
+	case p.wakeup.now <- struct{}{}:
 	default:
 	}
 }
@@ -40,25 +40,25 @@ func (p *Partition) wakeLoop() {
 // wakeLoopSoon makes the loop check the in-flight proposals and the high watermark file within a second. Calls in that
 // time share one wakeup: most partitions get only an occasional batch, and a wakeup costs more than the batch.
 func (p *Partition) wakeLoopSoon() {
-	if !p.later.Swap(true) {
-		p.laterT.Reset(stuckAfter)
+	if !p.wakeup.scheduled.Swap(true) {
+		p.wakeup.timer.Reset(stuckAfter)
 	}
 }
 
 // run is the loop, the partition's own goroutine. It handles leadership changes, housekeeping and restarts. It examines
 // the current state instead of receiving events, so it cannot miss one.
 func (p *Partition) run() {
-	defer close(p.loopEnd)
+	defer close(p.life.loopEnd)
 	timer := time.NewTimer(reconcileEvery)
 	defer timer.Stop()
-	defer p.laterT.Stop()
+	defer p.wakeup.timer.Stop()
 	for {
 		next := p.step()
 		timer.Reset(next)
 		select {
-		case <-p.kickC:
+		case <-p.wakeup.now:
 		case <-timer.C:
-		case <-p.closing:
+		case <-p.life.closing:
 			p.setLeaderTerm(0)
 			return
 		}
@@ -76,24 +76,24 @@ func (p *Partition) step() time.Duration {
 	}
 	now := time.Now()
 	p.followPolicy()
-	if p.applied.Load() != p.mark.last.index {
-		if d := p.markDue.Sub(now); d > 0 {
+	if p.applied.Load() != p.loop.mark.last.index {
+		if d := p.loop.markDue.Sub(now); d > 0 {
 			soon(d)
 		} else {
 			p.saveMark(false)
-			p.markDue = now.Add(markEvery)
-			if !p.fsynced {
-				p.markDue, p.markSyncing = now.Add(markSoonEvery), true
+			p.loop.markDue = now.Add(markEvery)
+			if !p.loop.fsynced {
+				p.loop.markDue, p.loop.markSyncing = now.Add(markSoonEvery), true
 			}
 		}
 	}
-	if p.markSyncing {
-		if d := p.markSyncDue.Sub(now); d > 0 {
+	if p.loop.markSyncing {
+		if d := p.loop.markSyncDue.Sub(now); d > 0 {
 			soon(d)
 		} else {
-			p.markSyncing = false
+			p.loop.markSyncing = false
 			p.saveMark(true)
-			p.markSyncDue = now.Add(markSyncEvery)
+			p.loop.markSyncDue = now.Add(markSyncEvery)
 		}
 	}
 	if d, due := p.fenceWanted(now); due {
@@ -129,33 +129,33 @@ func (p *Partition) setLeaderTerm(term uint64) {
 		term = 0
 	}
 	p.mu.Lock()
-	if p.term != 0 && p.term != term {
+	if p.leader.term != 0 && p.leader.term != term {
 		p.leading.Store(-1)
-		p.term, p.ready, p.paused, p.refence = 0, false, false, false
+		p.leader.term, p.leader.ready, p.leader.paused, p.leader.refence = 0, false, false, false
 		p.failInflight(func(*proposal) bool { return true }, ErrNotLeader)
-		late := p.late
-		p.late = nil
+		late := p.leader.awaitingISR
+		p.leader.awaitingISR = nil
 		for _, o := range late {
 			o.result.Err, o.result.BaseOffset = ErrNotLeader, -1
 			o.complete()
 		}
 		p.newEpoch()
 	}
-	if term != 0 && p.term == 0 {
-		p.term = term
-		p.fenceSent = time.Time{}
-		p.ledSince = p.o.Now().UnixMilli()
+	if term != 0 && p.leader.term == 0 {
+		p.leader.term = term
+		p.leader.fenceSent = time.Time{}
+		p.leader.since = p.o.Now().UnixMilli()
 		p.newEpoch()
 	}
-	serve := p.term != 0 && p.ready
+	serve := p.leader.term != 0 && p.leader.ready
 	p.mu.Unlock()
-	if p.announced && (!serve || uint64(p.announcedEpoch) != term) {
-		p.announced = false
+	if p.loop.announced && (!serve || uint64(p.loop.announcedEpoch) != term) {
+		p.loop.announced = false
 		p.notifyChanged()
-		p.o.OnLeader(p, false, p.announcedEpoch)
+		p.o.OnLeader(p, false, p.loop.announcedEpoch)
 	}
-	if serve && !p.announced {
-		p.announced, p.announcedEpoch = true, int32(term)
+	if serve && !p.loop.announced {
+		p.loop.announced, p.loop.announcedEpoch = true, int32(term)
 		p.leading.Store(int32(term))
 		p.notifyChanged()
 		p.o.OnLeader(p, true, int32(term))
@@ -168,35 +168,35 @@ func (p *Partition) setLeaderTerm(term uint64) {
 func (p *Partition) fenceWanted(now time.Time) (time.Duration, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.term == 0 || p.broken {
+	if p.leader.term == 0 || p.leader.broken {
 		return 0, false
 	}
 	// The disk is stalled. A fence would wait too, and Raft blocks once its queue is full.
-	if p.storing.Longer(stuckAfter) {
+	if p.store.storing.Longer(stuckAfter) {
 		return stuckAfter, false
 	}
 	wait, every := time.Duration(0), fenceEvery
 	switch {
 	// Back off: the leader may be waiting for a majority with disk space, and every fence stays in the log.
-	case !p.ready:
-		led := time.Duration(p.o.Now().UnixMilli()-p.ledSince) * time.Millisecond
+	case !p.leader.ready:
+		led := time.Duration(p.o.Now().UnixMilli()-p.leader.since) * time.Millisecond
 		every = min(max(led/8, fenceEvery), reconcileEvery)
-	case p.refence:
-	case len(p.inflight) > 0 && p.storedTickets <= p.inflight[len(p.inflight)-1].ticket.n:
+	case p.leader.refence:
+	case len(p.leader.inflight) > 0 && p.leader.storedTickets <= p.leader.inflight[len(p.leader.inflight)-1].ticket.n:
 		// The oldest append that was not stored.
-		i, _ := slices.BinarySearchFunc(p.inflight, p.storedTickets, func(o *proposal, n uint64) int {
+		i, _ := slices.BinarySearchFunc(p.leader.inflight, p.leader.storedTickets, func(o *proposal, n uint64) int {
 			if o.ticket.n < n {
 				return -1
 			}
 			return 1
 		})
-		wait = p.inflight[i].since.Add(stuckAfter).Sub(now)
-	case len(p.inflight) > 0:
+		wait = p.leader.inflight[i].since.Add(stuckAfter).Sub(now)
+	case len(p.leader.inflight) > 0:
 		return stuckAfter, false
 	default:
 		return 0, false
 	}
-	wait = max(wait, p.fenceSent.Add(every).Sub(now))
+	wait = max(wait, p.leader.fenceSent.Add(every).Sub(now))
 	return wait, wait <= 0
 }
 
@@ -205,8 +205,8 @@ func (p *Partition) sendFence() {
 	p.appendMu.Lock()
 	defer p.appendMu.Unlock()
 	p.mu.Lock()
-	t := ticket{kind: kindFence, term: p.term, epoch: p.epoch, n: p.nextTicket}
-	p.fenceSent = time.Now()
+	t := ticket{kind: kindFence, term: p.leader.term, epoch: p.leader.epoch, n: p.leader.nextTicket}
+	p.leader.fenceSent = time.Now()
 	p.mu.Unlock()
 	if t.term != 0 {
 		p.Raft().ApplyLog(raft.Log{Extensions: t.put(new([ticketSize]byte))}, fenceEvery)
@@ -215,12 +215,12 @@ func (p *Partition) sendFence() {
 
 // fenceApplied marks the leader as ready, and resumes appends after a failed transfer. mu must be held.
 func (p *Partition) fenceApplied(t ticket) {
-	if t.term != p.term || t.epoch != p.epoch {
+	if t.term != p.leader.term || t.epoch != p.leader.epoch {
 		return
 	}
-	p.ready = true
-	if p.refence {
-		p.refence, p.paused = false, false
+	p.leader.ready = true
+	if p.leader.refence {
+		p.leader.refence, p.leader.paused = false, false
 		p.signalCapacity()
 	}
 }
@@ -229,8 +229,8 @@ func (p *Partition) fenceApplied(t ticket) {
 // reports whether any are still waiting.
 func (p *Partition) completeAwaitingISR(now time.Time) bool {
 	p.mu.Lock()
-	late := p.late
-	p.late = nil
+	late := p.leader.awaitingISR
+	p.leader.awaitingISR = nil
 	p.mu.Unlock()
 	var wait []*proposal
 	for _, o := range late {
@@ -251,7 +251,7 @@ func (p *Partition) completeAwaitingISR(now time.Time) bool {
 		return false
 	}
 	p.mu.Lock()
-	p.late = append(wait, p.late...)
+	p.leader.awaitingISR = append(wait, p.leader.awaitingISR...)
 	p.mu.Unlock()
 	return true
 }
@@ -259,13 +259,13 @@ func (p *Partition) completeAwaitingISR(now time.Time) bool {
 // followPolicy syncs the existing entries after a switch to flush.policy=fsync, without waiting for an append.
 func (p *Partition) followPolicy() {
 	fsync := p.o.Config().Fsync
-	if fsync && !p.fsynced {
+	if fsync && !p.loop.fsynced {
 		if err := p.log.ApplyPolicy(); err != nil {
 			p.logger.Warn("cannot sync what was appended under flush.policy replicated", "error", err)
 			return
 		}
 	}
-	p.fsynced = fsync
+	p.loop.fsynced = fsync
 }
 
 func (p *Partition) saveMark(sync bool) {
@@ -285,7 +285,7 @@ func (p *Partition) writeMark(sync bool) error {
 	if t := p.log.Flushed(); !t.IsZero() {
 		k.flushed = t.UnixMilli()
 	}
-	return p.mark.write(k, sync)
+	return p.loop.mark.write(k, sync)
 }
 
 // deleteSegments deletes a limited number of segments below the log start. It stops at a segment whose preceding
@@ -300,12 +300,12 @@ func (p *Partition) deleteSegments() {
 	if to < 0 {
 		return
 	}
-	p.storeMu.Lock()
+	p.store.mu.Lock()
 	err := p.failed()
 	if err == nil {
 		err = p.log.AdvanceStart(to, first)
 	}
-	p.storeMu.Unlock()
+	p.store.mu.Unlock()
 	p.fileStart.Store(p.log.StartOffset())
 	if errors.Is(err, segment.ErrFailed) {
 		p.failStop(err) // the files may still begin at the old start, so no checkpoint may be removed
@@ -327,7 +327,7 @@ func (p *Partition) deleteSegments() {
 // The offset is capped at the applied records: if this log is chosen in a recovery, new records get the later offsets.
 func (p *Partition) FollowStart(offset int64) {
 	p.mu.Lock()
-	offset = min(offset, p.next)
+	offset = min(offset, p.state.next)
 	p.mu.Unlock()
 	if offset > p.leaderStart.Load() {
 		p.leaderStart.Store(offset)
@@ -352,7 +352,7 @@ func (p *Partition) deletableUpTo() (to int64, first uint64) {
 		for k < len(segments)-1 && segments[k].NextOffset <= segments[i].BaseOffset {
 			k++
 		}
-		if f := segments[k].FirstIndex; f > 0 && p.durable[f-1] {
+		if f := segments[k].FirstIndex; f > 0 && p.checkpoints.durable[f-1] {
 			to, first = segments[i].BaseOffset, f
 		}
 	}
@@ -364,29 +364,29 @@ func (p *Partition) deletableUpTo() (to int64, first uint64) {
 // too many. The leader decides and logs a command, so that all replicas keep the same producers.
 func (p *Partition) expireProducers(now time.Time) {
 	p.mu.Lock()
-	tooMany := len(p.producers) > p.o.MaxProducers && !now.Before(p.crowdedDue)
-	if p.term == 0 || !p.ready || (!tooMany && now.Before(p.expiryDue)) || p.busy.Load() {
+	tooMany := len(p.state.producers) > p.o.MaxProducers && !now.Before(p.loop.evictionDue)
+	if p.leader.term == 0 || !p.leader.ready || (!tooMany && now.Before(p.loop.expiryDue)) || p.life.proposing.Load() {
 		p.mu.Unlock()
 		return
 	}
-	p.expiryDue = now.Add(expiryEvery)
+	p.loop.expiryDue = now.Add(expiryEvery)
 	// Producers with open transactions are never evicted, so the excess may persist.
-	p.crowdedDue = now.Add(time.Second)
+	p.loop.evictionDue = now.Add(time.Second)
 	type candidate struct {
 		id, used int64
 		last     int64 // offset of its last batch, which orders producers after a leader change
 	}
 	var all []candidate
-	for id, st := range p.producers {
+	for id, st := range p.state.producers {
 		if len(st.inflight) == 0 && st.txnFirst < 0 {
-			c := candidate{id: id, used: max(st.used, p.ledSince)}
+			c := candidate{id: id, used: max(st.used, p.leader.since)}
 			if st.n > 0 {
 				c.last = st.batches[st.n-1].offset
 			}
 			all = append(all, c)
 		}
 	}
-	excess, decided := len(p.producers)-p.o.MaxProducers*9/10, p.next
+	excess, decided := len(p.state.producers)-p.o.MaxProducers*9/10, p.state.next
 	p.mu.Unlock()
 	slices.SortFunc(all, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(a.used, b.used), cmp.Compare(a.last, b.last), cmp.Compare(a.id, b.id))
@@ -414,11 +414,11 @@ func (p *Partition) expireProducers(now time.Time) {
 
 // background runs f in a goroutine, unless an earlier proposal of the loop is still running.
 func (p *Partition) background(f func(ctx context.Context) error) {
-	if p.busy.Swap(true) {
+	if p.life.proposing.Swap(true) {
 		return
 	}
-	p.bg.Go(func() {
-		defer p.busy.Store(false)
+	p.life.bg.Go(func() {
+		defer p.life.proposing.Store(false)
 		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 		defer cancel()
 		if err := f(ctx); err != nil && !errors.Is(err, ErrNotLeader) && !errors.Is(err, ErrClosed) {
@@ -442,7 +442,7 @@ func (p *Partition) restartIfAsked() {
 	wipe := func() error {
 		p.applyMu.Lock() // keeps captureIdle from checkpointing a log that is being wiped
 		defer p.applyMu.Unlock()
-		p.bg.Wait()
+		p.life.bg.Wait()
 		if r.floor > 0 && !p.differs(r.floor, r.term) {
 			p.logger.Info("the log was put right meanwhile and is kept", "index", r.floor)
 		} else if r.floor > 0 {
@@ -457,9 +457,9 @@ func (p *Partition) restartIfAsked() {
 	}
 	err := wipe()
 	if err == nil {
-		p.storeMu.Lock()
-		p.truncated = false
-		p.storeMu.Unlock()
+		p.store.mu.Lock()
+		p.store.truncated = false
+		p.store.mu.Unlock()
 		err = p.startRaft()
 	}
 	if err != nil {
@@ -494,11 +494,11 @@ func (g *group) stop() {
 // wait, because it is called on Raft's own goroutines.
 func (p *Partition) failStop(err error) {
 	select {
-	case <-p.closed: // a late reader: the directory may be deleted, or belong to another replica
+	case <-p.life.closed: // a late reader: the directory may be deleted, or belong to another replica
 		return
 	default:
 	}
-	if !p.failure.CompareAndSwap(nil, &err) {
+	if !p.life.failure.CompareAndSwap(nil, &err) {
 		return
 	}
 	p.leading.Store(-1)
@@ -520,7 +520,7 @@ func (p *Partition) failStop(err error) {
 }
 
 func (p *Partition) failed() error {
-	if e := p.failure.Load(); e != nil {
+	if e := p.life.failure.Load(); e != nil {
 		return *e
 	}
 	return nil
@@ -528,7 +528,7 @@ func (p *Partition) failed() error {
 
 func (p *Partition) isClosing() bool {
 	select {
-	case <-p.closing:
+	case <-p.life.closing:
 		return true
 	default:
 		return false
@@ -549,21 +549,21 @@ func (p *Partition) Discard() {
 }
 
 func (p *Partition) end(closeLog func() error) error {
-	if p.stopping.Swap(true) {
-		<-p.closed
+	if p.life.stopping.Swap(true) {
+		<-p.life.closed
 		return nil
 	}
-	close(p.closing)
-	<-p.loopEnd
+	close(p.life.closing)
+	<-p.life.loopEnd
 	p.cleanMu.Lock() // waits for a running compaction
 	defer p.cleanMu.Unlock()
 	p.group.Load().stop()
 	p.applyMu.Lock() // keeps captureIdle from starting goroutines during the wait
-	p.bg.Wait()
+	p.life.bg.Wait()
 	p.applyMu.Unlock()
 	p.notifyChanged()
 	err := closeLog()
-	close(p.closed)
+	close(p.life.closed)
 	return err
 }
 
@@ -573,11 +573,11 @@ func (p *Partition) closeLog() error {
 	}
 	// Retry an unsaved checkpoint now, because the next start resumes after its index.
 	p.retrySave(time.Now().Add(reconcileEvery))
-	p.bg.Wait()
+	p.life.bg.Wait()
 	var errs []error
 	index, last := p.applied.Load(), p.log.LastIndex()
 	p.mu.Lock()
-	have := p.durable[index]
+	have := p.checkpoints.durable[index]
 	emptyOK := p.identity.emptyOK && last >= max(1, p.identity.voteFloor)
 	p.identity.emptyOK = p.identity.emptyOK && !emptyOK
 	id := p.identity

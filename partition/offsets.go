@@ -56,7 +56,7 @@ func (p *Partition) OffsetForMaxTime(ctx context.Context) (offset, timestamp int
 		case <-changed:
 		case <-ctx.Done():
 			return -1, -1, -1, ctx.Err()
-		case <-p.closing:
+		case <-p.life.closing:
 			return -1, -1, -1, ErrClosed
 		}
 	}

@@ -90,20 +90,24 @@ func (o *Options) setDefaults() {
 
 func newPartition(o Options) *Partition {
 	o.setDefaults()
+	logger := loglevel.For(o.Logger, loglevel.Partition)
 	p := &Partition{
-		o: o, logger: loglevel.For(o.Logger, loglevel.Partition).With("topic", o.Topic, "partition", o.ID, "replica", o.Self.String()),
-		producers: map[int64]*producer{}, durable: map[uint64]bool{},
-		kickC: make(chan struct{}, 1), closing: make(chan struct{}), closed: make(chan struct{}),
-		loopEnd: make(chan struct{}), acks: ackTracker{news: make(chan struct{}, 1)},
+		o:           o,
+		logger:      logger.With("topic", o.Topic, "partition", o.ID, "replica", o.Self.String()),
+		state:       appliedState{producers: map[int64]*producer{}},
+		checkpoints: checkpointSet{durable: map[uint64]bool{}},
+		wakeup:      wakeupSignal{now: make(chan struct{}, 1)},
+		life:        lifecycle{closing: make(chan struct{}), loopEnd: make(chan struct{}), closed: make(chan struct{})},
+		acks:        ackTracker{news: make(chan struct{}, 1)},
 	}
 	if l, ok := o.Machine.(Ledger); ok && l.HeadersOnly() {
 		p.ledger = l
 	}
-	p.laterT = time.AfterFunc(time.Hour, func() {
-		p.later.Store(false)
+	p.wakeup.timer = time.AfterFunc(time.Hour, func() {
+		p.wakeup.scheduled.Store(false)
 		p.wakeLoop()
 	})
-	p.laterT.Stop()
+	p.wakeup.timer.Stop()
 	p.leading.Store(-1)
 	return p
 }
@@ -179,7 +183,7 @@ func (p *Partition) openLog(voted bool) error {
 		}
 	}
 	p.identity = id
-	if p.mark, err = openMark(o.FS, o.Dir); err != nil {
+	if p.loop.mark, err = openMark(o.FS, o.Dir); err != nil {
 		return err
 	}
 	if p.log, err = segment.Open(p.segmentOptions()); err != nil {
@@ -202,8 +206,8 @@ func (p *Partition) openLog(voted bool) error {
 func (p *Partition) segmentOptions() segment.Options {
 	jitter := rand.Float64()
 	durable := uint64(0)
-	if p.mark.last.durable {
-		durable = p.mark.last.index
+	if p.loop.mark.last.durable {
+		durable = p.loop.mark.last.index
 	}
 	return segment.Options{
 		DurableIndex: durable, BootID: p.o.BootID, ManyCommands: p.ledger != nil,
@@ -254,7 +258,7 @@ func participation(o Options) (voted, termOne bool, err error) {
 // checkLoss checks the log against the persisted high watermark, the votes and the identity (safety rules 1, 12 and
 // 13).
 func (p *Partition) checkLoss(voted, termOne bool) error {
-	last, kept := p.log.LastIndex(), p.mark.last
+	last, kept := p.log.LastIndex(), p.loop.mark.last
 	rec := p.log.Recovery()
 	lost := ""
 	switch term, ok := p.log.Term(kept.index); {
@@ -328,7 +332,7 @@ func (p *Partition) recoverState() error {
 		if index > last || index+1 < first {
 			continue // it belongs to a lost tail, or is a leftover that could not be removed
 		}
-		p.durable[index] = true
+		p.checkpoints.durable[index] = true
 		if base != nil {
 			continue
 		}
@@ -338,7 +342,7 @@ func (p *Partition) recoverState() error {
 				return err
 			}
 			p.logger.Error("checkpoint is damaged, an older one is used", "error", err)
-			delete(p.durable, index)
+			delete(p.checkpoints.durable, index)
 			continue
 		}
 		if term, ok := p.log.Term(index); !ok || term != c.term {
@@ -357,10 +361,10 @@ func (p *Partition) recoverState() error {
 	p.fileStart.Store(p.log.StartOffset())
 	for _, s := range p.log.Segments() {
 		if s.FirstIndex > max(1, p.applied.Load()+1) {
-			p.rolls = append(p.rolls, s.FirstIndex)
+			p.checkpoints.rolls = append(p.checkpoints.rolls, s.FirstIndex)
 		}
 	}
-	if to := min(p.mark.last.index, last); to > p.applied.Load() {
+	if to := min(p.loop.mark.last.index, last); to > p.applied.Load() {
 		if err := p.replay(to); err != nil {
 			return err
 		}
@@ -404,8 +408,10 @@ func (p *Partition) load(c *checkpoint) error {
 		return fmt.Errorf("restore the share groups at entry %d: %w", c.index, err)
 	}
 	p.mu.Lock()
-	p.next, p.confIndex, p.conf, p.producers, p.txns, p.purge = c.next, c.confIndex, c.conf, c.producers, c.txns, c.purge
-	p.resets++
+	p.state = appliedState{
+		next: c.next, confIndex: c.confIndex, conf: c.conf, producers: c.producers, txns: c.txns, purge: c.purge,
+		resets: p.state.resets + 1,
+	}
 	p.mu.Unlock()
 	p.logStart.Store(c.logStart)
 	p.fileStart.Store(p.log.StartOffset())
@@ -439,14 +445,14 @@ func (p *Partition) replay(to uint64) error {
 	}
 	// The entry at index to may be a no-op, or lie inside a gap.
 	p.applied.Store(max(p.applied.Load(), to))
-	p.raiseHighWatermark(p.next)
+	p.raiseHighWatermark(p.state.next)
 	return nil
 }
 
 // findConfiguration sets hasConf from the applied state and the unapplied part of the log.
 func (p *Partition) findConfiguration() {
 	p.mu.Lock()
-	has := p.confIndex > 0
+	has := p.state.confIndex > 0
 	p.mu.Unlock()
 	for i, last := p.applied.Load()+1, p.log.LastIndex(); !has && i <= last; i++ {
 		t, _, ok := p.log.Type(i)

@@ -161,98 +161,139 @@ type Ledger interface {
 	Purge(below int64) []byte
 }
 
-// Partition is one replica. All methods may be called concurrently.
+// Partition is one replica of a partition. It is safe for concurrent use.
 //
-// Locks, in the order in which they are taken: appendMu (what is handed to Raft keeps the order of its tickets) and
-// storeMu (one writer of the log at a time) never together; mu inside either, for the state in memory, never across I/O.
+// appendMu and store.mu are never held together. mu may be taken under any other lock, and is never held during I/O.
 type Partition struct {
+	// Set by Open, and never changed.
 	o      Options
-	ledger Ledger // Options.Machine, if it is one
+	ledger Ledger // Options.Machine, if it is a Ledger
 	log    *segment.Log
 	logger *slog.Logger
-	mark   *hwFile // the loop's, and Close's after it
-	group  atomic.Pointer[group]
-	quorum atomic.Int32 // voters / 2 + 1 of the latest configuration that was applied
 
-	appendMu sync.Mutex
-
-	storeMu   iolock.Mutex
-	gate      ticketGate
-	truncated bool // a suffix was cut and nothing stored since (safety rule 7)
-	scratch   []segment.NewEntry
-
-	hw            atomic.Int64 // never falls
+	// Published values, which any goroutine may read without a lock.
+	group         atomic.Pointer[group]
+	quorum        atomic.Int32 // the majority of the latest applied configuration
+	hw            atomic.Int64 // the high watermark; never decreases
 	stable        atomic.Int64 // the last stable offset
-	logStart      atomic.Int64 // as the log's commands say; the files may begin lower (Partition.advance)
-	fileStart     atomic.Int64 // where the files begin
-	leaderStart   atomic.Int64 // the leader's log start (FollowStart)
+	logStart      atomic.Int64 // set by replicated commands; the files may begin lower
+	fileStart     atomic.Int64 // the offset at which the files begin
+	leaderStart   atomic.Int64 // the leader's log start, from FollowStart
 	applied       atomic.Uint64
-	leading       atomic.Int32 // the epoch while serving, else -1
+	leading       atomic.Int32 // the leader epoch while serving, otherwise -1
 	hasConf       atomic.Bool
-	sharesEnabled atomic.Bool // admitShares has succeeded
-	failure       atomic.Pointer[error]
+	sharesEnabled atomic.Bool // enableShares has succeeded
+	transferTried atomic.Bool // see firstCheckpointLost
 
-	mu sync.Mutex
-	// State built by the log: only the FSM's goroutine changes it.
-	next      int64 // offset after the last applied record
+	appendMu sync.Mutex   // makes proposals reach Raft in ticket order
+	cleanMu  iolock.Mutex // serializes compactions
+	ckptMu   iolock.Mutex // serializes writing and removing checkpoint files
+	applyMu  iolock.Mutex // serializes applying entries and capturing checkpoints, and guards captured
+	captured captured
+
+	mu          sync.Mutex // guards the fields in this block
+	state       appliedState
+	checkpoints checkpointSet
+	leader      leaderState
+	identity    identity
+	restart     *restartRequest
+	changed     chan struct{} // see Changed
+
+	// Each of these has its own lock or owner.
+	store  storeState
+	loop   loopState
+	wakeup wakeupSignal
+	life   lifecycle
+	verify verifier
+	acks   ackTracker
+	inSync inSyncCache
+}
+
+// appliedState is the result of applying the log. Only the FSM changes it, except that the leader also tracks its
+// in-flight proposals in producers. It is guarded by Partition.mu.
+type appliedState struct {
+	next      int64 // the offset after the last applied record
 	confIndex uint64
 	conf      []byte
 	producers map[int64]*producer
 	txns      txnState
 	purge     purge
-	rolls     []uint64 // bases of new segments whose checkpoint (base-1) is to be captured
-	captured  captured // guarded by applyMu
-	durable   map[uint64]bool
-	unkept    *unsavedCheckpoint
-	// The leader's.
-	term          uint64 // in which this replica leads; 0: it does not
-	ready         bool   // a fence of this term was applied
-	paused        bool   // leadership is being handed over
-	refence       bool   // the hand-over failed: go on when a fence was applied
-	fenceSent     time.Time
-	epoch         uint64 // of tickets; never reused in this process
+	resets    uint64 // how often this process has replaced the state
+}
+
+// checkpointSet tracks the replica's checkpoints. It is guarded by Partition.mu.
+type checkpointSet struct {
+	rolls   []uint64        // first indexes of the new segments whose preceding checkpoint is still to be captured
+	durable map[uint64]bool // indexes of the checkpoints on disk
+	unsaved *unsavedCheckpoint
+}
+
+// leaderState is the state of the current leadership and its proposals. It is guarded by Partition.mu.
+type leaderState struct {
+	term      uint64 // the term in which this replica leads; 0: it does not
+	since     int64  // when it became the leader, in Unix ms
+	ready     bool   // a fence of this term has been applied
+	paused    bool   // a leadership transfer is in progress
+	refence   bool   // the transfer has failed, and appends resume after the next fence
+	fenceSent time.Time
+
+	epoch         uint64 // the ticket epoch; never reused in this process
 	nextTicket    uint64
 	storedTickets uint64
-	broken        bool // the epoch takes no more; a new one begins when it has drained
+	broken        bool // the ticket epoch accepts no more proposals; a new one begins when it has drained
+
 	inflight      []*proposal
 	inflightBytes int64
-	marks         uint64        // counts appended markers; never reused in this process
-	marksGone     uint64        // the highest mark of a producer that is not known any more
-	late          []*proposal   // committed, waiting for min.insync.replicas
-	room          chan struct{} // closed when anything of the above changes for the better; nil: nobody waits
-	ledSince      int64         // ms
-	changed       chan struct{} // see Changed
-	identity      identity
-	restart       *restartRequest
-	resets        uint64 // how often the log was replaced; never reused in this process
+	awaitingISR   []*proposal   // committed, and waiting for min.insync.replicas
+	capacity      chan struct{} // closed when a blocked proposal should retry; nil if none is waiting
 
-	verify  verifier
-	refused atomic.Pointer[time.Time] // when the log last failed to take entries, and was rolled back
-	acks    ackTracker
-	storing stopwatch.Watch // of StoreLogs
-	// hung is the last entry of a write that stalled, until it or one of a later term is applied: another replica may lead.
-	hung          atomic.Pointer[raft.Log]
-	inSync        inSyncCache
-	kickC         chan struct{}
-	later         atomic.Bool // laterT runs
-	laterT        *time.Timer // see kickLater
-	closing       chan struct{}
-	stopping      atomic.Bool
-	closed        chan struct{}
-	loopEnd       chan struct{}
-	bg            sync.WaitGroup // checkpoints, commands of the loop
-	busy          atomic.Bool    // a command of the loop is under way
-	ckptMu        iolock.Mutex
-	transferTried atomic.Bool  // see cannotFill
-	cleanMu       iolock.Mutex // one compaction at a time
-	applyMu       iolock.Mutex // what is applied, and the checkpoints of it
+	markers       uint64 // counts submitted transaction markers; never reset in this process
+	droppedMarker uint64 // the highest producer.marked among the dropped producers
+}
 
-	fsynced        bool // the loop's: the log is known to follow flush policy fsync
-	announced      bool // the loop's: OnLeader(true) was called last
+// storeState belongs to the writer of the log, which is normally Raft's StoreLogs.
+type storeState struct {
+	mu        iolock.Mutex // serializes changes of the log, and guards the fields in this block
+	gate      ticketGate
+	truncated bool // a suffix was truncated, and nothing has been stored since (safety rule 7)
+	scratch   []segment.NewEntry
+
+	storing     stopwatch.Watch           // times the running StoreLogs
+	lastFailure atomic.Pointer[time.Time] // when an append to the log last failed
+	// stalledEntry is the last entry of a write that stalled. Another replica may lead until this entry, or one of a
+	// later term, is applied.
+	stalledEntry atomic.Pointer[raft.Log]
+}
+
+// loopState belongs to the loop's goroutine. Open uses it before the loop starts, and Close after it has ended.
+type loopState struct {
+	announced      bool // the last call of OnLeader reported a leadership
 	announcedEpoch int32
-	markDue        time.Time
-	markSyncing    bool // the mark is to be synced by markSyncDue
-	markSyncDue    time.Time
-	expiryDue      time.Time
-	crowdedDue     time.Time
+	fsynced        bool // the existing entries are known to satisfy flush.policy=fsync
+
+	mark        *hwFile
+	markDue     time.Time
+	markSyncing bool // the mark must be synced at markSyncDue
+	markSyncDue time.Time
+
+	expiryDue   time.Time // the next check for idle producers
+	evictionDue time.Time // the earliest next check for too many producers
+}
+
+// wakeupSignal lets any goroutine wake the loop. See wakeLoop and wakeLoopSoon.
+type wakeupSignal struct {
+	now       chan struct{}
+	timer     *time.Timer
+	scheduled atomic.Bool // timer is running
+}
+
+// lifecycle coordinates stopping the replica. All fields are safe for concurrent use.
+type lifecycle struct {
+	failure   atomic.Pointer[error] // the error that has stopped the replica: see failStop
+	stopping  atomic.Bool           // Close or Discard has been called
+	closing   chan struct{}         // closed when closing begins
+	loopEnd   chan struct{}         // closed when the loop has ended
+	closed    chan struct{}         // closed when closing is complete
+	bg        sync.WaitGroup        // checkpoint writes, and background work of the loop
+	proposing atomic.Bool           // a proposal of the loop is running
 }

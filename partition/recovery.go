@@ -66,15 +66,15 @@ func (p *Partition) checkClean(voted bool) error {
 func (p *Partition) storedPosition() Standing {
 	last := p.log.LastIndex()
 	s := Standing{LastIndex: last, LogEnd: p.log.NextOffset(), Known: -1}
-	if p.mark.last.index > 0 {
-		s.Known = p.mark.last.offset
+	if p.loop.mark.last.index > 0 {
+		s.Known = p.loop.mark.last.offset
 	}
 	s.LastTerm, _ = p.log.Term(last)
 	s.Term = s.LastTerm
 	if term, err := p.o.Votes.GetUint64([]byte(keyCurrentTerm)); err == nil {
 		s.Term = max(s.Term, term)
 	}
-	if ms := p.mark.last.flushed; ms > 0 {
+	if ms := p.loop.mark.last.flushed; ms > 0 {
 		s.Flushed = time.UnixMilli(ms)
 	}
 	_, conf := p.log.ConfigurationAt(last)
@@ -216,8 +216,8 @@ func (p *Partition) checkChosen() error {
 // forgetBeyond removes the high watermark and the checkpoints that refer to entries after last. Those entries are lost,
 // and new ones will reuse their indexes.
 func (p *Partition) forgetBeyond(last uint64) error {
-	if term, ok := p.log.Term(p.mark.last.index); p.mark.last.index > 0 && (!ok || term != p.mark.last.term) {
-		if err := p.mark.reset(); err != nil {
+	if term, ok := p.log.Term(p.loop.mark.last.index); p.loop.mark.last.index > 0 && (!ok || term != p.loop.mark.last.term) {
+		if err := p.loop.mark.reset(); err != nil {
 			return err
 		}
 	}

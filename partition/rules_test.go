@@ -249,11 +249,11 @@ func TestRule16HighWatermarkBeforeServing(t *testing.T) {
 		m.look = func() {
 			l.p.mu.Lock()
 			defer l.p.mu.Unlock()
-			next, ready = l.p.hw.Load(), l.p.ready
+			next, ready = l.p.hw.Load(), l.p.leader.ready
 		}
 		l.p.mu.Lock()
-		l.p.ready = false // as after an election
-		fence := ticket{kind: kindFence, term: l.p.term, epoch: l.p.epoch, n: l.p.nextTicket}
+		l.p.leader.ready = false // as after an election
+		fence := ticket{kind: kindFence, term: l.p.leader.term, epoch: l.p.leader.epoch, n: l.p.leader.nextTicket}
 		l.p.mu.Unlock()
 		last := l.p.LastIndex()
 		entry := func(i uint64, t ticket, offset int64) *raft.Log {
@@ -418,7 +418,7 @@ func TestRule19CompactionIsRetentionsBusiness(t *testing.T) {
 
 // Rule 19: an older command that is applied later does not set the log start back.
 func TestRule19LogStartDoesNotGoBack(t *testing.T) {
-	p := &Partition{next: 10}
+	p := &Partition{state: appliedState{next: 10}}
 	for _, c := range []struct{ to, want int64 }{{5, 5}, {3, 5}, {7, 7}, {20, 10}} {
 		if _, err := p.applyCommand(encodeLogStart(c.to), math.MaxInt64); err != nil || p.logStart.Load() != c.want {
 			t.Errorf("log start %d, want %d (%v)", p.logStart.Load(), c.want, err)
@@ -506,14 +506,14 @@ func TestRule15FailedStoreVoidsTheEpoch(t *testing.T) {
 		l := c.leader()
 		c.fill(l, 1, 0, 3)
 		p := l.p
-		p.storeMu.Lock()
-		epoch, next := p.gate.epoch, p.gate.next
+		p.store.mu.Lock()
+		epoch, next := p.store.gate.epoch, p.store.gate.next
 		stored := func(n uint64, b []byte) *raft.Log {
 			ticket := ticket{kindBatch, p.Raft().CurrentTerm(), epoch, n}
 			return &raft.Log{Index: p.LastIndex() + 1, Term: p.Raft().CurrentTerm(), Data: b, Extensions: ticket.put(new([ticketSize]byte))}
 		}
 		lost := stored(next, batch(1, 1, 0, 3, "lost"))
-		p.storeMu.Unlock()
+		p.store.mu.Unlock()
 		disks[l].SetHook(func(op crashfs.Op, name string) error {
 			if op == crashfs.OpWrite && strings.HasSuffix(name, ".log") {
 				return syscall.ENOSPC
@@ -524,9 +524,9 @@ func TestRule15FailedStoreVoidsTheEpoch(t *testing.T) {
 			t.Fatal(err)
 		}
 		disks[l].SetHook(nil)
-		p.storeMu.Lock()
-		admitted := p.gate.admit(ticket{kindBatch, p.Raft().CurrentTerm(), epoch, next + 1}, p.Raft().CurrentTerm())
-		p.storeMu.Unlock()
+		p.store.mu.Lock()
+		admitted := p.store.gate.admit(ticket{kindBatch, p.Raft().CurrentTerm(), epoch, next + 1}, p.Raft().CurrentTerm())
+		p.store.mu.Unlock()
 		if admitted {
 			t.Error("an append behind the one that was not stored is let in")
 		}
@@ -543,9 +543,9 @@ func TestRule15OutOfTurnIsVoid(t *testing.T) {
 		c.fill(l, 1, 0, 3)
 		p := l.p
 		term := p.Raft().CurrentTerm()
-		p.storeMu.Lock()
-		epoch, next := p.gate.epoch, p.gate.next
-		p.storeMu.Unlock()
+		p.store.mu.Lock()
+		epoch, next := p.store.gate.epoch, p.store.gate.next
+		p.store.mu.Unlock()
 		for i, k := range []struct {
 			t    ticket
 			want segment.Type
@@ -581,16 +581,16 @@ func TestRule15LateTicketEndsNoEpoch(t *testing.T) {
 		c.fill(l, 1, 0, 3)
 		p := l.p
 		p.mu.Lock()
-		late := ticket{kindBatch, p.term, p.epoch - 1, 0}
-		p.nextTicket++
+		late := ticket{kindBatch, p.leader.term, p.leader.epoch - 1, 0}
+		p.leader.nextTicket++
 		p.mu.Unlock()
 		e := &raft.Log{Index: p.LastIndex() + 1, Term: late.term, Data: batch(1, -1, 0, 0, "x"), Extensions: late.put(new([ticketSize]byte))}
 		if err := (*logStore)(p).StoreLogs([]*raft.Log{e}); err != nil {
 			t.Fatal(err)
 		}
 		p.mu.Lock()
-		ended := p.broken || p.epoch != late.epoch+1
-		p.nextTicket--
+		ended := p.leader.broken || p.leader.epoch != late.epoch+1
+		p.leader.nextTicket--
 		p.mu.Unlock()
 		if typ, _, _ := p.log.Type(e.Index); ended || typ != segment.Void {
 			t.Errorf("stored as %v, the epoch is over: %v", typ, ended)

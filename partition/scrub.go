@@ -34,7 +34,7 @@ func (p *Partition) Scrub(pace func(bytes int) error) error {
 // another segment. Only the checkpoint below the first entry has no substitute: see FillsNone.
 func (p *Partition) scrubCheckpoints(pace func(bytes int) error) error {
 	p.mu.Lock()
-	indexes := slices.Sorted(maps.Keys(p.durable))
+	indexes := slices.Sorted(maps.Keys(p.checkpoints.durable))
 	p.mu.Unlock()
 	for _, index := range indexes {
 		_, body, err := readCheckpoint(p.o.FS, p.o.Dir, index, checkpointSuffix)
@@ -44,7 +44,7 @@ func (p *Partition) scrubCheckpoints(pace func(bytes int) error) error {
 			p.logger.Error("a damaged checkpoint is removed", "error", err)
 			p.ckptMu.Lock()
 			p.mu.Lock()
-			delete(p.durable, index)
+			delete(p.checkpoints.durable, index)
 			p.mu.Unlock()
 			err = vfs.Remove(p.o.FS, checkpointPath(p.o.Dir, index, checkpointSuffix))
 			p.ckptMu.Unlock()

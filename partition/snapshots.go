@@ -36,7 +36,7 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		c := checkpoint{index: index, term: term, conf: p.conf, confIndex: p.confIndex}
+		c := checkpoint{index: index, term: term, conf: p.state.conf, confIndex: p.state.confIndex}
 		return []*raft.SnapshotMeta{c.meta("start", 0)}, nil
 	}
 	first := p.log.FirstIndex()
@@ -67,7 +67,7 @@ func (p *Partition) firstCheckpointLost(err error) {
 		return
 	}
 	p.logger.Error("this leader cannot fill other replicas", "error", err)
-	p.bg.Go(func() {
+	p.life.bg.Go(func() {
 		if err := p.TransferLeadership(context.Background(), Replica{}); err != nil {
 			p.logger.Warn("no other replica leads", "error", err)
 		}

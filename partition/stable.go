@@ -116,17 +116,17 @@ func (p *Partition) applyProducer(b record.Batch, data []byte) {
 			return // an unknown control type, which readers skip too
 		}
 	}
-	st := p.producers[id]
+	st := p.state.producers[id]
 	if st == nil {
 		st = newProducer()
-		p.producers[id] = st
+		p.state.producers[id] = st
 	}
 	st.lastTime = b.MaxTimestamp()
 	if b.Control() {
 		st.enter(epoch)
 		st.coordinator = end.CoordinatorEpoch
 		if st.txnFirst >= 0 {
-			p.txns.end(id, st.txnFirst, b.BaseOffset(), !end.Commit)
+			p.state.txns.end(id, st.txnFirst, b.BaseOffset(), !end.Commit)
 			st.txnFirst = -1
 		}
 		return
@@ -134,7 +134,7 @@ func (p *Partition) applyProducer(b record.Batch, data []byte) {
 	st.apply(epoch, s)
 	if b.Transactional() && st.txnFirst < 0 {
 		st.txnFirst = b.BaseOffset()
-		p.txns.begin(id, st.txnFirst)
+		p.state.txns.begin(id, st.txnFirst)
 	}
 }
 
@@ -158,8 +158,8 @@ func (p *Partition) AbortedTxns(from, to int64) ([]AbortedTxn, error) {
 	}
 	// Below the compacted offset no aborted record remains, and the markers may be gone too.
 	from = max(from, p.log.Cleaned().Offset)
-	if from >= p.txns.floor || from >= to {
-		out := p.txns.overlapping(from, to)
+	if from >= p.state.txns.floor || from >= to {
+		out := p.state.txns.overlapping(from, to)
 		p.mu.Unlock()
 		return out, nil
 	}

@@ -256,11 +256,11 @@ func TestRule15FenceFindsDroppedAppends(t *testing.T) {
 		o := &proposal{data: batch(1, 1, 0, 1, "b"), producerID: 1, seq: seqBatch{first: 1, last: 1}, since: time.Now(), deadline: time.Now().Add(time.Minute)}
 		w := &Pending{done: make(chan struct{})}
 		p.mu.Lock()
-		o.ticket = ticket{kindBatch, p.term, p.epoch, p.nextTicket}
-		p.nextTicket++
-		p.inflight = append(p.inflight, o)
-		p.inflightBytes += int64(len(o.data))
-		p.producers[1].inflight = append(p.producers[1].inflight, o)
+		o.ticket = ticket{kindBatch, p.leader.term, p.leader.epoch, p.leader.nextTicket}
+		p.leader.nextTicket++
+		p.leader.inflight = append(p.leader.inflight, o)
+		p.leader.inflightBytes += int64(len(o.data))
+		p.state.producers[1].inflight = append(p.state.producers[1].inflight, o)
 		p.await(o, w)
 		p.mu.Unlock()
 		p.wakeLoop()

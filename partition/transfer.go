@@ -17,33 +17,33 @@ import (
 func (p *Partition) TransferLeadership(ctx context.Context, r Replica) error {
 	p.mu.Lock()
 	err := p.servingLocked()
-	if err == nil && p.paused {
+	if err == nil && p.leader.paused {
 		err = errors.New("partition: leadership is being handed over already")
 	}
 	if err != nil {
 		p.mu.Unlock()
 		return err
 	}
-	term := p.term
-	p.paused = true
+	term := p.leader.term
+	p.leader.paused = true
 	p.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, transferLimit)
 	defer cancel()
 	err = p.transfer(ctx, r, term)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.term != term {
+	if p.leader.term != term {
 		return err
 	}
 	if err == nil {
 		err = errors.New("partition: leadership did not move")
 	}
 	// Raft may reject entries for a moment longer, so appends resume only after a fence is applied.
-	if len(p.inflight) == 0 {
+	if len(p.leader.inflight) == 0 {
 		p.newEpoch()
 	}
-	p.refence = true
-	p.fenceSent = p.fenceSent.Add(-fenceEvery)
+	p.leader.refence = true
+	p.leader.fenceSent = p.leader.fenceSent.Add(-fenceEvery)
 	p.wakeLoop()
 	return err
 }
@@ -70,12 +70,12 @@ const transferLimit = 30 * time.Second
 func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error {
 	for {
 		p.mu.Lock()
-		n := len(p.inflight)
-		gone := p.term != term
-		if p.room == nil {
-			p.room = make(chan struct{})
+		n := len(p.leader.inflight)
+		gone := p.leader.term != term
+		if p.leader.capacity == nil {
+			p.leader.capacity = make(chan struct{})
 		}
-		room := p.room
+		room := p.leader.capacity
 		p.mu.Unlock()
 		if gone {
 			return nil
@@ -87,7 +87,7 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 		case <-room:
 		case <-ctx.Done():
 			return fmt.Errorf("hand over leadership: %d appends in flight: %w", n, ctx.Err())
-		case <-p.closing:
+		case <-p.life.closing:
 			return ErrClosed
 		}
 	}
@@ -109,7 +109,7 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 		return fmt.Errorf("hand over leadership to %s: %w", target, ctx.Err())
 	case <-g.ended:
 		return nil
-	case <-p.closing:
+	case <-p.life.closing:
 		return ErrClosed
 	}
 	p.wakeLoop()
@@ -119,11 +119,11 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 	// Raft has transferred the leadership. Wait until the loop has noticed.
 	for {
 		p.mu.Lock()
-		gone := p.term != term
-		if p.room == nil {
-			p.room = make(chan struct{})
+		gone := p.leader.term != term
+		if p.leader.capacity == nil {
+			p.leader.capacity = make(chan struct{})
 		}
-		room := p.room
+		room := p.leader.capacity
 		p.mu.Unlock()
 		if gone {
 			return nil
@@ -132,7 +132,7 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 		case <-room:
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-p.closing:
+		case <-p.life.closing:
 			return ErrClosed
 		}
 	}
@@ -153,7 +153,7 @@ func (p *Partition) awaitCaughtUp(ctx context.Context, target Replica, term uint
 	for {
 		_, match, ok := p.o.ReplicaLag(target)
 		p.mu.Lock()
-		gone := p.term != term
+		gone := p.leader.term != term
 		p.mu.Unlock()
 		if gone || ok && match >= p.log.LastIndex() {
 			return gone, nil
@@ -162,7 +162,7 @@ func (p *Partition) awaitCaughtUp(ctx context.Context, target Replica, term uint
 		case <-time.After(5 * time.Millisecond):
 		case <-ctx.Done():
 			return false, fmt.Errorf("hand over leadership to %s: it does not get the last entries: %w", target, ctx.Err())
-		case <-p.closing:
+		case <-p.life.closing:
 			return false, ErrClosed
 		}
 	}

@@ -78,7 +78,7 @@ func (p *Partition) BeginTxnVerification(producerID int64, epoch int16) TxnGuard
 	if p.servingLocked() != nil {
 		return TxnGuard{term: math.MaxUint64}
 	}
-	return TxnGuard{producerID: producerID, epoch: epoch, term: p.term, marks: p.marks}
+	return TxnGuard{producerID: producerID, epoch: epoch, term: p.leader.term, marks: p.leader.markers}
 }
 
 // Voided reports whether a marker has invalidated g within the same leadership. The caller can then verify again with a
@@ -87,26 +87,26 @@ func (p *Partition) BeginTxnVerification(producerID int64, epoch int16) TxnGuard
 func (p *Partition) Voided(g TxnGuard) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	st := p.producers[g.producerID]
-	return g.term == p.term && (g.marks < p.marksGone || st != nil && g.marks < st.marked)
+	st := p.state.producers[g.producerID]
+	return g.term == p.leader.term && (g.marks < p.leader.droppedMarker || st != nil && g.marks < st.marked)
 }
 
 // guarded reports whether g allows o to begin a transaction. mu must be held, on the serving leader.
 func (p *Partition) guarded(g TxnGuard, st *producer, o *proposal) bool {
-	return g.term == p.term && g.producerID == o.producerID && g.epoch == o.producerEpoch &&
-		g.marks >= p.marksGone && (st == nil || g.marks >= st.marked)
+	return g.term == p.leader.term && g.producerID == o.producerID && g.epoch == o.producerEpoch &&
+		g.marks >= p.leader.droppedMarker && (st == nil || g.marks >= st.marked)
 }
 
 // voidGuards invalidates the producer's existing guards because of a marker. mu must be held.
 func (p *Partition) voidGuards(st *producer) {
-	p.marks++
-	st.marked = p.marks
+	p.leader.markers++
+	st.marked = p.leader.markers
 }
 
 // dropProducer removes a producer's state, while keeping its invalidated guards invalid. mu must be held.
 func (p *Partition) dropProducer(id int64, st *producer) {
-	p.marksGone = max(p.marksGone, st.marked)
-	delete(p.producers, id)
+	p.leader.droppedMarker = max(p.leader.droppedMarker, st.marked)
+	delete(p.state.producers, id)
 }
 
 // AppendTxn is Append for a transactional batch. The first batch of a transaction in this partition needs a valid
@@ -126,7 +126,7 @@ func (p *Partition) AppendTxnIn(epoch int32, b record.Batch, guard TxnGuard, tim
 func (p *Partition) TxnOngoing(producerID int64, epoch int16) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s := p.producers[producerID].state()
+	s := p.state.producers[producerID].state()
 	return s.open && s.epoch == epoch
 }
 
@@ -146,8 +146,8 @@ func (p *Partition) Producers() ([]ProducerState, error) {
 		return nil, err
 	}
 	p.mu.Lock()
-	out := make([]ProducerState, 0, len(p.producers))
-	for id, st := range p.producers {
+	out := make([]ProducerState, 0, len(p.state.producers))
+	for id, st := range p.state.producers {
 		if !st.known {
 			continue
 		}

@@ -155,15 +155,15 @@ func (m *txnModel) compare(t *testing.T, p *Partition, rnd *rand.Rand) {
 		t.Fatalf("a consumer sees %s, in the model %s", got, want)
 	}
 	p.mu.Lock()
-	kept := p.txns
+	kept := p.state.txns
 	if n := len(kept.aborted); n > 1 {
-		p.txns.aborted = slices.Clone(kept.aborted)
-		p.txns.dropAborted(n / 2)
+		p.state.txns.aborted = slices.Clone(kept.aborted)
+		p.state.txns.dropAborted(n / 2)
 	}
 	p.mu.Unlock()
 	got := fmt.Sprint(readCommitted(t, p))
 	p.mu.Lock()
-	p.txns = kept
+	p.state.txns = kept
 	p.mu.Unlock()
 	if got != want {
 		t.Fatalf("without half of the index a consumer sees %s, in the model %s", got, want)

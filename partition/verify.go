@@ -46,7 +46,7 @@ func (p *Partition) VerifyLeader(ctx context.Context) error {
 	case <-r.done:
 	case <-ctx.Done():
 		return fmt.Errorf("%w: no majority confirmed the leader: %w", ErrTimedOut, ctx.Err())
-	case <-p.closing:
+	case <-p.life.closing:
 		return ErrClosed
 	}
 	if r.err != nil {

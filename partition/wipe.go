@@ -57,7 +57,7 @@ func (p *Partition) startWipe(floor uint64) error {
 	}
 	p.applied.Store(0)
 	p.mu.Lock()
-	p.durable = map[uint64]bool{} // finishWipe deletes the checkpoints
+	p.checkpoints.durable = map[uint64]bool{} // finishWipe deletes the checkpoints
 	p.mu.Unlock()
 	return p.finishWipe()
 }
@@ -83,7 +83,7 @@ func (p *Partition) finishWipe() error {
 	if err := writeIdentity(p.o.FS, p.o.Dir, id); err != nil {
 		return err
 	}
-	if err := p.mark.reset(); err != nil {
+	if err := p.loop.mark.reset(); err != nil {
 		return err
 	}
 	for _, suffix := range []string{checkpointSuffix, installSuffix} {
@@ -117,11 +117,9 @@ func (p *Partition) wipeState() error {
 		return fmt.Errorf("wipe the share groups: %w", err)
 	}
 	p.mu.Lock()
-	p.next, p.confIndex, p.conf, p.producers, p.txns = 0, 0, nil, map[int64]*producer{}, txnState{}
-	p.purge = purge{}
-	p.resets++
+	p.state = appliedState{producers: map[int64]*producer{}, resets: p.state.resets + 1}
+	p.checkpoints = checkpointSet{durable: map[uint64]bool{}}
 	p.captured = captured{}
-	p.rolls, p.durable, p.unkept = nil, map[uint64]bool{}, nil
 	p.mu.Unlock()
 	p.logStart.Store(0)
 	p.fileStart.Store(0)

@@ -54,7 +54,7 @@ var ofQueues = []removal{
 	},
 	{
 		q + 6, "a leader's command belongs to the epoch of its decision", "partition/append.go",
-		"(o.inEpoch >= 0 && uint64(o.inEpoch) != p.term)", "(o.inEpoch > 0 && p.term == 0)",
+		"(o.inEpoch >= 0 && uint64(o.inEpoch) != p.leader.term)", "(o.inEpoch > 0 && p.leader.term == 0)",
 		"partition", "TestRuleQ6CommandsBelongToTheirEpoch",
 	},
 	{

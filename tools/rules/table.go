@@ -215,7 +215,7 @@ var ofLogs = []removal{
 	},
 	{
 		7, "a store that fails after a truncation restarts the group", "partition/logstore.go",
-		"	case p.truncated:\n", "	case false:\n",
+		"	case p.store.truncated:\n", "	case false:\n",
 		"partition", "TestRule7StoreFailureAfterTruncation",
 	},
 	{
@@ -584,7 +584,7 @@ var ofLogs = []removal{
 	},
 	{
 		15, "what is refused is stored as void", "partition/logstore.go",
-		"	if own && !p.gate.admit(t, l.Term) {\n		k = kindVoid\n	}\n", "	if own {\n		p.gate.admit(t, l.Term)\n	}\n",
+		"	if own && !p.store.gate.admit(t, l.Term) {\n		k = kindVoid\n	}\n", "	if own {\n		p.store.gate.admit(t, l.Term)\n	}\n",
 		"partition", "TestRule15OutOfTurnIsVoid",
 	},
 	{
@@ -594,7 +594,7 @@ var ofLogs = []removal{
 	},
 	{
 		15, "a dropped append is found by a fence", "partition/loop.go",
-		"		p.sendFence()\n		soon(fenceEvery)", "		soon(fenceEvery)\n		p.mu.Lock()\n		p.ready = true\n		p.mu.Unlock()",
+		"		p.sendFence()\n		soon(fenceEvery)", "		soon(fenceEvery)\n		p.mu.Lock()\n		p.leader.ready = true\n		p.mu.Unlock()",
 		"partition", "TestRule15FenceFindsDroppedAppends",
 	},
 	{
@@ -604,7 +604,7 @@ var ofLogs = []removal{
 	},
 	{
 		15, "appends wait while leadership is handed over", "partition/append.go",
-		"	if p.paused || !p.fits(o) {", "	if !p.fits(o) {",
+		"	if p.leader.paused || !p.fits(o) {", "	if !p.fits(o) {",
 		"partition", "TestTransferDrains",
 	},
 	{
@@ -629,7 +629,7 @@ var ofLogs = []removal{
 	},
 	{
 		15, "what was verified under another leadership stays out", "partition/append.go",
-		" || (o.guard.term != 0 && o.guard.term != p.term) {", " {",
+		" || (o.guard.term != 0 && o.guard.term != p.leader.term) {", " {",
 		"partition", "TestTxnGuardIsForOneTerm",
 	},
 	{
@@ -641,7 +641,7 @@ var ofLogs = []removal{
 	// Leaders and reads.
 	{
 		16, "a leader announces itself after its barrier", "partition/loop.go",
-		"	serve := p.term != 0 && p.ready\n", "	serve := p.term != 0\n",
+		"	serve := p.leader.term != 0 && p.leader.ready\n", "	serve := p.leader.term != 0\n",
 		"partition", "TestRule16NotServingBeforeTheBarrier",
 	},
 	{
@@ -803,12 +803,12 @@ var ofLogs = []removal{
 	// Retention, compaction, checkpoints.
 	{
 		19, "segments go after the checkpoint below their successor", "partition/loop.go",
-		"f > 0 && p.durable[f-1] {", "f > 0 {",
+		"f > 0 && p.checkpoints.durable[f-1] {", "f > 0 {",
 		"partition", "TestRule19LogStartWaitsForTheCheckpoint",
 	},
 	{
 		19, "a follower lets nothing go that it has not applied", "partition/loop.go",
-		"	offset = min(offset, p.next)\n", "",
+		"	offset = min(offset, p.state.next)\n", "",
 		"partition", "TestRule19FollowedStartIsOfWhatIsThere",
 	},
 	{
