@@ -54,6 +54,11 @@ func (p *Pending) expire(r AppendResult) bool {
 	return true
 }
 
+// noAppend returns the result of a proposal that has no offset in the log.
+func (p *Partition) noAppend(err error) AppendResult {
+	return AppendResult{BaseOffset: -1, LogAppendTime: -1, LogStartOffset: p.LogStart(), Err: err}
+}
+
 func failedPending(err error) *Pending {
 	p := &Pending{done: make(chan struct{})}
 	p.complete(AppendResult{BaseOffset: -1, LogAppendTime: -1, LogStartOffset: -1, Err: err})
@@ -270,7 +275,7 @@ func (p *Partition) completeAfterVerify(w *Pending, err error, deadline time.Tim
 	if stale := p.VerifyLeader(ctx); stale != nil {
 		err = stale
 	}
-	w.complete(AppendResult{BaseOffset: -1, LogAppendTime: -1, LogStartOffset: p.LogStart(), Err: err})
+	w.complete(p.noAppend(err))
 }
 
 // trySubmit submits o if there is capacity. Otherwise it returns a channel that is closed when the caller should retry.
@@ -314,10 +319,7 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 		}
 	}
 	if p.leader.paused || !p.fits(o) {
-		if p.leader.capacity == nil {
-			p.leader.capacity = make(chan struct{})
-		}
-		room = p.leader.capacity
+		room = p.leader.capacityChanged()
 		p.mu.Unlock()
 		return room, nil
 	}
@@ -361,7 +363,7 @@ func (p *Partition) await(o *proposal, w *Pending) {
 		if o.committed.Load() {
 			err = ErrNotEnoughAfterAppend
 		}
-		w.expire(AppendResult{BaseOffset: -1, LogAppendTime: -1, LogStartOffset: p.LogStart(), Err: err})
+		w.expire(p.noAppend(err))
 	})
 	o.waiters = append(o.waiters, w)
 }
@@ -372,9 +374,7 @@ func (p *Partition) answerDuplicate(v checkResult, o *proposal, w *Pending) {
 	switch {
 	case v.dup != nil:
 		v.dup.waiters = append(v.dup.waiters, w)
-		w.timer = time.AfterFunc(time.Until(o.deadline), func() {
-			w.expire(AppendResult{BaseOffset: -1, LogAppendTime: -1, LogStartOffset: p.LogStart(), Err: ErrTimedOut})
-		})
+		w.timer = time.AfterFunc(time.Until(o.deadline), func() { w.expire(p.noAppend(ErrTimedOut)) })
 	case v.done:
 		go p.completeAfterVerify(w, nil, o.deadline)
 	case v.applied != nil:

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -77,7 +78,7 @@ func BenchmarkClean(b *testing.B) {
 				m := &member{r: Replica{Node: 1, ID: 1}, dir: b.TempDir(), votes: newVotes(), boot: true}
 				c.members = []*member{m}
 				p, err := Open(c.options(m))
-				must(b, err)
+				testkit.Must(b, err)
 				for {
 					if _, ok := p.Leading(); ok {
 						break
@@ -92,7 +93,7 @@ func BenchmarkClean(b *testing.B) {
 						i++
 					}
 					r := p.Append(x.Build(), -1, time.Minute).Result()
-					must(b, r.Err)
+					testkit.Must(b, r.Err)
 					size = int(p.log.Size())
 				}
 				p.life.bg.Wait()
@@ -100,8 +101,8 @@ func BenchmarkClean(b *testing.B) {
 				b.StartTimer()
 				_, err = p.Clean(cleaner(64 << 20))
 				b.StopTimer()
-				must(b, err)
-				must(b, p.Close())
+				testkit.Must(b, err)
+				testkit.Must(b, p.Close())
 				b.StartTimer()
 			}
 		})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/iolock"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 	"github.com/balsa-broker/balsa/segment"
 )
@@ -65,7 +66,7 @@ func TestNoCheckpointBeginsDuringTheWait(t *testing.T) {
 				c.startAll()
 				p = c.leader().p
 				c.fill(c.members[0], 1, 0, 3)
-				must(t, p.roll())
+				testkit.Must(t, p.roll())
 				idle.Store(true)
 				p.captureIdle()
 				idle.Store(false)
@@ -89,7 +90,7 @@ func TestNoCheckpointBeginsDuringTheWait(t *testing.T) {
 				}
 				close(written)
 				if what == "close" {
-					must(t, <-closed)
+					testkit.Must(t, <-closed)
 					return
 				}
 				c.until("the restart", func() bool { return p.group.Load() != before })
@@ -185,7 +186,7 @@ func TestCompactionHoldsTheCheckpoints(t *testing.T) {
 			}
 			return nil
 		})
-		must(t, l.p.dropCheckpoints(&compactionPass{p: l.p, purging: true, upTo: l.p.LastIndex()}))
+		testkit.Must(t, l.p.dropCheckpoints(&compactionPass{p: l.p, purging: true, upTo: l.p.LastIndex()}))
 		if removed == 0 {
 			t.Error("no checkpoint went")
 		}

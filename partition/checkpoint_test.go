@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -94,7 +95,7 @@ func TestMarkSurvivesTornWrites(t *testing.T) {
 func retain(t testing.TB, p *Partition) {
 	t.Helper()
 	_, err := p.Retain(t.Context())
-	must(t, err)
+	testkit.Must(t, err)
 }
 
 // fill writes n batches of a producer, each in a write of its own, so that small segments roll.
@@ -438,7 +439,7 @@ func TestLeftoversOfCheckpoints(t *testing.T) {
 		l.p.life.bg.Wait()
 		files := func() []string {
 			entries, err := disks[l].ReadDir(l.dir)
-			must(t, err)
+			testkit.Must(t, err)
 			var out []string
 			for _, e := range entries {
 				if strings.Contains(e.Name(), checkpointSuffix) || strings.Contains(e.Name(), installSuffix) {
@@ -463,8 +464,8 @@ func TestLeftoversOfCheckpoints(t *testing.T) {
 		for _, suffix := range []string{checkpointSuffix, installSuffix} {
 			name := checkpointPath(l.dir, 1000, suffix+".tmp")
 			f, err := disks[l].OpenFile(name, os.O_CREATE|os.O_RDWR, 0o644)
-			must(t, err)
-			must(t, f.Close())
+			testkit.Must(t, err)
+			testkit.Must(t, f.Close())
 		}
 		c.stop(l)
 		disks[l].SetHook(nil)
@@ -696,7 +697,7 @@ func TestProducerThatWroteIsNotForgotten(t *testing.T) {
 		decided := l.p.HighWatermark()
 		at := c.append(l, batch(1, 1, 0, 1, "b"))
 		_, err := l.p.propose(t.Context(), encodeExpire([]int64{0, 1}, decided))
-		must(t, err)
+		testkit.Must(t, err)
 		if r := l.p.Append(batch(1, 1, 0, 1, "b"), -1, time.Second).Result(); r.Err != nil || r.BaseOffset != at {
 			t.Errorf("repeated: offset %d, %v; it is at %d", r.BaseOffset, r.Err, at)
 		}
@@ -904,11 +905,13 @@ func TestFirstCheckpointIsLost(t *testing.T) {
 				c.until("segments to go", func() bool {
 					return !slices.ContainsFunc(c.members, func(m *member) bool { return m.p != nil && m.p.FirstIndex() == 1 })
 				})
-				lose := func(m *member) { must(t, os.Remove(checkpointPath(m.dir, m.p.FirstIndex()-1, checkpointSuffix))) }
+				lose := func(m *member) {
+					testkit.Must(t, os.Remove(checkpointPath(m.dir, m.p.FirstIndex()-1, checkpointSuffix)))
+				}
 				switch name {
 				case "leader":
 					learner := &member{r: Replica{Node: 4, ID: 200}, dir: filepath.Join(t.TempDir(), "node-4", "topic-0"), votes: raft.NewInmemStore()}
-					must(t, l.p.Raft().AddNonvoter(learner.r.ServerID(), raft.ServerAddress(learner.r.String()), 0, 0).Error()) // the leader stops when it is to fill it
+					testkit.Must(t, l.p.Raft().AddNonvoter(learner.r.ServerID(), raft.ServerAddress(learner.r.String()), 0, 0).Error()) // the leader stops when it is to fill it
 					lose(l)
 					c.members = append(c.members, learner)
 					c.start(learner)
@@ -954,7 +957,7 @@ func TestFirstCheckpointIsLost(t *testing.T) {
 					c.converge()
 				case "single":
 					lose(l)
-					must(t, l.p.Scrub(func(int) error { return nil }))
+					testkit.Must(t, l.p.Scrub(func(int) error { return nil }))
 					c.stop(l)
 					c.start(l)
 					c.fill(c.leader(), 1, 10, 3)
@@ -1087,9 +1090,9 @@ func TestReplacedLogLacksNoCheckpoint(t *testing.T) {
 		c.converge()
 		away.p.group.Load().stop()
 		synctest.Wait()
-		must(t, away.p.startWipe(away.p.LastIndex()))
-		must(t, away.p.wipeState())
-		must(t, away.p.startRaft())
+		testkit.Must(t, away.p.startWipe(away.p.LastIndex()))
+		testkit.Must(t, away.p.wipeState())
+		testkit.Must(t, away.p.startRaft())
 		c.converge()
 		if installs.Load() == 0 || removals.Load() == 0 {
 			t.Errorf("looked at %d renames and %d removals", installs.Load(), removals.Load())

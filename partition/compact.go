@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -277,12 +278,7 @@ type abortedWalk struct {
 
 func (w *abortedWalk) reset(all []AbortedTxn) {
 	w.rest = slices.Clone(all)
-	slices.SortFunc(w.rest, func(a, b AbortedTxn) int {
-		if a.FirstOffset != b.FirstOffset {
-			return int(min(max(a.FirstOffset-b.FirstOffset, -1), 1))
-		}
-		return 0
-	})
+	slices.SortFunc(w.rest, func(a, b AbortedTxn) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
 	w.now = map[int64]bool{}
 }
 

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -25,16 +26,16 @@ func served(t *testing.T, p *Partition, r ReadRequest) (offsets []int64) {
 	}
 	for {
 		res, err := read(r)
-		must(t, err)
+		testkit.Must(t, err)
 		if len(res.Ranges) == 0 {
 			return offsets
 		}
 		data, err := readRange(res.Ranges[0], nil)
 		res.Release()
-		must(t, err)
+		testkit.Must(t, err)
 		for len(data) > 0 {
 			b, err := record.Check(data)
-			must(t, err)
+			testkit.Must(t, err)
 			offsets = append(offsets, b.BaseOffset())
 			r.Offset, data = b.NextOffset(), data[len(b):]
 		}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
@@ -60,29 +61,29 @@ func visible(t *testing.T, p *Partition, stable int64) []keyed {
 	var out []keyed
 	start := p.LogStart()
 	all, err := p.AbortedTxns(start, stable)
-	must(t, err)
+	testkit.Must(t, err)
 	walk := abortedWalk{}
 	walk.reset(all)
 	for at := start; at < stable; {
 		ranges, err := p.log.ReadOffsets(at, stable, 5000, true)
-		must(t, err)
+		testkit.Must(t, err)
 		if len(ranges) == 0 {
 			t.Fatalf("%s: a reader at offset %d gets nothing, the last stable offset is %d", p.o.Self, at, stable)
 		}
 		for _, r := range ranges {
 			b := make([]byte, r.Len)
 			_, err := r.File.ReadAt(b, r.Pos)
-			must(t, err)
+			testkit.Must(t, err)
 			r.Release()
 			for len(b) > 0 {
 				x, err := record.Check(b)
-				must(t, err)
+				testkit.Must(t, err)
 				b = b[len(x):]
 				at = x.NextOffset()
 				if aborted := walk.aborted(x); aborted || x.Control() {
 					continue
 				}
-				must(t, record.ForEach(x, record.Limits{}, func(r *record.Record) bool {
+				testkit.Must(t, record.ForEach(x, record.Limits{}, func(r *record.Record) bool {
 					out = append(out, keyed{r.Offset, string(r.Key), string(r.Value), r.Value == nil})
 					return true
 				}))
@@ -214,7 +215,7 @@ func (c *testCluster) joinNew() *member {
 func stateOf(t *testing.T, p *Partition) []byte {
 	t.Helper()
 	c, _, err := p.capture(p.applied.Load())
-	must(t, err)
+	testkit.Must(t, err)
 	c.txns.aborted, c.txns.floor = nil, 0
 	return c.encode()
 }
@@ -358,7 +359,7 @@ func (c *testCluster) roll(m *member) {
 	m.p.store.mu.Lock()
 	err := m.p.log.Roll()
 	m.p.store.mu.Unlock()
-	must(c.t, err)
+	testkit.Must(c.t, err)
 }
 
 // settleAll lets what was appended be compacted on these replicas, and the horizon move as far as it may.
@@ -609,9 +610,9 @@ func TestCompactionReadsWhatFits(t *testing.T) {
 		synctest.Wait()
 		r := l.p.cleanable()
 		f, err := l.p.newCompactionPass(r, cleaner(1))
-		must(t, err)
+		testkit.Must(t, err)
 		read := int64(0)
-		must(t, f.readKeys(func(n int) error {
+		testkit.Must(t, f.readKeys(func(n int) error {
 			read += int64(n)
 			return nil
 		}))
@@ -653,7 +654,7 @@ func TestCompactionLags(t *testing.T) {
 		add("1")
 		add("2")
 		add("3")
-		must(t, l.p.RollForCompaction())
+		testkit.Must(t, l.p.RollForCompaction())
 		if d := l.p.Dirt(); d.Due || len(l.p.log.Segments()) != 1 {
 			t.Fatalf("%+v", d)
 		}
@@ -682,7 +683,7 @@ func TestCompactionLags(t *testing.T) {
 			t.Fatalf("%+v", got)
 		}
 		time.Sleep(4 * time.Hour)
-		must(t, l.p.RollForCompaction())
+		testkit.Must(t, l.p.RollForCompaction())
 		l.p.Dirt()
 		l.p.life.bg.Wait()
 		if d := l.p.Dirt(); !d.Overdue || l.p.log.Segments()[0].Active {
@@ -724,7 +725,7 @@ func sameEntries(t *testing.T, members []*member) {
 	seen := map[uint64]fields{}
 	for _, m := range members {
 		next := uint64(1)
-		must(t, m.p.log.Scan(1, func(e segment.Entry) bool {
+		testkit.Must(t, m.p.log.Scan(1, func(e segment.Entry) bool {
 			if e.Index != next {
 				t.Fatalf("%s: entry %d after %d", m.r, e.Index, next-1)
 			}
@@ -756,18 +757,18 @@ func (c *testCluster) copyLog(from, to *member, last uint64) {
 		var logs []*raft.Log
 		for i := at; i <= last; i++ {
 			var l raft.Log
-			must(c.t, (*logStore)(from.p).GetLog(i, &l))
+			testkit.Must(c.t, (*logStore)(from.p).GetLog(i, &l))
 			logs = append(logs, &l)
 		}
 		frames, n, err := from.p.EncodeEntries(nil, logs, 1<<20)
-		must(c.t, err)
+		testkit.Must(c.t, err)
 		got, err := p.DecodeEntries(at, n, frames)
-		must(c.t, err)
-		must(c.t, (*logStore)(p).StoreLogs(got))
+		testkit.Must(c.t, err)
+		testkit.Must(c.t, (*logStore)(p).StoreLogs(got))
 		at += uint64(n)
 	}
 	term, _ := p.log.Term(p.log.LastIndex())
-	must(c.t, to.votes.SetUint64([]byte(keyCurrentTerm), term))
+	testkit.Must(c.t, to.votes.SetUint64([]byte(keyCurrentTerm), term))
 	c.stop(to)
 }
 
@@ -802,7 +803,7 @@ func TestRule20MarkerGoneBehindItsBatch(t *testing.T) {
 		c.mark(fast, Marker{ProducerID: 7, Commit: true})
 		c.append(fast, keyedBatch("other", "y"))
 		_, err := fast.p.propose(t.Context(), encodeExpire([]int64{7}, fast.p.HighWatermark()))
-		must(t, err)
+		testkit.Must(t, err)
 		c.converge()
 		c.settleAll(slow, fast)
 		c.append(fast, keyedBatch("k", "2"))
@@ -815,7 +816,7 @@ func TestRule20MarkerGoneBehindItsBatch(t *testing.T) {
 		c.mod = func(o *Options) { o.Machine = machine }
 		c.members = append(c.members, late)
 		c.start(late)
-		must(t, fast.p.Raft().AddVoter(late.r.ServerID(), raft.ServerAddress(late.r.String()), 0, 10*time.Second).Error())
+		testkit.Must(t, fast.p.Raft().AddVoter(late.r.ServerID(), raft.ServerAddress(late.r.String()), 0, 10*time.Second).Error())
 		c.append(fast, keyedBatch("end", "x"))
 		c.converge()
 		if got, want := late.p.LastStableOffset(), fast.p.LastStableOffset(); got != want {

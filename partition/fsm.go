@@ -369,9 +369,14 @@ func (p *Partition) prune() {
 	}
 	p.mu.Unlock()
 	for _, i := range drop {
-		if err := vfs.Remove(p.o.FS, checkpointPath(p.o.Dir, i, checkpointSuffix)); err != nil {
-			p.logger.Warn("cannot remove an old checkpoint", "index", i, "error", err)
-		}
+		p.removeOldCheckpoint(i, checkpointSuffix)
+	}
+}
+
+// removeOldCheckpoint removes an obsolete checkpoint file. A leftover is harmless, so an error is only logged.
+func (p *Partition) removeOldCheckpoint(index uint64, suffix string) {
+	if err := vfs.Remove(p.o.FS, checkpointPath(p.o.Dir, index, suffix)); err != nil {
+		p.logger.Warn("cannot remove an old checkpoint", "index", index, "error", err)
 	}
 }
 
@@ -417,9 +422,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	}
 	p.hasConf.Store(c.confIndex > 0)
 	for i := range old {
-		if err := vfs.Remove(p.o.FS, checkpointPath(p.o.Dir, i, checkpointSuffix)); err != nil {
-			p.logger.Warn("cannot remove an old checkpoint", "index", i, "error", err)
-		}
+		p.removeOldCheckpoint(i, checkpointSuffix)
 	}
 	p.logger.Info("log replaced by the leader's checkpoint", "index", c.index, "offset", c.next)
 	p.wakeLoopSoon()

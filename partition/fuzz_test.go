@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 	"github.com/balsa-broker/balsa/segment"
@@ -97,10 +98,10 @@ func FuzzMark(f *testing.F) {
 	fsys := crashfs.New(1)
 	m := &hwFile{fsys: fsys, dir: "/"}
 	for i := range uint64(3) {
-		must(f, m.write(hwMark{index: i + 1, term: 2, durable: true}, true))
+		testkit.Must(f, m.write(hwMark{index: i + 1, term: 2, durable: true}, true))
 	}
 	b, err := vfs.ReadFile(fsys, "/"+markName, 1<<20)
-	must(f, err)
+	testkit.Must(f, err)
 	f.Add(b)
 	f.Add(b[:markSize])
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -116,7 +117,7 @@ func FuzzMark(f *testing.F) {
 				continue // a file too large; the last sequence number is one that is never reached
 			}
 			want := hwMark{index: 7, term: 3}
-			must(t, m.write(want, false))
+			testkit.Must(t, m.write(want, false))
 			if m, err = openMark(fsys, "/"); err != nil || m.last != want {
 				t.Fatalf("%+v, %v", m, err)
 			}
@@ -166,18 +167,11 @@ func FuzzApplyCommand(f *testing.F) {
 func put(t testing.TB, fsys vfs.FS, name string, b []byte) {
 	t.Helper()
 	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
-	must(t, err)
+	testkit.Must(t, err)
 	_, err = f.WriteAt(b, 0)
-	must(t, err)
-	must(t, f.Sync())
-	must(t, f.Close())
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
+	testkit.Must(t, f.Sync())
+	testkit.Must(t, f.Close())
 }
 
 // FuzzOpen: a sound log beside side files with any bytes opens with all its entries, or is refused, or is emptied by a
@@ -198,25 +192,25 @@ func FuzzOpen(f *testing.F) {
 	m := hwMark{index: 4, term: 2, durable: true}
 	build := func(t testing.TB) *crashfs.FS {
 		fsys := crashfs.New(1)
-		must(t, vfs.MakeDir(fsys, dir))
-		must(t, writeIdentity(fsys, dir, id))
+		testkit.Must(t, vfs.MakeDir(fsys, dir))
+		testkit.Must(t, writeIdentity(fsys, dir, id))
 		p := &Partition{o: options(fsys), loop: loopState{mark: &hwFile{}}}
 		p.o.setDefaults()
 		l, err := segment.Open(p.segmentOptions())
-		must(t, err)
-		must(t, l.Append([]segment.NewEntry{{Index: 1, Term: 1, Type: segment.Configuration, Data: c.conf}}))
-		must(t, l.Append([]segment.NewEntry{{Index: 2, Term: 2, Type: segment.Noop}}))
+		testkit.Must(t, err)
+		testkit.Must(t, l.Append([]segment.NewEntry{{Index: 1, Term: 1, Type: segment.Configuration, Data: c.conf}}))
+		testkit.Must(t, l.Append([]segment.NewEntry{{Index: 2, Term: 2, Type: segment.Noop}}))
 		for i := range uint64(3) {
 			b := batch(1, -1, -1, -1, "v")
-			must(t, l.Append([]segment.NewEntry{{Index: i + 3, Term: 2, Type: segment.Batch, Data: b}}))
+			testkit.Must(t, l.Append([]segment.NewEntry{{Index: i + 3, Term: 2, Type: segment.Batch, Data: b}}))
 		}
-		must(t, l.Close())
-		must(t, (&hwFile{fsys: fsys, dir: dir}).write(m, true))
+		testkit.Must(t, l.Close())
+		testkit.Must(t, (&hwFile{fsys: fsys, dir: dir}).write(m, true))
 		return fsys
 	}
 	fsys := build(f)
 	markBytes, err := vfs.ReadFile(fsys, filepath.Join(dir, markName), 1<<20)
-	must(f, err)
+	testkit.Must(f, err)
 	f.Add(markBytes, id.encode(), []byte{}, c.encode(), []byte{})
 	f.Add(markBytes, id.encode(), sealed(make([]byte, 12)), []byte{}, c.encode())
 	f.Fuzz(func(t *testing.T, mark, id, wipe, ckpt, inst []byte) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/segment"
 )
 
@@ -32,7 +33,7 @@ func feed(t *testing.T, p *Partition, first uint64, count int, frames ...[]byte)
 		payload = append(payload, b...)
 	}
 	logs, err := p.DecodeEntries(first, count, payload)
-	must(t, err)
+	testkit.Must(t, err)
 	if len(logs) != count {
 		t.Fatalf("%d logs of %d entries", len(logs), count)
 	}
@@ -54,11 +55,11 @@ func TestGapStored(t *testing.T) {
 			c.members[0].boot = false
 			p := c.start(c.members[0])
 			store := (*logStore)(p)
-			must(t, store.StoreLogs(feed(t, p, 1, 2, before)))
+			testkit.Must(t, store.StoreLogs(feed(t, p, 1, 2, before)))
 			offset := int64(2)
 			for i := uint64(3); i <= ownUpTo; i++ {
 				own := segment.AppendFrame(nil, segment.NewEntry{Index: i, Term: 2, Type: segment.Batch, Data: batch(3, -1, -1, -1, "b")}, offset)
-				must(t, store.StoreLogs(feed(t, p, i, 1, own)))
+				testkit.Must(t, store.StoreLogs(feed(t, p, i, 1, own)))
 				offset += 3
 			}
 			logs := feed(t, p, ownUpTo+1, 200, gap)
@@ -67,20 +68,20 @@ func TestGapStored(t *testing.T) {
 					t.Fatalf("entry %d has term %d", l.Index, l.Term)
 				}
 			}
-			must(t, store.StoreLogs(logs))
+			testkit.Must(t, store.StoreLogs(logs))
 			if p.log.LastIndex() != 900 || p.log.NextOffset() != 5000 {
 				t.Fatalf("the log ends at entry %d, offset %d", p.log.LastIndex(), p.log.NextOffset())
 			}
 			for i := ownUpTo + 201; i < 880; i += 200 { // Raft goes on through the gap
-				must(t, store.StoreLogs(feed(t, p, i, int(min(200, 880-i)), gap)))
+				testkit.Must(t, store.StoreLogs(feed(t, p, i, int(min(200, 880-i)), gap)))
 			}
-			must(t, store.StoreLogs(feed(t, p, 880, 22, gap, after)))
+			testkit.Must(t, store.StoreLogs(feed(t, p, 880, 22, gap, after)))
 			if p.log.LastIndex() != 901 || p.log.NextOffset() != 5001 {
 				t.Fatalf("the log ends at entry %d, offset %d", p.log.LastIndex(), p.log.NextOffset())
 			}
 			for i := uint64(3); i <= 901; i++ {
 				var l raft.Log
-				must(t, store.GetLog(i, &l))
+				testkit.Must(t, store.GetLog(i, &l))
 				want := uint64(5)
 				if i < 901 {
 					want = g.TermAt(i)
@@ -105,10 +106,10 @@ func TestGapFromAnother(t *testing.T) {
 		c.members[0].boot = false
 		p := c.start(c.members[0])
 		store := (*logStore)(p)
-		must(t, store.StoreLogs(feed(t, p, 1, 2, before)))
-		must(t, store.StoreLogs(feed(t, p, 3, 5, gap)))
+		testkit.Must(t, store.StoreLogs(feed(t, p, 1, 2, before)))
+		testkit.Must(t, store.StoreLogs(feed(t, p, 3, 5, gap)))
 		noop := segment.AppendFrame(nil, segment.NewEntry{Index: 8, Term: 2, Type: segment.Noop}, 10)
-		must(t, store.StoreLogs(feed(t, p, 8, 1, noop)))
+		testkit.Must(t, store.StoreLogs(feed(t, p, 8, 1, noop)))
 		if p.log.LastIndex() != 900 {
 			t.Fatalf("the log ends at entry %d", p.log.LastIndex())
 		}

@@ -63,6 +63,14 @@ func (p *Partition) untrack(o *proposal) {
 	}
 }
 
+// capacityChanged returns the channel that signalCapacity closes next.
+func (l *leaderState) capacityChanged() <-chan struct{} {
+	if l.capacity == nil {
+		l.capacity = make(chan struct{})
+	}
+	return l.capacity
+}
+
 // signalCapacity wakes the callers that wait for capacity. It begins a new ticket epoch if the current one is broken
 // and has drained. mu must be held.
 func (p *Partition) signalCapacity() {
@@ -110,7 +118,7 @@ func (p *Partition) failInflight(chosen func(*proposal) bool, err error) {
 	p.leader.inflight = kept
 	for _, o := range gone {
 		p.untrack(o)
-		o.result = AppendResult{BaseOffset: -1, LogAppendTime: -1, LogStartOffset: p.LogStart(), Err: err}
+		o.result = p.noAppend(err)
 		o.complete()
 	}
 	p.signalCapacity()

@@ -185,10 +185,7 @@ func (p *Partition) fenceWanted(now time.Time) (time.Duration, bool) {
 	case len(p.leader.inflight) > 0 && p.leader.storedTickets <= p.leader.inflight[len(p.leader.inflight)-1].ticket.n:
 		// The oldest append that was not stored.
 		i, _ := slices.BinarySearchFunc(p.leader.inflight, p.leader.storedTickets, func(o *proposal, n uint64) int {
-			if o.ticket.n < n {
-				return -1
-			}
-			return 1
+			return cmp.Compare(o.ticket.n, n)
 		})
 		wait = p.leader.inflight[i].since.Add(stuckAfter).Sub(now)
 	case len(p.leader.inflight) > 0:

@@ -5,6 +5,8 @@ import (
 	"testing/synctest"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // Of two changes that were decided on one configuration of the members, Raft takes only the first.
@@ -23,7 +25,7 @@ func TestChangeOfAnOlderConfigurationIsRefused(t *testing.T) {
 		if index == 0 {
 			t.Fatal("the first configuration has no index, so Raft would not compare it")
 		}
-		must(t, add(201, index))
+		testkit.Must(t, add(201, index))
 		if err := add(202, index); err == nil {
 			t.Error("a change on an older configuration was taken")
 		}
@@ -31,7 +33,7 @@ func TestChangeOfAnOlderConfigurationIsRefused(t *testing.T) {
 		if now := l.p.ConfigurationIndex(); now <= index {
 			t.Errorf("the configuration's index is %d, as before", now)
 		} else {
-			must(t, add(202, now))
+			testkit.Must(t, add(202, now))
 		}
 		c.stopAll()
 	})

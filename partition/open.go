@@ -386,9 +386,7 @@ func (p *Partition) removeLeftovers(files []fs.DirEntry, first uint64) {
 			if i+1 >= left.below {
 				break
 			}
-			if err := vfs.Remove(p.o.FS, checkpointPath(p.o.Dir, i, left.suffix)); err != nil {
-				p.logger.Warn("cannot remove an old checkpoint", "index", i, "error", err)
-			}
+			p.removeOldCheckpoint(i, left.suffix)
 		}
 	}
 }
@@ -435,10 +433,8 @@ func (p *Partition) replay(to uint64) error {
 			}
 		}
 		p.captureBefore(e.Index, false)
-		if _, fail = p.apply(e, data); fail != nil {
-			return false
-		}
-		return true
+		_, fail = p.apply(e, data)
+		return fail == nil
 	})
 	if err := errors.Join(err, fail); err != nil {
 		return fmt.Errorf("replay: %w", err)

@@ -73,11 +73,8 @@ func (p *producer) enter(epoch int16) {
 
 // removeInflight removes a proposal that was applied or has failed.
 func (p *producer) removeInflight(o *proposal) {
-	for i, x := range p.inflight {
-		if x == o {
-			p.inflight = slices.Delete(p.inflight, i, i+1) // also drops the reference to its batch
-			return
-		}
+	if i := slices.Index(p.inflight, o); i >= 0 {
+		p.inflight = slices.Delete(p.inflight, i, i+1) // also drops the reference to its batch
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
 )
@@ -102,7 +103,7 @@ func TestRule15UnknownProducerBeginsInOrder(t *testing.T) {
 		}
 		var got []int32
 		last := int64(-1)
-		must(t, l.p.log.Scan(1, func(e segment.Entry) bool {
+		testkit.Must(t, l.p.log.Scan(1, func(e segment.Entry) bool {
 			if e.Type != segment.Batch {
 				return true
 			}

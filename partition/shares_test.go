@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // frames is Shares that keeps the frames that it has applied.
@@ -100,7 +102,7 @@ func TestRuleS1SharesTravelInCheckpoints(t *testing.T) {
 		}
 		c.startAll()
 		l := c.leader()
-		must(t, proposeFrame(l, "a", 0))
+		testkit.Must(t, proposeFrame(l, "a", 0))
 		logged := l.p.Applied()
 		c.fill(l, 1, 0, 40)
 		c.until("the frame to be deleted", func() bool {
@@ -130,7 +132,7 @@ func TestRuleS5OnlyObsoleteFramesGo(t *testing.T) {
 		c.startAll()
 		l := c.leader()
 		step := func(frame string, obsolete uint64) uint64 {
-			must(t, proposeFrame(l, frame, obsolete))
+			testkit.Must(t, proposeFrame(l, frame, obsolete))
 			index := l.p.Applied()
 			c.append(l, keyedBatch("old", frame))
 			c.append(l, keyedBatch(frame, "v"))

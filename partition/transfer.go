@@ -72,10 +72,7 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 		p.mu.Lock()
 		n := len(p.leader.inflight)
 		gone := p.leader.term != term
-		if p.leader.capacity == nil {
-			p.leader.capacity = make(chan struct{})
-		}
-		room := p.leader.capacity
+		room := p.leader.capacityChanged()
 		p.mu.Unlock()
 		if gone {
 			return nil
@@ -120,10 +117,7 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 	for {
 		p.mu.Lock()
 		gone := p.leader.term != term
-		if p.leader.capacity == nil {
-			p.leader.capacity = make(chan struct{})
-		}
-		room := p.leader.capacity
+		room := p.leader.capacityChanged()
 		p.mu.Unlock()
 		if gone {
 			return nil

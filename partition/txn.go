@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -161,11 +162,6 @@ func (p *Partition) Producers() ([]ProducerState, error) {
 		out = append(out, s)
 	}
 	p.mu.Unlock()
-	slices.SortFunc(out, func(a, b ProducerState) int {
-		if a.ID < b.ID {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(out, func(a, b ProducerState) int { return cmp.Compare(a.ID, b.ID) })
 	return out, nil
 }

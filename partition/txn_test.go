@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
 )
@@ -446,11 +447,11 @@ func TestLateOffsetsOfATransaction(t *testing.T) {
 			return l.p.AppendTxn(b.Build(), -1, g, time.Minute).Result().Err
 		}
 		end := Marker{ProducerID: 9, Commit: true, CoordinatorEpoch: 3}
-		must(t, offsets(l.p.BeginTxnVerification(9, 0)))
+		testkit.Must(t, offsets(l.p.BeginTxnVerification(9, 0)))
 		c.mark(l, end)
 		late := l.p.BeginTxnVerification(9, 0)
 		c.mark(l, end) // of a transaction that has nothing here
-		must(t, offsets(l.p.BeginTxnVerification(9, 0)))
+		testkit.Must(t, offsets(l.p.BeginTxnVerification(9, 0)))
 		if err := offsets(late); !errors.Is(err, ErrInvalidTxnState) {
 			t.Errorf("late offsets: %v", err)
 		}

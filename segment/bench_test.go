@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
@@ -14,8 +15,8 @@ func benchLog(b *testing.B, fsync bool) (*Log, Options) {
 	b.Helper()
 	o := Options{FS: vfs.OS(), Dir: b.TempDir(), Logger: quiet(), Sync: NewSyncer(0), Config: func() Config { return Config{Fsync: fsync} }}
 	l, err := Open(o)
-	must(b, err)
-	must(b, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
+	testkit.Must(b, err)
+	testkit.Must(b, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
 	return l, o
 }
 
@@ -31,7 +32,7 @@ func fill(b *testing.B, l *Log, size int, bytes int64) {
 		es = es[:min(len(es), 256)]
 		// The same bytes stamped for each entry: only the last stamp counts, so write them one by one.
 		for i := range es {
-			must(b, l.Append(es[i:i+1]))
+			testkit.Must(b, l.Append(es[i:i+1]))
 		}
 	}
 }
@@ -54,10 +55,10 @@ func BenchmarkAppend(b *testing.B) {
 							es[i].Index = index
 							index++
 						}
-						must(b, l.Append(es))
+						testkit.Must(b, l.Append(es))
 					}
 					b.StopTimer()
-					must(b, l.Close())
+					testkit.Must(b, l.Close())
 				})
 			}
 		}
@@ -77,7 +78,7 @@ func BenchmarkReadOffsets(b *testing.B) {
 			offset := int64(0)
 			for b.Loop() {
 				rs, err := l.ReadOffsets(offset, l.NextOffset(), c.max, true)
-				must(b, err)
+				testkit.Must(b, err)
 				if len(rs) == 0 {
 					offset = 0
 				}
@@ -86,7 +87,7 @@ func BenchmarkReadOffsets(b *testing.B) {
 					r.Release()
 				}
 			}
-			must(b, l.Close())
+			testkit.Must(b, l.Close())
 		})
 		b.Run("random/"+c.name, func(b *testing.B) {
 			l, _ := benchLog(b, false)
@@ -94,13 +95,13 @@ func BenchmarkReadOffsets(b *testing.B) {
 			offset := int64(0)
 			for b.Loop() {
 				rs, err := l.ReadOffsets(offset, l.NextOffset(), c.max, true)
-				must(b, err)
+				testkit.Must(b, err)
 				for _, r := range rs {
 					r.Release()
 				}
 				offset = (offset + 7919*10) % l.NextOffset()
 			}
-			must(b, l.Close())
+			testkit.Must(b, l.Close())
 		})
 	}
 	b.Run("tail", func(b *testing.B) {
@@ -110,12 +111,12 @@ func BenchmarkReadOffsets(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
 			rs, err := l.ReadOffsets(end-100, end-20, 1<<20, true)
-			must(b, err)
+			testkit.Must(b, err)
 			for _, r := range rs {
 				r.Release()
 			}
 		}
-		must(b, l.Close())
+		testkit.Must(b, l.Close())
 	})
 }
 
@@ -127,7 +128,7 @@ func BenchmarkFetch(b *testing.B) {
 			b.Run(fmt.Sprintf("batch=%d/checked=%v", size, known), func(b *testing.B) {
 				l, _ := benchLog(b, false)
 				fill(b, l, size, 64<<20)
-				must(b, l.Sync())
+				testkit.Must(b, l.Sync())
 				out := benchSink(b)
 				b.SetBytes(1 << 20)
 				offset := int64(0)
@@ -143,17 +144,17 @@ func BenchmarkFetch(b *testing.B) {
 						offset = 0
 					}
 					rs, err := l.ReadOffsets(offset, l.NextOffset(), 1<<20, true)
-					must(b, err)
+					testkit.Must(b, err)
 					for _, r := range rs {
 						_, err := r.File.OS().Seek(r.Pos, io.SeekStart)
-						must(b, err)
+						testkit.Must(b, err)
 						_, err = out.ReadFrom(io.LimitReader(r.File.OS(), int64(r.Len))) // sendfile
-						must(b, err)
+						testkit.Must(b, err)
 						offset += 10 * int64(r.NextIndex-r.First)
 						r.Release()
 					}
 				}
-				must(b, l.Close())
+				testkit.Must(b, l.Close())
 			})
 		}
 	}
@@ -167,14 +168,14 @@ func BenchmarkCheck(b *testing.B) {
 			fill(b, l, size, 2<<20)
 			s := l.active()
 			f, err := s.pin(l.o.FS)
-			must(b, err)
+			testkit.Must(b, err)
 			b.SetBytes(1 << 20)
 			for b.Loop() {
 				_, err := l.checkFrames(f, s.begin(), s.end(), 1<<20)
-				must(b, err)
+				testkit.Must(b, err)
 			}
 			s.unpin()
-			must(b, l.Close())
+			testkit.Must(b, l.Close())
 		})
 	}
 }
@@ -183,7 +184,7 @@ func BenchmarkCheck(b *testing.B) {
 func benchSink(b *testing.B) *net.TCPConn {
 	b.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must(b, err)
+	testkit.Must(b, err)
 	go func() {
 		c, err := ln.Accept()
 		if err == nil {
@@ -192,7 +193,7 @@ func benchSink(b *testing.B) *net.TCPConn {
 		}
 	}()
 	c, err := net.Dial("tcp", ln.Addr().String())
-	must(b, err)
+	testkit.Must(b, err)
 	b.Cleanup(func() {
 		_ = c.Close()
 		_ = ln.Close()
@@ -206,14 +207,14 @@ func BenchmarkRecovery(b *testing.B) {
 			b.Run(fmt.Sprintf("clean=%v/MiB=%d", clean, mib), func(b *testing.B) {
 				l, o := benchLog(b, false)
 				fill(b, l, 16<<10, mib<<20)
-				must(b, l.Sync())
+				testkit.Must(b, l.Sync())
 				if clean {
-					must(b, l.Close())
+					testkit.Must(b, l.Close())
 				}
 				var read int64
 				for b.Loop() {
 					l, err := Open(o)
-					must(b, err)
+					testkit.Must(b, err)
 					read = l.Recovery().BytesRead
 				}
 				b.ReportMetric(float64(read), "bytes-read")
@@ -241,15 +242,15 @@ func BenchmarkMemory(b *testing.B) {
 		for i := range logs {
 			var err error
 			logs[i], err = Open(Options{Dir: fmt.Sprintf("%s/%d", dir, i), Logger: quiet(), Sync: s})
-			must(b, err)
-			must(b, logs[i].Append([]NewEntry{{Index: 1, Term: 1, Type: Configuration, Data: make([]byte, 200)}}))
+			testkit.Must(b, err)
+			testkit.Must(b, logs[i].Append([]NewEntry{{Index: 1, Term: 1, Type: Configuration, Data: make([]byte, 200)}}))
 		}
 		used := heap() - before
 		for b.Loop() {
 		}
 		b.ReportMetric(float64(used)/n, "heap-bytes/log")
 		for _, l := range logs {
-			must(b, l.Close())
+			testkit.Must(b, l.Close())
 		}
 	})
 	for _, mib := range []int64{64, 1024} {
@@ -257,12 +258,12 @@ func BenchmarkMemory(b *testing.B) {
 			before := heap()
 			l, _ := benchLog(b, false)
 			fill(b, l, 16<<10, mib<<20)
-			must(b, l.Sync())
+			testkit.Must(b, l.Sync())
 			used := heap() - before
 			for b.Loop() {
 			}
 			b.ReportMetric(float64(used), "heap-bytes")
-			must(b, l.Close())
+			testkit.Must(b, l.Close())
 		})
 	}
 }

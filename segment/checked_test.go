@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
@@ -23,17 +24,17 @@ func TestFlippedBitsReachNoReader(t *testing.T) {
 			mustAppend(t, l, m, batches(m, 2, 60))
 			mustAppend(t, l, m, []NewEntry{{Index: m.next(), Term: m.lastTerm(), Type: Command, Data: []byte("do it")}})
 		}
-		must(t, l.Close())
+		testkit.Must(t, l.Close())
 		return fs, o, m
 	}
 	_, o, _ := build()
 	l, err := Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 	segs := l.Segments()
 	if len(segs) < 2 {
 		t.Fatalf("%d segments", len(segs))
 	}
-	must(t, l.Close())
+	testkit.Must(t, l.Close())
 	for i, s := range segs {
 		header := l.segs[i].headerSize
 		step := int64(1)
@@ -42,9 +43,9 @@ func TestFlippedBitsReachNoReader(t *testing.T) {
 		}
 		for pos := int64(0); pos < s.Size; pos += step {
 			fs, o, m := build()
-			must(t, fs.Flip(s.Path, pos, 1<<(pos%8)))
+			testkit.Must(t, fs.Flip(s.Path, pos, 1<<(pos%8)))
 			l, err := Open(o)
-			must(t, err) // after a clean close nothing is read
+			testkit.Must(t, err) // after a clean close nothing is read
 			if err := l.Scrub(func(int) error { return nil }); !errors.Is(err, ErrCorrupt) {
 				t.Fatalf("segment %d, flip at %d: the scrub says %v", i, pos, err)
 			}
@@ -72,7 +73,7 @@ func TestFlippedBitsReachNoReader(t *testing.T) {
 					}
 					got := make([]byte, r.Len)
 					_, err := r.File.ReadAt(got, r.Pos)
-					must(t, err)
+					testkit.Must(t, err)
 					var all []byte
 					for _, e := range m.entries[r.First-m.first : r.NextIndex-m.first] {
 						all = append(all, e.frame...)
@@ -84,7 +85,7 @@ func TestFlippedBitsReachNoReader(t *testing.T) {
 					r.Release()
 				}
 			}
-			must(t, l.Close())
+			testkit.Must(t, l.Close())
 		}
 	}
 }
@@ -165,13 +166,13 @@ func TestScrubOfALogInUse(t *testing.T) {
 		switch i % 5 {
 		case 1:
 			cut := l.LastIndex() - 1
-			must(t, l.TruncateSuffix(cut))
+			testkit.Must(t, l.TruncateSuffix(cut))
 			m.entries = m.entries[:cut-m.first]
 		case 3:
-			must(t, l.AdvanceStart(l.NextOffset()-40, 0))
+			testkit.Must(t, l.AdvanceStart(l.NextOffset()-40, 0))
 		}
 	}
 	stop.Store(true)
 	wg.Wait()
-	must(t, l.Close())
+	testkit.Must(t, l.Close())
 }

@@ -12,6 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -103,7 +104,7 @@ func (m *compacted) check(t rapid.TB, l *Log, from, to int) {
 	}
 	next := uint64(1)
 	var live [][]byte
-	must(t, l.Scan(1, func(e Entry) bool {
+	testkit.Must(t, l.Scan(1, func(e Entry) bool {
 		if e.Index != next {
 			t.Fatalf("entry %d follows %d", e.Index, next-1)
 		}
@@ -117,7 +118,7 @@ func (m *compacted) check(t rapid.TB, l *Log, from, to int) {
 		}
 		if e.Type == Batch {
 			b, _, err := l.ReadFrames(nil, e.Index, e.Index, 1)
-			must(t, err)
+			testkit.Must(t, err)
 			live = append(live, b)
 		}
 		return true
@@ -142,7 +143,7 @@ func (m *compacted) check(t rapid.TB, l *Log, from, to int) {
 	if ts != want {
 		t.Fatalf("max timestamp %d, want %d", ts, want)
 	}
-	must(t, l.Scrub(func(int) error { return nil }))
+	testkit.Must(t, l.Scrub(func(int) error { return nil }))
 }
 
 func (m *compacted) checkEntry(t rapid.TB, l *Log, e *Entry, i uint64, from, to int) {
@@ -185,7 +186,7 @@ func readAll(t rapid.TB, l *Log, from int64) []byte {
 	var got []byte
 	for {
 		rs, err := l.ReadOffsets(from, l.NextOffset(), 3000, true)
-		must(t, err)
+		testkit.Must(t, err)
 		if len(rs) == 0 {
 			return got
 		}
@@ -215,34 +216,34 @@ func TestCompact(t *testing.T) {
 		m := genCompacted(rt, rapid.IntRange(1, 10).Draw(rt, "steps"), 3)
 		o := Options{FS: vfs.OS(), Dir: t.TempDir(), Logger: quiet(), Config: smallConfig}
 		l, err := Open(o)
-		must(rt, err)
-		must(rt, l.Append(m.entries(0)))
+		testkit.Must(rt, err)
+		testkit.Must(rt, l.Append(m.entries(0)))
 		for round := 1; round <= 3; round++ {
 			from := 0
 			if rapid.Bool().Draw(rt, "roll") {
-				must(rt, l.Roll())
+				testkit.Must(rt, l.Roll())
 				from = round
 			}
 			if len(l.Segments()) > 0 && l.Segments()[len(l.Segments())-1].Size > 0 {
 				from = 0 // the active segment stays
 			}
-			must(rt, m.compact(l, round))
+			testkit.Must(rt, m.compact(l, round))
 			m.check(rt, l, from, round)
-			must(rt, l.SetCleaned(Cleaned{Offset: int64(round), Horizon: 2, Left: 3}, l.Generation()))
+			testkit.Must(rt, l.SetCleaned(Cleaned{Offset: int64(round), Horizon: 2, Left: 3}, l.Generation()))
 			switch rapid.IntRange(0, 3).Draw(rt, "restart") {
 			case 0:
-				must(rt, l.Close())
+				testkit.Must(rt, l.Close())
 				l, err = Open(o)
 			case 1:
 				l, err = Open(o)
 			}
-			must(rt, err)
+			testkit.Must(rt, err)
 			m.check(rt, l, from, round)
 			if got := l.Cleaned(); got != (Cleaned{Offset: int64(round), Horizon: 2, Left: 3}) {
 				rt.Fatalf("%+v", got)
 			}
 		}
-		must(rt, l.Close())
+		testkit.Must(rt, l.Close())
 		for _, s := range l.Segments() {
 			var out strings.Builder
 			if sound, err := Dump(&out, o.FS, s.Path, true); err != nil || !sound {
@@ -258,7 +259,7 @@ func TestCompactMerges(t *testing.T) {
 	for range 20 {
 		mustAppend(t, l, m, batches(m, 3, 900))
 	}
-	must(t, l.Roll())
+	testkit.Must(t, l.Roll())
 	before := len(l.Segments())
 	keep := m.entries[len(m.entries)-1].Index
 	pass := Compaction{UpTo: math.MaxUint64, Pace: func(int) error { return nil }, Rewrite: func(e Entry, frame []byte) ([]byte, error) {
@@ -268,15 +269,15 @@ func TestCompactMerges(t *testing.T) {
 		return nil, nil
 	}}
 	_, err := l.Compact(pass)
-	must(t, err)
+	testkit.Must(t, err)
 	done, err := l.Compact(pass)
-	must(t, err)
+	testkit.Must(t, err)
 	segs := l.Segments()
 	if len(segs) != 2 || segs[0].Size > 2000 || before < 20 || done.SegmentsBefore != before-1 || done.SegmentsAfter != 1 {
 		t.Fatalf("%d segments became %+v: %+v", before, segs, done)
 	}
 	n := 0
-	must(t, l.Scan(1, func(e Entry) bool { n++; return true }))
+	testkit.Must(t, l.Scan(1, func(e Entry) bool { n++; return true }))
 	if n > 4 { // the first no-op, a gap, the batch; the entries of the harness
 		t.Fatalf("%d frames", n)
 	}
@@ -322,7 +323,7 @@ func TestCompactCrashAtEverySync(t *testing.T) {
 			fs.CrashAt(n)
 			_, appended, done, err := crashRun(o, m, 2)
 			if !fs.Crashed() {
-				must(rt, err)
+				testkit.Must(rt, err)
 				return
 			}
 			o.FS, o.BootID = fs.Crash(), "boot-2"
@@ -348,7 +349,7 @@ func TestCompactKillAtEveryOperation(t *testing.T) {
 			_, appended, done, err := crashRun(o, m, 2)
 			fs.SetHook(nil)
 			if left > 0 {
-				must(rt, err)
+				testkit.Must(rt, err)
 				return
 			}
 			o.FS = fs.Kill()
@@ -378,33 +379,33 @@ func (m *compacted) restart(t *rapid.T, o Options, appended, done, rolls int, wh
 	if have > 0 {
 		part.check(t, l, 0, 4)
 		if n := len(m.es) * done / rolls; n > 0 { // what a round was said to have done stays done
-			must(t, l.Scan(1, func(e Entry) bool {
+			testkit.Must(t, l.Scan(1, func(e Entry) bool {
 				m.checkEntry(t, l, &e, e.Index, done, 4)
 				return e.Last() < m.es[n-1].Last()
 			}))
 		}
 	}
 	if rest := whole.entries(have); len(rest) > 0 {
-		must(t, l.Append(rest))
+		testkit.Must(t, l.Append(rest))
 	}
-	must(t, l.Roll())
+	testkit.Must(t, l.Roll())
 	if err := m.compact(l, 4); err != nil {
 		t.Fatalf("%s: %v", where, err)
 	}
 	m.check(t, l, 4, 4)
 	names, err := o.FS.ReadDir(o.Dir)
-	must(t, err)
+	testkit.Must(t, err)
 	for _, n := range names {
 		if strings.HasSuffix(n.Name(), cleanedSuffix) {
 			t.Fatalf("%s: %s was left", where, n.Name())
 		}
 	}
-	must(t, l.Close())
+	testkit.Must(t, l.Close())
 	if l, err = Open(o); err != nil || !l.Recovery().Clean {
 		t.Fatalf("%s: clean start: %v", where, err)
 	}
 	m.check(t, l, 4, 4)
-	must(t, l.Close())
+	testkit.Must(t, l.Close())
 }
 
 // TestCompactFailures: each call of the file system fails once, or finds the disk full. The log goes on or fails; what is
@@ -426,9 +427,9 @@ func TestCompactFailures(t *testing.T) {
 			fs := crashfs.New(uint64(n))
 			o := Options{FS: fs, Dir: "/log", Logger: quiet(), BootID: "boot-1", Config: smallConfig, Sync: NewSyncer(1)}
 			l, err := Open(o)
-			must(t, err)
-			must(t, l.Append(m.entries(0)))
-			must(t, l.Roll())
+			testkit.Must(t, err)
+			testkit.Must(t, l.Append(m.entries(0)))
+			testkit.Must(t, l.Roll())
 			left := n
 			fs.SetHook(func(crashfs.Op, string) error {
 				if left--; left == 0 {
@@ -439,12 +440,12 @@ func TestCompactFailures(t *testing.T) {
 			err = m.compact(l, 1)
 			fs.SetHook(nil)
 			if left > 0 {
-				must(t, err)
+				testkit.Must(t, err)
 				break
 			}
 			if !errors.Is(err, ErrFailed) {
 				m.check(t, l, 0, 1)
-				must(t, m.compact(l, 2)) // nothing stands in the way
+				testkit.Must(t, m.compact(l, 2)) // nothing stands in the way
 				m.check(t, l, 2, 2)
 			}
 			_ = l.Close()
@@ -458,7 +459,7 @@ func TestCompactFailures(t *testing.T) {
 					t.Fatalf("operation %d: %v", n, err)
 				}
 				m.check(t, l, 0, 2)
-				must(t, m.compact(l, 2))
+				testkit.Must(t, m.compact(l, 2))
 				m.check(t, l, 2, 2)
 				_ = l.Close()
 			}
@@ -472,7 +473,7 @@ func TestCompactUnderReaders(t *testing.T) {
 	for range 60 {
 		mustAppend(t, l, m, batches(m, 3, 500))
 	}
-	must(t, l.Roll())
+	testkit.Must(t, l.Roll())
 	var done, keep sync.Map // keep: batches that no round takes out
 	for _, e := range m.entries {
 		if e.Type == Batch && e.Index%7 == 0 {
@@ -517,7 +518,7 @@ func TestCompactUnderReaders(t *testing.T) {
 			}
 			return nil, nil
 		}})
-		must(t, err)
+		testkit.Must(t, err)
 	}
 	done.Store("all", true)
 	readers.Wait()
@@ -531,7 +532,7 @@ func TestCompactFindsDamage(t *testing.T) {
 		mustAppend(t, l, m, batches(m, 3, 900))
 	}
 	s := l.Segments()[2]
-	must(t, fs.Flip(s.Path, s.Size/2, 1))
+	testkit.Must(t, fs.Flip(s.Path, s.Size/2, 1))
 	_, err := l.Compact(Compaction{UpTo: math.MaxUint64, Pace: func(int) error { return nil }, Rewrite: func(_ Entry, frame []byte) ([]byte, error) {
 		return record.Emptied(frame), nil
 	}})
@@ -562,7 +563,7 @@ func TestCompactBesideUnsynced(t *testing.T) {
 		}})
 		fs.SetHook(nil)
 		if left > 0 {
-			must(t, err)
+			testkit.Must(t, err)
 			return
 		}
 		o.FS = fs.Kill()
@@ -572,7 +573,7 @@ func TestCompactBesideUnsynced(t *testing.T) {
 		if l.LastIndex() != last {
 			t.Fatalf("operation %d: the log ends at entry %d, not %d", n, l.LastIndex(), last)
 		}
-		must(t, l.Close())
+		testkit.Must(t, l.Close())
 	}
 }
 
@@ -618,7 +619,7 @@ func TestLogStartDoesNotMoveIntoAMergedSegment(t *testing.T) {
 			UpTo: math.MaxUint64, Pace: func(int) error { return nil },
 			Rewrite: func(_ Entry, frame []byte) ([]byte, error) { return record.Emptied(frame), nil },
 		})
-		must(t, err)
+		testkit.Must(t, err)
 	}
 	if l.Segments()[1].FirstIndex <= chosen.FirstIndex {
 		t.Fatal("nothing was merged")
@@ -630,7 +631,7 @@ func TestLogStartDoesNotMoveIntoAMergedSegment(t *testing.T) {
 		t.Errorf("the log begins at offset %d, entry %d", l.StartOffset(), l.FirstIndex())
 	}
 	next := l.Segments()[1]
-	must(t, l.AdvanceStart(next.BaseOffset, next.FirstIndex))
+	testkit.Must(t, l.AdvanceStart(next.BaseOffset, next.FirstIndex))
 	if l.FirstIndex() != next.FirstIndex {
 		t.Errorf("the log begins at entry %d, want %d", l.FirstIndex(), next.FirstIndex)
 	}
@@ -644,7 +645,7 @@ func TestReadOverManyGaps(t *testing.T) {
 		mustAppend(t, l, m, append(batches(m, 1, 10), NewEntry{Index: m.next() + 1, Term: m.lastTerm(), Type: Void}))
 	}
 	ranges, err := l.ReadOffsets(0, math.MaxInt64, 1<<20, true)
-	must(t, err)
+	testkit.Must(t, err)
 	for _, r := range ranges {
 		r.Release()
 	}

@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
@@ -166,7 +167,7 @@ func crashEverywhere(rt *rapid.T, kinds []string, fsync, journaled bool) {
 			o.Sync.forget(l)
 		}
 		if !fs.Crashed() {
-			must(rt, err)
+			testkit.Must(rt, err)
 			return
 		}
 		if err == nil {
@@ -214,7 +215,7 @@ func again(rt *rapid.T, o Options, disk *crashfs.FS, before, after *model, fsync
 		rt.Fatalf("%s, third start: %v", where, err)
 	}
 	verify(rt, l, m)
-	must(rt, l.Close())
+	testkit.Must(rt, l.Close())
 	if l, err = startLog(&o, journaled); err != nil || !l.Recovery().Clean {
 		rt.Fatalf("%s, clean start: %v", where, err)
 	}
@@ -232,14 +233,14 @@ func TestKillThenPowerLoss(t *testing.T) {
 			return c
 		}, Sync: NewSyncer(1)}
 		l, err := Open(o)
-		must(rt, err)
+		testkit.Must(rt, err)
 		steps := genSteps(rt, []string{"append", "append", "truncate", "roll"}, 8)
 		l, _, err = runSteps(l, o, steps)
-		must(rt, err)
+		testkit.Must(rt, err)
 		o.Sync.forget(l)
 		o.FS = fs.Kill()
 		l, err = Open(o)
-		must(rt, err)
+		testkit.Must(rt, err)
 		m := &model{}
 		if len(steps) > 0 {
 			m = steps[len(steps)-1].after
@@ -247,7 +248,7 @@ func TestKillThenPowerLoss(t *testing.T) {
 		verify(rt, l, m)
 		o.FS, o.BootID = o.FS.(*crashfs.FS).Crash(), "boot-2"
 		l, err = Open(o)
-		must(rt, err)
+		testkit.Must(rt, err)
 		verify(rt, l, m)
 	})
 }
@@ -285,12 +286,12 @@ func TestRule8KillAtEveryOperation(t *testing.T) {
 			o.FS, o.BootID = fs, "boot-1"
 			if outcome == 0 {
 				l, err = Open(o)
-				must(t, err)
+				testkit.Must(t, err)
 				last := l.LastIndex()
 				if last+1 < m.next() {
 					t.Fatalf("operation %d: the log ends at %d of %d", n, last, m.next()-1)
 				}
-				must(t, l.Append([]NewEntry{{Index: last + 1, Term: 2, Type: Noop}}))
+				testkit.Must(t, l.Append([]NewEntry{{Index: last + 1, Term: 2, Type: Noop}}))
 				o.DurableIndex = last + 1
 			}
 			o.FS, o.BootID = fs.Crash(), "boot-2"

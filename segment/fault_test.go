@@ -13,6 +13,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -23,11 +24,11 @@ func testLog(t testing.TB, fs *crashfs.FS, cfg Config) (*Log, Options, *model) {
 	t.Helper()
 	o := Options{FS: fs, Dir: "/log", Logger: quiet(), BootID: "boot-1", Config: func() Config { return cfg }, Sync: NewSyncer(0)}
 	l, err := Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 	m := &model{}
 	es := []NewEntry{{Index: 1, Term: 1, Type: Noop}}
 	m.add(es)
-	must(t, l.Append(es))
+	testkit.Must(t, l.Append(es))
 	return l, o, m
 }
 
@@ -42,7 +43,7 @@ func batches(m *model, n, size int) []NewEntry {
 func mustAppend(t testing.TB, l *Log, m *model, es []NewEntry) {
 	t.Helper()
 	m.add(es)
-	must(t, l.Append(es))
+	testkit.Must(t, l.Append(es))
 }
 
 // TestDiskFull: an append for which there is no room changes nothing, reads go on, and appends are taken again when
@@ -69,7 +70,7 @@ func TestDiskFull(t *testing.T) {
 		verify(t, l, m)
 		o.FS, o.BootID = fs.Crash(), "boot-2"
 		l, err = Open(o)
-		must(t, err)
+		testkit.Must(t, err)
 		verify(t, l, m)
 	}
 }
@@ -83,7 +84,7 @@ func TestDiskFullRetention(t *testing.T) {
 	}
 	fs.SetSpace(fs.Used())
 	to := l.Segments()[10].BaseOffset
-	must(t, l.AdvanceStart(to, 0))
+	testkit.Must(t, l.AdvanceStart(to, 0))
 	mustAppend(t, l, m, batches(m, 1, 100))
 	if l.StartOffset() != to || l.FirstIndex() == 1 {
 		t.Fatalf("the log begins at offset %d, entry %d", l.StartOffset(), l.FirstIndex())
@@ -92,7 +93,7 @@ func TestDiskFullRetention(t *testing.T) {
 	fs.SetSpace(-1)
 	mustAppend(t, l, m, batches(m, 3, 900))
 	for _, s := range l.Segments() {
-		must(t, vfs.Remove(fs, "/log/"+segmentName(s.BaseOffset)+indexSuffix))
+		testkit.Must(t, vfs.Remove(fs, "/log/"+segmentName(s.BaseOffset)+indexSuffix))
 	}
 	first := l.FirstIndex()
 	fs.SetSpace(fs.Used())
@@ -101,10 +102,10 @@ func TestDiskFullRetention(t *testing.T) {
 	}
 	fs.SetSpace(-1)
 	mustAppend(t, l, m, batches(m, 1, 100))
-	must(t, l.AdvanceStart(l.Segments()[3].BaseOffset, 0))
-	must(t, l.Close())
+	testkit.Must(t, l.AdvanceStart(l.Segments()[3].BaseOffset, 0))
+	testkit.Must(t, l.Close())
 	_, err := Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 }
 
 // TestFailedSync: after a failed sync nothing more is taken, what the sync covered is not there to be read, and the
@@ -137,7 +138,7 @@ func TestFailedSync(t *testing.T) {
 		}
 		o.FS, o.BootID, o.DurableIndex = fs.Crash(), "boot-2", m.next()-1
 		l, err := Open(o)
-		must(t, err)
+		testkit.Must(t, err)
 		both := m.clone()
 		both.add(lost)
 		verify(t, l, outcome(t, l, m, both, true))
@@ -175,7 +176,7 @@ func TestRule8FailedSyncThenKill(t *testing.T) {
 			}
 			fs.SetHook(nil)
 			l, err := Open(o)
-			must(t, err)
+			testkit.Must(t, err)
 			shown := l.LastIndex()
 			if shown < m.next()-1 {
 				t.Fatalf("entries up to %d were acknowledged, the log ends at %d", m.next()-1, shown)
@@ -193,7 +194,7 @@ func TestRule8FailedSyncThenKill(t *testing.T) {
 func TestRule8WaitersOfAFailedSync(t *testing.T) {
 	fs := crashfs.New(1)
 	f, err := fs.OpenFile("/f", os.O_RDWR|os.O_CREATE, 0o644)
-	must(t, err)
+	testkit.Must(t, err)
 	s := NewSyncer(1)
 	begun, release := make(chan struct{}), make(chan struct{})
 	var n int
@@ -283,11 +284,11 @@ func TestEveryErrorOnce(t *testing.T) {
 			if oerr != nil && errno == syscall.EIO && errors.Is(oerr, ErrCorrupt) {
 				continue // a failed sync dropped pages: never believed, never silently cut
 			}
-			must(t, oerr)
+			testkit.Must(t, oerr)
 			verify(t, l, outcome(t, l, before, m, true))
 			o.FS, o.BootID = o.FS.(*crashfs.FS).Crash(), "boot-2"
 			l, oerr = Open(o)
-			must(t, oerr)
+			testkit.Must(t, oerr)
 			verify(t, l, outcome(t, l, before, m, true))
 			if !hit {
 				break
@@ -316,11 +317,11 @@ func TestFlippedBits(t *testing.T) {
 		t.Fatal(sound, err)
 	}
 	l, err := Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 	size, headerSize := l.Size(), l.segs[0].headerSize
 	for pos := range size {
 		fs, o, _ = build()
-		must(t, fs.Flip(path, pos, 1<<(pos%8)))
+		testkit.Must(t, fs.Flip(path, pos, 1<<(pos%8)))
 		for _, asJSON := range []bool{true, false} {
 			if sound, err := Dump(io.Discard, fs, path, asJSON); err != nil || sound {
 				t.Fatalf("flip at %d: dump says %v, %v", pos, sound, err)
@@ -347,7 +348,7 @@ func TestDamagedSideFiles(t *testing.T) {
 			mustAppend(t, l, m, batches(m, 3, 100))
 		}
 		if clean {
-			must(t, l.Close())
+			testkit.Must(t, l.Close())
 		}
 		o.FS = fs.Kill()
 		return o.FS.(*crashfs.FS), o, m
@@ -360,11 +361,11 @@ func TestDamagedSideFiles(t *testing.T) {
 					break
 				}
 				l, err := Open(o)
-				must(t, err)
+				testkit.Must(t, err)
 				verify(t, l, m)
 				for i := range m.nextOffset() {
 					rs, err := l.ReadOffsets(i, m.nextOffset(), 1, true)
-					must(t, err)
+					testkit.Must(t, err)
 					for _, r := range rs {
 						if b := record.Batch(readRange(t, r)); b.BaseOffset() > i || b.LastOffset() < i {
 							t.Fatalf("%s flipped at %d: read at %d gives %d", name, pos, i, b.BaseOffset())
@@ -384,14 +385,14 @@ func TestMissingSegment(t *testing.T) {
 		for range 8 {
 			mustAppend(t, l, m, batches(m, 3, 300))
 		}
-		must(t, l.Close())
+		testkit.Must(t, l.Close())
 		segs := l.Segments()
 		if len(segs) < 3 {
 			t.Fatal(len(segs))
 		}
-		must(t, fs.Remove(segs[1].Path))
+		testkit.Must(t, fs.Remove(segs[1].Path))
 		if !withState {
-			must(t, fs.Remove("/log/state"))
+			testkit.Must(t, fs.Remove("/log/state"))
 		}
 		if _, err := Open(o); !errors.Is(err, ErrCorrupt) {
 			t.Fatalf("state %v: %v", withState, err)
@@ -403,22 +404,22 @@ func TestMissingSegment(t *testing.T) {
 func TestPinned(t *testing.T) {
 	o := Options{Dir: t.TempDir(), Logger: quiet(), Config: func() Config { return Config{Fsync: true, SegmentBytes: 2000} }}
 	l, err := Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 	m := &model{}
 	mustAppend(t, l, m, []NewEntry{{Index: 1, Term: 1, Type: Noop}})
 	for range 5 {
 		mustAppend(t, l, m, batches(m, 3, 300))
 	}
 	r, err := l.ReadIndexes(1, 3, 1<<20)
-	must(t, err)
-	must(t, l.AdvanceStart(m.nextOffset()-1, 0))
-	must(t, l.Close())
+	testkit.Must(t, err)
+	testkit.Must(t, l.AdvanceStart(m.nextOffset()-1, 0))
+	testkit.Must(t, l.Close())
 	want := bytes.Join([][]byte{m.entries[0].frame, m.entries[1].frame, m.entries[2].frame}, nil)
 	if got := readRange(t, r); !bytes.Equal(got, want) {
 		t.Fatal("pinned bytes changed")
 	}
 	left, err := os.ReadDir(o.Dir)
-	must(t, err)
+	testkit.Must(t, err)
 	if len(left) > 3 {
 		t.Fatalf("not deleted: %v", left)
 	}
@@ -448,10 +449,10 @@ func TestStamped(t *testing.T) {
 func TestPreallocation(t *testing.T) {
 	dir := t.TempDir()
 	l, err := Open(Options{Dir: dir, Logger: quiet(), Config: func() Config { return Config{Fsync: true, SegmentBytes: 1 << 20} }})
-	must(t, err)
+	testkit.Must(t, err)
 	size := func(base int64) int64 {
 		fi, err := os.Stat(filepath.Join(dir, segmentName(base)+logSuffix))
-		must(t, err)
+		testkit.Must(t, err)
 		return fi.Size()
 	}
 	m := &model{}
@@ -474,7 +475,7 @@ func TestPreallocation(t *testing.T) {
 	if s := l.Segments()[0]; size(0) != s.Size {
 		t.Fatalf("%d bytes after roll, %d used", size(0), s.Size)
 	}
-	must(t, l.Close())
+	testkit.Must(t, l.Close())
 	if s := l.Segments()[1]; size(s.BaseOffset) != s.Size {
 		t.Fatal("not released on close")
 	}
@@ -484,7 +485,7 @@ func TestPreallocation(t *testing.T) {
 func TestSyncerShares(t *testing.T) {
 	fs := crashfs.New(1)
 	f, err := fs.OpenFile("/a", os.O_RDWR|os.O_CREATE, 0o644)
-	must(t, err)
+	testkit.Must(t, err)
 	s := NewSyncer(2)
 	started, proceed := make(chan struct{}, 100), make(chan struct{})
 	fs.SetHook(func(op crashfs.Op, _ string) error {
@@ -496,7 +497,7 @@ func TestSyncerShares(t *testing.T) {
 	})
 	var wg sync.WaitGroup
 	for range 10 {
-		wg.Go(func() { must(t, s.Sync(Append{File: f})) })
+		wg.Go(func() { testkit.Must(t, s.Sync(Append{File: f})) })
 	}
 	<-started
 	for s.Stats().Requests < 10 { // all have come
@@ -529,11 +530,11 @@ func testReplicated(t *testing.T) {
 		t.Fatalf("%d syncs in the background", fs.Syncs()-n)
 	}
 	mustAppend(t, l, m, batches(m, 2, flushBytes)) // enough for a flush at once
-	must(t, l.Sync())
+	testkit.Must(t, l.Sync())
 	o.Sync.forget(l)
 	o.FS, o.BootID = fs.Crash(), "boot-2"
 	l, err := Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 	verify(t, l, m)
 	if l.Recovery().SameBoot || l.Recovery().Clean {
 		t.Fatalf("%+v", l.Recovery())
@@ -547,7 +548,7 @@ func TestConcurrentReads(t *testing.T) {
 		return Config{SegmentBytes: 20_000, IndexIntervalBytes: 300}
 	}}
 	l, err := Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 	m := &model{}
 	mustAppend(t, l, m, []NewEntry{{Index: 1, Term: 1, Type: Noop}})
 	stop := make(chan struct{})
@@ -596,36 +597,36 @@ func TestConcurrentReads(t *testing.T) {
 		mustAppend(t, l, m, batches(m, 4, 200))
 		if i%10 == 9 {
 			first := m.next() - 3
-			must(t, l.TruncateSuffix(first))
+			testkit.Must(t, l.TruncateSuffix(first))
 			m.truncate(first)
 		}
 	}
 	close(stop)
 	wg.Wait()
 	verify(t, l, m)
-	must(t, l.Close())
+	testkit.Must(t, l.Close())
 }
 
 // An index that is lost, and after some appends the state: what the first loss took is not taken for never having been.
 func TestIndexLostThenState(t *testing.T) {
 	o := Options{FS: vfs.OS(), Dir: t.TempDir(), Logger: quiet(), Config: smallConfig}
 	l, err := Open(o)
-	must(t, err)
-	must(t, l.Append([]NewEntry{
+	testkit.Must(t, err)
+	testkit.Must(t, l.Append([]NewEntry{
 		{Index: 1, Term: 1, Type: Noop}, {Index: 2, Term: 1, Type: Configuration, Data: []byte("members")}, {Index: 3, Term: 2, Type: Noop},
 	}))
-	must(t, l.Close())
-	must(t, os.Remove(filepath.Join(o.Dir, segmentName(0)+indexSuffix)))
+	testkit.Must(t, l.Close())
+	testkit.Must(t, os.Remove(filepath.Join(o.Dir, segmentName(0)+indexSuffix)))
 	l, err = Open(o)
-	must(t, err)
-	must(t, l.Append([]NewEntry{{Index: 4, Term: 3, Type: Noop}}))
+	testkit.Must(t, err)
+	testkit.Must(t, l.Append([]NewEntry{{Index: 4, Term: 3, Type: Noop}}))
 	l, err = Open(o) // killed
-	must(t, err)
-	must(t, l.Append([]NewEntry{{Index: 5, Term: 4, Type: Noop}}))
-	must(t, l.Close())
-	must(t, os.Remove(filepath.Join(o.Dir, "state")))
+	testkit.Must(t, err)
+	testkit.Must(t, l.Append([]NewEntry{{Index: 5, Term: 4, Type: Noop}}))
+	testkit.Must(t, l.Close())
+	testkit.Must(t, os.Remove(filepath.Join(o.Dir, "state")))
 	l, err = Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 	for i, want := range []Type{Noop, Configuration, Noop, Noop, Noop} {
 		if got, _, ok := l.Type(uint64(i + 1)); !ok || got != want {
 			t.Errorf("entry %d: %v %v, want %v", i+1, got, ok, want)
@@ -636,7 +637,7 @@ func TestIndexLostThenState(t *testing.T) {
 			t.Errorf("term of entry %d: %d %v, want %d", i+1, got, ok, want)
 		}
 	}
-	must(t, l.Close())
+	testkit.Must(t, l.Close())
 }
 
 // TestEveryReadErrorOnce: each read of a start fails once in turn. Nothing that counted is taken for torn, and what could not be read
@@ -656,20 +657,20 @@ func TestEveryReadErrorOnce(t *testing.T) {
 				fs := crashfs.New(uint64(n))
 				o := journalOptions(fs)
 				l, err := startLog(&o, c.journaled)
-				must(t, err)
+				testkit.Must(t, err)
 				appendFive(t, l, 100)
 				if c.rolled {
-					must(t, l.Roll())
+					testkit.Must(t, l.Roll())
 				}
 				if c.journaled { // what stood first in the journal is only in the file now
 					j := o.Sync.journal
 					for first := j.gen; j.gen < first+3; j.work.Wait() {
-						must(t, j.append(noise(3000)))
+						testkit.Must(t, j.append(noise(3000)))
 					}
 				}
-				must(t, l.Append([]NewEntry{{Index: 6, Term: 1, Type: Noop}, {Index: 7, Term: 1, Type: Noop}}))
+				testkit.Must(t, l.Append([]NewEntry{{Index: 6, Term: 1, Type: Noop}, {Index: 7, Term: 1, Type: Noop}}))
 				if c.closed { // only the process ends
-					must(t, l.Close())
+					testkit.Must(t, l.Close())
 					fs = fs.Kill()
 				} else {
 					fs, o.BootID = fs.Crash(), "boot-2"
@@ -689,17 +690,17 @@ func TestEveryReadErrorOnce(t *testing.T) {
 					}
 					l, err = startLog(&o, c.journaled)
 				}
-				must(t, err)
+				testkit.Must(t, err)
 				fs.SetHook(nil)
 				hit = reads.Load() >= int64(n)
 				if l.LastIndex() != 7 {
 					t.Fatalf("read %d: the log ends at %d", n, l.LastIndex())
 				}
-				must(t, l.TruncateSuffix(6))
-				must(t, l.Append([]NewEntry{{Index: 6, Term: 2, Type: Noop}, {Index: 7, Term: 2, Type: Noop}}))
+				testkit.Must(t, l.TruncateSuffix(6))
+				testkit.Must(t, l.Append([]NewEntry{{Index: 6, Term: 2, Type: Noop}, {Index: 7, Term: 2, Type: Noop}}))
 				o.FS = fs.Kill()
 				l, err = startLog(&o, c.journaled)
-				must(t, err)
+				testkit.Must(t, err)
 				if term, ok := l.Term(6); !ok || term != 2 || l.LastIndex() != 7 {
 					t.Fatalf("read %d: entry 6 is of term %d, the log ends at %d (%v)", n, term, l.LastIndex(), ok)
 				}
@@ -727,14 +728,14 @@ func TestReadErrorsAreNoDamage(t *testing.T) {
 				fs := crashfs.New(uint64(n))
 				o := journalOptions(fs)
 				l, err := Open(o)
-				must(t, err)
+				testkit.Must(t, err)
 				// The first segment, of which the index says what was durable.
-				must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Batch, Data: makeBatch(1, 1000, make([]byte, 100))}}))
+				testkit.Must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Batch, Data: makeBatch(1, 1000, make([]byte, 100))}}))
 				for i := uint64(2); i < 100; i++ {
-					must(t, l.Append([]NewEntry{{Index: i, Term: 1, Type: Configuration, Data: payloadOf(i, 100)}}))
+					testkit.Must(t, l.Append([]NewEntry{{Index: i, Term: 1, Type: Configuration, Data: payloadOf(i, 100)}}))
 				}
 				if c.rolled {
-					must(t, l.Roll())
+					testkit.Must(t, l.Roll())
 				}
 				fs = fs.Kill()
 				o.FS, seen = fs, 0
@@ -753,7 +754,7 @@ func TestReadErrorsAreNoDamage(t *testing.T) {
 				if err != nil {
 					l, err = Open(o)
 				}
-				must(t, err)
+				testkit.Must(t, err)
 				if l.LastIndex() != 99 {
 					t.Fatalf("%s %d: the log ends at %d", c.op, n, l.LastIndex())
 				}
@@ -770,7 +771,7 @@ func TestSegmentDeletedInUse(t *testing.T) {
 		mustAppend(t, l, m, batches(m, 3, 900))
 	}
 	s := l.Segments()[1]
-	must(t, fs.Remove("/log/"+segmentName(s.BaseOffset)+logSuffix))
+	testkit.Must(t, fs.Remove("/log/"+segmentName(s.BaseOffset)+logSuffix))
 	if _, err := l.ReadOffsets(s.BaseOffset, l.NextOffset(), 1<<20, true); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("read by a consumer: %v", err)
 	}
@@ -780,9 +781,9 @@ func TestSegmentDeletedInUse(t *testing.T) {
 	if err := l.Scrub(func(int) error { return nil }); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("scrub: %v", err)
 	}
-	must(t, l.AdvanceStart(s.NextOffset, 0))
+	testkit.Must(t, l.AdvanceStart(s.NextOffset, 0))
 	if err := l.Scrub(func(int) error { return nil }); err != nil {
 		t.Errorf("scrub without it: %v", err)
 	}
-	must(t, l.Close())
+	testkit.Must(t, l.Close())
 }

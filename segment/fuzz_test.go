@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -52,10 +53,10 @@ func FuzzOpen(f *testing.F) {
 	for range 15 {
 		mustAppend(f, l, m, batches(m, 3, 20))
 	}
-	must(f, l.Close())
+	testkit.Must(f, l.Close())
 	read := func(name string) []byte {
 		file, err := fs.OpenFile("/log/"+name, os.O_RDONLY, 0)
-		must(f, err)
+		testkit.Must(f, err)
 		n, _ := file.Size()
 		b := make([]byte, n)
 		_, _ = file.ReadAt(b, 0)
@@ -65,15 +66,15 @@ func FuzzOpen(f *testing.F) {
 	f.Add(read(segmentName(0)+logSuffix), []byte{}, []byte{})
 	f.Fuzz(func(t *testing.T, log, index, state []byte) {
 		fs := crashfs.New(1)
-		must(t, fs.MkdirAll("/log", 0o755))
+		testkit.Must(t, fs.MkdirAll("/log", 0o755))
 		for name, b := range map[string][]byte{segmentName(0) + logSuffix: log, segmentName(0) + indexSuffix: index, "state": state} {
 			if len(b) == 0 {
 				continue
 			}
 			file, err := fs.OpenFile("/log/"+name, os.O_RDWR|os.O_CREATE, 0o644)
-			must(t, err)
+			testkit.Must(t, err)
 			_, err = file.WriteAt(b, 0)
-			must(t, err)
+			testkit.Must(t, err)
 		}
 		var out bytes.Buffer
 		if _, err := Dump(&out, fs, "/log/"+segmentName(0)+logSuffix, true); err != nil && len(log) > 0 {
@@ -107,17 +108,17 @@ func FuzzSideFiles(f *testing.F) {
 		if len(l.Segments()) < 2 {
 			t.Fatal("one segment only")
 		}
-		must(t, l.Close())
+		testkit.Must(t, l.Close())
 		return fs, o, m
 	}
 	fs, _, m := build(f)
 	read := func(name string) []byte {
 		b, err := vfs.ReadFile(fs, "/log/"+name, 1<<20)
-		must(f, err)
+		testkit.Must(f, err)
 		return b
 	}
 	names, err := fs.ReadDir("/log")
-	must(f, err)
+	testkit.Must(f, err)
 	var indexes []string
 	for _, e := range names {
 		if strings.HasSuffix(e.Name(), indexSuffix) {
@@ -133,10 +134,10 @@ func FuzzSideFiles(f *testing.F) {
 		fs, o, _ := build(t)
 		o.FS = fs
 		for name, b := range map[string][]byte{first: closed, last: active, "state": state} {
-			must(t, vfs.WriteFile(fs, "/log", "/log/"+name, b))
+			testkit.Must(t, vfs.WriteFile(fs, "/log", "/log/"+name, b))
 		}
 		if noState {
-			must(t, fs.Remove("/log/state"))
+			testkit.Must(t, fs.Remove("/log/state"))
 		}
 		l, err := Open(o)
 		if err != nil {
@@ -146,7 +147,7 @@ func FuzzSideFiles(f *testing.F) {
 		verify(t, l, m)
 		for i := range m.nextOffset() {
 			rs, err := l.ReadOffsets(i, m.nextOffset(), 1, true)
-			must(t, err)
+			testkit.Must(t, err)
 			for _, r := range rs {
 				if b := record.Batch(readRange(t, r)); b.BaseOffset() > i || b.LastOffset() < i {
 					t.Fatalf("a read at %d gives %d", i, b.BaseOffset())
@@ -154,6 +155,6 @@ func FuzzSideFiles(f *testing.F) {
 			}
 		}
 		mustAppend(t, l, m, batches(m, 2, 50))
-		must(t, l.Close())
+		testkit.Must(t, l.Close())
 	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -47,7 +48,7 @@ func (m *frames) add(t rapid.TB, es []NewEntry) {
 	for _, e := range es {
 		b := AppendFrame(nil, e, m.offset())
 		p, n, err := ParseFrame(b)
-		must(t, err)
+		testkit.Must(t, err)
 		if n != len(b) {
 			t.Fatalf("frame of %d bytes, parsed %d", len(b), n)
 		}
@@ -72,7 +73,7 @@ func (m *frames) termAt(t rapid.TB, index uint64) uint64 {
 		return e.Term
 	}
 	g, err := ParseGap(e)
-	must(t, err)
+	testkit.Must(t, err)
 	return g.TermAt(index)
 }
 
@@ -132,7 +133,7 @@ func (m *frames) check(t *rapid.T, l *Log) {
 				t.Fatalf("type of %d: %v %v, want %v", index, typ, ok, want.Type)
 			}
 			got, err := l.Entry(index)
-			must(t, err)
+			testkit.Must(t, err)
 			sameEntry(t, got, *want)
 			if got.Last() != want.Last() || got.EndTerm() != want.EndTerm() {
 				t.Fatalf("entry %d ends at %d of term %d, want %d of %d", index, got.Last(), got.EndTerm(), want.Last(), want.EndTerm())
@@ -144,7 +145,7 @@ func (m *frames) check(t *rapid.T, l *Log) {
 	}
 	from := rapid.Uint64Range(1, m.next()-1).Draw(t, "from")
 	i := m.holds(from)
-	must(t, l.Scan(from, func(e Entry) bool {
+	testkit.Must(t, l.Scan(from, func(e Entry) bool {
 		sameEntry(t, e, m.es[i])
 		i++
 		return true
@@ -164,7 +165,7 @@ func (m *frames) checkFrames(t *rapid.T, l *Log, from uint64) {
 	last := rapid.Uint64Range(from, m.next()-1).Draw(t, "last")
 	maxBytes := rapid.IntRange(0, 5000).Draw(t, "maxBytes")
 	b, n, err := l.ReadFrames(nil, from, last, maxBytes)
-	must(t, err)
+	testkit.Must(t, err)
 	var want []byte
 	i, end := m.holds(from), from
 	for first := i; i < len(m.es) && m.es[i].Index <= last; i++ {
@@ -178,7 +179,7 @@ func (m *frames) checkFrames(t *rapid.T, l *Log, from uint64) {
 		t.Fatalf("frames of %d..%d: %d bytes for %d entries, want %d for %d", from, last, len(b), n, len(want), end-from)
 	}
 	index := m.es[m.holds(from)].Index
-	must(t, ParseFrames(from, b, func(e Entry, _ []byte) error {
+	testkit.Must(t, ParseFrames(from, b, func(e Entry, _ []byte) error {
 		if e.Index != index {
 			t.Fatalf("frame of entry %d, want %d", e.Index, index)
 		}
@@ -198,7 +199,7 @@ func (m *frames) checkOffsets(t *rapid.T, l *Log) {
 	}
 	for next := at; ; {
 		rs, err := l.ReadOffsets(next, m.offset(), 1<<20, true)
-		must(t, err)
+		testkit.Must(t, err)
 		if len(rs) == 0 {
 			break
 		}
@@ -221,38 +222,38 @@ func TestGaps(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		o := Options{FS: vfs.OS(), Dir: t.TempDir(), Logger: quiet(), Config: smallConfig}
 		l, err := Open(o)
-		must(rt, err)
+		testkit.Must(rt, err)
 		m := &frames{}
 		for range rapid.IntRange(1, 8).Draw(rt, "steps") {
 			n := len(m.es)
 			genFrames(rt, m)
-			must(rt, l.Append(m.entries(n)))
+			testkit.Must(rt, l.Append(m.entries(n)))
 			m.check(rt, l)
 			switch how := rapid.IntRange(0, 5).Draw(rt, "restart"); how {
 			case 0:
-				must(rt, l.Close())
+				testkit.Must(rt, l.Close())
 				l, err = Open(o)
 			case 1:
 				l, err = Open(o) // killed
 			case 2: // without the state, an index, or both
-				must(rt, l.Close())
+				testkit.Must(rt, l.Close())
 				if rapid.Bool().Draw(rt, "state") {
-					must(rt, os.Remove(filepath.Join(o.Dir, "state")))
+					testkit.Must(rt, os.Remove(filepath.Join(o.Dir, "state")))
 				}
 				names, gerr := filepath.Glob(filepath.Join(o.Dir, "*"+indexSuffix))
-				must(rt, gerr)
+				testkit.Must(rt, gerr)
 				for _, name := range names {
 					if rapid.Bool().Draw(rt, "index") {
-						must(rt, os.Remove(name))
+						testkit.Must(rt, os.Remove(name))
 					}
 				}
 				l, err = Open(o)
 			}
-			must(rt, err)
+			testkit.Must(rt, err)
 			m.check(rt, l)
-			must(rt, l.Scrub(func(int) error { return nil }))
+			testkit.Must(rt, l.Scrub(func(int) error { return nil }))
 		}
-		must(rt, l.Close())
+		testkit.Must(rt, l.Close())
 		for _, s := range l.Segments() {
 			var out strings.Builder
 			if sound, err := Dump(&out, o.FS, s.Path, false); err != nil || !sound {
@@ -266,7 +267,7 @@ func TestGaps(t *testing.T) {
 func TestGapFrom(t *testing.T) {
 	g := GapInfo{First: 10, Last: 30, BaseOffset: 100, NextOffset: 180, Terms: []TermStart{{3, 10, 100}, {5, 15, 120}, {6, 25, 150}}}
 	got, err := g.From(16, 125)
-	must(t, err)
+	testkit.Must(t, err)
 	if got.First != 16 || got.Last != 30 || len(got.Terms) != 2 || got.TermAt(16) != 5 || got.TermAt(24) != 5 || got.TermAt(25) != 6 {
 		t.Fatalf("%+v", got)
 	}
@@ -283,8 +284,8 @@ func TestGapFrom(t *testing.T) {
 // TestGapRefused: Append takes no gap that does not follow the log or does not add up.
 func TestGapRefused(t *testing.T) {
 	l, err := Open(Options{FS: vfs.OS(), Dir: t.TempDir(), Logger: quiet(), Config: smallConfig})
-	must(t, err)
-	must(t, l.Append([]NewEntry{{Index: 1, Term: 2, Type: Noop}}))
+	testkit.Must(t, err)
+	testkit.Must(t, l.Append([]NewEntry{{Index: 1, Term: 2, Type: Noop}}))
 	good := GapInfo{First: 2, Last: 9, NextOffset: 5, Terms: []TermStart{{2, 2, 0}, {4, 5, 3}}}
 	for what, change := range map[string]func(*GapInfo){
 		"ends before it begins":  func(g *GapInfo) { g.Last = 1 },
@@ -302,13 +303,13 @@ func TestGapRefused(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	must(t, l.Append([]NewEntry{good.Entry(), {Index: 10, Term: 4, Type: Batch, Data: makeBatch(1, 1, nil)}}))
+	testkit.Must(t, l.Append([]NewEntry{good.Entry(), {Index: 10, Term: 4, Type: Batch, Data: makeBatch(1, 1, nil)}}))
 	if err := l.TruncateSuffix(5); !errors.Is(err, ErrInvalid) {
 		t.Fatalf("truncated inside a gap: %v", err)
 	}
-	must(t, l.TruncateSuffix(10))
+	testkit.Must(t, l.TruncateSuffix(10))
 	if l.NextOffset() != 5 || l.LastIndex() != 9 {
 		t.Fatalf("%d %d", l.NextOffset(), l.LastIndex())
 	}
-	must(t, l.Close())
+	testkit.Must(t, l.Close())
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
@@ -19,10 +20,10 @@ func twoSegments(t *testing.T, seed uint64) (*crashfs.FS, Options, *Log) {
 	fs := crashfs.New(seed)
 	o := journalOptions(fs)
 	l, err := Open(o)
-	must(t, err)
-	must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}, {Index: 2, Term: 2, Type: Noop}, batchAt(3, 1000), batchAt(4, 2000)}))
-	must(t, l.Roll())
-	must(t, l.Append([]NewEntry{{Index: 5, Term: 2, Type: Noop}, batchAt(6, 3000)}))
+	testkit.Must(t, err)
+	testkit.Must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}, {Index: 2, Term: 2, Type: Noop}, batchAt(3, 1000), batchAt(4, 2000)}))
+	testkit.Must(t, l.Roll())
+	testkit.Must(t, l.Append([]NewEntry{{Index: 5, Term: 2, Type: Noop}, batchAt(6, 3000)}))
 	return fs, o, l
 }
 
@@ -30,14 +31,14 @@ func twoSegments(t *testing.T, seed uint64) (*crashfs.FS, Options, *Log) {
 // state file told a start about. A truncation that ends halfway leaves a state that covers less: the index alone says the terms.
 func TestIndexHasAllReserved(t *testing.T) {
 	fs, o, l := twoSegments(t, 1)
-	must(t, l.TruncateSuffix(4)) // the mark at the end of the first segment goes
+	testkit.Must(t, l.TruncateSuffix(4)) // the mark at the end of the first segment goes
 	fs = fs.Kill()
 	o.FS = fs
 	l, err := Open(o)
-	must(t, err)
-	must(t, l.Append([]NewEntry{batchAt(4, 2000), batchAt(5, 2000)}))
-	must(t, l.Roll())
-	must(t, l.Append([]NewEntry{batchAt(6, 3000)}))
+	testkit.Must(t, err)
+	testkit.Must(t, l.Append([]NewEntry{batchAt(4, 2000), batchAt(5, 2000)}))
+	testkit.Must(t, l.Roll())
+	testkit.Must(t, l.Append([]NewEntry{batchAt(6, 3000)}))
 	fs.SetHook(func(op crashfs.Op, _ string) error {
 		if op == crashfs.OpRemove {
 			return crashfs.ErrCrashed
@@ -50,7 +51,7 @@ func TestIndexHasAllReserved(t *testing.T) {
 	fs.SetHook(nil)
 	o.FS = fs.Kill()
 	l, err = Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 	if term, _ := l.Term(6); l.LastIndex() != 6 || term != 2 {
 		t.Fatalf("the log ends with entry %d of term %d", l.LastIndex(), term)
 	}
@@ -69,7 +70,7 @@ func TestTimeDuringTruncation(t *testing.T) {
 		}
 		return nil
 	})
-	must(t, l.TruncateSuffix(4))
+	testkit.Must(t, l.TruncateSuffix(4))
 	if !asked {
 		t.Fatal("no state was written")
 	}
@@ -79,7 +80,7 @@ func TestTimeDuringTruncation(t *testing.T) {
 // file does not speak of what is gone.
 func TestIndexRebuiltDuringTruncation(t *testing.T) {
 	fs, o, l := twoSegments(t, 1)
-	must(t, fs.Flip("/log/"+segmentName(0)+indexSuffix, 4*recSize+1, 1)) // the mark: the truncation needs none
+	testkit.Must(t, fs.Flip("/log/"+segmentName(0)+indexSuffix, 4*recSize+1, 1)) // the mark: the truncation needs none
 	cut := make(chan error, 1)
 	begun := false
 	fs.SetHook(func(op crashfs.Op, name string) error {
@@ -95,15 +96,15 @@ func TestIndexRebuiltDuringTruncation(t *testing.T) {
 		return nil
 	})
 	_, _, err := l.OffsetForTime(2000)
-	must(t, err)
+	testkit.Must(t, err)
 	if !begun {
 		t.Fatal("the index was not written anew")
 	}
-	must(t, <-cut)
-	must(t, l.Append([]NewEntry{{Index: 3, Term: 3, Type: Noop, Data: make([]byte, 20_000)}}))
+	testkit.Must(t, <-cut)
+	testkit.Must(t, l.Append([]NewEntry{{Index: 3, Term: 3, Type: Noop, Data: make([]byte, 20_000)}}))
 	o.FS = fs.Kill()
 	l, err = Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 	if l.LastIndex() != 3 {
 		t.Fatalf("the log ends at %d", l.LastIndex())
 	}
@@ -113,10 +114,10 @@ func TestIndexRebuiltDuringTruncation(t *testing.T) {
 func TestRule9SegmentsBehind(t *testing.T) {
 	for seed := range uint64(20) {
 		fs, o, l := twoSegments(t, seed)
-		must(t, l.TruncateSuffix(4))
+		testkit.Must(t, l.TruncateSuffix(4))
 		o.FS = fs.Crash()
 		l, err := Open(o)
-		must(t, err)
+		testkit.Must(t, err)
 		if l.LastIndex() != 3 {
 			t.Fatalf("seed %d: the log ends at %d", seed, l.LastIndex())
 		}

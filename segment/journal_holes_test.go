@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
@@ -36,21 +37,21 @@ func TestRule10OneFileRemoved(t *testing.T) {
 				fs := crashfs.New(uint64(turns))
 				o := journalOptions(fs)
 				j, err := testJournal(&o, 8<<10)
-				must(t, err)
+				testkit.Must(t, err)
 				turn := func() {
 					for gen := j.gen; j.gen == gen; j.work.Wait() {
-						must(t, j.append(noise(3000)))
+						testkit.Must(t, j.append(noise(3000)))
 					}
 				}
 				for range turns {
 					turn()
 				}
 				l, err := Open(o)
-				must(t, err)
+				testkit.Must(t, err)
 				appendFive(t, l, 100)
 				turn()
-				must(t, l.TruncateSuffix(3))
-				must(t, l.Append([]NewEntry{{Index: 3, Term: 2, Type: Noop, Data: payloadOf(9, 20)}}))
+				testkit.Must(t, l.TruncateSuffix(3))
+				testkit.Must(t, l.Append([]NewEntry{{Index: 3, Term: 2, Type: Noop, Data: payloadOf(9, 20)}}))
 				if at == "retire" {
 					failRemove(fs)
 					if err := j.retire(); !errors.Is(err, syscall.EIO) {
@@ -70,7 +71,7 @@ func TestRule10OneFileRemoved(t *testing.T) {
 				}
 				o.FS, o.BootID = fs, "boot-3"
 				_, err = testJournal(&o, 8<<10)
-				must(t, err)
+				testkit.Must(t, err)
 				l, err = Open(o)
 				if err != nil {
 					t.Errorf("%s after %d turns, power loss %v: %v", at, turns, power, err)
@@ -90,8 +91,8 @@ func TestRule10OneFileReadOnce(t *testing.T) {
 	fs := crashfs.New(1)
 	o, j, l := fiveJournaled(t, fs, 100)
 	turnOver(t, j)
-	must(t, l.TruncateSuffix(3))
-	must(t, l.Append([]NewEntry{{Index: 3, Term: 2, Type: Noop, Data: payloadOf(9, 20)}}))
+	testkit.Must(t, l.TruncateSuffix(3))
+	testkit.Must(t, l.Append([]NewEntry{{Index: 3, Term: 2, Type: Noop, Data: payloadOf(9, 20)}}))
 	fs = fs.Crash()
 	opened, removed := 0, 0
 	fs.SetHook(func(op crashfs.Op, name string) error {
@@ -114,9 +115,9 @@ func TestRule10OneFileReadOnce(t *testing.T) {
 	fs.SetHook(nil)
 	o.FS, o.BootID = fs.Crash(), "boot-3"
 	_, err := testJournal(&o, 8<<10)
-	must(t, err)
+	testkit.Must(t, err)
 	l, err = Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 	if term, _ := l.Term(3); l.LastIndex() != 3 || term != 2 {
 		t.Errorf("the log ends at %d, entry 3 has term %d", l.LastIndex(), term)
 	}
@@ -127,9 +128,9 @@ func TestRule10OneFileReadOnce(t *testing.T) {
 func TestRule10NamedWhereWritten(t *testing.T) {
 	o := journalOptions(crashfs.New(1))
 	j, err := testJournal(&o, 8<<10)
-	must(t, err)
-	must(t, j.append(noise(3000)))
-	must(t, j.append(noise(3000)))
+	testkit.Must(t, err)
+	testkit.Must(t, j.append(noise(3000)))
+	testkit.Must(t, j.append(noise(3000)))
 	gen := j.gen
 	r := &journalRound{buf: make([]byte, journalHead), done: make(chan struct{})}
 	r.add(journalData, noise(3000)) // finds no room
@@ -146,15 +147,15 @@ func TestRule10NamedWhereWritten(t *testing.T) {
 		j.mu.Unlock()
 	}
 	j.write(r)
-	must(t, errors.Join(r.err, <-done))
+	testkit.Must(t, errors.Join(r.err, <-done))
 	for range 8 {
 		logs, err := j.read()
-		must(t, err)
+		testkit.Must(t, err)
 		if len(logs["x"]) > 0 != j.mayContain("x") {
 			t.Fatalf("generation %d after %d: %d records, named: %v", j.gen, gen, len(logs["x"]), j.mayContain("x"))
 		}
 		j.work.Wait()
-		must(t, j.append(noise(3000)))
+		testkit.Must(t, j.append(noise(3000)))
 	}
 	if j.gen < gen+3 {
 		t.Fatal("the files have not changed places")
@@ -166,7 +167,7 @@ func TestRule10NamedWhereWritten(t *testing.T) {
 func TestRule10MadeOnce(t *testing.T) {
 	fs := crashfs.New(1)
 	j, err := OpenJournal(JournalOptions{FS: fs, Dir: "/journal", Root: "/", Bytes: 8 << 10, Logger: quiet()})
-	must(t, err)
+	testkit.Must(t, err)
 	slow, made := make(chan struct{}), atomic.Int32{}
 	fs.SetHook(func(op crashfs.Op, name string) error {
 		if op == crashfs.OpSync && strings.HasPrefix(name, "/journal/journal-0") {
@@ -195,7 +196,7 @@ func TestRule10MadeOnce(t *testing.T) {
 func TestJournalForged(t *testing.T) {
 	o := journalOptions(crashfs.New(1))
 	j, err := testJournal(&o, 8<<10)
-	must(t, err)
+	testkit.Must(t, err)
 	for _, gen := range []uint64{1, math.MaxUint64, math.MaxUint64 >> 16} {
 		forged := sealJournal(make([]byte, journalHead), gen, 7, 0)[:journalHead]
 		a := noise(0)
@@ -203,7 +204,7 @@ func TestJournalForged(t *testing.T) {
 		a.data = [][]byte{before, bytes.Repeat(forged, 64)}
 		a.size = len(before) + 64*journalHead
 		for range 12 {
-			must(t, j.append(a))
+			testkit.Must(t, j.append(a))
 			j.work.Wait()
 			if _, err := j.read(); err != nil {
 				t.Fatalf("generation %d, forged %d: %v", j.gen, gen, err)
@@ -216,11 +217,11 @@ func TestJournalForged(t *testing.T) {
 // could not replay.
 func TestRule12DamageStays(t *testing.T) {
 	fs := crashfs.New(1)
-	must(t, fs.MkdirAll("/journal", 0o755))
+	testkit.Must(t, fs.MkdirAll("/journal", 0o755))
 	f, err := fs.OpenFile("/journal/journal-left", os.O_RDWR|os.O_CREATE, 0o644)
-	must(t, err)
+	testkit.Must(t, err)
 	_, err = f.WriteAt([]byte("damaged"), 0)
-	must(t, errors.Join(err, f.Close()))
+	testkit.Must(t, errors.Join(err, f.Close()))
 	for range 2 {
 		if _, err := OpenJournal(JournalOptions{FS: fs, Dir: "/journal", Root: "/", Logger: quiet()}); !errors.Is(err, ErrJournalDamaged) {
 			t.Fatalf("open: %v", err)
@@ -234,10 +235,10 @@ func TestRule9AppendUndone(t *testing.T) {
 	fs := crashfs.New(1)
 	o := journalOptions(fs)
 	_, err := testJournal(&o, 64<<10)
-	must(t, err)
+	testkit.Must(t, err)
 	l, err := Open(o)
-	must(t, err)
-	must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
+	testkit.Must(t, err)
+	testkit.Must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
 	writes := 0
 	fs.SetHook(func(op crashfs.Op, name string) error {
 		if op == crashfs.OpWrite && name == "/log/00000000000000000000.log" {
@@ -254,12 +255,12 @@ func TestRule9AppendUndone(t *testing.T) {
 	}
 	fs.SetHook(nil)
 	o.Sync.journalFrom = -1 // the next one syncs the log's file
-	must(t, l.Append([]NewEntry{{Index: 2, Term: 2, Type: Noop, Data: payloadOf(9, 100)}}))
+	testkit.Must(t, l.Append([]NewEntry{{Index: 2, Term: 2, Type: Noop, Data: payloadOf(9, 100)}}))
 	o.FS, o.BootID = fs.Crash(), "boot-2"
 	_, err = testJournal(&o, 64<<10)
-	must(t, err)
+	testkit.Must(t, err)
 	l, err = Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 	if term, _ := l.Term(2); l.LastIndex() != 2 || term != 2 {
 		t.Fatalf("the log ends at %d, entry 2 has term %d", l.LastIndex(), term)
 	}
@@ -270,24 +271,24 @@ func TestRule9AppendUndone(t *testing.T) {
 func TestRule10LateFlush(t *testing.T) {
 	o := journalOptions(crashfs.New(1))
 	j, err := testJournal(&o, 8<<10)
-	must(t, err)
+	testkit.Must(t, err)
 	slow := make(slowLog)
 	small := func(name string, l journaled) *journalAppend {
 		return &journalAppend{name: name, data: [][]byte{{1}}, size: 1, log: l}
 	}
-	must(t, j.append(small("slow", slow)))
-	must(t, j.append(small("x", noLog{})))
+	testkit.Must(t, j.append(small("slow", slow)))
+	testkit.Must(t, j.append(small("x", noLog{})))
 	for gen := j.gen; j.gen == gen; {
-		must(t, j.append(noise(3000)))
+		testkit.Must(t, j.append(noise(3000)))
 	}
-	must(t, j.forget("slow"))
+	testkit.Must(t, j.forget("slow"))
 	retired := make(chan error, 1)
 	go func() { retired <- j.retire() }()
 	select {
 	case err := <-retired:
-		must(t, err)
-		must(t, j.prepare())
-		must(t, j.append(small("x", noLog{})))
+		testkit.Must(t, err)
+		testkit.Must(t, j.prepare())
+		testkit.Must(t, j.append(small("x", noLog{})))
 		close(slow)
 		j.work.Wait()
 		if _, ok := j.files[j.current].dirty["x"]; !ok {
@@ -295,7 +296,7 @@ func TestRule10LateFlush(t *testing.T) {
 		}
 	case <-time.After(100 * time.Millisecond): // it waits
 		close(slow)
-		must(t, <-retired)
+		testkit.Must(t, <-retired)
 	}
 }
 
@@ -305,10 +306,10 @@ func TestRule10UnreadableJournal(t *testing.T) {
 	fs := crashfs.New(1)
 	o := journalOptions(fs)
 	j, err := testJournal(&o, 8<<10)
-	must(t, err)
+	testkit.Must(t, err)
 	l, err := Open(o)
-	must(t, err)
-	must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
+	testkit.Must(t, err)
+	testkit.Must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
 	l.broken.Store(true)
 	fs.SetHook(func(op crashfs.Op, name string) error {
 		if op == crashfs.OpRead && strings.HasPrefix(name, "/journal/journal-") {
@@ -324,7 +325,7 @@ func TestRule10UnreadableJournal(t *testing.T) {
 		t.Fatal("the journal may be written over")
 	}
 	_, err = Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 }
 
 // TestTruncateAfterReset: a truncation of a log that a reset left without a segment.
@@ -334,12 +335,12 @@ func TestTruncateAfterReset(t *testing.T) {
 		o := journalOptions(crashfs.New(1))
 		if i == 1 {
 			_, err := testJournal(&o, 8<<10)
-			must(t, err)
+			testkit.Must(t, err)
 		}
 		l, err := Open(o)
-		must(t, err)
-		must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
-		must(t, l.Reset(10, 5, 1))
+		testkit.Must(t, err)
+		testkit.Must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
+		testkit.Must(t, l.Reset(10, 5, 1))
 		if err := l.TruncateSuffix(3); err != nil {
 			got[i] = err.Error()
 		}
@@ -367,15 +368,15 @@ func TestRule10LeftUnsure(t *testing.T) {
 		fs.SetHook(nil)
 		_ = l.Close()
 		l, err := Open(o)
-		must(t, err)
-		must(t, j.retire())
-		must(t, l.TruncateSuffix(3))
-		must(t, l.Append([]NewEntry{{Index: 3, Term: 2, Type: Noop}}))
+		testkit.Must(t, err)
+		testkit.Must(t, j.retire())
+		testkit.Must(t, l.TruncateSuffix(3))
+		testkit.Must(t, l.Append([]NewEntry{{Index: 3, Term: 2, Type: Noop}}))
 		o.FS, o.BootID = fs.Crash(), "boot-2"
 		_, err = testJournal(&o, 8<<10)
-		must(t, err)
+		testkit.Must(t, err)
 		l, err = Open(o)
-		must(t, err)
+		testkit.Must(t, err)
 		if term, _ := l.Term(3); l.LastIndex() != 3 || term != 2 {
 			t.Fatalf("the log ends at %d, entry 3 is of term %d", l.LastIndex(), term)
 		}
@@ -391,11 +392,11 @@ func TestRule12JournalProvesWhatCounted(t *testing.T) {
 		o, j, l := fiveJournaled(t, fs, 100)
 		turnOver(t, j)
 		turnOver(t, j)
-		must(t, l.Append([]NewEntry{{Index: 6, Term: 1, Type: Noop, Data: payloadOf(6, 100)}}))
-		must(t, fs.Flip(path, pos, 1))
+		testkit.Must(t, l.Append([]NewEntry{{Index: 6, Term: 1, Type: Noop, Data: payloadOf(6, 100)}}))
+		testkit.Must(t, fs.Flip(path, pos, 1))
 		o.FS, o.BootID = fs.Crash(), "boot-2"
 		_, err := testJournal(&o, 8<<10)
-		must(t, err)
+		testkit.Must(t, err)
 		for range 2 { // nor when it is opened again
 			if l, err := Open(o); !errors.Is(err, ErrCorrupt) {
 				t.Fatalf("flip at %d: %v; the log ends at %d of 6", pos, err, l.LastIndex())

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
@@ -17,12 +18,12 @@ func TestJournalReplaysAtOnce(t *testing.T) {
 	const logs = 8
 	o := journalOptions(crashfs.New(1))
 	_, err := testJournal(&o, 64<<10)
-	must(t, err)
+	testkit.Must(t, err)
 	for i := range logs {
 		o := o
 		o.Dir = fmt.Sprintf("/log-%d", i)
 		l, err := Open(o)
-		must(t, err)
+		testkit.Must(t, err)
 		appendFive(t, l, 20)
 	}
 	o.FS = o.FS.(*crashfs.FS).Crash()
@@ -42,7 +43,7 @@ func TestJournalReplaysAtOnce(t *testing.T) {
 		return nil
 	})
 	j, err := testJournal(&o, 64<<10)
-	must(t, err)
+	testkit.Must(t, err)
 	if len(j.left) > 0 {
 		t.Fatalf("%d logs were synced by themselves", len(j.left))
 	}
@@ -65,7 +66,7 @@ func TestForgetWaitsForRoom(t *testing.T) {
 		fs, j, l, removed := start(t)
 		fs.SetHook(func(op crashfs.Op, name string) error { count(removed, op, name); return nil })
 		slow := make(slowLog)
-		must(t, j.append(&journalAppend{name: "slow", data: [][]byte{{1}}, size: 1, log: slow}))
+		testkit.Must(t, j.append(&journalAppend{name: "slow", data: [][]byte{{1}}, size: 1, log: slow}))
 		var err error
 		for err == nil {
 			err = j.append(noise(3000))
@@ -81,7 +82,7 @@ func TestForgetWaitsForRoom(t *testing.T) {
 		case <-time.After(50 * time.Millisecond):
 		}
 		close(slow)
-		must(t, <-done)
+		testkit.Must(t, <-done)
 		if removed.Load() > 0 {
 			t.Fatal("the journal was given up")
 		}
@@ -90,10 +91,10 @@ func TestForgetWaitsForRoom(t *testing.T) {
 		_, j, _, _ := start(t)
 		slow := make(slowLog)
 		defer close(slow)
-		must(t, j.append(&journalAppend{name: "slow", data: [][]byte{{1}}, size: 1, log: slow}))
+		testkit.Must(t, j.append(&journalAppend{name: "slow", data: [][]byte{{1}}, size: 1, log: slow}))
 		gen := j.gen
 		for j.gen == gen {
-			must(t, j.append(noise(3000)))
+			testkit.Must(t, j.append(noise(3000)))
 		}
 		done := make(chan bool, 1)
 		go func() { done <- j.waitForRoom(gen) }()
@@ -137,7 +138,7 @@ func TestForgetWaitsForRoom(t *testing.T) {
 		go func() { done <- l.TruncateSuffix(3) }()
 		time.Sleep(50 * time.Millisecond)
 		close(goOn)
-		must(t, <-done)
+		testkit.Must(t, <-done)
 		wg.Wait()
 		if removed.Load() > 0 {
 			t.Fatal("the journal was given up")

@@ -20,6 +20,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
@@ -59,9 +60,9 @@ func fiveJournaled(t *testing.T, fs *crashfs.FS, size int) (Options, *Journal, *
 	t.Helper()
 	o := journalOptions(fs)
 	j, err := testJournal(&o, 8<<10)
-	must(t, err)
+	testkit.Must(t, err)
 	l, err := Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 	appendFive(t, l, size)
 	return o, j, l
 }
@@ -70,7 +71,7 @@ func fiveJournaled(t *testing.T, fs *crashfs.FS, size int) (Options, *Journal, *
 func appendFive(t *testing.T, l *Log, size int) {
 	t.Helper()
 	for n := uint64(1); n <= 5; n++ {
-		must(t, l.Append([]NewEntry{{Index: n, Term: 1, Type: Noop, Data: payloadOf(n, size)}}))
+		testkit.Must(t, l.Append([]NewEntry{{Index: n, Term: 1, Type: Noop, Data: payloadOf(n, size)}}))
 	}
 }
 
@@ -98,7 +99,7 @@ func TestRule10ManyLogs(t *testing.T) {
 			return Config{Fsync: true, SegmentBytes: 20_000, IndexIntervalBytes: 500}
 		}}
 		j, err := testJournal(&o, 16<<10)
-		must(t, err)
+		testkit.Must(t, err)
 		fs.CrashAt(1 + rnd.IntN(400))
 		const logs = 12
 		var acked [logs]uint64
@@ -128,25 +129,25 @@ func TestRule10ManyLogs(t *testing.T) {
 		fs = fs.Crash()
 		o.FS, o.BootID = fs, "boot-2"
 		_, err = testJournal(&o, 16<<10)
-		must(t, err)
+		testkit.Must(t, err)
 		for i := range logs {
 			o := o
 			o.Dir = fmt.Sprintf("/log-%d", i)
 			l, err := Open(o)
-			must(t, err)
+			testkit.Must(t, err)
 			if l.LastIndex() < acked[i] {
 				t.Errorf("run %d: %s ends at %d, %d were acknowledged", run, o.Dir, l.LastIndex(), acked[i])
 			}
 			for n := uint64(1); n <= l.LastIndex(); n++ {
 				e, err := l.Entry(n)
-				must(t, err)
+				testkit.Must(t, err)
 				if e.Index != n || !bytes.Equal(e.Payload, payloadOf(n, len(e.Payload))) {
 					t.Fatalf("entry %d: %+v", n, e)
 				}
 			}
-			must(t, l.Close())
+			testkit.Must(t, l.Close())
 		}
-		must(t, o.Sync.journal.Close())
+		testkit.Must(t, o.Sync.journal.Close())
 		if names, err := fs.ReadDir("/journal"); err != nil || len(names) > 0 {
 			t.Fatalf("after Close: %v, %v", names, err)
 		}
@@ -168,13 +169,13 @@ func TestRule10WrittenOver(t *testing.T) {
 		fs := crashfs.New(seed)
 		o, j, _ := fiveJournaled(t, fs, 300)
 		for first := j.gen; j.gen < first+3; j.work.Wait() {
-			must(t, j.append(noise(3000)))
+			testkit.Must(t, j.append(noise(3000)))
 		}
 		o.FS, o.BootID = fs.Crash(), "boot-2"
 		_, err := testJournal(&o, 8<<10)
-		must(t, err)
+		testkit.Must(t, err)
 		l, err := Open(o)
-		must(t, err)
+		testkit.Must(t, err)
 		if l.LastIndex() != 5 {
 			t.Fatalf("the log ends at %d", l.LastIndex())
 		}
@@ -191,9 +192,9 @@ func (s slowLog) flushJournaled() error { <-s; return nil }
 func TestRule10WaitsForFlush(t *testing.T) {
 	o := Options{FS: crashfs.New(1), Logger: quiet()}
 	j, err := testJournal(&o, 8<<10)
-	must(t, err)
+	testkit.Must(t, err)
 	slow := make(slowLog)
-	must(t, j.append(&journalAppend{name: "slow", data: [][]byte{{1}}, size: 1, log: slow}))
+	testkit.Must(t, j.append(&journalAppend{name: "slow", data: [][]byte{{1}}, size: 1, log: slow}))
 	n := 0
 	for ; err == nil && n < 20; n++ {
 		err = j.append(noise(3000))
@@ -206,7 +207,7 @@ func TestRule10WaitsForFlush(t *testing.T) {
 	}
 	close(slow)
 	j.work.Wait()
-	must(t, j.append(noise(3000)))
+	testkit.Must(t, j.append(noise(3000)))
 }
 
 // countLog counts how often logs are synced.
@@ -220,11 +221,11 @@ func TestFlushIsSpread(t *testing.T) {
 		o := Options{FS: crashfs.New(1), Logger: quiet()}
 		const logs = 800
 		j, err := testJournal(&o, (logs+1)*journalAlign)
-		must(t, err)
+		testkit.Must(t, err)
 		var synced atomic.Int64
 		write := func(n int) {
 			for i := range n {
-				must(t, j.append(&journalAppend{name: fmt.Sprint(i), data: [][]byte{{1}}, size: 1, log: countLog{&synced}}))
+				testkit.Must(t, j.append(&journalAppend{name: fmt.Sprint(i), data: [][]byte{{1}}, size: 1, log: countLog{&synced}}))
 			}
 		}
 		write(logs + 1) // one more than there is room for
@@ -240,7 +241,7 @@ func TestFlushIsSpread(t *testing.T) {
 		if got := synced.Load(); got != logs {
 			t.Errorf("the next file is half full, and %d logs of %d are synced", got, logs)
 		}
-		must(t, j.Close())
+		testkit.Must(t, j.Close())
 	})
 }
 
@@ -252,7 +253,7 @@ func TestRule10JournalFails(t *testing.T) {
 			fs := crashfs.New(uint64(fail))
 			o := journalOptions(fs)
 			j, err := testJournal(&o, 8<<10)
-			must(t, err)
+			testkit.Must(t, err)
 			var seen atomic.Int64 // the journal makes its files on a goroutine of its own
 			fs.SetHook(func(got crashfs.Op, name string) error {
 				if got == op && strings.HasPrefix(name, "/journal/") && seen.Add(1) > int64(fail) {
@@ -261,9 +262,9 @@ func TestRule10JournalFails(t *testing.T) {
 				return nil
 			})
 			l, err := Open(o)
-			must(t, err)
+			testkit.Must(t, err)
 			for n := uint64(1); n <= 20; n++ {
-				must(t, l.Append([]NewEntry{{Index: n, Term: 1, Type: Noop, Data: payloadOf(n, 300)}}))
+				testkit.Must(t, l.Append([]NewEntry{{Index: n, Term: 1, Type: Noop, Data: payloadOf(n, 300)}}))
 			}
 			if fail < 8 && seen.Load() <= int64(fail) {
 				t.Fatalf("no %s of the journal failed", op)
@@ -272,9 +273,9 @@ func TestRule10JournalFails(t *testing.T) {
 			disk := fs.Crash()
 			o.FS, o.BootID = disk, "boot-2"
 			_, err = testJournal(&o, 8<<10)
-			must(t, err)
+			testkit.Must(t, err)
 			l, err = Open(o)
-			must(t, err)
+			testkit.Must(t, err)
 			if l.LastIndex() != 20 {
 				t.Fatalf("%s %d fails: the log ends at %d", op, fail, l.LastIndex())
 			}
@@ -308,19 +309,19 @@ func TestRule10FlushFails(t *testing.T) {
 			_ = l.Close()
 			// The system may drop pages that it could not write: what is read then is what the disk has.
 			f, err := fs.OpenFile("/log/00000000000000000000.log", os.O_RDWR, 0)
-			must(t, err)
+			testkit.Must(t, err)
 			_, err = f.WriteAt(make([]byte, 800), 600)
-			must(t, errors.Join(err, f.Close()))
+			testkit.Must(t, errors.Join(err, f.Close()))
 			l, err = Open(o)
-			must(t, err)
-			must(t, l.Append([]NewEntry{{Index: 6, Term: 1, Type: Noop}}))
+			testkit.Must(t, err)
+			testkit.Must(t, l.Append([]NewEntry{{Index: 6, Term: 1, Type: Noop}}))
 		}
 		disk := fs.Crash()
 		o.FS, o.BootID = disk, "boot-2"
 		_, err := testJournal(&o, 8<<10)
-		must(t, err)
+		testkit.Must(t, err)
 		l, err = Open(o)
-		must(t, err)
+		testkit.Must(t, err)
 		want := uint64(5)
 		if reopen {
 			want = 6
@@ -338,11 +339,11 @@ func TestRule10ReplayFails(t *testing.T) {
 		fs := crashfs.New(3)
 		o := Options{FS: fs, Logger: quiet(), BootID: "boot-1", Config: func() Config { return Config{Fsync: true} }}
 		_, err := testJournal(&o, 8<<10)
-		must(t, err)
+		testkit.Must(t, err)
 		start := func(name string) (*Log, error) { o := o; o.Dir = name; return Open(o) }
 		for _, name := range []string{"/bad", "/good"} {
 			l, err := start(name)
-			must(t, err)
+			testkit.Must(t, err)
 			appendFive(t, l, 100)
 		}
 		fs = fs.Crash()
@@ -354,35 +355,35 @@ func TestRule10ReplayFails(t *testing.T) {
 		})
 		o.FS, o.BootID = fs, "boot-2"
 		_, err = testJournal(&o, 8<<10)
-		must(t, err)
+		testkit.Must(t, err)
 		if _, err := start("/bad"); !errors.Is(err, syscall.EIO) {
 			t.Fatalf("open: %v", err)
 		}
 		good, err := start("/good")
-		must(t, err)
-		must(t, good.TruncateSuffix(3)) // what was journaled of it must not come back
-		must(t, good.Append([]NewEntry{{Index: 3, Term: 2, Type: Noop}}))
+		testkit.Must(t, err)
+		testkit.Must(t, good.TruncateSuffix(3)) // what was journaled of it must not come back
+		testkit.Must(t, good.Append([]NewEntry{{Index: 3, Term: 2, Type: Noop}}))
 		if restart {
 			fs = fs.Crash()
 			o.FS, o.BootID = fs, "boot-3"
 			_, err = testJournal(&o, 8<<10)
-			must(t, err)
+			testkit.Must(t, err)
 			good, err = start("/good")
-			must(t, err)
+			testkit.Must(t, err)
 		} else {
 			fs.SetHook(nil)
 		}
 		bad, err := start("/bad")
-		must(t, err)
+		testkit.Must(t, err)
 		if bad.LastIndex() != 5 || good.LastIndex() != 3 {
 			t.Fatalf("the logs end at %d and %d", bad.LastIndex(), good.LastIndex())
 		}
-		must(t, bad.TruncateSuffix(2))
+		testkit.Must(t, bad.TruncateSuffix(2))
 		o.FS, o.BootID = fs.Crash(), "boot-4"
 		_, err = testJournal(&o, 8<<10)
-		must(t, err)
+		testkit.Must(t, err)
 		bad, err = start("/bad")
-		must(t, err)
+		testkit.Must(t, err)
 		if bad.LastIndex() != 1 {
 			t.Fatalf("after a truncation to 1 the log ends at %d", bad.LastIndex())
 		}
@@ -398,10 +399,10 @@ func TestJournalUnreadable(t *testing.T) {
 		fs := crashfs.New(1)
 		o := journalOptions(fs)
 		_, err := testJournal(&o, 8<<10)
-		must(t, err)
+		testkit.Must(t, err)
 		l, err := Open(o)
-		must(t, err)
-		must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
+		testkit.Must(t, err)
+		testkit.Must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
 		fs = fs.Kill()
 		fs.SetHook(func(op crashfs.Op, name string) error {
 			if (op == crashfs.OpOpen || op == crashfs.OpRead) && strings.HasPrefix(name, "/journal/journal-") {
@@ -430,18 +431,18 @@ func TestJournalFlips(t *testing.T) {
 	fs := crashfs.New(1)
 	o := Options{FS: fs, Logger: quiet(), BootID: "boot-1", Config: func() Config { return Config{Fsync: true} }}
 	_, err := testJournal(&o, 8<<10)
-	must(t, err)
+	testkit.Must(t, err)
 	var logs []*Log
 	for i := range 3 {
 		o := o
 		o.Dir = fmt.Sprintf("/log-%d", i)
 		l, err := Open(o)
-		must(t, err)
+		testkit.Must(t, err)
 		logs = append(logs, l)
 	}
 	for n := uint64(1); n <= 16; n++ {
 		for _, l := range logs {
-			must(t, l.Append([]NewEntry{{Index: n, Term: 1, Type: Noop, Data: payloadOf(n, 150)}}))
+			testkit.Must(t, l.Append([]NewEntry{{Index: n, Term: 1, Type: Noop, Data: payloadOf(n, 150)}}))
 		}
 		o.Sync.journal.work.Wait()
 	}
@@ -452,7 +453,7 @@ func TestJournalFlips(t *testing.T) {
 	end := j.files[j.current].pos
 	lastPath := j.path(j.current)
 	sound, err := j.read()
-	must(t, err)
+	testkit.Must(t, err)
 	damaged, whole, last := 0, 0, 0
 	step := int64(37)
 	if os.Getenv("BALSA_FLIPS") != "" {
@@ -464,17 +465,17 @@ func TestJournalFlips(t *testing.T) {
 		for at := int64(0); at < used; at += step {
 			disk := fs.Kill()
 			f, err := disk.OpenFile(name, os.O_RDWR, 0)
-			must(t, err)
+			testkit.Must(t, err)
 			b := []byte{0}
 			_, err = f.ReadAt(b, at)
-			must(t, err)
+			testkit.Must(t, err)
 			b[0] ^= 1 << (at % 8)
 			_, err = f.WriteAt(b, at)
-			must(t, err)
+			testkit.Must(t, err)
 			logs, err := (&Journal{o: JournalOptions{FS: disk, Dir: "/journal", Root: "/", Logger: quiet()}}).read()
 			b[0] ^= 1 << (at % 8)
 			_, werr := f.WriteAt(b, at)
-			must(t, errors.Join(werr, f.Close()))
+			testkit.Must(t, errors.Join(werr, f.Close()))
 			switch {
 			case errors.Is(err, ErrJournalDamaged):
 				damaged++
@@ -514,17 +515,17 @@ func FuzzJournal(f *testing.F) {
 	f.Add(bytes.Clone(j.seal(r.buf, &j.files[0], 2)), bytes.Clone(j.seal(make([]byte, journalHead), &j.files[1], 0)))
 	f.Fuzz(func(t *testing.T, a, b []byte) {
 		fs := crashfs.New(1)
-		must(t, fs.MkdirAll("/journal", 0o755))
-		must(t, fs.MkdirAll("/logs/a", 0o755))
+		testkit.Must(t, fs.MkdirAll("/journal", 0o755))
+		testkit.Must(t, fs.MkdirAll("/logs/a", 0o755))
 		for i, content := range [][]byte{a, b} {
 			// So that the fuzzer gets past them: checksums of batches at the beginning are made right.
 			if len(content) >= journalHead && string(content[:4]) == journalMagic {
 				content = reseal(content)
 			}
 			f, err := fs.OpenFile(fmt.Sprintf("/journal/journal-%d", i), os.O_RDWR|os.O_CREATE, 0o644)
-			must(t, err)
+			testkit.Must(t, err)
 			_, err = f.WriteAt(content, 0)
-			must(t, errors.Join(err, f.Close()))
+			testkit.Must(t, errors.Join(err, f.Close()))
 		}
 		fs.SetHook(func(op crashfs.Op, name string) error {
 			if op == crashfs.OpWrite && !strings.HasPrefix(name, "/logs/") {
@@ -555,8 +556,8 @@ func BenchmarkJournal(b *testing.B) {
 			o := Options{Logger: quiet(), Config: func() Config { return Config{Fsync: true} }, Sync: NewSyncer(0)}.withDefaults()
 			if journaled {
 				j, err := OpenJournal(JournalOptions{FS: o.FS, Dir: filepath.Join(root, "journal"), Root: root, Logger: quiet()})
-				must(b, err)
-				must(b, j.prepare())
+				testkit.Must(b, err)
+				testkit.Must(b, j.prepare())
 				o.Sync.UseJournal(j, 0)
 			}
 			const logs = 200
@@ -565,8 +566,8 @@ func BenchmarkJournal(b *testing.B) {
 				o := o
 				o.Dir = filepath.Join(root, fmt.Sprintf("log-%d", i))
 				l, err := Open(o)
-				must(b, err)
-				must(b, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop, Data: make([]byte, 1000)}}))
+				testkit.Must(b, err)
+				testkit.Must(b, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop, Data: make([]byte, 1000)}}))
 				all = append(all, l)
 			}
 			b.ResetTimer()
@@ -586,7 +587,7 @@ func BenchmarkJournal(b *testing.B) {
 			st := o.Sync.Stats()
 			b.ReportMetric(float64(st.Syncs+st.JournalSyncs)/float64(b.N), "syncs/op")
 			for _, l := range all {
-				must(b, l.Close())
+				testkit.Must(b, l.Close())
 			}
 		})
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
@@ -14,7 +15,7 @@ import (
 func turnOver(t *testing.T, j *Journal) {
 	t.Helper()
 	for gen := j.gen; j.gen == gen; j.work.Wait() {
-		must(t, j.append(noise(3000)))
+		testkit.Must(t, j.append(noise(3000)))
 	}
 }
 
@@ -58,11 +59,11 @@ func TestRule10ForgetWhileTurning(t *testing.T) {
 			if refused {
 				close(goOn)
 				<-other
-				must(t, <-done)
+				testkit.Must(t, <-done)
 			} else {
 				select {
 				case err := <-done: // it did not wait
-					must(t, err)
+					testkit.Must(t, err)
 				case <-time.After(50 * time.Millisecond):
 				}
 			}
@@ -74,7 +75,7 @@ func TestRule10ForgetWhileTurning(t *testing.T) {
 			}
 			o.FS, o.BootID = fs, "boot-2"
 			_, err := testJournal(&o, 8<<10)
-			must(t, err)
+			testkit.Must(t, err)
 			n, err := Open(o)
 			if err != nil {
 				t.Fatalf("refused %v, seed %d: %v", refused, seed, err)
@@ -96,8 +97,8 @@ func TestRule10RemovedAfterFailedTurn(t *testing.T) {
 				o, j, l := fiveJournaled(t, fs, 100)
 				first := j.path(j.current)
 				turnOver(t, j)
-				must(t, l.TruncateSuffix(3))
-				must(t, l.Append([]NewEntry{{Index: 3, Term: 2, Type: Noop, Data: payloadOf(9, 20)}}))
+				testkit.Must(t, l.TruncateSuffix(3))
+				testkit.Must(t, l.Append([]NewEntry{{Index: 3, Term: 2, Type: Noop, Data: payloadOf(9, 20)}}))
 				removed := 0
 				fs.SetHook(func(got crashfs.Op, name string) error {
 					switch {
@@ -131,7 +132,7 @@ func TestRule10RemovedAfterFailedTurn(t *testing.T) {
 				}
 				o.FS, o.BootID = fs.Crash(), "boot-2"
 				_, err = testJournal(&o, 8<<10)
-				must(t, err)
+				testkit.Must(t, err)
 				n, err := Open(o)
 				if err != nil {
 					t.Fatalf("%s, kill %v, seed %d: %v", op, kill, seed, err)
@@ -151,12 +152,12 @@ func TestRule10JournalOneBadLog(t *testing.T) {
 		fs := crashfs.New(1)
 		o := journalOptions(fs)
 		j, err := testJournal(&o, 8<<10)
-		must(t, err)
+		testkit.Must(t, err)
 		open := func(name string) (*Log, error) { o := o; o.Dir = name; return Open(o) }
 		var logs []*Log
 		for _, name := range []string{"/bad", "/good"} {
 			l, err := open(name)
-			must(t, err)
+			testkit.Must(t, err)
 			appendFive(t, l, 100)
 			logs = append(logs, l)
 		}
@@ -173,35 +174,35 @@ func TestRule10JournalOneBadLog(t *testing.T) {
 			j.work.Wait()
 		}
 		good := logs[1]
-		must(t, good.TruncateSuffix(3))
-		must(t, good.Append([]NewEntry{{Index: 3, Term: 2, Type: Noop}}))
-		must(t, good.Close())
+		testkit.Must(t, good.TruncateSuffix(3))
+		testkit.Must(t, good.Append([]NewEntry{{Index: 3, Term: 2, Type: Noop}}))
+		testkit.Must(t, good.Close())
 		good, err = open("/good")
-		must(t, err)
+		testkit.Must(t, err)
 		if _, err := open("/bad"); !errors.Is(err, syscall.EIO) {
 			t.Fatalf("open: %v", err)
 		}
 		if restart {
 			o.FS, o.BootID = fs.Crash(), "boot-2"
 			_, err = testJournal(&o, 8<<10)
-			must(t, err)
+			testkit.Must(t, err)
 			good, err = open("/good")
-			must(t, err)
+			testkit.Must(t, err)
 		} else {
 			fs.SetHook(nil)
 			_ = logs[0].Close()
 		}
 		bad, err := open("/bad")
-		must(t, err)
+		testkit.Must(t, err)
 		if bad.LastIndex() != 5 || good.LastIndex() != 3 {
 			t.Fatalf("restart %v: the logs end at %d and %d", restart, bad.LastIndex(), good.LastIndex())
 		}
-		must(t, bad.TruncateSuffix(2))
+		testkit.Must(t, bad.TruncateSuffix(2))
 		o.FS, o.BootID = o.FS.(*crashfs.FS).Crash(), "boot-3"
 		_, err = testJournal(&o, 8<<10)
-		must(t, err)
+		testkit.Must(t, err)
 		bad, err = open("/bad")
-		must(t, err)
+		testkit.Must(t, err)
 		if bad.LastIndex() != 1 {
 			t.Fatalf("restart %v: after a truncation to 1 the log ends at %d", restart, bad.LastIndex())
 		}
@@ -216,8 +217,8 @@ func TestRule10RemovedForGood(t *testing.T) {
 			fs := crashfs.New(seed)
 			o, j, l := fiveJournaled(t, fs, 100)
 			turnOver(t, j)
-			must(t, l.TruncateSuffix(3))
-			must(t, l.Append([]NewEntry{{Index: 3, Term: 2, Type: Noop, Data: payloadOf(9, 20)}}))
+			testkit.Must(t, l.TruncateSuffix(3))
+			testkit.Must(t, l.Append([]NewEntry{{Index: 3, Term: 2, Type: Noop, Data: payloadOf(9, 20)}}))
 			dirs, removed := 0, 0
 			hook := func(op crashfs.Op, name string) error {
 				switch {
@@ -252,7 +253,7 @@ func TestRule10RemovedForGood(t *testing.T) {
 			}
 			o.FS, o.BootID = fs.Crash(), "boot-2"
 			_, err = testJournal(&o, 8<<10)
-			must(t, err)
+			testkit.Must(t, err)
 			n, err := Open(o)
 			if err != nil {
 				t.Fatalf("kill %v, seed %d: %v", kill, seed, err)
@@ -270,7 +271,7 @@ func TestJournalFillsTheSecondFile(t *testing.T) {
 		disk := crashfs.New(seed)
 		o := journalOptions(disk)
 		j, err := testJournal(&o, 2*journalBatch)
-		must(t, err)
+		testkit.Must(t, err)
 		gen := j.gen
 		blank := func() bool {
 			j.mu.Lock()
@@ -278,17 +279,17 @@ func TestJournalFillsTheSecondFile(t *testing.T) {
 			return j.files[1-j.current].blank
 		}
 		for blank() {
-			must(t, j.append(noise(30_000)))
+			testkit.Must(t, j.append(noise(30_000)))
 		}
 		if j.gen != gen {
 			t.Fatal("the second file was filled only when it was needed")
 		}
 		j.work.Wait()
 		for j.gen == gen {
-			must(t, j.append(noise(30_000)))
+			testkit.Must(t, j.append(noise(30_000)))
 		}
 		last := &journalAppend{name: "last", data: [][]byte{{1, 2, 3}}, size: 3, log: noLog{}}
-		must(t, j.append(last))
+		testkit.Must(t, j.append(last))
 		again := &Journal{o: j.o}
 		again.o.FS = disk.Crash()
 		if logs, err := again.read(); err != nil || len(logs["last"]) != 1 {
@@ -303,14 +304,14 @@ func TestRule10WrittenFileIsNotFilled(t *testing.T) {
 	disk := crashfs.New(1)
 	o := journalOptions(disk)
 	j, err := testJournal(&o, journalBatch*3/2)
-	must(t, err)
+	testkit.Must(t, err)
 	gen := j.gen
-	must(t, j.append(noise(700_000)))
-	must(t, j.append(noise(900_000)))
-	must(t, j.append(&journalAppend{name: "last", data: [][]byte{{1, 2, 3}}, size: 3, log: noLog{}}))
+	testkit.Must(t, j.append(noise(700_000)))
+	testkit.Must(t, j.append(noise(900_000)))
+	testkit.Must(t, j.append(&journalAppend{name: "last", data: [][]byte{{1, 2, 3}}, size: 3, log: noLog{}}))
 	j.work.Wait()
-	must(t, j.append(noise(700_000)))
-	must(t, j.append(noise(200_000)))
+	testkit.Must(t, j.append(noise(700_000)))
+	testkit.Must(t, j.append(noise(200_000)))
 	j.work.Wait()
 	if j.gen != gen+2 {
 		t.Fatalf("the files changed places %d times", j.gen-gen)

@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -134,14 +135,6 @@ func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
 func smallConfig() Config { return Config{SegmentBytes: 4000, IndexIntervalBytes: 150, Fsync: true} }
 
-// must fails the test; it works for testing.T and rapid.T.
-func must(t rapid.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // verify compares everything that can be asked of l with the model.
 func verify(t rapid.TB, l *Log, m *model) {
 	t.Helper()
@@ -187,7 +180,7 @@ func verify(t rapid.TB, l *Log, m *model) {
 		}
 	}
 	i := first
-	must(t, l.Scan(first, func(e Entry) bool {
+	testkit.Must(t, l.Scan(first, func(e Entry) bool {
 		sameEntry(t, e, live[i-first].Entry)
 		i++
 		return true
@@ -211,7 +204,7 @@ func verify(t rapid.TB, l *Log, m *model) {
 	}
 	for _, e := range append([]modelEntry{}, live...) {
 		got, err := l.Entry(e.Index)
-		must(t, err)
+		testkit.Must(t, err)
 		sameEntry(t, got, e.Entry)
 	}
 }
@@ -306,7 +299,7 @@ func verifyReads(t *rapid.T, l *Log, m *model) {
 	to := rapid.Uint64Range(from, m.next()+3).Draw(t, "to")
 	maxBytes := rapid.IntRange(0, 6000).Draw(t, "maxBytes")
 	r, err := l.ReadIndexes(from, to, maxBytes)
-	must(t, err)
+	testkit.Must(t, err)
 	if r.First != from || r.Last < from || r.Last > to || r.NextIndex != r.Last+1 {
 		t.Fatalf("range %d..%d of %d..%d", r.First, r.Last, from, to)
 	}
@@ -326,7 +319,7 @@ func verifyReads(t *rapid.T, l *Log, m *model) {
 	if !bytes.Equal(got, want) {
 		t.Fatalf("bytes of entries %d..%d differ", r.First, r.Last)
 	}
-	must(t, ParseFrames(r.First, got, func(e Entry, frame []byte) error {
+	testkit.Must(t, ParseFrames(r.First, got, func(e Entry, frame []byte) error {
 		sameEntry(t, e, m.entries[e.Index-m.first].Entry)
 		return nil
 	}))
@@ -354,7 +347,7 @@ func verifyOffsets(t *rapid.T, l *Log, m *model, maxBytes int) {
 		}
 		return
 	}
-	must(t, err)
+	testkit.Must(t, err)
 	if len(rs) > maxRanges {
 		t.Fatalf("%d ranges", len(rs))
 	}
@@ -395,7 +388,7 @@ func verifyOffsets(t *rapid.T, l *Log, m *model, maxBytes int) {
 func verifyTimes(t *rapid.T, l *Log, m *model) {
 	ts := int64(rapid.IntRange(990, 1210).Draw(t, "time"))
 	off, ok, err := l.OffsetForTime(ts)
-	must(t, err)
+	testkit.Must(t, err)
 	for _, e := range m.entries {
 		if e.Index >= l.FirstIndex() && e.NextOffset > m.start && e.ts >= ts {
 			if !ok || off != e.BaseOffset {
@@ -417,27 +410,27 @@ func TestTruncateSuffix(t *testing.T) {
 		m := &model{}
 		o := Options{FS: vfs.OS(), Dir: dir, Logger: quiet(), Config: smallConfig}
 		l, err := Open(o)
-		must(rt, err)
+		testkit.Must(rt, err)
 		for range rapid.IntRange(1, 6).Draw(rt, "appends") {
 			es := genEntries(rt, m, 8)
 			m.add(es)
-			must(rt, l.Append(es))
+			testkit.Must(rt, l.Append(es))
 		}
 		first := rapid.Uint64Range(1, m.next()+1).Draw(rt, "first")
-		must(rt, l.TruncateSuffix(first))
+		testkit.Must(rt, l.TruncateSuffix(first))
 		m.truncate(first)
 		verify(rt, l, m)
 		if rapid.Bool().Draw(rt, "clean") {
-			must(rt, l.Close())
+			testkit.Must(rt, l.Close())
 		}
 		l, err = Open(o)
-		must(rt, err)
+		testkit.Must(rt, err)
 		verify(rt, l, m)
 		es := genEntries(rt, m, 8)
 		m.add(es)
-		must(rt, l.Append(es))
+		testkit.Must(rt, l.Append(es))
 		verify(rt, l, m)
-		must(rt, l.Close())
+		testkit.Must(rt, l.Close())
 	})
 }
 
@@ -451,32 +444,32 @@ func TestModel(t *testing.T) {
 			Config: func() Config { c := smallConfig(); c.SegmentAge = time.Hour; return c }, ManyCommands: rapid.Bool().Draw(rt, "commands"),
 		}
 		l, err := Open(o)
-		must(rt, err)
+		testkit.Must(rt, err)
 		reopen := func(rt *rapid.T) {
 			o.ManyCommands = rapid.Bool().Draw(rt, "commands")
 			l, err = Open(o)
-			must(rt, err)
+			testkit.Must(rt, err)
 		}
 		rt.Repeat(map[string]func(*rapid.T){
 			"append": func(rt *rapid.T) {
 				es := genEntries(rt, m, 12)
 				m.add(es)
-				must(rt, l.Append(es))
+				testkit.Must(rt, l.Append(es))
 			},
 			"truncate": func(rt *rapid.T) {
 				if m.first == 0 {
 					rt.Skip()
 				}
 				first := rapid.Uint64Range(max(l.FirstIndex(), m.next()-min(m.next(), 20)), m.next()).Draw(rt, "first")
-				must(rt, l.TruncateSuffix(first))
+				testkit.Must(rt, l.TruncateSuffix(first))
 				m.truncate(first)
 			},
 			"advance": func(rt *rapid.T) {
 				off := rapid.Int64Range(m.start, m.nextOffset()).Draw(rt, "offset")
-				must(rt, l.AdvanceStart(off, 0))
+				testkit.Must(rt, l.AdvanceStart(off, 0))
 				m.start = off
 			},
-			"roll": func(*rapid.T) { must(rt, l.Roll()) },
+			"roll": func(*rapid.T) { testkit.Must(rt, l.Roll()) },
 			"age":  func(*rapid.T) { now = now.Add(40 * time.Minute) },
 			"reset": func(rt *rapid.T) {
 				if rapid.IntRange(0, 3).Draw(rt, "seldom") > 0 {
@@ -484,10 +477,10 @@ func TestModel(t *testing.T) {
 				}
 				*m = model{first: m.next() + 5, base: m.nextOffset() + 3, prevTerm: m.lastTerm() + 1}
 				m.start = m.base
-				must(rt, l.Reset(m.first, m.base, m.prevTerm))
+				testkit.Must(rt, l.Reset(m.first, m.base, m.prevTerm))
 			},
 			"close": func(rt *rapid.T) {
-				must(rt, l.Close())
+				testkit.Must(rt, l.Close())
 				reopen(rt)
 				if r := l.Recovery(); !r.Clean && m.first != 0 {
 					rt.Fatalf("not clean: %+v", r)
@@ -502,14 +495,14 @@ func TestModel(t *testing.T) {
 			"read": func(rt *rapid.T) { verifyReads(rt, l, m) },
 			"":     func(rt *rapid.T) { verify(rt, l, m) },
 		})
-		must(rt, l.Close())
+		testkit.Must(rt, l.Close())
 	})
 }
 
 // Rule 21: Raft's own entries take an index and a frame and no offset, and the leader epoch fits an int32.
 func TestRule21OwnEntriesTakeNoOffset(t *testing.T) {
 	l, _, _ := testLog(t, crashfs.New(1), Config{Fsync: true})
-	must(t, l.Append([]NewEntry{
+	testkit.Must(t, l.Append([]NewEntry{
 		{Index: 2, Term: 1, Type: Barrier},
 		{Index: 3, Term: 1, Type: Configuration, Data: []byte("servers")},
 		{Index: 4, Term: 1, Type: Void},
@@ -517,11 +510,11 @@ func TestRule21OwnEntriesTakeNoOffset(t *testing.T) {
 	if l.NextOffset() != 0 || l.LastIndex() != 4 {
 		t.Fatalf("next offset %d, last index %d", l.NextOffset(), l.LastIndex())
 	}
-	must(t, l.Append([]NewEntry{{Index: 5, Term: 1, Type: Batch, Data: makeBatch(2, 1, nil)}}))
+	testkit.Must(t, l.Append([]NewEntry{{Index: 5, Term: 1, Type: Batch, Data: makeBatch(2, 1, nil)}}))
 	if e, err := l.Entry(5); err != nil || e.BaseOffset != 0 || e.NextOffset != 2 {
 		t.Fatalf("%+v %v", e, err)
 	}
-	must(t, l.Append([]NewEntry{{Index: 6, Term: math.MaxInt32, Type: Noop}}))
+	testkit.Must(t, l.Append([]NewEntry{{Index: 6, Term: math.MaxInt32, Type: Noop}}))
 	if err := l.Append([]NewEntry{{Index: 7, Term: math.MaxInt32 + 1, Type: Noop}}); !errors.Is(err, ErrInvalid) {
 		t.Fatalf("a term that is no leader epoch: %v", err)
 	}

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
@@ -14,11 +15,11 @@ func TestManyCommandsTakeNoMemory(t *testing.T) {
 		fs := crashfs.New(1)
 		o := Options{FS: fs, Dir: "/log", Logger: quiet(), Config: smallConfig, ManyCommands: many}
 		l, err := Open(o)
-		must(t, err)
-		must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
+		testkit.Must(t, err)
+		testkit.Must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
 		const batches = 300
 		for i := range uint64(batches) {
-			must(t, l.Append([]NewEntry{{Index: 2 + 2*i, Term: 1, Type: Batch, Data: makeBatch(1, 1000, nil)}, {Index: 3 + 2*i, Term: 1, Type: Command, Data: []byte("ack")}}))
+			testkit.Must(t, l.Append([]NewEntry{{Index: 2 + 2*i, Term: 1, Type: Batch, Data: makeBatch(1, 1000, nil)}, {Index: 3 + 2*i, Term: 1, Type: Command, Data: []byte("ack")}}))
 		}
 		runs := 1
 		if !many {
@@ -27,20 +28,20 @@ func TestManyCommandsTakeNoMemory(t *testing.T) {
 		if len(l.runs) != runs {
 			t.Errorf("many commands %v: %d runs, want %d", many, len(l.runs), runs)
 		}
-		must(t, l.Close())
+		testkit.Must(t, l.Close())
 		st, err := l.loadState()
-		must(t, err)
+		testkit.Must(t, err)
 		if len(st.runs) != runs || st.noCommands != many {
 			t.Errorf("many commands %v: the state has %d runs, want %d; it says %v", many, len(st.runs), runs, st.noCommands)
 		}
 		// The next start, of a program that does not ask for it, reads around the commands all the same.
 		o.ManyCommands = false
 		l, err = Open(o)
-		must(t, err)
+		testkit.Must(t, err)
 		offset, ranges := int64(0), 0
 		for offset < batches {
 			rs, err := l.ReadOffsets(offset, batches, 1<<20, true)
-			must(t, err)
+			testkit.Must(t, err)
 			for _, r := range rs {
 				if r.First != r.Last || r.NextOffset != offset+1 {
 					t.Fatalf("a range of entries %d..%d up to offset %d, from %d on", r.First, r.Last, r.NextOffset, offset)
@@ -53,15 +54,15 @@ func TestManyCommandsTakeNoMemory(t *testing.T) {
 		if ranges != batches {
 			t.Errorf("%d ranges", ranges)
 		}
-		must(t, l.Close())
+		testkit.Must(t, l.Close())
 	}
 }
 
 // A read goes on when the log grows under it.
 func TestReadsOfAGrowingLog(t *testing.T) {
 	l, err := Open(Options{FS: crashfs.New(1), Dir: "/log", Logger: quiet(), Config: smallConfig, ManyCommands: true})
-	must(t, err)
-	must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
+	testkit.Must(t, err)
+	testkit.Must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
 	const batches = 3000
 	done := make(chan error, 1)
 	go func() {
@@ -75,33 +76,33 @@ func TestReadsOfAGrowingLog(t *testing.T) {
 	}()
 	for offset := int64(0); offset < batches; {
 		rs, err := l.ReadOffsets(offset, batches, 1<<20, true)
-		must(t, err)
+		testkit.Must(t, err)
 		for _, r := range rs {
 			offset = r.NextOffset
 			r.Release()
 		}
 	}
-	must(t, <-done)
-	must(t, l.Close())
+	testkit.Must(t, <-done)
+	testkit.Must(t, l.Close())
 }
 
 // A new segment's file is empty until its first entry brings the header. A reader that finds the end of the log there goes on behind the header.
 func TestEndOfAnEmptySegment(t *testing.T) {
 	l, err := Open(Options{FS: crashfs.New(1), Dir: "/log", Logger: quiet(), Config: smallConfig})
-	must(t, err)
-	must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Batch, Data: makeBatch(1, 100, nil)}}))
-	must(t, l.roll())
+	testkit.Must(t, err)
+	testkit.Must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Batch, Data: makeBatch(1, 100, nil)}}))
+	testkit.Must(t, l.roll())
 	byOffset, err := l.locateOffset(1)
-	must(t, err)
+	testkit.Must(t, err)
 	byIndex, err := l.locateIndex(2)
-	must(t, err)
-	must(t, l.Append([]NewEntry{{Index: 2, Term: 1, Type: Batch, Data: makeBatch(1, 100, nil)}}))
+	testkit.Must(t, err)
+	testkit.Must(t, l.Append([]NewEntry{{Index: 2, Term: 1, Type: Batch, Data: makeBatch(1, 100, nil)}}))
 	for _, c := range []cursor{byOffset, byIndex} {
 		if to, err := l.walkTo(c, c.s.size, func(*head) bool { return true }); err != nil || to.index != 3 {
 			t.Errorf("from position %d the reader came to entry %d: %v", c.pos, to.index, err)
 		}
 	}
-	must(t, l.Close())
+	testkit.Must(t, l.Close())
 }
 
 // ExpectCommands may come at any time, also while somebody reads: no range has a command, before or after a crash.
@@ -110,7 +111,7 @@ func TestExpectCommandsWhileReading(t *testing.T) {
 		fs := crashfs.New(seed)
 		o := Options{FS: fs, Dir: "/log", Logger: quiet(), Config: smallConfig}
 		l, err := Open(o)
-		must(t, err)
+		testkit.Must(t, err)
 		batch := func(index uint64) NewEntry {
 			return NewEntry{Index: index, Term: 1, Type: Batch, Data: makeBatch(1, 1000, nil)}
 		}
@@ -126,7 +127,7 @@ func TestExpectCommandsWhileReading(t *testing.T) {
 				t.Errorf("seed %d: %d ranges, %v", seed, len(ranges), err)
 			}
 		}
-		must(t, l.Append([]NewEntry{batch(1)}))
+		testkit.Must(t, l.Append([]NewEntry{batch(1)}))
 		var reading sync.WaitGroup
 		reading.Go(func() {
 			for l.LastIndex() < 41 {
@@ -137,16 +138,16 @@ func TestExpectCommandsWhileReading(t *testing.T) {
 			if i == seed {
 				l.ExpectCommands()
 			}
-			must(t, l.Append([]NewEntry{{Index: 2 + 2*i, Term: 1, Type: Command, Data: []byte("ack")}}))
-			must(t, l.Append([]NewEntry{batch(3 + 2*i)}))
+			testkit.Must(t, l.Append([]NewEntry{{Index: 2 + 2*i, Term: 1, Type: Command, Data: []byte("ack")}}))
+			testkit.Must(t, l.Append([]NewEntry{batch(3 + 2*i)}))
 		}
 		reading.Wait()
-		must(t, l.Sync())
+		testkit.Must(t, l.Sync())
 		o.FS = fs.Crash()
 		l.Abandon()
 		l, err = Open(o)
-		must(t, err)
+		testkit.Must(t, err)
 		onlyBatches(l)
-		must(t, l.Close())
+		testkit.Must(t, l.Close())
 	}
 }

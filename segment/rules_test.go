@@ -5,6 +5,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
@@ -45,8 +46,8 @@ func TestRule21TermsFitAnEpoch(t *testing.T) {
 			t.Errorf("term %d: %v", term, err)
 		}
 	}
-	must(t, l.Append([]NewEntry{{Index: m.next(), Term: 1<<31 - 1, Type: Noop}}))
-	must(t, l.Close())
+	testkit.Must(t, l.Append([]NewEntry{{Index: m.next(), Term: 1<<31 - 1, Type: Noop}}))
+	testkit.Must(t, l.Close())
 }
 
 // Rule 12: a log that lacks entries which were durable is not taken for one with a torn tail, and nothing of it is cut:
@@ -66,25 +67,25 @@ func TestRule12ShorterThanDurable(t *testing.T) {
 	path := "/log/" + segmentName(0) + logSuffix
 	size := func(fs *crashfs.FS) int64 {
 		fi, err := fs.Stat(path)
-		must(t, err)
+		testkit.Must(t, err)
 		return fi.Size()
 	}
 	_, o, m, _ := build()
 	l, err := Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 	verify(t, l, m)
 
 	fs, o, _, end := build()
 	f, err := fs.OpenFile(path, os.O_RDWR, 0)
-	must(t, err)
-	must(t, f.Truncate(end))
+	testkit.Must(t, err)
+	testkit.Must(t, f.Truncate(end))
 	if _, err := Open(o); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("the last entry is gone: %v", err)
 	}
 
 	fs, o, _, end = build()
 	before := size(fs)
-	must(t, fs.Flip(path, end-10, 1))
+	testkit.Must(t, fs.Flip(path, end-10, 1))
 	if _, err := Open(o); !errors.Is(err, ErrCorrupt) || size(fs) != before {
 		t.Errorf("a flipped bit below what was durable: %v; %d bytes, then %d", err, before, size(fs))
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
@@ -29,19 +30,19 @@ func BenchmarkSparse(b *testing.B) {
 				root := b.TempDir()
 				s := NewSyncer(0)
 				j, err := OpenJournal(JournalOptions{FS: vfs.OS(), Dir: filepath.Join(root, "journal"), Root: filepath.Join(root, "topics"), Logger: quiet()})
-				must(b, err)
+				testkit.Must(b, err)
 				s.UseJournal(j, from)
 				if from > 0 {
-					must(b, j.prepare())
+					testkit.Must(b, j.prepare())
 				}
 				const n = 1000 // each writer has logs of its own
 				logs := make([]*Log, n)
 				for i := range logs {
 					dir := filepath.Join(root, "topics", fmt.Sprint(i))
-					must(b, os.MkdirAll(dir, 0o755))
+					testkit.Must(b, os.MkdirAll(dir, 0o755))
 					logs[i], err = Open(Options{FS: vfs.OS(), Dir: dir, Logger: quiet(), Sync: s, Config: func() Config { return Config{Fsync: true} }})
-					must(b, err)
-					must(b, logs[i].Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
+					testkit.Must(b, err)
+					testkit.Must(b, logs[i].Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
 				}
 				data := makeBatch(1, 1000, make([]byte, 200))
 				cpu := cpuTime()
@@ -52,7 +53,7 @@ func BenchmarkSparse(b *testing.B) {
 						d := append([]byte(nil), data...)
 						for i := w; i < b.N; i += writers {
 							l := logs[i%n]
-							must(b, l.Append([]NewEntry{{Index: l.LastIndex() + 1, Term: 1, Type: Batch, Data: d}}))
+							testkit.Must(b, l.Append([]NewEntry{{Index: l.LastIndex() + 1, Term: 1, Type: Batch, Data: d}}))
 						}
 					})
 				}
@@ -60,9 +61,9 @@ func BenchmarkSparse(b *testing.B) {
 				b.StopTimer()
 				b.ReportMetric(float64((cpuTime()-cpu).Microseconds())/float64(b.N), "cpu-us/op")
 				for _, l := range logs {
-					must(b, l.Close())
+					testkit.Must(b, l.Close())
 				}
-				must(b, j.Close())
+				testkit.Must(b, j.Close())
 			})
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
@@ -30,18 +31,18 @@ func TestRule9StateUnsure(t *testing.T) {
 	fs := crashfs.New(1)
 	o := journalOptions(fs)
 	l, err := Open(o)
-	must(t, err)
-	must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}, {Index: 2, Term: 1, Type: Batch, Data: makeBatch(1, 1000, make([]byte, 100))}}))
+	testkit.Must(t, err)
+	testkit.Must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}, {Index: 2, Term: 1, Type: Batch, Data: makeBatch(1, 1000, make([]byte, 100))}}))
 	renamed := failNamed(fs)
-	must(t, l.Roll())
+	testkit.Must(t, l.Roll())
 	fs.SetHook(nil)
 	if !*renamed {
 		t.Fatal("no state was written")
 	}
-	must(t, l.TruncateSuffix(2))
+	testkit.Must(t, l.TruncateSuffix(2))
 	o.FS = fs.Kill()
 	l, err = Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 	if l.LastIndex() != 1 {
 		t.Fatalf("the log ends at %d", l.LastIndex())
 	}
@@ -53,12 +54,12 @@ func TestStateUnreadableAfterASwap(t *testing.T) {
 	fs := crashfs.New(1)
 	o := journalOptions(fs)
 	l, err := Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 	appendFive(t, l, 100)
-	must(t, l.Roll())
-	must(t, l.Close())
+	testkit.Must(t, l.Roll())
+	testkit.Must(t, l.Close())
 	left := "/log/" + segmentName(0) + logSuffix + cleanedSuffix
-	must(t, vfs.WriteFile(fs, "/log", left, []byte("x")))
+	testkit.Must(t, vfs.WriteFile(fs, "/log", left, []byte("x")))
 	fs.SetHook(func(op crashfs.Op, name string) error {
 		if op == crashfs.OpRead && name == l.statePath() {
 			return syscall.EIO
@@ -73,7 +74,7 @@ func TestStateUnreadableAfterASwap(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 }
 
 // TestRule13StateUnsure: a switch to Fsync fails when the state file that says so has its name already, and is taken back. What is
@@ -84,8 +85,8 @@ func TestRule13StateUnsure(t *testing.T) {
 	o := journalOptions(fs)
 	o.Config = func() Config { return cfg }
 	l, err := Open(o)
-	must(t, err)
-	must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
+	testkit.Must(t, err)
+	testkit.Must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
 	renamed := failNamed(fs)
 	cfg.Fsync = true
 	if err := l.ApplyPolicy(); err == nil || !*renamed {
@@ -93,10 +94,10 @@ func TestRule13StateUnsure(t *testing.T) {
 	}
 	fs.SetHook(nil)
 	cfg.Fsync = false
-	must(t, l.Append([]NewEntry{{Index: 2, Term: 1, Type: Noop}}))
+	testkit.Must(t, l.Append([]NewEntry{{Index: 2, Term: 1, Type: Noop}}))
 	o.FS, o.BootID = fs.Crash(), "boot-2"
 	l, err = Open(o)
-	must(t, err)
+	testkit.Must(t, err)
 	if !l.Recovery().Unsynced {
 		t.Fatal("the log passes for synced")
 	}

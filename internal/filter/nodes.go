@@ -1,9 +1,6 @@
 package filter
 
-import (
-	"math"
-	"strings"
-)
+import "math"
 
 // node is a node of the syntax tree. A condition evaluates to a boolean, or to the zero Value if it is unknown.
 type node interface {
@@ -217,5 +214,3 @@ func integers(op byte, a, b int64) (Value, bool) {
 }
 
 func (n arithmetic) walk(f func(node)) { n.a.walk(f); n.b.walk(f) }
-
-func contains(s, part string) bool { return strings.Contains(s, part) }

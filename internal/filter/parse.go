@@ -223,7 +223,7 @@ func (p *parser) predicate(depth int) node {
 	case p.keyword("LIKE"):
 		return negate(negated, p.like(x))
 	case p.keyword("CONTAINS"):
-		return negate(negated, part{x, contains, p.literalText()})
+		return negate(negated, part{x, strings.Contains, p.literalText()})
 	case p.keyword("STARTSWITH"):
 		return negate(negated, part{x, strings.HasPrefix, p.literalText()})
 	case p.keyword("ENDSWITH"):

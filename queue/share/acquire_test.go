@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -24,8 +25,8 @@ func TestLimitsOfAnAcquisition(t *testing.T) {
 	w.gets(c, Limits{Records: 30, Bytes: 1 << 20, MinOne: true}, Acquired{35, 89, 1}) // to the end of one
 	w.gets(c, upTo(50), Acquired{90, 99, 1})                                          // no more locks
 	d, err := c.Acquire(w.key, upTo(50))
-	must(t, err)
-	must(t, w.ack(c, Ack{10, 12, Accept}, Ack{20, 20, Release}))
+	testkit.Must(t, err)
+	testkit.Must(t, w.ack(c, Ack{10, 12, Accept}, Ack{20, 20, Release}))
 	<-d.Changed[1]
 	w.gets(c, upTo(50), Acquired{20, 20, 2}, Acquired{100, 102, 1})
 }
@@ -38,7 +39,7 @@ func TestSuspectRecordsComeInSmallerParts(t *testing.T) {
 	c := w.session("g")
 	for _, want := range []Acquired{{0, 15, 1}, {0, 15, 2}, {0, 15, 3}, {0, 7, 4}, {0, 0, 5}, {1, 1, 5}} {
 		w.gets(c, upTo(100), want)
-		must(t, w.ack(c, Ack{want.First, want.Last, Release}))
+		testkit.Must(t, w.ack(c, Ack{want.First, want.Last, Release}))
 	}
 	w.stands("g", 2, 14)
 }
@@ -52,11 +53,11 @@ func TestOthersGetAFailedRecordFirst(t *testing.T) {
 	w.gets(c, upTo(2), Acquired{0, 1, 1})
 	w.gets(d, upTo(2))
 	released := time.Now()
-	must(t, w.ack(c, Ack{0, 1, Release}))
+	testkit.Must(t, w.ack(c, Ack{0, 1, Release}))
 	w.gets(d, upTo(1), Acquired{0, 0, 2})
 	for {
 		got, err := c.Acquire(w.key, upTo(2))
-		must(t, err)
+		testkit.Must(t, err)
 		if got.Release(); got.Records > 0 {
 			break
 		}
@@ -76,8 +77,8 @@ func TestLocksRunOutUnlessRenewed(t *testing.T) {
 	w.gets(c, upTo(2), Acquired{0, 1, 1})
 	w.set("share.record.lock.duration.ms", "1000")
 	w.gets(c, upTo(1), Acquired{2, 2, 1})
-	must(t, w.ack(c, Ack{1, 1, Renew})) // a renewal gives the duration that is set now
-	until(t, "two locks run out", func() bool { return c.s.counts[expiredLocks].Load() == 2 })
+	testkit.Must(t, w.ack(c, Ack{1, 1, Renew})) // a renewal gives the duration that is set now
+	testkit.Until(t, "two locks run out", func() bool { return c.s.counts[expiredLocks].Load() == 2 })
 	w.gets(d, upTo(3), Acquired{1, 2, 2})
 	if err := w.ack(c, Ack{1, 1, Accept}); !errors.Is(err, ErrNotHeld) {
 		t.Errorf("a late acknowledgement: %v", err)
@@ -86,7 +87,7 @@ func TestLocksRunOutUnlessRenewed(t *testing.T) {
 	if err := w.ack(c, Ack{0, 0, Renew}); !errors.Is(err, ErrNoRenew) {
 		t.Errorf("a renewal: %v", err)
 	}
-	must(t, w.ack(c, Ack{0, 0, Accept}))
+	testkit.Must(t, w.ack(c, Ack{0, 0, Accept}))
 }
 
 func TestLogStartPassesALedger(t *testing.T) {
@@ -99,15 +100,15 @@ func TestLogStartPassesALedger(t *testing.T) {
 	w.gets(c, upTo(4), Acquired{0, 3, 1})
 	w.refuseLetters(errors.New("no room"))
 	wait, err := c.Acknowledge(w.key, []Ack{{1, 1, Reject}, {2, 2, Release}})
-	must(t, err)
-	until(t, "an attempt has failed", func() bool { return c.s.counts[failedLetters].Load() > 0 })
+	testkit.Must(t, err)
+	testkit.Until(t, "an attempt has failed", func() bool { return c.s.counts[failedLetters].Load() > 0 })
 	_, err = w.leader().log.DeleteRecords(w.ctx, 7)
-	must(t, err)
+	testkit.Must(t, err)
 	w.gets(c, upTo(10), Acquired{7, 9, 1})
-	must(t, w.ack(c, Ack{3, 3, Accept}))
+	testkit.Must(t, w.ack(c, Ack{3, 3, Accept}))
 	w.refuseLetters(nil)
-	must(t, wait(w.ctx))
-	until(t, "the rejected record is settled", func() bool { return w.leader().offsets(w.ctx, "g").Start > 1 })
+	testkit.Must(t, wait(w.ctx))
+	testkit.Until(t, "the rejected record is settled", func() bool { return w.leader().offsets(w.ctx, "g").Start > 1 })
 	if got := w.written(); got != "1:" {
 		t.Errorf("letters: %q", got)
 	}
@@ -136,7 +137,7 @@ func TestRandomSessions(t *testing.T) {
 		for slices.ContainsFunc(m.records, func(r modelRecord) bool { return !r.over }) && w.ctx.Err() == nil {
 			m.step()
 		}
-		until(t, "all letters", func() bool { return w.leader().offsets(w.ctx, "g").Lag == 0 })
+		testkit.Until(t, "all letters", func() bool { return w.leader().offsets(w.ctx, "g").Lag == 0 })
 		if len(w.letters) != m.dead || len(slices.Compact(slices.Sorted(slices.Values(w.letters)))) != m.dead {
 			t.Errorf("seed %d: %d letters for %d dead records", seed, len(w.letters), m.dead)
 		}
@@ -172,7 +173,7 @@ func (m *model) step() {
 				m.end(r, outcome)
 			}
 		}
-		must(m.w.t, m.w.ack(c, acks...))
+		testkit.Must(m.w.t, m.w.ack(c, acks...))
 	default:
 		c.Close()
 		m.sessions[i] = m.w.session("g")
@@ -198,17 +199,17 @@ func (m *model) acquire(c *Session) {
 	t := m.w.t
 	limits := Limits{Records: 1 + m.rnd.Int64N(40), Strict: m.rnd.IntN(2) == 0, Bytes: m.rnd.IntN(2000), MinOne: true}
 	d, err := c.Acquire(m.w.key, limits)
-	must(t, err)
+	testkit.Must(t, err)
 	defer d.Release()
-	must(t, d.Wait(m.w.ctx))
+	testkit.Must(t, d.Wait(m.w.ctx))
 	sent := map[int64]bool{}
 	for _, r := range d.Batches {
 		data := make([]byte, r.Len)
 		_, err := r.File.ReadAt(data, r.Pos)
-		must(t, err)
+		testkit.Must(t, err)
 		for len(data) > 0 {
 			b, err := record.Check(data)
-			must(t, err)
+			testkit.Must(t, err)
 			for offset := b.BaseOffset(); offset <= b.LastOffset(); offset++ {
 				sent[offset] = true
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // Two calls between brokers share one request format. Numbers are varints; those marked with ± are signed.
@@ -102,7 +103,9 @@ func (s *Service) Standings(ctx context.Context, group string, keys []meta.Parti
 	for _, k := range keys {
 		all[k] = failedOffsets(ErrNoLeader)
 	}
-	for wait := 10 * time.Millisecond; ; wait = min(2*wait, retryPause) {
+	backoff := retry.Backoff{Min: 10 * time.Millisecond, Max: retryPause}
+	for {
+		wait := backoff.Next()
 		byLeader, missing := map[int32][]meta.PartitionKey{}, false
 		for k, st := range all {
 			if st.Err == nil || s.node.Image().TopicsByID[k.Topic] == nil {
@@ -130,7 +133,7 @@ func (s *Service) Standings(ctx context.Context, group string, keys []meta.Parti
 			})
 		}
 		wg.Wait()
-		if !missing || (answered == 0 && !pause(ctx, wait)) {
+		if !missing || (answered == 0 && retry.Sleep(ctx, wait) != nil) {
 			return all
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -23,22 +24,6 @@ import (
 
 // hangs bounds waits that only a fault can make longer.
 const hangs = 90 * time.Second
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func until(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(hangs); !f(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("still waiting: %s", what)
-		}
-	}
-}
 
 // world is a cluster without front doors, with one partition that all brokers have. It stands in for the group coordinator and for the
 // dead-letter topic.
@@ -68,7 +53,7 @@ func newWorld(t testing.TB, size int, topic map[string]string) *world {
 		t.Cleanup(func() { w.kill(i) })
 	}
 	for _, b := range w.brokers {
-		until(t, "a broker is ready", func() bool { return b.node.Ready() == nil && len(b.node.Image().Brokers) == size })
+		testkit.Until(t, "a broker is ready", func() bool { return b.node.Ready() == nil && len(b.node.Image().Brokers) == size })
 	}
 	w.key.Topic = w.createTopic("t", topic)
 	return w
@@ -79,16 +64,15 @@ func (w *world) start(i int) {
 	settings, err := config.NewBroker(map[string]string{
 		"group.share.min.record.lock.duration.ms": "1000", "log.cleaner.backoff.ms": "50", "log.dirs": w.dirs[i],
 	})
-	must(w.t, err)
-	s := New(Options{})
+	testkit.Must(w.t, err)
+	s := New(Options{MaintainEvery: 20 * time.Millisecond, SnapshotEvery: 1000})
 	s.store = w.store
-	s.maintainEvery, s.snapshotEvery = 20*time.Millisecond, 1000
 	n, err := cluster.Start(w.ctx, cluster.Options{
 		NodeID: int32(i + 1), DataDir: w.dirs[i], ClusterListen: loopback.Any(w.t), GossipListen: loopback.Any(w.t), Join: slices.Clone(w.join),
 		BootstrapExpect: len(w.brokers), Version: "test", Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9000 + int32(i)}},
 		Logger: slog.New(slog.DiscardHandler), Config: settings, Shares: s.Machine, FS: w.fs,
 	})
-	must(w.t, err)
+	testkit.Must(w.t, err)
 	s.Start(n, localCoordinator{w, n.Self()})
 	_, gossip := n.Addresses()
 	w.brokers[i], w.join = s, append(w.join, gossip)
@@ -105,7 +89,7 @@ func (w *world) kill(i int) {
 func (w *world) createTopic(name string, configs map[string]string) meta.TopicID {
 	w.t.Helper()
 	made, errs := w.brokers[0].node.CreateTopics(w.ctx, []cluster.TopicSpec{{Name: name, Partitions: 1, ReplicationFactor: int16(len(w.brokers)), Configs: configs}}, false)
-	must(w.t, errs[0])
+	testkit.Must(w.t, errs[0])
 	return made[0].ID
 }
 
@@ -166,13 +150,13 @@ func (w *world) set(pairs ...string) {
 		set[pair[0]] = &pair[1]
 	}
 	n := w.leader().s.node
-	must(w.t, n.AlterConfigs(w.ctx, cluster.ResourceGroup, "g", set, false))
+	testkit.Must(w.t, n.AlterConfigs(w.ctx, cluster.ResourceGroup, "g", set, false))
 	n.Everywhere(w.ctx)
 }
 
 func (w *world) leader() (l *leadership) {
 	w.t.Helper()
-	until(w.t, "a leader", func() bool {
+	testkit.Until(w.t, "a leader", func() bool {
 		for _, b := range w.brokers {
 			if b != nil && l == nil {
 				l, _ = b.lead(w.key)
@@ -188,14 +172,14 @@ func (w *world) index(l *leadership) int { return slices.Index(w.brokers, l.s) }
 // produce appends one batch with a record for each key. The value of a record is "v" and its key.
 func (w *world) produce(keys ...string) {
 	w.t.Helper()
-	until(w.t, "a batch is stored", func() bool {
+	testkit.Until(w.t, "a batch is stored", func() bool {
 		var b record.Builder
 		for _, key := range keys {
 			b.Add(time.Now().UnixMilli(), []byte(key), []byte("v"+key))
 		}
 		err := w.leader().log.Append(b.Build(), -1, hangs).Result().Err
 		if !errors.Is(err, partition.ErrNotEnoughReplicas) {
-			must(w.t, err)
+			testkit.Must(w.t, err)
 		}
 		return err == nil
 	})
@@ -212,7 +196,7 @@ func numbers(n int) (keys []string) {
 func (w *world) session(group string) *Session {
 	w.t.Helper()
 	c := w.leader().s.NewSession(group)
-	must(w.t, c.Open(w.ctx, w.key))
+	testkit.Must(w.t, c.Open(w.ctx, w.key))
 	return c
 }
 
@@ -224,9 +208,9 @@ func upTo(records int64) Limits {
 func (w *world) acquire(c *Session, limits Limits) []Acquired {
 	w.t.Helper()
 	d, err := c.Acquire(w.key, limits)
-	must(w.t, err)
+	testkit.Must(w.t, err)
 	defer d.Release()
-	must(w.t, d.Wait(w.ctx))
+	testkit.Must(w.t, d.Wait(w.ctx))
 	return d.Acquired
 }
 
@@ -256,7 +240,7 @@ func (w *world) stands(group string, start, lag int64) {
 // agree waits until all replicas have the ledgers that the leader has committed.
 func (w *world) agree() {
 	w.t.Helper()
-	until(w.t, "equal ledgers on all replicas", func() bool {
+	testkit.Until(w.t, "equal ledgers on all replicas", func() bool {
 		want := w.leader().m.Snapshot()
 		return !slices.ContainsFunc(w.brokers, func(b *Service) bool {
 			p, ok := b.node.Partition(w.key.Topic, 0)

@@ -9,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -36,7 +37,8 @@ func (b *sharePartition) startDeadLetters() {
 
 // writeLetters runs until no record awaits dead-lettering, or the leadership ends.
 func (b *sharePartition) writeLetters() {
-	for wait := retryPause; ; {
+	backoff := retry.Backoff{Min: retryPause, Max: maxLetterPause}
+	for {
 		b.mu.Lock()
 		ledger := b.ledger
 		var dead []span
@@ -60,13 +62,12 @@ func (b *sharePartition) writeLetters() {
 				b.l.s.log.Warn("Dead letters of a share group are not written: its records wait", "group", b.group, "topic", b.l.m.topic,
 					"partition", b.l.m.key.Partition, "err", err)
 			}
-			if !pause(b.l.ctx, wait) {
+			if backoff.Wait(b.l.ctx) != nil {
 				return
 			}
-			wait = min(2*wait, maxLetterPause)
 			continue
 		}
-		wait = retryPause
+		backoff.Reset()
 		b.mu.Lock()
 		b.stalled = false
 		for _, s := range dead {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -25,10 +26,10 @@ func TestRejectionIsConfirmedWhileTheDeadLetterTopicHangs(t *testing.T) {
 	w.produce(numbers(3)...)
 	c := w.session("g")
 	w.gets(c, upTo(3), Acquired{0, 2, 1})
-	must(t, w.ack(c, Ack{0, 0, Reject}, Ack{1, 1, Accept}))
+	testkit.Must(t, w.ack(c, Ack{0, 0, Reject}, Ack{1, 1, Accept}))
 	c.s.letterWait = 10 * hangs // only the first rejection waits
-	must(t, w.ack(c, Ack{2, 2, Reject}))
+	testkit.Must(t, w.ack(c, Ack{2, 2, Reject}))
 	w.stands("g", 0, 2)
 	close(recovered)
-	until(t, "the letters", func() bool { return w.written() == "0: 2:" })
+	testkit.Until(t, "the letters", func() bool { return w.written() == "0: 2:" })
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -167,21 +168,9 @@ func (l *leadership) recover() {
 		l.m.mu.Lock()
 		over := l.m.lead != l
 		l.m.mu.Unlock()
-		if over || !pause(l.s.ctx, retryPause) {
+		if over || retry.Sleep(l.s.ctx, retryPause) != nil {
 			return
 		}
 	}
 	l.m.renew(l)
-}
-
-// pause returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // checkShape holds a ledger against its invariants: its spans are in order and below next, none is settled, no two of them join, and
@@ -41,7 +43,7 @@ func TestLikeAMapOfRecords(t *testing.T) {
 	for seed := range uint64(200) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		all, model := ledgers{}, map[int64]state{}
-		must(t, all.apply(appendWhole([]byte{version}, &ledger{id: 7, group: "g"})))
+		testkit.Must(t, all.apply(appendWhole([]byte{version}, &ledger{id: 7, group: "g"})))
 		for range 100 {
 			var spans []span
 			for range 1 + rnd.IntN(3) {
@@ -51,11 +53,11 @@ func TestLikeAMapOfRecords(t *testing.T) {
 					model[offset] = s.state
 				}
 			}
-			must(t, all.apply(appendWrite([]byte{version}, 7, spans)))
+			testkit.Must(t, all.apply(appendWrite([]byte{version}, 7, spans)))
 			if rnd.IntN(10) == 0 {
 				snapshot := all.snapshot()
 				all = ledgers{}
-				must(t, all.apply(snapshot))
+				testkit.Must(t, all.apply(snapshot))
 			}
 			l := all[7]
 			checkShape(t, l)
@@ -81,9 +83,9 @@ func TestRuleS5RoundPutsAnyReplicaRight(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(seed, 2))
 		leader, replica := ledgers{}, ledgers{}
 		log := func(frame []byte, lost bool) {
-			must(t, leader.apply(frame))
+			testkit.Must(t, leader.apply(frame))
 			if !lost {
-				must(t, replica.apply(frame))
+				testkit.Must(t, replica.apply(frame))
 			}
 		}
 		change := func(lost bool) {
@@ -122,9 +124,9 @@ const storedFrame = "01" +
 
 func TestStoredFrame(t *testing.T) {
 	frame, err := hex.DecodeString(storedFrame)
-	must(t, err)
+	testkit.Must(t, err)
 	all := ledgers{}
-	must(t, all.apply(frame))
+	testkit.Must(t, all.apply(frame))
 	once := state{open, 1, 0}
 	want := []span{{first: 10, last: 11, state: once}, {first: 14, last: 14, state: once}, {first: 15, last: 15, state: state{rejected, 3, 2}}, {first: 16, last: 19, state: once}}
 	if l := all[1]; len(all) != 1 || l.group != "a" || l.next != 20 || !slices.Equal(l.spans, want) {

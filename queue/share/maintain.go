@@ -1,19 +1,14 @@
 package share
 
 import (
-	"time"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // This file contains the leader's background maintenance.
 
-const (
-	// maintainEvery is the default interval of the maintenance. Every checkEvery rounds, the leader also asks for the
-	// grants, so it learns of a deleted group even if the coordinator's call was lost.
-	maintainEvery = 10 * time.Second
-	checkEvery    = 30
-	// snapshotEvery is the default number of frame bytes after which a compacted partition logs its whole ledgers.
-	snapshotEvery = 1 << 20
-)
+// checkEvery is after how many maintenance rounds the leader asks for the grants, so that it learns of a deleted group
+// even if the coordinator's call was lost.
+const checkEvery = 30
 
 // maintain runs until the leadership ends.
 func (l *leadership) maintain() {
@@ -27,7 +22,7 @@ func (l *leadership) maintain() {
 		b.startDeadLetters()
 		b.mu.Unlock()
 	}
-	for round := 1; pause(l.ctx, l.s.maintainEvery); round++ {
+	for round := 1; retry.Sleep(l.ctx, l.s.maintainEvery) == nil; round++ {
 		if round%checkEvery == 0 {
 			for _, b := range l.sharePartitions() {
 				_, _ = l.syncGrant(l.ctx, b.group, l.s.tick(), false) // a later round retries

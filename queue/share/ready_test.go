@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // rotating returns the two sessions of one member: at the leader of the partition, and at a broker that has nothing for it.
@@ -64,7 +65,7 @@ func TestClientThatIgnoresReadyRecordsDoesNotSpin(t *testing.T) {
 		busy.Visited()
 	}
 	busy.Close()
-	until(t, "the closed session is forgotten", func() bool {
+	testkit.Until(t, "the closed session is forgotten", func() bool {
 		_, known := busy.s.announced.Load(memberKey{"g", "m"})
 		return !known
 	})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -22,10 +23,10 @@ func (w *world) produceHuge() {
 	w.t.Helper()
 	out := bytes.NewBuffer(make([]byte, record.HeaderSize))
 	z, err := zstd.NewWriter(out, zstd.WithEncoderLevel(zstd.SpeedFastest))
-	must(w.t, err)
+	testkit.Must(w.t, err)
 	write := func(b []byte) {
 		_, err := z.Write(b)
-		must(w.t, err)
+		testkit.Must(w.t, err)
 	}
 	zeros := make([]byte, 1<<20)
 	for i, size := range []int{1, 129 << 20, 1} {
@@ -35,12 +36,12 @@ func (w *world) produceHuge() {
 			write(zeros[:min(left, len(zeros))])
 		}
 	}
-	must(w.t, z.Close())
+	testkit.Must(w.t, z.Close())
 	b, now := record.Batch(out.Bytes()), time.Now().UnixMilli()
 	b.Seal(int16(record.CodecZstd), 3, now, now, -1, -1, -1)
 	_, err = record.Validate(b, &record.ValidateOptions{}) // a producer may send it
-	must(w.t, err)
-	must(w.t, w.leader().log.Append(b, -1, hangs).Result().Err)
+	testkit.Must(w.t, err)
+	testkit.Must(w.t, w.leader().log.Append(b, -1, hangs).Result().Err)
 }
 
 // A record that is too large to be looked at does not stop a group with a filter. The consumer gets it, and the rest of its batch.
@@ -53,7 +54,7 @@ func TestHugeRecordPassesAFilter(t *testing.T) {
 	w.produce("behind")
 	c := w.session("g")
 	w.gets(c, upTo(10), Acquired{2, 3, 1})
-	must(t, w.ack(c, Ack{2, 3, Accept}))
+	testkit.Must(t, w.ack(c, Ack{2, 3, Accept}))
 	w.stands("g", 5, 0)
 }
 
@@ -68,8 +69,8 @@ func TestHugeRecordGetsItsLetter(t *testing.T) {
 	c := w.session("g")
 	w.gets(c, upTo(10), Acquired{0, 3, 1})
 	_, err := c.Acknowledge(w.key, []Ack{{0, 3, Reject}})
-	must(t, err)
-	until(t, "an attempt", func() bool { return w.written() != "" || c.s.counts[failedLetters].Load() > 0 })
+	testkit.Must(t, err)
+	testkit.Until(t, "an attempt", func() bool { return w.written() != "" || c.s.counts[failedLetters].Load() > 0 })
 	if got := w.written(); got != "0:\x00 1: 2: 3:v3" {
 		t.Fatalf("letters: %q", got)
 	}
@@ -110,15 +111,15 @@ func TestSegmentGoesUnderARead(t *testing.T) {
 		if strings.Contains(name, "t-0-") && strings.HasSuffix(name, "00000000000000000000.log") && reads.Add(-1) == 0 {
 			log := w.leader().log
 			_, err := log.DeleteRecords(w.ctx, 2)
-			must(t, err)
-			until(t, "two segments are gone", func() bool { return !slices.Contains(log.Checkpoints(), 0) })
+			testkit.Must(t, err)
+			testkit.Until(t, "two segments are gone", func() bool { return !slices.Contains(log.Checkpoints(), 0) })
 		}
 	}}
 	w.start(0)
 	for _, key := range []string{"a", "a", "b"} { // a segment each
 		w.produce(strings.Repeat(key, 300<<10))
 	}
-	until(t, "the first record is compacted away", func() bool { return w.leader().log.CleanedOffset() == 2 })
+	testkit.Until(t, "the first record is compacted away", func() bool { return w.leader().log.CleanedOffset() == 2 })
 	c := w.session("g")
 	reads.Store(2) // the first one looks for the offset
 	got := w.acquire(c, upTo(1))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/segment"
 )
@@ -31,7 +32,7 @@ func TestRuleS1LedgerSurvivesKills(t *testing.T) {
 	formats(datadir.FormatVersion)
 	c := w.session("g")
 	w.gets(c, upTo(6), Acquired{0, 5, 1})
-	must(t, w.ack(c, Ack{0, 1, Accept}, Ack{3, 3, Accept}))
+	testkit.Must(t, w.ack(c, Ack{0, 1, Accept}, Ack{3, 3, Accept}))
 	w.agree()
 	formats(datadir.SharesFormat)
 
@@ -103,8 +104,8 @@ func TestRuleS3OnlyTheHolderAcknowledges(t *testing.T) {
 		}
 	}
 	w.stands("g", 0, 8)
-	must(t, w.ack(c, Ack{0, 0, Accept}, Ack{2, 2, Accept}))
-	must(t, w.ack(d, Ack{0, 0, Release})) // below the start offset
+	testkit.Must(t, w.ack(c, Ack{0, 0, Accept}, Ack{2, 2, Accept}))
+	testkit.Must(t, w.ack(d, Ack{0, 0, Release})) // below the start offset
 	if err := w.ack(c, Ack{2, 2, Accept}); !errors.Is(err, ErrNotHeld) {
 		t.Errorf("twice, above the start offset: %v", err)
 	}
@@ -118,7 +119,7 @@ func TestRuleS4LedgerFollowsTheGrant(t *testing.T) {
 	w.produce(numbers(10)...)
 	old := w.session("g")
 	w.gets(old, upTo(5), Acquired{0, 4, 1})
-	must(t, w.ack(old, Ack{0, 3, Accept}))
+	testkit.Must(t, w.ack(old, Ack{0, 3, Accept}))
 	w.grant("g", Grant{ID: 2, Start: 2})
 	w.gets(w.session("g"), upTo(2), Acquired{2, 3, 1})
 	if err := w.ack(old, Ack{4, 4, Accept}); !errors.Is(err, ErrNotHeld) {
@@ -127,7 +128,7 @@ func TestRuleS4LedgerFollowsTheGrant(t *testing.T) {
 	w.gets(old, upTo(1), Acquired{4, 4, 1})
 
 	w.grant("g", Grant{})
-	until(t, "the ledger is dropped", func() bool { return len(w.leader().m.Snapshot()) == 0 })
+	testkit.Until(t, "the ledger is dropped", func() bool { return len(w.leader().m.Snapshot()) == 0 })
 	if _, err := old.Acquire(w.key, upTo(1)); !errors.Is(err, ErrNotOpen) {
 		t.Errorf("Acquire: %v", err)
 	}
@@ -154,21 +155,21 @@ func TestRuleS5CompactionTakesOutFrames(t *testing.T) {
 	c := w.session("g")
 	w.gets(c, upTo(1), Acquired{0, 0, 1}) // and never acknowledged
 	next := int64(1)
-	until(t, "the frame that dropped a ledger is compacted away", func() bool {
+	testkit.Until(t, "the frame that dropped a ledger is compacted away", func() bool {
 		w.produce("k" + strconv.FormatInt(next%3, 10))
 		w.gets(c, upTo(1), Acquired{next, next, 1})
-		must(t, w.ack(c, Ack{next, next, Accept}))
+		testkit.Must(t, w.ack(c, Ack{next, next, Accept}))
 		next++
 		frame, err := l.log.Frame(dropped)
-		must(t, err)
+		testkit.Must(t, err)
 		e, _, err := segment.ParseFrame(frame)
-		must(t, err)
+		testkit.Must(t, err)
 		return e.Type == segment.Gap
 	})
 	w.start(away)
 	w.agree()
 	w.kill(away)
-	must(t, os.RemoveAll(w.dirs[away]))
+	testkit.Must(t, os.RemoveAll(w.dirs[away]))
 	w.start(away)
 	w.agree()
 	w.stands("g", 0, 1)
@@ -178,7 +179,7 @@ func TestRuleS5CompactionTakesOutFrames(t *testing.T) {
 	late, got := w.session("late"), int64(0)
 	for _, a := range w.acquire(late, upTo(next)) {
 		got += a.Last - a.First + 1
-		must(t, w.ack(late, Ack{a.First, a.Last, Accept}))
+		testkit.Must(t, w.ack(late, Ack{a.First, a.Last, Accept}))
 	}
 	if got < 4 || got >= next {
 		t.Errorf("a new group gets %d of %d records", got, next)
@@ -197,14 +198,14 @@ func TestRuleS6RecordWaitsForItsLetter(t *testing.T) {
 	w.gets(c, upTo(3), Acquired{0, 2, 1})
 	w.refuseLetters(errors.New("no room"))
 	wait, err := c.Acknowledge(w.key, []Ack{{0, 0, Accept}, {1, 2, Reject}})
-	must(t, err)
-	until(t, "two attempts have failed", func() bool { return l.s.counts[failedLetters].Load() >= 2 })
-	must(t, wait(w.ctx))
+	testkit.Must(t, err)
+	testkit.Until(t, "two attempts have failed", func() bool { return l.s.counts[failedLetters].Load() >= 2 })
+	testkit.Must(t, wait(w.ctx))
 	w.stands("g", 1, 2)
 	w.gets(c, upTo(3))
 
 	w.kill(w.index(l))
 	w.refuseLetters(nil)
-	until(t, "the letters", func() bool { return w.written() == "1:v1 2:v2" })
-	until(t, "their records are settled", func() bool { return w.leader().offsets(w.ctx, "g").Start == 3 })
+	testkit.Until(t, "the letters", func() bool { return w.written() == "1:v1 2:v2" })
+	testkit.Until(t, "their records are settled", func() bool { return w.leader().offsets(w.ctx, "g").Start == 3 })
 }

@@ -53,6 +53,10 @@ type Options struct {
 	Queues *queue.Service
 	// LetterWait limits how long the response to a rejection waits for the dead letter. The default is one second.
 	LetterWait time.Duration
+	// MaintainEvery is the interval of the leader's maintenance. The default is ten seconds.
+	MaintainEvery time.Duration
+	// SnapshotEvery is after how many bytes of frames a compacted partition logs its whole ledgers (default 1 MiB).
+	SnapshotEvery int
 }
 
 // Service is this broker's part of all share groups. It is safe for concurrent use.
@@ -86,8 +90,10 @@ func New(o Options) *Service {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Service{log: o.Logger, queues: o.Queues, store: o.Queues.Store, started: make(chan struct{}), maintainEvery: maintainEvery, snapshotEvery: snapshotEvery}
+	s := &Service{log: o.Logger, queues: o.Queues, store: o.Queues.Store, started: make(chan struct{})}
 	s.letterWait = cmp.Or(o.LetterWait, time.Second)
+	s.maintainEvery = cmp.Or(o.MaintainEvery, 10*time.Second)
+	s.snapshotEvery = cmp.Or(o.SnapshotEvery, 1<<20)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
