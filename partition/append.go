@@ -291,7 +291,8 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 		p.mu.Unlock()
 		return nil, ErrLeaderNotReady
 	}
-	if p.leader.broken || (o.inEpoch >= 0 && uint64(o.inEpoch) != p.leader.term) || (o.guard.term != 0 && o.guard.term != p.leader.term) {
+	if p.leader.broken ||
+		(o.inEpoch >= 0 && uint64(o.inEpoch) != p.leader.term) || (o.guard.term != 0 && o.guard.term != p.leader.term) {
 		p.mu.Unlock()
 		return nil, ErrNotLeader
 	}

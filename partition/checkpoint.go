@@ -43,7 +43,7 @@ const (
 // errFirstCheckpoint means that an empty replica can no longer catch up from this one.
 var errFirstCheckpoint = fmt.Errorf("%w: the checkpoint below the log's first entry is damaged or missing", ErrCorrupt)
 
-var errBadCheckpoint = errors.New("checkpoint does not check")
+var errBadCheckpoint = errors.New("invalid checkpoint")
 
 // encode writes a checkpoint in this format:
 //

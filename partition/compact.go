@@ -573,7 +573,9 @@ func (p *Partition) dropCompactedAborts() error {
 	if err != nil {
 		return fmt.Errorf("look for markers: %w", err)
 	}
-	p.state.txns.aborted = slices.DeleteFunc(p.state.txns.aborted, func(a abortedTxn) bool { return a.last >= from && !there[a.last] })
+	p.state.txns.aborted = slices.DeleteFunc(p.state.txns.aborted, func(a abortedTxn) bool {
+		return a.last >= from && !there[a.last]
+	})
 	return nil
 }
 

@@ -37,7 +37,7 @@ func (p *Partition) noteDamage(err error) {
 	reason := []byte(err.Error())
 	reason = reason[:min(len(reason), maxReason)]
 	if err := vfs.WriteFile(p.o.FS, p.o.Dir, filepath.Join(p.o.Dir, damagedName), reason); err != nil {
-		p.logger.Error("cannot note that the replica is damaged", "error", err)
+		p.logger.Error("cannot record that the replica is damaged", "error", err)
 	}
 }
 
@@ -48,7 +48,7 @@ func (p *Partition) checkDamageNote() error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("read the note of damage: %w", err)
+		return fmt.Errorf("read the damage record: %w", err)
 	}
 	return fmt.Errorf("%w: found in an earlier run: %s", ErrCorrupt, b)
 }
@@ -78,7 +78,8 @@ func (p *Partition) checkWriteError(err error) error {
 func (p *Partition) isLost(index uint64, err error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return errors.Is(err, errBadCheckpoint) || errors.Is(err, fs.ErrNotExist) && (p.checkpoints.durable[index] || index+1 == p.log.FirstIndex())
+	return errors.Is(err, errBadCheckpoint) ||
+		(errors.Is(err, fs.ErrNotExist) && (p.checkpoints.durable[index] || index+1 == p.log.FirstIndex()))
 }
 
 // FillsNone reports that the checkpoint below the log's first entry is lost. No record is lost, and the replica still

@@ -81,7 +81,8 @@ func (p *Partition) followerView() (followerState, error) {
 	}
 	// Compute the last stable offset from the applied state: the published one may be older.
 	stable := p.state.txns.stableAt(hw, start)
-	return followerState{ReadResult{HighWatermark: hw, LastStableOffset: stable, LogStartOffset: start}, p.state.resets}, nil
+	offsets := ReadResult{HighWatermark: hw, LastStableOffset: stable, LogStartOffset: start}
+	return followerState{offsets, p.state.resets}, nil
 }
 
 // ReadFollower is Read on a follower. It returns committed batches below the follower's high watermark, or with

@@ -25,7 +25,8 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	p := (*Partition)(f)
 	p.applyMu.Lock()
 	defer p.applyMu.Unlock()
-	if h, l := p.store.stalledEntry.Load(), logs[len(logs)-1]; h != nil && (l.Term > h.Term || l.Term == h.Term && l.Index >= h.Index) {
+	stalled, last := p.store.stalledEntry.Load(), logs[len(logs)-1]
+	if stalled != nil && (last.Term > stalled.Term || (last.Term == stalled.Term && last.Index >= stalled.Index)) {
 		p.store.stalledEntry.Store(nil)
 	}
 	out := make([]any, len(logs))
@@ -118,7 +119,8 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 		}
 		p.mu.Lock()
 		if e.BaseOffset < p.state.next {
-			err = fmt.Errorf("%w: entry %d begins at offset %d, applied up to %d", ErrCorrupt, e.Index, e.BaseOffset, p.state.next)
+			err = fmt.Errorf("%w: entry %d begins at offset %d, applied up to %d",
+				ErrCorrupt, e.Index, e.BaseOffset, p.state.next)
 		} else {
 			p.state.next = e.NextOffset
 			if b.ProducerID() >= 0 {
@@ -251,7 +253,7 @@ func (p *Partition) captureBefore(index uint64, all bool) {
 		}
 		c, body, err := p.capture(at)
 		if err != nil {
-			p.logger.Error("cannot keep a checkpoint", "index", at, "error", err)
+			p.logger.Error("cannot write a checkpoint", "index", at, "error", err)
 			continue
 		}
 		p.captured = captured{at, int64(len(c.machine))}
@@ -284,7 +286,7 @@ func (p *Partition) capture(index uint64) (*checkpoint, []byte, error) {
 	c.producers, c.txns, c.purge = s.producers, s.txns, s.purge
 	body := c.encode()
 	if len(body) > maxCheckpoint {
-		return nil, nil, fmt.Errorf("the state takes %d bytes", len(body))
+		return nil, nil, fmt.Errorf("the state is too large: %d bytes", len(body))
 	}
 	return c, body, nil
 }
@@ -303,7 +305,7 @@ func (p *Partition) saveOrDefer(index uint64, body []byte) {
 	if err == nil {
 		return
 	}
-	p.logger.Error("cannot keep a checkpoint", "index", index, "error", err)
+	p.logger.Error("cannot write a checkpoint", "index", index, "error", err)
 	p.mu.Lock()
 	if p.checkpoints.unsaved == nil || p.checkpoints.unsaved.index < index {
 		p.checkpoints.unsaved = &unsavedCheckpoint{index, body, time.Now().Add(reconcileEvery)}

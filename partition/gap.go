@@ -20,7 +20,8 @@ func gapLogs(e segment.Entry, frame []byte, next uint64, n int) ([]*raft.Log, er
 		return nil, err
 	}
 	if n < 1 {
-		return nil, fmt.Errorf("%w: the gap of entries %d..%d behind the last entry of a request", segment.ErrCorrupt, g.First, g.Last)
+		return nil, fmt.Errorf("%w: the gap %d..%d follows the last entry of the request",
+			segment.ErrCorrupt, g.First, g.Last)
 	}
 	var out []*raft.Log
 	for i := next; i <= g.Last && len(out) < n; i++ {
@@ -50,7 +51,8 @@ func (s *gapStore) stored(l *raft.Log) (bool, error) {
 			return true, nil
 		}
 	}
-	return false, fmt.Errorf("%w: entry %d of term %d is to be stored, entry %d is due", ErrCorrupt, l.Index, l.Term, s.next)
+	return false, fmt.Errorf("%w: cannot store entry %d of term %d: expected entry %d",
+		ErrCorrupt, l.Index, l.Term, s.next)
 }
 
 // entry returns the part of l's gap that the log lacks. It advances next, the offset of the next record.
@@ -64,7 +66,7 @@ func (s *gapStore) entry(l *raft.Log, next *int64) (segment.NewEntry, error) {
 	}
 	g, err := segment.ParseGap(e)
 	if err == nil && l.Index != s.next {
-		err = fmt.Errorf("entry %d is due", s.next)
+		err = fmt.Errorf("expected entry %d", s.next)
 	}
 	if err == nil {
 		g, err = g.From(l.Index, *next)

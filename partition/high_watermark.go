@@ -85,7 +85,7 @@ func (m *hwFile) write(k hwMark, sync bool) error {
 	}
 	f, err := m.fsys.OpenFile(filepath.Join(m.dir, markName), os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
-		return fmt.Errorf("keep high watermark: %w", err)
+		return fmt.Errorf("write high watermark: %w", err)
 	}
 	b := make([]byte, 0, markSize)
 	b = append(b, markMagic...)
@@ -112,7 +112,7 @@ func (m *hwFile) write(k hwMark, sync bool) error {
 		m.named = err == nil
 	}
 	if err != nil {
-		return fmt.Errorf("keep high watermark: %w", err)
+		return fmt.Errorf("write high watermark: %w", err)
 	}
 	m.seq++
 	m.last = k

@@ -69,5 +69,5 @@ func (p *Partition) ReplayLedger(after, upTo uint64, f func(e segment.Entry, com
 	case errors.Is(err, segment.ErrNotFound), errors.Is(err, segment.ErrMoved):
 		return ErrOffsetOutOfRange
 	}
-	return fmt.Errorf("%w: replay behind entry %d: %w", ErrStorage, after, p.checkReadError(err))
+	return fmt.Errorf("%w: replay after entry %d: %w", ErrStorage, after, p.checkReadError(err))
 }

@@ -29,7 +29,7 @@ func ParseReplica(s string) (Replica, error) {
 	n, err1 := strconv.ParseInt(node, 10, 32)
 	i, err2 := strconv.ParseUint(id, 10, 64)
 	if !ok || err1 != nil || err2 != nil {
-		return Replica{}, fmt.Errorf("partition: %q is no replica name", s)
+		return Replica{}, fmt.Errorf("partition: %q is not a replica name", s)
 	}
 	return Replica{Node: int32(n), ID: i}, nil
 }

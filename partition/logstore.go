@@ -155,7 +155,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-var errReserved = fmt.Errorf("partition: the room that is left is for commands: %w", syscall.ENOSPC)
+var errReserved = fmt.Errorf("partition: the remaining disk space is reserved for commands: %w", syscall.ENOSPC)
 
 // isClientBatch reports whether an entry is a batch other than a transaction marker.
 func isClientBatch(e segment.NewEntry) bool { return e.Type == segment.Batch && !isMarker(e) }
@@ -169,7 +169,7 @@ func isMarker(e segment.NewEntry) bool {
 func (p *Partition) frame(l *raft.Log, next *int64) (segment.NewEntry, *ticket, error) {
 	e := segment.NewEntry{Index: l.Index, Term: l.Term, Data: l.Data}
 	if l.Term > 1<<31-1 {
-		return e, nil, fmt.Errorf("%w: term %d is no leader epoch", ErrCorrupt, l.Term)
+		return e, nil, fmt.Errorf("%w: term %d is too large for a leader epoch", ErrCorrupt, l.Term)
 	}
 	switch l.Type {
 	case raft.LogNoop:
@@ -193,7 +193,7 @@ func (p *Partition) frame(l *raft.Log, next *int64) (segment.NewEntry, *ticket, 
 	case kindBatch:
 		b := record.Batch(l.Data)
 		if len(b) < record.HeaderSize {
-			return e, nil, fmt.Errorf("%w: entry %d is no batch", ErrCorrupt, l.Index)
+			return e, nil, fmt.Errorf("%w: entry %d is not a batch", ErrCorrupt, l.Index)
 		}
 		if !own && (b.BaseOffset() != *next || uint64(b.LeaderEpoch()) != l.Term) {
 			return e, nil, fmt.Errorf("%w: the leader's entry %d of term %d has offset %d and epoch %d, expected offset %d",
@@ -280,8 +280,8 @@ func (s *logStore) DeleteRange(lo, hi uint64) error {
 		return nil
 	}
 	if lo < first || lo <= p.Committed() {
-		err := fmt.Errorf("%w: Raft cuts %d..%d of a log %d..%d that is committed to %d", ErrCorrupt, lo, hi, first, last,
-			p.Committed())
+		err := fmt.Errorf("%w: Raft truncates %d..%d of a log %d..%d that is committed to %d", ErrCorrupt,
+			lo, hi, first, last, p.Committed())
 		p.failStop(err)
 		return err
 	}

@@ -18,7 +18,7 @@ import (
 const (
 	reconcileEvery = 10 * time.Second
 	markEvery      = 5 * time.Second        // Kafka's replica.high.watermark.checkpoint.interval.ms
-	markSoonEvery  = time.Second            // replaces markEvery with flush.policy=replicated: it shows what a crash lost
+	markSoonEvery  = time.Second            // with flush.policy=replicated, to show what a crash has lost
 	markSyncEvery  = 10 * time.Second       // how often that policy also syncs the high watermark
 	fenceEvery     = 200 * time.Millisecond // retry interval for a lost fence
 	stuckAfter     = time.Second            // an append that is not stored by then triggers a fence
@@ -267,7 +267,7 @@ func (p *Partition) followPolicy() {
 
 func (p *Partition) saveMark(sync bool) {
 	if err := p.writeMark(sync); err != nil {
-		p.logger.Warn("cannot keep the high watermark", "error", err)
+		p.logger.Warn("cannot write the high watermark", "error", err)
 	}
 }
 
@@ -441,7 +441,7 @@ func (p *Partition) restartIfAsked() {
 		defer p.applyMu.Unlock()
 		p.life.bg.Wait()
 		if r.floor > 0 && !p.differs(r.floor, r.term) {
-			p.logger.Info("the log was put right meanwhile and is kept", "index", r.floor)
+			p.logger.Info("the log no longer differs from the leader's, and is not wiped", "index", r.floor)
 		} else if r.floor > 0 {
 			if err := p.startWipe(r.floor); err != nil {
 				return err

@@ -173,7 +173,7 @@ func (p *Partition) openLog(voted bool) error {
 	}
 	switch {
 	case known && (id.self != o.Self || id.topicID != o.TopicID || id.partition != o.ID):
-		return fmt.Errorf("%w: the folder belongs to replica %s of partition %d", ErrLost, id.self, id.partition)
+		return fmt.Errorf("%w: the directory belongs to replica %s of partition %d", ErrLost, id.self, id.partition)
 	case !known && voted:
 		return fmt.Errorf("%w: votes without a log", ErrLost)
 	case !known:
@@ -277,7 +277,7 @@ func (p *Partition) checkLoss(voted, termOne bool) error {
 		if err := p.o.Votes.SetUint64([]byte(keyCurrentTerm), term); err != nil {
 			return fmt.Errorf("restore the term of a single replica: %w", err)
 		}
-		p.logger.Warn("the votes of this single replica were lost; its log says all that they did", "term", term)
+		p.logger.Warn("the votes of this only replica were lost; restored its term from the log", "term", term)
 		termOne = true
 	}
 	if last > 0 && !termOne {
@@ -371,7 +371,7 @@ func (p *Partition) recoverState() error {
 	}
 	p.findConfiguration()
 	if p.FillsNone() {
-		p.logger.Error("no other replica can be filled from this one: a checkpoint is missing", "index", first-1)
+		p.logger.Error("a checkpoint is missing: new replicas cannot catch up from this one", "index", first-1)
 	}
 	return p.dropCompactedAborts()
 }

@@ -55,7 +55,7 @@ var (
 	ErrLost = errors.New("partition: replica is lost")
 	// ErrChosen means that Recover has made this replica the only voter of its group. It may start only after current
 	// metadata has confirmed that choice.
-	ErrChosen = errors.New("partition: replica was chosen to go on alone, and waits for metadata of this run")
+	ErrChosen = errors.New("partition: replica was chosen in a recovery, and waits for current metadata")
 	// ErrRestarting means that the group is restarting with a different log. The caller should retry.
 	ErrRestarting = errors.New("partition: group is restarting")
 )

@@ -19,7 +19,8 @@ import (
 type Unclean struct{ Standing Standing }
 
 func (u *Unclean) Error() string {
-	return fmt.Sprintf("partition: power was lost under flush policy replicated, or the journal was damaged: the log ends at entry %d, offset %d, and may have gone on",
+	return fmt.Sprintf("partition: power was lost under flush policy replicated, or the journal was damaged: "+
+		"the log ends at entry %d, offset %d, and later entries may be lost",
 		u.Standing.LastIndex, u.Standing.LogEnd)
 }
 
@@ -94,7 +95,7 @@ func (p *Partition) storedPosition() Standing {
 }
 
 // ErrGoneOn means that the replica's log has changed since it was chosen: it ends earlier, or has a later term.
-var ErrGoneOn = errors.New("partition: the replica is not as it was when it was chosen")
+var ErrGoneOn = errors.New("partition: the replica's log has changed since it was chosen")
 
 // Recover makes the replica in o.Dir the only voter of its group, after a recovery has chosen its log (safety rule 13).
 // It appends a configuration with at least the given term, which must exceed every term that the group has used, and
@@ -216,7 +217,8 @@ func (p *Partition) checkChosen() error {
 // forgetBeyond removes the high watermark and the checkpoints that refer to entries after last. Those entries are lost,
 // and new ones will reuse their indexes.
 func (p *Partition) forgetBeyond(last uint64) error {
-	if term, ok := p.log.Term(p.loop.mark.last.index); p.loop.mark.last.index > 0 && (!ok || term != p.loop.mark.last.term) {
+	kept := p.loop.mark.last
+	if term, ok := p.log.Term(kept.index); kept.index > 0 && (!ok || term != kept.term) {
 		if err := p.loop.mark.reset(); err != nil {
 			return err
 		}

@@ -107,7 +107,8 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 		waits := s.NextOffset <= from // already below the log start, waiting for deleteSegments
 		tooOld := byTime && newestIn(&s) < oldest
 		tooMuch := c.RetentionBytes >= 0 && size-s.Size >= c.RetentionBytes
-		if s.Active || s.NextOffset > end || !(waits || tooOld || tooMuch) || p.ledger != nil && p.replicasWith(s.LastIndex) < p.inSyncCount() {
+		if s.Active || s.NextOffset > end || !(waits || tooOld || tooMuch) ||
+			(p.ledger != nil && p.replicasWith(s.LastIndex) < p.inSyncCount()) {
 			break
 		}
 		if more = steps == retainStep; more {

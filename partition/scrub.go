@@ -23,7 +23,7 @@ func (p *Partition) Scrub(pace func(bytes int) error) error {
 	if _, ok, err := readIdentity(p.o.FS, p.o.Dir); err != nil || ok {
 		return err
 	}
-	p.logger.Error("the replica's identity was damaged and is written anew")
+	p.logger.Error("the replica's identity was damaged and is rewritten")
 	p.mu.Lock()
 	id := p.identity
 	p.mu.Unlock()

@@ -66,10 +66,10 @@ func (p *Partition) firstCheckpointLost(err error) {
 	if p.transferTried.Swap(true) {
 		return
 	}
-	p.logger.Error("this leader cannot fill other replicas", "error", err)
+	p.logger.Error("new replicas cannot catch up from this leader", "error", err)
 	p.life.bg.Go(func() {
 		if err := p.TransferLeadership(context.Background(), Replica{}); err != nil {
-			p.logger.Warn("no other replica leads", "error", err)
+			p.logger.Warn("cannot transfer the leadership", "error", err)
 		}
 		time.AfterFunc(time.Minute, func() { p.transferTried.Store(false) })
 	})
@@ -99,7 +99,7 @@ func (s *snapshotStore) Create(_ raft.SnapshotVersion, index, term uint64, conf 
 	_ raft.Transport,
 ) (raft.SnapshotSink, error) {
 	if last := s.p.log.LastIndex(); index <= last || index <= s.p.Committed() {
-		return nil, fmt.Errorf("partition: snapshot at entry %d refused: the log goes to %d", index, last)
+		return nil, fmt.Errorf("partition: snapshot at entry %d refused: the log already reaches entry %d", index, last)
 	}
 	return &snapshotSink{s: s, meta: &raft.SnapshotMeta{
 		Version: 1, ID: "received-" + strconv.FormatUint(index, 10), Index: index, Term: term,

@@ -22,7 +22,7 @@ type Status struct {
 	LastTerm                                    uint64
 	LogStart, HighWatermark, LastStable, LogEnd int64
 	Size                                        int64
-	LastContact                                 time.Duration // time since the last contact with the leader; 0 on the leader
+	LastContact                                 time.Duration // since the last contact with the leader; 0 on the leader
 	Voters, Learners                            []Replica
 	InSync                                      []Replica // the leader and the voters within replica.lag.time.max.ms; on the leader only
 	Err                                         string

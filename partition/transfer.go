@@ -155,7 +155,7 @@ func (p *Partition) awaitCaughtUp(ctx context.Context, target Replica, term uint
 		select {
 		case <-time.After(5 * time.Millisecond):
 		case <-ctx.Done():
-			return false, fmt.Errorf("hand over leadership to %s: it does not get the last entries: %w", target, ctx.Err())
+			return false, fmt.Errorf("hand over leadership to %s: it has not caught up: %w", target, ctx.Err())
 		case <-p.life.closing:
 			return false, ErrClosed
 		}
@@ -187,7 +187,7 @@ func (p *Partition) transferTarget(r Replica) (Replica, error) {
 	}
 	if best == (Replica{}) {
 		if r != (Replica{}) {
-			return Replica{}, fmt.Errorf("partition: %s is no voter to hand leadership to", r)
+			return Replica{}, fmt.Errorf("partition: cannot transfer the leadership to %s: it is not another voter", r)
 		}
 		return Replica{}, errors.New("partition: there is no other voter")
 	}

@@ -73,7 +73,7 @@ func (p *Partition) finishWipe() error {
 		return fmt.Errorf("wipe: %w", err)
 	}
 	if len(b) != 12 || crc32.Checksum(b[:8], castagnoli) != binary.BigEndian.Uint32(b[8:]) {
-		return fmt.Errorf("%w: the wipe mark does not check", ErrCorrupt)
+		return fmt.Errorf("%w: the wipe file is invalid", ErrCorrupt)
 	}
 	p.mu.Lock()
 	p.identity.emptyOK = true

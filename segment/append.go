@@ -226,7 +226,7 @@ func (l *Log) create(firstIndex uint64) error {
 	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 		f.Close()
 		// A second sync could succeed although the directory entry is lost.
-		return l.fail("sync the folder", err)
+		return l.fail("sync the directory", err)
 	}
 	s.file, s.refs = f, 1
 	s.headerSize = int64(len(l.header(s)))

@@ -376,7 +376,8 @@ func sameShape(out, frame []byte) error {
 	if len(out) < record.HeaderSize || a.Size() != len(out) || a.BaseOffset() != b.BaseOffset() || a.LastOffsetDelta() != b.LastOffsetDelta() ||
 		a.LeaderEpoch() != b.LeaderEpoch() || a.ProducerID() != b.ProducerID() || a.ProducerEpoch() != b.ProducerEpoch() ||
 		a.BaseSequence() != b.BaseSequence() || a.Magic() != 2 || !a.CRCValid() {
-		return fmt.Errorf("%w: a batch at offset %d became another", ErrInvalid, b.BaseOffset())
+		return fmt.Errorf("%w: the rewritten batch at offset %d does not match the original",
+			ErrInvalid, b.BaseOffset())
 	}
 	return nil
 }
@@ -600,7 +601,7 @@ func (l *Log) finishSwaps(st *state, bases []int64) error {
 			if err := l.renameCleaned(base); err != nil {
 				return err
 			}
-			l.o.Logger.Info("finished a compaction that a crash cut short", "path", s.logPath())
+			l.o.Logger.Info("finished a compaction that a crash had interrupted", "path", s.logPath())
 			continue
 		}
 		if isIO(err) {

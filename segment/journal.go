@@ -89,7 +89,7 @@ type JournalOptions struct {
 
 var (
 	// ErrNoJournal means that the journal cannot accept the append now. Nothing was made durable.
-	ErrNoJournal = errors.New("segment: the journal takes no appends now")
+	ErrNoJournal = errors.New("segment: the journal accepts no appends now")
 	// ErrJournalDamaged means that durable journal data failed verification. Any log written since its last clean close
 	// may lack acknowledged entries, and cannot be trusted (safety rules 12 and 13).
 	ErrJournalDamaged = errors.New("segment: the journal is damaged")

@@ -32,7 +32,7 @@ func (j *Journal) remove(name string) error {
 	if err := vfs.Remove(j.o.FS, name); err != nil {
 		return err
 	}
-	if err := j.o.FS.SyncDir(j.o.Dir); err != nil && !errors.Is(err, fs.ErrNotExist) { // without the directory there is no file
+	if err := j.o.FS.SyncDir(j.o.Dir); err != nil && !errors.Is(err, fs.ErrNotExist) { // no directory, no file
 		return err
 	}
 	return nil
@@ -122,7 +122,7 @@ func (j *Journal) ready() bool {
 			j.mu.Unlock()
 		}()
 		if err := j.prepare(); err != nil {
-			j.o.Logger.Warn("the journal cannot be made; each log syncs its own file", "dir", j.o.Dir, "error", err)
+			j.o.Logger.Warn("cannot create the journal; each log syncs its own file", "dir", j.o.Dir, "error", err)
 		}
 	})
 	return false

@@ -72,7 +72,7 @@ func (j *Journal) fail(err error) {
 		return
 	}
 	j.broken = err
-	j.o.Logger.Error("the journal takes no more appends; each log syncs its own file", "dir", j.o.Dir, "error", err)
+	j.o.Logger.Error("the journal accepts no more appends; each log syncs its own file", "dir", j.o.Dir, "error", err)
 	j.retireSoon()
 }
 

@@ -268,7 +268,7 @@ func (j *Journal) parse(scans []journalScan) (map[string][]replayed, error) {
 	default:
 		batch, _, _ := journalBatchAt(b, 0, len(b))
 		if batch == nil {
-			damage = fmt.Errorf("%w: what was left of an earlier one does not check", ErrJournalDamaged)
+			damage = fmt.Errorf("%w: the saved records of an earlier journal are invalid", ErrJournalDamaged)
 		} else if err := parseJournalBatch(batch, logs); err != nil {
 			return logs, fmt.Errorf("%w: %w", ErrJournalDamaged, err)
 		}
@@ -306,7 +306,7 @@ func checkScans(scans []journalScan) error {
 	for _, s := range scans {
 		for _, b := range s.stray {
 			if s.gen == 0 || b.gen == newest+1 || b.gen == s.gen && b.number > s.last {
-				return fmt.Errorf("%w: batch %d checks, %d does not", ErrJournalDamaged, b.number, s.last+1)
+				return fmt.Errorf("%w: batch %d is valid, but batch %d is not", ErrJournalDamaged, b.number, s.last+1)
 			}
 		}
 	}
@@ -373,7 +373,7 @@ func parseJournalBatch(b []byte, logs map[string][]replayed) error {
 		}
 	}
 	if len(d.Rest) > 0 {
-		return fmt.Errorf("%d bytes behind the last record", len(d.Rest))
+		return fmt.Errorf("%d bytes after the last record", len(d.Rest))
 	}
 	return nil
 }

@@ -143,7 +143,7 @@ func (l *Log) fail(what string, err error) error {
 	if l.failed == nil {
 		l.failed = fmt.Errorf("%s: %w", what, err)
 		l.distrust()
-		l.o.Logger.Error("log takes no more appends", "dir", l.o.Dir, "doing", what, "error", err)
+		l.o.Logger.Error("log accepts no more appends", "dir", l.o.Dir, "doing", what, "error", err)
 	}
 	return fmt.Errorf("%w: %w", ErrFailed, l.failed)
 }
@@ -157,7 +157,7 @@ func (l *Log) distrust() {
 		err = f.Close()
 	}
 	if err != nil {
-		l.o.Logger.Error("cannot note that the log failed", "dir", l.o.Dir, "error", err)
+		l.o.Logger.Error("cannot record that the log failed", "dir", l.o.Dir, "error", err)
 	}
 }
 

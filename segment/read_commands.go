@@ -137,7 +137,7 @@ func (l *Log) nextSegment(c cursor) (cursor, error) {
 	case grown:
 		return c, nil
 	case s == c.s:
-		return cursor{}, fmt.Errorf("%w: entry %d is not behind the end of segment %d", errBadFrame, c.index, s.baseOffset)
+		return cursor{}, fmt.Errorf("%w: entry %d is not at the end of segment %d", errBadFrame, c.index, s.baseOffset)
 	}
 	return l.locateIndex(c.index) // compaction has merged this segment with the next
 }

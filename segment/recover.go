@@ -62,7 +62,7 @@ func (l *Log) open() error {
 	switch _, err := l.o.FS.Stat(l.distrustPath()); {
 	case err == nil:
 		l.distrusted = true
-		l.o.Logger.Warn("the log failed before: what is not known durable is written again", "dir", l.o.Dir)
+		l.o.Logger.Warn("the log failed earlier; rewriting the entries that may not be durable", "dir", l.o.Dir)
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
@@ -84,11 +84,11 @@ func (l *Log) open() error {
 	// A killed process may have created files whose directory entries are not durable.
 	if !l.rec.Clean {
 		if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
-			return fmt.Errorf("sync the folder: %w", err)
+			return fmt.Errorf("sync the directory: %w", err)
 		}
 		if st == nil { // the same may be true of the directory itself
 			if err := l.o.FS.SyncDir(filepath.Dir(l.o.Dir)); err != nil {
-				return fmt.Errorf("sync the folder above: %w", err)
+				return fmt.Errorf("sync the parent directory: %w", err)
 			}
 		}
 	}

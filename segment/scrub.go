@@ -73,7 +73,8 @@ func (l *Log) scrubFrom(s *seg, from *cursor) (to *cursor, read int, done bool, 
 		case err != nil:
 			return from, 0, false, fmt.Errorf("segment %d: %w", s.baseOffset, err)
 		case h.id != id || h.baseOffset != s.baseOffset || h.firstIndex != begin.index || h.prevTerm != prevTerm:
-			return from, 0, false, fmt.Errorf("%w: segment %d: the header is another's", errBadFrame, s.baseOffset)
+			return from, 0, false, fmt.Errorf("%w: segment %d: the header belongs to another segment",
+				errBadFrame, s.baseOffset)
 		}
 	}
 	if c.pos > end.pos {

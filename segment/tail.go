@@ -112,7 +112,7 @@ func (l *Log) recoverHeadless(s *seg, t *tail, cause error) error {
 			return err
 		}
 		l.rec.TornBytes = used
-		l.o.Logger.Info("cut a torn write", "path", s.logPath(), "position", 0, "bytes", used)
+		l.o.Logger.Info("truncated a torn write", "path", s.logPath(), "position", 0, "bytes", used)
 	}
 	if fileSize, err := t.f.Size(); err != nil || fileSize > 0 {
 		if err := t.f.Truncate(0); err != nil {
@@ -221,7 +221,7 @@ func (l *Log) replayIndex(s *seg, f vfs.File, size int64) error {
 
 // replay adds the entries up to the mark end to the in-memory view. seen lists the reserved frames among them.
 func (l *Log) replay(s *seg, f vfs.File, seen []indexRec, end indexRec) error {
-	if len(l.terms) == 0 && end.index > s.nextIndex { // no index record gives the term of a batch at the start of the log
+	if len(l.terms) == 0 && end.index > s.nextIndex { // the index lacks the term of a log's first batch
 		_, err := walk(f, s.end(), end.pos, false, func(h *head) bool {
 			l.noteTerm(h.Term, h.Index, h.BaseOffset)
 			return false
@@ -325,7 +325,7 @@ func (l *Log) tailEnd(s *seg, t *tail, c cursor, last bool, cause error) error {
 		return err
 	}
 	l.rec.TornBytes = used
-	l.o.Logger.Info("cut a torn write", "path", s.logPath(), "position", c.pos, "bytes", used, "cause", cause)
+	l.o.Logger.Info("truncated a torn write", "path", s.logPath(), "position", c.pos, "bytes", used, "cause", cause)
 	return nil
 }
 

@@ -164,7 +164,7 @@ func (p *parser) must(ok bool, what string) {
 
 func (p *parser) condition(depth int) node {
 	if depth > maxDepth {
-		p.fail("more than %d parentheses, NOTs or signs within each other", maxDepth)
+		p.fail("more than %d nested parentheses, NOTs or signs", maxDepth)
 		return constant{}
 	}
 	list := some{p.conjunction(depth)}
@@ -191,7 +191,7 @@ func (p *parser) conjunction(depth int) node {
 func (p *parser) negation(depth int) node {
 	if p.keyword("NOT") {
 		if depth++; depth > maxDepth {
-			p.fail("more than %d parentheses, NOTs or signs within each other", maxDepth)
+			p.fail("more than %d nested parentheses, NOTs or signs", maxDepth)
 			return constant{}
 		}
 		return not{p.negation(depth)}
@@ -229,7 +229,7 @@ func (p *parser) predicate(depth int) node {
 	case p.keyword("ENDSWITH"):
 		return negate(negated, part{x, strings.HasSuffix, p.literalText()})
 	case negated:
-		p.fail("BETWEEN, IN, LIKE, CONTAINS, STARTSWITH or ENDSWITH is expected behind NOT, not %s", p.now)
+		p.fail("BETWEEN, IN, LIKE, CONTAINS, STARTSWITH or ENDSWITH is expected after NOT, not %s", p.now)
 	}
 	return x
 }
@@ -299,7 +299,7 @@ func (p *parser) like(x node) node {
 			escape, _ = utf8.DecodeRuneInString(s)
 		} else if p.err == nil {
 			p.now = place
-			p.fail("ESCAPE wants one character")
+			p.fail("ESCAPE needs exactly one character")
 		}
 	}
 	n := like{x: x}
@@ -309,7 +309,7 @@ func (p *parser) like(x node) node {
 		switch {
 		case escaped && r != '%' && r != '_' && r != escape:
 			p.now = place
-			p.fail("the escape character stands before %q; it may stand before %%, _ and itself", r)
+			p.fail("the escape character precedes %q; it may only precede %%, _ and itself", r)
 			return n
 		case escaped:
 			escaped = false
@@ -367,7 +367,7 @@ func (p *parser) factor(depth int) node {
 	t := p.now
 	switch {
 	case depth > maxDepth:
-		p.fail("more than %d parentheses, NOTs or signs within each other", maxDepth)
+		p.fail("more than %d nested parentheses, NOTs or signs", maxDepth)
 	case p.sign("-"):
 		return arithmetic{'-', constant{Int(0)}, p.factor(depth + 1)}
 	case p.sign("+"):

@@ -68,7 +68,7 @@ type boundedWriter struct {
 
 func (w *boundedWriter) Write(p []byte) (int, error) {
 	if w.out.Len()+len(p) > w.max {
-		return 0, fmt.Errorf("%w: more than %d bytes when compressed anew", ErrTooLarge, w.max)
+		return 0, fmt.Errorf("%w: more than %d bytes after recompression", ErrTooLarge, w.max)
 	}
 	return w.out.Write(p)
 }

@@ -61,7 +61,8 @@ func (e *InvalidError) Unwrap() error { return e.Err }
 // modified. Decompression uses bounded memory. Errors wrap ErrInvalid, ErrTimestamp, ErrTooLarge or ErrCodec.
 func Validate(b Batch, o *ValidateOptions) (Info, error) {
 	if o.MaxBytes > 0 && len(b) > o.MaxBytes {
-		return Info{}, fmt.Errorf("%w: a batch of %d bytes, the topic takes %d", ErrTooLarge, len(b), o.MaxBytes)
+		return Info{}, fmt.Errorf("%w: a batch of %d bytes, the topic accepts at most %d",
+			ErrTooLarge, len(b), o.MaxBytes)
 	}
 	if b.Control() {
 		return Info{}, fmt.Errorf("%w: clients do not write control batches", ErrInvalid)

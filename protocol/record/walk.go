@@ -186,7 +186,8 @@ func (w *walker) next(rec *Record) error {
 		return w.malformed("length")
 	}
 	if w.most > 0 && size > w.most {
-		return fmt.Errorf("%w: a record of %d bytes, at most %d are taken (max.decompressed.message.bytes)", ErrInvalid, size, w.most)
+		return fmt.Errorf("%w: a record of %d bytes, the limit is %d (max.decompressed.message.bytes)",
+			ErrInvalid, size, w.most)
 	}
 	total := ln + int(size)
 	if w.n-w.r < total {
@@ -458,7 +459,8 @@ func parseHeaders(b []byte, rec *Record, most int) bool {
 			return false
 		}
 		p += n
-		if v = uint64(unzigzag(v)); v > uint64(len(b)-p) { // also rejects a null key, because -1 converts to a huge length
+		v = uint64(unzigzag(v))
+		if v > uint64(len(b)-p) { // also rejects a null key, because -1 converts to a huge length
 			return false
 		}
 		p += int(v)

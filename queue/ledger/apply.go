@@ -220,7 +220,8 @@ func (l *Ledger) settle(c *consumer, s *Command) {
 	last := c.last
 	ended := l.ended[:0]
 	for _, r := range s.Ranges {
-		for i := c.unacked.from(r.First); i < len(c.unacked.list) && c.unacked.list[i].number <= min(r.Last, last); i++ {
+		upTo := min(r.Last, last)
+		for i := c.unacked.from(r.First); i < len(c.unacked.list) && c.unacked.list[i].number <= upTo; i++ {
 			switch {
 			case c.unacked.list[i].offset == settled:
 			case c.session == nil:

@@ -14,7 +14,7 @@ type Kind uint8
 const (
 	Open              Kind = iota + 1 // begins a session; the broker's older session ends with Modified
 	Attach                            // adds a consumer, or changes its prefetch; see Command.Once
-	Detach                            // removes a consumer, or ends the session; its deliveries end with Command.Outcome
+	Detach                            // removes a consumer, or ends the session; deliveries end with Command.Outcome
 	Settle                            // ends a consumer's deliveries, identified by their numbers
 	Remove                            // removes records that no consumer holds, identified by their offsets
 	Set                               // changes a setting
@@ -179,7 +179,7 @@ const (
 
 // ErrCorrupt is returned for data that is invalid or was written by a newer version. Nothing may be applied after it
 // (rule Q5).
-var ErrCorrupt = errors.New("ledger: not understood")
+var ErrCorrupt = errors.New("ledger: invalid or unsupported data")
 
 // A frame is the payload of one log entry. Numbers are varints; those marked with ± are signed.
 //
@@ -448,7 +448,7 @@ func (d *decoder) next() bool {
 		return true
 	}
 	if d.r.Bad {
-		d.err = fmt.Errorf("%w: a short or wrong command", ErrCorrupt)
+		d.err = fmt.Errorf("%w: a truncated or invalid command", ErrCorrupt)
 	}
 	return false
 }

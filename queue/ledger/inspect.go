@@ -71,11 +71,15 @@ func (l *Ledger) Locate(offsets []int64) []Location {
 	}
 	l.eachHolder(func(who Consumer, c *consumer) {
 		if missing > 0 {
-			c.unacked.each(0, func(d *delivery) bool { return note(d.offset, func() Location { return d.locationAt(who) }) })
+			c.unacked.each(0, func(d *delivery) bool {
+				return note(d.offset, func() Location { return d.locationAt(who) })
+			})
 		}
 	})
 	if missing > 0 {
-		l.ready.each(func(r *pendingRecord) bool { return note(r.offset, func() Location { return r.location(StateReady) }) })
+		l.ready.each(func(r *pendingRecord) bool {
+			return note(r.offset, func() Location { return r.location(StateReady) })
+		})
 	}
 	if missing > 0 {
 		l.delayed.each(func(r *pendingRecord) bool {

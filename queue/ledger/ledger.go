@@ -227,7 +227,10 @@ func (l *Ledger) EachUnacked(c Consumer, after uint64, f func(Delivery) bool) {
 		return
 	}
 	found.unacked.each(after+1, func(d *delivery) bool {
-		return f(Delivery{Number: d.number, Offset: d.offset, Count: d.count, Failures: uint32(d.failures), Reason: d.mark.reason(), Immediate: d.mark.isImmediate()})
+		return f(Delivery{
+			Number: d.number, Offset: d.offset, Count: d.count, Failures: uint32(d.failures),
+			Reason: d.mark.reason(), Immediate: d.mark.isImmediate(),
+		})
 	})
 }
 

@@ -56,9 +56,11 @@ func (l *Ledger) Snapshot() []byte {
 	w.numbers(uint64(l.deliveryLimit), uint64(l.unackedLimit), uint64(l.pendingLimit))
 	w.signed(l.maxLength)
 	w.numbers(uint64(l.retry.on), uint64(l.retry.delay), uint64(l.retry.limit))
-	w.b = append(w.b, flag(l.deadLetters, stateDeadLetters)|flag(l.single, stateSingle)|flag(l.closed, stateClosed)|flag(l.hadConsumer, stateUsed))
+	w.b = append(w.b, flag(l.deadLetters, stateDeadLetters)|flag(l.single, stateSingle)|
+		flag(l.closed, stateClosed)|flag(l.hadConsumer, stateUsed))
 	if w.extended {
-		w.b = append(w.b, flag(l.needsAdmission, stateNeedsAdmission)|flag(l.byKey, stateByKey)|flag(l.forward, stateForward)|byte(l.retry.backoff)*stateBackoff)
+		w.b = append(w.b, flag(l.needsAdmission, stateNeedsAdmission)|flag(l.byKey, stateByKey)|
+			flag(l.forward, stateForward)|byte(l.retry.backoff)*stateBackoff)
 	}
 	w.numbers(l.republisher.last)
 	w.deliveries(&l.republisher.unacked)
@@ -201,7 +203,7 @@ func (l *Ledger) Restore(b []byte) error {
 	r := reader{Reader: fields.Reader{Rest: b[1:]}, l: New(), extended: b[0] == 2}
 	r.all()
 	if r.Bad || len(r.Rest) > 0 {
-		return fmt.Errorf("%w: a snapshot that contradicts itself", ErrCorrupt)
+		return fmt.Errorf("%w: an inconsistent snapshot", ErrCorrupt)
 	}
 	*l = *r.l
 	return nil
@@ -245,18 +247,21 @@ func (r *reader) all() {
 	l := r.l
 	l.time, l.end = int64(r.number(maxNumber)), int64(r.number(maxNumber))
 	l.next, l.redeliveredBelow = int64(r.number(uint64(l.end))), int64(r.number(uint64(l.end)))
-	l.deliveryLimit, l.unackedLimit, l.pendingLimit = int(r.number(noDeliveryLimit)), int(r.number(MaxLimit)), int(r.number(MaxLimit))
+	l.deliveryLimit = int(r.number(noDeliveryLimit))
+	l.unackedLimit, l.pendingLimit = int(r.number(MaxLimit)), int(r.number(MaxLimit))
 	r.must(l.unackedLimit > 0 && l.pendingLimit > 0)
 	l.maxLength = r.Varint()
 	r.must(l.maxLength >= -1)
-	l.retry = retry{on: int64(r.number(RetryReleased | RetryModified)), delay: int64(r.number(maxDelay)), limit: int64(r.number(maxDelay))}
+	l.retry.on = int64(r.number(RetryReleased | RetryModified))
+	l.retry.delay, l.retry.limit = int64(r.number(maxDelay)), int64(r.number(maxDelay))
 	flags := r.flags(15)
 	l.deadLetters, l.single = flags&stateDeadLetters != 0, flags&stateSingle != 0
 	l.closed, l.hadConsumer = flags&stateClosed != 0, flags&stateUsed != 0
 	if r.extended {
 		more := r.flags(BackoffRocketMQ*stateBackoff + 7)
 		l.retry.backoff = int64(more / stateBackoff)
-		l.extended, l.needsAdmission, l.byKey, l.forward = true, more&stateNeedsAdmission != 0, more&stateByKey != 0, more&stateForward != 0
+		l.extended, l.needsAdmission = true, more&stateNeedsAdmission != 0
+		l.byKey, l.forward = more&stateByKey != 0, more&stateForward != 0
 	}
 	l.republisher.last = r.number(maxNumber)
 	r.deliveries(&l.republisher)

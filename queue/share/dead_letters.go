@@ -59,8 +59,8 @@ func (b *sharePartition) writeLetters() {
 			b.mu.Unlock()
 			if b.l.leads() {
 				b.l.s.count(failedLetters, 1)
-				b.l.s.log.Warn("Dead letters of a share group are not written: its records wait", "group", b.group, "topic", b.l.m.topic,
-					"partition", b.l.m.key.Partition, "err", err)
+				b.l.s.log.Warn("Cannot write to the dead-letter topic of a share group; retrying",
+					"group", b.group, "topic", b.l.m.topic, "partition", b.l.m.key.Partition, "err", err)
 			}
 			if backoff.Wait(b.l.ctx) != nil {
 				return

@@ -36,7 +36,7 @@ const (
 )
 
 // errCorrupt is returned for data that is invalid or was written by a newer version.
-var errCorrupt = errors.New("share: not understood")
+var errCorrupt = errors.New("share: invalid or unsupported data")
 
 func appendItem(b []byte, item byte, id uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, item), id)
@@ -149,7 +149,7 @@ func (all ledgers) apply(frame []byte) error {
 		}
 	}
 	if r.Bad {
-		return fmt.Errorf("%w: a short or wrong item", errCorrupt)
+		return fmt.Errorf("%w: a truncated or invalid item", errCorrupt)
 	}
 	return nil
 }

@@ -71,7 +71,9 @@ func newLeadership(m *machine) *leadership {
 	l := &leadership{m: m, s: m.s, log: m.log, epoch: m.epoch, groups: map[string]*sharePartition{}}
 	l.ctx, l.stop = context.WithCancel(m.s.ctx)
 	for _, committed := range m.ledgers {
-		l.groups[committed.group] = &sharePartition{l: l, group: committed.group, id: committed.id, ledger: committed.clone(), sessions: map[*Session]bool{}}
+		l.groups[committed.group] = &sharePartition{
+			l: l, group: committed.group, id: committed.id, ledger: committed.clone(), sessions: map[*Session]bool{},
+		}
 	}
 	if len(l.groups) > 0 {
 		l.grown = l.s.snapshotEvery // how much earlier leaders have logged is unknown

@@ -34,8 +34,9 @@ var (
 	ErrNoCoordinator = errors.New("the coordinator of the share group does not answer")
 	ErrNothingRecent = errors.New("the partition has no record as recent as share.auto.offset.reset asks for")
 	ErrTooManyGroups = fmt.Errorf("the partition has %d share groups, which is the limit", maxGroups)
-	ErrNotHeld       = errors.New("the consumer does not hold a record that it acknowledges: its lock has run out, or the partition has another leader")
-	ErrNoRenew       = errors.New("the group does not renew locks (share.renew.acknowledge.enable)")
+	ErrNotHeld       = errors.New("the consumer does not hold a record that it acknowledges: " +
+		"its lock has expired, or the partition has another leader")
+	ErrNoRenew = errors.New("the group does not renew locks (share.renew.acknowledge.enable)")
 )
 
 // Coordinator is the service's view of the group coordinator.

@@ -139,7 +139,7 @@ func letterTopic(name string, img *meta.Image, b *config.Broker) (*meta.Topic, e
 		return nil, errors.New("the topic needs " + takesLetters + "=true")
 	}
 	if c, _ := config.ResolveTopic(t.Configs, b); c.CleanupCompact {
-		return nil, errors.New("the topic is compacted, and would lose letters")
+		return nil, errors.New("the topic is compacted, and would lose dead-lettered records")
 	}
 	return t, nil
 }
