@@ -21,7 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-func encodeLacks(lacks []partition.Lack) []byte {
+func encodeLacks(lacks []partition.ReplicaBacklog) []byte {
 	var b []byte
 	for _, l := range lacks {
 		b = binary.BigEndian.AppendUint32(b, uint32(l.Replica.Node))
@@ -78,7 +78,7 @@ func (s *Server) addReplicas(to []kmsg.DescribeLogDirsResponseDirTopic, t *meta.
 		st := p.Status()
 		rp := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
 		rp.Partition, rp.Size, rp.OffsetLag = id, st.Size, max(0, st.HighWatermark-st.LogEnd)
-		if lacks, err := p.Lacks(); err == nil && len(lacks) > 0 {
+		if lacks, err := p.ReplicaBacklogs(); err == nil && len(lacks) > 0 {
 			rp.UnknownTags.Set(api.ReplicaLagTag, encodeLacks(lacks))
 		}
 		rt.Partitions = append(rt.Partitions, rp)

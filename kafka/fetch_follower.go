@@ -78,8 +78,8 @@ func (c *fetchCall) redirectToFollower(img *meta.Image, t *meta.Topic, r *fetchR
 	if !ok || !slices.ContainsFunc(mp.Replicas, func(x meta.Replica) bool { return c.inRack(img, x.Node) }) {
 		return false
 	}
-	offsets, readers := local.Readers(p.offset, p.currentEpoch)
-	best := partition.Reader{Replica: partition.Replica{Node: -1}}
+	offsets, readers := local.ReadReplicas(p.offset, p.currentEpoch)
+	best := partition.ReadReplica{Replica: partition.Replica{Node: -1}}
 	for _, x := range readers {
 		if c.inRack(img, x.Replica.Node) && (best.Replica.Node < 0 || x.Match > best.Match) {
 			best = x

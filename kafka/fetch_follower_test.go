@@ -144,7 +144,7 @@ func TestFetchFromFollower(t *testing.T) {
 		if !ok {
 			return errors.New("the leader has no replica")
 		}
-		if _, readers := p.Readers(10, epoch); len(readers) != 2 || len(nodes[leader-1].Status().Alive) != 3 {
+		if _, readers := p.ReadReplicas(10, epoch); len(readers) != 2 || len(nodes[leader-1].Status().Alive) != 3 {
 			return fmt.Errorf("the leader knows of %d followers with everything, and of brokers %v", len(readers), nodes[leader-1].Status().Alive)
 		}
 		return nil

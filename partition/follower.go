@@ -19,27 +19,27 @@ var (
 	ErrOffsetNotAvailable = errors.New("partition: offset not available on this follower yet")
 )
 
-// Reader is a follower that can serve a fetch at a given offset.
-type Reader struct {
+// ReadReplica is a follower that can serve a fetch at a given offset.
+type ReadReplica struct {
 	Replica Replica
 	Match   uint64 // index up to which its log is known to equal the leader's
 }
 
-// Readers returns the partition's offsets, and the in-sync followers that have all committed records below offset. The
+// ReadReplicas returns the partition's offsets, and the in-sync followers that have all committed records below offset. The
 // list is empty unless this replica is the serving leader of epoch (-1: any) and offset is in range.
-func (p *Partition) Readers(offset int64, epoch int32) (ReadResult, []Reader) {
+func (p *Partition) ReadReplicas(offset int64, epoch int32) (ReadResult, []ReadReplica) {
 	now, err := p.serving()
 	res := p.offsets()
 	if err != nil || checkEpoch(epoch, now) != nil || offset < res.LogStartOffset || offset > res.HighWatermark || p.o.ReplicaLag == nil {
 		return res, nil
 	}
-	var out []Reader
+	var out []ReadReplica
 	for _, r := range p.InSync() {
 		if r == p.o.Self {
 			continue
 		}
 		if _, match, ok := p.o.ReplicaLag(r); ok && p.reaches(match, offset) {
-			out = append(out, Reader{r, match})
+			out = append(out, ReadReplica{r, match})
 		}
 	}
 	return res, out

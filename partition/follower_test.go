@@ -61,13 +61,13 @@ func TestFollowerReadsWhatIsCommitted(t *testing.T) {
 		if _, _, err := readFollower(t, l.p, 3, false); !errors.Is(err, ErrNotServing) {
 			t.Fatalf("a leader reads as a follower: %v", err)
 		}
-		if _, readers := l.p.Readers(10, -1); len(readers) != 4 {
+		if _, readers := l.p.ReadReplicas(10, -1); len(readers) != 4 {
 			t.Fatalf("%v", readers)
 		}
-		if _, readers := l.p.Readers(11, -1); readers != nil {
+		if _, readers := l.p.ReadReplicas(11, -1); readers != nil {
 			t.Fatalf("out of range: %v", readers)
 		}
-		if _, readers := f.p.Readers(3, -1); readers != nil {
+		if _, readers := f.p.ReadReplicas(3, -1); readers != nil {
 			t.Fatalf("of a follower: %v", readers)
 		}
 		for _, a := range []*member{l, f} {

@@ -88,20 +88,20 @@ func (p *Partition) Summary() Summary {
 	return b
 }
 
-// Lack is the amount of the leader's log that another replica does not have.
-type Lack struct {
+// ReplicaBacklog is the amount of the leader's log that another replica does not have.
+type ReplicaBacklog struct {
 	Replica Replica
 	Bytes   int64 // measured in the leader's files; their whole size if the replica has not answered
 }
 
-// Lacks returns, on the serving leader, how many bytes remain to be sent to each other replica. The figure stays
+// ReplicaBacklogs returns, on the serving leader, how many bytes remain to be sent to each other replica. The figure stays
 // accurate under retention and compaction.
-func (p *Partition) Lacks() ([]Lack, error) {
+func (p *Partition) ReplicaBacklogs() ([]ReplicaBacklog, error) {
 	if _, err := p.serving(); err != nil {
 		return nil, err
 	}
 	voters, learners := p.members()
-	var out []Lack
+	var out []ReplicaBacklog
 	for _, r := range slices.Concat(voters, learners) {
 		if r == p.o.Self {
 			continue
@@ -114,7 +114,7 @@ func (p *Partition) Lacks() ([]Lack, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrStorage, err)
 		}
-		out = append(out, Lack{r, bytes})
+		out = append(out, ReplicaBacklog{r, bytes})
 	}
 	return out, nil
 }

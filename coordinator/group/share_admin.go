@@ -21,19 +21,19 @@ import (
 
 // Shares is the coordinator's interface to the partition leaders. *share.Service implements it.
 type Shares interface {
-	Standings(ctx context.Context, group string, keys []meta.PartitionKey) map[meta.PartitionKey]share.Standing
+	GroupOffsets(ctx context.Context, group string, keys []meta.PartitionKey) map[meta.PartitionKey]share.GroupOffsets
 }
 
 // leaderTimeout bounds the wait for the leaders of a group's partitions.
 const leaderTimeout = 5 * time.Second
 
-func (c *Coordinator) standings(ctx context.Context, id string, keys []meta.PartitionKey) map[meta.PartitionKey]share.Standing {
+func (c *Coordinator) standings(ctx context.Context, id string, keys []meta.PartitionKey) map[meta.PartitionKey]share.GroupOffsets {
 	if c.shares == nil || len(keys) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
-	return c.shares.Standings(ctx, id, keys)
+	return c.shares.GroupOffsets(ctx, id, keys)
 }
 
 // viewShare verifies the leadership (safety rule 16) and calls f with the group's logged state, or nil if there is

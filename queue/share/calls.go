@@ -31,7 +31,7 @@ const (
 	callTimeout = 2 * askTimeout
 )
 
-// ErrNoLeader is the error of a Standing if no leader has answered in time.
+// ErrNoLeader is the error of a GroupOffsets if no leader has answered in time.
 var ErrNoLeader = errors.New("the leader of the partition does not answer")
 
 func appendRequest(group string, keys ...meta.PartitionKey) []byte {
@@ -96,10 +96,10 @@ func (s *Service) serveGrant(ctx context.Context, _ int32, payload []byte) ([]by
 	return binary.AppendVarint(binary.BigEndian.AppendUint64(nil, grant.ID), grant.Start), nil
 }
 
-// Standings makes the leaders of the partitions apply the group's current grants, and returns the group's offsets. It
+// GroupOffsets makes the leaders of the partitions apply the group's current grants, and returns the group's offsets. It
 // retries until all leaders have answered or ctx ends.
-func (s *Service) Standings(ctx context.Context, group string, keys []meta.PartitionKey) map[meta.PartitionKey]Standing {
-	all := make(map[meta.PartitionKey]Standing, len(keys))
+func (s *Service) GroupOffsets(ctx context.Context, group string, keys []meta.PartitionKey) map[meta.PartitionKey]GroupOffsets {
+	all := make(map[meta.PartitionKey]GroupOffsets, len(keys))
 	for _, k := range keys {
 		all[k] = failedOffsets(ErrNoLeader)
 	}
@@ -122,7 +122,7 @@ func (s *Service) Standings(ctx context.Context, group string, keys []meta.Parti
 		for node, keys := range byLeader {
 			wg.Go(func() {
 				for some := range slices.Chunk(keys, maxAsked) {
-					told := s.askStandings(ctx, node, group, some)
+					told := s.askOffsets(ctx, node, group, some)
 					mu.Lock()
 					for k, st := range told {
 						all[k] = st
@@ -139,47 +139,47 @@ func (s *Service) Standings(ctx context.Context, group string, keys []meta.Parti
 	}
 }
 
-// askStandings returns the offsets that one broker can provide.
-func (s *Service) askStandings(ctx context.Context, node int32, group string, keys []meta.PartitionKey) map[meta.PartitionKey]Standing {
+// askOffsets returns the offsets that one broker can provide.
+func (s *Service) askOffsets(ctx context.Context, node int32, group string, keys []meta.PartitionKey) map[meta.PartitionKey]GroupOffsets {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	answer, err := s.node.Call(ctx, node, wire.KindShares, appendRequest(group, keys...))
 	if err != nil {
 		return nil
 	}
-	told := map[meta.PartitionKey]Standing{}
+	told := map[meta.PartitionKey]GroupOffsets{}
 	r := fields.Reader{Rest: answer}
 	for _, k := range keys {
-		if st := (Standing{Start: r.Varint(), Lag: r.Varint(), Epoch: int32(r.Varint())}); !r.Bad && st.Epoch >= 0 {
+		if st := (GroupOffsets{Start: r.Varint(), Lag: r.Varint(), Epoch: int32(r.Varint())}); !r.Bad && st.Epoch >= 0 {
 			told[k] = st
 		}
 	}
 	return told
 }
 
-func (s *Service) serveStandings(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
+func (s *Service) serveOffsets(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
 	group, keys, err := readRequest(payload)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout) // one stalled partition must not fail the others
 	defer cancel()
-	standings := make([]Standing, len(keys))
+	offsets := make([]GroupOffsets, len(keys))
 	var g errgroup.Group
 	g.SetLimit(atOnce)
 	for i, k := range keys {
 		g.Go(func() error {
 			if l, err := s.lead(k); err != nil {
-				standings[i] = failedOffsets(err)
+				offsets[i] = failedOffsets(err)
 			} else {
-				standings[i] = l.offsets(ctx, group)
+				offsets[i] = l.offsets(ctx, group)
 			}
 			return nil
 		})
 	}
 	var answer []byte
 	err = g.Wait()
-	for _, st := range standings {
+	for _, st := range offsets {
 		answer = binary.AppendVarint(binary.AppendVarint(binary.AppendVarint(answer, st.Start), st.Lag), int64(st.Epoch))
 	}
 	return answer, err

@@ -232,7 +232,7 @@ func (w *world) ack(c *Session, acks ...Ack) error {
 
 func (w *world) stands(group string, start, lag int64) {
 	w.t.Helper()
-	if st := w.leader().s.Standings(w.ctx, group, []meta.PartitionKey{w.key})[w.key]; st.Err != nil || st.Start != start || st.Lag != lag {
+	if st := w.leader().s.GroupOffsets(w.ctx, group, []meta.PartitionKey{w.key})[w.key]; st.Err != nil || st.Start != start || st.Lag != lag {
 		w.t.Fatalf("group %s stands %+v, want start %d and lag %d", group, st, start, lag)
 	}
 }

@@ -119,8 +119,8 @@ func (b *sharePartition) firstOffset(ctx context.Context, grant Grant) (int64, e
 	return offset, err
 }
 
-// Standing holds a group's start offset and lag in one partition.
-type Standing struct {
+// GroupOffsets holds a group's start offset and lag in one partition.
+type GroupOffsets struct {
 	Start int64 // the lowest unsettled offset; -1 if the group has not begun
 	Lag   int64 // number of unsettled records; -1 if the group has not begun
 	Epoch int32 // the leader epoch
@@ -129,8 +129,8 @@ type Standing struct {
 
 // offsets applies the group's current grant and returns its offsets, after a majority has confirmed the leadership
 // (safety rule 16).
-func (l *leadership) offsets(ctx context.Context, group string) Standing {
-	st := Standing{Epoch: l.epoch}
+func (l *leadership) offsets(ctx context.Context, group string) GroupOffsets {
+	st := GroupOffsets{Epoch: l.epoch}
 	if l.m.queue {
 		var leads bool
 		if st.Start, st.Lag, leads = l.s.queues.Backlog(l.m.key); !leads {
@@ -163,4 +163,6 @@ func (b *sharePartition) backlog() (start, records int64) {
 	return b.ledger.start(), b.ledger.unsettled + max(b.end(b.l.s.settings(b.group))-b.ledger.next, 0)
 }
 
-func failedOffsets(err error) Standing { return Standing{Start: -1, Lag: -1, Epoch: -1, Err: err} }
+func failedOffsets(err error) GroupOffsets {
+	return GroupOffsets{Start: -1, Lag: -1, Epoch: -1, Err: err}
+}

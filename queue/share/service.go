@@ -109,7 +109,7 @@ func (s *Service) Start(n *cluster.Node, c Coordinator) {
 	s.node, s.coordinator = n, c
 	close(s.started)
 	n.OnCall(wire.KindGrant, s.serveGrant)
-	n.OnCall(wire.KindShares, s.serveStandings)
+	n.OnCall(wire.KindShares, s.serveOffsets)
 	n.OnCall(wire.KindShareWant, s.serveSession((*Session).serveWant))
 	n.OnCall(wire.KindShareWake, s.serveSession((*Session).serveWake))
 }

@@ -387,7 +387,7 @@ var ofLogs = []removal{
 	},
 	{
 		10, "the journal goes on without a log that cannot be synced", "segment/journal_flush.go",
-		"	err := j.leave(logs)\n", "	err := error(nil)\n	if len(logs) > 0 {\n		err = ErrNoJournal\n	}\n",
+		"	err := j.keepUnsynced(logs)\n", "	err := error(nil)\n	if len(logs) > 0 {\n		err = ErrNoJournal\n	}\n",
 		"segment", "TestRule10JournalOneBadLog",
 	},
 	{
