@@ -10,19 +10,19 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// Operations is a set of operations: bit 1<<op for each, as Kafka's "authorised operations".
+// Operations is a set of ACL operations with bit 1<<op for each, like Kafka's authorized operations.
 type Operations uint32
 
 // Has says whether op is in the set.
 func (o Operations) Has(op kmsg.ACLOperation) bool { return o&(1<<op) != 0 }
 
-// all operations that there are, but for ALL itself.
+// all is the set of all operations except ALL itself.
 const all = Operations(1<<(meta.ACLOperationTwoPhaseCommit+1) - 1<<kmsg.ACLOperationRead)
 
 // ClusterName is the name of the only resource of type Cluster.
 const ClusterName = "kafka-cluster"
 
-// implied are the operations that an ALLOW rule for op allows.
+// implied returns the operations that an ALLOW rule for op permits.
 func implied(op kmsg.ACLOperation) Operations {
 	o := Operations(1) << op
 	switch op {
@@ -36,7 +36,8 @@ func implied(op kmsg.ACLOperation) Operations {
 	return o
 }
 
-// Everything says that this client may do everything: nobody checks, it is an operator, or it is a super user.
+// Everything reports whether a client may do everything, because ACLs are not enforced or it is an operator or a super
+// user.
 func (g *Guard) Everything(id Identity) bool {
 	on, dryRun := g.o.Config().Authorizer()
 	return !on || dryRun || g.super(id)
@@ -46,7 +47,7 @@ func (g *Guard) super(id Identity) bool {
 	return id.Operator || slices.Contains(g.o.Config().SuperUsers(), id.Principal)
 }
 
-// State says whether there is an authorizer, whether it only logs, and how many users and ACLs the cluster has.
+// State reports whether the authorizer is on and in dry-run mode, and the numbers of users and ACLs.
 func (g *Guard) State() (on, dryRun bool, users, acls int) {
 	img := g.o.Image()
 	if img.Users != nil {
@@ -59,7 +60,7 @@ func (g *Guard) State() (on, dryRun bool, users, acls int) {
 	return on, dryRun, users, acls
 }
 
-// Allowed returns what the rules about a resource let a client do with it, as Kafka's "authorized operations" report it.
+// Allowed returns the operations that a client may perform on a resource, for Kafka's authorized operations.
 func (g *Guard) Allowed(id Identity, t kmsg.ACLResourceType, name string) Operations {
 	if g.Everything(id) {
 		return all
@@ -77,7 +78,7 @@ func (g *Guard) byRules(id Identity, t kmsg.ACLResourceType, name string) (allow
 	return allowed
 }
 
-// Permits reports whether a client has a permission, and logs nothing. Lists that leave out what a client may not see ask here.
+// Permits reports whether a client has a permission, without logging a denial. Use it to filter listings.
 func (g *Guard) Permits(id Identity, r Right) bool {
 	return g.Everything(id) || g.inquire(id).decide(r).allows()
 }
@@ -98,8 +99,8 @@ func (g *Guard) AddsPermissions(id Identity, topic string, name meta.QueueName) 
 	return false
 }
 
-// AllowsSome says whether a client may do something with at least one resource of a type. In the dry run it tells what the rules say: who asks goes on to
-// Check, which logs the refusal.
+// AllowsSome reports whether a client may perform op on at least one resource of a type. It follows the ACLs even in
+// dry-run mode, because the caller then calls Check, which logs the denial.
 func (g *Guard) AllowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType) bool {
 	return !g.Checks(id) || g.allowsSome(id, op, t)
 }
@@ -122,7 +123,7 @@ func (g *Guard) allowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResource
 	return false
 }
 
-// allowsSomeWith decides for a name that begins with a prefix, and that no rule names: there is always one.
+// allowsSomeWith evaluates op for a hypothetical name that starts with prefix and has no ACLs of its own.
 func (q inquiry) allowsSomeWith(op kmsg.ACLOperation, t kmsg.ACLResourceType, prefix string) bool {
 	var v verdict
 	for s := range q.img.ACLs.About(t, prefix) {
@@ -133,9 +134,9 @@ func (q inquiry) allowsSomeWith(op kmsg.ACLOperation, t kmsg.ACLResourceType, pr
 	return v.allows() || (v.ground == noRules && q.open)
 }
 
-// granted indexes the ACLs by principal. The index is built when somebody first asks after a change of the ACLs.
+// granted caches an index of the ACLs by principal. The index is built on first use after the ACLs change.
 type granted struct {
-	mu  sync.Mutex // held while now is made, so that clients who come together do not all make it
+	mu  sync.Mutex // held while the index is built, so that concurrent clients build it once
 	now atomic.Pointer[grants]
 }
 

@@ -7,14 +7,14 @@ import (
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// Decision is why a client may do something, or may not.
+// Decision explains whether and why a client has a permission.
 type Decision struct {
 	Allowed bool
-	Rule    *meta.ACL // the rule that decides; nil: none does
-	Reason  string    // in words
+	Rule    *meta.ACL // the deciding ACL, or nil
+	Reason  string    // for people
 }
 
-// Explain says how a permission is decided, also while the authorizer is off or in its dry run.
+// Explain evaluates a permission against the ACLs, even if the authorizer is off or in dry-run mode.
 func (g *Guard) Explain(id Identity, r Right) Decision {
 	if g.super(id) {
 		return Decision{Allowed: true, Reason: id.Principal + " is a super user"}

@@ -1,7 +1,7 @@
 package auth
 
-// The guard of the HTTP port. ACLs say what a user may do. This file says when a request without a login may read messages or change
-// anything at all, for the console, /api and /v1 alike.
+// This file decides when an unauthenticated HTTP request may read messages or make changes, regardless of the ACLs. It
+// applies to the console, /api and /v1.
 
 import (
 	"context"
@@ -21,7 +21,7 @@ import (
 
 const anonymousSetting = "balsa.console.anonymous.access"
 
-// Audience says for whom an HTTP route is made.
+// Audience is the kind of client that an HTTP route is meant for.
 type Audience uint8
 
 const (
@@ -39,7 +39,7 @@ func FromHTTPPort(ctx context.Context) context.Context {
 	return context.WithValue(ctx, httpPortKey{}, true)
 }
 
-// AdmitHTTP returns an error if a request may not read messages or change anything, whatever the ACLs say.
+// AdmitHTTP returns an error if a request may not read messages or make changes, regardless of the ACLs.
 func (g *Guard) AdmitHTTP(r *http.Request, id Identity, audience Audience) error {
 	if id.Principal != Anonymous || (audience == Tools && r.Context().Value(httpPortKey{}) == nil) {
 		return nil
@@ -82,7 +82,7 @@ func (g *Guard) CheckHost(r *http.Request) error {
 }
 
 var machineName = sync.OnceValue(func() string {
-	name, _ := os.Hostname() // without it the broker has one name less
+	name, _ := os.Hostname() // on failure, the machine's name is just not accepted
 	return name
 })
 
@@ -106,9 +106,9 @@ func (g *Guard) IsOwnHost(r *http.Request) bool {
 // privateSuffixes end host names that nobody can register in the public DNS.
 var privateSuffixes = []string{".svc", ".local", ".internal", ".localhost", ".home.arpa", ".consul"}
 
-// mayBeWebPage reports whether a request could come from the script of a foreign web page. Browsers omit Origin and Sec-Fetch-Site from
-// a same-origin GET over plain HTTP, but they always send Accept-Language. Some tools send that too, so it counts only under a name
-// that a stranger could own.
+// mayBeWebPage reports whether a request could come from a script on a foreign web page. Browsers omit Origin and
+// Sec-Fetch-Site from a same-origin GET over plain HTTP, but always send Accept-Language. Some tools send that too, so
+// it is considered only for a host name that an attacker could own.
 func mayBeWebPage(r *http.Request) bool {
 	has := func(name string) bool { return r.Header[name] != nil }
 	host := strings.ToLower(strings.TrimSuffix(HostName(r.Host), "."))
@@ -122,7 +122,8 @@ func mayBeWebPage(r *http.Request) bool {
 	return !private && (has("Accept-Language") || strings.HasPrefix(r.UserAgent(), "Mozilla/"))
 }
 
-// fromThisMachine reports whether a request was sent on the broker's machine. A proxy there brings requests from elsewhere.
+// fromThisMachine reports whether a request originated on the broker's machine. Requests through a local proxy do not
+// qualify.
 func fromThisMachine(r *http.Request) bool {
 	proxied := slices.ContainsFunc([]string{"Forwarded", "X-Forwarded-For", "X-Real-Ip", "Via"}, func(h string) bool { return r.Header.Get(h) != "" })
 	return !proxied && IsLoopback(r.RemoteAddr) && IsLoopback(r.Host)
@@ -143,7 +144,8 @@ func IsLoopback(address string) bool {
 	return strings.EqualFold(host, "localhost") || (err == nil && ip.Unmap().IsLoopback())
 }
 
-// OpenAddresses lists the addresses at which other machines can use the broker without a login and without any ACL in their way.
+// OpenAddresses lists the addresses at which other machines can use the broker without authentication or restricting
+// ACLs.
 func (g *Guard) OpenAddresses() (addresses []string) {
 	settings := g.o.Config()
 	if !g.Everything(Identity{Principal: Anonymous}) && !settings.AllowWithoutACL() {

@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// The commands that errors advise for converting a file. They can be pasted into a shell as they are. Each writes a new file: OpenSSL truncates its
-// output before it reads its input, so converting in place would destroy the key. TestAdvisedCommandsWork runs them all.
+// These functions build the conversion commands that error messages suggest, ready to paste into a shell. Each writes a
+// new file, because OpenSSL truncates its output before reading its input and would destroy a key converted in place.
+// TestAdvisedCommandsWork runs them all.
 
 func convertKey(file string) string {
 	return "openssl pkey -in " + shellWord(file) + " -out " + shellWord(file+".converted.key")

@@ -16,18 +16,20 @@ import (
 )
 
 const (
-	// auditInterval is how often a refusal that repeats is logged, because clients retry.
+	// auditInterval is how often a repeated denial is logged. Clients retry, so most denials repeat.
 	auditInterval = time.Minute
-	// auditKinds bounds the refusals that are counted one by one. More of them are logged once each interval, together.
+	// auditKinds limits the distinct denials that are tracked in an interval. Further ones are logged as a single
+	// count.
 	auditKinds = 1000
-	// auditName is how much of a resource's name is logged. It is more than the name of a topic may have.
+	// auditName limits the logged length of a resource name. It exceeds the longest topic name.
 	auditName = 500
-	// auditAPI is how much of a path is logged. The Kafka port takes far longer ones than the HTTP port.
+	// auditAPI limits the logged length of an API name or path. The Kafka port accepts much longer paths than the HTTP
+	// port.
 	auditAPI = 200
 )
 
-// Authorize reports whether a client has all permissions that a request needs. If it does not, the first missing one is returned and
-// logged. api is the name of the request, method or path. In the authorizer's dry run refusals are logged, and the client may continue.
+// Authorize reports whether a client has all the permissions that a request needs. If not, it logs and returns the
+// first missing one. api names the request, method or path. In dry-run mode, denials are logged but not enforced.
 func (g *Guard) Authorize(id Identity, api string, rights ...Right) (refused Right, ok bool) {
 	if !g.Checks(id) {
 		return Right{}, true
@@ -41,7 +43,7 @@ func (g *Guard) Authorize(id Identity, api string, rights ...Right) (refused Rig
 	return Right{}, true
 }
 
-// enforce logs a verdict if it is a refusal, and reports whether the client may continue.
+// enforce logs a verdict if it is a denial, and reports whether the client may continue.
 func (g *Guard) enforce(id Identity, api string, r Right, v verdict) bool {
 	if v.allows() {
 		return true
@@ -58,8 +60,8 @@ func (g *Guard) Check(id Identity, api string, op kmsg.ACLOperation, t kmsg.ACLR
 	return ok
 }
 
-// CheckAny is Authorize for a request that any of several permissions allows. The last one is about the resource that the request
-// names: a rule that denies it wins over the others, and a refusal is logged with it.
+// CheckAny is like Authorize, but any one of the permissions is enough. The last one must be for the resource that the
+// request names. A deny rule for it overrides the others, and it is the one logged on a denial.
 func (g *Guard) CheckAny(id Identity, api string, rights ...Right) bool {
 	if !g.Checks(id) {
 		return true
@@ -74,22 +76,23 @@ func (g *Guard) CheckAny(id Identity, api string, rights ...Right) bool {
 	return g.enforce(id, api, last, v)
 }
 
-// Checks says whether the rights of a client count at all: there is an authorizer, and the client is no super user. It is true in the dry run.
+// Checks reports whether a client's ACLs are evaluated: an authorizer is configured, possibly in dry-run mode, and the
+// client is not a super user.
 func (g *Guard) Checks(id Identity) bool {
 	on, _ := g.o.Config().Authorizer()
 	return on && !g.super(id)
 }
 
-// Rules are what rights depend on: the ACLs and the settings in force. They can be compared.
+// Rules identifies one version of the ACLs and settings. Values can be compared with ==.
 type Rules struct {
 	acls     *meta.ACLs
 	settings *config.Broker
 }
 
-// Rules returns the rules in force. Whoever remembers that a client may do something asks again when they are others.
+// Rules returns the current Rules. A caller that caches a decision must repeat it when they change.
 func (g *Guard) Rules() Rules { return Rules{g.o.Image().ACLs, g.o.Config()} }
 
-// Metadata returns the metadata on which the guard decides.
+// Metadata returns the metadata that the guard uses.
 func (g *Guard) Metadata() *meta.Image { return g.o.Image() }
 
 // Changed writes the audit line for a change that a client made.
@@ -103,7 +106,7 @@ type refusal struct {
 	t                    kmsg.ACLResourceType
 	name                 string
 	dryRun               bool
-	login                bool // a login that failed: api is the mechanism, and name the reason
+	login                bool // a failed authentication: api is the mechanism and name is the reason
 }
 
 func (r refusal) fields() []any {
@@ -117,11 +120,14 @@ func (r refusal) fields() []any {
 	return f
 }
 
-// audit gathers refusals that repeat. The first one begins an interval, at whose end the numbers are logged.
+// audit aggregates repeated denials. The first denial starts an interval, at whose end the counts are logged. mu guards
+// the other fields.
 type audit struct {
-	mu      sync.Mutex
-	repeats map[refusal]*int // in this interval; nil: the next refusal begins one. Assigning to a known key would replace its strings
-	others  int              // refusals beyond auditKinds
+	mu sync.Mutex
+	// repeats counts the repetitions in this interval, and is nil between intervals. The values are pointers because
+	// assigning to an existing key would replace its cloned strings.
+	repeats map[refusal]*int
+	others  int // denials beyond auditKinds
 }
 
 func (a *audit) denied(log *slog.Logger, r refusal) {
@@ -131,7 +137,7 @@ func (a *audit) denied(log *slog.Logger, r refusal) {
 	}
 }
 
-// isNew counts a refusal, and says whether it is the first of its kind in this interval.
+// isNew counts a denial and reports whether it is the first of its kind in this interval.
 func (a *audit) isNew(log *slog.Logger, r refusal) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -147,12 +153,12 @@ func (a *audit) isNew(log *slog.Logger, r refusal) bool {
 		a.others++
 		return false
 	}
-	r.name, r.api = strings.Clone(r.name), strings.Clone(r.api) // they may be parts of the request, whose memory is used again
+	r.name, r.api = strings.Clone(r.name), strings.Clone(r.api) // they may alias a request buffer that is reused
 	a.repeats[r] = new(int)
 	return true
 }
 
-// finish logs how often refusals were repeated.
+// finish ends the interval and logs the repeat counts.
 func (a *audit) finish(log *slog.Logger) {
 	a.mu.Lock()
 	repeats, others := a.repeats, a.others

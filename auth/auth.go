@@ -1,4 +1,4 @@
-// Package auth says who the clients of a broker are and what they may do. The front doors (broker, amqp, admin) share it.
+// Package auth authenticates and authorizes a broker's clients. Packages kafka, amqp and admin share it.
 package auth
 
 import (
@@ -13,23 +13,24 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// Anonymous is the principal of clients that did not log in.
+// Anonymous is the principal of unauthenticated clients.
 const Anonymous = "User:ANONYMOUS"
 
-// Identity is a client as a broker knows it after the login. Host is its address as ACLs have it.
+// Identity is a client's principal and address. Host is in the format that ACLs use.
 type Identity struct {
 	Principal string // User:NAME
 	Host      string
-	// Operator says that the client may do everything, whatever it is called: it came by the broker's local socket, or is a broker.
+	// Operator grants all permissions, regardless of Principal. It is set for brokers and for clients of the local
+	// socket.
 	Operator bool
 }
 
-// IdentityFrom is a client that has not logged in.
+// IdentityFrom returns the identity of an unauthenticated client.
 func IdentityFrom(remote net.Addr) Identity {
 	return Identity{Principal: Anonymous, Host: HostOf(remote)}
 }
 
-// HostOf is the address of a client as ACLs have it.
+// HostOf returns a client's address in the format that ACLs use.
 func HostOf(remote net.Addr) string {
 	return hostOf(remote.String())
 }
@@ -41,7 +42,7 @@ func hostOf(address string) string {
 	return NormalHost(address)
 }
 
-// NormalHost gives one spelling to an IP address: Java writes IPv6 addresses in full. Another text stays as it is.
+// NormalHost normalizes an IP address, because Java writes IPv6 addresses in full. It returns other strings unchanged.
 func NormalHost(host string) string {
 	if a, err := netip.ParseAddr(host); err == nil {
 		return a.Unmap().String()
@@ -51,14 +52,14 @@ func NormalHost(host string) string {
 
 // Options of a Guard.
 type Options struct {
-	Config func() *config.Broker // in force now
+	Config func() *config.Broker // the current configuration
 	Image  func() *meta.Image    // the newest metadata
-	Logger *slog.Logger          // nil: nothing is logged
-	// AwaitLease waits until Image includes every completed change. Nil: it always does.
+	Logger *slog.Logger          // may be nil
+	// AwaitLease waits until Image includes every completed change. It may be nil if Image is always current.
 	AwaitLease func(context.Context) error
 }
 
-// Guard is what the front doors of a broker ask. All methods are safe for concurrent use.
+// Guard authenticates and authorizes clients for all protocols. It is safe for concurrent use.
 type Guard struct {
 	o       Options
 	log     *slog.Logger
@@ -67,17 +68,17 @@ type Guard struct {
 	audit   audit
 
 	certificates certificates
-	handshakes   seldom // those that failed
+	handshakes   logLimiter // limits the logging of failed handshakes
 
 	cores     cores
 	passwords *passwords
 	sessions  sessions
 	tokens    tokens
 	logins    *prometheus.CounterVec
-	failures  audit // of logins
+	failures  audit // failed authentications
 }
 
-// Open makes a guard that lets everybody do everything.
+// Open returns a guard that allows everything.
 func Open() *Guard {
 	c, img := config.Default(), meta.NewImage()
 	return New(Options{Config: func() *config.Broker { return c }, Image: func() *meta.Image { return img }})

@@ -8,9 +8,9 @@ func (g *Guard) FirstExpiry() (listener string, expiry time.Time) {
 	for _, name := range g.o.Config().EncryptedListeners() {
 		c, err := g.credentials(name)
 		if err != nil {
-			continue // a broker does not start without them
+			continue // cannot happen once the broker has started
 		}
-		if end := c.firstEnd(); listener == "" || end.Before(expiry) {
+		if end := c.firstExpiry(); listener == "" || end.Before(expiry) {
 			listener, expiry = name, end
 		}
 	}

@@ -2,40 +2,43 @@ package auth
 
 import (
 	"crypto/x509"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-var certificateEnd = prometheus.NewDesc("balsa_certificate_expiry_timestamp_seconds",
-	"When the certificates of a listener end, in Unix time: the first of the keystore's chain, the last of the truststore.", []string{"listener", "file"}, nil)
+var certificateExpiry = prometheus.NewDesc("balsa_certificate_expiry_timestamp_seconds",
+	"When a listener's certificates expire, in Unix time: the earliest in the keystore, the latest in the truststore.",
+	[]string{"listener", "file"}, nil)
 
-// certificateEnds has the metric of a guard's certificates.
-type certificateEnds struct{ g *Guard }
+// expiryCollector exports the expiry times of a guard's certificates.
+type expiryCollector struct{ g *Guard }
 
 // Describe implements prometheus.Collector.
-func (certificateEnds) Describe(out chan<- *prometheus.Desc) { out <- certificateEnd }
+func (expiryCollector) Describe(out chan<- *prometheus.Desc) { out <- certificateExpiry }
 
-// Collect tells when the certificates in use end. While authorities are changed the truststore has several: it is good until the last one ends.
-func (e certificateEnds) Collect(out chan<- prometheus.Metric) {
+// Collect implements prometheus.Collector. During a CA rotation the trust store has several certificates, and it works
+// until the last one expires.
+func (e expiryCollector) Collect(out chan<- prometheus.Metric) {
 	g := e.g
 	for _, listener := range g.o.Config().EncryptedListeners() {
 		c, err := g.credentials(listener)
 		if err != nil {
-			continue // a broker does not start without them
+			continue // cannot happen once the broker has started
 		}
 		end := func(file string, at time.Time) {
-			out <- prometheus.MustNewConstMetric(certificateEnd, prometheus.GaugeValue, float64(at.Unix()), listener, file)
+			out <- prometheus.MustNewConstMetric(certificateExpiry, prometheus.GaugeValue, float64(at.Unix()), listener, file)
 		}
-		end("keystore", c.firstEnd())
+		end("keystore", c.firstExpiry())
 		if len(c.authorities) > 0 {
-			end("truststore", lastEnd(c.authorities))
+			end("truststore", lastExpiry(c.authorities))
 		}
 	}
 }
 
-// firstEnd is when the first certificate of the chain ends, and clients no longer accept it.
-func (c *credentials) firstEnd() time.Time {
+// firstExpiry returns the earliest expiry in the certificate chain, after which clients reject it.
+func (c *credentials) firstExpiry() time.Time {
 	first := c.pair.Leaf.NotAfter
 	for _, der := range c.pair.Certificate[1:] {
 		if signer, err := x509.ParseCertificate(der); err == nil && signer.NotAfter.Before(first) {
@@ -45,12 +48,6 @@ func (c *credentials) firstEnd() time.Time {
 	return first
 }
 
-func lastEnd(list []*x509.Certificate) time.Time {
-	var last time.Time
-	for _, c := range list {
-		if c.NotAfter.After(last) {
-			last = c.NotAfter
-		}
-	}
-	return last
+func lastExpiry(list []*x509.Certificate) time.Time {
+	return slices.MaxFunc(list, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter
 }

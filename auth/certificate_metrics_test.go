@@ -16,7 +16,7 @@ func TestCertificateMetrics(t *testing.T) {
 		"ssl.truststore.location": write(t, dir, "ca.crt", pub),
 	})
 	r := prometheus.NewRegistry()
-	r.MustRegister(certificateEnds{g})
+	r.MustRegister(expiryCollector{g})
 	ends := func() map[string]float64 {
 		t.Helper()
 		families, err := r.Gather()

@@ -15,23 +15,24 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// followInterval is how often the files are compared. Watchers of the file system miss changes of mounted secrets, which are links that are replaced.
+// followInterval is how often the certificate files are polled. File watchers would miss updates of mounted secrets,
+// which replace a symbolic link.
 const followInterval = 10 * time.Second
 
-// certificates has the keys and certificates of all listeners that were asked for.
+// certificates caches the credentials of each listener. mu guards both maps.
 type certificates struct {
 	mu         sync.Mutex
 	byListener map[string]*credentials
 	problems   map[string]*problem
 }
 
-// problem is why the files of a listener cannot be used, and how many comparisons have found that.
+// problem is why a listener's new files are unusable, and how many polls have found that.
 type problem struct {
 	text  string
 	times int
 }
 
-// credentials are what the files of a listener contain. They do not change.
+// credentials is the parsed content of a listener's files. It is immutable.
 type credentials struct {
 	from           config.TLS
 	digest         [sha256.Size]byte // of the files
@@ -41,8 +42,8 @@ type credentials struct {
 	principals     []principalRule
 }
 
-// ServerTLS returns how a listener encrypts the connections that it accepts. It may be kept: each connection gets the certificates of that moment. For
-// config.ClusterName, the other side always has to show a certificate.
+// ServerTLS returns the TLS configuration of a listener. It may be kept, because each handshake uses the current
+// certificates. For config.ClusterName, a client certificate is always required.
 func (g *Guard) ServerTLS(listener string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, SessionTicketsDisabled: true,
@@ -56,11 +57,11 @@ func (g *Guard) ServerTLS(listener string) *tls.Config {
 	}
 }
 
-// ClientTLS returns how this broker connects to others, with the certificates of a listener. The caller sets ServerName in a copy, and asks again for
-// each connection, because the files may have changed.
+// ClientTLS returns the TLS configuration for connections to other brokers, with a listener's certificates. The caller
+// must set ServerName in a copy, and call it again for each connection, because the files may have changed.
 func (g *Guard) ClientTLS(listener string) *tls.Config {
 	c, err := g.credentials(listener)
-	if err != nil { // the handshake fails, and says why
+	if err != nil { // makes the handshake fail with this error
 		return &tls.Config{
 			MinVersion: tls.VersionTLS12, RootCAs: x509.NewCertPool(),
 			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return nil, err },
@@ -69,8 +70,8 @@ func (g *Guard) ClientTLS(listener string) *tls.Config {
 	return c.client
 }
 
-// LoadCertificates reads the files of all encrypted listeners. It returns a *FileError for the first that cannot be used, or whose certificate has
-// expired: no client could connect.
+// LoadCertificates reads the files of all TLS listeners. It returns a *FileError for the first file that is unusable or
+// has an expired certificate.
 func (g *Guard) LoadCertificates() error {
 	for _, listener := range g.o.Config().EncryptedListeners() {
 		if _, err := g.credentials(listener); err != nil {
@@ -80,8 +81,8 @@ func (g *Guard) LoadCertificates() error {
 	return nil
 }
 
-// FollowCertificates takes new certificates into use, until ctx ends. Connections that are open go on. If new files are not valid, the old certificates
-// stay in use.
+// FollowCertificates reloads changed certificates until ctx ends. Open connections are not affected. If the new files
+// are invalid, the old certificates stay in use.
 func (g *Guard) FollowCertificates(ctx context.Context) {
 	tick := time.NewTicker(followInterval)
 	defer tick.Stop()
@@ -105,7 +106,7 @@ func (g *Guard) credentials(listener string) (*credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	g.spare(listener, c)
+	g.limitSigning(listener, c)
 	g.certificates.use(g.log, listener, c)
 	return c, nil
 }
@@ -119,7 +120,7 @@ func (s *certificates) use(log *slog.Logger, listener string, c *credentials) {
 	log.Info("certificate in use", "listener", listener, "name", NameOf(c.pair.Leaf), "until", date(c.pair.Leaf.NotAfter))
 }
 
-// compareCertificates reads the files again, and takes those that have changed.
+// compareCertificates rereads the files and switches to those that have changed.
 func (g *Guard) compareCertificates() {
 	s := &g.certificates
 	for _, listener := range g.o.Config().EncryptedListeners() {
@@ -132,14 +133,15 @@ func (g *Guard) compareCertificates() {
 		case err != nil && old != nil:
 			s.refuse(g.log, listener, err)
 		case err == nil && c != old:
-			g.spare(listener, c)
+			g.limitSigning(listener, c)
 			s.use(g.log, listener, c)
 		}
 		s.mu.Unlock()
 	}
 }
 
-// refuse logs why new files are not used: once, and only if they are still the same at the next comparison. Until then somebody may be writing them.
+// refuse logs once why new files are unusable. It waits for a second poll with the same error, because the files may
+// still be being written.
 func (s *certificates) refuse(log *slog.Logger, listener string, err error) {
 	p := s.problems[listener]
 	if p == nil || p.text != err.Error() {
@@ -157,7 +159,7 @@ type listenerFile struct {
 	setting string
 }
 
-// readListenerFile reads the file that a setting names. It tries the passwords of the settings passwordSettings on it.
+// readListenerFile reads the file that a setting names, with the passwords from passwordSettings.
 func readListenerFile(b *config.Broker, listener, setting, file string, passwordSettings ...string) (listenerFile, error) {
 	f := listenerFile{setting: b.SettingFor(listener, setting)}
 	var err error
@@ -171,7 +173,7 @@ func readListenerFile(b *config.Broker, listener, setting, file string, password
 	return f, nil
 }
 
-// blame names the file's setting in an error about that file.
+// blame adds the file's setting to an error about that file.
 func (f listenerFile) blame(err error) error {
 	if fe, ok := errors.AsType[*FileError](err); ok && (f.KeyFile == nil || fe.File == f.Name) {
 		fe.Setting = f.setting
@@ -239,11 +241,11 @@ func readCredentials(b *config.Broker, listener string, old *credentials) (*cred
 	return c, nil
 }
 
-// configure makes the configurations for connections in both directions.
+// configure builds the server and client TLS configurations.
 func (c *credentials) configure(listener string) {
 	base := tls.Config{
 		Certificates: []tls.Certificate{*c.pair}, MinVersion: tls.VersionTLS12,
-		SessionTicketsDisabled:      true, // a client of an authority that was removed could come back with a ticket
+		SessionTicketsDisabled:      true, // a ticket would readmit clients of a removed CA
 		DynamicRecordSizingDisabled: true,
 	}
 	switch versions := config.SplitList(c.from.Protocols); {

@@ -11,8 +11,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// ParseUsers reads the file of balsa.first.users.location. Each line has the credential of a user for one mechanism. Salt and keys are in base64. Blank
-// lines and those that begin with # do not count.
+// ParseUsers parses the file of balsa.first.users.location. Each line has one user's credential for one mechanism, with
+// the salt and keys in base64. Blank lines and lines that start with # are ignored.
 //
 //	NAME:SCRAM-SHA-256:ITERATIONS:SALT:STOREDKEY:SERVERKEY
 func ParseUsers(file []byte) ([]meta.UserChange, error) {
@@ -24,7 +24,7 @@ func ParseUsers(file []byte) ([]meta.UserChange, error) {
 			continue
 		}
 		u, err := parseUser(line)
-		if err != nil { // the line itself stays out of logs
+		if err != nil { // the error must not quote the line
 			return nil, fmt.Errorf("line %d: %w", number, err)
 		}
 		users = append(users, u)
@@ -46,7 +46,7 @@ func parseUser(line string) (u meta.UserChange, err error) {
 	}
 	iterations, err := strconv.ParseInt(f[2], 10, 32)
 	if err != nil {
-		return u, errors.New("the number of iterations is no number")
+		return u, errors.New("the number of iterations is not a number")
 	}
 	var secrets [3]string
 	for i, text := range f[3:] {

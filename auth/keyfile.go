@@ -210,7 +210,7 @@ func decrypt(block *pem.Block, password []byte) (key any, err error) {
 	return key, nil
 }
 
-// The first bytes of Java's key stores JKS and JCEKS.
+// javaStores holds the magic numbers of the JKS and JCEKS formats.
 var javaStores = []string{"\xFE\xED\xFE\xED", "\xCE\xCE\xCE\xCE"}
 
 // decodeBinary reads a file that is not PEM. The key is nil if the file has none.
@@ -245,7 +245,7 @@ func (f *KeyFile) decodePKCS12() (any, []*x509.Certificate, error) {
 		if list, err := pkcs12.DecodeTrustStore(f.Content, password); err == nil && len(list) > 0 {
 			return nil, list, nil
 		}
-		if password == "" && strings.Join(f.Passwords, "") != "" { // a store without a checksum cannot tell a wrong password
+		if password == "" && strings.Join(f.Passwords, "") != "" { // a store without a MAC cannot detect a wrong password
 			continue
 		}
 		return nil, nil, f.problem(err, "this PKCS#12 store cannot be read (%s). `%s` writes a copy in PEM", err, convertPKCS12(f.Name))

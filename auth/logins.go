@@ -4,30 +4,28 @@ import (
 	"context"
 	"errors"
 	"strings"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// userPrefix stands before a user's name in a principal.
+// userPrefix precedes the user name in a principal.
 const userPrefix = "User:"
 
 // ErrLogin is all that a client learns about a failed login.
 var ErrLogin = errors.New("invalid credentials")
 
-// attempt is a login, as the audit lines have it.
+// attempt describes an authentication for the audit log.
 type attempt struct{ name, host, mechanism string }
 
-// failed logs why a login failed, and returns what the client may know, after the delay for failed logins.
+// failed logs why an authentication failed, waits for the configured delay and returns the error for the client.
 func (g *Guard) failed(ctx context.Context, a attempt, reason error) error {
 	if ctx.Err() != nil {
-		return context.Cause(ctx) // the client is gone, or the broker stops
+		return context.Cause(ctx) // the client disconnected, or the broker is stopping
 	}
 	g.logFailure(a, reason)
-	select {
-	case <-time.After(g.o.Config().FailedLoginDelay()):
-	case <-ctx.Done():
-	}
+	_ = retry.Sleep(ctx, g.o.Config().FailedLoginDelay()) // the result is ErrLogin either way
 	return ErrLogin
 }
 
@@ -44,14 +42,14 @@ func (g *Guard) succeeded(a attempt) {
 
 func newLoginCounter() *prometheus.CounterVec {
 	c := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Namespace: "balsa", Subsystem: "auth", Name: "logins_total", Help: "Logins with a password or a token, by result: ok, failed.",
+		Namespace: "balsa", Subsystem: "auth", Name: "logins_total", Help: "Authentications with a password or a token, by result (ok, failed).",
 	}, []string{"result"})
-	c.WithLabelValues("ok") // there from the start, as zero
+	c.WithLabelValues("ok") // export the series from the start
 	c.WithLabelValues("failed")
 	return c
 }
 
-// Collectors have the metrics of logins and certificates.
+// Collectors returns the metrics of authentications and certificates.
 func (g *Guard) Collectors() []prometheus.Collector {
-	return []prometheus.Collector{g.logins, certificateEnds{g}}
+	return []prometheus.Collector{g.logins, expiryCollector{g}}
 }

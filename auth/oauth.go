@@ -16,12 +16,13 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// algorithms are those by which tokens may be signed. Each has a public key: none of them trusts a secret that the client could know.
+// algorithms lists the accepted signature algorithms. All are asymmetric, so none relies on a secret that a client
+// could know.
 var algorithms = []string{
 	oidc.RS256, oidc.RS384, oidc.RS512, oidc.ES256, oidc.ES384, oidc.ES512, oidc.PS256, oidc.PS384, oidc.PS512, oidc.EdDSA,
 }
 
-// tokens checks OAuth tokens. There is one checker for each set of settings that a listener has.
+// tokens caches an OAuth token verifier for each distinct listener configuration.
 type tokens struct {
 	mu        sync.Mutex // guards bySetting
 	bySetting map[config.OAuth]*oidc.IDTokenVerifier
@@ -44,13 +45,13 @@ func (t *tokens) checker(o config.OAuth) *oidc.IDTokenVerifier {
 	return v
 }
 
-// Token logs in the user whom an OAuth token names, by the settings of a listener. The token holds until the time that it returns. It answers a wrong one
-// like Password. The client's address is that of the identity in ctx (WithIdentity).
+// Token authenticates an OAuth token with a listener's settings, and returns the user and the token's expiry. It
+// handles a failure as Password does. The client's address comes from the identity in ctx (WithIdentity).
 func (g *Guard) Token(ctx context.Context, listener, token string) (Identity, time.Time, error) {
 	return g.token(ctx, IdentityOf(ctx).Host, "", listener, token)
 }
 
-// token is Token for a client at a host. If the client says as whom it wants to act, that must be the token's user.
+// token is Token for a client at host. If the client sent an authorization id in as, that must be the token's user.
 func (g *Guard) token(ctx context.Context, host, as, listener, token string) (Identity, time.Time, error) {
 	name, until, err := g.checkToken(ctx, g.o.Config().OAuth(listener), token)
 	a := attempt{name, host, oauthBearer}
@@ -120,7 +121,7 @@ func checkTimes(t *oidc.IDToken, skew time.Duration) error {
 	return nil
 }
 
-// oauth reads the only message of OAUTHBEARER (RFC 7628).
+// oauth handles the single message of OAUTHBEARER (RFC 7628).
 func (l *Login) oauth(ctx context.Context, response []byte) ([]byte, error) {
 	as, token, err := parseBearer(string(response))
 	if err != nil {
@@ -133,7 +134,8 @@ func (l *Login) oauth(ctx context.Context, response []byte) ([]byte, error) {
 	return nil, err
 }
 
-// parseBearer reads the message of OAUTHBEARER: whom the client wants to act as, which is mostly empty, and the token. ^A is the byte 1.
+// parseBearer returns the authorization id, which is usually empty, and the token of an OAUTHBEARER message. ^A is the
+// byte 1.
 //
 //	n,a=NAME,^Aauth=Bearer TOKEN^AKEY=VALUE^A...^A^A
 func parseBearer(message string) (as, token string, err error) {

@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	fetchPause = 10 * time.Second // between two attempts to fetch keys: every token with an unknown key asks for one
+	fetchPause = 10 * time.Second // minimum time between fetches, which any token with an unknown key can trigger
 	fetchTime  = 10 * time.Second
 	fetchSize  = 1 << 20
-	// refreshPatience is how long a login waits for the newest keys while there are older ones.
-	refreshPatience = time.Second
+	// refreshWait is how long an authentication waits for a refresh if older keys are available.
+	refreshWait = time.Second
 )
 
 // issuerKeys are the public keys that sign tokens. They are fetched when they are older than the refresh interval, and when a token has an unknown
@@ -43,13 +43,13 @@ type keySnapshot struct {
 func newIssuerKeys(o config.OAuth, f http.RoundTripper) *issuerKeys {
 	return &issuerKeys{o: o, client: &http.Client{
 		Transport: f, Timeout: fetchTime,
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // the setting says whom to trust
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // trust only the configured URL
 	}}
 }
 
 var errUnknownKey = errors.New("none of the issuer's keys has signed the token")
 
-// VerifySignature returns the content of a token if its signature is right.
+// VerifySignature returns a token's payload if its signature is valid.
 func (k *issuerKeys) VerifySignature(ctx context.Context, token string) ([]byte, error) {
 	var allowed []jose.SignatureAlgorithm
 	for _, name := range algorithms {
@@ -60,8 +60,8 @@ func (k *issuerKeys) VerifySignature(ctx context.Context, token string) ([]byte,
 		return nil, err
 	}
 	if known := k.current.Load(); known != nil && time.Since(known.fetched) > k.o.Refresh {
-		patience, cancel := context.WithTimeout(ctx, refreshPatience)
-		_ = k.refresh(patience) // while the issuer cannot be reached, the old keys apply
+		waitCtx, cancel := context.WithTimeout(ctx, refreshWait)
+		_ = k.refresh(waitCtx) // while the issuer cannot be reached, the old keys apply
 		cancel()
 	}
 	if content, err := k.verify(signed); err == nil {

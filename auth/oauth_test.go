@@ -204,7 +204,7 @@ func TestIssuerThatHangs(t *testing.T) {
 			if _, err := k.VerifySignature(t.Context(), i.sign(map[string]any{})); err != nil {
 				t.Error(err)
 			}
-			if took := time.Since(began); took > refreshPatience {
+			if took := time.Since(began); took > refreshWait {
 				t.Errorf("a login waited for %v", took)
 			}
 			time.Sleep(2 * time.Hour)

@@ -8,8 +8,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// PasswordSession is the result of a password login in a protocol whose clients cannot authenticate again, such as AMQP. Where a Kafka client
-// would repeat its login, the broker asks the session whether the password would still be accepted. The session does not keep the password.
+// PasswordSession is the result of a password authentication in a protocol without re-authentication, such as AMQP.
+// Where a Kafka client would re-authenticate, the broker checks that the session is still Valid. It does not store the
+// password.
 type PasswordSession struct {
 	Identity    Identity
 	g           *Guard

@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"time"
 
@@ -17,12 +18,12 @@ import (
 )
 
 const (
-	iterations = meta.MinIterations // of new credentials, as Kafka's tools have it
+	iterations = meta.MinIterations // for new credentials, as in Kafka's tools
 	saltBytes  = 16
-	rememberIn = time.Minute // how long a right password is remembered
+	cacheTime  = time.Minute // how long a correct password is cached
 )
 
-// hashes are those of the SCRAM mechanisms.
+// hashes maps each SCRAM mechanism to its hash function.
 var hashes = map[int8]scram.HashGeneratorFcn{meta.ScramSHA256: scram.SHA256, meta.ScramSHA512: scram.SHA512}
 
 // NewCredential returns what the cluster stores so that a user can log in with a password. The mechanism is meta.ScramSHA256 or meta.ScramSHA512.
@@ -32,21 +33,23 @@ func NewCredential(mechanism int8, password string) meta.Credential {
 	return credentialOf(mechanism, password, string(salt), iterations)
 }
 
-// credentialOf computes the keys of a password. This takes about a millisecond. The password counts byte by byte, as in Kafka, without SASLprep.
+// credentialOf derives the SCRAM keys of a password, which takes about a millisecond. As in Kafka, SASLprep is not
+// applied.
 func credentialOf(mechanism int8, password, salt string, iterations int32) meta.Credential {
 	client, err := hashes[mechanism].NewClientUnprepped("", password, "")
 	if err != nil {
-		panic(err) // only names and passwords that are to be prepared have errors
+		panic(err) // only SASLprep can fail
 	}
 	keys, err := client.GetStoredCredentialsWithError(scram.KeyFactors{Salt: salt, Iters: int(iterations)})
 	if err != nil {
-		panic(err) // the lengths of keys are constants
+		panic(err) // fails only for an invalid key length, which is constant
 	}
 	return meta.Credential{Iterations: iterations, Salt: salt, StoredKey: string(keys.StoredKey), ServerKey: string(keys.ServerKey)}
 }
 
-// madeUp is the credential of a user who has none. No password fits it. The salt is the same on every broker and at every attempt, as a real one is.
-func madeUp(users *meta.Users, name string, mechanism int8) meta.Credential {
+// decoyCredential returns a credential for a user who has none. No password matches it. Like a real salt, its salt is
+// the same on every broker and in every attempt.
+func decoyCredential(users *meta.Users, name string, mechanism int8) meta.Credential {
 	secret := ""
 	if users != nil {
 		secret = users.Secret
@@ -59,18 +62,18 @@ func madeUp(users *meta.Users, name string, mechanism int8) meta.Credential {
 	return meta.Credential{Iterations: iterations, Salt: derive("salt")[:saltBytes], StoredKey: derive("stored"), ServerKey: derive("server")}
 }
 
-// credential returns the credential of a user for one mechanism, or a made-up one.
+// credential returns a user's credential for a mechanism, or a decoy.
 func credential(users *meta.Users, name string, mechanism int8) (c meta.Credential, known bool) {
 	if users != nil {
 		if c, known = users.ByName[name][mechanism]; known {
 			return c, true
 		}
 	}
-	return madeUp(users, name, mechanism), false
+	return decoyCredential(users, name, mechanism), false
 }
 
-// Password logs in a user with a password. It answers a wrong one after connection.failed.authentication.delay.ms with ErrLogin, and logs the reason.
-// host is the client's address, with or without a port.
+// Password authenticates a user by password. On failure it logs the reason, waits for
+// connection.failed.authentication.delay.ms and returns ErrLogin. host is the client's address, with or without a port.
 func (g *Guard) Password(ctx context.Context, host, name, password string) (Identity, error) {
 	return g.login(ctx, attempt{name, hostOf(host), "password"}, password)
 }
@@ -83,7 +86,8 @@ func (g *Guard) login(ctx context.Context, a attempt, password string) (Identity
 	return Identity{Principal: userPrefix + a.name, Host: a.host}, nil
 }
 
-// checkPassword compares a password with the user's credentials. A wrong one takes as long for a user who does not exist as for another.
+// checkPassword compares a password with the user's credentials. A failure takes equally long whether or not the user
+// exists.
 func (g *Guard) checkPassword(ctx context.Context, name, password string) error {
 	users := g.o.Image().Users
 	key := g.passwords.key(name, password)
@@ -102,15 +106,15 @@ func (g *Guard) checkPassword(ctx context.Context, name, password string) error 
 			others = append(others, m)
 			continue
 		}
-		if fits, err := g.fits(ctx, c, m, password); err != nil {
+		if fits, err := g.matches(ctx, c, m, password); err != nil {
 			return err
 		} else if fits {
-			g.passwords.remember(key, remembered{m, c, time.Now().Add(rememberIn)})
+			g.passwords.remember(key, remembered{m, c, time.Now().Add(cacheTime)})
 			return nil
 		}
 	}
 	for _, m := range others {
-		if _, err := g.fits(ctx, madeUp(users, name, m), m, password); err != nil {
+		if _, err := g.matches(ctx, decoyCredential(users, name, m), m, password); err != nil {
 			return err
 		}
 	}
@@ -120,14 +124,14 @@ func (g *Guard) checkPassword(ctx context.Context, name, password string) error 
 	return errWrongPassword
 }
 
-// The true reasons of failed logins. Only the log has them.
+// The real reasons for failed authentications, which only the log shows.
 var (
 	errUnknownUser   = errors.New("there is no such user")
 	errWrongPassword = errors.New("wrong password")
 )
 
-// fits computes on one of the cores that logins may use.
-func (g *Guard) fits(ctx context.Context, c meta.Credential, mechanism int8, password string) (bool, error) {
+// matches checks a password against a credential, while holding one of the cores for authentication.
+func (g *Guard) matches(ctx context.Context, c meta.Credential, mechanism int8, password string) (bool, error) {
 	leave, err := g.cores.enter(ctx)
 	if err != nil {
 		return false, err
@@ -137,17 +141,17 @@ func (g *Guard) fits(ctx context.Context, c meta.Credential, mechanism int8, pas
 	return hmac.Equal([]byte(got.StoredKey), []byte(c.StoredKey)), nil
 }
 
-// passwords remembers which passwords were right, so that a client that sends one with each request does not cost a millisecond each time. It holds
-// no password, but a hash with a key that never leaves this process.
+// passwords caches successful password checks, so that a client that sends its password with every request does not
+// cost a millisecond each time. It stores only an HMAC of each password, with a key that never leaves the process.
 type passwords struct {
 	secret [32]byte
 
-	mu    sync.Mutex // guards all below
+	mu    sync.Mutex // guards right and swept
 	right map[[32]byte]remembered
 	swept time.Time
 }
 
-// remembered is the credential that a password fitted. It counts as long as the user has this credential.
+// remembered is the credential that a password matched. It is valid while the user still has that credential.
 type remembered struct {
 	mechanism  int8
 	credential meta.Credential
@@ -176,17 +180,14 @@ func (p *passwords) recall(key [32]byte) (remembered, bool) {
 	return r, ok && time.Now().Before(r.until)
 }
 
-// remember also forgets what is too old, once in a while. Only right passwords come here, so there are not many more than users.
+// remember caches a result and occasionally drops expired ones. Only correct passwords are cached, so the size is close
+// to the number of users.
 func (p *passwords) remember(key [32]byte, r remembered) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.right[key] = r
-	if now := time.Now(); now.Sub(p.swept) > rememberIn {
+	if now := time.Now(); now.Sub(p.swept) > cacheTime {
 		p.swept = now
-		for k, r := range p.right {
-			if now.After(r.until) {
-				delete(p.right, k)
-			}
-		}
+		maps.DeleteFunc(p.right, func(_ [32]byte, r remembered) bool { return now.After(r.until) })
 	}
 }

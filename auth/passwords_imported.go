@@ -97,15 +97,15 @@ func rabbitDigest(c meta.Credential, password string) string {
 func (g *Guard) checkImported(ctx context.Context, users *meta.Users, name, password string) error {
 	c := users.ByName[name][meta.PlainOnly]
 	digest := rabbitDigest(c, password)
-	fits, err := g.fits(ctx, c, meta.ScramSHA256, digest)
+	fits, err := g.matches(ctx, c, meta.ScramSHA256, digest)
 	if err != nil {
 		return err
 	}
 	if fits && digest != "" {
-		g.passwords.remember(g.passwords.key(name, password), remembered{meta.PlainOnly, c, time.Now().Add(rememberIn)})
+		g.passwords.remember(g.passwords.key(name, password), remembered{meta.PlainOnly, c, time.Now().Add(cacheTime)})
 		return nil
 	}
-	if _, err := g.fits(ctx, madeUp(users, name, meta.ScramSHA512), meta.ScramSHA512, password); err != nil {
+	if _, err := g.matches(ctx, decoyCredential(users, name, meta.ScramSHA512), meta.ScramSHA512, password); err != nil {
 		return err
 	}
 	return errWrongPassword

@@ -111,18 +111,18 @@ func TestRememberedPasswordEndsWithItsCredential(t *testing.T) {
 func TestPasswordsAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPasswords()
-		p.remember(p.key("a", "b"), remembered{until: time.Now().Add(rememberIn)})
+		p.remember(p.key("a", "b"), remembered{until: time.Now().Add(cacheTime)})
 		if _, ok := p.recall(p.key("a", "b")); !ok {
 			t.Error("a right password is forgotten at once")
 		}
 		if _, ok := p.recall(p.key("ab", "")); ok {
 			t.Error("a name and a password count together")
 		}
-		time.Sleep(rememberIn + time.Second)
+		time.Sleep(cacheTime + time.Second)
 		if _, ok := p.recall(p.key("a", "b")); ok {
 			t.Error("a password is remembered for too long")
 		}
-		p.remember(p.key("c", "d"), remembered{until: time.Now().Add(rememberIn)})
+		p.remember(p.key("c", "d"), remembered{until: time.Now().Add(cacheTime)})
 		if len(p.right) != 1 {
 			t.Errorf("%d passwords are kept, want 1", len(p.right))
 		}

@@ -11,7 +11,7 @@ import (
 
 // FileError says that a file with keys or certificates cannot be used.
 type FileError struct {
-	Setting string // that names the file; empty if no setting does
+	Setting string // the setting that names the file, if any
 	File    string
 	Problem string // what is wrong, and what to do about it
 	cause   error  // may be nil
@@ -26,8 +26,8 @@ func (e *FileError) Error() string {
 	return fmt.Sprintf("%s=%s: %s", e.Setting, e.File, e.Problem)
 }
 
-// ReadKeyPair reads a private key and the chain of certificates that belongs to it. Both names may be the same file. The order of what a file contains
-// does not matter, and other text may stand between.
+// ReadKeyPair reads a private key and its certificate chain, which may be in the same file. The PEM blocks may be in
+// any order, with other text between them.
 func ReadKeyPair(certificates, key string) (*tls.Certificate, error) {
 	chain, err := ReadKeyFile(certificates)
 	if err != nil {
@@ -40,7 +40,7 @@ func ReadKeyPair(certificates, key string) (*tls.Certificate, error) {
 	return KeyPair(chain, secret)
 }
 
-// ReadAuthorities reads the certificates of authorities.
+// ReadAuthorities reads a file of CA certificates.
 func ReadAuthorities(file string) ([]*x509.Certificate, error) {
 	f, err := ReadKeyFile(file)
 	if err != nil {
@@ -49,7 +49,8 @@ func ReadAuthorities(file string) ([]*x509.Certificate, error) {
 	return f.Certificates()
 }
 
-// KeyPair makes a pair of two files, which may be the same. Its first certificate belongs to the key, and each further one signs the one before.
+// KeyPair builds a TLS certificate from two files, which may be the same. It orders the chain from the key's
+// certificate up to the root.
 func KeyPair(certificates, secret *KeyFile) (*tls.Certificate, error) {
 	key, err := secret.PrivateKey()
 	if err != nil {

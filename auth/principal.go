@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"crypto/tls"
 	"encoding/asn1"
 	"encoding/hex"
@@ -32,16 +33,16 @@ func (g *Guard) CertificatePrincipal(state tls.ConnectionState, listener string)
 			return "User:" + user, nil
 		}
 	}
-	return Anonymous, fmt.Errorf("no rule of ssl.principal.mapping.rules fits the client's certificate %s", name)
+	return Anonymous, fmt.Errorf("no rule of ssl.principal.mapping.rules matches the client's certificate %s", name)
 }
 
-// keywords are the attributes that Java writes by name in a distinguished name. All others stand there as numbers.
+// keywords are the attributes that Java writes by name in a distinguished name. It writes all others as OIDs.
 var keywords = map[string]string{
 	"2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.7": "L", "2.5.4.8": "ST", "2.5.4.9": "STREET", "2.5.4.10": "O", "2.5.4.11": "OU",
 	"0.9.2342.19200300.100.1.1": "UID", "0.9.2342.19200300.100.1.25": "DC",
 }
 
-// decoders are for the types of text that Java writes as text.
+// decoders covers the ASN.1 string types that Java writes as text.
 var decoders = map[int]encoding.Encoding{
 	asn1.TagUTF8String: unicode.UTF8, asn1.TagPrintableString: unicode.UTF8, asn1.TagIA5String: unicode.UTF8, asn1.TagGeneralString: unicode.UTF8,
 	asn1.TagT61String: charmap.ISO8859_1, asn1.TagBMPString: unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM),
@@ -56,8 +57,8 @@ type (
 	attributeSET []attribute
 )
 
-// DistinguishedName writes the subject or issuer of a certificate as Java does, which is how ACLs of Kafka have it: CN=alice,OU=Ops,O=Acme. It is RFC 2253
-// with more escapes. Go's pkix.Name changes the order of the parts.
+// DistinguishedName formats a certificate's subject or issuer as Java does, which is the form in Kafka ACLs:
+// CN=alice,OU=Ops,O=Acme. That is RFC 2253 with more escapes. Go's pkix.Name would reorder the parts.
 func DistinguishedName(raw []byte) string {
 	var sets []attributeSET
 	if rest, err := asn1.Unmarshal(raw, &sets); err != nil || len(rest) > 0 {
@@ -83,14 +84,11 @@ func (a *attribute) write(out *strings.Builder) {
 	keyword := keywords[id]
 	decode := decoders[a.Value.Tag]
 	if keyword == "" || decode == nil || a.Value.Class != asn1.ClassUniversal {
-		if keyword == "" {
-			keyword = id
-		}
-		out.WriteString(keyword + "=#" + hex.EncodeToString(a.Value.FullBytes))
+		out.WriteString(cmp.Or(keyword, id) + "=#" + hex.EncodeToString(a.Value.FullBytes))
 		return
 	}
 	out.WriteString(keyword + "=")
-	value, _ := decode.NewDecoder().String(string(a.Value.Bytes)) // what is not valid is replaced, without an error
+	value, _ := decode.NewDecoder().String(string(a.Value.Bytes)) // invalid bytes are replaced without an error
 	const blanks = " \r"
 	begin := len(value) - len(strings.TrimLeft(value, blanks))
 	end := len(strings.TrimRight(value, blanks))
@@ -106,10 +104,10 @@ func (a *attribute) write(out *strings.Builder) {
 	}
 }
 
-// principalRule turns the names in certificates that it fits into users.
+// principalRule maps matching distinguished names to user names.
 type principalRule struct {
-	fits        *regexp.Regexp // nil: all, and the name stays as it is
-	replacement string         // in Java's syntax: $1 is a group, and \ takes the next character as it is
+	fits        *regexp.Regexp // nil matches every name and leaves it unchanged
+	replacement string         // in Java's syntax: $1 is a group, and \ escapes the next character
 	change      func(string) string
 }
 
@@ -124,7 +122,8 @@ func (r principalRule) apply(name string) (user string, ok bool) {
 	return r.change(expand(r.replacement, groups)), true
 }
 
-// expand puts groups into a replacement. As in Kafka, a number takes as many digits as there are groups for, and one without a group stays text.
+// expand substitutes the groups into a replacement. As in Kafka, a reference uses the longest digit sequence that names
+// a group, and stays literal if there is no such group.
 func expand(replacement string, groups []string) string {
 	var out strings.Builder
 	for i := 0; i < len(replacement); i++ {
@@ -167,14 +166,14 @@ func principalRules(text string) ([]principalRule, error) {
 		}
 		after = strings.TrimSpace(after)
 		if after != "" && after[0] != ',' {
-			return nil, fmt.Errorf("%q: a comma must stand between two rules", after)
+			return nil, fmt.Errorf("%q: rules must be separated by commas", after)
 		}
 		rest = strings.TrimSpace(strings.TrimPrefix(after, ","))
 	}
 	return out, nil
 }
 
-// principalRuleIn reads the first rule of text. It is nil if nothing stands before the next comma.
+// principalRuleIn parses the first rule of text. The rule is nil if text starts with a comma.
 func principalRuleIn(text string) (_ *principalRule, rest string, err error) {
 	if rest, ok := strings.CutPrefix(text, "DEFAULT"); ok {
 		return &principalRule{}, rest, nil
@@ -203,7 +202,7 @@ func principalRuleIn(text string) (_ *principalRule, rest string, err error) {
 	return r, rest, nil
 }
 
-// cutSlash cuts text at its first slash that has no backslash before it.
+// cutSlash splits text at its first unescaped slash.
 func cutSlash(text string) (before, after string, found bool) {
 	for i := 0; i < len(text); i++ {
 		switch text[i] {

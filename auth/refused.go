@@ -20,16 +20,17 @@ import (
 const (
 	// HandshakeTime limits a TLS handshake.
 	HandshakeTime = 10 * time.Second
-	// seldomInterval is how often the same line about one address is logged, because clients retry.
-	seldomInterval = time.Minute
-	// seldomReasons bounds the different reasons that are logged for one address in an interval. Many clients can share an address.
-	seldomReasons = 20
-	// seldomLines bounds the reasons that are logged for all addresses in an interval.
-	seldomLines = 1000
+	// logLimitInterval is how often the same reason is logged for one address. Clients retry, so most reasons repeat.
+	logLimitInterval = time.Minute
+	// maxReasonsPerHost limits the distinct reasons logged for one address per interval. Many clients can share an
+	// address.
+	maxReasonsPerHost = 20
+	// maxLogLines limits the lines logged for all addresses per interval.
+	maxLogLines = 1000
 )
 
-// seldom lets each line about an address through once in an interval.
-type seldom struct {
+// logLimiter lets each combination of address and reason be logged once per interval. mu guards the other fields.
+type logLimiter struct {
 	mu    sync.Mutex
 	since time.Time
 	lines map[[2]string]bool // host and reason
@@ -37,28 +38,29 @@ type seldom struct {
 }
 
 // may reports whether a line may be logged. The result last is true if the line uses up a limit, so that later lines are left out.
-func (s *seldom) may(host, reason string) (may, last bool) {
+func (s *logLimiter) may(host, reason string) (may, last bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now := time.Now(); now.Sub(s.since) > seldomInterval {
+	if now := time.Now(); now.Sub(s.since) > logLimitInterval {
 		s.since, s.lines, s.hosts = now, map[[2]string]bool{}, map[string]int{}
 	}
 	line := [2]string{host, reason}
-	if s.lines[line] || s.hosts[host] >= seldomReasons || len(s.lines) >= seldomLines {
+	if s.lines[line] || s.hosts[host] >= maxReasonsPerHost || len(s.lines) >= maxLogLines {
 		return false, false
 	}
 	s.lines[line] = true
 	s.hosts[host]++
-	return true, s.hosts[host] == seldomReasons || len(s.lines) == seldomLines
+	return true, s.hosts[host] == maxReasonsPerHost || len(s.lines) == maxLogLines
 }
 
-// Refused logs in words why a connection ends before its client can send requests. It logs each reason once a minute for each address.
+// Refused logs why a connection was closed before its client could send requests. It logs each reason once a minute per
+// address.
 func (g *Guard) Refused(remote net.Addr, listener string, err error) {
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, context.Canceled) || errors.Is(err, net.ErrClosed) {
-		g.log.Debug("a client went before it had connected", "remote", remote.String(), "listener", listener)
+		g.log.Debug("a client disconnected during the handshake", "remote", remote.String(), "listener", listener)
 		return
 	}
-	reason := inWords(g.o.Config(), listener, err)
+	reason := explainRefusal(g.o.Config(), listener, err)
 	may, last := g.handshakes.may(HostOf(remote), reason)
 	if !may {
 		return
@@ -70,7 +72,7 @@ func (g *Guard) Refused(remote net.Addr, listener string, err error) {
 	g.log.Warn("closing a connection", fields...)
 }
 
-// alerts are what a client says of the broker's certificate, in TLS's own words, and what to do about it.
+// alerts explains the TLS alerts with which a client rejects the broker's certificate.
 var alerts = map[string]string{
 	"unknown certificate authority": "the client does not know the authority that signed the broker's certificate; it needs the right CA file",
 	"bad certificate":               "the client refuses the broker's certificate: it is not for the host that the client connects to, or the client has the wrong CA file",
@@ -78,8 +80,8 @@ var alerts = map[string]string{
 	"expired certificate":           "the client says that the broker's certificate has expired; is the client's clock right?",
 }
 
-// inWords explains why a client could not connect.
-func inWords(b *config.Broker, listener string, err error) string {
+// explainRefusal explains why a client could not connect.
+func explainRefusal(b *config.Broker, listener string, err error) string {
 	var (
 		verification *tls.CertificateVerificationError
 		record       tls.RecordHeaderError

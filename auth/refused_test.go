@@ -35,7 +35,7 @@ func TestEveryMistakeOfAnAddressIsLogged(t *testing.T) {
 				t.Fatalf("the log has %d lines, want %d:\n%s", n, mistakes+1, log)
 			}
 			log.Reset()
-			time.Sleep(seldomInterval + time.Second)
+			time.Sleep(logLimitInterval + time.Second)
 		}
 	})
 }
@@ -44,18 +44,18 @@ func TestEveryMistakeOfAnAddressIsLogged(t *testing.T) {
 func TestRefusedConnectionsDoNotFillTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		refuse, log := refusing(t)
-		for i := range 2 * seldomReasons {
+		for i := range 2 * maxReasonsPerHost {
 			refuse(0, fmt.Sprint(i))
 		}
-		if s := log.String(); strings.Count(s, "closing a connection") != seldomReasons || strings.Count(s, "are not logged") != 1 {
+		if s := log.String(); strings.Count(s, "closing a connection") != maxReasonsPerHost || strings.Count(s, "are not logged") != 1 {
 			t.Errorf("the log about one address:\n%s", s)
 		}
-		for host := range 2 * seldomLines {
-			for i := range 2 * seldomReasons {
+		for host := range 2 * maxLogLines {
+			for i := range 2 * maxReasonsPerHost {
 				refuse(host, fmt.Sprint(i))
 			}
 		}
-		if n := strings.Count(log.String(), "\n"); n != seldomLines {
+		if n := strings.Count(log.String(), "\n"); n != maxLogLines {
 			t.Errorf("the log has %d lines", n)
 		}
 	})

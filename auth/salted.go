@@ -20,8 +20,9 @@ func MechanismName(mechanism int8) string {
 	return fmt.Sprintf("mechanism %d", mechanism)
 }
 
-// CredentialOfSalted returns what the cluster stores of a password that a client has salted (RFC 5802, section 3). Whoever has the salted password can
-// log in; whoever has the credential cannot. For an unknown mechanism, or one of another length, the keys are empty, and the metadata refuses them.
+// CredentialOfSalted derives the stored credential from a password that the client has salted (RFC 5802, section 3).
+// Unlike the salted password, the credential is not enough to log in. For an unknown mechanism or a wrong length the
+// keys are empty, which package meta rejects.
 func CredentialOfSalted(mechanism int8, salted []byte, salt string, iterations int32) meta.Credential {
 	c := meta.Credential{Iterations: iterations, Salt: salt}
 	newHash := hashes[mechanism]

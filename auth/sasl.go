@@ -20,10 +20,10 @@ const (
 
 var scramMechanisms = map[string]int8{"SCRAM-SHA-256": meta.ScramSHA256, "SCRAM-SHA-512": meta.ScramSHA512}
 
-// ErrMechanism says that a listener does not have the SASL mechanism that a client asks for.
+// ErrMechanism reports that the listener does not offer the requested SASL mechanism.
 var ErrMechanism = errors.New("the listener does not have this SASL mechanism")
 
-// Login is the SASL exchange of one client. One goroutine uses it.
+// Login is one client's SASL exchange. It is not safe for concurrent use.
 type Login struct {
 	g         *Guard
 	listener  string
@@ -36,7 +36,7 @@ type Login struct {
 	until time.Time
 }
 
-// NewLogin begins the login of a client that came by the listener. The mechanism must be one of Mechanisms.
+// NewLogin starts a SASL exchange on a listener. The mechanism must be one of Mechanisms.
 func (g *Guard) NewLogin(remote net.Addr, listener, mechanism string) (*Login, error) {
 	l := &Login{g: g, listener: listener, host: HostOf(remote), mechanism: mechanism}
 	if !slices.Contains(g.Mechanisms(listener), mechanism) {
@@ -54,13 +54,14 @@ func (g *Guard) NewLogin(remote net.Addr, listener, mechanism string) (*Login, e
 	return l, nil
 }
 
-// Mechanisms are the SASL mechanisms by which Kafka clients log in.
+// Mechanisms returns a listener's SASL mechanisms.
 func (g *Guard) Mechanisms(listener string) []string { return g.o.Config().Mechanisms(listener) }
 
-// Protocol says how a listener treats its clients: encrypted, and with a login.
+// Protocol reports whether a listener uses TLS and SASL.
 func (g *Guard) Protocol(listener string) (tls, sasl bool) { return g.o.Config().Protocol(listener) }
 
-// Step takes what the client says, and returns what it is told. After an error, which is ErrLogin for wrong credentials, the login is over.
+// Step processes the client's message and returns the next challenge. An error, which is ErrLogin for wrong
+// credentials, ends the exchange.
 func (l *Login) Step(ctx context.Context, response []byte) (challenge []byte, err error) {
 	if l.done {
 		return nil, errors.New("the login is over")
@@ -72,7 +73,8 @@ func (l *Login) Step(ctx context.Context, response []byte) (challenge []byte, er
 	return challenge, err
 }
 
-// Identity is who the client is. ok is false as long as it has not logged in. The login holds until the second value, which is zero if there is no end.
+// Identity returns the authenticated client and the session's expiry, which is zero if there is none. ok is false until
+// the client is authenticated.
 func (l *Login) Identity() (id Identity, until time.Time, ok bool) {
 	return l.id, l.until, l.id.Principal != ""
 }
@@ -91,7 +93,7 @@ func (l *Login) succeed(id Identity, until time.Time) {
 
 func (l *Login) attempt(name string) attempt { return attempt{name, l.host, l.mechanism} }
 
-// plain reads the only message of PLAIN (RFC 4616).
+// plain handles the single message of PLAIN (RFC 4616).
 func (l *Login) plain(ctx context.Context, response []byte) ([]byte, error) {
 	name, password, err := ParsePlain(response)
 	if err != nil {
@@ -104,15 +106,16 @@ func (l *Login) plain(ctx context.Context, response []byte) ([]byte, error) {
 	return nil, err
 }
 
-// The true reasons of failed logins, beside those for passwords.
+// Further reasons for failed authentications, which only the log shows.
 var (
 	errMalformed = errors.New("the message of the login is malformed")
 	errOtherUser = errors.New("the client asks to act as another user than the one who logs in")
 )
 
-// ParsePlain reads the message of the mechanism PLAIN. The name is also there if the message asks to act as another user, which is an error.
+// ParsePlain parses a PLAIN message. An authorization id other than the name is an error, but the name is still
+// returned.
 //
-//	authorisation id (empty, or the name), 0, name, 0, password
+//	authorization id (empty, or the name), 0, name, 0, password
 func ParsePlain(message []byte) (name, password string, err error) {
 	parts := bytes.Split(message, []byte{0})
 	if len(parts) != 3 {

@@ -3,6 +3,7 @@ package auth
 import (
 	"context"
 	"crypto/hmac"
+	"crypto/subtle"
 	"encoding/base64"
 	"errors"
 	"strings"
@@ -13,25 +14,25 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// scramTalk is the server's side of SCRAM (RFC 5802). The library reads the first message. It refuses the last one of librdkafka, whose nonce begins with
-// the client's part twice, and which Kafka takes. So that one is read here.
-type scramTalk struct {
-	mechanism     int8
-	first         *scram.ServerConversation
-	credential    meta.Credential
-	known         bool   // the credential is a user's, and not made up
-	header        string // of the client's first message: "n,,"
-	said, replied string // the first messages of both sides, without the header
+// scramExchange is the server side of SCRAM (RFC 5802). The library parses the first message, but the final one is
+// parsed here. librdkafka repeats the client's part of the nonce in it, which Kafka accepts and the library rejects.
+type scramExchange struct {
+	mechanism                int8
+	first                    *scram.ServerConversation
+	credential               meta.Credential
+	known                    bool   // the credential is real and not a decoy
+	header                   string // the GS2 header of the client's first message: "n,,"
+	clientFirst, serverFirst string // the first messages of both sides, without the header
 }
 
-func newScramTalk(mechanism int8, users *meta.Users, nonce scram.NonceGeneratorFcn) *scramTalk {
-	t := &scramTalk{mechanism: mechanism}
+func newScramExchange(mechanism int8, users *meta.Users, nonce scram.NonceGeneratorFcn) *scramExchange {
+	t := &scramExchange{mechanism: mechanism}
 	server, err := hashes[mechanism].NewServer(func(name string) (scram.StoredCredentials, error) {
 		t.credential, t.known = credential(users, name, mechanism)
 		return scram.StoredCredentials{KeyFactors: scram.KeyFactors{Salt: t.credential.Salt, Iters: int(t.credential.Iterations)}}, nil
 	})
 	if err != nil {
-		panic(err) // the library has no case of this
+		panic(err) // the library never returns an error here
 	}
 	if nonce != nil {
 		server.WithNonceGenerator(nonce)
@@ -40,32 +41,33 @@ func newScramTalk(mechanism int8, users *meta.Users, nonce scram.NonceGeneratorF
 	return t
 }
 
-// step answers a message. done says that the client has proved that it knows the password.
-func (t *scramTalk) step(message string) (answer string, done bool, err error) {
-	if t.replied != "" {
+// step processes one message. done means that the client has proved that it knows the password.
+func (t *scramExchange) step(message string) (answer string, done bool, err error) {
+	if t.serverFirst != "" {
 		answer, err = t.last(message)
 		return answer, err == nil, err
 	}
-	// The errors of the library quote the message. A client that confuses the mechanisms may have put a password there.
+	// Drop the library's error, which quotes the message: a client that uses the wrong mechanism may have put a
+	// password in it.
 	if answer, err = t.first.Step(message); err != nil {
 		return "", false, errMalformed
 	}
 	flag, rest, _ := strings.Cut(message, ",")
-	as, said, _ := strings.Cut(rest, ",")
-	t.header, t.said, t.replied = flag+","+as+",", said, answer
+	as, clientFirst, _ := strings.Cut(rest, ",")
+	t.header, t.clientFirst, t.serverFirst = flag+","+as+",", clientFirst, answer
 	return answer, false, nil
 }
 
-// last checks the client's last message, and answers with the proof that the server knows the user's keys.
+// last verifies the client's final message and returns the server's signature.
 //
 //	c=HEADER,r=NONCE,p=PROOF
-func (t *scramTalk) last(message string) (string, error) {
+func (t *scramExchange) last(message string) (string, error) {
 	at := strings.LastIndex(message, ",p=")
 	fields := strings.Split(message[:max(at, 0)], ",")
 	if len(fields) < 2 || fields[0] != "c="+base64.StdEncoding.EncodeToString([]byte(t.header)) {
 		return "", errMalformed
 	}
-	nonce, _, _ := strings.Cut(strings.TrimPrefix(t.replied, "r="), ",")
+	nonce, _, _ := strings.Cut(strings.TrimPrefix(t.serverFirst, "r="), ",")
 	proof, err := base64.StdEncoding.DecodeString(message[at+len(",p="):])
 	if err != nil || !strings.HasPrefix(fields[1], "r=") || !strings.HasSuffix(fields[1], nonce) {
 		return "", errMalformed
@@ -73,16 +75,14 @@ func (t *scramTalk) last(message string) (string, error) {
 	newHash := hashes[t.mechanism]
 	sign := func(key string) []byte {
 		mac := hmac.New(newHash, []byte(key))
-		mac.Write([]byte(t.said + "," + t.replied + "," + message[:at]))
+		mac.Write([]byte(t.clientFirst + "," + t.serverFirst + "," + message[:at]))
 		return mac.Sum(nil)
 	}
 	key := sign(t.credential.StoredKey)
 	if len(proof) != len(key) {
 		return "", errMalformed
 	}
-	for i := range key {
-		key[i] ^= proof[i]
-	}
+	subtle.XORBytes(key, key, proof)
 	stored := newHash()
 	stored.Write(key)
 	if !hmac.Equal(stored.Sum(nil), []byte(t.credential.StoredKey)) {
@@ -91,9 +91,9 @@ func (t *scramTalk) last(message string) (string, error) {
 	return "v=" + base64.StdEncoding.EncodeToString(sign(t.credential.ServerKey)), nil
 }
 
-// scram returns the steps of SCRAM. A user who does not exist gets the same messages as one with a wrong password.
+// scram returns the step function of SCRAM. An unknown user gets the same messages as one with a wrong password.
 func (l *Login) scram(mechanism int8) func(context.Context, []byte) ([]byte, error) {
-	t := newScramTalk(mechanism, l.g.o.Image().Users, nil)
+	t := newScramExchange(mechanism, l.g.o.Image().Users, nil)
 	return func(ctx context.Context, response []byte) ([]byte, error) {
 		answer, done, err := t.step(string(response))
 		name := t.first.Username()

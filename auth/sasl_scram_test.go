@@ -26,7 +26,7 @@ func TestScramOfLibrdkafka(t *testing.T) {
 		"":                                           errMalformed, ",p=": errMalformed, "c=biws,p=AAAA": errMalformed,
 	} {
 		users := &meta.Users{ByName: map[string]meta.User{"alice": {meta.ScramSHA256: credentialOf(meta.ScramSHA256, "right", string(salt), 4096)}}}
-		talk := newScramTalk(meta.ScramSHA256, users, func() string { return "P13WkRuDhkRlHpeBmjFq9oM+otOxNyoV" })
+		talk := newScramExchange(meta.ScramSHA256, users, func() string { return "P13WkRuDhkRlHpeBmjFq9oM+otOxNyoV" })
 		if _, done, err := talk.step("n,,n=alice,r=" + nonce); done || err != nil {
 			t.Fatal(done, err)
 		}
@@ -45,7 +45,7 @@ func TestScramAgreesWithItsClient(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			talk, theirs := newScramTalk(mechanism, users, nil), client.NewConversation()
+			talk, theirs := newScramExchange(mechanism, users, nil), client.NewConversation()
 			answer, done := "", false
 			for !theirs.Done() {
 				message, err := theirs.Step(answer)

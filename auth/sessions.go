@@ -8,14 +8,14 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// sessions are the connections that end with their users.
+// sessions tracks the connections that must be closed when their user is deleted.
 type sessions struct {
 	mu     sync.Mutex // guards byUser
 	byUser map[string]map[*func()]struct{}
 }
 
-// EndWithUser calls end when a user of the cluster is deleted, and at once if this has happened already. The caller calls forget when the connection has
-// ended. end must not wait, and may be called more than once.
+// EndWithUser calls end when the user is deleted, or immediately if the user does not exist. end must not block, and
+// may be called more than once. Call forget when the connection has closed.
 func (g *Guard) EndWithUser(name string, end func()) (forget func()) {
 	s := &g.sessions
 	s.mu.Lock()
@@ -27,7 +27,7 @@ func (g *Guard) EndWithUser(name string, end func()) (forget func()) {
 		s.byUser[name] = map[*func()]struct{}{}
 	}
 	s.byUser[name][&end] = struct{}{}
-	if !exists(g.o.Image(), name) { // Follow may have looked before this connection was there
+	if !exists(g.o.Image(), name) { // Follow may have handled the deletion before this registration
 		end()
 	}
 	return func() {
@@ -74,7 +74,8 @@ func (s *sessions) endDeleted(img *meta.Image) {
 	}
 }
 
-// EndWithUser is Guard.EndWithUser for the user who has logged in. Users whom only a token names are not the cluster's: their sessions end with the token.
+// EndWithUser calls Guard.EndWithUser for the authenticated user. OAuth users are not stored in the cluster, so their
+// sessions end only with their token.
 func (l *Login) EndWithUser(end func()) (forget func()) {
 	if l.mechanism == oauthBearer {
 		return nil

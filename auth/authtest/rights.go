@@ -1,4 +1,4 @@
-// Package authtest gives the clients of a test their rights.
+// Package authtest sets the permissions of a test's clients.
 package authtest
 
 import (
@@ -14,7 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// Rights are the ACLs of clients that have not logged in: User:ANONYMOUS. There is no authorizer until Only is called.
+// Rights holds the ACLs of User:ANONYMOUS. The authorizer is off until Only is called.
 type Rights struct {
 	image   atomic.Pointer[meta.Image] // with the ACLs
 	checked atomic.Bool
@@ -24,7 +24,7 @@ type Rights struct {
 // Over makes the guard see the topics and queues of a broker's metadata. Without it, every name is a resource of its own.
 func (r *Rights) Over(metadata func() *meta.Image) { r.over.Store(&metadata) }
 
-// Guard returns a guard that decides by these rights.
+// Guard returns a guard that enforces these ACLs.
 func (r *Rights) Guard(t testing.TB) *auth.Guard {
 	t.Helper()
 	open, none := config.Default(), meta.NewImage()
@@ -51,8 +51,8 @@ func (r *Rights) Guard(t testing.TB) *auth.Guard {
 	})
 }
 
-// Only gives the clients these rights and no others. Each is an operation, a type and a name, as in "write topic orders". A * at the end of a name
-// stands for all names that begin so. With "deny " before it, the rule denies.
+// Only replaces the clients' ACLs. Each is an operation, a resource type and a name, as in "write topic orders". A
+// trailing * makes the name a prefix, and a leading "deny " makes it a deny rule.
 func (r *Rights) Only(t testing.TB, rights ...string) {
 	t.Helper()
 	var rules []meta.ACL
@@ -86,5 +86,5 @@ func (r *Rights) Only(t testing.TB, rights ...string) {
 	r.checked.Store(true)
 }
 
-// Everything lets the clients do everything, because nobody checks.
+// Everything turns the authorizer off.
 func (r *Rights) Everything() { r.checked.Store(false) }
