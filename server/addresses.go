@@ -15,15 +15,15 @@ type Listener struct {
 	Name, Listen, Advertise string
 }
 
-// Addresses are those of one broker.
+// Addresses holds the listen and advertised addresses of one broker.
 type Addresses struct {
 	Kafka []Listener
-	// Cluster and Gossip are what the other brokers are told. They are empty if that is the address on which the broker listens.
+	// Cluster and Gossip are advertised to other brokers. They are empty if they equal the listen addresses.
 	Cluster, Gossip string
 }
 
-// AddressesOf pairs the listening addresses of a configuration with the advertised ones. It refuses addresses to which nobody could
-// connect, with a *SettingError.
+// AddressesOf pairs a configuration's listen addresses with the advertised ones. It returns a *SettingError for an
+// address that cannot be connected to.
 func AddressesOf(b *config.Broker) (a Addresses, err error) {
 	if a.Kafka, err = kafkaListeners(b); err != nil {
 		return a, err
@@ -111,7 +111,7 @@ func portOf(address string) string {
 	return port
 }
 
-// advertisedListener is what clients are told. A port 0 becomes the one that was opened.
+// advertisedListener returns the address for clients. Port 0 is replaced by the port that was opened.
 func advertisedListener(l Listener, opened net.Addr) (meta.Listener, error) {
 	host, portText, err := net.SplitHostPort(l.Advertise)
 	if err != nil {
@@ -127,7 +127,7 @@ func advertisedListener(l Listener, opened net.Addr) (meta.Listener, error) {
 	return meta.Listener{Name: l.Name, Host: host, Port: int32(port)}, nil
 }
 
-// listen opens a TCP socket, or says in one line which flag to change.
+// listen opens a TCP socket. Its error names the flag to change.
 func listen(flag, address string) (net.Listener, error) {
 	l, err := net.Listen("tcp", address)
 	if err != nil {

@@ -16,9 +16,9 @@ type namedSocket struct {
 	name string
 }
 
-// tryAMQP opens and closes the ports for AMQP clients if somebody asked for them.
+// tryAMQP checks that the AMQP ports can be opened, if they are configured explicitly.
 func (s *Server) tryAMQP() error {
-	if _, asked := s.o.Config.AMQPListeners(); !asked {
+	if _, explicit := s.o.Config.AMQPListeners(); !explicit {
 		return nil
 	}
 	sockets, err := s.listenAMQP()
@@ -28,13 +28,13 @@ func (s *Server) tryAMQP() error {
 	return err
 }
 
-// listenAMQP opens the ports for AMQP clients. The default port may belong to a RabbitMQ on this machine: if nobody asked for it the broker goes on
-// without it.
+// listenAMQP opens the AMQP ports. If the default port is in use, for example by RabbitMQ, and was not configured
+// explicitly, the broker runs without it.
 func (s *Server) listenAMQP() (sockets []namedSocket, err error) {
-	list, asked := s.o.Config.AMQPListeners()
+	list, explicit := s.o.Config.AMQPListeners()
 	for _, l := range list {
 		socket, err := listen("amqp-listen", l.Address)
-		if err != nil && !asked {
+		if err != nil && !explicit {
 			s.o.Logger.Warn("no port of its own for AMQP clients; they can use the Kafka listeners", "err", err)
 			return nil, nil
 		}
@@ -68,7 +68,7 @@ func (s *Server) serveAMQP(node *cluster.Node) (err error) {
 // closeClients ends the connections of all clients, within the time of ctx.
 func closeClients(ctx context.Context, kafka *kafka.Server, amqp *amqp.Server) {
 	var both sync.WaitGroup
-	both.Go(func() { _ = kafka.Close(ctx) }) // clients ask another broker again for what was cut off
+	both.Go(func() { _ = kafka.Close(ctx) }) // clients retry interrupted requests on another broker
 	both.Go(func() { _ = amqp.Close(ctx) })
 	both.Wait()
 }

@@ -31,7 +31,7 @@ func (c clients) Connections() []api.Connection {
 }
 
 func amqpConnection(broker int32, i *amqp.ConnectionInfo) api.Connection {
-	const maxText = 256 // of what a client says about itself
+	const maxText = 256 // limits client-supplied properties
 	property := func(name string) string {
 		text, _ := i.ClientProperties[name].(string)
 		return text[:min(len(text), maxText)]

@@ -12,7 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/neterr"
 )
 
-// SettingError says that a broker cannot start with a setting. The user has to change it.
+// SettingError reports a setting that the user must change before the broker can start.
 type SettingError struct {
 	Flag    string // the flag of `balsa serve` that sets it, without dashes
 	Value   string // the value in question; empty if Problem names it
@@ -45,7 +45,7 @@ func listenError(flag, address string, err error) error {
 	return &SettingError{Flag: flag, Value: address, Problem: problem}
 }
 
-// certificateError names the setting behind a file with certificates that cannot be used.
+// certificateError turns an error about a certificate file into a SettingError.
 func certificateError(err error) error {
 	if file, ok := errors.AsType[*auth.FileError](err); ok {
 		return &SettingError{Flag: "set", Value: file.Setting + "=" + file.File, Problem: file.Problem}
@@ -53,7 +53,7 @@ func certificateError(err error) error {
 	return err
 }
 
-// explainStart names the flag behind an error of the cluster's start.
+// explainStart turns an error of cluster.Start into a SettingError, if a flag is the cause.
 func explainStart(err error, b *config.Broker) error {
 	switch {
 	case errors.Is(err, datadir.ErrLocked):

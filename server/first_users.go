@@ -14,13 +14,15 @@ import (
 )
 
 const (
-	// firstUsersTime is how long a broker leaves it to the controller to create the first users. The controller may have no file.
+	// firstUsersTime is how long a broker waits for the controller to create the initial users before it does so
+	// itself. The controller may not have the file.
 	firstUsersTime = 5 * time.Second
-	firstUsersSize = 1 << 20 // of the file
+	firstUsersSize = 1 << 20 // limit on the file size
 )
 
-// createFirstUsers creates the users of balsa.first.users.location, if the cluster has never had a user. When it returns nil, they can log in, unless the
-// cluster is being upgraded from a version without users: then they are created after the upgrade.
+// createFirstUsers creates the users in balsa.first.users.location, if the cluster has never had a user. They can log
+// in once it returns nil. If the cluster's feature level does not support users yet, they are created in the background
+// after the upgrade.
 func (s *Server) createFirstUsers(ctx context.Context, node *cluster.Node) error {
 	file := s.o.Config.FirstUsers()
 	if file == "" {
@@ -52,8 +54,8 @@ func (s *Server) createFirstUsersLater(ctx context.Context, node *cluster.Node, 
 }
 
 func (s *Server) createUsersOf(ctx context.Context, node *cluster.Node, file string) error {
-	patience := time.NewTimer(firstUsersTime)
-	defer patience.Stop()
+	timeout := time.NewTimer(firstUsersTime)
+	defer timeout.Stop()
 	for late := false; ; {
 		changed := node.Changed()
 		switch {
@@ -64,7 +66,7 @@ func (s *Server) createUsersOf(ctx context.Context, node *cluster.Node, file str
 		}
 		select {
 		case <-changed:
-		case <-patience.C:
+		case <-timeout.C:
 			late = true
 		case <-ctx.Done():
 			return context.Cause(ctx)

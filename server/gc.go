@@ -11,20 +11,20 @@ import (
 )
 
 const (
-	// gcStep is how often the pace of garbage collection is looked at.
+	// gcStep is how often the GC target is adjusted.
 	gcStep = time.Second
-	// quietSteps is after how many steps without records a broker counts as quiet.
+	// quietSteps is the number of steps without records after which a broker counts as idle.
 	quietSteps = 30
-	// quietPercent is the pace of a quiet broker.
+	// quietPercent is the GC percentage of an idle broker.
 	quietPercent = 20
 )
 
-// gcPercent is how much garbage may gather between two collections, in percent of what is in use.
+// gcPercent returns the value for debug.SetGCPercent.
 //
-// A broker with a thousand partitions uses little memory and has some 6,000 goroutines, whose stacks each collection reads. At Go's own 100
-// percent that held up one append in a hundred for 100 ms. So a broker that works collects the less often the more goroutines it has: 100 for a
-// small one, 400 where there are 4,000. A quiet broker makes little garbage and nobody waits for it: it collects early, and the runtime gives the
-// rest of its heap back to the system.
+// A broker with a thousand partitions has a small heap but about 6,000 goroutines, whose stacks every collection scans.
+// With Go's default of 100, that delayed 1 % of appends by 100 ms. A busy broker therefore collects less often the more
+// goroutines it has, up to 400 at 4,000 goroutines. An idle broker collects early, so that the runtime returns memory
+// to the system.
 func gcPercent(goroutines, quietFor int) int {
 	if quietFor >= quietSteps {
 		return quietPercent
@@ -32,7 +32,7 @@ func gcPercent(goroutines, quietFor int) int {
 	return min(max(100, goroutines/10), 400)
 }
 
-// paceGC sets the pace of garbage collection, within the memory limit, until ctx ends. GOGC in the environment is left alone.
+// paceGC adjusts the GC percentage until ctx ends. It does nothing if GOGC is set.
 func paceGC(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return
@@ -43,7 +43,7 @@ func paceGC(ctx context.Context) {
 		if quietFor++; !wake.Quiet() {
 			quietFor = 0
 		}
-		if p := gcPercent(runtime.NumGoroutine(), quietFor); p > now*5/4 || p < now*4/5 { // setting it stops everything for a moment
+		if p := gcPercent(runtime.NumGoroutine(), quietFor); p > now*5/4 || p < now*4/5 { // each change briefly stops the world
 			debug.SetGCPercent(p)
 			now = p
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/kafka"
 )
 
-// keepHistory adds a point to the broker's curves in every step, until the broker stops.
+// keepHistory records a sample for the console's charts at every step, until the broker stops.
 func (s *Server) keepHistory(n *cluster.Node) {
 	tick := time.NewTicker(api.HistoryStep)
 	defer tick.Stop()
@@ -27,7 +27,7 @@ func (s *Server) keepHistory(n *cluster.Node) {
 	}
 }
 
-// kafkaServer returns the Kafka front door, or nil before clients are served.
+// kafkaServer returns the Kafka server, or nil before clients are served.
 func (s *Server) kafkaServer() *kafka.Server {
 	select {
 	case <-s.kafkaStarted:
@@ -37,18 +37,18 @@ func (s *Server) kafkaServer() *kafka.Server {
 	}
 }
 
-// counters reads what the broker has counted since it started.
+// counters returns the broker's cumulative counters.
 func (s *Server) counters() admin.Counters {
-	c := admin.Counters{Broker: s.o.Config.NodeID(), At: time.Now(), Processor: processorTime(), Topics: map[string]admin.TopicCounters{}}
-	front := s.kafkaServer()
-	if front == nil {
+	c := admin.Counters{Broker: s.o.Config.NodeID(), At: time.Now(), Processor: cpuTime(), Topics: map[string]admin.TopicCounters{}}
+	server := s.kafkaServer()
+	if server == nil {
 		return c
 	}
-	c.Connections = front.Connections()
+	c.Connections = server.Connections()
 	if amqp := s.amqpClients(); amqp != nil {
 		c.Connections += amqp.ConnectionCount()
 	}
-	for _, t := range s.topicTraffic(front) {
+	for _, t := range s.topicTraffic(server) {
 		c.Topics[t.Topic] = admin.TopicCounters{RecordsIn: t.ProducedRecords, BytesIn: t.ProducedBytes, BytesOut: t.FetchedBytes}
 	}
 	img := s.image()
@@ -63,7 +63,7 @@ func (s *Server) counters() admin.Counters {
 	return c
 }
 
-// groupSamples compares the offsets of the groups that this broker coordinates with the ends of their partitions.
+// groupSamples computes the lag of the groups that this broker coordinates.
 func (s *Server) groupSamples(n *cluster.Node) []admin.GroupSample {
 	groups, logOf := s.groupLogs(n)
 	samples := make([]admin.GroupSample, 0, len(groups))
@@ -93,7 +93,7 @@ func (s *Server) groupSamples(n *cluster.Node) []admin.GroupSample {
 	return samples
 }
 
-// shareSamples asks the leaders how far the share groups are that this broker coordinates.
+// shareSamples queries the partition leaders for the lag of the share groups that this broker coordinates.
 func (s *Server) shareSamples() map[string][]admin.PartitionSample {
 	ctx, cancel := context.WithTimeout(s.ctx, trafficTime)
 	defer cancel()

@@ -12,22 +12,24 @@ import (
 	"github.com/balsa-broker/balsa/listener"
 )
 
-// LocalSocket is the name of the socket in a broker's data folder. It speaks Kafka's protocol. Whoever may open it may do everything, without a login.
+// LocalSocket is the name of the Unix socket in a broker's data directory. It speaks Kafka's protocol, and anyone who
+// can open it has all permissions without authentication.
 const LocalSocket = "balsa.sock"
 
-// maxSocketPath is how long the path of a socket may be on every system.
+// maxSocketPath is a socket path length that every system supports.
 const maxSocketPath = 100
 
-// listenLocal makes the local socket. The broker has locked its data folder, so a socket that is there belongs to a dead process, and is replaced.
+// listenLocal creates the local socket. The broker has locked its data directory, so an existing socket is stale and is
+// replaced.
 func listenLocal(dataDir string) (net.Listener, error) {
-	// The mode of a socket can only be set when others could open it already. So the socket is made in a folder of its own.
+	// A socket's mode can be set only after it is created, so create it in a private directory and then move it.
 	closed := filepath.Join(dataDir, ".socket")
 	if err := errors.Join(os.RemoveAll(closed), os.Mkdir(closed, 0o700)); err != nil {
 		return nil, err
 	}
 	defer func() { _ = os.RemoveAll(closed) }()
 	var l net.Listener
-	err := inShort(closed, func(dir string) (err error) {
+	err := withShortPath(closed, func(dir string) (err error) {
 		l, err = net.Listen("unix", filepath.Join(dir, LocalSocket))
 		return err
 	})
@@ -42,7 +44,7 @@ func listenLocal(dataDir string) (net.Listener, error) {
 	return &localListener{l, at}, nil
 }
 
-// localListener removes its socket in the end.
+// localListener removes its socket file on Close.
 type localListener struct {
 	net.Listener
 	path string
@@ -57,15 +59,15 @@ func (l *localListener) Close() error {
 
 // DialLocal connects to the local socket of a broker, which may have a longer path than the system allows for sockets.
 func DialLocal(ctx context.Context, socket string) (nc net.Conn, err error) {
-	err = inShort(filepath.Dir(socket), func(dir string) (err error) {
+	err = withShortPath(filepath.Dir(socket), func(dir string) (err error) {
 		nc, err = (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(dir, filepath.Base(socket)))
 		return err
 	})
 	return nc, err
 }
 
-// inShort calls f with a path of the folder that is short enough for a socket.
-func inShort(dir string, f func(dir string) error) error {
+// withShortPath calls f with a path to dir that is short enough for a socket.
+func withShortPath(dir string, f func(dir string) error) error {
 	if len(dir)+1+len(LocalSocket) <= maxSocketPath {
 		return f(dir)
 	}
@@ -76,7 +78,7 @@ func inShort(dir string, f func(dir string) error) error {
 	defer func() { _ = open.Close() }()
 	short := fmt.Sprintf("/proc/self/fd/%d", open.Fd())
 	if _, err := os.Stat(short); err != nil {
-		return fmt.Errorf("the path of the data folder is too long for a socket: it may have %d bytes", maxSocketPath-1-len(LocalSocket))
+		return fmt.Errorf("the path of the data directory is too long for a socket: the limit is %d bytes", maxSocketPath-1-len(LocalSocket))
 	}
 	return f(short)
 }
@@ -91,8 +93,9 @@ func (s *Server) serveLocal() {
 	s.ports = append(s.ports, s.listener.Listen(socket, listener.Local, s.kafka.Protocol()))
 }
 
-// closeDataDir keeps other accounts of the machine out of the data folder, which has the keys of users, if the configuration asks for any protection.
-func closeDataDir(c *config.Broker) error {
+// restrictDataDir makes the data directory private to its owner if any security is configured, because it holds the
+// users' credentials.
+func restrictDataDir(c *config.Broker) error {
 	if !c.Secured() {
 		return nil
 	}

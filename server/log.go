@@ -9,19 +9,19 @@ import (
 	"github.com/balsa-broker/balsa/internal/logtail"
 )
 
-// NewLogger returns the broker's logger, which writes to w in the configured format. The tail keeps its newest lines for the HTTP server.
-// Every line names the broker, because the logs of many are read together. The configured level is where the levels of all parts begin
-// (internal/loglevel); they can be changed while the broker runs.
+// NewLogger returns the broker's logger, which writes to w in the configured format, and a tail that keeps recent lines
+// for the HTTP API. Every line names the broker, because the logs of many brokers are read together. All components
+// start at the configured level (internal/loglevel).
 func NewLogger(b *config.Broker, w io.Writer) (*slog.Logger, *logtail.Tail) {
 	var level slog.Level
-	_ = level.UnmarshalText([]byte(b.LogLevel())) // the configuration has checked it
+	_ = level.UnmarshalText([]byte(b.LogLevel())) // already validated
 	levels := loglevel.New(level)
 	o := &slog.HandlerOptions{ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
 		if len(groups) > 0 {
 			return a
 		}
 		switch a.Key {
-		case "error": // one name for those who search
+		case "error": // one key makes searching easier
 			a.Key = "err"
 		case slog.LevelKey:
 			if l, ok := a.Value.Any().(slog.Level); ok && l < slog.LevelDebug {
@@ -42,10 +42,10 @@ func NewLogger(b *config.Broker, w io.Writer) (*slog.Logger, *logtail.Tail) {
 			logger.Warn("a part of a setting has no effect", "setting", e.Name, "err", e)
 			continue
 		}
-		logger.Warn("a setting is not usable any more, and its default counts", "setting", e.Name, "err", e)
+		logger.Warn("a setting is no longer valid, so its default applies", "setting", e.Name, "err", e)
 	}
 	for _, name := range b.Unused() {
-		logger.Info("a setting of Kafka's has no effect in Balsa", "setting", name)
+		logger.Info("a Kafka setting has no effect in Balsa", "setting", name)
 	}
 	return logger, tail
 }

@@ -5,17 +5,18 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/config"
 )
 
-// lookupTimeout bounds a look at the names of this machine.
+// lookupTimeout limits the name lookups.
 const lookupTimeout = 2 * time.Second
 
-// LoopbackNames returns a warning for each address for other brokers whose host name means loopback on this machine, though the broker listens
-// for others. Debian writes such a line into /etc/hosts: 127.0.1.1 HOSTNAME. Brokers on other machines would be told that address, and would
-// lose this broker again and again. lookup is net.DefaultResolver.LookupNetIP, or its double.
+// LoopbackNames returns a warning for each inter-broker address whose host name resolves to loopback on this machine.
+// Debian puts such a line into /etc/hosts: 127.0.1.1 HOSTNAME. Other brokers would receive that address and keep losing
+// contact with this one. lookup is net.DefaultResolver.LookupNetIP, except in tests.
 func LoopbackNames(ctx context.Context, b *config.Broker, lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)) (warnings []string) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -35,11 +36,7 @@ func LoopbackNames(ctx context.Context, b *config.Broker, lookup func(ctx contex
 		if err != nil || len(found) == 0 {
 			continue
 		}
-		loopback := true
-		for _, ip := range found {
-			loopback = loopback && ip.Unmap().IsLoopback()
-		}
-		if loopback {
+		if !slices.ContainsFunc(found, func(ip netip.Addr) bool { return !ip.Unmap().IsLoopback() }) {
 			warnings = append(warnings, fmt.Sprintf("--%s %s: on this machine %s is %s, which other machines cannot reach; "+
 				"change its line in /etc/hosts, or give an IP address", flag, address, host, found[0].Unmap()))
 		}

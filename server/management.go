@@ -14,7 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 )
 
-// serveManagement makes the management API answer, once there are queues.
+// serveManagement enables the management API. The queue service must have started.
 func (s *Server) serveManagement(node *cluster.Node) {
 	h := management.New(management.Options{
 		Node: node, Queues: s.queues, Version: s.o.Version, Guard: s.guard, Logger: s.o.Logger,
@@ -32,7 +32,7 @@ func (s *Server) serveManagement(node *cluster.Node) {
 	s.management.Store(&h)
 }
 
-// otherListeners lists the ports for AMQP alone and for HTTP, as the management API describes them.
+// otherListeners lists the AMQP-only ports and the HTTP port for the management API.
 func (s *Server) otherListeners() (list []management.Listener) {
 	add := func(plain, secure string, encrypted bool, address string) {
 		l := management.Listener{Protocol: plain}

@@ -2,7 +2,7 @@ package server
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// processMetrics are those of the process as a whole.
+// processMetrics returns the metrics of the process as a whole.
 func processMetrics(o *Options, ready func() error) []prometheus.Collector {
 	messages := func(level string, count func() uint64) prometheus.Collector {
 		return prometheus.NewCounterFunc(prometheus.CounterOpts{
@@ -14,7 +14,7 @@ func processMetrics(o *Options, ready func() error) []prometheus.Collector {
 			Name: "balsa_build_info", Help: "Always 1; the version is a label.", ConstLabels: prometheus.Labels{"version": o.Version, "commit": o.Commit},
 		}, func() float64 { return 1 }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "balsa_broker_ready", Help: "1 while the broker serves clients, as /readyz says.",
+			Name: "balsa_broker_ready", Help: "1 if /readyz reports the broker as ready, and otherwise 0.",
 		}, func() float64 {
 			if ready() != nil {
 				return 0

@@ -12,18 +12,18 @@ import (
 )
 
 const (
-	// MemoryLimit is what the Go runtime keeps a broker's memory under, unless GOMEMLIMIT or --memory-limit say otherwise. A broker
-	// promises to stay below 512 MiB resident. The rest is for what the runtime does not count: the binary's own pages, the mapped
-	// votes file, and the overshoot of a burst.
+	// MemoryLimit is the Go runtime's soft memory limit, unless GOMEMLIMIT or --memory-limit sets another. A broker
+	// aims to stay below 512 MiB resident. The difference covers what the runtime does not count: the binary's pages,
+	// the mapped votes file and the overshoot of a burst.
 	MemoryLimit = 384 << 20
-	// fewFiles is the limit on open files below which a broker complains: each partition holds a few.
+	// fewFiles is the open-file limit below which a broker warns. Each partition keeps a few files open.
 	fewFiles = 4096
 	// tooFewFiles is the limit below which it refuses to start.
 	tooFewFiles = 256
 )
 
-// PrepareProcess sets what belongs to the process and not to one of its brokers: open files, memory, timers. The memory limit is in bytes;
-// 0 leaves the runtime's own. The process's timers and garbage collection are looked after until ctx ends.
+// PrepareProcess configures what all brokers in a process share: the open-file limit, memory and timers. memoryLimit is
+// in bytes; 0 keeps the runtime's. It keeps tuning the timers and garbage collection until ctx ends.
 func PrepareProcess(ctx context.Context, logger *slog.Logger, memoryLimit int64) error {
 	go wake.Gather(ctx)
 	go paceGC(ctx)
@@ -42,7 +42,8 @@ func PrepareProcess(ctx context.Context, logger *slog.Logger, memoryLimit int64)
 	return nil
 }
 
-// checkDataDir makes the data folder and tries to write there, so that a wrong --data-dir is one clear line.
+// checkDataDir creates the data directory and tests that it is writable, so that a wrong --data-dir gives one clear
+// error.
 func checkDataDir(dir string) error {
 	fail := func(err error) error {
 		if pe, ok := errors.AsType[*fs.PathError](err); ok {

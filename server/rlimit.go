@@ -4,7 +4,7 @@ package server
 
 import "golang.org/x/sys/unix"
 
-// raiseFileLimit raises the soft limit on open files to the hard one and returns what is in force.
+// raiseFileLimit raises the soft limit on open files to the hard limit and returns the resulting limit.
 func raiseFileLimit() (uint64, error) {
 	var l unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &l); err != nil {
@@ -16,7 +16,7 @@ func raiseFileLimit() (uint64, error) {
 		if unix.Setrlimit(unix.RLIMIT_NOFILE, &raised) == nil {
 			return raised.Cur, nil
 		}
-		// Some systems have a hard limit of "infinity" that the kernel's own bound contradicts.
+		// Some systems report an infinite hard limit, but the kernel enforces a lower one.
 		raised.Cur = 10240
 		if raised.Cur > l.Cur && unix.Setrlimit(unix.RLIMIT_NOFILE, &raised) == nil {
 			return raised.Cur, nil

@@ -2,5 +2,5 @@
 
 package server
 
-// raiseFileLimit: there is no limit to raise here.
+// raiseFileLimit reports a high limit, because this system has none to raise.
 func raiseFileLimit() (uint64, error) { return 1 << 24, nil }

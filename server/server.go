@@ -1,4 +1,5 @@
-// Package server puts a broker together: the cluster's node, the coordinators, the Kafka front door and the HTTP server.
+// Package server assembles a broker from the cluster node, the coordinators, the queue services, and the Kafka, AMQP
+// and HTTP servers.
 package server
 
 import (
@@ -36,24 +37,24 @@ import (
 )
 
 const (
-	// stopTimeout bounds the graceful stop: leaderships handed over, requests answered, logs closed.
+	// stopTimeout limits a graceful stop, which hands over leaderships, finishes requests and closes the logs.
 	stopTimeout = 30 * time.Second
-	// drainTimeout is the part of it for requests that are still being answered.
+	// drainTimeout is the part of stopTimeout for finishing requests.
 	drainTimeout = 3 * time.Second
-	// readyPoll is how often a starting broker looks whether it is ready.
+	// readyPoll is how often a starting broker checks whether it is ready.
 	readyPoll = 10 * time.Millisecond
 )
 
 // Options of a Server.
 type Options struct {
-	// Config is the broker's own configuration: file, environment and flags. Nil: the defaults.
+	// Config is the static configuration from the file, environment and flags. If it is nil, the defaults apply.
 	Config *config.Broker
-	// Logger and Tail are those of NewLogger. Nil: nothing is logged.
+	// Logger and Tail come from NewLogger. If they are nil, nothing is logged.
 	Logger *slog.Logger
 	Tail   *logtail.Tail
 	// Pprof serves Go's profiles over HTTP.
 	Pprof bool
-	// Version and Commit are those of the build.
+	// Version and Commit identify the build.
 	Version, Commit string
 }
 
@@ -79,22 +80,22 @@ type Server struct {
 	cancel       context.CancelFunc
 	kafkaStarted chan struct{} // closed when clients are served
 	stopping     atomic.Bool
-	failed       chan error // gets the error that ends the broker by itself
+	failed       chan error // receives the error if the broker fails
 
-	mu    sync.Mutex // guards the front doors while they are started and stopped
+	mu    sync.Mutex // guards the fields below
 	kafka *kafka.Server
 	amqp  *amqp.Server
 	ports []*listener.Port
-	// amqpSockets are those of the ports that serve AMQP alone.
+	// amqpSockets are the sockets of the AMQP-only ports.
 	amqpSockets []namedSocket
 }
 
-// Start starts a broker and returns before it is ready. HTTP comes first, so that the broker can be watched while it starts. Then comes the
-// cluster's node and, once that is ready, the Kafka front door. Until then the system refuses clients, and they go to another broker at once:
-// a broker that does not know the metadata yet would tell them that their topics do not exist.
+// Start starts a broker and returns before it is ready. HTTP starts first, so that the startup can be monitored. The
+// cluster node follows, and the client listeners open once it is ready. Until then, connections are refused and clients
+// try another broker. A broker without current metadata would tell them that their topics do not exist.
 //
-// All ports are tried before anything else, so that a taken one is reported at once. Errors that the user can mend in the configuration are a
-// *SettingError.
+// All ports are tested first, so that a port in use is reported immediately. An error that the user can fix in the
+// configuration is a *SettingError.
 func Start(ctx context.Context, o Options) (_ *Server, err error) {
 	if o.Config == nil {
 		o.Config = config.Default()
@@ -112,8 +113,8 @@ func Start(ctx context.Context, o Options) (_ *Server, err error) {
 	if err := checkDataDir(o.Config.DataDir()); err != nil {
 		return nil, err
 	}
-	if err := closeDataDir(o.Config); err != nil {
-		o.Logger.Warn("other accounts of this machine may read the data folder, which has the keys of users", "err", err)
+	if err := restrictDataDir(o.Config); err != nil {
+		o.Logger.Warn("other accounts of this machine may read the data directory, which holds the users' credentials", "err", err)
 	}
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	s.guard = auth.New(auth.Options{Config: s.config, Image: s.image, AwaitLease: s.awaitLease, Logger: o.Logger})
@@ -126,7 +127,7 @@ func Start(ctx context.Context, o Options) (_ *Server, err error) {
 			_ = s.Stop()
 		}
 	}()
-	go func() { // a name server that is silent does not hold up the start
+	go func() { // an unresponsive name server must not delay the start
 		for _, warning := range LoopbackNames(s.ctx, o.Config, net.DefaultResolver.LookupNetIP) {
 			o.Logger.Warn("other brokers will not reach this one", "err", warning)
 		}
@@ -160,8 +161,8 @@ func Start(ctx context.Context, o Options) (_ *Server, err error) {
 	return s, nil
 }
 
-// tryListeners opens and closes each listener's port. It returns the listeners with the ports that the system chose for port 0, and the
-// addresses that clients are told.
+// tryListeners checks that each listener's port can be opened. It returns the listeners with port 0 replaced by the
+// system's choice, and their advertised addresses.
 func tryListeners(kafka []Listener) (listeners []Listener, advertised []meta.Listener, err error) {
 	listeners = slices.Clone(kafka)
 	for i, l := range listeners {
@@ -180,7 +181,7 @@ func tryListeners(kafka []Listener) (listeners []Listener, advertised []meta.Lis
 	return listeners, advertised, nil
 }
 
-// startNode starts the cluster's node with the coordinators on it.
+// startNode starts the cluster node and the state machines that run on it.
 func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) error {
 	b := s.o.Config
 	s.txn = txn.New(txn.Options{Config: s.config, Logger: s.o.Logger, Registerer: s.registry})
@@ -224,7 +225,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 	return nil
 }
 
-// config returns the configuration in force: that of the node, which follows the cluster's changes, once there is one.
+// config returns the current configuration, which includes dynamic settings once the node has started.
 func (s *Server) config() *config.Broker {
 	if n := s.node.Load(); n != nil {
 		return n.Config()
@@ -240,7 +241,8 @@ func (s *Server) image() *meta.Image {
 	return noMetadata
 }
 
-// awaitLease waits until the broker's metadata is current. Only HTTP is served before that has been so once, and it shows how the start proceeds.
+// awaitLease waits until the broker's metadata is current. During startup it returns immediately, so that HTTP can show
+// the progress.
 func (s *Server) awaitLease(ctx context.Context) error {
 	select {
 	case <-s.kafkaStarted:
@@ -252,8 +254,8 @@ func (s *Server) awaitLease(ctx context.Context) error {
 
 var noMetadata = meta.NewImage()
 
-// serveClients opens the listeners for clients as soon as the node serves. It does not wait for all replicas to be open, because those that are
-// open may lead.
+// serveClients opens the client listeners as soon as the node can serve. It does not wait until all replicas are open,
+// because those already open may be leaders.
 func (s *Server) serveClients(addresses []Listener) (err error) {
 	node := s.node.Load()
 	tick := time.NewTicker(readyPoll)
@@ -315,7 +317,7 @@ func (s *Server) fail(err error) {
 	}
 }
 
-// Failed gets the error with which the broker ended by itself. The caller still has to call Stop.
+// Failed delivers the error if the broker fails. The caller must still call Stop.
 func (s *Server) Failed() <-chan error { return s.failed }
 
 // Done is closed when the broker begins to stop.
@@ -324,7 +326,7 @@ func (s *Server) Done() <-chan struct{} { return s.ctx.Done() }
 // HTTPAddress is where the HTTP server listens; empty if there is none.
 func (s *Server) HTTPAddress() string { return s.httpAt }
 
-// GossipAddress is the address by which another broker joins this one.
+// GossipAddress returns the address at which other brokers can join this one.
 func (s *Server) GossipAddress() string {
 	_, gossip := s.node.Load().Addresses()
 	return gossip
@@ -350,7 +352,7 @@ func (s *Server) Ready() error {
 	}
 }
 
-// offered is Ready as load balancers should see it: a drained broker works, but should get no more clients.
+// offered is Ready for load balancers. A drained broker still works, but should get no new clients.
 func (s *Server) offered() error {
 	err := s.Ready()
 	if id := s.o.Config.NodeID(); err == nil && s.node.Load().Image().Draining(id) {
@@ -375,8 +377,8 @@ func (s *Server) WaitReady(ctx context.Context) error {
 	return nil
 }
 
-// Stop ends the broker gracefully: it hands its leaderships over while its clients are still served, answers the requests that have arrived,
-// closes the logs cleanly, and leaves the cluster. It takes stopTimeout at most.
+// Stop shuts the broker down gracefully within stopTimeout. It hands over its leaderships while still serving clients,
+// finishes the requests that have arrived, closes the logs and leaves the cluster.
 func (s *Server) Stop() error {
 	s.stopping.Store(true)
 	s.cancel()
@@ -403,8 +405,6 @@ func (s *Server) Stop() error {
 	}
 	if node != nil {
 		s.queues.Close()
-	}
-	if node != nil {
 		errs = append(errs, node.Close(ctx))
 	}
 	if s.shares != nil {

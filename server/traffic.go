@@ -14,21 +14,21 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// Traffic is what passed through one broker since it started, and the groups that it coordinates. Who wants rates asks twice.
+// Traffic holds a broker's cumulative counters and the groups that it coordinates. To compute rates, request it twice.
 type Traffic struct {
 	Broker       int32                `json:"broker"`
-	UptimeMillis int64                `json:"uptime_ms"` // falls when the broker is restarted, and the counters with it
+	UptimeMillis int64                `json:"uptime_ms"` // resets with the counters at a restart
 	Topics       []kafka.TopicTraffic `json:"topics"`
 	Groups       []GroupTraffic       `json:"groups"`
-	Queues       []queue.Report       `json:"queues,omitempty"` // that this broker leads
+	Queues       []queue.Report       `json:"queues,omitempty"` // the queues that this broker leads
 }
 
-// GroupTraffic is how far a consumer group is, over all of its partitions.
+// GroupTraffic is a consumer group's progress, summed over its partitions.
 type GroupTraffic struct {
 	Group     string `json:"group"`
 	Members   int    `json:"members"`
-	Committed int64  `json:"committed_offsets"` // their sum
-	Lag       int64  `json:"lag"`               // of the partitions whose leaders answer
+	Committed int64  `json:"committed_offsets"` // sum of the committed offsets
+	Lag       int64  `json:"lag"`               // only of partitions whose leaders responded
 }
 
 // trafficTime bounds the wait for the leaders of the groups' partitions.
@@ -60,9 +60,9 @@ func (s *Server) traffic(n *cluster.Node) *Traffic {
 }
 
 // topicTraffic adds up the traffic of all protocols, sorted by topic.
-func (s *Server) topicTraffic(front *kafka.Server) []kafka.TopicTraffic {
+func (s *Server) topicTraffic(server *kafka.Server) []kafka.TopicTraffic {
 	byName := map[string]kafka.TopicTraffic{}
-	for _, t := range front.Traffic() {
+	for _, t := range server.Traffic() {
 		byName[t.Topic] = t
 	}
 	for _, v := range s.queues.Volumes() {
@@ -78,8 +78,8 @@ func (s *Server) topicTraffic(front *kafka.Server) []kafka.TopicTraffic {
 	return list
 }
 
-// groupLogs returns the groups that this broker coordinates, and asks the leaders of their partitions where the logs begin and end. logOf returns nil
-// for a partition whose leader did not answer, and false for one that does not exist.
+// groupLogs returns the groups that this broker coordinates, and queries the leaders of their partitions for the log
+// offsets. logOf returns nil if a partition's leader did not respond, and false if the partition does not exist.
 func (s *Server) groupLogs(n *cluster.Node) (_ []group.Committed, logOf func(group.Partition) (*cluster.Offsets, bool)) {
 	ctx, cancel := context.WithTimeout(s.ctx, trafficTime)
 	defer cancel()
