@@ -11,13 +11,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/queue"
 )
@@ -53,11 +53,9 @@ func startAtLevel(t *testing.T, guard *auth.Guard, level int16) (*httptest.Serve
 	}
 	queues.Start(n)
 	t.Cleanup(func() { n.Kill(); queues.Close() })
-	for end := time.Now().Add(time.Minute); n.Ready() != nil || n.Image().Feature(meta.FeatureBalsa) < meta.QueuesLevel; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("no cluster: ", n.Ready())
-		}
-	}
+	testkit.Until(t, "the cluster", func() bool {
+		return n.Ready() == nil && n.Image().Feature(meta.FeatureBalsa) >= meta.QueuesLevel
+	})
 	clients := []Connection{{
 		Name: "127.0.0.1:4000 -> 127.0.0.1:5672", Node: "balsa@1", VHost: "/", User: "guest", ClientProperties: map[string]any{"connection_name": "mine"},
 		Channels: 1, ChannelDetails: []Channel{{Number: 1, Consumers: 2, Consuming: []Consumer{{Tag: "a", Queue: "q", Prefetch: 5}, {Tag: "b", Queue: "orders"}}}},

@@ -20,7 +20,7 @@ func TestFindAndTrace(t *testing.T) {
 		{reader, find + "?until=1", "", 200, `"messages":[]`},
 		{reader, find + "?message_id=m1", "", 400, "no parameter"},
 		{reader, find + "?count=1001", "", 400, "count must be a number from 1 to 1000"},
-		{reader, find + "?since=yesterday", "", 400, "since is a number"},
+		{reader, find + "?since=yesterday", "", 400, "since must be a number"},
 		{reader, find + "?cursor=x", "", 400, "cursor"},
 		{reader, trace + "?count=101", "", 400, "count must be a number from 1 to 100"},
 		{reader, trace + "?offset=0", "", 200, `"event":"dead","reason":"rejected"`},

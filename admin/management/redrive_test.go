@@ -4,9 +4,9 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/balsa-broker/balsa/auth/authtest"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // step is a request of a client with some rights, and what it gets. want is a part of the answer.
@@ -43,16 +43,12 @@ func withLetter(t *testing.T, rights *authtest.Rights) (server string) {
 			t.Fatal(r, status, body)
 		}
 	}
-	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
+	testkit.Until(t, "a dead-lettered message", func() bool {
 		_, dead := ask(t, server, http.MethodGet, "/api/queues/%2F/dead", "")
 		_, work := ask(t, server, http.MethodGet, "/api/queues/%2F/work", "")
-		if strings.Contains(dead, `"messages":1`) && strings.Contains(work, `"messages":0`) {
-			return server
-		}
-		if time.Now().After(end) {
-			t.Fatal("no dead letter: ", dead, work)
-		}
-	}
+		return strings.Contains(dead, `"messages":1`) && strings.Contains(work, `"messages":0`)
+	})
+	return server
 }
 
 // A redrive needs Read on the dead letters and Write on each target. A request that is not understood moves nothing.

@@ -1,11 +1,12 @@
 package management
 
 import (
+	"fmt"
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
@@ -127,13 +128,10 @@ func TestDelayedMessagesAreNotReady(t *testing.T) {
 // eventually repeats a request until its answer contains want.
 func eventually(t *testing.T, server *httptest.Server, text, want string) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
-		_, body := request(t, server, text)
-		if contains(decoded(body), decoded([]byte(want))) {
-			return
+	testkit.UntilOK(t, text, func() error {
+		if _, body := request(t, server, text); !contains(decoded(body), decoded([]byte(want))) {
+			return fmt.Errorf("got %s, want %s", body, want)
 		}
-		if time.Now().After(end) {
-			t.Fatalf("%s\n got %s\nwant %s", text, body, want)
-		}
-	}
+		return nil
+	})
 }
