@@ -12,14 +12,14 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// ChangeHeader must be "yes" in a POST to /v1/console. A web page of another site cannot make a browser send it.
+// ChangeHeader must be "yes" in a POST to /v1/console. A page of another site cannot make a browser send it.
 const ChangeHeader = "X-Balsa-Console"
 
-// identify finds the visitor: by the cookie of a session, or as on all other paths of the port.
+// identify authenticates the visitor by the session cookie, or else in the same way as all other routes of the port.
 func (v *visit) identify() (err error) {
 	if cookie, err := v.r.Cookie(v.c.cookieName()); err == nil && v.r.Header.Get("Authorization") == "" {
 		if v.session = v.c.sessions.find(cookie.Value, time.Now()); v.session != nil {
-			v.id = auth.Identity{Principal: v.session.principal, Host: auth.NormalHost(hostOf(v.r.RemoteAddr))}
+			v.id = auth.Identity{Principal: v.session.principal, Host: auth.NormalHost(auth.HostName(v.r.RemoteAddr))}
 			return nil
 		}
 	}
@@ -27,12 +27,10 @@ func (v *visit) identify() (err error) {
 	return err
 }
 
-func hostOf(address string) string { return auth.HostName(address) }
-func isLoopback(host string) bool  { return auth.IsLoopback(host) }
-
 func (v *visit) anonymous() bool { return v.id.Principal == auth.Anonymous }
 
-// mayRead returns an error if the console shows this visitor no records. The broker checks the visitor's rights besides.
+// mayRead returns an error if the console must not show records to this visitor. The broker also checks the visitor's
+// ACLs.
 func (v *visit) mayRead() error {
 	return asForbidden(v.c.o.Security.Guard.AdmitHTTP(v.r, v.id, auth.Browsers))
 }
@@ -46,10 +44,10 @@ func asForbidden(err error) error {
 	return forbidden("%v", err)
 }
 
-// mayChange returns an error if the console changes nothing for this visitor.
+// mayChange returns an error if the console must not make changes for this visitor.
 func (v *visit) mayChange() error { return cmp.Or(v.mayRead(), v.checkHost()) }
 
-// token is what a form must bring along. Another site can neither read nor guess it. It ends with the session, or with the process.
+// token returns the CSRF token that a form must submit. It is valid until the session ends or the broker restarts.
 func (v *visit) token() string {
 	if !v.c.o.Security.Guard.IsOwnHost(v.r) {
 		return ""

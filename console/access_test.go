@@ -19,6 +19,7 @@ import (
 
 	"github.com/balsa-broker/balsa/console"
 	"github.com/balsa-broker/balsa/internal/certs"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 const messagesPath = "/console/messages?topic=orders"
@@ -112,10 +113,10 @@ func TestAnonymousVisitorsSeeRecordsOnlyWhereAllowed(t *testing.T) {
 // startSecured runs a broker with a login on its HTTP port, rights, and the user shop, who has none.
 func startSecured(t *testing.T, set ...string) *testBroker {
 	ca, err := certs.NewAuthority("test", time.Now().Add(-time.Hour), time.Now().Add(2*time.Hour))
-	must(t, err)
+	testkit.Must(t, err)
 	keystore := filepath.Join(t.TempDir(), "broker.pem")
 	pair, err := ca.Issue(pkix.Name{CommonName: "broker"}, []string{"127.0.0.1"}, time.Now().Add(-time.Hour), time.Now().Add(time.Hour))
-	must(t, errors.Join(err, os.WriteFile(keystore, pair, 0o600)))
+	testkit.Must(t, errors.Join(err, os.WriteFile(keystore, pair, 0o600)))
 	b := start(t, append(set, "balsa.http.security", "login", "ssl.keystore.location", keystore, "connection.failed.authentication.delay.ms", "0",
 		"authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")...)
 	roots := x509.NewCertPool()
@@ -123,7 +124,7 @@ func startSecured(t *testing.T, set ...string) *testBroker {
 	roots.AppendCertsFromPEM(certificate)
 	b.root, b.http.Transport = "https://"+b.server.HTTPAddress(), &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
 	answers, err := kadm.NewClient(b.kafka).AlterUserSCRAMs(t.Context(), nil, []kadm.UpsertSCRAM{{User: "shop", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "right"}})
-	must(t, errors.Join(err, answers.Error()))
+	testkit.Must(t, errors.Join(err, answers.Error()))
 	return b
 }
 
@@ -173,7 +174,7 @@ func TestLoginAndItsEnds(t *testing.T) {
 	events = other.open("GET", "/console/live/topics", "")
 	defer events.Body.Close()
 	_, err = kadm.NewClient(b.kafka).AlterUserSCRAMs(t.Context(), []kadm.DeleteSCRAM{{User: "shop", Mechanism: kadm.ScramSha256}}, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	_, _ = io.Copy(io.Discard, events.Body) // it ends with the session
 	b.expect("after the user was deleted", other.send("GET", page, ""), http.StatusSeeOther, "login")
 }
@@ -217,7 +218,7 @@ func TestRightsAreThoseOfClients(t *testing.T) {
 	tryAll("no right")
 	allow := func(acl *kadm.ACLBuilder, op kadm.ACLOperation) {
 		_, err := kadm.NewClient(b.kafka).CreateACLs(t.Context(), acl.Allow("User:shop").AllowHosts("127.0.0.1").Operations(op).ResourcePatternType(kadm.ACLPatternLiteral))
-		must(t, err)
+		testkit.Must(t, err)
 	}
 	allow(kadm.NewACLs().Topics("orders", "jobs").Groups("billing"), kadm.OpDescribe)
 	b.expect("the group", shop.send("GET", "/v1/console/group?group=billing", ""), http.StatusOK, `"lag":2`)

@@ -18,21 +18,22 @@ import (
 const (
 	maxFieldBytes = 4 << 10
 	maxAreaBytes  = 1 << 20
-	maxFormBytes  = 8 << 20 // areas grow when they are encoded
+	maxFormBytes  = 8 << 20 // larger, because form encoding expands text areas
 	actionTime    = time.Minute
 	maxPreview    = 200 // rows
 )
 
-// action is something that the console changes. A browser fills in its form, is shown the change, and confirms it.
+// action is a change that the console can make. The user fills in its form, sees a preview, and confirms it.
 type action struct {
 	name    string
-	section string // of the navigation
-	list    string // the page to which Cancel leads; empty: that of the section
+	section string // the section of the navigation bar
+	list    string // the target of Cancel; by default the section's page
 	title   string
-	verb    string // on the button that confirms it
-	danger  bool   // it loses data, or is hard to undo
+	verb    string // the label of the confirmation button
+	danger  bool   // the action loses data or is hard to undo
 	fields  []field
-	// prepare checks the input and says what would happen. It changes nothing. It may make values exact: a time that means "an hour ago".
+	// prepare validates the input and describes what would happen, without changing anything. It may replace relative
+	// values in the input, such as "an hour ago", by absolute ones.
 	prepare func(v *visit, in url.Values) (*Change, error)
 }
 
@@ -40,28 +41,28 @@ type action struct {
 type field struct {
 	name, label, help string
 	kind              fieldKind
-	choices           []string // if there are any, the value is one of them; without a value the first counts
-	descending        []string // of the parameter sort: the choices that start with the largest value
+	choices           []string // the allowed values, if any; the first is the default
+	descending        []string // for the parameter sort: the choices that sort in descending order
 	required          bool
 }
 
 type fieldKind string
 
 const (
-	area  fieldKind = "area"  // several lines
-	fixed fieldKind = "fixed" // the page before has chosen it
-	// secret is a password. It is asked for together with the confirmation, so that no page and no address ever contains it.
+	area  fieldKind = "area"  // a multi-line text area
+	fixed fieldKind = "fixed" // not editable; set by the previous page
+	// secret is a password. It is entered on the confirmation page, so that no page or URL ever contains it.
 	secret fieldKind = "secret"
 )
 
 // Change is what an action would do, or has done.
 type Change struct {
-	Says    string     `json:"says"`    // the log has this sentence, so it has no content of records
-	Command string     `json:"command"` // does the same in a shell
+	Says    string     `json:"says"`    // is also logged, so it must not contain record data
+	Command string     `json:"command"` // the equivalent shell command
 	Columns []string   `json:"columns,omitempty"`
-	Rows    [][]string `json:"rows,omitempty"` // the first 200
+	Rows    [][]string `json:"rows,omitempty"` // at most maxPreview
 	More    int        `json:"more_rows,omitempty"`
-	Done    string     `json:"done,omitempty"` // the outcome; empty: this is a preview
+	Done    string     `json:"done,omitempty"` // the outcome; empty in a preview
 
 	back string // the page that shows the effect
 	do   func() (done string, err error)
@@ -86,7 +87,7 @@ func actions() []*action {
 	)
 }
 
-// checkFields checks what is required, the choices and the sizes.
+// checkFields checks required fields, allowed values and sizes.
 func checkFields(fields []field, in url.Values) error {
 	for _, f := range fields {
 		value, limit := in.Get(f.name), maxFieldBytes
@@ -105,8 +106,8 @@ func checkFields(fields []field, in url.Values) error {
 	return nil
 }
 
-// carryOut prepares the action, and with do carries it out. The log gets a line in that case, whatever the outcome.
-func (a *action) carryOut(v *visit, in url.Values, do bool) (c *Change, err error) {
+// execute prepares the action and, if do is true, applies it. An applied action is logged whether it succeeds or fails.
+func (a *action) execute(v *visit, in url.Values, do bool) (c *Change, err error) {
 	if err := checkFields(a.fields, in); err != nil {
 		return nil, err
 	}
@@ -132,7 +133,7 @@ func (a *action) carryOut(v *visit, in url.Values, do bool) (c *Change, err erro
 	return c, err
 }
 
-// serveJSON takes the fields as an object of strings.
+// serveJSON runs the action with a JSON object of strings as its input.
 func (a *action) serveJSON(w http.ResponseWriter, v *visit) error {
 	if err := v.mayChange(); err != nil {
 		return err
@@ -142,11 +143,11 @@ func (a *action) serveJSON(w http.ResponseWriter, v *visit) error {
 	}
 	var body map[string]string
 	if err := json.NewDecoder(http.MaxBytesReader(w, v.r.Body, maxFormBytes)).Decode(&body); err != nil && !errors.Is(err, io.EOF) {
-		return operations.Invalid("the body is an object of JSON whose values are strings: %v", err)
+		return operations.Invalid("the body must be a JSON object whose values are strings: %v", err)
 	}
 	in := url.Values{}
 	for name, value := range body {
-		if !slices.ContainsFunc(a.fields, func(f field) bool { return f.name == name }) { // a misspelt field could widen the change
+		if !slices.ContainsFunc(a.fields, func(f field) bool { return f.name == name }) { // a misspelled field could widen the change
 			return operations.Invalid("there is no field %q", name)
 		}
 		in.Set(name, value)
@@ -155,7 +156,7 @@ func (a *action) serveJSON(w http.ResponseWriter, v *visit) error {
 	if v.query.Has("preview") && preview != "true" && preview != "false" {
 		return operations.Invalid("preview is true or false")
 	}
-	c, err := a.carryOut(v, in, preview != "true")
+	c, err := a.execute(v, in, preview != "true")
 	if err == nil {
 		writeJSON(w, http.StatusOK, c)
 	}

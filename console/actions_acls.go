@@ -95,7 +95,7 @@ func aclFlags(a api.ACL) []string {
 	return flags
 }
 
-// aclText is the end of a sentence about rules that differ only in their operations.
+// aclText describes the user, operations and resource of rules that differ only in their operations.
 func aclText(a api.ACL, operationNames string) string {
 	who, what := "the user "+words.Name(a.User), "the "+a.Resource+" "+words.Name(a.Name)
 	if a.User == "*" {

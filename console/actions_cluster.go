@@ -25,7 +25,7 @@ func clusterActions() []*action {
 	return []*action{
 		{
 			name: "drain", section: section, title: "Drain a broker", verb: "Drain", fields: ofBroker,
-			prepare: onBroker(api.Drain, "Drain broker %d. It hands its leaderships to other brokers, and keeps its replicas.", "cluster drain"),
+			prepare: onBroker(api.Drain, "Drain broker %d. It transfers the leadership of its partitions to other brokers, and keeps its replicas.", "cluster drain"),
 		},
 		{
 			name: "undrain", section: section, title: "Undrain a broker", verb: "Undrain", fields: ofBroker,
@@ -34,11 +34,11 @@ func clusterActions() []*action {
 		{
 			name: "decommission", section: section, title: "Decommission a broker", verb: "Decommission", danger: true, fields: ofBroker,
 			prepare: onBroker(api.Decommission,
-				"Move all replicas away from broker %d, and take it out of the cluster. Its data folder is not let in again.", "cluster decommission"),
+				"Move all replicas away from broker %d, and remove it from the cluster. Its data directory cannot rejoin.", "cluster decommission"),
 		},
 		{
 			name: "cancel-decommission", section: section, title: "Cancel a decommission", verb: "Let it stay", fields: ofBroker,
-			prepare: onBroker(api.CancelDecommission, "Let broker %d stay. Moves under way go back, and what has moved stays.", "cluster decommission", "--cancel"),
+			prepare: onBroker(api.CancelDecommission, "Let broker %d stay. Moves in progress are cancelled. Replicas that have already moved stay where they are.", "cluster decommission", "--cancel"),
 		},
 		{
 			name: "reassign", section: section, title: "Move partitions", verb: "Move", prepare: reassign,
@@ -59,7 +59,7 @@ func clusterActions() []*action {
 	}
 }
 
-// onBroker returns an action that is a route below /v1/brokers.
+// onBroker returns the prepare function for an action on a broker.
 func onBroker(action api.BrokerAction, says, verb string, flags ...string) func(*visit, url.Values) (*Change, error) {
 	return func(v *visit, in url.Values) (*Change, error) {
 		id, err := number(in, "broker", -1, 0, math.MaxInt32)
@@ -93,7 +93,7 @@ func rateOf(in url.Values) (int64, error) {
 	return 0, nil
 }
 
-// reassign moves partitions. Without brokers it cancels their moves.
+// reassign moves partitions. If the input names no brokers, it cancels their reassignments.
 func reassign(v *visit, in url.Values) (*Change, error) {
 	which := strings.TrimSpace(in.Get("partitions"))
 	nodes, err := operations.NodeIDs("to", in.Get("to"))
@@ -133,7 +133,7 @@ func reassign(v *visit, in url.Values) (*Change, error) {
 
 func removeThrottle(v *visit, _ url.Values) (*Change, error) {
 	return &Change{
-		Says: "Remove the throttle of all topics and brokers. Moves under way go on at full speed.", back: link("operations"),
+		Says: "Remove the throttle of all topics and brokers. Moves in progress continue at full speed.", back: link("operations"),
 		Command: v.command("partition reassign", nil, "--remove-throttle"),
 		do: func() (string, error) {
 			_, _, err := operations.RemoveThrottle(v.ctx, v.adm)
@@ -142,7 +142,8 @@ func removeThrottle(v *visit, _ url.Values) (*Change, error) {
 	}, nil
 }
 
-// mayRebalance checks the right that reassignments need. The brokers check each of them too, but only after the action has answered.
+// mayRebalance checks the permission that reassignments need. The brokers also check it for each move, but only after
+// the action has returned.
 func (v *visit) mayRebalance() error {
 	guard := v.c.o.Security.Guard
 	if guard.Checks(v.id) && !guard.Check(v.id, "console rebalance", kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster, auth.ClusterName) {
@@ -169,7 +170,7 @@ func rebalance(v *visit, in url.Values) (*Change, error) {
 		Says:    "Rebalance the cluster: " + cmp.Or(operations.CostText(p.Moves), "no replica has to move") + ". In the end the preferred replicas lead.",
 		Command: v.command("cluster rebalance", nil, append(flags, "--wait")...), back: link("operations"), Columns: []string{"Partition", "From", "To", "Copies"},
 		do: func() (string, error) {
-			return "The rebalance has begun. It goes on when you close this page.", v.beginRebalance(&operations.Rebalancer{Options: options, Limit: int(limit), Rate: rate}, p)
+			return "The rebalance has begun. It continues when you close this page.", v.beginRebalance(&operations.Rebalancer{Options: options, Limit: int(limit), Rate: rate}, p)
 		},
 	}
 	for _, m := range p.Moves {
@@ -183,10 +184,10 @@ func stopRebalance(v *visit, _ url.Values) (*Change, error) {
 		return nil, err
 	}
 	if r := v.c.moves.rebalance(); r == nil || !r.Running {
-		return nil, errors.New("this broker runs no rebalance")
+		return nil, errors.New("this broker is not running a rebalance")
 	}
 	return &Change{
-		Says: "Begin no further move of the rebalance. Moves under way go on. In a shell, Ctrl-C does this, and the command shows what still moves.", back: link("operations"),
+		Says: "Start no further moves of the rebalance. Moves in progress continue, and the command below shows them.", back: link("operations"),
 		Command: v.command("partition reassignments", nil, "--watch"),
 		do: func() (string, error) {
 			v.c.moves.stopRebalance()

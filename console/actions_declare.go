@@ -62,7 +62,7 @@ func declareActions() []*action {
 	}
 }
 
-// call sends a request to the management API, and ignores the body of the answer.
+// call sends a request to the management API and ignores the response body.
 func (v *visit) call(method string, body any, path ...string) error {
 	_, err := v.adm.API().Do(v.ctx, method, api.Path(path...), body, nil)
 	return err
@@ -76,7 +76,7 @@ func inVHost(vhost string) string {
 	return " in the virtual host " + words.Name(vhost)
 }
 
-// nameOf reads a field in which the name of a new object was typed.
+// nameOf returns the trimmed value of a field that names a new object. The value must not be empty.
 func nameOf(in url.Values, field string) (string, error) {
 	name := strings.TrimSpace(in.Get(field))
 	if name == "" {
@@ -126,7 +126,7 @@ func declareQueue(v *visit, in url.Values) (*Change, error) {
 	return v.declare(c, "queue", vhost, name, map[string]any{"durable": durable, "arguments": arguments}), nil
 }
 
-// queueNoEffect names the arguments that would have no effect on a new queue. A misspelt name is one of them.
+// queueNoEffect lists the arguments that would have no effect on a new queue, including misspelled ones.
 func queueNoEffect(name string, arguments map[string]any) []string {
 	q := &meta.Queue{Name: name, Stream: arguments["x-queue-type"] == "stream", Arguments: maps.Clone(arguments)}
 	for key, value := range arguments {
@@ -159,7 +159,7 @@ func declareExchange(v *visit, in url.Values) (*Change, error) {
 	return v.declare(c, "exchange", vhost, name, map[string]any{"type": kind, "durable": true, "internal": internal, "arguments": arguments}), nil
 }
 
-// messagesText is "1,200 messages". The count of a queue without a leader is not known.
+// messagesText returns a text such as "1,200 messages". The count is unknown while the queue has no leader.
 func (q QueueRow) messagesText(n int64) string {
 	if q.State != "running" {
 		return "an unknown number of messages"
@@ -202,7 +202,7 @@ func (q QueueRow) lossText() string {
 	return q.messagesText(*q.Ready + orZero(q.Delayed) + orZero(q.Held))
 }
 
-// consumersText warns of the consumers of a queue that is to be deleted. It begins with a blank unless it is empty.
+// consumersText warns that deleting the queue cancels its consumers. The text is empty or begins with a space.
 func (q QueueRow) consumersText() string {
 	if orZero(q.Consumers) == 0 {
 		return ""

@@ -36,7 +36,7 @@ func deleteGroup(v *visit, in url.Values) (*Change, error) {
 		return nil, operations.GroupError(words.Name(group), kerr.NonEmptyGroup, "")
 	}
 	lag, err := operations.LagOf(v.ctx, v.adm, state)
-	if lag == nil && err != nil { // with a result, only the lag of some partitions is missing
+	if lag == nil && err != nil { // a partial result is good enough
 		return nil, err
 	}
 	c := &Change{
@@ -59,7 +59,7 @@ func deleteGroup(v *visit, in url.Values) (*Change, error) {
 	return c, nil
 }
 
-// resetTarget reads where the offsets go, and returns the flags that say the same.
+// resetTarget parses the target of a reset, and returns the equivalent command-line flags.
 func resetTarget(in url.Values) (t operations.ResetTarget, flags []string, err error) {
 	to, at := in.Get("to"), strings.TrimSpace(in.Get("at"))
 	t.Flag = "to-" + to
@@ -78,7 +78,7 @@ func resetTarget(in url.Values) (t operations.ResetTarget, flags []string, err e
 			return t, nil, err
 		}
 		t.Number, at = moment.UnixMilli(), moment.UTC().Format("2006-01-02T15:04:05.999Z")
-		in.Set("at", at) // what is confirmed later is what was shown
+		in.Set("at", at) // so that the confirmation uses the previewed time
 	default:
 		if t.Number, err = strconv.ParseInt(at, 10, 62); err != nil {
 			return t, nil, operations.Invalid("the %s is a number, not %q", to, at)
@@ -99,7 +99,8 @@ func resetOffsets(v *visit, in url.Values) (*Change, error) {
 		if err != nil {
 			return nil, err
 		}
-		if wanted[topic] = nil; partition >= 0 {
+		wanted[topic] = nil
+		if partition >= 0 {
 			wanted[topic] = []int32{partition}
 		}
 		flags = append(flags, "--topic", only)

@@ -67,7 +67,7 @@ func emptyTopic(v *visit, in url.Values) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A partition whose leader does not answer is missing in these lists, and is named below.
+	// Errors are ignored here. The loop below reports a partition whose leader did not respond.
 	starts, _ := v.adm.ListStartOffsets(v.ctx, name)
 	ends, _ := v.adm.ListEndOffsets(v.ctx, name)
 	c := &Change{
@@ -92,7 +92,7 @@ func emptyTopic(v *visit, in url.Values) (*Change, error) {
 	return c, nil
 }
 
-// deleteRecords moves the starts of a topic's partitions. It returns the first failure.
+// deleteRecords advances the log start offsets of a topic's partitions. It returns the first error.
 func (v *visit) deleteRecords(topic string, newStarts kadm.Offsets) error {
 	answers, err := v.adm.DeleteRecords(v.ctx, newStarts)
 	if err != nil {

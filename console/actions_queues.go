@@ -36,7 +36,7 @@ func queueActions() []*action {
 				queueParam, vhostParam,
 				{name: "count", label: "At most", help: "The oldest first. Empty: all."},
 				{name: "where", label: "Only where", help: "A condition on headers and properties, such as region = 'eu'."},
-				{name: "to", label: "To the queue", help: "Empty: each to the queue in which it died."},
+				{name: "to", label: "To the queue", help: "Empty: each message returns to its original queue."},
 			},
 		},
 	}
@@ -78,7 +78,7 @@ func publish(v *visit, in url.Values) (*Change, error) {
 		"properties": map[string]any{"delivery_mode": 2, "headers": headers, "content_type": in.Get("content-type")},
 	}
 	c.Command = piped(body, v.command("publish", operands, flags...))
-	if !isLine(body) { // balsa publish makes a message of each line
+	if !isLine(body) { // balsa publish would send each line as a message
 		c.Command = "curl --data " + words.Shell(jsonText(request)) + " " + words.Shell(v.origin()+path)
 	}
 	c.do = func() (string, error) {
@@ -115,7 +115,7 @@ func redrive(v *visit, in url.Values) (*Change, error) {
 	c := &Change{
 		Says:    fmt.Sprintf("Move %s out of the queue %s.", words.Plural(int(would.Moved), "dead letter"), words.Name(name)),
 		Command: v.command("queue redrive", []string{name}, append(vhostFlags(vhost), flagsOf(in, "count", "where", "to")...)...),
-		Columns: []string{"Letters", "Go"}, back: link("queue", "vhost", vhost, "queue", name),
+		Columns: []string{"Messages", "Moved"}, back: link("queue", "vhost", vhost, "queue", name),
 	}
 	for _, target := range slices.Sorted(maps.Keys(would.Targets)) {
 		c.row(would.Targets[target], "to the queue "+words.Name(target))
@@ -126,7 +126,7 @@ func redrive(v *visit, in url.Values) (*Change, error) {
 	c.do = func() (string, error) {
 		done, err := move(false)
 		if err != nil {
-			return "", fmt.Errorf("after %s: %w", words.Plural(int(done.Moved), "letter"), err)
+			return "", fmt.Errorf("after %s: %w", words.Plural(int(done.Moved), "message"), err)
 		}
 		says := []string{"Moved back: " + words.Plural(int(done.Moved), "dead letter") + "."}
 		for _, left := range done.Left[:min(len(done.Left), maxProblems)] {

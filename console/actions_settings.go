@@ -21,7 +21,7 @@ func settingActions() []*action {
 		"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate", "connection_creation_rate",
 	}}
 	entity := func(kind fieldKind) []field {
-		help := "A name, or " + eachOne + " for each one without a quota of its own."
+		help := "A name, or " + defaultEntity + " for each one without a quota of its own."
 		return []field{{name: "user", label: "User", help: help, kind: kind}, {name: "client", label: "Client ID", help: help, kind: kind}, {name: "ip", label: "Address", help: help, kind: kind}}
 	}
 	fixedQuota := quota
@@ -57,7 +57,7 @@ func changeSetting(set bool) func(*visit, url.Values) (*Change, error) {
 		case topic != "":
 			target, scope = operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeTopic, Name: topic}, config.ScopeTopic
 		}
-		if err := config.Known(scope, name); err != nil { // brokers take the removal of what is not there
+		if err := config.Known(scope, name); err != nil { // brokers would accept unsetting an unknown name
 			return nil, operations.Invalid("%v", err)
 		}
 		change, flags := operations.SettingChange{Name: name}, flagsOf(in, "topic", "broker")
@@ -95,7 +95,7 @@ func changeQuota(set bool) func(*visit, url.Values) (*Change, error) {
 		for _, kind := range operations.QuotaEntities {
 			switch name := in.Get(kind.Flag); name {
 			case "":
-			case eachOne:
+			case defaultEntity:
 				entity, flags = append(entity, kadm.ClientQuotaEntityComponent{Type: kind.Kind}), append(flags, "--"+kind.Defaults)
 			default:
 				entity, flags = append(entity, kadm.ClientQuotaEntityComponent{Type: kind.Kind, Name: &name}), append(flags, "--"+kind.Flag, name)

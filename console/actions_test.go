@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/balsa-broker/balsa/console"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -65,7 +66,7 @@ func startAsAdmin(t *testing.T) *testBroker {
 	b := startSecured(t)
 	acl := kadm.NewACLs().Clusters().Allow("User:shop").AllowHosts("*").Operations(kadm.OpAlter).ResourcePatternType(kadm.ACLPatternLiteral)
 	_, err := kadm.NewClient(b.kafka).CreateACLs(t.Context(), acl)
-	must(t, err)
+	testkit.Must(t, err)
 	return b.login()
 }
 
@@ -109,7 +110,7 @@ func TestPasswordIsInNoPageAndNoLog(t *testing.T) {
 func TestACLsTakeEffectAndOnlyTheChosenOneIsRemoved(t *testing.T) {
 	b := startAsAdmin(t)
 	_, err := operations.NewClient(b.kafka).API().Do(t.Context(), "PUT", "/api/vhosts/app", nil, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	declare := func(status int) {
 		t.Helper()
 		b.expect("declare", b.try("declare-exchange", "vhost", "app", "exchange", "sales"), status, "")

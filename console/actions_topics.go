@@ -137,7 +137,7 @@ func produce(v *visit, in url.Values) (*Change, error) {
 	}, nil
 }
 
-// produceCommand gives the value as a line if it is one, and else as JSON.
+// produceCommand returns the equivalent shell command. It passes a single-line value as text, and any other as JSON.
 func (v *visit) produceCommand(r *kgo.Record, flags []string) string {
 	line := string(r.Value)
 	if !isLine(line) {
@@ -147,7 +147,7 @@ func (v *visit) produceCommand(r *kgo.Record, flags []string) string {
 		} else if !utf8.Valid(r.Value) {
 			record = map[string]any{"value_base64": r.Value}
 		}
-		if r.Key != nil { // a record in JSON brings its own key
+		if r.Key != nil { // the JSON record carries the key, so drop --key
 			record["key"], flags = string(r.Key), flags[2:]
 		}
 		line, flags = jsonText(record), append(flags, "--input", "json")
@@ -155,7 +155,7 @@ func (v *visit) produceCommand(r *kgo.Record, flags []string) string {
 	return piped(line, v.command("produce", []string{r.Topic}, flags...))
 }
 
-// write produces a record. Partition -1 leaves the choice to the key.
+// write produces a record. With partition -1 the key selects the partition.
 func (v *visit) write(r *kgo.Record, partition int32) (string, error) {
 	opts := []kgo.Opt{kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(4 * maxAreaBytes), kgo.ProducerBatchCompression(kgo.NoCompression())}
 	if partition >= 0 {
@@ -168,7 +168,8 @@ func (v *visit) write(r *kgo.Record, partition int32) (string, error) {
 		return "", err
 	}
 	defer adm.Close()
-	// An idempotent producer keeps trying a record that may have been written. Closing the client ends that.
+	// An idempotent producer ignores ctx while it retries a record that may have been written. Only closing the client
+	// stops it.
 	done := make(chan error, 1)
 	adm.Kafka.Produce(ctx, r, func(_ *kgo.Record, err error) { done <- err })
 	select {

@@ -27,8 +27,8 @@ func argumentsField(example string) field {
 	return field{name: "arguments", label: "Arguments", kind: area, help: "One NAME=VALUE in each line, such as " + example + "."}
 }
 
-// argumentsOf reads the field "arguments" as the commands read --argument: numbers, true and false have their types, and
-// everything else is a string. It also returns the flags that give the same arguments.
+// argumentsOf parses the field "arguments" as the command line parses --argument: numbers and booleans keep their
+// types, and everything else is a string. It also returns the equivalent flags.
 func argumentsOf(in url.Values) (arguments map[string]any, flags []string, err error) {
 	pairs, err := pairsOf(in, "arguments")
 	arguments = map[string]any{}

@@ -24,16 +24,10 @@ import (
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/console"
 	"github.com/balsa-broker/balsa/internal/logtail"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/server"
 )
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // testBroker is a whole broker in this process, and a visitor of its console.
 type testBroker struct {
@@ -60,14 +54,14 @@ func start(t *testing.T, set ...string) *testBroker {
 		settings[set[i]] = set[i+1]
 	}
 	c, err := config.NewBroker(settings)
-	must(t, err)
+	testkit.Must(t, err)
 	o := server.Options{Config: c, Version: "test"}
 	o.Logger, o.Tail = server.NewLogger(c, io.Discard)
 	s, err := server.Start(t.Context(), o)
-	must(t, err)
-	stop := sync.OnceFunc(func() { must(t, s.Stop()) })
+	testkit.Must(t, err)
+	stop := sync.OnceFunc(func() { testkit.Must(t, s.Stop()) })
 	t.Cleanup(stop)
-	must(t, s.WaitReady(t.Context()))
+	testkit.Must(t, s.WaitReady(t.Context()))
 	b := &testBroker{t: t, server: s, stop: stop, root: "http://" + s.HTTPAddress(), header: http.Header{}, log: o.Tail, socket: filepath.Join(dir, server.LocalSocket)}
 	b.http = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	b.kafka = b.client()
@@ -78,7 +72,7 @@ func (b *testBroker) client(opts ...kgo.Opt) *kgo.Client {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return server.DialLocal(ctx, b.socket) }
 	cl, err := kgo.NewClient(append(opts, kgo.Dialer(dial), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(20*time.Millisecond),
 		kgo.ProducerBatchMaxBytes(20<<20))...)
-	must(b.t, err)
+	testkit.Must(b.t, err)
 	b.t.Cleanup(cl.Close)
 	return cl
 }
@@ -88,15 +82,15 @@ func (b *testBroker) connect(clientID string) api.Connection {
 	b.t.Helper()
 	adm := operations.NewClient(b.kafka)
 	brokers, err := adm.ListBrokers(b.t.Context())
-	must(b.t, err)
+	testkit.Must(b.t, err)
 	cl, err := kgo.NewClient(kgo.SeedBrokers(net.JoinHostPort(brokers[0].Host, fmt.Sprint(brokers[0].Port))), kgo.ClientID(clientID),
 		kgo.ConnIdleTimeout(10*time.Minute), kgo.DisableClientMetrics())
-	must(b.t, err)
+	testkit.Must(b.t, err)
 	b.t.Cleanup(cl.Close)
 	_, err = cl.SeedBrokers()[0].Request(b.t.Context(), kmsg.NewPtrApiVersionsRequest())
-	must(b.t, err)
+	testkit.Must(b.t, err)
 	all, err := operations.ListConnections(b.t.Context(), adm)
-	must(b.t, err)
+	testkit.Must(b.t, err)
 	i := slices.IndexFunc(all, func(c api.Connection) bool { return c.Client == clientID })
 	if i < 0 {
 		b.t.Fatalf("%s is not among %+v", clientID, all)
@@ -123,11 +117,11 @@ type reply struct {
 func (b *testBroker) open(method, path, body string) *http.Response {
 	b.t.Helper()
 	r, err := http.NewRequestWithContext(b.t.Context(), method, b.root+path, strings.NewReader(body))
-	must(b.t, err)
+	testkit.Must(b.t, err)
 	r.Header, r.Host = b.header.Clone(), b.header.Get("Host")
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	response, err := b.http.Do(r)
-	must(b.t, err)
+	testkit.Must(b.t, err)
 	return response
 }
 
@@ -136,7 +130,7 @@ func (b *testBroker) send(method, path, body string) reply {
 	response := b.open(method, path, body)
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
-	must(b.t, err)
+	testkit.Must(b.t, err)
 	return reply{response.StatusCode, response.Header, string(text)}
 }
 
@@ -147,7 +141,7 @@ func (b *testBroker) get(view string, into any) {
 	if got.status != http.StatusOK {
 		b.t.Fatalf("%s: %d %s", view, got.status, got.body)
 	}
-	must(b.t, json.Unmarshal([]byte(got.body), into))
+	testkit.Must(b.t, json.Unmarshal([]byte(got.body), into))
 }
 
 // try sends an action as JSON. fields are names and values in turn.
@@ -158,7 +152,7 @@ func (b *testBroker) try(action string, fields ...string) reply {
 		body[fields[i]] = fields[i+1]
 	}
 	j, err := json.Marshal(body)
-	must(b.t, err)
+	testkit.Must(b.t, err)
 	return b.with(console.ChangeHeader, "yes").send("POST", "/v1/console/do/"+action, string(j))
 }
 
@@ -174,7 +168,7 @@ func (b *testBroker) createTopic(name string, partitions int32) {
 	adm := kadm.NewClient(b.kafka)
 	adm.SetTimeoutMillis(60_000) // the machine may be busy
 	_, err := adm.CreateTopic(b.t.Context(), partitions, 1, map[string]*string{"max.message.bytes": new("20000000"), "retention.ms": new("-1")}, name)
-	must(b.t, err)
+	testkit.Must(b.t, err)
 }
 
 // fill makes a topic, a group, and a queue with an exchange and a policy of its name. text stands wherever a client can put one.
@@ -183,16 +177,16 @@ func (b *testBroker) fill(topic, group, queue, text string) {
 	ctx := b.t.Context()
 	b.createTopic(topic, 2)
 	j, err := json.Marshal(map[string]string{text: text})
-	must(b.t, err)
+	testkit.Must(b.t, err)
 	for _, value := range []string{text, string(j), "\xff" + text} {
 		r := &kgo.Record{Topic: topic, Key: []byte(text), Value: []byte(value), Headers: []kgo.RecordHeader{{Key: text, Value: []byte(text)}}}
-		must(b.t, b.kafka.ProduceSync(ctx, r).FirstErr())
+		testkit.Must(b.t, b.kafka.ProduceSync(ctx, r).FirstErr())
 	}
 	adm := operations.NewClient(b.kafka)
-	must(b.t, adm.CommitAllOffsets(ctx, group, kadm.OffsetsList{{Topic: topic, At: 1, LeaderEpoch: -1}}.Offsets()))
+	testkit.Must(b.t, adm.CommitAllOffsets(ctx, group, kadm.OffsetsList{{Topic: topic, At: 1, LeaderEpoch: -1}}.Offsets()))
 	call := func(method string, body object, path ...string) {
 		_, err := adm.API().Do(ctx, method, api.Path(path...), body, nil)
-		must(b.t, err)
+		testkit.Must(b.t, err)
 	}
 	call("PUT", object{"arguments": object{"note": text}}, "queues", "/", queue)
 	call("PUT", object{"type": "direct"}, "exchanges", "/", queue)
@@ -226,7 +220,7 @@ func hidden(t *testing.T, page reply, name string) string {
 func (b *testBroker) records(topic string) (n int64) {
 	b.t.Helper()
 	ends, err := kadm.NewClient(b.kafka).ListEndOffsets(b.t.Context(), topic)
-	must(b.t, err)
+	testkit.Must(b.t, err)
 	ends.Each(func(o kadm.ListedOffset) { n += o.Offset })
 	return n
 }

@@ -14,30 +14,30 @@ import (
 const (
 	chartWidth  = 360
 	chartHeight = 60
-	// leastSteps is the width of a young curve: five minutes.
-	leastSteps = 30
+	// minSteps is the minimum width of a chart in samples, which is five minutes.
+	minSteps = 30
 )
 
-// chart is a curve as paths of SVG. The present is at the right edge.
+// chart is a time series as SVG paths. The current time is at the right edge.
 type chart struct {
 	Line, Area string
 	Max        float64
-	Span       string // how long ago the left edge is
+	Span       string // the period that the chart covers
 }
 
-// newChart draws a curve. Values that are not known leave a gap.
+// newChart draws a time series. Unknown values leave a gap.
 func newChart(c api.Series) chart {
-	steps := max(len(c)-1, leastSteps)
+	steps := max(len(c)-1, minSteps)
 	out := chart{Span: durationText((time.Duration(steps) * api.HistoryStep).Round(time.Minute))}
 	for _, value := range c {
 		out.Max = max(out.Max, value)
 	}
-	out.Line, out.Area = trace(c, steps, func(value float64) float64 { return chartHeight - 2 - (chartHeight-6)*value/cmp.Or(out.Max, 1) })
+	out.Line, out.Area = svgPaths(c, steps, func(value float64) float64 { return chartHeight - 2 - (chartHeight-6)*value/cmp.Or(out.Max, 1) })
 	return out
 }
 
-// trace returns the paths of a curve's line and of the area below it, in a box that is steps wide.
-func trace(c api.Series, steps int, scale func(value float64) float64) (linePath, areaPath string) {
+// svgPaths returns the paths of a series' line and of the area below it, in a box that is steps samples wide.
+func svgPaths(c api.Series, steps int, scale func(value float64) float64) (linePath, areaPath string) {
 	x := func(i int) float64 { return chartWidth * float64(steps-len(c)+1+i) / float64(steps) }
 	y := func(i int) float64 { return scale(c[i]) }
 	var line, area strings.Builder
@@ -49,7 +49,7 @@ func trace(c api.Series, steps int, scale func(value float64) float64) (linePath
 		for to+1 < len(c) && c[to+1] >= 0 {
 			to++
 		}
-		left := max(0, x(from)-1) // so that a single point shows
+		left := max(0, x(from)-1) // makes a single point visible
 		var points strings.Builder
 		fmt.Fprintf(&points, "M%.1f %.1f", left, y(from))
 		for i := from; i <= to; i++ {
@@ -64,8 +64,8 @@ func trace(c api.Series, steps int, scale func(value float64) float64) (linePath
 	return line.String(), area.String()
 }
 
-// addCurve returns the sum of two curves that end at the same time.
-func addCurve(a, b api.Series) api.Series {
+// addSeries returns the sum of two series that end at the same time.
+func addSeries(a, b api.Series) api.Series {
 	if len(a) < len(b) {
 		a, b = b, a
 	}

@@ -21,39 +21,42 @@ import (
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 )
 
 const (
-	// patience bounds the wait for what a page can do without.
-	patience = 2 * time.Second
-	// metadataAge lets the requests of one page share the metadata. That of a large topic takes longer than all else.
+	// optionalTimeout bounds the wait for the optional parts of a page.
+	optionalTimeout = 2 * time.Second
+	// metadataAge lets the requests of one page share the metadata. For a large topic, metadata is the maxPause request.
 	metadataAge = 2 * time.Second
-	// silencePoll is how often a request looks whether its broker has fallen silent.
+	// silencePoll is how often a pending request checks whether its broker has stopped responding.
 	silencePoll = 250 * time.Millisecond
-	// thisBroker is the address at which a client begins.
+	// thisBroker is the placeholder seed address of a client.
 	thisBroker = "this-broker:1"
 	maxFrame   = 8 << 20
 )
 
-// answeredHere are the requests that every broker answers alike. This broker takes them, whichever broker the client has chosen. So no page waits for
-// a controller that has just died.
-var answeredHere = []kmsg.Key{
+// handledLocally lists the requests that any broker can handle. This broker handles them no matter which broker the
+// client chose, so that no page waits for a controller that has just died.
+var handledLocally = []kmsg.Key{
 	kmsg.ApiVersions, kmsg.Metadata, kmsg.FindCoordinator, kmsg.DescribeCluster, kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.IncrementalAlterConfigs,
 	kmsg.ListPartitionReassignments, kmsg.AlterPartitionAssignments, kmsg.DescribeClientQuotas, kmsg.AlterClientQuotas, kmsg.ElectLeaders,
 	kmsg.CreatePartitions, kmsg.DescribeACLs, kmsg.CreateACLs, kmsg.DeleteACLs, kmsg.DescribeUserSCRAMCredentials, kmsg.AlterUserSCRAMCredentials,
 }
 
-// versions keeps ApiVersions below version 5. From there on the request names the broker that it is meant for, and this one would refuse it.
+// versions limits ApiVersions to version 4. Later versions name the intended broker, so this broker would reject the
+// request.
 var versions = sync.OnceValue(func() *kversion.Versions {
 	all := kversion.Tip()
 	all.SetMaxKeyVersion(int16(kmsg.ApiVersions), 4)
 	return all
 })
 
-// client makes a Kafka client whose requests the brokers take as those of id. It opens no socket. Its requests end with ctx, and the caller closes it.
+// client returns an in-process Kafka client that acts with the identity id. Its requests end with ctx. The caller must
+// close it.
 func (v *visit) client(ctx context.Context, id auth.Identity, opts ...kgo.Opt) (operations.Client, error) {
 	r := &relay{ctx: ctx, node: v.c.o.Node(), kafka: v.c.o.Kafka(), from: kafka.Relayed{Client: id, Listener: v.listener().Name}}
 	cl, err := kgo.NewClient(append([]kgo.Opt{
@@ -64,18 +67,18 @@ func (v *visit) client(ctx context.Context, id auth.Identity, opts ...kgo.Opt) (
 		return operations.Client{}, err
 	}
 	adm := operations.NewClient(cl)
-	adm.Patience = patience
+	adm.Patience = optionalTimeout
 	return adm, nil
 }
 
-// listener returns the Kafka listener whose addresses the pages show. It prefers one that all brokers have, and then one on the host that the browser
-// has asked.
+// listener returns the Kafka listener whose addresses the pages show. It prefers a listener that all brokers have, and
+// then one on the host name that the browser used.
 func (v *visit) listener() meta.Listener {
 	n := v.c.o.Node()
 	if n == nil {
 		return meta.Listener{}
 	}
-	brokers, asked := n.Image().Brokers, hostOf(v.r.Host)
+	brokers, asked := n.Image().Brokers, auth.HostName(v.r.Host)
 	self := brokers[n.Self()]
 	if self == nil || len(self.Listeners) == 0 {
 		return meta.Listener{}
@@ -86,7 +89,7 @@ func (v *visit) listener() meta.Listener {
 				rank += 2
 			}
 		}
-		if strings.EqualFold(l.Host, asked) || (isLoopback(l.Host) && isLoopback(asked)) {
+		if strings.EqualFold(l.Host, asked) || (auth.IsLoopback(l.Host) && auth.IsLoopback(asked)) {
 			rank++
 		}
 		return rank
@@ -96,7 +99,7 @@ func (v *visit) listener() meta.Listener {
 
 func addressOf(l meta.Listener) string { return net.JoinHostPort(l.Host, strconv.Itoa(int(l.Port))) }
 
-// complete makes a command for the shell that reaches this broker.
+// complete turns a subcommand into a command line that reaches this broker.
 func (v *visit) complete(command string) string {
 	command = "balsa " + command
 	switch l := v.listener(); {
@@ -108,7 +111,7 @@ func (v *visit) complete(command string) string {
 	return command
 }
 
-// origin is the address of the HTTP port as the visitor knows it.
+// origin returns the address of the HTTP port as the browser used it.
 func (v *visit) origin() string {
 	if v.r.TLS != nil {
 		return "https://" + v.r.Host
@@ -116,7 +119,7 @@ func (v *visit) origin() string {
 	return v.r.Host
 }
 
-// command returns a command for the shell, with every word quoted.
+// command returns a complete command line, quoted for the shell.
 func (v *visit) command(verb string, operands []string, flags ...string) string {
 	return words.Command(v.complete, verb, operands, flags...)
 }
@@ -129,7 +132,7 @@ type relay struct {
 	from  kafka.Relayed
 }
 
-// dial returns one end of a pipe. A goroutine serves the other end until the client closes its own.
+// dial returns one end of a pipe. A goroutine serves the other end until the client closes the connection.
 func (r *relay) dial(_ context.Context, _, address string) (net.Conn, error) {
 	to, known := r.node.Self(), address == thisBroker
 	for id, b := range r.node.Image().Brokers {
@@ -174,9 +177,10 @@ func (r *relay) serve(nc net.Conn, to int32) error {
 	}
 }
 
-// exchange has a broker answer one frame. It gives up as soon as that broker is known to be gone or silent.
+// exchange sends one frame to a broker and returns the response. It gives up as soon as that broker is down or
+// unresponsive.
 func (r *relay) exchange(to int32, frame []byte) ([]byte, error) {
-	if to == r.node.Self() || slices.Contains(answeredHere, kmsg.Key(binary.BigEndian.Uint16(frame[4:]))) {
+	if to == r.node.Self() || slices.Contains(handledLocally, kmsg.Key(binary.BigEndian.Uint16(frame[4:]))) {
 		return r.kafka.Relay(r.ctx, r.node.Self(), r.from, frame)
 	}
 	ctx, cancel := context.WithCancel(r.ctx)
@@ -184,10 +188,8 @@ func (r *relay) exchange(to int32, frame []byte) ([]byte, error) {
 	go func() {
 		defer cancel()
 		for r.node.Alive(to) && !r.node.Silent(to) {
-			select {
-			case <-ctx.Done():
+			if retry.Sleep(ctx, silencePoll) != nil {
 				return
-			case <-time.After(silencePoll):
 			}
 		}
 	}()
@@ -201,7 +203,7 @@ func (r *relay) exchange(to int32, frame []byte) ([]byte, error) {
 	return nil, &statusError{http.StatusServiceUnavailable, fmt.Sprintf("broker %d does not answer: %v", to, err)}
 }
 
-// pipe tells the client why its connection has ended.
+// pipe is the client's end of a connection. Read reports the relay's error instead of EOF.
 type pipe struct {
 	net.Conn
 	failure atomic.Pointer[error]

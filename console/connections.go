@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// Connections is a part of the list of client connections of all brokers and protocols.
+// Connections is one page of the client connections of all brokers and protocols.
 type Connections struct {
 	Partial
 	Paging
@@ -47,10 +47,10 @@ func readConnections(v *visit) (*Connections, error) {
 	protocol := v.query.Get("protocol")
 	all = slices.DeleteFunc(all, func(c api.Connection) bool {
 		otherProtocol := protocol != "" && protocol != "all" && protocol != c.Protocol
-		return otherProtocol || !slices.ContainsFunc([]string{c.Client, c.Software, c.Name, c.User}, v.wanted)
+		return otherProtocol || !slices.ContainsFunc([]string{c.Client, c.Software, c.Name, c.User}, v.matchesFilter)
 	})
 	connectionSorting.apply(v, all)
-	out.Connections, out.Paging, err = pageOf(v, all, rowsOfPage)
+	out.Connections, out.Paging, err = pageOf(v, all, rowsPerPage)
 	return out, err
 }
 

@@ -1,7 +1,8 @@
-// Package console is the broker's console for browsers: pages below /console, and the same data as JSON below /v1/console.
+// Package console is the broker's web console: HTML pages below /console, and the same data as JSON below /v1/console.
 //
-// The console is a client. It sends Kafka's requests and those of the HTTP API with the identity of its visitor, so the broker checks the same rights as
-// for any other client. A view (views.go) reads, and an action (actions.go) changes something.
+// The console acts as a client. It sends Kafka and HTTP API requests with the identity of its visitor, so the broker
+// checks the same permissions as for any other client. A view (views.go) reads, and an action (actions.go) changes
+// something.
 package console
 
 import (
@@ -23,19 +24,20 @@ import (
 const (
 	pageRoot = "/console/"
 	jsonRoot = "/v1/console/"
-	// maxVisits bounds the views and actions that run at a time. Further ones wait.
+	// maxVisits bounds the views and actions that run concurrently. Further ones wait.
 	maxVisits = 8
 	viewTime  = 20 * time.Second
 )
 
-// Options of a Console. All fields are needed. The functions may be called concurrently.
+// Options configure a Console. All fields are required. The functions may be called concurrently.
 type Options struct {
-	Security admin.Security // of the HTTP port; it has the guard
+	Security admin.Security // that of the HTTP port, including the guard
 	Config   func() *config.Broker
-	// Node and Kafka return nil while the broker is starting. Kafka does so for as long as the broker knows no controller after a start.
+	// Node and Kafka return nil while the broker is starting. Kafka returns nil until the broker has first found a
+	// controller.
 	Node  func() *cluster.Node
 	Kafka func() *kafka.Server
-	// API is the HTTP API of this broker. It takes the client from the context of a request.
+	// API is the HTTP API of this broker. It reads the client's identity from the request context.
 	API      http.Handler
 	Stopping context.Context // ends when the broker stops
 	Version  string
@@ -45,12 +47,12 @@ type Options struct {
 // Console serves the pages. All methods may be called concurrently.
 type Console struct {
 	o        Options
-	key      []byte // of the tokens in forms
+	key      []byte // the HMAC key for CSRF tokens
 	sessions sessions
 	notices  notices
 	moves    moves
-	visits   chan struct{} // has a value for each view and action that runs
-	streams  chan struct{} // and for each open stream of events
+	visits   chan struct{} // a semaphore for running views and actions
+	streams  chan struct{} // a semaphore for open event streams
 }
 
 // New makes a console. It starts no goroutine.
@@ -58,7 +60,7 @@ func New(o Options) *Console {
 	return &Console{o: o, key: []byte(rand.Text()), visits: make(chan struct{}, maxVisits), streams: make(chan struct{}, maxStreams)}
 }
 
-// Before returns a handler that serves the console, and leaves all other requests to others.
+// Before returns a handler that serves the console's routes and passes all other requests to others.
 func (c *Console) Before(others http.Handler) http.Handler {
 	own := c.routes()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -77,7 +79,7 @@ func (c *Console) Before(others http.Handler) http.Handler {
 	})
 }
 
-// isOwn says whether a request is for the console. The root and the manual are, if the client asks for HTML.
+// isOwn reports whether a request is for the console. That includes the root and the manual if the client accepts HTML.
 func isOwn(r *http.Request) bool {
 	path := r.URL.Path
 	if strings.HasPrefix(path+"/", pageRoot) || strings.HasPrefix(path, jsonRoot) {
@@ -95,24 +97,24 @@ func (c *Console) routes() http.Handler {
 	mux.HandleFunc("GET "+pageRoot+"static/{file}", serveStatic)
 	mux.HandleFunc("GET "+pageRoot+"login", c.loginPage)
 	mux.HandleFunc("POST "+pageRoot+"login", c.login)
-	mux.Handle("POST "+pageRoot+"logout", c.visited(c.logout))
-	mux.Handle("GET /docs", c.visited(c.manual))
-	mux.Handle("GET /docs/{page...}", c.visited(c.manual))
-	mux.Handle("GET "+jsonRoot+"value", c.visited(c.download))
-	mux.Handle("GET "+jsonRoot+"openapi.json", c.visited(serveOpenAPI))
+	mux.Handle("POST "+pageRoot+"logout", c.handle(c.logout))
+	mux.Handle("GET /docs", c.handle(c.manual))
+	mux.Handle("GET /docs/{page...}", c.handle(c.manual))
+	mux.Handle("GET "+jsonRoot+"value", c.handle(c.download))
+	mux.Handle("GET "+jsonRoot+"openapi.json", c.handle(serveOpenAPI))
 	for _, w := range views() {
-		mux.Handle("GET "+pageRoot+w.name, c.visited(w.servePage))
-		mux.Handle("GET "+jsonRoot+w.name, c.visited(w.serveJSON))
-		if w.slowest > 0 {
-			mux.Handle("GET "+pageRoot+"live/"+w.name, c.visited(w.serveEvents))
+		mux.Handle("GET "+pageRoot+w.name, c.handle(w.servePage))
+		mux.Handle("GET "+jsonRoot+w.name, c.handle(w.serveJSON))
+		if w.maxPause > 0 {
+			mux.Handle("GET "+pageRoot+"live/"+w.name, c.handle(w.serveEvents))
 		}
 	}
 	for _, a := range actions() {
-		mux.Handle("GET "+pageRoot+"do/"+a.name, c.visited(a.serveForm))
-		mux.Handle("POST "+pageRoot+"do/"+a.name, c.visited(a.servePost))
-		mux.Handle("POST "+jsonRoot+"do/"+a.name, c.visited(a.serveJSON))
+		mux.Handle("GET "+pageRoot+"do/"+a.name, c.handle(a.serveForm))
+		mux.Handle("POST "+pageRoot+"do/"+a.name, c.handle(a.servePost))
+		mux.Handle("POST "+jsonRoot+"do/"+a.name, c.handle(a.serveJSON))
 	}
-	mux.Handle("/", c.visited(func(_ http.ResponseWriter, v *visit) error {
+	mux.Handle("/", c.handle(func(_ http.ResponseWriter, v *visit) error {
 		return operations.Missing("the console does not have %s %s", v.r.Method, v.r.URL.Path)
 	}))
 	return http.NewCrossOriginProtection().Handler(mux)
@@ -120,6 +122,6 @@ func (c *Console) routes() http.Handler {
 
 func serveOpenAPI(w http.ResponseWriter, _ *visit) error {
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(docs.OpenAPI) // the client is gone: nobody to tell
+	_, _ = w.Write(docs.OpenAPI) // fails only if the client has disconnected
 	return nil
 }

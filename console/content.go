@@ -13,19 +13,20 @@ import (
 	"unicode/utf8"
 )
 
-// How much of a key, a value or a header is shown.
+// These constants limit how much of a key, a value or a header is shown.
 const (
 	listedBytes = 300       // in a list
-	shownBytes  = 128 << 10 // of one message
-	dumpedBytes = 16 << 10  // of one message that is no text, or of JSON that is cut: each takes many lines
+	shownBytes  = 128 << 10 // on the page of one message
+	dumpedBytes = 16 << 10  // for a hex dump or truncated JSON, which need many lines
 	maxIndent   = 32
 )
 
 // Content is a key, a value or a header, or the beginning of one.
 type Content struct {
-	// Kind is null, text, json or bytes. Of a value that is cut only the beginning is looked at. In a list it never counts as json.
+	// Kind is null, text, json or bytes. For a truncated value it is based on the part shown, and in a list it is then
+	// never json.
 	Kind  string `json:"kind"`
-	Size  int    `json:"size"` // of the whole
+	Size  int    `json:"size"` // the full size
 	Cut   bool   `json:"cut,omitempty"`
 	Text  string `json:"text,omitempty"`
 	Bytes []byte `json:"base64,omitempty"`
@@ -57,15 +58,15 @@ func contentOf(b []byte, limit int) Content {
 	return c
 }
 
-// beginsJSON says whether only the end is missing for valid JSON.
+// beginsJSON reports whether head is a valid but incomplete JSON value.
 func beginsJSON(head []byte) bool {
 	return errors.Is(json.NewDecoder(bytes.NewReader(head)).Decode(new(json.RawMessage)), io.ErrUnexpectedEOF)
 }
 
-// Hex is the bytes in one line.
+// Hex returns the bytes in hexadecimal on one line.
 func (c Content) Hex() string { return fmt.Sprintf("% x", c.Bytes) }
 
-// Dump is the bytes as hexdump -C shows them.
+// Dump returns the bytes in the format of hexdump -C.
 func (c Content) Dump() string { return hex.Dump(c.Bytes) }
 
 // highlight indents valid JSON, or the beginning of it, and marks its keys, strings and numbers. Every piece of the input is escaped. Numbers, escapes
@@ -117,7 +118,8 @@ func highlight(text string) template.HTML {
 	return template.HTML(out.String())
 }
 
-// stringLength returns the length of the string of JSON at the start of text, or that of text if the string does not end.
+// stringLength returns the length of the JSON string at the start of text, or len(text) if the string is not
+// terminated.
 func stringLength(text string) int {
 	for i := 1; i < len(text); i++ {
 		switch text[i] {

@@ -12,26 +12,26 @@ import (
 type DeadLetters struct {
 	Queue    string       `json:"queue"`
 	VHost    string       `json:"vhost"`
-	Examined int          `json:"examined"` // messages, of which Letters have a header x-death
+	Examined int          `json:"examined"` // messages read; Letters has those with an x-death header
 	Ready    *int64       `json:"ready"`    // messages in the queue
 	Letters  []DeadLetter `json:"dead_letters"`
-	// Target is where this queue sends its own dead letters; null if it drops them.
+	// Target is where this queue dead-letters its own messages, or nil if it drops them.
 	Target *DeadLetterTarget `json:"target"`
 }
 
-// DeadLetter is a message with the latest entry of its header x-death.
+// DeadLetter is a message with the latest entry of its x-death header.
 type DeadLetter struct {
 	Offset     int64     `json:"offset"`
 	Time       time.Time `json:"time"` // when it was first dead-lettered from that queue for that reason
 	Reason     string    `json:"reason"`
 	Count      int64     `json:"count"`  // how often that has happened
-	Origin     string    `json:"origin"` // the queue
+	Origin     string    `json:"origin"` // the queue that dead-lettered it
 	Exchange   string    `json:"exchange"`
-	RoutingKey string    `json:"routing_key"` // with which it reached that queue
+	RoutingKey string    `json:"routing_key"` // the key with which it reached Origin
 	Body       Content   `json:"body"`
 }
 
-// DeadLetterTarget is an exchange, or a queue behind the default exchange.
+// DeadLetterTarget is an exchange, or a queue that is reached through the default exchange.
 type DeadLetterTarget struct {
 	Exchange string `json:"exchange,omitempty"`
 	Queue    string `json:"queue,omitempty"`
@@ -54,7 +54,7 @@ var deadLetterReasons = map[string]string{
 	"unanswered":     "Its sender neither committed it nor rolled it back.",
 }
 
-// Explanation is the reason as a sentence.
+// Explanation returns the reason as a sentence.
 func (l DeadLetter) Explanation() string { return deadLetterReasons[l.Reason] }
 
 func readDeadLetters(v *visit) (*DeadLetters, error) {
@@ -81,7 +81,8 @@ func readDeadLetters(v *visit) (*DeadLetters, error) {
 	return out, nil
 }
 
-// deadLetterOf reads the header x-death. A publisher can set that header too, so its values may have any type and size.
+// deadLetterOf parses the x-death header. A publisher can set that header too, so its values may have any type and
+// size.
 func deadLetterOf(m peeked) (DeadLetter, bool) {
 	deaths, _ := m.properties.Headers["x-death"].([]any)
 	if len(deaths) == 0 {
@@ -106,7 +107,7 @@ func deadLetterOf(m peeked) (DeadLetter, bool) {
 	return l, ok
 }
 
-// DeadLetterTarget returns where the queue sends its dead letters, or nil if it drops them.
+// DeadLetterTarget returns where the queue sends dead-lettered messages, or nil if it drops them.
 func (q QueueRow) DeadLetterTarget() *DeadLetterTarget {
 	exchange, key, ok := q.deadLetters()
 	has := func(argument string) bool { return q.Arguments[argument] != nil }

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Measures of the drawing, in pixels. Exchanges stand in the left column, and queues in the right one.
+// The dimensions of the routing diagram, in pixels. Exchanges are in the left column, and queues in the right one.
 const (
 	boxWidth, boxHeight = 230, 46
 	rowHeight           = 62
@@ -17,12 +17,12 @@ const (
 	labelRunes          = 27
 )
 
-// drawing shows which exchange sends to which queue.
+// drawing is the diagram of which exchanges route to which queues.
 type drawing struct {
 	Width, Height int
 	Boxes         []*box
 	Arrows        []arrow
-	LeftOut       int // bindings
+	LeftOut       int // the number of bindings that did not fit
 }
 
 type box struct {
@@ -36,13 +36,14 @@ type arrow struct {
 	LabelX, LabelY            int
 }
 
-// Drawing lays out the queues of the page that a binding or a dead letter reaches or leaves. It returns nil if there are none.
+// Drawing lays out the queues of the page that have a binding or take part in dead-lettering. It returns nil if there
+// are none.
 func (out *Queues) Drawing() *drawing {
 	l := layout{of: out, drawing: drawing{Width: drawingWidth}, exchanges: map[string]*box{}, queues: map[string]*box{}}
 	type pair struct{ from, to *box }
 	keys := map[pair][]string{}
 	var pairs []pair
-	// The order of the exchanges gives that of their queues, so few arrows cross.
+	// Queues are placed in the order of their exchanges, so that few arrows cross.
 	for _, b := range slices.SortedStableFunc(slices.Values(out.Bindings), func(a, b Binding) int { return cmp.Compare(a.Source, b.Source) }) {
 		p := pair{from: l.exchange(b.Source)}
 		if p.from != nil && b.TargetType == "queue" {
@@ -86,7 +87,7 @@ func (l *layout) place(column map[string]*box, b *box) *box {
 	if len(column) == maxBoxes {
 		return nil
 	}
-	b.Y, b.Label = len(column), shorten(b.Name) // spread turns the rank into pixels
+	b.Y, b.Label = len(column), shorten(b.Name) // a row number; spread converts it to pixels
 	column[b.Name], l.Boxes = b, append(l.Boxes, b)
 	return b
 }
@@ -114,7 +115,7 @@ func (l *layout) queue(name string) *box {
 	return l.place(l.queues, b)
 }
 
-// deadLetters returns the queues that have a place for dead letters, each with that place: an exchange, or a queue behind the default exchange.
+// deadLetters pairs each queue that dead-letters messages with its target, which is an exchange or a queue.
 func (l *layout) deadLetters() (pairs [][2]*box) {
 	for _, q := range l.of.Queues {
 		exchange, key, ok := q.deadLetters()
@@ -142,7 +143,7 @@ func (l *layout) spread() {
 	}
 }
 
-// connect draws an arrow. earlier counts the labels that its target has already. There is room for two.
+// connect draws an arrow. earlier is the number of labels that the target already has. Only two labels fit.
 func (l *layout) connect(from, to *box, class, label string, earlier int) {
 	a := arrow{Class: class, Title: from.Name + " → " + to.Name}
 	y1, y2 := from.Y+boxHeight/2, to.Y+boxHeight/2

@@ -7,7 +7,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// Exchanges is a part of the list of the exchanges of a virtual host.
+// Exchanges is one page of the exchanges of a virtual host.
 type Exchanges struct {
 	Partial
 	Paging
@@ -16,11 +16,11 @@ type Exchanges struct {
 	Exchanges []Exchange `json:"exchanges"`
 }
 
-// Exchange is an exchange.
+// Exchange is the declaration of an exchange.
 type Exchange struct {
 	Name       string         `json:"name"`
 	Type       string         `json:"type"`
-	Bindings   int            `json:"bindings"` // that begin at it
+	Bindings   int            `json:"bindings"` // the number of outgoing bindings
 	Durable    bool           `json:"durable"`
 	AutoDelete bool           `json:"auto_delete"`
 	Internal   bool           `json:"internal"`
@@ -30,14 +30,14 @@ type Exchange struct {
 // NoEffect names the arguments that Balsa stores but does not act on.
 func (x Exchange) NoEffect() []string { return meta.ExchangeNoEffect(x.Type, x.Arguments) }
 
-// Binding leads from an exchange to a queue or to another exchange.
+// Binding routes from an exchange to a queue or to another exchange.
 type Binding struct {
 	Source     string         `json:"source"`
 	Target     string         `json:"destination"`
 	TargetType string         `json:"destination_type"`
 	Key        string         `json:"routing_key"`
 	Arguments  map[string]any `json:"arguments"`
-	ID         string         `json:"properties_key"` // tells apart the bindings with the same source and destination
+	ID         string         `json:"properties_key"` // distinguishes bindings with the same source and destination
 }
 
 var exchangeSorting = sorting[Exchange]{
@@ -74,24 +74,24 @@ func readExchanges(v *visit) (*Exchanges, error) {
 	for _, b := range bindings {
 		leaving[b.Source]++
 	}
-	all = slices.DeleteFunc(all, func(x Exchange) bool { return x.Name == "" || !v.wanted(x.Name) })
+	all = slices.DeleteFunc(all, func(x Exchange) bool { return x.Name == "" || !v.matchesFilter(x.Name) })
 	for i := range all {
 		all[i].Bindings = leaving[all[i].Name]
 	}
 	exchangeSorting.apply(v, all)
 	var err error
-	out.Exchanges, out.Paging, err = pageOf(v, all, rowsOfPage)
+	out.Exchanges, out.Paging, err = pageOf(v, all, rowsPerPage)
 	return out, err
 }
 
 // OneExchange is an exchange with its bindings.
 type OneExchange struct {
 	Partial
-	Paging // of Outgoing
+	Paging // applies to Outgoing
 	Exchange
 	VHost    string    `json:"vhost"`
 	Outgoing []Binding `json:"outgoing"`
-	Incoming []Binding `json:"incoming"` // the first 500 that lead from other exchanges to this one
+	Incoming []Binding `json:"incoming"` // from other exchanges; at most maxBindings
 }
 
 var bindingSorting = sorting[Binding]{
@@ -123,6 +123,6 @@ func readExchange(v *visit) (*OneExchange, error) {
 	out.note(err)
 	out.Bindings, out.Incoming = len(outgoing), incoming[:min(len(incoming), maxBindings)]
 	bindingSorting.apply(v, outgoing)
-	out.Outgoing, out.Paging, err = pageOf(v, outgoing, rowsOfPage)
+	out.Outgoing, out.Paging, err = pageOf(v, outgoing, rowsPerPage)
 	return out, err
 }

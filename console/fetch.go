@@ -20,45 +20,45 @@ type fetcher struct {
 	kafka     *kgo.Client
 	topic     string
 	id        kadm.TopicID
-	committed bool         // leave out open and aborted transactions
+	committed bool         // use read_committed isolation
 	budget    atomic.Int64 // bytes that may still be read
 }
 
 var errBudget = errors.New("the page has read enough")
 
-// wish asks for the batches of a partition from an offset on. Records before keepFrom are dropped.
-type wish struct {
+// fetchRequest asks for the batches of a partition from offset on. Records before keepFrom are dropped.
+type fetchRequest struct {
 	partition, leader, maxBytes int32
 	offset, keepFrom            int64
 }
 
 type fetched struct {
 	records []*kgo.Record
-	next    int64 // where to go on; math.MaxInt64: the log has nothing more
+	next    int64 // the next offset to fetch, or math.MaxInt64 at the end of the log
 	bytes   int
-	crowded bool // the answer had no room for its first batch
+	noRoom  bool // the partition's first batch did not fit into the response
 	err     error
 }
 
-// fetch sends one request to each leader, all at once. It returns a result for each wish.
-func (f *fetcher) fetch(ctx context.Context, wishes []wish) []fetched {
-	out := make([]fetched, len(wishes))
-	byLeader := map[int32]map[int32]int{} // the place of each partition in wishes
-	for i, w := range wishes {
+// fetch sends one request to each leader concurrently. It returns one result for each of requests.
+func (f *fetcher) fetch(ctx context.Context, requests []fetchRequest) []fetched {
+	out := make([]fetched, len(requests))
+	byLeader := map[int32]map[int32]int{} // by leader and partition: the index in requests
+	for i, w := range requests {
 		if byLeader[w.leader] == nil {
 			byLeader[w.leader] = map[int32]int{}
 		}
 		byLeader[w.leader][w.partition] = i
 	}
 	var wg sync.WaitGroup
-	for leader, places := range byLeader {
-		wg.Go(func() { f.fetchFrom(ctx, leader, places, wishes, out) })
+	for leader, indexes := range byLeader {
+		wg.Go(func() { f.fetchFrom(ctx, leader, indexes, requests, out) })
 	}
 	wg.Wait()
 	return out
 }
 
-func (f *fetcher) fetchFrom(ctx context.Context, leader int32, places map[int32]int, wishes []wish, out []fetched) {
+func (f *fetcher) fetchFrom(ctx context.Context, leader int32, indexes map[int32]int, requests []fetchRequest, out []fetched) {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxBytes = fetchBytes
 	isolation := kgo.ReadUncommitted()
@@ -66,9 +66,9 @@ func (f *fetcher) fetchFrom(ctx context.Context, leader int32, places map[int32]
 		req.IsolationLevel, isolation = 1, kgo.ReadCommitted()
 	}
 	topic := kmsg.FetchRequestTopic{Topic: f.topic, TopicID: f.id}
-	for partition, i := range places {
+	for partition, i := range indexes {
 		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, wishes[i].offset, wishes[i].maxBytes
+		p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, requests[i].offset, requests[i].maxBytes
 		topic.Partitions = append(topic.Partitions, p)
 	}
 	req.Topics = append(req.Topics, topic)
@@ -76,7 +76,7 @@ func (f *fetcher) fetchFrom(ctx context.Context, leader int32, places map[int32]
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
-	for _, i := range places {
+	for _, i := range indexes {
 		out[i].err = cmp.Or(err, errors.New("the leader did not answer for it"))
 	}
 	if err != nil {
@@ -88,21 +88,21 @@ func (f *fetcher) fetchFrom(ctx context.Context, leader int32, places map[int32]
 	}
 	some := slices.ContainsFunc(parts, func(p kmsg.FetchResponseTopicPartition) bool { return len(p.RecordBatches) > 0 })
 	for _, p := range parts {
-		i, asked := places[p.Partition]
+		i, asked := indexes[p.Partition]
 		if !asked {
 			continue
 		}
 		got, next := kgo.ProcessFetchPartition(
-			kgo.ProcessFetchPartitionOpts{Offset: wishes[i].keepFrom, IsolationLevel: isolation, Topic: f.topic, Partition: p.Partition}, &p, f, nil)
+			kgo.ProcessFetchPartitionOpts{Offset: requests[i].keepFrom, IsolationLevel: isolation, Topic: f.topic, Partition: p.Partition}, &p, f, nil)
 		f.budget.Add(-int64(len(p.RecordBatches)))
 		out[i] = fetched{records: got.Records, next: next, bytes: len(p.RecordBatches), err: got.Err}
 		switch {
-		case next > wishes[i].offset:
-			if errors.Is(got.Err, errBudget) { // the batches before it count
+		case next > requests[i].offset:
+			if errors.Is(got.Err, errBudget) { // keep the batches that were decoded within the budget
 				out[i].err = nil
 			}
-		case some: // only the first partition with records gets a batch that is larger than asked for
-			out[i].crowded = true
+		case some: // only the first partition with records may exceed its size limit
+			out[i].noRoom = true
 		default:
 			out[i].next = math.MaxInt64
 		}
@@ -111,7 +111,8 @@ func (f *fetcher) fetchFrom(ctx context.Context, leader int32, places map[int32]
 
 var decompressor = sync.OnceValue(func() kgo.Decompressor { return kgo.DefaultDecompressor() })
 
-// Decompress implements kgo.Decompressor. A small answer can hold gigabytes, so it stops when the budget is spent.
+// Decompress implements kgo.Decompressor. A small response can expand to gigabytes, so it fails once the budget is
+// spent.
 func (f *fetcher) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
 	if f.budget.Load() <= 0 {
 		return nil, errBudget

@@ -14,9 +14,10 @@ import (
 )
 
 const (
-	foundOfPage = 20
-	// searchedOfStep is how many messages a search in bodies fetches at a time. A page shows all matches of its last step.
-	searchedOfStep = 200
+	foundPerPage = 20
+	// searchBatch is how many messages a body search fetches at a time. A page shows all matches of its last batch,
+	// even if they exceed foundPerPage.
+	searchBatch = 200
 )
 
 var findParams = []field{
@@ -37,29 +38,29 @@ type Found struct {
 	Queue    string         `json:"queue"`
 	VHost    string         `json:"vhost"`
 	Messages []FoundMessage `json:"messages"`
-	Next     string         `json:"next,omitempty"` // the cursor of the next page; empty: there is none
+	Next     string         `json:"next,omitempty"` // the cursor of the next page, if there is one
 }
 
-// FoundMessage is a message and where it stands.
+// FoundMessage is a message with its position and state.
 type FoundMessage struct {
 	QueueMessage
 	Partition int32     `json:"partition"`
 	Time      time.Time `json:"time"`
-	State     string    `json:"state,omitempty"` // a stream has none
+	State     string    `json:"state,omitempty"` // empty for a stream
 	Events    []Event   `json:"events,omitempty"`
-	// Incomplete says that later events are missing.
+	// Incomplete is true if later events are missing.
 	Incomplete bool `json:"incomplete,omitempty"`
 }
 
-// Event is something that has happened to a message.
+// Event is one event in the history of a message.
 type Event struct {
 	Time    time.Time `json:"time"`
 	What    string    `json:"what"`
 	Details string    `json:"details,omitempty"`
 }
 
-// foundAnswer is the answer of the management API.
-type foundAnswer struct {
+// findResponse is the response of the management API's find and trace.
+type findResponse struct {
 	Cursor   string
 	Messages []foundEntry
 }
@@ -81,20 +82,20 @@ func (m *foundEntry) body() []byte {
 	if m.Encoding != "base64" {
 		return []byte(m.Payload)
 	}
-	body, _ := base64.StdEncoding.DecodeString(m.Payload) // a broker has encoded it
+	body, _ := base64.StdEncoding.DecodeString(m.Payload) // the broker's encoding is valid
 	return body
 }
 
-// searchBodies repeats a query for whole bodies, and keeps the messages that match. It stops at a full page, or at the same
-// budget of bytes and time as a page of a topic's records.
-func (v *visit) searchBodies(path string, query url.Values, match func([]byte) bool) (all foundAnswer, err error) {
+// searchBodies repeats a query with untruncated bodies, and keeps the messages that match. It stops at a full page, or
+// at the same byte and time limits as a page of a topic's records.
+func (v *visit) searchBodies(path string, query url.Values, match func([]byte) bool) (all findResponse, err error) {
 	query.Del("truncate")
-	if !strings.HasSuffix(path, "/trace") { // a history is expensive, so those steps stay small
-		query.Set("count", fmt.Sprint(searchedOfStep))
+	if !strings.HasSuffix(path, "/trace") { // tracing is expensive, so its batches stay small
+		query.Set("count", fmt.Sprint(searchBatch))
 	}
 	deadline, read := time.Now().Add(readTime), 0
 	for {
-		var step foundAnswer
+		var step findResponse
 		if err := v.adm.API().Get(v.ctx, path+queryText(query), &step); err != nil {
 			return all, err
 		}
@@ -105,7 +106,7 @@ func (v *visit) searchBodies(path string, query url.Values, match func([]byte) b
 			}
 		}
 		all.Cursor = step.Cursor
-		if all.Cursor == "" || len(all.Messages) >= foundOfPage || read >= readBytes || time.Now().After(deadline) {
+		if all.Cursor == "" || len(all.Messages) >= foundPerPage || read >= readBytes || time.Now().After(deadline) {
 			return all, nil
 		}
 		query.Set("cursor", step.Cursor)
@@ -113,9 +114,9 @@ func (v *visit) searchBodies(path string, query url.Values, match func([]byte) b
 }
 
 func readFind(v *visit) (*Found, error) {
-	const limit = shownBytes / foundOfPage
+	const limit = shownBytes / foundPerPage
 	out := &Found{Queue: v.query.Get("queue"), VHost: vhostOf(v.query), Messages: []FoundMessage{}}
-	query := url.Values{"count": {fmt.Sprint(foundOfPage)}, "truncate": {fmt.Sprint(limit + utf8.UTFMax)}}
+	query := url.Values{"count": {fmt.Sprint(foundPerPage)}, "truncate": {fmt.Sprint(limit + utf8.UTFMax)}}
 	for _, name := range []string{"message-id", "key", "where", "partition", "offset", "cursor"} {
 		query.Set(name, v.query.Get(name))
 	}
@@ -130,7 +131,7 @@ func readFind(v *visit) (*Found, error) {
 	if v.query.Get("history") == "true" {
 		route = "trace"
 	}
-	var answer foundAnswer
+	var answer findResponse
 	var err error
 	path := api.Path("queues", out.VHost, out.Queue, route)
 	if match := containing(v.query.Get("contains")); match != nil {
@@ -144,7 +145,7 @@ func readFind(v *visit) (*Found, error) {
 	out.Next = answer.Cursor
 	for _, m := range answer.Messages {
 		var headers map[string]json.RawMessage
-		_ = json.Unmarshal(m.Properties["headers"], &headers) // a message need not have any
+		_ = json.Unmarshal(m.Properties["headers"], &headers) // the headers may be absent
 		delete(m.Properties, "headers")
 		found := FoundMessage{
 			QueueMessage: QueueMessage{
@@ -167,7 +168,8 @@ func decoded(object map[string]json.RawMessage) map[string]any {
 	out := map[string]any{}
 	for name, raw := range object {
 		var text *string
-		if out[name] = raw; json.Unmarshal(raw, &text) == nil && text != nil {
+		out[name] = raw
+		if json.Unmarshal(raw, &text) == nil && text != nil {
 			out[name] = *text
 		}
 	}

@@ -15,17 +15,17 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// templateFuncs are the functions of the templates. Only highlight returns markup.
+// templateFuncs returns the functions that the templates can call. Only highlight returns markup.
 func templateFuncs() template.FuncMap {
 	return template.FuncMap{
 		"link":      link,
 		"do":        func(action string, pairs ...any) string { return link("do/"+action, pairs...) },
 		"static":    func(file string) string { return link("static/"+file, "v", staticVersion()) },
-		"count":     known(countText),
-		"bytes":     known(func(n float64) string { return words.Bytes(int64(n)) }),
-		"rate":      known(rateText),
-		"seconds":   known(func(n float64) string { return durationText(time.Duration(math.Ceil(min(n, 1e9))) * time.Second) }),
-		"percent":   known(func(n float64) string { return fmt.Sprintf("%.0f %%", 100*n) }),
+		"count":     orDash(countText),
+		"bytes":     orDash(func(n float64) string { return words.Bytes(int64(n)) }),
+		"rate":      orDash(rateText),
+		"seconds":   orDash(func(n float64) string { return durationText(time.Duration(math.Ceil(min(n, 1e9))) * time.Second) }),
+		"percent":   orDash(func(n float64) string { return fmt.Sprintf("%.0f %%", 100*n) }),
 		"positive":  func(v any) bool { n, ok := valueOf(v); return ok && n > 0 },
 		"ints":      func(ids []int32) string { return strings.ReplaceAll(words.Ints(ids), ",", ", ") },
 		"plural":    pluralText,
@@ -45,7 +45,7 @@ func templateFuncs() template.FuncMap {
 	}
 }
 
-// valueOf returns a number of any type, or the number that a pointer points to.
+// valueOf converts an integer, a float or a pointer to one of them to float64.
 func valueOf(v any) (n float64, ok bool) {
 	switch value := reflect.Indirect(reflect.ValueOf(v)); {
 	case !value.IsValid():
@@ -57,8 +57,8 @@ func valueOf(v any) (n float64, ok bool) {
 	return 0, false
 }
 
-// known shows a dash for a number that is missing.
-func known(text func(float64) string) func(any) string {
+// orDash wraps a number format so that a missing number is shown as a dash.
+func orDash(text func(float64) string) func(any) string {
 	return func(v any) string {
 		if n, ok := valueOf(v); ok {
 			return text(n)
@@ -67,7 +67,7 @@ func known(text func(float64) string) func(any) string {
 	}
 }
 
-// countText is 1,234,567.
+// countText formats a number as in 1,234,567.
 func countText(n float64) string {
 	s := strconv.FormatFloat(n, 'f', 0, 64)
 	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
@@ -76,7 +76,7 @@ func countText(n float64) string {
 	return s
 }
 
-// pluralText is "1 message" or "1,234 messages".
+// pluralText returns "1 message" or "1,234 messages".
 func pluralText(n int, noun string) string {
 	return countText(float64(n)) + strings.TrimLeft(words.Plural(n, noun), "0123456789")
 }
@@ -88,7 +88,7 @@ func rateText(n float64) string {
 	return countText(n)
 }
 
-// durationText has the two largest units: 3 d 4 h, 5 min 10 s.
+// durationText formats a duration with its two largest units: 3 d 4 h, 5 min 10 s.
 func durationText(d time.Duration) string {
 	sizes := []struct {
 		name string
@@ -107,7 +107,8 @@ func durationText(d time.Duration) string {
 	return fmt.Sprintf("%d s", max(0, d/time.Second))
 }
 
-// sentence makes a sentence of the text of an error. Only a first word of letters gets a capital: anything else may be a name.
+// sentence turns an error text into a sentence. It capitalizes the first word only if that consists of letters, because
+// anything else may be a name.
 func sentence(s string) string {
 	first, _, _ := strings.Cut(s, " ")
 	if first != "" && strings.Trim(first, "abcdefghijklmnopqrstuvwxyz") == "" {
@@ -116,7 +117,7 @@ func sentence(s string) string {
 	return strings.TrimSuffix(s, ".") + "."
 }
 
-// step is what a finding says to do next: a text, a command, or both.
+// step is one remedy of a finding: a text, a command, or both.
 type step struct{ Text, Command string }
 
 func splitStep(next string) step {
@@ -129,12 +130,13 @@ func splitStep(next string) step {
 	return step{Text: sentence(next)}
 }
 
-// timeOf returns the time of a record. Producers choose it, and JSON has no years beyond 9999.
+// timeOf converts a record's timestamp. It clamps the value, because producers can set any timestamp and JSON encoding
+// fails for years after 9999.
 func timeOf(millis int64) time.Time {
 	return time.UnixMilli(min(max(millis, -1), 253402300799999)).UTC()
 }
 
-// momentOf reads a time that was typed in.
+// momentOf parses a time that the user has entered.
 func momentOf(text string) (time.Time, error) {
 	at, err := units.Moment(strings.TrimSpace(text), time.Now())
 	if err != nil {

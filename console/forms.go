@@ -14,17 +14,18 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// form is what the template of an action gets.
+// form is the template data of an action.
 type form struct {
-	Action, Verb string // Action is the address to which it is sent
+	Action, Verb string // Action is the URL that the form posts to
 	Danger       bool
-	Cancel       string // the address of the link Cancel
+	Cancel       string // the URL of the Cancel link
 	Inputs       []input
-	Secrets      []input // are asked for together with the confirmation
+	Secrets      []input // entered on the confirmation page
 	Editable     bool
 	Error        string
-	Change       *Change // nil: the form is to be filled in
-	// Request is the checked input. It is encoded, because browsers change line ends and bytes in the values of fields.
+	Change       *Change // the preview, or nil while the form is being filled in
+	// Request is the validated input. It is base64-encoded, because browsers alter line endings and some bytes in field
+	// values.
 	Request string
 }
 
@@ -60,7 +61,8 @@ func (a *action) form(in url.Values) *form {
 	return f
 }
 
-// show shows the question for a change, or else the form with the error. A question that asks for a secret is repeated after an error.
+// show renders the confirmation page for a change, or else the form with the error. A confirmation page that asks for a
+// secret is shown again after an error.
 func (a *action) show(w http.ResponseWriter, v *visit, in url.Values, c *Change, err error) {
 	f, status := a.form(in), http.StatusOK
 	if err != nil {
@@ -75,7 +77,8 @@ func (a *action) show(w http.ResponseWriter, v *visit, in url.Values, c *Change,
 	v.render(w, status, &page{Template: "action", Title: a.title, Section: a.section, D: f})
 }
 
-// serveForm shows the form, filled in from the address. An action that has nothing to fill in goes straight to its question.
+// serveForm shows the form, prefilled from the URL. An action without editable fields goes directly to its confirmation
+// page.
 func (a *action) serveForm(w http.ResponseWriter, v *visit) error {
 	if err := v.mayChange(); err != nil {
 		return err
@@ -83,13 +86,13 @@ func (a *action) serveForm(w http.ResponseWriter, v *visit) error {
 	var c *Change
 	var err error
 	if !a.form(v.query).Editable {
-		c, err = a.carryOut(v, v.query, false)
+		c, err = a.execute(v, v.query, false)
 	}
 	a.show(w, v, v.query, c, err)
 	return nil
 }
 
-// servePost takes a form that was filled in, or the answer to the question: confirm, or edit.
+// servePost handles a submitted form, or the choice on the confirmation page: confirm or edit.
 func (a *action) servePost(w http.ResponseWriter, v *visit) error {
 	if err := v.mayChange(); err != nil {
 		return err
@@ -120,7 +123,7 @@ func (a *action) servePost(w http.ResponseWriter, v *visit) error {
 		return nil
 	}
 	confirmed := posted.Has("request") && posted.Has("confirm")
-	c, err := a.carryOut(v, in, confirmed)
+	c, err := a.execute(v, in, confirmed)
 	if err != nil || !confirmed {
 		a.show(w, v, in, c, err)
 		return nil
@@ -133,7 +136,8 @@ func (a *action) servePost(w http.ResponseWriter, v *visit) error {
 	return nil
 }
 
-// notices are the outcomes of the last actions. The address of the next page has only a key, so no link can put a text of its own into a page.
+// notices holds the outcomes of recent actions. The URL of the next page contains only a key, so a crafted link cannot
+// inject text into a page.
 type notices struct {
 	mu   sync.Mutex // guards all fields
 	ring [64]notice
@@ -176,7 +180,7 @@ func pairsOf(in url.Values, name string) (pairs [][2]string, err error) {
 	return pairs, nil
 }
 
-// flagsOf returns a flag and its value for each of the fields that is not empty. A field is named as its flag.
+// flagsOf returns a flag and its value for each nonempty field. A field has the same name as its flag.
 func flagsOf(in url.Values, names ...string) (flags []string) {
 	for _, name := range names {
 		if value := in.Get(name); value != "" {
@@ -186,12 +190,12 @@ func flagsOf(in url.Values, names ...string) (flags []string) {
 	return flags
 }
 
-// piped returns a command that gets one line as its input.
+// piped returns a command line that pipes one line into a command.
 func piped(line, command string) string {
 	return `printf '%s\n' ` + words.Shell(line) + " | " + command
 }
 
-// isLine says whether a text comes out of a command that reads lines as it went in.
+// isLine reports whether a text passes unchanged through a command that reads lines.
 func isLine(text string) bool {
 	return text != "" && utf8.ValidString(text) && !strings.ContainsAny(text, "\r\n\x00\ufeff")
 }

@@ -14,23 +14,23 @@ import (
 )
 
 const (
-	curvesOfPage = 50
-	maxMembers   = 500
+	chartsPerPage = 50
+	maxMembers    = 500
 )
 
-// Groups is a part of the list of groups. Those with the most lag come first, unless another order is chosen.
+// Groups is one page of the list of groups. By default those with the most lag come first.
 type Groups struct {
 	Partial
 	Paging
 	Groups []GroupRow `json:"groups"`
 }
 
-// GroupRow sums a group up.
+// GroupRow summarizes a group.
 type GroupRow struct {
 	operations.ListedGroup
 	Members int      `json:"members"`
 	Topics  []string `json:"topics,omitempty"` // the first three
-	Lag     *int64   `json:"lag"`              // null: not known
+	Lag     *int64   `json:"lag"`              // nil if unknown
 }
 
 var groupSorting = sorting[GroupRow]{
@@ -46,17 +46,17 @@ func readGroups(v *visit) (*Groups, error) {
 	out.note(err)
 	var rows []GroupRow
 	for _, g := range all {
-		if v.wanted(g.Group) {
+		if v.matchesFilter(g.Group) {
 			rows = append(rows, GroupRow{ListedGroup: g})
 		}
 	}
 	byLag := cmp.Or(v.query.Get("sort"), "lag") == "lag"
 	if !byLag {
 		groupSorting.apply(v, rows)
-	} else if len(rows) > rowsOfPage {
+	} else if len(rows) > rowsPerPage {
 		v.rank(rows)
 	}
-	if out.Groups, out.Paging, err = pageOf(v, rows, rowsOfPage); err != nil {
+	if out.Groups, out.Paging, err = pageOf(v, rows, rowsPerPage); err != nil {
 		return nil, err
 	}
 	v.describeRows(out.Groups, &out.Partial)
@@ -66,8 +66,8 @@ func readGroups(v *visit) (*Groups, error) {
 	return out, nil
 }
 
-// rank orders groups by the lag that their coordinators have noted last. To ask for the present lag of thousands would take seconds.
-// The order stays as it is for a visitor who may not describe the cluster.
+// rank sorts groups by the lag that their coordinators last sampled, because querying the current lag of thousands of
+// groups would take seconds. The order is unchanged for a visitor who may not describe the cluster.
 func (v *visit) rank(rows []GroupRow) {
 	coordinators, lags := map[int32]bool{}, map[string]int64{}
 	for _, g := range rows {
@@ -99,7 +99,8 @@ func (v *visit) describeRows(rows []GroupRow, problems *Partial) {
 	}
 	for _, s := range states {
 		row := byName[s.Group]
-		if row.Members = len(s.Members); s.Lag == nil {
+		row.Members = len(s.Members)
+		if s.Lag == nil {
 			continue
 		}
 		row.Lag = s.Lag.Total
@@ -111,7 +112,7 @@ func (v *visit) describeRows(rows []GroupRow, problems *Partial) {
 	}
 }
 
-// Group is a group with a part of its partitions. Those with the most lag come first.
+// Group is a group with one page of its partitions. Those with the most lag come first.
 type Group struct {
 	Partial
 	Paging
@@ -121,9 +122,9 @@ type Group struct {
 	Assignor    string                   `json:"assignor"`
 	Coordinator int32                    `json:"coordinator"`
 	MemberCount int                      `json:"member_count"`
-	Members     []operations.GroupMember `json:"members"` // the first 500
-	Lag         *int64                   `json:"lag"`     // null: not known
-	Curve       api.Series               `json:"curve"`   // of the lag; null: there is none yet
+	Members     []operations.GroupMember `json:"members"` // at most maxMembers
+	Lag         *int64                   `json:"lag"`     // nil if unknown
+	Curve       api.Series               `json:"curve"`   // the total lag in the last hour, if sampled
 	Partitions  []GroupPartition         `json:"partitions"`
 }
 
@@ -154,16 +155,17 @@ func readGroup(v *visit) (*Group, error) {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b GroupPartition) int { return cmp.Compare(orZero(b.Lag), orZero(a.Lag)) })
-	if out.Partitions, out.Paging, err = pageOf(v, all, curvesOfPage); err != nil {
+	if out.Partitions, out.Paging, err = pageOf(v, all, chartsPerPage); err != nil {
 		return nil, err
 	}
-	out.note(v.addCurves(out, committed))
+	out.note(v.addLagHistory(out, committed))
 	return out, nil
 }
 
-// addCurves asks the coordinator for the past of what the visitor has just been told of the present. The console asks as a broker, because the owner
-// of a group need not have a right on the cluster. The sum is shown only if the visitor sees all partitions that count in it.
-func (v *visit) addCurves(g *Group, visible int) error {
+// addLagHistory fetches the lag history of the partitions that the visitor was just allowed to see. The request uses
+// the broker's own identity, because a group's user may have no permission on the cluster. The total is shown only if
+// the visitor can see all partitions that it covers.
+func (v *visit) addLagHistory(g *Group, visible int) error {
 	adm, err := v.client(v.ctx, auth.Identity{Operator: true})
 	if err != nil {
 		return err
@@ -174,11 +176,11 @@ func (v *visit) addCurves(g *Group, visible int) error {
 	for _, p := range g.Partitions {
 		query.Add("partition", name(p))
 	}
-	ctx, cancel := context.WithTimeout(v.ctx, 2*patience)
+	ctx, cancel := context.WithTimeout(v.ctx, 2*optionalTimeout)
 	defer cancel()
 	var curves api.LagHistory
 	if err := adm.API().At(g.Coordinator).Get(ctx, "/v1/pulse/lag?"+query.Encode(), &curves); err != nil {
-		return fmt.Errorf("the curves are missing: %w", err)
+		return fmt.Errorf("the charts are missing: %w", err)
 	}
 	for i, p := range g.Partitions {
 		g.Partitions[i].Curve = curves.Partitions[name(p)]
@@ -189,5 +191,5 @@ func (v *visit) addCurves(g *Group, visible int) error {
 	return nil
 }
 
-// Position is the committed offset, for the address of the records that wait.
+// Position returns the committed offset, for the link to the unconsumed records.
 func (p GroupPartition) Position() int64 { return orZero(p.Committed) }

@@ -11,21 +11,22 @@ import (
 )
 
 const (
-	// maxStreams leaves most connections of the HTTP port to probes and scrapes.
+	// maxStreams leaves most connections of the HTTP port free for probes and scrapes.
 	maxStreams = 32
-	// restFactor sets the pause after an update, as a multiple of the time that an update takes. With the garbage collection that
-	// follows, an update costs several times as much. The aim is that an open page costs less than 1 % of a core.
-	restFactor = 400
-	// leastPause is added to every pause. It pays for the costs of an update that the measured time leaves out, such as the login and the write.
-	leastPause = time.Second
-	eventTime  = 30 * time.Second // for the browser to take an event
+	// pauseFactor is the pause after an update as a multiple of the update's duration. Garbage collection makes an
+	// update cost several times its measured duration. The goal is that an open page uses less than 1% of a core.
+	pauseFactor = 400
+	// minPause is added to every pause. It covers the costs that are not measured, such as authentication and the
+	// write.
+	minPause  = time.Second
+	eventTime = 30 * time.Second // the write timeout for one event
 )
 
-// errUnchanged is what a view returns in a stream if it knows that it would show the same again.
+// errUnchanged is returned by a view in an event stream if it knows that its output would be the same.
 var errUnchanged = errors.New("nothing has changed")
 
-// serveEvents sends the live part of a page again whenever it has changed, as server-sent events. The data of an event is a string of JSON: HTML for
-// "page", and a sentence for "problem". The event "login" says that the session has ended.
+// serveEvents sends the live part of a page as a server-sent event whenever it has changed. The data of an event is a
+// JSON string: HTML for "page", and a sentence for "problem". The event "login" means that the session has ended.
 func (w *view) serveEvents(out http.ResponseWriter, v *visit) error {
 	select {
 	case v.c.streams <- struct{}{}:
@@ -34,7 +35,7 @@ func (w *view) serveEvents(out http.ResponseWriter, v *visit) error {
 		return &statusError{http.StatusTooManyRequests, "too many live pages are open"}
 	}
 	control := http.NewResponseController(out)
-	_ = control.SetReadDeadline(time.Time{}) // that of the port would end the request's context
+	_ = control.SetReadDeadline(time.Time{}) // the server's read timeout would cancel the request's context
 	out.Header().Set("Content-Type", "text/event-stream")
 	out.Header().Set("X-Accel-Buffering", "no")
 	send := func(event, data string) bool {
@@ -42,11 +43,11 @@ func (w *view) serveEvents(out http.ResponseWriter, v *visit) error {
 		fmt.Fprintf(out, "event: %s\ndata: ", event)
 		e := json.NewEncoder(out)
 		e.SetEscapeHTML(false)
-		_ = e.Encode(data) // Flush reports a client that is gone
+		_ = e.Encode(data) // Flush reports a disconnected client
 		fmt.Fprint(out, "\n")
 		return control.Flush() == nil
 	}
-	pause, shown := leastPause, ""
+	pause, shown := minPause, ""
 	var pace pace
 	for open := send("same", ""); open; {
 		select {
@@ -62,7 +63,7 @@ func (w *view) serveEvents(out http.ResponseWriter, v *visit) error {
 		}
 		began := time.Now()
 		html, err := w.livePart(v)
-		pause = pace.after(time.Since(began), w.slowest)
+		pause = pace.after(time.Since(began), w.maxPause)
 		switch {
 		case errors.Is(err, errUnchanged), err == nil && html == shown:
 			open = send("same", "")
@@ -78,7 +79,7 @@ func (w *view) serveEvents(out http.ResponseWriter, v *visit) error {
 }
 
 func (w *view) livePart(v *visit) (string, error) {
-	data, err := w.look(v)
+	data, err := w.load(v)
 	if err != nil {
 		return "", err
 	}
@@ -87,13 +88,15 @@ func (w *view) livePart(v *visit) (string, error) {
 	return html.String(), err
 }
 
-// pace has the times that the last updates took. The shortest is closest to their processor time: the others have also waited.
+// pace holds the durations of the last updates. The shortest is closest to the CPU time, because the others include
+// waiting.
 type pace struct{ took []time.Duration }
 
 const paceUpdates = 6
 
-// after returns the pause after an update. The first pauses are short, because one slow update says little.
-func (p *pace) after(took, slowest time.Duration) time.Duration {
+// after returns the pause after an update. The first pauses are capped, because a single slow update is not
+// representative.
+func (p *pace) after(took, maxPause time.Duration) time.Duration {
 	p.took = append(p.took[max(0, len(p.took)+1-paceUpdates):], took)
-	return min(leastPause+restFactor*slices.Min(p.took), leastPause<<len(p.took), slowest)
+	return min(minPause+pauseFactor*slices.Min(p.took), minPause<<len(p.took), maxPause)
 }

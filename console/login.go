@@ -24,7 +24,7 @@ func (c *Console) setCookie(w http.ResponseWriter, value string, age time.Durati
 	})
 }
 
-// toLogin sends the visitor to the page for the login, and from there back.
+// toLogin redirects to the login page, which returns to the current page afterwards.
 func (v *visit) toLogin(w http.ResponseWriter) {
 	next := v.r.URL.RequestURI()
 	if v.r.Method != http.MethodGet {
@@ -33,7 +33,7 @@ func (v *visit) toLogin(w http.ResponseWriter) {
 	http.Redirect(w, v.r, link("login", "next", next), http.StatusSeeOther)
 }
 
-// afterLogin returns the page that the visitor wanted. It is never one of another site.
+// afterLogin returns the page to open after a login. It never returns a URL of another site.
 func afterLogin(next string) string {
 	u, err := url.Parse(next)
 	if err != nil || u.Scheme != "" || u.Host != "" || strings.Contains(next, `\`) || !strings.HasPrefix(next, "/") || path.Clean(u.Path) != u.Path {

@@ -22,7 +22,7 @@ func (c *Console) manual(w http.ResponseWriter, v *visit) error {
 	return nil
 }
 
-// Search is what the manual has about some words, the best first.
+// Search is the result of a search in the manual, with the best match first.
 type Search struct {
 	Sections []admin.ManualSection `json:"sections"`
 }

@@ -24,10 +24,10 @@ import (
 )
 
 const (
-	messagesOfPage = 50
-	listedHeaders  = 4
-	shownHeaders   = 200
-	// maxCursor bounds the partitions of a cursor, which has to fit into an address.
+	messagesPerPage = 50
+	listedHeaders   = 4
+	shownHeaders    = 200
+	// maxCursor bounds the partitions in a cursor, which must fit into a URL.
 	maxCursor = 600
 )
 
@@ -51,14 +51,15 @@ type Messages struct {
 	Topic      string    `json:"topic"`
 	Partitions int       `json:"partitions"`
 	Messages   []Message `json:"messages"`
-	Scanned    int64     `json:"scanned"` // offsets that were looked at
-	// Stopped says that the page has read as much as it may. Other partitions may have records that belong between these.
+	Scanned    int64     `json:"scanned"` // the number of offsets examined
+	// Stopped is true if the page reached its read limit. Other partitions may then have records that belong between
+	// these.
 	Stopped bool   `json:"stopped,omitempty"`
-	Next    string `json:"next,omitempty"` // the cursor of the next page; empty: there is none
+	Next    string `json:"next,omitempty"` // the cursor of the next page, if there is one
 	Tail    bool   `json:"tail,omitempty"`
 }
 
-func (m *Messages) still() bool { return !m.Tail }
+func (m *Messages) isStatic() bool { return !m.Tail }
 
 // Message is a record.
 type Message struct {
@@ -68,7 +69,7 @@ type Message struct {
 	Key         Content   `json:"key"`
 	Value       Content   `json:"value"`
 	Headers     []Header  `json:"headers,omitempty"`
-	MoreHeaders int       `json:"more_headers,omitempty"` // that are left out
+	MoreHeaders int       `json:"more_headers,omitempty"` // the number of omitted headers
 }
 
 // Header is a header of a record or of a message.
@@ -77,7 +78,8 @@ type Header struct {
 	Value Content `json:"value"`
 }
 
-// messageOf copies at most limit bytes of the value. Key and headers get a sixteenth of that, or what they get in a list.
+// messageOf copies at most limit bytes of the value. The key and header values get a sixteenth of that, but at least
+// listedBytes.
 func messageOf(r *kgo.Record, limit, headers int) Message {
 	small := max(listedBytes, limit/16)
 	m := Message{Partition: r.Partition, Offset: r.Offset, Time: timeOf(r.Timestamp.UnixMilli()), Key: contentOf(r.Key, small), Value: contentOf(r.Value, limit)}
@@ -104,7 +106,7 @@ func readMessages(v *visit) (*Messages, error) {
 	}
 	topic := metadata.Topics[out.Topic]
 	out.Partitions = len(topic.Partitions)
-	m := &merger{limit: messagesOfPage, backwards: out.Tail || cmp.Or(v.query.Get("from"), "newest") == "newest"}
+	m := &merger{limit: messagesPerPage, backwards: out.Tail || cmp.Or(v.query.Get("from"), "newest") == "newest"}
 	m.kafka, m.topic, m.id, m.committed = v.adm.Kafka, topic.Topic, topic.ID, v.query.Get("committed") == "true"
 	key, contains := []byte(v.query.Get("key")), containing(v.query.Get("contains"))
 	if len(key) > 0 || contains != nil {
@@ -134,8 +136,9 @@ func readMessages(v *visit) (*Messages, error) {
 	}
 	out.Scanned = m.scanned
 	if m.more() {
-		if out.Next = nextCursor(m, cursor); out.Next == "" {
-			out.note(errors.New("these pages have read from too many partitions: choose a partition or a time to go on"))
+		out.Next = nextCursor(m, cursor)
+		if out.Next == "" {
+			out.note(errors.New("these pages have read from too many partitions: choose a partition or a time to continue"))
 		}
 	}
 	return out, nil
@@ -150,7 +153,7 @@ func containing(text string) func(value []byte) bool {
 	return func(value []byte) bool { return bytes.Contains(bytes.ToLower(value), lower) }
 }
 
-// addSpans tells the merger what is to be read of each partition. It returns the cursor of the request.
+// addSpans gives the merger the offset range to read in each partition. It returns the cursor of the request.
 func (v *visit) addSpans(m *merger, topic kadm.TopicDetail, problems *Partial) (map[int32]int64, error) {
 	only, err := number(v.query, "partition", -1, 0, int64(len(topic.Partitions)-1))
 	if err != nil {
@@ -175,7 +178,7 @@ func (v *visit) addSpans(m *merger, topic kadm.TopicDetail, problems *Partial) (
 		}
 		atTime, _ = v.adm.ListOffsetsAfterMilli(v.ctx, max(0, at.UnixMilli()), topic.Topic)
 	}
-	// Partitions whose leaders do not answer are missing in the lists, and are named below.
+	// Errors are ignored here. Partitions whose leaders did not respond are reported below.
 	listEnds := v.adm.ListEndOffsets
 	if m.committed {
 		listEnds = v.adm.ListCommittedOffsets
@@ -209,7 +212,7 @@ func (v *visit) addSpans(m *merger, topic kadm.TopicDetail, problems *Partial) (
 	return cursor, nil
 }
 
-// parseCursor reads positions by partition: 0.17_1.40.
+// parseCursor parses a list of PARTITION.OFFSET, such as 0.17_1.40.
 func parseCursor(text string) (map[int32]int64, error) {
 	cursor := map[int32]int64{}
 	for entry := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == '_' }) {
@@ -217,15 +220,15 @@ func parseCursor(text string) (map[int32]int64, error) {
 		partition, err := strconv.ParseUint(first, 10, 31)
 		offset, other := strconv.ParseUint(second, 10, 63)
 		if err != nil || other != nil {
-			return nil, operations.Invalid("the cursor is not one that a page gave")
+			return nil, operations.Invalid("the cursor is not valid")
 		}
 		cursor[int32(partition)] = int64(offset)
 	}
 	return cursor, nil
 }
 
-// nextCursor adds the positions of the merger to the cursor of the request. Of a wide topic it names only the partitions from which the pages have
-// taken something. It returns "" if these are too many.
+// nextCursor adds the merger's positions to the cursor of the request. For a topic with many partitions it lists only
+// those from which records were shown. It returns "" if even those are too many.
 func nextCursor(m *merger, cursor map[int32]int64) string {
 	for _, s := range m.spans {
 		if at := m.position(s); at != s.began || len(m.spans) <= maxCursor {
@@ -242,15 +245,15 @@ func nextCursor(m *merger, cursor map[int32]int64) string {
 	return strings.Join(entries, "_")
 }
 
-// OneMessage is a record with more of its value than a list has.
+// OneMessage is a record for its own page, which shows more of the value than a list does.
 type OneMessage struct {
 	Topic string `json:"topic"`
 	Message
 	Transactional bool   `json:"transactional,omitempty"`
-	Command       string `json:"command"` // that prints it
+	Command       string `json:"command"` // the shell command that prints the record
 }
 
-// Download is the address of the whole value.
+// Download returns the URL of the complete value.
 func (m *OneMessage) Download() string {
 	return "/v1" + link("value", "topic", m.Topic, "partition", m.Partition, "offset", m.Offset)
 }
@@ -285,7 +288,7 @@ func (v *visit) record() (*kgo.Record, error) {
 	}
 	f := &fetcher{kafka: v.adm.Kafka, topic: name, id: topic.ID}
 	f.budget.Store(readBytes)
-	got := f.fetch(v.ctx, []wish{{partition: int32(partition), leader: leader, maxBytes: 1, offset: offset, keepFrom: offset}})[0]
+	got := f.fetch(v.ctx, []fetchRequest{{partition: int32(partition), leader: leader, maxBytes: 1, offset: offset, keepFrom: offset}})[0]
 	switch {
 	case got.err != nil && !errors.Is(got.err, kerr.OffsetOutOfRange):
 		return nil, operations.BrokerError(where, got.err, "")
@@ -295,10 +298,10 @@ func (v *visit) record() (*kgo.Record, error) {
 	return got.records[0], nil
 }
 
-// download answers with the whole value of a record, as a file. A browser never shows it as a page.
+// download sends the complete value of a record as an attachment, so that a browser never renders it.
 func (c *Console) download(w http.ResponseWriter, v *visit) error {
 	value := view{params: messageParams, records: true, reader: reads((*visit).record)}
-	data, err := value.look(v)
+	data, err := value.load(v)
 	if err != nil {
 		return err
 	}
@@ -306,6 +309,6 @@ func (c *Console) download(w http.ResponseWriter, v *visit) error {
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": fmt.Sprintf("%s-%d-%d.bin", r.Topic, r.Partition, r.Offset)}))
 	w.Header().Set("Content-Length", strconv.Itoa(len(r.Value)))
-	_, _ = w.Write(r.Value) // the client is gone: nobody to tell
+	_, _ = w.Write(r.Value) // fails only if the client has disconnected
 	return nil
 }

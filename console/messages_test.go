@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/console"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // pages follows the cursor to the end, and returns the records as PARTITION:OFFSET.
@@ -54,7 +55,7 @@ func TestPagesHaveEveryRecordInOrder(t *testing.T) {
 				Timestamp: began.Add(time.Duration(len(written)+len(records)) * time.Second),
 			})
 		}
-		must(t, clients[batch%3%2].ProduceSync(t.Context(), records...).FirstErr())
+		testkit.Must(t, clients[batch%3%2].ProduceSync(t.Context(), records...).FirstErr())
 		written = append(written, records...)
 	}
 	from := began.Add(200 * time.Second)
@@ -90,7 +91,7 @@ func TestLargeRecordsSpendTheBudget(t *testing.T) {
 	value := bytes.Repeat([]byte("0123456789"), 1_000_000)
 	var want []string
 	for i := range 9 {
-		must(t, b.kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: value}).FirstErr())
+		testkit.Must(t, b.kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: value}).FirstErr())
 		want = slices.Insert(want, 0, fmt.Sprint("0:", i))
 	}
 	var first console.Messages
@@ -114,12 +115,12 @@ func TestTransactionsAndTheirMarkers(t *testing.T) {
 	b.createTopic("orders", 1)
 	cl := b.client(kgo.TransactionalID("shop"))
 	for _, commit := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort, kgo.TryCommit} {
-		must(t, cl.BeginTransaction())
-		must(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
-		must(t, cl.EndTransaction(t.Context(), commit))
+		testkit.Must(t, cl.BeginTransaction())
+		testkit.Must(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
+		testkit.Must(t, cl.EndTransaction(t.Context(), commit))
 	}
-	must(t, cl.BeginTransaction()) // it stays open, and begins when the marker before it is written
-	must(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
+	testkit.Must(t, cl.BeginTransaction()) // it stays open, and begins when the marker before it is written
+	testkit.Must(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
 	for query, want := range map[string]string{"": "[0:6 0:4 0:2 0:0]", "&committed=true": "[0:4 0:0]", "&committed=true&from=oldest": "[0:0 0:4]"} {
 		if got := fmt.Sprint(b.pages("topic=orders" + query)); got != want {
 			t.Errorf("%s: %s, want %s", query, got, want)

@@ -17,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/console"
 	"github.com/balsa-broker/balsa/docs"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/server"
 )
 
@@ -165,7 +166,7 @@ func openAPI(t *testing.T) string {
 		var out []string
 		for _, name := range slices.Sorted(maps.Keys(all)) {
 			j, err := json.Marshal(all[name])
-			must(t, err)
+			testkit.Must(t, err)
 			out = append(out, fmt.Sprintf("  %q: %s", name, j))
 		}
 		return strings.Join(out, ",\n")
@@ -207,7 +208,7 @@ func table(header string, all []operation) string {
 // The description and the tables of the manual are made of the tables and the types of the code.
 func TestOpenAPIIsThatOfTheCode(t *testing.T) {
 	page, err := docs.Pages.ReadFile("http.md")
-	must(t, err)
+	testkit.Must(t, err)
 	wantPage := string(page)
 	for header, all := range map[string][]operation{
 		"| View | Parameters | Response |": viewOperations(), "| Action | Fields | Effect |": actionOperations(), "| Path | Parameters and headers | Response |": brokerOperations(),
@@ -219,8 +220,8 @@ func TestOpenAPIIsThatOfTheCode(t *testing.T) {
 		wantPage = old.ReplaceAllLiteralString(wantPage, table(header, all))
 	}
 	if *update {
-		must(t, os.WriteFile("../docs/openapi.json", []byte(openAPI(t)), 0o644))
-		must(t, os.WriteFile("../docs/http.md", []byte(wantPage), 0o644))
+		testkit.Must(t, os.WriteFile("../docs/openapi.json", []byte(openAPI(t)), 0o644))
+		testkit.Must(t, os.WriteFile("../docs/http.md", []byte(wantPage), 0o644))
 	} else if string(docs.OpenAPI) != openAPI(t) || string(page) != wantPage {
 		t.Error("docs/openapi.json or docs/http.md is out of date: go test ./console -run TestOpenAPIIsThatOfTheCode -update")
 	}

@@ -9,23 +9,25 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/plan"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// firstRate is how long a page waits for a second look at reassignments that nobody has watched. Two looks give a rate and the time that is left.
+// firstRate is how long a page waits before it samples new reassignments again. A rate and a remaining time need two
+// samples.
 const firstRate = 400 * time.Millisecond
 
-// Operations are the changes of the cluster that are under way.
+// Operations lists the changes to the cluster that are in progress.
 type Operations struct {
 	Partial
 	Paging
 	Brokers       []BrokerChange        `json:"brokers"`
 	Reassignments []operations.Progress `json:"reassignments"`
-	// Rebalance is the last one that this broker's console has run; null: none.
+	// Rebalance is the latest rebalance that this broker's console has run, or nil.
 	Rebalance *Rebalance `json:"rebalance"`
 }
 
-// BrokerChange is a broker, and how far its drain or decommission is.
+// BrokerChange is a broker with the progress of its drain or decommission.
 type BrokerChange struct {
 	api.BrokerState
 	Address string `json:"address"`
@@ -33,7 +35,7 @@ type BrokerChange struct {
 	Leaving bool   `json:"decommissioning"`
 }
 
-// Waited says what the first partitions that cannot go on wait for.
+// Waited returns the reasons of the first blocked partitions.
 func (b BrokerChange) Waited() (lines []string) {
 	for i := range min(len(b.Waits), 3) {
 		lines = append(lines, operations.WaitLine(&b.BrokerState, i))
@@ -58,15 +60,13 @@ func readOperations(v *visit) (*Operations, error) {
 	}
 	all, err := v.progress()
 	if v.seen == "" && slices.ContainsFunc(all, func(p operations.Progress) bool { return p.Left > 0 && p.PerSecond == nil }) {
-		select {
-		case <-time.After(firstRate):
+		if retry.Sleep(v.ctx, firstRate) == nil {
 			all, err = v.progress()
-		case <-v.ctx.Done():
 		}
 	}
 	v.seen = "progress"
 	out.note(err)
-	out.Reassignments, out.Paging, err = pageOf(v, all, rowsOfPage)
+	out.Reassignments, out.Paging, err = pageOf(v, all, rowsPerPage)
 	return out, err
 }
 
@@ -78,10 +78,10 @@ func (v *visit) progress() ([]operations.Progress, error) {
 	return m.meter.Look(states, time.Now()), err
 }
 
-// Plan says what would have to move so that the cluster is even.
+// Plan lists the moves that would balance the cluster.
 type Plan struct {
 	Paging
-	Cost   string      `json:"cost"` // in words; empty: nothing has to move
+	Cost   string      `json:"cost"` // as text; empty if nothing has to move
 	Moves  []plan.Move `json:"moves"`
 	Before []plan.Load `json:"before"`
 	After  []plan.Load `json:"after"`
@@ -93,11 +93,11 @@ func readPlan(v *visit) (*Plan, error) {
 		return nil, err
 	}
 	out := &Plan{Cost: operations.CostText(p.Moves), Before: p.Before, After: p.After}
-	out.Moves, out.Paging, err = pageOf(v, p.Moves, rowsOfPage)
+	out.Moves, out.Paging, err = pageOf(v, p.Moves, rowsPerPage)
 	return out, err
 }
 
-// plan makes the plan of balsa cluster plan, for the parameters topic and exclude.
+// plan computes the same plan as `balsa cluster plan`, with the parameters topic and exclude.
 func (v *visit) plan(values url.Values) (o *operations.PlanOptions, p plan.Plan, err error) {
 	if err := v.mayDescribe(); err != nil {
 		return nil, p, err

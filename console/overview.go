@@ -11,17 +11,17 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// maxTroubled bounds the partitions and replicas in trouble that the overview names.
+// maxTroubled bounds the unhealthy partitions and replicas that the overview lists.
 const maxTroubled = 20
 
-// Overview is how the cluster is.
+// Overview describes the health of the cluster.
 type Overview struct {
-	// Level is well, warning or trouble: the worst of the findings.
+	// Level is the severity of the worst finding: well, warning or trouble.
 	Level string `json:"level"`
-	// Diagnosis is that of balsa cluster status, the worst first.
+	// Diagnosis has the findings of `balsa cluster status`, the worst first.
 	Diagnosis       []operations.Finding `json:"diagnosis"`
 	Cluster         string               `json:"cluster_id"`
-	Controller      int32                `json:"controller"` // -1: none
+	Controller      int32                `json:"controller"` // -1 if there is none
 	Topics          int                  `json:"topics"`
 	Partitions      int                  `json:"partitions"`
 	Leaderless      int                  `json:"leaderless"`
@@ -29,7 +29,7 @@ type Overview struct {
 	Reassigning     int                  `json:"reassigning"`
 
 	Brokers  []BrokerLoad                `json:"brokers"`
-	Rates    api.Rates                   `json:"rates"` // of the brokers that answer
+	Rates    api.Rates                   `json:"rates"` // summed over the brokers that responded
 	Curves   api.RateHistory             `json:"curves"`
 	Queues   *api.Backlog                `json:"queues,omitempty"`
 	Troubled []operations.Partition      `json:"troubled,omitempty"`
@@ -37,14 +37,14 @@ type Overview struct {
 	Stuck    []operations.StuckGroup     `json:"stuck_groups,omitempty"`
 }
 
-// BrokerLoad is a broker and how busy it is.
+// BrokerLoad is a broker with its load.
 type BrokerLoad struct {
 	operations.Broker
-	Rates       *api.Rates `json:"rates"` // null: it does not answer
+	Rates       *api.Rates `json:"rates"` // nil if the broker did not respond
 	Connections int        `json:"connections"`
 }
 
-// DiskUsed is the share of the disk that is taken.
+// DiskUsed returns the used fraction of the disk.
 func (b BrokerLoad) DiskUsed() float64 {
 	if b.FreeBytes == nil || b.DiskBytes == nil {
 		return 0
@@ -64,13 +64,13 @@ func readOverview(v *visit) (*Overview, error) {
 		Damaged: s.Damaged[:min(len(s.Damaged), maxTroubled)], Stuck: s.Stuck[:min(len(s.Stuck), maxTroubled)],
 	}
 	for i, f := range o.Diagnosis {
-		if f.Start { // balsa cluster status prints this table by itself
+		if f.Start { // `balsa cluster status` needs no such hint: it prints the brokers
 			o.Diagnosis[i].Next = slices.Insert(f.Next, 1, "see in a shell which brokers are down: "+v.complete("cluster nodes"))
 		}
 	}
 	o.addSilent(s)
-	slices.SortStableFunc(o.Diagnosis, func(a, b operations.Finding) int { return weight(b) - weight(a) })
-	o.Level = []string{"well", "warning", "trouble"}[weight(o.Diagnosis[0])]
+	slices.SortStableFunc(o.Diagnosis, func(a, b operations.Finding) int { return severity(b) - severity(a) })
+	o.Level = []string{"well", "warning", "trouble"}[severity(o.Diagnosis[0])]
 	troubled := s.Troubled()
 	o.Troubled = troubled[:min(len(troubled), maxTroubled)]
 	for _, b := range s.Brokers {
@@ -84,7 +84,8 @@ func readOverview(v *visit) (*Overview, error) {
 	return o, nil
 }
 
-// addSilent tells of brokers that count as up and have not answered. A frozen broker counts as up for some seconds, and all is not well meanwhile.
+// addSilent warns of brokers that are considered up but did not respond. A frozen broker is considered up for some
+// seconds, and the overview must not report a healthy cluster during that time.
 func (o *Overview) addSilent(s *operations.Status) {
 	if !s.Healthy || len(s.Pulses) == 0 {
 		return
@@ -100,7 +101,7 @@ func (o *Overview) addSilent(s *operations.Status) {
 	}
 }
 
-func weight(f operations.Finding) int {
+func severity(f operations.Finding) int {
 	switch {
 	case f.Trouble:
 		return 2
@@ -117,16 +118,17 @@ func (o *Overview) add(p *api.Pulse) {
 	}
 	if c, sum := p.Curves, o.Curves; c != nil {
 		o.Curves = api.RateHistory{
-			RecordsIn: addCurve(sum.RecordsIn, c.RecordsIn), BytesIn: addCurve(sum.BytesIn, c.BytesIn),
-			BytesOut: addCurve(sum.BytesOut, c.BytesOut), Delivered: addCurve(sum.Delivered, c.Delivered),
+			RecordsIn: addSeries(sum.RecordsIn, c.RecordsIn), BytesIn: addSeries(sum.BytesIn, c.BytesIn),
+			BytesOut: addSeries(sum.BytesOut, c.BytesOut), Delivered: addSeries(sum.Delivered, c.Delivered),
 		}
 	}
 }
 
-// mayDescribe returns an error if the visitor may not describe the cluster. Such a user would see a part of it, and take that for the whole.
+// mayDescribe returns an error if the visitor may not describe the cluster. Such a user would see only part of the
+// cluster and could mistake it for the whole.
 func (v *visit) mayDescribe() error { return v.local("/v1/access", new(api.AccessStatus)) }
 
-// status reads what balsa cluster status reads. A broker that serves no clients tells what it knows itself.
+// status collects the same data as `balsa cluster status`. A broker that does not serve clients reports its local view.
 func (v *visit) status() (*operations.Status, error) {
 	if err := v.mayDescribe(); err != nil {
 		return nil, err
@@ -134,19 +136,19 @@ func (v *visit) status() (*operations.Status, error) {
 	if v.serves() {
 		return operations.ReadHealth(v.ctx, v.adm)
 	}
-	known := api.ClusterStatus{Controller: -1} // it stays so before the node has started
+	known := api.ClusterStatus{Controller: -1} // unchanged if the node has not started yet
 	if err := v.local("/v1/cluster?local=false", &known); err != nil {
 		return nil, err
 	}
 	return operations.StatusOf(&known), nil
 }
 
-// DiskFull says whether a broker that is up has no room.
+// DiskFull reports whether the disk of any live broker is full.
 func (o *Overview) DiskFull() bool {
 	return slices.ContainsFunc(o.Brokers, func(b BrokerLoad) bool { return b.Up && b.DiskFull })
 }
 
-// lead cuts the first sentence off a text, for a headline.
+// lead splits a text into its first sentence, for a headline, and the rest.
 func lead(text string) [2]string {
 	if first, rest, ok := strings.Cut(text, ". "); ok {
 		return [2]string{first + ".", rest}

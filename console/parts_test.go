@@ -61,7 +61,7 @@ func TestChartLeavesGaps(t *testing.T) {
 	if want := "M299.0 58.0L300.0 58.0L324.0 58.0L336.0 4.0M359.0 31.0L360.0 31.0"; c.Line != want || c.Max != 10 || c.Span != "5 min" {
 		t.Errorf("%+v, want %s", c, want)
 	}
-	if sum := addCurve(api.Series{1}, api.Series{2, 3}); !slices.Equal(sum, api.Series{2, 4}) {
+	if sum := addSeries(api.Series{1}, api.Series{2, 3}); !slices.Equal(sum, api.Series{2, 4}) {
 		t.Error(sum)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// plot is a chart with labelled axes. Its lines share both scales, and the present is at the right edge.
+// plot is a chart with labeled axes. Its lines share both scales, and the current time is at the right edge.
 type plot struct {
 	Lines []plotLine
 	Y     [3]string // labels of the top, the middle and the bottom
@@ -20,10 +20,10 @@ type plot struct {
 
 type plotLine struct{ Line, Area string }
 
-// newPlot draws curves whose unit is "count", "rate" (per second) or "bytes" (per second).
+// newPlot draws series whose unit is "count", "rate" (per second) or "bytes" (per second).
 func newPlot(unit string, curves ...api.Series) plot {
 	const tenMinutes = int(10 * time.Minute / api.HistoryStep)
-	steps, peak := leastSteps, 0.0
+	steps, peak := minSteps, 0.0
 	for _, c := range curves {
 		if len(c)-1 > steps {
 			steps = (len(c) - 2 + tenMinutes) / tenMinutes * tenMinutes
@@ -55,7 +55,7 @@ func newPlot(unit string, curves ...api.Series) plot {
 		Span: durationText(span), Peak: text(peak),
 	}
 	for _, c := range curves {
-		line, area := trace(c, steps, func(value float64) float64 { return chartHeight * (1 - value/top) })
+		line, area := svgPaths(c, steps, func(value float64) float64 { return chartHeight * (1 - value/top) })
 		p.Lines = append(p.Lines, plotLine{line, area})
 	}
 	return p

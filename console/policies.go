@@ -8,7 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// Policies is a part of the list of the policies of a virtual host.
+// Policies is one page of the policies of a virtual host.
 type Policies struct {
 	Partial
 	Paging
@@ -24,7 +24,7 @@ type Policy struct {
 	ApplyTo    string         `json:"apply-to"`
 	Priority   int32          `json:"priority"`
 	Definition map[string]any `json:"definition"`
-	Queues     int            `json:"queues"` // for which it is in force
+	Queues     int            `json:"queues"` // the number of queues that it applies to
 }
 
 var policySorting = sorting[Policy]{
@@ -36,7 +36,7 @@ var policySorting = sorting[Policy]{
 // NoEffect names the keys of the definition that Balsa stores but does not act on.
 func (p Policy) NoEffect() []string { return meta.PolicyNoEffect(p.Definition) }
 
-// Lines is the definition as the form of a policy takes it.
+// Lines returns the definition in the syntax of the policy form.
 func (p Policy) Lines() string {
 	var lines []string
 	for _, a := range listArguments(p.Definition, nil) {
@@ -49,7 +49,7 @@ func (p Policy) Lines() string {
 	return strings.Join(lines, "\n")
 }
 
-// queuePolicy is a queue and the policy that is in force for it.
+// queuePolicy is a queue with the policy that applies to it.
 type queuePolicy struct{ Name, Type, Policy string }
 
 func (v *visit) queuePolicies(vhost string) (all []queuePolicy, err error) {
@@ -70,11 +70,11 @@ func readPolicies(v *visit) (*Policies, error) {
 	for _, q := range queues {
 		counts[q.Policy]++
 	}
-	all = slices.DeleteFunc(all, func(p Policy) bool { return !v.wanted(p.Name) })
+	all = slices.DeleteFunc(all, func(p Policy) bool { return !v.matchesFilter(p.Name) })
 	for i := range all {
 		all[i].Queues = counts[all[i].Name]
 	}
 	policySorting.apply(v, all)
-	out.Policies, out.Paging, err = pageOf(v, all, rowsOfPage)
+	out.Policies, out.Paging, err = pageOf(v, all, rowsPerPage)
 	return out, err
 }

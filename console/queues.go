@@ -20,20 +20,20 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// The types of this file take their JSON from the management API, and keep its names.
+// The types in this file are decoded from the management API, and keep its JSON names.
 
-// Queues are the queues of a virtual host, or a part of them, and the ways that lead to them.
+// Queues is one page of the queues of a virtual host, with the exchanges and bindings that route to them.
 type Queues struct {
 	Partial
 	Paging
 	VHost     string     `json:"vhost"`
 	VHosts    []string   `json:"vhosts"`
 	Queues    []QueueRow `json:"queues"`
-	Exchanges []Exchange `json:"exchanges"` // the first 100; those with bindings first
-	Bindings  []Binding  `json:"bindings"`  // the first 500 that lead to these queues, or to exchanges
+	Exchanges []Exchange `json:"exchanges"` // at most rowsPerPage; those with bindings first
+	Bindings  []Binding  `json:"bindings"`  // to these queues or to exchanges; at most maxBindings
 }
 
-// QueueRow sums a queue up. A stream has no counts.
+// QueueRow summarizes a queue. The counts are nil for a stream.
 type QueueRow struct {
 	Name       string         `json:"name"`
 	Type       string         `json:"type"`
@@ -44,10 +44,10 @@ type QueueRow struct {
 	Held       *int64         `json:"messages_unacknowledged"`
 	Delayed    *int64         `json:"messages_delayed"`
 	Consumers  *int64         `json:"consumers"`
-	Oldest     *int64         `json:"head_message_timestamp"` // seconds since 1970
+	Oldest     *int64         `json:"head_message_timestamp"` // Unix seconds
 	Arguments  map[string]any `json:"arguments"`
 	Policy     map[string]any `json:"effective_policy_definition"`
-	PolicyName *string        `json:"policy"` // null: no policy matches the queue
+	PolicyName *string        `json:"policy"` // nil if no policy matches the queue
 	Durable    bool           `json:"durable"`
 	Exclusive  bool           `json:"exclusive"`
 	AutoDelete bool           `json:"auto_delete"`
@@ -61,7 +61,7 @@ type perSecond struct {
 	Rate float64 `json:"rate"`
 }
 
-// Age is how long the oldest message has waited.
+// Age returns how long the oldest message has waited.
 func (q QueueRow) Age() string {
 	if q.Oldest == nil {
 		return "–"
@@ -69,10 +69,10 @@ func (q QueueRow) Age() string {
 	return durationText(time.Since(time.Unix(*q.Oldest, 0)))
 }
 
-// PolicyText is the name of the queue's policy, or empty.
+// PolicyText returns the name of the queue's policy, or "".
 func (q QueueRow) PolicyText() string { return orZero(q.PolicyName) }
 
-// deadLetters returns where the queue sends its dead letters. ok is false if it drops them.
+// deadLetters returns the dead-letter exchange and routing key of the queue. ok is false if it has no such exchange.
 func (q QueueRow) deadLetters() (exchange, key string, ok bool) {
 	setting := func(name string) (string, bool) {
 		if value, ok := q.Arguments["x-"+name].(string); ok {
@@ -101,7 +101,7 @@ const maxBindings = 500
 
 func vhostOf(values url.Values) string { return cmp.Or(values.Get("vhost"), "/") }
 
-// missingIn replaces the management API's "Not Found" by what is missing.
+// missingIn replaces the management API's "Not Found" by an error that names the missing object.
 func missingIn(err error, vhost, what, name string) error {
 	if e, ok := errors.AsType[*api.Error](err); ok && e.Reason == "Not Found" {
 		return operations.Missing("there is no %s %s in the virtual host %s", what, words.Name(name), words.Name(vhost))
@@ -129,22 +129,23 @@ func readQueues(v *visit) (*Queues, error) {
 	out.note(v.listIn(out.VHost, "exchanges", &exchanges))
 	out.VHosts = v.vhosts(&out.Partial)
 
-	// Every topic is a stream to AMQP. Only one that is bound, if only to the default exchange, belongs on this page.
+	// AMQP sees every topic as a stream. List only the streams that have a binding, even if only to the default
+	// exchange.
 	bound, reached := map[string]bool{}, map[string]bool{}
 	leaving := map[string]int{}
 	for _, b := range bindings {
 		leaving[b.Source]++
 		if b.TargetType == "queue" {
 			bound[b.Target] = true
-			reached[b.Target] = reached[b.Target] || v.wanted(b.Source)
+			reached[b.Target] = reached[b.Target] || v.matchesFilter(b.Source)
 		}
 	}
 	queues = slices.DeleteFunc(queues, func(q QueueRow) bool {
-		return (q.Ready == nil && !bound[q.Name]) || (!v.wanted(q.Name) && !reached[q.Name])
+		return (q.Ready == nil && !bound[q.Name]) || (!v.matchesFilter(q.Name) && !reached[q.Name])
 	})
 	queueSorting.apply(v, queues)
 	var err error
-	if out.Queues, out.Paging, err = pageOf(v, queues, rowsOfPage); err != nil {
+	if out.Queues, out.Paging, err = pageOf(v, queues, rowsPerPage); err != nil {
 		return nil, err
 	}
 	out.keep(exchanges, bindings, leaving)
@@ -164,7 +165,7 @@ func (out *Queues) keep(exchanges []Exchange, bindings []Binding, leaving map[st
 		exchanges[i].Bindings = leaving[exchanges[i].Name]
 	}
 	slices.SortStableFunc(exchanges, func(a, b Exchange) int { return min(b.Bindings, 1) - min(a.Bindings, 1) })
-	out.Exchanges = append([]Exchange{}, exchanges[:min(len(exchanges), rowsOfPage)]...)
+	out.Exchanges = append([]Exchange{}, exchanges[:min(len(exchanges), rowsPerPage)]...)
 }
 
 // Queue is a queue with its consumers and bindings.
@@ -172,9 +173,9 @@ type Queue struct {
 	Partial
 	QueueRow
 	VHost    string           `json:"vhost"`
-	Clients  []Consumer       `json:"consumer_details"` // the first 500
+	Clients  []Consumer       `json:"consumer_details"` // at most maxMembers
 	Bindings []Binding        `json:"bindings"`
-	Curves   api.QueueHistory `json:"curves"` // of the last hour; a stream has none
+	Curves   api.QueueHistory `json:"curves"` // the last hour; empty for a stream
 	// OperatorPolicy names the operator policy whose limits are part of the effective definition.
 	OperatorPolicy string `json:"operator_policy,omitempty"`
 	// NoEffect names the arguments and the keys of the policy that Balsa stores but does not act on.
@@ -204,7 +205,7 @@ func readQueue(v *visit) (*Queue, error) {
 		out.NoEffect = img.NoEffect(t)
 	}
 	if out.Ready != nil {
-		out.note(v.addQueueCurves(out))
+		out.note(v.addQueueHistory(out))
 	}
 	return out, nil
 }
@@ -215,9 +216,9 @@ func (v *visit) queue(vhost, name string) (q QueueRow, err error) {
 	return q, missingIn(err, vhost, "queue", name)
 }
 
-// addQueueCurves asks the leaders for the history of a queue whose present state the visitor has just been allowed to read.
-// The console asks as a broker, because the user of a queue need not have a permission on the cluster.
-func (v *visit) addQueueCurves(q *Queue) error {
+// addQueueHistory fetches from the leaders the history of a queue that the visitor was just allowed to see. The request
+// uses the broker's own identity, because a queue's user may have no permission on the cluster.
+func (v *visit) addQueueHistory(q *Queue) error {
 	adm, err := v.client(v.ctx, auth.Identity{Operator: true})
 	if err != nil {
 		return err
@@ -236,8 +237,8 @@ func (v *visit) addQueueCurves(q *Queue) error {
 	for _, p := range operations.Pulses(v.ctx, adm, leaders, url.Values{"queue": {q.Topic}}.Encode()) {
 		sum, c := q.Curves, orZero(p.Queue)
 		q.Curves = api.QueueHistory{
-			Ready: addCurve(sum.Ready, c.Ready), Unacknowledged: addCurve(sum.Unacknowledged, c.Unacknowledged),
-			Published: addCurve(sum.Published, c.Published), Delivered: addCurve(sum.Delivered, c.Delivered),
+			Ready: addSeries(sum.Ready, c.Ready), Unacknowledged: addSeries(sum.Unacknowledged, c.Unacknowledged),
+			Published: addSeries(sum.Published, c.Published), Delivered: addSeries(sum.Delivered, c.Delivered),
 		}
 	}
 	return nil
@@ -256,7 +257,7 @@ type QueueMessage struct {
 	Exchange   string   `json:"exchange"`
 	RoutingKey string   `json:"routing_key"`
 	Properties []Header `json:"properties,omitempty"`
-	Headers    []Header `json:"headers,omitempty"` // values that are no strings as JSON
+	Headers    []Header `json:"headers,omitempty"` // values other than strings are shown as JSON
 	Body       Content  `json:"body"`
 }
 
@@ -267,7 +268,7 @@ type peeked struct {
 	RoutingKey       string `json:"routing_key"`
 	Properties, Body []byte
 
-	properties wire.Properties // decoded
+	properties wire.Properties // decoded from Properties
 }
 
 // peek returns up to count messages that a queue delivers next.
@@ -332,9 +333,9 @@ func headersOf(table map[string]any, limit int) (all []Header) {
 func jsonText(value any) string {
 	var b strings.Builder
 	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false) // the templates escape it
+	e.SetEscapeHTML(false) // the templates escape the result
 	if e.Encode(value) != nil {
-		return fmt.Sprint(value) // a number that JSON does not have
+		return fmt.Sprint(value) // NaN or infinity
 	}
 	return strings.TrimSpace(b.String())
 }

@@ -7,12 +7,12 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/console"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // act carries an action out, and checks that the answer contains a text.
@@ -24,15 +24,12 @@ func (b *testBroker) act(action, want string, fields ...string) {
 // await reads a path until its answer contains a text.
 func (b *testBroker) await(path, want string) {
 	b.t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(20 * time.Millisecond) {
-		got := b.send("GET", path, "")
-		if strings.Contains(got.body, want) {
-			return
+	testkit.UntilOK(b.t, path, func() error {
+		if got := b.send("GET", path, ""); !strings.Contains(got.body, want) {
+			return fmt.Errorf("it does not show %q: %d %s", want, got.status, got.body)
 		}
-		if time.Now().After(deadline) {
-			b.t.Fatalf("%s does not show %q: %d %s", path, want, got.status, got.body)
-		}
-	}
+		return nil
+	})
 }
 
 func (b *testBroker) queueNames(query string) (names []string) {
@@ -137,7 +134,7 @@ func TestSearchFindsTextAnywhereInAValue(t *testing.T) {
 	for _, i := range []int{7, 430} {
 		records[i].Value = []byte(strings.Repeat("x", 200<<10) + "\xffNeedle")
 	}
-	must(t, b.kafka.ProduceSync(t.Context(), records...).FirstErr())
+	testkit.Must(t, b.kafka.ProduceSync(t.Context(), records...).FirstErr())
 	for query, want := range map[string]string{"contains=needLE": "[430 7]", "contains=needle&key=1": "[7]", "contains=thread": "[]"} {
 		var page console.Messages
 		b.get("messages?topic=jobs&"+query, &page)
@@ -206,12 +203,12 @@ func TestReadyIsDeliverableNowAndRatesIncludeAMQP(t *testing.T) {
 	var before console.Overview
 	b.get("overview", &before)
 	conn, err := amqp.Dial("amqp://" + before.Brokers[0].Address)
-	must(t, err)
+	testkit.Must(t, err)
 	defer conn.Close()
 	ch, err := conn.Channel()
-	must(t, err)
+	testkit.Must(t, err)
 	for _, headers := range []amqp.Table{nil, {"balsa-delay": int32(3_600_000)}} {
-		must(t, ch.PublishWithContext(t.Context(), "", "jobs", false, false, amqp.Publishing{Headers: headers, Body: make([]byte, 10_000)}))
+		testkit.Must(t, ch.PublishWithContext(t.Context(), "", "jobs", false, false, amqp.Publishing{Headers: headers, Body: make([]byte, 10_000)}))
 	}
 	b.await("/v1/console/queue?queue=jobs", `"messages_ready":1,"messages_unacknowledged":0,"messages_delayed":1`)
 	b.act("purge-queue?preview=true", "Remove 2 messages", "queue", "jobs")

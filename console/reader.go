@@ -13,53 +13,55 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// A log can only be read forwards, and the newest records of a topic lie in many partitions. So a merger reads each partition in windows: first its last
-// record, then more and more before it. It takes the next record from the partition whose next one is the newest, and reads a further window only of
-// a partition that has run dry. It reads forwards in the same way.
+// A log can only be read forwards, and the newest records of a topic are spread over many partitions. To list the
+// newest first, a merger reads each partition in windows: first its last record, then growing ranges before it. It
+// always takes the newest of the loaded records, and reads another window only for a partition whose loaded records are
+// used up. Reading forwards works in the same way.
 
 const (
-	// readBytes bounds what one page reads, after decompression. tailBytes does so for an update of a live tail.
+	// readBytes bounds the bytes that one page reads, after decompression. tailBytes bounds one update of a live tail.
 	readBytes = 64 << 20
 	tailBytes = 16 << 20
-	// fetchBytes bounds one answer of a broker, unless it is a single batch.
-	fetchBytes     = 8 << 20
-	windowBytes    = 1 << 20
-	leastPartBytes = 16 << 10
-	readTime       = 5 * time.Second
+	// fetchBytes bounds one fetch response, unless that is a single batch.
+	fetchBytes        = 8 << 20
+	windowBytes       = 1 << 20
+	minPartitionBytes = 16 << 10
+	readTime          = 5 * time.Second
 )
 
-// span is the part of one partition that a merger has not read yet: the offsets from low to before high.
+// span is the range of one partition that a merger has not read yet, from low up to but excluding high.
 type span struct {
 	partition, leader int32
 	low, high         int64
 	began             int64     // the position before the first read
-	loaded            []Message // read and not taken yet, in the order in which they are taken
+	loaded            []Message // read but not yet returned, in output order
 
-	// A window that is read backwards may take several fetches.
-	window     int64 // offsets
-	from, next int64 // where the window begins, and its next fetch; next < 0: none has begun
+	// When reading backwards, one window may need several fetches.
+	window     int64 // the width of the window in offsets
+	from, next int64 // the window's first offset, and the next to fetch or -1 between windows
 	found      []*kgo.Record
 	bytes      int
-	maxBytes   int32 // of its next fetch
+	maxBytes   int32 // the size limit of the next fetch
 }
 
-// merger reads the records of several partitions in the order of their times.
+// merger reads the records of several partitions in timestamp order.
 type merger struct {
 	fetcher
 	backwards bool
 	limit     int
-	match     func(*kgo.Record) bool // nil: all
+	match     func(*kgo.Record) bool // nil matches every record
 	spans     []*span
-	scanned   int64 // offsets
+	scanned   int64 // the number of offsets examined
 }
 
 func (m *merger) add(partition, leader int32, low, high int64) {
-	s := &span{partition: partition, leader: leader, low: low, high: high, window: 1, next: -1, maxBytes: leastPartBytes}
+	s := &span{partition: partition, leader: leader, low: low, high: high, window: 1, next: -1, maxBytes: minPartitionBytes}
 	s.began = m.position(s)
 	m.spans = append(m.spans, s)
 }
 
-// position is where the next page goes on: the offset behind its first record if it is read backwards, and else the offset of that record.
+// position returns where the next page continues in a partition: at its first record when reading forwards, and at the
+// offset after that record when reading backwards.
 func (m *merger) position(s *span) int64 {
 	switch {
 	case len(s.loaded) > 0 && m.backwards:
@@ -72,12 +74,12 @@ func (m *merger) position(s *span) int64 {
 	return s.low
 }
 
-// more says whether records may be left.
+// more reports whether records may be left.
 func (m *merger) more() bool {
 	return slices.ContainsFunc(m.spans, func(s *span) bool { return len(s.loaded) > 0 || s.low < s.high })
 }
 
-// read returns up to limit records. If the budget ends before, it returns those that it has found, and stopped is true.
+// read returns up to limit records. If the budget runs out first, it returns those found so far, and stopped is true.
 func (m *merger) read(ctx context.Context, problems *Partial) (out []Message, stopped bool, err error) {
 	out = []Message{}
 	deadline := time.Now().Add(readTime)
@@ -112,22 +114,22 @@ func (m *merger) before(a, b *Message) bool {
 	return (order > 0) == m.backwards
 }
 
-// fill fetches once for each span. A partition that fails is left out, unless the visitor may not read the topic.
+// fill fetches once for each span. A partition that fails is skipped, but a missing permission fails the whole read.
 func (m *merger) fill(ctx context.Context, dry []*span, problems *Partial) error {
-	wishes := make([]wish, len(dry))
+	requests := make([]fetchRequest, len(dry))
 	for i, s := range dry {
 		switch {
 		case !m.backwards:
-			wishes[i] = wish{offset: s.low, keepFrom: s.low}
+			requests[i] = fetchRequest{offset: s.low, keepFrom: s.low}
 		case s.next < 0:
 			s.from = max(s.low, s.high-s.window)
-			wishes[i] = wish{offset: s.from, keepFrom: s.low} // the first batch may begin earlier, and is read anyway
+			requests[i] = fetchRequest{offset: s.from, keepFrom: s.low} // keep earlier records of the first batch, which is fetched anyway
 		default:
-			wishes[i] = wish{offset: s.next, keepFrom: s.next}
+			requests[i] = fetchRequest{offset: s.next, keepFrom: s.next}
 		}
-		wishes[i].partition, wishes[i].leader, wishes[i].maxBytes = s.partition, s.leader, s.maxBytes
+		requests[i].partition, requests[i].leader, requests[i].maxBytes = s.partition, s.leader, s.maxBytes
 	}
-	for i, got := range m.fetch(ctx, wishes) {
+	for i, got := range m.fetch(ctx, requests) {
 		s := dry[i]
 		switch {
 		case operations.Refused(got.err):
@@ -136,7 +138,7 @@ func (m *merger) fill(ctx context.Context, dry []*span, problems *Partial) error
 		case got.err != nil:
 			problems.note(operations.BrokerError(fmt.Sprintf("partition %d is left out", s.partition), got.err, ""))
 			s.low, s.high = m.position(s), m.position(s)
-		case got.crowded:
+		case got.noRoom:
 			s.maxBytes = min(8*s.maxBytes, fetchBytes)
 		case m.backwards:
 			m.takeBackwards(s, got)
@@ -157,7 +159,7 @@ func (m *merger) matching(records []*kgo.Record, high int64) []*kgo.Record {
 	return slices.DeleteFunc(records, func(r *kgo.Record) bool { return r.Offset >= high || (m.match != nil && !m.match(r)) })
 }
 
-// takeBackwards adds what a fetch brought to the window, and loads the window when it is whole.
+// takeBackwards adds fetched records to the window, and loads the window once it is complete.
 func (m *merger) takeBackwards(s *span, got fetched) {
 	if len(got.records) > 0 {
 		s.from = min(s.from, got.records[0].Offset)
@@ -165,7 +167,7 @@ func (m *merger) takeBackwards(s *span, got fetched) {
 	s.found, s.bytes, s.next = append(s.found, m.matching(got.records, s.high)...), s.bytes+got.bytes, got.next
 	if s.next < s.high {
 		s.maxBytes = min(8*s.maxBytes, windowBytes)
-		if s.bytes > 4*windowBytes && s.window > 1 { // these records are larger than the later ones: begin again with a narrow window
+		if s.bytes > 4*windowBytes && s.window > 1 { // these records are larger than estimated, so restart with a narrow window
 			s.window, s.next, s.found, s.bytes = 1, -1, nil, 0
 		}
 		return
@@ -173,7 +175,8 @@ func (m *merger) takeBackwards(s *span, got fetched) {
 	perOffset := max(1, int64(s.bytes)/max(1, min(s.next, s.high+s.window)-s.from))
 	read := s.high - s.from
 	m.scanned += read
-	if s.high = s.from; len(s.found) > m.limit {
+	s.high = s.from
+	if len(s.found) > m.limit {
 		s.found = s.found[len(s.found)-m.limit:]
 		s.high = s.found[0].Offset
 	}
@@ -183,6 +186,6 @@ func (m *merger) takeBackwards(s *span, got fetched) {
 	if m.match == nil {
 		s.window = min(s.window, int64(m.limit))
 	}
-	s.maxBytes = int32(min(max(2*s.window*perOffset, leastPartBytes), windowBytes))
+	s.maxBytes = int32(min(max(2*s.window*perOffset, minPartitionBytes), windowBytes))
 	s.next, s.found, s.bytes = -1, nil, 0
 }

@@ -16,20 +16,20 @@ import (
 
 const (
 	rebalanceLines = 8
-	// rebalanceStep is the default of --timeout.
+	// rebalanceStep equals the default of --timeout for `balsa cluster rebalance`.
 	rebalanceStep = 30 * time.Second
 )
 
-// Rebalance is a run of balsa cluster rebalance --wait inside this broker.
+// Rebalance is a run of `balsa cluster rebalance --wait` inside this broker.
 type Rebalance struct {
 	User    string    `json:"user"`
 	Began   time.Time `json:"began"`
 	Running bool      `json:"running"`
-	Lines   []string  `json:"lines"` // the last that it printed
+	Lines   []string  `json:"lines"` // the last lines of its output
 	Error   string    `json:"error,omitempty"`
 }
 
-// moves is what the console remembers of reassignments.
+// moves holds the console's state about reassignments.
 type moves struct {
 	mu    sync.Mutex // guards all fields
 	meter operations.ProgressMeter
@@ -49,7 +49,7 @@ func (m *moves) rebalance() *Rebalance {
 	return &r
 }
 
-// Write takes a line of the run.
+// Write records one line of the run's output.
 func (m *moves) Write(line []byte) (int, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -59,7 +59,7 @@ func (m *moves) Write(line []byte) (int, error) {
 
 var errRebalancing = errors.New("this broker is running a rebalance already")
 
-// beginRebalance carries a plan out in the background, with the visitor's identity. It ends with the broker.
+// beginRebalance executes a plan in the background with the visitor's identity. The run ends when the broker stops.
 func (v *visit) beginRebalance(r *operations.Rebalancer, p plan.Plan) error {
 	m := &v.c.moves
 	m.mu.Lock()
@@ -87,14 +87,15 @@ func (v *visit) beginRebalance(r *operations.Rebalancer, p plan.Plan) error {
 		}
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if m.last.Running = false; err != nil && ctx.Err() == nil {
+		m.last.Running = false
+		if err != nil && ctx.Err() == nil {
 			m.last.Error = sentence(err.Error())
 		}
 	}()
 	return nil
 }
 
-// stopRebalance lets the run begin no further move.
+// stopRebalance prevents the run from starting further moves.
 func (m *moves) stopRebalance() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -19,19 +19,19 @@ import (
 //go:embed templates/*.html static
 var files embed.FS
 
-// page is what the templates get.
+// page is the data of a template.
 type page struct {
 	Template string
 	Title    string
-	Section  string // of the navigation
-	Live     string // the address of its events; empty: it is not live
-	JSON     string // the address of its data
-	D        any    // the data
+	Section  string // the section of the navigation bar
+	Live     string // the URL of its event stream; empty if the page is not live
+	JSON     string // the URL of its data as JSON
+	D        any    // the data of the view or form
 	v        *visit
 	sort     field // the parameter that sorts its list, if it has one
 }
 
-// Methods for the templates.
+// The following methods are called by the templates.
 
 func (p *page) Version() string        { return p.v.c.o.Version }
 func (p *page) Broker() int32          { return p.v.c.o.Config().NodeID() }
@@ -41,7 +41,7 @@ func (p *page) Token() string          { return p.v.token() }
 func (p *page) Get(name string) string { return p.v.query.Get(name) }
 func (p *page) Notice() string         { return p.v.c.notices.find(p.Get("done"), p.v.id.Principal) }
 
-// User is the name of the visitor; empty for an anonymous one.
+// User returns the name of the visitor, or "" for an anonymous one.
 func (p *page) User() string {
 	if p.v.anonymous() {
 		return ""
@@ -49,15 +49,15 @@ func (p *page) User() string {
 	return strings.TrimPrefix(p.v.id.Principal, "User:")
 }
 
-// With returns the address of this page with some parameters changed.
+// With returns the URL of this page with some parameters changed.
 func (p *page) With(pairs ...any) string {
 	query := maps.Clone(p.v.query)
 	setPairs(query, pairs)
 	return pageRoot + p.Template + queryText(query)
 }
 
-// link returns the address of a page. pairs are the names and values of its parameters. Names that users chose never stand in a path, where ".." and
-// "/" have a meaning.
+// link returns the URL of a page. pairs are the names and values of its query parameters. User-chosen names are never
+// put into the path, where ".." and "/" have a meaning.
 func link(name string, pairs ...any) string {
 	query := url.Values{}
 	setPairs(query, pairs)
@@ -70,7 +70,8 @@ func setPairs(query url.Values, pairs []any) {
 	}
 }
 
-// queryText encodes the parameters that have a value. The notice of an action belongs to one page, and is left out.
+// queryText encodes the nonempty parameters. It omits "done", because the notice of an action is shown on one page
+// only.
 func queryText(query url.Values) string {
 	kept := maps.Clone(query)
 	maps.DeleteFunc(kept, func(name string, _ []string) bool { return query.Get(name) == "" || name == "done" })
@@ -80,7 +81,8 @@ func queryText(query url.Values) string {
 	return "?" + kept.Encode()
 }
 
-// templates has a set for each page. They are parsed when the first page is asked for, so the commands do not pay for it.
+// templates has a template set for each page. They are parsed on first use, so that commands do not pay for it at
+// startup.
 var templates = sync.OnceValue(func() map[string]*template.Template {
 	base := template.Must(template.New("").Funcs(templateFuncs()).ParseFS(files, "templates/_*.html"))
 	names, _ := fs.Glob(files, "templates/[a-z]*.html") // the pattern is valid
@@ -103,10 +105,10 @@ func (v *visit) render(w http.ResponseWriter, status int, p *page) {
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(status)
-	_, _ = html.WriteTo(w) // the client is gone: nobody to tell
+	_, _ = html.WriteTo(w) // fails only if the client has disconnected
 }
 
-// staticVersion changes with the static files, so browsers may keep them.
+// staticVersion is a hash of the static files. It is part of their URLs, so browsers can cache them indefinitely.
 var staticVersion = sync.OnceValue(func() string {
 	sum := sha256.New()
 	names, _ := fs.Glob(files, "static/*") // the pattern is valid, and the files are in the binary

@@ -8,52 +8,52 @@ import (
 	"time"
 )
 
-// Limits of sessions. A login beyond one ends the oldest session.
+// A login that would exceed one of these limits ends the oldest session.
 const (
 	maxSessions     = 4096
 	maxUserSessions = 32
 )
 
-// session is a login. Its fields do not change.
+// session is one login. It is immutable.
 type session struct {
 	key       [sha256.Size]byte // the hash of the cookie's value
 	principal string
 	until     time.Time
 }
 
-// sessions are those of this broker. They live in memory, so a restart ends them.
+// sessions holds the sessions of this broker. They are sessionEntry in memory, so a restart ends them.
 type sessions struct {
-	mu  sync.Mutex // guards all
-	all map[[sha256.Size]byte]kept
+	mu  sync.Mutex // guards the map
+	all map[[sha256.Size]byte]sessionEntry
 }
 
-type kept struct {
+type sessionEntry struct {
 	*session
-	forget func() // stops waiting for the deletion of the user
+	forget func() // stops watching for the deletion of the user
 }
 
-// begin makes a session, and returns the value for its cookie. endWithUser is that of auth.Guard.
+// begin creates a session and returns the value of its cookie. endWithUser is auth.Guard.EndWithUser.
 func (s *sessions) begin(principal string, until time.Time, endWithUser func(name string, end func()) (forget func())) string {
 	secret := rand.Text()
 	n := &session{key: sha256.Sum256([]byte(secret)), principal: principal, until: until}
 	s.mu.Lock()
 	if s.all == nil {
-		s.all = map[[sha256.Size]byte]kept{}
+		s.all = map[[sha256.Size]byte]sessionEntry{}
 	}
-	surplus := s.surplus(principal)
-	s.all[n.key] = kept{n, func() {}}
+	evicted := s.evictionFor(principal)
+	s.all[n.key] = sessionEntry{n, func() {}}
 	s.mu.Unlock()
-	s.end(surplus)
+	s.end(evicted)
 
 	forget := endWithUser(strings.TrimPrefix(principal, "User:"), func() {
 		if forget := s.remove(n); forget != nil {
-			go forget() // the guard holds its lock while it calls this
+			go forget() // the guard holds its lock during this callback
 		}
 	})
 	s.mu.Lock()
 	_, alive := s.all[n.key]
 	if alive {
-		s.all[n.key] = kept{n, forget}
+		s.all[n.key] = sessionEntry{n, forget}
 	}
 	s.mu.Unlock()
 	if !alive {
@@ -62,8 +62,8 @@ func (s *sessions) begin(principal string, until time.Time, endWithUser func(nam
 	return secret
 }
 
-// surplus returns the session that has to make room for a new one of a user, or nil.
-func (s *sessions) surplus(principal string) *session {
+// evictionFor returns the session that must end before a user can have a new one, or nil.
+func (s *sessions) evictionFor(principal string) *session {
 	var oldest, oldestOwn *session
 	own := 0
 	for _, k := range s.all {
@@ -73,7 +73,8 @@ func (s *sessions) surplus(principal string) *session {
 		if k.principal != principal {
 			continue
 		}
-		if own++; oldestOwn == nil || k.until.Before(oldestOwn.until) {
+		own++
+		if oldestOwn == nil || k.until.Before(oldestOwn.until) {
 			oldestOwn = k.session
 		}
 	}
@@ -96,7 +97,7 @@ func (s *sessions) find(secret string, now time.Time) *session {
 	return nil
 }
 
-// remove takes a session out of the table. It returns nil if the session was not in it.
+// remove deletes a session from the map. It returns nil if the session was not there.
 func (s *sessions) remove(n *session) (forget func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

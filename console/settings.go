@@ -15,24 +15,25 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// Settings are those of a topic or of a broker. Those that differ from the default come first.
+// Settings lists the settings of a topic or a broker. Those that differ from the default come first.
 type Settings struct {
 	Topic    string    `json:"topic,omitempty"`
 	Broker   string    `json:"broker,omitempty"`
-	Brokers  []int32   `json:"brokers,omitempty"` // that are up
+	Brokers  []int32   `json:"brokers,omitempty"` // the live brokers
 	Settings []Setting `json:"settings"`
 }
 
-// Setting is one value in force.
+// Setting is the effective value of one setting.
 type Setting struct {
 	Name    string  `json:"name"`
-	Value   *string `json:"value"`             // null: not set, or secret
+	Value   *string `json:"value"`             // nil if the setting is unset or secret
 	Meaning string  `json:"meaning,omitempty"` // the value with a unit
-	// Source is default, cluster or topic for the setting of a topic. For that of a broker it is default, file, cluster or broker.
+	// Source is default, cluster or topic for a topic setting. For a broker setting it is default, file, cluster or
+	// broker.
 	Source   string `json:"source"`
 	Secret   bool   `json:"secret,omitempty"`
 	ReadOnly bool   `json:"read_only,omitempty"`
-	NoEffect bool   `json:"no_effect,omitempty"` // it is accepted for compatibility with Kafka, and changes nothing
+	NoEffect bool   `json:"no_effect,omitempty"` // accepted for compatibility with Kafka, but ignored
 	About    string `json:"about,omitempty"`
 }
 
@@ -42,7 +43,8 @@ type settingGroups struct {
 	Hidden            int
 }
 
-// Groups separates changed settings from the others. Unless all is true, it hides those without effect that nobody has set.
+// Groups separates changed settings from defaults. Unless all is true, it hides the unchanged settings that have no
+// effect.
 func (s *Settings) Groups(all bool) (g settingGroups) {
 	for _, setting := range s.Settings {
 		switch {
@@ -88,7 +90,7 @@ func readSettings(v *visit) (*Settings, error) {
 			s.NoEffect = known.NoEffect()
 		}
 		switch {
-		case !v.wanted(c.Name):
+		case !v.matchesFilter(c.Name):
 		case s.Source == "default":
 			defaults = append(defaults, s)
 		default:
@@ -113,7 +115,8 @@ func sourceText(source kmsg.ConfigSource, ofTopic bool) string {
 	return "file"
 }
 
-// inUnits returns a time or a size as people say it. It returns "" for other settings, and for values that mean no limit.
+// inUnits formats a duration or a size with a readable unit. It returns "" for other settings, and for values that mean
+// no limit.
 func inUnits(name, value string) string {
 	n, err := strconv.ParseInt(value, 10, 64)
 	switch {
@@ -128,13 +131,13 @@ func inUnits(name, value string) string {
 	return ""
 }
 
-// Quotas is a part of the list of quotas.
+// Quotas is one page of the list of quotas.
 type Quotas struct {
 	Paging
 	Quotas []Quota `json:"quotas"`
 }
 
-// Quota is one limit. User, Client and IP say for whom it is: a name, or eachOne.
+// Quota is one limit. User, Client and IP identify the entity; each is a name, defaultEntity or empty.
 type Quota struct {
 	User   string  `json:"user,omitempty"`
 	Client string  `json:"client,omitempty"`
@@ -143,10 +146,11 @@ type Quota struct {
 	Value  float64 `json:"value"`
 }
 
-// eachOne stands for every user, client or address that has no quota of its own. Kafka's tools write it so.
-const eachOne = "<default>"
+// defaultEntity stands for every user, client or address that has no quota of its own. Kafka's tools use the same
+// notation.
+const defaultEntity = "<default>"
 
-// Text is the value with its unit.
+// Text returns the value with its unit.
 func (q Quota) Text() string {
 	if strings.HasSuffix(q.Quota, "_byte_rate") {
 		return words.Bytes(int64(q.Value)) + "/s"
@@ -163,7 +167,7 @@ func readQuotas(v *visit) (*Quotas, error) {
 	for _, d := range described {
 		names := map[string]string{}
 		for _, part := range d.Entity {
-			names[part.Type] = *cmp.Or(part.Name, new(eachOne))
+			names[part.Type] = *cmp.Or(part.Name, new(defaultEntity))
 		}
 		for _, value := range d.Values {
 			all = append(all, Quota{names["user"], names["client-id"], names["ip"], value.Key, value.Value})
@@ -173,9 +177,9 @@ func readQuotas(v *visit) (*Quotas, error) {
 		return slices.Compare([]string{a.User, a.Client, a.IP, a.Quota}, []string{b.User, b.Client, b.IP, b.Quota})
 	})
 	out := &Quotas{}
-	out.Quotas, out.Paging, err = pageOf(v, all, rowsOfPage)
+	out.Quotas, out.Paging, err = pageOf(v, all, rowsPerPage)
 	return out, err
 }
 
-// Text is the value for a form; empty if it is not set.
+// Text returns the value for a form, or "" if it is not set.
 func (s Setting) Text() string { return operations.TextOf(s.Value) }

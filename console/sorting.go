@@ -10,7 +10,7 @@ type sorting[T any] []sortColumn[T]
 
 type sortColumn[T any] struct {
 	name       string
-	descending bool // unless the request reverses the order
+	descending bool // the default direction, which a request can reverse
 	compare    func(a, b T) int
 }
 

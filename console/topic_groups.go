@@ -2,7 +2,7 @@ package console
 
 import "github.com/balsa-broker/balsa/operations"
 
-// TopicGroups is a part of the list of groups that read a topic.
+// TopicGroups is one page of the groups that read a topic.
 type TopicGroups struct {
 	Partial
 	Paging
@@ -29,6 +29,6 @@ func readTopicGroups(v *visit) (*TopicGroups, error) {
 	all, err := operations.GroupsOfTopic(v.ctx, v.adm, out.Topic)
 	out.note(err)
 	topicGroupSorting.apply(v, all)
-	out.Groups, out.Paging, err = pageOf(v, all, rowsOfPage)
+	out.Groups, out.Paging, err = pageOf(v, all, rowsPerPage)
 	return out, err
 }

@@ -18,16 +18,16 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-const rowsOfPage = 100
+const rowsPerPage = 100
 
-// Topics is a part of the list of topics.
+// Topics is one page of the list of topics.
 type Topics struct {
 	Partial
 	Paging
 	Topics []TopicRow `json:"topics"`
 }
 
-// TopicRow sums a topic up. What the visitor may not see, or no broker tells, is null.
+// TopicRow summarizes a topic. A field is nil if the visitor may not see it or no broker reported it.
 type TopicRow struct {
 	Topic      string `json:"topic"`
 	Internal   bool   `json:"internal,omitempty"`
@@ -36,9 +36,9 @@ type TopicRow struct {
 	// Leaderless and UnderReplicated count partitions.
 	Leaderless      int        `json:"leaderless"`
 	UnderReplicated int        `json:"under_replicated"`
-	Bytes           *int64     `json:"bytes"` // of one replica of each partition
+	Bytes           *int64     `json:"bytes"` // counting one replica of each partition
 	Rates           *api.Rates `json:"rates"`
-	Retention       string     `json:"retention"` // in words
+	Retention       string     `json:"retention"` // as text
 	// Queue is the queue or stream that the topic stores.
 	Queue *operations.TopicQueue `json:"queue,omitempty"`
 }
@@ -58,18 +58,18 @@ func readTopics(v *visit) (*Topics, error) {
 		return nil, err
 	}
 	maps.DeleteFunc(m.Topics, func(name string, t kadm.TopicDetail) bool {
-		return !v.wanted(name) || (t.IsInternal && v.query.Get("internal") != "true")
+		return !v.matchesFilter(name) || (t.IsInternal && v.query.Get("internal") != "true")
 	})
 	var logs map[string]operations.LogSize
-	if len(m.Topics) > 0 { // none would mean all
-		ctx, cancel := context.WithTimeout(v.ctx, 2*patience)
+	if len(m.Topics) > 0 { // an empty set would request all topics
+		ctx, cancel := context.WithTimeout(v.ctx, 2*optionalTimeout)
 		defer cancel()
 		logs = operations.LogSizes(ctx, v.adm, m.Topics.TopicsSet())
 	}
 	rows := v.topicRows(m, func(s *operations.PartitionState) map[int32]int64 { return logs[s.Name()].Sizes })
 	topicSorting.apply(v, rows)
 	out := &Topics{}
-	if out.Topics, out.Paging, err = pageOf(v, rows, rowsOfPage); err != nil {
+	if out.Topics, out.Paging, err = pageOf(v, rows, rowsPerPage); err != nil {
 		return nil, err
 	}
 	v.addRetention(out.Topics, &out.Partial)
@@ -84,7 +84,8 @@ func orZero[T any](p *T) (value T) {
 	return value
 }
 
-// topicRows returns the topics of the metadata by name, with sizes and rates. sizes returns those of a partition's replicas.
+// topicRows returns the topics in the metadata with their sizes and rates, sorted by name. sizes returns the replica
+// sizes of a partition.
 func (v *visit) topicRows(m kadm.Metadata, sizes func(*operations.PartitionState) map[int32]int64) []TopicRow {
 	pulses := operations.Pulses(v.ctx, v.adm, m.Brokers.NodeIDs(), "topics=true")
 	var rows []TopicRow
@@ -97,7 +98,8 @@ func (v *visit) topicRows(m kadm.Metadata, sizes func(*operations.PartitionState
 				row.UnderReplicated++
 			}
 			s := operations.PartitionState{Topic: t.Topic, Partition: p.Partition, Leader: p.Leader}
-			if s.Sizes = sizes(&s); len(s.Sizes) > 0 {
+			s.Sizes = sizes(&s)
+			if len(s.Sizes) > 0 {
 				row.Bytes = new(orZero(row.Bytes) + s.Size())
 			}
 		}
@@ -110,7 +112,7 @@ func (v *visit) topicRows(m kadm.Metadata, sizes func(*operations.PartitionState
 	return rows
 }
 
-// addRetention says of each topic how long it keeps records.
+// addRetention sets the Retention of each row.
 func (v *visit) addRetention(rows []TopicRow, problems *Partial) {
 	if len(rows) == 0 {
 		return
@@ -154,7 +156,8 @@ func (v *visit) markQueues(rows []TopicRow, problems *Partial) {
 	}
 }
 
-// storedQueueText returns sentences that warn of the queue that a topic stores, after a blank. It returns "" for other topics.
+// storedQueueText returns a warning about the queue that a topic stores, with a leading space. It returns "" for other
+// topics.
 func (v *visit) storedQueueText(topic string) (string, error) {
 	queues, err := operations.QueuesOfTopics(v.ctx, v.adm, topic)
 	stored := queues[topic]
@@ -183,12 +186,12 @@ func retentionText(settings map[string]string) string {
 	return cmp.Or(strings.Join(parts, ", "), "for ever")
 }
 
-// Topic is a topic with a part of its partitions. Those in trouble come first.
+// Topic is a topic with one page of its partitions. Unhealthy partitions come first.
 type Topic struct {
 	Partial
 	Paging
 	Summary    TopicRow                    `json:"summary"`
-	Records    int64                       `json:"records"` // offsets between start and end, of the partitions that answer
+	Records    int64                       `json:"records"` // end minus start offset, summed over the partitions that responded
 	Partitions []operations.PartitionState `json:"partitions"`
 }
 
@@ -235,6 +238,6 @@ func readTopic(v *visit) (*Topic, error) {
 		}
 	}
 	states = slices.DeleteFunc(states, func(s operations.PartitionState) bool { return s.Health != "ok" })
-	out.Partitions, out.Paging, err = pageOf(v, slices.Insert(states, 0, troubled...), rowsOfPage)
+	out.Partitions, out.Paging, err = pageOf(v, slices.Insert(states, 0, troubled...), rowsPerPage)
 	return out, err
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// Users is a part of the list of users who log in with a password.
+// Users is one page of the users who have a password.
 type Users struct {
 	Partial
 	Paging
@@ -24,7 +24,7 @@ type Users struct {
 type User struct {
 	User       string   `json:"user"`
 	Mechanisms []string `json:"mechanisms"`
-	ACLs       int      `json:"acls"` // that name this user
+	ACLs       int      `json:"acls"` // the number of ACLs that name this user
 }
 
 var userSorting = sorting[User]{
@@ -46,7 +46,7 @@ func readUsers(v *visit) (*Users, error) {
 	}
 	var all []User
 	for _, d := range described.Sorted() {
-		if !v.wanted(d.User) {
+		if !v.matchesFilter(d.User) {
 			continue
 		}
 		u := User{User: d.User, ACLs: counts[d.User]}
@@ -56,15 +56,15 @@ func readUsers(v *visit) (*Users, error) {
 		all = append(all, u)
 	}
 	userSorting.apply(v, all)
-	out.Users, out.Paging, err = pageOf(v, all, rowsOfPage)
+	out.Users, out.Paging, err = pageOf(v, all, rowsPerPage)
 	return out, err
 }
 
-// ACLs is a part of the list of access control rules.
+// ACLs is one page of the list of ACLs.
 type ACLs struct {
 	Partial
 	Paging
-	Authorizer string    `json:"authorizer"` // off, dry-run or on, at the broker that answers
+	Authorizer string    `json:"authorizer"` // off, dry-run or on, for the responding broker
 	ACLs       []api.ACL `json:"acls"`
 }
 
@@ -87,10 +87,10 @@ func readACLs(v *visit) (*ACLs, error) {
 	out.Authorizer = status.Authorizer
 	user := v.query.Get("user")
 	all = slices.DeleteFunc(all, func(a api.ACL) bool {
-		return (user != "" && a.User != user) || (!v.wanted(a.User) && !v.wanted(a.Name))
+		return (user != "" && a.User != user) || (!v.matchesFilter(a.User) && !v.matchesFilter(a.Name))
 	})
 	aclSorting.apply(v, all)
-	out.ACLs, out.Paging, err = pageOf(v, all, rowsOfPage)
+	out.ACLs, out.Paging, err = pageOf(v, all, rowsPerPage)
 	return out, err
 }
 

@@ -9,18 +9,18 @@ import (
 	"time"
 )
 
-// view is something that the console shows. GET /v1/console/NAME answers with what read returns, and GET /console/NAME puts the same into the template
-// NAME.html.
+// view is a page of the console that only reads. GET /v1/console/NAME returns the result of read as JSON, and GET
+// /console/NAME renders the same result with the template NAME.html.
 type view struct {
 	name    string
-	section string // of the navigation
-	title   string // the value of the first required parameter stands before it
+	section string // the section of the navigation bar
+	title   string // prefixed with the first parameter's value if that is required
 	about   string
 	params  []field
-	records bool // it shows what users have written
-	always  bool // it works while the broker serves no clients
-	// slowest is the longest pause between two updates of an open page. 0: the page is not live.
-	slowest time.Duration
+	records bool // the view shows message contents
+	always  bool // the view works even while the broker does not serve clients
+	// maxPause is the longest pause between two updates of an open page. It is 0 if the page is not live.
+	maxPause time.Duration
 	reader
 }
 
@@ -45,27 +45,27 @@ var (
 )
 
 func views() []*view {
-	const brisk, calm = 5 * time.Second, 30 * time.Second
+	const fast, slow = 5 * time.Second, 30 * time.Second
 	return []*view{
 		{
 			name: "overview", section: "overview", title: "Overview", about: "The diagnosis of the cluster, its brokers and its rates.",
-			always: true, slowest: brisk, reader: reads(readOverview),
+			always: true, maxPause: fast, reader: reads(readOverview),
 		},
 		{
-			name: "topics", section: "topics", title: "Topics", about: "Topics with size, rates and retention.", slowest: calm, reader: reads(readTopics),
+			name: "topics", section: "topics", title: "Topics", about: "Topics with size, rates and retention.", maxPause: slow, reader: reads(readTopics),
 			params: topicSorting.params(filterParam, pageParam, field{name: "internal", help: "true: with internal topics."}),
 		},
 		{
 			name: "topic", section: "topics", title: "Partitions", about: "The partitions of a topic, and how far their followers are behind.",
-			slowest: calm, reader: reads(readTopic), params: []field{topicParam, pageParam},
+			maxPause: slow, reader: reads(readTopic), params: []field{topicParam, pageParam},
 		},
 		{
 			name: "topic-groups", section: "topics", title: "Groups", about: "The groups that read a topic, with their lag in it.",
-			slowest: calm, reader: reads(readTopicGroups), params: topicGroupSorting.params(topicParam, pageParam),
+			maxPause: slow, reader: reads(readTopicGroups), params: topicGroupSorting.params(topicParam, pageParam),
 		},
 		{
 			name: "messages", section: "topics", title: "Messages", about: "Records of a topic, each with the beginning of its value.",
-			records: true, slowest: calm, reader: reads(readMessages), params: messagesParams,
+			records: true, maxPause: slow, reader: reads(readMessages), params: messagesParams,
 		},
 		{
 			name: "message", section: "topics", title: "Message", about: "One record.", records: true, reader: reads(readMessage), params: messageParams,
@@ -80,19 +80,19 @@ func views() []*view {
 			},
 		},
 		{
-			name: "groups", section: "groups", title: "Groups", about: "Groups with their state and lag.", slowest: calm, reader: reads(readGroups),
+			name: "groups", section: "groups", title: "Groups", about: "Groups with their state and lag.", maxPause: slow, reader: reads(readGroups),
 			params: groupSorting.params(filterParam, pageParam),
 		},
 		{
-			name: "group", section: "groups", title: "Group", about: "The members of a group, and its lag in the last hour.", slowest: calm, reader: reads(readGroup),
+			name: "group", section: "groups", title: "Group", about: "The members of a group, and its lag in the last hour.", maxPause: slow, reader: reads(readGroup),
 			params: []field{groupParam, pageParam},
 		},
 		{
-			name: "queues", section: "queues", title: "Queues", about: "The queues, exchanges and bindings of a virtual host.", slowest: calm, reader: reads(readQueues),
+			name: "queues", section: "queues", title: "Queues", about: "The queues, exchanges and bindings of a virtual host.", maxPause: slow, reader: reads(readQueues),
 			params: queueSorting.params(vhostParam, filterParam, pageParam),
 		},
 		{
-			name: "queue", section: "queues", title: "Queue", about: "A queue with its consumers, its bindings, and its length and rates in the last hour.", slowest: calm, reader: reads(readQueue),
+			name: "queue", section: "queues", title: "Queue", about: "A queue with its consumers, its bindings, and its length and rates in the last hour.", maxPause: slow, reader: reads(readQueue),
 			params: []field{queueParam, vhostParam},
 		},
 		{
@@ -122,7 +122,7 @@ func views() []*view {
 		},
 		{
 			name: "connections", section: "clients", title: "Connections", about: "The connections of Kafka and AMQP clients to all brokers.",
-			slowest: calm, reader: reads(readConnections), params: connectionParams,
+			maxPause: slow, reader: reads(readConnections), params: connectionParams,
 		},
 		{
 			name: "users", section: "clients", title: "Users", about: "The users who log in with a password.", reader: reads(readUsers),
@@ -134,7 +134,7 @@ func views() []*view {
 		},
 		{
 			name: "operations", section: "operations", title: "Operations", about: "Reassignments with their progress, and the state of each broker.",
-			slowest: brisk, reader: reads(readOperations), params: []field{pageParam},
+			maxPause: fast, reader: reads(readOperations), params: []field{pageParam},
 		},
 		{
 			name: "plan", section: "operations", title: "Plan", about: "What would have to move so that the cluster is even.", reader: reads(readPlan),
@@ -145,8 +145,8 @@ func views() []*view {
 	}
 }
 
-// look reads the view for a visitor.
-func (w *view) look(v *visit) (data any, err error) {
+// load checks the request and reads the data of the view.
+func (w *view) load(v *visit) (data any, err error) {
 	if err := checkFields(w.params, v.query); err != nil {
 		return nil, err
 	}
@@ -166,7 +166,7 @@ func (w *view) look(v *visit) (data any, err error) {
 }
 
 func (w *view) serveJSON(out http.ResponseWriter, v *visit) error {
-	data, err := w.look(v)
+	data, err := w.load(v)
 	if err == nil {
 		writeJSON(out, http.StatusOK, data)
 	}
@@ -174,7 +174,7 @@ func (w *view) serveJSON(out http.ResponseWriter, v *visit) error {
 }
 
 func (w *view) servePage(out http.ResponseWriter, v *visit) error {
-	data, err := w.look(v)
+	data, err := w.load(v)
 	if err == nil {
 		v.render(out, http.StatusOK, w.page(v, data))
 	}
@@ -192,13 +192,13 @@ func (w *view) page(v *visit, data any) *page {
 	if v.query.Get("topic") != "" && w.name == "settings" {
 		p.Section = "topics"
 	}
-	if still, ok := data.(interface{ still() bool }); w.slowest > 0 && (!ok || !still.still()) {
+	if d, ok := data.(interface{ isStatic() bool }); w.maxPause > 0 && (!ok || !d.isStatic()) {
 		p.Live = pageRoot + "live/" + w.name + queryText(v.query)
 	}
 	return p
 }
 
-// Partial is a part of views that show what they have although some brokers did not answer, or refused something.
+// Partial is embedded in views that show partial data when some brokers fail or refuse a request.
 type Partial struct {
 	Problems []string `json:"problems,omitempty"`
 }
@@ -209,21 +209,21 @@ func (p *Partial) note(err error) {
 	if err == nil {
 		return
 	}
-	for line := range strings.Lines(err.Error()) { // errors.Join has a line for each
+	for line := range strings.Lines(err.Error()) { // errors.Join puts each error on its own line
 		if line = sentence(strings.TrimSpace(line)); len(p.Problems) < maxProblems && !slices.Contains(p.Problems, line) {
 			p.Problems = append(p.Problems, line)
 		}
 	}
 }
 
-// Paging says which part of a long list a view has.
+// Paging identifies the page of a long list that a view shows.
 type Paging struct {
 	Page  int `json:"page"` // from 1
 	Pages int `json:"pages"`
 	Total int `json:"total"` // entries on all pages
 }
 
-// pageOf returns the part of a list that the parameter page asks for. A number behind the last page means the last.
+// pageOf returns the page of a list that the parameter page selects. A number past the end selects the last page.
 func pageOf[T any](v *visit, all []T, size int) ([]T, Paging, error) {
 	n, err := number(v.query, "page", 1, 1, math.MaxInt32)
 	if err != nil {
@@ -234,8 +234,8 @@ func pageOf[T any](v *visit, all []T, size int) ([]T, Paging, error) {
 	return append([]T{}, all[(p.Page-1)*size:min(len(all), p.Page*size)]...), p, nil
 }
 
-// wanted says whether a name passes the filter of the page.
-func (v *visit) wanted(name string) bool {
+// matchesFilter reports whether a name matches the page's filter.
+func (v *visit) matchesFilter(name string) bool {
 	filter := strings.TrimSpace(v.query.Get("q"))
 	return filter == "" || strings.Contains(strings.ToLower(name), strings.ToLower(filter))
 }

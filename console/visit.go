@@ -21,19 +21,20 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// visit is one request of somebody who is known: a user, or an anonymous visitor on a port without login. One goroutine uses it.
+// visit is one request from an identified visitor: a user, or an anonymous client of a port without authentication. It
+// is used by one goroutine.
 type visit struct {
 	c       *Console
 	r       *http.Request
 	query   url.Values
 	id      auth.Identity
-	session *session // nil: the visitor has none
+	session *session // nil if the visitor has no session
 
-	// While a view or an action runs:
+	// ctx and adm are valid while a view or an action runs.
 	ctx context.Context
 	adm operations.Client
 
-	// seen is what a live view has shown last, in a form of its choice.
+	// seen is a live view's own summary of what it showed last.
 	seen string
 }
 
@@ -73,8 +74,9 @@ func statusOf(err error) int {
 	return http.StatusConflict
 }
 
-// visited finds out who sends a request, and shows the error that serve returns. serve has written nothing in that case.
-func (c *Console) visited(serve func(http.ResponseWriter, *visit) error) http.Handler {
+// handle authenticates a request, calls serve, and renders the error that serve returns. serve must not have written
+// anything in that case.
+func (c *Console) handle(serve func(http.ResponseWriter, *visit) error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v := &visit{c: c, r: r, query: r.URL.Query()}
 		wantsJSON := strings.HasPrefix(r.URL.Path, jsonRoot)
@@ -99,7 +101,7 @@ func (c *Console) visited(serve func(http.ResponseWriter, *visit) error) http.Ha
 	})
 }
 
-// Refusal is the answer to a request that failed.
+// Refusal is the JSON response to a request that failed.
 type Refusal struct {
 	Error string `json:"error"`
 }
@@ -107,7 +109,7 @@ type Refusal struct {
 func writeJSON(w http.ResponseWriter, status int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(v) // the client is gone: nobody to tell
+	_ = json.NewEncoder(w).Encode(v) // fails only if the client has disconnected
 }
 
 // run calls f with a context and, if the broker serves clients, with a client that has the visitor's identity.
@@ -131,16 +133,16 @@ func (v *visit) run(limit time.Duration, f func() error) error {
 	return f()
 }
 
-// serves says whether the broker serves clients, so that there is a client.
+// serves reports whether the broker serves clients. Only then is adm usable.
 func (v *visit) serves() bool { return v.adm.Kafka != nil }
 
-// local asks the HTTP API of this broker. It works while the broker serves no clients.
+// local calls this broker's HTTP API in-process. It works even while the broker does not serve clients.
 func (v *visit) local(path string, out any) error {
 	r, err := http.NewRequestWithContext(auth.WithIdentity(v.ctx, v.id), http.MethodGet, path, nil)
 	if err != nil {
 		return err
 	}
-	answer := &recorded{header: http.Header{}, status: http.StatusOK}
+	answer := &responseRecorder{header: http.Header{}, status: http.StatusOK}
 	v.c.o.API.ServeHTTP(answer, r)
 	if answer.status != http.StatusOK {
 		return &statusError{answer.status, strings.TrimSpace(answer.String())}
@@ -148,17 +150,17 @@ func (v *visit) local(path string, out any) error {
 	return json.Unmarshal(answer.Bytes(), out)
 }
 
-// recorded keeps what a handler answers.
-type recorded struct {
+// responseRecorder captures the response of a handler.
+type responseRecorder struct {
 	bytes.Buffer
 	header http.Header
 	status int
 }
 
-func (r *recorded) Header() http.Header    { return r.header }
-func (r *recorded) WriteHeader(status int) { r.status = status }
+func (r *responseRecorder) Header() http.Header    { return r.header }
+func (r *responseRecorder) WriteHeader(status int) { r.status = status }
 
-// number reads a parameter that is a number from least to most. It returns absent if the parameter is empty.
+// number parses an integer parameter in the range from least to most. It returns absent if the parameter is empty.
 func number(values url.Values, name string, absent, least, most int64) (int64, error) {
 	text := strings.TrimSpace(values.Get(name))
 	if text == "" {

@@ -12,11 +12,11 @@ document.addEventListener("click", async (event) => {
     button.textContent = "Copied";
     setTimeout(() => (button.textContent = "Copy"), 1500);
   } catch {
-    getSelection().selectAllChildren(code); // pages without TLS have no clipboard
+    getSelection().selectAllChildren(code); // the clipboard API needs TLS
   }
 });
 
-// patch makes the children of a node equal to those of another. Nodes that stay keep focus, selection and scroll position.
+// patch makes the children of a node equal to those of another. Reused nodes keep their focus, selection and scroll position.
 function patch(node, wanted) {
   const children = [...wanted.childNodes];
   children.forEach((want, i) => {
@@ -40,47 +40,47 @@ function follow(live) {
   const stale = document.getElementById("stale");
   const pause = document.getElementById("pause");
   const longestSilence = 60_000;
-  let events, timer, paused = false, heard = new Date();
+  let events, timer, paused = false, lastUpdate = new Date();
 
-  // A page that is out of date says so: in an incident an old "all is well" misleads.
-  function say(problem) {
-    if (!problem) heard = new Date();
+  // showProblem marks the page as stale, because an outdated "all is well" is misleading during an incident.
+  function showProblem(problem) {
+    if (!problem) lastUpdate = new Date();
     stale.hidden = !problem;
-    stale.textContent = problem ? `${problem} This page shows the state of ${heard.toISOString().slice(11, 19)} UTC.` : "";
+    stale.textContent = problem ? `${problem} This page shows the state of ${lastUpdate.toISOString().slice(11, 19)} UTC.` : "";
     live.classList.toggle("old", Boolean(problem));
   }
 
-  function later(wait, problem) {
+  function reconnectAfter(wait, problem) {
     clearTimeout(timer);
     timer = setTimeout(() => {
-      if (problem) say(problem);
+      if (problem) showProblem(problem);
       connect();
     }, wait);
   }
 
-  // A hidden page holds no connection, and costs the broker nothing.
+  // A hidden page keeps no connection open, so it causes no load on the broker.
   function connect() {
     clearTimeout(timer);
     events?.close();
     if (paused || document.hidden) return;
     events = new EventSource(live.dataset.events);
-    const expect = () => later(longestSilence, "The broker does not answer.");
+    const expect = () => reconnectAfter(longestSilence, "The broker does not answer.");
     const on = (name, f) => events.addEventListener(name, (event) => (expect(), f(JSON.parse(event.data))));
     expect();
-    on("same", () => say(""));
-    on("problem", say);
+    on("same", () => showProblem(""));
+    on("problem", showProblem);
     on("login", () => location.reload());
     on("page", (html) => {
       const next = document.createElement("template");
       next.innerHTML = html; // the broker's templates have escaped it
       patch(live, next.content);
-      say("");
+      showProblem("");
     });
     events.onerror = () => {
       const refused = events.readyState === EventSource.CLOSED;
       events.close();
-      say(refused ? "The broker sends no updates; load the page again." : "The broker does not answer; try the console of another one.");
-      later(refused ? 15_000 : 3000);
+      showProblem(refused ? "The broker sends no updates; load the page again." : "The broker does not answer; try the console of another one.");
+      reconnectAfter(refused ? 15_000 : 3000);
     };
   }
 
@@ -88,7 +88,7 @@ function follow(live) {
   pause.onclick = () => {
     paused = !paused;
     pause.textContent = paused ? "Resume updates" : "Pause updates";
-    if (paused) say("Updates are paused.");
+    if (paused) showProblem("Updates are paused.");
     connect();
   };
   document.addEventListener("visibilitychange", connect);
