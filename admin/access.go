@@ -11,9 +11,9 @@ import (
 	"github.com/balsa-broker/balsa/auth"
 )
 
-// Needs are the rights on the cluster that the paths of this server need. Those without an operation are open to everybody, or check by themselves.
-// Nobody but super users may use a path that is not here.
-var needs = map[string]kmsg.ACLOperation{
+// routePermissions has the operation on the cluster that each route needs. A route with the operation 0 is public, or
+// checks permissions itself. Only super users may use a route that is not listed.
+var routePermissions = map[string]kmsg.ACLOperation{
 	"GET /{$}": 0, "GET /healthz": 0, "GET /readyz": 0, "GET " + manualRoot: 0, "GET " + manualRoot + "/{page...}": 0,
 
 	"GET /metrics": kmsg.ACLOperationDescribe, "GET /metrics/kafka": kmsg.ACLOperationDescribe,
@@ -38,18 +38,18 @@ var needs = map[string]kmsg.ACLOperation{
 	"/api/": 0, management.LocalQueues: 0, management.LocalQueues + "/": 0, management.LocalConnections: 0, management.LocalConnections + "/": 0,
 }
 
-// routes is a http.ServeMux whose paths ask for rights.
-type routes struct {
+// authorizingMux is an http.ServeMux that checks routePermissions.
+type authorizingMux struct {
 	mux      *http.ServeMux
-	guard    *auth.Guard // nil: nobody checks
+	guard    *auth.Guard // nil disables the check
 	patterns []string
 }
 
-func (m *routes) HandleFunc(pattern string, h http.HandlerFunc) { m.Handle(pattern, h) }
+func (m *authorizingMux) HandleFunc(pattern string, h http.HandlerFunc) { m.Handle(pattern, h) }
 
-func (m *routes) Handle(pattern string, h http.Handler) {
+func (m *authorizingMux) Handle(pattern string, h http.Handler) {
 	m.patterns = append(m.patterns, pattern)
-	op, known := needs[pattern]
+	op, known := routePermissions[pattern]
 	if m.guard == nil || known && op == 0 {
 		m.mux.Handle(pattern, h)
 		return
@@ -57,7 +57,7 @@ func (m *routes) Handle(pattern string, h http.Handler) {
 	m.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		id := auth.IdentityOfRequest(r)
 		if m.guard.Checks(id) && (!known || !m.guard.Check(id, pattern, op, kmsg.ACLResourceTypeCluster, auth.ClusterName)) {
-			text(w, http.StatusForbidden, strings.TrimPrefix(id.Principal, "User:")+" may not do this; it needs "+api.EnumName(op)+" on the cluster\n")
+			writeText(w, http.StatusForbidden, strings.TrimPrefix(id.Principal, "User:")+" may not do this; it needs "+api.EnumName(op)+" on the cluster\n")
 			return
 		}
 		h.ServeHTTP(w, r)

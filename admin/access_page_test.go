@@ -13,7 +13,7 @@ import (
 // The table in the manual gives the right permission for every path.
 func TestPageOfRights(t *testing.T) {
 	var configPaths []string
-	for pattern, op := range needs {
+	for pattern, op := range routePermissions {
 		path, isGet := strings.CutPrefix(pattern, "GET ")
 		switch {
 		case op == 0, isGet && op == kmsg.ACLOperationDescribe, !isGet && op == kmsg.ACLOperationAlter:

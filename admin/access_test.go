@@ -46,7 +46,7 @@ func TestStranger(t *testing.T) {
 		return w
 	}
 	for _, pattern := range s.patterns {
-		op, known := needs[pattern]
+		op, known := routePermissions[pattern]
 		if !known {
 			t.Errorf("%s has no row in the table of rights", pattern)
 			continue
@@ -67,7 +67,7 @@ func TestStranger(t *testing.T) {
 // A path without a row is for super users only.
 func TestPathWithoutRow(t *testing.T) {
 	var rights authtest.Rights
-	m := &routes{mux: http.NewServeMux(), guard: rights.Guard(t)}
+	m := &authorizingMux{mux: http.NewServeMux(), guard: rights.Guard(t)}
 	m.HandleFunc("GET /new", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) })
 	for want, prepare := range map[int]func(){
 		http.StatusNoContent: rights.Everything,

@@ -8,7 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/auth"
 )
 
-// maxCloseReason bounds the reason for closing a connection. AMQP sends it, behind a prefix, in a string of at most 255 bytes.
+// maxCloseReason bounds the reason for closing a connection. AMQP sends the reason after a prefix, in a string of at
+// most 255 bytes.
 const maxCloseReason = 200
 
 // Clients gives access to the client connections of this broker. Its methods may be called concurrently.
@@ -26,11 +27,11 @@ func (s *Server) closeClient(w http.ResponseWriter, r *http.Request) {
 	name, reason := r.PathValue("name"), cmp.Or(r.URL.Query().Get("reason"), "closed by an operator")
 	switch {
 	case r.Header.Get(api.BrokerHeader) != "yes":
-		text(w, http.StatusForbidden, "the header "+api.BrokerHeader+": yes is missing\n")
+		writeText(w, http.StatusForbidden, "the header "+api.BrokerHeader+": yes is missing\n")
 	case len(reason) > maxCloseReason:
-		text(w, http.StatusBadRequest, "the reason is longer than 200 bytes\n")
+		writeText(w, http.StatusBadRequest, "the reason is longer than 200 bytes\n")
 	case !s.o.Clients.Close(name, reason):
-		text(w, http.StatusNotFound, "this broker has no such connection\n")
+		writeText(w, http.StatusNotFound, "this broker has no such connection\n")
 	default:
 		by := auth.IdentityOfRequest(r)
 		s.o.Logger.Info("An operator closed a client connection", "connection", name, "reason", reason, "user", by.Principal, "remote", by.Host)

@@ -6,20 +6,20 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// collector makes metrics of the cluster's state when it is scraped. No label is a topic's name, because clients could grow the registry by
-// creating topics.
+// collector computes metrics from the cluster's state on each scrape. It has no topic label, because clients could then
+// grow the registry without limit by creating topics.
 type collector struct {
 	node   Node
 	minISR func(*meta.Topic) int
 }
 
-// Collector returns metrics of the cluster as n sees it. Brokers with the same view have the same values. A scrape takes some hundred
-// nanoseconds per partition of the cluster.
+// Collector returns the metrics of the cluster as n sees it. Brokers with the same view report the same values. A
+// scrape takes a few hundred nanoseconds per partition of the cluster.
 func Collector(n Node, minISR func(*meta.Topic) int) prometheus.Collector {
 	return &collector{node: n, minISR: minISR}
 }
 
-// clusterDescs are all of the collector's.
+// clusterDescs lists all descriptors of collector.
 var clusterDescs []*prometheus.Desc
 
 func desc(name, help string) *prometheus.Desc {
@@ -34,10 +34,10 @@ var (
 	descBrokers         = desc("brokers", "Brokers that are registered, alive or not.")
 	descTopics          = desc("topics", "Topics.")
 	descPartitions      = desc("partitions", "Partitions.")
-	descUnderReplicated = desc("under_replicated_partitions", "Partitions with fewer in-sync replicas on living brokers than replicas.")
-	descUnderMinISR     = desc("under_min_isr_partitions", "Partitions with fewer in-sync replicas on living brokers than min.insync.replicas.")
+	descUnderReplicated = desc("under_replicated_partitions", "Partitions with fewer in-sync replicas on live brokers than replicas.")
+	descUnderMinISR     = desc("under_min_isr_partitions", "Partitions with fewer in-sync replicas on live brokers than min.insync.replicas.")
 	descLeaderless      = desc("leaderless_partitions", "Partitions without a leader that this broker knows.")
-	descOffline         = desc("offline_partitions", "Leaderless partitions that can elect no leader: half of their replicas or more are on brokers that are gone.")
+	descOffline         = desc("offline_partitions", "Leaderless partitions that cannot elect a leader, because half of their replicas or more are on brokers that are down.")
 	descReassigning     = desc("reassigning_partitions", "Partitions that are being moved to other brokers.")
 )
 
@@ -52,22 +52,22 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	var partitions, underReplicated, underMinISR, leaderless, offline, reassigning int
 	for _, t := range img.Topics {
 		partitions += len(t.Partitions)
-		need := needed(c.minISR, t)
+		need := minISROf(c.minISR, t)
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			h := judge(c.node, t.ID, p)
-			underReplicated += one(h.inSync < h.replicas)
-			underMinISR += one(h.inSync < need)
-			leaderless += one(h.leader < 0)
-			offline += one(h.offline())
-			reassigning += one(p.Reassign != nil)
+			h := healthOf(c.node, t.ID, p)
+			underReplicated += boolToInt(h.inSync < h.replicas)
+			underMinISR += boolToInt(h.inSync < need)
+			leaderless += boolToInt(h.leader < 0)
+			offline += boolToInt(h.offline())
+			reassigning += boolToInt(p.Reassign != nil)
 		}
 	}
 	for _, g := range []struct {
 		desc  *prometheus.Desc
 		value int
 	}{
-		{descHasController, one(c.node.Controller() >= 0)},
+		{descHasController, boolToInt(c.node.Controller() >= 0)},
 		{descBrokers, len(img.Brokers)},
 		{descTopics, len(img.Topics)},
 		{descPartitions, partitions},
@@ -82,7 +82,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(descVersion, prometheus.GaugeValue, float64(img.Version))
 }
 
-func one(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}

@@ -11,31 +11,32 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// maxGoroutineBytes bounds the answer of /v1/goroutines, in which goroutines with the same stack are one entry.
+// maxGoroutineBytes bounds the response of /v1/goroutines.
 const maxGoroutineBytes = 8 << 20
 
-// goroutines answers with the stacks of all goroutines, without the values of arguments. Equal stacks are counted.
+// goroutines responds with the stacks of all goroutines, without argument values. Identical stacks are merged and
+// counted.
 func (s *Server) goroutines(w http.ResponseWriter, _ *http.Request) {
 	select {
 	case s.dumping <- struct{}{}:
 		defer func() { <-s.dumping }()
 	default:
-		text(w, http.StatusTooManyRequests, "one at a time\n")
+		writeText(w, http.StatusTooManyRequests, "one at a time\n")
 		return
 	}
 	var b bytes.Buffer
 	if err := pprof.Lookup("goroutine").WriteTo(&b, 1); err != nil {
-		text(w, http.StatusInternalServerError, err.Error()+"\n")
+		writeText(w, http.StatusInternalServerError, err.Error()+"\n")
 		return
 	}
 	b.Truncate(min(b.Len(), maxGoroutineBytes))
-	text(w, http.StatusOK, b.String())
+	writeText(w, http.StatusOK, b.String())
 }
 
-// log answers with the last lines of the broker's log.
+// log responds with the last lines of the broker's log.
 func (s *Server) log(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	_, _ = s.o.Log.WriteTo(w) // the client is gone: nobody to tell
+	_, _ = s.o.Log.WriteTo(w) // fails only if the client has disconnected
 }
 
 // Metadata returns the metadata that n has, for Options.Metadata.

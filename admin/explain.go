@@ -13,34 +13,35 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// access answers with the status, and with ?user=&operation=&resource=&name= with an explanation. host is the address of the client; without it,
-// only rules for all addresses count. A queue or an exchange can have a vhost, and writing to an exchange a routing key.
+// access responds with the state of authorization. With the parameters user, operation, resource and name it explains
+// an authorization decision instead. The parameter host is the client's address; without it only rules for all hosts
+// apply. A queue or an exchange accepts the parameter vhost, and a write to an exchange accepts a routing key.
 func (s *Server) access(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	if !query.Has("user") {
-		answerJSON(w, accessStatus(s.o.Guard), nil)
+		writeResult(w, accessStatus(s.o.Guard), nil)
 		return
 	}
 	op, err := api.ParseOperation(query.Get("operation"))
 	if err != nil || op <= kmsg.ACLOperationAll {
-		text(w, http.StatusBadRequest, "operation is one of Kafka's, such as read or alter-configs\n")
+		writeText(w, http.StatusBadRequest, "operation is one of Kafka's, such as read or alter-configs\n")
 		return
 	}
 	id := auth.Identity{Principal: "User:" + query.Get("user"), Host: auth.NormalHost(query.Get("host"))}
 	d, ok := explain(s.o.Guard, id, op, query)
 	if !ok {
-		text(w, http.StatusBadRequest, "resource is topic, queue, exchange, group, cluster, transactional-id, delegation-token or user\n")
+		writeText(w, http.StatusBadRequest, "resource is topic, queue, exchange, group, cluster, transactional-id, delegation-token or user\n")
 		return
 	}
 	out := api.Explanation{Allowed: d.Allowed, Reason: d.Reason, Authorizer: accessStatus(s.o.Guard).Authorizer}
 	if d.Rule != nil {
 		out.Rule = new(api.DescribeACL(*d.Rule))
 	}
-	answerJSON(w, out, nil)
+	writeResult(w, out, nil)
 }
 
-// explain asks the guard about the resource of a query. Write on a queue or an exchange means publishing to it. It returns false for an
-// unknown type of resource.
+// explain asks the guard about the resource in a query. Write on a queue or an exchange means publishing to it. It
+// returns false for an unknown resource type.
 func explain(g *auth.Guard, id auth.Identity, op kmsg.ACLOperation, query url.Values) (auth.Decision, bool) {
 	vhost, name := cmp.Or(query.Get("vhost"), meta.DefaultVHost), query.Get("name")
 	publishes := op == kmsg.ACLOperationWrite

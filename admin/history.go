@@ -10,22 +10,23 @@ import (
 
 const (
 	historyPoints = int(time.Hour / api.HistoryStep)
-	// maxSeries bounds the curves of lag that a broker keeps. Each takes 3 KiB at most. Further partitions have no curve.
+	// maxSeries bounds the lag series that a broker keeps. Each needs at most 3 KiB. Further partitions have no
+	// history.
 	maxSeries = 10_000
 	maxStuck  = 20
 )
 
-// Counters is what a broker has counted since it started.
+// Counters is a snapshot of a broker's counters, which run from its start.
 type Counters struct {
 	Broker      int32
 	At          time.Time
 	Processor   time.Duration
 	Connections int
 	Topics      map[string]TopicCounters
-	Queues      []QueueCounters // of the partitions that it leads
+	Queues      []QueueCounters // for the partitions that the broker leads
 }
 
-// TopicCounters count the traffic of the clients of all protocols.
+// TopicCounters count the client traffic of one topic over all protocols.
 type TopicCounters struct{ RecordsIn, BytesIn, BytesOut int64 }
 
 // QueueCounters describe one partition of a queue.
@@ -40,22 +41,24 @@ type QueueCounters struct {
 // History keeps the rates of a broker and the lag of its groups for an hour. The zero value is empty. All methods may be called concurrently.
 type History struct {
 	mu           sync.Mutex // guards all fields
-	step         uint32     // counts the calls of Record
-	before, last Counters   // of the last two steps
+	step         uint32     // the number of calls of Record
+	before, last Counters   // the snapshots of the last two steps
 	curves       api.RateHistory
 	groups       map[string]*groupHistory
-	series       int // in groups
-	queues       map[GroupPartition]standstill
+	series       int // the number of series in groups
+	queues       map[GroupPartition]stall
 	queueCharts  map[string]*queueHistory // by topic
 	stuck        []api.StuckGroup
 	stuckQueues  []api.StuckQueue
 }
 
-// Record adds a point to every curve. The caller calls it once in each HistoryStep. Consumers that stand still for longer than stuckAfter are stuck.
+// Record adds a sample to every series. It must be called once per api.HistoryStep. Consumers that make no progress for
+// longer than stuckAfter are reported as stuck.
 func (h *History) Record(now Counters, groups []GroupSample, stuckAfter time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.step++; h.step > 1 {
+	h.step++
+	if h.step > 1 {
 		total, _ := rates(h.last, now)
 		add := func(c *api.Series, v float64) { *c = append((*c)[max(0, len(*c)+1-historyPoints):], v) }
 		add(&h.curves.RecordsIn, total.RecordsIn)
@@ -71,7 +74,7 @@ func (h *History) Record(now Counters, groups []GroupSample, stuckAfter time.Dur
 	h.recordQueueCharts(now.Queues)
 }
 
-// Pulse returns the rates up to now.
+// Pulse returns the current load of the broker. curves and topics select optional parts.
 func (h *History) Pulse(now Counters, curves, topics bool) *api.Pulse {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -85,19 +88,19 @@ func (h *History) Pulse(now Counters, curves, topics bool) *api.Pulse {
 		p.Topics = byTopic
 	}
 	if curves {
-		p.Curves = new(h.curves) // Record never changes a value, so the slices may be shared
+		p.Curves = new(h.curves) // Record never overwrites a sample, so the slices can be shared
 	}
 	return p
 }
 
-// rates compares two readings of the counters.
+// rates computes the rates between two snapshots.
 func rates(before, now Counters) (total api.Rates, topics map[string]api.Rates) {
 	seconds := now.At.Sub(before.At).Seconds()
 	if before.At.IsZero() || seconds <= 0 {
 		return total, nil
 	}
 	rate := func(from, to int64) float64 {
-		if to < from { // the topic was made anew
+		if to < from { // the topic was recreated
 			from = 0
 		}
 		return math.Round(float64(to-from)/seconds*100) / 100
@@ -120,26 +123,26 @@ func rates(before, now Counters) (total api.Rates, topics map[string]api.Rates) 
 	return total, topics
 }
 
-// standstill says since when a position has not changed although work was waiting.
-type standstill struct {
+// stall tracks how long a position has not advanced although work was waiting.
+type stall struct {
 	position int64
-	since    time.Time // zero: no work waits
+	since    time.Time // zero if no work is waiting
 }
 
-// observe notes the position, and returns the whole seconds for which it has stood still.
-func (s *standstill) observe(now time.Time, position int64, waiting bool) time.Duration {
+// observe records the position, and returns how long it has been stalled, rounded to seconds.
+func (s *stall) observe(now time.Time, position int64, waiting bool) time.Duration {
 	switch {
 	case !waiting:
-		*s = standstill{}
+		*s = stall{}
 		return 0
 	case s.since.IsZero() || s.position != position:
-		*s = standstill{position, now}
+		*s = stall{position, now}
 	}
 	return now.Sub(s.since).Round(time.Second)
 }
 
 func (h *History) recordQueues(now Counters, stuckAfter time.Duration) {
-	next := map[GroupPartition]standstill{}
+	next := map[GroupPartition]stall{}
 	var stuck []api.StuckQueue
 	named := map[string]bool{}
 	for _, q := range now.Queues {

@@ -10,55 +10,59 @@ import (
 	"github.com/balsa-broker/balsa/api"
 )
 
-// GroupPartition names a partition that a group reads.
+// GroupPartition identifies a partition that a group reads.
 type GroupPartition struct {
 	Topic     string
 	Partition int32
 }
 
-// GroupSample is where a group stands at one time.
+// GroupSample is the position of a group at one time.
 type GroupSample struct {
-	Group      string
-	Members    int
-	Share      bool // it is a share group, whose start offset stands while one record is held and later ones are settled
+	Group   string
+	Members int
+	// Share is true for a share group. Its start offset stays at an unacknowledged record even while later ones are
+	// settled.
+	Share      bool
 	Partitions []PartitionSample
-	// Owners has the member that each partition is assigned to. The partitions that it lacks count as those of one member.
+	// Owners maps each partition to its assigned member. All partitions without an entry are treated as those of one
+	// member.
 	Owners map[GroupPartition]string
 }
 
-// PartitionSample is where a group stands in one partition.
+// PartitionSample is the position of a group in one partition.
 type PartitionSample struct {
 	GroupPartition
 	Committed int64
-	Lag       int64 // -1: the leader did not answer
+	Lag       int64 // -1 if the leader did not respond
 }
 
 type groupHistory struct {
-	step        uint32 // in which it was last seen
+	step        uint32 // the last step that included the group
 	total       series
-	known       int64 // the lag of the partitions whose leaders answered in the last step
+	known       int64 // the last total, over the partitions whose leaders responded
 	partitions  map[GroupPartition]*partitionHistory
-	lastMember  time.Time // when it last had one; zero: never
-	lagOfMember int64     // at that time
+	lastMember  time.Time // when the group last had a member; zero if never
+	lagOfMember int64     // the total lag at lastMember
 }
 
 type partitionHistory struct {
 	step uint32
 	lag  series
-	last int64 // the lag of the step before
-	standstill
-	committed int64     // in the step before
-	advanced  time.Time // when the committed offset last changed; zero: not since the history began
+	last int64 // the lag in the previous step
+	stall
+	committed int64     // the committed offset in the previous step
+	advanced  time.Time // when the committed offset last changed; zero if not since sampling began
 }
 
-// series has the steps in which a lag changed. So an idle partition takes one point. It is nil if there was no room for it.
+// series stores only the steps in which a value changed, so an idle partition needs one point. A nil series was not
+// started because of maxSeries.
 type series []lagPoint
 
 type lagPoint struct{ step, lag uint32 }
 
 const unknownLag = math.MaxUint32
 
-// add notes the lag of the current step, if there is room for the series.
+// add records the lag of the current step, unless that would start a series beyond maxSeries.
 func (h *History) add(s *series, lag int64) {
 	if *s == nil {
 		if h.series == maxSeries {
@@ -69,7 +73,7 @@ func (h *History) add(s *series, lag int64) {
 	s.add(h.step, lag)
 }
 
-// add notes the value of a step, and forgets what is older than an hour. A negative value is unknown.
+// add records the value of a step, and drops points older than an hour. A negative value means unknown.
 func (s *series) add(step uint32, lag int64) {
 	p := lagPoint{step, uint32(min(lag, unknownLag-1))}
 	if lag < 0 {
@@ -91,8 +95,8 @@ func (h *History) forget(s series) {
 	}
 }
 
-// curve returns a value for each step.
-func (h *History) curve(s series) api.Series {
+// expand returns a series with one value for each step.
+func (h *History) expand(s series) api.Series {
 	if s == nil {
 		return nil
 	}
@@ -110,7 +114,7 @@ func (h *History) curve(s series) api.Series {
 	return c
 }
 
-// Lag returns the curves of a group. It has none if another broker coordinates the group.
+// Lag returns the lag history of a group. It is empty if another broker coordinates the group.
 func (h *History) Lag(group string, parts []GroupPartition) *api.LagHistory {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -119,10 +123,10 @@ func (h *History) Lag(group string, parts []GroupPartition) *api.LagHistory {
 	if g == nil {
 		return out
 	}
-	out.Total, out.Counted = h.curve(g.total), len(g.partitions)
+	out.Total, out.Counted = h.expand(g.total), len(g.partitions)
 	for _, p := range parts {
 		if of := g.partitions[p]; of != nil && of.lag != nil {
-			out.Partitions[fmt.Sprintf("%s:%d", p.Topic, p.Partition)] = h.curve(of.lag)
+			out.Partitions[fmt.Sprintf("%s:%d", p.Topic, p.Partition)] = h.expand(of.lag)
 		}
 	}
 	return out
@@ -166,7 +170,7 @@ func (h *History) recordGroups(now time.Time, groups []GroupSample, stuckAfter t
 	})
 	h.stuck = slices.Clone(stuck[:min(len(stuck), maxStuck)])
 
-	// What was deleted, or has another coordinator now, makes room.
+	// Drop the groups and partitions that were deleted or now have another coordinator.
 	for name, g := range h.groups {
 		for key, p := range g.partitions {
 			if p.step != h.step {
@@ -181,7 +185,7 @@ func (h *History) recordGroups(now time.Time, groups []GroupSample, stuckAfter t
 	}
 }
 
-// recordGroup adds the points of one group, and returns the partitions in which it is stuck.
+// recordGroup adds the samples of one group, and returns the partitions in which it is stuck.
 func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample, stuckAfter time.Duration) (stuck []api.StuckPartition) {
 	known := g.step != 0
 	g.step = h.step
@@ -194,7 +198,7 @@ func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample
 		total = -1
 	}
 	h.add(&g.total, total)
-	// A group without members is only of interest if they went within the hour, and records have come since.
+	// A group without members is watched only if they left within the last hour and its lag has grown since.
 	watched := sample.Members > 0 || (now.Sub(g.lastMember) < time.Hour && total > g.lagOfMember)
 	if sample.Members > 0 {
 		g.lastMember, g.lagOfMember = now, total
@@ -217,7 +221,7 @@ func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample
 		}
 		p.step = h.step
 		h.add(&p.lag, s.Lag)
-		// A lag of 1 may be the marker that ends a transaction. Many consumers never commit an offset behind it.
+		// A lag of 1 may be only a transaction marker, and many consumers never commit an offset past it.
 		waiting := watched && s.Lag > 1 && (!sample.Share || s.Lag >= p.last)
 		p.last = s.Lag
 		if still := p.observe(now, s.Committed, waiting); still > stuckAfter {
@@ -226,6 +230,7 @@ func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample
 			})
 		}
 	}
-	// A consumer may catch up one partition at a time. While it advances in any of them, it is behind in the others, not stuck.
+	// A consumer may catch up one partition at a time. While it advances in any partition, it is not stuck in the
+	// others.
 	return slices.DeleteFunc(stuck, func(p api.StuckPartition) bool { return advancing[sample.Owners[GroupPartition{p.Topic, p.Partition}]] })
 }

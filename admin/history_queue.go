@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// maxQueueCharts bounds the queues whose history a broker keeps. Each takes 12 KiB at most, and an idle one far less.
+	// maxQueueCharts bounds the queues whose history a broker keeps. Each needs at most 12 KiB, and an idle one far
+	// less.
 	maxQueueCharts = 2000
 	// rateScale lets a series, which stores whole numbers, keep one decimal of a rate.
 	rateScale = 10
@@ -16,7 +17,8 @@ const (
 
 type queueHistory struct{ ready, unacknowledged, published, delivered series }
 
-// recordQueueCharts adds a point for each queue. A queue that was deleted, or has another leader now, is forgotten.
+// recordQueueCharts adds a sample for each queue. It drops the history of a queue that was deleted or has another
+// leader now.
 func (h *History) recordQueueCharts(partitions []QueueCounters) {
 	sums := map[string]QueueCounters{}
 	for _, p := range partitions {
@@ -59,7 +61,7 @@ func (h *History) Queue(topic string) *api.QueueHistory {
 		return nil
 	}
 	rate := func(s series) api.Series {
-		c := h.curve(s)
+		c := h.expand(s)
 		for i, value := range c {
 			if value > 0 {
 				c[i] = value / rateScale
@@ -68,6 +70,6 @@ func (h *History) Queue(topic string) *api.QueueHistory {
 		return c
 	}
 	return &api.QueueHistory{
-		Ready: h.curve(q.ready), Unacknowledged: h.curve(q.unacknowledged), Published: rate(q.published), Delivered: rate(q.delivered),
+		Ready: h.expand(q.ready), Unacknowledged: h.expand(q.unacknowledged), Published: rate(q.published), Delivered: rate(q.delivered),
 	}
 }

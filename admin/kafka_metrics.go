@@ -18,14 +18,14 @@ import (
 	"github.com/balsa-broker/balsa/internal/pattern"
 )
 
-// KafkaNode is what /metrics/kafka needs of the cluster.
+// KafkaNode is the part of *cluster.Node that /metrics/kafka needs.
 type KafkaNode interface {
 	Node
-	// Offsets asks the leaders; see cluster.Node.
+	// Offsets asks the leaders for the offsets of partitions.
 	Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]cluster.Offsets
 }
 
-// Committed gives the groups that this broker coordinates; see group.Coordinator.
+// Committed returns the committed offsets of the groups that this broker coordinates. See group.Coordinator.
 type Committed func(wanted func(group string) bool) []group.Committed
 
 // Limits of /metrics/kafka.
@@ -35,10 +35,12 @@ const (
 	maxFilterBytes  = 1000
 )
 
-// kafkaMetrics serves the metrics of kafka_exporter under their names, a series per partition and per offset that a group
-// committed: that is why they have a path of their own, to be scraped or not. Each series comes from one broker only, so that
-// sums over the brokers are right: a partition's from its leader, a group's from its coordinator, all others (and partitions
-// without a leader) from the controller. ?topic=REGEX and ?group=REGEX pick whole names.
+// kafkaMetrics serves the metrics of kafka_exporter under the same names. They include a series per partition and per
+// committed offset, so they have their own path and scraping them is optional. The parameters topic and group are
+// regular expressions that must match a whole name.
+//
+// Each series comes from exactly one broker, so that sums over all brokers are correct. The leader reports a partition,
+// the coordinator reports a group, and the controller reports everything else, including leaderless partitions.
 type kafkaMetrics struct {
 	source func() (n KafkaNode, groups Committed, ok bool)
 	slots  chan struct{}
@@ -55,25 +57,25 @@ func (k *kafkaMetrics) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		groups, err = filter(r.URL.Query(), "group")
 	}
 	if err != nil {
-		text(w, http.StatusBadRequest, err.Error()+"\n")
+		writeText(w, http.StatusBadRequest, err.Error()+"\n")
 		return
 	}
 	select {
 	case k.slots <- struct{}{}:
 		defer func() { <-k.slots }()
 	default:
-		text(w, http.StatusServiceUnavailable, "too many scrapes at once\n")
+		writeText(w, http.StatusServiceUnavailable, "too many scrapes at once\n")
 		return
 	}
 	node, committed, ok := k.source()
 	if !ok {
-		text(w, http.StatusServiceUnavailable, "the broker is starting\n")
+		writeText(w, http.StatusServiceUnavailable, "the broker is starting\n")
 		return
 	}
 	c := &kafkaCollector{node: node, topics: topics}
 	c.collect(r.Context(), committed(groups))
 	if len(c.metrics) > maxKafkaSeries {
-		text(w, http.StatusServiceUnavailable, fmt.Sprintf("more than %d series: narrow them with ?topic=REGEX and ?group=REGEX\n", maxKafkaSeries))
+		writeText(w, http.StatusServiceUnavailable, fmt.Sprintf("more than %d series: narrow them with ?topic=REGEX and ?group=REGEX\n", maxKafkaSeries))
 		return
 	}
 	registry := prometheus.NewRegistry()
@@ -81,7 +83,8 @@ func (k *kafkaMetrics) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}).ServeHTTP(w, r)
 }
 
-// filter says which names a parameter of the request picks; without it all.
+// filter returns a matcher for the regular expression in a query parameter. Without the parameter it matches every
+// name.
 func filter(q url.Values, name string) (func(string) bool, error) {
 	v := q.Get(name)
 	if v == "" {
@@ -97,7 +100,7 @@ func filter(q url.Values, name string) (func(string) bool, error) {
 	return re.MatchString, nil
 }
 
-// kafkaDescs are all of kafkaCollector's.
+// kafkaDescs lists all descriptors of kafkaCollector.
 var kafkaDescs []*prometheus.Desc
 
 func kafkaDesc(name, help string, labels ...string) *prometheus.Desc {
@@ -108,12 +111,12 @@ func kafkaDesc(name, help string, labels ...string) *prometheus.Desc {
 
 var (
 	kafkaBrokers         = kafkaDesc("brokers", "Brokers that are alive.")
-	kafkaBrokerInfo      = kafkaDesc("broker_info", "Always 1; a living broker and its first address for clients.", "id", "address")
+	kafkaBrokerInfo      = kafkaDesc("broker_info", "Always 1; a live broker and its first address for clients.", "id", "address")
 	kafkaTopicPartitions = kafkaDesc("topic_partitions", "Partitions of the topic.", "topic")
 
 	kafkaCurrentOffset   = kafkaDesc("topic_partition_current_offset", "The partition's high watermark: the offset after the last committed record.", "topic", "partition")
 	kafkaOldestOffset    = kafkaDesc("topic_partition_oldest_offset", "Offset of the partition's first record.", "topic", "partition")
-	kafkaInSync          = kafkaDesc("topic_partition_in_sync_replica", "In-sync replicas of the partition on living brokers.", "topic", "partition")
+	kafkaInSync          = kafkaDesc("topic_partition_in_sync_replica", "In-sync replicas of the partition on live brokers.", "topic", "partition")
 	kafkaLeader          = kafkaDesc("topic_partition_leader", "Broker that leads the partition; -1: none.", "topic", "partition")
 	kafkaPreferred       = kafkaDesc("topic_partition_leader_is_preferred", "1 if the partition's first replica leads it.", "topic", "partition")
 	kafkaReplicas        = kafkaDesc("topic_partition_replicas", "Replicas of the partition.", "topic", "partition")
@@ -126,7 +129,7 @@ var (
 	kafkaLagSum    = kafkaDesc("consumergroup_lag_sum", "Sum of the group's lag in the topic.", "consumergroup", "topic")
 )
 
-// kafkaCollector holds what one scrape found.
+// kafkaCollector holds the metrics of one scrape.
 type kafkaCollector struct {
 	node    KafkaNode
 	topics  func(string) bool
@@ -145,11 +148,11 @@ func (c *kafkaCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// gauge keeps one more than the limit: that one tells that there are too many.
+// gauge adds a metric. It keeps one more than maxKafkaSeries, so that the caller can detect an overflow.
 func (c *kafkaCollector) gauge(d *prometheus.Desc, v int64, labels ...string) {
 	if len(c.metrics) <= maxKafkaSeries {
 		for i, l := range labels {
-			if !utf8.ValidString(l) { // a group's id may be any bytes, a label may not
+			if !utf8.ValidString(l) { // a group ID may be any bytes, but a label must be UTF-8
 				labels[i] = strconv.Quote(l)
 			}
 		}
@@ -168,7 +171,7 @@ func (c *kafkaCollector) collect(ctx context.Context, groups []group.Committed) 
 func (c *kafkaCollector) brokers() {
 	alive := 0
 	for id, b := range c.node.Image().Brokers {
-		if !lives(c.node, id) {
+		if !isAlive(c.node, id) {
 			continue
 		}
 		alive++
@@ -192,7 +195,7 @@ func (c *kafkaCollector) partitions() {
 		}
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			h := judge(c.node, t.ID, p)
+			h := healthOf(c.node, t.ID, p)
 			if h.leader != self && (h.leader >= 0 || !controls) {
 				continue
 			}
@@ -200,8 +203,8 @@ func (c *kafkaCollector) partitions() {
 			c.gauge(kafkaLeader, int64(h.leader), name, id)
 			c.gauge(kafkaReplicas, int64(h.replicas), name, id)
 			c.gauge(kafkaInSync, int64(h.inSync), name, id)
-			c.gauge(kafkaUnderReplicated, int64(one(h.inSync < h.replicas)), name, id)
-			c.gauge(kafkaPreferred, int64(one(len(p.Replicas) > 0 && p.Replicas[0].Node == h.leader)), name, id)
+			c.gauge(kafkaUnderReplicated, int64(boolToInt(h.inSync < h.replicas)), name, id)
+			c.gauge(kafkaPreferred, int64(boolToInt(len(p.Replicas) > 0 && p.Replicas[0].Node == h.leader)), name, id)
 			if local, ok := c.node.Partition(t.ID, p.ID); ok && h.leader == self {
 				c.gauge(kafkaCurrentOffset, local.HighWatermark(), name, id)
 				c.gauge(kafkaOldestOffset, local.LogStart(), name, id)
@@ -244,7 +247,7 @@ func (c *kafkaCollector) lags(ctx context.Context, groups []group.Committed) {
 			s := sums[p.Topic]
 			s.offset += offset
 			if end, ok := ends[k]; ok {
-				lag := max(end.HighWatermark-max(offset, end.Start), 0) // not what retention has deleted
+				lag := max(end.HighWatermark-max(offset, end.Start), 0) // records deleted by retention do not count
 				c.gauge(kafkaLag, lag, g.Group, p.Topic, id)
 				s.lag += lag
 			}

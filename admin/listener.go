@@ -9,7 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/listener"
 )
 
-// Serve answers on socket until Shutdown, and then returns nil. It closes the socket.
+// Serve serves requests on socket until Shutdown, and then returns nil. It closes the socket.
 func (s *Server) Serve(socket net.Listener) error {
 	l := s.o.Listener
 	if l == nil {
@@ -22,7 +22,7 @@ func (s *Server) Serve(socket net.Listener) error {
 	return nil
 }
 
-// isHealthCheck reports whether a request comes from a supervisor or load balancer. One with a body does not.
+// isHealthCheck reports whether a request is the probe of a supervisor or load balancer. A request with a body is not.
 func isHealthCheck(r *http.Request) bool {
 	return (r.URL.Path == "/healthz" || r.URL.Path == "/readyz") && r.ContentLength == 0
 }

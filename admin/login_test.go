@@ -215,7 +215,7 @@ func TestTokens(t *testing.T) {
 		{p, "Bearer " + stranger("bob"), "alice", 401, "invalid credentials"},
 		{p, "Bearer", "", 401, "invalid credentials"},
 		{p, "Digest " + sign("bob"), "", 401, "asks for a user"},
-		{none, "Bearer " + sign("bob"), "", 401, "takes no tokens"},
+		{none, "Bearer " + sign("bob"), "", 401, "accepts no tokens"},
 	} {
 		if status, body := c.port.get("/v1/cluster", c.user, c.certificate); status != c.status || !strings.Contains(body, c.body) {
 			t.Errorf("%.10q with the certificate %q: %d %q, want %d %q", c.user, c.certificate, status, body, c.status, c.body)
@@ -243,7 +243,7 @@ func TestIdentity(t *testing.T) {
 	p := newSecuredPort(t, map[string]string{"balsa.http.security": "login"})
 	security := Security{Guard: p.guard, TLS: true, Login: true}
 	var got auth.Identity
-	h := security.identify(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = auth.IdentityOf(r.Context()) }), New(Options{}).o.Logger)
+	h := security.authenticate(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = auth.IdentityOf(r.Context()) }), New(Options{}).o.Logger)
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/cluster", nil)
 	if err != nil {
 		t.Fatal(err)

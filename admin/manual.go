@@ -28,7 +28,7 @@ const manualRoot = "/docs"
 var pages = goldmark.New(goldmark.WithExtensions(extension.Table), goldmark.WithParserOptions(
 	parser.WithAutoHeadingID(), parser.WithASTTransformers(util.Prioritized(linkTransformer{}, 100))))
 
-// fileKey is where a parser.Context has the name of the page's file.
+// fileKey is the key of the page's file name in a parser.Context.
 var fileKey = parser.NewContextKey()
 
 var pageTemplate = template.Must(template.New("page").Parse(`<!DOCTYPE html>
@@ -53,35 +53,35 @@ th, td { border: 1px solid #8886; padding: .2rem .5rem; text-align: left; vertic
 </html>
 `))
 
-// manual serves a page of the manual, or its index. Browsers, which ask for HTML, get HTML. All others get the Markdown text, and
-// so does everybody who adds .md to the path.
+// manual serves a page of the manual, or its index. A client that accepts HTML gets HTML, unless the path ends in .md.
+// All other requests get the Markdown source.
 func (s *Server) manual(w http.ResponseWriter, r *http.Request) {
 	name, plain := strings.CutSuffix(strings.Trim(r.PathValue("page"), "/"), ".md")
 	_, source, err := pageSource(name)
 	if err != nil {
-		text(w, http.StatusNotFound, "The manual has no such page. Its index is "+manualRoot+"\n")
+		writeText(w, http.StatusNotFound, "The manual has no such page. Its index is "+manualRoot+"\n")
 		return
 	}
 	w.Header().Set("Vary", "Accept")
 	if plain || !strings.Contains(r.Header.Get("Accept"), "text/html") {
-		text(w, http.StatusOK, string(source))
+		writeText(w, http.StatusOK, string(source))
 		return
 	}
 	title, body, err := ManualPage(name)
 	if err != nil {
 		s.o.Logger.Error("rendering a page of the manual", "page", name, "error", err)
-		text(w, http.StatusInternalServerError, "cannot render this page\n")
+		writeText(w, http.StatusInternalServerError, "cannot render this page\n")
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'")
-	_ = pageTemplate.Execute(w, struct { // an error means that the client is gone
+	_ = pageTemplate.Execute(w, struct { // fails only if the client has disconnected
 		Title, Version string
 		Body           template.HTML
 	}{title, s.o.Version, body})
 }
 
-// ManualPage returns a page of the manual as HTML. The name is that of pageSource.
+// ManualPage returns a page of the manual as HTML. See pageSource for the name.
 func ManualPage(name string) (title string, body template.HTML, err error) {
 	file, source, err := pageSource(name)
 	if err != nil {
@@ -91,7 +91,8 @@ func ManualPage(name string) (title string, body template.HTML, err error) {
 	return pageTitle(source), template.HTML(html), err
 }
 
-// pageSource returns a page and its file in docs/: "install", "design/segment", "design" for the README of that folder, "" for the index.
+// pageSource returns the file in docs/ and the source of a page. Examples of names are "install", "design/segment",
+// "design" for the README of that directory, and "" for the index.
 func pageSource(name string) (file string, source []byte, err error) {
 	for _, file := range []string{name + ".md", path.Join(name, "README.md")} {
 		if source, err = fs.ReadFile(docs.Pages, file); err == nil {
@@ -110,7 +111,7 @@ func pageTitle(source []byte) string {
 	return title
 }
 
-// renderPage makes HTML of a page, whose links are relative to its file in docs/.
+// renderPage converts a page to HTML. The page's links are relative to its file in docs/.
 func renderPage(file string, source []byte) ([]byte, error) {
 	ctx := parser.NewContext(parser.WithIDs(anchors{}))
 	ctx.Set(fileKey, file)
@@ -119,7 +120,7 @@ func renderPage(file string, source []byte) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// anchors gives headings the ids that they have on GitHub, so that a link works in both places.
+// anchors gives headings the same IDs as on GitHub, so that a link works in both places.
 type anchors map[string]int
 
 func (a anchors) Put(id []byte) { a[string(id)]++ }
@@ -155,8 +156,8 @@ func (linkTransformer) Transform(doc *ast.Document, _ markdown.Reader, ctx parse
 	})
 }
 
-// pageLink returns where a link in a file of the manual leads: "../upgrade.md#back" in "design/segment.md" to "/docs/upgrade#back".
-// Links to other sites and inside the page stay as they are.
+// pageLink converts a link in a file of the manual to a URL: "../upgrade.md#back" in "design/segment.md" becomes
+// "/docs/upgrade#back". Links to other sites and within the page are unchanged.
 func pageLink(file, link string) string {
 	target, anchor, _ := strings.Cut(link, "#")
 	target, isPage := strings.CutSuffix(target, ".md")

@@ -16,13 +16,13 @@ import (
 
 // ManualSection is the text below one heading of the manual.
 type ManualSection struct {
-	Page    string `json:"page"` // its title
+	Page    string `json:"page"` // the title of the page
 	Heading string `json:"heading"`
 	Link    string `json:"link"`
-	// Text is what stands around the first word that was found.
+	// Text is an excerpt around the first match.
 	Text string `json:"text"`
 
-	lower  string // Text
+	lower  string // Text in lower case
 	design bool
 	score  int
 }
@@ -33,7 +33,7 @@ const (
 	excerptBytes   = 240
 )
 
-// sections reads the manual once.
+// sections splits the manual into sections on first use.
 var sections = sync.OnceValue(func() (all []ManualSection) {
 	_ = fs.WalkDir(docs.Pages, ".", func(file string, _ fs.DirEntry, _ error) error { // the files are in the binary
 		if source, err := fs.ReadFile(docs.Pages, file); err == nil && strings.HasSuffix(file, ".md") {
@@ -44,7 +44,7 @@ var sections = sync.OnceValue(func() (all []ManualSection) {
 	return all
 })
 
-// sectionsOf cuts a page at its headings.
+// sectionsOf splits a page at its headings.
 func sectionsOf(file string, source []byte) (all []ManualSection) {
 	title := pageTitle(source)
 	ids := anchors{}
@@ -62,7 +62,7 @@ func sectionsOf(file string, source []byte) (all []ManualSection) {
 
 var headingStart = regexp.MustCompile(`\n#+ `)
 
-// lowerASCII keeps every byte at its place, which strings.ToLower does not.
+// lowerASCII converts only ASCII letters. Unlike strings.ToLower, it never changes byte offsets.
 func lowerASCII(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r > unicode.MaxASCII {
@@ -72,8 +72,8 @@ func lowerASCII(s string) string {
 	}, s)
 }
 
-// SearchManual returns the sections that have all words of the query, the best first. Words in a heading count most, and pages for users come before
-// those of the design.
+// SearchManual returns the sections that contain all words of the query, with the best match first. Words in a heading
+// weigh most, and user pages weigh more than design pages.
 func SearchManual(query string) []ManualSection {
 	wanted := strings.Fields(lowerASCII(query))
 	wanted = wanted[:min(len(wanted), maxSearchWords)]
@@ -88,7 +88,7 @@ func SearchManual(query string) []ManualSection {
 	return found[:min(len(found), maxFound)]
 }
 
-// match returns 0 if a word is missing.
+// match returns the score of a section, or 0 if a word is missing.
 func (s *ManualSection) match(wanted []string) (score int) {
 	for _, word := range wanted {
 		n := min(strings.Count(s.lower, word), 5) + 10*strings.Count(lowerASCII(s.Heading), word)

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// maxCurves bounds the partitions of one request for lag.
-const maxCurves = 100
+// maxLagPartitions bounds the partitions of one request for lag history.
+const maxLagPartitions = 100
 
 func (s *Server) pulse(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
@@ -26,8 +26,8 @@ func (s *Server) lagCurves(w http.ResponseWriter, r *http.Request) {
 	for _, name := range query["partition"] {
 		topic, number, _ := strings.Cut(name, ":")
 		id, err := strconv.ParseInt(number, 10, 32)
-		if err != nil || len(parts) == maxCurves {
-			text(w, http.StatusBadRequest, "partition is TOPIC:PARTITION, at most "+strconv.Itoa(maxCurves)+" times\n")
+		if err != nil || len(parts) == maxLagPartitions {
+			writeText(w, http.StatusBadRequest, "partition is TOPIC:PARTITION, at most "+strconv.Itoa(maxLagPartitions)+" times\n")
 			return
 		}
 		parts = append(parts, GroupPartition{topic, int32(id)})
@@ -35,8 +35,8 @@ func (s *Server) lagCurves(w http.ResponseWriter, r *http.Request) {
 	writeCompact(w, s.o.History.Lag(query.Get("group"), parts))
 }
 
-// writeCompact answers with JSON in one line: a curve would have a line for each value.
+// writeCompact responds with JSON on one line, because indentation would put each sample on its own line.
 func writeCompact(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(v) // the client is gone: nobody to tell
+	_ = json.NewEncoder(w).Encode(v) // fails only if the client has disconnected
 }

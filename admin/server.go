@@ -1,6 +1,7 @@
-// Package admin is the HTTP server of a broker: health, metrics, status and profiles. Most routes only read. The others recover a partition that
-// lost its replicas, rebuild a replica, and drain or decommission a broker. They need a header that a web page cannot make a browser send.
-// Package management adds RabbitMQ's API below /api.
+// Package admin is the HTTP server of a broker: health checks, metrics, status and profiles. Most routes only read. The
+// others recover a partition that lost its replicas, rebuild a replica, close a connection, or drain or decommission a
+// broker. These require a header that a web page cannot make a browser send. Package api has the JSON types, and
+// package management adds RabbitMQ's API below /api.
 package admin
 
 import (
@@ -32,56 +33,57 @@ const (
 	scrapeTimeout     = 30 * time.Second
 )
 
-// Options of a Server. The zero value serves /healthz, a /readyz that says yes, and nothing else.
+// Options configure a Server. A route whose option is nil is not served. Results of type any are encoded as JSON. The
+// functions may be called concurrently.
 type Options struct {
-	// Ready says why the broker cannot serve clients now; nil: it can. It must return at once.
+	// Ready returns the reason why the broker cannot serve clients now, or nil. It must not block. If Ready is nil,
+	// /readyz always succeeds.
 	Ready func() error
-	// Registry is what /metrics shows; nil: no /metrics.
+	// Registry provides /metrics.
 	Registry prometheus.Gatherer
-	// Status is encoded as JSON by /v1/cluster; nil: no /v1/cluster. It may be called concurrently.
+	// Status provides /v1/cluster.
 	Status func() any
-	// Summary is Status without the local replicas, for /v1/cluster?local=false; nil: Status.
+	// Summary provides /v1/cluster?local=false, which omits the local replicas. It defaults to Status.
 	Summary func() any
-	// Config is encoded as JSON by /v1/config; nil: no /v1/config. It must not hold secrets.
+	// Config provides /v1/config. The result must not contain secrets.
 	Config func() any
-	// Recovery plans from which replica's log a partition goes on that can elect no leader. With accept it carries the plan out. Node -1 means
-	// the best log. Partition -1 means all partitions of the topic that need it, and with topic "" those of all topics; the result is a list
-	// then. The result is encoded as JSON. nil: no /v1/recovery.
+	// Recovery provides /v1/recovery. It plans the recovery of a partition that cannot elect a leader, and executes the
+	// plan if accept is true. node is the broker whose log is used, or -1 for the best log. Partition -1 selects all
+	// partitions of the topic that need recovery, and topic "" selects all topics; the result is then a list.
 	Recovery func(ctx context.Context, topic string, partition, node int32, accept bool) (any, error)
-	// Rebuild says whether a broker's replica can be filled anew from the others. With do it begins that. The result is encoded as JSON.
-	// nil: no /v1/rebuild.
+	// Rebuild provides /v1/rebuild. It checks whether a broker's replica can be rebuilt from the others, and starts the
+	// rebuild if do is true.
 	Rebuild func(ctx context.Context, topic string, partition, node int32, do bool) (any, error)
-	// Broker carries out an action on a broker, and returns how far the broker is. The result is encoded as JSON. nil: no /v1/brokers.
+	// Broker provides /v1/brokers. It applies an action to a broker and returns that broker's state.
 	Broker func(ctx context.Context, node int32, do api.BrokerAction) (any, error)
-	// Kafka returns the node and the groups for /metrics/kafka, which has metrics under the names of kafka_exporter. ok false: the broker is
-	// starting. nil: no /metrics/kafka.
+	// Kafka provides the node and the groups for /metrics/kafka. ok is false while the broker is starting.
 	Kafka func() (n KafkaNode, groups Committed, ok bool)
-	// Metadata and Raft are encoded as JSON by /v1/metadata and /v1/raft. Log writes the last lines of the broker's log to /v1/log. They may be
-	// called concurrently. nil: no such path.
+	// Metadata, Raft and Log provide /v1/metadata, /v1/raft and /v1/log. Log writes the last lines of the broker's log.
 	Metadata, Raft func() any
 	Log            io.WriterTo
-	// Traffic is encoded as JSON by /v1/traffic; nil: no such path.
+	// Traffic provides /v1/traffic.
 	Traffic func() any
-	// Clients answers /v1/clients; nil: no such path.
+	// Clients provides /v1/clients.
 	Clients Clients
-	// History answers /v1/pulse, with Counters for the present. nil: no such path.
+	// History provides /v1/pulse. Counters returns the current counters for it.
 	History  *History
 	Counters func() Counters
-	// Console stands before all other paths of the port, and before its login: it has a login of its own. Handler does not have it. nil: no console.
+	// Console wraps all other routes of the port, including their authentication, because the console has its own
+	// login. Handler does not include it.
 	Console func(others http.Handler) http.Handler
-	// Management returns the handler of /api/ and of /v1/queues and /v1/connections (package management), or nil while the broker is starting.
-	// Nil: no such paths.
+	// Management returns the handler of package management, or nil while the broker is starting.
 	Management func() http.Handler
-	// Guard says what clients may do, and answers /v1/access. Nil: they may do everything, and there is no such path.
+	// Guard checks permissions and provides /v1/access. If it is nil, every request is allowed.
 	Guard *auth.Guard
 	// Pprof serves Go's profiles under /debug/pprof/.
 	Pprof bool
-	// Security is that of the port. Handler does not know it: who brings requests by another way has said in their context who sends them.
+	// Security applies to the port only. Callers of Handler must put the client's identity into the request context.
 	Security Security
-	// Listener accepts, limits and encrypts the connections of Serve. Nil: one with the default limits.
+	// Listener accepts, limits and encrypts the connections of Serve. If it is nil, one with the default limits is
+	// used.
 	Listener *listener.Server
 	Version  string
-	Logger   *slog.Logger // nil: slog.Default()
+	Logger   *slog.Logger // defaults to slog.Default()
 }
 
 // Server is the HTTP server. Serve may be called once.
@@ -89,19 +91,19 @@ type Server struct {
 	o       Options
 	handler http.Handler
 	http    *http.Server
-	// patterns are those of the paths.
+	// patterns lists the registered routes.
 	patterns []string
-	dumping  chan struct{} // capacity 1: held while the stacks of all goroutines are written
+	dumping  chan struct{} // a semaphore of one, held while goroutine stacks are written
 }
 
-// New makes a server that does not listen yet.
+// New returns a server that does not listen yet.
 func New(o Options) *Server {
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}
 	s := &Server{o: o, dumping: make(chan struct{}, 1)}
 	s.handler = s.routes()
-	port := o.Security.identify(s.handler, o.Logger)
+	port := o.Security.authenticate(s.handler, o.Logger)
 	if o.Console != nil {
 		port = o.Console(port)
 	}
@@ -114,17 +116,18 @@ func New(o Options) *Server {
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
 	}
-	s.http.SetKeepAlivesEnabled(false) // the listener applies its limits to a connection's only request
+	s.http.SetKeepAlivesEnabled(false) // the listener's limits assume one request per connection
 	return s
 }
 
-// Handler serves every path, for tests and for those who bring their own listener.
+// Handler returns the routes without the port's authentication. It serves requests that arrive through the Kafka port
+// or from the console.
 func (s *Server) Handler() http.Handler { return s.handler }
 
-// Patterns lists the paths, as http.ServeMux has them.
+// Patterns lists the routes as http.ServeMux patterns.
 func (s *Server) Patterns() []string { return s.patterns }
 
-// Shutdown lets requests under way finish until ctx ends, then cuts them off.
+// Shutdown waits for requests in progress until ctx ends, and then closes their connections.
 func (s *Server) Shutdown(ctx context.Context) error {
 	if err := s.http.Shutdown(ctx); err != nil {
 		return s.http.Close()
@@ -133,7 +136,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 }
 
 func (s *Server) routes() http.Handler {
-	mux := &routes{mux: http.NewServeMux(), guard: s.o.Guard}
+	mux := &authorizingMux{mux: http.NewServeMux(), guard: s.o.Guard}
 	mux.HandleFunc("GET /{$}", s.index)
 	mux.HandleFunc("GET /healthz", s.healthz)
 	mux.HandleFunc("GET /readyz", s.readyz)
@@ -218,39 +221,39 @@ func (s *Server) routes() http.Handler {
 func (s *Server) management(w http.ResponseWriter, r *http.Request) {
 	h := s.o.Management()
 	if h == nil {
-		text(w, http.StatusServiceUnavailable, "the broker is starting\n")
+		writeText(w, http.StatusServiceUnavailable, "the broker is starting\n")
 		return
 	}
 	h.ServeHTTP(w, r)
 }
 
 func (s *Server) index(w http.ResponseWriter, _ *http.Request) {
-	text(w, http.StatusOK, "balsa "+s.o.Version+"\n\n/healthz  the process is alive\n/readyz   it serves clients, or why not\n"+
+	writeText(w, http.StatusOK, "balsa "+s.o.Version+"\n\n/healthz  the process is alive\n/readyz   it serves clients, or why not\n"+
 		"/metrics  for Prometheus\n/metrics/kafka  a series per partition and group, as kafka_exporter has them\n/v1/cluster  brokers, controller, partitions as this broker sees them\n/v1/config  settings in force\n"+
 		manualRoot+"  the manual\n/console  the console, for browsers\n")
 }
 
-// healthz is for supervisors that restart a dead process. It answers as long as the process runs, whatever the cluster does.
-func (s *Server) healthz(w http.ResponseWriter, _ *http.Request) { text(w, http.StatusOK, "ok\n") }
+// healthz is the liveness probe. It succeeds as long as the process runs, regardless of the state of the cluster.
+func (s *Server) healthz(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "ok\n") }
 
-// readyz is for load balancers.
+// readyz is the readiness probe for load balancers.
 func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 	if s.o.Ready != nil {
 		if err := s.o.Ready(); err != nil {
-			text(w, http.StatusServiceUnavailable, "not ready: "+err.Error()+"\n")
+			writeText(w, http.StatusServiceUnavailable, "not ready: "+err.Error()+"\n")
 			return
 		}
 	}
-	text(w, http.StatusOK, "ready\n")
+	writeText(w, http.StatusOK, "ready\n")
 }
 
-func text(w http.ResponseWriter, status int, body string) {
+func writeText(w http.ResponseWriter, status int, body string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(status)
-	_, _ = w.Write([]byte(body)) // the client is gone: nobody to tell
+	_, _ = w.Write([]byte(body)) // fails only if the client has disconnected
 }
 
-// cluster answers with the status; ?local=false leaves out what only concerns the replicas of this broker.
+// cluster responds with the status of the cluster. The parameter local=false omits this broker's replicas.
 func (s *Server) cluster() http.Handler {
 	whole := s.json(s.o.Status)
 	if s.o.Summary == nil {
@@ -266,7 +269,7 @@ func (s *Server) cluster() http.Handler {
 	})
 }
 
-// json answers with the result of get, and serves maxStatusRequests requests at a time.
+// json responds with the result of get. It serves at most maxStatusRequests requests at a time.
 func (s *Server) json(get func() any) http.Handler {
 	slots := make(chan struct{}, maxStatusRequests)
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -274,13 +277,13 @@ func (s *Server) json(get func() any) http.Handler {
 		case slots <- struct{}{}:
 			defer func() { <-slots }()
 		default:
-			text(w, http.StatusTooManyRequests, "too many status requests at once\n")
+			writeText(w, http.StatusTooManyRequests, "too many status requests at once\n")
 			return
 		}
 		body, err := json.MarshalIndent(get(), "", "  ")
 		if err != nil {
 			s.o.Logger.Error("encoding a status", "error", err)
-			text(w, http.StatusInternalServerError, "cannot encode the status\n")
+			writeText(w, http.StatusInternalServerError, "cannot encode the status\n")
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")

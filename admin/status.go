@@ -22,17 +22,17 @@ type Node interface {
 	Controller() int32
 	Alive(id int32) bool
 	Partition(t meta.TopicID, p int32) (*partition.Partition, bool)
-	ReplicaError(t meta.TopicID, p int32) error // why it is not open
+	ReplicaError(t meta.TopicID, p int32) error // why the replica is not open
 	DiskFull(id int32) bool
 	Security(id int32) api.Security
-	Voters() []int32 // of the controller
+	Voters() []int32 // of the controller quorum
 	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
 	InSync(t meta.TopicID, p int32) []int32
-	Damaged(node int32) []api.ReplicaFailure // replicas on a broker that do not work, as it said
+	Damaged(node int32) []api.ReplicaFailure // the failed replicas that a broker reported
 	Clock() (offset time.Duration, distrust error)
 }
 
-// maxNamed bounds the partitions in trouble that a status names. The counts include all.
+// maxNamed bounds the affected partitions that a status lists. The counts include all of them.
 const maxNamed = 1000
 
 func replicaStatus(topic string, id int32, st partition.Status) api.ReplicaStatus {
@@ -66,7 +66,8 @@ func addAffected(t *api.AffectedPartitions, name func() api.PartitionInfo) {
 	}
 }
 
-// Status looks at the cluster from n. minISR gives a topic's min.insync.replicas. It takes a moment per partition.
+// Status returns the cluster as n sees it. minISR returns a topic's min.insync.replicas. The cost grows with the number
+// of partitions.
 func Status(n Node, minISR func(*meta.Topic) int) *api.ClusterStatus {
 	s := Summary(n, minISR)
 	img := n.Image()
@@ -95,7 +96,7 @@ func Status(n Node, minISR func(*meta.Topic) int) *api.ClusterStatus {
 	return s
 }
 
-// Summary is Status without the local replicas, which take most of the time.
+// Summary is Status without the local replicas, which account for most of the cost.
 func Summary(n Node, minISR func(*meta.Topic) int) *api.ClusterStatus {
 	img := n.Image()
 	s := &api.ClusterStatus{
@@ -108,7 +109,7 @@ func Summary(n Node, minISR func(*meta.Topic) int) *api.ClusterStatus {
 		s.Clock.Suspended = distrust.Error()
 	}
 	at, voters := map[int32]int{}, n.Voters()
-	ids := slices.Concat(slices.Collect(maps.Keys(img.Brokers)), voters) // after a restart without a controller only the voters are known
+	ids := slices.Concat(slices.Collect(maps.Keys(img.Brokers)), voters) // after a restart without a controller, only the voters are known
 	slices.Sort(ids)
 	for _, id := range slices.Compact(ids) {
 		b := img.Brokers[id]
@@ -117,17 +118,17 @@ func Summary(n Node, minISR func(*meta.Topic) int) *api.ClusterStatus {
 		}
 		at[id] = len(s.Brokers)
 		s.Brokers = append(s.Brokers, api.BrokerStatus{
-			ID: id, Alive: lives(n, id), Fenced: b.Fenced, Drained: b.Drained, Leaving: b.Leaving, Rack: b.Rack, Version: b.Version, Address: b.ClusterAddr, Kafka: b.Listeners,
+			ID: id, Alive: isAlive(n, id), Fenced: b.Fenced, Drained: b.Drained, Leaving: b.Leaving, Rack: b.Rack, Version: b.Version, Address: b.ClusterAddr, Kafka: b.Listeners,
 			Damaged: n.Damaged(id), Voter: slices.Contains(voters, id), DiskFull: n.DiskFull(id), Security: n.Security(id),
 		})
 	}
 	for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
 		t := img.Topics[name]
 		s.Partitions += len(t.Partitions)
-		need := needed(minISR, t)
+		need := minISROf(minISR, t)
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			h := judge(n, t.ID, p)
+			h := healthOf(n, t.ID, p)
 			if l := p.Loss; l != nil && len(s.DataLosses) < maxNamed {
 				s.DataLosses = append(s.DataLosses, api.LossStatus{
 					Topic: name, Partition: p.ID, Events: p.Losses, At: time.UnixMilli(l.At).UTC(), Broker: l.Node,
@@ -137,7 +138,7 @@ func Summary(n Node, minISR func(*meta.Topic) int) *api.ClusterStatus {
 			named := func() api.PartitionInfo {
 				f := api.PartitionInfo{Topic: name, Internal: t.Internal, Partition: p.ID, Leader: h.leader}
 				for _, id := range n.InSync(t.ID, p.ID) {
-					if lives(n, id) {
+					if isAlive(n, id) {
 						f.InSync = append(f.InSync, id)
 					}
 				}
@@ -174,55 +175,55 @@ func Summary(n Node, minISR func(*meta.Topic) int) *api.ClusterStatus {
 	return s
 }
 
-// health of a partition, as one broker sees it.
+// health is the state of a partition as one broker sees it.
 type health struct {
-	leader                   int32 // -1: none
-	replicas, living, inSync int   // in-sync replicas are those that the leader announced, less those on brokers that are gone
+	leader                   int32 // -1 if there is none
+	replicas, living, inSync int   // inSync counts the leader's in-sync replicas that are on live brokers
 }
 
-// offline: too few of its replicas live to elect a leader.
+// offline reports whether too few replicas are alive to elect a leader.
 func (h health) offline() bool { return h.leader < 0 && h.living <= h.replicas/2 }
 
-// judge returns the health of a partition. It allocates nothing, because every scrape calls it for every partition.
-func judge(n Node, t meta.TopicID, p *meta.Partition) health {
+// healthOf returns the health of a partition. It does not allocate, because every scrape calls it for every partition.
+func healthOf(n Node, t meta.TopicID, p *meta.Partition) health {
 	h := health{leader: -1, replicas: len(p.Replicas)}
 	if l, ok := n.Leader(t, p.ID); ok {
 		h.leader = l.Node
 	}
 	for i := range p.Replicas {
-		if lives(n, p.Replicas[i].Node) {
+		if isAlive(n, p.Replicas[i].Node) {
 			h.living++
 		}
 	}
 	for _, id := range n.InSync(t, p.ID) {
-		if lives(n, id) {
+		if isAlive(n, id) {
 			h.inSync++
 		}
 	}
 	return h
 }
 
-func lives(n Node, id int32) bool { return id == n.Self() || n.Alive(id) }
+func isAlive(n Node, id int32) bool { return id == n.Self() || n.Alive(id) }
 
-func needed(minISR func(*meta.Topic) int, t *meta.Topic) int {
+func minISROf(minISR func(*meta.Topic) int, t *meta.Topic) int {
 	if minISR == nil {
 		return 1
 	}
 	return minISR(t)
 }
 
-// MinISR returns a function for the min.insync.replicas of a topic, under the broker's configuration in force. It is cheap for topics without a
-// value of their own.
+// MinISR returns a function that resolves a topic's min.insync.replicas under the current broker configuration. The
+// result is cached for topics that do not set it.
 func MinISR(b func() *config.Broker) func(*meta.Topic) int {
 	type resolved struct {
-		of       *config.Broker // immutable: a change makes another
+		of       *config.Broker // immutable, so a change yields a new pointer
 		replicas int
 	}
 	var usual atomic.Pointer[resolved]
 	return func(t *meta.Topic) int {
 		now := b()
 		if _, own := t.Configs["min.insync.replicas"]; own {
-			c, _ := config.ResolveTopic(t.Configs, now) // usable whatever it says
+			c, _ := config.ResolveTopic(t.Configs, now) // the result is usable even with an error
 			return c.MinInsyncReplicas
 		}
 		u := usual.Load()
@@ -235,7 +236,7 @@ func MinISR(b func() *config.Broker) func(*meta.Topic) int {
 	}
 }
 
-// Settings lists the settings in force, for Options.Config.
+// Settings lists the effective settings, for Options.Config.
 func Settings(b *config.Broker) []api.SettingStatus {
 	sources := map[config.Source]string{
 		config.SourceBroker: "dynamic, this broker", config.SourceClusterDefault: "dynamic, all brokers", config.SourceStatic: "static",

@@ -133,7 +133,7 @@ func TestScrapeAllocatesNothingPerPartition(t *testing.T) {
 	topic := v.img.Topics["t"]
 	for i := range topic.Partitions {
 		p := &topic.Partitions[i]
-		if n := testing.AllocsPerRun(100, func() { judge(v, topic.ID, p) }); n > 2 { // the view's own
+		if n := testing.AllocsPerRun(100, func() { healthOf(v, topic.ID, p) }); n > 2 { // the view's own
 			t.Errorf("partition %d: %v allocations", i, n)
 		}
 	}
