@@ -37,7 +37,7 @@ func settingActions() []*action {
 		},
 		{
 			name: "unset-setting", section: "operations", title: "Unset a setting", verb: "Unset", prepare: changeSetting(false),
-			fields: []field{topic, {name: "broker", label: "Broker", help: "Without topic and broker: of all brokers.", kind: fixed}, name},
+			fields: []field{topic, {name: "broker", label: "Broker", help: "Without a topic and a broker, the setting of all brokers is unset.", kind: fixed}, name},
 		},
 		{
 			name: "set-quota", section: "operations", title: "Set a quota", verb: "Set", prepare: changeQuota(true),

@@ -80,7 +80,7 @@ func readExchanges(v *visit) (*Exchanges, error) {
 	}
 	exchangeSorting.apply(v, all)
 	var err error
-	out.Exchanges, out.Paging, err = pageOf(v, all, rowsPerPage)
+	out.Exchanges, out.Paging, err = pageOf(v, all, rowsOfPage)
 	return out, err
 }
 
@@ -123,6 +123,6 @@ func readExchange(v *visit) (*OneExchange, error) {
 	out.note(err)
 	out.Bindings, out.Incoming = len(outgoing), incoming[:min(len(incoming), maxBindings)]
 	bindingSorting.apply(v, outgoing)
-	out.Outgoing, out.Paging, err = pageOf(v, outgoing, rowsPerPage)
+	out.Outgoing, out.Paging, err = pageOf(v, outgoing, rowsOfPage)
 	return out, err
 }

@@ -25,12 +25,12 @@ var findParams = []field{
 	{name: "message-id"},
 	{name: "key", help: "The key of the record."},
 	{name: "contains", help: "Only messages whose body contains this text, in upper or lower case."},
-	{name: "where", help: "A condition of SQL on headers and properties."},
+	{name: "where", help: "An SQL condition on headers and properties."},
 	{name: "since", help: "A time: 2024-05-01 12:00 (UTC), or 2h for two hours ago."},
 	{name: "partition"},
 	{name: "offset"},
-	{name: "history", help: "true: with what has happened to each message."},
-	{name: "cursor", help: "The next of the page before."},
+	{name: "history", help: "true: include the history of each message."},
+	{name: "cursor", help: "The value of next from the previous page."},
 }
 
 // Found is a page of the messages in the log of a queue.

@@ -24,9 +24,9 @@ import (
 )
 
 const (
-	messagesPerPage = 50
-	listedHeaders   = 4
-	shownHeaders    = 200
+	messagesOfPage = 50
+	listedHeaders  = 4
+	shownHeaders   = 200
 	// maxCursor bounds the partitions in a cursor, which must fit into a URL.
 	maxCursor = 600
 )
@@ -35,11 +35,11 @@ var messagesParams = []field{
 	topicParam,
 	{name: "from", choices: []string{"newest", "oldest", "offset", "time"}, help: "newest reads backwards, the others read forwards."},
 	{name: "at", help: "The offset, or the time: 2024-05-01 12:00 (UTC), or 15m for 15 minutes ago."},
-	{name: "partition", help: "Without it: all."},
+	{name: "partition", help: "The default is all partitions."},
 	{name: "key", help: "Only records with exactly this key."},
 	{name: "contains", help: "Only records whose value contains this text, in upper or lower case."},
 	{name: "committed", help: "true: without open and aborted transactions."},
-	{name: "cursor", help: "The next of the page before."},
+	{name: "cursor", help: "The value of next from the previous page."},
 	{name: "tail", help: "true: the page follows the newest records."},
 }
 
@@ -106,7 +106,7 @@ func readMessages(v *visit) (*Messages, error) {
 	}
 	topic := metadata.Topics[out.Topic]
 	out.Partitions = len(topic.Partitions)
-	m := &merger{limit: messagesPerPage, backwards: out.Tail || cmp.Or(v.query.Get("from"), "newest") == "newest"}
+	m := &merger{limit: messagesOfPage, backwards: out.Tail || cmp.Or(v.query.Get("from"), "newest") == "newest"}
 	m.kafka, m.topic, m.id, m.committed = v.adm.Kafka, topic.Topic, topic.ID, v.query.Get("committed") == "true"
 	key, contains := []byte(v.query.Get("key")), containing(v.query.Get("contains"))
 	if len(key) > 0 || contains != nil {

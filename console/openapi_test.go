@@ -44,15 +44,15 @@ func query(names ...string) (all []console.Field) {
 // brokerOperations are the paths of package admin. It takes their answers as values of any type, so the types are named here.
 func brokerOperations() []operation {
 	all := []operation{
-		{pattern: "GET /v1/cluster", about: "Brokers, controller, partitions in trouble and local replicas, as this broker sees them.", answers: answer[api.ClusterStatus](), query: query("local")},
-		{pattern: "GET /v1/config", about: "The settings in force, without secrets.", answers: answer[[]api.SettingStatus]()},
+		{pattern: "GET /v1/cluster", about: "Brokers, controller, unhealthy partitions and local replicas, as this broker sees them.", answers: answer[api.ClusterStatus](), query: query("local")},
+		{pattern: "GET /v1/config", about: "The effective settings, without secrets.", answers: answer[[]api.SettingStatus]()},
 		{pattern: "GET /v1/traffic", about: "Counters of records and bytes, and the lag of the groups that this broker coordinates.", answers: answer[server.Traffic]()},
 		{pattern: "GET /v1/pulse", about: "The rates and the load of this broker, and its stuck consumers.", answers: answer[api.Pulse](), query: query("curves", "topics", "groups", "queue")},
 		{pattern: "GET /v1/pulse/lag", about: "The lag of a group in the last hour, if this broker coordinates it.", answers: answer[api.LagHistory](), query: query("group", "partition")},
 		{pattern: "GET /v1/metadata", about: "Brokers and topics in the metadata.", answers: answer[api.MetadataStatus]()},
 		{pattern: "GET /v1/raft", about: "The state of Raft.", answers: answer[cluster.RaftStatus]()},
 		{
-			pattern: "GET /v1/access", about: "Whether rights are checked. With a user: whether that user may do something, and why.",
+			pattern: "GET /v1/access", about: "Whether ACLs are enforced. With a user: whether that user is allowed an operation, and why.",
 			answers: append(answer[api.AccessStatus](), answer[api.Explanation]()...), query: query("user", "operation", "resource", "name", "host", "vhost", "key"),
 		},
 		{pattern: "GET /v1/clients", about: "The connections of Kafka and AMQP clients to this broker.", answers: answer[[]api.Connection]()},
@@ -62,7 +62,7 @@ func brokerOperations() []operation {
 		},
 		{pattern: "GET /v1/log", about: "The end of the log, as text."},
 		{pattern: "GET /v1/goroutines", about: "The stacks of all goroutines, as text."},
-		{pattern: "GET /v1/brokers/{node}", about: "What a broker still leads and holds.", answers: answer[api.BrokerState]()},
+		{pattern: "GET /v1/brokers/{node}", about: "The leaderships and replicas that a broker still has.", answers: answer[api.BrokerState]()},
 	}
 	for _, o := range [][2]string{
 		{"POST /v1/brokers/{node}/drain", "Drain a broker."},
@@ -76,10 +76,10 @@ func brokerOperations() []operation {
 		all = append(all, operation{pattern: "GET " + path, about: look, answers: answers, query: query(q...)},
 			operation{pattern: "POST " + path, about: do, answers: answers, query: query(q...), consent: consent})
 	}
-	pair("/v1/rebuild/{topic}/{partition}/{node}", "Whether a replica can be filled anew.", "Fill it anew.", api.RebuildHeader, answer[api.Rebuild]())
-	pair("/v1/recovery", "What the recovery of all partitions without a majority would lose.", "Recover them.", api.AcceptHeader, answer[[]*api.RecoveryPlan]())
-	pair("/v1/recovery/{topic}", "The same for one topic.", "Recover them.", api.AcceptHeader, answer[[]*api.RecoveryPlan]())
-	pair("/v1/recovery/{topic}/{partition}", "The same for one partition.", "Recover it.", api.AcceptHeader, answer[api.RecoveryPlan](), "node")
+	pair("/v1/rebuild/{topic}/{partition}/{node}", "Whether a replica can be rebuilt.", "Rebuild the replica.", api.RebuildHeader, answer[api.Rebuild]())
+	pair("/v1/recovery", "What the recovery of all partitions without a majority would lose.", "Recover these partitions.", api.AcceptHeader, answer[[]*api.RecoveryPlan]())
+	pair("/v1/recovery/{topic}", "What the recovery of one topic would lose.", "Recover the topic.", api.AcceptHeader, answer[[]*api.RecoveryPlan]())
+	pair("/v1/recovery/{topic}/{partition}", "What the recovery of one partition would lose.", "Recover the partition.", api.AcceptHeader, answer[api.RecoveryPlan](), "node")
 	return all
 }
 
@@ -90,14 +90,14 @@ func viewOperations() (all []operation) {
 			all = append(all, operation{pattern: "GET /v1/console/value", about: "The whole value of a record, as a file.", query: w.Fields})
 		}
 	}
-	return append(all, operation{pattern: "GET /v1/console/openapi.json", about: "This description, for programs.", answers: answer[object]()})
+	return append(all, operation{pattern: "GET /v1/console/openapi.json", about: "This OpenAPI description.", answers: answer[object]()})
 }
 
 func actionOperations() (all []operation) {
 	for _, a := range console.Actions() {
 		all = append(all, operation{
 			pattern: "POST /v1/console/do/" + a.Name, about: a.About, answers: []reflect.Type{a.Answer}, consent: console.ChangeHeader, body: a.Fields,
-			query: []console.Field{{Name: "preview", Help: "true: change nothing.", Choices: []string{"false", "true"}}},
+			query: []console.Field{{Name: "preview", Help: "true: only preview the change.", Choices: []string{"false", "true"}}},
 		})
 	}
 	return all
@@ -138,7 +138,7 @@ func (o operation) describe(s schemas) object {
 		good = content("application/json", schema)
 	}
 	out := object{"summary": o.about, "parameters": parameters, "responses": object{
-		"200": object{"description": "The answer.", "content": good}, "default": object{"description": "Why it failed.", "content": bad},
+		"200": object{"description": "The result.", "content": good}, "default": object{"description": "The reason for the failure.", "content": bad},
 	}}
 	if o.body != nil {
 		properties, required := object{}, []any{}
@@ -173,7 +173,7 @@ func openAPI(t *testing.T) string {
 	}
 	return `{
 "openapi": "3.1.0",
-"info": {"title": "Balsa", "version": "1", "description": "The paths below /v1 of a broker's HTTP port. The manual's page HTTP explains them."},
+"info": {"title": "Balsa", "version": "1", "description": "The paths below /v1 of a broker's HTTP port. The page HTTP of the manual explains them."},
 "security": [{}, {"basic": []}, {"bearer": []}],
 "paths": {
 ` + lines(paths) + `

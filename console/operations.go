@@ -66,7 +66,7 @@ func readOperations(v *visit) (*Operations, error) {
 	}
 	v.seen = "progress"
 	out.note(err)
-	out.Reassignments, out.Paging, err = pageOf(v, all, rowsPerPage)
+	out.Reassignments, out.Paging, err = pageOf(v, all, rowsOfPage)
 	return out, err
 }
 
@@ -93,7 +93,7 @@ func readPlan(v *visit) (*Plan, error) {
 		return nil, err
 	}
 	out := &Plan{Cost: operations.CostText(p.Moves), Before: p.Before, After: p.After}
-	out.Moves, out.Paging, err = pageOf(v, p.Moves, rowsPerPage)
+	out.Moves, out.Paging, err = pageOf(v, p.Moves, rowsOfPage)
 	return out, err
 }
 

@@ -39,9 +39,9 @@ var (
 	groupParam    = field{name: "group", label: "Group", required: true, kind: fixed}
 	queueParam    = field{name: "queue", label: "Queue", required: true, kind: fixed}
 	exchangeParam = field{name: "exchange", label: "Exchange", required: true, kind: fixed}
-	vhostParam    = field{name: "vhost", label: "Virtual host", help: "Without it: /", kind: fixed}
+	vhostParam    = field{name: "vhost", label: "Virtual host", help: "The default is /.", kind: fixed}
 	filterParam   = field{name: "q", help: "Only names that contain this text."}
-	pageParam     = field{name: "page", help: "The part of a long list, from 1."}
+	pageParam     = field{name: "page", help: "The page number, from 1."}
 )
 
 func views() []*view {
@@ -74,7 +74,7 @@ func views() []*view {
 			name: "settings", section: "operations", title: "Settings", about: "The settings of a topic or a broker, and where each value comes from.",
 			reader: reads(readSettings), params: []field{
 				{name: "topic"},
-				{name: "broker", help: "Without topic and broker: the broker that answers."},
+				{name: "broker", help: "The default, without a topic, is the responding broker."},
 				filterParam,
 				{name: "all", help: "true: the page also shows settings without effect. The JSON always has them."},
 			},
@@ -97,7 +97,7 @@ func views() []*view {
 		},
 		{
 			name: "peek", section: "queues", title: "Peek", about: "The messages that a queue delivers next. They stay in it.", records: true, reader: reads(readPeek),
-			params: []field{queueParam, vhostParam, {name: "count", help: "1 to 100. Without it: 10."}},
+			params: []field{queueParam, vhostParam, {name: "count", help: "1 to 100. The default is 10."}},
 		},
 		{
 			name: "find", section: "queues", title: "Find", about: "Messages in the log of a queue, with their state and what has happened to them.",
@@ -106,7 +106,7 @@ func views() []*view {
 		{
 			name: "dead-letters", section: "queues", title: "Dead letters", records: true, reader: reads(readDeadLetters),
 			about:  "The dead-lettered messages that a queue delivers next, with reason and origin.",
-			params: deadLetterSorting.params(queueParam, vhostParam, field{name: "count", help: "How many messages are examined, 1 to 1000. Without it: 100."}),
+			params: deadLetterSorting.params(queueParam, vhostParam, field{name: "count", help: "How many messages are examined, 1 to 1000. The default is 100."}),
 		},
 		{
 			name: "exchanges", section: "queues", title: "Exchanges", about: "The exchanges of a virtual host.", reader: reads(readExchanges),
@@ -137,11 +137,11 @@ func views() []*view {
 			maxPause: fast, reader: reads(readOperations), params: []field{pageParam},
 		},
 		{
-			name: "plan", section: "operations", title: "Plan", about: "What would have to move so that the cluster is even.", reader: reads(readPlan),
-			params: []field{{name: "topic", help: "Make only this topic even."}, {name: "exclude", help: "Brokers that are left alone: 3,4"}, pageParam},
+			name: "plan", section: "operations", title: "Plan", about: "The moves that would balance the cluster.", reader: reads(readPlan),
+			params: []field{{name: "topic", help: "Balance only this topic."}, {name: "exclude", help: "Brokers to exclude, such as 3,4."}, pageParam},
 		},
 		{name: "quotas", section: "operations", title: "Quotas", about: "The quotas of users, clients and addresses.", reader: reads(readQuotas), params: []field{pageParam}},
-		{name: "search", section: "manual", title: "Search", about: "Sections of the manual.", always: true, reader: reads(readSearch), params: []field{{name: "q", help: "Words."}}},
+		{name: "search", section: "manual", title: "Search", about: "The sections of the manual that match a search.", always: true, reader: reads(readSearch), params: []field{{name: "q", help: "The words to search for."}}},
 	}
 }
 
