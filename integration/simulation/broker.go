@@ -23,15 +23,15 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// Broker is one broker of a simulation: a machine with a disk, on which lives of its process follow one another.
+// Broker is one simulated machine with its disk. Its broker process can be started and ended many times.
 type Broker struct {
 	ID     int32
 	c      *Cluster
 	disk   *Disk
 	boots  int
-	skew   atomic.Int64 // of its wall clock, nanoseconds
+	skew   atomic.Int64 // the offset of its wall clock, in nanoseconds
 	paused gate
-	busy   atomic.Bool // a fault has it down
+	busy   atomic.Bool // a fault is keeping it down
 	fuse   atomic.Pointer[fuse]
 
 	mu     sync.Mutex
@@ -39,36 +39,36 @@ type Broker struct {
 	groups *group.Coordinator
 	queues *queue.Service
 	host   *Host
-	down   chan struct{} // closed when the life that node was ends
+	down   chan struct{} // closed when the process ends
 
-	slow     atomic.Int64 // a sync takes up to this, nanoseconds
-	failSync atomic.Int64 // so many syncs fail
+	slow     atomic.Int64 // the maximum extra duration of a sync, in nanoseconds
+	failSync atomic.Int64 // the number of syncs that are still to fail
 }
 
 func (b *Broker) ip() string { return fmt.Sprintf("10.0.0.%d", b.ID) }
 
-// Node is the running process, nil while there is none. down is closed when it ends.
+// Node returns the running process's node, or nil. down is closed when the process ends.
 func (b *Broker) Node() (n *cluster.Node, down <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.node, b.down
 }
 
-// Groups is the running process's group coordinator, nil while there is none.
+// Groups returns the running process's group coordinator, or nil.
 func (b *Broker) Groups() (g *group.Coordinator, down <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.groups, b.down
 }
 
-// Queues is the running process's part of all queues, nil while there is none.
+// Queues returns the running process's queue service, or nil.
 func (b *Broker) Queues() (s *queue.Service, down <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.queues, b.down
 }
 
-// Start runs the process on what the disk holds.
+// Start starts the process with the data on the disk.
 func (b *Broker) Start() error {
 	host := b.c.net.Host(b.ip())
 	gossip, err := host.Gossip(b.ip() + ":7946")
@@ -122,7 +122,7 @@ func (b *Broker) Start() error {
 	return nil
 }
 
-// end takes the running life out of sight.
+// end detaches the running process from the broker, so that clients no longer find it.
 func (b *Broker) end() (*cluster.Node, *Host) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -134,8 +134,8 @@ func (b *Broker) end() (*cluster.Node, *Host) {
 	return n, h
 }
 
-// die ends the running life at this instant; the caller must still Kill the node, whose goroutines run on against dead
-// files and connections. nil: none runs.
+// die cuts the running process off from its files and connections at this instant, and returns its node, or nil if none
+// is running. The node's goroutines continue until the caller calls its Kill.
 func (b *Broker) die(power bool) (*cluster.Node, error) {
 	n, h := b.end()
 	if n == nil {
@@ -150,7 +150,8 @@ func (b *Broker) die(power bool) (*cluster.Node, error) {
 	return n, err
 }
 
-// Kill is kill -9, or, with power, the loss of power of the machine. On return nothing of the old life runs any more.
+// Kill simulates kill -9, or a power loss if power is true. When it returns, no goroutine of the old process is
+// running.
 func (b *Broker) Kill(power bool) error {
 	n, err := b.die(power)
 	if n != nil {
@@ -159,15 +160,15 @@ func (b *Broker) Kill(power bool) error {
 	return err
 }
 
-// fuse has a broker die in the middle of what it does: at the ops-th change of a file from now.
+// fuse makes a broker die in the middle of its work, after a number of file modifications.
 type fuse struct {
 	ops   atomic.Int64
 	power bool
-	gone  chan error    // capacity 1: it has died
-	node  *cluster.Node // readable after gone
+	gone  chan error    // has capacity 1, and receives when the broker has died
+	node  *cluster.Node // valid after gone has received
 }
 
-// dieAt has the broker die at its ops-th change of a file, or after limit, and returns the life that ended.
+// dieAt makes the broker die at its ops-th file modification, or after limit. It returns the node of the ended process.
 func (b *Broker) dieAt(ops int64, power bool, limit time.Duration) (*cluster.Node, error) {
 	f := &fuse{power: power, gone: make(chan error, 1)}
 	f.ops.Store(ops)
@@ -183,7 +184,7 @@ func (b *Broker) dieAt(ops int64, power bool, limit time.Duration) (*cluster.Nod
 	return f.node, <-f.gone
 }
 
-// burn is called at each change of a file.
+// burn counts a file modification, and triggers the fuse at the last one.
 func (b *Broker) burn() {
 	f := b.fuse.Load()
 	if f == nil || f.ops.Add(-1) != 0 || !b.fuse.CompareAndSwap(f, nil) {
@@ -194,20 +195,20 @@ func (b *Broker) burn() {
 	f.gone <- err
 }
 
-// Stop is a graceful stop.
+// Stop shuts the broker down gracefully.
 func (b *Broker) Stop(ctx context.Context) error {
 	n, h := b.end()
 	if n == nil {
 		return nil
 	}
-	// What a failing disk or a cut link makes of it is no business of the caller's: it stops.
+	// The broker stops even if a failing disk or a cut link makes Close fail, so the error is only logged.
 	err := n.Close(ctx)
 	b.c.logger.Info("broker stopped", "node", b.ID, "err", err)
 	h.Kill(false)
 	return b.disk.Next()
 }
 
-// disturb is the disk's hook.
+// disturb is the file system hook that injects pauses, crashes, and slow or failing syncs.
 func (b *Broker) disturb(op crashfs.Op, name string) error {
 	b.paused.wait()
 	if op != crashfs.OpRead {
@@ -226,7 +227,7 @@ func (b *Broker) disturb(op crashfs.Op, name string) error {
 	return nil
 }
 
-// gate holds who waits while it is shut.
+// gate blocks callers of wait while it is closed.
 type gate struct {
 	mu   sync.Mutex
 	shut chan struct{}

@@ -14,8 +14,8 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// Whole says what keeps a topic from having all its replicas on all disks: nil when every broker runs, every replica
-// is open, votes and is in sync, and none waits to be removed.
+// Whole returns an error unless a topic is fully replicated: every broker is running, every replica is an open voter
+// that is in sync, and no replica is waiting to be removed.
 func (c *Cluster) Whole(id meta.TopicID) error {
 	for _, b := range c.Brokers {
 		n, _ := b.Node()
@@ -73,7 +73,7 @@ func (c *Cluster) Whole(id meta.TopicID) error {
 	return nil
 }
 
-// Whole says what keeps the topics of the load, that of the groups among them, from being whole.
+// Whole returns an error unless the load's topic and the offsets topic are fully replicated.
 func (l *Load) Whole() error {
 	if err := l.c.Whole(l.Topic.ID); err != nil {
 		return err
@@ -104,13 +104,13 @@ func (c *Cluster) leading(id meta.TopicID, part int32) (*Broker, *partition.Part
 	return b, p, nil
 }
 
-// damageHides is how long a broker trusts what it wrote or checked itself (segment: twice checkedFor): a bit that flipped
-// in it is met by the leader only then. The checksum tells readers at once.
+// damageHides is how long a broker trusts data that it wrote or verified itself (twice the checkedFor of package
+// segment). A leader detects a flipped bit only after that time. Readers detect it at once by the checksum.
 const damageHides = time.Minute
 
-// Verify is called when the load has finished and all faults are over. Every replica must become whole within limit;
-// each is then made the leader in turn and read from start to end: all must hold the same, and it must fit the
-// history. It returns what does not.
+// Verify checks the final state, after the load has finished and all faults have ended. Every replica must catch up
+// within limit. Each replica is then made the leader in turn and read completely. All replicas must have the same
+// records, and these must match the history. Verify returns the violations.
 func (l *Load) Verify(limit time.Duration) []string {
 	c := l.c
 	if err := c.wait(limit, l.Whole); err != nil {
@@ -147,8 +147,8 @@ func (l *Load) Verify(limit time.Duration) []string {
 	return bad
 }
 
-// readFrom makes a broker's replica lead and reads all that it has. The replica may meet damage only now, and be
-// replaced first.
+// readFrom makes a broker's replica the leader and reads all of its records. If the read uncovers damage, the replica
+// is rebuilt first.
 func (l *Load) readFrom(part, node int32, limit time.Duration) (out []history.Final, err error) {
 	c := l.c
 	err = c.wait(limit, func() error {
@@ -173,7 +173,7 @@ func (l *Load) readFrom(part, node int32, limit time.Duration) (out []history.Fi
 	return out, err
 }
 
-// Heal starts what is down and lets every broker that has a stopped replica start again, once.
+// Heal ends sync failures and clock skew, and starts every broker that is down.
 func (c *Cluster) Heal() error {
 	for _, b := range c.Brokers {
 		b.failSync.Store(0)

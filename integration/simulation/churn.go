@@ -16,8 +16,8 @@ import (
 
 const churnPrefix = "churn-"
 
-// churn creates a topic every few minutes, stores a batch in it and deletes it, whatever the faults make of that, until
-// stop is closed.
+// churn creates a topic every few minutes, writes a batch to it and deletes it, until stop is closed. It ignores
+// errors.
 func (c *Cluster) churn(stop <-chan struct{}) {
 	for i := 0; ; i++ {
 		select {
@@ -39,7 +39,7 @@ func (c *Cluster) churn(stop <-chan struct{}) {
 	}
 }
 
-// deleteChurn asks for the deletion of what churn has created.
+// deleteChurn requests the deletion of all topics that churn has created.
 func (c *Cluster) deleteChurn() error {
 	n := c.any()
 	if n == nil {
@@ -56,7 +56,7 @@ func (c *Cluster) deleteChurn() error {
 	return errors.Join(n.DeleteTopics(ctx, ids)...)
 }
 
-// WaitDeleted deletes what churn has left and waits until no broker knows or holds anything of it.
+// WaitDeleted deletes the remaining topics of churn, and waits until no broker has metadata or files of them.
 func (c *Cluster) WaitDeleted(keep meta.TopicID, limit time.Duration) error {
 	return c.wait(limit, func() error {
 		if err := c.deleteChurn(); err != nil {

@@ -19,20 +19,21 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// Options of a Cluster. Everything random follows Seed; what the Go scheduler does, does not.
+// Options configure a Cluster. Seed determines all random choices, but not the order in which goroutines run.
 type Options struct {
 	Seed    uint64
 	Brokers int
 	Dir     string        // for the real files; on tmpfs for speed
 	Latency time.Duration // of each message
-	// SyncTime is the most that a sync takes: only where time passes can a crash come between two steps.
+	// SyncTime is the maximum duration of a sync. A crash can occur between two steps only if simulated time passes
+	// there.
 	SyncTime time.Duration
 	Policy   string // flush.policy of the topics
 	Timing   timing.Settings
-	Logger   *slog.Logger // default: none
-	// Disk, if set, stands between the brokers and their disks.
+	Logger   *slog.Logger // the default discards the log
+	// Disk, if set, wraps the file system of each broker.
 	Disk func(vfs.FS) vfs.FS
-	// ControllerTime is what a write to the controller's log takes.
+	// ControllerTime is the duration of a write to the controller's log.
 	ControllerTime time.Duration
 
 	config *config.Broker
@@ -48,11 +49,11 @@ type Cluster struct {
 	began   time.Time
 
 	mu     sync.Mutex
-	rng    *rand.Rand // of what goroutines draw at times that no seed decides
+	rng    *rand.Rand // for choices whose order depends on the scheduler
 	queues []*QueueLoad
 }
 
-// New makes the brokers and starts them.
+// New creates and starts the brokers.
 func New(o Options) (*Cluster, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -65,7 +66,7 @@ func New(o Options) (*Cluster, error) {
 	var err error
 	if c.o.config, err = config.NewBroker(map[string]string{
 		"balsa.flush.policy": o.Policy, "log.segment.bytes": "1048576", "log.roll.ms": "240000", "offsets.topic.num.partitions": "1",
-		"offsets.topic.segment.bytes": "1048576", "balsa.journal.bytes": "65536", // full again and again
+		"offsets.topic.segment.bytes": "1048576", "balsa.journal.bytes": "65536", // small, so that it fills up often
 	}); err != nil {
 		return nil, err
 	}
@@ -115,7 +116,7 @@ func (c *Cluster) between(from, to time.Duration) time.Duration {
 	return from + time.Duration(c.uint64()%uint64(to-from))
 }
 
-// up lists the brokers that run.
+// up returns the running brokers.
 func (c *Cluster) up() (list []*Broker) {
 	for _, b := range c.Brokers {
 		if n, _ := b.Node(); n != nil {
@@ -125,7 +126,7 @@ func (c *Cluster) up() (list []*Broker) {
 	return list
 }
 
-// any is a broker that runs, chosen at random; nil when none does.
+// any returns the node of a random running broker, or nil.
 func (c *Cluster) any() *cluster.Node {
 	up := c.up()
 	if len(up) == 0 {
@@ -135,7 +136,7 @@ func (c *Cluster) any() *cluster.Node {
 	return n
 }
 
-// WaitReady waits until every broker is a working member that all others know, for at most limit of simulated time.
+// WaitReady waits until every broker is ready and known to all others, for at most limit of simulated time.
 func (c *Cluster) WaitReady(limit time.Duration) error {
 	return c.wait(limit, func() error {
 		for _, b := range c.Brokers {
@@ -156,7 +157,7 @@ func (c *Cluster) WaitReady(limit time.Duration) error {
 	})
 }
 
-// wait asks again and again until there is no error, or limit has passed.
+// wait polls ok until it returns nil or limit has passed.
 func (c *Cluster) wait(limit time.Duration, ok func() error) error {
 	deadline := time.Now().Add(limit)
 	for {
@@ -168,7 +169,7 @@ func (c *Cluster) wait(limit time.Duration, ok func() error) error {
 	}
 }
 
-// CreateTopic creates a topic on all or three brokers.
+// CreateTopic creates a topic with three replicas.
 func (c *Cluster) CreateTopic(ctx context.Context, name string, partitions int32) (*meta.Topic, error) {
 	n := c.any()
 	if n == nil {

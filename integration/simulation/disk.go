@@ -18,16 +18,16 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
-// Disk is one broker's data folder. The partitions' files and the broker's identity live in a crashfs, with all that
-// it does at a kill and at a loss of power. bbolt maps its file, so votes.db and the controller's folder are real files
-// in a folder of tmpfs.
+// Disk is one broker's data directory. The partitions' files and the broker's identity are in a crashfs, which
+// simulates kills and power loss. bbolt maps its files into memory, so votes.db and the controller's directory are real
+// files on tmpfs.
 //
-// A real folder dies like this: every descriptor of this process that points into it is replaced by one that takes no
-// writes (locks fall with them, as at the end of a process), and the folder gets another name for its next life, so
-// that no path of the old life leads there. What was written so far is there at the next start, also after a loss of
-// power: bbolt's transactions are whole or absent either way (its syncs are tested in cluster/votes).
+// To simulate a crash of the real files, Disk replaces every open descriptor in the directory with a read-only one,
+// which also releases file locks. It then renames the directory, so that the old process's paths no longer resolve. All
+// earlier writes survive, even a power loss. That is acceptable because bbolt's transactions are atomic, and
+// cluster/votes tests its syncs.
 type Disk struct {
-	root string // of the real folders
+	root string // the parent of the real directories
 	name string
 
 	mu   sync.Mutex
@@ -35,13 +35,13 @@ type Disk struct {
 	fs   *crashfs.FS
 }
 
-// NewDisk makes an empty disk; name is unique in root.
+// NewDisk creates an empty disk. name must be unique in root.
 func NewDisk(root, name string, seed uint64) (*Disk, error) {
 	d := &Disk{root: root, name: name, fs: crashfs.New(seed)}
 	return d, d.format()
 }
 
-// format makes the folder of the current life, durably.
+// format creates and syncs the directory for the current process.
 func (d *Disk) format() error {
 	if err := os.MkdirAll(d.Dir(), 0o755); err != nil {
 		return err
@@ -59,7 +59,7 @@ func (d *Disk) format() error {
 	}
 }
 
-// Dir is the data folder of the current life.
+// Dir returns the data directory of the current process.
 func (d *Disk) Dir() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -68,14 +68,14 @@ func (d *Disk) Dir() string {
 
 func (d *Disk) dir() string { return filepath.Join(d.root, d.name+"."+strconv.Itoa(d.life)) }
 
-// FS is the file system of the current life.
+// FS returns the file system of the current process.
 func (d *Disk) FS() *crashfs.FS {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.fs
 }
 
-// Fill leaves so many bytes free; -1: endless.
+// Fill leaves the given number of bytes free. -1 removes the limit.
 func (d *Disk) Fill(left int64) {
 	fs := d.FS()
 	fs.SetSpace(-1)
@@ -85,7 +85,7 @@ func (d *Disk) Fill(left int64) {
 	fs.SetSpace(fs.Used() + left)
 }
 
-// Files lists the files of the partitions, as far as they hold anything.
+// Files lists the partitions' files that are not empty.
 func (d *Disk) Files() (list []string) {
 	fs := d.FS()
 	var walk func(dir string)
@@ -107,7 +107,7 @@ func (d *Disk) Files() (list []string) {
 	return list
 }
 
-// Flip inverts one bit of a file, on the disk and in the cache, and says where.
+// Flip inverts a random bit of a file, both on disk and in the page cache, and returns its byte offset.
 func (d *Disk) Flip(name string, rng *rand.Rand) (off int64, err error) {
 	fs := d.FS()
 	info, err := fs.Stat(name)
@@ -118,7 +118,7 @@ func (d *Disk) Flip(name string, rng *rand.Rand) (off int64, err error) {
 	return off, fs.Flip(name, off, 1<<rng.IntN(8))
 }
 
-// Kill ends the life at this instant and begins the next one, with what a kill -9 or a loss of power leaves.
+// Kill simulates kill -9 or a power loss at this instant, and prepares the disk for the next process.
 func (d *Disk) Kill(power bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -134,7 +134,7 @@ func (d *Disk) Kill(power bool) error {
 	return d.next()
 }
 
-// Next begins the next life after a clean stop.
+// Next prepares the disk for the next process after a clean stop.
 func (d *Disk) Next() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -142,7 +142,7 @@ func (d *Disk) Next() error {
 	return d.next()
 }
 
-// next gives the folder its next name. The caller holds mu.
+// next renames the directory for the next process. The caller holds mu.
 func (d *Disk) next() error {
 	old := d.dir()
 	d.life++

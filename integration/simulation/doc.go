@@ -1,7 +1,7 @@
-// Package simulation runs whole clusters of three or five brokers in one process, in the time of a testing/synctest
-// bubble: the real segment, partition, transport, controller and cluster code (Serf and raft with it) on disks in
-// memory that lose power, and on a network in memory that is cut, slow, and resets connections. Faults come at random
-// from a seed, producers and readers load the cluster all the while, and what they saw is checked.
+// Package simulation runs clusters of three or five brokers in one process, in the simulated time of a testing/synctest
+// bubble. The brokers use the real segment, partition, transport, controller and cluster code, including Serf and Raft.
+// Their in-memory disks can lose power, and their in-memory network can be cut, delayed and reset. A seed determines
+// the faults. Producers and consumers run throughout, and their history is checked.
 //
-// How to run it, what stands for what, and what it found: docs/design/simulation.md.
+// docs/design/simulation.md describes how to run it, how each part is simulated, and which bugs it can find.
 package simulation

@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Gossip returns the transport of Serf's packets and streams at an address of this host. Packets are lost on a cut
-// link, and when the receiver does not keep up.
+// Gossip returns the transport for Serf's packets and streams at an address of this host. Packets are dropped on a cut
+// link, and when the receiver falls behind.
 func (h *Host) Gossip(addr string) (memberlist.Transport, error) {
 	l, err := h.Listen(addr)
 	if err != nil {
@@ -42,7 +42,7 @@ func (g *gossipTransport) accept() {
 		if err != nil {
 			return
 		}
-		// Nobody takes it when memberlist has ended meanwhile.
+		// memberlist no longer receives from streams after it has shut down.
 		timer := time.NewTimer(5 * time.Second)
 		select {
 		case g.streams <- c:

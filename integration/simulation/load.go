@@ -16,9 +16,9 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// Load is idempotent producers (acks=all) and readers on one topic. They do what a Kafka client does: ask any broker
-// who leads, send there, and on every error but a verdict on the sequence ask and send again, the same batches under
-// the same sequence numbers.
+// Load runs idempotent producers with acks=all and consumers on one topic. They behave like Kafka clients: they ask any
+// broker for the leader and send to it. After any error except a sequence error, they look up the leader again and
+// resend the same batches with the same sequence numbers.
 type Load struct {
 	History *history.History
 	Topic   *meta.Topic
@@ -28,24 +28,24 @@ type Load struct {
 	commits []*commits
 
 	c    *Cluster
-	stop chan struct{} // producers send nothing new
-	done chan struct{} // readers end
+	stop chan struct{} // closed to stop producing new batches
+	done chan struct{} // closed to end the consumers
 	send sync.WaitGroup
 	read sync.WaitGroup
 
 	mu   sync.Mutex
-	bad  []string // answers that no client may get
+	bad  []string // responses that no client should receive
 	acks []int64  // acknowledged batches, by producer
 }
 
 const (
-	maxWindow   = 5 // batches of a producer in flight: as many as Kafka's clients have
+	maxWindow   = 5 // batches in flight per producer, as in Kafka's clients
 	appendLimit = 5 * time.Second
 	answerLimit = appendLimit + time.Second
 	maxBad      = 20
 )
 
-// StartLoad starts producers per partition, and a reader for each partition.
+// StartLoad starts the given number of producers and one consumer for each partition.
 func (c *Cluster) StartLoad(topic *meta.Topic, producers int, pace time.Duration) *Load {
 	l := &Load{History: history.New(), Topic: topic, Pace: pace, c: c, stop: make(chan struct{}), done: make(chan struct{})}
 	l.acks = make([]int64, len(topic.Partitions)*producers)
@@ -63,16 +63,16 @@ func (c *Cluster) StartLoad(topic *meta.Topic, producers int, pace time.Duration
 	return l
 }
 
-// violation notes an answer that no client may get.
+// violation records a response that no client should receive.
 func (l *Load) violation(format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.bad) < maxBad { // they come again with every retry
+	if len(l.bad) < maxBad { // Every retry repeats the violation.
 		l.bad = append(l.bad, fmt.Sprintf("%v: ", l.c.Now())+fmt.Sprintf(format, args...))
 	}
 }
 
-// Violations are the answers that no client may get, and what the history shows so far.
+// Violations returns the invalid responses and the violations in the history so far.
 func (l *Load) Violations() []string {
 	l.mu.Lock()
 	out := append([]string(nil), l.bad...)
@@ -90,13 +90,14 @@ func (l *Load) Acked() []int64 {
 	return append([]int64(nil), l.acks...)
 }
 
-// batch is one batch until it is acknowledged.
+// batch is a batch that has not been acknowledged yet.
 type batch struct {
 	bytes   record.Batch
 	pending []history.Pending // of its records
 }
 
-// produce is the life of one producer. It ends when everything sent is acknowledged, or at the end of the load.
+// produce runs one producer. It returns when the load has stopped and all batches are acknowledged, or when the load
+// ends.
 func (l *Load) produce(producer int, part int32) {
 	id, ok := l.producerID()
 	if !ok {
@@ -134,7 +135,7 @@ func (l *Load) produce(producer int, part int32) {
 	}
 }
 
-// producerID is one that no other producer has; false at the end of the load.
+// producerID allocates a producer ID. It returns false if the load ends first.
 func (l *Load) producerID() (int64, bool) {
 	for {
 		if n := l.c.any(); n != nil {
@@ -170,8 +171,8 @@ func (l *Load) next(id int64, producer int, part int32, seq *int) *batch {
 	return b
 }
 
-// round sends the batches in order to the leader and waits for the answers. It returns how many of the first were
-// acknowledged.
+// round sends the batches to the leader in order, and waits for the responses. It returns the length of the
+// acknowledged prefix.
 func (l *Load) round(part int32, batches []*batch) (acked int) {
 	b, n, down, _ := l.c.leader(l.Topic.ID, part)
 	if b == nil {
@@ -182,11 +183,12 @@ func (l *Load) round(part int32, batches []*batch) (acked int) {
 		return 0
 	}
 	answers := make(chan partition.AppendResult, len(batches))
-	var copies []record.Batch // what was sent belongs to the partition
+	var copies []record.Batch // Append takes ownership of a batch.
 	for _, x := range batches {
 		copies = append(copies, append(record.Batch(nil), x.bytes...))
 	}
-	go func() { // the connection: it outlives the client's patience
+	// This goroutine plays the connection, which continues after the client has timed out.
+	go func() {
 		var waiting []*partition.Pending
 		for _, x := range copies {
 			b.paused.wait()
@@ -210,7 +212,7 @@ func (l *Load) round(part int32, batches []*batch) (acked int) {
 		case r = <-answers:
 		}
 		select {
-		case <-down: // the answer did not get out
+		case <-down: // The broker died before it sent the response.
 			return i
 		default:
 		}
@@ -220,7 +222,7 @@ func (l *Load) round(part int32, batches []*batch) (acked int) {
 				pending.OK(r.BaseOffset + int64(k))
 			}
 			continue
-		case i > 0: // it follows from what became of the one before
+		case i > 0: // The error may be a consequence of the previous batch.
 		case errors.Is(r.Err, partition.ErrOutOfOrderSequence), errors.Is(r.Err, partition.ErrUnknownProducer),
 			errors.Is(r.Err, partition.ErrProducerFenced), errors.Is(r.Err, partition.ErrDuplicateSequence):
 			l.violation("broker %d answers partition %d: %v", b.ID, part, r.Err)
@@ -230,7 +232,7 @@ func (l *Load) round(part int32, batches []*batch) (acked int) {
 	return len(batches)
 }
 
-// leader asks some broker who leads a partition, as a client does that refreshes its metadata.
+// leader asks a random broker for the leader of a partition, like a client that refreshes its metadata.
 func (c *Cluster) leader(t meta.TopicID, part int32) (b *Broker, n *cluster.Node, down <-chan struct{}, epoch int32) {
 	asked := c.any()
 	if asked == nil {
@@ -247,7 +249,7 @@ func (c *Cluster) leader(t meta.TopicID, part int32) (b *Broker, n *cluster.Node
 	return b, n, down, l.Epoch
 }
 
-// follow reads a partition from its start, again and again from somewhere else.
+// follow reads a partition from its start, and periodically seeks back to a random offset.
 func (l *Load) follow(part int32) {
 	r := l.History.Consumer(fmt.Sprintf("reader of partition %d", part))
 	next := int64(0)
@@ -297,7 +299,7 @@ func (l *Load) follow(part int32) {
 	}
 }
 
-// fetch reads what is committed from an offset on, at the leader. start is where its log begins.
+// fetch reads committed records from the leader, starting at offset. start is the leader's log start offset.
 func (l *Load) fetch(part int32, offset int64) (records []history.Final, start int64, changed, down <-chan struct{}, err error) {
 	b, n, down, epoch := l.c.leader(l.Topic.ID, part)
 	if b == nil {
@@ -313,15 +315,15 @@ func (l *Load) fetch(part int32, offset int64) (records []history.Final, start i
 	start = p.LogStart()
 	b.paused.wait()
 	select {
-	case <-down: // the answer did not get out
+	case <-down: // The broker died before it sent the response.
 		return nil, 0, nil, down, nil
 	default:
 	}
 	return records, start, changed, down, err
 }
 
-// deleteRecords moves the log start towards the high watermark by a part of what is between; start is -1 when no
-// leader was found.
+// deleteRecords advances the log start by a fraction of its distance to the high watermark. start is -1 if no leader
+// was found.
 func (l *Load) deleteRecords(part int32, by float64) (start int64, err error) {
 	b, p, err := l.c.leading(l.Topic.ID, part)
 	if err != nil {
@@ -372,7 +374,7 @@ func readAt(p *partition.Partition, offset int64, epoch int32) (out []history.Fi
 	return out, nil
 }
 
-// Finish ends the producers, which must get all that they sent acknowledged within limit, and the readers.
+// Finish stops the producers and the consumers. All sent batches must be acknowledged within limit.
 func (l *Load) Finish(limit time.Duration) error {
 	close(l.stop)
 	ended := make(chan struct{})

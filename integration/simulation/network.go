@@ -11,27 +11,28 @@ import (
 	"time"
 )
 
-// Network is the hosts of a simulation and the links between them. A link has two directions, each of which may be
-// cut: nothing passes, and nobody is told. What TCP would send again stays in the connection until the link is whole
-// or one of its ends gives it up; packets are lost.
+// Network contains the hosts of a simulation and the links between them. Each direction of a link can be cut, which
+// silently blocks all traffic. Data that TCP would retransmit stays in the connection until the link heals or one end
+// closes it. Packets are lost.
 //
-// One lock for all: a cut is the same instant for every connection.
+// One lock guards the whole network, so that a cut affects all connections at the same instant.
 type Network struct {
 	mu    sync.Mutex
-	hosts map[string]*Host // the living, by IP
+	hosts map[string]*Host // running hosts by IP address
 	links map[[2]string]*direction
 	conns map[*conn]struct{}
-	moved sync.Cond // a link healed, or a host came: who dials looks again
+	moved sync.Cond // wakes dialers when a link heals or a host starts or ends
 	base  time.Duration
 
-	// machinesStay says that the machine of a killed process refuses connections. Otherwise its address vanishes, like a container's.
+	// machinesStay makes the machine of a killed process refuse connections. Otherwise its address vanishes, like a
+	// container's.
 	machinesStay bool
 	refusing     map[string]bool // by IP
 }
 
 // direction is one way of a link.
 type direction struct {
-	cuts  int // how many faults hold it cut
+	cuts  int // the number of active faults that cut it
 	extra time.Duration
 }
 
@@ -45,7 +46,7 @@ func NewNetwork(latency time.Duration) *Network {
 	return n
 }
 
-// Host is one life of one machine's process: from its start to its kill.
+// Host is the network stack of one process, from its start until it is killed.
 type Host struct {
 	n         *Network
 	ip        string
@@ -54,13 +55,13 @@ type Host struct {
 	dead      bool
 }
 
-// Host attaches a new life under an IP; the one before must have ended.
+// Host attaches a new process at an IP address. The previous one must have ended.
 func (n *Network) Host(ip string) *Host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	h := &Host{n: n, ip: ip, listeners: map[string]*listener{}}
 	n.hosts[ip] = h
-	// What others still send to the life before is answered by a reset.
+	// Data that is still being sent to the previous process causes a reset.
 	for c := range n.conns {
 		if c.orphan && c.remote.ip == ip && c.out.bytes > 0 && !n.blocked(c.local.ip, ip) {
 			c.reset()
@@ -70,8 +71,8 @@ func (n *Network) Host(ip string) *Host {
 	return h
 }
 
-// Kill ends the life at once: every call of it fails, nothing more is sent. The others' connections are reset, or,
-// after a loss of power, hear nothing more.
+// Kill ends the host at once: all of its calls fail and it sends nothing more. Its peers' connections are reset, or,
+// after a power loss, just receive nothing more.
 func (h *Host) Kill(power bool) {
 	n := h.n
 	n.mu.Lock()
@@ -122,7 +123,7 @@ func (n *Network) Cut(from, to string) {
 	n.mu.Unlock()
 }
 
-// Heal undoes one Cut of a direction; what waited in its connections arrives.
+// Heal undoes one Cut of a direction. Data that was held up in its connections is then delivered.
 func (n *Network) Heal(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -145,7 +146,7 @@ func (n *Network) Delay(from, to string, extra time.Duration) {
 	n.mu.Unlock()
 }
 
-// Reset resets every connection between two hosts and returns how many ends there were.
+// Reset resets every connection between two hosts, and returns the number of connection ends that it reset.
 func (n *Network) Reset(a, b string) (ends int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -164,7 +165,7 @@ type address string
 func (address) Network() string  { return "simulated" }
 func (a address) String() string { return string(a) }
 
-// Listen takes connections at an address of this host.
+// Listen listens at an address of this host.
 func (h *Host) Listen(addr string) (net.Listener, error) {
 	h.n.mu.Lock()
 	defer h.n.mu.Unlock()
@@ -225,8 +226,8 @@ func (l *listener) closeLocked() {
 
 func (l *listener) Addr() net.Addr { return address(l.addr) }
 
-// Dial connects to an address. A host that lives and does not listen there refuses; one that is away, or behind a cut
-// link, does not answer.
+// Dial connects to an address. A running host that does not listen there refuses the connection. A host that is down or
+// behind a cut link does not answer.
 func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	ip, _, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -275,16 +276,16 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 
 func (n *Network) latency(from, to string) time.Duration { return n.base + n.direction(from, to).extra }
 
-// stream is what is under way in one direction of a connection. One goroutine reads it at a time, as a rule with nothing
-// to read: due and wake spare it every other awakening than that by the bytes it waits for.
+// stream is the data in transit in one direction of a connection. It has one reader at a time, which is usually
+// waiting. due and wake ensure that the reader wakes only when its data arrives.
 type stream struct {
-	room    sync.Cond // of the network's lock: a writer may go on
+	room    sync.Cond // uses the network's lock; signals that a writer may continue
 	chunks  []chunk
 	bytes   int
 	last    time.Time     // arrival of the newest chunk
-	ended   bool          // the sender closed: EOF behind the chunks
-	due     *time.Timer   // the first chunk arrives, or the reader's deadline is over
-	wake    chan struct{} // capacity 1: the reader looks again
+	ended   bool          // the sender has closed; EOF follows the chunks
+	due     *time.Timer   // fires when the first chunk arrives or the read deadline expires
+	wake    chan struct{} // has capacity 1, and makes the reader check again
 	reading bool
 }
 
@@ -293,7 +294,7 @@ type chunk struct {
 	b  []byte
 }
 
-// window is how much of a stream may be under way.
+// window is the maximum number of bytes in transit in a stream.
 const window = 1 << 20
 
 func newStream(n *Network) *stream {
@@ -303,7 +304,7 @@ func newStream(n *Network) *stream {
 	return s
 }
 
-// kick has whoever waits look again.
+// kick wakes the waiting reader and writers.
 func (s *stream) kick() {
 	s.room.Broadcast()
 	if s.reading {
@@ -314,7 +315,7 @@ func (s *stream) kick() {
 	}
 }
 
-// await lets go of the network's lock until there may be something to read. until is the reader's deadline, zero for none.
+// await releases the network's lock until there may be data to read. until is the read deadline, or zero.
 func (s *stream) await(until time.Time, blocked bool) {
 	if len(s.chunks) > 0 && !blocked && (until.IsZero() || s.chunks[0].at.Before(until)) {
 		until = s.chunks[0].at
@@ -342,15 +343,15 @@ type conn struct {
 	addr          string // of the other end
 	peer          *conn
 	in, out       *stream
-	err           error // set: closed or reset
-	orphan        bool  // the other end is gone, and this one was not told
+	err           error // set once it is closed or reset
+	orphan        bool  // the other end died without notifying this one
 	readUntil     time.Time
 	writeUntil    time.Time
 }
 
 var errReset = &net.OpError{Op: "read", Net: "simulated", Err: syscall.ECONNRESET}
 
-// reset ends this end with a reset, as the other side's kernel sends it.
+// reset fails this end as if the other side's kernel had sent a TCP reset.
 func (c *conn) reset() { c.failLocked(errReset) }
 
 func (c *conn) failLocked(err error) {
@@ -439,7 +440,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	}
 }
 
-// awaitRoom lets go of the network's lock until a writer may go on, or its deadline is over.
+// awaitRoom releases the network's lock until a writer may continue or its deadline expires.
 func (c *conn) awaitRoom() {
 	if !c.writeUntil.IsZero() {
 		defer time.AfterFunc(time.Until(c.writeUntil), func() {

@@ -16,8 +16,9 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// commits is what one group commits of one partition: a client without members, which commits 1, 2, 3 and so on, each until
-// it is acknowledged. Whoever fetches sees nothing below what was acknowledged before, and nothing that was not sent.
+// commits tracks the offsets of one group for one partition. A client that is not a member commits 1, 2, 3 and so on,
+// retrying each until it is acknowledged. A fetch must return at least the last acknowledged offset and at most the
+// last one sent.
 type commits struct {
 	group string
 	part  int32
@@ -28,18 +29,18 @@ type commits struct {
 }
 
 const (
-	commitPause = 15 * time.Second // mean, between two commits of a group, and between two fetches
+	commitPause = 15 * time.Second // the mean pause between two commits of a group, or two fetches
 	findLimit   = 5 * time.Second
 )
 
-// again are the errors after which a client asks who coordinates the group, and sends the same again.
+// again has the error codes after which a client looks up the coordinator again and repeats its request.
 var again = map[int16]bool{
 	kerr.NotCoordinator.Code: true, kerr.CoordinatorNotAvailable.Code: true, kerr.CoordinatorLoadInProgress.Code: true,
 	kerr.RequestTimedOut.Code: true, kerr.NotLeaderForPartition.Code: true,
-	kerr.UnknownTopicOrPartition.Code: true, // the broker asked has not heard of the topic since its start
+	kerr.UnknownTopicOrPartition.Code: true, // a restarted broker may not know the topic yet
 }
 
-// coordinator asks some broker who coordinates a group; nil: nobody is known, or it is down.
+// coordinator asks a random broker for a group's coordinator. It returns nil if the coordinator is unknown or down.
 func (c *Cluster) coordinator(id string) (b *Broker, g *group.Coordinator, down <-chan struct{}) {
 	up := c.up()
 	if len(up) == 0 {
@@ -60,8 +61,8 @@ func (c *Cluster) coordinator(id string) (b *Broker, g *group.Coordinator, down 
 	return b, g, down
 }
 
-// ask sends a request to a coordinator. It returns false when the broker ended before its answer got out. An answer is waited for
-// however long it takes: a request that the client has given up and the broker has not would be carried out behind the next.
+// ask sends a request to a coordinator. It returns false if the broker ended before it responded. There is no timeout,
+// because a request that the client has abandoned could still be executed after the next one.
 func ask(b *Broker, down <-chan struct{}, request func()) bool {
 	answered := make(chan struct{})
 	go func() {
@@ -83,7 +84,7 @@ func ask(b *Broker, down <-chan struct{}, request func()) bool {
 	}
 }
 
-// commit runs until everything that was sent is acknowledged after the end of the load.
+// commit commits offsets until the load has stopped and the last commit is acknowledged.
 func (l *Load) commit(k *commits) {
 	for next := int64(1); ; {
 		pause := l.c.between(0, 2*commitPause)
@@ -155,7 +156,8 @@ func (l *Load) watchOffsets() {
 	}
 }
 
-// fetchOffset reads what a group has committed, at its coordinator, and checks it. The error says why there is no answer.
+// fetchOffset fetches a group's committed offset from its coordinator and checks it. It returns an error if it gets no
+// offset.
 func (l *Load) fetchOffset(k *commits, b *Broker, g *group.Coordinator, down <-chan struct{}) error {
 	k.mu.Lock()
 	least := k.acked
@@ -187,13 +189,14 @@ func (l *Load) fetchOffset(k *commits, b *Broker, g *group.Coordinator, down <-c
 	most := k.sent
 	k.fetched++
 	k.mu.Unlock()
-	if got := max(out.Topics[0].Partitions[0].Offset, 0); got < least || got > most { // -1: nothing was committed
+	if got := max(out.Topics[0].Partitions[0].Offset, 0); got < least || got > most { // -1 means that nothing was committed.
 		l.violation("broker %d says that %s committed %d; acknowledged was %d, sent %d", b.ID, k.group, got, least, most)
 	}
 	return nil
 }
 
-// verifyOffsets makes each replica of the groups' topic lead in turn: each knows all that was acknowledged.
+// verifyOffsets makes each replica of the offsets topic the leader in turn, and checks that it has every acknowledged
+// commit.
 func (l *Load) verifyOffsets(limit time.Duration) (bad []string) {
 	c := l.c
 	t := c.any().Image().Topics[group.Topic]
@@ -233,8 +236,8 @@ func (l *Load) committed() (commits int64, fetches int) {
 	return commits, fetches
 }
 
-// makeLead returns the leader of a partition if it is on that broker, and otherwise hands leadership there: an error until it
-// has arrived.
+// makeLead returns the leader of a partition if it is on the given broker. Otherwise it starts a leadership transfer to
+// that broker and returns an error.
 func (c *Cluster) makeLead(id meta.TopicID, part, node int32) (*Broker, *partition.Partition, error) {
 	n := c.any()
 	if n == nil {

@@ -16,21 +16,21 @@ import (
 	"github.com/balsa-broker/balsa/integration/deliveries"
 )
 
-// Plan of one simulation.
+// Plan describes one simulation.
 type Plan struct {
 	Options
-	Length     time.Duration // of the faults
-	MeanGap    time.Duration // between faults
-	MeanFor    time.Duration // of a fault; default 8 s
+	Length     time.Duration // how long faults are injected
+	MeanGap    time.Duration // the mean time between faults
+	MeanFor    time.Duration // the mean duration of a fault; 8 s by default
 	Partitions int32
 	Pace       time.Duration // of each producer
-	Schedule   []Fault       // nil: that of the seed
+	Schedule   []Fault       // if nil, it is generated from the seed
 }
 
-// heals bounds, in simulated time, how long a cluster may take to be whole and writable when all faults are over.
+// heals is the simulated time within which a cluster must be fully replicated and writable after all faults have ended.
 const heals = 5 * time.Minute
 
-// Report of one simulation.
+// Report is the result of one simulation.
 type Report struct {
 	Seed       uint64
 	Brokers    int
@@ -43,12 +43,13 @@ type Report struct {
 	Changes    int64 // checks of a changed binding, policy or ACL at one broker
 	Commits    int64 // of offsets
 	Fetches    int   // of committed offsets
-	Terms      int   // sum of the partitions' last terms: how often somebody stood
+	Terms      int   // the sum of the partitions' last terms, which counts elections
 	Bad        []string
 	Log        []string // what the nemesis did
 }
 
-// Run carries a plan out, inside a synctest bubble. An error means that the simulation itself could not be done.
+// Run executes a plan, and must be called inside a synctest bubble. An error means that the simulation itself failed to
+// run.
 func Run(p Plan) (Report, error) {
 	r := Report{Seed: p.Seed, Brokers: p.Brokers, Policy: p.Policy}
 	c, err := New(p.Options)
@@ -58,7 +59,7 @@ func Run(p Plan) (Report, error) {
 	err = r.run(c, p)
 	r.Simulated = c.Now()
 	err = errors.Join(err, c.Close())
-	// Time ends with the bubble's first goroutine: what waits for a time limit of its own gets there before.
+	// Simulated time stops when the bubble's main goroutine returns, so let the remaining timeouts expire first.
 	time.Sleep(5 * time.Minute)
 	return r, err
 }
@@ -109,7 +110,8 @@ func (r *Report) run(c *Cluster, p Plan) error {
 		r.Bad = append(r.Bad, fmt.Sprintf("stuck: %v (%v)", err, load.Whole()))
 	}
 	r.Bad = append(r.Bad, queues.Finish(heals)...)
-	// Retries wait while clocks disagree, perhaps for the whole run. The messages of a key then come one by one.
+	// Retries are suspended while clocks disagree, possibly for the whole run. The messages of a key are then delivered
+	// one at a time.
 	r.Bad = append(r.Bad, styled.Finish(heals+longestSkew+p.Length)...)
 	r.Messages, _ = queues.History.Counts()
 	if len(r.Bad) == 0 {
@@ -131,7 +133,7 @@ func (r *Report) run(c *Cluster, p Plan) error {
 	return nil
 }
 
-// String sums the report up; the schedule's log is there when something was wrong.
+// String summarizes the report. It includes the log of faults if there are violations.
 func (r Report) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "seed %d, %d brokers, %s: %v simulated, %d records acknowledged, %d operations, %d messages confirmed, %d changes checked, %d offsets committed, %d fetched, %d terms, faults:", r.Seed, r.Brokers, r.Policy,

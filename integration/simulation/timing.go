@@ -9,10 +9,12 @@ import (
 	"github.com/balsa-broker/balsa/cluster/timing"
 )
 
-// Slower returns the time settings of a cluster that takes its time: all that happens again and again, and with it the
-// detection of failures, takes x times as long as by default (docs/design/timing.md). An idle hour of the defaults costs
-// seconds of processor time, all of it for probes and pings. The timers of the partitions' Raft, slow by default, are doubled
-// at most: what else fails is left to them, and that has to end within heals.
+// Slower returns timing settings in which all periodic work, and therefore failure detection, takes x times as long as
+// by default (docs/design/timing.md). With the defaults, probes and pings make an idle simulated hour cost seconds of
+// CPU time.
+//
+// The Raft timers of partitions are already slow, and are at most doubled. They are the fallback when other mechanisms
+// fail, and recovery must finish within heals.
 func Slower(x int) timing.Settings {
 	d := func(v time.Duration) time.Duration { return time.Duration(x) * v }
 	raft := func(v time.Duration) time.Duration { return time.Duration(min(x, 2)) * v }
@@ -25,7 +27,8 @@ func Slower(x int) timing.Settings {
 		GossipProbeInterval: d(500 * time.Millisecond), GossipProbeTimeout: d(250 * time.Millisecond),
 		Gossip: d(200 * time.Millisecond), GossipExchange: d(10 * time.Second), GossipReconnect: d(5 * time.Second),
 		ConnPing: d(time.Second), ConnSilence: d(3 * time.Second),
-		Ping: d(500 * time.Millisecond), Silence: d(1500 * time.Millisecond), // three to a silence, not six: half of all messages
+		// Three pings per silence timeout instead of six, because pings are half of all messages.
+		Ping: d(500 * time.Millisecond), Silence: d(1500 * time.Millisecond),
 		Scan: d(500 * time.Millisecond), ISRAnnounce: d(time.Second), AntiEntropy: d(3 * time.Second),
 		FenceAfter: d(2 * time.Second), Duties: d(500 * time.Millisecond), Members: d(500 * time.Millisecond),
 		Repair: d(500 * time.Millisecond), Recovery: d(500 * time.Millisecond),
