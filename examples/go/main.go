@@ -27,7 +27,7 @@ func main() {
 	producer, err := kgo.NewClient(
 		kgo.SeedBrokers(brokers),
 		kgo.AllowAutoTopicCreation(),
-		kgo.ProduceRequestTimeout(2*time.Second), // these three: a frozen broker is given up after 3 s
+		kgo.ProduceRequestTimeout(2*time.Second), // these three options time out on a frozen broker after 3 s
 		kgo.RequestTimeoutOverhead(time.Second),
 		kgo.MetadataMinAge(250*time.Millisecond),
 	)

@@ -35,7 +35,7 @@ public class Example {
         c.put("key.deserializer", "org.apache.kafka.common.serialization.StringDeserializer");
         c.put("value.deserializer", "org.apache.kafka.common.serialization.StringDeserializer");
         c.put("group.id", "readers");
-        c.put("auto.offset.reset", "earliest"); // where a new group begins
+        c.put("auto.offset.reset", "earliest"); // where a new group starts
         c.put("enable.auto.commit", "false");   // offsets are committed below, after the work is done
         try (var consumer = new KafkaConsumer<String, String>(c)) { // close() leaves the group
             consumer.subscribe(List.of(TOPIC));
@@ -58,7 +58,7 @@ public class Example {
             }
         }
         p.put("bootstrap.servers", brokers);
-        p.put("request.timeout.ms", "3000"); // after which a frozen broker is given up
+        p.put("request.timeout.ms", "3000"); // the time to detect a frozen broker
         p.put("socket.connection.setup.timeout.ms", "2000");
         return p;
     }

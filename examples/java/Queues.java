@@ -9,7 +9,7 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 
 /**
- * Publishes three messages to an exchange, and takes them from the queue that is bound to it.
+ * Publishes three messages to an exchange, and consumes them from a bound queue.
  *
  * Needs com.rabbitmq:amqp-client and a binding of slf4j on the class path:
  *   java -cp 'libs/*' Queues.java amqp://127.0.0.1:5672
@@ -20,8 +20,8 @@ public class Queues {
     public static void main(String[] args) throws Exception {
         ConnectionFactory factory = new ConnectionFactory();
         factory.setUri(args.length > 0 ? args[0] : "amqp://127.0.0.1:5672");
-        factory.setRequestedHeartbeat(10); // seconds: a frozen broker is given up after some two of them
-        try (Connection connection = factory.newConnection()) { // it connects again by itself when its broker goes
+        factory.setRequestedHeartbeat(10); // seconds; two missed heartbeats reveal a frozen broker
+        try (Connection connection = factory.newConnection()) { // reconnects automatically if its broker fails
             Channel channel = connection.createChannel();
             channel.exchangeDeclare("orders", "topic", true);
             channel.queueDeclare("packing", true, false, false, null);
@@ -35,12 +35,12 @@ public class Queues {
             channel.waitForConfirmsOrDie(30_000); // returns when a majority has the messages on disk
 
             CountDownLatch taken = new CountDownLatch(3);
-            channel.basicQos(100); // up to 100 messages are on their way while the first is worked on
+            channel.basicQos(100); // at most 100 unacknowledged messages
             String tag = channel.basicConsume("packing", false, new DefaultConsumer(channel) {
                 @Override
                 public void handleDelivery(String tag, Envelope envelope, AMQP.BasicProperties properties, byte[] body) throws IOException {
                     System.out.println("took " + new String(body, "UTF-8"));
-                    channel.basicAck(envelope.getDeliveryTag(), false); // after the work is done: it does not come again
+                    channel.basicAck(envelope.getDeliveryTag(), false); // acknowledge only after the work is done
                     taken.countDown();
                 }
             });

@@ -26,7 +26,7 @@ async function main() {
 
   const consumer = kafka.consumer({ groupId: 'readers', maxWaitTimeInMs: 500 });
   await consumer.connect();
-  await consumer.subscribe({ topics: [topic], fromBeginning: true }); // where a new group begins
+  await consumer.subscribe({ topics: [topic], fromBeginning: true }); // where a new group starts
   await new Promise((resolve, reject) => {
     let read = 0;
     consumer.run({

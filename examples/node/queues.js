@@ -1,4 +1,4 @@
-// Publishes three messages to an exchange, and takes them from the queue that is bound to it.
+// Publishes three messages to an exchange, and consumes them from a bound queue.
 //
 //   npm install amqplib
 //   node queues.js amqp://127.0.0.1:5672
@@ -7,7 +7,7 @@ const amqp = require('amqplib');
 
 async function main() {
   const url = process.argv[2] ?? 'amqp://127.0.0.1:5672';
-  const connection = await amqp.connect(`${url}?heartbeat=10`); // without heartbeats a frozen broker is never given up
+  const connection = await amqp.connect(`${url}?heartbeat=10`); // heartbeats detect a frozen broker
   const channel = await connection.createConfirmChannel();
 
   await channel.assertExchange('orders', 'topic', { durable: true });
@@ -18,15 +18,15 @@ async function main() {
     channel.publish('orders', 'order.new', Buffer.from(order));
     console.log(`published ${order}`);
   }
-  await channel.waitForConfirms(); // until a majority has the messages on disk
+  await channel.waitForConfirms(); // waits until a majority has the messages on disk
 
-  await channel.prefetch(100); // up to 100 messages are on their way while the first is worked on
+  await channel.prefetch(100); // at most 100 unacknowledged messages
   let taken = 0;
   await new Promise((resolve, reject) => {
     channel.consume('packing', (message) => {
       if (message === null) return reject(new Error('the queue was deleted'));
       console.log(`took ${message.content}`);
-      channel.ack(message); // after the work is done: it does not come again
+      channel.ack(message); // acknowledge only after the work is done
       if (++taken === 3) resolve();
     }).catch(reject);
   });

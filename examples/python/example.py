@@ -13,9 +13,9 @@ topic = "greetings"
 
 producer = Producer({
     "bootstrap.servers": brokers,
-    "enable.idempotence": True,  # no record twice, also when the client tries again. It implies acks=all
-    "linger.ms": 5,              # gathers records for larger batches
-    "request.timeout.ms": 3000,  # after which a frozen broker is given up
+    "enable.idempotence": True,  # retries create no duplicates; implies acks=all
+    "linger.ms": 5,              # collects records into larger batches
+    "request.timeout.ms": 3000,  # the time to detect a frozen broker
     "socket.timeout.ms": 3000,
 })
 
@@ -34,7 +34,7 @@ if producer.flush(30) > 0:
 consumer = Consumer({
     "bootstrap.servers": brokers,
     "group.id": "readers",
-    "auto.offset.reset": "earliest",  # where a new group begins
+    "auto.offset.reset": "earliest",  # where a new group starts
     "enable.auto.commit": False,      # offsets are committed below, after the work is done
     "socket.timeout.ms": 3000,
 })

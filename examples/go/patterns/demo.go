@@ -9,13 +9,13 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// demo has what all patterns need. An error ends the program: a real one would connect again.
+// demo has the helpers that all patterns share. An error ends the program, whereas a real application would reconnect.
 type demo struct {
 	ctx               context.Context
 	connection        *amqp.Connection
 	queues, exchanges []string // to delete at the end
 	workers           sync.WaitGroup
-	done              chan struct{} // closed when the workers are to end
+	done              chan struct{} // closed to stop the workers
 }
 
 func check(err error) {
@@ -24,7 +24,7 @@ func check(err error) {
 	}
 }
 
-// expect ends the program if a result is not the right one.
+// expect ends the program if a result is wrong.
 func expect(what string, got any, want string) {
 	if fmt.Sprint(got) != want {
 		log.Fatalf("%s: %v, want %s", what, got, want)
@@ -68,7 +68,7 @@ func (d *demo) publish(channel *amqp.Channel, exchange, key string, m amqp.Publi
 
 func text(body string) amqp.Publishing { return amqp.Publishing{Body: []byte(body)} }
 
-// consume begins to take messages, up to prefetch at a time.
+// consume starts a consumer with the given prefetch.
 func (d *demo) consume(channel *amqp.Channel, queue string, prefetch int, arguments amqp.Table) <-chan amqp.Delivery {
 	check(channel.Qos(prefetch, 0, false))
 	messages, err := channel.Consume(queue, "", false, false, false, false, arguments)
@@ -99,7 +99,7 @@ func (d *demo) take(messages <-chan amqp.Delivery, n int) (bodies []string) {
 	return bodies
 }
 
-// serve has work done for each message of a queue until the demo ends. The message is acknowledged after the work.
+// serve processes each message of a queue and then acknowledges it, until the demo ends.
 func (d *demo) serve(queue string, work func(channel *amqp.Channel, m amqp.Delivery)) {
 	channel := d.channel()
 	messages := d.consume(channel, queue, 10, nil)
@@ -119,7 +119,7 @@ func (d *demo) serve(queue string, work func(channel *amqp.Channel, m amqp.Deliv
 	})
 }
 
-// close waits for the work that is under way, and deletes what was declared.
+// close waits for the workers, and deletes the queues and exchanges.
 func (d *demo) close() {
 	close(d.done)
 	d.workers.Wait()

@@ -7,7 +7,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// database stands for the sender's own. It has one row for each transaction that has ended.
+// database simulates the sender's database. It has one row for each transaction that has ended.
 type database struct {
 	mu   sync.Mutex
 	rows map[string]string
@@ -24,7 +24,7 @@ func (db *database) decide(id, decision string) string {
 	return db.rows[id]
 }
 
-// outbox publishes a message if and only if the sender's own transaction is committed, wherever the sender dies.
+// outbox publishes a message if and only if the sender's own transaction commits, no matter when the sender crashes.
 func outbox(d *demo) {
 	d.queue("shipping", nil)
 	d.queue("questions", nil)
@@ -47,7 +47,7 @@ func outbox(d *demo) {
 	db.decide("died-after-commit", "commit")
 	check(sender.Close())
 
-	// Any process of the sender answers the broker's questions. Its row keeps a transaction that is still running from committing later.
+	// Any sender process can answer the broker's checks. Its row prevents a running transaction from committing later.
 	answering := d.channel()
 	questions := d.consume(answering, "questions", 10, nil)
 	for open := map[string]bool{"died-before-commit": true, "died-after-commit": true}; len(open) > 0; {
@@ -58,7 +58,7 @@ func outbox(d *demo) {
 		delete(open, id)
 	}
 
-	prepare(answering, "last") // decisions are carried out in order, so nothing comes after this one
+	prepare(answering, "last") // decisions take effect in order, so this is the last delivery
 	tell(answering, "last", db.decide("last", "commit"))
 	shipped := d.take(d.consume(d.channel(), "shipping", 10, nil), 3)
 	slices.Sort(shipped)

@@ -5,13 +5,13 @@ import amqp "github.com/rabbitmq/amqp091-go"
 // publishSubscribe gives each subscriber its own copy of the events that it wants.
 func publishSubscribe(d *demo) {
 	d.exchange("news", "topic")
-	d.queue("billing", nil) // keeps its events while the subscriber is away
+	d.queue("billing", nil) // keeps its events while the subscriber is offline
 	d.bind("billing", "order.*", "news")
-	d.queue("archive", amqp.Table{"x-queue-type": "stream"}) // keeps them for subscribers that come later
+	d.queue("archive", amqp.Table{"x-queue-type": "stream"}) // keeps them for later subscribers
 	d.bind("archive", "#", "news")
 
 	screen := d.channel()
-	live, err := screen.QueueDeclare("", false, false, true, false, nil) // goes with the connection
+	live, err := screen.QueueDeclare("", false, false, true, false, nil) // deleted when the connection closes
 	check(err)
 	d.bind(live.Name, "*.failed", "news")
 

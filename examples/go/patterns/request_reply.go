@@ -7,7 +7,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// requestReply asks a service, and waits for the answer without a queue of its own.
+// requestReply calls a service, and receives the reply without declaring a reply queue.
 func requestReply(d *demo) {
 	d.queue("shout", nil)
 	d.serve("shout", func(channel *amqp.Channel, m amqp.Delivery) {

@@ -6,10 +6,10 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// retry has a message that fails come back after 100, 200 and 400 ms. Then it is a dead letter.
+// retry redelivers a failed message after 100, 200 and 400 ms, and then dead-letters it.
 func retry(d *demo) {
 	d.queue("hooks", amqp.Table{"x-retries": 3, "x-delayed-retry-min": 100})
-	d.queue("%DLQ%hooks", nil) // the broker would declare it with the first dead letter
+	d.queue("%DLQ%hooks", nil) // the broker would otherwise declare it on first use
 	sender := d.channel()
 	began := time.Now()
 	for _, body := range []string{"broken", "flaky", "fine"} {
@@ -24,7 +24,7 @@ func retry(d *demo) {
 		body := string(m.Body)
 		tries[body]++
 		if tries[body] <= failures[body] {
-			check(m.Nack(false, true)) // later again
+			check(m.Nack(false, true)) // retry later
 		} else {
 			check(m.Ack(false))
 		}

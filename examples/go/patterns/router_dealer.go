@@ -6,8 +6,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// routerDealer has clients send many requests without waiting. A queue deals them out to the workers, and a direct exchange routes each answer to its
-// client by name. So does a message that nobody asked for.
+// routerDealer has clients send many requests without waiting. A queue distributes them to the workers, and a direct exchange routes each answer to its
+// client by name. Unsolicited messages reach a client in the same way.
 func routerDealer(d *demo) {
 	d.queue("requests", nil)        // the dealer
 	d.exchange("clients", "direct") // the router
@@ -19,7 +19,7 @@ func routerDealer(d *demo) {
 
 	inboxes := map[string]<-chan amqp.Delivery{}
 	for _, name := range []string{"ann", "bob"} {
-		d.queue("inbox-"+name, amqp.Table{"x-expires": 3_600_000}) // answers wait for an hour while the client is away
+		d.queue("inbox-"+name, amqp.Table{"x-expires": 3_600_000}) // answers wait for an hour while the client is offline
 		d.bind("inbox-"+name, name, "clients")
 		channel := d.channel()
 		inboxes[name] = d.consume(channel, "inbox-"+name, 10, nil)

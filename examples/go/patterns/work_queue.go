@@ -14,7 +14,7 @@ func workQueue(d *demo) {
 	expect("the first worker holds", string(held.Body), "sweep")
 	expect("the second one does", d.take(jobs, 2), "[cook shop]")
 
-	check(first.Close()) // it dies before it has acknowledged its job
+	check(first.Close()) // the worker dies without acknowledging its job
 	again := d.next(jobs)
 	check(again.Ack(false))
 	expect("and then, redelivered", []any{string(again.Body), again.Redelivered}, "[sweep true]")

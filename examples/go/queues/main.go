@@ -1,4 +1,4 @@
-// Command queues publishes three messages to an exchange, and takes them from the queue that is bound to it. It is a module of its own,
+// Command queues publishes three messages to an exchange, and consumes them from a bound queue. It is a separate module,
 // because Balsa itself does not need the client:
 //
 //	go -C examples/go/queues run . amqp://127.0.0.1:5672
@@ -27,7 +27,7 @@ func main() {
 }
 
 func run(ctx context.Context, url string) error {
-	connection, err := amqp.Dial(url) // with a heartbeat of 10 s: a frozen broker is given up soon after
+	connection, err := amqp.Dial(url) // the default heartbeat of 10 s detects a frozen broker
 	if err != nil {
 		return err
 	}
@@ -54,13 +54,13 @@ func run(ctx context.Context, url string) error {
 		if err != nil {
 			return err
 		}
-		if stored, err := confirm.WaitContext(ctx); err != nil || !stored { // until a majority has the message on disk
+		if stored, err := confirm.WaitContext(ctx); err != nil || !stored { // waits until a majority has the message on disk
 			return fmt.Errorf("%s was not stored: %w", order, err)
 		}
 		fmt.Println("published", order)
 	}
 
-	if err := channel.Qos(100, 0, false); err != nil { // up to 100 messages are on their way while the first is worked on
+	if err := channel.Qos(100, 0, false); err != nil { // at most 100 unacknowledged messages
 		return err
 	}
 	messages, err := channel.ConsumeWithContext(ctx, "packing", "", false, false, false, false, nil)
@@ -73,7 +73,7 @@ func run(ctx context.Context, url string) error {
 			return fmt.Errorf("the channel has ended: %w", ctx.Err())
 		}
 		fmt.Println("took", string(message.Body))
-		if err := message.Ack(false); err != nil { // after the work is done: it does not come again
+		if err := message.Ack(false); err != nil { // acknowledge only after the work is done
 			return err
 		}
 	}

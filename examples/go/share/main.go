@@ -31,7 +31,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer consumer.Close() // other members get what it still holds
+	defer consumer.Close() // releases its unacknowledged records to other members
 	for done := 0; done < 3; {
 		fetches := consumer.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
@@ -39,7 +39,7 @@ func main() {
 		}
 		for _, r := range fetches.Records() {
 			if err := work(r); err != nil {
-				r.Ack(kgo.AckRelease) // it comes again; AckReject gives it up
+				r.Ack(kgo.AckRelease) // redeliver it; AckReject would discard it
 				continue
 			}
 			r.Ack(kgo.AckAccept)
@@ -59,7 +59,7 @@ func work(r *kgo.Record) error {
 	return nil
 }
 
-// prepare writes the jobs. It lets the group begin at the first record: by default a group gets only what comes after its first fetch.
+// prepare writes the jobs. It makes the group start at the first record, instead of at the end of the log.
 func prepare(ctx context.Context, brokers string) error {
 	producer, err := kgo.NewClient(kgo.SeedBrokers(brokers), kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("jobs"))
 	if err != nil {
