@@ -53,6 +53,7 @@ func main() {
 	flag.StringVar(&o.keep, "keep", "", "directory for the brokers' data and logs after a violation (default: a new one in -dir)")
 	list := flag.Bool("list", false, "list the kinds of faults and the suites")
 	reportOnly := flag.Bool("report", false, "run nothing; write robustness.md again from the robustness.json in -out")
+	note := flag.String("note", "", "with -report: a paragraph that explains the violations")
 	flag.Parse()
 	if o.replay >= 0 {
 		o.clusters = 1
@@ -67,7 +68,7 @@ func main() {
 		return
 	}
 	if *reportOnly {
-		if err := rewritePage(o.out); err != nil {
+		if err := rewritePage(o.out, *note); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(2)
 		}

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -43,6 +44,7 @@ type summary struct {
 	Flap       *flapping        `json:"single_cut_link,omitempty"` // the latest result
 	Suites     []suiteResult    `json:"suites,omitempty"`          // from the latest run that included them
 	Skipped    []string         `json:"skipped,omitempty"`         // by this run
+	Note       string           `json:"note,omitempty"`            // an explanation of the violations, from -note
 
 	found   []*violation
 	started time.Time
@@ -184,8 +186,8 @@ func (s *summary) write(dir string) error {
 		os.WriteFile(filepath.Join(dir, "robustness.md"), []byte(s.page()), 0o644))
 }
 
-// rewritePage writes robustness.md again from the robustness.json in dir.
-func rewritePage(dir string) error {
+// rewritePage writes robustness.md again from the robustness.json in dir. A note that is not empty replaces the stored one.
+func rewritePage(dir, note string) error {
 	s, err := readSummary(dir)
 	if err != nil {
 		return err
@@ -193,6 +195,7 @@ func rewritePage(dir string) error {
 	if len(s.Runs) == 0 {
 		return errors.New("-report needs -out with a directory that has robustness.json")
 	}
+	s.Note = cmp.Or(note, s.Note)
 	return s.write(dir)
 }
 
@@ -238,6 +241,9 @@ func (s *summary) page() string {
 		b.WriteString("\n## Violations\n\n| Violation | Times reported |\n|---|---|\n")
 		for _, v := range slices.Sorted(maps.Keys(found)) {
 			row(v, count(found[v]))
+		}
+		if s.Note != "" {
+			b.WriteString("\n" + s.Note + "\n")
 		}
 	}
 	if s.total() > 0 {
