@@ -34,6 +34,10 @@ var floors = [][]string{
 	{"operations"}, // a client of the front doors
 	{"console"},
 	{"server"},
+	{"cli/clientconf"},
+	{"cli/base"},
+	{"cli/recordio"},
+	{"cli/topic", "cli/records", "cli/queue", "cli/cluster", "cli/access", "cli/bench", "cli/serve"}, // the commands
 	{"cli"},
 	{""}, // main
 	{"integration", "examples"},
@@ -134,6 +138,8 @@ func TestFloorsRefuse(t *testing.T) {
 		{"operations", module + "/cluster", true},
 		{"operations", module + "/api", false},
 		{"cli", module + "/kafka", false},
+		{"cli/topic", module + "/cli/queue", true},
+		{"cli/base", module + "/cli/topic", true},
 		{"cluster", module + "/partition", false},
 		{"cluster", module + "/cluster/failover", false},
 		{"cluster/failover", module + "/cluster", true},
