@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 )
 
@@ -257,7 +257,7 @@ func (s *aclStage) explains(user, operation string, p *aclResource, asTopic, byC
 	if byCommand {
 		answer = []byte(s.must(fmt.Sprintf("acl explain %s %s %s:%s%s --host 127.0.0.1 -o json", user, operation, kind, name, flags)))
 	}
-	var e admin.Explanation
+	var e api.Explanation
 	s.check(json.Unmarshal(answer, &e))
 	return e.Allowed
 }

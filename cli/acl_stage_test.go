@@ -26,10 +26,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/console"
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/certs"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 // aclStage is a broker that enforces ACLs, with the users alice and bob and the super user root. They can use Kafka, AMQP, /api and
@@ -216,7 +216,7 @@ type aclJSON = map[string]any
 
 // api is call for a path below /api.
 func (s *aclStage) api(user, method string, body aclJSON, path ...string) error {
-	return s.call(user, method, operations.APIPath(path...), body)
+	return s.call(user, method, api.Path(path...), body)
 }
 
 // topicOf finds the topic whose name begins with the cleaned name of a queue.

@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"testing"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
@@ -31,11 +31,11 @@ func TestACLs(t *testing.T) {
 	c.must("acl explain billing read orders", "billing may read topic orders: this rule allows it", "authorizer.class.name", "ord prefixed")
 	c.must("acl explain shop write transactional-id:shop", "shop may write transactional-id shop")
 	c.must("acl explain ops alter cluster", "ops may alter the cluster")
-	var e admin.Explanation
+	var e api.Explanation
 	if err := json.Unmarshal([]byte(c.must("acl explain shop write secret --host 10.0.0.7 -o json")), &e); err != nil {
 		t.Fatal(err)
 	}
-	if e.Allowed || e.Rule == nil || e.Rule.Permission != "deny" || e.Rule.User != "*" || e.Authorizer != admin.AuthorizerOff {
+	if e.Allowed || e.Rule == nil || e.Rule.Permission != "deny" || e.Rule.User != "*" || e.Authorizer != api.AuthorizerOff {
 		t.Errorf("%+v", e)
 	}
 

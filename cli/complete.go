@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/access"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/config"
@@ -288,7 +288,7 @@ func clusterLookup(ctx context.Context) nameLookup {
 			var all []struct {
 				Name string `json:"name"`
 			}
-			_, _ = base.KafkaOperator(cl).Manage(ctx, http.MethodGet, operations.APIPath(strings.ToLower(kind)+"s")+"?columns=name", nil, &all)
+			_ = adm.API().Get(ctx, api.Path(strings.ToLower(kind)+"s")+"?columns=name", &all)
 			for _, one := range all {
 				out = append(out, one.Name)
 			}

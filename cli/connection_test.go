@@ -11,8 +11,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 // kafkaSocket opens a connection that has sent one ApiVersions request. Unlike a real client, it does not reconnect.
@@ -46,7 +46,7 @@ func TestConnectionsOfAllProtocolsAreListedAndClosed(t *testing.T) {
 	}
 
 	// The AMQP client on the Kafka port is listed once, and the command does not list itself.
-	var all []operations.Connection
+	var all []api.Connection
 	if err := json.Unmarshal([]byte(c.must("connection list -o json")), &all); err != nil || len(all) != 3 {
 		t.Fatalf("%v: %+v", err, all)
 	}

@@ -7,13 +7,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/admin"
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/api"
 )
 
 // statusServer answers with these damaged replicas of broker 2.
-func statusServer(t *testing.T, damaged ...cluster.ReplicaFailure) (address string) {
-	status := admin.ClusterStatus{Brokers: []admin.BrokerStatus{{ID: 1}, {ID: 2, Damaged: damaged}}}
+func statusServer(t *testing.T, damaged ...api.ReplicaFailure) (address string) {
+	status := api.ClusterStatus{Brokers: []api.BrokerStatus{{ID: 1}, {ID: 2, Damaged: damaged}}}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/v1/cluster" {
 			http.NotFound(w, r)
@@ -30,8 +29,8 @@ func TestDescribeTellsOfDamage(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 2 -r 1")
 	address := statusServer(t,
-		cluster.ReplicaFailure{Topic: "orders", Partition: 0, Damaged: true, Reason: "another one"},
-		cluster.ReplicaFailure{Topic: "orders", Partition: 1, Damaged: true, Reason: "a bad frame", Waits: "no leader"},
+		api.ReplicaFailure{Topic: "orders", Partition: 0, Damaged: true, Reason: "another one"},
+		api.ReplicaFailure{Topic: "orders", Partition: 1, Damaged: true, Reason: "a bad frame", Waits: "no leader"},
 	)
 	out := c.must("partition describe orders:1 --http "+address, "partition orders:1", "damaged replicas 1", "a bad frame", "waits: no leader")
 	if strings.Contains(out, "another one") {

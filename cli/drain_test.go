@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
@@ -20,23 +20,23 @@ import (
 func TestClusterDrain(t *testing.T) {
 	var asked []string
 	left, leaving := 0, false
-	s := httptest.NewServer(admin.New(admin.Options{Broker: func(_ context.Context, node int32, do admin.BrokerAction) (any, error) {
+	s := httptest.NewServer(admin.New(admin.Options{Broker: func(_ context.Context, node int32, do api.BrokerAction) (any, error) {
 		asked = append(asked, fmt.Sprint(node, " ", do))
-		b := &cluster.BrokerState{Broker: node, Alive: true, Replicas: 7, State: cluster.StateDraining, Leads: left}
-		leaving = do == admin.Decommission || do == admin.Look && leaving
+		b := &api.BrokerState{Broker: node, Alive: true, Replicas: 7, State: api.StateDraining, Leads: left}
+		leaving = do == api.Decommission || do == api.Inspect && leaving
 		switch {
 		case node == 9:
 			return nil, errors.New("broker 9 is not registered")
-		case do == admin.Decommission:
-			b.State, b.Voter, b.Moving = cluster.StateDecommissioning, true, 2
-		case do == admin.CancelDecommission || do == admin.Undrain:
-			b.State = cluster.StateActive
+		case do == api.Decommission:
+			b.State, b.Voter, b.Moving = api.StateDecommissioning, true, 2
+		case do == api.CancelDecommission || do == api.Undrain:
+			b.State = api.StateActive
 		case node == 7:
-			b.State = cluster.StateActive // another operator has ended it
+			b.State = api.StateActive // another operator has ended it
 		case left == 0 && leaving:
-			b.State = cluster.StateDecommissioned
+			b.State = api.StateDecommissioned
 		case left == 0:
-			b.State = cluster.StateDrained
+			b.State = api.StateDrained
 		default:
 			b.Waiting, b.Waits = 1, []meta.Waiting{{Topic: "t", Partition: 3, Reason: "nobody is in sync"}}
 		}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
@@ -47,7 +48,7 @@ func TestClusterStatus(t *testing.T) {
 // A broker without a controller takes no Kafka clients. Its HTTP server tells who is missing.
 func TestStatusOfBrokerWithoutController(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_ = json.NewEncoder(w).Encode(admin.ClusterStatus{Controller: -1, Brokers: []admin.BrokerStatus{
+		_ = json.NewEncoder(w).Encode(api.ClusterStatus{Controller: -1, Brokers: []api.BrokerStatus{
 			{ID: 1, Alive: true, Voter: true}, {ID: 2, Voter: true}, {ID: 3, Voter: true},
 		}})
 	}))

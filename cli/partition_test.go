@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/cluster"
 )
 
 // The command and the broker's HTTP server understand each other: a dry run asks, without it the broker acts, and a refusal is an
@@ -21,7 +21,7 @@ func TestPartitionRebuild(t *testing.T) {
 	asked := ""
 	s := httptest.NewServer(admin.New(admin.Options{Rebuild: func(_ context.Context, topic string, part, node int32, do bool) (any, error) {
 		asked = fmt.Sprint(topic, " ", part, " ", node, " ", do)
-		b := &cluster.Rebuild{Topic: topic, Partition: part, Node: node, Replica: 7, Others: []int32{3, 1}, HandsOver: !do}
+		b := &api.Rebuild{Topic: topic, Partition: part, Node: node, Replica: 7, Others: []int32{3, 1}, HandsOver: !do}
 		switch {
 		case part == 9:
 			return nil, errors.New("unknown topic or partition")
@@ -78,8 +78,8 @@ func TestPartitionRecoverNamesATopic(t *testing.T) {
 
 // The last line counts what was asked for: it names no other partitions if there are none.
 func TestPartitionRecoverCountsWhatItRefuses(t *testing.T) {
-	no, loss := "no log was heard of", &cluster.RecoveryLoss{Unheard: 1}
-	for want, plans := range map[string][]*cluster.RecoveryPlan{
+	no, loss := "no log was heard of", &api.RecoveryLoss{Unheard: 1}
+	for want, plans := range map[string][]*api.RecoveryPlan{
 		"balsa: 1 partition cannot be recovered now\n":       {{Topic: "orders", Refused: no}},
 		"balsa: 2 of 3 partitions cannot be recovered now\n": {{Topic: "orders", Refused: no}, {Topic: "a", Refused: no}, {Topic: "b", Loss: loss}},
 	} {

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/operations"
@@ -121,14 +121,13 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 		return name, nil
 	}
 	var q base.QueueRow
-	_, err := base.Manage(c, http.MethodGet, operations.APIPath("queues", vhost, name), nil, &q)
+	_, err := base.Manage(c, http.MethodGet, api.Path("queues", vhost, name), nil, &q)
 	if err == nil && q.VHost != vhost {
 		// This is the plain topic VHOST.NAME. An older broker returns it even if the virtual host does not exist.
-		if _, absent := base.Manage(c, http.MethodGet, operations.APIPath("vhosts", vhost), nil, nil); base.ExitCode(absent) == base.ExitNotFound {
+		if _, absent := base.Manage(c, http.MethodGet, api.Path("vhosts", vhost), nil, nil); base.ExitCode(absent) == base.ExitNotFound {
 			err = absent
 		}
 	}
-	r, refused := errors.AsType[*base.Refusal](err)
 	switch {
 	case err == nil && !elsewhere && q.Topic != name && meta.ValidateName(name) == nil:
 		return topicIfExists(c, name, q.Topic)
@@ -141,7 +140,7 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 		return vhost + "/" + name, nil
 	case elsewhere:
 		return "", base.ReplaceNotFound(err, base.NoQueue(c, name))
-	case refused && r.Status == http.StatusForbidden && meta.ValidateName(name) != nil:
+	case api.HasStatus(err, http.StatusForbidden) && meta.ValidateName(name) != nil:
 		return "", err
 	}
 	return name, nil // the command reports what is wrong with the name or with the connection
@@ -151,14 +150,14 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 func topicIfExists(c *cli.Context, name, fallback string) (string, error) {
 	if c.String("http") != "" { // the Kafka port may be out of reach; the list of queues includes plain topics
 		var all []base.QueueRow
-		_, err := base.Manage(c, http.MethodGet, operations.APIPath("queues", meta.DefaultVHost)+"?columns=topic", nil, &all)
+		_, err := base.Manage(c, http.MethodGet, api.Path("queues", meta.DefaultVHost)+"?columns=topic", nil, &all)
 		if slices.ContainsFunc(all, func(q base.QueueRow) bool { return q.Topic == name }) {
 			return name, nil
 		}
 		return fallback, err
 	}
 	topic := name
-	err := base.WithKadm(c, func(ctx context.Context, adm *kadm.Client) error {
+	err := base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		details, err := adm.ListTopicsWithInternal(ctx, name)
 		if errors.Is(details[name].Err, kerr.UnknownTopicOrPartition) {
 			topic = fallback

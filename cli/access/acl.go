@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -127,7 +127,7 @@ func wholeVHost(vhost string) meta.ACLResource {
 func aclOperations(args []string) (out []kmsg.ACLOperation, err error) {
 	for _, arg := range args {
 		for word := range strings.SplitSeq(arg, ",") {
-			op, err := admin.ParseOperation(word)
+			op, err := api.ParseOperation(word)
 			if err != nil || op < kmsg.ACLOperationAll {
 				return nil, base.Usagef("%q is no operation; there are %s", word, strings.Join(OperationWords(), ", "))
 			}
@@ -139,7 +139,7 @@ func aclOperations(args []string) (out []kmsg.ACLOperation, err error) {
 
 func OperationWords() (out []string) {
 	for op := kmsg.ACLOperationAll; op <= meta.ACLOperationTwoPhaseCommit; op++ {
-		out = append(out, admin.Word(op))
+		out = append(out, api.EnumName(op))
 	}
 	return out
 }
@@ -227,7 +227,7 @@ func newRules(c *cli.Context, allow bool) ([]meta.ACL, error) {
 	for _, r := range about {
 		chosen := chosenOperations(c, r.Type, ops)
 		if len(chosen) == 0 {
-			return nil, base.Usagef("neither role needs anything of the %s %s; name an operation such as read", admin.Word(r.Type), r.Name)
+			return nil, base.Usagef("neither role needs anything of the %s %s; name an operation such as read", api.EnumName(r.Type), r.Name)
 		}
 		for _, op := range chosen {
 			for _, host := range hosts {
@@ -240,7 +240,7 @@ func newRules(c *cli.Context, allow bool) ([]meta.ACL, error) {
 
 // aclRow is a rule, and what was done with it.
 type aclRow struct {
-	admin.ACL
+	api.ACL
 	Status string `json:"status,omitempty"`
 }
 
@@ -251,7 +251,7 @@ func showRules(c *cli.Context, rules []meta.ACL, status string) error {
 		header = append(header, "STATUS")
 	}
 	for _, rule := range rules {
-		a := admin.DescribeACL(rule)
+		a := api.DescribeACL(rule)
 		rows = append(rows, aclRow{a, status})
 		line := []string{a.User, a.Permission, a.Operation, a.Resource, a.Name, a.Pattern, a.Host}
 		if status != "" {
@@ -294,7 +294,7 @@ func addRules(c *cli.Context, rules []meta.ACL) error {
 // warnIfAuthorizerOff says so if nobody checks the rules.
 func warnIfAuthorizerOff(ctx context.Context, c *cli.Context, adm operations.Client) {
 	s := operations.ReadAccess(ctx, adm)
-	if s != nil && s.Authorizer == admin.AuthorizerOff {
+	if s != nil && s.Authorizer == api.AuthorizerOff {
 		fmt.Fprintln(c.App.ErrWriter, "balsa: the rules count when authorizer.class.name is set; until then everybody may do everything")
 	}
 }
@@ -330,7 +330,7 @@ func checkNewRules(c *cli.Context, user string, rules []meta.ACL) error {
 		}
 		applies := func(other meta.ACL) bool { return operationAppliesTo(other.Type, r.Operation) }
 		if !r.Allow && !operationAppliesTo(r.Type, r.Operation) && !slices.ContainsFunc(rules, applies) {
-			return base.Usagef("no request needs %s on a %s, so the rule would deny nothing", admin.Word(r.Operation), admin.Word(r.Type))
+			return base.Usagef("no request needs %s on a %s, so the rule would deny nothing", api.EnumName(r.Operation), api.EnumName(r.Type))
 		}
 	}
 	return nil
@@ -358,5 +358,5 @@ func operationAppliesTo(t kmsg.ACLResourceType, op kmsg.ACLOperation) bool {
 		kmsg.ACLResourceTypeCluster:         configs + "create delete alter cluster-action idempotent-write",
 		kmsg.ACLResourceTypeTransactionalId: "write two-phase-commit",
 	}
-	return op == kmsg.ACLOperationAll || op == kmsg.ACLOperationDescribe || slices.Contains(strings.Fields(operations[t]), admin.Word(op))
+	return op == kmsg.ACLOperationAll || op == kmsg.ACLOperationDescribe || slices.Contains(strings.Fields(operations[t]), api.EnumName(op))
 }

@@ -3,7 +3,6 @@ package access
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"net/netip"
 	"net/url"
 	"strings"
@@ -12,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -215,7 +214,7 @@ func aclExplainCommand() *cli.Command {
 			"  balsa acl explain billing read group:billing --host 10.0.0.7\n" +
 			"  balsa acl explain shop write exchange:orders --routing-key eu.new --vhost shop\n" +
 			"  balsa acl explain ops alter cluster -o json | jq .allowed",
-		Flags: base.OperatorFlags(
+		Flags: base.APIFlags(
 			&cli.StringFlag{Name: "host", Usage: "for a client at this IP `ADDRESS`; without it only rules for all addresses count"},
 			&cli.StringFlag{Name: "vhost", Usage: "the virtual host `VHOST` of the queue or exchange", DefaultText: "/"},
 			&cli.StringFlag{Name: "routing-key", Usage: "the routing `KEY` of a message that is published to the exchange"},
@@ -245,12 +244,12 @@ func aclExplain(c *cli.Context) error {
 	if _, err := netip.ParseAddr(c.String("host")); err != nil && c.String("host") != "" && c.String("host") != "*" {
 		return base.Usagef("--host is the IP address of one client, such as 127.0.0.1")
 	}
-	user, op := strings.TrimPrefix(args[0], "User:"), admin.Word(ops[0])
+	user, op := strings.TrimPrefix(args[0], "User:"), api.EnumName(ops[0])
 	query := url.Values{"user": {user}, "operation": {op}, "resource": {kind}, "name": {name}, "host": {c.String("host")}}
 	query.Set("vhost", c.String("vhost"))
 	query.Set("key", c.String("routing-key"))
-	var e admin.Explanation
-	if err := base.CallOperator(c, http.MethodGet, "/v1/access?"+query.Encode(), "", &e); err != nil {
+	e, err := base.CallAPI(c, func(client api.Client) (*api.Explanation, error) { return client.Explain(c.Context, query) })
+	if err != nil {
 		return err
 	}
 	if base.JSONOutput(c) {
@@ -266,9 +265,9 @@ func aclExplain(c *cli.Context) error {
 	}
 	fmt.Fprintf(c.App.Writer, "%s %s %s %s: %s\n", user, may, op, what, e.Reason)
 	switch e.Authorizer {
-	case admin.AuthorizerOff:
+	case api.AuthorizerOff:
 		fmt.Fprintln(c.App.Writer, "No broker checks this before authorizer.class.name is set.")
-	case admin.AuthorizerDryRun:
+	case api.AuthorizerDryRun:
 		fmt.Fprintln(c.App.Writer, "balsa.authorizer.dry.run is on: refusals are logged, and nobody is refused.")
 	}
 	if e.Rule == nil {
@@ -297,5 +296,5 @@ func parseResource(s string) (kind, name string, err error) {
 		return "", "", base.Usagef(
 			"%q is no resource; it is the name of a topic, queue:NAME, exchange:NAME, group:NAME, transactional-id:NAME or cluster", s)
 	}
-	return admin.Word(t), name, nil
+	return api.EnumName(t), name, nil
 }

@@ -84,8 +84,8 @@ func quotaListCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return base.WithKadm(c, func(ctx context.Context, adm *kadm.Client) error {
-				quotas, err := operations.DescribeQuotas(ctx, adm, entity, false)
+			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+				quotas, err := operations.DescribeQuotas(ctx, adm.Client, entity, false)
 				if err != nil {
 					return err
 				}
@@ -157,8 +157,8 @@ func changeQuotas(c *cli.Context, ops []kadm.AlterClientQuotaOp) error {
 	if len(entity) == 0 {
 		return base.Usagef("say for whom: --user, --client, --ip, or --user-defaults, --client-defaults, --ip-defaults")
 	}
-	return base.WithKadm(c, func(ctx context.Context, adm *kadm.Client) error {
-		quotas, err := operations.DescribeQuotas(ctx, adm, entity, true)
+	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		quotas, err := operations.DescribeQuotas(ctx, adm.Client, entity, true)
 		if err != nil {
 			return err
 		}
@@ -181,7 +181,7 @@ func changeQuotas(c *cli.Context, ops []kadm.AlterClientQuotaOp) error {
 				return base.Errorf(base.ExitNotFound, "%s has no %s", operations.QuotaText(entity), o.Key)
 			}
 		}
-		if err := operations.AlterQuotas(ctx, adm, entity, ops, c.Bool("dry-run")); err != nil {
+		if err := operations.AlterQuotas(ctx, adm.Client, entity, ops, c.Bool("dry-run")); err != nil {
 			return err
 		}
 		status := ""

@@ -175,7 +175,7 @@ func withUsers(c *cli.Context, f func(ctx context.Context, adm *kadm.Client) err
 		if c.IsSet("data-dir") {
 			return base.Usagef("--data-dir needs --local")
 		}
-		return base.WithKadm(c, f)
+		return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error { return f(ctx, adm.Client) })
 	}
 	socket, err := base.FindSocket(c.String("data-dir"))
 	if err != nil {

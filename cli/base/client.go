@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
@@ -138,11 +137,6 @@ func probeSeeds(ctx context.Context, cl *kgo.Client, seeds []string) error {
 		return nil
 	}
 	return cl.UpdateSeedBrokers(live...)
-}
-
-// WithKadm runs f with an administrative client, under the --timeout.
-func WithKadm(c *cli.Context, f func(ctx context.Context, adm *kadm.Client) error) error {
-	return WithAdmin(c, func(ctx context.Context, adm operations.Client) error { return f(ctx, adm.Client) })
 }
 
 // WithAdmin is withAdmin for commands that need both clients.

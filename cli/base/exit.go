@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"syscall"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/server"
 )
@@ -61,7 +63,7 @@ func ExitCode(err error) int {
 	var setting *server.SettingError
 	var files *server.FileLimitError
 	var coded codedError
-	var answer *operations.HTTPError
+	var answer *api.Error
 	switch {
 	case err == nil:
 		return ExitOK
@@ -73,8 +75,10 @@ func ExitCode(err error) int {
 		return ExitInterrupted
 	case errors.Is(err, operations.ErrUnreachable):
 		return ExitUnreachable
-	case errors.As(err, &answer):
-		return codeOfStatus(answer.Status)
+	case api.HasStatus(err, http.StatusUnauthorized), api.HasStatus(err, http.StatusForbidden):
+		return ExitRefused
+	case errors.As(err, &answer) && answer.Status == http.StatusNotFound && !answer.Plain:
+		return ExitNotFound // A plain-text 404 may only mean that the broker does not know the route.
 	case operations.NotFound(err):
 		return ExitNotFound
 	case errors.Is(err, kerr.TopicAlreadyExists):
@@ -90,8 +94,9 @@ func ExitCode(err error) int {
 // isUnreachable says whether an error means that no broker answered, as opposed to one that answered with an error.
 func isUnreachable(err error) bool {
 	var dial *net.OpError
+	var transport *api.TransportError
 	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, syscall.ECONNREFUSED) || errors.As(err, &dial) ||
-		errors.Is(err, kgo.ErrRecordTimeout) || errors.Is(err, kerr.RequestTimedOut)
+		errors.Is(err, kgo.ErrRecordTimeout) || errors.Is(err, kerr.RequestTimedOut) || errors.As(err, &transport)
 }
 
 var ErrInterrupted = errors.New("interrupted")

@@ -115,11 +115,3 @@ func (a *Connector) offeredMechanisms(ctx context.Context) string {
 	}
 	return ", but " + strings.Join(response.SupportedMechanisms, ", ")
 }
-
-// unreachable is the error of a request that no broker answers.
-func (o Operator) unreachable(err error) error {
-	if e, ok := errors.AsType[*neterr.TLSError](neterr.Cause(err)); ok && o.connector != nil {
-		return Errorf(ExitRefused, "%s: %w%s", o.root, e, o.connector.tlsAdvice(e.Fault))
-	}
-	return Errorf(ExitUnreachable, "no broker answers at %s (%w)", o.root, neterr.Cause(err))
-}

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
@@ -154,7 +153,7 @@ func benchSetup(c *cli.Context) (cleanup func(), err error) {
 		configs[kv[0]] = new(kv[1])
 	}
 	if c.Bool("create") {
-		err = base.WithKadm(c, func(ctx context.Context, adm *kadm.Client) error {
+		err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 			answer, err := adm.CreateTopic(ctx, int32(c.Int("partitions")), int16(c.Int("replication-factor")), configs, c.String("topic"))
 			if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 				return operations.BrokerError(c.String("topic"), err, answer.ErrMessage)
@@ -167,7 +166,7 @@ func benchSetup(c *cli.Context) (cleanup func(), err error) {
 	}
 	return func() {
 		if c.Bool("delete") {
-			err := base.WithKadm(c, func(ctx context.Context, adm *kadm.Client) error {
+			err := base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				_, err := adm.DeleteTopic(ctx, c.String("topic"))
 				return err
 			})

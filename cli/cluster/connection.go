@@ -11,12 +11,11 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
@@ -37,7 +36,7 @@ func connectionFlags(own ...cli.Flag) []cli.Flag {
 		&cli.StringFlag{
 			Name: "protocol", Usage: "only connections with this `PROTOCOL`: kafka or amqp",
 			Action: func(_ *cli.Context, v string) error {
-				if v != admin.ProtocolKafka && v != admin.ProtocolAMQP {
+				if v != api.ProtocolKafka && v != api.ProtocolAMQP {
 					return base.Usagef("--protocol is kafka or amqp, not %q", v)
 				}
 				return nil
@@ -52,14 +51,14 @@ func connectionFlags(own ...cli.Flag) []cli.Flag {
 }
 
 // selectedConnection reports whether a connection passes the filters on the command line.
-func selectedConnection(c *cli.Context, k operations.Connection) bool {
+func selectedConnection(c *cli.Context, k api.Connection) bool {
 	host, _, _ := net.SplitHostPort(k.Peer)
 	for flag, value := range map[string]string{"protocol": k.Protocol, "of-user": k.User, "client": k.Client, "host": host, "vhost": k.VHost} {
 		if c.IsSet(flag) && c.String(flag) != value {
 			return false
 		}
 	}
-	if c.IsSet("vhost") && k.Protocol != admin.ProtocolAMQP {
+	if c.IsSet("vhost") && k.Protocol != api.ProtocolAMQP {
 		return false
 	}
 	return !c.IsSet("broker") || c.Int("broker") == int(k.Broker)
@@ -67,28 +66,18 @@ func selectedConnection(c *cli.Context, k operations.Connection) bool {
 
 // connections lists and closes client connections: those of all brokers, or with --http those of one.
 type connections struct {
-	list  func(context.Context) ([]operations.Connection, error)
-	close func(ctx context.Context, k operations.Connection, reason string) error
+	list  func(context.Context) ([]api.Connection, error)
+	close func(ctx context.Context, k api.Connection, reason string) error
 }
 
 // withConnections runs f. The lists omit the command's own connections, so that it never closes them.
 func withConnections(c *cli.Context, f func(connections) error) error {
 	if c.String("http") != "" {
-		return base.WithOperator(c, func(o base.Operator) error {
+		return base.WithAPI(c, func(client api.Client) error {
 			return f(connections{
-				list: func(ctx context.Context) (all []operations.Connection, err error) {
-					err = o.Call(ctx, http.MethodGet, operations.ConnectionsPath, "", &all)
-					return all, err
-				},
-				close: func(ctx context.Context, k operations.Connection, reason string) error {
-					body, status, err := o.Do(ctx, http.MethodDelete, operations.CloseConnectionPath(k.Name, reason), admin.BrokerHeader, base.MaxAnswerBytes)
-					switch {
-					case err != nil || status == http.StatusOK:
-						return err
-					case status == http.StatusNotFound:
-						return operations.ErrNotFound
-					}
-					return &operations.HTTPError{Status: status, Reason: strings.TrimSpace(string(body))}
+				list: client.Connections,
+				close: func(ctx context.Context, k api.Connection, reason string) error {
+					return client.CloseConnection(ctx, k.Name, reason)
 				},
 			})
 		})
@@ -101,22 +90,22 @@ func withConnections(c *cli.Context, f func(connections) error) error {
 	defer cl.Close()
 	adm := operations.NewClient(cl)
 	return f(connections{
-		list: func(ctx context.Context) ([]operations.Connection, error) {
+		list: func(ctx context.Context) ([]api.Connection, error) {
 			all, err := operations.ListConnections(ctx, adm)
-			return slices.DeleteFunc(all, func(k operations.Connection) bool { return k.Client == own }), err
+			return slices.DeleteFunc(all, func(k api.Connection) bool { return k.Client == own }), err
 		},
-		close: func(ctx context.Context, k operations.Connection, reason string) error {
+		close: func(ctx context.Context, k api.Connection, reason string) error {
 			return operations.CloseConnection(ctx, adm, k.Broker, k.Name, reason)
 		},
 	})
 }
 
 // selected lists the connections that pass the filters. With an error, those of some brokers are missing.
-func (s connections) selected(c *cli.Context) ([]operations.Connection, error) {
+func (s connections) selected(c *cli.Context) ([]api.Connection, error) {
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
 	all, err := s.list(ctx)
-	return slices.DeleteFunc(all, func(k operations.Connection) bool { return !selectedConnection(c, k) }), err
+	return slices.DeleteFunc(all, func(k api.Connection) bool { return !selectedConnection(c, k) }), err
 }
 
 func connectionListCommand() *cli.Command {
@@ -140,7 +129,7 @@ func connectionListCommand() *cli.Command {
 
 var connectionHeader = []string{"ADDRESS", "BROKER", "PROTOCOL", "USER", "CLIENT", "SOFTWARE", "VHOST", "AGE", "RECEIVED", "SENT"}
 
-func connectionRows(all []operations.Connection) (rows [][]string) {
+func connectionRows(all []api.Connection) (rows [][]string) {
 	for _, k := range all {
 		protocol := k.Protocol
 		if k.Blocked {
@@ -205,7 +194,7 @@ func closeConnections(c *cli.Context, s connections, names []string) error {
 		}
 	}
 	type result struct {
-		operations.Connection
+		api.Connection
 		Status string `json:"status"`
 	}
 	results, rows := []result{}, [][]string{}
@@ -222,9 +211,9 @@ func closeConnections(c *cli.Context, s connections, names []string) error {
 }
 
 // namedConnections returns the connections with these addresses or full names, and an error for each that does not exist.
-func namedConnections(all []operations.Connection, names []string) (found []operations.Connection, unknown []error) {
+func namedConnections(all []api.Connection, names []string) (found []api.Connection, unknown []error) {
 	matched := map[string]bool{}
-	found = slices.DeleteFunc(all, func(k operations.Connection) bool {
+	found = slices.DeleteFunc(all, func(k api.Connection) bool {
 		matched[k.Peer], matched[k.Name] = true, true
 		return !slices.Contains(names, k.Peer) && !slices.Contains(names, k.Name)
 	})
@@ -236,14 +225,14 @@ func namedConnections(all []operations.Connection, names []string) (found []oper
 	return found, unknown
 }
 
-func (s connections) closeOne(c *cli.Context, k operations.Connection) (status string, err error) {
+func (s connections) closeOne(c *cli.Context, k api.Connection) (status string, err error) {
 	if c.Bool("dry-run") {
 		return "would be closed", nil
 	}
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
 	err = s.close(ctx, k, c.String("reason"))
-	if base.ExitCode(err) == base.ExitNotFound {
+	if base.ExitCode(err) == base.ExitNotFound || api.HasStatus(err, http.StatusNotFound) {
 		return "had already ended", nil
 	}
 	return "closed", err

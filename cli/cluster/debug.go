@@ -11,13 +11,13 @@ import (
 	"net/http"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/words"
@@ -138,7 +138,7 @@ func debugBundle(c *cli.Context) error {
 
 // bundleSource is one broker, and the way to its operator's API.
 type bundleSource struct {
-	base.Operator
+	client  api.Client
 	address string
 }
 
@@ -163,11 +163,11 @@ func bundleSources(c *cli.Context) (sources []bundleSource, done func(), err err
 		return nil, nil, err
 	}
 	for _, address := range addresses {
-		o, err := a.HTTPOperator(address)
+		client, err := a.HTTPClient(address)
 		if err != nil {
 			return nil, nil, err
 		}
-		sources = append(sources, bundleSource{o, address})
+		sources = append(sources, bundleSource{client, address})
 	}
 	return sources, func() {}, nil
 }
@@ -177,7 +177,7 @@ func clusterSources(c *cli.Context) (sources []bundleSource, done func(), err er
 	if err != nil {
 		return nil, nil, err
 	}
-	cl, err := a.Dial(c.Context, base.OperatorTimeout)
+	cl, err := a.Dial(c.Context, api.Timeout)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -189,8 +189,7 @@ func clusterSources(c *cli.Context) (sources []bundleSource, done func(), err er
 		return nil, nil, err
 	}
 	for _, n := range view.Nodes {
-		o := base.BrokerOperator(cl, strconv.Itoa(int(n.ID)))
-		sources = append(sources, bundleSource{o, n.Address})
+		sources = append(sources, bundleSource{base.Tunnel(cl).At(n.ID), n.Address})
 	}
 	return sources, cl.Close, nil
 }
@@ -242,7 +241,7 @@ func collectBroker(ctx context.Context, source bundleSource, timeout time.Durati
 		Files: map[string]int{}, Errors: map[string]string{}, content: map[string][]byte{},
 	}
 	for _, f := range BundleFiles {
-		content, status, err := source.Do(ctx, http.MethodGet, f.path, "", maxBundleFile+1)
+		content, status, err := source.client.Raw(ctx, http.MethodGet, f.path, maxBundleFile+1)
 		switch {
 		case err != nil:
 			b.Errors[f.file] = err.Error()

@@ -5,23 +5,21 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
 // brokerFlags returns the flags of commands that change what one broker is to be.
 func brokerFlags(more ...cli.Flag) []cli.Flag {
-	return base.OperatorFlags(append([]cli.Flag{
+	return base.APIFlags(append([]cli.Flag{
 		&cli.BoolFlag{Name: "wait", Usage: "wait until it is done, and show how far it is"},
 		&cli.DurationFlag{Name: "timeout", Usage: "with --wait: give up after this long (the cluster goes on); 0: never"},
 		base.OutputFlag(),
@@ -39,7 +37,7 @@ func clusterDrainCommand() *cli.Command {
 			"  balsa cluster drain 3 --wait                   returns when broker 3 leads nothing\n" +
 			"  balsa cluster drain 3 --brokers broker-1:9092",
 		Flags:  brokerFlags(),
-		Action: func(c *cli.Context) error { return brokerAction(c, http.MethodPost, "drain") },
+		Action: func(c *cli.Context) error { return brokerAction(c, api.Drain) },
 	}
 }
 
@@ -49,8 +47,8 @@ func clusterUndrainCommand() *cli.Command {
 		Description: "It gets back the partitions whose preferred leader it is as soon as it is in sync.\n\n" +
 			"Examples:\n" +
 			"  balsa cluster undrain 3",
-		Flags:  base.OperatorFlags(base.OutputFlag()),
-		Action: func(c *cli.Context) error { return brokerAction(c, http.MethodDelete, "drain") },
+		Flags:  base.APIFlags(base.OutputFlag()),
+		Action: func(c *cli.Context) error { return brokerAction(c, api.Undrain) },
 	}
 }
 
@@ -68,49 +66,48 @@ func clusterDecommissionCommand() *cli.Command {
 		Flags: brokerFlags(&cli.BoolFlag{Name: "cancel", Usage: "let the broker stay"}),
 		Action: func(c *cli.Context) error {
 			if c.Bool("cancel") {
-				return brokerAction(c, http.MethodDelete, "decommission")
+				return brokerAction(c, api.CancelDecommission)
 			}
-			return brokerAction(c, http.MethodPost, "decommission")
+			return brokerAction(c, api.Decommission)
 		},
 	}
 }
 
 // brokerAction asks any broker to drain, decommission or take back the broker in the argument. With --wait it returns when that is done.
-func brokerAction(c *cli.Context, method, what string) error {
+func brokerAction(c *cli.Context, action api.BrokerAction) error {
 	args := c.Args().Slice()
 	node, err := strconv.ParseInt(args[0], 10, 32)
 	if err != nil || node < 0 {
 		return base.Usagef("%q is not the id of a broker", args[0])
 	}
-	var s cluster.BrokerState
-	err = base.WithOperator(c, func(o base.Operator) error {
-		path := fmt.Sprintf("/v1/brokers/%d", node)
-		if err := o.Call(c.Context, method, path+"/"+what, admin.BrokerHeader, &s); err != nil {
+	var s *api.BrokerState
+	err = base.WithAPI(c, func(client api.Client) error {
+		if s, err = client.Broker(c.Context, int32(node), action); err != nil {
 			return err
 		}
 		if !c.Bool("wait") {
-			return printBrokerState(c, &s)
+			return printBrokerState(c, s)
 		}
-		if err := waitForBroker(c, o, path, &s); err != nil {
+		if err := waitForBroker(c, client, s); err != nil {
 			return err
 		}
-		return checkFinalState(method, what, &s)
+		return checkFinalState(action, s)
 	})
 	if err == nil && c.Bool("wait") { // after the command's own connections are closed
-		printRemainingClients(c, &s)
+		printRemainingClients(c, s)
 	}
 	return err
 }
 
 // checkFinalState returns an error if a broker did not end in the state that was asked for. Another operator may have cancelled a decommission, and
 // the caller of this command may be about to wipe the disk.
-func checkFinalState(method, what string, s *cluster.BrokerState) error {
-	want := []string{cluster.StateActive, cluster.StateDrained} // after a cancellation
-	switch {
-	case method == http.MethodPost && what == "drain":
-		want = []string{cluster.StateDrained}
-	case method == http.MethodPost:
-		want = []string{cluster.StateDecommissioned}
+func checkFinalState(action api.BrokerAction, s *api.BrokerState) error {
+	want := []string{api.StateActive, api.StateDrained} // after a cancellation
+	switch action {
+	case api.Drain:
+		want = []string{api.StateDrained}
+	case api.Decommission:
+		want = []string{api.StateDecommissioned}
 	}
 	if slices.Contains(want, s.State) {
 		return nil
@@ -125,7 +122,7 @@ const (
 )
 
 // waitForBroker prints the state whenever it changes, and returns when nothing is left to do.
-func waitForBroker(c *cli.Context, o base.Operator, path string, s *cluster.BrokerState) error {
+func waitForBroker(c *cli.Context, client api.Client, s *api.BrokerState) error {
 	ctx := c.Context
 	if limit := c.Duration("timeout"); limit > 0 {
 		var cancel context.CancelFunc
@@ -151,16 +148,15 @@ func waitForBroker(c *cli.Context, o base.Operator, path string, s *cluster.Brok
 			return errors.Join(printBrokerState(c, s), base.Errorf(base.ExitFailed, "broker %d is still %s after %s", s.Broker, s.State, c.Duration("timeout")))
 		case <-time.After(brokerPollInterval):
 		}
-		var next cluster.BrokerState
-		if err := o.Call(ctx, http.MethodGet, path, "", &next); err == nil {
-			*s, heard = next, time.Now()
+		if next, err := client.Broker(ctx, s.Broker, api.Inspect); err == nil {
+			*s, heard = *next, time.Now()
 		} else if ctx.Err() == nil && time.Since(heard) > brokerStateTimeout {
 			return err
 		}
 	}
 }
 
-func printBrokerState(c *cli.Context, s *cluster.BrokerState) error {
+func printBrokerState(c *cli.Context, s *api.BrokerState) error {
 	return base.ShowText(c, s, func(w io.Writer) error {
 		_, err := fmt.Fprintln(w, operations.BrokerLine(s))
 		for i := 1; i < min(len(s.Waits), maxListed); i++ {
@@ -172,13 +168,13 @@ func printBrokerState(c *cli.Context, s *cluster.BrokerState) error {
 
 // printRemainingClients says how many clients are still connected to a drained broker, because stopping it will disconnect them. The drain has
 // succeeded in any case, so nothing is printed if the connections cannot be listed.
-func printRemainingClients(c *cli.Context, s *cluster.BrokerState) {
-	if base.JSONOutput(c) || s.State != cluster.StateDrained || !s.Alive {
+func printRemainingClients(c *cli.Context, s *api.BrokerState) {
+	if base.JSONOutput(c) || s.State != api.StateDrained || !s.Alive {
 		return
 	}
 	_ = withConnections(c, func(of connections) error {
 		all, err := of.list(c.Context)
-		remaining := slices.DeleteFunc(all, func(k operations.Connection) bool { return k.Broker != s.Broker })
+		remaining := slices.DeleteFunc(all, func(k api.Connection) bool { return k.Broker != s.Broker })
 		if len(remaining) > 0 {
 			fmt.Fprintf(c.App.ErrWriter, "broker %d still has %s: balsa connection list --broker %d\n",
 				s.Broker, words.Plural(len(remaining), "client connection"), s.Broker)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/words"
@@ -34,7 +35,7 @@ func HealthCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			overHTTP, err := a.HTTPOperator(c.String("http"))
+			overHTTP, err := a.HTTPClient(c.String("http"))
 			if err != nil {
 				return err
 			}
@@ -65,16 +66,16 @@ func HealthCommand() *cli.Command {
 }
 
 // askHealth asks the broker at --brokers, or over HTTP.
-func askHealth(c *cli.Context, a *base.Connector, o base.Operator, path string) (string, error) {
+func askHealth(c *cli.Context, a *base.Connector, client api.Client, path string) (string, error) {
 	if c.String("brokers") != "" && !c.IsSet("http") {
-		cl, err := a.Dial(c.Context, base.OperatorTimeout)
+		cl, err := a.Dial(c.Context, api.Timeout)
 		if err != nil {
 			return "", err
 		}
 		defer cl.Close()
-		o = base.KafkaOperator(cl)
+		client = base.Tunnel(cl)
 	}
-	return o.Health(c.Context, path)
+	return base.CheckHealth(c.Context, client, path)
 }
 
 func SegmentCommand() *cli.Command {

@@ -6,17 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -53,18 +51,18 @@ func readNodes(ctx context.Context, c *cli.Context) (nodes []operations.Node, er
 	if base.ExitCode(err) != base.ExitUnreachable {
 		return nodes, err
 	}
-	o, ok := base.FallbackOperator(ctx, c)
+	client, ok := base.FallbackAPI(ctx, c)
 	if !ok {
 		return nil, err
 	}
-	var s admin.ClusterStatus
-	if err := o.Call(ctx, http.MethodGet, "/v1/cluster?local=false", "", &s); err != nil {
+	s, err := client.Cluster(ctx)
+	if err != nil {
 		return nil, err
 	}
 	for _, b := range s.Brokers {
 		nodes = append(nodes, operations.Node{
 			ID: b.ID, Address: operations.KafkaAddress(&b), Rack: b.Rack, Up: b.Alive, Leads: b.Leads, Replicas: b.Replicas,
-			NodeInfo: kafka.NodeInfo{Version: b.Version, Drained: b.Drained, Leaving: b.Leaving, Voter: b.Voter, DiskFull: b.DiskFull},
+			NodeInfo: api.NodeInfo{Version: b.Version, Drained: b.Drained, Leaving: b.Leaving, Voter: b.Voter, DiskFull: b.DiskFull},
 		})
 	}
 	return nodes, nil

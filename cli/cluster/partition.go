@@ -4,16 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"net/http"
-	"net/url"
+	"math"
 	"strconv"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/words"
 )
@@ -35,7 +33,7 @@ func PartitionCommand() *cli.Command {
 					"  balsa partition recover orders:3\n" +
 					"  balsa partition recover orders:3 --node 2 --accept-data-loss\n" +
 					"  balsa partition recover --all",
-				Flags: base.OperatorFlags(
+				Flags: base.APIFlags(
 					&cli.BoolFlag{Name: "all", Usage: "every partition of the cluster that needs it"},
 					&cli.IntFlag{Name: "node", Value: -1, Usage: "go on from the log on this `BROKER`; -1: the one that reaches furthest"},
 					&cli.BoolFlag{Name: "accept-data-loss", Usage: "do it"},
@@ -52,7 +50,7 @@ func PartitionCommand() *cli.Command {
 					"Examples:\n" +
 					"  balsa partition rebuild orders:3 --node 2\n" +
 					"  balsa partition rebuild orders:3 --node 2 --dry-run",
-				Flags: base.OperatorFlags(
+				Flags: base.APIFlags(
 					&cli.IntFlag{Name: "node", Value: -1, Usage: "the `BROKER` with the replica"},
 					&cli.BoolFlag{Name: "dry-run", Usage: "say what would be done"},
 					base.OutputFlag(),
@@ -63,34 +61,40 @@ func PartitionCommand() *cli.Command {
 	}
 }
 
-// partitionPath is the path in the operator's API for the partition named by the argument.
-func partitionPath(c *cli.Context, what string) (string, error) {
-	args := c.Args().Slice()
-	i := strings.LastIndexByte(args[0], ':')
-	part, perr := strconv.ParseInt(args[0][i+1:], 10, 32)
-	if i <= 0 || perr != nil || part < 0 {
-		return "", base.Usagef("%q is not TOPIC:PARTITION", args[0])
+// partitionArgument parses the argument TOPIC:PARTITION.
+func partitionArgument(c *cli.Context) (topic string, partition int32, err error) {
+	arg := c.Args().First()
+	i := strings.LastIndexByte(arg, ':')
+	n, err := strconv.ParseInt(arg[i+1:], 10, 32)
+	if i <= 0 || err != nil || n < 0 {
+		return "", 0, base.Usagef("%q is not TOPIC:PARTITION", arg)
 	}
-	if err := meta.ValidateName(args[0][:i]); err != nil {
-		return "", base.Usagef("%v", err) // "." in a path is another path, perhaps that of all partitions
-	}
-	return fmt.Sprintf("/v1/%s/%s/%d", what, url.PathEscape(args[0][:i]), part), nil
+	return arg[:i], int32(n), checkTopicName(arg[:i])
 }
 
+// checkTopicName rejects a name such as ".", which would change the URL path, possibly to that of all partitions.
+func checkTopicName(topic string) error {
+	if err := meta.ValidateName(topic); err != nil {
+		return base.Usagef("%v", err)
+	}
+	return nil
+}
+
+// nodeFlag returns --node. It clamps the value, so that a huge number cannot wrap around to the ID of a real broker.
+func nodeFlag(c *cli.Context) int32 { return int32(min(max(c.Int("node"), -1), math.MaxInt32)) }
+
 func rebuildReplica(c *cli.Context) error {
-	at, err := partitionPath(c, "rebuild")
+	topic, partition, err := partitionArgument(c)
 	if err != nil {
 		return err
 	}
 	if c.Int("node") < 0 {
 		return base.Usagef("--node BROKER is missing: which replica is to be rebuilt?")
 	}
-	method, header := http.MethodPost, admin.RebuildHeader
-	if c.Bool("dry-run") {
-		method, header = http.MethodGet, ""
-	}
-	var b cluster.Rebuild
-	if err := base.CallOperator(c, method, at+"/"+strconv.Itoa(c.Int("node")), header, &b); err != nil {
+	b, err := base.CallAPI(c, func(client api.Client) (*api.Rebuild, error) {
+		return client.RebuildReplica(c.Context, topic, partition, nodeFlag(c), !c.Bool("dry-run"))
+	})
+	if err != nil {
 		return err
 	}
 	if base.JSONOutput(c) {
@@ -125,15 +129,14 @@ func recoverPartition(c *cli.Context) error {
 	if c.Bool("all") || !strings.Contains(c.Args().First(), ":") {
 		return recoverPartitions(c)
 	}
-	at, err := partitionPath(c, "recovery")
+	topic, partition, err := partitionArgument(c)
 	if err != nil {
 		return err
 	}
-	if n := c.Int("node"); n >= 0 {
-		at += "?node=" + strconv.Itoa(n)
-	}
-	plan := &cluster.RecoveryPlan{}
-	if err := callRecovery(c, at, plan); err != nil {
+	plan, err := base.CallAPI(c, func(client api.Client) (*api.RecoveryPlan, error) {
+		return client.RecoverPartition(c.Context, topic, partition, nodeFlag(c), c.Bool("accept-data-loss"))
+	})
+	if err != nil {
 		return err
 	}
 	err = base.ShowText(c, plan, func(io.Writer) error { return printPlan(c, plan) })
@@ -143,32 +146,22 @@ func recoverPartition(c *cli.Context) error {
 	return err
 }
 
-// callRecovery asks for the plan of a recovery, or with --accept-data-loss has it carried out.
-func callRecovery(c *cli.Context, path string, out any) error {
-	if c.Bool("accept-data-loss") {
-		return base.CallOperator(c, http.MethodPost, path, admin.AcceptHeader, out)
-	}
-	return base.CallOperator(c, http.MethodGet, path, "", out)
-}
-
 // recoverPartitions is recoverPartition for a topic, or for all of them.
 func recoverPartitions(c *cli.Context) error {
-	topic := c.Args().Slice()
+	topic := c.Args().First()
 	if c.Int("node") >= 0 {
 		return base.Usagef("--node is for one partition: TOPIC:PARTITION")
 	}
-	at := "/v1/recovery"
-	if len(topic) > 0 {
-		if err := meta.ValidateName(topic[0]); err != nil {
-			return base.Usagef("%v", err) // as in partitionPath
-		}
-		at += "/" + url.PathEscape(topic[0])
-	}
-	var plans []*cluster.RecoveryPlan
-	if err := callRecovery(c, at, &plans); err != nil {
+	if err := checkTopicName(topic); err != nil && topic != "" {
 		return err
 	}
-	err := base.ShowText(c, plans, func(io.Writer) error { return printPlans(c, plans) })
+	plans, err := base.CallAPI(c, func(client api.Client) ([]*api.RecoveryPlan, error) {
+		return client.RecoverTopic(c.Context, topic, c.Bool("accept-data-loss"))
+	})
+	if err != nil {
+		return err
+	}
+	err = base.ShowText(c, plans, func(io.Writer) error { return printPlans(c, plans) })
 	refused := 0
 	for _, p := range plans {
 		if p.Refused != "" {
@@ -185,7 +178,7 @@ func recoverPartitions(c *cli.Context) error {
 	return err
 }
 
-func printPlans(c *cli.Context, plans []*cluster.RecoveryPlan) error {
+func printPlans(c *cli.Context, plans []*api.RecoveryPlan) error {
 	w := c.App.Writer
 	if len(plans) == 0 {
 		fmt.Fprintln(w, "No partition needs it: each is led, or has replicas that can elect a leader.")
@@ -221,7 +214,7 @@ func printPlans(c *cli.Context, plans []*cluster.RecoveryPlan) error {
 	return nil
 }
 
-func printPlan(c *cli.Context, p *cluster.RecoveryPlan) error {
+func printPlan(c *cli.Context, p *api.RecoveryPlan) error {
 	w := c.App.Writer
 	var rows [][]string
 	for _, r := range p.Replicas {

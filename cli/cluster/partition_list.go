@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strconv"
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
@@ -149,18 +147,18 @@ func damagedFlag() cli.Flag {
 
 // readDamaged asks the broker at --http, or any, for the replicas that do not work.
 func readDamaged(ctx context.Context, c *cli.Context, adm operations.Client) ([]operations.DamagedReplica, error) {
-	o := base.KafkaOperator(adm.Kafka)
+	o := base.Tunnel(adm.Kafka)
 	if address := c.String("http"); address != "" {
 		a, err := base.ConnectorOf(c)
 		if err != nil {
 			return nil, err
 		}
-		if o, err = a.HTTPOperator(address); err != nil {
+		if o, err = a.HTTPClient(address); err != nil {
 			return nil, err
 		}
 	}
-	s := &admin.ClusterStatus{}
-	if err := o.Call(ctx, http.MethodGet, "/v1/cluster?local=false", "", s); err != nil {
+	s, err := o.Cluster(ctx)
+	if err != nil {
 		return nil, err
 	}
 	return operations.DamagedReplicas(s), nil

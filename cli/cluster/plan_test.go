@@ -8,9 +8,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -18,7 +18,7 @@ import (
 // are on their way to, and the file is one that partition reassign reads.
 func TestPlanOfView(t *testing.T) {
 	node := func(id int32, up, drained, leaving bool) operations.Node {
-		return operations.Node{ID: id, Up: up, NodeInfo: kafka.NodeInfo{Drained: drained, Leaving: leaving}}
+		return operations.Node{ID: id, Up: up, NodeInfo: api.NodeInfo{Drained: drained, Leaving: leaving}}
 	}
 	v := &operations.View{
 		Nodes: []operations.Node{node(1, true, false, false), node(2, true, false, false), node(3, true, true, false), node(4, true, false, true), node(5, false, false, false)},

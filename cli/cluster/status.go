@@ -7,13 +7,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"strconv"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
@@ -132,10 +131,10 @@ func readStatus(ctx context.Context, c *cli.Context) (*operations.Status, error)
 		return err
 	})
 	if base.ExitCode(err) == base.ExitUnreachable {
-		if o, ok := base.FallbackOperator(ctx, c); ok {
-			var s admin.ClusterStatus
-			if err = o.Call(ctx, http.MethodGet, "/v1/cluster?local=false", "", &s); err == nil {
-				r = operations.StatusOf(&s)
+		if client, ok := base.FallbackAPI(ctx, c); ok {
+			var s *api.ClusterStatus
+			if s, err = client.Cluster(ctx); err == nil {
+				r = operations.StatusOf(s)
 			}
 		}
 	}
@@ -179,7 +178,7 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 	if q := r.Queues; q != nil {
 		fmt.Fprintf(w, "queues %d  ready messages %d  delayed %d  held %d  consumers %d\n", q.Queues, q.Ready, q.Delayed, q.Held, q.Consumers)
 	}
-	if a := r.Access; a != nil && (a.Authorizer != admin.AuthorizerOff || a.Users > 0 || a.ACLs > 0) {
+	if a := r.Access; a != nil && (a.Authorizer != api.AuthorizerOff || a.Users > 0 || a.ACLs > 0) {
 		fmt.Fprintf(w, "users %d  ACLs %d  authorizer %s\n", a.Users, a.ACLs, a.Authorizer)
 	}
 	if err := printUnhealthy(c, r); err != nil {

@@ -8,9 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/admin"
-	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/kafka"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -19,8 +17,8 @@ func TestPrintNodes(t *testing.T) {
 	size := int64(2048)
 	var out bytes.Buffer
 	err := printNodes(&out, []operations.Node{
-		{ID: 1, Address: "a:9092", Rack: "r1", Up: true, NodeInfo: kafka.NodeInfo{Version: "1.2", Drained: true}, Leads: 3, Replicas: 4, Bytes: &size},
-		{ID: 2, Address: "b:9092", NodeInfo: kafka.NodeInfo{Down: now.Add(-90 * time.Second)}},
+		{ID: 1, Address: "a:9092", Rack: "r1", Up: true, NodeInfo: api.NodeInfo{Version: "1.2", Drained: true}, Leads: 3, Replicas: 4, Bytes: &size},
+		{ID: 2, Address: "b:9092", NodeInfo: api.NodeInfo{Down: now.Add(-90 * time.Second)}},
 	}, now)
 	want := "BROKER ADDRESS RACK VERSION STATE LEADS REPLICAS BYTES FREE 1 a:9092 r1 1.2 up, drained 3 4 2.0 KiB - 2 b:9092 - - down, for 1m30s 0 0 - -"
 	if got := strings.Join(strings.Fields(out.String()), " "); err != nil || got != want {
@@ -29,7 +27,7 @@ func TestPrintNodes(t *testing.T) {
 }
 
 func TestDamagedReplicasAreListed(t *testing.T) {
-	got := operations.DamagedReplicas(&admin.ClusterStatus{Brokers: []admin.BrokerStatus{{ID: 2, Damaged: []cluster.ReplicaFailure{
+	got := operations.DamagedReplicas(&api.ClusterStatus{Brokers: []api.BrokerStatus{{ID: 2, Damaged: []api.ReplicaFailure{
 		{Topic: "orders", Partition: 3, Replica: 9, Damaged: true, Reason: "a bad frame", Waits: "no leader"},
 	}}}})
 	if len(got) != 1 || got[0] != (operations.DamagedReplica{Broker: 2, Topic: "orders", Partition: 3, Replica: 9, Damaged: true, NeedsRecovery: false, Reason: "a bad frame", Waits: "no leader"}) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -109,8 +108,7 @@ func (m *loadMeter) sample(ctx context.Context) (*ClusterLoad, error) {
 			ctx, cancel := context.WithTimeout(ctx, operations.ControllerWait)
 			defer cancel()
 			t := &server.Traffic{}
-			o := base.BrokerOperator(m.adm.Kafka, strconv.Itoa(int(b.ID)))
-			err := o.Call(ctx, http.MethodGet, "/v1/traffic", "", t)
+			err := base.Tunnel(m.adm.Kafka).At(b.ID).Get(ctx, "/v1/traffic", t)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {

@@ -16,7 +16,7 @@ import (
 
 // managementFlags are those of a command that uses the management API, before the command's own.
 func managementFlags(own ...cli.Flag) []cli.Flag {
-	return base.OperatorFlags(append(own, base.VHostFlag())...)
+	return base.APIFlags(append(own, base.VHostFlag())...)
 }
 
 func argumentFlag(usage string) cli.Flag {

@@ -11,10 +11,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/amqp/client"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/message"
 )
@@ -58,7 +58,7 @@ func queueDeclareCommand() *cli.Command {
 			}
 			return eachNamed(c, func(name string) (string, error) {
 				body := map[string]any{"durable": !c.Bool("transient"), "auto_delete": c.Bool("auto-delete"), "arguments": arguments}
-				return declareStatus(base.Manage(c, http.MethodPut, operations.APIPath("queues", c.String("vhost"), name), body, nil))
+				return declareStatus(base.Manage(c, http.MethodPut, api.Path("queues", c.String("vhost"), name), body, nil))
 			})
 		},
 	}
@@ -126,7 +126,7 @@ func queuePeekCommand() *cli.Command {
 				Properties []byte `json:"properties"`
 				Body       []byte `json:"body"`
 			}
-			path := operations.APIPath("queues", c.String("vhost"), args[0], "peek") + "?count=" + strconv.Itoa(c.Int("count"))
+			path := api.Path("queues", c.String("vhost"), args[0], "peek") + "?count=" + strconv.Itoa(c.Int("count"))
 			if _, err := base.Manage(c, http.MethodGet, path, nil, &messages); err != nil {
 				return base.ReplaceNotFound(err, base.NoQueue(c, args[0]))
 			}
@@ -169,7 +169,7 @@ func queueCancelCommand() *cli.Command {
 			var answer struct {
 				Cancelled int64 `json:"cancelled"`
 			}
-			if _, err := base.Manage(c, http.MethodDelete, operations.APIPath("queues", c.String("vhost"), args[0], "delayed")+"?"+query.Encode(), nil, &answer); err != nil {
+			if _, err := base.Manage(c, http.MethodDelete, api.Path("queues", c.String("vhost"), args[0], "delayed")+"?"+query.Encode(), nil, &answer); err != nil {
 				return base.ReplaceNotFound(err, base.NoQueue(c, args[0]))
 			}
 			if answer.Cancelled == 0 {

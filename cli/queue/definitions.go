@@ -15,9 +15,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/admin/management"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/text"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 func DefinitionsCommand() *cli.Command {
@@ -29,9 +29,9 @@ func DefinitionsCommand() *cli.Command {
 
 func definitionsPath(vhost string) string {
 	if vhost != "" {
-		return operations.APIPath("definitions", vhost)
+		return api.Path("definitions", vhost)
 	}
-	return operations.APIPath("definitions")
+	return api.Path("definitions")
 }
 
 func definitionsExportCommand() *cli.Command {
@@ -40,7 +40,7 @@ func definitionsExportCommand() *cli.Command {
 		Description: "Messages are not part of it, and exclusive queues are not, because they belong to a connection.\n" +
 			"Users are exported with their permissions, but without their passwords.\n\n" +
 			"Examples:\n  balsa definitions export > definitions.json\n  balsa definitions export --vhost app",
-		Flags: base.OperatorFlags(&cli.StringFlag{Name: "vhost", Aliases: []string{"V"}, DefaultText: "all", Usage: "only this virtual host `VHOST`"}),
+		Flags: base.APIFlags(&cli.StringFlag{Name: "vhost", Aliases: []string{"V"}, DefaultText: "all", Usage: "only this virtual host `VHOST`"}),
 		Action: func(c *cli.Context) error {
 			var all json.RawMessage
 			if _, err := base.Manage(c, http.MethodGet, definitionsPath(c.String("vhost")), nil, &all); err != nil {
@@ -59,7 +59,7 @@ func definitionsImportCommand() *cli.Command {
 			"imported is named, the others are imported all the same, and the exit code is 1.\n" +
 			"Users keep their RabbitMQ passwords for the mechanism PLAIN, and their permissions become ACLs.\n\n" +
 			"Examples:\n  balsa definitions import definitions.json\n  balsa definitions import app.json --vhost app",
-		Flags: base.OperatorFlags(&cli.StringFlag{
+		Flags: base.APIFlags(&cli.StringFlag{
 			Name: "vhost", Aliases: []string{"V"}, Usage: "the virtual host `VHOST` of entries that name none",
 			DefaultText: "the one that the file was exported from, or /",
 		}, base.OutputFlag()),
@@ -107,8 +107,8 @@ const (
 
 // definitionsImport sends a file of definitions in pieces, and collects what became of each entry.
 type definitionsImport struct {
-	operator base.Operator
-	vhost    string // of the entries that name none; empty: the default one
+	client api.Client
+	vhost  string // of the entries that name none; empty: the default one
 
 	Taken map[string]int `json:"taken"` // entries by list
 	management.ImportReport
@@ -119,8 +119,8 @@ func importDefinitions(c *cli.Context, parts map[string]json.RawMessage) error {
 		vhost: c.String("vhost"), Taken: map[string]int{},
 		ImportReport: management.ImportReport{NotTaken: []string{}, Skipped: []string{}, Notes: []string{}},
 	}
-	err := base.WithOperator(c, func(o base.Operator) error {
-		i.operator = o
+	err := base.WithAPI(c, func(o api.Client) error {
+		i.client = o
 		return i.run(c.Context, parts)
 	})
 	if err != nil {
@@ -160,7 +160,7 @@ func (i *definitionsImport) run(ctx context.Context, parts map[string]json.RawMe
 	var original string
 	_ = json.Unmarshal(parts["original_vhost_name"], &original) // only the export of one virtual host has it
 	if i.vhost == "" && original != "" {
-		if _, err := i.operator.Manage(ctx, http.MethodPut, operations.APIPath("vhosts", original), nil, nil); err != nil {
+		if _, err := i.client.Do(ctx, http.MethodPut, api.Path("vhosts", original), nil, nil); err != nil {
 			return err
 		}
 		i.vhost = original
@@ -236,9 +236,9 @@ const ignoredByOlderBroker = -1
 func (i *definitionsImport) send(ctx context.Context, name string, first int, value any) (left int, err error) {
 	var report management.ImportReport
 	path := fmt.Sprintf("%s?report=true&first-index=%d", definitionsPath(i.vhost), first)
-	status, err := i.operator.Manage(ctx, http.MethodPost, path, map[string]any{name: value}, &report)
+	status, err := i.client.Do(ctx, http.MethodPost, path, map[string]any{name: value}, &report)
 	// An older broker sends no report. It answers with 204, or with an error that lists the entries.
-	if r, refused := errors.AsType[*base.Refusal](err); refused && len(r.NotTaken) > 0 {
+	if r, refused := errors.AsType[*api.Error](err); refused && len(r.NotTaken) > 0 {
 		report.NotTaken, err = r.NotTaken, nil
 	}
 	if status == http.StatusNoContent && slices.Contains([]string{"users", "permissions", "topic_permissions"}, name) {

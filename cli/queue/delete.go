@@ -9,9 +9,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 func queueDeleteCommand() *cli.Command {
@@ -81,14 +81,14 @@ func queuePurgeCommand() *cli.Command {
 }
 
 func readQueue(c *cli.Context, name string) (q base.QueueRow, err error) {
-	_, err = base.Manage(c, http.MethodGet, operations.APIPath("queues", c.String("vhost"), name), nil, &q)
+	_, err = base.Manage(c, http.MethodGet, api.Path("queues", c.String("vhost"), name), nil, &q)
 	return q, base.ReplaceNotFound(err, base.NoQueue(c, name))
 }
 
 // removeMessages deletes a queue or its contents. The count is missing for a stream, and if the broker has an older version.
 func removeMessages(c *cli.Context, name, below string, query url.Values) (n base.Contents, err error) {
 	query.Set("count", "true")
-	_, err = base.Manage(c, http.MethodDelete, operations.APIPath("queues", c.String("vhost"), name)+below+"?"+query.Encode(), nil, &n)
+	_, err = base.Manage(c, http.MethodDelete, api.Path("queues", c.String("vhost"), name)+below+"?"+query.Encode(), nil, &n)
 	if base.ExitCode(err) == base.ExitNotFound {
 		err = base.Errorf(base.ExitNotFound, "%s", base.NoQueue(c, name))
 	}

@@ -9,10 +9,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 func ExchangeCommand() *cli.Command {
@@ -42,7 +42,7 @@ func exchangeListCommand() *cli.Command {
 				Internal   bool           `json:"internal"`
 				Arguments  map[string]any `json:"arguments"`
 			}
-			if _, err := base.Manage(c, http.MethodGet, operations.APIPath("exchanges", c.String("vhost")), nil, &all); err != nil {
+			if _, err := base.Manage(c, http.MethodGet, api.Path("exchanges", c.String("vhost")), nil, &all); err != nil {
 				return base.ReplaceNotFound(err, fmt.Sprintf("there is no virtual host %s; balsa vhost list shows those that exist", c.String("vhost")))
 			}
 			var rows [][]string
@@ -57,7 +57,7 @@ func exchangeListCommand() *cli.Command {
 
 func listBindings(c *cli.Context, exchange string) error {
 	all := []bindingRow{}
-	if _, err := base.Manage(c, http.MethodGet, operations.APIPath("exchanges", c.String("vhost"), exchange, "bindings", "source"), nil, &all); err != nil {
+	if _, err := base.Manage(c, http.MethodGet, api.Path("exchanges", c.String("vhost"), exchange, "bindings", "source"), nil, &all); err != nil {
 		return base.ReplaceNotFound(err, noExchange(c, exchange))
 	}
 	var rows [][]string
@@ -88,7 +88,7 @@ func exchangeDeclareCommand() *cli.Command {
 				return err
 			}
 			return eachNamed(c, func(name string) (string, error) {
-				return declareStatus(base.Manage(c, http.MethodPut, operations.APIPath("exchanges", c.String("vhost"), name), map[string]any{
+				return declareStatus(base.Manage(c, http.MethodPut, api.Path("exchanges", c.String("vhost"), name), map[string]any{
 					"type": c.String("type"), "durable": true, "auto_delete": c.Bool("auto-delete"), "internal": c.Bool("internal"), "arguments": arguments,
 				}, nil))
 			})
@@ -108,7 +108,7 @@ func exchangeDeleteCommand() *cli.Command {
 			look := func(name string) (base.Contents, error) { return exchangeContents(c, name) }
 			return removal{noun: "exchange", done: "deleted", inspect: look, remove: func(name string) (base.Contents, error) {
 				n, _ := look(name) // the deletion reports what is wrong
-				path := operations.APIPath("exchanges", c.String("vhost"), name) + "?if-unused=" + strconv.FormatBool(c.Bool("if-unused"))
+				path := api.Path("exchanges", c.String("vhost"), name) + "?if-unused=" + strconv.FormatBool(c.Bool("if-unused"))
 				_, err := base.Manage(c, http.MethodDelete, path, nil, nil)
 				return n, base.ReplaceNotFound(err, noExchange(c, name))
 			}}.run(c)
@@ -119,7 +119,7 @@ func exchangeDeleteCommand() *cli.Command {
 // exchangeContents counts the bindings from and to an exchange.
 func exchangeContents(c *cli.Context, name string) (base.Contents, error) {
 	var from, to []bindingRow
-	path := operations.APIPath("exchanges", c.String("vhost"), name, "bindings")
+	path := api.Path("exchanges", c.String("vhost"), name, "bindings")
 	_, err := base.Manage(c, http.MethodGet, path+"/source", nil, &from)
 	if err == nil {
 		_, err = base.Manage(c, http.MethodGet, path+"/destination", nil, &to)
@@ -149,7 +149,7 @@ func bindingsPath(c *cli.Context, source, target string) string {
 	if c.Bool("to-exchange") {
 		kind = "e"
 	}
-	return operations.APIPath("bindings", c.String("vhost"), "e", source, kind, target)
+	return api.Path("bindings", c.String("vhost"), "e", source, kind, target)
 }
 
 func noBindingEnds(c *cli.Context, source, target string) string {
@@ -201,7 +201,7 @@ func exchangeUnbindCommand() *cli.Command {
 				if b.Key != c.String("key") || argumentsText(b.Arguments) != argumentsText(wanted) {
 					continue
 				}
-				if _, err := base.Manage(c, http.MethodDelete, path+operations.APIPath(b.Properties)[len("/api"):], nil, nil); err != nil {
+				if _, err := base.Manage(c, http.MethodDelete, path+api.Path(b.Properties)[len("/api"):], nil, nil); err != nil {
 					return err
 				}
 				return base.Show(c, map[string]string{"exchange": args[0], "target": args[1], "status": "unbound"}, nil, [][]string{{args[1] + ": unbound from " + args[0]}})

@@ -13,10 +13,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
-	"github.com/balsa-broker/balsa/queue"
 )
 
 // searchFlags choose messages for queue find and queue trace.
@@ -65,8 +65,8 @@ type foundRow struct {
 		MessageID string         `json:"message_id"`
 		Headers   map[string]any `json:"headers"`
 	} `json:"properties"`
-	Events   []queue.Event `json:"events"`
-	Complete bool          `json:"complete"`
+	Events   []api.TraceEvent `json:"events"`
+	Complete bool             `json:"complete"`
 }
 
 // shownBytes is how much of a key, an ID or a body a table shows.
@@ -106,7 +106,7 @@ func searchQueue(c *cli.Context, route string, atOnce int, text func(io.Writer, 
 		return err
 	}
 	all, read := []json.RawMessage{}, 0
-	err = base.WithOperator(c, func(o base.Operator) error {
+	err = base.WithAPI(c, func(client api.Client) error {
 		for {
 			var answer struct {
 				Messages []json.RawMessage `json:"messages"`
@@ -114,7 +114,7 @@ func searchQueue(c *cli.Context, route string, atOnce int, text func(io.Writer, 
 				Cursor   string            `json:"cursor"`
 			}
 			query.Set("count", strconv.Itoa(min(c.Int("count")-len(all), atOnce)))
-			if _, err := o.Manage(c.Context, http.MethodGet, operations.APIPath("queues", c.String("vhost"), args[0], route)+"?"+query.Encode(), nil, &answer); err != nil {
+			if _, err := client.Do(c.Context, http.MethodGet, api.Path("queues", c.String("vhost"), args[0], route)+"?"+query.Encode(), nil, &answer); err != nil {
 				return base.ReplaceNotFound(err, base.NoQueue(c, args[0]))
 			}
 			all, read = append(all, answer.Messages...), read+answer.Read

@@ -12,10 +12,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 func PolicyCommand() *cli.Command {
@@ -51,7 +51,7 @@ func policyListCommand() *cli.Command {
 				Queues []string `json:"queues"`
 			}
 			all := []listed{}
-			if _, err := base.Manage(c, http.MethodGet, operations.APIPath("policies", c.String("vhost")), nil, &all); err != nil {
+			if _, err := base.Manage(c, http.MethodGet, api.Path("policies", c.String("vhost")), nil, &all); err != nil {
 				return base.ReplaceNotFound(err, noVHost(c))
 			}
 			queues, err := queuesOfVHost(c, c.String("vhost"))
@@ -71,7 +71,7 @@ func policyListCommand() *cli.Command {
 }
 
 func queuesOfVHost(c *cli.Context, vhost string) (all []base.QueueRow, err error) {
-	_, err = base.Manage(c, http.MethodGet, operations.APIPath("queues", vhost), nil, &all)
+	_, err = base.Manage(c, http.MethodGet, api.Path("queues", vhost), nil, &all)
 	return all, base.ReplaceNotFound(err, "there is no virtual host "+vhost+"; balsa vhost list shows those that exist")
 }
 
@@ -179,7 +179,7 @@ func decodeExactly(text string, into any) bool {
 }
 
 func putPolicy(c *cli.Context, p *policyRow) (status string, applied []string, err error) {
-	code, err := base.Manage(c, http.MethodPut, operations.APIPath("policies", p.VHost, p.Name), p, nil)
+	code, err := base.Manage(c, http.MethodPut, api.Path("policies", p.VHost, p.Name), p, nil)
 	if err != nil {
 		return "", nil, base.ReplaceNotFound(err, noVHost(c))
 	}
@@ -204,7 +204,7 @@ func previewPolicy(c *cli.Context, p *policyRow) ([]string, error) {
 		return nil, err
 	}
 	var others []policyRow
-	if _, err := base.Manage(c, http.MethodGet, operations.APIPath("policies", p.VHost), nil, &others); err != nil {
+	if _, err := base.Manage(c, http.MethodGet, api.Path("policies", p.VHost), nil, &others); err != nil {
 		return nil, base.ReplaceNotFound(err, noVHost(c))
 	}
 	queues, err := queuesOfVHost(c, p.VHost)
@@ -252,7 +252,7 @@ func policyDeleteCommand() *cli.Command {
 		Action: func(c *cli.Context) error {
 			request := func(method string) func(string) (base.Contents, error) {
 				return func(name string) (base.Contents, error) {
-					_, err := base.Manage(c, method, operations.APIPath("policies", c.String("vhost"), name), nil, nil)
+					_, err := base.Manage(c, method, api.Path("policies", c.String("vhost"), name), nil, nil)
 					if base.ExitCode(err) == base.ExitNotFound {
 						err = base.Errorf(base.ExitNotFound, "there is no policy %s in virtual host %s; balsa policy list shows those that exist", name, c.String("vhost"))
 					}

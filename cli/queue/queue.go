@@ -12,8 +12,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 func Command() *cli.Command {
@@ -40,7 +40,7 @@ func queueListCommand() *cli.Command {
 		Flags: managementFlags(&cli.BoolFlag{Name: "streams", Usage: "also streams and topics"}, base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			var all []base.QueueRow
-			if _, err := base.Manage(c, http.MethodGet, operations.APIPath("queues", c.String("vhost")), nil, &all); err != nil {
+			if _, err := base.Manage(c, http.MethodGet, api.Path("queues", c.String("vhost")), nil, &all); err != nil {
 				return base.ReplaceNotFound(err, fmt.Sprintf("there is no virtual host %s; balsa vhost list shows those that exist", c.String("vhost")))
 			}
 			queues, rows := []base.QueueRow{}, [][]string{}
@@ -79,10 +79,10 @@ func queueDescribeCommand() *cli.Command {
 			var all []description
 			for _, name := range c.Args().Slice() {
 				d := description{}
-				if _, err := base.Manage(c, http.MethodGet, operations.APIPath("queues", c.String("vhost"), name), nil, &d.QueueRow); err != nil {
+				if _, err := base.Manage(c, http.MethodGet, api.Path("queues", c.String("vhost"), name), nil, &d.QueueRow); err != nil {
 					return base.ReplaceNotFound(err, base.NoQueue(c, name))
 				}
-				if _, err := base.Manage(c, http.MethodGet, operations.APIPath("queues", c.String("vhost"), name, "bindings"), nil, &d.Bindings); err != nil {
+				if _, err := base.Manage(c, http.MethodGet, api.Path("queues", c.String("vhost"), name, "bindings"), nil, &d.Bindings); err != nil {
 					return err
 				}
 				all = append(all, d)

@@ -8,10 +8,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
-	"github.com/balsa-broker/balsa/queue"
 )
 
 func queueRedriveCommand() *cli.Command {
@@ -58,13 +58,13 @@ func redrive(c *cli.Context) error {
 	if c.IsSet("message-id") {
 		request["message_ids"] = c.StringSlice("message-id")
 	}
-	all := queue.Redriven{}
-	err := base.WithOperator(c, func(o base.Operator) (err error) {
-		all, err = operations.Redrive(c.Int64("count"), request, func(moved int64, answer *queue.Redriven) error {
+	all := api.RedriveResult{}
+	err := base.WithAPI(c, func(client api.Client) (err error) {
+		all, err = operations.Redrive(c.Int64("count"), request, func(moved int64, answer *api.RedriveResult) error {
 			if request["cursor"] != nil {
 				fmt.Fprintf(c.App.ErrWriter, "%s so far\n", words.Plural(int(moved), "message"))
 			}
-			_, err := o.Manage(c.Context, http.MethodPost, operations.APIPath("queues", c.String("vhost"), args[0], "redrive"), request, answer)
+			_, err := client.Do(c.Context, http.MethodPost, api.Path("queues", c.String("vhost"), args[0], "redrive"), request, answer)
 			return base.ReplaceNotFound(err, base.NoQueue(c, args[0]))
 		})
 		return err
@@ -85,7 +85,7 @@ func redrive(c *cli.Context) error {
 	return errors.Join(err, shown)
 }
 
-func printRedriven(w io.Writer, r *queue.Redriven, dry bool) {
+func printRedriven(w io.Writer, r *api.RedriveResult, dry bool) {
 	moved := "moved"
 	if dry {
 		moved = "would be moved"

@@ -7,8 +7,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 func VHostCommand() *cli.Command {
@@ -22,14 +22,14 @@ func vhostListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list virtual hosts",
 		Description: "Examples:\n  balsa vhost list",
-		Flags:       base.OperatorFlags(base.OutputFlag()),
+		Flags:       base.APIFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			var all []struct {
 				Name  string `json:"name"`
 				Ready int64  `json:"messages_ready"`
 				Held  int64  `json:"messages_unacknowledged"`
 			}
-			if _, err := base.Manage(c, http.MethodGet, operations.APIPath("vhosts"), nil, &all); err != nil {
+			if _, err := base.Manage(c, http.MethodGet, api.Path("vhosts"), nil, &all); err != nil {
 				return err
 			}
 			var rows [][]string
@@ -45,10 +45,10 @@ func vhostCreateCommand() *cli.Command {
 	return &cli.Command{
 		Name: "create", Usage: "make virtual hosts", ArgsUsage: "VHOST...",
 		Description: "Clients name it behind the address: amqp://host/app.\n\nExamples:\n  balsa vhost create app",
-		Flags:       base.OperatorFlags(base.OutputFlag()),
+		Flags:       base.APIFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			return eachNamed(c, func(name string) (string, error) {
-				done, err := declareStatus(base.Manage(c, http.MethodPut, operations.APIPath("vhosts", name), nil, nil))
+				done, err := declareStatus(base.Manage(c, http.MethodPut, api.Path("vhosts", name), nil, nil))
 				if done == "declared" {
 					done = "created"
 				}
@@ -63,12 +63,12 @@ func vhostDeleteCommand() *cli.Command {
 		Name: "delete", Aliases: []string{"rm"}, Usage: "delete virtual hosts with all their queues and exchanges", ArgsUsage: "VHOST...",
 		Description: "It shows what would be deleted and asks first. In a script it needs --yes.\n\n" +
 			"Examples:\n  balsa vhost delete app --dry-run\n  balsa vhost delete app --yes",
-		Flags: base.OperatorFlags(base.RemovalFlags(&cli.BoolFlag{Name: "if-exists", Usage: "a virtual host that is not there is not an error"})...),
+		Flags: base.APIFlags(base.RemovalFlags(&cli.BoolFlag{Name: "if-exists", Usage: "a virtual host that is not there is not an error"})...),
 		Action: func(c *cli.Context) error {
 			look := func(name string) (base.Contents, error) { return vhostContents(c, name) }
 			return removal{noun: "virtual host", done: "deleted", alwaysConfirm: true, inspect: look, remove: func(name string) (base.Contents, error) {
 				n, _ := look(name) // the deletion reports what is wrong
-				_, err := base.Manage(c, http.MethodDelete, operations.APIPath("vhosts", name), nil, nil)
+				_, err := base.Manage(c, http.MethodDelete, api.Path("vhosts", name), nil, nil)
 				return n, base.ReplaceNotFound(err, "there is no virtual host "+name)
 			}}.run(c)
 		},
@@ -82,7 +82,7 @@ func vhostContents(c *cli.Context, name string) (base.Contents, error) {
 		return base.Contents{}, err
 	}
 	var exchanges []struct{ Name string }
-	if _, err := base.Manage(c, http.MethodGet, operations.APIPath("exchanges", name)+"?columns=name", nil, &exchanges); err != nil {
+	if _, err := base.Manage(c, http.MethodGet, api.Path("exchanges", name)+"?columns=name", nil, &exchanges); err != nil {
 		return base.Contents{}, err
 	}
 	n := base.Contents{Queues: base.CountOf(queues), Exchanges: new(int64), Messages: new(int64)}

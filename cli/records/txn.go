@@ -37,7 +37,7 @@ func txnListCommand() *cli.Command {
 			base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
-			return base.WithKadm(c, func(ctx context.Context, adm *kadm.Client) error {
+			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				listed, err := adm.ListTransactions(ctx, nil, c.StringSlice("state"))
 				type row struct {
 					ID          string `json:"transactional_id"`
@@ -77,7 +77,7 @@ func txnDescribeCommand() *cli.Command {
 		Flags: base.ClientFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			ids := c.Args().Slice()
-			return base.WithKadm(c, func(ctx context.Context, adm *kadm.Client) error {
+			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				described, err := adm.DescribeTransactions(ctx, ids...)
 				if err != nil && len(described) == 0 {
 					return err

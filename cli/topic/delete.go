@@ -165,7 +165,7 @@ func queueMessages(ctx context.Context, adm operations.Client, queues map[string
 		return nil
 	}
 	var all []base.QueueRow
-	_ = adm.Get(ctx, "/api/queues?columns=topic,messages_ready,messages_delayed,messages_unacknowledged", &all) // the counts are optional
+	_ = adm.API().Get(ctx, "/api/queues?columns=topic,messages_ready,messages_delayed,messages_unacknowledged", &all) // the counts are optional
 	counts := map[string]*int64{}
 	for _, q := range all {
 		counts[q.Topic] = new(q.Waiting() + base.OrZero(q.Held))

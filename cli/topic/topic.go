@@ -191,7 +191,7 @@ func topicAlter(c *cli.Context) error {
 	if topics, err = selectTopics(c, topics, "would be altered"); err != nil || len(topics) == 0 {
 		return err
 	}
-	return base.WithKadm(c, func(ctx context.Context, adm *kadm.Client) error {
+	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		alter, grow, status := adm.AlterTopicConfigs, adm.UpdatePartitions, "altered"
 		if c.Bool("dry-run") {
 			alter, grow, status = adm.ValidateAlterTopicConfigs, adm.ValidateUpdatePartitions, "would be altered"
