@@ -16,6 +16,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/certs"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // signer signs certificates of tests.
@@ -28,9 +29,7 @@ type signer struct {
 func testAuthority(t *testing.T, name string) *signer {
 	t.Helper()
 	ca, err := certs.NewAuthority(name, time.Now().Add(-24*time.Hour), time.Now().Add(24*time.Hour))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	certificate, _ := ca.PEM()
 	return &signer{t, writeFile(t, string(certificate)), ca}
 }
@@ -48,9 +47,7 @@ func (a *signer) sign(host string, end time.Time) string {
 func serverTLS(t *testing.T, pair string) *tls.Config {
 	t.Helper()
 	c, err := tls.LoadX509KeyPair(pair, pair)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	return &tls.Config{Certificates: []tls.Certificate{c}}
 }
 
@@ -58,9 +55,7 @@ func serverTLS(t *testing.T, pair string) *tls.Config {
 func otherBroker(t *testing.T, opts ...kfake.Opt) commands {
 	t.Helper()
 	c, err := kfake.NewCluster(append(opts, kfake.NumBrokers(1), kfake.SeedTopics(1, "orders"))...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	t.Cleanup(c.Close)
 	return commands{t, c.ListenAddrs()[0]}
 }
@@ -68,9 +63,7 @@ func otherBroker(t *testing.T, opts ...kfake.Opt) commands {
 func writeFile(t *testing.T, content string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "file")
-	if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, os.WriteFile(file, []byte(content), 0o600))
 	return file
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func TestACLs(t *testing.T) {
@@ -32,9 +33,7 @@ func TestACLs(t *testing.T) {
 	c.must("acl explain shop write transactional-id:shop", "shop may write transactional-id shop")
 	c.must("acl explain ops alter cluster", "ops may alter the cluster")
 	var e api.Explanation
-	if err := json.Unmarshal([]byte(c.must("acl explain shop write secret --host 10.0.0.7 -o json")), &e); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, json.Unmarshal([]byte(c.must("acl explain shop write secret --host 10.0.0.7 -o json")), &e))
 	if e.Allowed || e.Rule == nil || e.Rule.Permission != "deny" || e.Rule.User != "*" || e.Authorizer != api.AuthorizerOff {
 		t.Errorf("%+v", e)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // cert runs a cert command and returns its exit code with all that it says.
@@ -37,9 +38,7 @@ func TestCertCreate(t *testing.T) {
 	read := func(name string) string {
 		t.Helper()
 		b, err := os.ReadFile(filepath.Join(dir, name))
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, err)
 		return string(b)
 	}
 	must(base.ExitOK, "--hosts", "broker-1,broker-2", "--also", "kafka.example.com")
@@ -73,9 +72,7 @@ func TestCertCreate(t *testing.T) {
 	roots.AppendCertsFromPEM([]byte(ca))
 	for file, host := range map[string]string{"broker-1.pem": "localhost", "broker-2.pem": "kafka.example.com", "broker-3.pem": "127.0.0.1", "alice.pem": ""} {
 		pair, err := auth.ReadKeyPair(filepath.Join(dir, file), filepath.Join(dir, file))
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, err)
 		for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 			_, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: host, KeyUsages: []x509.ExtKeyUsage{usage}})
 			if (err == nil) != (host != "" || usage == x509.ExtKeyUsageClientAuth) {
@@ -86,9 +83,7 @@ func TestCertCreate(t *testing.T) {
 	must(base.ExitUsage)
 	must(base.ExitUsage, "--hosts", "broker-1:9092/x")
 	must(base.ExitUsage, "--hosts", "broker-9", "--days", "0")
-	if err := os.Remove(filepath.Join(dir, "ca.key")); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, os.Remove(filepath.Join(dir, "ca.key")))
 	if out := must(base.ExitFailed, "--hosts", "broker-4"); !strings.Contains(out, "not ca.key") {
 		t.Error(out)
 	}
@@ -101,14 +96,10 @@ func TestCertShow(t *testing.T) {
 	}
 	file, ca := filepath.Join(dir, "localhost.pem"), filepath.Join(dir, "ca.crt")
 	pair, err := tls.LoadX509KeyPair(file, file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	serve := func(wrap func(net.Conn) net.Conn) string {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, err)
 		t.Cleanup(func() { _ = l.Close() })
 		go func() {
 			for {

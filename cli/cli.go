@@ -65,7 +65,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	app := newApp(stdin, out, errOut)
 	args, err := normalizeArgs(app, args)
 	if err == nil {
-		ctx, stop := signalContext(ctx, args)
+		ctx, stop := signalContext(ctx)
 		err = app.RunContext(ctx, args)
 		stop()
 	}
@@ -79,7 +79,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 }
 
 // signalContext ends the context at the first SIGINT or SIGTERM; a second one ends the process at once.
-func signalContext(ctx context.Context, _ []string) (context.Context, func()) {
+func signalContext(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)

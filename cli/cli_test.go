@@ -16,6 +16,7 @@ import (
 
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/server"
 )
 
@@ -32,9 +33,7 @@ func runBroker(t *testing.T, set map[string]string) (string, *server.Server) {
 	addr, r := launch(t, set)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	if err := r.WaitReady(ctx); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, r.WaitReady(ctx))
 	return addr, r
 }
 
@@ -42,9 +41,7 @@ func runBroker(t *testing.T, set map[string]string) (string, *server.Server) {
 func launch(t *testing.T, set map[string]string) (string, *server.Server) {
 	t.Helper()
 	ports, err := harness.FreePorts(1) // the broker listens when it is ready, and others here take ports meanwhile
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	addr := fmt.Sprint("127.0.0.1:", ports[0])
 	static := map[string]string{
 		"log.dirs": filepath.Join(t.TempDir(), "data"), "listeners": "PLAINTEXT://" + addr, "balsa.cluster.listen": "127.0.0.1:0",
@@ -53,15 +50,11 @@ func launch(t *testing.T, set map[string]string) (string, *server.Server) {
 	}
 	maps.Copy(static, set)
 	b, err := config.NewBroker(static)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	o := server.Options{Config: b, Version: Version}
 	o.Logger, o.Tail = server.NewLogger(b, t.Output())
 	r, err := server.Start(t.Context(), o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	t.Cleanup(func() {
 		if err := r.Stop(); err != nil {
 			t.Error(err)
@@ -142,15 +135,12 @@ func (c commands) send(line, input string) (code int, said string) {
 // awaits runs a command until it prints some words.
 func (c commands) awaits(line, words string) {
 	c.t.Helper()
-	for end := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
-		out := c.must(line)
-		if strings.Contains(strings.Join(strings.Fields(out), " "), words) {
-			return
+	testkit.UntilOK(c.t, "balsa "+line, func() error {
+		if out := c.must(line); !strings.Contains(squeezed(out), words) {
+			return fmt.Errorf("it does not print %q:\n%s", words, out)
 		}
-		if time.Now().After(end) {
-			c.t.Fatalf("balsa %s does not print %q:\n%s", line, words, out)
-		}
-	}
+		return nil
+	})
 }
 
 // squeezed makes one blank of many.

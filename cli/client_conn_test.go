@@ -7,9 +7,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // front stands before a broker, as a published port or a load balancer does. While the broker is away it takes connections and closes them.
@@ -28,9 +28,7 @@ type front struct {
 func frontedBroker(t *testing.T) (*front, commands) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	f := &front{t: t, listener: l, open: map[net.Conn]bool{}}
 	t.Cleanup(func() { _ = l.Close(); f.leave() })
 	f.behind = testBroker(t, map[string]string{"advertised.listeners": "PLAINTEXT://" + l.Addr().String()})
@@ -96,16 +94,6 @@ func (f *front) refused() int {
 	return f.closed
 }
 
-// waitFor looks until a condition holds.
-func waitFor(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for until := time.Now().Add(time.Minute); !holds(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(until) {
-			t.Fatalf("%s: not after a minute", what)
-		}
-	}
-}
-
 // lockedBuffer is an output that a test reads meanwhile.
 type lockedBuffer struct {
 	mu sync.Mutex
@@ -144,12 +132,12 @@ func TestClientsOutliveABrokerBehindAPort(t *testing.T) {
 	if _, err := io.WriteString(lines, "one\n"); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the first record", func() bool { return consumed.String() == "one\n" })
+	testkit.Until(t, "the first record", func() bool { return consumed.String() == "one\n" })
 	f.leave()
 	if _, err := io.WriteString(lines, "two\n"); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "clients that try again", func() bool { return f.refused() > 10 })
+	testkit.Until(t, "clients that try again", func() bool { return f.refused() > 10 })
 	f.comeBack()
 	_ = lines.Close()
 	if code := <-producerEnded; code != 0 {
@@ -174,7 +162,7 @@ func TestProduceEndsWhenTheBrokerIsGone(t *testing.T) {
 	if _, err := io.WriteString(lines, "one\n"); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the first record", func() bool { return c.must("consume t") == "one\n" })
+	testkit.Until(t, "the first record", func() bool { return c.must("consume t") == "one\n" })
 	f.leave()
 	if _, err := io.WriteString(lines, "two\n"); err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -20,9 +21,7 @@ import (
 func TestFrozenBrokerAmongThose(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	frozen, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	defer func() { _ = frozen.Close() }()
 	c.addr = fmt.Sprintf("%s,127.0.0.1:1,%s", frozen.Addr(), c.addr)
 	c.must("topic create t -r 1")
@@ -55,9 +54,7 @@ func TestTransferLeader(t *testing.T) {
 	// Right after a cancellation the replica that goes is listed still. It does not come back for good.
 	replicas := func() []int32 {
 		var states []operations.PartitionState
-		if err := json.Unmarshal([]byte(c.must("partition list one -o json")), &states); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, json.Unmarshal([]byte(c.must("partition list one -o json")), &states))
 		return states[0].Replicas
 	}
 	c.must("topic create one -p 1 -r 1")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/cluster"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -32,9 +33,7 @@ func TestRebalanceCommand(t *testing.T) {
 	deadline := time.Now().Add(time.Minute)
 	for {
 		var nodes []operations.Node
-		if err := json.Unmarshal([]byte(c.must("cluster nodes -o json")), &nodes); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, json.Unmarshal([]byte(c.must("cluster nodes -o json")), &nodes))
 		if len(nodes) == 2 && nodes[1].Up && nodes[1].Bytes != nil {
 			break
 		}
@@ -60,9 +59,7 @@ func TestRebalanceCommand(t *testing.T) {
 	for _, to := range []string{"2,1", "1"} {
 		c.must("partition reassign orders:0 --to "+to+" --wait", "all reassignments are done")
 		var states []operations.PartitionState
-		if err := json.Unmarshal([]byte(c.must("partition list orders -o json")), &states); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, json.Unmarshal([]byte(c.must("partition list orders -o json")), &states))
 		if s := states[0]; words.Ints(s.Replicas) != to || s.Leader < 0 {
 			t.Errorf("%+v, want brokers %s", s, to)
 		}
@@ -98,9 +95,7 @@ func TestMoveThatEndsElsewhere(t *testing.T) {
 	cl := c.client()
 	adm := operations.NewClient(cl)
 	details, err := adm.ListTopics(t.Context(), "orders")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	has := details["orders"].Partitions[0].Replicas
 	for _, plan := range [][]operations.Move{nil, {{Topic: "orders", To: has}}, {{Topic: "orders"}}} {
 		if elsewhere, err := cluster.VerifyMoves(t.Context(), adm, plan); err != nil || elsewhere != nil {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -218,11 +219,7 @@ func completePath(begin string) []string {
 		}
 	}
 	folder, name := filepath.Split(begin)
-	list := folder
-	if list == "" {
-		list = "."
-	}
-	entries, _ := os.ReadDir(list)
+	entries, _ := os.ReadDir(cmp.Or(folder, "."))
 	var out []string
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Name(), name) || (strings.HasPrefix(e.Name(), ".") && name == "") {

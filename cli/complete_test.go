@@ -8,14 +8,13 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func TestComplete(t *testing.T) {
 	app := testApp()
 	folder := t.TempDir()
-	if err := os.Mkdir(filepath.Join(folder, "plans"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, os.Mkdir(filepath.Join(folder, "plans"), 0o700))
 	ask := func(kind string, flags map[string][]string) []string {
 		return []string{"a-" + kind, "b-" + kind + strings.Join(flags["brokers"], "+")}
 	}
@@ -62,9 +61,7 @@ func TestCompleteFromCluster(t *testing.T) {
 	c.must("group reset-offsets billing --topic orders --to-end --execute")
 	c.must("queue declare jobs")
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // a frozen broker: it takes connections and says nothing
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	defer func() { _ = silent.Close() }()
 	t.Setenv("BALSA_BROKERS", c.addr)
 	c.addr = ""

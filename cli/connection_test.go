@@ -13,15 +13,14 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // kafkaSocket opens a connection that has sent one ApiVersions request. Unlike a real client, it does not reconnect.
 func kafkaSocket(t *testing.T, address, clientID string) net.Conn {
 	t.Helper()
 	socket, err := net.Dial("tcp", address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	t.Cleanup(func() { socket.Close() })
 	socket.SetDeadline(time.Now().Add(2 * time.Minute))
 	req := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "library", ClientSoftwareVersion: "1.2"}
@@ -36,9 +35,7 @@ func TestConnectionsOfAllProtocolsAreListedAndClosed(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	billing, other := kafkaSocket(t, c.addr, "billing"), kafkaSocket(t, c.addr, "other")
 	worker, err := amqp.DialConfig("amqp://guest:guest@"+c.addr+"/", amqp.Config{Properties: amqp.Table{"connection_name": "worker", "product": "pika"}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	defer worker.Close()
 	closed := worker.NotifyClose(make(chan *amqp.Error, 1))
 	if _, err := worker.Channel(); err != nil {

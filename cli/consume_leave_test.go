@@ -19,6 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/cli/records"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -50,10 +51,8 @@ func TestInterruptedWhileJoining(t *testing.T) {
 	c.must("topic create orders -p 1")
 	c.produce("orders", 0, 1)
 	// This member does not join again, so that the next one waits.
-	opts, err := records.GroupOptions("billing", "classic", []string{"orders"}, recordio.Position{Kind: 's'})
-	if err != nil {
-		t.Fatal(err)
-	}
+	opts, err := records.GroupOptions("billing", "classic", []string{"orders"}, recordio.Position{Kind: recordio.AtStart})
+	testkit.Must(t, err)
 	busy := c.client(opts...)
 	for busy.PollFetches(t.Context()).NumRecords() == 0 {
 		busy.AllowRebalance()
@@ -84,20 +83,14 @@ func TestClosedPipe(t *testing.T) {
 	for range 1000 { // more than a pipe holds
 		cl.Produce(t.Context(), &kgo.Record{Topic: "orders", Value: []byte(value)}, nil)
 	}
-	if err := cl.Flush(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, cl.Flush(t.Context()))
 	p := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestClosedPipe$")
 	p.Env = append(os.Environ(), fmt.Sprintf("%s=balsa consume orders --group billing --follow --brokers %s", argv, c.addr))
 	var stderr strings.Builder
 	p.Stderr = &stderr
 	out, err := p.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := p.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
+	testkit.Must(t, p.Start())
 	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil || line != value+"\n" {
 		t.Errorf("%.20q %v", line, err)
 	}
@@ -118,10 +111,8 @@ func TestRemoveMember(t *testing.T) {
 	c.produce("orders", 0, 1)
 	for _, protocol := range []string{"classic", "consumer"} {
 		t.Run(protocol, func(t *testing.T) {
-			opts, err := records.GroupOptions(protocol, protocol, []string{"orders"}, recordio.Position{Kind: 's'})
-			if err != nil {
-				t.Fatal(err)
-			}
+			opts, err := records.GroupOptions(protocol, protocol, []string{"orders"}, recordio.Position{Kind: recordio.AtStart})
+			testkit.Must(t, err)
 			cl := c.client(append(opts, kgo.InstanceID("i-1"))...)
 			for cl.PollFetches(t.Context()).NumRecords() == 0 {
 				cl.AllowRebalance()
@@ -142,11 +133,9 @@ func TestMemberKnowsWhatIsLeft(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1")
 	c.produce("orders", 0, 3)
-	start := recordio.Position{Kind: 's'}
+	start := recordio.Position{Kind: recordio.AtStart}
 	opts, err := records.GroupOptions("billing", "classic", []string{"orders"}, start)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	cl := c.client(opts...)
 	cl.PauseFetchTopics("orders")
 	flags := flag.NewFlagSet("consume", flag.ContinueOnError)
@@ -155,11 +144,9 @@ func TestMemberKnowsWhatIsLeft(t *testing.T) {
 	command := cli.NewContext(newApp(strings.NewReader(""), io.Discard, io.Discard), flags, nil)
 	command.Context = t.Context()
 	left := func() (part string) {
-		waitFor(t, "the member has its partitions", func() bool {
+		testkit.Until(t, "the member has its partitions", func() bool {
 			settled, some, err := records.RemainingRecords(command, cl, []string{"orders"}, start, map[base.TopicPartition]int64{})
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Must(t, err)
 			part = some
 			return settled
 		})
@@ -171,9 +158,7 @@ func TestMemberKnowsWhatIsLeft(t *testing.T) {
 	cl.ResumeFetchTopics("orders")
 	for got := 0; got < 3; {
 		records := cl.PollFetches(t.Context()).Records()
-		if err := cl.CommitRecords(t.Context(), records...); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, cl.CommitRecords(t.Context(), records...))
 		got += len(records)
 	}
 	if part := left(); part != "" {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // The last record that a plan has may be one that was aborted: the client passes it and says nothing, and what is open behind it
@@ -22,19 +23,13 @@ func TestConsumeEndsBehindAnAbortedRecord(t *testing.T) {
 	c.produce("orders", 0, 2)
 	begin := func(id, value string) *kgo.Client {
 		cl := c.client(kgo.TransactionalID(id))
-		if err := cl.BeginTransaction(); err != nil {
-			t.Fatal(err)
-		}
-		if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte(value)}).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, cl.BeginTransaction())
+		testkit.Must(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte(value)}).FirstErr())
 		return cl
 	}
 	aborted := begin("b", "aborted")
 	begin("a", "open")
-	if err := aborted.EndTransaction(t.Context(), kgo.TryAbort); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, aborted.EndTransaction(t.Context(), kgo.TryAbort))
 	if out := c.must("consume orders --read-committed"); out != "v0\nv1\n" {
 		t.Errorf("%q", out)
 	}
@@ -48,10 +43,8 @@ func TestConsumePlanSkips(t *testing.T) {
 	c.produce("orders", 1, 5)
 	cl := c.client()
 	adm := kadm.NewClient(cl)
-	plan, err := recordio.PlanRead(t.Context(), cl, recordio.ReadRange{Topics: []string{"orders"}, From: recordio.Position{Kind: 's'}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	plan, err := recordio.PlanRead(t.Context(), cl, recordio.ReadRange{Topics: []string{"orders"}, From: recordio.Position{Kind: recordio.AtStart}})
+	testkit.Must(t, err)
 	if plan.Skip(t.Context(), cl, false) || len(plan.Ends) != 2 {
 		t.Fatalf("records are skipped: %+v", plan)
 	}
@@ -83,9 +76,7 @@ func TestConsumeParts(t *testing.T) {
 			topic = "logs-b"
 		}
 		r := &kgo.Record{Topic: topic, Key: key, Value: fmt.Append(nil, i), Timestamp: begin.Add(time.Duration(i) * time.Minute)}
-		if err := cl.ProduceSync(t.Context(), r).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, cl.ProduceSync(t.Context(), r).FirstErr())
 	}
 	at := func(minute int) string { return fmt.Sprint("@", begin.Unix()+int64(60*minute)) }
 	for line, want := range map[string]string{
@@ -126,15 +117,9 @@ func TestLastRecordsOfTransactions(t *testing.T) {
 	c.must("topic create t -p 1")
 	cl := c.client(kgo.TransactionalID("x"))
 	for i, end := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryCommit, kgo.TryAbort} {
-		if err := cl.BeginTransaction(); err != nil {
-			t.Fatal(err)
-		}
-		if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: fmt.Append(nil, i)}).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
-		if err := cl.EndTransaction(t.Context(), end); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, cl.BeginTransaction())
+		testkit.Must(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: fmt.Append(nil, i)}).FirstErr())
+		testkit.Must(t, cl.EndTransaction(t.Context(), end))
 	}
 	for line, want := range map[string]string{"--from -1": "2", "--from -2": "12", "--from -9": "012", "--from -1 --read-committed": "1", "--from -2 --read-committed": "01"} {
 		if got := c.must("consume t --format %v " + line); got != want {
@@ -154,7 +139,7 @@ func TestFollowRecreatedTopic(t *testing.T) {
 		go func() {
 			ended <- run(t.Context(), strings.Fields("balsa consume --follow --count 2 --brokers "+c.addr+" "+what), strings.NewReader(""), &out, &said)
 		}()
-		waitFor(t, "the first record", func() bool { return out.String() == "v0\n" })
+		testkit.Until(t, "the first record", func() bool { return out.String() == "v0\n" })
 		c.must("topic delete t")
 		c.must("topic create t -p 1")
 		c.produce("t", 0, 1)

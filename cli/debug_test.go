@@ -15,6 +15,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/cluster"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A bundle has everything of the brokers that answer, the error of those that do not, and nothing that clients wrote.
@@ -22,9 +23,7 @@ func TestDebugBundle(t *testing.T) {
 	address, r := runBroker(t, map[string]string{"balsa.http.listen": "127.0.0.1:0", "balsa.log.level": "info"})
 	c := commands{t, address}
 	c.must("topic create orders -p 2")
-	if err := c.client().ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Key: []byte("its-key-0815"), Value: []byte("its-value-4711")}).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, c.client().ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Key: []byte("its-key-0815"), Value: []byte("its-value-4711")}).FirstErr())
 	file := filepath.Join(t.TempDir(), "bundle.tar.gz")
 	h := commands{t, ""} // it asks by HTTP only
 	nobody := "127.0.0.1:1"
@@ -33,27 +32,19 @@ func TestDebugBundle(t *testing.T) {
 		t.Errorf("%v %v", fi.Mode(), err)
 	}
 	f, err := os.Open(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	defer f.Close()
 	zip, err := gzip.NewReader(f)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	content := map[string]string{}
 	for archive := tar.NewReader(zip); ; {
 		h, err := archive.Next()
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, err)
 		b, err := io.ReadAll(archive)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, err)
 		content[h.Name] = string(b)
 		for _, secret := range []string{"its-key-0815", "its-value-4711"} {
 			if strings.Contains(string(b), secret) {
@@ -84,9 +75,7 @@ func TestDebugBundle(t *testing.T) {
 
 	c.must("debug bundle --output "+file+"3", "1 of 1 broker answered") // through the Kafka port
 	config := filepath.Join(t.TempDir(), "client.properties")
-	if err := os.WriteFile(config, []byte("bootstrap.servers="+address+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, os.WriteFile(config, []byte("bootstrap.servers="+address+"\n"), 0o600))
 	h.must("debug bundle --client-config "+config+" --output "+file+"4", "1 of 1 broker answered") // the cluster, also without --brokers
 	c.must("health", "ready")
 	h.fails("debug bundle --http "+r.HTTPAddress()+" --output "+file, base.ExitUsage, "is there already")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/queue"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func TestDefinitionsImport(t *testing.T) {
@@ -16,9 +17,7 @@ func TestDefinitionsImport(t *testing.T) {
 	c := commands{t, address}
 	importing := func(content string) string {
 		file := filepath.Join(t.TempDir(), "definitions.json")
-		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, os.WriteFile(file, []byte(content), 0o600))
 		return "definitions import " + file
 	}
 	t.Run("a wrong file is refused", func(*testing.T) {

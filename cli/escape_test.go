@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // fakeTerminal is a stream that commands take for a terminal.
@@ -30,32 +31,22 @@ func TestClientsCannotControlTheTerminal(t *testing.T) {
 	const evil = "\x1b]0;title\a\u009b2J"
 	c := commands{t, testBroker(t, nil)}
 	conn, err := amqp.DialConfig("amqp://guest:guest@"+c.addr+"/", amqp.Config{Properties: amqp.Table{"connection_name": "n" + evil}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	defer conn.Close()
 	ch, err := conn.Channel()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	for _, name := range []string{"jobs", "q" + evil} {
 		if _, err := ch.QueueDeclare(name, true, false, false, false, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := ch.QueueBind("jobs", "k"+evil+"\nforged\trow", "amq.direct", false, nil); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, ch.QueueBind("jobs", "k"+evil+"\nforged\trow", "amq.direct", false, nil))
 	c.must("topic create orders -p 1")
 	cl := c.client()
-	if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte(evil + "\xff")}).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte(evil + "\xff")}).FirstErr())
 	offsets := kadm.Offsets{}
 	offsets.AddOffset("orders", 0, 0, -1)
-	if err := kadm.NewClient(cl).CommitAllOffsets(t.Context(), "g"+evil, offsets); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, kadm.NewClient(cl).CommitAllOffsets(t.Context(), "g"+evil, offsets))
 	for _, args := range [][]string{
 		{"queue", "list"},
 		{"queue", "list", "-o", "json"},

@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/cli/records"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -101,24 +102,18 @@ func TestGroupWithMembers(t *testing.T) {
 			if protocol == "consumer" && !servesConsumerGroups(c) {
 				t.Skip("the broker does not serve KIP-848")
 			}
-			opts, err := records.GroupOptions("billing", protocol, []string{"orders"}, recordio.Position{Kind: 's'})
-			if err != nil {
-				t.Fatal(err)
-			}
+			opts, err := records.GroupOptions("billing", protocol, []string{"orders"}, recordio.Position{Kind: recordio.AtStart})
+			testkit.Must(t, err)
 			cl := c.client(append(opts, kgo.ClientID("member"))...)
 			for {
 				fetches := cl.PollFetches(t.Context())
-				if err := fetches.Err0(); err != nil {
-					t.Fatal(err)
-				}
+				testkit.Must(t, fetches.Err0())
 				if len(fetches.Records()) > 0 {
 					break
 				}
 				cl.AllowRebalance()
 			}
-			if err := cl.CommitRecords(t.Context(), &kgo.Record{Topic: "orders", Partition: 0, Offset: 0}); err != nil {
-				t.Fatal(err)
-			}
+			testkit.Must(t, cl.CommitRecords(t.Context(), &kgo.Record{Topic: "orders", Partition: 0, Offset: 0}))
 			cl.AllowRebalance()
 			c.must("group describe billing", "group billing "+protocol+", Stable", "1 member", "orders:0,1", "member")
 			c.must("group list --state Stable", "billing "+protocol)

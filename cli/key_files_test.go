@@ -17,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/clientconf"
 	"github.com/balsa-broker/balsa/internal/neterr"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 const storePassword = "sesame-42"
@@ -25,9 +26,7 @@ const storePassword = "sesame-42"
 func keyDirectory(t *testing.T) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "Bob's keys") // advice must quote it
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, os.Mkdir(dir, 0o700))
 	t.Chdir(dir)
 	shell(t, "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=localhost -keyout key.pem -out cert.pem")
 }
@@ -66,9 +65,7 @@ func checkConfig(t *testing.T, settings ...string) string {
 // clientError is the error of a client with these settings, or empty.
 func clientError(t *testing.T, settings ...string) string {
 	t.Helper()
-	if err := os.WriteFile("client", []byte("security.protocol=SSL\n"+strings.Join(settings, "\n")), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, os.WriteFile("client", []byte("security.protocol=SSL\n"+strings.Join(settings, "\n")), 0o600))
 	conf, err := clientconf.Read("client")
 	if err == nil {
 		_, err = conf.TLS()
@@ -137,9 +134,7 @@ func TestAdvisedCommandsWork(t *testing.T) {
 				shell(t, line)
 			}
 			file, err := filepath.Abs("given")
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Must(t, err)
 			check := func(file string) string {
 				return checkConfig(t, "balsa.ssl.certificate.location=cert.pem", "balsa.ssl.key.location=key.pem", "ssl.keystore.password="+storePassword,
 					"ssl.truststore.password="+storePassword, c.setting+"="+file)
@@ -157,9 +152,7 @@ func TestAdvisedCommandsWork(t *testing.T) {
 	t.Run("gossip keys", func(t *testing.T) {
 		keyDirectory(t)
 		check := func(content []byte) string {
-			if err := os.WriteFile("keys", content, 0o600); err != nil {
-				t.Fatal(err)
-			}
+			testkit.Must(t, os.WriteFile("keys", content, 0o600))
 			return checkConfig(t, "balsa.ssl.certificate.location=cert.pem", "balsa.ssl.key.location=key.pem", "ssl.truststore.location=cert.pem",
 				"balsa.cluster.security=require", "balsa.gossip.keys.location=keys")
 		}
@@ -213,9 +206,7 @@ func TestEveryAdvisedCommandIsTested(t *testing.T) {
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 }
 
 func TestConfigCheckListsAllFilesThatCannotBeUsed(t *testing.T) {
@@ -234,9 +225,7 @@ func TestConfigCheckListsAllFilesThatCannotBeUsed(t *testing.T) {
 func TestCertificateWithoutSANIsExplained(t *testing.T) {
 	keyDirectory(t)
 	list, err := auth.ReadAuthorities("cert.pem")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	if got := neterr.Cause(list[0].VerifyHostname("localhost")).Error(); !strings.Contains(got, "the common name (CN) does not count") {
 		t.Error(got)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/server"
 )
 
@@ -16,9 +17,7 @@ func TestLocalSocketStandsForEveryBroker(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
 	runBroker(t, map[string]string{"log.dirs": data})
 	socket, err := server.DialLocal(t.Context(), filepath.Join(data, server.LocalSocket))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	defer socket.Close()
 	req := &kmsg.ApiVersionsRequest{Version: 5, ClientSoftwareName: "balsa", ClientSoftwareVersion: "1", ClusterID: new("any"), NodeID: 2}
 	socket.Write(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))

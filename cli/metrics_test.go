@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 var updatePage = flag.Bool("update", false, "write docs/metrics.md anew")
@@ -31,9 +32,7 @@ var (
 func scrape(t *testing.T, url string) []metricFamily {
 	t.Helper()
 	resp, err := http.Get(url)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK {
@@ -134,17 +133,13 @@ func TestMetricsPage(t *testing.T) {
 
 	path := filepath.Join("..", "docs", "metrics.md")
 	have, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	head, made, ok := strings.Cut(string(have), pageMark)
 	if !ok {
 		t.Fatalf("%s has lost its mark %q", path, pageMark)
 	}
 	if *updatePage {
-		if err := os.WriteFile(path, []byte(head+pageMark+page.String()), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, os.WriteFile(path, []byte(head+pageMark+page.String()), 0o644))
 		return
 	}
 	rows := func(text string) (out []string) {
@@ -194,9 +189,7 @@ func TestDeployedQueriesAskForWhatIsThere(t *testing.T) {
 		}
 	}
 	rules, err := os.ReadFile(filepath.Join("..", "deploy", "prometheus", "alerts.yml"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	count := 0
 	for line := range strings.Lines(string(rules)) {
 		if _, expr, ok := strings.Cut(strings.TrimSpace(line), "expr: "); ok {
@@ -209,9 +202,7 @@ func TestDeployedQueriesAskForWhatIsThere(t *testing.T) {
 	}
 
 	board, err := os.ReadFile(filepath.Join("..", "deploy", "grafana", "balsa.json"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	var d struct {
 		Title, UID string
 		Panels     []struct {
@@ -222,9 +213,7 @@ func TestDeployedQueriesAskForWhatIsThere(t *testing.T) {
 			GridPos struct{ H, W, X, Y int }
 		}
 	}
-	if err := json.Unmarshal(board, &d); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, json.Unmarshal(board, &d))
 	ids, asked := map[int]bool{}, 0
 	for _, p := range d.Panels {
 		if ids[p.ID] || p.Title == "" || p.GridPos.W <= 0 || p.GridPos.X+p.GridPos.W > 24 || p.GridPos.H <= 0 {
@@ -272,14 +261,10 @@ func TestMetricsDoNotGrow(t *testing.T) {
 	c := commands{t, address}
 	count := func() (n int) {
 		resp, err := http.Get("http://" + r.HTTPAddress() + "/metrics")
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, err)
 		defer resp.Body.Close()
 		body, err := io.ReadAll(resp.Body)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, err)
 		for line := range strings.Lines(string(body)) {
 			if !ofAPIs.MatchString(line) {
 				n++

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // The offsets of a group are exported, and another group gets them from the file or from the first one.
@@ -23,9 +24,7 @@ func TestCopyOffsets(t *testing.T) {
 	}
 	file := filepath.Join(t.TempDir(), "offsets")
 	write := func(text string) {
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, os.WriteFile(file, []byte(text), 0o600))
 	}
 	write("\ufeff" + strings.ReplaceAll(out, "\n", "\r\n"))
 	c.must("group reset-offsets a --to-file "+file, "orders 0 - 2 orders 1 - 2 Nothing was changed")

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // What balsa consume -o json prints goes back in, and gives the same records.
@@ -24,9 +26,7 @@ func TestRecordsGoOutAndIn(t *testing.T) {
 	cl := c.client()
 	for _, r := range records {
 		r.Topic = "from"
-		if err := cl.ProduceSync(t.Context(), r).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, cl.ProduceSync(t.Context(), r).FirstErr())
 	}
 	printed := c.must("consume from -o json")
 	if code, said := c.send("to --input json", printed); code != 0 {

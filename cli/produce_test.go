@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A long input goes out in batches that the topic takes, whatever it takes, and also when the topic is still to be made.
@@ -93,7 +94,7 @@ func TestProduceSaysWhyNothingIsAcknowledged(t *testing.T) {
 	}
 	c.must("topic create u -p 1")
 	c.must("config set --broker 1 balsa.disk.min.free.bytes=4611686018427387904") // no disk has so much: it counts as full
-	waitFor(t, "the broker to look at its disk", func() bool {
+	testkit.Until(t, "the broker to look at its disk", func() bool {
 		code, _, said := c.run("cluster status --check")
 		return code == base.ExitUnhealthy && strings.Contains(said, "disk of broker 1 is full")
 	})

@@ -6,6 +6,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A person looks for a message, and learns which client had it.
@@ -18,21 +19,15 @@ func TestFindAndTraceCommands(t *testing.T) {
 	c.feed("publish amq.topic --key bob", "milk\n")
 
 	conn, err := amqp.DialConfig("amqp://packer:x@"+address+"/", amqp.Config{Properties: amqp.Table{"connection_name": "line-3"}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	defer conn.Close()
 	ch, err := conn.Channel()
 	if err == nil {
 		err = ch.Qos(1, 0, false)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	messages, err := ch.Consume("jobs", "worker-1", false, false, false, false, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	<-messages
 	c.must("queue find jobs", `held ann order-7 7 tea\x1b[2J`, "ready bob - 4 milk")
 	conn.Close()

@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A person asks a service, and sees the answer.
@@ -18,18 +19,12 @@ func TestRequestCommand(t *testing.T) {
 	c := commands{t, address}
 	c.must("queue declare double")
 	conn, err := amqp.Dial("amqp://guest:guest@" + address + "/")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	defer conn.Close()
 	ch, err := conn.Channel()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	asked, err := ch.Consume("double", "", true, false, false, false, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	go func() {
 		for d := range asked {
 			if string(d.Body) != "nothing" {
@@ -94,17 +89,13 @@ func TestQueueCommands(t *testing.T) {
 	c.feed("publish --queue jobs --vhost app", "five\n")
 	c.must("vhost list", "app 1 0")
 	file := filepath.Join(t.TempDir(), "definitions.json")
-	if err := os.WriteFile(file, []byte(c.must("definitions export")), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, os.WriteFile(file, []byte(c.must("definitions export")), 0o600))
 	c.must("vhost delete app --yes", "app: deleted")
 	c.must("queue delete jobs --if-unused", "jobs: deleted")
 	c.must("queue delete jobs --if-exists", "jobs: not there")
 	c.must("definitions import "+file, "2 vhosts, 0 policies, 1 exchanges, 2 queues, 0 bindings")
 	c.must("queue list --vhost app", "jobs classic 0")
-	if err := os.WriteFile(file, []byte(`{"users": [{"name": "me"}], "parameters": [{"component": "shovel", "name": "mine"}]}`), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, os.WriteFile(file, []byte(`{"users": [{"name": "me"}], "parameters": [{"component": "shovel", "name": "mine"}]}`), 0o600))
 	code, _, stderr := c.run("definitions import " + file)
 	if code != base.ExitFailed || !strings.Contains(stderr, "users me: the file has no password") || !strings.Contains(stderr, "parameters shovel mine") {
 		t.Errorf("%d %s", code, stderr)

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // scriptedBroker is a Kafka server of one broker whose answers a test makes up. answer fills in the response to a request. It is called for
@@ -15,18 +17,12 @@ import (
 func scriptedBroker(t *testing.T, answer func(kmsg.Request, kmsg.Response)) commands {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	t.Cleanup(func() { _ = l.Close() })
 	host, p, err := net.SplitHostPort(l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	port, err := strconv.Atoi(p)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	turn := make(chan struct{}, 1)
 	respond := func(req kmsg.Request) kmsg.Response {
 		turn <- struct{}{}

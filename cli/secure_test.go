@@ -8,21 +8,18 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/serve"
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // The files of cert create and one flag make a broker that lets in nobody without a login, and everybody who copies a configuration.
 func TestSecuredBroker(t *testing.T) {
 	ports, err := harness.FreePorts(3)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	at := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", ports[i]) }
 	dir := filepath.Join(t.TempDir(), "secure")
 	commands{t, ""}.must("cert create " + dir + " --hosts localhost --days 1 --brokers " + at(0))
 	set := map[string]string{"listeners": "SASL_SSL://" + at(0), "balsa.amqp.listen": "SASL_SSL://" + at(1), "balsa.http.listen": at(2)}
-	if err := serve.ApplySecureDefaults(dir, set); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, serve.ApplySecureDefaults(dir, set))
 	testBroker(t, set)
 	stranger := commands{t, at(0)}
 	stranger.fails("topic list", base.ExitRefused, "this port is probably encrypted")

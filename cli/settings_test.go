@@ -8,14 +8,13 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // Flags win over --set, --set over the environment, the environment over the file.
 func TestConfigPrecedence(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "balsa.yaml")
-	if err := os.WriteFile(file, []byte("num.partitions: 2\nnode.id: 2\nmessage.max.bytes: 2000\nbroker.rack: a\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, os.WriteFile(file, []byte("num.partitions: 2\nnode.id: 2\nmessage.max.bytes: 2000\nbroker.rack: a\n"), 0o600))
 	t.Setenv("BALSA_NUM_PARTITIONS", "3")
 	t.Setenv("BALSA_NODE_ID", "3")
 	t.Setenv("BALSA_MESSAGE_MAX_BYTES", "3000")

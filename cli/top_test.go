@@ -6,6 +6,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/cluster"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/server"
 )
@@ -17,18 +18,14 @@ func TestTopCommand(t *testing.T) {
 	c.produce("orders", 0, 100)
 	c.must("consume orders --group readers --count 60")
 	var l cluster.ClusterLoad
-	if err := json.Unmarshal([]byte(c.must("top -o json --interval 100ms")), &l); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, json.Unmarshal([]byte(c.must("top -o json --interval 100ms")), &l))
 	if len(l.Topics) != 1 || l.Topics[0].Topic != "orders" || len(l.Groups) != 1 || l.Groups[0].Lag != 40 || !l.Brokers[0].Measured || l.Brokers[0].FreeBytes == nil {
 		t.Errorf("%+v", l)
 	}
 	c.must("top --interval 100ms", "BROKER STATE RECORDS/S IN/S OUT/S FREE 1 up 0 0 B 0 B", "readers 0 0 40")
 	c.fails("top --sort size", base.ExitUsage, "--sort is in, out, records or name")
 	var counted server.Traffic
-	if err := operations.NewClient(c.client()).API().Get(t.Context(), "/v1/traffic", &counted); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, operations.NewClient(c.client()).API().Get(t.Context(), "/v1/traffic", &counted))
 	if o := counted.Topics[0]; o.ProducedRecords != 100 || o.ProducedBytes == 0 || o.FetchedBytes == 0 {
 		t.Errorf("%+v", o)
 	}

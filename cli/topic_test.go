@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func TestTopicPatterns(t *testing.T) {
@@ -43,9 +44,7 @@ func TestTopicTrim(t *testing.T) {
 	cl := c.client()
 	for i := range 6 {
 		r := &kgo.Record{Topic: "t", Partition: int32(i % 2), Value: []byte{byte('0' + i)}, Timestamp: time.Now().Add(time.Duration(i-6) * time.Hour)}
-		if err := cl.ProduceSync(t.Context(), r).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, cl.ProduceSync(t.Context(), r).FirstErr())
 	}
 	c.fails("topic trim t --before 1", base.ExitUsage, "up to 2 records of t would be deleted for good; --yes does it")
 	c.fails("topic trim t --before 9 --yes", base.ExitFailed, "ends at offset 3, before 9")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/records"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -23,9 +24,7 @@ func apiKeys(t *testing.T, cl *kgo.Client) []int16 {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "test", "1"
 	resp, err := req.RequestWith(t.Context(), cl)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	var keys []int16
 	for _, k := range resp.ApiKeys {
 		keys = append(keys, k.ApiKey)
@@ -37,12 +36,8 @@ func TestTxnCommands(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 2")
 	cl := c.client(kgo.TransactionalID("billing-1"), kgo.TransactionTimeout(time.Minute))
-	if err := cl.BeginTransaction(); err != nil {
-		t.Fatal(err)
-	}
-	if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Partition: 1, Value: []byte("v")}).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, cl.BeginTransaction())
+	testkit.Must(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Partition: 1, Value: []byte("v")}).FirstErr())
 	c.must("txn list", "billing-1 Ongoing")
 	c.must("txn list --state Ongoing -o json", `"transactional_id": "billing-1"`)
 	if out := c.must("txn list --state Empty -o json"); out != "[]\n" {
@@ -80,9 +75,7 @@ func TestHangingTransaction(t *testing.T) {
 	c.must("topic create orders -p 1")
 	cl := c.client()
 	// A producer that never asked a coordinator: as after a bug or a coordinator's loss.
-	if err := produceOrphan(c, "orders", 0, 4711); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, produceOrphan(c, "orders", 0, 4711))
 	code, stdout, stderr := c.run("txn find-hanging --max-transaction-timeout 0s -o json")
 	var found []records.HangingTxn
 	if err := json.Unmarshal([]byte(stdout), &found); err != nil || code != base.ExitUnhealthy || len(found) != 1 || found[0].Producer != 4711 || found[0].Start != 0 {

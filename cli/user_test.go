@@ -11,14 +11,13 @@ import (
 	"github.com/balsa-broker/balsa/cli/access"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func TestUsers(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	file := filepath.Join(t.TempDir(), "password")
-	if err := os.WriteFile(file, []byte("secret\r\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, os.WriteFile(file, []byte("secret\r\n"), 0o600))
 	c.must("user create alice --password-file "+file, "alice SCRAM-SHA-256,SCRAM-SHA-512 created")
 	c.fails("user create alice --generate", base.ExitExists, "balsa user password alice")
 	if code, out, stderr := c.runWith("secret\n", "user create bob --mechanism scram-sha-256 --password-file -"); code != 0 || !strings.Contains(out, "created") {
@@ -26,9 +25,7 @@ func TestUsers(t *testing.T) {
 	}
 	c.must("user list", "alice SCRAM-SHA-256,SCRAM-SHA-512 bob SCRAM-SHA-256")
 	var changed []access.UserRow
-	if err := json.Unmarshal([]byte(c.must("user password bob --generate -o json")), &changed); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, json.Unmarshal([]byte(c.must("user password bob --generate -o json")), &changed))
 	if len(changed) != 1 || len(changed[0].Password) < 20 || len(changed[0].Mechanisms) != 1 {
 		t.Errorf("a new password for the mechanism that the user has: %+v", changed)
 	}

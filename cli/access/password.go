@@ -3,7 +3,6 @@ package access
 import (
 	"context"
 	"crypto/rand"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -163,10 +162,8 @@ func printUser(c *cli.Context, name string, chosen []int8) error {
 	if err != nil {
 		return err
 	}
-	encode := func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 	for _, m := range chosen {
-		k := auth.NewCredential(m, password)
-		if _, err := fmt.Fprintf(c.App.Writer, "%s:%s:%d:%s:%s:%s\n", name, auth.MechanismName(m), k.Iterations, encode(k.Salt), encode(k.StoredKey), encode(k.ServerKey)); err != nil {
+		if _, err := io.WriteString(c.App.Writer, base.UserLine(name, m, password)); err != nil {
 			return err
 		}
 	}

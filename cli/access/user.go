@@ -3,6 +3,7 @@ package access
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -150,12 +151,7 @@ func deleteUsers(ctx context.Context, c *cli.Context, adm *kadm.Client, names []
 }
 
 func (r UserRow) has(mechanism int8) bool {
-	for _, m := range r.Mechanisms {
-		if m == auth.MechanismName(mechanism) {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(r.Mechanisms, auth.MechanismName(mechanism))
 }
 
 // mechanisms are those that a user can have a password for.

@@ -174,7 +174,7 @@ func (t apiTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	root := r.URL.Scheme + "://" + r.URL.Host
 	if e, ok := errors.AsType[*neterr.TLSError](neterr.Cause(err)); ok && t.connector != nil {
-		return nil, Errorf(ExitRefused, "%s: %v%s", root, e, t.connector.tlsAdvice(e.Fault))
+		return nil, Errorf(ExitRefused, "%s: %w%s", root, e, t.connector.tlsAdvice(e.Fault))
 	}
 	return nil, Errorf(ExitUnreachable, "no broker answers at %s (%w)", root, neterr.Cause(err))
 }

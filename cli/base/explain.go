@@ -1,6 +1,7 @@
 package base
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,7 +36,7 @@ func (a *Connector) explainSecurityError(ctx context.Context, err error) string 
 	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 	switch {
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
-		return fmt.Sprintf("the broker does not take %s%s; sasl.mechanism in the file of --client-config names another", a.mechanism(), a.offeredMechanisms(ctx))
+		return fmt.Sprintf("the broker does not take %s%s; sasl.mechanism in the file of --client-config names another", cmp.Or(a.conf.Mechanism, "SCRAM"), a.offeredMechanisms(ctx))
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
 		return fmt.Sprintf("the broker refuses the login of %s: wrong user or password", a.identity())
 	case closed && handshake:
@@ -59,13 +60,6 @@ func (a *Connector) identity() string {
 		return "the token in " + a.conf.TokenFile
 	}
 	return a.conf.User
-}
-
-func (a *Connector) mechanism() string {
-	if a.conf.Mechanism == "" {
-		return "SCRAM"
-	}
-	return a.conf.Mechanism
 }
 
 // tlsAdvice is what to do about a fault of TLS.

@@ -2,6 +2,7 @@ package base
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -91,10 +92,7 @@ func WithLocation(b []byte, err error) error {
 		at := max(int(syntax.Offset)-1, 0)
 		return fmt.Errorf("%s: %w%s", Location(b, at), err, syntaxHint(b, at))
 	case errors.As(err, &kind):
-		field := kind.Field
-		if field == "" {
-			field = "the document"
-		}
+		field := cmp.Or(kind.Field, "the document")
 		return fmt.Errorf("%s: %s is a %s, and must be %s", Location(b, max(int(kind.Offset)-1, 0)), field, kind.Value, kindName(kind))
 	case unknown:
 		return fmt.Errorf("%s: the field %s is not known", Location(b, max(bytes.Index(b, []byte(name)), 0)), name)

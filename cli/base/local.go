@@ -2,7 +2,9 @@ package base
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
+	"fmt"
 	"io/fs"
 	"net"
 	"os"
@@ -12,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cli/clientconf"
 	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/server"
@@ -68,4 +71,12 @@ func AlterUsers(ctx context.Context, adm *kadm.Client, deletions []kadm.DeleteSC
 		}
 	}
 	return errors.Join(failures...)
+}
+
+// UserLine formats a SCRAM credential for the file in balsa.first.users.location.
+func UserLine(name string, mechanism int8, password string) string {
+	k := auth.NewCredential(mechanism, password)
+	encode := func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
+	return fmt.Sprintf("%s:%s:%d:%s:%s:%s\n",
+		name, auth.MechanismName(mechanism), k.Iterations, encode(k.Salt), encode(k.StoredKey), encode(k.ServerKey))
 }

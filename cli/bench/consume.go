@@ -52,7 +52,7 @@ func benchConsume(c *cli.Context) error {
 		clients[i] = client
 	}
 	planCtx, cancelPlan := context.WithTimeout(c.Context, c.Duration("timeout"))
-	plan, err := recordio.PlanRead(planCtx, clients[0], recordio.ReadRange{Topics: []string{topic}, From: recordio.Position{Kind: 's'}})
+	plan, err := recordio.PlanRead(planCtx, clients[0], recordio.ReadRange{Topics: []string{topic}, From: recordio.Position{Kind: recordio.AtStart}})
 	cancelPlan()
 	if err != nil {
 		return err
@@ -184,7 +184,7 @@ func benchLatency(c *cli.Context) error {
 	defer consumer.Close()
 	topic := c.String("topic")
 	planCtx, cancelPlan := context.WithTimeout(c.Context, c.Duration("timeout"))
-	plan, err := recordio.PlanRead(planCtx, consumer, recordio.ReadRange{Topics: []string{topic}, From: recordio.Position{Kind: 'e'}, Follow: true})
+	plan, err := recordio.PlanRead(planCtx, consumer, recordio.ReadRange{Topics: []string{topic}, From: recordio.Position{Kind: recordio.AtEnd}, Follow: true})
 	cancelPlan()
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@
 package clientconf
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -132,18 +133,11 @@ func (c *Config) check() error {
 	}
 	switch c.module {
 	case "PlainLoginModule":
-		c.Mechanism = orElse(c.Mechanism, "PLAIN")
+		c.Mechanism = cmp.Or(c.Mechanism, "PLAIN")
 	case "OAuthBearerLoginModule":
-		c.Mechanism = orElse(c.Mechanism, "OAUTHBEARER")
+		c.Mechanism = cmp.Or(c.Mechanism, "OAUTHBEARER")
 	}
 	return nil
-}
-
-func orElse(v, other string) string {
-	if v == "" {
-		return other
-	}
-	return v
 }
 
 // Encrypted says whether connections use TLS.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -141,12 +142,11 @@ func waitForBroker(c *cli.Context, client api.Client, s *api.BrokerState) error 
 			}
 			return nil
 		}
-		select {
-		case <-c.Context.Done():
-			return context.Cause(c.Context)
-		case <-ctx.Done():
+		if retry.Sleep(ctx, brokerPollInterval) != nil {
+			if c.Context.Err() != nil {
+				return context.Cause(c.Context)
+			}
 			return errors.Join(printBrokerState(c, s), base.Errorf(base.ExitFailed, "broker %d is still %s after %s", s.Broker, s.State, c.Duration("timeout")))
-		case <-time.After(brokerPollInterval):
 		}
 		if next, err := client.Broker(ctx, s.Broker, api.Inspect); err == nil {
 			*s, heard = *next, time.Now()

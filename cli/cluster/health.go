@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/segment"
@@ -47,12 +48,10 @@ func HealthCommand() *cli.Command {
 			for {
 				answer, err := askHealth(c, a, overHTTP, path)
 				if err != nil && time.Now().Before(deadline) {
-					select {
-					case <-c.Context.Done():
+					if retry.Sleep(c.Context, 200*time.Millisecond) != nil {
 						return context.Cause(c.Context)
-					case <-time.After(200 * time.Millisecond):
-						continue
 					}
+					continue
 				}
 				if base.JSONOutput(c) {
 					_ = base.PrintJSON(c.App.Writer, map[string]any{"healthy": err == nil, "answer": answer})

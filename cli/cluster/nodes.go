@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -71,12 +73,6 @@ func readNodes(ctx context.Context, c *cli.Context) (nodes []operations.Node, er
 func printNodes(w io.Writer, nodes []operations.Node, now time.Time) error {
 	var rows [][]string
 	for _, n := range nodes {
-		dash := func(s string) string {
-			if s == "" {
-				return "-"
-			}
-			return s
-		}
 		size := "-"
 		if n.Bytes != nil {
 			size = words.Bytes(*n.Bytes)
@@ -86,7 +82,7 @@ func printNodes(w io.Writer, nodes []operations.Node, now time.Time) error {
 			state += ", for " + max(0, now.Sub(n.Down)).Truncate(time.Second).String()
 		}
 		rows = append(rows, []string{
-			strconv.Itoa(int(n.ID)), n.Address, dash(n.Rack), dash(n.Version), state, strconv.Itoa(n.Leads), strconv.Itoa(n.Replicas), size, n.FreeText(),
+			strconv.Itoa(int(n.ID)), n.Address, cmp.Or(n.Rack, "-"), cmp.Or(n.Version, "-"), state, strconv.Itoa(n.Leads), strconv.Itoa(n.Replicas), size, n.FreeText(),
 		})
 	}
 	return base.PrintTable(w, []string{"BROKER", "ADDRESS", "RACK", "VERSION", "STATE", "LEADS", "REPLICAS", "BYTES", "FREE"}, rows)
@@ -134,10 +130,8 @@ func showOrWatch(c *cli.Context, show func(ctx context.Context) error) error {
 		default:
 			fmt.Fprintf(w, "%s  no answer: %v\n", time.Now().Format(time.DateTime), err)
 		}
-		select {
-		case <-c.Context.Done():
+		if retry.Sleep(c.Context, watchInterval) != nil {
 			return context.Cause(c.Context)
-		case <-time.After(watchInterval):
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -272,10 +273,8 @@ func watchReassignments(c *cli.Context, adm operations.Client, plan []operations
 				return err
 			}
 		}
-		select {
-		case <-c.Context.Done():
+		if retry.Sleep(c.Context, watchInterval) != nil {
 			return context.Cause(c.Context)
-		case <-time.After(watchInterval):
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -105,15 +106,14 @@ func awaitCluster(c *cli.Context) error {
 			fmt.Fprintf(c.App.Writer, "waiting: %s\n", waits)
 			shown = waits
 		}
-		select {
-		case <-c.Context.Done():
-			return context.Cause(c.Context)
-		case <-ctx.Done():
+		if retry.Sleep(ctx, watchInterval) != nil {
+			if c.Context.Err() != nil {
+				return context.Cause(c.Context)
+			}
 			if last == nil {
 				return base.Errorf(base.ExitUnreachable, "no broker answered within %s", c.Duration("timeout"))
 			}
 			return errors.Join(printStatus(c, last), checkError(c, last))
-		case <-time.After(watchInterval):
 		}
 	}
 }
@@ -164,11 +164,7 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 	fmt.Fprintf(w, "\ncluster %s  controller %s  %s  %s\n\n", cmp.Or(r.Cluster, "-"), nodeText(r.Controller), words.Plural(r.Topics, "topic"), words.Plural(r.Partitions, "partition"))
 	var rows [][]string
 	for _, b := range r.Brokers {
-		rack := b.Rack
-		if rack == "" {
-			rack = "-"
-		}
-		rows = append(rows, []string{strconv.Itoa(int(b.ID)), b.Address, b.State(), rack, strconv.Itoa(b.Leads), strconv.Itoa(b.Replicas), b.FreeText()})
+		rows = append(rows, []string{strconv.Itoa(int(b.ID)), b.Address, b.State(), cmp.Or(b.Rack, "-"), strconv.Itoa(b.Leads), strconv.Itoa(b.Replicas), b.FreeText()})
 	}
 	if err := base.PrintTable(w, []string{"BROKER", "ADDRESS", "STATE", "RACK", "LEADS", "REPLICAS", "FREE"}, rows); err != nil {
 		return err

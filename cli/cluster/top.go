@@ -15,6 +15,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/operations"
@@ -77,10 +78,8 @@ func (m *loadMeter) once(ctx context.Context) (*ClusterLoad, error) {
 	if _, err := m.sample(ctx); err != nil {
 		return nil, err
 	}
-	select {
-	case <-ctx.Done():
+	if retry.Sleep(ctx, m.interval) != nil {
 		return nil, context.Cause(ctx)
-	case <-time.After(m.interval):
 	}
 	return m.sample(ctx)
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 const (
@@ -100,9 +101,7 @@ func sampleLoop(ctx context.Context, m *loadMeter) <-chan measurement {
 			case <-ctx.Done():
 				return
 			}
-			select {
-			case <-time.After(m.interval):
-			case <-ctx.Done():
+			if retry.Sleep(ctx, m.interval) != nil {
 				return
 			}
 		}

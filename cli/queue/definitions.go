@@ -44,7 +44,7 @@ func definitionsExportCommand() *cli.Command {
 		Action: func(c *cli.Context) error {
 			var all json.RawMessage
 			if _, err := base.Manage(c, http.MethodGet, definitionsPath(c.String("vhost")), nil, &all); err != nil {
-				return base.ReplaceNotFound(err, "there is no virtual host "+c.String("vhost")+"; balsa vhost list shows those that exist")
+				return base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 			}
 			return base.PrintJSON(c.App.Writer, all)
 		},

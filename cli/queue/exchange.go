@@ -43,7 +43,7 @@ func exchangeListCommand() *cli.Command {
 				Arguments  map[string]any `json:"arguments"`
 			}
 			if _, err := base.Manage(c, http.MethodGet, api.Path("exchanges", c.String("vhost")), nil, &all); err != nil {
-				return base.ReplaceNotFound(err, fmt.Sprintf("there is no virtual host %s; balsa vhost list shows those that exist", c.String("vhost")))
+				return base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 			}
 			var rows [][]string
 			for _, x := range all {

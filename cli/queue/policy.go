@@ -35,8 +35,8 @@ type policyRow struct {
 	Definition map[string]any `json:"definition"`
 }
 
-func noVHost(c *cli.Context) string {
-	return fmt.Sprintf("there is no virtual host %s; balsa vhost list shows those that exist", c.String("vhost"))
+func noVHost(vhost string) string {
+	return fmt.Sprintf("there is no virtual host %s; balsa vhost list shows those that exist", vhost)
 }
 
 func policyListCommand() *cli.Command {
@@ -52,7 +52,7 @@ func policyListCommand() *cli.Command {
 			}
 			all := []listed{}
 			if _, err := base.Manage(c, http.MethodGet, api.Path("policies", c.String("vhost")), nil, &all); err != nil {
-				return base.ReplaceNotFound(err, noVHost(c))
+				return base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 			}
 			queues, err := queuesOfVHost(c, c.String("vhost"))
 			if err != nil {
@@ -72,7 +72,7 @@ func policyListCommand() *cli.Command {
 
 func queuesOfVHost(c *cli.Context, vhost string) (all []base.QueueRow, err error) {
 	_, err = base.Manage(c, http.MethodGet, api.Path("queues", vhost), nil, &all)
-	return all, base.ReplaceNotFound(err, "there is no virtual host "+vhost+"; balsa vhost list shows those that exist")
+	return all, base.ReplaceNotFound(err, noVHost(vhost))
 }
 
 func queuesWithPolicy(queues []base.QueueRow, policy string) []string {
@@ -181,7 +181,7 @@ func decodeExactly(text string, into any) bool {
 func putPolicy(c *cli.Context, p *policyRow) (status string, applied []string, err error) {
 	code, err := base.Manage(c, http.MethodPut, api.Path("policies", p.VHost, p.Name), p, nil)
 	if err != nil {
-		return "", nil, base.ReplaceNotFound(err, noVHost(c))
+		return "", nil, base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 	}
 	status = "replaced"
 	if code == http.StatusCreated {
@@ -205,7 +205,7 @@ func previewPolicy(c *cli.Context, p *policyRow) ([]string, error) {
 	}
 	var others []policyRow
 	if _, err := base.Manage(c, http.MethodGet, api.Path("policies", p.VHost), nil, &others); err != nil {
-		return nil, base.ReplaceNotFound(err, noVHost(c))
+		return nil, base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 	}
 	queues, err := queuesOfVHost(c, p.VHost)
 	if err != nil {

@@ -41,7 +41,7 @@ func queueListCommand() *cli.Command {
 		Action: func(c *cli.Context) error {
 			var all []base.QueueRow
 			if _, err := base.Manage(c, http.MethodGet, api.Path("queues", c.String("vhost")), nil, &all); err != nil {
-				return base.ReplaceNotFound(err, fmt.Sprintf("there is no virtual host %s; balsa vhost list shows those that exist", c.String("vhost")))
+				return base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 			}
 			queues, rows := []base.QueueRow{}, [][]string{}
 			for _, q := range all {

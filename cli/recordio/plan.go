@@ -121,12 +121,12 @@ func PlanRead(ctx context.Context, cl *kgo.Client, r ReadRange) (*ReadPlan, erro
 		return nil, err
 	}
 	var from, until kadm.ListedOffsets
-	if r.From.Kind == 't' {
+	if r.From.Kind == AtTime {
 		if from, err = CheckOffsets(adm.ListOffsetsAfterMilli(ctx, r.From.Value, r.Topics...)); err != nil {
 			return nil, err
 		}
 	}
-	if r.Until.Kind == 't' {
+	if r.Until.Kind == AtTime {
 		if until, err = CheckOffsets(adm.ListOffsetsAfterMilli(ctx, r.Until.Value, r.Topics...)); err != nil {
 			return nil, err
 		}
@@ -137,7 +137,7 @@ func PlanRead(ctx context.Context, cl *kgo.Client, r ReadRange) (*ReadPlan, erro
 		}
 	}
 	plan := &ReadPlan{Starts: map[string]map[int32]kgo.Offset{}, Ends: map[base.TopicPartition]int64{}, Next: map[base.TopicPartition]int64{}}
-	endless := r.Follow && r.Until.Kind != 'o' && r.Until.Kind != 't'
+	endless := r.Follow && r.Until.Kind != AtOffset && r.Until.Kind != AtTime
 	for topic, parts := range starts {
 		for p, first := range parts {
 			if len(r.Partitions) > 0 && !slices.Contains(r.Partitions, int(p)) {
@@ -145,21 +145,21 @@ func PlanRead(ctx context.Context, cl *kgo.Client, r ReadRange) (*ReadPlan, erro
 			}
 			start, end := first.Offset, ends[topic][p].Offset
 			switch r.From.Kind {
-			case 'e':
+			case AtEnd:
 				start = end
-			case 'o':
+			case AtOffset:
 				start = min(max(start, r.From.Value), end)
-			case 'l':
+			case AtLast:
 				start = nthLastOffset(ctx, cl, base.TopicPartition{Topic: topic, Partition: p}, start, end, r.From.Value, r.Committed)
-			case 't':
+			case AtTime:
 				start = from[topic][p].Offset
 			}
 			switch r.Until.Kind {
-			case 'o':
+			case AtOffset:
 				if end = min(end, r.Until.Value); r.Follow {
 					end = r.Until.Value
 				}
-			case 't':
+			case AtTime:
 				end = min(end, until[topic][p].Offset)
 			}
 			if !endless && start >= end {

@@ -18,29 +18,41 @@ import (
 
 // Position is a position in every partition: the value of --from or --until.
 type Position struct {
-	Kind  byte // 's'tart, 'e'nd, 'o'ffset, 'l'ast, 't'ime
+	Kind  PositionKind
 	Value int64
 }
+
+// PositionKind says how to interpret the Value of a Position.
+type PositionKind byte
+
+// The kinds of positions.
+const (
+	AtStart PositionKind = iota + 1
+	AtEnd
+	AtOffset
+	AtLast // Value records before the end
+	AtTime // Value is a Unix time in milliseconds
+)
 
 func parsePosition(s string, now time.Time) (Position, error) {
 	switch s {
 	case "start", "oldest", "beginning", "earliest":
-		return Position{Kind: 's'}, nil
+		return Position{Kind: AtStart}, nil
 	case "end", "newest", "latest":
-		return Position{Kind: 'e'}, nil
+		return Position{Kind: AtEnd}, nil
 	}
 	when, marked := strings.CutPrefix(s, "@")
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil && !marked {
 		if n < 0 {
-			return Position{'l', -n}, nil
+			return Position{AtLast, -n}, nil
 		}
-		return Position{'o', n}, nil
+		return Position{AtOffset, n}, nil
 	}
 	at, err := units.Moment(when, now)
 	if _, number := strconv.ParseFloat(s, 64); !marked && (err != nil || number == nil) { // a number is a time only behind @
 		return Position{}, fmt.Errorf("it is start, end, an offset, -N or @TIME, not %q", s)
 	}
-	return Position{'t', at.UnixMilli()}, err
+	return Position{AtTime, at.UnixMilli()}, err
 }
 
 // ReadPosition reads a flag that is a position in every partition. It prints a time on standard error as it was understood.
@@ -50,7 +62,7 @@ func ReadPosition(c *cli.Context, flag string) (Position, error) {
 	if err != nil {
 		return at, base.Usagef("--%s: %v", flag, err)
 	}
-	if at.Kind == 't' {
+	if at.Kind == AtTime {
 		base.EchoTime(c, flag, time.UnixMilli(at.Value), now)
 	}
 	return at, nil

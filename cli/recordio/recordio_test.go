@@ -21,9 +21,9 @@ func TestListedSaysThatALeaderIsMissing(t *testing.T) {
 func TestParseFrom(t *testing.T) {
 	now := time.Date(2024, 5, 1, 12, 0, 0, 0, time.UTC)
 	for s, want := range map[string]Position{
-		"start": {'s', 0}, "end": {'e', 0}, "0": {'o', 0}, "42": {'o', 42}, "-3": {'l', 3},
-		"@1714564800000": {'t', 1714564800000}, "@1714564800": {'t', 1714564800000}, "2h": {'t', now.Add(-2 * time.Hour).UnixMilli()}, "@-15m": {'t', now.Add(-15 * time.Minute).UnixMilli()},
-		"@2024-05-01T12:00:00Z": {'t', now.UnixMilli()}, "@2024-05-01": {'t', now.Add(-12 * time.Hour).UnixMilli()},
+		"start": {AtStart, 0}, "end": {AtEnd, 0}, "0": {AtOffset, 0}, "42": {AtOffset, 42}, "-3": {AtLast, 3},
+		"@1714564800000": {AtTime, 1714564800000}, "@1714564800": {AtTime, 1714564800000}, "2h": {AtTime, now.Add(-2 * time.Hour).UnixMilli()}, "@-15m": {AtTime, now.Add(-15 * time.Minute).UnixMilli()},
+		"@2024-05-01T12:00:00Z": {AtTime, now.UnixMilli()}, "@2024-05-01": {AtTime, now.Add(-12 * time.Hour).UnixMilli()},
 	} {
 		if got, err := parsePosition(s, now); err != nil || got != want {
 			t.Errorf("%s: got %v, %v; want %v", s, got, err, want)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -75,9 +76,9 @@ func consumeFlags(c *cli.Context) (r recordio.ReadRange, err error) {
 		return r, err
 	}
 	switch {
-	case r.Until.Kind == 's', r.Until.Kind == 'l':
+	case r.Until.Kind == recordio.AtStart, r.Until.Kind == recordio.AtLast:
 		return r, base.Usagef("--until is end, an offset or @TIME, not %q", c.String("until"))
-	case r.Until.Kind == 't' && r.From.Kind == 't' && r.Until.Value <= r.From.Value:
+	case r.Until.Kind == recordio.AtTime && r.From.Kind == recordio.AtTime && r.Until.Value <= r.From.Value:
 		return r, base.Usagef("--until is not after --from: nothing lies between")
 	case c.IsSet("count") && c.Int64("count") <= 0:
 		return r, base.Usagef("--count must be at least 1")
@@ -86,9 +87,9 @@ func consumeFlags(c *cli.Context) (r recordio.ReadRange, err error) {
 	case c.IsSet("until") && c.IsSet("group"):
 		return r, base.Usagef("--until and --group cannot be together: the group goes on at its offsets")
 	}
-	if r.Until.Kind == 't' && r.Follow {
+	if r.Until.Kind == recordio.AtTime && r.Follow {
 		if over := time.UnixMilli(r.Until.Value); time.Now().Before(over) {
-			r.Until, r.Deadline = recordio.Position{Kind: 'e'}, over
+			r.Until, r.Deadline = recordio.Position{Kind: recordio.AtEnd}, over
 		} else {
 			r.Follow = false // all records of that time exist already
 		}
@@ -135,7 +136,7 @@ func consume(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if wanted.From.Kind == 'o' && recordio.LooksLikeUnixTime(planCtx, cl, wanted.Topics, wanted.From.Value) {
+	if wanted.From.Kind == recordio.AtOffset && recordio.LooksLikeUnixTime(planCtx, cl, wanted.Topics, wanted.From.Value) {
 		fmt.Fprintf(c.App.ErrWriter, "balsa: --from %d is an offset behind the end; a time is written @%d\n", wanted.From.Value, wanted.From.Value)
 	}
 	if len(plan.Starts) == 0 && plan.Ends != nil {
@@ -278,12 +279,7 @@ func (l *topicTracker) recreated(t kadm.TopicDetail) bool {
 
 // run looks for changes until ctx ends.
 func (f *topicWatcher) run(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(refreshInterval):
-		}
+	for retry.Sleep(ctx, refreshInterval) == nil {
 		f.refresh(ctx)
 	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -194,7 +195,7 @@ func RemainingRecords(c *cli.Context, cl *kgo.Client, names []string, from recor
 	if err != nil {
 		return true, "", err
 	}
-	whole := recordio.ReadRange{Topics: names, From: recordio.Position{Kind: 's'}, Committed: c.Bool("read-committed")}
+	whole := recordio.ReadRange{Topics: names, From: recordio.Position{Kind: recordio.AtStart}, Committed: c.Bool("read-committed")}
 	plan, err := recordio.PlanRead(ctx, cl, whole)
 	if kerr.IsRetriable(err) { // a leader is being elected
 		return true, err.Error(), nil
@@ -203,7 +204,7 @@ func RemainingRecords(c *cli.Context, cl *kgo.Client, names []string, from recor
 		return true, "", err
 	}
 	fresh := plan // begins where a group without offsets does
-	if from.Kind != 's' {
+	if from.Kind != recordio.AtStart {
 		whole.From = from
 		if fresh, err = recordio.PlanRead(ctx, cl, whole); kerr.IsRetriable(err) {
 			return true, err.Error(), nil
@@ -267,10 +268,8 @@ func followMember(c *cli.Context, cl *kgo.Client, topics []string, lives *topicT
 				cl.AddConsumeTopics(t.Topic)
 			}
 		}
-		select {
-		case <-c.Context.Done():
+		if retry.Sleep(c.Context, refreshInterval) != nil {
 			return
-		case <-time.After(refreshInterval):
 		}
 	}
 }
@@ -288,11 +287,11 @@ func GroupOptions(group, protocol string, topics []string, from recordio.Positio
 		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topics...), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
 	}
 	switch from.Kind {
-	case 's':
+	case recordio.AtStart:
 		opts = append(opts, kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
-	case 'e':
+	case recordio.AtEnd:
 		opts = append(opts, kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
-	case 't':
+	case recordio.AtTime:
 		opts = append(opts, kgo.ConsumeResetOffset(kgo.NewOffset().AfterMilli(from.Value)))
 	default:
 		return nil, base.Usagef("--from with --group is where a group without offsets begins: start, end or @TIME")

@@ -120,7 +120,7 @@ func printShared(c *cli.Context, cl *kgo.Client, records []*kgo.Record, show fun
 
 // beginShareGroup makes a share group begin at --from in the topics that it has not read yet.
 func beginShareGroup(c *cli.Context, group string, topics []string, from recordio.Position) error {
-	flag := map[byte]string{'s': "to-start", 'e': "to-end", 't': "to-time"}[from.Kind]
+	flag := map[recordio.PositionKind]string{recordio.AtStart: "to-start", recordio.AtEnd: "to-end", recordio.AtTime: "to-time"}[from.Kind]
 	if flag == "" {
 		return base.Usagef("--from with --share-group is where a new group begins: start, end or @TIME")
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -96,10 +97,8 @@ func groupLagAction(c *cli.Context) error {
 		if !base.JSONOutput(c) {
 			fmt.Fprintln(c.App.Writer)
 		}
-		select {
-		case <-c.Context.Done():
+		if retry.Sleep(c.Context, c.Duration("interval")) != nil {
 			return nil
-		case <-time.After(c.Duration("interval")):
 		}
 	}
 }

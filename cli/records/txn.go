@@ -16,6 +16,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -211,7 +212,8 @@ func abortByID(ctx context.Context, adm operations.Client, id string) (producer 
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.TransactionalID, req.TransactionTimeoutMillis = &id, max(t.TimeoutMillis, 1)
 	req.ProducerID, req.ProducerEpoch = -1, -1
-	for wait := 10 * time.Millisecond; ; wait = min(2*wait, time.Second) {
+	backoff := retry.Backoff{Min: 10 * time.Millisecond, Max: time.Second}
+	for {
 		resp, err := req.RequestWith(ctx, adm.Kafka)
 		if err != nil {
 			return 0, "", err
@@ -228,10 +230,8 @@ func abortByID(ctx context.Context, adm operations.Client, id string) (producer 
 		if err == nil && status == "aborted" && strings.HasSuffix(now[id].State, "Commit") {
 			status = "committed"
 		}
-		select {
-		case <-ctx.Done():
-			return 0, "", ctx.Err()
-		case <-time.After(wait):
+		if err := backoff.Wait(ctx); err != nil {
+			return 0, "", err
 		}
 	}
 }

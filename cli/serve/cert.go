@@ -16,7 +16,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/certs"
@@ -236,7 +235,7 @@ func createCA(dir string, brokers []string) (*certs.Authority, []certFile, error
 		{name: "ca.crt", content: pub, public: true, description: "the authority's certificate: for brokers and clients"},
 		{name: "ca.key", content: key, description: "the authority's key: signs further certificates; keep it to yourself"},
 		{name: "gossip.keys", content: append(base64.StdEncoding.AppendEncode(nil, gossip), '\n'), description: "encrypts gossip: the same for all brokers"},
-		{name: "users", content: userLine(firstUser, password), description: "the first user, for balsa.first.users.location"},
+		{name: "users", content: []byte(base.UserLine(firstUser, meta.ScramSHA256, password)), description: "the first user, for balsa.first.users.location"},
 		{name: "admin.password", content: []byte(password + "\n"), description: "the password of the user " + firstUser},
 	}, clients...), err
 }
@@ -275,11 +274,4 @@ func replaceFile(name string, content []byte, public bool) error {
 		_ = os.Remove(f.Name())
 	}
 	return err
-}
-
-// userLine is a line of the file that balsa.first.users.location names.
-func userLine(name, password string) []byte {
-	k := auth.NewCredential(meta.ScramSHA256, password)
-	encode := func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
-	return fmt.Appendf(nil, "%s:SCRAM-SHA-256:%d:%s:%s:%s\n", name, k.Iterations, encode(k.Salt), encode(k.StoredKey), encode(k.ServerKey))
 }

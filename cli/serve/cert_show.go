@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -181,13 +182,9 @@ func printCertificates(c *cli.Context, chain []*x509.Certificate, problems []str
 			if i > 0 {
 				fmt.Fprintln(w)
 			}
-			names := strings.Join(s.Names, ", ")
-			if names == "" {
-				names = "none"
-			}
 			rows := [][]string{
 				{"subject", s.Subject},
-				{"hosts", names},
+				{"hosts", cmp.Or(strings.Join(s.Names, ", "), "none")},
 				{"issuer", s.Issuer},
 				{"valid", fmt.Sprintf("%s to %s, %d days left", s.From.Format(time.DateOnly), s.Until.Format(time.DateOnly), daysUntil(s.Until))},
 			}

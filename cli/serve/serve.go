@@ -200,20 +200,11 @@ func prepareProcess(c *cli.Context, logger *slog.Logger, brokers int) error {
 
 // parseSize reads a size of memory: 512MiB, 1GiB, 400M or a number of bytes.
 func parseSize(s string) (int64, error) {
-	n, err := parseBytes(s)
-	if err != nil || n < 64<<20 {
+	n, err := units.Size(s)
+	if err != nil || n < 64<<20 || n > 1<<50 {
 		return 0, fmt.Errorf("%q is not a size of at least 64MiB", s)
 	}
 	return n, nil
-}
-
-// parseBytes reads a size of at most a pebibyte.
-func parseBytes(s string) (int64, error) {
-	n, err := units.Size(s)
-	if err == nil && n > 1<<50 {
-		err = fmt.Errorf("%q is too large", s)
-	}
-	return n, err
 }
 
 // nameAndVersion is the program with its version. A build without one is just balsa: "balsa dev" would be the command.

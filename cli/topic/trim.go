@@ -28,7 +28,7 @@ func topicEmptyCommand() *cli.Command {
 			"  balsa topic empty orders\n" +
 			"  balsa topic empty orders --partition 3 --yes",
 		Flags:  trimFlags(),
-		Action: func(c *cli.Context) error { return topicTrim(c, recordio.Position{Kind: 'e'}) },
+		Action: func(c *cli.Context) error { return topicTrim(c, recordio.Position{Kind: recordio.AtEnd}) },
 	}
 }
 
@@ -46,7 +46,7 @@ func topicTrimCommand() *cli.Command {
 				return base.Usagef("--before is missing: an offset, @TIME or end")
 			}
 			before, err := recordio.ReadPosition(c, "before")
-			if err == nil && (before.Kind == 's' || before.Kind == 'l') {
+			if err == nil && (before.Kind == recordio.AtStart || before.Kind == recordio.AtLast) {
 				err = base.Usagef("--before is an offset, @TIME or end, not %q", c.String("before"))
 			}
 			if err != nil {
@@ -117,10 +117,8 @@ func planTrim(ctx context.Context, c *cli.Context, adm operations.Client, names 
 	if err != nil {
 		return nil, err
 	}
-	list := func(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
-		return adm.ListEndOffsets(ctx, topics...)
-	}
-	if before.Kind == 't' {
+	list := adm.ListEndOffsets
+	if before.Kind == recordio.AtTime {
 		list = func(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
 			return adm.ListOffsetsAfterMilli(ctx, before.Value, topics...)
 		}
@@ -142,7 +140,7 @@ func planTrim(ctx context.Context, c *cli.Context, adm operations.Client, names 
 				continue
 			}
 			t := trimmed{topic, p, starts[topic][p].Offset, ends[topic][p].Offset, "would be deleted"}
-			if before.Kind == 'o' {
+			if before.Kind == recordio.AtOffset {
 				if before.Value > t.Start {
 					return nil, fmt.Errorf("%s ends at offset %d, before %d", base.TopicPartition{Topic: topic, Partition: p}, t.Start, before.Value)
 				}
