@@ -75,12 +75,12 @@ func TestLogin(t *testing.T) {
 	t.Run("flags", func(t *testing.T) {
 		c := commands{t, encrypted.addr}
 		c.must("topic list --user alice --ca-file "+ca.file+" --password-file "+password, "orders")
-		c.fails("topic list --ca-file "+ca.file+" --user alice", base.ExitUsage, "the password of alice is missing; --password-file names a file that has it")
-		c.fails("topic list --ca-file "+ca.file+" --password-file "+password, base.ExitUsage, "whose password is it? --user says so")
-		c.fails("topic list --ca-file "+ca.file+" --user bob --password-file "+password, base.ExitRefused, "while bob logs in: wrong user or password")
-		c.fails("topic list --user alice --password-file "+password, base.ExitRefused, "no trusted CA has signed the certificate of 127.0.0.1; its issuer is CN=our-authority; --ca-file")
-		c.fails("topic list --ca-file "+ca.file, base.ExitRefused, "it probably asks for a login; --user logs in")
-		c.fails("topic list", base.ExitRefused, "this port is probably encrypted; --ca-file names the authority to trust")
+		c.fails("topic list --ca-file "+ca.file+" --user alice", base.ExitUsage, "the password of alice is missing; use --password-file")
+		c.fails("topic list --ca-file "+ca.file+" --password-file "+password, base.ExitUsage, "--password-file needs --user")
+		c.fails("topic list --ca-file "+ca.file+" --user bob --password-file "+password, base.ExitRefused, "while authenticating bob: wrong user or password")
+		c.fails("topic list --user alice --password-file "+password, base.ExitRefused, "no trusted CA has signed the certificate of 127.0.0.1; its issuer is CN=our-authority; use --ca-file")
+		c.fails("topic list --ca-file "+ca.file, base.ExitRefused, "it probably requires authentication; use --user")
+		c.fails("topic list", base.ExitRefused, "this port is probably encrypted; use --ca-file")
 	})
 	t.Run("file", func(t *testing.T) {
 		c := commands{t, encrypted.addr}
@@ -91,7 +91,7 @@ func TestLogin(t *testing.T) {
 		c.must("topic list", "orders")
 		c.must("topic list --user alice --password-file "+password+" --client-config "+writeFile(t, "security.protocol=SASL_SSL\nssl.ca.location="+ca.file), "orders")
 		scram := writeFile(t, "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\nsasl.username=bob\nsasl.password=secret\nssl.ca.location="+ca.file)
-		c.fails("topic list --client-config "+scram, base.ExitRefused, "while bob logs in: wrong user or password")
+		c.fails("topic list --client-config "+scram, base.ExitRefused, "while authenticating bob: wrong user or password")
 	})
 }
 
@@ -104,8 +104,8 @@ func TestFaultsOfTLS(t *testing.T) {
 		at   commands
 		want string
 	}{
-		{"wrong authority", otherBroker(t, kfake.TLS(serverTLS(t, theirs.sign("127.0.0.1", in(time.Hour))))), "its issuer is CN=their-authority. It is not in --ca-file " + ours.file},
-		{"wrong host", otherBroker(t, kfake.TLS(serverTLS(t, ours.sign("broker-1", in(time.Hour))))), "the certificate is not for 127.0.0.1, but for broker-1; --brokers can name one of these"},
+		{"wrong authority", otherBroker(t, kfake.TLS(serverTLS(t, theirs.sign("127.0.0.1", in(time.Hour))))), "its issuer is CN=their-authority. That CA is not in --ca-file " + ours.file},
+		{"wrong host", otherBroker(t, kfake.TLS(serverTLS(t, ours.sign("broker-1", in(time.Hour))))), "the certificate is not for 127.0.0.1, but for broker-1; use one of those names in --brokers"},
 		{"expired", otherBroker(t, kfake.TLS(serverTLS(t, ours.sign("127.0.0.1", in(-time.Minute))))), "the certificate of 127.0.0.1 expired on "},
 		{"not valid yet", otherBroker(t, kfake.TLS(serverTLS(t, ours.sign("127.0.0.1", in(2*time.Hour))))), "this machine's clock shows"},
 		{"no TLS", plain, "this port is probably not encrypted"},
@@ -127,9 +127,9 @@ func TestClientCertificate(t *testing.T) {
 		return writeFile(t, "security.protocol=SSL\nssl.truststore.location="+ca.file+"\nssl.keystore.location="+pair)
 	}
 	c.must("topic list --client-config "+with(ca.sign("alice", time.Now().Add(time.Hour))), "orders")
-	c.fails("topic list --ca-file "+ca.file, base.ExitRefused, "the other side requires a client certificate; ssl.keystore.location in the file of --client-config names one")
+	c.fails("topic list --ca-file "+ca.file, base.ExitRefused, "the other side requires a client certificate; set ssl.keystore.location in the --client-config file")
 	c.fails("topic list --client-config "+with(ca.sign("alice", time.Now().Add(-time.Minute))), base.ExitRefused, " expired on ")
-	c.fails("topic list --client-config "+with(testAuthority(t, "x").sign("alice", time.Now().Add(time.Hour))), base.ExitRefused, "does not trust the authority that signed ssl.keystore.location")
+	c.fails("topic list --client-config "+with(testAuthority(t, "x").sign("alice", time.Now().Add(time.Hour))), base.ExitRefused, "does not trust the CA that signed ssl.keystore.location")
 }
 
 // The HTTP port gets the login with each request, and only if it is encrypted.
@@ -155,6 +155,6 @@ func TestLoginOverHTTP(t *testing.T) {
 	c.must("health --http "+encrypted.URL+" --client-config "+writeFile(t, "security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\nssl.ca.location="+ca.file+
 		"\nsasl.oauthbearer.token.endpoint.url=file://"+writeFile(t, "token\n")), "Bearer token")
 	c.fails("health --http "+plain.URL+flags, base.ExitUnhealthy, "")
-	c.fails("health --http "+encrypted.URL, base.ExitRefused, "--ca-file names the file with the authority to trust")
+	c.fails("health --http "+encrypted.URL, base.ExitRefused, "use --ca-file to trust that CA")
 	c.fails("health --http ftp://h:1", base.ExitUsage, "is not HOST:PORT")
 }

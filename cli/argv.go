@@ -9,10 +9,10 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
-// normalizeArgs rewrites argv so that urfave/cli, which stops reading flags at the first argument, sees every flag before
-// the arguments: `balsa topic create orders -p 3` becomes `balsa topic create -p 3 -- orders`. Flags may stand
-// anywhere after the program's name, also before the command. What the command does not know is an error here, never
-// an argument; `--` ends the flags.
+// normalizeArgs reorders argv so that all flags precede the arguments, because urfave/cli stops parsing flags at the
+// first argument. For example, `balsa topic create orders -p 3` becomes `balsa topic create -p 3 -- orders`. Flags may
+// appear anywhere after the program name, even before the command. An unknown flag is an error, never an argument, and
+// `--` ends the flags.
 func normalizeArgs(app *cli.App, argv []string) ([]string, error) {
 	if len(argv) < 2 {
 		return argv, nil
@@ -30,13 +30,14 @@ func normalizeArgs(app *cli.App, argv []string) ([]string, error) {
 	path := []string{argv[0]}
 	commands := app.Commands
 	var command *cli.Command
-	var early []string // flags met before the leaf command is known
+	var early []string // flags that precede the leaf command
 	for len(words) > 0 && len(commands) > 0 {
 		word := words[0]
 		if len(word) > 1 && word[0] == '-' {
 			n := 1
 			name, _, hasValue := strings.Cut(strings.TrimLeft(word, "-"), "=")
-			// Some commands have the flag with a value, others without: then what follows is the value unless it is a command.
+			// If the flag has a value in some commands but not in others, the next word is its value unless that word
+			// is a command.
 			with, without := flagKindsBelow(commands, name)
 			if with && !hasValue && (!without || len(words) < 2 || findCommand(commands, words[1]) == nil) {
 				n = 2
@@ -55,7 +56,7 @@ func normalizeArgs(app *cli.App, argv []string) ([]string, error) {
 		path = append(path, next.Name)
 		command, commands, words = next, next.Subcommands, words[1:]
 	}
-	if command == nil || len(commands) > 0 { // no leaf: only help can be meant
+	if command == nil || len(commands) > 0 { // Without a leaf command, only --help is valid.
 		for _, word := range early {
 			if word != "--help" && word != "-h" {
 				return nil, unknownFlag(path[1:], word, nil)
@@ -79,7 +80,8 @@ func normalizeArgs(app *cli.App, argv []string) ([]string, error) {
 
 // splitArgs sorts a leaf command's words into flags (each with its value) and arguments.
 func splitArgs(command *cli.Command, path, words []string) (flags, args []string, err error) {
-	forms := map[cli.Flag]string{} // by flag: how it was written first. urfave refuses -p 1 --partition 2.
+	// forms holds the first spelling of each flag, because urfave rejects a mix such as -p 1 --partition 2.
+	forms := map[cli.Flag]string{}
 	for i := 0; i < len(words); i++ {
 		word := words[i]
 		if word == "--" {
@@ -135,7 +137,7 @@ func findCommand(commands []*cli.Command, name string) *cli.Command {
 	return nil
 }
 
-// findFlagBelow searches a flag in all subcommands.
+// findFlagBelow searches the commands and all their subcommands for a flag.
 func findFlagBelow(commands []*cli.Command, name string) cli.Flag {
 	for _, c := range commands {
 		if f := base.FindFlag(c.Flags, name); f != nil {
@@ -148,7 +150,8 @@ func findFlagBelow(commands []*cli.Command, name string) cli.Flag {
 	return nil
 }
 
-// flagKindsBelow says whether some of the commands, or of those below them, have a flag of this name that takes a value, and one that does not.
+// flagKindsBelow reports whether the commands or their subcommands define the named flag with a value, and whether they
+// define it without one.
 func flagKindsBelow(commands []*cli.Command, name string) (with, without bool) {
 	for _, c := range commands {
 		if f := base.FindFlag(c.Flags, name); f != nil {

@@ -11,7 +11,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/units"
 )
 
-// normalizeValue rewrites the value of a flag for urfave/cli. Numbers are decimal, while urfave would read 010 as 8. Durations may have days and weeks, and
+// normalizeValue rewrites the value of a flag for urfave/cli. Numbers are decimal, while urfave would read 010 as 8.
+// Durations may have days and weeks, and
 // sizes may have units. A list of numbers becomes several values.
 func normalizeValue(f cli.Flag, value string) ([]string, error) {
 	switch f.(type) {

@@ -34,7 +34,7 @@ var (
 	Commit  = ""
 )
 
-func init() { // The linker's values are there before it runs.
+func init() { // The linker sets its values before init runs.
 	if info, ok := debug.ReadBuildInfo(); ok && Version == base.NoVersion {
 		Version, Commit = buildVersion(info)
 	}
@@ -42,8 +42,8 @@ func init() { // The linker's values are there before it runs.
 	cli.HelpFlag = &helpFlag{cli.HelpFlag.(*cli.BoolFlag)}
 }
 
-// helpFlag is the library's --help, which all commands share. The library writes into it whenever a command runs; a copy of its own keeps commands
-// apart that run at the same time in one process.
+// helpFlag wraps urfave's --help flag, which all commands share. The library modifies the flag whenever a command runs,
+// so Apply works on a copy. This lets commands run concurrently in one process.
 type helpFlag struct{ *cli.BoolFlag }
 
 // Apply implements cli.Flag.
@@ -52,7 +52,7 @@ func (f *helpFlag) Apply(set *flag.FlagSet) error {
 	return own.Apply(set)
 }
 
-// Main runs the command line and returns the process's exit code (see exit.go).
+// Main runs the command line and returns the exit code of the process.
 func Main(args []string) int {
 	return run(context.Background(), args, os.Stdin, os.Stdout, os.Stderr)
 }
@@ -107,8 +107,8 @@ func signalContext(ctx context.Context) (context.Context, func()) {
 func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 	app := &cli.App{
 		Name:      "balsa",
-		Usage:     "a replicated log broker that speaks the Kafka protocol",
-		UsageText: "balsa COMMAND [FLAGS] [ARGUMENTS]     flags may stand anywhere",
+		Usage:     "a replicated message broker for the Kafka protocol and AMQP 0-9-1",
+		UsageText: "balsa COMMAND [FLAGS] [ARGUMENTS]",
 		Version:   base.VersionString(),
 		Reader:    stdin,
 		Writer:    stdout,
@@ -180,7 +180,8 @@ func checkArguments(c *cli.Context) error {
 	return nil
 }
 
-// buildVersion returns the version of the module and the commit that the Go command wrote into the binary. `go install MODULE@VERSION` and a
+// buildVersion returns the version of the module and the commit that the Go command wrote into the binary. `go install
+// MODULE@VERSION` and a
 // build in a git checkout have them; `make build` leaves them to the linker.
 func buildVersion(info *debug.BuildInfo) (version, commit string) {
 	version = info.Main.Version

@@ -45,7 +45,7 @@ func TestRebalanceCommand(t *testing.T) {
 	c.must("cluster plan --out "+file, "orders 0 1 2", "replicas", "1 6 -> 3 6 -> 3", "3 replicas of 3 partitions to copy")
 	c.must("partition reassign --dry-run --file "+file, "orders 0 1 2")
 	c.must("cluster plan --exclude 2", "the cluster is even")
-	c.fails("cluster rebalance", base.ExitUsage, "nobody answered; --yes does it without a question")
+	c.fails("cluster rebalance", base.ExitUsage, "no answer; use --yes to skip the question")
 	c.must("cluster nodes", "up 6 6", "up 0 0")
 	c.must("cluster rebalance --yes --wait --max-moves 2 --throttle 50MB", "3 of 3 partitions done", "every preferred replica leads")
 	c.must("cluster plan", "the cluster is even")

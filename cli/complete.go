@@ -22,7 +22,7 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// completeTimeout bounds what a cluster is asked for when somebody presses the tab key.
+// completeTimeout bounds the requests to the cluster during tab completion.
 const completeTimeout = time.Second
 
 func completeCommand() *cli.Command {
@@ -31,7 +31,7 @@ func completeCommand() *cli.Command {
 		Action: func(c *cli.Context) error {
 			var out strings.Builder
 			for _, candidate := range complete(c.App.Commands, c.Args().Slice(), clusterLookup(c.Context)) {
-				if base.OneLine(candidate) == candidate { // the shells read lines, and print them as they are
+				if base.OneLine(candidate) == candidate { // The shells split on lines and print them unescaped.
 					out.WriteString(candidate + "\n")
 				}
 			}
@@ -41,19 +41,19 @@ func completeCommand() *cli.Command {
 	}
 }
 
-// nameLookup returns the names of a kind (TOPIC, GROUP, ...) from the cluster that the flags name, or nothing.
+// nameLookup returns the names of one kind of object, such as TOPIC or GROUP, from the cluster that the flags select.
 type nameLookup func(kind string, flags map[string][]string) []string
 
-// completionState is what the words before the last one say about it.
+// completionState describes the command line before the word that is being completed.
 type completionState struct {
 	command *cli.Command
-	path    string   // topic create
-	args    int      // arguments before it
-	flag    cli.Flag // whose value it is; nil: none
+	path    string   // command names so far, such as " topic create"
+	args    int      // number of positional arguments so far
+	flag    cli.Flag // the flag whose value is being completed, or nil
 	values  map[string][]string
 }
 
-// readWords reads the words before the last one. Flags may stand anywhere.
+// readWords parses the words that precede the one being completed. Flags may appear anywhere.
 func readWords(commands []*cli.Command, words []string) completionState {
 	s := completionState{values: map[string][]string{}}
 	for _, word := range words {
@@ -95,7 +95,7 @@ func complete(commands []*cli.Command, words []string, ask nameLookup) []string 
 	if s.command != nil {
 		commands = s.command.Subcommands
 	}
-	before := "" // of the last word, what is complete
+	before := "" // the "--flag=" prefix of the last word, if any
 	var candidates []string
 	switch {
 	case s.flag != nil:
@@ -137,14 +137,15 @@ func flagPlaceholder(f cli.Flag) string {
 		return ""
 	}
 	value, usage := placeholder(d.GetUsage())
-	if value == "FORMAT" && strings.Contains(usage, ": ") { // of the output: table or json
+	if value == "FORMAT" && strings.Contains(usage, ": ") { // such as "output FORMAT: table or json"
 		_, choices, _ := strings.Cut(usage, ": ")
 		return strings.ReplaceAll(choices, " or ", "|")
 	}
 	return value
 }
 
-// argumentPlaceholder is the word that stands for an argument in the help: the last one may be repeated.
+// argumentPlaceholder returns the placeholder of argument n in an ArgsUsage text. A last placeholder with "..."
+// repeats.
 func argumentPlaceholder(usage string, n int) string {
 	words := strings.Fields(usage)
 	if n >= len(words) && len(words) > 0 && strings.Contains(words[len(words)-1], "...") {
@@ -156,7 +157,7 @@ func argumentPlaceholder(usage string, n int) string {
 	return strings.Trim(strings.ReplaceAll(words[n], "...", ""), "[]")
 }
 
-// valuesOf returns what can stand for a word of the help, such as TOPIC or table|json.
+// valuesOf returns the candidates for a placeholder, such as TOPIC or table|json.
 func (s completionState) valuesOf(word, last string, ask nameLookup) []string {
 	if strings.Contains(word, "|") {
 		return strings.Split(word, "|")
@@ -186,7 +187,7 @@ func (s completionState) valuesOf(word, last string, ask nameLookup) []string {
 	return nil
 }
 
-// settings are the names of settings of what the other flags name. A value is to follow after "=".
+// settings returns the setting names for the scope that the other flags select. If withValue is set, each ends in "=".
 func (s completionState) settings(withValue bool) []string {
 	scope, dynamic := config.ScopeBroker, true
 	switch {
@@ -194,7 +195,7 @@ func (s completionState) settings(withValue bool) []string {
 		scope = config.ScopeTopic
 	case len(s.values["group"]) > 0:
 		scope = config.ScopeGroup
-	case base.FindFlag(s.command.Flags, "set") != nil: // a broker's file
+	case base.FindFlag(s.command.Flags, "set") != nil: // a broker's static configuration
 		dynamic = false
 	}
 	var out []string
@@ -211,7 +212,7 @@ func (s completionState) settings(withValue bool) []string {
 	return out
 }
 
-// completePath lists the files whose path begins so. Folders end in a slash.
+// completePath lists the paths that start with begin. Directories end in a slash.
 func completePath(begin string) []string {
 	if rest, ok := strings.CutPrefix(begin, "~/"); ok {
 		if home, err := os.UserHomeDir(); err == nil {
@@ -234,10 +235,10 @@ func completePath(begin string) []string {
 	return out
 }
 
-// errNoPrompt ends a login that would ask for a password.
-var errNoPrompt = errors.New("a completion asks no questions")
+// errNoPrompt aborts a connection that would have to prompt for a password.
+var errNoPrompt = errors.New("completion cannot prompt for a password")
 
-// orEnvironment returns the values of a flag, or that of the variable that stands for it.
+// orEnvironment returns the values of a flag, or the value of its environment variable if the flag was not given.
 func orEnvironment(variable string, given []string) []string {
 	if v := os.Getenv(variable); len(given) == 0 && v != "" {
 		return []string{v}
@@ -252,7 +253,7 @@ func lastValue(values []string) string {
 	return values[len(values)-1]
 }
 
-// clusterLookup asks the brokers of --brokers or BALSA_BROKERS. Nobody waits for one that does not answer, and errors are no candidates.
+// clusterLookup queries the brokers in --brokers or BALSA_BROKERS. After a timeout or an error, it returns no names.
 func clusterLookup(ctx context.Context) nameLookup {
 	return func(kind string, given map[string][]string) []string {
 		noQuestion := func(string) (string, error) { return "", errNoPrompt }
@@ -305,10 +306,11 @@ func clusterLookup(ctx context.Context) nameLookup {
 	}
 }
 
-// The shells ask `balsa __complete WORD...` for the candidates of the last word; all knowledge is in the binary. A candidate that ends in = or /
-// goes on, so no blank follows it. Names come from the cluster and may hold anything: no shell evaluates them.
+// The scripts run `balsa __complete WORD...` to get the candidates for the last word, so all logic is in the binary. No
+// space is added after a candidate that ends in = or /. Names come from the cluster and may contain anything, so the
+// scripts never evaluate them.
 //
-// Bash cuts words at = and : and completes only what follows, so its script cuts the candidates likewise.
+// Bash splits words at = and : and completes only the last part, so its script trims the candidates in the same way.
 var completionScripts = map[string]string{
 	"bash": `# balsa completion for bash: source <(balsa completion bash)
 _balsa() {
@@ -346,17 +348,18 @@ complete -c balsa -f -a '(balsa __complete (commandline -opc)[2..-1] (commandlin
 
 func completionCommand() *cli.Command {
 	return &cli.Command{
-		Name: "completion", Usage: "print a shell's completion script", ArgsUsage: "bash|zsh|fish",
-		Description: "The scripts complete commands and flags, files, settings, and from the cluster the names of topics, groups and transactions. They ask the\n" +
-			"brokers of --brokers or BALSA_BROKERS.\n\n" +
-			"Examples:\n" +
-			"  source <(balsa completion bash)\n" +
-			"  balsa completion fish > ~/.config/fish/completions/balsa.fish",
+		Name: "completion", Usage: "print a shell completion script", ArgsUsage: "bash|zsh|fish",
+		Description: `The scripts complete commands, flags, files and settings. They also complete the names of
+topics, queues, groups and other objects by querying the brokers in --brokers or BALSA_BROKERS.
+
+Examples:
+  source <(balsa completion bash)
+  balsa completion fish > ~/.config/fish/completions/balsa.fish`,
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()
 			script, ok := completionScripts[args[0]]
 			if !ok {
-				return base.Usagef("completion is there for bash, zsh and fish, not %q", args[0])
+				return base.Usagef("completion is available for bash, zsh and fish, not %q", args[0])
 			}
 			_, err := fmt.Fprint(c.App.Writer, script)
 			return err

@@ -64,7 +64,7 @@ func TestQuotaCommands(t *testing.T) {
 	c.must("quota list --client billing", "user ann, client billing producer_byte_rate 5") // that is another one
 	c.fails("quota remove --client billing", base.ExitNotFound, "client billing has no quota")
 	c.fails("quota remove --user ann", base.ExitNotFound, "user ann has no quota")
-	c.fails("quota set producer_byte_rate=1", base.ExitUsage, "say for whom")
+	c.fails("quota set producer_byte_rate=1", base.ExitUsage, "specify --user")
 	c.fails("quota set producer_byte_rate=fast --user ann", base.ExitUsage, "producer_byte_rate")
 	c.fails("quota set request_percentage=1MB --user ann", base.ExitUsage, "not a number")
 	c.fails("quota set producer_byte_rat=1 --user ann", base.ExitFailed, "producer_byte_rat")

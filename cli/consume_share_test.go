@@ -42,7 +42,7 @@ func TestShareGroupCommands(t *testing.T) {
 	c.must("consume jobs --group readers")
 	c.fails("consume jobs --share-group readers", 1, "is a consumer group")
 	c.fails("group reset-offsets readers --share --to-start", 1, "no share group")
-	c.fails("consume jobs --share-group workers --key k", base.ExitUsage, "cannot be together")
+	c.fails("consume jobs --share-group workers --key k", base.ExitUsage, "cannot be combined")
 	c.fails("consume jobs --share-group workers --from 3", base.ExitUsage, "start, end or @TIME")
 }
 

@@ -104,7 +104,7 @@ func TestConsumeParts(t *testing.T) {
 		t.Errorf("nothing says which time @2h is: %q", said)
 	}
 	c.fails("consume none-*", base.ExitNotFound, `no topic matches "none-*"`)
-	c.fails("consume logs-a --until start", base.ExitUsage, "--until is end, an offset or @TIME")
+	c.fails("consume logs-a --until start", base.ExitUsage, "--until must be end, an offset or @TIME")
 	c.fails("consume logs-a logs-b -p 5", base.ExitNotFound, "has no partition 5")
 	if _, _, said := c.run("consume logs-a --from " + at(0)[1:]); !strings.Contains(said, "a time is written @") {
 		t.Errorf("a time without its @ is an offset, and nothing is said: %q", said)
@@ -143,7 +143,7 @@ func TestFollowRecreatedTopic(t *testing.T) {
 		c.must("topic delete t")
 		c.must("topic create t -p 1")
 		c.produce("t", 0, 1)
-		if code := <-ended; code != 0 || out.String() != "v0\nv0\n" || !strings.Contains(said.String(), "t was deleted and made again") {
+		if code := <-ended; code != 0 || out.String() != "v0\nv0\n" || !strings.Contains(said.String(), "t was deleted and recreated") {
 			t.Errorf("exit code %d, %q, %q", code, out.String(), said.String())
 		}
 	}
@@ -166,7 +166,7 @@ func TestConsumeGrep(t *testing.T) {
 		}
 	}
 	c.fails("consume orders --grep (", base.ExitUsage, "--grep")
-	c.fails("consume orders --grep a --share-group w", base.ExitUsage, "cannot be together")
+	c.fails("consume orders --grep a --share-group w", base.ExitUsage, "cannot be combined")
 }
 
 func TestFromAppliesToATopicThatIsNewToAShareGroup(t *testing.T) {

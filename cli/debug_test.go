@@ -78,7 +78,7 @@ func TestDebugBundle(t *testing.T) {
 	testkit.Must(t, os.WriteFile(config, []byte("bootstrap.servers="+address+"\n"), 0o600))
 	h.must("debug bundle --client-config "+config+" --output "+file+"4", "1 of 1 broker answered") // the cluster, also without --brokers
 	c.must("health", "ready")
-	h.fails("debug bundle --http "+r.HTTPAddress()+" --output "+file, base.ExitUsage, "is there already")
+	h.fails("debug bundle --http "+r.HTTPAddress()+" --output "+file, base.ExitUsage, "already exists")
 	h.fails("debug bundle --http here --output "+file+"2", base.ExitUsage, "not HOST:PORT")
 	h.fails("debug bundle --http "+nobody+" --output "+file+"2", base.ExitUnreachable, "no broker answers")
 	if _, err := os.Stat(file + "2"); !errors.Is(err, os.ErrNotExist) {

@@ -59,10 +59,10 @@ func TestClusterDrain(t *testing.T) {
 		{"undrain 2", 0, "2 2", "broker 2: active", ""},
 		{"decommission 2", 0, "2 3", "broker 2: decommissioning, leads 1 partition, holds 7 replicas (2 on their way out), votes in the controller group", ""},
 		{"decommission 2 --wait", 0, "2 3,2 0", "broker 2: decommissioned", ""},
-		{"decommission 7 --wait", base.ExitFailed, "7 3,7 0", "broker 7: active", "broker 7 is active: that is not what was asked for"},
+		{"decommission 7 --wait", base.ExitFailed, "7 3,7 0", "broker 7: active", "broker 7 is active, which is not the requested state"},
 		{"decommission 2 --cancel", 0, "2 4", "broker 2: active", ""},
 		{"drain 9", base.ExitFailed, "9 1", "", "broker 9 is not registered"},
-		{"drain x", base.ExitUsage, "", "", `"x" is not the id of a broker`},
+		{"drain x", base.ExitUsage, "", "", `"x" is not a broker ID`},
 		{"drain", base.ExitUsage, "", "", "BROKER"},
 	} {
 		asked, left = nil, 1

@@ -68,8 +68,8 @@ func TestGroupCommands(t *testing.T) {
 	c.must("group reset-offsets fresh --to-end --topic orders --execute", "orders 0 - 7")
 	c.must("group lag fresh", "lag in all: 0")
 
-	c.fails("group reset-offsets billing", base.ExitUsage, "say where to")
-	c.fails("group reset-offsets billing --to-start --to-end", base.ExitUsage, "cannot be together")
+	c.fails("group reset-offsets billing", base.ExitUsage, "specify the new offsets")
+	c.fails("group reset-offsets billing --to-start --to-end", base.ExitUsage, "cannot be combined")
 	c.fails("group reset-offsets billing --to-time soon", base.ExitUsage, "--to-time")
 	c.fails("group reset-offsets billing --to-start --topic orders:9", base.ExitNotFound, "orders has no partition 9")
 	c.fails("group reset-offsets nobody --to-start", base.ExitNotFound, "there is no group nobody")
@@ -77,7 +77,7 @@ func TestGroupCommands(t *testing.T) {
 	c.fails("group describe nobody", base.ExitNotFound, "there is no group nobody")
 	c.fails("group delete nobody", base.ExitNotFound, "there is no group nobody")
 	c.must("group delete nobody --if-exists", "not there")
-	c.fails("consume orders --group g --partition 1", base.ExitUsage, "cannot be together")
+	c.fails("consume orders --group g --partition 1", base.ExitUsage, "cannot be combined")
 	c.fails("consume orders --group g --group-protocol share", base.ExitUsage, "classic or consumer")
 	c.fails("consume orders --group-protocol consumer", base.ExitUsage, "needs --group")
 
@@ -85,7 +85,7 @@ func TestGroupCommands(t *testing.T) {
 	if out := c.must("group lag billing"); strings.Contains(squeezed(out), "orders 1 ") {
 		t.Errorf("the offset is still there:\n%s", out)
 	}
-	c.fails("group delete-offsets billing --topic orders:1", base.ExitNotFound, "has no offset there")
+	c.fails("group delete-offsets billing --topic orders:1", base.ExitNotFound, "has no offset in these partitions")
 	c.must("group delete billing", "billing: deleted")
 	if out := c.must("group list -o json"); strings.Contains(out, "billing") {
 		t.Errorf("it is still there:\n%s", out)

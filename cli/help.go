@@ -14,8 +14,10 @@ import (
 
 const (
 	helpIndent = "   "
-	// nameWidth is the widest name of a flag or command that has its text beside it. Wider ones have it below.
+	// nameWidth is the longest flag or command name that has its text on the same line. Longer names have it below.
 	nameWidth = 26
+
+	appHint = "Run balsa COMMAND --help for details and examples. Flags may appear before or after the arguments."
 )
 
 func init() {
@@ -34,9 +36,10 @@ func init() {
 
 func appHelp(a *cli.App) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s: %s\n\nUSAGE:\n%s\n\nCOMMANDS:\n", a.Name, a.Usage, wrapExample(helpIndent+a.UsageText))
+	fmt.Fprintf(&b, "%s: %s\n\nUSAGE:\n%s\n\nCOMMANDS:\n", a.Name, a.Usage, helpIndent+a.UsageText)
 	writeCommands(&b, a.VisibleCommands())
-	fmt.Fprintf(&b, "\n%sbalsa COMMAND --help explains one command and shows examples.\n\nEXIT CODES:\n%s", helpIndent, base.ExitCodeHelp)
+	hint := base.WrapText(appHint, base.PageWidth, helpIndent)
+	fmt.Fprintf(&b, "\n%s\n\nEXIT CODES:\n%s", hint, base.ExitCodeHelp)
 	return b.String()
 }
 
@@ -98,7 +101,7 @@ func writeRows(b *strings.Builder, rows [][2]string) {
 	}
 }
 
-// flagHelp is one flag's line: names, the word for its value, a tab, what it does.
+// flagHelp returns the help of a flag: its names and value placeholder, a tab, and its description.
 func flagHelp(f cli.Flag) string {
 	d, ok := f.(cli.DocGenerationFlag)
 	if !ok {
@@ -129,6 +132,9 @@ func flagHelp(f cli.Flag) string {
 	if text := d.GetDefaultText(); d.TakesValue() && text != "" && text != `""` && text != "0" && text != "0s" && text != "false" {
 		usage += fmt.Sprintf(" (default: %s)", strings.Trim(text, `"`))
 	}
+	if s, ok := f.(cli.DocGenerationSliceFlag); ok && s.IsSliceFlag() {
+		usage += " (repeatable)"
+	}
 	if env := d.GetEnvVars(); len(env) > 0 {
 		usage += " [$" + env[0] + "]"
 	}
@@ -138,7 +144,8 @@ func flagHelp(f cli.Flag) string {
 	return left + "\t" + usage
 }
 
-// placeholder takes the word in back quotes out of a usage text as the name of the flag's value.
+// placeholder returns the backquoted word of a usage text, which names the flag's value, and the text without the
+// backquotes.
 func placeholder(usage string) (value, text string) {
 	before, rest, ok := strings.Cut(usage, "`")
 	if !ok {
@@ -151,8 +158,8 @@ func placeholder(usage string) (value, text string) {
 	return value, before + value + after
 }
 
-// wrapDescription lays out the description of a command. Lines that begin with a space are examples or tables, and keep their place if they
-// fit. Other lines are paragraphs.
+// wrapDescription wraps the description of a command. Lines that begin with a space are examples or tables, and stay
+// unchanged if they fit. All other lines form paragraphs.
 func wrapDescription(text, indent string) string {
 	var out, paragraph []string
 	end := func() {
@@ -180,19 +187,19 @@ func wrapDescription(text, indent string) string {
 	return strings.Join(out, "\n")
 }
 
-// wrapExample lays out a command line with a remark behind it, apart by two spaces or more. If they do not fit into one line, the remark
-// goes below. A command that is still too long is continued as a shell takes it.
+// wrapExample wraps an example that is too long for one line. A trailing shell comment moves above the command, and the
+// command is continued with backslashes.
 func wrapExample(line string) string {
 	if utf8.RuneCountInString(line) <= base.PageWidth {
 		return line
 	}
 	command := strings.TrimLeft(line, " ")
 	indent := line[:len(line)-len(command)]
-	remark := ""
-	if i := strings.Index(command, "  "); i > 0 {
-		command, remark = command[:i], strings.TrimSpace(command[i:])
-	}
 	var b strings.Builder
+	command, remark, found := strings.Cut(command, "  # ")
+	if found {
+		b.WriteString(base.WrapText(remark, base.PageWidth, indent+"# ") + "\n")
+	}
 	b.WriteString(indent)
 	column := len(indent)
 	for i, word := range shellWords(command) {
@@ -209,13 +216,10 @@ func wrapExample(line string) string {
 		b.WriteString(word)
 		column += n
 	}
-	if remark != "" {
-		b.WriteString("\n" + base.WrapText(remark, base.PageWidth, indent+"    "))
-	}
 	return b.String()
 }
 
-// shellWords splits a command line at its blanks, but not inside single quotes.
+// shellWords splits a command line at spaces outside single quotes.
 func shellWords(line string) (words []string) {
 	quoted := false
 	for word := range strings.SplitSeq(line, " ") {

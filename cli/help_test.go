@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"io"
+	"regexp"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -45,8 +46,8 @@ func TestWrapExample(t *testing.T) {
 	for _, c := range []struct{ line, want string }{
 		{"   balsa status   fits", "   balsa status   fits"},
 		{
-			"   balsa cluster status --http 127.0.0.1:9644   also the damaged replicas, and why they wait",
-			"   balsa cluster status --http 127.0.0.1:9644\n       also the damaged replicas, and why they wait",
+			"   balsa cluster status --http 127.0.0.1:9644  # also the damaged replicas, and why they wait",
+			"   # also the damaged replicas, and why they wait\n   balsa cluster status --http 127.0.0.1:9644",
 		},
 		{
 			"   balsa serve --node-id 2 --data-dir /var/lib/balsa --kafka-listen 0.0.0.0:9092 --rack a",
@@ -56,6 +57,38 @@ func TestWrapExample(t *testing.T) {
 	} {
 		if got := wrapExample(c.line); got != c.want {
 			t.Errorf("got\n%s\nwant\n%s", got, c.want)
+		}
+	}
+}
+
+// exampleCommand matches the arguments of balsa in an example, up to a pipe, a redirection or a comment.
+var exampleCommand = regexp.MustCompile(`(?m)(?:^ +|[|&] |\()balsa ((?:'[^']*'|"[^"]*"|[^|&<>#)\n])+)`)
+
+// Every example in the help has known flags with valid values, and the number of arguments that its command accepts.
+func TestExamplesAreValidCommandLines(t *testing.T) {
+	app, word := testApp(), regexp.MustCompile(`'[^']*'|"[^"]*"|\S+`)
+	var examples []string
+	eachLeaf(app.Commands, nil, func(_ []string, c *cli.Command) {
+		c.Action = checkArguments
+		_, text, _ := strings.Cut(strings.ReplaceAll(c.Description, "\\\n", ""), "Examples:")
+		for _, found := range exampleCommand.FindAllStringSubmatch(text, -1) {
+			examples = append(examples, found[1])
+		}
+	})
+	if len(examples) < 200 {
+		t.Errorf("only %d examples were found", len(examples))
+	}
+	for _, example := range examples {
+		args := []string{"balsa"}
+		for _, w := range word.FindAllString(example, -1) {
+			args = append(args, strings.Trim(w, `'"`))
+		}
+		args, err := normalizeArgs(app, args)
+		if err == nil {
+			err = app.RunContext(t.Context(), args)
+		}
+		if err != nil {
+			t.Errorf("balsa %s: %v", example, err)
 		}
 	}
 }

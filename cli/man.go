@@ -10,7 +10,8 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
-// manCommand prints balsa.1 for `make man` and `make dist`. All knowledge is in the commands, so the page never goes stale.
+// manCommand prints balsa.1 for `make man` and `make dist`. The page is generated from the commands, so it is always
+// current.
 func manCommand() *cli.Command {
 	return &cli.Command{
 		Name: "__man", Hidden: true,
@@ -21,31 +22,35 @@ func manCommand() *cli.Command {
 	}
 }
 
-const manAbout = `Balsa is a replicated log broker: Kafka clients talk to it unchanged. Each partition is a Raft group, and acknowledged
-means on disk at a majority. One binary is the broker and the command line; there is nothing else to run.`
+const manAbout = `Balsa is a replicated message broker. Kafka clients and AMQP 0-9-1 (RabbitMQ) clients connect to it
+unchanged, and can exchange messages with each other. It stores topics, queues and streams in partitions, each of which
+is a Raft group. By default, a write is acknowledged once it is on disk on a majority of the replicas. One binary
+contains both the broker and these commands, and needs no other service.`
 
-const manEnvironment = `BALSA_BROKERS is the default of --brokers, BALSA_CLIENT_CONFIG of --client-config, BALSA_OUTPUT of --output. A broker takes every setting from BALSA_NAME, with _ for
-each dot of the setting's name: BALSA_NUM_PARTITIONS=3 is num.partitions, BALSA_JOIN is balsa.join. BALSA_CONFIG_FILE is
---config-file, BALSA_SECURE is --secure, BALSA_MEMORY_LIMIT is --memory-limit. An unknown BALSA_* variable is an error.`
+const manEnvironment = `BALSA_BROKERS sets the default of --brokers, and BALSA_CLIENT_CONFIG that of --client-config. A
+broker reads each setting from a variable with the prefix BALSA_ and an underscore for each dot: BALSA_NUM_PARTITIONS
+sets num.partitions, and BALSA_JOIN sets balsa.join. BALSA_CONFIG_FILE, BALSA_SECURE and BALSA_MEMORY_LIMIT set
+--config-file, --secure and --memory-limit. A broker rejects unknown BALSA_* variables.`
 
-const manFiles = `The packages put the broker's settings into /etc/balsa/balsa.yaml and its data into /var/lib/balsa. Without them the data
-is in ./balsa-data, and there is no file of settings.`
+const manFiles = `The operating system packages keep the broker's settings in /etc/balsa/balsa.yaml and its data in
+/var/lib/balsa. Otherwise, the data is in ./balsa-data and there is no default configuration file.`
 
-// manPage is the manual page of all visible commands, in the man(7) macros. It has no date, so that equal commands give equal
-// bytes.
+// manPage returns the manual page of all visible commands in man(7) format. It omits the date, so that builds are
+// reproducible.
 func manPage(app *cli.App) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, ".TH BALSA 1 \"\" \"%s\" \"Balsa\"\n", roff("balsa "+Version))
 	fmt.Fprintf(&b, ".SH NAME\nbalsa \\- %s\n", roff(app.Usage))
-	b.WriteString(".SH SYNOPSIS\n.B balsa\n.I COMMAND\n[\\fIFLAGS\\fR] [\\fIARGUMENTS\\fR]\n.PP\nFlags may stand before or after the arguments.\n")
+	b.WriteString(".SH SYNOPSIS\n.B balsa\n.I COMMAND\n[\\fIFLAGS\\fR] [\\fIARGUMENTS\\fR]\n.PP\n" +
+		"Flags may appear before or after the arguments.\n")
 	section := func(title, text string) { fmt.Fprintf(&b, ".SH %s\n%s\n", title, roff(text)) }
 	section("DESCRIPTION", manAbout)
 	b.WriteString(".SH COMMANDS\n")
 	manCommands(&b, "balsa", app.Commands)
 	b.WriteString(".SH EXIT STATUS\n")
-	for code := range strings.SplitSeq(strings.ReplaceAll(base.ExitCodeHelp, "\n", "·"), "·") {
+	for code := range strings.Lines(base.ExitCodeHelp) {
 		if number, meaning, ok := strings.Cut(strings.TrimSpace(code), " "); ok {
-			fmt.Fprintf(&b, ".TP\n.B %s\n%s\n", number, roff(meaning))
+			fmt.Fprintf(&b, ".TP\n.B %s\n%s\n", number, roff(strings.TrimSpace(meaning)))
 		}
 	}
 	section("ENVIRONMENT", manEnvironment)
@@ -65,10 +70,12 @@ func manCommands(b *strings.Builder, path string, commands []*cli.Command) {
 			fmt.Fprintf(b, "Also: %s.\n", roff(strings.Join(c.Aliases, ", ")))
 		}
 		if c.Description != "" {
-			// Filled up to the examples, which keep their lines.
+			// Paragraphs are filled, while tables and examples keep their line breaks.
 			text, examples, found := strings.Cut(c.Description, "Examples:\n")
 			for paragraph := range strings.SplitSeq(strings.TrimSpace(text), "\n\n") {
-				if paragraph != "" {
+				if strings.HasPrefix(paragraph, " ") {
+					fmt.Fprintf(b, ".PP\n.nf\n%s\n.fi\n", roff(paragraph))
+				} else if paragraph != "" {
 					fmt.Fprintf(b, ".PP\n%s\n", roff(paragraph))
 				}
 			}
@@ -84,7 +91,8 @@ func manCommands(b *strings.Builder, path string, commands []*cli.Command) {
 	}
 }
 
-// roff makes a text plain to the formatter: a backslash is one, a hyphen can be pasted, no line is taken for a request.
+// roff escapes text for the formatter, so that backslashes and hyphens print literally and no line is read as a
+// request.
 func roff(text string) string {
 	text = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, `"`, `\(dq`).Replace(text)
 	lines := strings.Split(text, "\n")

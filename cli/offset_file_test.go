@@ -34,7 +34,7 @@ func TestCopyOffsets(t *testing.T) {
 	c.must("group reset-offsets a --from-file "+file, "TO orders 1 2 2 Nothing")
 	c.fails("group reset-offsets c --to-file "+file, base.ExitUsage, "there are no offsets of group c, only of a, b")
 	write("orders,0,1\norders,0,2\n")
-	c.fails("group reset-offsets c --to-file "+file, base.ExitUsage, "line 2, column 1: orders:0 is there already: line 1, column 1")
+	c.fails("group reset-offsets c --to-file "+file, base.ExitUsage, "line 2, column 1: orders:0 is already listed at line 1, column 1")
 	write("orders,7,1\n")
 	c.fails("group reset-offsets c --to-file "+file, base.ExitNotFound, "orders has no partition 7")
 	c.fails("group reset-offsets c --to-file "+file+".not", base.ExitUsage, "no such file")

@@ -20,7 +20,7 @@ func TestOperatorCommandsThroughKafka(t *testing.T) {
 	c.must("topic create orders -p 1 -r 1")
 	c.must("cluster undrain 1", "broker 1: active")
 	c.fails("cluster drain 1", base.ExitFailed, "broker")
-	c.must("partition recover --all", "No partition needs it")
+	c.must("partition recover --all", "No partition needs recovery")
 	c.fails("partition rebuild orders:0 --node 1 --dry-run", base.ExitFailed, "not done")
 }
 

@@ -39,8 +39,8 @@ func TestPartitionRebuild(t *testing.T) {
 		asked          string
 		stdout, stderr string
 	}{
-		{"or.ders:3 --node 2", 0, "or.ders 3 2 true", "is replaced by 12, which is filled from broker 3", ""},
-		{"orders:3 --node 2 --dry-run", 0, "orders 3 2 false", "would hand over first", ""},
+		{"or.ders:3 --node 2", 0, "or.ders 3 2 true", "is replaced by 12, which copies the log from broker 3", ""},
+		{"orders:3 --node 2 --dry-run", 0, "orders 3 2 false", "would transfer leadership first", ""},
 		{"orders:3 --node 2 -o json", 0, "orders 3 2 true", `"successor": 12`, ""},
 		{"orders:8 --node 2", base.ExitFailed, "orders 8 2 true", "", "not done: no majority"},
 		{"orders:8 --node 2 -o json", base.ExitFailed, "orders 8 2 true", `"refused": "no majority"`, "not done: no majority"},

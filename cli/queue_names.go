@@ -18,13 +18,14 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// A queue is stored in a topic, whose name differs from the queue's in a virtual host other than "/", and when Kafka does not allow the queue's name.
+// A queue is stored in a topic, whose name differs from the queue's in a virtual host other than "/", and when Kafka
+// does not allow the queue's name.
 // Users know the queue's name, so every command accepts it wherever its help says TOPIC.
 
 // acceptQueueNames makes the commands replace the names of queues by those of their topics before they run.
 func acceptQueueNames(commands []*cli.Command) {
 	for _, command := range commands {
-		if command.Name == "acl" { // rules have names of their own for queues
+		if command.Name == "acl" { // ACLs have their own way to name queues.
 			continue
 		}
 		acceptQueueNames(command.Subcommands)
@@ -35,7 +36,8 @@ func acceptQueueNames(commands []*cli.Command) {
 		}
 		if base.FindFlag(command.Flags, "vhost") == nil {
 			command.Flags = append(command.Flags, &cli.StringFlag{
-				Name: "vhost", Value: meta.DefaultVHost, Usage: "TOPIC may be the name of a queue, such as %DLQ%mails; this is its virtual host `VHOST`",
+				Name: "vhost", Value: meta.DefaultVHost,
+				Usage: "`VHOST` of the queue, if TOPIC is a queue name such as %DLQ%mails",
 			})
 		}
 		action := command.Action
@@ -49,7 +51,8 @@ func acceptQueueNames(commands []*cli.Command) {
 	}
 }
 
-// withTopicNames returns a context in which the arguments and the flags name topics. For all other flags it refers to c.
+// withTopicNames returns a child context of c in which the arguments and the given flags hold topic names instead of
+// queue names.
 func withTopicNames(c *cli.Context, inArguments bool, flags []cli.Flag) (*cli.Context, error) {
 	if c.Bool("regex") && c.String("vhost") != meta.DefaultVHost {
 		return nil, base.Usagef("--regex and --vhost cannot be combined: --regex matches the names of topics, and --vhost needs the name of a queue")
@@ -94,7 +97,8 @@ func withTopicNames(c *cli.Context, inArguments bool, flags []cli.Flag) (*cli.Co
 
 var partitionSuffix = regexp.MustCompile(`:[0-9]+(,[0-9]+)*$`)
 
-// topicsOfNames replaces the names of queues. usage is the word of the help, which says whether a name may end in :PARTITION.
+// topicsOfNames replaces queue names with topic names. usage is the placeholder from the help, which tells whether a
+// name may end in :PARTITION.
 func topicsOfNames(c *cli.Context, names []string, usage string) ([]string, error) {
 	topics := make([]string, len(names))
 	for i, name := range names {
@@ -111,7 +115,8 @@ func topicsOfNames(c *cli.Context, names []string, usage string) ([]string, erro
 	return topics, nil
 }
 
-// topicOfName returns the topic of the queue with this name, or else the name. It asks the broker only if the two can differ.
+// topicOfName returns the topic of the queue with this name, or else the name. It asks the broker only if the two can
+// differ.
 func topicOfName(c *cli.Context, name string) (string, error) {
 	vhost := c.String("vhost")
 	elsewhere := vhost != meta.DefaultVHost
@@ -124,7 +129,8 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 	_, err := base.Manage(c, http.MethodGet, api.Path("queues", vhost, name), nil, &q)
 	if err == nil && q.VHost != vhost {
 		// This is the plain topic VHOST.NAME. An older broker returns it even if the virtual host does not exist.
-		if _, absent := base.Manage(c, http.MethodGet, api.Path("vhosts", vhost), nil, nil); base.ExitCode(absent) == base.ExitNotFound {
+		if _, absent := base.Manage(c, http.MethodGet, api.Path("vhosts", vhost), nil,
+			nil); base.ExitCode(absent) == base.ExitNotFound {
 			err = absent
 		}
 	}
@@ -136,19 +142,21 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 	case elsewhere && pattern && base.ExitCode(err) == base.ExitNotFound:
 		return "", base.Usagef("%q is a pattern, and --vhost needs the name of a queue", name)
 	case elsewhere && base.ExitCode(err) == base.ExitNotFound && c.Bool("if-exists"):
-		// No topic has this name, because it contains a slash. The queue's usual topic name might be that of an unrelated topic.
+		// No topic has this name, because it contains a slash. The queue's usual topic name might be that of an
+		// unrelated topic.
 		return vhost + "/" + name, nil
 	case elsewhere:
 		return "", base.ReplaceNotFound(err, base.NoQueue(c, name))
 	case api.HasStatus(err, http.StatusForbidden) && meta.ValidateName(name) != nil:
 		return "", err
 	}
-	return name, nil // the command reports what is wrong with the name or with the connection
+	return name, nil // The command itself reports a bad name or connection.
 }
 
 // topicIfExists returns name if a topic has that name, and otherwise fallback.
 func topicIfExists(c *cli.Context, name, fallback string) (string, error) {
-	if c.String("http") != "" { // the Kafka port may be out of reach; the list of queues includes plain topics
+	// The Kafka port may be unreachable, so use the list of queues, which includes plain topics.
+	if c.String("http") != "" {
 		var all []base.QueueRow
 		_, err := base.Manage(c, http.MethodGet, api.Path("queues", meta.DefaultVHost)+"?columns=topic", nil, &all)
 		if slices.ContainsFunc(all, func(q base.QueueRow) bool { return q.Topic == name }) {

@@ -40,10 +40,10 @@ func TestRequestCommand(t *testing.T) {
 	if code, out := ask("a\nb\n", "--queue double"); code != 0 || out != "aa\nbb\n" {
 		t.Errorf("%d %s", code, out)
 	}
-	if code, out := ask("nothing\n", "--queue double --timeout 100ms"); code != base.ExitUnreachable || !strings.Contains(out, "no answer to request 1") {
+	if code, out := ask("nothing\n", "--queue double --timeout 100ms"); code != base.ExitUnreachable || !strings.Contains(out, "no reply to request 1") {
 		t.Errorf("%d %s", code, out)
 	}
-	if code, out := ask("a\n", "--queue nope"); code != base.ExitNotFound || !strings.Contains(out, "no queue takes the request") {
+	if code, out := ask("a\n", "--queue nope"); code != base.ExitNotFound || !strings.Contains(out, "the request was routed to no queue") {
 		t.Errorf("%d %s", code, out)
 	}
 }

@@ -90,5 +90,5 @@ func TestEveryCommandThatAsksHasADryRun(t *testing.T) {
 		t.Errorf("the dry run has changed the topic:\n%s", out)
 	}
 	c.must("cluster rebalance --dry-run -o json", `"moves"`)
-	c.fails("partition recover --all --dry-run --accept-data-loss", base.ExitUsage, "cannot be together")
+	c.fails("partition recover --all --dry-run --accept-data-loss", base.ExitUsage, "cannot be combined")
 }

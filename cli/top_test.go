@@ -23,7 +23,7 @@ func TestTopCommand(t *testing.T) {
 		t.Errorf("%+v", l)
 	}
 	c.must("top --interval 100ms", "BROKER STATE RECORDS/S IN/S OUT/S FREE 1 up 0 0 B 0 B", "readers 0 0 40")
-	c.fails("top --sort size", base.ExitUsage, "--sort is in, out, records or name")
+	c.fails("top --sort size", base.ExitUsage, "--sort must be in, out, records or name")
 	var counted server.Traffic
 	testkit.Must(t, operations.NewClient(c.client()).API().Get(t.Context(), "/v1/traffic", &counted))
 	if o := counted.Topics[0]; o.ProducedRecords != 100 || o.ProducedBytes == 0 || o.FetchedBytes == 0 {

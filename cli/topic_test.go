@@ -22,16 +22,16 @@ func TestTopicPatterns(t *testing.T) {
 	if out := c.must("topic list --regex test.+"); strings.Count(out, "\n") != 4 {
 		t.Error(out)
 	}
-	c.fails("topic delete test-*", base.ExitUsage, "2 topics would be deleted with all records: test-a test-b; --yes does it")
+	c.fails("topic delete test-*", base.ExitUsage, "2 topics would be deleted with all records: test-a test-b; use --yes")
 	c.must("topic describe test-*", "topic test-a", "topic test-b")
-	c.fails("topic alter test-* -c retention.ms=3600000", base.ExitUsage, "2 topics would be altered: test-a test-b; --yes does it")
+	c.fails("topic alter test-* -c retention.ms=3600000", base.ExitUsage, "2 topics would be altered: test-a test-b; use --yes")
 	c.must("topic alter test-* -c retention.ms=1h --yes", "test-a: altered", "test-b: altered")
 	c.must("topic delete test-* --dry-run", "test-a: would be deleted", "test-b: would be deleted")
 	c.must("topic list test-a")
 	c.must("topic delete test-* --yes", "test-a: deleted", "test-b: deleted")
 	c.fails("topic delete test-* --yes", base.ExitNotFound, `no topic matches "test-*"`)
 	c.must("topic delete test-* --yes --if-exists")
-	c.fails("topic list --regex (", base.ExitUsage, "not a pattern")
+	c.fails("topic list --regex (", base.ExitUsage, "not a valid topic pattern")
 	c.must("topic delete tests", "tests: deleted")
 	if out := c.must("topic list"); strings.Count(out, "\n") != 2 || !strings.Contains(out, "orders") {
 		t.Error(out)
@@ -46,7 +46,7 @@ func TestTopicTrim(t *testing.T) {
 		r := &kgo.Record{Topic: "t", Partition: int32(i % 2), Value: []byte{byte('0' + i)}, Timestamp: time.Now().Add(time.Duration(i-6) * time.Hour)}
 		testkit.Must(t, cl.ProduceSync(t.Context(), r).FirstErr())
 	}
-	c.fails("topic trim t --before 1", base.ExitUsage, "up to 2 records of t would be deleted for good; --yes does it")
+	c.fails("topic trim t --before 1", base.ExitUsage, "up to 2 records of t would be deleted permanently; use --yes")
 	c.fails("topic trim t --before 9 --yes", base.ExitFailed, "ends at offset 3, before 9")
 	c.fails("topic trim t", base.ExitUsage, "--before is missing")
 	c.fails("topic trim t --before -5 --yes", base.ExitUsage, "not \"-5\"")

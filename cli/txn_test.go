@@ -46,8 +46,8 @@ func TestTxnCommands(t *testing.T) {
 	c.must("txn describe billing-1", "transaction billing-1 Ongoing", "timeout 1m0s", "partitions orders:1")
 	c.fails("txn describe nobody", base.ExitNotFound, "there is no transactional id nobody")
 	c.fails("txn abort nobody", base.ExitNotFound, "there is no transactional id nobody")
-	c.fails("txn abort", base.ExitUsage, "txn abort wants")
-	c.fails("txn abort billing-1 --producer 1", base.ExitUsage, "txn abort wants")
+	c.fails("txn abort", base.ExitUsage, "txn abort needs")
+	c.fails("txn abort billing-1 --producer 1", base.ExitUsage, "txn abort needs")
 
 	// It is known to its coordinator, so it does not hang however old it is.
 	if out := c.must("txn find-hanging --max-transaction-timeout 0s -o json"); out != "[]\n" {

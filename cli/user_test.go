@@ -42,7 +42,7 @@ func TestWrongUsers(t *testing.T) {
 	for line, says := range map[string]string{
 		"user create":                                   "USER is missing",
 		"user create * --generate":                      "rules use the name",
-		"user create a --generate --password-file x":    "cannot be together",
+		"user create a --generate --password-file x":    "cannot be combined",
 		"user create a --generate --mechanism PLAIN":    "SCRAM-SHA-256 or SCRAM-SHA-512",
 		"user create a:b --generate --print":            "no colon",
 		"user create a --print":                         "the password of a is missing",

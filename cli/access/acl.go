@@ -21,32 +21,41 @@ import (
 
 func ACLCommand() *cli.Command {
 	return &cli.Command{
-		Name: "acl", Aliases: []string{"acls"}, Usage: "say what users may do",
+		Name: "acl", Aliases: []string{"acls"}, Usage: "manage access control lists (ACLs)",
 		Subcommands: []*cli.Command{
 			aclAddCommand("allow", true), aclAddCommand("deny", false), aclListCommand(), aclRemoveCommand(), aclExplainCommand(),
 		},
 	}
 }
 
-// resourceFlags name what a rule is about.
+// resourceFlags returns the flags that select the resources of an ACL.
 func resourceFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringSliceFlag{Name: "topic", Usage: "the topic `TOPIC`; may be given several times, as the other names"},
-		&cli.StringSliceFlag{Name: "queue", Usage: "the queue or stream `QUEUE`"},
-		&cli.StringSliceFlag{Name: "exchange", Usage: "the exchange `EXCHANGE`; the default exchange is amq.default"},
-		&cli.StringFlag{Name: "vhost", Usage: "the virtual host `VHOST` of the queues and exchanges; alone, everything in it", DefaultText: "/"},
-		&cli.StringSliceFlag{Name: "group", Usage: "the consumer group `GROUP`"},
-		&cli.StringSliceFlag{Name: "transactional-id", Usage: "the transactional id `TRANSACTIONAL-ID`"},
+		&cli.StringSliceFlag{Name: "topic", Usage: "`TOPIC` that the ACL applies to"},
+		&cli.StringSliceFlag{Name: "queue", Usage: "`QUEUE` or stream that the ACL applies to"},
+		&cli.StringSliceFlag{Name: "exchange", Usage: "`EXCHANGE` name; the default exchange is amq.default"},
+		&cli.StringFlag{
+			Name: "vhost", Usage: "`VHOST` of --queue and --exchange; without them, everything in that virtual host",
+			DefaultText: "/",
+		},
+		&cli.StringSliceFlag{Name: "group", Usage: "consumer `GROUP` that the ACL applies to"},
+		&cli.StringSliceFlag{Name: "transactional-id", Usage: "`TRANSACTIONAL-ID` that the ACL applies to"},
 		&cli.BoolFlag{Name: "cluster", Usage: "the cluster: its brokers, users, ACLs and settings"},
-		&cli.BoolFlag{Name: "prefix", Usage: "all resources whose names begin with the given names"},
+		&cli.BoolFlag{Name: "prefix", Usage: "match all names that begin with the given names"},
 	}
 }
 
-// roleFlags stand for the operations that clients need.
+// roleFlags returns the flags that select the operations of a typical producer or consumer.
 func roleFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.BoolFlag{Name: "producer", Usage: "what a producer needs: to write to, describe and create each --topic, --queue or --exchange, and to use each --transactional-id"},
-		&cli.BoolFlag{Name: "consumer", Usage: "what a consumer needs: to read and describe each --topic, --queue or --exchange, and to read each --group"},
+		&cli.BoolFlag{
+			Name: "producer",
+			Usage: "write, describe and create on each --topic, --queue or --exchange; write and describe on each " +
+				"--transactional-id",
+		},
+		&cli.BoolFlag{
+			Name: "consumer", Usage: "read and describe on each --topic, --queue or --exchange; read on each --group",
+		},
 	}
 }
 
@@ -58,10 +67,10 @@ var (
 	consumerGroups = []kmsg.ACLOperation{kmsg.ACLOperationRead}
 )
 
-// principal is the user of a rule as Kafka has it. User:alice is taken as well as alice.
+// principal returns the Kafka principal of a user. It accepts both alice and User:alice.
 func principal(user string) string { return "User:" + strings.TrimPrefix(user, "User:") }
 
-// nameFlags are the resourceFlags that take names. Queues and exchanges are topics to the rules.
+// nameFlags lists the resource flags that accept names. In ACLs, queues and exchanges have the resource type topic.
 var nameFlags = []struct {
 	flag    string
 	t       kmsg.ACLResourceType
@@ -83,9 +92,10 @@ func aclResources(c *cli.Context) (out []meta.ACLResource, err error) {
 			case name == "":
 				return nil, base.Usagef("--%s is empty", named.flag)
 			case name == "*" && c.Bool("prefix"):
-				return nil, base.Usagef("* is every name already, without --prefix")
+				return nil, base.Usagef("* already matches every name; omit --prefix")
 			case name != "*" && strings.HasSuffix(name, "*"):
-				return nil, base.Usagef("names that begin with %s are --%s %s --prefix", strings.TrimSuffix(name, "*"), named.flag, strings.TrimSuffix(name, "*"))
+				return nil, base.Usagef("to match names that begin with %s, use --%s %s --prefix",
+					strings.TrimSuffix(name, "*"), named.flag, strings.TrimSuffix(name, "*"))
 			case named.inVHost && name == "*":
 				out = append(out, wholeVHost(vhost))
 				continue
@@ -115,7 +125,8 @@ func aclResources(c *cli.Context) (out []meta.ACLResource, err error) {
 	return out, nil
 }
 
-// wholeVHost covers all queues and exchanges of a virtual host. Those of the default one have no prefix, so it covers all names.
+// wholeVHost returns the resource that covers all queues and exchanges of a virtual host. Names in the default virtual
+// host have no prefix, so for that host the resource covers all names.
 func wholeVHost(vhost string) meta.ACLResource {
 	if vhost == meta.DefaultVHost {
 		return meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: "*"}
@@ -123,13 +134,14 @@ func wholeVHost(vhost string) meta.ACLResource {
 	return meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: meta.QueueName{VHost: vhost}.Resource(), Prefixed: true}
 }
 
-// aclOperations reads arguments such as read or describe,alter-configs.
+// aclOperations parses arguments such as "read" or "describe,alter-configs".
 func aclOperations(args []string) (out []kmsg.ACLOperation, err error) {
 	for _, arg := range args {
 		for word := range strings.SplitSeq(arg, ",") {
 			op, err := api.ParseOperation(word)
 			if err != nil || op < kmsg.ACLOperationAll {
-				return nil, base.Usagef("%q is no operation; there are %s", word, strings.Join(OperationWords(), ", "))
+				return nil, base.Usagef("%q is not an operation; choose from %s",
+					word, strings.Join(OperationWords(), ", "))
 			}
 			out = append(out, op)
 		}
@@ -144,7 +156,7 @@ func OperationWords() (out []string) {
 	return out
 }
 
-// chosenOperations are those of the arguments and roles for a type of resource.
+// chosenOperations returns the named operations, plus those that --producer and --consumer imply for a resource type.
 func chosenOperations(c *cli.Context, t kmsg.ACLResourceType, named []kmsg.ACLOperation) []kmsg.ACLOperation {
 	ops := slices.Clone(named)
 	switch t {
@@ -182,28 +194,32 @@ func aclAddCommand(name string, allow bool) *cli.Command {
 		},
 	}
 	if allow {
-		cmd.Aliases, cmd.Usage = []string{"add"}, "allow a user something"
-		cmd.Description = "The operations are Kafka's: " + strings.Join(OperationWords(), ", ") + ". The user * is everybody.\n\n" +
-			"Examples:\n" +
-			"  balsa acl allow shop --producer --topic orders\n" +
-			"  balsa acl allow billing --consumer --topic orders --group billing\n" +
-			"  balsa acl allow billing read --topic invoices- --prefix\n" +
-			"  balsa acl allow mailer read --queue mails --vhost shop\n" +
-			"  balsa acl allow shop write --exchange orders\n" +
-			"  balsa acl allow shop all --vhost shop\n" +
-			"  balsa acl allow '*' describe --topic '*'\n" +
-			"  balsa acl allow ops alter,alter-configs --cluster --host 10.0.0.7"
+		cmd.Aliases, cmd.Usage = []string{"add"}, "add ACLs that allow operations"
+		cmd.Description = "The operations are those of Kafka: " + strings.Join(OperationWords(), ", ") + `.
+The user * matches all users.
+
+Examples:
+  balsa acl allow shop --producer --topic orders
+  balsa acl allow billing --consumer --topic orders --group billing
+  balsa acl allow billing read --topic invoices- --prefix
+  balsa acl allow mailer read --queue mails --vhost shop
+  balsa acl allow shop write --exchange orders
+  balsa acl allow shop all --vhost shop
+  balsa acl allow '*' describe --topic '*'
+  balsa acl allow ops alter,alter-configs --cluster --host 10.0.0.7`
 	} else {
-		cmd.Usage = "deny a user something, whatever other rules allow"
-		cmd.Description = "A rule that denies wins over all that allow. It denies its operations only, so a user who may not read can still describe.\n\n" +
-			"Examples:\n" +
-			"  balsa acl deny billing write --topic orders\n" +
-			"  balsa acl deny '*' all --topic secret- --prefix --host 10.0.0.0/8"
+		cmd.Usage = "add ACLs that deny operations"
+		cmd.Description = `A deny ACL overrides every allow ACL. It denies only the operations that it names, so a user
+who is denied read may still describe.
+
+Examples:
+  balsa acl deny billing write --topic orders
+  balsa acl deny '*' all --topic secret- --prefix --host 10.0.0.0/8`
 	}
 	return cmd
 }
 
-// newRules are those that the arguments and flags describe.
+// newRules builds the ACLs that the arguments and flags describe.
 func newRules(c *cli.Context, allow bool) ([]meta.ACL, error) {
 	args := c.Args().Slice()
 	ops, err := aclOperations(args[1:])
@@ -215,9 +231,11 @@ func newRules(c *cli.Context, allow bool) ([]meta.ACL, error) {
 	case err != nil:
 		return nil, err
 	case len(about) == 0:
-		return nil, base.Usagef("say what the rule is about: --topic, --queue, --exchange, --vhost, --group, --transactional-id or --cluster")
+		return nil, base.Usagef("specify a resource: --topic, --queue, --exchange, --vhost, --group, " +
+			"--transactional-id or --cluster")
 	case len(ops) == 0 && !c.Bool("producer") && !c.Bool("consumer"):
-		return nil, base.Usagef("say what %s may do: --producer, --consumer, or operations such as read", args[0])
+		return nil, base.Usagef("specify the operations for %s: --producer, --consumer, or operations such as read",
+			args[0])
 	}
 	hosts := c.StringSlice("host")
 	if len(hosts) == 0 {
@@ -227,7 +245,8 @@ func newRules(c *cli.Context, allow bool) ([]meta.ACL, error) {
 	for _, r := range about {
 		chosen := chosenOperations(c, r.Type, ops)
 		if len(chosen) == 0 {
-			return nil, base.Usagef("neither role needs anything of the %s %s; name an operation such as read", api.EnumName(r.Type), r.Name)
+			return nil, base.Usagef("the given role implies no operation on the %s %s; name an operation such as read",
+				api.EnumName(r.Type), r.Name)
 		}
 		for _, op := range chosen {
 			for _, host := range hosts {
@@ -238,7 +257,7 @@ func newRules(c *cli.Context, allow bool) ([]meta.ACL, error) {
 	return rules, checkNewRules(c, args[0], rules)
 }
 
-// aclRow is a rule, and what was done with it.
+// aclRow is an ACL in the output, with the action that was taken on it.
 type aclRow struct {
 	api.ACL
 	Status string `json:"status,omitempty"`
@@ -291,11 +310,11 @@ func addRules(c *cli.Context, rules []meta.ACL) error {
 	})
 }
 
-// warnIfAuthorizerOff says so if nobody checks the rules.
+// warnIfAuthorizerOff prints a warning if the brokers do not enforce ACLs.
 func warnIfAuthorizerOff(ctx context.Context, c *cli.Context, adm operations.Client) {
 	s := operations.ReadAccess(ctx, adm)
 	if s != nil && s.Authorizer == api.AuthorizerOff {
-		fmt.Fprintln(c.App.ErrWriter, "balsa: the rules count when authorizer.class.name is set; until then everybody may do everything")
+		fmt.Fprintln(c.App.ErrWriter, "balsa: ACLs are not enforced until authorizer.class.name is set")
 	}
 }
 
@@ -306,7 +325,8 @@ func patternType(prefixed bool) kmsg.ACLResourcePatternType {
 	return kmsg.ACLResourcePatternTypeLiteral
 }
 
-// checkNewRules refuses rules that would match nothing. The broker cannot refuse all of these, because users and queues can have
+// checkNewRules refuses rules that would match nothing. The broker cannot refuse all of these, because users and queues
+// can have
 // almost any name. Listing and removing rules accepts them, so that old ones can be cleaned up.
 func checkNewRules(c *cli.Context, user string, rules []meta.ACL) error {
 	if err := checkRuleUser(user); err != nil {
@@ -319,9 +339,9 @@ func checkNewRules(c *cli.Context, user string, rules []meta.ACL) error {
 			}
 			several := "--" + named.flag + " " + strings.ReplaceAll(name, ",", " --"+named.flag+" ")
 			if named.flag == "topic" {
-				return base.Usagef("no topic has a comma in its name; several topics are %s", several)
+				return base.Usagef("a topic name cannot contain a comma; for several topics, use %s", several)
 			}
-			fmt.Fprintf(c.App.ErrWriter, "balsa: %q is one name; several are %s\n", name, several)
+			fmt.Fprintf(c.App.ErrWriter, "balsa: %q is treated as one name; for several names, use %s\n", name, several)
 		}
 	}
 	for _, r := range rules {
@@ -330,21 +350,23 @@ func checkNewRules(c *cli.Context, user string, rules []meta.ACL) error {
 		}
 		applies := func(other meta.ACL) bool { return operationAppliesTo(other.Type, r.Operation) }
 		if !r.Allow && !operationAppliesTo(r.Type, r.Operation) && !slices.ContainsFunc(rules, applies) {
-			return base.Usagef("no request needs %s on a %s, so the rule would deny nothing", api.EnumName(r.Operation), api.EnumName(r.Type))
+			return base.Usagef("no request needs %s on a %s, so the rule would deny nothing",
+				api.EnumName(r.Operation), api.EnumName(r.Type))
 		}
 	}
 	return nil
 }
 
-// checkRuleUser refuses what looks like a mistake. With the prefix User: any name is taken as it is.
+// checkRuleUser rejects user names that look like mistakes. A name with the prefix "User:" is always accepted.
 func checkRuleUser(user string) error {
 	kind, name, _ := strings.Cut(user, ":")
 	switch {
 	case kind == "User" || user == "*":
 	case strings.EqualFold(kind, "user") && name != "":
-		return base.Usagef("%s matches nobody; write %s or User:%s", user, name, name)
+		return base.Usagef("%s matches no user; write %s or User:%s", user, name, name)
 	case strings.Contains(user, "*") || (strings.Contains(user, ",") && !strings.Contains(user, "=")) || strings.TrimSpace(user) != user:
-		return base.Usagef("a rule is for one user, or * for everybody; if a user has the name %q, write %q", user, "User:"+user)
+		return base.Usagef("a rule is for one user, or * foreverybody; if a user has the name %q, write %q",
+			user, "User:"+user)
 	}
 	return nil
 }
@@ -358,5 +380,6 @@ func operationAppliesTo(t kmsg.ACLResourceType, op kmsg.ACLOperation) bool {
 		kmsg.ACLResourceTypeCluster:         configs + "create delete alter cluster-action idempotent-write",
 		kmsg.ACLResourceTypeTransactionalId: "write two-phase-commit",
 	}
-	return op == kmsg.ACLOperationAll || op == kmsg.ACLOperationDescribe || slices.Contains(strings.Fields(operations[t]), api.EnumName(op))
+	return op == kmsg.ACLOperationAll || op == kmsg.ACLOperationDescribe ||
+		slices.Contains(strings.Fields(operations[t]), api.EnumName(op))
 }

@@ -20,12 +20,13 @@ import (
 
 func aclListCommand() *cli.Command {
 	return &cli.Command{
-		Name: "list", Aliases: []string{"ls", "describe"}, Usage: "list rules", ArgsUsage: "[USER]",
-		Description: "With the name of a resource, all rules that apply to this name: also those for * and for a prefix of the name.\n\n" +
-			"Examples:\n" +
-			"  balsa acl list\n" +
-			"  balsa acl list billing\n" +
-			"  balsa acl list --topic orders -o json",
+		Name: "list", Aliases: []string{"ls", "describe"}, Usage: "list ACLs", ArgsUsage: "[USER]",
+		Description: `If you name a resource, lists every ACL that applies to it, including wildcard and prefix ACLs.
+
+Examples:
+  balsa acl list
+  balsa acl list billing
+  balsa acl list --topic orders -o json`,
 		Flags: base.ClientFlags(append(resourceFlags(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()
@@ -50,7 +51,7 @@ func aclListCommand() *cli.Command {
 	}
 }
 
-// filtersFor finds all rules of a user, or of all, about each resource, or about all.
+// filtersFor returns one filter for each resource. Without a user or without resources, the filters match any.
 func filtersFor(users []string, about []meta.ACLResource) []kmsg.DeleteACLsRequestFilter {
 	every := kmsg.NewDeleteACLsRequestFilter()
 	every.ResourceType, every.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
@@ -84,7 +85,7 @@ func listRules(ctx context.Context, c *cli.Context, adm operations.Client, filte
 		}
 		resp := kresp.(*kmsg.DescribeACLsResponse)
 		if resp.ErrorCode == kerr.SecurityDisabled.Code {
-			return nil, nil // there are no rules, and nobody would check them
+			return nil, nil // No ACLs exist, and the authorizer is off.
 		}
 		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 			return nil, operations.BrokerError("ACLs", err, operations.TextOf(resp.ErrorMessage))
@@ -107,15 +108,18 @@ func listRules(ctx context.Context, c *cli.Context, adm operations.Client, filte
 
 func aclRemoveCommand() *cli.Command {
 	return &cli.Command{
-		Name: "remove", Aliases: []string{"rm", "delete"}, Usage: "remove rules, and show which", ArgsUsage: "[USER [OPERATION...]]",
-		Description: "Removes the rules of a user, those about a resource, or both. Each flag and operation leaves more rules as they are. --topic t means\n" +
-			"rules for exactly this name, and with --prefix those for names that begin so.\n\n" +
-			"Examples:\n" +
-			"  balsa acl remove billing --dry-run            all rules of a user\n" +
-			"  balsa acl remove billing write --topic orders\n" +
-			"  balsa acl remove --topic orders",
+		Name: "remove", Aliases: []string{"rm", "delete"}, Usage: "remove ACLs", ArgsUsage: "[USER [OPERATION...]]",
+		Description: `Removes the ACLs that match the user, the resource, or both, and prints them. Each further flag
+or operation narrows the selection. --topic NAME selects the ACLs for exactly that name; add --prefix to select the
+prefix ACLs for it instead.
+
+Examples:
+  balsa acl remove billing --dry-run  # all ACLs of a user
+  balsa acl remove billing write --topic orders
+  balsa acl remove --topic orders`,
 		Flags: base.ClientFlags(append(append(resourceFlags(), roleFlags()...),
-			&cli.StringSliceFlag{Name: "host", Usage: "only rules for this IP `ADDRESS`"}, base.DryRunFlag(), base.OutputFlag())...),
+			&cli.StringSliceFlag{Name: "host", Usage: "only ACLs for this IP `ADDRESS`"}, base.DryRunFlag(),
+			base.OutputFlag())...),
 		Action: aclRemove,
 	}
 }
@@ -131,7 +135,8 @@ func aclRemove(c *cli.Context) error {
 	case err != nil:
 		return err
 	case len(args) == 0 && len(about) == 0:
-		return base.Usagef("say which rules: those of a USER, or those about a --topic, --queue, --exchange, --vhost, --group, --transactional-id or --cluster")
+		return base.Usagef("specify a USER or a resource: --topic, --queue, --exchange, --vhost, --group, " +
+			"--transactional-id or --cluster")
 	case len(about) == 0 && (c.Bool("producer") || c.Bool("consumer")):
 		return base.Usagef("--producer and --consumer need --topic, --queue, --exchange, --group or --transactional-id")
 	}
@@ -159,7 +164,7 @@ func showRemoved(c *cli.Context, rules []meta.ACL, status string) error {
 	return showRules(c, rules, status)
 }
 
-// narrowFilters makes a filter for each operation and host that is named.
+// narrowFilters returns a copy of each filter forevery selected operation and host.
 func narrowFilters(c *cli.Context, filters []kmsg.DeleteACLsRequestFilter, ops []kmsg.ACLOperation) (out []kmsg.DeleteACLsRequestFilter) {
 	for _, f := range filters {
 		chosen := chosenOperations(c, f.ResourceType, ops)
@@ -189,7 +194,7 @@ func removeRules(ctx context.Context, c *cli.Context, adm operations.Client, fil
 	var rules []meta.ACL
 	for _, r := range kresp.(*kmsg.DeleteACLsResponse).Results {
 		if r.ErrorCode == kerr.SecurityDisabled.Code {
-			continue // there are no rules
+			continue // No ACLs exist.
 		}
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
 			return nil, operations.BrokerError("ACLs", err, operations.TextOf(r.ErrorMessage))
@@ -206,18 +211,23 @@ func removeRules(ctx context.Context, c *cli.Context, adm operations.Client, fil
 
 func aclExplainCommand() *cli.Command {
 	return &cli.Command{
-		Name: "explain", Usage: "say whether a user may do something, and which rule decides", ArgsUsage: "USER OPERATION RESOURCE",
-		Description: "The resource is the name of a topic, queue:NAME, exchange:NAME, group:NAME, transactional-id:NAME or cluster. Writing to a queue or\n" +
-			"an exchange means publishing to it. The broker makes the same decision as for a client, also before authorizer.class.name is set.\n\n" +
-			"Examples:\n" +
-			"  balsa acl explain billing read orders\n" +
-			"  balsa acl explain billing read group:billing --host 10.0.0.7\n" +
-			"  balsa acl explain shop write exchange:orders --routing-key eu.new --vhost shop\n" +
-			"  balsa acl explain ops alter cluster -o json | jq .allowed",
+		Name: "explain", Usage: "show whether an operation is allowed, and which ACL decides",
+		ArgsUsage: "USER OPERATION RESOURCE",
+		Description: `RESOURCE is a topic name, queue:NAME, exchange:NAME, group:NAME, transactional-id:NAME or
+cluster. The write operation on a queue or exchange means publishing to it. The broker evaluates the ACLs as it does
+for a client, even if authorizer.class.name is not set yet.
+
+Examples:
+  balsa acl explain billing read orders
+  balsa acl explain billing read group:billing --host 10.0.0.7
+  balsa acl explain shop write exchange:orders --routing-key eu.new --vhost shop
+  balsa acl explain ops alter cluster -o json | jq .allowed`,
 		Flags: base.APIFlags(
-			&cli.StringFlag{Name: "host", Usage: "for a client at this IP `ADDRESS`; without it only rules for all addresses count"},
-			&cli.StringFlag{Name: "vhost", Usage: "the virtual host `VHOST` of the queue or exchange", DefaultText: "/"},
-			&cli.StringFlag{Name: "routing-key", Usage: "the routing `KEY` of a message that is published to the exchange"},
+			&cli.StringFlag{
+				Name: "host", Usage: "IP `ADDRESS` of the client; without it, only ACLs for all addresses apply",
+			},
+			&cli.StringFlag{Name: "vhost", Usage: "`VHOST` of the queue or exchange", DefaultText: "/"},
+			&cli.StringFlag{Name: "routing-key", Usage: "routing `KEY` of a message published to the exchange"},
 			base.OutputFlag()),
 		Action: aclExplain,
 	}
@@ -242,13 +252,14 @@ func aclExplain(c *cli.Context) error {
 		return base.Usagef("--routing-key applies to write exchange:NAME")
 	}
 	if _, err := netip.ParseAddr(c.String("host")); err != nil && c.String("host") != "" && c.String("host") != "*" {
-		return base.Usagef("--host is the IP address of one client, such as 127.0.0.1")
+		return base.Usagef("--host must be the IP address of one client, such as 127.0.0.1")
 	}
 	user, op := strings.TrimPrefix(args[0], "User:"), api.EnumName(ops[0])
 	query := url.Values{"user": {user}, "operation": {op}, "resource": {kind}, "name": {name}, "host": {c.String("host")}}
 	query.Set("vhost", c.String("vhost"))
 	query.Set("key", c.String("routing-key"))
-	e, err := base.CallAPI(c, func(client api.Client) (*api.Explanation, error) { return client.Explain(c.Context, query) })
+	e, err := base.CallAPI(c,
+		func(client api.Client) (*api.Explanation, error) { return client.Explain(c.Context, query) })
 	if err != nil {
 		return err
 	}
@@ -266,9 +277,9 @@ func aclExplain(c *cli.Context) error {
 	fmt.Fprintf(c.App.Writer, "%s %s %s %s: %s\n", user, may, op, what, e.Reason)
 	switch e.Authorizer {
 	case api.AuthorizerOff:
-		fmt.Fprintln(c.App.Writer, "No broker checks this before authorizer.class.name is set.")
+		fmt.Fprintln(c.App.Writer, "ACLs are not enforced until authorizer.class.name is set.")
 	case api.AuthorizerDryRun:
-		fmt.Fprintln(c.App.Writer, "balsa.authorizer.dry.run is on: refusals are logged, and nobody is refused.")
+		fmt.Fprintln(c.App.Writer, "balsa.authorizer.dry.run is on: denials are logged, but not enforced.")
 	}
 	if e.Rule == nil {
 		return nil
@@ -279,7 +290,8 @@ func aclExplain(c *cli.Context) error {
 		[][]string{{r.User, r.Permission, r.Operation, r.Resource, r.Name, r.Pattern, r.Host}})
 }
 
-// parseResource reads orders, topic:orders, queue:mails, group:billing or cluster. A name of a topic has no colon.
+// parseResource parses "orders", "topic:orders", "queue:mails", "group:billing" or "cluster". This is unambiguous,
+// because a topic name cannot contain a colon.
 func parseResource(s string) (kind, name string, err error) {
 	if s == "cluster" {
 		return s, auth.ClusterName, nil
@@ -294,7 +306,8 @@ func parseResource(s string) (kind, name string, err error) {
 	t, err := kmsg.ParseACLResourceType(kind)
 	if err != nil || t <= kmsg.ACLResourceTypeAny || t == kmsg.ACLResourceTypeCluster || name == "" {
 		return "", "", base.Usagef(
-			"%q is no resource; it is the name of a topic, queue:NAME, exchange:NAME, group:NAME, transactional-id:NAME or cluster", s)
+			"%q is not a resource; use a topic name, queue:NAME, exchange:NAME, group:NAME, transactional-id:NAME or "+
+				"cluster", s)
 	}
 	return api.EnumName(t), name, nil
 }

@@ -20,27 +20,36 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// passwordFlags say which password a user gets. --password-file is not that of the person who runs the command: --client-config has that one.
+// passwordFlags returns the flags that choose a user's new password. Here --password-file holds the new password, so
+// the caller's own credentials must come from --client-config.
 func passwordFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "password-file", Usage: "`FILE` with the new user's password; - is standard input"},
-		&cli.BoolFlag{Name: "generate", Usage: "make up a password, and print it"},
-		&cli.StringSliceFlag{Name: "mechanism", Usage: "how the user can log in, `SCRAM-SHA-256|SCRAM-SHA-512`", DefaultText: "both"},
+		&cli.BoolFlag{Name: "generate", Usage: "generate a password and print it"},
+		&cli.StringSliceFlag{
+			Name: "mechanism", Usage: "SASL mechanism: `SCRAM-SHA-256|SCRAM-SHA-512`", DefaultText: "both",
+		},
 	}
 }
 
 func userCreateCommand() *cli.Command {
 	return &cli.Command{
 		Name: "create", Usage: "create a user", ArgsUsage: "USER",
-		Description: "Asks for the password twice, unless a flag says where it is. The cluster stores keys that check a password, not the password.\n\n" +
-			"The first user of a cluster that asks for a login is created with --local, on the machine of a broker.\n\n" +
-			"Examples:\n" +
-			"  balsa user create admin --local\n" +
-			"  balsa user create billing --generate\n" +
-			"  pass show kafka/billing | balsa user create billing --password-file -\n" +
-			"  balsa user create admin --print >> users     a line for balsa.first.users.location",
+		Description: `Prompts for the password twice, unless --password-file or --generate is given. The cluster
+stores SCRAM credentials, not the password itself.
+
+If the cluster requires authentication and has no user yet, run this command with --local on a broker's machine.
+
+Examples:
+  balsa user create admin --local
+  balsa user create billing --generate
+  pass show kafka/billing | balsa user create billing --password-file -
+  balsa user create admin --print >> users  # for balsa.first.users.location`,
 		Flags: base.ClientFlags(append(passwordFlags(),
-			&cli.BoolFlag{Name: "print", Usage: "print lines for the file of balsa.first.users.location, and ask no broker"},
+			&cli.BoolFlag{
+				Name:  "print",
+				Usage: "print lines for the file in balsa.first.users.location, without contacting a broker",
+			},
 			localFlag(), dataDirFlag(), base.OutputFlag())...),
 		Action: userCreate,
 	}
@@ -49,11 +58,12 @@ func userCreateCommand() *cli.Command {
 func userPasswordCommand() *cli.Command {
 	return &cli.Command{
 		Name: "password", Aliases: []string{"passwd"}, Usage: "change a user's password", ArgsUsage: "USER",
-		Description: "Connections stay open, so clients can get the new password one after the other. Other mechanisms than those of --mechanism keep\n" +
-			"the old password.\n\n" +
-			"Examples:\n" +
-			"  balsa user password billing\n" +
-			"  balsa user password billing --generate -o json | jq -r '.[].password'",
+		Description: `Existing connections stay open, so you can update clients one at a time. With --mechanism, the
+other mechanism keeps the old password.
+
+Examples:
+  balsa user password billing
+  balsa user password billing --generate -o json | jq -r '.[].password'`,
 		Flags: base.ClientFlags(append(passwordFlags(), localFlag(), dataDirFlag(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
 			name, chosen, err := userArguments(c)
@@ -65,7 +75,8 @@ func userPasswordCommand() *cli.Command {
 				if err != nil {
 					return err
 				}
-				if !c.IsSet("mechanism") && !(UserRow{Mechanisms: has[name]}).has(meta.PlainOnly) { // an imported user gets both
+				// An imported user gets both mechanisms.
+				if !c.IsSet("mechanism") && !(UserRow{Mechanisms: has[name]}).has(meta.PlainOnly) {
 					chosen = chosen[:0]
 					for _, m := range mechanisms {
 						if (UserRow{Mechanisms: has[name]}).has(m) {
@@ -86,12 +97,12 @@ func userArguments(c *cli.Context) (name string, chosen []int8, err error) {
 		return "", nil, base.Usagef("%v", err)
 	}
 	if c.Bool("generate") && c.IsSet("password-file") {
-		return "", nil, base.Usagef("--generate and --password-file cannot be together")
+		return "", nil, base.Usagef("--generate and --password-file cannot be combined")
 	}
 	for _, given := range c.StringSlice("mechanism") {
 		m := mechanismOf(given)
 		if m == 0 {
-			return "", nil, base.Usagef("--mechanism is SCRAM-SHA-256 or SCRAM-SHA-512, not %q", given)
+			return "", nil, base.Usagef("--mechanism must be SCRAM-SHA-256 or SCRAM-SHA-512, not %q", given)
 		}
 		chosen = append(chosen, m)
 	}
@@ -125,7 +136,8 @@ func userCreate(c *cli.Context) error {
 		}
 		switch u := described[name]; {
 		case u.Err == nil:
-			return base.Errorf(base.ExitExists, "user %s is there already; balsa user password %s changes the password", name, name)
+			return base.Errorf(base.ExitExists,
+				"user %s already exists; to change the password, use balsa user password %s", name, name)
 		case !errors.Is(u.Err, kerr.ResourceNotFound):
 			return operations.BrokerError("user "+name, u.Err, u.ErrMessage)
 		}
@@ -153,10 +165,11 @@ func setPassword(ctx context.Context, c *cli.Context, adm *kadm.Client, name str
 	return showUsers(c, row)
 }
 
-// printUser prints a user as balsa.first.users.location has it. A generated password goes to standard error, because the lines go into a file.
+// printUser prints a user in the format of the file in balsa.first.users.location. It prints a generated password on
+// standard error, because standard output is usually redirected to that file.
 func printUser(c *cli.Context, name string, chosen []int8) error {
 	if strings.Contains(name, ":") {
-		return base.Usagef("a name in the file of balsa.first.users.location has no colon")
+		return base.Usagef("the file in balsa.first.users.location allows no colon in a user name")
 	}
 	password, err := newPassword(c, name)
 	if err != nil {
@@ -173,7 +186,7 @@ func printUser(c *cli.Context, name string, chosen []int8) error {
 	return nil
 }
 
-// newPassword makes up a password, reads it, or asks for it twice.
+// newPassword generates a password, reads it from a file, or prompts for it twice.
 func newPassword(c *cli.Context, name string) (string, error) {
 	switch file := c.String("password-file"); {
 	case c.Bool("generate"):
@@ -184,12 +197,12 @@ func newPassword(c *cli.Context, name string) (string, error) {
 		password, err := clientconf.Secret(file)
 		return password, base.AsUsage("--password-file", err)
 	}
-	missing := fmt.Sprintf("the password of %s is missing; --password-file names a file that has it, --generate makes one up", name)
-	first, err := base.AskSecret(c, "New password of "+name, missing)
+	missing := fmt.Sprintf("the password of %s is missing; use --password-file or --generate", name)
+	first, err := base.AskSecret(c, "New password for "+name, missing)
 	if err != nil {
 		return "", err
 	}
-	second, err := base.AskSecret(c, "Once more", missing)
+	second, err := base.AskSecret(c, "Repeat the password", missing)
 	if err == nil && first != second {
 		err = base.Usagef("the two passwords differ; nothing was changed")
 	}
@@ -199,7 +212,7 @@ func newPassword(c *cli.Context, name string) (string, error) {
 // maxPassword bounds what is read from standard input.
 const maxPassword = 64 << 10
 
-// readPasswordFromStdin reads a password from standard input. The end of its line does not belong to it.
+// readPasswordFromStdin reads a password from standard input and trims surrounding white space.
 func readPasswordFromStdin(c *cli.Context) (string, error) {
 	b, err := io.ReadAll(io.LimitReader(base.Interruptible(c.Context, c.App.Reader), maxPassword))
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 
 func QuotaCommand() *cli.Command {
 	return &cli.Command{
-		Name: "quota", Aliases: []string{"quotas"}, Usage: "limits for users, clients and addresses",
+		Name: "quota", Aliases: []string{"quotas"}, Usage: "manage quotas for users, client IDs and IP addresses",
 		Subcommands: []*cli.Command{quotaListCommand(), quotaSetCommand(), quotaRemoveCommand()},
 	}
 }
@@ -23,11 +23,14 @@ func QuotaCommand() *cli.Command {
 func quotaFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "user", Usage: "for the authenticated `USER`"},
-		&cli.StringFlag{Name: "client", Aliases: []string{"client-id"}, Usage: "for clients whose client.id is `CLIENT`; with --user only for that user's"},
+		&cli.StringFlag{
+			Name: "client", Aliases: []string{"client-id"},
+			Usage: "for this client `ID`; with --user, only for that user",
+		},
 		&cli.StringFlag{Name: "ip", Usage: "for connections from `ADDRESS`"},
-		&cli.BoolFlag{Name: "user-defaults", Usage: "for each user without a quota of its own"},
-		&cli.BoolFlag{Name: "client-defaults", Usage: "for each client.id without a quota of its own"},
-		&cli.BoolFlag{Name: "ip-defaults", Usage: "for each address without a quota of its own"},
+		&cli.BoolFlag{Name: "user-defaults", Usage: "the default for users without their own quota"},
+		&cli.BoolFlag{Name: "client-defaults", Usage: "the default for client IDs without their own quota"},
+		&cli.BoolFlag{Name: "ip-defaults", Usage: "the default for addresses without their own quota"},
 	}
 }
 
@@ -40,7 +43,7 @@ func quotaEntity(c *cli.Context) (kadm.ClientQuotaEntity, error) {
 		case named && c.String(q.Flag) == "":
 			return nil, base.Usagef("--%s is empty", q.Flag)
 		case named && c.Bool(q.Defaults):
-			return nil, base.Usagef("--%s and --%s cannot be together", q.Flag, q.Defaults)
+			return nil, base.Usagef("--%s and --%s cannot be combined", q.Flag, q.Defaults)
 		case named:
 			e = append(e, kadm.ClientQuotaEntityComponent{Type: q.Kind, Name: new(c.String(q.Flag))})
 		case c.Bool(q.Defaults):
@@ -48,16 +51,16 @@ func quotaEntity(c *cli.Context) (kadm.ClientQuotaEntity, error) {
 		}
 	}
 	if len(e) > 1 && slices.ContainsFunc(e, func(p kadm.ClientQuotaEntityComponent) bool { return p.Type == "ip" }) {
-		return nil, base.Usagef("a quota for an address is for all its users and clients: leave out --user and --client")
+		return nil, base.Usagef("a quota for an address applies to all its users and clients; omit --user and --client")
 	}
 	return e, nil
 }
 
-// quotaRow is one limit as JSON. A null name is the default for that kind.
+// quotaRow is the JSON form of one quota. A null name in Entity means the default quota for that entity type.
 type quotaRow struct {
-	Entity map[string]*string `json:"entity"` // user, client-id or ip
+	Entity map[string]*string `json:"entity"` // keyed by user, client-id or ip
 	Quota  string             `json:"quota"`
-	Value  *float64           `json:"value"` // null: removed
+	Value  *float64           `json:"value"` // null if removed
 	Status string             `json:"status,omitempty"`
 }
 
@@ -74,10 +77,11 @@ func formatNumber(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64)
 func quotaListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls", "describe"}, Usage: "list quotas",
-		Description: "Lists all, or those for the named user, client or address.\n\n" +
-			"Examples:\n" +
-			"  balsa quota list\n" +
-			"  balsa quota list --client billing -o json",
+		Description: `Lists all quotas, or only those of the given user, client ID or address.
+
+Examples:
+  balsa quota list
+  balsa quota list --client billing -o json`,
 		Flags: base.ClientFlags(append(quotaFlags(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
 			entity, err := quotaEntity(c)
@@ -104,20 +108,26 @@ func quotaListCommand() *cli.Command {
 
 func quotaSetCommand() *cli.Command {
 	return &cli.Command{
-		Name: "set", Usage: "limit a user, client or address", ArgsUsage: "QUOTA=VALUE...",
-		Description: "A quota holds for each broker by itself: producer_byte_rate and consumer_byte_rate in bytes per second (10MB), request_percentage of a\n" +
-			"thread's time, controller_mutation_rate in partitions per second, and for addresses connection_creation_rate in connections per second.\n\n" +
-			"Examples:\n" +
-			"  balsa quota set producer_byte_rate=10MB --client billing\n" +
-			"  balsa quota set consumer_byte_rate=50MB --client-defaults --dry-run\n" +
-			"  balsa quota set connection_creation_rate=20 --ip 10.0.0.7",
+		Name: "set", Usage: "set quotas for a user, client ID or address", ArgsUsage: "QUOTA=VALUE...",
+		Description: `Each broker enforces a quota independently. The quotas are:
+
+  producer_byte_rate        bytes per second, such as 10MB
+  consumer_byte_rate        bytes per second
+  request_percentage        percent of one thread's time
+  controller_mutation_rate  partitions per second
+  connection_creation_rate  connections per second, for addresses only
+
+Examples:
+  balsa quota set producer_byte_rate=10MB --client billing
+  balsa quota set consumer_byte_rate=50MB --client-defaults --dry-run
+  balsa quota set connection_creation_rate=20 --ip 10.0.0.7`,
 		Flags: base.ClientFlags(append(quotaFlags(), base.DryRunFlag(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
 			var ops []kadm.AlterClientQuotaOp
 			for _, a := range c.Args().Slice() {
 				key, text, ok := strings.Cut(a, "=")
 				if !ok || key == "" {
-					return base.Usagef("quota set wants QUOTA=VALUE, got %q", a)
+					return base.Usagef("quota set expects QUOTA=VALUE, got %q", a)
 				}
 				value, err := operations.QuotaValue(key, text)
 				if err != nil {
@@ -132,11 +142,13 @@ func quotaSetCommand() *cli.Command {
 
 func quotaRemoveCommand() *cli.Command {
 	return &cli.Command{
-		Name: "remove", Aliases: []string{"rm"}, Usage: "remove the limits of a user, client or address", ArgsUsage: "[QUOTA...]",
-		Description: "Removes all its quotas, or those that are named.\n\n" +
-			"Examples:\n" +
-			"  balsa quota remove --client billing\n" +
-			"  balsa quota remove producer_byte_rate --client billing --dry-run",
+		Name: "remove", Aliases: []string{"rm"}, Usage: "remove quotas of a user, client ID or address",
+		ArgsUsage: "[QUOTA...]",
+		Description: `Removes the named quotas, or all of them if none is named.
+
+Examples:
+  balsa quota remove --client billing
+  balsa quota remove producer_byte_rate --client billing --dry-run`,
 		Flags: base.ClientFlags(append(quotaFlags(), base.DryRunFlag(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
 			var ops []kadm.AlterClientQuotaOp
@@ -148,14 +160,14 @@ func quotaRemoveCommand() *cli.Command {
 	}
 }
 
-// changeQuotas changes quotas of the entity that the flags name. Without ops it removes all that it has.
+// changeQuotas applies ops to the entity that the flags select. Without ops, it removes all of the entity's quotas.
 func changeQuotas(c *cli.Context, ops []kadm.AlterClientQuotaOp) error {
 	entity, err := quotaEntity(c)
 	if err != nil {
 		return err
 	}
 	if len(entity) == 0 {
-		return base.Usagef("say for whom: --user, --client, --ip, or --user-defaults, --client-defaults, --ip-defaults")
+		return base.Usagef("specify --user, --client, --ip, --user-defaults, --client-defaults or --ip-defaults")
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		quotas, err := operations.DescribeQuotas(ctx, adm.Client, entity, true)

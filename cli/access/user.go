@@ -18,20 +18,20 @@ import (
 
 func UserCommand() *cli.Command {
 	return &cli.Command{
-		Name: "user", Aliases: []string{"users"}, Usage: "create users who log in with a password; change and delete them",
+		Name: "user", Aliases: []string{"users"}, Usage: "manage users and their passwords",
 		Subcommands: []*cli.Command{userCreateCommand(), userListCommand(), userPasswordCommand(), userDeleteCommand()},
 	}
 }
 
-// UserRow is one user as the commands show it.
+// UserRow is a user in the output of the user commands.
 type UserRow struct {
 	User       string   `json:"user"`
 	Mechanisms []string `json:"mechanisms"`
-	Password   string   `json:"password,omitempty"` // a generated one
+	Password   string   `json:"password,omitempty"` // set only if it was generated
 	Status     string   `json:"status,omitempty"`
 }
 
-// showUsers shows what was done with users. A generated password has a column of its own.
+// showUsers prints the result of a change to users. It adds a column if a password was generated.
 func showUsers(c *cli.Context, rows ...UserRow) error {
 	header, table := []string{"USER", "MECHANISMS", "STATUS"}, [][]string(nil)
 	for _, r := range rows {
@@ -47,9 +47,12 @@ func showUsers(c *cli.Context, rows ...UserRow) error {
 
 func userListCommand() *cli.Command {
 	return &cli.Command{
-		Name: "list", Aliases: []string{"ls", "describe"}, Usage: "list users and how they can log in", ArgsUsage: "[USER...]",
-		Description: "Examples:\n  balsa user list\n  balsa user list alice -o json",
-		Flags:       base.ClientFlags(localFlag(), dataDirFlag(), base.OutputFlag()),
+		Name: "list", Aliases: []string{"ls", "describe"}, Usage: "list users and their SASL mechanisms",
+		ArgsUsage: "[USER...]",
+		Description: `Examples:
+  balsa user list
+  balsa user list alice -o json`,
+		Flags: base.ClientFlags(localFlag(), dataDirFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			names := c.Args().Slice()
 			return withUsers(c, func(ctx context.Context, adm *kadm.Client) error {
@@ -68,7 +71,8 @@ func userListCommand() *cli.Command {
 	}
 }
 
-// DescribeUsers returns the mechanisms of users, or of all. One that is named and not there is an error.
+// DescribeUsers returns the SASL mechanisms of the named users, or of all users. A named user that does not exist is an
+// error.
 func DescribeUsers(ctx context.Context, adm *kadm.Client, names ...string) (map[string][]string, error) {
 	described, err := adm.DescribeUserSCRAMs(ctx, names...)
 	if err != nil {
@@ -92,9 +96,17 @@ func DescribeUsers(ctx context.Context, adm *kadm.Client, names ...string) (map[
 func userDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Aliases: []string{"rm"}, Usage: "delete users and close their connections", ArgsUsage: "USER...",
-		Description: "Their ACLs stay, and count again for a new user of the same name; balsa acl remove removes them. " + base.RemovalHelp + "\n\n" +
-			"Examples:\n  balsa user delete alice\n  balsa user delete alice bob --if-exists",
-		Flags: base.ClientFlags(base.RemovalFlags(&cli.BoolFlag{Name: "if-exists", Usage: "a user who is not there is not an error"}, localFlag(), dataDirFlag())...),
+		Description: `The users' ACLs remain, and apply to any new user with the same name. Remove them with balsa
+acl remove.
+
+` + base.RemovalHelp + `
+
+Examples:
+  balsa user delete alice
+  balsa user delete alice bob --if-exists`,
+		Flags: base.ClientFlags(base.RemovalFlags(&cli.BoolFlag{
+			Name: "if-exists", Usage: "succeed even if a user does not exist",
+		}, localFlag(), dataDirFlag())...),
 		Action: func(c *cli.Context) error {
 			names := c.Args().Slice()
 			if base.ShouldPrompt(c) {
@@ -133,12 +145,13 @@ func deleteUsers(ctx context.Context, c *cli.Context, adm *kadm.Client, names []
 			continue
 		}
 		for _, m := range mechanisms {
-			imported := m == meta.ScramSHA256 && row.has(meta.PlainOnly) // the broker deletes that credential in its place
+			// Deleting SCRAM-SHA-256 makes the broker delete an imported PLAIN credential.
+			imported := m == meta.ScramSHA256 && row.has(meta.PlainOnly)
 			if (row.has(m) || imported) && !c.Bool("dry-run") {
 				deletions = append(deletions, kadm.DeleteSCRAM{User: name, Mechanism: kadm.ScramMechanism(m)})
 			}
 		}
-		delete(all, name) // named twice: deleted once
+		delete(all, name) // A user who is named twice is deleted once.
 		rows = append(rows, row)
 	}
 	if err := base.AlterUsers(ctx, adm, deletions, nil); err != nil {
@@ -154,18 +167,24 @@ func (r UserRow) has(mechanism int8) bool {
 	return slices.Contains(r.Mechanisms, auth.MechanismName(mechanism))
 }
 
-// mechanisms are those that a user can have a password for.
+// mechanisms lists the SCRAM mechanisms for which a user can have credentials.
 var mechanisms = []int8{meta.ScramSHA256, meta.ScramSHA512}
 
 func localFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "local", Usage: "ask the broker on this machine through its data folder, without a login"}
+	return &cli.BoolFlag{
+		Name:  "local",
+		Usage: "connect to the broker on this machine through its data directory, without authentication",
+	}
 }
 
 func dataDirFlag() cli.Flag {
-	return &cli.StringFlag{Name: "data-dir", Usage: "with --local: the broker's data folder `DIR`", DefaultText: "./balsa-data, then /var/lib/balsa"}
+	return &cli.StringFlag{
+		Name: "data-dir", Usage: "with --local: the broker's data directory `DIR`",
+		DefaultText: "./balsa-data, then /var/lib/balsa",
+	}
 }
 
-// withUsers is withAdmin for commands that have localFlag and dataDirFlag.
+// withUsers is like base.WithAdmin, but connects through the broker's local socket if --local is given.
 func withUsers(c *cli.Context, f func(ctx context.Context, adm *kadm.Client) error) error {
 	if !c.Bool("local") {
 		if c.IsSet("data-dir") {

@@ -14,13 +14,13 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// Commands that publish or take messages speak AMQP with a broker, on the address that Kafka clients use.
+// Commands that publish or consume messages use AMQP on the same port as Kafka clients.
 
 func VHostFlag() cli.Flag {
-	return &cli.StringFlag{Name: "vhost", Aliases: []string{"V"}, Value: "/", Usage: "the virtual host `VHOST`"}
+	return &cli.StringFlag{Name: "vhost", Aliases: []string{"V"}, Value: "/", Usage: "virtual host `VHOST`"}
 }
 
-// ConnectAMQP opens AMQP with the first of --brokers that answers. The caller closes the client.
+// ConnectAMQP opens an AMQP connection to the first reachable broker in --brokers. The caller closes the client.
 func ConnectAMQP(c *cli.Context, o client.Options) (*client.Client, error) {
 	a, err := ConnectorOf(c)
 	if err != nil {
@@ -45,20 +45,21 @@ func ConnectAMQP(c *cli.Context, o client.Options) (*client.Client, error) {
 		last = err
 	}
 	if a.tls == nil && (errors.Is(last, io.EOF) || errors.Is(last, syscall.ECONNRESET)) {
-		return nil, Errorf(ExitUnreachable, "%s speaks no AMQP: it is of an older version, or not Balsa, or wants encryption: "+
-			"--client-config or --ca-file", strings.Join(a.seeds, ","))
+		return nil, Errorf(ExitUnreachable, "%s does not accept AMQP: it runs an older version, is not Balsa, or "+
+			"requires TLS (use --client-config or --ca-file)", strings.Join(a.seeds, ","))
 	}
 	return nil, a.connectError(c.Context, last)
 }
 
-// setAMQPCredentials puts the login into the options. AMQP has no SCRAM, so the password itself is sent.
+// setAMQPCredentials adds the user and password to o. AMQP does not support SCRAM, so the password itself is sent.
 func (a *Connector) setAMQPCredentials(o *client.Options) error {
 	switch {
 	case !a.conf.LogsIn():
 	case a.conf.Mechanism == "OAUTHBEARER":
-		return Usagef("commands for messages speak AMQP, which has no OAUTHBEARER; --user names a user with a password")
+		return Usagef("this command uses AMQP, which does not support OAUTHBEARER; use --user with a password")
 	case a.tls == nil && a.conf.Mechanism != "PLAIN":
-		return Usagef("commands for messages speak AMQP, which sends the password itself. This connection is not encrypted: use a port with SASL_SSL, or sasl.mechanism=PLAIN")
+		return Usagef("this command uses AMQP, which would send the password over an unencrypted connection; use a " +
+			"SASL_SSL port, or set sasl.mechanism=PLAIN")
 	default:
 		o.User, o.Password = a.conf.User, a.conf.Password
 	}
@@ -75,14 +76,14 @@ func (a *Connector) dialAMQP(ctx context.Context, address string, o client.Optio
 	return client.New(ctx, conn, o)
 }
 
-// CloseAMQP ends a connection in order: the broker has taken all acks then.
+// CloseAMQP closes a connection gracefully, which ensures that the broker has processed all acks.
 func CloseAMQP(cl *client.Client) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	return AMQPError(cl.Close(ctx))
 }
 
-// AMQPError gives a refusal of the broker its exit code, and a hint what to do.
+// AMQPError adds an exit code and a hint to an AMQP error from the broker.
 func AMQPError(err error) error {
 	refused, ok := errors.AsType[*client.Error](err)
 	if !ok {
@@ -91,9 +92,9 @@ func AMQPError(err error) error {
 	text := strings.TrimPrefix(refused.Text, wire.ReplyName(refused.Code)+" - ")
 	switch {
 	case refused.Code == wire.NotFound && strings.Contains(text, "no queue"):
-		text += "; balsa queue list shows those that exist, and balsa queue declare makes one"
+		text += "; balsa queue list shows those that exist, and balsa queue declare creates one"
 	case refused.Code == wire.NotFound && strings.Contains(text, "no exchange"):
-		text += "; balsa exchange list shows those that exist, and balsa exchange declare makes one"
+		text += "; balsa exchange list shows those that exist, and balsa exchange declare creates one"
 	}
 	code := ExitFailed
 	if refused.Code == wire.NotFound {
@@ -102,7 +103,8 @@ func AMQPError(err error) error {
 	return Errorf(code, "%s", text)
 }
 
-// CloseAfter closes the client in order. After an error nothing more is to be heard from the broker.
+// CloseAfter closes the client. It returns the error of closing only if err is nil, since that error would only repeat
+// err.
 func CloseAfter(cl *client.Client, err error) error {
 	if err == nil {
 		return CloseAMQP(cl)
@@ -111,5 +113,5 @@ func CloseAfter(cl *client.Client, err error) error {
 	return nil
 }
 
-// MaxUnconfirmed is how many messages may wait for their confirm.
+// MaxUnconfirmed is the maximum number of published messages that await a confirm.
 const MaxUnconfirmed = 10_000

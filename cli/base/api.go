@@ -136,7 +136,8 @@ func (a *Connector) HTTPClient(address string) (api.Client, error) {
 	}
 	host = strings.TrimSuffix(host, "/")
 	_, _, err := net.SplitHostPort(host)
-	if _, malformed := url.Parse("//" + host); err != nil || malformed != nil || (scheme != "http" && scheme != "https") {
+	if _, malformed := url.Parse("//" + host); err != nil || malformed != nil ||
+		(scheme != "http" && scheme != "https") {
 		return api.Client{}, Usagef("--http: %q is not HOST:PORT", address)
 	}
 	t := http.DefaultTransport.(*http.Transport).Clone()

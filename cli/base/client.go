@@ -20,19 +20,21 @@ const (
 	dialTimeout    = 3 * time.Second
 )
 
-// ClientFlags are the flags of every command that talks to brokers, before the command's own.
+// ClientFlags returns a command's own flags, followed by the connection flags and --timeout.
 func ClientFlags(own ...cli.Flag) []cli.Flag {
-	return append(WithConnectFlags(own), &cli.DurationFlag{Name: "timeout", Value: 30 * time.Second, Usage: "how long to wait for an answer"})
+	return append(WithConnectFlags(own), &cli.DurationFlag{
+		Name: "timeout", Value: 30 * time.Second, Usage: "maximum wait for a response",
+	})
 }
 
 func brokersFlag() cli.Flag {
 	return &cli.StringSliceFlag{
-		Name: "brokers", Aliases: []string{"b", "bootstrap-server"}, Usage: "brokers to ask first, `HOST:PORT,...`",
+		Name: "brokers", Aliases: []string{"b", "bootstrap-server"}, Usage: "bootstrap brokers: `HOST:PORT,...`",
 		DefaultText: DefaultBrokers, EnvVars: []string{"BALSA_BROKERS"},
 	}
 }
 
-// seedBrokers reads the values of --brokers, each a list. The port may be missing.
+// seedBrokers parses the values of --brokers, each of which is a comma-separated list. The default port is 9092.
 func seedBrokers(lists []string) ([]string, error) {
 	var out []string
 	for _, s := range lists {
@@ -55,8 +57,8 @@ func seedBrokers(lists []string) ([]string, error) {
 	return out, nil
 }
 
-// Connect returns a client after a broker has answered. If none does, the user hears it at once and in one line. The caller closes
-// the client.
+// Connect returns a Kafka client once a broker has responded, and fails quickly if none does. The caller closes the
+// client.
 func Connect(c *cli.Context, opts ...kgo.Opt) (*kgo.Client, error) {
 	a, err := ConnectorOf(c)
 	if err != nil {
@@ -65,7 +67,7 @@ func Connect(c *cli.Context, opts ...kgo.Opt) (*kgo.Client, error) {
 	return a.Dial(c.Context, c.Duration("timeout"), opts...)
 }
 
-// Dial is connect for what is not a command.
+// Dial is like Connect, for callers that have no cli.Context.
 func (a *Connector) Dial(ctx context.Context, timeout time.Duration, opts ...kgo.Opt) (*kgo.Client, error) {
 	dialer := &brokerDialer{connector: a}
 	opts = append(append(a.kafkaOptions(),
@@ -92,11 +94,11 @@ func (a *Connector) Dial(ctx context.Context, timeout time.Duration, opts ...kgo
 	return cl, nil
 }
 
-// seedGracePeriod is how long the other brokers have to answer after the first one did.
+// seedGracePeriod is how long probeSeeds waits for the other brokers after the first response.
 const seedGracePeriod = 100 * time.Millisecond
 
-// probeSeeds asks all brokers at once. It removes those from the client that do not answer soon after the first, because a frozen broker would
-// delay every command. If none answers, it returns the last error.
+// probeSeeds sends a request to all seed brokers in parallel. It removes from the client those that do not respond soon
+// after the first, because a frozen broker would delay every command. If none responds, it returns the last error.
 func probeSeeds(ctx context.Context, cl *kgo.Client, seeds []string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -109,7 +111,7 @@ func probeSeeds(ctx context.Context, cl *kgo.Client, seeds []string) error {
 	for i, b := range all {
 		go func() {
 			req := kmsg.NewPtrMetadataRequest()
-			req.Topics = []kmsg.MetadataRequestTopic{} // of none
+			req.Topics = []kmsg.MetadataRequestTopic{} // Empty means no topics, while nil means all.
 			_, err := b.Request(ctx, req)
 			answers <- answer{seeds[i], err}
 		}()
@@ -139,7 +141,7 @@ func probeSeeds(ctx context.Context, cl *kgo.Client, seeds []string) error {
 	return cl.UpdateSeedBrokers(live...)
 }
 
-// WithAdmin is withAdmin for commands that need both clients.
+// WithAdmin runs f with an admin client and a context that ends after --timeout.
 func WithAdmin(c *cli.Context, f func(ctx context.Context, adm operations.Client) error) error {
 	cl, err := Connect(c)
 	if err != nil {
@@ -153,7 +155,7 @@ func WithAdmin(c *cli.Context, f func(ctx context.Context, adm operations.Client
 	return f(ctx, adm)
 }
 
-// CommandFormatter makes a command to type next, which reaches the same brokers as this one.
+// CommandFormatter returns a function that formats a suggested command with the current connection flags.
 func CommandFormatter(c *cli.Context) func(command string) string {
 	at := ""
 	if list := strings.Join(c.StringSlice("brokers"), ","); list != os.Getenv("BALSA_BROKERS") {
@@ -163,7 +165,7 @@ func CommandFormatter(c *cli.Context) func(command string) string {
 	return func(command string) string { return ProgramName() + " " + command + at }
 }
 
-// ProgramName is how this program was called, so that what it prints can be pasted.
+// ProgramName returns the path by which the program was started, so that suggested commands can be pasted.
 func ProgramName() string {
 	if name := os.Args[0]; filepath.Base(name) == "balsa" {
 		return name

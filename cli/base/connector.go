@@ -14,31 +14,37 @@ import (
 	"github.com/balsa-broker/balsa/cli/clientconf"
 )
 
-// Connector is how a command reaches brokers: where they are, whom it trusts, and who it is.
+// Connector holds the addresses, TLS configuration and credentials with which a command connects to brokers.
 type Connector struct {
 	seeds []string
 	conf  *clientconf.Config
-	tls   *tls.Config // nil: connections are not encrypted
+	tls   *tls.Config // nil if connections are not encrypted
 }
 
-// connectFlag is a flag of accessFlags. Some commands have one of the same name that means something else: a quota is for a --user.
+// connectFlag marks a flag from ConnectFlags. Some commands define their own flag with the same name and another
+// meaning, such as --user of balsa quota.
 type connectFlag struct{ *cli.StringFlag }
 
-// ConnectFlags say how to reach brokers. They are part of every command that talks to them.
+// ConnectFlags returns the flags for connecting to brokers.
 func ConnectFlags() []cli.Flag {
 	return []cli.Flag{
 		brokersFlag(),
 		&connectFlag{&cli.StringFlag{
-			Name: "client-config", Usage: "`FILE` that says how to log in and whom to trust, with the names of Java's clients or librdkafka",
+			Name:    "client-config",
+			Usage:   "`FILE` with TLS and SASL settings, in the format of the Java client or librdkafka",
 			EnvVars: []string{"BALSA_CLIENT_CONFIG"},
 		}},
-		&connectFlag{&cli.StringFlag{Name: "user", Usage: "log in as `USER`"}},
-		&connectFlag{&cli.StringFlag{Name: "password-file", Usage: "`FILE` with the password; without one, a terminal is asked"}},
-		&connectFlag{&cli.StringFlag{Name: "ca-file", Usage: "PEM `FILE` with the authority that signs the brokers' certificates"}},
+		&connectFlag{&cli.StringFlag{Name: "user", Usage: "authenticate as `USER`"}},
+		&connectFlag{&cli.StringFlag{
+			Name: "password-file", Usage: "`FILE` with the password; without it, the command prompts for one",
+		}},
+		&connectFlag{&cli.StringFlag{
+			Name: "ca-file", Usage: "PEM `FILE` with the CA that signed the brokers' certificates",
+		}},
 	}
 }
 
-// WithConnectFlags adds accessFlags to a command's own flags, but for those whose name the command uses itself.
+// WithConnectFlags appends ConnectFlags to a command's own flags, except those whose names the command already uses.
 func WithConnectFlags(own []cli.Flag) []cli.Flag {
 	out := own
 	for _, f := range ConnectFlags() {
@@ -49,7 +55,7 @@ func WithConnectFlags(own []cli.Flag) []cli.Flag {
 	return out
 }
 
-// connectFlagValue is the value of one of accessFlags.
+// connectFlagValue returns the value of a connection flag, or "" if the command uses that name for another purpose.
 func connectFlagValue(c *cli.Context, name string) string {
 	if _, ours := FindFlag(c.Command.Flags, name).(*connectFlag); !ours {
 		return ""
@@ -57,7 +63,7 @@ func connectFlagValue(c *cli.Context, name string) string {
 	return c.String(name)
 }
 
-// connectorCache keeps the access of a running command, so that a password is asked for once.
+// connectorCache holds the Connector of a running command, so that the command prompts for a password only once.
 type connectorCache struct {
 	once      sync.Once
 	connector *Connector
@@ -69,7 +75,7 @@ const connectorKey = "connector"
 // NewMetadata returns the Metadata of an App, in which ConnectorOf caches its result.
 func NewMetadata() map[string]any { return map[string]any{connectorKey: &connectorCache{}} }
 
-// ConnectorOf reads the flags, the environment and the file that they name.
+// ConnectorOf returns the Connector that the flags, the environment and the client configuration file describe.
 func ConnectorOf(c *cli.Context) (*Connector, error) {
 	o := c.App.Metadata[connectorKey].(*connectorCache)
 	o.once.Do(func() {
@@ -116,7 +122,8 @@ func NewConnector(o ConnectorOptions) (*Connector, error) {
 	return a, nil
 }
 
-// applyFlags puts the flags over the file. A user without more goes over TLS, so that a password is never sent in plain text by accident.
+// applyFlags overrides the configuration file with the flags. If no protocol is configured, --user implies TLS, so that
+// a password is never sent in plain text by accident.
 func (a *Connector) applyFlags(o ConnectorOptions) error {
 	conf := a.conf
 	if o.CaFile != "" {
@@ -139,13 +146,13 @@ func (a *Connector) applyFlags(o ConnectorOptions) error {
 	}
 	if !conf.LogsIn() {
 		if o.PasswordFile != "" {
-			return Usagef("--password-file: whose password is it? --user says so")
+			return Usagef("--password-file needs --user")
 		}
 		return nil
 	}
 	if conf.Mechanism == "OAUTHBEARER" {
 		if conf.TokenFile == "" {
-			return Usagef("OAUTHBEARER needs a token; sasl.oauthbearer.token.endpoint.url=file:///path names a file that has it")
+			return Usagef("OAUTHBEARER needs a token file; set sasl.oauthbearer.token.endpoint.url=file:///path")
 		}
 		_, err := conf.Token()
 		return AsUsage("sasl.oauthbearer.token.endpoint.url", err)
@@ -156,7 +163,8 @@ func (a *Connector) applyFlags(o ConnectorOptions) error {
 func (a *Connector) loadPassword(o ConnectorOptions) (err error) {
 	switch {
 	case a.conf.User == "":
-		return Usagef("the login has no user; --user names one, or sasl.jaas.config or sasl.username in the file of --client-config")
+		return Usagef("no user is configured; use --user, or set sasl.jaas.config or sasl.username in the " +
+			"--client-config file")
 	case o.PasswordFile != "":
 		a.conf.Password, err = clientconf.Secret(o.PasswordFile)
 		return AsUsage("--password-file", err)
@@ -173,7 +181,7 @@ func AsUsage(what string, err error) error {
 	return Usagef("%s: %v", what, err)
 }
 
-// kafkaOptions are the options of a Kafka client.
+// kafkaOptions returns the seed brokers and SASL options for a Kafka client.
 func (a *Connector) kafkaOptions() []kgo.Opt {
 	opts := []kgo.Opt{kgo.SeedBrokers(a.seeds...)}
 	if m := a.conf.SASL(); len(m) > 0 {
@@ -182,7 +190,7 @@ func (a *Connector) kafkaOptions() []kgo.Opt {
 	return opts
 }
 
-// tlsFor is how to encrypt a connection to an address, or nil.
+// tlsFor returns the TLS configuration for an address, or nil if connections are not encrypted.
 func (a *Connector) tlsFor(address string) *tls.Config {
 	if a.tls == nil {
 		return nil
@@ -192,7 +200,7 @@ func (a *Connector) tlsFor(address string) *tls.Config {
 	return t
 }
 
-// repeatConnectFlags are the flags to repeat in a command that reaches the same brokers.
+// repeatConnectFlags formats the current authentication and TLS flags for use in a suggested command.
 func repeatConnectFlags(c *cli.Context) string {
 	var b strings.Builder
 	for _, name := range []string{"client-config", "user", "password-file", "ca-file"} {

@@ -11,9 +11,10 @@ import (
 	"syscall"
 )
 
-// brokerDialer opens the connections of one client. A published port, a load balancer or a tunnel still accepts connections when its broker has died, and
-// closes them at once. The client takes that for missing TLS and gives up. Once a broker has answered, TLS cannot be the reason, so the dialer reports an
-// aborted connection, after which the client tries again.
+// brokerDialer opens the connections of one client. A published port, a load balancer or a tunnel still accepts
+// connections when its broker has died, and closes them at once. The client interprets that as a TLS mismatch and gives
+// up. Once a broker has answered, TLS cannot be the reason, so the dialer reports an aborted connection, after which
+// the client tries again.
 type brokerDialer struct {
 	connector *Connector
 	answered  atomic.Bool
@@ -30,7 +31,7 @@ func (d *brokerDialer) dial(ctx context.Context, _, address string) (net.Conn, e
 	return &brokerConn{Conn: conn, dialer: d}, nil
 }
 
-// open connects to an address, with TLS if the access says so.
+// open connects to an address, and performs the TLS handshake if TLS is configured.
 func (a *Connector) open(ctx context.Context, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -47,7 +48,7 @@ func (a *Connector) open(ctx context.Context, address string) (net.Conn, error) 
 	return encrypted, nil
 }
 
-// handshakeError says that TLS could not begin.
+// handshakeError wraps a failed TLS handshake.
 type handshakeError struct{ error }
 
 func (e handshakeError) Unwrap() error { return e.error }
@@ -55,7 +56,7 @@ func (e handshakeError) Unwrap() error { return e.error }
 type brokerConn struct {
 	net.Conn
 	dialer *brokerDialer
-	read   atomic.Bool // something came
+	read   atomic.Bool // true once any data has been received
 }
 
 func (c *brokerConn) Read(p []byte) (int, error) {

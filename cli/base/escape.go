@@ -9,8 +9,9 @@ import (
 	"unicode/utf8"
 )
 
-// Clients choose the names of queues, groups and much else, and a terminal executes the control characters in them. So run wraps standard output and
-// standard error in an escaper, and no command has to remember it. Output that must stay byte for byte asks for the stream beneath with unescaped.
+// Clients choose the names of queues, groups and other objects, and a terminal would execute control characters in
+// those names. Package cli therefore wraps standard output and standard error in an escaper for all commands. Output
+// that must stay byte-exact bypasses it with Unescaped.
 
 // escaper is a writer that replaces control characters, other than line feeds and tabs. It may be used concurrently.
 type escaper struct {
@@ -19,7 +20,7 @@ type escaper struct {
 	pending []byte     // the start of a character whose rest has not been written yet
 }
 
-// NewEscaper returns an Escaper that writes to w.
+// NewEscaper returns a writer that escapes control characters and writes to w.
 func NewEscaper(w io.Writer) *escaper { return &escaper{w: w} }
 
 // Write implements io.Writer.
@@ -42,7 +43,7 @@ func (e *escaper) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Flush writes a character that was never completed.
+// Flush writes the pending bytes of an incomplete UTF-8 character.
 func (e *escaper) Flush() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -52,7 +53,8 @@ func (e *escaper) Flush() {
 	}
 }
 
-// AppendEscaped appends text with its control characters in JSON's notation, such as \u001b, so that escaped JSON keeps its meaning. This includes the
+// AppendEscaped appends text with its control characters in JSON's notation, such as \u001b, so that escaped JSON keeps
+// its meaning. This includes the
 // characters that reorder text. Bytes that are not UTF-8 become \xff. Tabs and line ends stay.
 func AppendEscaped(b, text []byte) []byte {
 	for len(text) > 0 {
@@ -76,10 +78,12 @@ func reordersText(r rune) bool { return (r >= 0x202a && r <= 0x202e) || (r >= 0x
 
 var lineBreaks = strings.NewReplacer("\n", `\n`, "\r", `\r`, "\t", `\t`)
 
-// OneLine escapes s for a table cell or a line, where a line break or a tab would let a name forge another row or column.
+// OneLine escapes s for a table cell or a line, where a line break or a tab would let a name forge another row or
+// column.
 func OneLine(s string) string { return string(AppendEscaped(nil, []byte(lineBreaks.Replace(s)))) }
 
-// Unescaped returns the stream beneath an escaper, for archives and for the program's own cursor movements.
+// Unescaped returns the writer that an escaper wraps. It is used for archives and for the program's own cursor
+// movements.
 func Unescaped(w io.Writer) io.Writer {
 	if e, ok := w.(*escaper); ok {
 		return e.w

@@ -20,18 +20,25 @@ import (
 const (
 	ExitOK          = 0
 	ExitFailed      = 1   // the command failed
-	ExitUsage       = 2   // wrong flags or arguments, or a configuration that does not check
-	ExitNotFound    = 3   // a topic, partition, group or transactional id that is not there
-	ExitExists      = 4   // a topic that is already there
+	ExitUsage       = 2   // invalid flags, arguments or configuration
+	ExitNotFound    = 3   // a named object, such as a topic or group, does not exist
+	ExitExists      = 4   // the object to be created already exists
 	ExitUnreachable = 5   // no broker answered in time
-	ExitUnhealthy   = 6   // a check said no: health, cluster status --check, segment dump, txn find-hanging
-	ExitRefused     = 7   // encryption or login failed, or a right is missing
+	ExitUnhealthy   = 6   // a check failed: health, cluster status --check, segment dump, txn find-hanging
+	ExitRefused     = 7   // TLS or authentication failed, or permission was denied
 	ExitInterrupted = 130 // stopped by a signal
 )
 
-const ExitCodeHelp = `   0 done · 1 failed · 2 wrong usage or configuration · 3 not found
-   4 already there · 5 no broker answered in time · 6 a check said no
-   7 encryption or login failed, or a right is missing · 130 interrupted
+// ExitCodeHelp lists the exit codes for the help and the manual page, one on each line.
+const ExitCodeHelp = `   0    success
+   1    failure
+   2    invalid usage or configuration
+   3    not found
+   4    already exists
+   5    no broker answered in time
+   6    a check failed
+   7    TLS or authentication failed, or permission was denied
+   130  interrupted
 `
 
 // UsageError is a mistake in the command line or in the configuration.
@@ -39,7 +46,7 @@ type UsageError struct{ message string }
 
 func (e UsageError) Error() string { return e.message }
 
-// Usagef formats a usage error. The message keeps no cause, so the exit code is always that of wrong usage.
+// Usagef formats a UsageError. It wraps no cause, so the exit code is always ExitUsage.
 func Usagef(format string, args ...any) error { return UsageError{fmt.Sprintf(format, args...)} }
 
 // Errorf formats an error with the given exit code.
@@ -91,7 +98,7 @@ func ExitCode(err error) int {
 	return ExitFailed
 }
 
-// isUnreachable says whether an error means that no broker answered, as opposed to one that answered with an error.
+// isUnreachable reports whether err means that no broker responded, rather than that a broker returned an error.
 func isUnreachable(err error) bool {
 	var dial *net.OpError
 	var transport *api.TransportError

@@ -17,16 +17,17 @@ import (
 	"github.com/balsa-broker/balsa/internal/neterr"
 )
 
-// connectError is the error of a command that no broker serves: in words, and with what to do.
+// connectError explains a failure to connect to any broker, and gives it an exit code.
 func (a *Connector) connectError(ctx context.Context, err error) error {
 	at := strings.Join(a.seeds, ",")
 	if text := a.explainSecurityError(ctx, err); text != "" {
 		return Errorf(ExitRefused, "%s: %s", at, text)
 	}
-	return Errorf(ExitUnreachable, "no broker answers at %s (%w); is it running? --brokers names others", at, neterr.Cause(err))
+	return Errorf(ExitUnreachable, "no broker answers at %s (%w); check that it is running, or use --brokers",
+		at, neterr.Cause(err))
 }
 
-// explainSecurityError says what is wrong with encryption or login, and what to do. It returns "" if err has another reason.
+// explainSecurityError describes a TLS or authentication failure and how to fix it. It returns "" for other errors.
 func (a *Connector) explainSecurityError(ctx context.Context, err error) string {
 	if e, ok := errors.AsType[*neterr.TLSError](neterr.Cause(err)); ok {
 		return e.Error() + a.tlsAdvice(e.Fault)
@@ -36,21 +37,26 @@ func (a *Connector) explainSecurityError(ctx context.Context, err error) string 
 	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 	switch {
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
-		return fmt.Sprintf("the broker does not take %s%s; sasl.mechanism in the file of --client-config names another", cmp.Or(a.conf.Mechanism, "SCRAM"), a.offeredMechanisms(ctx))
+		return fmt.Sprintf("the broker does not support %s%s; set sasl.mechanism in the --client-config file",
+			cmp.Or(a.conf.Mechanism, "SCRAM"), a.offeredMechanisms(ctx))
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
 		return fmt.Sprintf("the broker refuses the login of %s: wrong user or password", a.identity())
 	case closed && handshake:
-		return "the broker closes the connection when TLS begins, so this port is probably not encrypted; --brokers names another, or security.protocol is " +
+		return "the broker closed the connection during the TLS handshake, so this port is probably not encrypted; " +
+			"use another port in --brokers, or set security.protocol=" +
 			strings.ReplaceAll(a.conf.Protocol, "SSL", "PLAINTEXT")
 	case closed && a.conf.LogsIn() && (first || a.tls != nil):
-		return fmt.Sprintf("the broker closes the connection while %s logs in: wrong user or password, or it wants no login", a.identity())
+		return fmt.Sprintf("the broker closed the connection while authenticating %s: wrong user or password, or "+
+			"this port does not use SASL", a.identity())
 	case !first:
 		return ""
 	case a.tls == nil && strings.Contains(err.Error(), "broker requires TLS"):
-		return "the broker closes the connection at once, so this port is probably encrypted; --ca-file names the authority to trust, or --client-config a file with " +
-			"security.protocol=" + strings.ReplaceAll(a.conf.Protocol+"SSL", "PLAINTEXT", "")
+		return "the broker closed the connection immediately, so this port is probably encrypted; use --ca-file, or " +
+			"a --client-config file with security.protocol=" + strings.ReplaceAll(a.conf.Protocol+"SSL", "PLAINTEXT",
+			"")
 	case !a.conf.LogsIn():
-		return "the broker closes the connection at the first request, so it probably asks for a login; --user logs in, or --client-config"
+		return "the broker closed the connection at the first request, so it probably requires authentication; use " +
+			"--user or --client-config"
 	}
 	return ""
 }
@@ -62,37 +68,38 @@ func (a *Connector) identity() string {
 	return a.conf.User
 }
 
-// tlsAdvice is what to do about a fault of TLS.
+// tlsAdvice returns a hint for a TLS failure, to be appended to the error message.
 func (a *Connector) tlsAdvice(f neterr.Fault) string {
 	switch f {
 	case neterr.UnknownAuthority:
 		if a.conf.CA.Given() {
-			return fmt.Sprintf(". It is not in %s; --ca-file names another file", a.conf.CA.Where())
+			return fmt.Sprintf(". That CA is not in %s; use --ca-file with another file", a.conf.CA.Where())
 		}
-		return "; --ca-file names the file with the authority to trust"
+		return "; use --ca-file to trust that CA"
 	case neterr.WrongHost:
-		return "; --brokers can name one of these, or balsa cert create makes a certificate for more --hosts"
+		return "; use one of those names in --brokers, or issue a certificate for more --hosts with balsa cert create"
 	case neterr.OutOfDate:
-		return "; the broker needs a new one"
+		return "; the broker needs a new certificate"
 	case neterr.NoTLS:
-		return "; this port is not encrypted, so --brokers has to name another, or security.protocol is " + strings.ReplaceAll(a.conf.Protocol, "SSL", "PLAINTEXT")
+		return "; this port is not encrypted: use another port in --brokers, or set security.protocol=" +
+			strings.ReplaceAll(a.conf.Protocol, "SSL", "PLAINTEXT")
 	case neterr.CertificateWanted, neterr.CertificateRefused:
 		if a.tls == nil || len(a.tls.Certificates) == 0 {
-			return "; ssl.keystore.location in the file of --client-config names one"
+			return "; set ssl.keystore.location in the --client-config file"
 		}
 		if leaf := a.tls.Certificates[0].Leaf; time.Now().After(leaf.NotAfter) {
 			return fmt.Sprintf("; %s expired on %s", a.conf.Certificate.Where(), leaf.NotAfter.UTC().Format(time.DateOnly))
 		}
 		if f == neterr.CertificateWanted {
-			return fmt.Sprintf("; it does not trust the authority that signed %s", a.conf.Certificate.Where())
+			return fmt.Sprintf("; the broker does not trust the CA that signed %s", a.conf.Certificate.Where())
 		}
-		return "; it is " + a.conf.Certificate.Where()
+		return "; the client certificate is " + a.conf.Certificate.Where()
 	case neterr.OtherFault:
 	}
 	return ""
 }
 
-// offeredMechanisms asks a broker which mechanisms it takes.
+// offeredMechanisms asks a broker for its SASL mechanisms and formats them for an error message.
 func (a *Connector) offeredMechanisms(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -107,5 +114,5 @@ func (a *Connector) offeredMechanisms(ctx context.Context) string {
 	if err != nil || len(response.SupportedMechanisms) == 0 {
 		return ""
 	}
-	return ", but " + strings.Join(response.SupportedMechanisms, ", ")
+	return ", only " + strings.Join(response.SupportedMechanisms, ", ")
 }

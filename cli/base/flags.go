@@ -28,33 +28,36 @@ func FindFlag(flags []cli.Flag, name string) cli.Flag {
 	return nil
 }
 
-// DryRunFlag is --dry-run of the commands that else do at once what they are told.
+// DryRunFlag returns --dry-run for commands that otherwise act immediately.
 func DryRunFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "dry-run", Usage: "only say what would be done"}
+	return &cli.BoolFlag{Name: "dry-run", Usage: "show what would be done, without doing it"}
 }
 
 func RegexFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "regex", Usage: "the topics are regular expressions for whole names"}
+	return &cli.BoolFlag{
+		Name: "regex", Usage: "treat each TOPIC as a regular expression that must match the whole name",
+	}
 }
 
 func ConfigFlag(usage string) cli.Flag {
 	return &cli.StringSliceFlag{Name: "config", Aliases: []string{"c"}, Usage: usage}
 }
 
-// KeyValues reads k=v flags in the order given.
+// KeyValues parses the KEY=VALUE values of a flag and keeps their order.
 func KeyValues(flag string, values []string) ([][2]string, error) {
 	var out [][2]string
 	for _, v := range values {
 		key, value, ok := strings.Cut(v, "=")
 		if !ok || key == "" {
-			return nil, Usagef("--%s wants KEY=VALUE, got %q", flag, v)
+			return nil, Usagef("--%s expects KEY=VALUE, got %q", flag, v)
 		}
 		out = append(out, [2]string{key, value})
 	}
 	return out, nil
 }
 
-// TopicSettings reads the settings of --config. Times and sizes may have units. It prints the resulting numbers on standard error.
+// TopicSettings reads the settings of --config. Times and sizes may have units. It prints the resulting numbers on
+// standard error.
 func TopicSettings(c *cli.Context) ([][2]string, error) {
 	pairs, err := KeyValues("config", c.StringSlice("config"))
 	for i, kv := range pairs {
@@ -66,8 +69,8 @@ func TopicSettings(c *cli.Context) ([][2]string, error) {
 	return pairs, err
 }
 
-// ReadTime reads the time that a flag gives. It prints the time on standard error as it was understood, because Unix times, 2h and times without a zone
-// have more than one reading.
+// ReadTime parses the time in a flag. It echoes the result on standard error, because Unix times, durations such as 2h
+// and times without a zone are ambiguous.
 func ReadTime(c *cli.Context, flag, value string) (time.Time, error) {
 	now := time.Now()
 	at, err := units.Moment(value, now)
@@ -95,7 +98,7 @@ func relativeTime(at, now time.Time) string {
 	return text + " ago"
 }
 
-// Suggest names the nearest known word, or all of a few.
+// Suggest returns a hint that names the known word closest to word. If none is close, the hint points to --help.
 func Suggest(word string, known []string) string {
 	best, bestDistance := "", 3
 	for _, k := range known {

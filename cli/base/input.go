@@ -13,7 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/text"
 )
 
-// Interruptible returns a reader that fails when ctx ends. A plain read from a terminal or a pipe would block the command until the next line. Its
+// Interruptible returns a reader that fails when ctx ends. A plain read from a terminal or a pipe would block the
+// command until the next line. Its
 // goroutine stays in that read until the process ends.
 func Interruptible(ctx context.Context, in io.Reader) io.Reader {
 	r := &interruptibleReader{ctx: ctx, chunks: make(chan chunk)}
@@ -61,7 +62,8 @@ func (r *interruptibleReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// DecodeDocument decodes a JSON file that a person may have written. Unknown fields, values of a wrong type and text after the document are errors with
+// DecodeDocument decodes a JSON file that a person may have written. Unknown fields, values of a wrong type and text
+// after the document are errors with
 // line and column.
 func DecodeDocument(b []byte, out any) error {
 	b, err := text.Document(b)
@@ -74,7 +76,8 @@ func DecodeDocument(b []byte, out any) error {
 		return WithLocation(b, err)
 	}
 	if rest := b[d.InputOffset():]; len(bytes.TrimSpace(rest)) > 0 {
-		return fmt.Errorf("%s: something follows behind the end: %q", Location(b, len(b)-len(bytes.TrimLeft(rest, " \t\r\n"))), Truncate(strings.TrimSpace(string(rest))))
+		return fmt.Errorf("%s: unexpected text after the end of the document: %q",
+			Location(b, len(b)-len(bytes.TrimLeft(rest, " \t\r\n"))), Truncate(strings.TrimSpace(string(rest))))
 	}
 	return nil
 }
@@ -120,7 +123,7 @@ func syntaxHint(b []byte, at int) string {
 	before := bytes.TrimRight(b[:at], " \t\r\n")
 	switch {
 	case (b[at] == ']' || b[at] == '}') && bytes.HasSuffix(before, []byte(",")):
-		return " (the comma before it is one too many)"
+		return " (remove the trailing comma)"
 	case b[at] == '/' || b[at] == '#':
 		return " (JSON has no comments)"
 	case b[at] == '`':

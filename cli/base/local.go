@@ -20,7 +20,8 @@ import (
 	"github.com/balsa-broker/balsa/server"
 )
 
-// FindSocket returns the socket of the broker with a data folder, or with one of the usual ones.
+// FindSocket returns the path of the local socket in a broker's data directory. If dir is empty, it tries the default
+// directories.
 func FindSocket(dir string) (string, error) {
 	folders := []string{dir}
 	if dir == "" {
@@ -36,12 +37,14 @@ func FindSocket(dir string) (string, error) {
 		}
 	}
 	if dir == "" {
-		return "", Errorf(ExitUnreachable, "no broker runs in ./balsa-data or /var/lib/balsa on this machine; --data-dir names its data folder")
+		return "", Errorf(ExitUnreachable,
+			"no broker runs in ./balsa-data or /var/lib/balsa on this machine; specify its directory with --data-dir")
 	}
 	return "", Errorf(ExitUnreachable, "no broker runs in %s on this machine", dir)
 }
 
-// DialLocal connects to a broker's socket. The client takes every broker's address for it, so the one broker gets all requests.
+// DialLocal connects to a broker's local socket. The client dials that socket forevery broker address, so this broker
+// receives all requests.
 func DialLocal(ctx context.Context, socket string, timeout time.Duration) (*kgo.Client, error) {
 	a := &Connector{seeds: []string{socket}, conf: &clientconf.Config{}}
 	cl, err := a.Dial(ctx, timeout, kgo.SeedBrokers(DefaultBrokers), kgo.Dialer(func(ctx context.Context, _, _ string) (net.Conn, error) {

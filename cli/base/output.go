@@ -18,13 +18,13 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// OutputFlag is -o on every command that prints data.
+// OutputFlag returns --output, which every command that prints data has.
 func OutputFlag() cli.Flag {
 	return &cli.StringFlag{
-		Name: "output", Aliases: []string{"o"}, Value: "table", Usage: "`FORMAT` of the output: table or json",
+		Name: "output", Aliases: []string{"o"}, Value: "table", Usage: "output `FORMAT`: table or json",
 		Action: func(_ *cli.Context, v string) error {
 			if v != "table" && v != "json" {
-				return Usagef("--output is table or json, not %q", v)
+				return Usagef("--output must be table or json, not %q", v)
 			}
 			return nil
 		},
@@ -33,12 +33,12 @@ func OutputFlag() cli.Flag {
 
 func JSONOutput(c *cli.Context) bool { return c.String("output") == "json" }
 
-// Show prints value with -o json, and otherwise rows under their header.
+// Show prints value as JSON with -o json, and otherwise prints rows as a table.
 func Show(c *cli.Context, value any, header []string, rows [][]string) error {
 	return ShowText(c, value, func(w io.Writer) error { return PrintTable(w, header, rows) })
 }
 
-// ShowText prints value with -o json, and otherwise what text writes.
+// ShowText prints value as JSON with -o json, and otherwise calls text.
 func ShowText(c *cli.Context, value any, text func(w io.Writer) error) error {
 	if JSONOutput(c) {
 		return PrintJSON(c.App.Writer, value)
@@ -46,7 +46,7 @@ func ShowText(c *cli.Context, value any, text func(w io.Writer) error) error {
 	return text(c.App.Writer)
 }
 
-// ShowLines prints all with -o json, and otherwise a line for each.
+// ShowLines prints the slice as JSON with -o json, and otherwise one line for each element.
 func ShowLines[T any](c *cli.Context, all []T, line func(T) string) error {
 	return ShowText(c, all, func(w io.Writer) error {
 		for _, one := range all {
@@ -58,7 +58,7 @@ func ShowLines[T any](c *cli.Context, all []T, line func(T) string) error {
 	})
 }
 
-// ShowBlocks prints all with -o json, and otherwise each as text with a blank line between.
+// ShowBlocks prints the slice as JSON with -o json, and otherwise one block of text for each element.
 func ShowBlocks[T any](c *cli.Context, all []T, text func(io.Writer, T) error) error {
 	return ShowText(c, all, func(w io.Writer) error {
 		for i, one := range all {
@@ -73,7 +73,8 @@ func ShowBlocks[T any](c *cli.Context, all []T, text func(io.Writer, T) error) e
 	})
 }
 
-// ShowWith is show for a command of which a part may have failed. It returns err, and prints no empty table beside it.
+// ShowWith is like Show for a command that may have partly failed. It returns err, and omits an empty table if err is
+// not nil.
 func ShowWith(c *cli.Context, value any, header []string, rows [][]string, err error) error {
 	if err != nil && len(rows) == 0 && !JSONOutput(c) {
 		return err
@@ -89,7 +90,7 @@ func PrintJSON(w io.Writer, v any) error {
 	return e.Encode(v)
 }
 
-// PrintTable writes rows under a header, in columns, without blanks at the lines' ends.
+// PrintTable writes rows in aligned columns under a header, without trailing spaces.
 func PrintTable(w io.Writer, header []string, rows [][]string) error {
 	var b bytes.Buffer
 	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
@@ -125,7 +126,7 @@ func ShortList(names []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
 }
 
-// OptionalNumber shows a count that may be missing.
+// OptionalNumber formats a number, or returns "-" for nil.
 func OptionalNumber(n *int64) string {
 	if n == nil {
 		return "-"
@@ -133,7 +134,7 @@ func OptionalNumber(n *int64) string {
 	return strconv.FormatInt(*n, 10)
 }
 
-// AgeText shows how long ago a time was, in seconds since 1970.
+// AgeText formats the time since a Unix timestamp in seconds, or returns "-" for nil.
 func AgeText(seconds *int64) string {
 	if seconds == nil {
 		return "-"
@@ -141,10 +142,11 @@ func AgeText(seconds *int64) string {
 	return max(time.Since(time.Unix(*seconds, 0)), 0).Truncate(time.Second).String()
 }
 
-// PageWidth is the width that texts fit into: that of the narrowest common terminal.
+// PageWidth is the width to which texts are wrapped, that of the narrowest common terminal.
 const PageWidth = 80
 
-// WrapText breaks a text between words so that no line is wider than width, and begins each line with indent. Longer words keep a line of
+// WrapText breaks a text between words so that no line is wider than width, and begins each line with indent. Longer
+// words keep a line of
 // their own.
 func WrapText(text string, width int, indent string) string {
 	var b strings.Builder

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/term"
 )
 
-// IsTerminal says whether a person reads or writes there. Files, pipes, /dev/null and the buffers of tests are no terminals.
+// IsTerminal reports whether a stream is a terminal.
 func IsTerminal(stream any) bool {
 	if w, ok := stream.(io.Writer); ok {
 		stream = Unescaped(w)
@@ -21,31 +21,32 @@ func IsTerminal(stream any) bool {
 	switch s := stream.(type) {
 	case *os.File:
 		return term.IsTerminal(int(s.Fd()))
-	case interface{ IsTerminal() bool }: // a test's stand-in
+	case interface{ IsTerminal() bool }: // a fake terminal in tests
 		return s.IsTerminal()
 	}
 	return false
 }
 
-// PreviewFlag is --dry-run of a command that only shows a preview unless the flag consent is given.
+// PreviewFlag returns --dry-run for a command that only shows a preview unless the flag named by consent is given.
 func PreviewFlag(consent string) cli.Flag {
 	return &cli.BoolFlag{
-		Name: "dry-run", Usage: "only say what would be done (the default)",
+		Name: "dry-run", Usage: "only show what would be done (the default)",
 		Action: func(c *cli.Context, dry bool) error {
 			if dry && c.Bool(consent) {
-				return Usagef("--%s and --dry-run cannot be together", consent)
+				return Usagef("--%s and --dry-run cannot be combined", consent)
 			}
 			return nil
 		},
 	}
 }
 
-// Confirm asks a question that y or yes agrees to. Without an answer, as in a script, it fails and names --yes.
+// Confirm asks a yes-or-no question on standard output. If the input ends without an answer, as in a script, it returns
+// an error that mentions --yes.
 func Confirm(c *cli.Context, question string) (bool, error) {
 	return ConfirmOn(c, c.App.Writer, question)
 }
 
-// ConfirmOn is confirmed with the question on w, for a command whose output may go into a file.
+// ConfirmOn is like Confirm but prints the question on w, for commands whose output may be redirected.
 func ConfirmOn(c *cli.Context, w io.Writer, question string) (bool, error) {
 	fmt.Fprintf(w, "\n%s [y/N] ", question)
 	line, err := bufio.NewReader(Interruptible(c.Context, c.App.Reader)).ReadString('\n')
@@ -55,7 +56,7 @@ func ConfirmOn(c *cli.Context, w io.Writer, question string) (bool, error) {
 		return true, nil
 	case errors.Is(err, io.EOF) && answer == "":
 		fmt.Fprintln(w)
-		return false, Usagef("nothing was changed, because nobody answered; --yes does it without a question")
+		return false, Usagef("nothing was changed, because there was no answer; use --yes to skip the question")
 	case err != nil && !errors.Is(err, io.EOF):
 		return false, err
 	}
@@ -63,12 +64,12 @@ func ConfirmOn(c *cli.Context, w io.Writer, question string) (bool, error) {
 	return false, nil
 }
 
-// askPassword asks the person at the terminal, without echo. Standard input may be a file or a pipe with records meanwhile.
+// askPassword prompts for a user's password on the terminal. This works even if standard input is a file or pipe.
 func askPassword(c *cli.Context, user string) (string, error) {
-	return AskSecret(c, "Password of "+user, fmt.Sprintf("the password of %s is missing; --password-file names a file that has it", user))
+	return AskSecret(c, "Password for "+user, fmt.Sprintf("the password of %s is missing; use --password-file", user))
 }
 
-// AskSecret asks for a text without echo. missing is the error without a terminal.
+// AskSecret prompts for a secret without echoing it. missing is the error message if there is no terminal or no input.
 func AskSecret(c *cli.Context, question, missing string) (string, error) {
 	terminal, isFile := c.App.Reader.(*os.File)
 	if !isFile || !IsTerminal(terminal) {
@@ -100,22 +101,22 @@ func AskSecret(c *cli.Context, question, missing string) (string, error) {
 		}
 		return string(a.text), nil
 	case <-c.Context.Done():
-		_ = term.Restore(int(terminal.Fd()), before) // with echo
+		_ = term.Restore(int(terminal.Fd()), before) // Turn echo back on.
 		return "", context.Cause(c.Context)
 	}
 }
 
 func YesFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do it without a question"}
+	return &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask for confirmation"}
 }
 
-// RequireConsent asks a person for consent. Without a terminal it fails unless --yes is given.
+// RequireConsent asks for confirmation unless --yes is given. Without a terminal, --yes is required.
 func RequireConsent(c *cli.Context, what string) (bool, error) {
 	if c.Bool("yes") {
 		return true, nil
 	}
 	if !IsTerminal(c.App.Reader) {
-		return false, Usagef("%s; --yes does it, as nobody can be asked here. Nothing was changed", what)
+		return false, Usagef("%s; use --yes to confirm without a terminal. Nothing was changed", what)
 	}
 	return ConfirmRemoval(c, []string{what})
 }

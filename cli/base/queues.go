@@ -7,7 +7,8 @@ import (
 )
 
 func NoQueue(c *cli.Context, name string) string {
-	return fmt.Sprintf("there is no queue %s in virtual host %s; balsa queue list shows those that exist", name, c.String("vhost"))
+	return fmt.Sprintf("there is no queue %s in virtual host %s; balsa queue list shows those that exist",
+		name, c.String("vhost"))
 }
 
 // QueueRow is a queue as the management API describes it. Streams have no counts.
@@ -26,17 +27,17 @@ type QueueRow struct {
 	Exclusive  bool           `json:"exclusive"`
 	Arguments  map[string]any `json:"arguments"`
 	Policy     *string        `json:"policy"`
-	NoEffect   []string       `json:"no_effect,omitempty"` // arguments and keys of the policy
+	NoEffect   []string       `json:"no_effect,omitempty"` // arguments and policy keys
 	Total      *int64         `json:"messages,omitempty"`
 	Ready      *int64         `json:"messages_ready,omitempty"`
 	Delayed    *int64         `json:"messages_delayed,omitempty"` // not counted as ready
 	Held       *int64         `json:"messages_unacknowledged,omitempty"`
 	Consumers  *int64         `json:"consumers,omitempty"`
-	Oldest     *int64         `json:"head_message_timestamp,omitempty"` // seconds since 1970
-	Clients    []consumerRow  `json:"consumer_details,omitempty"`       // of one queue, not in lists
+	Oldest     *int64         `json:"head_message_timestamp,omitempty"` // Unix time in seconds
+	Clients    []consumerRow  `json:"consumer_details,omitempty"`       // omitted in lists
 }
 
-// Waiting counts the messages that no consumer holds.
+// Waiting returns the number of ready and delayed messages.
 func (q *QueueRow) Waiting() int64 { return OrZero(q.Ready) + OrZero(q.Delayed) }
 
 // consumerRow is a consumer as the management API describes it.

@@ -9,20 +9,23 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// RemovalHelp ends the first paragraph of the help of every command that uses removalFlags.
-const RemovalHelp = "At a terminal it shows what would be removed and asks first, unless --yes is given. In a script it does not ask."
+// RemovalHelp is a paragraph in the help of commands that use RemovalFlags.
+const RemovalHelp = "On a terminal, the command shows what would be removed and asks for confirmation, unless --yes " +
+	"is given. In a script it does not ask."
 
-// RemovalFlags are those of a command that deletes what its arguments name, after the command's own.
+// RemovalFlags appends the common flags of commands that delete objects by name.
 func RemovalFlags(own ...cli.Flag) []cli.Flag {
 	return append(own, YesFlag(), DryRunFlag(), OutputFlag())
 }
 
-// ShouldPrompt reports whether a command that removes something by name has to ask first: a person can see the question and answer it.
+// ShouldPrompt reports whether a command that deletes objects by name must ask first. It asks only if a person can see
+// the question and answer it.
 func ShouldPrompt(c *cli.Context) bool {
 	return !c.Bool("yes") && !c.Bool("dry-run") && IsTerminal(c.App.Reader) && IsTerminal(c.App.ErrWriter)
 }
 
-// ConfirmRemoval lists what would be removed and asks for consent. With nothing to list it does not ask, and the command reports what is missing.
+// ConfirmRemoval lists what would be removed and asks for consent. With nothing to list it does not ask, and the
+// command reports what is missing.
 func ConfirmRemoval(c *cli.Context, lines []string) (bool, error) {
 	if len(lines) == 0 {
 		return true, nil
@@ -44,7 +47,7 @@ type Contents struct {
 	Offsets   *int64 `json:"offsets,omitempty"`
 }
 
-// Text is " (3 messages, 1 consumer)", or empty if nothing is known.
+// Text formats the counts as " (3 messages, 1 consumer)". It returns "" if no count is known.
 func (n Contents) Text() string {
 	var parts []string
 	for _, part := range []struct {

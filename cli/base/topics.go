@@ -18,10 +18,11 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// TopicSelector holds the topics of a command line: names, patterns with * and ?, or regular expressions. A pattern never matches an internal topic.
+// TopicSelector holds the topics of a command line: names, patterns with * and ?, or regular expressions. A pattern
+// never matches an internal topic.
 type TopicSelector struct {
 	given    []string
-	patterns []func(name string) bool // by given; nil for a name
+	patterns []func(name string) bool // parallel to given; nil for a plain name
 }
 
 // NewTopicSelector reads arguments. With regex, each is a regular expression that must match a whole name.
@@ -41,7 +42,7 @@ func NewTopicSelector(args []string, regex bool) (*TopicSelector, error) {
 			n.patterns[i] = func(name string) bool { ok, _ := path.Match(a, name); return ok }
 		}
 		if err != nil {
-			return nil, Usagef("%q is not a pattern of topics: %v", a, err)
+			return nil, Usagef("%q is not a valid topic pattern: %v", a, err)
 		}
 	}
 	return n, nil
@@ -88,7 +89,8 @@ type TopicPartition struct {
 
 func (p TopicPartition) String() string { return fmt.Sprintf("%s/%d", p.Topic, p.Partition) }
 
-// QueuesOfTopics returns the queues that topics store. A list or a description is shown without them if the broker does not answer soon.
+// QueuesOfTopics returns the queues that the topics store, by topic. The result is best effort: it is empty if the
+// broker does not respond quickly.
 func QueuesOfTopics(ctx context.Context, adm operations.Client, topics []string) map[string]*operations.TopicQueue {
 	ctx, cancel := context.WithTimeout(ctx, operations.ControllerWait)
 	defer cancel()
@@ -108,11 +110,13 @@ func PrintTopicGroups(w io.Writer, topic string, groups []operations.TopicGroup)
 	return PrintTable(w, []string{"GROUP", "TYPE", "STATE", "MEMBERS", "LAG"}, rows)
 }
 
-// WarnTwoReplicas warns that a partition with two replicas needs both, since they elect a leader by majority. In Kafka one is enough.
+// WarnTwoReplicas warns that a partition with two replicas needs both, because leaders are elected by majority. In
+// Kafka, one replica would be enough.
 func WarnTwoReplicas(ctx context.Context, c *cli.Context, adm operations.Client, what string) {
 	v, err := operations.ViewNodes(ctx, adm)
 	if err != nil || !slices.ContainsFunc(v.Nodes, func(n operations.Node) bool { return n.Version != "" }) {
 		return // only Balsa's brokers report a version
 	}
-	fmt.Fprintf(c.App.ErrWriter, "balsa: warning: with two replicas, %s stops when one of their brokers fails, because a majority must agree; three survive that\n", what)
+	fmt.Fprintf(c.App.ErrWriter, "balsa: warning: with two replicas, %s stops when one of their brokers fails, "+
+		"because a majority is required; three replicas tolerate one failure\n", what)
 }

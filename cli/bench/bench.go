@@ -22,37 +22,40 @@ import (
 
 func Command() *cli.Command {
 	return &cli.Command{
-		Name: "bench", Usage: "load a cluster and measure it",
+		Name: "bench", Usage: "measure throughput and latency",
 		Subcommands: []*cli.Command{benchProduceCommand(), benchConsumeCommand(), benchLatencyCommand(), benchPublishCommand(), benchDeliverCommand()},
 	}
 }
 
-// benchFlags are the flags of all three, before the command's own.
+// benchFlags returns the flags of bench produce, consume and latency, followed by the command's own.
 func benchFlags(own ...cli.Flag) []cli.Flag {
 	return base.ClientFlags(append([]cli.Flag{
-		&cli.StringFlag{Name: "topic", Aliases: []string{"t"}, Value: "balsa-bench", Usage: "the topic"},
+		&cli.StringFlag{Name: "topic", Aliases: []string{"t"}, Value: "balsa-bench", Usage: "name of the topic"},
 		&cli.DurationFlag{Name: "duration", Aliases: []string{"d"}, Usage: "stop after this time"},
-		&cli.IntFlag{Name: "clients", Value: 1, Usage: "`N` clients, each with connections of its own"},
+		&cli.IntFlag{Name: "clients", Value: 1, Usage: "run `N` clients, each with its own connections"},
 		base.OutputFlag(),
 	}, own...)...)
 }
 
-// loadFlags are those of the two that produce.
+// loadFlags returns the flags of bench produce and bench latency.
 func loadFlags(own ...cli.Flag) []cli.Flag {
 	return benchFlags(append(own,
-		&cli.BoolFlag{Name: "create", Usage: "create the topic if it is not there"},
+		&cli.BoolFlag{Name: "create", Usage: "create the topic if it does not exist"},
 		&cli.BoolFlag{Name: "delete", Usage: "delete the topic at the end"},
 		&cli.IntFlag{Name: "partitions", Aliases: []string{"p"}, Value: 16, Usage: "`N` partitions, with --create"},
-		&cli.IntFlag{Name: "replication-factor", Aliases: []string{"r"}, Value: -1, DefaultText: "the broker's", Usage: "`N` replicas, with --create"},
-		base.ConfigFlag("`KEY=VALUE` of the topic, with --create"),
-		&cli.IntFlag{Name: "record-size", Aliases: []string{"s"}, Value: 1024, Usage: "`BYTES` of a record's value"},
+		&cli.IntFlag{
+			Name: "replication-factor", Aliases: []string{"r"}, Value: -1, DefaultText: "set by the broker",
+			Usage: "`N` replicas, with --create",
+		},
+		base.ConfigFlag("topic setting `KEY=VALUE`, with --create"),
+		&cli.IntFlag{Name: "record-size", Aliases: []string{"s"}, Value: 1024, Usage: "size of each value in `BYTES`"},
 		&cli.StringFlag{Name: "payload", Value: "random", Usage: "random (does not compress) or text (compresses about 3:1)"},
 		recordio.AcksFlag(), recordio.CompressionFlag("none"),
-		&cli.IntFlag{Name: "batch-bytes", Value: 1 << 20, Usage: "the largest batch"},
+		&cli.IntFlag{Name: "batch-bytes", Value: 1 << 20, Usage: "maximum size of a batch"},
 	)...)
 }
 
-// latencySummary is a distribution for people and scripts. All in milliseconds.
+// latencySummary summarizes a latency distribution, in milliseconds.
 type latencySummary struct {
 	Mean  float64         `json:"mean_ms"`
 	P50   float64         `json:"p50_ms"`
@@ -79,10 +82,10 @@ func summaryOf(h *histogram.Histogram, bins bool) *latencySummary {
 	return s
 }
 
-// benchReport is the result of any of the three.
+// benchReport is the result of a bench command.
 type benchReport struct {
 	Kind          string          `json:"kind"`
-	Loop          string          `json:"loop,omitempty"` // open: at a given rate; closed: as fast as answers come
+	Loop          string          `json:"loop,omitempty"` // open (fixed rate) or closed (paced by responses)
 	Topic         string          `json:"topic"`
 	Clients       int             `json:"clients"`
 	RecordSize    int             `json:"record_size,omitempty"`
@@ -137,7 +140,8 @@ func (r *benchReport) print(c *cli.Context) error {
 	return base.PrintTable(c.App.Writer, []string{"LATENCY ms", "MEAN", "P50", "P90", "P99", "P99.9", "MAX"}, rows)
 }
 
-// benchSetup checks the common flags and makes the topic when asked; the returned function removes it when asked.
+// benchSetup checks the common flags and creates the topic if --create is given. cleanup deletes the topic if --delete
+// is given.
 func benchSetup(c *cli.Context) (cleanup func(), err error) {
 	for _, name := range []string{"clients", "record-size", "batch-bytes"} {
 		if c.Int(name) < 1 && c.Command.Name != "consume" {
@@ -177,7 +181,8 @@ func benchSetup(c *cli.Context) (cleanup func(), err error) {
 	}, nil
 }
 
-// payloads cuts values out of one block of bytes, so that making them costs nothing.
+// payloads slices record values out of one pregenerated block, so that generating them costs no CPU time during the
+// run.
 type payloads struct {
 	block []byte
 	size  int
@@ -198,7 +203,7 @@ func newPayloads(kind string, size int) (*payloads, error) {
 			block = append(append(block, words[random.IntN(len(words))]...), ' ')
 		}
 	default:
-		return nil, base.Usagef("--payload is random or text, not %q", kind)
+		return nil, base.Usagef("--payload must be random or text, not %q", kind)
 	}
 	return &payloads{block: block, size: size}, nil
 }

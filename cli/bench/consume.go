@@ -21,14 +21,16 @@ import (
 
 func benchConsumeCommand() *cli.Command {
 	return &cli.Command{
-		Name: "consume", Usage: "measure reading what is in a topic",
-		Description: "Reads from the start to the end that is there when the run begins. The partitions are shared out over the clients.\n\n" +
-			"Examples:\n" +
-			"  balsa bench consume --topic balsa-bench --clients 2\n" +
-			"  balsa bench consume --topic orders --records 1000000 -o json",
+		Name: "consume", Usage: "measure read throughput of a topic",
+		Description: `Reads the topic from its start to the end offsets at the beginning of the run. The partitions
+are divided among the clients.
+
+Examples:
+  balsa bench consume --topic balsa-bench --clients 2
+  balsa bench consume --topic orders --records 1000000 -o json`,
 		Flags: benchFlags(
 			&cli.Int64Flag{Name: "records", Aliases: []string{"n"}, DefaultText: "all", Usage: "stop after `N` records"},
-			&cli.IntFlag{Name: "fetch-bytes", Value: 50 << 20, Usage: "the largest answer"},
+			&cli.IntFlag{Name: "fetch-bytes", Value: 50 << 20, Usage: "maximum size of a fetch response"},
 		),
 		Action: benchConsume,
 	}
@@ -52,7 +54,8 @@ func benchConsume(c *cli.Context) error {
 		clients[i] = client
 	}
 	planCtx, cancelPlan := context.WithTimeout(c.Context, c.Duration("timeout"))
-	plan, err := recordio.PlanRead(planCtx, clients[0], recordio.ReadRange{Topics: []string{topic}, From: recordio.Position{Kind: recordio.AtStart}})
+	plan, err := recordio.PlanRead(planCtx, clients[0],
+		recordio.ReadRange{Topics: []string{topic}, From: recordio.Position{Kind: recordio.AtStart}})
 	cancelPlan()
 	if err != nil {
 		return err
@@ -105,7 +108,7 @@ func benchConsume(c *cli.Context) error {
 					plans[i].Advance(base.TopicPartition{Topic: topic, Partition: r.Partition}, r.Offset)
 				})
 				if fetches.NumRecords() == 0 {
-					plans[i].Skip(ctx, client, false) // what was to come before the end may be gone
+					plans[i].Skip(ctx, client, false) // The remaining records may have been deleted.
 				}
 				bytes.Add(b)
 				if total := records.Add(n); c.Int64("records") > 0 && total >= c.Int64("records") {
@@ -135,23 +138,24 @@ func benchConsume(c *cli.Context) error {
 
 func benchLatencyCommand() *cli.Command {
 	return &cli.Command{
-		Name: "latency", Usage: "measure the way of a record from producer to consumer",
-		Description: "Records are due at fixed times (open loop), one batch each as far as the client allows; latency counts from the\n" +
-			"time a record was due, to its acknowledgement and to its arrival at a consumer that follows the topic.\n\n" +
-			"Examples:\n" +
-			"  balsa bench latency --create --rate 1000 --duration 10s\n" +
-			"  balsa bench latency --create --rate 200 --record-size 100 --partitions 1 -o json",
+		Name: "latency", Usage: "measure latency from producer to consumer",
+		Description: `Sends records at a fixed rate (open loop), each in its own batch where the client allows it.
+Latency is measured from a record's scheduled send time to its acknowledgement, and to its arrival at a consumer.
+
+Examples:
+  balsa bench latency --create --rate 1000 --duration 10s
+  balsa bench latency --create --rate 200 --record-size 100 --partitions 1 -o json`,
 		Flags: loadFlags(
 			&cli.Float64Flag{Name: "rate", Value: 1000, Usage: "`N` records per second"},
 			&cli.DurationFlag{Name: "linger", Usage: "how long a batch waits for more records"},
-			&cli.BoolFlag{Name: "bins", Usage: "the whole distribution in the JSON"},
+			&cli.BoolFlag{Name: "bins", Usage: "include the full histogram in the JSON output"},
 		),
 		Action: benchLatency,
 	}
 }
 
-// The value of a record of bench latency begins with the time it was due: nanoseconds since the run's start, 8 bytes,
-// big endian.
+// dueBytes is the size of the timestamp that begins each value in bench latency. It holds the scheduled send time in
+// nanoseconds since the start of the run, big-endian.
 const dueBytes = 8
 
 func benchLatency(c *cli.Context) error {
@@ -184,7 +188,8 @@ func benchLatency(c *cli.Context) error {
 	defer consumer.Close()
 	topic := c.String("topic")
 	planCtx, cancelPlan := context.WithTimeout(c.Context, c.Duration("timeout"))
-	plan, err := recordio.PlanRead(planCtx, consumer, recordio.ReadRange{Topics: []string{topic}, From: recordio.Position{Kind: recordio.AtEnd}, Follow: true})
+	plan, err := recordio.PlanRead(planCtx, consumer,
+		recordio.ReadRange{Topics: []string{topic}, From: recordio.Position{Kind: recordio.AtEnd}, Follow: true})
 	cancelPlan()
 	if err != nil {
 		return err

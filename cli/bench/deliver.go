@@ -20,42 +20,47 @@ import (
 
 func benchDeliverCommand() *cli.Command {
 	return &cli.Command{
-		Name: "deliver", Usage: "measure taking messages from queues, with acks",
-		Description: "Takes the messages that are in the queues when the run begins, for example those of bench publish. With --duration it goes on\n" +
-			"until the time is over, while others publish. With --rate it publishes itself, and measures the way of each message from the\n" +
-			"time at which it was due to its arrival.\n\n" +
-			"Examples:\n" +
-			"  balsa bench deliver\n" +
-			"  balsa bench deliver --queue orders --messages 100000 --prefetch 100\n" +
-			"  balsa bench deliver --clients 4 --duration 30s -o json\n" +
-			"  balsa bench deliver --rate 500 --duration 10s --delete",
+		Name: "deliver", Usage: "measure consuming from queues, with acks",
+		Description: `Consumes the messages that are in the queues when the run begins, such as those from bench
+publish. With --duration, it keeps consuming for that long while other clients publish. With --rate, it also publishes,
+and measures the latency from each message's scheduled send time to its delivery.
+
+Examples:
+  balsa bench deliver
+  balsa bench deliver --queue orders --messages 100000 --prefetch 100
+  balsa bench deliver --clients 4 --duration 30s -o json
+  balsa bench deliver --rate 500 --duration 10s --delete`,
 		Flags: queueBenchFlags(
 			&cli.Int64Flag{Name: "messages", Aliases: []string{"n"}, DefaultText: "all", Usage: "stop after `N` messages"},
-			&cli.Float64Flag{Name: "rate", Usage: "publish `N` messages per second, of --message-size"},
-			&cli.IntFlag{Name: "message-size", Aliases: []string{"s"}, Value: 100, Usage: "`BYTES` of a message's body, with --rate"},
-			&cli.IntFlag{Name: "prefetch", Value: 10_000, Usage: "`N` messages that a client may hold, at most 65535"},
+			&cli.Float64Flag{Name: "rate", Usage: "also publish `N` messages per second"},
+			&cli.IntFlag{
+				Name: "message-size", Aliases: []string{"s"}, Value: 100, Usage: "body size in `BYTES`, with --rate",
+			},
+			&cli.IntFlag{
+				Name: "prefetch", Value: 10_000, Usage: "allow `N` unacknowledged messages per client, at most 65535",
+			},
 		),
 		Action: benchDeliver,
 	}
 }
 
-// deliverClient is one client that takes messages. Its reader uses it alone, until the client has ended.
+// deliverClient is one consuming client. Only the client's reader goroutine accesses it until the client is closed.
 type deliverClient struct {
 	client  *client.Client
 	total   *deliverTotal
-	last    uint64 // delivered, and not acknowledged yet
+	last    uint64 // tag of the last delivery
 	n       int64
 	bytes   int64
-	start   time.Time // of the publisher, whose messages say when they were due; zero: there is none
+	start   time.Time // base of the timestamps in the bodies; zero without --rate
 	latency histogram.Histogram
 }
 
-// deliverTotal counts for all clients.
+// deliverTotal holds the counters that all clients share.
 type deliverTotal struct {
 	messages atomic.Int64
 	bytes    atomic.Int64
 	limit    int64
-	done     chan struct{} // has one element when the limit is reached
+	done     chan struct{} // signaled when the limit is reached
 }
 
 func (t *deliverClient) delivered(d *client.Delivery) {
@@ -67,7 +72,7 @@ func (t *deliverClient) delivered(d *client.Delivery) {
 	}
 }
 
-// read acknowledges all that came together.
+// read acknowledges all deliveries of one socket read with a single ack.
 func (t *deliverClient) read() {
 	if t.n == 0 {
 		return
@@ -86,10 +91,10 @@ func (t *deliverClient) read() {
 func benchDeliver(c *cli.Context) error {
 	rate := c.Float64("rate")
 	if c.Int("prefetch") < 1 || c.Int("prefetch") > 65535 {
-		return base.Usagef("--prefetch is a number from 1 to 65535")
+		return base.Usagef("--prefetch must be a number from 1 to 65535")
 	}
 	if rate < 0 || c.Int("message-size") < dueBytes || rate > 0 && !c.IsSet("duration") {
-		return base.Usagef("--rate is a positive number and needs --duration, and --message-size is at least 8")
+		return base.Usagef("--rate must be positive and needs --duration, and --message-size must be at least 8")
 	}
 	ctx, queues, cleanup, err := queueBench(c)
 	if err != nil {
@@ -100,7 +105,7 @@ func benchDeliver(c *cli.Context) error {
 	start := time.Now()
 	takers := make([]*deliverClient, c.Int("clients"))
 	for i := range takers {
-		// The reader may use t.client only after connectAMQP has returned, and the first delivery comes after basic.consume.
+		// The callbacks use t.client, which is safe because no delivery arrives before basic.consume.
 		t := &deliverClient{total: total}
 		if rate > 0 {
 			t.start = start
@@ -147,7 +152,8 @@ func benchDeliver(c *cli.Context) error {
 	return report.finish(c)
 }
 
-// setLimit works out how many messages the run takes, unless the user has said it: those that are ready now, or with --duration all that come.
+// setLimit sets the number of messages to consume if --messages was not given. That is the number of ready messages, or
+// no limit with --duration.
 func (d *deliverTotal) setLimit(c *cli.Context, cl *client.Client, queues []string) error {
 	ready := int64(0)
 	for _, q := range queues {
@@ -160,7 +166,8 @@ func (d *deliverTotal) setLimit(c *cli.Context, cl *client.Client, queues []stri
 	names := strings.Join(queues, ", ")
 	switch {
 	case c.Float64("rate") > 0 && ready > 0:
-		return base.Errorf(base.ExitFailed, "%s: %d messages are ready, and only those of --rate say when they were sent; balsa queue purge removes them", names, ready)
+		return base.Errorf(base.ExitFailed,
+			"%s: %d messages are already ready, but --rate needs empty queues; use balsa queue purge", names, ready)
 	case d.limit > 0:
 	case c.IsSet("duration"):
 		d.limit = 1 << 62
@@ -172,7 +179,7 @@ func (d *deliverTotal) setLimit(c *cli.Context, cl *client.Client, queues []stri
 	return nil
 }
 
-// startPublishers publishes to each queue until ctx ends. Together the publishers have --rate.
+// startPublishers publishes to each queue until ctx ends. The publishers share --rate equally.
 func startPublishers(ctx context.Context, c *cli.Context, queues []string, start time.Time, running *sync.WaitGroup) error {
 	for _, q := range queues {
 		values, err := newPayloads("random", c.Int("message-size"))
@@ -192,7 +199,8 @@ func startPublishers(ctx context.Context, c *cli.Context, queues []string, start
 	return nil
 }
 
-// wait returns when the limit is reached or ctx ends, with an error if a client ended before or nothing came for the timeout.
+// wait returns when the limit is reached or ctx ends. It returns an error if a client disconnects first, or if no
+// message arrives within the timeout.
 func (d *deliverTotal) wait(ctx context.Context, takers []*deliverClient, timeout time.Duration) error {
 	ended := make(chan error, len(takers))
 	over := make(chan struct{})
@@ -219,7 +227,7 @@ func (d *deliverTotal) wait(ctx context.Context, takers []*deliverClient, timeou
 		case <-tick.C:
 			now := d.messages.Load()
 			if now == before && d.limit < 1<<62 {
-				return fmt.Errorf("no message came for %v", timeout)
+				return fmt.Errorf("no message arrived for %v", timeout)
 			}
 			before = now
 		}

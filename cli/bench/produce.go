@@ -16,19 +16,20 @@ import (
 
 func benchProduceCommand() *cli.Command {
 	return &cli.Command{
-		Name: "produce", Usage: "measure writing",
-		Description: "Without --rate the loop is closed: each client keeps up to --window records unacknowledged, and latency\n" +
-			"includes the wait behind them. With --rate the loop is open: records are due at fixed times whatever the brokers\n" +
-			"do, and latency counts from the time a record was due.\n\n" +
-			"Examples:\n" +
-			"  balsa bench produce --create --partitions 16 --record-size 100 --records 5000000\n" +
-			"  balsa bench produce --create --rate 50000 --duration 30s --linger 1ms -o json",
+		Name: "produce", Usage: "measure write throughput of a topic",
+		Description: `Without --rate, the loop is closed: each client keeps up to --window records unacknowledged,
+and latency includes the wait behind them. With --rate, the loop is open: records are scheduled at fixed times
+regardless of how fast the brokers respond, and latency is measured from the scheduled time.
+
+Examples:
+  balsa bench produce --create --partitions 16 --record-size 100 --records 5000000
+  balsa bench produce --create --rate 50000 --duration 30s --linger 1ms -o json`,
 		Flags: loadFlags(
 			&cli.Int64Flag{Name: "records", Aliases: []string{"n"}, Value: 1_000_000, DefaultText: "1000000, without --duration", Usage: "stop after `N` records"},
-			&cli.Float64Flag{Name: "rate", Usage: "`N` records per second from all clients together (open loop)"},
+			&cli.Float64Flag{Name: "rate", Usage: "`N` records per second in total (open loop)"},
 			&cli.DurationFlag{Name: "linger", Value: 5 * time.Millisecond, Usage: "how long a batch waits for more records"},
 			&cli.IntFlag{Name: "window", Value: 100_000, Usage: "unacknowledged records per client"},
-			&cli.BoolFlag{Name: "bins", Usage: "the whole distribution in the JSON"},
+			&cli.BoolFlag{Name: "bins", Usage: "include the full histogram in the JSON output"},
 		),
 		Action: benchProduce,
 	}
@@ -109,7 +110,7 @@ func benchProduce(c *cli.Context) error {
 	return nil
 }
 
-// evenShare splits n over parts as evenly as it goes.
+// evenShare returns one part's share when n is divided as evenly as possible.
 func evenShare(n int64, part, parts int) int64 {
 	q, r := n/int64(parts), n%int64(parts)
 	if int64(part) < r {
@@ -118,14 +119,14 @@ func evenShare(n int64, part, parts int) int64 {
 	return q
 }
 
-// produceLoad is one producing client. latency and acknowledged belong to the client's promises, which kgo runs one at a
-// time, until run returns.
+// produceLoad is one producing client. Until run returns, only the client's promises access latency and acknowledged;
+// kgo runs them one at a time.
 type produceLoad struct {
 	client *kgo.Client
 	values *payloads
 	limit  int64
-	rate   float64       // per second; 0: closed loop
-	pause  time.Duration // of an open loop; see openloop.Each
+	rate   float64       // records per second; 0 for a closed loop
+	pause  time.Duration // passed to openloop.Each
 	// stamp, if set, returns the value to send at the time that a record is due.
 	stamp        func(value []byte, due time.Time) []byte
 	latency      histogram.Histogram
@@ -134,11 +135,11 @@ type produceLoad struct {
 	firstError   error
 }
 
-// maxFailures ends a client's run: a cluster that refuses everything needs no more questions.
+// maxFailures is the number of failed records after which a client stops.
 const maxFailures = 1000
 
-// run produces until the limit, the deadline of ctx, or too many failures, then waits for what is on its way (as long
-// as parent lives).
+// run produces until it reaches the limit or maxFailures, or ctx ends. It then waits for outstanding records until
+// parent ends.
 func (l *produceLoad) run(ctx, parent context.Context, start time.Time) {
 	if l.rate > 0 {
 		l.openLoop(ctx, start)
@@ -169,7 +170,7 @@ func (l *produceLoad) openLoop(ctx context.Context, start time.Time) {
 	})
 }
 
-// send produces n records whose latency counts from start. It blocks while the client's window is full.
+// send produces n records whose latency is measured from start. It blocks while the client's window is full.
 func (l *produceLoad) send(n int, start time.Time) {
 	records := make([]kgo.Record, n)
 	promise := func(_ *kgo.Record, err error) {

@@ -19,13 +19,19 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// queueBenchFlags are the flags of the two commands that load queues, before the command's own.
+// queueBenchFlags returns the flags of bench publish and bench deliver, followed by the command's own.
 func queueBenchFlags(own ...cli.Flag) []cli.Flag {
 	return base.ClientFlags(append([]cli.Flag{
-		&cli.StringSliceFlag{Name: "queue", Aliases: []string{"q"}, Value: cli.NewStringSlice("balsa-bench"), Usage: "the `QUEUE`, made if it is not there; with several, the clients take them in turn"},
+		&cli.StringSliceFlag{
+			Name: "queue", Aliases: []string{"q"}, Value: cli.NewStringSlice("balsa-bench"),
+			Usage: "`QUEUE` to use, declared if missing; several queues are divided among the clients",
+		},
 		&cli.DurationFlag{Name: "duration", Aliases: []string{"d"}, Usage: "stop after this time"},
-		&cli.IntFlag{Name: "clients", Value: 1, Usage: "`N` clients, each with a connection of its own"},
-		&cli.StringFlag{Name: "queue-type", Usage: "`TYPE` of the queues: classic or quorum, which are the same here, or that of another server"},
+		&cli.IntFlag{Name: "clients", Value: 1, Usage: "run `N` clients, each with its own connection"},
+		&cli.StringFlag{
+			Name:  "queue-type",
+			Usage: "queue `TYPE`: classic or quorum (equivalent in Balsa), or a type of another server",
+		},
 		&cli.BoolFlag{Name: "delete", Usage: "delete the queues at the end"},
 		base.VHostFlag(), base.OutputFlag(),
 	}, own...)...)
@@ -34,23 +40,26 @@ func queueBenchFlags(own ...cli.Flag) []cli.Flag {
 func benchPublishCommand() *cli.Command {
 	return &cli.Command{
 		Name: "publish", Usage: "measure publishing to queues, with confirms",
-		Description: "Without --rate each client keeps up to --window messages unconfirmed. With --rate messages are due at fixed times whatever\n" +
-			"the brokers do, and latency counts from the time a message was due.\n\n" +
-			"Examples:\n" +
-			"  balsa bench publish --messages 5000000 --message-size 100\n" +
-			"  balsa bench publish --queue a --queue b --clients 2 --duration 30s -o json\n" +
-			"  balsa bench publish --rate 500 --duration 10s --delete",
+		Description: `Without --rate, each client keeps up to --window messages unconfirmed. With --rate, messages
+are scheduled at fixed times regardless of how fast the brokers respond, and latency is measured from the scheduled
+time.
+
+Examples:
+  balsa bench publish --messages 5000000 --message-size 100
+  balsa bench publish --queue a --queue b --clients 2 --duration 30s -o json
+  balsa bench publish --rate 500 --duration 10s --delete`,
 		Flags: queueBenchFlags(
 			&cli.Int64Flag{Name: "messages", Aliases: []string{"n"}, Value: 1_000_000, DefaultText: "1000000, without --duration", Usage: "stop after `N` messages"},
-			&cli.IntFlag{Name: "message-size", Aliases: []string{"s"}, Value: 100, Usage: "`BYTES` of a message's body"},
-			&cli.Float64Flag{Name: "rate", Usage: "`N` messages per second from all clients together"},
+			&cli.IntFlag{Name: "message-size", Aliases: []string{"s"}, Value: 100, Usage: "body size in `BYTES`"},
+			&cli.Float64Flag{Name: "rate", Usage: "`N` messages per second in total"},
 			&cli.IntFlag{Name: "window", Value: 10_000, Usage: "unconfirmed messages per client"},
 		),
 		Action: benchPublish,
 	}
 }
 
-// queueBench prepares a run: it declares the queues and returns them with the run's context. cleanup deletes them if that was asked for.
+// queueBench declares the queues and returns them with the context of the run. cleanup deletes them if --delete is
+// given.
 func queueBench(c *cli.Context) (ctx context.Context, queues []string, cleanup func(), err error) {
 	if c.Int("clients") < 1 {
 		return nil, nil, nil, base.Usagef("--clients must be at least 1")
@@ -158,19 +167,20 @@ func (r *benchReport) finish(c *cli.Context) error {
 	return nil
 }
 
-// publishLoad is one publishing client. latency, stored and refused belong to the client's reader until the client is closed.
+// publishLoad is one publishing client. Only the client's reader goroutine accesses latency and stored until the client
+// is closed.
 type publishLoad struct {
 	client *client.Client
 	queue  string
 	values *payloads
 	limit  int64
-	rate   float64 // per second; 0: as fast as confirms come
-	stamp  bool    // each body begins with the time at which the message was due, as in bench latency
+	rate   float64 // messages per second; 0 for a closed loop
+	stamp  bool    // begin each body with its scheduled send time, as in bench latency
 
 	start    time.Time
-	due      []atomic.Int64 // when each unconfirmed message was due, in ns since start; its length is the window
+	due      []atomic.Int64 // ring of scheduled send times, in ns since start; its length is the window
 	answered atomic.Int64
-	progress chan struct{} // has one element after confirms
+	progress chan struct{} // signaled when confirms arrive
 
 	sent    int64
 	stamped []byte
@@ -240,10 +250,10 @@ func (l *publishLoad) publish(ctx context.Context, due time.Time, timeout time.D
 	return true
 }
 
-// persistent are the properties of the messages of a run.
+// persistent holds the encoded properties of every benchmark message.
 var persistent = (&wire.Properties{DeliveryMode: 2}).Append(nil)
 
-// wait returns true when at most so many messages are unconfirmed.
+// wait blocks until no more than most messages are unconfirmed. It returns false after an error.
 func (l *publishLoad) wait(ctx context.Context, most int64, timeout time.Duration) bool {
 	if l.sent-l.answered.Load() <= most {
 		return l.err == nil
@@ -259,7 +269,7 @@ func (l *publishLoad) wait(ctx context.Context, most int64, timeout time.Duratio
 		case <-ctx.Done():
 			l.err = context.Cause(ctx)
 		case <-timer.C:
-			l.err = fmt.Errorf("no confirm came for %v", timeout)
+			l.err = fmt.Errorf("no confirm arrived for %v", timeout)
 		}
 	}
 	return l.err == nil

@@ -1,4 +1,5 @@
-// Package clientconf reads the configuration files of Kafka clients, with the names of Java's clients or of librdkafka, and makes TLS and SASL of them.
+// Package clientconf reads Kafka client configuration files, in the format of the Java client or librdkafka, and builds
+// TLS and SASL settings from them.
 package clientconf
 
 import (
@@ -15,36 +16,36 @@ import (
 	"github.com/balsa-broker/balsa/internal/text"
 )
 
-// Config says how a client reaches brokers, whom it trusts and who it is. The zero value is a client without encryption and login.
+// Config holds a client's broker addresses, TLS settings and credentials. The zero value uses neither TLS nor SASL.
 type Config struct {
-	Brokers string // HOST:PORT,...; empty: the file does not say
-	// Protocol is PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL; empty: the file does not say, which means PLAINTEXT.
+	Brokers string // HOST:PORT,...; empty if not set
+	// Protocol is PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. It is empty if not set, which means PLAINTEXT.
 	Protocol  string
-	Mechanism string // of SASL, in upper case; empty: SCRAM
+	Mechanism string // SASL mechanism in upper case; empty means SCRAM
 	User      string
 	Password  string
 	TokenFile string // for OAUTHBEARER
-	CA        PEM    // zero: the authorities that this machine knows
-	// Certificate and Key are what the client shows to brokers. Both may be in one file.
+	CA        PEM    // the zero value means the system's CAs
+	// Certificate and Key are the client certificate and its key. Both may be in one file.
 	Certificate, Key PEM
-	AnyHost          bool // the broker's certificate may be for another host
+	AnyHost          bool // skip hostname verification
 
-	folder                                            string // relative paths may count from here
-	module                                            string // of sasl.jaas.config
+	folder                                            string // directory of the file, a fallback for relative paths
+	module                                            string // login module in sasl.jaas.config
 	keyPassword, keystorePassword, truststorePassword string
 }
 
-// PEM is a text of certificates and keys, or the file that has it.
+// PEM holds certificates or keys, either as inline text or as a file path.
 type PEM struct {
-	Setting string // that named it
+	Setting string // name of the setting that supplied the value
 	Path    string
 	Text    string
 }
 
-// Given says whether there is one.
+// Given reports whether the setting is present.
 func (p PEM) Given() bool { return p.Setting != "" }
 
-// Where names the place in an error.
+// Where returns the setting and its path, for error messages.
 func (p PEM) Where() string {
 	if p.Path == "" {
 		return p.Setting
@@ -87,7 +88,7 @@ func parse(file []byte) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	loader := properties.Loader{Encoding: properties.UTF8, DisableExpansion: true} // a password may have ${ in it
+	loader := properties.Loader{Encoding: properties.UTF8, DisableExpansion: true} // A password may contain ${.
 	p, err := loader.LoadBytes([]byte(literalBackslashes(string(file))))
 	if err != nil {
 		return nil, err
@@ -114,7 +115,8 @@ func parse(file []byte) (*Config, error) {
 	return c, c.check()
 }
 
-// literalBackslashes keeps the backslashes of librdkafka's settings. Its configuration has no escapes, and Java's clients do not have these names.
+// literalBackslashes escapes the backslashes in librdkafka's settings, so that the properties parser keeps them.
+// librdkafka has no escape sequences, and the Java client does not use these settings.
 func literalBackslashes(file string) string {
 	lines := strings.SplitAfter(file, "\n")
 	for i, line := range lines {
@@ -140,8 +142,8 @@ func (c *Config) check() error {
 	return nil
 }
 
-// Encrypted says whether connections use TLS.
+// Encrypted reports whether connections use TLS.
 func (c *Config) Encrypted() bool { return strings.HasSuffix(c.Protocol, "SSL") }
 
-// LogsIn says whether the client logs in with SASL.
+// LogsIn reports whether the client authenticates with SASL.
 func (c *Config) LogsIn() bool { return strings.HasPrefix(c.Protocol, "SASL") }

@@ -67,13 +67,13 @@ func TestParseRefuses(t *testing.T) {
 		"ssl.whatever.this.may.be=1":                                 "there is no such setting",
 		"security.protocol=TLS":                                      `"TLS" must be one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL`,
 		"security.protocol=\"SSL\"":                                  "write SSL without quotes",
-		"sasl.mechanism=GSSAPI":                                      "no Kerberos",
+		"sasl.mechanism=GSSAPI":                                      "does not support Kerberos",
 		"sasl.mechanism=SCRAM":                                       "must be one of SCRAM-SHA-256",
 		"sasl.username=a\nsasl.password=b":                           "security.protocol is missing",
 		"sasl.oauthbearer.token.endpoint.url=https://idp/token":      "file:///path",
 		"sasl.oauthbearer.client.credentials.client.id=x":            "does not fetch tokens",
 		"sasl.oauthbearer.method=oidc":                               "does not fetch tokens",
-		"enable.ssl.certificate.verification=false":                  "ssl.ca.location names the authority",
+		"enable.ssl.certificate.verification=false":                  "set ssl.ca.location to the CA",
 		"ssl.endpoint.identification.algorithm=ldaps":                "must be https, or empty",
 		scram + "org.x.ScramLoginModule required username=“a”;":      "a word processor has changed the quotes",
 		scram + `org.x.ScramLoginModule required username="a;`:       "a quote is not closed",
@@ -98,7 +98,7 @@ func TestKeyStoresOfJava(t *testing.T) {
 		"ssl.truststore.location=store.jks\nssl.truststore.type=jks": "store.jks: this is a Java key store (JKS)",
 		"ssl.keystore.location=store.jks\nssl.keystore.type=PKCS12":  "store.jks: this is a Java key store (JKS)",
 		"ssl.ca.location=missing.pem":                                "ssl.ca.location: open " + filepath.Join(dir, "missing.pem"),
-		"ssl.certificate.location=c.pem":                             "the key that belongs to it is missing: ssl.key.location",
+		"ssl.certificate.location=c.pem":                             "the private key is missing; set ssl.key.location",
 	} {
 		file := filepath.Join(dir, "client.properties")
 		if err := os.WriteFile(file, []byte("security.protocol=SSL\n"+settings), 0o600); err != nil {

@@ -8,15 +8,16 @@ import (
 	"strings"
 )
 
-// Unknown names are ignored, because a client's file has many that do not matter here. This file finds what must not be ignored: the command
-// would then connect without encryption or authentication, although the user has asked for them.
+// Unknown settings are ignored, because a client's file has many that do not matter here. This file detects the
+// mistakes that must not be ignored, because the command would connect without the encryption or authentication that
+// the user intended.
 
 var (
 	jaasSection = regexp.MustCompile(`(?m)^\s*\w+\s*\{\s*(//.*\s*|/\*.*\s*)*[\w.]+LoginModule`)
 	jsonObject  = regexp.MustCompile(`^\s*\{`)
 )
 
-// checkFormat refuses files that are not properties files. names are the names that parsing it as one has found.
+// checkFormat rejects files that are not properties files. names holds the keys that the properties parser found.
 func checkFormat(file []byte, names []string) error {
 	switch {
 	case jaasSection.Match(file):
@@ -31,13 +32,14 @@ func checkFormat(file []byte, names []string) error {
 	return nil
 }
 
-// decoration is what other formats put around a name.
+// decoration removes the quotes and invisible characters of other formats from a name, and normalizes its separators.
 var decoration = strings.NewReplacer("_", ".", "-", ".", `"`, "", "'", "", "\u00A0", "", "\u200B", "", "\uFEFF", "")
 
-// checkSpelling refuses an unknown name that stands for a setting: in upper case, as an environment variable, or in quotes. If the file does
-// not set security.protocol, that setting is also refused with a prefix, as Spring and Kafka Connect write it.
+// checkSpelling rejects an unknown name that is a variant of a known setting: in upper case, as an environment
+// variable, or in quotes. If the file does not set security.protocol, it also rejects that setting with a prefix, as
+// used by Spring and Kafka Connect.
 func checkSpelling(name, value string, hasProtocol bool) error {
-	if name == "export" { // of a shell script
+	if name == "export" { // a line of a shell script
 		name, _, _ = strings.Cut(value, "=")
 	}
 	plain := strings.TrimPrefix(decoration.Replace(strings.ToLower(name)), "kafka.")

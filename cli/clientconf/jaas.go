@@ -21,7 +21,8 @@ func (c *Config) jaas(v string) error {
 	switch c.module {
 	case "ScramLoginModule", "PlainLoginModule", "OAuthBearerLoginModule":
 	default:
-		return fmt.Errorf("%s is not supported; there are ScramLoginModule, PlainLoginModule and OAuthBearerLoginModule", words[0])
+		return fmt.Errorf("%s is not supported; use ScramLoginModule, PlainLoginModule or OAuthBearerLoginModule",
+			words[0])
 	}
 	for rest := words[2:]; len(rest) > 0; rest = rest[3:] {
 		if len(rest) < 3 || rest[1] != "=" {
@@ -37,10 +38,10 @@ func (c *Config) jaas(v string) error {
 	return nil
 }
 
-// blanks also has the one that web pages put where a line must not break.
+// blanks includes the no-break space, which appears in text copied from web pages.
 const blanks = " \t\r\n\u00A0"
 
-// jaasWords splits a configuration of Java's login into words, without quotes. "=" is a word. It ends with the semicolon.
+// jaasWords splits a JAAS entry into unquoted words, up to the semicolon. "=" is a word of its own.
 func jaasWords(v string) ([]string, error) {
 	var words []string
 	for v = strings.TrimLeft(v, blanks); v != "" && v[0] != ';'; v = strings.TrimLeft(v, blanks) {
@@ -67,7 +68,7 @@ func jaasWords(v string) ([]string, error) {
 	return words, nil
 }
 
-// quoted takes a quoted text off the beginning of v. A backslash keeps the next character, as in Java.
+// quoted parses the quoted string at the start of v. Backslash escapes work as in Java.
 func quoted(v string) (word, rest string, ok bool) {
 	var b strings.Builder
 	for i := 1; i < len(v); i++ {

@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/text"
 )
 
-// SASL returns how to log in, the preferred mechanism first. It is empty if the client does not log in.
+// SASL returns the SASL mechanisms in order of preference, or nil if the client does not authenticate.
 func (c *Config) SASL() []sasl.Mechanism {
 	if !c.LogsIn() {
 		return nil
@@ -38,7 +38,7 @@ func (c *Config) SASL() []sasl.Mechanism {
 // Token reads the token of OAUTHBEARER. It is read for each connection, because tokens are renewed.
 func (c *Config) Token() (string, error) { return Secret(c.TokenFile) }
 
-// Secret reads a password or token from a file. A byte-order mark and blanks around it do not belong to it.
+// Secret reads a password or token from a file, and strips a byte-order mark and surrounding white space.
 func Secret(path string) (string, error) {
 	b, err := readFile(path)
 	if err != nil {

@@ -12,7 +12,7 @@ var (
 	mechanisms = []string{"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"}
 )
 
-// settings are the names that have an effect. Names of Java's clients and of librdkafka stand beside each other.
+// settings maps each supported setting of the Java client and librdkafka to its parser.
 var settings = map[string]func(c *Config, name, value string) error{
 	"bootstrap.servers":    brokers,
 	"metadata.broker.list": brokers,
@@ -61,18 +61,19 @@ var settings = map[string]func(c *Config, name, value string) error{
 	},
 	"enable.ssl.certificate.verification": func(_ *Config, _, v string) error {
 		if strings.EqualFold(v, "false") {
-			return errors.New("balsa always checks certificates; ssl.ca.location names the authority to trust")
+			return errors.New("balsa always verifies certificates; set ssl.ca.location to the CA to trust")
 		}
 		return nil
 	},
 }
 
-// rdkafkaTexts are librdkafka's settings whose value may have backslashes, which stay as they are.
+// rdkafkaTexts lists the librdkafka settings whose values may contain literal backslashes.
 var rdkafkaTexts = map[string]bool{
 	"sasl.username": true, "sasl.password": true, "ssl.ca.location": true, "ssl.certificate.location": true, "ssl.key.location": true,
 }
 
-// withoutEffect are names of clients that do not matter here. What is not ssl.*, sasl.* or security.* is not looked at.
+// withoutEffect lists known client settings that are ignored. Names outside ssl.*, sasl.* and security.* are ignored
+// without a check.
 var withoutEffect = strings.Fields(`
 	security.providers
 	ssl.ca.certificate.stores ssl.cipher.suites ssl.crl.location ssl.curves.list ssl.enabled.protocols ssl.engine.factory.class ssl.engine.id ssl.engine.location
@@ -88,10 +89,12 @@ var withoutEffect = strings.Fields(`
 	sasl.oauthbearer.jwks.endpoint.url sasl.oauthbearer.jwt.retriever.class sasl.oauthbearer.jwt.validator.class
 	sasl.oauthbearer.scope.claim.name sasl.oauthbearer.sub.claim.name`)
 
-// refused are names whose effect a command cannot have, with what to do instead.
+// fetching lists the settings and prefixes that configure fetching of OAuth tokens. They are rejected with the message
+// fetchesTokens.
 const (
-	fetchesTokens = "balsa does not fetch tokens; let sasl.oauthbearer.token.endpoint.url=file:///path name a file that has one"
-	fetching      = "sasl.oauthbearer.assertion. sasl.oauthbearer.client. sasl.oauthbearer.config sasl.oauthbearer.extensions sasl.oauthbearer.grant.type " +
+	fetchesTokens = "balsa does not fetch tokens; put one in a file and set " +
+		"sasl.oauthbearer.token.endpoint.url=file:///path"
+	fetching = "sasl.oauthbearer.assertion. sasl.oauthbearer.client. sasl.oauthbearer.config sasl.oauthbearer.extensions sasl.oauthbearer.grant.type " +
 		"sasl.oauthbearer.metadata. sasl.oauthbearer.method sasl.oauthbearer.scope"
 )
 
@@ -121,7 +124,7 @@ func brokers(c *Config, _, v string) error {
 func mechanism(c *Config, _, v string) error {
 	c.Mechanism = strings.ToUpper(v)
 	if c.Mechanism == "GSSAPI" {
-		return errors.New("Balsa has no Kerberos (GSSAPI); there are " + strings.Join(mechanisms, ", "))
+		return errors.New("Balsa does not support Kerberos (GSSAPI); use one of " + strings.Join(mechanisms, ", "))
 	}
 	return oneOf(c.Mechanism, mechanisms)
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/edits"
 )
 
-// nearest returns the setting with an effect that name is probably a slip of, or "".
+// nearest returns the supported setting of which name is probably a misspelling, or "".
 func nearest(name string) string {
 	best, least := "", 1+len(name)/3
 	for _, s := range slices.Sorted(maps.Keys(settings)) { // Sorting makes ties deterministic.

@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/auth"
 )
 
-// TLS reads the files and returns how to encrypt a connection to a host, or nil if connections are not encrypted.
+// TLS reads the certificate files and returns the TLS configuration, or nil if connections are not encrypted.
 func (c *Config) TLS() (*tls.Config, error) {
 	if !c.Encrypted() {
 		return nil, nil
@@ -31,7 +31,7 @@ func (c *Config) TLS() (*tls.Config, error) {
 		t.Certificates = []tls.Certificate{*pair}
 	}
 	if c.AnyHost {
-		t.InsecureSkipVerify = true // the next function checks all but the name
+		t.InsecureSkipVerify = true // VerifyConnection checks everything but the hostname.
 		t.VerifyConnection = func(s tls.ConnectionState) error {
 			options := x509.VerifyOptions{Roots: t.RootCAs, Intermediates: x509.NewCertPool()}
 			for _, other := range s.PeerCertificates[1:] {
@@ -51,7 +51,7 @@ func (c *Config) authorities() (*x509.CertPool, error) {
 		return nil, err
 	}
 	pool := x509.NewCertPool()
-	if pool.AppendCertsFromPEM(file.Content) { // it skips what Go cannot parse, which a system's bundle may contain
+	if pool.AppendCertsFromPEM(file.Content) { // This skips unparsable entries, which system bundles may have.
 		return pool, nil
 	}
 	list, err := file.Certificates()
@@ -64,10 +64,10 @@ func (c *Config) authorities() (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// pair is the client's certificate with its key.
+// pair returns the client certificate with its key.
 func (c *Config) pair() (*tls.Certificate, error) {
 	if !c.Key.Given() {
-		return nil, fmt.Errorf("%s: the key that belongs to it is missing: ssl.key.location", c.Certificate.Where())
+		return nil, fmt.Errorf("%s: the private key is missing; set ssl.key.location", c.Certificate.Where())
 	}
 	const setting = "ssl.key.password or ssl.keystore.password"
 	certificate, err := c.read(&c.Certificate, setting, c.keyPassword, c.keystorePassword)
@@ -92,7 +92,9 @@ func (c *Config) read(p *PEM, passwordSetting string, passwords ...string) (*aut
 		return file, nil
 	}
 	if !filepath.IsAbs(p.Path) && c.folder != "" {
-		if _, err := os.Stat(p.Path); errors.Is(err, os.ErrNotExist) { // Java takes the working directory, people take the file's
+		// Java resolves a relative path against the working directory. Users often expect the configuration file's
+		// directory, so that is the fallback.
+		if _, err := os.Stat(p.Path); errors.Is(err, os.ErrNotExist) {
 			p.Path = filepath.Join(c.folder, p.Path)
 		}
 	}
@@ -104,7 +106,7 @@ func (c *Config) read(p *PEM, passwordSetting string, passwords ...string) (*aut
 	return file, nil
 }
 
-// blame names the setting in an error about its content.
+// blame adds the name of the setting to an error about the setting's content.
 func (p PEM) blame(err error) error {
 	if e, ok := errors.AsType[*auth.FileError](err); ok {
 		e.File = p.Where()

@@ -17,11 +17,11 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// ConfigCommand returns balsa config. offline are its subcommands that need no running cluster.
+// ConfigCommand returns balsa config. offline holds the subcommands that need no running cluster.
 func ConfigCommand(offline ...*cli.Command) *cli.Command {
 	online := []*cli.Command{configListCommand(), configDescribeCommand(), configSetCommand(), configUnsetCommand()}
 	return &cli.Command{
-		Name: "config", Usage: "settings: of a running cluster, and of a broker's file before it starts",
+		Name: "config", Usage: "view and change cluster settings, or check a broker's configuration",
 		Subcommands: append(online, offline...),
 	}
 }
@@ -29,12 +29,13 @@ func ConfigCommand(offline ...*cli.Command) *cli.Command {
 func configListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list the settings that were changed in a running cluster",
-		Description: "Lists what is set for all brokers, single brokers, topics and groups. With --broker it also lists what the broker's file, environment\n" +
-			"and flags set.\n\n" +
-			"Examples:\n" +
-			"  balsa config list\n" +
-			"  balsa config list --topic orders\n" +
-			"  balsa config list --broker 1 -o json",
+		Description: `Lists the settings that were changed cluster-wide, or for a broker, topic or group. With
+--broker, it also lists the settings from that broker's configuration file, environment and flags.
+
+Examples:
+  balsa config list
+  balsa config list --topic orders
+  balsa config list --broker 1 -o json`,
 		Flags: base.ClientFlags(append(targetFlags(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
 			targets, err := targetsOf(c)
@@ -57,17 +58,18 @@ func configListCommand() *cli.Command {
 	}
 }
 
-// allTargets are all brokers, each of them, all topics but the internal ones, and the groups that have settings.
+// allTargets returns the cluster-wide target, each broker, each non-internal topic, and each group that has settings.
 func allTargets(ctx context.Context, adm operations.Client) ([]operations.ConfigTarget, error) {
 	targets := []operations.ConfigTarget{{Kind: kmsg.ConfigResourceTypeBroker, Name: ""}}
-	view, err := operations.ViewNodes(ctx, adm) // also those that are down: that their settings are missing must not go unnoticed
+	// This includes brokers that are down, so that the command reports that their settings are missing.
+	view, err := operations.ViewNodes(ctx, adm)
 	if err != nil {
 		return nil, err
 	}
 	for _, b := range view.Nodes {
 		targets = append(targets, operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeBroker, Name: fmt.Sprint(b.ID)})
 	}
-	topics, err := adm.ListTopics(ctx) // without the internal ones, whose settings the brokers choose
+	topics, err := adm.ListTopics(ctx) // This omits internal topics, which the brokers configure.
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +77,7 @@ func allTargets(ctx context.Context, adm operations.Client) ([]operations.Config
 		targets = append(targets, operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeTopic, Name: name})
 	}
 	groups, err := adm.ListConfigResources(ctx, kmsg.ConfigResourceTypeGroupConfig)
-	if err == nil { // before Kafka 4.1 nobody can tell
+	if err == nil { // Brokers before Kafka 4.1 do not support this request.
 		err = groups.Err
 	}
 	for _, g := range groups.Resources {
@@ -91,13 +93,15 @@ func allTargets(ctx context.Context, adm operations.Client) ([]operations.Config
 
 func configDescribeCommand() *cli.Command {
 	return &cli.Command{
-		Name: "describe", Aliases: []string{"get"}, Usage: "show the settings in force in a running cluster, and where each value comes from", ArgsUsage: "[SETTING...]",
-		Description: "Shows the settings of a topic, group or broker, and without one of them what is set for all brokers. FROM says where the value comes\n" +
-			"from, OTHERWISE what it is without that. With --doc a line explains each.\n\n" +
-			"Examples:\n" +
-			"  balsa config describe --topic orders\n" +
-			"  balsa config describe --topic orders retention.ms --doc\n" +
-			"  balsa config describe --broker 1 -o json | jq '.[] | select(.read_only | not)'",
+		Name: "describe", Aliases: []string{"get"}, Usage: "show effective settings and where each value comes from",
+		ArgsUsage: "[SETTING...]",
+		Description: `Shows the settings of a topic, group or broker, or by default the cluster-wide settings. FROM
+is the source of the value, and OTHERWISE is the value that would apply if that source did not set it.
+
+Examples:
+  balsa config describe --topic orders
+  balsa config describe --topic orders retention.ms --doc
+  balsa config describe --broker 1 -o json | jq '.[] | select(.read_only | not)'`,
 		Flags: base.ClientFlags(append(targetFlags(), &cli.BoolFlag{Name: "doc", Usage: "explain each setting"}, base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
 			names := c.Args().Slice()
@@ -128,7 +132,8 @@ func configDescribeCommand() *cli.Command {
 
 func noSetting(s operations.Described, name string) error {
 	if s.Name == "" {
-		return base.Errorf(base.ExitNotFound, "%s is not set for all brokers; --broker shows what is in force at one", name)
+		return base.Errorf(base.ExitNotFound, "%s is not set cluster-wide; use --broker to see its value on one broker",
+			name)
 	}
 	var known []string
 	for _, c := range s.Configs {
@@ -142,14 +147,15 @@ type ClusterSetting struct {
 	Of        string  `json:"of"` // topic, group or broker
 	Name      string  `json:"name"`
 	Setting   string  `json:"setting"`
-	Value     *string `json:"value"` // null: not set, or a secret
+	Value     *string `json:"value"` // null if unset or secret
 	Source    string  `json:"source"`
-	Otherwise *string `json:"otherwise"` // without the value in force; null: nothing
+	Otherwise *string `json:"otherwise"` // the value of the next source; null if there is none
 	ReadOnly  bool    `json:"read_only"`
 	Doc       string  `json:"doc,omitempty"`
 }
 
-// showSettings shows the wanted ones of the settings that were found. It returns err, which tells of the others.
+// showSettings prints the settings that wanted selects. err describes the targets that could not be read, and is
+// returned.
 func showSettings(c *cli.Context, all []operations.Described, err error, wanted func(operations.ConfigTarget, *kmsg.DescribeConfigsResponseResourceConfig) bool) error {
 	rows, table := []ClusterSetting{}, [][]string(nil)
 	header := []string{"OF", "SETTING", "VALUE", "FROM", "OTHERWISE"}
@@ -181,7 +187,8 @@ func showSettings(c *cli.Context, all []operations.Described, err error, wanted 
 	return base.ShowWith(c, rows, header, table, err)
 }
 
-// inUnitOf converts the value of another setting that stands in for this one: retention.ms is log.retention.hours unless it is set.
+// inUnitOf converts the value of a fallback setting to the unit of setting. For example, retention.ms falls back to
+// log.retention.hours.
 func inUnitOf(setting, other string, value *string) *string {
 	var millis int64
 	switch {
@@ -232,16 +239,16 @@ func sourceText(s kmsg.ConfigSource) string {
 	return strings.ToLower(s.String())
 }
 
-// targetFlags choose what settings belong to.
+// targetFlags returns the flags that select topics, groups or brokers.
 func targetFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringSliceFlag{Name: "topic", Aliases: []string{"t"}, Usage: "of `TOPIC`; may be given several times"},
-		&cli.StringSliceFlag{Name: "group", Aliases: []string{"g"}, Usage: "of consumer group `GROUP`; may be given several times"},
-		&cli.IntSliceFlag{Name: "broker", Usage: "of the broker with the id `BROKER`; may be given several times"},
+		&cli.StringSliceFlag{Name: "topic", Aliases: []string{"t"}, Usage: "settings of this `TOPIC`"},
+		&cli.StringSliceFlag{Name: "group", Aliases: []string{"g"}, Usage: "settings of this `GROUP`"},
+		&cli.IntSliceFlag{Name: "broker", Usage: "settings of the `BROKER` with this ID"},
 	}
 }
 
-// targetsOf reads targetFlags. Without one the result is empty.
+// targetsOf returns the targets that targetFlags select, if any.
 func targetsOf(c *cli.Context) ([]operations.ConfigTarget, error) {
 	var out []operations.ConfigTarget
 	for _, f := range []struct {

@@ -18,12 +18,13 @@ import (
 func configSetCommand() *cli.Command {
 	return &cli.Command{
 		Name: "set", Usage: "change settings of a running cluster", ArgsUsage: "SETTING=VALUE...",
-		Description: "Changes them for all brokers, or with --broker, --topic or --group for these. Nothing is restarted. What only a restart can change is\n" +
-			"refused: it belongs into the brokers' file.\n\n" +
-			"Examples:\n" +
-			"  balsa config set log.retention.ms=86400000\n" +
-			"  balsa config set retention.ms=7d retention.bytes=10GB --topic orders --dry-run\n" +
-			"  balsa config set consumer.session.timeout.ms=60000 --group billing",
+		Description: `Changes settings cluster-wide, or for the given --broker, --topic or --group, without a
+restart. Settings that need a restart are rejected; put those in the brokers' configuration files.
+
+Examples:
+  balsa config set log.retention.ms=86400000
+  balsa config set retention.ms=7d retention.bytes=10GB --topic orders --dry-run
+  balsa config set consumer.session.timeout.ms=60000 --group billing`,
 		Flags: base.ClientFlags(append(targetFlags(), base.DryRunFlag(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
 			targets, err := targetsOf(c)
@@ -35,9 +36,10 @@ func configSetCommand() *cli.Command {
 			for _, a := range c.Args().Slice() {
 				name, value, ok := strings.Cut(a, "=")
 				if !ok || name == "" {
-					return base.Usagef("config set wants SETTING=VALUE, got %q", a)
+					return base.Usagef("config set expects SETTING=VALUE, got %q", a)
 				}
-				if n, hasUnit := operations.PlainSetting(name, value); hasUnit && !ofBrokers { // those of brokers are plain numbers, as in their files
+				// Broker settings accept no units, just as in the configuration file.
+				if n, hasUnit := operations.PlainSetting(name, value); hasUnit && !ofBrokers {
 					value = strconv.FormatInt(n, 10)
 				}
 				changes = append(changes, operations.SettingChange{Name: name, Value: &value})
@@ -49,12 +51,14 @@ func configSetCommand() *cli.Command {
 
 func configUnsetCommand() *cli.Command {
 	return &cli.Command{
-		Name: "unset", Usage: "undo config set", ArgsUsage: "SETTING...",
-		Description: "A setting gets the value that it has without: a topic's that of the brokers, a broker's that of all brokers, of its file, or the\n" +
-			"default. balsa config describe shows it as OTHERWISE.\n\n" +
-			"Examples:\n" +
-			"  balsa config unset log.retention.ms\n" +
-			"  balsa config unset retention.ms --topic orders --dry-run",
+		Name: "unset", Usage: "remove settings that were changed with config set", ArgsUsage: "SETTING...",
+		Description: `The setting falls back to the next source. A topic falls back to the broker's value. A broker
+falls back to the cluster-wide value, then to its configuration file, then to the default. balsa config describe shows
+that value in the column OTHERWISE.
+
+Examples:
+  balsa config unset log.retention.ms
+  balsa config unset retention.ms --topic orders --dry-run`,
 		Flags: base.ClientFlags(append(targetFlags(), base.DryRunFlag(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
 			targets, err := targetsOf(c)
@@ -64,7 +68,8 @@ func configUnsetCommand() *cli.Command {
 			var changes []operations.SettingChange
 			for _, name := range c.Args().Slice() {
 				for _, t := range append(targets, operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeBroker})[:max(len(targets), 1)] {
-					if err := config.Known(scopeOf(t), name); err != nil { // brokers take the removal of what is not there
+					// Brokers do not reject the removal of an unknown setting.
+					if err := config.Known(scopeOf(t), name); err != nil {
 						return base.Usagef("config unset: %v", err)
 					}
 				}
@@ -90,7 +95,7 @@ type changedSetting struct {
 	Of      string  `json:"of"`
 	Name    string  `json:"name"`
 	Setting string  `json:"setting"`
-	Before  *string `json:"before"` // null: not set there
+	Before  *string `json:"before"` // null if it was not set on this target
 	After   *string `json:"after"`
 	Status  string  `json:"status"`
 }
@@ -105,7 +110,8 @@ func changeSettings(c *cli.Context, changes []operations.SettingChange) error {
 		targets = []operations.ConfigTarget{{Kind: kmsg.ConfigResourceTypeBroker}}
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-		before, _ := operations.DescribeConfigs(ctx, adm, targets) // a broker that is down can be changed, and not be asked
+		// A broker that is down can be altered, but not described.
+		before, _ := operations.DescribeConfigs(ctx, adm, targets)
 		failed := operations.AlterConfigs(ctx, adm, targets, changes, c.Bool("dry-run"))
 		status := "changed"
 		if c.Bool("dry-run") {

@@ -37,7 +37,7 @@ func connectionFlags(own ...cli.Flag) []cli.Flag {
 			Name: "protocol", Usage: "only connections with this `PROTOCOL`: kafka or amqp",
 			Action: func(_ *cli.Context, v string) error {
 				if v != api.ProtocolKafka && v != api.ProtocolAMQP {
-					return base.Usagef("--protocol is kafka or amqp, not %q", v)
+					return base.Usagef("--protocol must be kafka or amqp, not %q", v)
 				}
 				return nil
 			},
@@ -45,7 +45,7 @@ func connectionFlags(own ...cli.Flag) []cli.Flag {
 		&cli.StringFlag{Name: "of-user", Usage: "only the connections of this `USER` (--user is your own login)"},
 		&cli.StringFlag{Name: "client", Usage: "only connections with this Kafka client `ID` or AMQP connection name"},
 		&cli.StringFlag{Name: "host", Usage: "only connections from this IP `ADDRESS`"},
-		&cli.StringFlag{Name: "vhost", Usage: "only AMQP connections to this virtual `HOST`"},
+		&cli.StringFlag{Name: "vhost", Usage: "only AMQP connections to this `VHOST`"},
 		&cli.IntFlag{Name: "broker", Usage: "only connections to the broker with this `ID`", DefaultText: "all"},
 	}, append(own, base.HTTPFlag(), base.OutputFlag())...)...)
 }
@@ -64,7 +64,7 @@ func selectedConnection(c *cli.Context, k api.Connection) bool {
 	return !c.IsSet("broker") || c.Int("broker") == int(k.Broker)
 }
 
-// connections lists and closes client connections: those of all brokers, or with --http those of one.
+// connections lists and closes client connections on all brokers, or on the one broker that --http names.
 type connections struct {
 	list  func(context.Context) ([]api.Connection, error)
 	close func(ctx context.Context, k api.Connection, reason string) error
@@ -100,7 +100,8 @@ func withConnections(c *cli.Context, f func(connections) error) error {
 	})
 }
 
-// selected lists the connections that pass the filters. With an error, those of some brokers are missing.
+// selected lists the connections that pass the filters. If it returns an error, the connections of some brokers are
+// missing.
 func (s connections) selected(c *cli.Context) ([]api.Connection, error) {
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
@@ -111,12 +112,14 @@ func (s connections) selected(c *cli.Context) ([]api.Connection, error) {
 func connectionListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list the client connections of all brokers",
-		Description: "CLIENT is Kafka's client ID, or the connection name of an AMQP client. A Kafka client usually has several connections to each broker. " +
-			"With --http, only the connections of that broker are listed; this works even when the broker has reached max.connections.\n\n" +
-			"Examples:\n" +
-			"  balsa connection list\n" +
-			"  balsa connection list --protocol amqp --vhost shop\n" +
-			"  balsa connection list --of-user billing -o json",
+		Description: `CLIENT is Kafka's client ID, or the connection name of an AMQP client. A Kafka client usually
+has several connections to each broker. With --http, only the connections of that broker are listed; this works even
+when the broker has reached max.connections.
+
+Examples:
+  balsa connection list
+  balsa connection list --protocol amqp --vhost shop
+  balsa connection list --of-user billing -o json`,
 		Flags: connectionFlags(),
 		Action: func(c *cli.Context) error {
 			return withConnections(c, func(s connections) error {
@@ -146,18 +149,20 @@ func connectionRows(all []api.Connection) (rows [][]string) {
 func connectionCloseCommand() *cli.Command {
 	return &cli.Command{
 		Name: "close", Usage: "close client connections", ArgsUsage: "[ADDRESS...]",
-		Description: "Name connections by the ADDRESS that balsa connection list shows, or select them with flags. Selected connections are shown first, " +
-			"and closed after you confirm; without a terminal this needs --yes.\n\n" +
-			"The messages that an AMQP client has not acknowledged are delivered again. Most clients reconnect at once. To keep a client out, " +
-			"use balsa acl deny or balsa user delete.\n\n" +
-			"Examples:\n" +
-			"  balsa connection close 192.0.2.7:40312\n" +
-			"  balsa connection close --client billing --dry-run\n" +
-			"  balsa connection close --of-user shop --reason 'password changed' --yes",
+		Description: `Name connections by the ADDRESS that balsa connection list shows, or select them with flags.
+Selected connections are shown first, and closed after you confirm; without a terminal this needs --yes.
+
+The messages that an AMQP client has not acknowledged are delivered again. Most clients reconnect at once. To keep a
+client out, use balsa acl deny or balsa user delete.
+
+Examples:
+  balsa connection close 192.0.2.7:40312
+  balsa connection close --client billing --dry-run
+  balsa connection close --of-user shop --reason 'password changed' --yes`,
 		Flags: connectionFlags(
 			&cli.BoolFlag{Name: "all", Usage: "close all client connections"},
 			&cli.StringFlag{Name: "reason", Usage: "the `TEXT` that AMQP clients receive and that the broker logs"},
-			base.YesFlag(), &cli.BoolFlag{Name: "dry-run", Usage: "show the connections, and close none"},
+			base.YesFlag(), &cli.BoolFlag{Name: "dry-run", Usage: "show the connections without closing them"},
 		),
 		Action: func(c *cli.Context) error {
 			names := c.Args().Slice()
@@ -210,7 +215,8 @@ func closeConnections(c *cli.Context, s connections, names []string) error {
 	return errors.Join(append(failures, base.ShowText(c, results, func(w io.Writer) error { return base.PrintTable(w, nil, rows) }))...)
 }
 
-// namedConnections returns the connections with these addresses or full names, and an error for each that does not exist.
+// namedConnections returns the connections with these addresses or full names, and an error for each that does not
+// exist.
 func namedConnections(all []api.Connection, names []string) (found []api.Connection, unknown []error) {
 	matched := map[string]bool{}
 	found = slices.DeleteFunc(all, func(k api.Connection) bool {

@@ -27,8 +27,8 @@ import (
 // Limits of a bundle.
 const (
 	maxBundleBrokers = 100
-	bundleParallel   = 4        // brokers that are asked at once
-	maxBundleFile    = 16 << 20 // bytes of one file of a broker; it is cut there
+	bundleParallel   = 4        // number of brokers queried in parallel
+	maxBundleFile    = 16 << 20 // size at which each file is truncated
 	maxBundleTimeout = 10 * time.Minute
 )
 
@@ -50,32 +50,38 @@ var BundleFiles = []struct{ file, path string }{
 
 func DebugCommand() *cli.Command {
 	return &cli.Command{
-		Name: "debug", Usage: "collect what somebody needs who is to find out what is wrong",
+		Name: "debug", Usage: "collect diagnostic information",
 		Subcommands: []*cli.Command{{
-			Name: "bundle", Usage: "write what brokers say of themselves into one file",
-			Description: "Of each broker: its settings (secrets are hidden), health, status, the metadata, how Raft stands, metrics, goroutines and\n" +
-				"the last lines of its log. No records and no keys; names of topics, settings of topics and addresses are in it.\n" +
-				"Of a broker that does not answer, the error. At most 16 MiB of each kind and broker before compression.\n\n" +
-				"It covers every broker of the cluster at --brokers, or with --http those that are named. If the broker on this machine accepts no " +
-				"Kafka clients, for example while it has no controller, the bundle is that of 127.0.0.1:9644.\n\n" +
-				"Examples:\n" +
-				"  balsa debug bundle -o bundle.tar.gz\n" +
-				"  balsa debug bundle --brokers broker-1:9092 -o bundle.tar.gz\n" +
-				"  balsa debug bundle --http broker-1:9644,broker-2:9644 -o bundle.tar.gz\n" +
-				"  balsa debug bundle -o - | tar tz",
+			Name: "bundle", Usage: "write diagnostics of all brokers to one archive",
+			Description: `For each broker, the bundle contains its settings with secrets hidden, its health and status,
+the cluster metadata, the Raft state, metrics, goroutine stacks and recent log lines. It contains no records or keys,
+but it does contain topic names, topic settings and addresses. Each file is limited to 16 MiB before compression. For a
+broker that does not respond, the bundle records the error.
+
+The bundle covers every broker of the cluster at --brokers, or only the brokers in --http. If the broker on this
+machine accepts no Kafka clients, for example while it has no controller, the bundle covers only 127.0.0.1:9644.
+
+Examples:
+  balsa debug bundle -o bundle.tar.gz
+  balsa debug bundle --brokers broker-1:9092 -o bundle.tar.gz
+  balsa debug bundle --http broker-1:9644,broker-2:9644 -o bundle.tar.gz
+  balsa debug bundle -o - | tar tz`,
 			Flags: append(base.ConnectFlags(),
-				&cli.StringSliceFlag{Name: "http", Usage: "HTTP `ADDRESS,...` of the brokers; may be given several times"},
-				&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "`FILE` to write, which must not be there; - is standard output", Required: true},
-				&cli.DurationFlag{Name: "timeout", Value: 30 * time.Second, Usage: "how long each broker may take"},
+				&cli.StringSliceFlag{Name: "http", Usage: "HTTP addresses of the brokers: `ADDRESS,...`"},
+				&cli.StringFlag{
+					Name: "output", Aliases: []string{"o"}, Usage: "new `FILE` to write, or - for standard output",
+					Required: true,
+				},
+				&cli.DurationFlag{Name: "timeout", Value: 30 * time.Second, Usage: "time limit for each broker"},
 			),
 			Action: debugBundle,
 		}},
 	}
 }
 
-// BundleManifest says what is in a bundle.
+// BundleManifest is the table of contents of a bundle.
 type BundleManifest struct {
-	Version string         `json:"version"` // of the program that made it
+	Version string         `json:"version"` // version of the program that wrote the bundle
 	At      time.Time      `json:"at"`
 	Brokers []bundleBroker `json:"brokers"`
 }
@@ -83,9 +89,9 @@ type BundleManifest struct {
 type bundleBroker struct {
 	Address string            `json:"address"`
 	Folder  string            `json:"folder"`
-	Files   map[string]int    `json:"files"` // bytes
+	Files   map[string]int    `json:"files"` // size in bytes, by file name
 	Cut     []string          `json:"cut,omitempty"`
-	Errors  map[string]string `json:"errors,omitempty"` // by file
+	Errors  map[string]string `json:"errors,omitempty"` // by file name
 
 	content map[string][]byte
 }
@@ -93,7 +99,7 @@ type bundleBroker struct {
 func debugBundle(c *cli.Context) error {
 	timeout := c.Duration("timeout")
 	if timeout <= 0 || timeout > maxBundleTimeout {
-		return base.Usagef("--timeout: between 0 and %v", maxBundleTimeout)
+		return base.Usagef("--timeout must be between 0 and %v", maxBundleTimeout)
 	}
 	sources, done, err := bundleSources(c)
 	if err != nil {
@@ -101,7 +107,7 @@ func debugBundle(c *cli.Context) error {
 	}
 	defer done()
 	if len(sources) > maxBundleBrokers {
-		return base.Usagef("%d brokers; a bundle is of at most %d", len(sources), maxBundleBrokers)
+		return base.Usagef("found %d brokers, but a bundle covers at most %d", len(sources), maxBundleBrokers)
 	}
 	name := c.String("output")
 	w := base.Unescaped(c.App.Writer)
@@ -109,7 +115,7 @@ func debugBundle(c *cli.Context) error {
 	if name != "-" {
 		f, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 		if errors.Is(err, os.ErrExist) {
-			return base.Usagef("--output: %s is there already", name)
+			return base.Usagef("--output: %s already exists", name)
 		}
 		if err != nil {
 			return base.Usagef("--output: %v", err)
@@ -136,13 +142,13 @@ func debugBundle(c *cli.Context) error {
 	return nil
 }
 
-// bundleSource is one broker, and the way to its operator's API.
+// bundleSource is a broker's address and a client for its HTTP API.
 type bundleSource struct {
 	client  api.Client
 	address string
 }
 
-// bundleSources are the brokers at --http, or all of the cluster at --brokers. done closes the way to them.
+// bundleSources returns the brokers in --http, or all brokers of the cluster at --brokers. done closes the connections.
 func bundleSources(c *cli.Context) (sources []bundleSource, done func(), err error) {
 	if !c.IsSet("http") {
 		sources, done, err = clusterSources(c)
@@ -207,7 +213,7 @@ func writeBundle(ctx context.Context, w io.Writer, sources []bundleSource, timeo
 			_, err = archive.Write(content)
 		}
 	}
-	for some := range slices.Chunk(sources, bundleParallel) { // all of them at once might not fit into memory
+	for some := range slices.Chunk(sources, bundleParallel) { // All brokers at once might not fit in memory.
 		brokers := make([]bundleBroker, len(some))
 		var wg sync.WaitGroup
 		for i, source := range some {
@@ -232,7 +238,7 @@ func writeBundle(ctx context.Context, w io.Writer, sources []bundleSource, timeo
 	return answered, errors.Join(err, jsonErr, archive.Close(), zip.Close())
 }
 
-// collectBroker gets the files of one broker one after another. Errors has the reason for each that is missing.
+// collectBroker fetches the files of one broker in sequence. It records the reason for each missing file in Errors.
 func collectBroker(ctx context.Context, source bundleSource, timeout time.Duration) bundleBroker {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -249,7 +255,8 @@ func collectBroker(ctx context.Context, source bundleSource, timeout time.Durati
 				return b
 			}
 			continue
-		case status != http.StatusOK && (f.path != "/readyz" || status != http.StatusServiceUnavailable): // 503 from /readyz has the reason, which is wanted
+		// A 503 from /readyz is kept, because its body says why the broker is not ready.
+		case status != http.StatusOK && (f.path != "/readyz" || status != http.StatusServiceUnavailable):
 			b.Errors[f.file] = fmt.Sprintf("HTTP %d: %.200s", status, content)
 			continue
 		}

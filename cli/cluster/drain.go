@@ -18,25 +18,31 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// brokerFlags returns the flags of commands that change what one broker is to be.
+// brokerFlags returns the flags of drain and decommission.
 func brokerFlags(more ...cli.Flag) []cli.Flag {
 	return base.APIFlags(append([]cli.Flag{
-		&cli.BoolFlag{Name: "wait", Usage: "wait until it is done, and show how far it is"},
-		&cli.DurationFlag{Name: "timeout", Usage: "with --wait: give up after this long (the cluster goes on); 0: never"},
+		&cli.BoolFlag{Name: "wait", Usage: "wait for completion and show progress"},
+		&cli.DurationFlag{
+			Name:  "timeout",
+			Usage: "with --wait: stop waiting after this time, while the operation continues; 0 waits forever",
+		},
 		base.OutputFlag(),
 	}, more...)...)
 }
 
 func clusterDrainCommand() *cli.Command {
 	return &cli.Command{
-		Name: "drain", Usage: "take the leaderships from a broker, before its machine is worked on", ArgsUsage: "BROKER",
-		Description: "Every partition that the broker leads is handed to another in-sync replica, also later when it leads one again; one that\n" +
-			"nobody else can lead stays. It gets new replicas, or a vote in the controller group, only if the other brokers are\n" +
-			"too few. It keeps its replicas, its clients and their temporary queues; --wait says how many clients remain. The mark\n" +
-			"stays, also over restarts, until balsa cluster undrain.\n\n" +
-			"Examples:\n" +
-			"  balsa cluster drain 3 --wait                   returns when broker 3 leads nothing\n" +
-			"  balsa cluster drain 3 --brokers broker-1:9092",
+		Name: "drain", Usage: "move leadership off a broker before maintenance", ArgsUsage: "BROKER",
+		Description: `Transfers the leadership of each of the broker's partitions to another in-sync replica, and
+does so again if the broker later becomes a leader. It keeps a partition that no other broker can lead. A drained
+broker gets new replicas or a vote in the controller quorum only if there are too few other brokers.
+
+The broker keeps its replicas, its client connections and their temporary queues; --wait reports how many connections
+remain. It stays drained, even across restarts, until you run balsa cluster undrain.
+
+Examples:
+  balsa cluster drain 3 --wait  # until broker 3 leads no partition
+  balsa cluster drain 3 --brokers broker-1:9092`,
 		Flags:  brokerFlags(),
 		Action: func(c *cli.Context) error { return brokerAction(c, api.Drain) },
 	}
@@ -44,10 +50,12 @@ func clusterDrainCommand() *cli.Command {
 
 func clusterUndrainCommand() *cli.Command {
 	return &cli.Command{
-		Name: "undrain", Usage: "let a drained broker lead again", ArgsUsage: "BROKER",
-		Description: "It gets back the partitions whose preferred leader it is as soon as it is in sync.\n\n" +
-			"Examples:\n" +
-			"  balsa cluster undrain 3",
+		Name: "undrain", Usage: "let a drained broker lead partitions again", ArgsUsage: "BROKER",
+		Description: `As soon as the broker is in sync, it leads the partitions for which it is the preferred leader
+again.
+
+Examples:
+  balsa cluster undrain 3`,
 		Flags:  base.APIFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error { return brokerAction(c, api.Undrain) },
 	}
@@ -55,16 +63,21 @@ func clusterUndrainCommand() *cli.Command {
 
 func clusterDecommissionCommand() *cli.Command {
 	return &cli.Command{
-		Name: "decommission", Usage: "empty a broker and take it out of the cluster", ArgsUsage: "BROKER",
-		Description: "It is drained, and every replica that it holds moves to the broker with fewest replicas in a rack with fewest of the\n" +
-			"partition's; balsa.decommission.moves partitions at a time. When nothing is left, and it has no vote of the controller\n" +
-			"group, it is registered no more: stop it then. It goes on by itself, whatever crashes meanwhile, also for a broker that\n" +
-			"is dead. What its data dir holds is not let in again; with an empty one the same id may join anew.\n\n" +
-			"--cancel ends it: moves under way go back, what has moved stays.\n\n" +
-			"Examples:\n" +
-			"  balsa cluster decommission 4 --wait            shows how far it is, and what stands in the way\n" +
-			"  balsa cluster decommission 4 --cancel",
-		Flags: brokerFlags(&cli.BoolFlag{Name: "cancel", Usage: "let the broker stay"}),
+		Name: "decommission", Usage: "move all replicas off a broker and remove it from the cluster",
+		ArgsUsage: "BROKER",
+		Description: `Drains the broker and moves its replicas, balsa.decommission.moves partitions at a time. Each
+replica moves to the rack that has the fewest replicas of its partition, and there to the broker with the fewest
+replicas. When the broker has no replicas and no vote in the controller quorum, it is unregistered and you can stop it.
+
+The operation survives crashes of any broker, and also works for a broker that is permanently down. The broker cannot
+rejoin with its old data directory, but its ID can be reused with an empty one.
+
+--cancel reverts the moves in progress. Replicas that have already moved stay where they are.
+
+Examples:
+  balsa cluster decommission 4 --wait  # show progress and obstacles
+  balsa cluster decommission 4 --cancel`,
+		Flags: brokerFlags(&cli.BoolFlag{Name: "cancel", Usage: "cancel the decommission"}),
 		Action: func(c *cli.Context) error {
 			if c.Bool("cancel") {
 				return brokerAction(c, api.CancelDecommission)
@@ -74,12 +87,13 @@ func clusterDecommissionCommand() *cli.Command {
 	}
 }
 
-// brokerAction asks any broker to drain, decommission or take back the broker in the argument. With --wait it returns when that is done.
+// brokerAction applies an action, such as a drain, to the broker in the argument. With --wait, it returns when the
+// action is complete.
 func brokerAction(c *cli.Context, action api.BrokerAction) error {
 	args := c.Args().Slice()
 	node, err := strconv.ParseInt(args[0], 10, 32)
 	if err != nil || node < 0 {
-		return base.Usagef("%q is not the id of a broker", args[0])
+		return base.Usagef("%q is not a broker ID", args[0])
 	}
 	var s *api.BrokerState
 	err = base.WithAPI(c, func(client api.Client) error {
@@ -94,13 +108,14 @@ func brokerAction(c *cli.Context, action api.BrokerAction) error {
 		}
 		return checkFinalState(action, s)
 	})
-	if err == nil && c.Bool("wait") { // after the command's own connections are closed
+	if err == nil && c.Bool("wait") { // The command's own connections are closed by now.
 		printRemainingClients(c, s)
 	}
 	return err
 }
 
-// checkFinalState returns an error if a broker did not end in the state that was asked for. Another operator may have cancelled a decommission, and
+// checkFinalState returns an error if a broker did not end in the state that was asked for. Another operator may have
+// cancelled a decommission, and
 // the caller of this command may be about to wipe the disk.
 func checkFinalState(action api.BrokerAction, s *api.BrokerState) error {
 	want := []string{api.StateActive, api.StateDrained} // after a cancellation
@@ -113,12 +128,14 @@ func checkFinalState(action api.BrokerAction, s *api.BrokerState) error {
 	if slices.Contains(want, s.State) {
 		return nil
 	}
-	return base.Errorf(base.ExitFailed, "broker %d is %s: that is not what was asked for, somebody has changed it meanwhile", s.Broker, s.State)
+	return base.Errorf(base.ExitFailed, "broker %d is %s, which is not the requested state; another operator has "+
+		"changed it in the meantime", s.Broker, s.State)
 }
 
 const (
 	brokerPollInterval = 500 * time.Millisecond
-	// brokerStateTimeout is how long the wait goes on without an answer. The broker that answers may be restarted meanwhile.
+	// brokerStateTimeout is how long --wait tolerates failed requests, for example while the responding broker
+	// restarts.
 	brokerStateTimeout = 30 * time.Second
 )
 
@@ -166,8 +183,8 @@ func printBrokerState(c *cli.Context, s *api.BrokerState) error {
 	})
 }
 
-// printRemainingClients says how many clients are still connected to a drained broker, because stopping it will disconnect them. The drain has
-// succeeded in any case, so nothing is printed if the connections cannot be listed.
+// printRemainingClients prints how many clients are still connected to a drained broker, because stopping it will
+// disconnect them. The drain has succeeded in any case, so nothing is printed if the connections cannot be listed.
 func printRemainingClients(c *cli.Context, s *api.BrokerState) {
 	if base.JSONOutput(c) || s.State != api.StateDrained || !s.Alive {
 		return

@@ -21,7 +21,7 @@ import (
 
 func FeatureCommand() *cli.Command {
 	return &cli.Command{
-		Name: "feature", Aliases: []string{"features"}, Usage: "what a cluster may use of a new version",
+		Name: "feature", Aliases: []string{"features"}, Usage: "list and raise feature levels after an upgrade",
 		Subcommands: []*cli.Command{featureListCommand(), featureUpgradeCommand()},
 	}
 }
@@ -29,14 +29,15 @@ func FeatureCommand() *cli.Command {
 // clusterFeature is a feature of the brokers, and the level that the cluster uses.
 type clusterFeature struct {
 	Feature string `json:"feature"`
-	Level   int16  `json:"level"`  // 0: not used
-	Newest  int16  `json:"newest"` // the highest that all brokers support
+	Level   int16  `json:"level"`  // 0 if disabled
+	Newest  int16  `json:"newest"` // the highest level that all brokers support
 	// Highest is the highest level that any broker supports, and Older has the brokers that do not support it.
 	Highest int16   `json:"highest"`
 	Older   []int32 `json:"older_brokers,omitempty"`
 }
 
-// clusterFeatures asks every broker what it supports. A broker that is down is judged by the cluster when a level is raised.
+// clusterFeatures asks every live broker for its supported features. The cluster checks brokers that are down when a
+// level is raised.
 func clusterFeatures(ctx context.Context, adm operations.Client) ([]clusterFeature, error) {
 	m, err := adm.BrokerMetadata(ctx)
 	if err != nil {
@@ -75,7 +76,8 @@ func clusterFeatures(ctx context.Context, adm operations.Client) ([]clusterFeatu
 	return out, nil
 }
 
-// compare sets Newest and Older from the level that each broker supports. A broker that does not know the feature supports level 0.
+// compare sets Newest and Older from the level that each broker supports. A broker that does not know the feature
+// supports level 0.
 func (f *clusterFeature) compare(brokers []int32, supported map[int32]int16) {
 	f.Newest = f.Highest
 	for _, id := range brokers {
@@ -85,7 +87,7 @@ func (f *clusterFeature) compare(brokers []int32, supported map[int32]int16) {
 	}
 }
 
-// printOlderBrokers names the brokers whose older version keeps a feature from its highest level. It reports whether there are any.
+// printOlderBrokers names the brokers whose older version prevents raising a feature. It reports whether there are any.
 func printOlderBrokers(w io.Writer, features []clusterFeature) (held bool) {
 	for _, f := range features {
 		if len(f.Older) == 0 {
@@ -104,11 +106,13 @@ func printOlderBrokers(w io.Writer, features []clusterFeature) (held bool) {
 
 func featureListCommand() *cli.Command {
 	return &cli.Command{
-		Name: "list", Aliases: []string{"ls", "describe"}, Usage: "list features, the level in use and the newest one",
-		Description: "NEWEST is the highest level that all brokers support: after an upgrade of all brokers it is above LEVEL.\n\n" +
-			"Examples:\n" +
-			"  balsa feature list\n" +
-			"  balsa feature list -o json | jq '.[] | select(.newest > .level)'",
+		Name: "list", Aliases: []string{"ls", "describe"}, Usage: "list features with their current and newest levels",
+		Description: `NEWEST is the highest level that all brokers support. After all brokers are upgraded, it may be
+higher than LEVEL.
+
+Examples:
+  balsa feature list
+  balsa feature list -o json | jq '.[] | select(.newest > .level)'`,
 		Flags: base.ClientFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
@@ -129,12 +133,14 @@ func featureListCommand() *cli.Command {
 
 func featureUpgradeCommand() *cli.Command {
 	return &cli.Command{
-		Name: "upgrade", Usage: "use what is new, once all brokers are upgraded", ArgsUsage: "[FEATURE[=LEVEL]...]",
-		Description: "Raises all features to the newest level, or those that are named. Brokers of an older version cannot come back afterwards.\n\n" +
-			"Examples:\n" +
-			"  balsa feature upgrade --dry-run\n" +
-			"  balsa feature upgrade\n" +
-			"  balsa feature upgrade balsa.version=4",
+		Name: "upgrade", Usage: "raise feature levels once all brokers are upgraded", ArgsUsage: "[FEATURE[=LEVEL]...]",
+		Description: `Raises the named features, or all features, to the newest level or the given one. Afterwards,
+brokers whose version does not support that level cannot rejoin the cluster.
+
+Examples:
+  balsa feature upgrade --dry-run
+  balsa feature upgrade
+  balsa feature upgrade balsa.version`,
 		Flags:  base.ClientFlags(base.DryRunFlag(), base.OutputFlag()),
 		Action: featureUpgrade,
 	}
@@ -192,7 +198,7 @@ func printNothingRaised(w io.Writer, features []clusterFeature) {
 	}
 }
 
-// planUpgrade works out the levels to be raised: of the features that are named, or of all.
+// planUpgrade returns the updates that raise the named features, or all features if names is empty.
 func planUpgrade(features []clusterFeature, names []string) ([]kadm.FeatureUpdate, error) {
 	var updates []kadm.FeatureUpdate
 	if len(names) == 0 {
@@ -226,7 +232,7 @@ func planUpgrade(features []clusterFeature, names []string) ([]kadm.FeatureUpdat
 	return updates, nil
 }
 
-// updateFeatures raises levels: all or none.
+// updateFeatures raises all the levels atomically.
 func updateFeatures(ctx context.Context, adm operations.Client, updates []kadm.FeatureUpdate, validateOnly bool) error {
 	req := kmsg.NewPtrUpdateFeaturesRequest()
 	req.ValidateOnly = validateOnly

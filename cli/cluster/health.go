@@ -18,17 +18,21 @@ import (
 
 func HealthCommand() *cli.Command {
 	return &cli.Command{
-		Name: "health", Usage: "ask a broker whether it is ready",
-		Description: "Exits 0 when the broker answers that it is ready, 6 when it says no, 5 when nobody answers.\n\n" +
-			"Examples:\n" +
-			"  balsa health\n" +
-			"  balsa health --wait 30s                    waits until it is ready\n" +
-			"  balsa health --brokers broker-1:9092       without its HTTP port",
+		Name: "health", Usage: "check whether a broker is ready",
+		Description: `Exits with 0 if the broker is ready, 6 if it is not, and 5 if it does not respond.
+
+Examples:
+  balsa health
+  balsa health --wait 30s
+  balsa health --brokers broker-1:9092  # through the Kafka port`,
 		Flags: base.WithConnectFlags([]cli.Flag{
 			&cli.StringFlag{Name: "http", Value: "127.0.0.1:9644", Usage: "the broker's HTTP `ADDRESS`"},
-			&cli.StringFlag{Name: "brokers", Aliases: []string{"b", "bootstrap-server"}, Usage: "its `HOST:PORT` for Kafka clients instead; it takes none before it is ready"},
-			&cli.BoolFlag{Name: "live", Usage: "ask only whether the process is alive (/healthz)"},
-			&cli.DurationFlag{Name: "wait", Usage: "ask again until it is ready or this long has passed"},
+			&cli.StringFlag{
+				Name: "brokers", Aliases: []string{"b", "bootstrap-server"},
+				Usage: "use this Kafka `HOST:PORT` instead; it accepts no clients until the broker is ready",
+			},
+			&cli.BoolFlag{Name: "live", Usage: "check only that the process is alive (/healthz)"},
+			&cli.DurationFlag{Name: "wait", Usage: "retry for up to this long until the broker is ready"},
 			base.OutputFlag(),
 		}),
 		Action: func(c *cli.Context) error {
@@ -79,14 +83,15 @@ func askHealth(c *cli.Context, a *base.Connector, client api.Client, path string
 
 func SegmentCommand() *cli.Command {
 	return &cli.Command{
-		Name: "segment", Usage: "look into segment files",
+		Name: "segment", Usage: "inspect segment files",
 		Subcommands: []*cli.Command{{
-			Name: "dump", Usage: "print what is in a segment file, and whether it is sound", ArgsUsage: "FILE...",
-			Description: "Prints a line per entry: record batches, and the entries of Raft's own that no client sees. Exits 6 when a file\n" +
-				"is damaged. The file of a running broker may end in a write that is under way.\n\n" +
-				"Examples:\n" +
-				"  balsa segment dump balsa-data/topics/orders-0-1/00000000000000000000.log\n" +
-				"  balsa segment dump -o json balsa-data/topics/orders-0-*/*.log",
+			Name: "dump", Usage: "print the entries of a segment file and verify them", ArgsUsage: "FILE...",
+			Description: `Prints one line for each entry: record batches, and Raft entries that clients never see. Exits
+with 6 if a file is damaged. The file of a running broker may end with an incomplete write.
+
+Examples:
+  balsa segment dump balsa-data/topics/orders-0-*/00000000000000000000.log
+  balsa segment dump -o json balsa-data/topics/orders-0-*/*.log`,
 			Flags:  []cli.Flag{base.OutputFlag()},
 			Action: segmentDump,
 		}},

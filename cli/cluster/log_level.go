@@ -17,15 +17,15 @@ import (
 
 func LogLevelCommand() *cli.Command {
 	return &cli.Command{
-		Name: "log-level", Usage: "how much running brokers log",
+		Name: "log-level", Usage: "view and change the log levels of running brokers",
 		Subcommands: []*cli.Command{logLevelListCommand(), logLevelSetCommand()},
 	}
 }
 
-// rootLogger is Kafka's name for what has no logger of its own.
+// rootLogger is Kafka's name for the logger that supplies the default level.
 const rootLogger = "root"
 
-// loggerTargets are the brokers of --broker, or all that are up.
+// loggerTargets returns the brokers in --broker, or all live brokers.
 func loggerTargets(ctx context.Context, c *cli.Context, adm operations.Client) ([]operations.ConfigTarget, error) {
 	var out []operations.ConfigTarget
 	for _, id := range c.IntSlice("broker") {
@@ -42,7 +42,7 @@ func loggerTargets(ctx context.Context, c *cli.Context, adm operations.Client) (
 }
 
 func loggerFlag() cli.Flag {
-	return &cli.IntSliceFlag{Name: "broker", Usage: "of the broker with the id `BROKER`; may be given several times", DefaultText: "all"}
+	return &cli.IntSliceFlag{Name: "broker", Usage: "only the `BROKER` with this ID", DefaultText: "all"}
 }
 
 // brokerLogger is a logger's level as JSON.
@@ -63,9 +63,9 @@ func showLoggers(c *cli.Context, rows []brokerLogger, err error) error {
 func logLevelListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list the loggers of the brokers and their levels",
-		Description: "Examples:\n" +
-			"  balsa log-level list\n" +
-			"  balsa log-level list --broker 1 -o json",
+		Description: `Examples:
+  balsa log-level list
+  balsa log-level list --broker 1 -o json`,
 		Flags: base.ClientFlags(loggerFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
@@ -88,13 +88,14 @@ func logLevelListCommand() *cli.Command {
 
 func logLevelSetCommand() *cli.Command {
 	return &cli.Command{
-		Name: "set", Usage: "change what running brokers log, until they are restarted", ArgsUsage: "[LOGGER=]LEVEL...",
-		Description: "A LEVEL is debug, info, warn or error. Without a LOGGER it is for all that have no level of their own; default takes a logger's own\n" +
-			"level away.\n\n" +
-			"Examples:\n" +
-			"  balsa log-level set debug --broker 1\n" +
-			"  balsa log-level set raft=debug\n" +
-			"  balsa log-level set raft=default",
+		Name: "set", Usage: "change log levels until the next restart", ArgsUsage: "[LOGGER=]LEVEL...",
+		Description: `LEVEL is debug, info, warn or error. Without LOGGER, it applies to all loggers that have no
+level of their own. LOGGER=default removes a logger's own level.
+
+Examples:
+  balsa log-level set debug --broker 1
+  balsa log-level set raft=debug
+  balsa log-level set raft=default`,
 		Flags: base.ClientFlags(loggerFlag(), base.DryRunFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			var changes []operations.SettingChange

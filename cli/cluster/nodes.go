@@ -22,12 +22,14 @@ import (
 
 func clusterNodesCommand() *cli.Command {
 	return &cli.Command{
-		Name: "nodes", Usage: "list the brokers: where they are, how they are, what they hold",
-		Description: "Also those that are down, and since when, if the broker that answers has seen it. Sizes are those of the brokers that are up.\n\n" +
-			"Examples:\n" +
-			"  balsa cluster nodes\n" +
-			"  balsa cluster nodes --watch\n" +
-			"  balsa cluster nodes -o json | jq '.[] | select(.up | not) | .id'",
+		Name: "nodes", Usage: "list brokers with their address, state and replicas",
+		Description: `The list includes brokers that are down, with their downtime if the responding broker knows it.
+Sizes are shown only for brokers that are up.
+
+Examples:
+  balsa cluster nodes
+  balsa cluster nodes --watch
+  balsa cluster nodes -o json | jq '.[] | select(.up | not) | .id'`,
 		Flags: base.ClientFlags(watchFlag(), base.HTTPFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			return showOrWatch(c, func(ctx context.Context) error {
@@ -41,7 +43,7 @@ func clusterNodesCommand() *cli.Command {
 	}
 }
 
-// readNodes asks the brokers at --brokers. If none takes Kafka clients, a broker's HTTP server tells what it knows.
+// readNodes queries the brokers at --brokers. If none accepts Kafka clients, it falls back to a broker's HTTP port.
 func readNodes(ctx context.Context, c *cli.Context) (nodes []operations.Node, err error) {
 	err = base.WithAdmin(c, func(_ context.Context, adm operations.Client) error {
 		v, err := operations.ViewCluster(ctx, adm)
@@ -64,7 +66,10 @@ func readNodes(ctx context.Context, c *cli.Context) (nodes []operations.Node, er
 	for _, b := range s.Brokers {
 		nodes = append(nodes, operations.Node{
 			ID: b.ID, Address: operations.KafkaAddress(&b), Rack: b.Rack, Up: b.Alive, Leads: b.Leads, Replicas: b.Replicas,
-			NodeInfo: api.NodeInfo{Version: b.Version, Drained: b.Drained, Leaving: b.Leaving, Voter: b.Voter, DiskFull: b.DiskFull},
+			NodeInfo: api.NodeInfo{
+				Version: b.Version, Drained: b.Drained, Leaving: b.Leaving, Voter: b.Voter,
+				DiskFull: b.DiskFull,
+			},
 		})
 	}
 	return nodes, nil
@@ -82,24 +87,25 @@ func printNodes(w io.Writer, nodes []operations.Node, now time.Time) error {
 			state += ", for " + max(0, now.Sub(n.Down)).Truncate(time.Second).String()
 		}
 		rows = append(rows, []string{
-			strconv.Itoa(int(n.ID)), n.Address, cmp.Or(n.Rack, "-"), cmp.Or(n.Version, "-"), state, strconv.Itoa(n.Leads), strconv.Itoa(n.Replicas), size, n.FreeText(),
+			strconv.Itoa(int(n.ID)), n.Address, cmp.Or(n.Rack, "-"), cmp.Or(n.Version, "-"), state,
+			strconv.Itoa(n.Leads), strconv.Itoa(n.Replicas), size, n.FreeText(),
 		})
 	}
 	return base.PrintTable(w, []string{"BROKER", "ADDRESS", "RACK", "VERSION", "STATE", "LEADS", "REPLICAS", "BYTES", "FREE"}, rows)
 }
 
 func watchFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "show it again every second, until interrupted"}
+	return &cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "refresh every second until interrupted"}
 }
 
 // clearScreen moves the cursor home and clears what is below.
 const clearScreen = "\x1b[H\x1b[J"
 
-// showOrWatch runs show once, or with --watch every second until it is interrupted. On a terminal each page replaces the last one. While no
-// broker answers, it says so and goes on.
+// showOrWatch runs show once, or with --watch every second until interrupted. On a terminal, each page replaces the
+// previous one. If no broker responds, it prints the error and continues.
 func showOrWatch(c *cli.Context, show func(ctx context.Context) error) error {
 	if c.Bool("watch") && base.JSONOutput(c) {
-		return base.Usagef("--watch is for people; -o json shows it once")
+		return base.Usagef("--watch cannot be combined with -o json")
 	}
 	once := func() error {
 		ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))

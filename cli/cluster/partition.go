@@ -18,41 +18,53 @@ import (
 
 func PartitionCommand() *cli.Command {
 	return &cli.Command{
-		Name: "partition", Usage: "look after partitions: list, move, elect, recover, rebuild",
+		Name: "partition", Usage: "list, move and repair partitions, and elect leaders",
 		Subcommands: []*cli.Command{
 			partitionListCommand(), partitionDescribeCommand(), partitionReassignCommand(), partitionReassignmentsCommand(),
 			partitionElectCommand(), partitionTransferCommand(),
 			{
-				Name: "recover", Usage: "let partitions that lost too many replicas go on from one of them", ArgsUsage: "[TOPIC[:PARTITION]]",
-				Description: "For a partition whose replicas can elect no leader any more and will not come back. Says from which replica's log it\n" +
-					"would go on and what that loses; with --accept-data-loss it is done, and the other replicas start empty. With a topic: for all\n" +
-					"of its partitions that need it; with --all: for those of all topics, internal ones too. One of which no log is left begins\n" +
-					"anew, without any record.\n\n" +
-					"Topics with flush.policy replicated recover from a loss of power by themselves, once every replica was heard.\n\n" +
-					"Examples:\n" +
-					"  balsa partition recover orders:3\n" +
-					"  balsa partition recover orders:3 --node 2 --accept-data-loss\n" +
-					"  balsa partition recover --all",
+				Name: "recover", Usage: "recover partitions that have permanently lost their majority",
+				ArgsUsage: "[TOPIC[:PARTITION]]",
+				Description: `Use this command when a partition cannot elect a leader and its missing replicas will not
+return. It shows the replica from whose log the partition would continue, and what would be lost. --accept-data-loss
+performs the recovery, after which the other replicas start empty.
+
+With a topic, it recovers each of the topic's partitions that needs it. With --all, it does so for all topics,
+including internal ones. A partition with no surviving log restarts without any records.
+
+Topics with flush.policy=replicated recover from a power loss automatically, once every replica is reachable.
+
+Examples:
+  balsa partition recover orders:3
+  balsa partition recover orders:3 --node 2 --accept-data-loss
+  balsa partition recover --all`,
 				Flags: base.APIFlags(
-					&cli.BoolFlag{Name: "all", Usage: "every partition of the cluster that needs it"},
-					&cli.IntFlag{Name: "node", Value: -1, Usage: "go on from the log on this `BROKER`; -1: the one that reaches furthest"},
-					&cli.BoolFlag{Name: "accept-data-loss", Usage: "do it"},
+					&cli.BoolFlag{Name: "all", Usage: "recover every partition that needs it"},
+					&cli.IntFlag{
+						Name: "node", Value: -1,
+						Usage: "continue from the log on this `BROKER`; -1 picks the most complete log",
+					},
+					&cli.BoolFlag{Name: "accept-data-loss", Usage: "perform the recovery"},
 					base.PreviewFlag("accept-data-loss"),
 					base.OutputFlag(),
 				),
 				Action: recoverPartition,
 			},
 			{
-				Name: "rebuild", Usage: "fill one replica of a partition anew from the others", ArgsUsage: "TOPIC:PARTITION",
-				Description: "For a replica that is not to be trusted though its broker found nothing, or that does not come back by itself (damaged ones\n" +
-					"do). It gets a successor on the same broker, which copies the log and votes when it has it; the old files go then. Nothing\n" +
-					"is lost: it is refused unless a majority of the partition's replicas without this one votes and is in sync.\n\n" +
-					"Examples:\n" +
-					"  balsa partition rebuild orders:3 --node 2\n" +
-					"  balsa partition rebuild orders:3 --node 2 --dry-run",
+				Name: "rebuild", Usage: "rebuild one replica of a partition from the others",
+				ArgsUsage: "TOPIC:PARTITION",
+				Description: `Use this command for a replica that you do not trust although its broker has found no damage,
+or that does not recover automatically as damaged replicas do. A new replica on the same broker copies the log and
+becomes a voter once it has caught up. The old files are then deleted.
+
+No data is lost: the command fails unless the other in-sync voters form a majority of the partition's replicas.
+
+Examples:
+  balsa partition rebuild orders:3 --node 2
+  balsa partition rebuild orders:3 --node 2 --dry-run`,
 				Flags: base.APIFlags(
-					&cli.IntFlag{Name: "node", Value: -1, Usage: "the `BROKER` with the replica"},
-					&cli.BoolFlag{Name: "dry-run", Usage: "say what would be done"},
+					&cli.IntFlag{Name: "node", Value: -1, Usage: "`BROKER` with the replica (required)"},
+					&cli.BoolFlag{Name: "dry-run", Usage: "show what would be done, without doing it"},
 					base.OutputFlag(),
 				),
 				Action: rebuildReplica,
@@ -89,7 +101,7 @@ func rebuildReplica(c *cli.Context) error {
 		return err
 	}
 	if c.Int("node") < 0 {
-		return base.Usagef("--node BROKER is missing: which replica is to be rebuilt?")
+		return base.Usagef("--node BROKER is missing; it selects the replica to rebuild")
 	}
 	b, err := base.CallAPI(c, func(client api.Client) (*api.Rebuild, error) {
 		return client.RebuildReplica(c.Context, topic, partition, nodeFlag(c), !c.Bool("dry-run"))
@@ -110,14 +122,16 @@ func rebuildReplica(c *cli.Context) error {
 	}
 	handOver := ""
 	if b.HandsOver {
-		handOver = "It leads the partition and would hand over first. "
+		handOver = "It is the leader, and would transfer leadership first. "
 	}
 	if b.Successor == 0 {
-		fmt.Fprintf(c.App.Writer, "Replica %d of %s:%d on broker %d would be replaced by a new one, filled from broker %d. %sBrokers %v vote and\nare in sync. Nothing was changed.\n",
+		fmt.Fprintf(c.App.Writer, "Replica %d of %s:%d on broker %d would be replaced by a new one, copied from "+
+			"broker %d.\n%sBrokers %v are in-sync voters. Nothing was changed.\n",
 			b.Replica, b.Topic, b.Partition, b.Node, b.Others[0], handOver, b.Others)
 		return nil
 	}
-	fmt.Fprintf(c.App.Writer, "Replica %d of %s:%d on broker %d is replaced by %d, which is filled from broker %d and votes when it has\nthe log: balsa topic describe %s\n",
+	fmt.Fprintf(c.App.Writer, "Replica %d of %s:%d on broker %d is replaced by %d, which copies the log from broker "+
+		"%d\nand votes once it has caught up. See balsa topic describe %s\n",
 		b.Replica, b.Topic, b.Partition, b.Node, b.Successor, b.Others[0], b.Topic)
 	return nil
 }
@@ -146,11 +160,11 @@ func recoverPartition(c *cli.Context) error {
 	return err
 }
 
-// recoverPartitions is recoverPartition for a topic, or for all of them.
+// recoverPartitions recovers the partitions of one topic, or of all topics.
 func recoverPartitions(c *cli.Context) error {
 	topic := c.Args().First()
 	if c.Int("node") >= 0 {
-		return base.Usagef("--node is for one partition: TOPIC:PARTITION")
+		return base.Usagef("--node is for one partition; give TOPIC:PARTITION")
 	}
 	if err := checkTopicName(topic); err != nil && topic != "" {
 		return err
@@ -181,7 +195,7 @@ func recoverPartitions(c *cli.Context) error {
 func printPlans(c *cli.Context, plans []*api.RecoveryPlan) error {
 	w := c.App.Writer
 	if len(plans) == 0 {
-		fmt.Fprintln(w, "No partition needs it: each is led, or has replicas that can elect a leader.")
+		fmt.Fprintln(w, "No partition needs recovery: each has a leader or can elect one.")
 		return nil
 	}
 	var rows [][]string
@@ -205,11 +219,14 @@ func printPlans(c *cli.Context, plans []*api.RecoveryPlan) error {
 		return err
 	}
 	if chosen > 0 {
-		fmt.Fprintf(w, "\nChosen for %s, which will be led in a moment: balsa partition list --unhealthy\n", words.Plural(chosen, "partition"))
+		fmt.Fprintf(w, "\nA log was chosen for %s, and leaders will be elected shortly. See balsa partition list "+
+			"--unhealthy\n", words.Plural(chosen, "partition"))
 	}
 	if open > 0 {
-		fmt.Fprintf(w, "\nWhat was written to these partitions from that offset on would be lost, and had not reached the broker named. NOT HEARD counts replicas that\n"+
-			"may have more: bring their brokers back first if you can. Nothing was changed in %d of them; --accept-data-loss does it.\n", open)
+		fmt.Fprintf(w, "\nRecords from the offset shown onward never reached the chosen broker and would be lost. "+
+			"NOT HEARD counts the\n"+
+			"unreachable replicas, which may have more records: restart their brokers first if you can.\n"+
+			"Nothing was changed in %d of these partitions; use --accept-data-loss to recover them.\n", open)
 	}
 	return nil
 }
@@ -230,14 +247,15 @@ func printPlan(c *cli.Context, p *api.RecoveryPlan) error {
 	if p.Loss == nil {
 		return nil
 	}
-	verb := "would go on"
+	verb := "would continue"
 	if p.Chosen {
-		verb = "goes on"
+		verb = "continues"
 	}
-	fmt.Fprintf(w, "\n%s:%d %s from the log on broker %d. Lost is what was written from offset %d on: %d acknowledged records for\ncertain, at most %s. Replicas not heard: %d.\n",
+	fmt.Fprintf(w, "\n%s:%d %s from the log on broker %d. Records from offset %d onward are lost:\n"+
+		"at least %d acknowledged records, at most %s. Unreachable replicas: %d.\n",
 		p.Topic, p.Partition, verb, p.Choice, p.Loss.FromOffset, p.Loss.KnownLost, p.Loss.AtMost, p.Loss.Unheard)
 	if !p.Chosen {
-		fmt.Fprintln(w, "Nothing was changed; --accept-data-loss does it.")
+		fmt.Fprintln(w, "Nothing was changed; use --accept-data-loss to recover the partition.")
 	}
 	return nil
 }

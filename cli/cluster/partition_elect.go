@@ -22,11 +22,13 @@ import (
 
 func partitionElectCommand() *cli.Command {
 	return &cli.Command{
-		Name: "elect-leader", Usage: "hand leaderships to the preferred replicas", ArgsUsage: "[TOPIC[:PARTITION]...]",
-		Description: "The preferred replica is the first of a partition's list. It takes over when it is in sync. Without arguments: of all topics.\n\n" +
-			"Examples:\n" +
-			"  balsa partition elect-leader\n" +
-			"  balsa partition elect-leader orders:3",
+		Name: "elect-leader", Usage: "move leadership to the preferred replicas", ArgsUsage: "[TOPIC[:PARTITION]...]",
+		Description: `The preferred replica is the first in a partition's replica list. It becomes the leader if it
+is in sync. Without arguments, the command applies to all topics.
+
+Examples:
+  balsa partition elect-leader
+  balsa partition elect-leader orders:3`,
 		Flags: base.ClientFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
@@ -101,8 +103,9 @@ func electLeaders(ctx context.Context, c *cli.Context, adm operations.Client, se
 	return errors.Join(append(failures, err)...)
 }
 
-// transferLeadership elects a partition's new preferred replica. The leader answers that no election is needed until it knows that another replica is
-// preferred, and for a moment there is no leader. handOver therefore tries for some seconds. The caller's own election reports what is still wrong then.
+// transferLeadership elects a partition's new preferred replica. It retries for a few seconds, because the leader
+// answers that no election is needed until it learns of the new order, and because the partition is briefly leaderless.
+// The caller's own election then reports any remaining problem.
 func transferLeadership(ctx context.Context, adm operations.Client, m *operations.Move, set kadm.TopicsSet) error {
 	for until := time.Now().Add(5 * time.Second); time.Now().Before(until); {
 		details, err := adm.ListTopicsWithInternal(ctx, m.Topic)
@@ -124,11 +127,15 @@ func transferLeadership(ctx context.Context, adm operations.Client, m *operation
 
 func partitionTransferCommand() *cli.Command {
 	return &cli.Command{
-		Name: "transfer-leader", Usage: "hand a partition's leadership to one of its replicas", ArgsUsage: "TOPIC:PARTITION",
-		Description: "The replica becomes the preferred one, so that the leadership stays there, and takes over.\n\n" +
-			"Examples:\n" +
-			"  balsa partition transfer-leader orders:3 --to 2",
-		Flags: base.ClientFlags(&cli.IntFlag{Name: "to", Value: -1, Required: true, Usage: "the `BROKER` that is to lead"}, base.OutputFlag()),
+		Name: "transfer-leader", Usage: "move a partition's leadership to a given replica",
+		ArgsUsage: "TOPIC:PARTITION",
+		Description: `The replica also becomes the preferred replica, so that it keeps the leadership.
+
+Examples:
+  balsa partition transfer-leader orders:3 --to 2`,
+		Flags: base.ClientFlags(
+			&cli.IntFlag{Name: "to", Value: -1, Required: true, Usage: "`BROKER` that should lead"}, base.OutputFlag(),
+		),
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()
 			topic, part, err := operations.TopicPartition(args[0])
@@ -154,13 +161,15 @@ func partitionTransferCommand() *cli.Command {
 					return err
 				}
 				if _, ok := moving[m.Name()]; ok {
-					return fmt.Errorf("%s is being reassigned: its leadership can be handed over when that is done, or cancelled", m.Name())
+					return fmt.Errorf("%s is being reassigned; transfer its leadership after the reassignment "+
+						"completes or is cancelled", m.Name())
 				}
 				var set kadm.TopicsSet
 				set.Add(topic, part)
 				if i > 0 {
 					m.To = slices.Concat([]int32{to}, m.From[:i], m.From[i+1:])
-					// A replica that a cancellation takes back is listed until it has gone, and would stay.
+					// A replica from a cancelled reassignment stays listed until it is removed. Forbid a change of the
+					// replication factor, which would keep that replica.
 					if err := operations.CarryOut(kadm.ForbidAlterRf(ctx), adm, plan); err != nil {
 						return err
 					}

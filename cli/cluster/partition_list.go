@@ -17,10 +17,10 @@ import (
 func partitionListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Usage: "list partitions with leader, replicas, size and health", ArgsUsage: "[TOPIC...]",
-		Description: "Examples:\n" +
-			"  balsa partition list\n" +
-			"  balsa partition list orders --unhealthy\n" +
-			"  balsa partition list -o json | jq '.[] | select(.leader == 2) | .topic'",
+		Description: `Examples:
+  balsa partition list
+  balsa partition list orders --unhealthy
+  balsa partition list -o json | jq '.[] | select(.leader == 2) | .topic'`,
 		Flags: base.ClientFlags(
 			&cli.BoolFlag{Name: "unhealthy", Usage: "only partitions without a leader, with replicas out of sync, or being reassigned"},
 			base.OutputFlag(),
@@ -47,9 +47,9 @@ func partitionListCommand() *cli.Command {
 
 func partitionDescribeCommand() *cli.Command {
 	return &cli.Command{
-		Name: "describe", Usage: "show one partition replica by replica", ArgsUsage: "TOPIC:PARTITION...",
-		Description: "Examples:\n" +
-			"  balsa partition describe orders:3",
+		Name: "describe", Usage: "show the state of each replica of a partition", ArgsUsage: "TOPIC:PARTITION...",
+		Description: `Examples:
+  balsa partition describe orders:3`,
 		Flags: base.ClientFlags(damagedFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			var topics []string
@@ -142,10 +142,10 @@ func nodeText(node int32) string {
 }
 
 func damagedFlag() cli.Flag {
-	return &cli.StringFlag{Name: "http", Usage: "the broker with this HTTP `ADDRESS` tells of the damaged replicas"}
+	return &cli.StringFlag{Name: "http", Usage: "get the damaged replicas from the broker at this HTTP `ADDRESS`"}
 }
 
-// readDamaged asks the broker at --http, or any, for the replicas that do not work.
+// readDamaged fetches the list of failed replicas from the broker at --http, or from any broker.
 func readDamaged(ctx context.Context, c *cli.Context, adm operations.Client) ([]operations.DamagedReplica, error) {
 	o := base.Tunnel(adm.Kafka)
 	if address := c.String("http"); address != "" {
@@ -172,11 +172,11 @@ func printDamaged(c *cli.Context, list []operations.DamagedReplica) error {
 	}
 	var rows [][]string
 	for _, d := range list[:min(len(list), maxListed)] {
-		state := "is opened again"
+		state := "reopening"
 		if d.NeedsRecovery {
 			state = "needs recovery: " + d.Waits
 		} else if d.Damaged {
-			state = "is rebuilt"
+			state = "rebuilding"
 			if d.Waits != "" {
 				state = "waits: " + d.Waits
 			}

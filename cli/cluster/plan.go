@@ -20,30 +20,36 @@ import (
 // planFlags returns the flags that limit a plan.
 func planFlags(own ...cli.Flag) []cli.Flag {
 	return base.ClientFlags(append([]cli.Flag{
-		&cli.StringSliceFlag{Name: "topic", Usage: "make only this `TOPIC` even; repeat it for more"},
-		&cli.StringSliceFlag{Name: "exclude", Usage: "move nothing to or from these `BROKERS`: 3,4"},
-		&cli.IntFlag{Name: "tolerance", Value: operations.DefaultTolerance, Usage: "how many `PERCENT` a broker's bytes may differ from the mean; up to 1 GiB always may"},
+		&cli.StringSliceFlag{Name: "topic", Usage: "balance only this `TOPIC`"},
+		&cli.StringSliceFlag{Name: "exclude", Usage: "move nothing to or from these `BROKERS`, such as 3,4"},
+		&cli.IntFlag{
+			Name: "tolerance", Value: operations.DefaultTolerance,
+			Usage: "allowed deviation of a broker's bytes from the mean, in `PERCENT`; 1 GiB is always allowed",
+		},
 		base.OutputFlag(),
 	}, own...)...)
 }
 
 func clusterPlanCommand() *cli.Command {
 	return &cli.Command{
-		Name: "plan", Usage: "show what would have to move so that the cluster is even",
-		Description: "The fewest moves after which every broker has as many replicas and leaders as the others, no two replicas of a partition share " +
-			"a rack that need not, bytes are even, and so is each topic with a hundredth of all bytes or more. With --topic, only that topic is made even. " +
-			"Brokers that are down or drained are left alone. Nothing is changed: balsa cluster rebalance does it, or balsa partition reassign with the file. " +
-			"Why a partition moves:\n\n" +
-			"  leaving   a broker is decommissioned\n" +
-			"  racks     replicas shared a rack\n" +
-			"  replicas  brokers had more replicas than others\n" +
-			"  topics    or more replicas of a large topic\n" +
-			"  bytes     or more bytes\n" +
-			"  leaders   or led more; only the order of the replicas changes, nothing is\n" +
-			"            copied\n\n" +
-			"Examples:\n" +
-			"  balsa cluster plan\n" +
-			"  balsa cluster plan --topic orders --exclude 4 --out plan.json",
+		Name: "plan", Usage: "show the moves that would balance the cluster",
+		Description: `Computes the fewest moves that balance replicas, leaders and bytes across the brokers, and that
+keep the replicas of a partition in different racks where possible. Each topic with at least 1% of all bytes is also
+balanced on its own. With --topic, only that topic is balanced. Brokers that are down or drained are left alone.
+
+Nothing is changed. To apply the plan, use balsa cluster rebalance, or pass the --out file to balsa partition reassign.
+The column WHY gives the reason for each move:
+
+  leaving   a broker is being decommissioned
+  racks     replicas share a rack
+  replicas  a broker has more replicas than others
+  topics    a broker has more replicas of a large topic
+  bytes     a broker has more bytes
+  leaders   a broker leads more partitions; nothing is copied
+
+Examples:
+  balsa cluster plan
+  balsa cluster plan --topic orders --exclude 4 --out plan.json`,
 		Flags: planFlags(&cli.StringFlag{Name: "out", Usage: "also write the moves to `FILE`, for balsa partition reassign or kafka-reassign-partitions.sh"}),
 		Action: func(c *cli.Context) error {
 			o, err := readPlanOptions(c)
@@ -77,7 +83,7 @@ func readPlanOptions(c *cli.Context) (o operations.PlanOptions, err error) {
 	}
 	percent := c.Int("tolerance")
 	if percent < 1 || percent > 100 {
-		return o, base.Usagef("--tolerance is 1 to 100 percent, not %d", percent)
+		return o, base.Usagef("--tolerance must be 1 to 100 percent, not %d", percent)
 	}
 	o.Tolerance = float64(percent) / 100
 	return o, nil
@@ -108,7 +114,7 @@ func writePlan(file string, moves []plan.Move) (err error) {
 	return base.PrintJSON(f, out)
 }
 
-// printMoves prints the first moves of a plan, the load of the brokers before and after it, and what it copies.
+// printMoves prints up to limit moves of a plan, each broker's load before and after, and the amount of data to copy.
 func printMoves(w io.Writer, p plan.Plan, limit int) error {
 	if len(p.Moves) == 0 {
 		fmt.Fprintln(w, "the cluster is even: nothing is to be moved")
@@ -157,20 +163,29 @@ func changeText(before, after string) string {
 
 func clusterRebalanceCommand() *cli.Command {
 	return &cli.Command{
-		Name: "rebalance", Usage: "move replicas and leaders until the cluster is even",
-		Description: "Shows the plan (see balsa cluster plan), asks, and carries it out as reassignments, a few partitions at a time. Clients go on\n" +
-			"meanwhile. It may be interrupted at any time: what is under way goes on, and the next run plans anew. It returns when\n" +
-			"the last move has begun; with --wait when all are done and the preferred replicas lead.\n\n" +
-			"Examples:\n" +
-			"  balsa cluster rebalance --wait\n" +
-			"  balsa cluster rebalance --yes --max-moves 2 --topic orders\n" +
-			"  balsa cluster rebalance --throttle 50MB --wait     see balsa partition reassign",
+		Name: "rebalance", Usage: "move replicas and leaders to balance the cluster",
+		Description: `Shows the plan (see balsa cluster plan), asks for confirmation, and executes it as
+reassignments, a few partitions at a time. Clients keep working throughout. You can interrupt the command at any time.
+Moves in progress continue, and the next run computes a new plan.
+
+The command returns when the last move has started. With --wait, it returns when all moves are complete and the
+preferred replicas lead.
+
+Examples:
+  balsa cluster rebalance --wait
+  balsa cluster rebalance --yes --max-moves 2 --topic orders
+  balsa cluster rebalance --throttle 50MB --wait`,
 		Flags: planFlags(
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
-			&cli.BoolFlag{Name: "dry-run", Usage: "show the plan, and move nothing"},
-			&cli.IntFlag{Name: "max-moves", Value: operations.DefaultMoves, Usage: "`PARTITIONS` that are copied at the same time"},
-			&cli.StringFlag{Name: "throttle", Usage: "copy at most `BYTES` per second to and from each broker: 50MB"},
-			&cli.BoolFlag{Name: "wait", Usage: "wait until it is done"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "show the plan without executing it"},
+			&cli.IntFlag{
+				Name: "max-moves", Value: operations.DefaultMoves,
+				Usage: "number of `PARTITIONS` to copy at the same time",
+			},
+			&cli.StringFlag{
+				Name: "throttle", Usage: "limit copying to `BYTES` per second to and from each broker, such as 50MB",
+			},
+			&cli.BoolFlag{Name: "wait", Usage: "wait for completion"},
 		),
 		Action: func(c *cli.Context) error {
 			o, err := readPlanOptions(c)
@@ -178,10 +193,10 @@ func clusterRebalanceCommand() *cli.Command {
 				return err
 			}
 			if n := c.Int("max-moves"); n < 1 || n > operations.MaxMoves {
-				return base.Usagef("--max-moves is 1 to %d, not %d", operations.MaxMoves, n)
+				return base.Usagef("--max-moves must be 1 to %d, not %d", operations.MaxMoves, n)
 			}
 			if base.JSONOutput(c) && !c.Bool("yes") && !c.Bool("dry-run") {
-				return base.Usagef("with -o json nobody is asked: --yes is needed")
+				return base.Usagef("-o json cannot ask for confirmation, so --yes is needed")
 			}
 			var rate int64
 			if text := c.String("throttle"); text != "" {
@@ -226,7 +241,8 @@ func rebalance(ctx context.Context, c *cli.Context, adm operations.Client, o *op
 	r.Follow(p)
 	if err := r.Run(c.Context); err != nil || !c.Bool("wait") || len(r.Throttled) == 0 {
 		if len(r.Throttled) > 0 {
-			fmt.Fprintf(c.App.ErrWriter, "The rate stays set on brokers %s until balsa partition reassign --remove-throttle.\n", words.Ints(r.Throttled))
+			fmt.Fprintf(c.App.ErrWriter, "The throttle stays set on brokers %s until you run balsa partition "+
+				"reassign --remove-throttle.\n", words.Ints(r.Throttled))
 		}
 		return err
 	}

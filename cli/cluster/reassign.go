@@ -24,29 +24,41 @@ import (
 func partitionReassignCommand() *cli.Command {
 	return &cli.Command{
 		Name: "reassign", Usage: "move partitions to other brokers", ArgsUsage: "[TOPIC[:PARTITION]...]",
-		Description: "Every new replica copies the log first and votes when it has caught up; only then are old ones taken out, one at a time.\n" +
-			"Clients go on meanwhile. It survives crashes of brokers, and can be cancelled (--cancel) until it is done. A whole topic's\n" +
-			"partitions get the same brokers, each beginning with another one, so that the leaders are spread.\n\n" +
-			"--throttle bounds the bytes per second that each broker sends to, and gets for, new replicas; replicas in sync never wait. It\n" +
-			"must be above what producers write to the partitions, or the new replicas never catch up. The topics' part of it ends with\n" +
-			"each move; the brokers' rates, without effect then, go with --wait or --remove-throttle.\n\n" +
-			"The file is that of kafka-reassign-partitions.sh: {\"version\":1,\"partitions\":[{\"topic\":\"t\",\"partition\":0,\"replicas\":[1,2,3]}]}\n\n" +
-			"Examples:\n" +
-			"  balsa partition reassign orders:3 --to 2,3,4\n" +
-			"  balsa partition reassign orders --to 1,2,3,4,5 --dry-run     shows what would be done\n" +
-			"  balsa partition reassign --file plan.json --wait             returns when all is done, with a progress bar\n" +
-			"  balsa partition reassign orders:3 --cancel                   without partitions: all that is under way\n" +
-			"  balsa partition reassign orders --to 2,3,4 --throttle 50MB --wait\n" +
-			"  balsa partition reassign --throttle 100MB                    another rate for what is under way\n" +
-			"  balsa partition reassign --remove-throttle                   of every topic and broker",
+		Description: `Each new replica copies the log and becomes a voter once it has caught up. Only then are the
+old replicas removed, one at a time. Clients keep working throughout. A reassignment survives broker crashes, and can
+be cancelled until it completes. If you name a whole topic, all its partitions get the same brokers in rotating order,
+which spreads the leaders.
+
+--throttle limits the bytes per second that each broker sends and receives for new replicas. In-sync replicas are never
+throttled. The limit must exceed the producers' write rate, or the new replicas never catch up. A topic's throttle
+settings are removed when each move ends. The brokers' rate settings then have no effect; --wait or --remove-throttle
+removes them.
+
+--file uses the format of kafka-reassign-partitions.sh:
+
+  {"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2,3]}]}
+
+Examples:
+  balsa partition reassign orders:3 --to 2,3,4
+  balsa partition reassign orders --to 1,2,3,4,5 --dry-run
+  balsa partition reassign --file plan.json --wait
+  balsa partition reassign orders:3 --cancel
+  balsa partition reassign --cancel  # all reassignments
+  balsa partition reassign orders --to 2,3,4 --throttle 50MB --wait
+  balsa partition reassign --throttle 100MB  # change the current limit
+  balsa partition reassign --remove-throttle`,
 		Flags: base.ClientFlags(
-			&cli.StringFlag{Name: "to", Usage: "the `BROKERS` that are to hold the replicas, preferred leader first: 2,3,4"},
-			&cli.StringFlag{Name: "file", Usage: "a plan in JSON, `FILE` or - for standard input"},
-			&cli.BoolFlag{Name: "cancel", Usage: "go back to the brokers from before"},
-			&cli.StringFlag{Name: "throttle", Usage: "copy at most `BYTES` per second to and from each broker: 50MB; without a plan: of what is under way"},
-			&cli.BoolFlag{Name: "remove-throttle", Usage: "take every throttle of replication away"},
-			&cli.BoolFlag{Name: "dry-run", Usage: "show the plan, change nothing"},
-			&cli.BoolFlag{Name: "wait", Usage: "wait until it is done"},
+			&cli.StringFlag{Name: "to", Usage: "target `BROKERS`, preferred leader first, such as 2,3,4"},
+			&cli.StringFlag{Name: "file", Usage: "`FILE` with a JSON plan, or - for standard input"},
+			&cli.BoolFlag{Name: "cancel", Usage: "cancel and return to the previous replicas"},
+			&cli.StringFlag{
+				Name: "throttle",
+				Usage: "limit copying to `BYTES` per second to and from each broker, such as 50MB; on its own, it " +
+					"changes the limit of running reassignments",
+			},
+			&cli.BoolFlag{Name: "remove-throttle", Usage: "remove all replication throttles"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "show the plan without executing it"},
+			&cli.BoolFlag{Name: "wait", Usage: "wait for completion and show progress"},
 			base.OutputFlag(),
 		),
 		Action: partitionReassign,
@@ -70,18 +82,19 @@ func partitionReassign(c *cli.Context) error {
 	}
 	if c.Bool("remove-throttle") || ways == 0 && rate > 0 {
 		if ways > 0 || len(args) > 0 || c.Bool("remove-throttle") && rate > 0 {
-			return base.Usagef("--throttle without a plan, and --remove-throttle, stand alone: they are about all that is under way")
+			return base.Usagef("--remove-throttle, and --throttle without a plan, apply to all running reassignments " +
+				"and accept no partitions or other actions")
 		}
 		return changeThrottle(c, rate)
 	}
 	if ways != 1 {
-		return base.Usagef("one of --to, --file and --cancel says what is to be done")
+		return base.Usagef("specify exactly one of --to, --file and --cancel")
 	}
 	if c.Bool("cancel") && rate > 0 {
-		return base.Usagef("a cancellation copies nothing that --throttle could slow down")
+		return base.Usagef("--throttle and --cancel cannot be combined")
 	}
 	if all := c.Bool("cancel") && len(args) == 0; !all && (len(args) == 0) != (c.String("file") != "") {
-		return base.Usagef("the partitions are arguments (TOPIC or TOPIC:PARTITION), or stand in --file")
+		return base.Usagef("give the partitions either as arguments (TOPIC or TOPIC:PARTITION) or in --file")
 	}
 	nodes, err := operations.NodeIDs("--to", c.String("to"))
 	if err != nil {
@@ -128,7 +141,8 @@ func partitionReassign(c *cli.Context) error {
 		err = base.ShowText(c, plan, func(io.Writer) error { return printPlanOfMoves(c, plan) })
 		if err = errors.Join(failed, err); err != nil || !c.Bool("wait") || c.Bool("dry-run") {
 			if len(th.Brokers) > 0 {
-				fmt.Fprintf(c.App.ErrWriter, "The rate stays set on brokers %s until balsa partition reassign --remove-throttle.\n", words.Ints(th.Brokers))
+				fmt.Fprintf(c.App.ErrWriter, "The throttle stays set on brokers %s until you run balsa partition "+
+					"reassign --remove-throttle.\n", words.Ints(th.Brokers))
 			}
 			return err
 		}
@@ -158,7 +172,7 @@ func changeThrottle(c *cli.Context, rate int64) error {
 		}
 		th := operations.ThrottleOf(nil, now)
 		if len(th.Brokers) == 0 {
-			return errors.New("no reassignment that copies anything is under way")
+			return errors.New("no running reassignment is copying data")
 		}
 		if err := th.Set(ctx, adm, rate); err != nil {
 			return err
@@ -182,12 +196,15 @@ func printPlanOfMoves(c *cli.Context, plan []operations.Move) error {
 
 func partitionReassignmentsCommand() *cli.Command {
 	return &cli.Command{
-		Name: "reassignments", Usage: "show the reassignments under way",
-		Description: "Examples:\n" +
-			"  balsa partition reassignments\n" +
-			"  balsa partition reassignments --watch              until none is left, with rates and the time that is left\n" +
-			"  balsa partition reassignments --watch -o json      a line of JSON each second",
-		Flags: base.ClientFlags(&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "show it again every second until all are done"}, base.OutputFlag()),
+		Name: "reassignments", Usage: "show the reassignments in progress",
+		Description: `Examples:
+  balsa partition reassignments
+  balsa partition reassignments --watch  # with rates and remaining time
+  balsa partition reassignments --watch -o json  # one JSON line per second`,
+		Flags: base.ClientFlags(
+			&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "refresh every second until all are complete"},
+			base.OutputFlag(),
+		),
 		Action: func(c *cli.Context) error {
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				if c.Bool("watch") {
@@ -213,14 +230,15 @@ func partitionReassignmentsCommand() *cli.Command {
 
 const (
 	watchInterval = time.Second
-	// logInterval is the time between two tables in a file, where nobody watches.
+	// logInterval is the time between progress tables when the output is not a terminal.
 	logInterval = 10 * time.Second
 )
 
-// metadataLag is how long a broker may still answer with the replicas from before.
+// metadataLag is how long a broker may still report the previous replicas after a reassignment.
 const metadataLag = 5 * time.Second
 
-// watchReassignments shows the progress until all reassignments of the plan are done; a nil plan means every reassignment. It returns an error if a
+// watchReassignments shows the progress until all reassignments of the plan are done; a nil plan means every
+// reassignment. It returns an error if a
 // partition ended on other brokers, because somebody cancelled its move or moved it again.
 func watchReassignments(c *cli.Context, adm operations.Client, plan []operations.Move) error {
 	of := map[string]bool{}
@@ -254,7 +272,7 @@ func watchReassignments(c *cli.Context, adm operations.Client, plan []operations
 			if time.Since(ended) > metadataLag {
 				return elsewhere
 			}
-			err = elsewhere // asked again
+			err = elsewhere // The metadata may be stale, so ask again.
 		}
 		if err == nil {
 			seen := meter.Look(states, time.Now())
@@ -295,9 +313,10 @@ func VerifyMoves(ctx context.Context, adm operations.Client, plan []operations.M
 	}
 	var all []error
 	for _, m := range plan {
-		// Replicas that are about to be removed may still follow the wanted ones.
+		// Replicas that are about to be removed may still be listed after the target replicas.
 		if p, ok := details[m.Topic].Partitions[m.Partition]; m.To != nil && ok && !slices.Equal(p.Replicas[:min(len(p.Replicas), len(m.To))], m.To) {
-			all = append(all, fmt.Errorf("%s is on brokers %s, not %s: its move was cancelled, or followed by another", m.Name(), words.Ints(p.Replicas), words.Ints(m.To)))
+			all = append(all, fmt.Errorf("%s is on brokers %s, not %s: its move was cancelled, or replaced by another",
+				m.Name(), words.Ints(p.Replicas), words.Ints(m.To)))
 		}
 	}
 	return errors.Join(all...), nil

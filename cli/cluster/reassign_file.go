@@ -29,7 +29,7 @@ type partitionInPlan struct {
 	Topic     *string  `json:"topic"`
 	Partition *int32   `json:"partition"`
 	Replicas  []int32  `json:"replicas"`
-	LogDirs   []string `json:"log_dirs"` // without effect: a broker has one
+	LogDirs   []string `json:"log_dirs"` // ignored, because a broker has one data directory
 }
 
 // readMoves reads a plan from a file, or from standard input for "-".
@@ -67,7 +67,7 @@ func parsePlan(b []byte) ([]operations.Move, error) {
 		return nil, err
 	}
 	if plan.Version != nil && *plan.Version != 1 {
-		return nil, fmt.Errorf("version %d of a plan is not known, version 1 is", *plan.Version)
+		return nil, fmt.Errorf("version %d of a plan is not known; use version 1", *plan.Version)
 	}
 	if len(plan.Partitions) == 0 {
 		return nil, fmt.Errorf("the plan has no partitions")
@@ -85,7 +85,7 @@ func parsePlan(b []byte) ([]operations.Move, error) {
 		at += bytes.Index(b[at:], raw.Partitions[i])
 		m, err := p.move()
 		if err == nil && seen[m.Name()] {
-			err = fmt.Errorf("%s stands there twice", m.Name())
+			err = fmt.Errorf("%s is listed twice", m.Name())
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", base.Location(b, at), err)
@@ -113,7 +113,7 @@ func (p *partitionInPlan) move() (operations.Move, error) {
 	return m, nil
 }
 
-// checkMoves refuses what the cluster would refuse, so that a dry run says it too.
+// checkMoves rejects the moves that the cluster would reject, so that a dry run reports them too.
 func checkMoves(ctx context.Context, adm operations.Client, plan []operations.Move) error {
 	v, err := operations.ViewNodes(ctx, adm)
 	if err != nil {

@@ -21,7 +21,7 @@ import (
 
 func Command() *cli.Command {
 	return &cli.Command{
-		Name: "cluster", Usage: "look at the cluster, look after its brokers, and even it out",
+		Name: "cluster", Usage: "show cluster status, balance the cluster, and maintain brokers",
 		Subcommands: []*cli.Command{
 			clusterStatusCommand(), clusterNodesCommand(), clusterPlanCommand(), clusterRebalanceCommand(),
 			clusterDrainCommand(), clusterUndrainCommand(), clusterDecommissionCommand(), clusterRecoverCommand(),
@@ -31,19 +31,20 @@ func Command() *cli.Command {
 
 func clusterStatusCommand() *cli.Command {
 	return &cli.Command{
-		Name: "status", Usage: "say what is wrong and what to do next; list brokers and partitions in trouble",
-		Description: "Any broker answers, also when most of the others are gone. --check is for rolling restarts: it exits with 6 while it is " +
-			"not safe to stop another broker. That is while a partition has no leader or a replica that is not in sync, while a broker " +
-			"that votes for the controller is down, or while a disk is full.\n\n" +
-			"Examples:\n" +
-			"  balsa cluster status\n" +
-			"  balsa cluster status --watch                     again every second\n" +
-			"  balsa cluster status --check --wait              returns when the next broker may be restarted\n" +
-			"  balsa cluster status --check --wait --timeout 10m\n" +
-			"  balsa cluster status -o json | jq -r '.diagnosis[].says'",
+		Name: "status", Usage: "show cluster health, with problems and suggested next steps",
+		Description: `Any broker can answer, even if most others are down. --check is meant for rolling restarts: it
+exits with 6 while it is not safe to stop another broker. That is the case while a partition has no leader or an
+out-of-sync replica, a controller voter is down, or a disk is full.
+
+Examples:
+  balsa cluster status
+  balsa cluster status --watch
+  balsa cluster status --check --wait  # until a restart is safe
+  balsa cluster status --check --wait --timeout 10m
+  balsa cluster status -o json | jq -r '.diagnosis[].says'`,
 		Flags: base.ClientFlags(
 			&cli.BoolFlag{Name: "check", Usage: "exit with 6 while it is not safe to stop another broker"},
-			&cli.BoolFlag{Name: "wait", Usage: "with --check: wait until it is safe, or until --timeout if that is given"},
+			&cli.BoolFlag{Name: "wait", Usage: "with --check: wait until it is safe, or until --timeout if given"},
 			watchFlag(),
 			base.HTTPFlag(),
 			base.OutputFlag(),
@@ -51,7 +52,7 @@ func clusterStatusCommand() *cli.Command {
 		Action: func(c *cli.Context) error {
 			switch {
 			case c.Bool("watch") && c.Bool("check"):
-				return base.Usagef("--check looks once, --watch goes on")
+				return base.Usagef("--check and --watch cannot be combined")
 			case c.Bool("wait") && !c.Bool("check"):
 				return base.Usagef("--wait needs --check")
 			case c.Bool("wait"):
@@ -68,16 +69,18 @@ func clusterStatusCommand() *cli.Command {
 	}
 }
 
-// checkError is the error of --check.
+// checkError returns the error that --check reports for an unhealthy cluster, or nil.
 func checkError(c *cli.Context, r *operations.Status) error {
 	if r.Healthy || !c.Bool("check") {
 		return nil
 	}
 	return base.Errorf(base.ExitUnhealthy, "%s under-replicated, %d leaderless, %d damaged. %s",
-		words.Plural(len(r.UnderReplicated), "partition"), len(r.Leaderless), len(r.Damaged), r.Diagnosis[0].Says) // the first one is a trouble, see diagnose
+		// Diagnose puts problems first.
+		words.Plural(len(r.UnderReplicated), "partition"), len(r.Leaderless), len(r.Damaged), r.Diagnosis[0].Says)
 }
 
-// awaitCluster returns when --check says yes. It shows what it waits for whenever that changes, and the whole status at the end.
+// awaitCluster waits until --check passes. It prints the reason for waiting whenever that changes, and the full status
+// at the end.
 func awaitCluster(c *cli.Context) error {
 	ctx := c.Context
 	if c.IsSet("timeout") {
@@ -118,7 +121,7 @@ func awaitCluster(c *cli.Context) error {
 	}
 }
 
-// readStatus asks the brokers at --brokers. If none takes Kafka clients, a broker's HTTP server tells what it knows.
+// readStatus queries the brokers at --brokers. If none accepts Kafka clients, it falls back to a broker's HTTP port.
 func readStatus(ctx context.Context, c *cli.Context) (*operations.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, operations.AnswerTime)
 	defer cancel()
@@ -164,7 +167,10 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 	fmt.Fprintf(w, "\ncluster %s  controller %s  %s  %s\n\n", cmp.Or(r.Cluster, "-"), nodeText(r.Controller), words.Plural(r.Topics, "topic"), words.Plural(r.Partitions, "partition"))
 	var rows [][]string
 	for _, b := range r.Brokers {
-		rows = append(rows, []string{strconv.Itoa(int(b.ID)), b.Address, b.State(), cmp.Or(b.Rack, "-"), strconv.Itoa(b.Leads), strconv.Itoa(b.Replicas), b.FreeText()})
+		rows = append(rows, []string{
+			strconv.Itoa(int(b.ID)), b.Address, b.State(), cmp.Or(b.Rack, "-"),
+			strconv.Itoa(b.Leads), strconv.Itoa(b.Replicas), b.FreeText(),
+		})
 	}
 	if err := base.PrintTable(w, []string{"BROKER", "ADDRESS", "STATE", "RACK", "LEADS", "REPLICAS", "FREE"}, rows); err != nil {
 		return err

@@ -30,13 +30,16 @@ func countsOf(t topicTraffic) rates {
 
 func TopCommand() *cli.Command {
 	return &cli.Command{
-		Name: "top", Usage: "show what passes through brokers, topics, groups and queues, live",
-		Description: "Records and bytes a second that clients write and read, offsets that groups commit a second, their lag, and free disk space. " +
-			"What brokers copy among each other is not counted. On a terminal it goes on until q is typed; the keys i, o, r and n sort by bytes in, bytes out, " +
-			"records and name. Otherwise it measures once.\n\n" +
-			"Examples:\n" +
-			"  balsa top\n" +
-			"  balsa top --interval 10s -o json | jq '.topics[:3]'",
+		Name: "top", Usage: "show live traffic of brokers, topics, groups and queues",
+		Description: `Shows the records and bytes per second that clients write and read, the offsets per second that
+groups commit, consumer lag, and free disk space. Replication traffic is not counted.
+
+On a terminal, the display refreshes until you press q. The keys i, o, r and n sort by bytes in, bytes out, records and
+name. Without a terminal, the command measures once.
+
+Examples:
+  balsa top
+  balsa top --interval 10s -o json | jq '.topics[:3]'`,
 		Flags: base.ClientFlags(
 			&cli.DurationFlag{Name: "interval", Value: 2 * time.Second, Usage: "measure over this `TIME`"},
 			&cli.StringFlag{Name: "sort", Value: byIn, Usage: "`ORDER` of the topics: in, out, records or name"},
@@ -44,10 +47,10 @@ func TopCommand() *cli.Command {
 		),
 		Action: func(c *cli.Context) error {
 			if order := c.String("sort"); !slices.Contains([]string{byIn, byOut, byRecords, byName}, order) {
-				return base.Usagef("--sort is in, out, records or name, not %q", order)
+				return base.Usagef("--sort must be in, out, records or name, not %q", order)
 			}
 			if d := c.Duration("interval"); d < 100*time.Millisecond {
-				return base.Usagef("--interval is at least 100ms, not %v", d)
+				return base.Usagef("--interval must be at least 100ms, not %v", d)
 			}
 			return base.WithAdmin(c, func(_ context.Context, adm operations.Client) error {
 				m := &loadMeter{adm: adm, interval: c.Duration("interval")}
@@ -70,7 +73,7 @@ type loadMeter struct {
 	adm      operations.Client
 	interval time.Duration
 	last     trafficSample
-	queues   map[string]*operations.TopicQueue // by topic, of the last look
+	queues   map[string]*operations.TopicQueue // by topic, as of the last sample
 }
 
 // once measures over one interval.
@@ -84,7 +87,7 @@ func (m *loadMeter) once(ctx context.Context) (*ClusterLoad, error) {
 	return m.sample(ctx)
 }
 
-// sample returns the rates since the last look.
+// sample returns the rates since the previous sample.
 func (m *loadMeter) sample(ctx context.Context) (*ClusterLoad, error) {
 	ctx, cancel := context.WithTimeout(ctx, operations.AnswerTime)
 	defer cancel()
@@ -136,7 +139,8 @@ func (m *loadMeter) sample(ctx context.Context) (*ClusterLoad, error) {
 	return l, nil
 }
 
-// nameQueues adds the queues' own names. It asks only about those that are new since the last look.
+// nameQueues fills in the name and virtual host of each queue. It looks up only the queues that are new since the last
+// sample.
 func (m *loadMeter) nameQueues(ctx context.Context, queues []queueLoad) {
 	var unknown []string
 	for _, q := range queues {
@@ -163,7 +167,8 @@ func (q *queueLoad) label() string {
 	return cmp.Or(q.Name, q.Queue)
 }
 
-// printLoad prints a table of brokers, one of topics, one of groups and, if there are any, one of queues. They take at most height lines; 0 is
+// printLoad prints a table of brokers, one of topics, one of groups and, if there are any, one of queues. They take at
+// most height lines; 0 is
 // no limit.
 func printLoad(w io.Writer, l *ClusterLoad, height int) error {
 	type table struct {
@@ -200,7 +205,7 @@ func printLoad(w io.Writer, l *ClusterLoad, height int) error {
 	for i := range tables {
 		need[i] = len(tables[i].rows)
 	}
-	rows := allocateLines(height-2*len(tables)+1, need...) // each has a header, and a blank line stands between two
+	rows := allocateLines(height-2*len(tables)+1, need...) // Each table has a header, with blank lines between tables.
 	for i, t := range tables {
 		if i > 0 {
 			fmt.Fprintln(w)
@@ -215,7 +220,7 @@ func printLoad(w io.Writer, l *ClusterLoad, height int) error {
 	return nil
 }
 
-// allocateLines gives each table the lines that it needs, and where they do not suffice an equal share.
+// allocateLines gives each table the lines that it needs. If there are too few lines, the tables share them equally.
 func allocateLines(lines int, need ...int) []int {
 	got := make([]int, len(need))
 	for ; lines > 0; lines-- {

@@ -17,14 +17,15 @@ import (
 )
 
 const (
-	enterScreen = "\x1b[?1049h\x1b[?25l" // the other screen, without a cursor
+	enterScreen = "\x1b[?1049h\x1b[?25l" // switch to the alternate screen and hide the cursor
 	leaveScreen = "\x1b[?25h\x1b[?1049l"
 )
 
-// topKeys are the orders that a key chooses.
+// topKeys maps keys to sort orders.
 var topKeys = map[byte]string{'i': byIn, 'o': byOut, 'r': byRecords, 'n': byName}
 
-// liveTop shows the load on a terminal until q or Ctrl-C is typed. It measures once an interval, and draws anew when a key is typed.
+// liveTop shows the load on a terminal until the user presses q or Ctrl-C. It redraws after each sample and each key
+// press.
 func liveTop(c *cli.Context, m *loadMeter) error {
 	in, out := c.App.Reader.(*os.File), base.Unescaped(c.App.Writer).(*os.File)
 	before, err := term.MakeRaw(int(in.Fd()))
@@ -90,7 +91,7 @@ type measurement struct {
 	err  error
 }
 
-// sampleLoop measures once an interval until ctx ends.
+// sampleLoop takes a sample at every interval until ctx ends.
 func sampleLoop(ctx context.Context, m *loadMeter) <-chan measurement {
 	looks := make(chan measurement)
 	go func() {
@@ -109,17 +110,18 @@ func sampleLoop(ctx context.Context, m *loadMeter) <-chan measurement {
 	return looks
 }
 
-// topPage is what stands on the screen.
+// topPage is the state of the screen.
 type topPage struct {
 	measurement
 	order string
 }
 
-// draw returns the page for a terminal of this size. No line is wider than it, and no more lines are used.
+// draw returns the page, cropped to the size of the terminal.
 func (p *topPage) draw(width, height int) string {
 	var b bytes.Buffer
 	if p.load != nil {
-		fmt.Fprintf(&b, "balsa top  %s  sorted by %s (i in, o out, r records, n name)  q ends\n\n", p.at.Format(time.TimeOnly), p.order)
+		fmt.Fprintf(&b, "balsa top  %s  sorted by %s (i in, o out, r records, n name)  q quits\n\n",
+			p.at.Format(time.TimeOnly), p.order)
 		p.load.sort(p.order)
 		_ = printLoad(&b, p.load, max(1, height-3)) // a buffer cannot fail
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/balsa-broker/balsa/server"
 )
 
-// ClusterLoad is what passes through a cluster, in units a second.
+// ClusterLoad holds the traffic rates of a cluster, per second.
 type ClusterLoad struct {
-	Seconds float64      `json:"seconds"` // over which the rates were measured
+	Seconds float64      `json:"seconds"` // length of the measurement
 	Brokers []brokerLoad `json:"brokers"`
 	Topics  []topicLoad  `json:"topics"`
 	Groups  []groupLoad  `json:"groups"`
@@ -34,7 +34,7 @@ func (r *rates) add(o rates) {
 type brokerLoad struct {
 	ID    int32  `json:"id"`
 	State string `json:"state"`
-	// Measured is false for a broker that did not answer twice. Its part is missing in the topics' rates.
+	// Measured is false if the broker is missing from either sample. The topic rates then omit its traffic.
 	Measured bool `json:"measured"`
 	rates
 	operations.DiskSpace
@@ -57,16 +57,17 @@ type queueLoad struct {
 	Name      string  `json:"name,omitempty"` // the queue's own name, if it is known
 	VHost     string  `json:"vhost,omitempty"`
 	Published float64 `json:"published_messages_per_second"`
-	Settled   float64 `json:"settled_messages_per_second"` // acknowledged, expired, or otherwise gone
+	Settled   float64 `json:"settled_messages_per_second"` // acknowledged, expired or otherwise removed
 	Ready     int64   `json:"ready"`
 	Held      int64   `json:"held"`
 	Consumers int     `json:"consumers"`
 }
 
-// trafficSample is what the brokers answered at one time, by id.
+// trafficSample holds the counters of all brokers at one time, by broker ID.
 type trafficSample map[int32]*server.Traffic
 
-// loadBetween turns two samples into rates. A broker that was restarted between them has counters that fell, and is left out.
+// loadBetween computes rates from two samples. It omits a broker that restarted between them, because its counters were
+// reset.
 func loadBetween(before, after trafficSample) *ClusterLoad {
 	l := &ClusterLoad{Brokers: []brokerLoad{}, Topics: []topicLoad{}, Groups: []groupLoad{}, Queues: queuesBetween(before, after)}
 	topics := map[string]*rates{}
@@ -113,7 +114,7 @@ func loadBetween(before, after trafficSample) *ClusterLoad {
 	return l
 }
 
-// queuesBetween returns the queues. Partitions that have changed their leader between the samples count, too.
+// queuesBetween computes the rates of queues. It includes partitions whose leader changed between the samples.
 func queuesBetween(before, after trafficSample) []queueLoad {
 	type count struct{ stored, left int64 }
 	old := map[base.TopicPartition]count{}

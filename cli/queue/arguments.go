@@ -12,9 +12,9 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
-// Commands for queues, exchanges and virtual hosts use the broker's management API, which is RabbitMQ's: /api/... of the operator's API.
+// The commands for queues, exchanges and virtual hosts use the broker's RabbitMQ-compatible management API under /api.
 
-// managementFlags are those of a command that uses the management API, before the command's own.
+// managementFlags returns a command's own flags, followed by --vhost and the connection flags.
 func managementFlags(own ...cli.Flag) []cli.Flag {
 	return base.APIFlags(append(own, base.VHostFlag())...)
 }
@@ -23,7 +23,8 @@ func argumentFlag(usage string) cli.Flag {
 	return &cli.StringSliceFlag{Name: "argument", Aliases: []string{"a"}, KeepSpace: true, Usage: usage}
 }
 
-// amqpArguments reads the values of --argument. A value that is a number, true or false in JSON is sent as such, everything else as text.
+// amqpArguments parses the values of --argument. JSON numbers and booleans keep their type, and all other values are
+// strings.
 func amqpArguments(c *cli.Context) (map[string]any, error) {
 	pairs, err := base.KeyValues("argument", c.StringSlice("argument"))
 	arguments := map[string]any{}
@@ -68,7 +69,7 @@ func argumentsText(arguments map[string]any) string {
 	return strings.Join(parts, " ")
 }
 
-// eachNamed does something for each argument of the command, and prints what was done.
+// eachNamed calls do for each argument of the command and prints the results.
 func eachNamed(c *cli.Context, do func(name string) (done string, err error)) error {
 	type result struct {
 		Name   string `json:"name"`

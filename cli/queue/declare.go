@@ -21,34 +21,59 @@ import (
 
 func queueDeclareCommand() *cli.Command {
 	return &cli.Command{
-		Name: "declare", Aliases: []string{"create"}, Usage: "make queues", ArgsUsage: "QUEUE...",
-		Description: "A queue that exists with the same arguments is left as it is. The page `queues` of the manual lists the arguments.\n\n" +
-			"Examples:\n" +
-			"  balsa queue declare orders\n" +
-			"  balsa queue declare jobs --argument x-message-ttl=60000 --argument x-dead-letter-exchange=dead\n" +
-			"  balsa queue declare alarms --max-priority 9                    messages with a higher priority come first\n" +
-			"  balsa queue declare ledger --single-active                     one consumer gets all, the others stand by\n" +
-			"  balsa queue declare mails --retries 16                         what fails comes later each time, then goes to %DLQ%mails\n" +
-			"  balsa queue declare large --filter 'amount > 100'              drops the messages that do not match\n" +
-			"  balsa queue declare later --forward-to audit                   passes each message on when its delay is over\n" +
-			"  balsa queue declare checkout --forward-to orders --half-check questions      ... or when its sender commits it\n" +
-			"  balsa queue declare events --argument x-queue-type=stream      a topic that keeps what was read",
+		Name: "declare", Aliases: []string{"create"}, Usage: "create queues", ArgsUsage: "QUEUE...",
+		Description: `A queue that already exists with the same arguments is left unchanged. The page "queues" of the
+manual lists the arguments.
+
+Examples:
+  balsa queue declare orders
+  balsa queue declare jobs -a x-message-ttl=60000 -a x-dead-letter-exchange=dead
+  balsa queue declare alarms --max-priority 9  # highest priority first
+  balsa queue declare ledger --single-active  # other consumers stand by
+  balsa queue declare mails --retries 16  # then move to %DLQ%mails
+  balsa queue declare large --filter 'amount > 100'
+  balsa queue declare later --forward-to audit  # forward each message when its delay ends
+  # forward each message when its sender commits it
+  balsa queue declare checkout --forward-to orders --half-check questions
+  balsa queue declare events -a x-queue-type=stream  # a topic that keeps messages after they are read`,
 		Flags: managementFlags(
-			argumentFlag("`ARGUMENT=VALUE` of the queue, such as x-max-length=1000; may be given several times"),
-			&cli.IntFlag{Name: "max-priority", Usage: "messages have priorities from 0 to `N`, at most 255"},
-			&cli.BoolFlag{Name: "single-active", Usage: "only one consumer gets messages, until it goes"},
-			&cli.BoolFlag{Name: "delayed", Usage: "Kafka clients, too, may write messages with a delay"},
-			&cli.BoolFlag{Name: "order-by-key", Usage: "of the messages with one key, the next comes when the one before is settled"},
-			&cli.IntFlag{Name: "max-delayed", Usage: "refuse delayed messages while `N` of them wait", DefaultText: "1000000"},
-			&cli.IntFlag{Name: "retries", Usage: "deliver a message that fails `N` more times, later each time; then it is a dead letter"},
-			&cli.DurationFlag{Name: "retry-delay", Usage: "the `TIME` before the first retry; it doubles for each further one", DefaultText: "RocketMQ's table, 10s to 2h"},
-			&cli.StringFlag{Name: "filter", Usage: "keep only the messages that fulfil this `CONDITION` of SQL"},
-			&cli.StringFlag{Name: "tags", Usage: "keep only the messages with one of these `TAGS`, such as 'a || b'"},
-			&cli.StringFlag{Name: "forward-to", Usage: "take no consumers, and pass the messages on to this `QUEUE` or topic"},
-			&cli.StringFlag{Name: "forward-exchange", Usage: "pass them on to this `EXCHANGE`; --forward-to is the routing key then"},
-			&cli.StringFlag{Name: "half-check", Usage: "pass a message on only when it is committed, and ask a silent sender through this `QUEUE`"},
-			&cli.BoolFlag{Name: "transient", Usage: "not durable: it has one replica, and goes when that broker restarts"},
-			&cli.BoolFlag{Name: "auto-delete", Usage: "delete it when its last consumer has gone"},
+			argumentFlag("queue `ARGUMENT=VALUE`, such as x-max-length=1000"),
+			&cli.IntFlag{Name: "max-priority", Usage: "enable priorities from 0 to `N`, at most 255"},
+			&cli.BoolFlag{Name: "single-active", Usage: "deliver to only one consumer at a time"},
+			&cli.BoolFlag{Name: "delayed", Usage: "let Kafka clients write delayed messages too"},
+			&cli.BoolFlag{
+				Name:  "order-by-key",
+				Usage: "deliver a message only after the previous one with the same key is settled",
+			},
+			&cli.IntFlag{
+				Name: "max-delayed", Usage: "reject delayed messages while `N` are waiting", DefaultText: "1000000",
+			},
+			&cli.IntFlag{
+				Name: "retries", Usage: "retry a failed message `N` times with growing delays, then dead-letter it",
+			},
+			&cli.DurationFlag{
+				Name: "retry-delay", Usage: "`TIME` before the first retry; it doubles for each further retry",
+				DefaultText: "RocketMQ's delays, 10s to 2h",
+			},
+			&cli.StringFlag{Name: "filter", Usage: "keep only messages that match this SQL `CONDITION`"},
+			&cli.StringFlag{Name: "tags", Usage: "keep only messages with one of these `TAGS`, such as 'a || b'"},
+			&cli.StringFlag{
+				Name: "forward-to", Usage: "forward messages to this `QUEUE` or topic, and accept no consumers",
+			},
+			&cli.StringFlag{
+				Name:  "forward-exchange",
+				Usage: "forward messages to this `EXCHANGE`, with --forward-to as the routing key",
+			},
+			&cli.StringFlag{
+				Name: "half-check",
+				Usage: "forward a message only once it is committed, and send checks for undecided transactions to " +
+					"this `QUEUE`",
+			},
+			&cli.BoolFlag{
+				Name:  "transient",
+				Usage: "not durable: keep one replica, and delete the queue when that broker restarts",
+			},
+			&cli.BoolFlag{Name: "auto-delete", Usage: "delete the queue when its last consumer leaves"},
 			base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
@@ -58,13 +83,14 @@ func queueDeclareCommand() *cli.Command {
 			}
 			return eachNamed(c, func(name string) (string, error) {
 				body := map[string]any{"durable": !c.Bool("transient"), "auto_delete": c.Bool("auto-delete"), "arguments": arguments}
-				return declareStatus(base.Manage(c, http.MethodPut, api.Path("queues", c.String("vhost"), name), body, nil))
+				return declareStatus(base.Manage(c, http.MethodPut, api.Path("queues", c.String("vhost"), name), body,
+					nil))
 			})
 		},
 	}
 }
 
-// queueArguments are those of --argument, and the flags that stand for one.
+// queueArguments returns the values of --argument, plus the arguments for which the other flags are shorthands.
 func queueArguments(c *cli.Context) (map[string]any, error) {
 	arguments, err := amqpArguments(c)
 	if err != nil {
@@ -91,7 +117,7 @@ func queueArguments(c *cli.Context) (map[string]any, error) {
 	return arguments, nil
 }
 
-// declareStatus describes the answer to a PUT.
+// declareStatus returns the status text for the response to a PUT request.
 func declareStatus(status int, err error) (string, error) {
 	if status == http.StatusCreated {
 		return "declared", err
@@ -101,11 +127,15 @@ func declareStatus(status int, err error) (string, error) {
 
 func queuePeekCommand() *cli.Command {
 	return &cli.Command{
-		Name: "peek", Usage: "print messages that wait in a queue, and leave them there", ArgsUsage: "QUEUE",
-		Description: "The queue and its consumers do not notice. The messages are those that will be delivered next, or forwarded.\n\n" +
-			"Examples:\n" +
-			"  balsa queue peek orders\n" +
-			"  balsa queue peek orders --count 100 -o json\n\n" + messageFormatHelp,
+		Name: "peek", Usage: "print waiting messages without removing them", ArgsUsage: "QUEUE",
+		Description: `Prints the messages that will be delivered or forwarded next. This does not affect the queue or
+its consumers.
+
+Examples:
+  balsa queue peek orders
+  balsa queue peek orders --count 100 -o json
+
+` + messageFormatHelp + ``,
 		Flags: managementFlags(
 			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Value: 10, Usage: "up to `N` messages, at most 1000"},
 			messageFormatFlag(), base.OutputFlag(),
@@ -113,7 +143,7 @@ func queuePeekCommand() *cli.Command {
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()
 			if n := c.Int("count"); n < 1 || n > 1000 {
-				return base.Usagef("--count is a number from 1 to 1000")
+				return base.Usagef("--count must be a number from 1 to 1000")
 			}
 			out := bufio.NewWriter(recordio.RecordWriter(c))
 			show, err := messagePrinter(c, out)
@@ -140,14 +170,16 @@ func queuePeekCommand() *cli.Command {
 
 func queueCancelCommand() *cli.Command {
 	return &cli.Command{
-		Name: "cancel", Usage: "remove a delayed message before its time has come", ArgsUsage: "QUEUE [OFFSET]",
-		Description: "The offset is that of the message in the queue's topic; Kafka clients are told it. A message ID is a property that the publisher chose.\n\n" +
-			"Examples:\n" +
-			"  balsa queue cancel reminders --message-id order-7\n" +
-			"  balsa queue cancel reminders 1234",
+		Name: "cancel", Usage: "remove a delayed message before it is due", ArgsUsage: "QUEUE [OFFSET]",
+		Description: `OFFSET is the message's offset in the queue's topic, which Kafka producers receive in the
+acknowledgement. A message ID is a property that the publisher has set.
+
+Examples:
+  balsa queue cancel reminders --message-id order-7
+  balsa queue cancel reminders 1234`,
 		Flags: managementFlags(
 			&cli.StringFlag{Name: "message-id", Usage: "all delayed messages with this `ID`"},
-			&cli.IntFlag{Name: "partition", Usage: "the `PARTITION` of the offset, if the queue has several"},
+			&cli.IntFlag{Name: "partition", Usage: "`PARTITION` of the offset, if the queue has several"},
 			base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
@@ -161,7 +193,7 @@ func queueCancelCommand() *cli.Command {
 				query.Set("message-id", id)
 			default:
 				if _, err := strconv.ParseUint(args[1], 10, 63); err != nil {
-					return base.Usagef("queue cancel: %q is no offset", args[1])
+					return base.Usagef("queue cancel: %q is not an offset", args[1])
 				}
 				query.Set("offset", args[1])
 				query.Set("partition", strconv.Itoa(c.Int("partition")))
@@ -169,11 +201,13 @@ func queueCancelCommand() *cli.Command {
 			var answer struct {
 				Cancelled int64 `json:"cancelled"`
 			}
-			if _, err := base.Manage(c, http.MethodDelete, api.Path("queues", c.String("vhost"), args[0], "delayed")+"?"+query.Encode(), nil, &answer); err != nil {
+			if _, err := base.Manage(c, http.MethodDelete, api.Path("queues",
+				c.String("vhost"), args[0], "delayed")+"?"+query.Encode(), nil, &answer); err != nil {
 				return base.ReplaceNotFound(err, base.NoQueue(c, args[0]))
 			}
 			if answer.Cancelled == 0 {
-				return base.Errorf(base.ExitNotFound, "queue %s has no such delayed message: its time may have come", args[0])
+				return base.Errorf(base.ExitNotFound, "queue %s has no such delayed message; it may already be due",
+					args[0])
 			}
 			if base.JSONOutput(c) {
 				return base.PrintJSON(c.App.Writer, answer)
@@ -185,21 +219,23 @@ func queueCancelCommand() *cli.Command {
 }
 
 func queueCommitCommand() *cli.Command {
-	return decisionCommand(message.Commit, "let the half messages of transactions go on to their target")
+	return decisionCommand(message.Commit, "commit transactions, which forwards their half messages")
 }
 
 func queueRollbackCommand() *cli.Command {
-	return decisionCommand(message.Rollback, "drop the half messages of transactions")
+	return decisionCommand(message.Rollback, "roll back transactions, which drops their half messages")
 }
 
 // decisionCommand makes a command that publishes decisions to a half queue.
 func decisionCommand(decision, usage string) *cli.Command {
 	return &cli.Command{
 		Name: decision, Usage: usage, ArgsUsage: "QUEUE ID...",
-		Description: "ID is the header balsa-half-id of the messages. The first decision about a transaction counts, and one without messages does " +
-			"nothing. balsa queue peek shows the half messages that wait.\n\n" +
-			"Examples:\n" +
-			"  balsa queue " + decision + " checkout order-7",
+		Description: `ID is the value of the messages' balsa-half-id header. Only the first decision for a
+transaction applies, and a decision for an ID without messages has no effect. balsa queue peek shows the waiting half
+messages.
+
+Examples:
+  balsa queue ` + decision + ` checkout order-7`,
 		Flags: base.ClientFlags(base.VHostFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()

@@ -22,7 +22,8 @@ import (
 
 func DefinitionsCommand() *cli.Command {
 	return &cli.Command{
-		Name: "definitions", Usage: "move queues, exchanges, bindings, policies and users between clusters, also from RabbitMQ",
+		Name:        "definitions",
+		Usage:       "export and import queues, exchanges, bindings, policies and users in RabbitMQ's format",
 		Subcommands: []*cli.Command{definitionsExportCommand(), definitionsImportCommand()},
 	}
 }
@@ -36,11 +37,18 @@ func definitionsPath(vhost string) string {
 
 func definitionsExportCommand() *cli.Command {
 	return &cli.Command{
-		Name: "export", Usage: "print definitions as RabbitMQ's JSON",
-		Description: "Messages are not part of it, and exclusive queues are not, because they belong to a connection.\n" +
-			"Users are exported with their permissions, but without their passwords.\n\n" +
-			"Examples:\n  balsa definitions export > definitions.json\n  balsa definitions export --vhost app",
-		Flags: base.APIFlags(&cli.StringFlag{Name: "vhost", Aliases: []string{"V"}, DefaultText: "all", Usage: "only this virtual host `VHOST`"}),
+		Name: "export", Usage: "print definitions in RabbitMQ's JSON format",
+		Description: `The export contains no messages, and no exclusive queues, because those belong to a connection.
+Users are exported with their permissions but without their passwords.
+
+Examples:
+  balsa definitions export > definitions.json
+  balsa definitions export --vhost app`,
+		Flags: base.APIFlags(
+			&cli.StringFlag{
+				Name: "vhost", Aliases: []string{"V"}, DefaultText: "all", Usage: "export only this `VHOST`",
+			},
+		),
 		Action: func(c *cli.Context) error {
 			var all json.RawMessage
 			if _, err := base.Manage(c, http.MethodGet, definitionsPath(c.String("vhost")), nil, &all); err != nil {
@@ -53,14 +61,18 @@ func definitionsExportCommand() *cli.Command {
 
 func definitionsImportCommand() *cli.Command {
 	return &cli.Command{
-		Name: "import", Usage: "declare everything in a file of definitions", ArgsUsage: "FILE",
-		Description: "The file is RabbitMQ's JSON, from `rabbitmqctl export_definitions FILE` or from balsa definitions export; - is standard input.\n" +
-			"Queues, exchanges and users that exist stay as they are; policies and permissions are replaced. An entry that cannot be\n" +
-			"imported is named, the others are imported all the same, and the exit code is 1.\n" +
-			"Users keep their RabbitMQ passwords for the mechanism PLAIN, and their permissions become ACLs.\n\n" +
-			"Examples:\n  balsa definitions import definitions.json\n  balsa definitions import app.json --vhost app",
+		Name: "import", Usage: "create everything in a definitions file", ArgsUsage: "FILE",
+		Description: `FILE is the JSON output of rabbitmqctl export_definitions or balsa definitions export, or - for
+standard input. Existing queues, exchanges and users are left unchanged, while policies and permissions are replaced.
+If an entry cannot be imported, the command reports it, imports the rest, and exits with 1.
+
+Users keep their RabbitMQ passwords for the PLAIN mechanism, and their permissions become ACLs.
+
+Examples:
+  balsa definitions import definitions.json
+  balsa definitions import app.json --vhost app`,
 		Flags: base.APIFlags(&cli.StringFlag{
-			Name: "vhost", Aliases: []string{"V"}, Usage: "the virtual host `VHOST` of entries that name none",
+			Name: "vhost", Aliases: []string{"V"}, Usage: "`VHOST` for entries that specify none",
 			DefaultText: "the one that the file was exported from, or /",
 		}, base.OutputFlag()),
 		Action: func(c *cli.Context) error {
@@ -89,28 +101,29 @@ func readDefinitions(c *cli.Context, file string) (map[string]json.RawMessage, e
 	}
 	parts := map[string]json.RawMessage{}
 	if err := json.Unmarshal(b, &parts); err != nil {
-		return nil, base.Usagef("%s is no file of definitions: %v", file, base.WithLocation(b, err))
+		return nil, base.Usagef("%s is not a definitions file: %v", file, base.WithLocation(b, err))
 	}
 	if !slices.ContainsFunc(management.DefinitionLists, func(list string) bool { return parts[list] != nil }) {
-		keys := base.SortedKeys(parts) // the values may be passwords
-		return nil, base.Usagef("%s is no file of definitions: it has no queues, exchanges, users or other such lists; its keys include %.40q",
+		keys := base.SortedKeys(parts) // Report only keys, because values may be passwords.
+		return nil, base.Usagef("%s is not a definitions file: it has no queues, exchanges, users or similar lists; "+
+			"its keys include %.40q",
 			file, keys[:min(len(keys), 10)])
 	}
 	return parts, nil
 }
 
-// Limits of one request of an import. Few entries keep it short, and the Kafka port accepts requests of up to 512 KiB.
+// Limits of one import request. Few entries keep the request fast, and the Kafka port accepts at most 512 KiB.
 const (
 	ImportBatchEntries = 200
 	importBatchBytes   = 448 << 10
 )
 
-// definitionsImport sends a file of definitions in pieces, and collects what became of each entry.
+// definitionsImport sends a definitions file in batches and collects the result of each entry.
 type definitionsImport struct {
 	client api.Client
-	vhost  string // of the entries that name none; empty: the default one
+	vhost  string // for entries that specify none; empty means the default
 
-	Taken map[string]int `json:"taken"` // entries by list
+	Taken map[string]int `json:"taken"` // number of imported entries, by list
 	management.ImportReport
 }
 
@@ -124,7 +137,8 @@ func importDefinitions(c *cli.Context, parts map[string]json.RawMessage) error {
 		return i.run(c.Context, parts)
 	})
 	if err != nil {
-		return base.ReplaceNotFound(err, fmt.Sprintf("there is no virtual host %s; balsa vhost create makes it", i.vhost))
+		return base.ReplaceNotFound(err,
+			fmt.Sprintf("there is no virtual host %s; balsa vhost create creates it", i.vhost))
 	}
 	for _, line := range i.Skipped {
 		fmt.Fprintln(c.App.ErrWriter, "balsa: skipped "+line)
@@ -138,7 +152,7 @@ func importDefinitions(c *cli.Context, parts map[string]json.RawMessage) error {
 		_, err = fmt.Fprintln(c.App.Writer, i.summary())
 	}
 	if len(i.NotTaken) > 0 {
-		err = errors.Join(err, base.Errorf(base.ExitFailed, "not taken:\n  %s", strings.Join(i.NotTaken, "\n  ")))
+		err = errors.Join(err, base.Errorf(base.ExitFailed, "not imported:\n  %s", strings.Join(i.NotTaken, "\n  ")))
 	}
 	return err
 }
@@ -153,12 +167,12 @@ func (i *definitionsImport) summary() string {
 			counts = append(counts, fmt.Sprintf("%d %s", i.Taken[list], list))
 		}
 	}
-	return "declared or there already: " + strings.Join(counts, ", ")
+	return "created or already present: " + strings.Join(counts, ", ")
 }
 
 func (i *definitionsImport) run(ctx context.Context, parts map[string]json.RawMessage) error {
 	var original string
-	_ = json.Unmarshal(parts["original_vhost_name"], &original) // only the export of one virtual host has it
+	_ = json.Unmarshal(parts["original_vhost_name"], &original) // Only an export of one virtual host has this field.
 	if i.vhost == "" && original != "" {
 		if _, err := i.client.Do(ctx, http.MethodPut, api.Path("vhosts", original), nil, nil); err != nil {
 			return err
@@ -191,9 +205,9 @@ func hasEntries(value json.RawMessage) bool {
 	return json.Unmarshal(value, &entries) == nil && len(entries) > 0
 }
 
-// encodedSize is what a value takes in a request, where it has no white space, and escapes for some characters.
+// encodedSize returns the size of a value in a request, after compaction and escaping.
 func encodedSize(value json.RawMessage) int {
-	b, _ := json.Marshal(value) // it was decoded before
+	b, _ := json.Marshal(value) // The value is known to be valid JSON.
 	return len(b) + 1
 }
 
@@ -229,10 +243,11 @@ func (i *definitionsImport) sendList(ctx context.Context, list string, raw json.
 	return nil
 }
 
-// ignoredByOlderBroker is what send returns if the broker has passed over all entries without a word.
+// ignoredByOlderBroker is the count that send returns if the broker silently ignored all entries.
 const ignoredByOlderBroker = -1
 
-// send imports one part of the file, and returns how many of its entries were not imported. first is the index of its first entry.
+// send imports one part of the file, and returns how many of its entries were not imported. first is the index of its
+// first entry.
 func (i *definitionsImport) send(ctx context.Context, name string, first int, value any) (left int, err error) {
 	var report management.ImportReport
 	path := fmt.Sprintf("%s?report=true&first-index=%d", definitionsPath(i.vhost), first)

@@ -17,15 +17,16 @@ import (
 func queueDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Aliases: []string{"rm"}, Usage: "delete queues with their messages", ArgsUsage: "QUEUE...",
-		Description: base.RemovalHelp + "\n\n" +
-			"Examples:\n" +
-			"  balsa queue delete orders\n" +
-			"  balsa queue delete orders --dry-run\n" +
-			"  balsa queue delete orders --if-empty --if-unused --yes",
+		Description: base.RemovalHelp + `
+
+Examples:
+  balsa queue delete orders
+  balsa queue delete orders --dry-run
+  balsa queue delete orders --if-empty --if-unused --yes`,
 		Flags: managementFlags(base.RemovalFlags(
-			&cli.BoolFlag{Name: "if-empty", Usage: "only if it has no messages"},
-			&cli.BoolFlag{Name: "if-unused", Usage: "only if it has no consumers"},
-			&cli.BoolFlag{Name: "if-exists", Usage: "a queue that is not there is not an error"},
+			&cli.BoolFlag{Name: "if-empty", Usage: "delete only if the queue has no messages"},
+			&cli.BoolFlag{Name: "if-unused", Usage: "delete only if the queue has no consumers"},
+			&cli.BoolFlag{Name: "if-exists", Usage: "succeed even if a queue does not exist"},
 		)...),
 		Action: func(c *cli.Context) error {
 			query := url.Values{"if-empty": {strconv.FormatBool(c.Bool("if-empty"))}, "if-unused": {strconv.FormatBool(c.Bool("if-unused"))}}
@@ -55,11 +56,14 @@ func queueContents(c *cli.Context, name string) (base.Contents, error) {
 
 func queuePurgeCommand() *cli.Command {
 	return &cli.Command{
-		Name: "purge", Usage: "remove all messages that no consumer holds", ArgsUsage: "QUEUE...",
-		Description: "Ready and delayed messages are removed. Unacknowledged messages stay. " + base.RemovalHelp + "\n\n" +
-			"Examples:\n" +
-			"  balsa queue purge orders\n" +
-			"  balsa queue purge '%DLQ%mails' --dry-run",
+		Name: "purge", Usage: "remove all ready and delayed messages", ArgsUsage: "QUEUE...",
+		Description: `Unacknowledged messages are not removed.
+
+` + base.RemovalHelp + `
+
+Examples:
+  balsa queue purge orders
+  balsa queue purge '%DLQ%mails' --dry-run`,
 		Flags: managementFlags(base.RemovalFlags()...),
 		Action: func(c *cli.Context) error {
 			return removal{
@@ -85,10 +89,12 @@ func readQueue(c *cli.Context, name string) (q base.QueueRow, err error) {
 	return q, base.ReplaceNotFound(err, base.NoQueue(c, name))
 }
 
-// removeMessages deletes a queue or its contents. The count is missing for a stream, and if the broker has an older version.
+// removeMessages deletes a queue or its contents. The count is missing for a stream, and if the broker has an older
+// version.
 func removeMessages(c *cli.Context, name, below string, query url.Values) (n base.Contents, err error) {
 	query.Set("count", "true")
-	_, err = base.Manage(c, http.MethodDelete, api.Path("queues", c.String("vhost"), name)+below+"?"+query.Encode(), nil, &n)
+	_, err = base.Manage(c, http.MethodDelete, api.Path("queues", c.String("vhost"), name)+below+"?"+query.Encode(),
+		nil, &n)
 	if base.ExitCode(err) == base.ExitNotFound {
 		err = base.Errorf(base.ExitNotFound, "%s", base.NoQueue(c, name))
 	}
@@ -97,9 +103,10 @@ func removeMessages(c *cli.Context, name, below string, query url.Values) (n bas
 
 // removal purges or deletes objects of the management API, one for each argument.
 type removal struct {
-	noun string // queue
-	done string // deleted
-	// inspect returns what would be removed with an object. It fails if the object does not exist, or if a flag forbids its removal.
+	noun string // such as "queue"
+	done string // such as "deleted"
+	// inspect returns what would be removed with an object. It fails if the object does not exist, or if a flag forbids
+	// its removal.
 	inspect func(name string) (base.Contents, error)
 	// remove removes the object, and returns what was removed with it.
 	remove func(name string) (base.Contents, error)
@@ -154,7 +161,8 @@ func (r removal) confirm(c *cli.Context, names []string) (bool, error) {
 		// After any other error the removal may still succeed, so the question names the object without its contents.
 		lines = append(lines, fmt.Sprintf("%s %s would be %s%s", r.noun, name, r.done, n.Text()))
 	}
-	if len(lines) == 0 && r.alwaysConfirm && !base.IsTerminal(c.App.Reader) { // a script that lacks --yes fails, whatever exists
+	// Without --yes, a script fails even if nothing exists.
+	if len(lines) == 0 && r.alwaysConfirm && !base.IsTerminal(c.App.Reader) {
 		return base.ConfirmOn(c, c.App.ErrWriter, "Continue?")
 	}
 	return base.ConfirmRemoval(c, lines)

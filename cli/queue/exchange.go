@@ -17,7 +17,7 @@ import (
 
 func ExchangeCommand() *cli.Command {
 	return &cli.Command{
-		Name: "exchange", Usage: "manage exchanges: they pass messages to queues and topics",
+		Name: "exchange", Usage: "manage exchanges, which route messages to queues and topics",
 		Subcommands: []*cli.Command{
 			exchangeListCommand(), exchangeDeclareCommand(), exchangeDeleteCommand(), exchangeBindCommand(), exchangeUnbindCommand(),
 		},
@@ -27,8 +27,10 @@ func ExchangeCommand() *cli.Command {
 func exchangeListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list exchanges, or the bindings of one", ArgsUsage: "[EXCHANGE]",
-		Description: "Examples:\n  balsa exchange list\n  balsa exchange list orders      its bindings",
-		Flags:       managementFlags(base.OutputFlag()),
+		Description: `Examples:
+  balsa exchange list
+  balsa exchange list orders  # list its bindings`,
+		Flags: managementFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()
 			if len(args) == 1 {
@@ -42,7 +44,8 @@ func exchangeListCommand() *cli.Command {
 				Internal   bool           `json:"internal"`
 				Arguments  map[string]any `json:"arguments"`
 			}
-			if _, err := base.Manage(c, http.MethodGet, api.Path("exchanges", c.String("vhost")), nil, &all); err != nil {
+			if _, err := base.Manage(c, http.MethodGet, api.Path("exchanges", c.String("vhost")), nil,
+				&all); err != nil {
 				return base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 			}
 			var rows [][]string
@@ -57,7 +60,8 @@ func exchangeListCommand() *cli.Command {
 
 func listBindings(c *cli.Context, exchange string) error {
 	all := []bindingRow{}
-	if _, err := base.Manage(c, http.MethodGet, api.Path("exchanges", c.String("vhost"), exchange, "bindings", "source"), nil, &all); err != nil {
+	if _, err := base.Manage(c, http.MethodGet,
+		api.Path("exchanges", c.String("vhost"), exchange, "bindings", "source"), nil, &all); err != nil {
 		return base.ReplaceNotFound(err, noExchange(c, exchange))
 	}
 	var rows [][]string
@@ -69,17 +73,19 @@ func listBindings(c *cli.Context, exchange string) error {
 
 func exchangeDeclareCommand() *cli.Command {
 	return &cli.Command{
-		Name: "declare", Aliases: []string{"create"}, Usage: "make exchanges", ArgsUsage: "EXCHANGE...",
-		Description: "A direct exchange compares the routing key, a topic exchange matches it with patterns such as eu.* or eu.#, a fanout exchange\n" +
-			"takes every message, and a headers exchange compares headers.\n\n" +
-			"Examples:\n" +
-			"  balsa exchange declare orders --type topic\n" +
-			"  balsa exchange declare orders --type topic --argument alternate-exchange=unrouted",
+		Name: "declare", Aliases: []string{"create"}, Usage: "create exchanges", ArgsUsage: "EXCHANGE...",
+		Description: `A direct exchange routes by exact routing key. A topic exchange matches the routing key against
+patterns such as eu.* or eu.#. A fanout exchange routes every message to all bindings, and a headers exchange matches
+headers.
+
+Examples:
+  balsa exchange declare orders --type topic
+  balsa exchange declare orders --type topic --argument alternate-exchange=unrouted`,
 		Flags: managementFlags(
 			&cli.StringFlag{Name: "type", Aliases: []string{"t"}, Value: "direct", Usage: "direct, topic, fanout, headers, x-consistent-hash or x-delayed-message"},
-			argumentFlag("`ARGUMENT=VALUE` of the exchange; may be given several times"),
-			&cli.BoolFlag{Name: "auto-delete", Usage: "delete it when its last binding has gone"},
-			&cli.BoolFlag{Name: "internal", Usage: "only other exchanges may send to it"},
+			argumentFlag("exchange `ARGUMENT=VALUE`"),
+			&cli.BoolFlag{Name: "auto-delete", Usage: "delete the exchange when its last binding is removed"},
+			&cli.BoolFlag{Name: "internal", Usage: "accept messages only from other exchanges"},
 			base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
@@ -88,9 +94,10 @@ func exchangeDeclareCommand() *cli.Command {
 				return err
 			}
 			return eachNamed(c, func(name string) (string, error) {
-				return declareStatus(base.Manage(c, http.MethodPut, api.Path("exchanges", c.String("vhost"), name), map[string]any{
-					"type": c.String("type"), "durable": true, "auto_delete": c.Bool("auto-delete"), "internal": c.Bool("internal"), "arguments": arguments,
-				}, nil))
+				return declareStatus(base.Manage(c, http.MethodPut, api.Path("exchanges", c.String("vhost"), name),
+					map[string]any{
+						"type": c.String("type"), "durable": true, "auto_delete": c.Bool("auto-delete"), "internal": c.Bool("internal"), "arguments": arguments,
+					}, nil))
 			})
 		},
 	}
@@ -99,16 +106,21 @@ func exchangeDeclareCommand() *cli.Command {
 func exchangeDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Aliases: []string{"rm"}, Usage: "delete exchanges with their bindings", ArgsUsage: "EXCHANGE...",
-		Description: base.RemovalHelp + "\n\nExamples:\n  balsa exchange delete orders --dry-run\n  balsa exchange delete orders --if-unused",
+		Description: base.RemovalHelp + `
+
+Examples:
+  balsa exchange delete orders --dry-run
+  balsa exchange delete orders --if-unused`,
 		Flags: managementFlags(base.RemovalFlags(
-			&cli.BoolFlag{Name: "if-unused", Usage: "only if nothing is bound to it"},
-			&cli.BoolFlag{Name: "if-exists", Usage: "an exchange that is not there is not an error"},
+			&cli.BoolFlag{Name: "if-unused", Usage: "delete only if nothing is bound to the exchange"},
+			&cli.BoolFlag{Name: "if-exists", Usage: "succeed even if an exchange does not exist"},
 		)...),
 		Action: func(c *cli.Context) error {
 			look := func(name string) (base.Contents, error) { return exchangeContents(c, name) }
 			return removal{noun: "exchange", done: "deleted", inspect: look, remove: func(name string) (base.Contents, error) {
-				n, _ := look(name) // the deletion reports what is wrong
-				path := api.Path("exchanges", c.String("vhost"), name) + "?if-unused=" + strconv.FormatBool(c.Bool("if-unused"))
+				n, _ := look(name) // The deletion reports any error.
+				path := api.Path("exchanges",
+					c.String("vhost"), name) + "?if-unused=" + strconv.FormatBool(c.Bool("if-unused"))
 				_, err := base.Manage(c, http.MethodDelete, path, nil, nil)
 				return n, base.ReplaceNotFound(err, noExchange(c, name))
 			}}.run(c)
@@ -130,14 +142,15 @@ func exchangeContents(c *cli.Context, name string) (base.Contents, error) {
 	if c.Bool("if-unused") && len(from) > 0 {
 		err = fmt.Errorf("exchange %s would not be deleted, because it has %s", name, words.Plural(len(from), "binding"))
 	}
-	to = slices.DeleteFunc(to, func(b bindingRow) bool { return b.Source == name }) // those are in both lists
+	// Bindings to itself are in both lists.
+	to = slices.DeleteFunc(to, func(b bindingRow) bool { return b.Source == name })
 	return base.Contents{Bindings: base.CountOf(append(from, to...))}, err
 }
 
 func bindFlags() []cli.Flag {
 	return managementFlags(
-		&cli.StringFlag{Name: "key", Aliases: []string{"k"}, Usage: "the routing `KEY`, or the pattern of a topic exchange"},
-		argumentFlag("`ARGUMENT=VALUE` of the binding; may be given several times"),
+		&cli.StringFlag{Name: "key", Aliases: []string{"k"}, Usage: "routing `KEY`, or a pattern for a topic exchange"},
+		argumentFlag("binding `ARGUMENT=VALUE`"),
 		&cli.BoolFlag{Name: "to-exchange", Usage: "the second name is an exchange, not a queue"},
 		base.OutputFlag(),
 	)
@@ -153,17 +166,20 @@ func bindingsPath(c *cli.Context, source, target string) string {
 }
 
 func noBindingEnds(c *cli.Context, source, target string) string {
-	return fmt.Sprintf("exchange %s or %s does not exist in virtual host %s; balsa exchange list and balsa queue list --streams show what does", source, target, c.String("vhost"))
+	return fmt.Sprintf("exchange %s or %s does not exist in virtual host %s; see balsa exchange list and balsa queue "+
+		"list --streams", source, target, c.String("vhost"))
 }
 
 func exchangeBindCommand() *cli.Command {
 	return &cli.Command{
-		Name: "bind", Usage: "pass messages of an exchange to a queue or a topic", ArgsUsage: "EXCHANGE QUEUE",
-		Description: "A binding to a topic may choose the records' key with the argument x-record-key: routing-key (the default), header:NAME or none.\n\n" +
-			"Examples:\n" +
-			"  balsa exchange bind orders eu-orders --key 'eu.#'\n" +
-			"  balsa exchange bind orders archive --key '#' --argument x-record-key=header:customer\n" +
-			"  balsa exchange bind orders audit --to-exchange --key '#'",
+		Name: "bind", Usage: "bind a queue or topic to an exchange", ArgsUsage: "EXCHANGE QUEUE",
+		Description: `In a binding to a topic, the argument x-record-key selects the key of the records: routing-key
+(the default), header:NAME or none.
+
+Examples:
+  balsa exchange bind orders eu-orders --key 'eu.#'
+  balsa exchange bind orders archive --key '#' --argument x-record-key=header:customer
+  balsa exchange bind orders audit --to-exchange --key '#'`,
 		Flags: bindFlags(),
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()
@@ -182,9 +198,12 @@ func exchangeBindCommand() *cli.Command {
 
 func exchangeUnbindCommand() *cli.Command {
 	return &cli.Command{
-		Name: "unbind", Usage: "end a binding", ArgsUsage: "EXCHANGE QUEUE",
-		Description: "The routing key and the arguments must be those of the binding: balsa exchange list EXCHANGE shows them.\n\n" +
-			"Examples:\n  balsa exchange unbind orders eu-orders --key 'eu.#'",
+		Name: "unbind", Usage: "remove a binding", ArgsUsage: "EXCHANGE QUEUE",
+		Description: `The routing key and arguments must match the binding exactly. balsa exchange list EXCHANGE
+shows them.
+
+Examples:
+  balsa exchange unbind orders eu-orders --key 'eu.#'`,
 		Flags: bindFlags(),
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()
@@ -201,7 +220,8 @@ func exchangeUnbindCommand() *cli.Command {
 				if b.Key != c.String("key") || argumentsText(b.Arguments) != argumentsText(wanted) {
 					continue
 				}
-				if _, err := base.Manage(c, http.MethodDelete, path+api.Path(b.Properties)[len("/api"):], nil, nil); err != nil {
+				if _, err := base.Manage(c, http.MethodDelete, path+api.Path(b.Properties)[len("/api"):], nil,
+					nil); err != nil {
 					return err
 				}
 				return base.Show(c, map[string]string{"exchange": args[0], "target": args[1], "status": "unbound"}, nil, [][]string{{args[1] + ": unbound from " + args[0]}})

@@ -19,14 +19,17 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// searchFlags choose messages for queue find and queue trace.
+// searchFlags returns the flags that select messages for queue find and queue trace.
 func searchFlags(count int) []cli.Flag {
 	return managementFlags(
 		messageIDFlag(),
 		&cli.StringFlag{Name: "key", Usage: "only messages whose record has this `KEY`"},
 		whereFlag(),
-		&cli.StringFlag{Name: "since", Usage: "only messages from this `TIME` on: 2h (ago), 2030-01-01T08:00:00Z, or a Unix time"},
-		&cli.StringFlag{Name: "until", Usage: "only messages from before this `TIME`"},
+		&cli.StringFlag{
+			Name:  "since",
+			Usage: "only messages at or after this `TIME`: 2h (ago), 2030-01-01T08:00:00Z or a Unix time",
+		},
+		&cli.StringFlag{Name: "until", Usage: "only messages before this `TIME`"},
 		&cli.IntFlag{Name: "partition", Usage: "only in this `PARTITION`", DefaultText: "all"},
 		&cli.Int64Flag{Name: "offset", Usage: "only the message at this `OFFSET`", DefaultText: "any"},
 		&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Value: count, Usage: "up to `N` messages, at most 10000"},
@@ -34,17 +37,21 @@ func searchFlags(count int) []cli.Flag {
 	)
 }
 
-const settledHelp = "Settled messages are found for as long as retention.ms of the queue's topic keeps them."
+const settledHelp = "Settled messages can be found until retention.ms of the queue's topic removes them."
 
 func queueFindCommand() *cli.Command {
 	return &cli.Command{
-		Name: "find", Usage: "look for messages by key, message ID, time or a condition", ArgsUsage: "QUEUE",
-		Description: "QUEUE may also be a stream or a topic. The broker reads its log, and the consumers do not notice. --since makes that quick. " + settledHelp + "\n\n" +
-			"Examples:\n" +
-			"  balsa queue find orders --message-id order-7\n" +
-			"  balsa queue find orders --key customer-4711 --since 2h\n" +
-			"  balsa queue find orders --since 3h --until 2h --where \"amount > 100\"\n" +
-			"  balsa queue find orders --offset 1234 -o json      with headers and body",
+		Name: "find", Usage: "search for messages by key, message ID, time or condition", ArgsUsage: "QUEUE",
+		Description: `QUEUE may also be a stream or a topic. The broker scans the log, which does not affect
+consumers. --since shortens the scan.
+
+` + settledHelp + `
+
+Examples:
+  balsa queue find orders --message-id order-7
+  balsa queue find orders --key customer-4711 --since 2h
+  balsa queue find orders --since 3h --until 2h --where "amount > 100"
+  balsa queue find orders --offset 1234 -o json  # with headers and body`,
 		Flags:  searchFlags(100),
 		Action: func(c *cli.Context) error { return searchQueue(c, "find", 1000, printFound) },
 	}
@@ -69,13 +76,13 @@ type foundRow struct {
 	Complete bool             `json:"complete"`
 }
 
-// shownBytes is how much of a key, an ID or a body a table shows.
+// shownBytes is the length to which tables truncate keys, IDs and bodies.
 const shownBytes = 40
 
-// searchQuery makes the parameters of a request from the flags.
+// searchQuery builds the query parameters from the flags.
 func searchQuery(c *cli.Context) (url.Values, error) {
 	if n := c.Int("count"); n < 1 || n > 10_000 {
-		return nil, base.Usagef("--count is a number from 1 to 10000")
+		return nil, base.Usagef("--count must be a number from 1 to 10000")
 	}
 	query := url.Values{"message-id": c.StringSlice("message-id")}
 	for _, flag := range []string{"key", "where", "partition", "offset"} {
@@ -98,7 +105,7 @@ func searchQuery(c *cli.Context) (url.Values, error) {
 	return query, nil
 }
 
-// searchQueue asks until it has all messages or enough, and prints them. A request returns up to atOnce.
+// searchQueue fetches pages of up to atOnce messages until it has all matches or --count of them, and prints them.
 func searchQueue(c *cli.Context, route string, atOnce int, text func(io.Writer, []foundRow) error) error {
 	args := c.Args().Slice()
 	query, err := searchQuery(c)
@@ -114,7 +121,8 @@ func searchQueue(c *cli.Context, route string, atOnce int, text func(io.Writer, 
 				Cursor   string            `json:"cursor"`
 			}
 			query.Set("count", strconv.Itoa(min(c.Int("count")-len(all), atOnce)))
-			if _, err := client.Do(c.Context, http.MethodGet, api.Path("queues", c.String("vhost"), args[0], route)+"?"+query.Encode(), nil, &answer); err != nil {
+			if _, err := client.Do(c.Context, http.MethodGet,
+				api.Path("queues", c.String("vhost"), args[0], route)+"?"+query.Encode(), nil, &answer); err != nil {
 				return base.ReplaceNotFound(err, base.NoQueue(c, args[0]))
 			}
 			all, read = append(all, answer.Messages...), read+answer.Read
@@ -122,7 +130,8 @@ func searchQueue(c *cli.Context, route string, atOnce int, text func(io.Writer, 
 				return nil
 			}
 			if len(all) >= c.Int("count") {
-				fmt.Fprintf(c.App.ErrWriter, "balsa: there may be more than %s; --count shows them\n", words.Plural(len(all), "message"))
+				fmt.Fprintf(c.App.ErrWriter, "balsa: there may be more than %s; raise --count to see them\n",
+					words.Plural(len(all), "message"))
 				return nil
 			}
 			query.Set("cursor", answer.Cursor)
@@ -160,7 +169,7 @@ func printFound(w io.Writer, found []foundRow) error {
 	return base.PrintTable(w, []string{"PARTITION", "OFFSET", "TIME", "STATE", "KEY", "MESSAGE ID", "BYTES", "BODY"}, rows)
 }
 
-// messageID is the property, or the header that Kafka clients write.
+// messageID returns the message-id property, or else the header that Kafka clients use for it.
 func (f *foundRow) messageID() string {
 	if id, ok := f.Properties.Headers["message_id"].(string); ok && f.Properties.MessageID == "" {
 		return id
@@ -168,7 +177,7 @@ func (f *foundRow) messageID() string {
 	return f.Properties.MessageID
 }
 
-// shortText shows the beginning of what a client wrote, without control characters.
+// shortText returns the beginning of a client-supplied string, with control characters escaped.
 func shortText(s, encoding string) string {
 	if b, err := base64.StdEncoding.DecodeString(s); err == nil && encoding == "base64" {
 		s = string(b)
@@ -185,12 +194,16 @@ func shortText(s, encoding string) string {
 
 func queueTraceCommand() *cli.Command {
 	return &cli.Command{
-		Name: "trace", Usage: "tell what happened to messages: who got them, and what became of them", ArgsUsage: "QUEUE",
-		Description: "The flags choose the messages as for balsa queue find. " + settledHelp + " The page `queue-messages` of the manual lists the events.\n\n" +
-			"Examples:\n" +
-			"  balsa queue trace orders --message-id order-7\n" +
-			"  balsa queue trace orders --offset 1234 -o json\n" +
-			"  balsa topic alter orders -c retention.ms=7d      keeps a week of history",
+		Name: "trace", Usage: "show the delivery history of messages", ArgsUsage: "QUEUE",
+		Description: `The flags select messages as in balsa queue find. The page "queue-messages" of the manual lists
+the events.
+
+` + settledHelp + `
+
+Examples:
+  balsa queue trace orders --message-id order-7
+  balsa queue trace orders --offset 1234 -o json
+  balsa topic alter orders -c retention.ms=7d  # keep a week of history`,
 		Flags:  searchFlags(10),
 		Action: func(c *cli.Context) error { return searchQueue(c, "trace", 100, printTraces) },
 	}

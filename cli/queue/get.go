@@ -22,33 +22,39 @@ import (
 
 func GetCommand() *cli.Command {
 	return &cli.Command{
-		Name: "get", Usage: "take messages from a queue and print them", ArgsUsage: "QUEUE",
-		Description: "Without --ack the messages return to the queue when the command ends.\n\n" +
-			"Examples:\n" +
-			"  balsa get greetings                    one message, which stays in the queue\n" +
-			"  balsa get greetings --ack --count 10\n" +
-			"  balsa get orders --ack --all > orders.txt\n" +
-			"  balsa get orders --ack --follow        as a consumer: waits for messages, until you stop it\n" +
-			"  balsa get events --follow --argument x-stream-offset=first      reads a stream\n" +
-			"  balsa get orders -o json               with routing key, properties and headers\n\n" +
-			messageFormatHelp,
+		Name: "get", Usage: "get messages from a queue and print them", ArgsUsage: "QUEUE",
+		Description: `Without --ack, the messages return to the queue when the command ends.
+
+Examples:
+  balsa get greetings  # print one message and requeue it
+  balsa get greetings --ack --count 10
+  balsa get orders --ack --all > orders.txt
+  balsa get orders --ack --follow  # consume until interrupted
+  balsa get events --follow --argument x-stream-offset=first  # read a stream
+  balsa get orders -o json  # include properties and headers
+
+` + messageFormatHelp + ``,
 		Flags: base.ClientFlags(
 			&cli.BoolFlag{Name: "ack", Usage: "remove the messages from the queue"},
-			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Value: 1, Usage: "up to `N` messages"},
-			&cli.BoolFlag{Name: "all", Usage: "until the queue is empty"},
-			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "have the broker push messages as they come, without end or up to --count"},
-			&cli.IntFlag{Name: "prefetch", Value: 100, Usage: "with --follow: up to `N` messages are on their way"},
-			argumentFlag("with --follow: `ARGUMENT=VALUE` of the consumer, such as x-priority=5; may be given several times"),
+			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Value: 1, Usage: "get up to `N` messages"},
+			&cli.BoolFlag{Name: "all", Usage: "get messages until the queue is empty"},
+			&cli.BoolFlag{
+				Name: "follow", Aliases: []string{"f"},
+				Usage: "consume messages as they arrive, until interrupted or up to --count",
+			},
+			&cli.IntFlag{Name: "prefetch", Value: 100, Usage: "with --follow: allow `N` unacknowledged messages"},
+			argumentFlag("with --follow: consumer `ARGUMENT=VALUE`, such as x-priority=5"),
 			messageFormatFlag(), base.VHostFlag(), base.OutputFlag(),
 		),
 		Action: get,
 	}
 }
 
-const messageFormatHelp = "Format: %v body, %k routing key, %h{%k=%v } headers, %V size, %% a percent sign, \\n \\t."
+const messageFormatHelp = "--format accepts %v (body), %k (routing key), %h{%k=%v } (headers), %V (size), %% " +
+	"(percent sign), \\n and \\t."
 
 func messageFormatFlag() cli.Flag {
-	return &cli.StringFlag{Name: "format", Value: `%v\n`, Usage: "how to print a message"}
+	return &cli.StringFlag{Name: "format", Value: `%v\n`, Usage: "format string for each message"}
 }
 
 func get(c *cli.Context) error {
@@ -82,7 +88,7 @@ func get(c *cli.Context) error {
 	return nil
 }
 
-// getMessages prints messages and then acknowledges or returns them.
+// getMessages fetches and prints messages, and then acknowledges or requeues them.
 func getMessages(c *cli.Context, cl *client.Client, queue string, show func(*client.Delivery) error) (n int, err error) {
 	var last uint64
 	for ; c.Bool("all") || n < c.Int("count"); n++ {
@@ -175,12 +181,12 @@ func jsonMessage(d *client.Delivery) (map[string]any, error) {
 type queueFollower struct {
 	show func(*client.Delivery) error
 	ack  bool
-	done chan struct{} // closed when it has printed enough, or cannot print
+	done chan struct{} // closed after the last message or a print error
 
-	mu      sync.Mutex // guards the following
+	mu      sync.Mutex // guards client, left, unacked and err
 	client  *client.Client
-	left    int    // messages to print; 0: it has ended
-	unacked uint64 // the last delivery, if that is not acknowledged
+	left    int    // messages still to print
+	unacked uint64 // tag of the last delivery; 0 if it was acknowledged
 	err     error
 }
 
@@ -203,13 +209,14 @@ func (f *queueFollower) delivered(m *client.Delivery) {
 	}
 }
 
-// followQueue consumes until it has --count messages, or is interrupted. What it has not acknowledged returns to the queue.
+// followQueue consumes until it has printed --count messages or is interrupted. Unacknowledged messages return to the
+// queue.
 func followQueue(c *cli.Context, queue string, show func(*client.Delivery) error) error {
 	arguments, err := consumerArguments(c)
 	if err != nil {
 		return err
 	}
-	_, stream := arguments["x-stream-offset"] // there an ack removes nothing
+	_, stream := arguments["x-stream-offset"] // On a stream, an ack removes nothing.
 	f := &queueFollower{show: show, ack: c.Bool("ack") || stream, done: make(chan struct{}), left: math.MaxInt}
 	if c.IsSet("count") {
 		f.left = c.Int("count")
@@ -217,11 +224,12 @@ func followQueue(c *cli.Context, queue string, show func(*client.Delivery) error
 	prefetch := min(c.Int("prefetch"), f.left)
 	switch {
 	case c.Bool("all"):
-		return base.Usagef("--all ends when the queue is empty, and --follow waits: use one of them")
+		return base.Usagef("--all and --follow cannot be combined")
 	case prefetch < 1 || prefetch > math.MaxUint16:
-		return base.Usagef("--prefetch is a number from 1 to 65535")
+		return base.Usagef("--prefetch must be a number from 1 to 65535")
 	case !f.ack && f.left > math.MaxUint16:
-		return base.Usagef("--follow without --ack holds all that it prints: add --ack, or a --count up to 65535")
+		return base.Usagef("--follow without --ack leaves every message unacknowledged: add --ack, or a --count up " +
+			"to 65535")
 	case !f.ack:
 		prefetch = f.left
 	}
@@ -251,7 +259,8 @@ func (f *queueFollower) run(c *cli.Context, cl *client.Client, prefetch int, con
 	case <-cl.Ended():
 		return cl.Err()
 	}
-	// Messages that a closing connection holds count as failed. So the consumer ends first, and then gives them back.
+	// Unacknowledged messages count as failed deliveries when a connection closes. To avoid that, cancel the consumer
+	// and requeue them.
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))
 	defer cancel()
 	_, err := client.Call[*wire.BasicCancelOk](ctx, cl, &wire.BasicCancel{ConsumerTag: consume.ConsumerTag})
@@ -263,7 +272,7 @@ func (f *queueFollower) run(c *cli.Context, cl *client.Client, prefetch int, con
 	return errors.Join(f.err, err)
 }
 
-// consumerArguments are those of --argument, as AMQP has them.
+// consumerArguments returns the values of --argument as an AMQP table.
 func consumerArguments(c *cli.Context) (wire.Table, error) {
 	arguments, err := amqpArguments(c)
 	for name, value := range arguments {

@@ -20,7 +20,7 @@ import (
 
 func PolicyCommand() *cli.Command {
 	return &cli.Command{
-		Name: "policy", Usage: "manage policies: settings for all queues or exchanges whose names match",
+		Name: "policy", Usage: "manage policies, which configure queues and exchanges by name pattern",
 		Subcommands: []*cli.Command{policyListCommand(), policySetCommand(), policyDeleteCommand()},
 	}
 }
@@ -42,8 +42,12 @@ func noVHost(vhost string) string {
 func policyListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list policies",
-		Description: "QUEUES is the number of queues for which the policy is in effect. balsa queue describe names the policy of a queue.\n\n" +
-			"Examples:\n  balsa policy list\n  balsa policy list --vhost shop -o json",
+		Description: `QUEUES is the number of queues to which the policy applies. balsa queue describe shows the
+policy of a queue.
+
+Examples:
+  balsa policy list
+  balsa policy list --vhost shop -o json`,
 		Flags: managementFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			type listed struct {
@@ -51,7 +55,8 @@ func policyListCommand() *cli.Command {
 				Queues []string `json:"queues"`
 			}
 			all := []listed{}
-			if _, err := base.Manage(c, http.MethodGet, api.Path("policies", c.String("vhost")), nil, &all); err != nil {
+			if _, err := base.Manage(c, http.MethodGet, api.Path("policies", c.String("vhost")), nil,
+				&all); err != nil {
 				return base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 			}
 			queues, err := queuesOfVHost(c, c.String("vhost"))
@@ -88,19 +93,21 @@ func queuesWithPolicy(queues []base.QueueRow, policy string) []string {
 func policySetCommand() *cli.Command {
 	return &cli.Command{
 		Name: "set", Usage: "create or replace a policy", ArgsUsage: "POLICY ARGUMENT=VALUE...",
-		Description: "A policy applies to existing and future queues whose names match its pattern. If several policies match, only the one with the " +
-			"highest priority applies. A new definition replaces the whole previous one.\n\n" +
-			"The arguments are those of queues without the prefix x-, such as max-length, max-length-bytes, overflow, message-ttl, expires, " +
-			"delivery-limit, dead-letter-exchange and dead-letter-routing-key, and alternate-exchange for exchanges. Times are in milliseconds. " +
-			"The definition may also be one JSON object, as for rabbitmqctl set_policy.\n\n" +
-			"Examples:\n" +
-			"  balsa policy set short --pattern '^jobs' max-length=1000 overflow=reject-publish\n" +
-			"  balsa policy set dead --pattern '.*' --apply-to queues dead-letter-exchange=dead --dry-run\n" +
-			"  balsa policy set hour --pattern '^tmp' --priority 5 '{\"message-ttl\": 3600000}'",
+		Description: `A policy applies to existing and future queues whose names match its pattern. If several
+policies match, only the one with the highest priority applies. A new definition replaces the whole previous one.
+
+The arguments are those of queues without the prefix x-, such as max-length, max-length-bytes, overflow, message-ttl,
+expires, delivery-limit, dead-letter-exchange and dead-letter-routing-key, and alternate-exchange for exchanges. Times
+are in milliseconds. The definition may also be one JSON object, as for rabbitmqctl set_policy.
+
+Examples:
+  balsa policy set short --pattern '^jobs' max-length=1000 overflow=reject-publish
+  balsa policy set dead --pattern '.*' --apply-to queues dead-letter-exchange=dead --dry-run
+  balsa policy set hour --pattern '^tmp' --priority 5 '{"message-ttl": 3600000}'`,
 		Flags: managementFlags(
-			&cli.StringFlag{Name: "pattern", Usage: "the regular `EXPRESSION` that a part of a name must match; '.*' matches all"},
+			&cli.StringFlag{Name: "pattern", Usage: "regular `EXPRESSION` to search for in names; '.*' matches all"},
 			&cli.StringFlag{Name: "apply-to", Value: "all", Usage: "the `KIND` of object: queues, classic_queues, quorum_queues, streams, exchanges or all"},
-			&cli.IntFlag{Name: "priority", Usage: "the priority `N` among the policies that match a name"},
+			&cli.IntFlag{Name: "priority", Usage: "priority `N` among the policies that match a name"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "check the policy and show the queues that it would apply to"},
 			base.OutputFlag(),
 		),
@@ -194,7 +201,8 @@ func putPolicy(c *cli.Context, p *policyRow) (status string, applied []string, e
 	return status, queuesWithPolicy(queues, p.Name), err
 }
 
-// previewPolicy checks a policy as a broker of this version does, and returns the queues for which it would be in effect.
+// previewPolicy checks a policy as a broker of this version does, and returns the queues for which it would be in
+// effect.
 func previewPolicy(c *cli.Context, p *policyRow) ([]string, error) {
 	definition, err := json.Marshal(p.Definition)
 	if err != nil {
@@ -246,9 +254,17 @@ func (p *policyRow) matching(queues []base.QueueRow) map[string]bool {
 func policyDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Aliases: []string{"rm"}, Usage: "delete policies", ArgsUsage: "POLICY...",
-		Description: "The queues stay. Each gets the matching policy with the next lower priority, if there is one. " + base.RemovalHelp + "\n\n" +
-			"Examples:\n  balsa policy delete short\n  balsa policy delete short --if-exists --yes",
-		Flags: managementFlags(base.RemovalFlags(&cli.BoolFlag{Name: "if-exists", Usage: "a policy that is not there is not an error"})...),
+		Description: `The queues are not deleted. Each gets the matching policy with the next lower priority, if
+there is one.
+
+` + base.RemovalHelp + `
+
+Examples:
+  balsa policy delete short
+  balsa policy delete short --if-exists --yes`,
+		Flags: managementFlags(base.RemovalFlags(&cli.BoolFlag{
+			Name: "if-exists", Usage: "succeed even if a policy does not exist",
+		})...),
 		Action: func(c *cli.Context) error {
 			request := func(method string) func(string) (base.Contents, error) {
 				return func(name string) (base.Contents, error) {

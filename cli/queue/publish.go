@@ -23,38 +23,51 @@ import (
 
 func PublishCommand() *cli.Command {
 	return &cli.Command{
-		Name: "publish", Usage: "send the lines of standard input to an exchange or a queue", ArgsUsage: "[EXCHANGE]",
-		Description: "Each line is one message. The command ends when all of them are stored on a majority of their replicas.\n\n" +
-			"Examples:\n" +
-			"  echo hello | balsa publish --queue greetings\n" +
-			"  echo '{\"id\":7}' | balsa publish orders --key eu.new --header source=shop\n" +
-			"  balsa publish orders --key-separator : < orders.txt      each line begins with its routing key\n" +
-			"  echo soon | balsa publish --queue jobs --expiration 60s\n" +
-			"  echo later | balsa publish --queue jobs --delay 5m\n" +
-			"  echo morning | balsa publish --queue jobs --at 2030-01-01T08:00:00Z --message-id alarm-7\n" +
-			"  echo paid | balsa publish --queue checkout --half-id order-7      waits for balsa queue commit",
+		Name: "publish", Usage: "publish the lines of standard input to an exchange or queue", ArgsUsage: "[EXCHANGE]",
+		Description: `Each line becomes one message. The command returns when every message is stored on a majority
+of its replicas.
+
+Examples:
+  echo hello | balsa publish --queue greetings
+  echo '{"id":7}' | balsa publish orders --key eu.new --header source=shop
+  balsa publish orders --key-separator : < orders.txt  # each line begins with its routing key
+  echo soon | balsa publish --queue jobs --expiration 60s
+  echo later | balsa publish --queue jobs --delay 5m
+  echo morning | balsa publish --queue jobs --at 2030-01-01T08:00:00Z --message-id alarm-7
+  echo paid | balsa publish --queue checkout --half-id order-7  # held until balsa queue commit`,
 		Flags: base.ClientFlags(
-			&cli.StringFlag{Name: "queue", Aliases: []string{"q"}, Usage: "send to this `QUEUE`, instead of an exchange"},
-			&cli.StringFlag{Name: "key", Aliases: []string{"k"}, Usage: "the routing `KEY` of all messages"},
-			&cli.StringFlag{Name: "key-separator", Aliases: []string{"K"}, Usage: "what stands between routing key and message on a line; \\t is a tab"},
-			&cli.StringSliceFlag{Name: "header", Aliases: []string{"H"}, KeepSpace: true, Usage: "`KEY=VALUE` on every message; may be given several times"},
-			&cli.StringFlag{Name: "content-type", Usage: "the `TYPE` of the messages, such as application/json"},
-			&cli.DurationFlag{Name: "expiration", Usage: "drop the messages if they wait longer than this `TIME`"},
+			&cli.StringFlag{
+				Name: "queue", Aliases: []string{"q"}, Usage: "publish to this `QUEUE` instead of an exchange",
+			},
+			&cli.StringFlag{Name: "key", Aliases: []string{"k"}, Usage: "routing `KEY` of all messages"},
+			&cli.StringFlag{
+				Name: "key-separator", Aliases: []string{"K"},
+				Usage: "separator between routing key and body on each line; \\t is a tab",
+			},
+			&cli.StringSliceFlag{
+				Name: "header", Aliases: []string{"H"}, KeepSpace: true,
+				Usage: "add the header `KEY=VALUE` to every message",
+			},
+			&cli.StringFlag{Name: "content-type", Usage: "content `TYPE`, such as application/json"},
+			&cli.DurationFlag{Name: "expiration", Usage: "expire messages that wait longer than this `TIME`"},
 			&cli.DurationFlag{Name: "delay", Usage: "deliver the messages after this `TIME`, at most 8760h"},
 			&cli.StringFlag{Name: "at", Usage: "deliver the messages at this `TIME`"},
-			&cli.StringFlag{Name: "message-id", Usage: "the `ID` of the messages, by which balsa queue cancel finds them"},
+			&cli.StringFlag{Name: "message-id", Usage: "message `ID`, by which balsa queue cancel finds the messages"},
 			&cli.StringFlag{Name: "half-id", Usage: "send half messages of the transaction with this `ID`"},
-			&cli.IntFlag{Name: "priority", Usage: "the messages' priority `N`, at most 255"},
-			&cli.BoolFlag{Name: "no-confirm", Usage: "ask for no confirms: the command does not learn whether the messages are stored"},
-			&cli.StringFlag{Name: "encoding", Usage: "`NAME` of the lines' encoding, such as windows-1252, or binary", DefaultText: "UTF-8 or UTF-16"},
-			&cli.IntFlag{Name: "max-line-bytes", Value: 16 << 20, Usage: "a longer line is an error"},
+			&cli.IntFlag{Name: "priority", Usage: "message priority `N`, at most 255"},
+			&cli.BoolFlag{Name: "no-confirm", Usage: "do not wait for confirms, so storage is not verified"},
+			&cli.StringFlag{
+				Name: "encoding", Usage: "encoding `NAME` of the input, such as windows-1252, or binary",
+				DefaultText: "UTF-8 or UTF-16",
+			},
+			&cli.IntFlag{Name: "max-line-bytes", Value: 16 << 20, Usage: "maximum length of an input line"},
 			base.VHostFlag(), base.OutputFlag(),
 		),
 		Action: publish,
 	}
 }
 
-// publishTarget reads where messages go: to an exchange with a routing key, or to a queue.
+// publishTarget returns the exchange and routing key that the argument and flags select.
 func publishTarget(c *cli.Context) (exchange, key string, err error) {
 	args := c.Args().Slice()
 	queue := c.String("queue")
@@ -62,16 +75,16 @@ func publishTarget(c *cli.Context) (exchange, key string, err error) {
 	case queue == "" && len(args) == 0:
 		return "", "", base.Usagef("publish: name an EXCHANGE, or a queue with --queue")
 	case queue != "" && len(args) > 0:
-		return "", "", base.Usagef("publish: an EXCHANGE and --queue cannot be together: a message to a queue passes no exchange")
+		return "", "", base.Usagef("publish: an EXCHANGE and --queue cannot be combined")
 	case queue != "" && (c.IsSet("key") || c.IsSet("key-separator")):
-		return "", "", base.Usagef("publish: --queue takes no routing keys: they are for exchanges")
+		return "", "", base.Usagef("publish: --key and --key-separator apply to an exchange, not to --queue")
 	case queue != "":
 		return "", queue, nil
 	}
 	return args[0], c.String("key"), nil
 }
 
-// headerTable makes the headers of AMQP of those that --header gives; nil: there are none.
+// headerTable converts record headers to an AMQP table. It returns nil if there are none.
 func headerTable(headers []kgo.RecordHeader) wire.Table {
 	if len(headers) == 0 {
 		return nil
@@ -87,12 +100,12 @@ func headerTable(headers []kgo.RecordHeader) wire.Table {
 func publishProperties(c *cli.Context, headers []kgo.RecordHeader) ([]byte, error) {
 	p := wire.Properties{ContentType: c.String("content-type"), DeliveryMode: 2, MessageID: c.String("message-id")}
 	if p := c.Int("priority"); p < 0 || p > 255 {
-		return nil, base.Usagef("--priority is a number from 0 to 255")
+		return nil, base.Usagef("--priority must be a number from 0 to 255")
 	}
 	p.Priority = uint8(c.Int("priority"))
 	if e := c.Duration("expiration"); c.IsSet("expiration") {
 		if e < 0 {
-			return nil, base.Usagef("--expiration is a time such as 30s")
+			return nil, base.Usagef("--expiration must be a time such as 30s")
 		}
 		p.Expiration = strconv.FormatInt(e.Milliseconds(), 10)
 	}
@@ -112,10 +125,10 @@ func addDelay(c *cli.Context, p *wire.Properties) error {
 	var value int64
 	switch {
 	case c.IsSet("delay") && c.IsSet("at"):
-		return base.Usagef("--delay and --at cannot be together")
+		return base.Usagef("--delay and --at cannot be combined")
 	case c.IsSet("delay"):
 		if name, value = message.HeaderDelay, c.Duration("delay").Milliseconds(); value < 0 {
-			return base.Usagef("--delay is a time such as 5m")
+			return base.Usagef("--delay must be a time such as 5m")
 		}
 	case c.IsSet("at"):
 		at, err := base.ReadTime(c, "at", c.String("at"))
@@ -178,7 +191,7 @@ func publish(c *cli.Context) error {
 	}
 	err = errors.Join(err, base.CloseAfter(cl, err))
 	if err == nil {
-		err = p.wait(c.Context, cl, 0) // without confirms a message may have come back just before the end
+		err = p.wait(c.Context, cl, 0) // Without confirms, a message may be returned just before the close.
 	}
 	if err != nil {
 		return fmt.Errorf("%w (%s %s)", base.AMQPError(err), words.Plural(int(p.stored), "message"), fate)
@@ -193,17 +206,17 @@ func publish(c *cli.Context) error {
 	return nil
 }
 
-// publisher counts what became of messages.
+// publisher tracks the confirms and returns of published messages.
 type publisher struct {
 	timeout time.Duration
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards sent, answered, stored, failure and blocked
 	sent     int64
 	answered int64
 	stored   int64
-	failure  error         // the first
-	blocked  string        // why the broker takes no messages now
-	changed  chan struct{} // has one element after a change
+	failure  error         // the first error
+	blocked  string        // the reason from connection.blocked; empty if not blocked
+	changed  chan struct{} // signaled after each change
 }
 
 func newPublisher(timeout time.Duration) *publisher {
@@ -226,12 +239,12 @@ func (p *publisher) confirmed(tag uint64, ok bool) {
 		if ok {
 			p.stored++
 		} else if p.failure == nil {
-			p.failure = fmt.Errorf("message %d is refused: a queue is full", tag)
+			p.failure = fmt.Errorf("message %d was rejected because a queue is full", tag)
 		}
 	})
 }
 
-// returned hears of a message that reached no queue. Its confirm follows.
+// returned handles basic.return for an unroutable message. The message's confirm follows.
 func (p *publisher) returned(_ string, m *client.Delivery) {
 	key := string(m.RoutingKey)
 	exchange := string(m.Exchange)
@@ -241,9 +254,10 @@ func (p *publisher) returned(_ string, m *client.Delivery) {
 			return
 		}
 		if exchange == "" {
-			p.failure = base.Errorf(base.ExitNotFound, "there is no queue %q; balsa queue declare makes it", key)
+			p.failure = base.Errorf(base.ExitNotFound, "there is no queue %q; balsa queue declare creates it", key)
 		} else {
-			p.failure = fmt.Errorf("no queue takes messages of exchange %q with the routing key %q; balsa exchange bind binds one", exchange, key)
+			p.failure = fmt.Errorf("exchange %q routes the key %q to no queue; add a binding with balsa exchange bind",
+				exchange, key)
 		}
 	})
 }
@@ -277,7 +291,7 @@ func (p *publisher) run(ctx context.Context, cl *client.Client, from recordio.So
 	}
 }
 
-// wait returns when at most so many messages are unconfirmed, or with the first failure.
+// wait blocks until no more than most messages are unconfirmed, or returns the first failure.
 func (p *publisher) wait(ctx context.Context, cl *client.Client, most int64) error {
 	timer := time.NewTimer(p.timeout)
 	defer timer.Stop()
@@ -297,7 +311,7 @@ func (p *publisher) wait(ctx context.Context, cl *client.Client, most int64) err
 			return context.Cause(ctx)
 		case <-timer.C:
 			if blocked != "" {
-				return base.Errorf(base.ExitFailed, "the broker takes no messages: %s", blocked)
+				return base.Errorf(base.ExitFailed, "the broker has blocked publishing: %s", blocked)
 			}
 			return base.Errorf(base.ExitUnreachable, "no message was confirmed for %v, and %s may be lost; balsa cluster status shows what is wrong", p.timeout, words.Plural(int(open), "message"))
 		}

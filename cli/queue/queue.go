@@ -18,7 +18,7 @@ import (
 
 func Command() *cli.Command {
 	return &cli.Command{
-		Name: "queue", Usage: "manage queues: messages that each go to one consumer",
+		Name: "queue", Usage: "manage queues, which deliver each message to one consumer",
 		Subcommands: []*cli.Command{
 			queueListCommand(), queueDescribeCommand(), queueDeclareCommand(), queueDeleteCommand(), queuePurgeCommand(), queuePeekCommand(), queueCancelCommand(),
 			queueFindCommand(), queueTraceCommand(), queueRedriveCommand(),
@@ -30,14 +30,19 @@ func Command() *cli.Command {
 func queueListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list queues with their messages and consumers",
-		Description: "READY messages can be delivered now. DELAYED messages wait for their time, or for an earlier message with the same key. " +
-			"HELD messages were delivered and are not acknowledged yet. OLDEST is the age of the oldest\n" +
-			"message. Topics are listed with --streams: AMQP clients read them as queues of the type stream.\n\n" +
-			"Examples:\n" +
-			"  balsa queue list\n" +
-			"  balsa queue list --vhost app --streams\n" +
-			"  balsa queue list -o json | jq '.[] | select(.messages_ready > 1000) | .name'",
-		Flags: managementFlags(&cli.BoolFlag{Name: "streams", Usage: "also streams and topics"}, base.OutputFlag()),
+		Description: `READY messages can be delivered now. DELAYED messages wait for their delivery time, or for an
+earlier message with the same key. HELD messages have been delivered but not acknowledged. OLDEST is the age of the
+oldest message.
+
+--streams also lists topics, which AMQP clients can read as queues of type stream.
+
+Examples:
+  balsa queue list
+  balsa queue list --vhost app --streams
+  balsa queue list -o json | jq '.[] | select(.messages_ready > 1000) | .name'`,
+		Flags: managementFlags(
+			&cli.BoolFlag{Name: "streams", Usage: "also list streams and topics"}, base.OutputFlag(),
+		),
 		Action: func(c *cli.Context) error {
 			var all []base.QueueRow
 			if _, err := base.Manage(c, http.MethodGet, api.Path("queues", c.String("vhost")), nil, &all); err != nil {
@@ -69,8 +74,10 @@ type bindingRow struct {
 func queueDescribeCommand() *cli.Command {
 	return &cli.Command{
 		Name: "describe", Usage: "show a queue with its bindings, arguments, replicas and consumers", ArgsUsage: "QUEUE...",
-		Description: "Examples:\n  balsa queue describe orders\n  balsa queue describe orders -o json",
-		Flags:       managementFlags(base.OutputFlag()),
+		Description: `Examples:
+  balsa queue describe orders
+  balsa queue describe orders -o json`,
+		Flags: managementFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			type description struct {
 				base.QueueRow
@@ -79,10 +86,12 @@ func queueDescribeCommand() *cli.Command {
 			var all []description
 			for _, name := range c.Args().Slice() {
 				d := description{}
-				if _, err := base.Manage(c, http.MethodGet, api.Path("queues", c.String("vhost"), name), nil, &d.QueueRow); err != nil {
+				if _, err := base.Manage(c, http.MethodGet, api.Path("queues", c.String("vhost"), name), nil,
+					&d.QueueRow); err != nil {
 					return base.ReplaceNotFound(err, base.NoQueue(c, name))
 				}
-				if _, err := base.Manage(c, http.MethodGet, api.Path("queues", c.String("vhost"), name, "bindings"), nil, &d.Bindings); err != nil {
+				if _, err := base.Manage(c, http.MethodGet, api.Path("queues", c.String("vhost"), name, "bindings"),
+					nil, &d.Bindings); err != nil {
 					return err
 				}
 				all = append(all, d)
@@ -92,7 +101,7 @@ func queueDescribeCommand() *cli.Command {
 	}
 }
 
-// nodePrefix begins the names that the management API gives to brokers.
+// nodePrefix is the prefix of broker names in the management API.
 const nodePrefix = "balsa@"
 
 func printQueue(w io.Writer, q *base.QueueRow, bindings []bindingRow) error {
@@ -103,9 +112,9 @@ func printQueue(w io.Writer, q *base.QueueRow, bindings []bindingRow) error {
 		set  bool
 		text string
 	}{
-		{!q.Durable, "not durable: it goes when its broker restarts"},
-		{q.Exclusive, "exclusive: it goes with the connection that declared it"},
-		{q.AutoDelete, "auto-delete: it goes with its last consumer"},
+		{!q.Durable, "not durable: deleted when its broker restarts"},
+		{q.Exclusive, "exclusive: deleted when the connection that declared it closes"},
+		{q.AutoDelete, "auto-delete: deleted when its last consumer leaves"},
 	} {
 		if flag.set {
 			fmt.Fprintln(w, flag.text)

@@ -16,20 +16,25 @@ import (
 
 func queueRedriveCommand() *cli.Command {
 	return &cli.Command{
-		Name: "redrive", Usage: "move dead letters back to the queues in which they died", ArgsUsage: "QUEUE",
-		Description: "QUEUE has the dead letters. Each goes only to the queue in which it died last, and begins there without failures. It leaves QUEUE when " +
-			"that queue has confirmed it. Letters that are not chosen keep their place. Letters that die again are not moved again.\n\n" +
-			"Examples:\n" +
-			"  balsa queue redrive failed\n" +
-			"  balsa queue redrive failed --dry-run          what would go where\n" +
-			"  balsa queue redrive failed --count 10\n" +
-			"  balsa queue redrive failed --message-id order-7 --message-id order-9\n" +
-			"  balsa queue redrive failed --where \"region = 'eu'\" --to jobs-eu",
+		Name: "redrive", Usage: "move dead-lettered messages back to their original queues", ArgsUsage: "QUEUE",
+		Description: `QUEUE is the dead-letter queue. Each message moves only to the queue from which it was last
+dead-lettered, and its failure count is reset. It is removed from QUEUE once that queue has confirmed it. Messages that
+are not selected keep their position. Messages that are dead-lettered again are not moved a second time.
+
+Examples:
+  balsa queue redrive failed
+  balsa queue redrive failed --dry-run
+  balsa queue redrive failed --count 10
+  balsa queue redrive failed --message-id order-7 --message-id order-9
+  balsa queue redrive failed --where "region = 'eu'" --to jobs-eu`,
 		Flags: managementFlags(
-			&cli.Int64Flag{Name: "count", Aliases: []string{"n"}, Usage: "at most `N` letters, the oldest first", DefaultText: "all"},
+			&cli.Int64Flag{
+				Name: "count", Aliases: []string{"n"}, Usage: "move at most `N` messages, oldest first",
+				DefaultText: "all",
+			},
 			messageIDFlag(), whereFlag(),
-			&cli.StringFlag{Name: "to", Usage: "move them to this `QUEUE`, wherever they died"},
-			&cli.BoolFlag{Name: "dry-run", Usage: "count the letters, and move none"},
+			&cli.StringFlag{Name: "to", Usage: "move the messages to this `QUEUE` instead"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "count the messages without moving them"},
 			base.OutputFlag(),
 		),
 		Action: redrive,
@@ -37,11 +42,13 @@ func queueRedriveCommand() *cli.Command {
 }
 
 func messageIDFlag() cli.Flag {
-	return &cli.StringSliceFlag{Name: "message-id", KeepSpace: true, Usage: "only messages with this `ID`; may be given several times"}
+	return &cli.StringSliceFlag{Name: "message-id", KeepSpace: true, Usage: "only messages with this `ID`"}
 }
 
 func whereFlag() cli.Flag {
-	return &cli.StringFlag{Name: "where", Usage: "only messages whose headers and properties fulfil this `CONDITION` of SQL"}
+	return &cli.StringFlag{
+		Name: "where", Usage: "only messages whose headers and properties match this SQL `CONDITION`",
+	}
 }
 
 func redrive(c *cli.Context) error {
@@ -49,7 +56,7 @@ func redrive(c *cli.Context) error {
 	if c.IsSet("count") && c.Int64("count") < 1 {
 		return base.Usagef("--count must be at least 1")
 	}
-	for _, flag := range []string{"where", "to"} { // a variable of a script that is not set must not move everything
+	for _, flag := range []string{"where", "to"} { // An unset shell variable must not select every message.
 		if c.IsSet(flag) && c.String(flag) == "" {
 			return base.Usagef("--%s is empty", flag)
 		}
@@ -64,7 +71,8 @@ func redrive(c *cli.Context) error {
 			if request["cursor"] != nil {
 				fmt.Fprintf(c.App.ErrWriter, "%s so far\n", words.Plural(int(moved), "message"))
 			}
-			_, err := client.Do(c.Context, http.MethodPost, api.Path("queues", c.String("vhost"), args[0], "redrive"), request, answer)
+			_, err := client.Do(c.Context, http.MethodPost, api.Path("queues", c.String("vhost"), args[0], "redrive"),
+				request, answer)
 			return base.ReplaceNotFound(err, base.NoQueue(c, args[0]))
 		})
 		return err
@@ -77,7 +85,7 @@ func redrive(c *cli.Context) error {
 		return nil
 	})
 	if err == nil && len(all.Left) > 0 {
-		err = fmt.Errorf("some of the chosen messages stay in %s", args[0])
+		err = fmt.Errorf("some of the selected messages remain in %s", args[0])
 	}
 	if err == nil && all.Moved == 0 && c.IsSet("message-id") {
 		err = base.Errorf(base.ExitNotFound, "no such message waits in %s", args[0])
@@ -104,6 +112,7 @@ func printRedriven(w io.Writer, r *api.RedriveResult, dry bool) {
 		fmt.Fprintf(w, "%s not moved%s: %s\n", words.Plural(int(l.Count), "message"), base.OneLine(target), operations.LeftBecause(l))
 	}
 	if r.Doubled > 0 {
-		fmt.Fprintf(w, "%s may also have gone to a consumer of the dead letters\n", words.Plural(int(r.Doubled), "moved message"))
+		fmt.Fprintf(w, "%s may also have been delivered to a consumer of the dead-letter queue\n",
+			words.Plural(int(r.Doubled), "moved message"))
 	}
 }

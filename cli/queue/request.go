@@ -19,20 +19,30 @@ import (
 
 func RequestCommand() *cli.Command {
 	return &cli.Command{
-		Name: "request", Usage: "send requests to an exchange or a queue, and print the answers", ArgsUsage: "[EXCHANGE]",
-		Description: "Each line of standard input is a request. The next one is sent when the answer is there. Whoever answers publishes to the name in\n" +
-			"the property reply-to, through the default exchange.\n\n" +
-			"Examples:\n" +
-			"  echo 21 | balsa request --queue double\n" +
-			"  echo '{\"id\":7}' | balsa request prices --key eu --timeout 5s -o json\n\n" +
-			messageFormatHelp,
+		Name: "request", Usage: "send requests to an exchange or queue, and print the replies", ArgsUsage: "[EXCHANGE]",
+		Description: `Each line of standard input is one request, and the next is sent once the reply has arrived.
+The responder must publish its reply to the default exchange, with the request's reply-to property as the routing key.
+
+Examples:
+  echo 21 | balsa request --queue double
+  echo '{"id":7}' | balsa request prices --key eu --timeout 5s -o json
+
+` + messageFormatHelp + ``,
 		Flags: base.ClientFlags(
-			&cli.StringFlag{Name: "queue", Aliases: []string{"q"}, Usage: "send to this `QUEUE`, instead of an exchange"},
-			&cli.StringFlag{Name: "key", Aliases: []string{"k"}, Usage: "the routing `KEY` of all requests"},
-			&cli.StringSliceFlag{Name: "header", Aliases: []string{"H"}, KeepSpace: true, Usage: "`KEY=VALUE` on every request; may be given several times"},
-			&cli.StringFlag{Name: "content-type", Usage: "the `TYPE` of the requests, such as application/json"},
-			&cli.StringFlag{Name: "encoding", Usage: "`NAME` of the lines' encoding, such as windows-1252, or binary", DefaultText: "UTF-8 or UTF-16"},
-			&cli.IntFlag{Name: "max-line-bytes", Value: 16 << 20, Usage: "a longer line is an error"},
+			&cli.StringFlag{
+				Name: "queue", Aliases: []string{"q"}, Usage: "send to this `QUEUE` instead of an exchange",
+			},
+			&cli.StringFlag{Name: "key", Aliases: []string{"k"}, Usage: "routing `KEY` of all requests"},
+			&cli.StringSliceFlag{
+				Name: "header", Aliases: []string{"H"}, KeepSpace: true,
+				Usage: "add the header `KEY=VALUE` to every request",
+			},
+			&cli.StringFlag{Name: "content-type", Usage: "content `TYPE`, such as application/json"},
+			&cli.StringFlag{
+				Name: "encoding", Usage: "encoding `NAME` of the input, such as windows-1252, or binary",
+				DefaultText: "UTF-8 or UTF-16",
+			},
+			&cli.IntFlag{Name: "max-line-bytes", Value: 16 << 20, Usage: "maximum length of an input line"},
 			messageFormatFlag(), base.VHostFlag(), base.OutputFlag(),
 		),
 		Action: request,
@@ -67,7 +77,7 @@ func request(c *cli.Context) error {
 	return base.AMQPError(errors.Join(err, base.CloseAfter(a.client, err)))
 }
 
-// requester sends one request after the other.
+// requester sends requests one at a time and waits for each reply.
 type requester struct {
 	client        *client.Client
 	exchange, key string
@@ -77,11 +87,11 @@ type requester struct {
 }
 
 type reply struct {
-	id      string // of the request
+	id      string // correlation ID
 	message client.Delivery
 }
 
-// delivered keeps a copy of an answer. One that comes late is not wanted any more, and makes room for the next.
+// delivered stores a copy of a reply. It replaces any unread reply, which must have arrived too late.
 func (a *requester) delivered(m *client.Delivery) {
 	p, err := wire.ReadProperties(m.Properties)
 	if err != nil {
@@ -123,7 +133,8 @@ func (a *requester) run(c *cli.Context, lines recordio.Source, show func(*client
 	}
 }
 
-// call sends a request and waits for its answer. Whoever answers gives back the correlation ID; if there is none, it is the answer to this request.
+// call sends a request and waits for the reply with the same correlation ID. It also accepts a reply without a
+// correlation ID.
 func (a *requester) call(ctx context.Context, id string, body []byte, timeout time.Duration) (*client.Delivery, error) {
 	a.properties.CorrelationID = id
 	if _, err := a.client.Publish(a.exchange, a.key, true, a.properties.Append(nil), body); err != nil {
@@ -138,9 +149,11 @@ func (a *requester) call(ctx context.Context, id string, body []byte, timeout ti
 				return &got.message, nil
 			}
 		case <-a.returned:
-			return nil, base.Errorf(base.ExitNotFound, "no queue takes the request; balsa queue list and balsa exchange list show what there is")
+			return nil, base.Errorf(base.ExitNotFound,
+				"the request was routed to no queue; see balsa queue list and balsa exchange list")
 		case <-timer.C:
-			return nil, base.Errorf(base.ExitUnreachable, "no answer to request %s within %v; --timeout waits longer", id, timeout)
+			return nil, base.Errorf(base.ExitUnreachable,
+				"no reply to request %s within %v; raise --timeout to wait longer", id, timeout)
 		case <-a.client.Ended():
 			return nil, a.client.Err()
 		case <-ctx.Done():

@@ -13,7 +13,7 @@ import (
 
 func VHostCommand() *cli.Command {
 	return &cli.Command{
-		Name: "vhost", Usage: "manage virtual hosts: each has queues and exchanges of its own",
+		Name: "vhost", Usage: "manage virtual hosts, each with its own queues and exchanges",
 		Subcommands: []*cli.Command{vhostListCommand(), vhostCreateCommand(), vhostDeleteCommand()},
 	}
 }
@@ -21,8 +21,9 @@ func VHostCommand() *cli.Command {
 func vhostListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list virtual hosts",
-		Description: "Examples:\n  balsa vhost list",
-		Flags:       base.APIFlags(base.OutputFlag()),
+		Description: `Examples:
+  balsa vhost list`,
+		Flags: base.APIFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			var all []struct {
 				Name  string `json:"name"`
@@ -43,9 +44,12 @@ func vhostListCommand() *cli.Command {
 
 func vhostCreateCommand() *cli.Command {
 	return &cli.Command{
-		Name: "create", Usage: "make virtual hosts", ArgsUsage: "VHOST...",
-		Description: "Clients name it behind the address: amqp://host/app.\n\nExamples:\n  balsa vhost create app",
-		Flags:       base.APIFlags(base.OutputFlag()),
+		Name: "create", Usage: "create virtual hosts", ArgsUsage: "VHOST...",
+		Description: `Clients select a virtual host with the path of the URL, as in amqp://host/app.
+
+Examples:
+  balsa vhost create app`,
+		Flags: base.APIFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			return eachNamed(c, func(name string) (string, error) {
 				done, err := declareStatus(base.Manage(c, http.MethodPut, api.Path("vhosts", name), nil, nil))
@@ -61,13 +65,19 @@ func vhostCreateCommand() *cli.Command {
 func vhostDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Aliases: []string{"rm"}, Usage: "delete virtual hosts with all their queues and exchanges", ArgsUsage: "VHOST...",
-		Description: "It shows what would be deleted and asks first. In a script it needs --yes.\n\n" +
-			"Examples:\n  balsa vhost delete app --dry-run\n  balsa vhost delete app --yes",
-		Flags: base.APIFlags(base.RemovalFlags(&cli.BoolFlag{Name: "if-exists", Usage: "a virtual host that is not there is not an error"})...),
+		Description: `The command shows what would be deleted and asks for confirmation. In a script, --yes is
+required.
+
+Examples:
+  balsa vhost delete app --dry-run
+  balsa vhost delete app --yes`,
+		Flags: base.APIFlags(base.RemovalFlags(&cli.BoolFlag{
+			Name: "if-exists", Usage: "succeed even if a virtual host does not exist",
+		})...),
 		Action: func(c *cli.Context) error {
 			look := func(name string) (base.Contents, error) { return vhostContents(c, name) }
 			return removal{noun: "virtual host", done: "deleted", alwaysConfirm: true, inspect: look, remove: func(name string) (base.Contents, error) {
-				n, _ := look(name) // the deletion reports what is wrong
+				n, _ := look(name) // The deletion reports any error.
 				_, err := base.Manage(c, http.MethodDelete, api.Path("vhosts", name), nil, nil)
 				return n, base.ReplaceNotFound(err, "there is no virtual host "+name)
 			}}.run(c)
@@ -82,7 +92,8 @@ func vhostContents(c *cli.Context, name string) (base.Contents, error) {
 		return base.Contents{}, err
 	}
 	var exchanges []struct{ Name string }
-	if _, err := base.Manage(c, http.MethodGet, api.Path("exchanges", name)+"?columns=name", nil, &exchanges); err != nil {
+	if _, err := base.Manage(c, http.MethodGet, api.Path("exchanges", name)+"?columns=name",
+		nil, &exchanges); err != nil {
 		return base.Contents{}, err
 	}
 	n := base.Contents{Queues: base.CountOf(queues), Exchanges: new(int64), Messages: new(int64)}

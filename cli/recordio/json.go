@@ -18,7 +18,7 @@ import (
 // jsonSource makes a record of each JSON object. It is the inverse of jsonRecord.
 type jsonSource struct {
 	template kgo.Record
-	spread   bool // --partition decides, not the record
+	spread   bool // --partition overrides each record's partition
 	limit    int
 
 	in      *lineCounter
@@ -45,7 +45,7 @@ type recordInput struct {
 	Partition   *int32          `json:"partition"`
 	Timestamp   json.RawMessage `json:"timestamp"`
 
-	// The broker decides these anew; they are ignored.
+	// These fields are accepted but ignored, because the new record gets its own values.
 	Topic       json.RawMessage `json:"topic"`
 	Offset      json.RawMessage `json:"offset"`
 	LeaderEpoch json.RawMessage `json:"leader_epoch"`
@@ -59,7 +59,7 @@ type headerInput struct {
 }
 
 func (s *jsonSource) Next() (*kgo.Record, int, error) {
-	s.in.budget = 2*s.limit + 1<<16 // base64 and escapes are longer than what they stand for
+	s.in.budget = 2*s.limit + 1<<16 // This allows for the overhead of base64 and escapes.
 	s.decoder.More()                // skips white space before the record
 	line := s.in.lineAt(s.decoder.InputOffset())
 	var in recordInput
@@ -68,7 +68,7 @@ func (s *jsonSource) Next() (*kgo.Record, int, error) {
 	case errors.Is(err, io.EOF):
 		return nil, line, err
 	case err != nil:
-		return nil, line, fmt.Errorf("this is not a record in JSON: %w", err)
+		return nil, line, fmt.Errorf("this is not a JSON record: %w", err)
 	}
 	r, err := s.record(&in)
 	return r, line, err
@@ -86,7 +86,7 @@ func (s *jsonSource) record(in *recordInput) (*kgo.Record, error) {
 	if r.Value, err = bytesOf("value", in.Value, in.ValueBase64); err != nil {
 		return nil, err
 	}
-	r.Headers = slices.Clip(r.Headers) // those of --header belong to all records
+	r.Headers = slices.Clip(r.Headers) // All records share the headers from --header.
 	for _, h := range in.Headers {
 		key, err := bytesOf("header's key", h.Key, h.KeyBase64)
 		if err != nil {
@@ -109,7 +109,7 @@ func (s *jsonSource) record(in *recordInput) (*kgo.Record, error) {
 func bytesOf(what string, raw json.RawMessage, base64 []byte) ([]byte, error) {
 	switch {
 	case base64 != nil && raw != nil:
-		return nil, fmt.Errorf("the %s is there twice, as text and in base64", what)
+		return nil, fmt.Errorf("the %s is given both as text and in base64", what)
 	case base64 != nil:
 		return base64, nil
 	case raw == nil || string(raw) == "null":
@@ -117,7 +117,8 @@ func bytesOf(what string, raw json.RawMessage, base64 []byte) ([]byte, error) {
 	}
 	var s string
 	if err := json.Unmarshal(raw, &s); err != nil {
-		return nil, fmt.Errorf("the %s is no text but %s; JSON in it must be quoted", what, base.Truncate(string(raw)))
+		return nil, fmt.Errorf("the %s must be a string, not %s; nested JSON must be quoted",
+			what, base.Truncate(string(raw)))
 	}
 	return []byte(s), nil
 }
@@ -128,7 +129,7 @@ func timeOf(raw json.RawMessage) (time.Time, error) {
 		return time.Time{}, nil
 	}
 	s := string(raw)
-	_ = json.Unmarshal(raw, &s) // a number stays as it is
+	_ = json.Unmarshal(raw, &s) // A number fails to decode and leaves s unchanged.
 	if at, err := time.Parse(time.RFC3339Nano, s); err == nil {
 		return at, nil
 	}
@@ -144,8 +145,8 @@ type lineCounter struct {
 	in     io.Reader
 	budget int // bytes that may still be read
 	read   int64
-	ends   []int64 // offsets behind line ends, from the one that lineAt was asked for last
-	line   int     // of ends[0]
+	ends   []int64 // offsets after each newline that lineAt has not passed yet
+	line   int     // number of the line that ends at ends[0]
 }
 
 func (c *lineCounter) Read(p []byte) (int, error) {

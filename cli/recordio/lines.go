@@ -21,11 +21,11 @@ import (
 
 // Source turns an input into records.
 type Source interface {
-	// Open is called once, before next.
+	// Open is called once, before Next.
 	Open(in io.Reader) error
-	// Next returns a record in memory of its own and the line where it begins; io.EOF is the end.
+	// Next returns a record that the caller owns, and the line on which it begins. It returns io.EOF at the end.
 	Next() (r *kgo.Record, line int, err error)
-	// Warning returns a warning about the input for the end of the command, or "".
+	// Warning returns a warning about the input, to be printed when the command ends, or "".
 	Warning() string
 }
 
@@ -36,11 +36,11 @@ func NewSource(c *cli.Context, template kgo.Record) (Source, error) {
 		return NewLineSource(c, template)
 	case "json":
 	default:
-		return nil, base.Usagef("--input is lines or json, not %q", c.String("input"))
+		return nil, base.Usagef("--input must be lines or json, not %q", c.String("input"))
 	}
 	for _, flag := range []string{"key", "key-separator", "null", "encoding"} {
 		if c.IsSet(flag) {
-			return nil, base.Usagef("--%s is for lines; with --input json each record says it itself", flag)
+			return nil, base.Usagef("--%s applies to lines, not to --input json", flag)
 		}
 	}
 	return &jsonSource{template: template, spread: c.IsSet("partition"), limit: c.Int("max-line-bytes")}, nil
@@ -50,7 +50,7 @@ func NewSource(c *cli.Context, template kgo.Record) (Source, error) {
 func NewLineSource(c *cli.Context, template kgo.Record) (Source, error) {
 	separator := unescape(c.String("key-separator"))
 	if c.IsSet("key") && separator != "" {
-		return nil, base.Usagef("--key and --key-separator cannot be together: either all lines have one key, or each begins with its own")
+		return nil, base.Usagef("--key and --key-separator cannot be combined")
 	}
 	if name := c.String("encoding"); name != "" && name != text.Binary {
 		if _, err := text.Named(name); err != nil {
@@ -64,7 +64,8 @@ func NewLineSource(c *cli.Context, template kgo.Record) (Source, error) {
 
 var escapes = regexp.MustCompile(`\\(?:t|0|x[0-9A-Fa-f]{2})`)
 
-// unescape replaces \t, \0 and \x1f by the bytes that they stand for, which are hard to type in a shell. It keeps everything else.
+// unescape replaces \t, \0 and \x1f by the bytes that they stand for, which are hard to type in a shell. It keeps
+// everything else.
 func unescape(s string) string {
 	return escapes.ReplaceAllStringFunc(s, func(e string) string {
 		switch e[1] {
@@ -88,9 +89,9 @@ type lineSource struct {
 
 	lines   *bufio.Reader
 	number  int
-	blank   int   // the first of the blank lines at the end so far
+	blank   int   // number of the first trailing blank line, or 0
 	notUTF8 error // the first line that is not UTF-8
-	onlyCR  bool  // the only line holds carriage returns
+	onlyCR  bool  // the input is a single line that contains carriage returns
 }
 
 func (s *lineSource) Open(in io.Reader) error {
@@ -122,7 +123,7 @@ func (s *lineSource) Next() (*kgo.Record, int, error) {
 	}
 }
 
-// inspect collects what note warns of.
+// inspect records the anomalies that Warning reports.
 func (s *lineSource) inspect(line []byte, blank bool) {
 	switch {
 	case !blank:
@@ -139,11 +140,12 @@ func (s *lineSource) inspect(line []byte, blank bool) {
 func (s *lineSource) Warning() string {
 	switch {
 	case s.onlyCR:
-		return "the input is one line with carriage returns in it, and became one record; if these are its line ends: tr '\\r' '\\n'"
+		return "the input is one line that contains carriage returns, and became one record; if they are line ends, " +
+			"convert them with tr '\\r' '\\n'"
 	case s.blank > 0:
 		return fmt.Sprintf("the input ends in blank lines: line %d and what follows became empty records", s.blank)
 	case s.notUTF8 != nil:
-		return s.notUTF8.Error() + ", and was sent as it is; --encoding names another encoding"
+		return s.notUTF8.Error() + ", and was sent unchanged; use --encoding to convert it"
 	}
 	return ""
 }
@@ -164,7 +166,7 @@ func (s *lineSource) record(line []byte) (*kgo.Record, error) {
 	return &r, nil
 }
 
-// readLine returns the next line without its end (\n or \r\n), in memory of its own; the last line needs no end.
+// readLine returns a copy of the next line without its \n or \r\n. The last line needs no terminator.
 func readLine(in *bufio.Reader, limit int) ([]byte, error) {
 	var line []byte
 	for {
@@ -185,17 +187,17 @@ func readLine(in *bufio.Reader, limit int) ([]byte, error) {
 	}
 }
 
-// LineError is an error with the line of the record that it is about.
+// LineError is an error about a particular input line.
 type LineError struct {
 	Line   int
-	Record *kgo.Record // nil if none could be made of the line
+	Record *kgo.Record // nil if the line could not be parsed
 	Err    error
 }
 
 func (e *LineError) Error() string { return fmt.Sprintf("line %d: %v", e.Line, e.Err) }
 func (e *LineError) Unwrap() error { return e.Err }
 
-// RecordTemplate returns what all records have in common.
+// RecordTemplate returns a record with the topic, partition, key and headers that the flags set for all records.
 func RecordTemplate(c *cli.Context, topic string) (kgo.Record, error) {
 	r := kgo.Record{Topic: topic, Partition: int32(c.Int("partition"))}
 	headers, err := base.KeyValues("header", c.StringSlice("header"))

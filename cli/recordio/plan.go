@@ -18,23 +18,23 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// ReadRange selects records.
+// ReadRange selects the records to read.
 type ReadRange struct {
 	Topics      []string
-	From, Until Position  // until is 'e'nd, an 'o'ffset or a 't'ime; the record there is not wanted
-	Partitions  []int     // none: all
-	Follow      bool      // offsets that are not there yet count
-	Deadline    time.Time // with follow: when it ends; zero: never
-	Committed   bool      // no records of aborted or open transactions
+	From, Until Position  // Until is exclusive, and is the end, an offset or a time.
+	Partitions  []int     // empty means all
+	Follow      bool      // wait for records that do not exist yet
+	Deadline    time.Time // when to stop following; zero means never
+	Committed   bool      // omit records of aborted or open transactions
 	// Selects reports whether a record is printed.
 	Selects func(*kgo.Record) bool
 }
 
-// ReadPlan holds the first offset of each partition and, unless it is followed for ever, the end.
+// ReadPlan holds the start offset and, for a bounded read, the end offset of each partition.
 type ReadPlan struct {
 	Starts map[string]map[int32]kgo.Offset
-	Ends   map[base.TopicPartition]int64 // nil: no end
-	Next   map[base.TopicPartition]int64 // with ends: before it nothing is left to print
+	Ends   map[base.TopicPartition]int64 // partitions not yet read to their end; nil if unbounded
+	Next   map[base.TopicPartition]int64 // next offset to read, for a bounded read
 }
 
 func (p *ReadPlan) PastEnd(part base.TopicPartition, offset int64) bool {
@@ -67,7 +67,8 @@ func (p *ReadPlan) Missing() string {
 	return strings.Join(names, ", ")
 }
 
-// Skip advances each partition to its next record to print, or to its end, and reports whether any advanced. It is needed because the client does not
+// Skip advances each partition to its next record to print, or to its end, and reports whether any advanced. It is
+// needed because the client does not
 // report aborted and deleted records, which may be the last before the end.
 func (p *ReadPlan) Skip(ctx context.Context, cl *kgo.Client, committed bool) (moved bool) {
 	ctx, cancel := context.WithTimeout(ctx, SkipTime)
@@ -86,7 +87,7 @@ func (p *ReadPlan) Skip(ctx context.Context, cl *kgo.Client, committed bool) (mo
 	if err != nil {
 		return false
 	}
-	starts, _ := adm.ListStartOffsets(ctx, names...) // of those that answer
+	starts, _ := adm.ListStartOffsets(ctx, names...) // Partial results are enough.
 	for part, end := range p.Ends {
 		start, _ := starts.Lookup(part.Topic, part.Partition)
 		at := max(p.Next[part], start.Offset)
@@ -163,7 +164,7 @@ func PlanRead(ctx context.Context, cl *kgo.Client, r ReadRange) (*ReadPlan, erro
 				end = min(end, until[topic][p].Offset)
 			}
 			if !endless && start >= end {
-				continue // nothing there
+				continue // The range is empty in this partition.
 			}
 			if plan.Starts[topic] == nil {
 				plan.Starts[topic] = map[int32]kgo.Offset{}
@@ -183,7 +184,8 @@ func CheckOffsets(offsets kadm.ListedOffsets, err error) (kadm.ListedOffsets, er
 	if parts, ok := errors.AsType[*kadm.ShardErrors](err); ok {
 		for _, p := range parts.Errs {
 			if errors.Is(p.Err, kerr.LeaderNotAvailable) {
-				return nil, operations.Reworded("a partition has no leader now: balsa partition list --unhealthy shows which (LEADER_NOT_AVAILABLE)", p.Err)
+				return nil, operations.Reworded("a partition has no leader; see balsa partition list --unhealthy "+
+					"(LEADER_NOT_AVAILABLE)", p.Err)
 			}
 		}
 	}
@@ -214,6 +216,6 @@ func LooksLikeUnixTime(ctx context.Context, cl *kgo.Client, topics []string, off
 }
 
 const (
-	PollTime = time.Second     // bounds the wait for records, after which skip looks whether any are left
-	SkipTime = 3 * time.Second // bounds one call of skip; the next one continues there
+	PollTime = time.Second     // bounds one poll, after which Skip checks whether records remain
+	SkipTime = 3 * time.Second // bounds one call of Skip; the next call resumes from there
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/units"
 )
 
-// Position is a position in every partition: the value of --from or --until.
+// Position is a point in every partition of a topic, as given in --from, --until or --before.
 type Position struct {
 	Kind  PositionKind
 	Value int64
@@ -49,13 +49,14 @@ func parsePosition(s string, now time.Time) (Position, error) {
 		return Position{AtOffset, n}, nil
 	}
 	at, err := units.Moment(when, now)
-	if _, number := strconv.ParseFloat(s, 64); !marked && (err != nil || number == nil) { // a number is a time only behind @
-		return Position{}, fmt.Errorf("it is start, end, an offset, -N or @TIME, not %q", s)
+	// Without @, a number is never a time.
+	if _, number := strconv.ParseFloat(s, 64); !marked && (err != nil || number == nil) {
+		return Position{}, fmt.Errorf("expected start, end, an offset, -N or @TIME, not %q", s)
 	}
 	return Position{AtTime, at.UnixMilli()}, err
 }
 
-// ReadPosition reads a flag that is a position in every partition. It prints a time on standard error as it was understood.
+// ReadPosition parses a flag that holds a Position. It echoes a time on standard error, as base.ReadTime does.
 func ReadPosition(c *cli.Context, flag string) (Position, error) {
 	now := time.Now()
 	at, err := parsePosition(c.String(flag), now)
@@ -68,7 +69,8 @@ func ReadPosition(c *cli.Context, flag string) (Position, error) {
 	return at, nil
 }
 
-// fetchChunk fetches up to a mebibyte of a partition. It returns the records to print, and the offset after them. If the fetch fails, that offset is at.
+// fetchChunk fetches up to 1 MiB of a partition from offset at. It returns the records and the next offset, which
+// equals at if the fetch fails.
 func fetchChunk(ctx context.Context, cl *kgo.Client, topic kadm.TopicDetail, partition int32, at int64, committed bool) ([]*kgo.Record, int64) {
 	req, rt, rp := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
 	opts := kgo.ProcessFetchPartitionOpts{Offset: at}
@@ -89,7 +91,8 @@ func fetchChunk(ctx context.Context, cl *kgo.Client, topic kadm.TopicDetail, par
 	return read.Records, next
 }
 
-// NextRecordOffset returns the offset of the next record to print, or the offset up to which there is none. If the partition cannot be read, it returns at.
+// NextRecordOffset returns the offset of the first readable record from offset at onward. If one fetch finds none, it
+// returns the offset after that fetch. If the partition cannot be read, it returns at.
 func NextRecordOffset(ctx context.Context, cl *kgo.Client, topic kadm.TopicDetail, partition int32, at int64, committed bool) int64 {
 	records, next := fetchChunk(ctx, cl, topic, partition, at, committed)
 	if len(records) > 0 {
@@ -98,7 +101,8 @@ func NextRecordOffset(ctx context.Context, cl *kgo.Client, topic kadm.TopicDetai
 	return next
 }
 
-// nthLastOffset returns the offset of the n-th last record of a partition. Transaction markers, aborted records and compacted records have offsets too, so
+// nthLastOffset returns the offset of the n-th last record of a partition. Transaction markers, aborted records and
+// compacted records have offsets too, so
 // it reads further back until it has found enough. If the partition cannot be read, it counts offsets.
 func nthLastOffset(ctx context.Context, cl *kgo.Client, p base.TopicPartition, start, end, n int64, committed bool) int64 {
 	if end-n <= start {

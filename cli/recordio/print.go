@@ -13,7 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
-// RecordWriter returns the stream for records and messages. Files and pipes get their exact bytes, and a terminal gets control characters escaped.
+// RecordWriter returns the stream for records and messages. Files and pipes get their exact bytes, and a terminal gets
+// control characters escaped.
 func RecordWriter(c *cli.Context) io.Writer {
 	if styledFormat(c) {
 		return base.Unescaped(c.App.Writer) // recordPrinter escapes the fields instead
@@ -21,7 +22,8 @@ func RecordWriter(c *cli.Context) io.Writer {
 	return base.DataWriter(c.App.Writer)
 }
 
-// styledFormat reports whether --format itself prints control characters, such as colours. Those are the user's own.
+// styledFormat reports whether the --format string itself contains control characters, such as color codes. Those come
+// from the user and are not escaped.
 func styledFormat(c *cli.Context) bool {
 	format, err := kgo.NewRecordFormatter(c.String("format"))
 	if err != nil || base.JSONOutput(c) {
@@ -64,7 +66,8 @@ func RecordPrinter(c *cli.Context, out *bufio.Writer) (func(*kgo.Record) error, 
 	}, nil
 }
 
-// jsonRecord returns a record in the form that balsa produce --input json reads. Bytes that are not UTF-8 are in base64, as key_base64 and
+// jsonRecord returns a record in the form that balsa produce --input json reads. Bytes that are not UTF-8 are in
+// base64, as key_base64 and
 // value_base64. Null stays null.
 func jsonRecord(r *kgo.Record) map[string]any {
 	m := map[string]any{

@@ -30,7 +30,7 @@ func ProducerOptions(compression, acks string) ([]kgo.Opt, error) {
 	case "zstd":
 		codec = kgo.ZstdCompression()
 	default:
-		return nil, base.Usagef("--compression is none, gzip, snappy, lz4 or zstd, not %q", compression)
+		return nil, base.Usagef("--compression must be none, gzip, snappy, lz4 or zstd, not %q", compression)
 	}
 	opts := []kgo.Opt{kgo.ProducerBatchCompression(codec)}
 	switch acks {
@@ -40,7 +40,7 @@ func ProducerOptions(compression, acks string) ([]kgo.Opt, error) {
 	case "0", "none":
 		opts = append(opts, kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite())
 	default:
-		return nil, base.Usagef("--acks is all, 1 or 0, not %q", acks)
+		return nil, base.Usagef("--acks must be all, 1 or 0, not %q", acks)
 	}
 	return opts, nil
 }

@@ -26,37 +26,54 @@ import (
 func ConsumeCommand() *cli.Command {
 	return &cli.Command{
 		Name: "consume", Usage: "print the records of topics", ArgsUsage: "TOPIC...",
-		Description: "Prints what is there and stops; --follow waits for more. A topic may be a pattern in quotes: 'orders-*', or an expression with\n" +
-			"--regex. On a terminal, control characters in records are escaped; a file or a pipe gets the exact bytes. " +
-			"With --group, records that --key or --grep leave out are committed too.\n\n" +
-			"Examples:\n" +
-			"  balsa consume orders\n" +
-			"  balsa consume orders payments --follow --from end\n" +
-			"  balsa consume orders --from @2024-05-01T12:00:00Z --count 10\n" +
-			"  balsa consume orders --from @2h --until @1h                   the records of that hour\n" +
-			"  balsa consume orders --from @15m --partition 0,3\n" +
-			"  balsa consume orders --key customer-7\n" +
-			"  balsa consume orders --grep '(?i)refund' --count 10           the first ten whose values match\n" +
-			"  balsa consume orders --group billing --follow                 as a member of a group: commits what was printed\n" +
-			"  balsa consume jobs --share-group workers --follow             as from a queue: each record goes to one member\n" +
-			"  balsa consume orders --from -5 --format '%p:%o %k=%v\\n'      the last five of each partition\n" +
-			"  balsa consume orders -o json > orders.json                    balsa produce --input json takes it back\n\n" +
-			"Format: %t topic, %p partition, %o offset, %k key, %v value, %d timestamp (%d{go[2006-01-02T15:04:05Z]}),\n" +
-			"%h{%k=%v } headers, %K %V sizes, %e leader epoch, %% a percent sign, \\n \\t.",
+		Description: `Prints the existing records and stops, unless --follow is given. TOPIC may be a quoted pattern
+such as 'orders-*', or a regular expression with --regex. On a terminal, control characters in records are escaped; a
+file or pipe gets the exact bytes. With --group, records that --key or --grep skip are committed too.
+
+Examples:
+  balsa consume orders
+  balsa consume orders payments --follow --from end
+  balsa consume orders --from @2024-05-01T12:00:00Z --count 10
+  balsa consume orders --from @2h --until @1h  # from two hours to one hour ago
+  balsa consume orders --from @15m --partition 0,3
+  balsa consume orders --key customer-7
+  balsa consume orders --grep '(?i)refund' --count 10
+  balsa consume orders --group billing --follow  # commits what it prints
+  balsa consume jobs --share-group workers --follow  # each record is delivered to one member
+  balsa consume orders --from -5 --format '%p:%o %k=%v\n'  # the last five records of each partition
+  balsa consume orders -o json > orders.json  # for produce --input json
+
+--format accepts %t (topic), %p (partition), %o (offset), %k (key), %v (value), %d (timestamp, or formatted as in
+%d{go[2006-01-02T15:04:05Z]}), %h{%k=%v } (headers), %K and %V (key and value size), %e (leader epoch), %% (percent
+sign), \n and \t.`,
 		Flags: base.ClientFlags(
 			&cli.StringFlag{Name: "from", Aliases: []string{"offset"}, Value: "start", Usage: "start, end, an `OFFSET`, -N (the last N) or @TIME (RFC 3339, Unix time, or 15m for 15 minutes ago)"},
-			&cli.StringFlag{Name: "until", Value: "end", Usage: "stop before this `OFFSET` or @TIME; with --follow it may be still to come"},
-			&cli.IntSliceFlag{Name: "partition", Aliases: []string{"p"}, Usage: "only partition `N`; may be given several times"},
+			&cli.StringFlag{
+				Name: "until", Value: "end",
+				Usage: "stop before this `OFFSET` or @TIME; with --follow, it may lie in the future",
+			},
+			&cli.IntSliceFlag{Name: "partition", Aliases: []string{"p"}, Usage: "only partition `N`"},
 			&cli.StringFlag{Name: "key", Aliases: []string{"k"}, Usage: "only records with this `KEY`"},
-			&cli.StringFlag{Name: "grep", Usage: "only records whose value contains a match of this regular `EXPRESSION`; (?i) at its start ignores case"},
+			&cli.StringFlag{
+				Name:  "grep",
+				Usage: "only records whose value matches this regular `EXPRESSION`; a leading (?i) ignores case",
+			},
 			&cli.BoolFlag{Name: "regex", Usage: "the topics are regular expressions for whole names"},
 			&cli.Int64Flag{Name: "count", Aliases: []string{"n"}, Usage: "stop after `N` records"},
 			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "wait for new records"},
-			&cli.StringFlag{Name: "format", Value: `%v\n`, Usage: "how to print a record"},
-			&cli.StringFlag{Name: "group", Aliases: []string{"g"}, Usage: "join consumer group `GROUP`: begin at its offsets, and commit"},
-			&cli.StringFlag{Name: "group-protocol", Value: "classic", Usage: "how to join it: `PROTOCOL` classic or consumer (KIP-848)"},
-			&cli.StringFlag{Name: "share-group", Usage: "join share group `GROUP`: share the records with its other members, and accept them. In a topic that the group has not read yet, it begins at --from"},
-			&cli.BoolFlag{Name: "read-committed", Usage: "leave out records of aborted or open transactions"},
+			&cli.StringFlag{Name: "format", Value: `%v\n`, Usage: "format string for each record"},
+			&cli.StringFlag{
+				Name: "group", Aliases: []string{"g"}, Usage: "join consumer `GROUP`, start at its offsets, and commit",
+			},
+			&cli.StringFlag{
+				Name: "group-protocol", Value: "classic", Usage: "group `PROTOCOL`: classic or consumer (KIP-848)",
+			},
+			&cli.StringFlag{
+				Name: "share-group",
+				Usage: "join share `GROUP` and accept the printed records; in a topic that the group has not read " +
+					"yet, it starts at --from",
+			},
+			&cli.BoolFlag{Name: "read-committed", Usage: "skip records of aborted or open transactions"},
 			base.OutputFlag(),
 		),
 		Action: consume,
@@ -77,15 +94,15 @@ func consumeFlags(c *cli.Context) (r recordio.ReadRange, err error) {
 	}
 	switch {
 	case r.Until.Kind == recordio.AtStart, r.Until.Kind == recordio.AtLast:
-		return r, base.Usagef("--until is end, an offset or @TIME, not %q", c.String("until"))
+		return r, base.Usagef("--until must be end, an offset or @TIME, not %q", c.String("until"))
 	case r.Until.Kind == recordio.AtTime && r.From.Kind == recordio.AtTime && r.Until.Value <= r.From.Value:
-		return r, base.Usagef("--until is not after --from: nothing lies between")
+		return r, base.Usagef("--until must be after --from")
 	case c.IsSet("count") && c.Int64("count") <= 0:
 		return r, base.Usagef("--count must be at least 1")
 	case c.IsSet("group-protocol") && !c.IsSet("group"):
 		return r, base.Usagef("--group-protocol needs --group")
 	case c.IsSet("until") && c.IsSet("group"):
-		return r, base.Usagef("--until and --group cannot be together: the group goes on at its offsets")
+		return r, base.Usagef("--until and --group cannot be combined: the group continues at its committed offsets")
 	}
 	if r.Until.Kind == recordio.AtTime && r.Follow {
 		if over := time.UnixMilli(r.Until.Value); time.Now().Before(over) {
@@ -136,8 +153,10 @@ func consume(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if wanted.From.Kind == recordio.AtOffset && recordio.LooksLikeUnixTime(planCtx, cl, wanted.Topics, wanted.From.Value) {
-		fmt.Fprintf(c.App.ErrWriter, "balsa: --from %d is an offset behind the end; a time is written @%d\n", wanted.From.Value, wanted.From.Value)
+	if wanted.From.Kind == recordio.AtOffset && recordio.LooksLikeUnixTime(planCtx, cl, wanted.Topics,
+		wanted.From.Value) {
+		fmt.Fprintf(c.App.ErrWriter, "balsa: --from %d is an offset beyond the end; a time is written @%d\n",
+			wanted.From.Value, wanted.From.Value)
 	}
 	if len(plan.Starts) == 0 && plan.Ends != nil {
 		return nil
@@ -163,7 +182,7 @@ func printPlanned(c *cli.Context, cl *kgo.Client, plan *recordio.ReadPlan, wante
 	if c.IsSet("count") {
 		remaining = c.Int64("count")
 	}
-	var idle time.Duration // how long no record came
+	var idle time.Duration // time since the last record
 	for {
 		asked := time.Now()
 		poll, cancel := context.WithTimeout(ctx, recordio.PollTime)
@@ -198,13 +217,15 @@ func printPlanned(c *cli.Context, cl *kgo.Client, plan *recordio.ReadPlan, wante
 		if fetches.NumRecords() > 0 || !wanted.Follow && plan.Skip(ctx, cl, wanted.Committed) {
 			idle = 0
 		} else {
-			idle += min(time.Since(asked), recordio.PollTime+recordio.SkipTime) // a longer gap means that this process was stopped
+			// A longer gap means that this process was suspended.
+			idle += min(time.Since(asked), recordio.PollTime+recordio.SkipTime)
 		}
 		switch {
 		case remaining == 0 || plan.Complete():
 			return nil
 		case !wanted.Follow && idle > c.Duration("timeout"):
-			return base.Errorf(base.ExitUnreachable, "nothing came for %v, and the end was not reached: %s", c.Duration("timeout"), plan.Missing())
+			return base.Errorf(base.ExitUnreachable, "no record arrived for %v, and the end was not reached: %s",
+				c.Duration("timeout"), plan.Missing())
 		}
 	}
 }
@@ -230,8 +251,8 @@ func recordFilter(c *cli.Context) (func(*kgo.Record) bool, error) {
 // refreshInterval is how often --follow looks for new partitions and topics.
 const refreshInterval = 3 * time.Second
 
-// topicWatcher adds new topics and partitions to what a client reads. It also restarts a topic that was deleted and created again, because the client
-// would wait for the old one for ever. Only the goroutine of run may touch it.
+// topicWatcher adds new topics and partitions to a client's assignment. It also restarts a topic that was deleted and
+// recreated, because the client would wait for the old one forever. It is not safe for concurrent use.
 type topicWatcher struct {
 	c       *cli.Context
 	cl      *kgo.Client
@@ -243,7 +264,7 @@ type topicWatcher struct {
 func newTopicWatcher(c *cli.Context, cl *kgo.Client, reads map[string]map[int32]kgo.Offset, names *base.TopicSelector) *topicWatcher {
 	known := map[string]map[int32]kgo.Offset{}
 	for topic, parts := range reads {
-		known[topic] = maps.Clone(parts) // the client has the others
+		known[topic] = maps.Clone(parts) // The client owns the original map.
 	}
 	return &topicWatcher{c, cl, names, known, newTopicTracker(c)}
 }
@@ -264,7 +285,7 @@ func (l *topicTracker) recreated(t kadm.TopicDetail) bool {
 	id, had := l.ids[t.Topic]
 	if errors.Is(t.Err, kerr.UnknownTopicOrPartition) && had && !l.deleted[t.Topic] {
 		l.deleted[t.Topic] = true
-		fmt.Fprintf(l.w, "balsa: %s was deleted; waiting until it is made again\n", t.Topic)
+		fmt.Fprintf(l.w, "balsa: %s was deleted; waiting for it to be recreated\n", t.Topic)
 	}
 	if t.Err != nil {
 		return false
@@ -273,25 +294,26 @@ func (l *topicTracker) recreated(t kadm.TopicDetail) bool {
 	if !had || id == t.ID {
 		return false
 	}
-	fmt.Fprintf(l.w, "balsa: %s was deleted and made again; reading the new one\n", t.Topic)
+	fmt.Fprintf(l.w, "balsa: %s was deleted and recreated; reading the new topic\n", t.Topic)
 	return true
 }
 
-// run looks for changes until ctx ends.
+// run calls refresh periodically until ctx ends.
 func (f *topicWatcher) run(ctx context.Context) {
 	for retry.Sleep(ctx, refreshInterval) == nil {
 		f.refresh(ctx)
 	}
 }
 
-// refresh makes the changes that are needed now. The first call must be before run, so that later ones notice a new topic of the same name.
+// refresh updates the client's assignment. Call it once before run to record the topic IDs, so that later calls notice
+// a recreated topic.
 func (f *topicWatcher) refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, refreshInterval)
 	defer cancel()
 	adm := kadm.NewClient(f.cl)
 	names, err := f.names.Resolve(ctx, f.cl)
 	if err != nil && base.ExitCode(err) != base.ExitNotFound {
-		return // the next look asks again
+		return // The next refresh tries again.
 	}
 	names = append(slices.Clone(names), slices.Collect(maps.Keys(f.known))...) // a deleted topic matches no pattern
 	slices.Sort(names)
@@ -300,14 +322,14 @@ func (f *topicWatcher) refresh(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	starts, _ := adm.ListStartOffsets(ctx, names...) // of those that answer
+	starts, _ := adm.ListStartOffsets(ctx, names...) // Partial results are enough.
 	for _, t := range topics {
 		if f.tracker.recreated(t) {
 			f.cl.PurgeTopicsFromConsuming(t.Topic)
 			delete(f.known, t.Topic)
 		}
 		if t.Err != nil {
-			continue // it is gone, and may come back
+			continue // The topic was deleted, but may be recreated.
 		}
 		fresh := map[int32]kgo.Offset{}
 		for id, o := range starts[t.Topic] {

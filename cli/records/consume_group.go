@@ -22,15 +22,16 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// consumeAsMember runs balsa consume --group. It commits records after it has printed them. Without --follow it stops when nothing is
+// consumeAsMember runs balsa consume --group. It commits records after it has printed them. Without --follow it stops
+// when nothing is
 // left to print in the partitions of this member.
 func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.ReadRange, opts []kgo.Opt, show func(*kgo.Record) error, out *bufio.Writer) error {
 	from := wanted.From
 	if c.String("group") == "" {
-		return base.Usagef("--group is empty: it wants the name of a group")
+		return base.Usagef("--group must not be empty")
 	}
 	if len(c.IntSlice("partition")) > 0 {
-		return base.Usagef("--partition and --group cannot be together: the group assigns the partitions")
+		return base.Usagef("--partition and --group cannot be combined: the group assigns the partitions")
 	}
 	lives := newTopicTracker(c)
 	topics, err := topicsOfMember(c, names, &lives)
@@ -42,7 +43,8 @@ func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.
 		return err
 	}
 	if c.IsSet("from") {
-		_ = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error { // only for the note: joining reports what is wrong
+		// This only prints a note. Joining the group reports any error.
+		_ = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 			_, err := unreadTopics(ctx, c, adm, c.String("group"), topics)
 			return err
 		})
@@ -60,8 +62,8 @@ func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.
 	if c.IsSet("count") {
 		remaining = c.Int64("count")
 	}
-	var idle time.Duration                    // how long no record came although there are some
-	looked := map[base.TopicPartition]int64{} // no record before this offset is left to print
+	var idle time.Duration                    // time without progress while records remain
+	looked := map[base.TopicPartition]int64{} // offset before which no record remains to be printed
 	for {
 		asked := time.Now()
 		records, err := pollMember(c, cl, c.String("group"))
@@ -101,18 +103,20 @@ func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.
 			if err != nil || (settled && left == "") {
 				return err
 			}
-			if idle += min(time.Since(asked), 2*recordio.PollTime); !settled { // no record can come while it joins
+			if idle += min(time.Since(asked), 2*recordio.PollTime); !settled { // No record can arrive during a join.
 				idle = 0
 			}
 			if idle > c.Duration("timeout") {
-				return base.Errorf(base.ExitUnreachable, "nothing came for %v, and the end was not reached: %s", c.Duration("timeout"), left)
+				return base.Errorf(base.ExitUnreachable, "no record arrived for %v, and the end was not reached: %s",
+					c.Duration("timeout"), left)
 			}
 		}
 		cl.AllowRebalance()
 	}
 }
 
-// unreadTopics returns the topics in which a group has no offsets. If --from was given, it says that the flag does not apply to the others.
+// unreadTopics returns the topics in which a group has no offsets. If --from was given, it prints a note that the flag
+// does not apply to the other topics.
 func unreadTopics(ctx context.Context, c *cli.Context, adm operations.Client, group string, topics []string) (unread []string, err error) {
 	offsets, err := operations.CommittedOffsets(ctx, adm, group)
 	if err != nil && !operations.NotFound(err) {
@@ -128,13 +132,14 @@ func unreadTopics(ctx context.Context, c *cli.Context, adm operations.Client, gr
 		}
 	}
 	if len(read) > 0 && c.IsSet("from") {
-		fmt.Fprintf(c.App.ErrWriter, "balsa: group %s continues at its offsets in %s, whatever --from says; balsa group reset-offsets moves them\n",
+		fmt.Fprintf(c.App.ErrWriter, "balsa: group %s continues at its offsets in %s, regardless of --from; use "+
+			"balsa group reset-offsets to move them\n",
 			words.Name(group), base.ShortList(read))
 	}
 	return unread, nil
 }
 
-// pollMember returns after pollTime at the latest, so that the caller notices the end of a topic.
+// pollMember polls for at most recordio.PollTime, so that the caller can notice the end of a topic.
 func pollMember(c *cli.Context, cl *kgo.Client, group string) ([]*kgo.Record, error) {
 	ctx, cancel := context.WithTimeout(c.Context, recordio.PollTime)
 	defer cancel()
@@ -168,15 +173,16 @@ func commitPrinted(c *cli.Context, cl *kgo.Client, records []*kgo.Record) error 
 	return operations.GroupError(c.String("group"), err, "")
 }
 
-// RemainingRecords looks for records that are still to be printed. settled is false until the member has its partitions. left names the first
-// partition that has some; it is "" if none has. After the last commit there may be only records of aborted transactions, which do not count.
+// RemainingRecords checks whether records remain in this member's partitions. settled is false until the member has its
+// assignment. left names the first partition with remaining records, or is "" if there is none. Records of aborted
+// transactions are not counted with --read-committed.
 func RemainingRecords(c *cli.Context, cl *kgo.Client, names []string, from recordio.Position, looked map[base.TopicPartition]int64) (settled bool, left string, err error) {
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
 	adm := operations.NewClient(cl)
 	s, err := operations.DescribeGroup(ctx, adm, c.String("group"))
 	if err != nil || s.State != "Stable" {
-		return false, "", ignoreNotFound(err) // the member still joins
+		return false, "", ignoreNotFound(err) // The member is still joining.
 	}
 	id, _ := cl.GroupMetadata()
 	i := slices.IndexFunc(s.Members, func(m operations.GroupMember) bool { return m.Member == id })
@@ -195,7 +201,10 @@ func RemainingRecords(c *cli.Context, cl *kgo.Client, names []string, from recor
 	if err != nil {
 		return true, "", err
 	}
-	whole := recordio.ReadRange{Topics: names, From: recordio.Position{Kind: recordio.AtStart}, Committed: c.Bool("read-committed")}
+	whole := recordio.ReadRange{
+		Topics: names, From: recordio.Position{Kind: recordio.AtStart},
+		Committed: c.Bool("read-committed"),
+	}
 	plan, err := recordio.PlanRead(ctx, cl, whole)
 	if kerr.IsRetriable(err) { // a leader is being elected
 		return true, err.Error(), nil
@@ -203,7 +212,7 @@ func RemainingRecords(c *cli.Context, cl *kgo.Client, names []string, from recor
 	if err != nil {
 		return true, "", err
 	}
-	fresh := plan // begins where a group without offsets does
+	fresh := plan // start offsets for partitions without a commit
 	if from.Kind != recordio.AtStart {
 		whole.From = from
 		if fresh, err = recordio.PlanRead(ctx, cl, whole); kerr.IsRetriable(err) {
@@ -256,7 +265,8 @@ func topicsOfMember(c *cli.Context, names *base.TopicSelector, lives *topicTrack
 	return topics, err
 }
 
-// followMember subscribes again to a topic that was deleted and created again, because the client would wait for the old one for ever.
+// followMember subscribes again to a topic that was deleted and created again, because the client would wait for the
+// old one forever.
 func followMember(c *cli.Context, cl *kgo.Client, topics []string, lives *topicTracker) {
 	for {
 		ctx, cancel := context.WithTimeout(c.Context, refreshInterval)
@@ -294,7 +304,8 @@ func GroupOptions(group, protocol string, topics []string, from recordio.Positio
 	case recordio.AtTime:
 		opts = append(opts, kgo.ConsumeResetOffset(kgo.NewOffset().AfterMilli(from.Value)))
 	default:
-		return nil, base.Usagef("--from with --group is where a group without offsets begins: start, end or @TIME")
+		return nil, base.Usagef("with --group, --from must be start, end or @TIME; it applies where the group has no " +
+			"offsets")
 	}
 	switch protocol {
 	case "classic":
@@ -302,27 +313,28 @@ func GroupOptions(group, protocol string, topics []string, from recordio.Positio
 	case "consumer":
 		opts = append(opts, kgo.ServerSideBalancer(), kgo.Balancers(kgo.StickyBalancer())) // the broker's uniform assignor
 	default:
-		return nil, base.Usagef("--group-protocol is classic or consumer, not %q", protocol)
+		return nil, base.Usagef("--group-protocol must be classic or consumer, not %q", protocol)
 	}
 	return opts, nil
 }
 
 const (
-	// joinWait is how long a member that goes waits for its client, which waits for a join under way.
+	// joinWait is how long leaveGroup waits for the client to leave. The client first waits for any join in progress.
 	joinWait = time.Second
-	// leaveTimeout bounds what is done for the group when the coordinator does not answer.
+	// leaveTimeout bounds each step of leaving a group when the coordinator does not respond.
 	leaveTimeout = 5 * time.Second
 )
 
-// leaveGroup ends a membership and closes the client. The group would otherwise wait for the member's session to end, and its partitions
-// would rest. What was printed is committed by then.
+// leaveGroup leaves the group and closes the client. Otherwise the member's partitions would be idle until its session
+// expires. All printed records are committed by then.
 func leaveGroup(c *cli.Context, cl *kgo.Client) {
 	cl.AllowRebalance()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), joinWait)
 	err := cl.LeaveGroupContext(ctx)
 	cancel()
 	if errors.Is(err, context.DeadlineExceeded) {
-		// A join lasts until all members have joined, or until their sessions have ended. It ends at once when the member is put out.
+		// A join blocks until all members have joined or their sessions expire. Removing this member ends its join
+		// immediately.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), leaveTimeout)
 		id, epoch := cl.GroupMetadata()
 		if m := (operations.GroupMember{Member: id, Epoch: &epoch, Classic: c.String("group-protocol") == "classic"}); id != "" {
@@ -346,11 +358,11 @@ func closeWithTimeout(cl *kgo.Client) {
 	}
 }
 
-// handleClosedOutput lets a command end by itself when its pipe or terminal is closed, so that it can leave the group. The result puts the
-// signals back.
+// handleClosedOutput keeps SIGPIPE and SIGHUP from killing the process, so that the command can leave its group when
+// its pipe or terminal closes. The returned function restores the signals.
 func handleClosedOutput(c *cli.Context) func() {
 	stop := func() {}
-	if !signal.Ignored(syscall.SIGHUP) { // it is under nohup
+	if !signal.Ignored(syscall.SIGHUP) { // SIGHUP is ignored under nohup.
 		c.Context, stop = signal.NotifyContext(c.Context, syscall.SIGHUP)
 	}
 	signal.Ignore(syscall.SIGPIPE) // the write fails instead
@@ -360,7 +372,7 @@ func handleClosedOutput(c *cli.Context) func() {
 	}
 }
 
-// quietPipe gives a write into a closed pipe the exit code that the signal would have given, and no message: head has what it wants.
+// quietPipe turns a write to a closed pipe, as in "| head", into the exit code of SIGPIPE without a message.
 func quietPipe(err error) error {
 	if errors.Is(err, syscall.EPIPE) {
 		return base.Errorf(ExitPipeClosed, "")

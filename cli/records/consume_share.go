@@ -20,16 +20,18 @@ import (
 // maxShareRecords is how many records balsa consume --share-group acquires with one fetch, at most.
 const maxShareRecords = 500
 
-// consumeShared runs balsa consume --share-group. It accepts records after it has printed them. Without --follow it stops when the group has
+// consumeShared runs balsa consume --share-group. It accepts records after it has printed them. Without --follow it
+// stops when the group has
 // settled all records of the topics.
 func consumeShared(c *cli.Context, names *base.TopicSelector, from recordio.Position, show func(*kgo.Record) error, out *bufio.Writer) error {
 	group := c.String("share-group")
 	if group == "" {
-		return base.Usagef("--share-group is empty: it wants the name of a group")
+		return base.Usagef("--share-group must not be empty")
 	}
 	for _, flag := range []string{"group", "partition", "until", "key", "grep", "read-committed"} {
 		if c.IsSet(flag) {
-			return base.Usagef("--%s and --share-group cannot be together: the group and its settings decide which records come", flag)
+			return base.Usagef("--%s and --share-group cannot be combined: the group's settings decide which records "+
+				"are delivered", flag)
 		}
 	}
 	lives := newTopicTracker(c)
@@ -46,7 +48,8 @@ func consumeShared(c *cli.Context, names *base.TopicSelector, from recordio.Posi
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 			for _, r := range results {
 				if r.Err != nil {
-					fmt.Fprintf(c.App.ErrWriter, "balsa: %s:%d: some records may come again: %v\n", r.Topic, r.Partition, r.Err)
+					fmt.Fprintf(c.App.ErrWriter, "balsa: %s:%d: some records may be delivered again: %v\n",
+						r.Topic, r.Partition, r.Err)
 				}
 			}
 		}),
@@ -63,9 +66,10 @@ func consumeShared(c *cli.Context, names *base.TopicSelector, from recordio.Posi
 	defer closeWithTimeout(cl)
 	for last := time.Now(); ; {
 		records, err := pollMember(c, cl, group)
-		if errors.Is(err, kerr.InvalidRequest) { // the client drops the broker's words
-			return fmt.Errorf("group %s cannot read these topics. A share group reads no internal topic, and that of a queue only without a filter, "+
-				"after `balsa config set --group %[1]s balsa.queue=TOPIC` (INVALID_REQUEST)", group)
+		if errors.Is(err, kerr.InvalidRequest) { // The client drops the broker's error message.
+			return fmt.Errorf("group %s cannot read these topics. A share group cannot read internal topics. It can "+
+				"read a queue's topic only if the queue has no filter, and after `balsa config set --group %[1]s "+
+				"balsa.queue=TOPIC` (INVALID_REQUEST)", group)
 		}
 		if err != nil {
 			return err
@@ -91,13 +95,15 @@ func consumeShared(c *cli.Context, names *base.TopicSelector, from recordio.Posi
 				return err
 			}
 			if time.Since(last) > c.Duration("timeout") {
-				return base.Errorf(base.ExitUnreachable, "nothing came for %v, and %s is not settled: other members may hold its records", c.Duration("timeout"), left)
+				return base.Errorf(base.ExitUnreachable, "no record arrived for %v, and %s is not settled: other "+
+					"members may have acquired its records", c.Duration("timeout"), left)
 			}
 		}
 	}
 }
 
-// printShared prints records and accepts them, also after the command was interrupted. If printing fails, it releases them.
+// printShared prints records and accepts them, also after the command was interrupted. If printing fails, it releases
+// them.
 func printShared(c *cli.Context, cl *kgo.Client, records []*kgo.Record, show func(*kgo.Record) error, out *bufio.Writer) error {
 	var err error
 	for _, r := range records {
@@ -120,9 +126,13 @@ func printShared(c *cli.Context, cl *kgo.Client, records []*kgo.Record, show fun
 
 // beginShareGroup makes a share group begin at --from in the topics that it has not read yet.
 func beginShareGroup(c *cli.Context, group string, topics []string, from recordio.Position) error {
-	flag := map[recordio.PositionKind]string{recordio.AtStart: "to-start", recordio.AtEnd: "to-end", recordio.AtTime: "to-time"}[from.Kind]
+	flag := map[recordio.PositionKind]string{
+		recordio.AtStart: "to-start", recordio.AtEnd: "to-end",
+		recordio.AtTime: "to-time",
+	}[from.Kind]
 	if flag == "" {
-		return base.Usagef("--from with --share-group is where a new group begins: start, end or @TIME")
+		return base.Usagef("with --share-group, --from must be start, end or @TIME; it applies where the group has " +
+			"no offsets")
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		s, err := operations.DescribeGroup(ctx, adm, group)
@@ -148,7 +158,7 @@ func beginShareGroup(c *cli.Context, group string, topics []string, from recordi
 		if err == nil {
 			err = operations.ExecuteReset(ctx, adm, group, moves)
 		}
-		// Another member has begun it meanwhile. Or a topic is that of a queue, in which a group has no offsets.
+		// Either another member has joined in the meantime, or a topic stores a queue, in which a group has no offsets.
 		if errors.Is(err, kerr.NonEmptyGroup) || errors.Is(err, kerr.InvalidRequest) {
 			return nil
 		}
@@ -182,7 +192,7 @@ func unsettledPartition(c *cli.Context, cl *kgo.Client, group string, topics []s
 	}
 	for _, t := range topics {
 		if !slices.ContainsFunc(lag.Partitions, func(p operations.PartitionLag) bool { return p.Topic == t }) {
-			return t, nil // the member still joins
+			return t, nil // The member is still joining.
 		}
 	}
 	for _, p := range lag.Partitions {

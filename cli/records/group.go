@@ -22,7 +22,7 @@ import (
 
 func GroupCommand() *cli.Command {
 	return &cli.Command{
-		Name: "group", Usage: "consumer groups and share groups: their lag, members and offsets",
+		Name: "group", Usage: "manage consumer groups and share groups",
 		Subcommands: []*cli.Command{
 			groupListCommand(), groupDescribeCommand(), groupLagCommand(), groupResetCommand(), groupExportCommand(), groupRemoveMemberCommand(),
 			groupDeleteCommand(), groupDeleteOffsetsCommand(),
@@ -33,13 +33,15 @@ func GroupCommand() *cli.Command {
 func groupListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list groups",
-		Description: "Examples:\n" +
-			"  balsa group list\n" +
-			"  balsa group list --topic orders       the groups that read a topic, with their lag in it\n" +
-			"  balsa group list --state Empty --state Dead\n" +
-			"  balsa group list --type consumer -o json",
+		Description: `Examples:
+  balsa group list
+  balsa group list --topic orders  # its readers and their lag
+  balsa group list --state Empty --state Dead
+  balsa group list --type consumer -o json`,
 		Flags: base.ClientFlags(
-			&cli.StringSliceFlag{Name: "state", Usage: "only groups in this `STATE` (Empty, Stable, PreparingRebalance, ...); may be given several times"},
+			&cli.StringSliceFlag{
+				Name: "state", Usage: "only groups in this `STATE`, such as Empty, Stable or PreparingRebalance",
+			},
 			&cli.StringSliceFlag{Name: "type", Usage: "only groups of this `TYPE`: classic, consumer or share"},
 			&cli.StringFlag{Name: "topic", Aliases: []string{"t"}, Usage: "only groups that have offsets or assigned partitions in this `TOPIC`"},
 			base.OutputFlag(),
@@ -79,10 +81,10 @@ func listGroupsOfTopic(ctx context.Context, c *cli.Context, adm operations.Clien
 
 func groupDescribeCommand() *cli.Command {
 	return &cli.Command{
-		Name: "describe", Usage: "show a group's members, their partitions, its offsets and lag", ArgsUsage: "GROUP...",
-		Description: "Examples:\n" +
-			"  balsa group describe billing\n" +
-			"  balsa group describe billing -o json | jq '.[0].members[].client'",
+		Name: "describe", Usage: "show a group's members, assignments, offsets and lag", ArgsUsage: "GROUP...",
+		Description: `Examples:
+  balsa group describe billing
+  balsa group describe billing -o json | jq '.[0].members[].client'`,
 		Flags: base.ClientFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			names := c.Args().Slice()
@@ -94,7 +96,7 @@ func groupDescribeCommand() *cli.Command {
 					failures = append(failures, errs[name])
 				}
 				states := []*operations.GroupState{}
-				for _, name := range names { // as they were asked for
+				for _, name := range names { // Keep the order of the arguments.
 					if i := slices.IndexFunc(found, func(s *operations.GroupState) bool { return s.Group == name }); i >= 0 {
 						states = append(states, found[i])
 					}
@@ -127,12 +129,15 @@ func printGroup(w io.Writer, s *operations.GroupState) error {
 
 func groupRemoveMemberCommand() *cli.Command {
 	return &cli.Command{
-		Name: "remove-member", Usage: "put members out of a group, so that others get their partitions", ArgsUsage: "GROUP MEMBER...",
-		Description: "A static member (group.instance.id) that died keeps its partitions until its session ends. MEMBER is its instance id or its\n" +
-			"member id, as balsa group describe prints them. A member that is alive joins again.\n\n" +
-			"Examples:\n" +
-			"  balsa group remove-member billing billing-3 --dry-run\n" +
-			"  balsa group remove-member billing billing-3",
+		Name: "remove-member", Usage: "remove members from a group, so that others get their partitions",
+		ArgsUsage: "GROUP MEMBER...",
+		Description: `A static member (group.instance.id) that has crashed keeps its partitions until its session
+expires. MEMBER is an instance ID or member ID, as shown by balsa group describe. A member that is still running
+rejoins the group.
+
+Examples:
+  balsa group remove-member billing billing-3 --dry-run
+  balsa group remove-member billing billing-3`,
 		Flags:  base.ClientFlags(base.DryRunFlag(), base.OutputFlag()),
 		Action: groupRemoveMember,
 	}
@@ -177,7 +182,7 @@ func groupRemoveMember(c *cli.Context) error {
 	})
 }
 
-// removeMember says to the coordinator what a member says when it leaves for good. It is no error if the member has gone.
+// removeMember sends a leave request on behalf of a member. A member that has already left is not an error.
 func removeMember(ctx context.Context, adm operations.Client, group string, m operations.GroupMember) error {
 	var err error
 	if m.Share {

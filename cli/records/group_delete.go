@@ -17,12 +17,17 @@ import (
 func groupDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Aliases: []string{"rm"}, Usage: "delete groups with their offsets", ArgsUsage: "GROUP...",
-		Description: "A group with members is refused. " + base.RemovalHelp + "\n\n" +
-			"Examples:\n" +
-			"  balsa group delete billing --dry-run\n" +
-			"  balsa group delete billing\n" +
-			"  balsa group delete billing --if-exists      exits 0 if there is no such group",
-		Flags:  base.ClientFlags(base.RemovalFlags(&cli.BoolFlag{Name: "if-exists", Usage: "a group that is not there is not an error"})...),
+		Description: `A group that has members cannot be deleted.
+
+` + base.RemovalHelp + `
+
+Examples:
+  balsa group delete billing --dry-run
+  balsa group delete billing
+  balsa group delete billing --if-exists`,
+		Flags: base.ClientFlags(base.RemovalFlags(&cli.BoolFlag{
+			Name: "if-exists", Usage: "succeed even if a group does not exist",
+		})...),
 		Action: groupDelete,
 	}
 }
@@ -98,7 +103,7 @@ func previewDelete(ctx context.Context, c *cli.Context, adm operations.Client, n
 	return done, errors.Join(failures...)
 }
 
-// groupStatus is what became of a group.
+// groupStatus is the result of group delete for one group.
 type groupStatus struct {
 	Group   string `json:"group"`
 	Status  string `json:"status"`
@@ -116,13 +121,19 @@ func printGroupStatuses(c *cli.Context, all []groupStatus) error {
 
 func groupDeleteOffsetsCommand() *cli.Command {
 	return &cli.Command{
-		Name: "delete-offsets", Usage: "forget a group's offsets of some topics", ArgsUsage: "GROUP",
-		Description: "Topics that members of the group consume are refused. " + base.RemovalHelp + "\n\n" +
-			"Examples:\n" +
-			"  balsa group delete-offsets billing --topic orders\n" +
-			"  balsa group delete-offsets billing --topic orders:3 --topic returns",
+		Name: "delete-offsets", Usage: "delete a group's offsets for some topics", ArgsUsage: "GROUP",
+		Description: `Offsets cannot be deleted for a topic that members of the group are consuming.
+
+` + base.RemovalHelp + `
+
+Examples:
+  balsa group delete-offsets billing --topic orders
+  balsa group delete-offsets billing --topic orders:3 --topic returns`,
 		Flags: base.ClientFlags(
-			&cli.StringSliceFlag{Name: "topic", Aliases: []string{"t"}, Usage: "`TOPIC[:PARTITION]`; may be given several times", Required: true},
+			&cli.StringSliceFlag{
+				Name: "topic", Aliases: []string{"t"}, Usage: "delete the offsets of this `TOPIC[:PARTITION]`",
+				Required: true,
+			},
 			base.YesFlag(), base.DryRunFlag(),
 			base.OutputFlag(),
 		),
@@ -155,7 +166,7 @@ func groupDeleteOffsetsCommand() *cli.Command {
 					}
 				}
 				if len(set) == 0 {
-					return base.Errorf(base.ExitNotFound, "group %s has no offset there", group)
+					return base.Errorf(base.ExitNotFound, "group %s has no offset in these partitions", group)
 				}
 				answers, status := kadm.DeleteOffsetsResponses{}, "deleted"
 				if c.Bool("dry-run") {
@@ -191,7 +202,7 @@ func groupDeleteOffsetsCommand() *cli.Command {
 	}
 }
 
-// offsetRemover returns the request that deletes offsets of a group of this type.
+// offsetRemover returns a function that deletes offsets with the right request for the group's type.
 func offsetRemover(ctx context.Context, adm operations.Client, group string, wanted operations.WantedTopics,
 ) (func(kadm.TopicsSet) (kadm.DeleteOffsetsResponses, error), error) {
 	s, err := operations.DescribeGroup(ctx, adm, group)
@@ -205,7 +216,7 @@ func offsetRemover(ctx context.Context, adm operations.Client, group string, wan
 	}
 	for _, partitions := range wanted {
 		if len(partitions) > 0 {
-			return nil, base.Usagef("a share group forgets whole topics: name no partitions")
+			return nil, base.Usagef("a share group's offsets can only be deleted for whole topics; omit the partitions")
 		}
 	}
 	return func(set kadm.TopicsSet) (kadm.DeleteOffsetsResponses, error) {

@@ -43,18 +43,22 @@ func printLag(w io.Writer, l *operations.GroupLag) error {
 func groupLagCommand() *cli.Command {
 	return &cli.Command{
 		Name: "lag", Usage: "show how far groups are behind", ArgsUsage: "[GROUP...]",
-		Description: "Of one group it shows every partition. Of several, or of all if none is named, it shows a line each.\n" +
-			"The lag counts what the group can still read: no records that retention has deleted. It is unknown (-) where the group has\n" +
-			"committed nothing yet. Of a share group it counts the records that are not settled, and COMMITTED is the first of them.\n\n" +
-			"Examples:\n" +
-			"  balsa group lag                               all groups\n" +
-			"  balsa group lag billing\n" +
-			"  balsa group lag billing --watch               every two seconds, until interrupted\n" +
-			"  balsa group lag billing --watch -o json       one object per line",
+		Description: `For one group, shows the lag of every partition. For several groups, or for all if none is
+named, shows one line for each.
+
+Lag counts only records that the group can still read, not those that retention has deleted. It is unknown (-) where
+the group has not committed an offset. For a share group, lag counts the unsettled records, and COMMITTED is the first
+of them.
+
+Examples:
+  balsa group lag  # all groups
+  balsa group lag billing
+  balsa group lag billing --watch
+  balsa group lag billing --watch -o json  # one object per line`,
 		Flags: base.ClientFlags(
-			&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "go on until interrupted"},
-			&cli.DurationFlag{Name: "interval", Value: 2 * time.Second, Usage: "time between two looks with --watch"},
-			&cli.Int64Flag{Name: "count", Aliases: []string{"n"}, Usage: "stop --watch after `N` looks"},
+			&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "refresh until interrupted"},
+			&cli.DurationFlag{Name: "interval", Value: 2 * time.Second, Usage: "time between refreshes with --watch"},
+			&cli.Int64Flag{Name: "count", Aliases: []string{"n"}, Usage: "stop --watch after `N` refreshes"},
 			base.OutputFlag(),
 		),
 		Action: groupLagAction,
@@ -90,7 +94,7 @@ func groupLagAction(c *cli.Context) error {
 		cancel()
 		if err != nil || !c.Bool("watch") || n == c.Int64("count") {
 			if c.Bool("watch") && c.Context.Err() != nil {
-				return nil // ending it is how it is meant to end
+				return nil // An interruption is the normal end of --watch.
 			}
 			return err
 		}
@@ -121,7 +125,7 @@ func showLag(ctx context.Context, c *cli.Context, adm operations.Client, groups 
 	return printLag(c.App.Writer, s.Lag)
 }
 
-// showLags shows a line for each group: those that are named, or all.
+// showLags prints one line for each named group, or for all groups.
 func showLags(ctx context.Context, c *cli.Context, adm operations.Client, groups []string) error {
 	var failures []error
 	all := len(groups) == 0
@@ -131,7 +135,7 @@ func showLags(ctx context.Context, c *cli.Context, adm operations.Client, groups
 			failures = append(failures, err)
 		}
 		for _, g := range listed {
-			if g.Type != "streams" { // its offsets are no group's commits
+			if g.Type != "streams" { // A streams group has no committed offsets to compare.
 				groups = append(groups, g.Group)
 			}
 		}
@@ -139,7 +143,7 @@ func showLags(ctx context.Context, c *cli.Context, adm operations.Client, groups
 	states, errs := operations.DescribeGroups(ctx, adm, groups...)
 	maps.Copy(errs, operations.LagsOf(ctx, adm, states))
 	for _, name := range base.SortedKeys(errs) {
-		if !all || base.ExitCode(errs[name]) != base.ExitNotFound { // it was deleted since the list
+		if !all || base.ExitCode(errs[name]) != base.ExitNotFound { // A listed group may have been deleted since.
 			failures = append(failures, errs[name])
 		}
 	}
@@ -163,7 +167,7 @@ func showLags(ctx context.Context, c *cli.Context, adm operations.Client, groups
 	return errors.Join(append(failures, err)...)
 }
 
-// printLagJSON prints JSON: with --watch a line for each look.
+// printLagJSON prints v as JSON, on a single line with --watch.
 func printLagJSON(c *cli.Context, v any) error {
 	if c.Bool("watch") {
 		return json.NewEncoder(c.App.Writer).Encode(v)

@@ -16,30 +16,33 @@ import (
 
 func groupResetCommand() *cli.Command {
 	return &cli.Command{
-		Name: "reset-offsets", Usage: "move a group's offsets: to a time, an offset, those of another group or of a file", ArgsUsage: "GROUP",
-		Description: "Shows what would be done; --execute does it. The group must have no members. Without --topic all topics are moved in which it\n" +
-			"has offsets, or those that the other group or the file has. Offsets that lie before the start or behind the end of a partition become\n" +
-			"its start or end.\n\n" +
-			"A file is what balsa group export-offsets writes: JSON, or lines of TOPIC,PARTITION,OFFSET as a spreadsheet saves them.\n\n" +
-			"Examples:\n" +
-			"  balsa group reset-offsets billing --to-start\n" +
-			"  balsa group reset-offsets billing --to-time 2h --topic orders --execute      what came in the last two hours again\n" +
-			"  balsa group reset-offsets billing --to-time 2024-05-01T12:00:00Z --execute\n" +
-			"  balsa group reset-offsets billing --to-offset 4711 --topic orders:3 --execute\n" +
-			"  balsa group reset-offsets billing --shift -100 --execute                     a hundred records again\n" +
-			"  balsa group reset-offsets billing-2 --to-group billing --execute             copies the offsets of billing\n" +
-			"  balsa group reset-offsets billing --to-file offsets.csv --execute",
+		Name: "reset-offsets", Usage: "reset a group's offsets", ArgsUsage: "GROUP",
+		Description: `Shows the new offsets, and applies them only with --execute. The group must have no members.
+Without --topic, the command resets all topics in which the group has offsets, or all topics of the source group or
+file. Offsets outside a partition's range are clamped to its start or end.
+
+--to-file reads the output of balsa group export-offsets: JSON, or CSV lines of TOPIC,PARTITION,OFFSET, which may also
+come from a spreadsheet.
+
+Examples:
+  balsa group reset-offsets billing --to-start
+  balsa group reset-offsets billing --to-time 2h --topic orders --execute  # reread the last two hours
+  balsa group reset-offsets billing --to-time 2024-05-01T12:00:00Z --execute
+  balsa group reset-offsets billing --to-offset 4711 --topic orders:3 --execute
+  balsa group reset-offsets billing --shift -100 --execute  # reread 100 records of each partition
+  balsa group reset-offsets billing-2 --to-group billing --execute  # copy the offsets of billing
+  balsa group reset-offsets billing --to-file offsets.csv --execute`,
 		Flags: base.ClientFlags(
 			&cli.BoolFlag{Name: "to-start", Usage: "to the first record"},
-			&cli.BoolFlag{Name: "to-end", Usage: "behind the last record"},
+			&cli.BoolFlag{Name: "to-end", Usage: "to the end of each partition"},
 			&cli.Int64Flag{Name: "to-offset", Usage: "to `OFFSET`"},
 			&cli.StringFlag{Name: "to-time", Usage: "to the first record at or after `TIME` (2h ago, RFC 3339 or Unix time)"},
-			&cli.Int64Flag{Name: "shift", Usage: "by `N` records; negative: back"},
-			&cli.StringFlag{Name: "to-group", Usage: "to where `GROUP` is"},
+			&cli.Int64Flag{Name: "shift", Usage: "by `N` records; a negative number moves back"},
+			&cli.StringFlag{Name: "to-group", Usage: "to the offsets of another `GROUP`"},
 			&cli.StringFlag{Name: "to-file", Aliases: []string{"from-file"}, Usage: "to the offsets in `FILE`; - is standard input"},
-			&cli.StringSliceFlag{Name: "topic", Aliases: []string{"t"}, Usage: "only `TOPIC[:PARTITION,...]`; may be given several times"},
-			&cli.BoolFlag{Name: "share", Usage: "a group that does not exist becomes a share group"},
-			&cli.BoolFlag{Name: "execute", Usage: "do it"},
+			&cli.StringSliceFlag{Name: "topic", Aliases: []string{"t"}, Usage: "only `TOPIC[:PARTITION,...]`"},
+			&cli.BoolFlag{Name: "share", Usage: "create the group as a share group if it does not exist"},
+			&cli.BoolFlag{Name: "execute", Usage: "apply the new offsets"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only say what would be done (the default)"},
 			base.OutputFlag(),
 		),
@@ -47,7 +50,7 @@ func groupResetCommand() *cli.Command {
 	}
 }
 
-// resetTargets are the flags that say where the offsets go.
+// resetTargets lists the mutually exclusive flags that select the new offsets.
 var resetTargets = []string{"to-start", "to-end", "to-offset", "to-time", "shift", "to-group", "to-file"}
 
 func groupReset(c *cli.Context) error {
@@ -57,7 +60,7 @@ func groupReset(c *cli.Context) error {
 		return err
 	}
 	if c.Bool("execute") && c.Bool("dry-run") {
-		return base.Usagef("--execute and --dry-run cannot be together")
+		return base.Usagef("--execute and --dry-run cannot be combined")
 	}
 	wanted, err := selectedPartitions(c)
 	if err != nil {
@@ -101,12 +104,12 @@ func printReset(c *cli.Context, group string, moves []operations.OffsetMove) err
 		return err
 	}
 	if !c.Bool("execute") && !base.JSONOutput(c) {
-		fmt.Fprintln(c.App.Writer, "Nothing was changed; --execute does it.")
+		fmt.Fprintln(c.App.Writer, "Nothing was changed; use --execute to apply these offsets.")
 	}
 	return nil
 }
 
-// readResetTarget reads the flag that says where to, and the file that it may name.
+// readResetTarget parses the flag that selects the new offsets, and reads the file for --to-file.
 func readResetTarget(c *cli.Context, group string) (operations.ResetTarget, error) {
 	t := operations.ResetTarget{Share: c.Bool("share")}
 	for _, name := range resetTargets {
@@ -114,13 +117,13 @@ func readResetTarget(c *cli.Context, group string) (operations.ResetTarget, erro
 			continue
 		}
 		if t.Flag != "" {
-			return t, base.Usagef("--%s and --%s cannot be together", t.Flag, name)
+			return t, base.Usagef("--%s and --%s cannot be combined", t.Flag, name)
 		}
 		t.Flag = name
 	}
 	switch t.Flag {
 	case "":
-		return t, base.Usagef("say where to: --%s", strings.Join(resetTargets, ", --"))
+		return t, base.Usagef("specify the new offsets with one of --%s", strings.Join(resetTargets, ", --"))
 	case "to-offset", "shift":
 		t.Number = c.Int64(t.Flag)
 	case "to-time":
@@ -131,7 +134,7 @@ func readResetTarget(c *cli.Context, group string) (operations.ResetTarget, erro
 		t.Number = at.UnixMilli()
 	case "to-group":
 		if c.String("to-group") == "" {
-			return t, base.Usagef("--to-group is empty: it wants the name of a group")
+			return t, base.Usagef("--to-group must not be empty")
 		}
 	case "to-file":
 		offsets, err := readOffsetFile(c, c.String("to-file"), group)
@@ -148,7 +151,7 @@ func selectedPartitions(c *cli.Context) (operations.WantedTopics, error) {
 	for _, s := range c.StringSlice("topic") {
 		name, parts, ok := strings.Cut(s, ":")
 		if name == "" {
-			return nil, base.Usagef("--topic is TOPIC or TOPIC:PARTITION,..., not %q", s)
+			return nil, base.Usagef("--topic must be TOPIC or TOPIC:PARTITION,..., not %q", s)
 		}
 		if !ok {
 			w[name] = []int32{}
@@ -160,7 +163,7 @@ func selectedPartitions(c *cli.Context) (operations.WantedTopics, error) {
 		for p := range strings.SplitSeq(parts, ",") {
 			n, err := strconv.ParseInt(p, 10, 32)
 			if err != nil || n < 0 {
-				return nil, base.Usagef("--topic is TOPIC or TOPIC:PARTITION,..., not %q", s)
+				return nil, base.Usagef("--topic must be TOPIC or TOPIC:PARTITION,..., not %q", s)
 			}
 			w[name] = append(w[name], int32(n))
 		}
@@ -171,17 +174,18 @@ func selectedPartitions(c *cli.Context) (operations.WantedTopics, error) {
 func groupExportCommand() *cli.Command {
 	return &cli.Command{
 		Name: "export-offsets", Usage: "print groups' offsets for reset-offsets --to-file", ArgsUsage: "GROUP...",
-		Description: "Prints a line TOPIC,PARTITION,OFFSET for each partition, as kafka-consumer-groups.sh does; of several groups the group stands\n" +
-			"before them.\n\n" +
-			"Examples:\n" +
-			"  balsa group export-offsets billing > offsets.csv\n" +
-			"  balsa group export-offsets billing -o json > offsets.json\n" +
-			"  balsa group reset-offsets billing --to-file offsets.csv --execute",
+		Description: `Prints one line of TOPIC,PARTITION,OFFSET for each partition, as kafka-consumer-groups.sh does.
+With several groups, each line begins with the group.
+
+Examples:
+  balsa group export-offsets billing > offsets.csv
+  balsa group export-offsets billing -o json > offsets.json
+  balsa group reset-offsets billing --to-file offsets.csv --execute`,
 		Flags: base.ClientFlags(&cli.StringFlag{
-			Name: "output", Aliases: []string{"o"}, Value: "csv", Usage: "`FORMAT` of the output: csv or json",
+			Name: "output", Aliases: []string{"o"}, Value: "csv", Usage: "output `FORMAT`: csv or json",
 			Action: func(_ *cli.Context, v string) error {
 				if v != "csv" && v != "json" {
-					return base.Usagef("--output is csv or json, not %q", v)
+					return base.Usagef("--output must be csv or json, not %q", v)
 				}
 				return nil
 			},

@@ -21,16 +21,16 @@ import (
 
 // fileOffset is a line of a file of offsets, or an object of a JSON file.
 type fileOffset struct {
-	Group     string `json:"group,omitempty"` // "": the file is about one group
+	Group     string `json:"group,omitempty"` // empty if the file has only one group
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"`
 	Metadata  string `json:"metadata,omitempty"` // what the group committed with the offset
 
-	location string // in the file
+	location string // line and column in the file
 }
 
-// readOffsetFile reads the offsets of a group. If the file has several groups, only the lines of this one count.
+// readOffsetFile reads a group's offsets from a file. It ignores the lines of other groups.
 func readOffsetFile(c *cli.Context, name, group string) ([]kadm.Offset, error) {
 	fail := func(err error) ([]kadm.Offset, error) {
 		return nil, base.Usagef("--to-file %s: %v", name, err)
@@ -62,7 +62,7 @@ func readOffsetFile(c *cli.Context, name, group string) ([]kadm.Offset, error) {
 		}
 		key := fmt.Sprintf("%s:%d", r.Topic, r.Partition)
 		if first, twice := seen[key]; twice {
-			return fail(fmt.Errorf("%s: %s is there already: %s", r.location, key, first))
+			return fail(fmt.Errorf("%s: %s is already listed at %s", r.location, key, first))
 		}
 		seen[key] = r.location
 		offsets = append(offsets, kadm.Offset{Topic: r.Topic, Partition: r.Partition, At: r.Offset, Metadata: r.Metadata})
@@ -76,7 +76,7 @@ func readOffsetFile(c *cli.Context, name, group string) ([]kadm.Offset, error) {
 	return offsets, nil
 }
 
-// parseOffsets reads JSON if the text begins like it, and else columns.
+// parseOffsets parses JSON if the text begins with a bracket or brace, and delimited columns otherwise.
 func parseOffsets(b []byte) ([]fileOffset, error) {
 	if begin := bytes.TrimSpace(b); len(begin) > 0 && (begin[0] == '[' || begin[0] == '{') {
 		return parseJSONOffsets(b)
@@ -84,8 +84,8 @@ func parseOffsets(b []byte) ([]fileOffset, error) {
 	return parseColumns(b)
 }
 
-// parseJSONOffsets reads a list of objects with topic, partition and offset. The list may stand alone, or in an object as "offsets" or, as
-// Kafka's tools write it, as "partitions".
+// parseJSONOffsets parses a list of objects with topic, partition and offset. The list may be the whole document, the
+// field "offsets", or the field "partitions" as in Kafka's tools.
 func parseJSONOffsets(b []byte) ([]fileOffset, error) {
 	var list []json.RawMessage
 	var object struct {
@@ -132,8 +132,8 @@ func parseJSONOffsets(b []byte) ([]fileOffset, error) {
 	return rows, nil
 }
 
-// parseColumns reads lines of TOPIC PARTITION OFFSET, with the group before them if the file is about several. A comma, semicolon, tab or
-// blanks stand between. A first line may name the columns, in any order.
+// parseColumns parses lines of [GROUP] TOPIC PARTITION OFFSET, separated by commas, semicolons, tabs or spaces. An
+// optional header line names the columns, in any order.
 func parseColumns(b []byte) ([]fileOffset, error) {
 	first := ""
 	for line := range strings.Lines(string(b)) {
@@ -165,7 +165,7 @@ func parseColumns(b []byte) ([]fileOffset, error) {
 			fields[i] = strings.TrimSpace(fields[i])
 		}
 		if !slices.ContainsFunc(fields, func(f string) bool { return f != "" }) || strings.HasPrefix(fields[0], "sep=") {
-			continue // a blank line of a spreadsheet, or its word for the separator
+			continue // Skip a spreadsheet's blank rows and its "sep=" line.
 		}
 		if columns == nil {
 			names := make([]string, len(fields))

@@ -25,27 +25,47 @@ import (
 func ProduceCommand() *cli.Command {
 	return &cli.Command{
 		Name: "produce", Usage: "send the lines of standard input to a topic", ArgsUsage: "TOPIC",
-		Description: "Examples:\n" +
-			"  echo hello | balsa produce greetings\n" +
-			"  balsa produce orders --key-separator : --header source=shop < orders.txt\n" +
-			"  balsa produce orders --key customer-7 < orders.txt\n" +
-			"  balsa produce logs --compression zstd --partition 0 < big.log\n" +
-			"  balsa consume orders -o json | balsa produce copy --input json      the same records, in the same partitions\n" +
-			"With --null an empty value is sent as null (a tombstone): printf 'k:\\n' | balsa produce t --key-separator : --null\n\n" +
-			"Text may be UTF-8 or UTF-16, with or without a byte-order mark. Other code pages need --encoding; --encoding binary sends the\n" +
-			"bytes of each line as they are.\n\n" +
-			"With --input json each record is an object as balsa consume -o json prints it: key and value (or key_base64 and value_base64, or\n" +
-			"null), headers, timestamp and partition. --partition -1 spreads the records anew, by key.",
+		Description: `Each line becomes one record. Text may be UTF-8 or UTF-16, with or without a byte-order mark.
+Other encodings need --encoding, and --encoding binary sends the bytes of each line unchanged.
+
+With --input json, each record is an object in the format of balsa consume -o json: key and value (or key_base64 and
+value_base64, or null), headers, timestamp and partition. Add --partition -1 to repartition the records by key.
+
+Examples:
+  echo hello | balsa produce greetings
+  balsa produce orders --key-separator : --header source=shop < orders.txt
+  balsa produce orders --key customer-7 < orders.txt
+  balsa produce logs --compression zstd --partition 0 < big.log
+  balsa consume orders -o json | balsa produce copy --input json  # copy records into the same partitions
+  echo k: | balsa produce orders --key-separator : --null  # a tombstone`,
 		Flags: base.ClientFlags(
-			&cli.StringFlag{Name: "input", Aliases: []string{"i"}, Value: "lines", Usage: "`FORMAT` of the input: lines, or json as balsa consume -o json prints it"},
-			&cli.StringFlag{Name: "encoding", Usage: "`NAME` of the lines' encoding, such as windows-1252, or binary", DefaultText: "UTF-8 or UTF-16"},
-			&cli.StringFlag{Name: "key-separator", Aliases: []string{"K"}, Usage: "what stands between key and value on a line; \\t is a tab, \\x1f a byte"},
+			&cli.StringFlag{
+				Name: "input", Aliases: []string{"i"}, Value: "lines", Usage: "input `FORMAT`: lines or json",
+			},
+			&cli.StringFlag{
+				Name: "encoding", Usage: "encoding `NAME` of the input, such as windows-1252, or binary",
+				DefaultText: "UTF-8 or UTF-16",
+			},
+			&cli.StringFlag{
+				Name: "key-separator", Aliases: []string{"K"},
+				Usage: "separator between key and value on each line; \\t is a tab, and \\x1f is a byte",
+			},
 			&cli.StringFlag{Name: "key", Aliases: []string{"k"}, Usage: "one `KEY` for all records"},
-			&cli.IntFlag{Name: "partition", Aliases: []string{"p"}, Value: -1, DefaultText: "by key, else sticky", Usage: "send all to partition `N`"},
-			&cli.StringSliceFlag{Name: "header", Aliases: []string{"H"}, KeepSpace: true, Usage: "`KEY=VALUE` on every record; may be given several times"},
+			&cli.IntFlag{
+				Name: "partition", Aliases: []string{"p"}, Value: -1, DefaultText: "by key, else sticky",
+				Usage: "send all records to partition `N`",
+			},
+			&cli.StringSliceFlag{
+				Name: "header", Aliases: []string{"H"}, KeepSpace: true,
+				Usage: "add the header `KEY=VALUE` to every record",
+			},
 			recordio.CompressionFlag("none"), recordio.AcksFlag(),
-			&cli.BoolFlag{Name: "null", Aliases: []string{"Z"}, Usage: "an empty value is null (a tombstone)"},
-			&cli.IntFlag{Name: "max-line-bytes", Value: 64 << 20, Usage: "a longer line is an error; the topic's max.message.bytes counts too, before compression"},
+			&cli.BoolFlag{Name: "null", Aliases: []string{"Z"}, Usage: "send empty values as null (tombstones)"},
+			&cli.IntFlag{
+				Name: "max-line-bytes", Value: 64 << 20,
+				Usage: "maximum length of an input line; the topic's max.message.bytes also applies, before " +
+					"compression",
+			},
 			base.OutputFlag(),
 		),
 		Action: produce,
@@ -79,7 +99,8 @@ func produce(c *cli.Context) error {
 		kgo.ProducerBatchMaxBytes(topic.maxBytes), kgo.BrokerMaxWriteBytes(1<<30),
 	)
 	if c.String("acks") == "all" || c.String("acks") == "-1" {
-		opts = append(opts, kgo.AllowIdempotentProduceCancellation()) // otherwise the client waits for ever for a broker that died
+		// Otherwise the client waits forever for a broker that died.
+		opts = append(opts, kgo.AllowIdempotentProduceCancellation())
 	}
 	if template.Partition >= 0 || c.String("input") == "json" {
 		opts = append(opts, kgo.RecordPartitioner(newExplicitPartitioner()))
@@ -117,8 +138,8 @@ type producedTopic struct {
 	explicitPartitions bool   // each record names its partition
 }
 
-// produceTopic asks for the topic's settings. A topic that does not exist yet will have the brokers' message.max.bytes. If nobody answers, the limit is
-// the default of Kafka's clients.
+// produceTopic fetches the topic's settings. For a topic that does not exist yet, it uses the brokers'
+// message.max.bytes. If neither is available, it uses the default limit of Kafka clients.
 func produceTopic(c *cli.Context, topic string) (producedTopic, error) {
 	t := producedTopic{name: topic, maxBytes: 1_000_012}
 	cl, err := base.Connect(c)
@@ -152,7 +173,7 @@ func produceTopic(c *cli.Context, topic string) (producedTopic, error) {
 	return t, nil
 }
 
-// explain adds to an error why the record was refused, and what to change.
+// explain adds the reason for a rejected record to an error, with a hint on what to change.
 func (t *producedTopic) explain(err error, refusal string) error {
 	var at *recordio.LineError
 	silent := new(ackTimeoutError)
@@ -160,7 +181,7 @@ func (t *producedTopic) explain(err error, refusal string) error {
 	case errors.As(err, &at) && at.Record != nil && strings.Contains(at.Err.Error(), "invalid record partitioning choice"):
 		hint := ""
 		if t.explicitPartitions {
-			hint = "; create the topic with more partitions, or spread the records anew with --partition -1"
+			hint = "; create the topic with more partitions, or repartition the records with --partition -1"
 		}
 		return fmt.Errorf("line %d: %s has no partition %d%s", at.Line, t.name, at.Record.Partition, hint)
 	case errors.As(err, &at) && at.Record != nil:
@@ -184,14 +205,16 @@ func (t *producedTopic) cause(at *recordio.LineError) string {
 	case errors.Is(at.Err, kerr.MessageTooLarge):
 		return fmt.Sprintf("a record of %d bytes is too large, a batch may have %d (max.message.bytes)", len(r.Key)+len(r.Value), t.maxBytes)
 	case errors.Is(at.Err, kerr.InvalidRecord) && t.compacted && r.Key == nil:
-		return "the topic is compacted, and a record without a key cannot be; give one with --key-separator or --key"
+		return "the topic is compacted, so every record needs a key; use --key-separator or --key"
 	case errors.Is(at.Err, kerr.InvalidTimestamp):
-		return fmt.Sprintf("the record is of %s, which is too far from now for the topic (message.timestamp.before.max.ms and after.max.ms)", r.Timestamp.UTC().Format("2006-01-02T15:04:05Z"))
+		return fmt.Sprintf("the timestamp %s is too far from the current time for this topic "+
+			"(message.timestamp.before.max.ms and after.max.ms)", r.Timestamp.UTC().Format("2006-01-02T15:04:05Z"))
 	}
 	return ""
 }
 
-// retryLog reads the client's log, and keeps the last error after which the client tried again. The client's own error says only that time is over.
+// retryLog is a client logger that keeps the last error that caused a retry. The client's final error reports only a
+// timeout.
 type retryLog struct {
 	mu     sync.Mutex
 	answer string

@@ -17,18 +17,19 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// sender sends records and tracks the result of each. The client's Flush does not do that: it ignores records that the client refuses before it buffers
+// sender sends records and tracks the result of each. The client's Flush does not do that: it ignores records that the
+// client refuses before it buffers
 // them.
 type sender struct {
 	client  *kgo.Client
-	timeout time.Duration // without any acknowledgement, while records wait for one
+	timeout time.Duration // maximum time without an acknowledgement while records are outstanding
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards waiting, records, bytes, changed and failure
 	waiting int
-	records int64 // acknowledged
+	records int64 // number of acknowledged records
 	bytes   int64
-	changed time.Time // when a record was acknowledged, or the first one began to wait
-	failure error     // the first
+	changed time.Time // time of the last acknowledgement, or when waiting became nonzero
+	failure error     // the first error
 }
 
 func newSender(cl *kgo.Client, timeout time.Duration) *sender {
@@ -41,7 +42,8 @@ func (s *sender) acknowledged() (records, bytes int64) {
 	return s.records, s.bytes
 }
 
-// run sends every record and waits for the acknowledgements. It stops at the first failure, or when no acknowledgement came for the timeout.
+// run sends every record and waits for the acknowledgements. It stops at the first failure, or when no acknowledgement
+// came for the timeout.
 func (s *sender) run(ctx context.Context, from recordio.Source, in io.Reader) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -173,11 +175,11 @@ func (s *sender) progress(c *cli.Context) func() {
 	return func() { close(done); <-stopped }
 }
 
-// partitionKey is the key of a record's context under which toPartition keeps the partition.
+// partitionKey is the context key under which toPartition stores a record's partition.
 type partitionKey struct{}
 
-// toPartition returns the context with which a record is produced to the partition that it names. A record that names none (-1) goes where its
-// key says. The record itself cannot carry the choice to the partitioner, because the client writes its own choice into Record.Partition.
+// toPartition returns a context that pins a record to its partition. A record with partition -1 is partitioned by key.
+// Record.Partition cannot carry this choice to the partitioner, because the client overwrites that field.
 func toPartition(ctx context.Context, r *kgo.Record) context.Context {
 	if r.Partition < 0 {
 		return ctx
@@ -185,7 +187,7 @@ func toPartition(ctx context.Context, r *kgo.Record) context.Context {
 	return context.WithValue(ctx, partitionKey{}, r.Partition)
 }
 
-// explicitPartitioner sends records where toPartition says.
+// explicitPartitioner uses the partition from toPartition, and otherwise partitions by key.
 type explicitPartitioner struct{ byKey kgo.Partitioner }
 
 func newExplicitPartitioner() kgo.Partitioner {
@@ -210,7 +212,7 @@ func (p *explicitTopicPartitioner) RequiresConsistency(r *kgo.Record) bool {
 
 func (p *explicitTopicPartitioner) Partition(r *kgo.Record, n int) int {
 	if to, ok := requestedPartition(r); ok {
-		return int(to) // the client refuses one that the topic lacks
+		return int(to) // The client rejects a partition that does not exist.
 	}
 	return p.TopicPartitioner.Partition(r, n)
 }

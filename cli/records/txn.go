@@ -22,19 +22,21 @@ import (
 
 func TxnCommand() *cli.Command {
 	return &cli.Command{
-		Name: "txn", Usage: "list, describe and abort transactions, find those that hang",
+		Name: "txn", Usage: "list, describe and abort transactions, and find hanging ones",
 		Subcommands: []*cli.Command{txnListCommand(), txnDescribeCommand(), txnAbortCommand(), txnFindHangingCommand()},
 	}
 }
 
 func txnListCommand() *cli.Command {
 	return &cli.Command{
-		Name: "list", Aliases: []string{"ls"}, Usage: "list transactional ids and the state of their transactions",
-		Description: "Examples:\n" +
-			"  balsa txn list\n" +
-			"  balsa txn list --state Ongoing -o json",
+		Name: "list", Aliases: []string{"ls"}, Usage: "list transactional IDs and their state",
+		Description: `Examples:
+  balsa txn list
+  balsa txn list --state Ongoing -o json`,
 		Flags: base.ClientFlags(
-			&cli.StringSliceFlag{Name: "state", Usage: "only in this `STATE` (Empty, Ongoing, PrepareCommit, CompleteAbort, ...); may be given several times"},
+			&cli.StringSliceFlag{
+				Name: "state", Usage: "only in this `STATE`, such as Empty, Ongoing, PrepareCommit or CompleteAbort",
+			},
 			base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
@@ -72,9 +74,9 @@ type describedTxn struct {
 func txnDescribeCommand() *cli.Command {
 	return &cli.Command{
 		Name: "describe", Usage: "show transactions: producer, timeout, start and partitions", ArgsUsage: "TRANSACTIONAL-ID...",
-		Description: "Examples:\n" +
-			"  balsa txn describe billing-1\n" +
-			"  balsa txn describe billing-1 -o json | jq '.[0].partitions'",
+		Description: `Examples:
+  balsa txn describe billing-1
+  balsa txn describe billing-1 -o json | jq '.[0].partitions'`,
 		Flags: base.ClientFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			ids := c.Args().Slice()
@@ -137,15 +139,20 @@ func txnError(id string, err error) error {
 func txnAbortCommand() *cli.Command {
 	return &cli.Command{
 		Name: "abort", Usage: "abort a transaction", ArgsUsage: "[TRANSACTIONAL-ID]",
-		Description: "By its transactional id the open transaction is aborted and its producer fenced: it gets an error with its next request.\n" +
-			"A transaction that hangs, of which no coordinator knows any more, is aborted in one partition by its producer's id, as\n" +
-			"txn find-hanging prints it.\n\n" +
-			"Examples:\n" +
-			"  balsa txn abort billing-1\n" +
-			"  balsa txn abort --partition orders:3 --producer 4711",
+		Description: `With a transactional ID, aborts its open transaction and fences the producer, whose next
+request fails.
+
+A hanging transaction is unknown to every coordinator. Abort it in one partition with --partition and --producer, using
+the values that balsa txn find-hanging prints.
+
+Examples:
+  balsa txn abort billing-1
+  balsa txn abort --partition orders:3 --producer 4711`,
 		Flags: base.ClientFlags(
 			&cli.StringFlag{Name: "partition", Aliases: []string{"p"}, Usage: "`TOPIC:PARTITION` in which a transaction hangs"},
-			&cli.Int64Flag{Name: "producer", Value: -1, DefaultText: "none", Usage: "the `ID` of its producer"},
+			&cli.Int64Flag{
+				Name: "producer", Value: -1, DefaultText: "none", Usage: "producer `ID` of the hanging transaction",
+			},
 			base.OutputFlag(),
 		),
 		Action: txnAbort,
@@ -157,7 +164,7 @@ func txnAbort(c *cli.Context) error {
 	byID := len(args) == 1
 	inPartition := c.IsSet("partition") || c.IsSet("producer")
 	if byID == inPartition || (!byID && (!c.IsSet("partition") || c.Int64("producer") < 0)) {
-		return base.Usagef("txn abort wants a TRANSACTIONAL-ID, or --partition and --producer")
+		return base.Usagef("txn abort needs a TRANSACTIONAL-ID, or --partition and --producer")
 	}
 	result := struct {
 		ID        string `json:"transactional_id,omitempty"`
@@ -173,7 +180,7 @@ func txnAbort(c *cli.Context) error {
 		}
 		topic, part, err := operations.TopicPartition(c.String("partition"))
 		if err != nil || part < 0 {
-			return base.Usagef("--partition is TOPIC:PARTITION, not %q", c.String("partition"))
+			return base.Usagef("--partition must be TOPIC:PARTITION, not %q", c.String("partition"))
 		}
 		result.Partition, result.Producer = c.String("partition"), c.Int64("producer")
 		return abortHanging(ctx, adm, topic, part, c.Int64("producer"))
@@ -191,7 +198,8 @@ func txnAbort(c *cli.Context) error {
 	})
 }
 
-// abortByID asks the coordinator for a new epoch of a transactional id. That aborts an open transaction and fences its producer.
+// abortByID asks the coordinator for a new epoch of a transactional id. That aborts an open transaction and fences its
+// producer.
 func abortByID(ctx context.Context, adm operations.Client, id string) (producer int64, status string, err error) {
 	described, err := adm.DescribeTransactions(ctx, id)
 	if err != nil && len(described) == 0 {

@@ -16,14 +16,15 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// openTransactions returns the producers that have a transaction open in these partitions. With an error the others are missing.
+// openTransactions returns the producers that have an open transaction in these partitions. If it also returns an
+// error, the list is incomplete.
 func openTransactions(ctx context.Context, adm operations.Client, set kadm.TopicsSet) ([]kadm.DescribedProducer, error) {
 	described, err := adm.DescribeProducers(ctx, set)
 	if err != nil && len(described) == 0 {
 		return nil, err
 	}
 	var open []kadm.DescribedProducer
-	failures := []error{err} // err tells of brokers that did not answer
+	failures := []error{err} // err reports brokers that did not respond.
 	for _, p := range described.SortedPartitions() {
 		if p.Err != nil {
 			failures = append(failures, operations.BrokerError(fmt.Sprintf("%s:%d", p.Topic, p.Partition), p.Err, p.ErrMessage))
@@ -39,14 +40,20 @@ func openTransactions(ctx context.Context, adm operations.Client, set kadm.Topic
 
 func txnFindHangingCommand() *cli.Command {
 	return &cli.Command{
-		Name: "find-hanging", Usage: "find open transactions that no coordinator knows", ArgsUsage: "[TOPIC[:PARTITION]...]",
-		Description: "A transaction hangs when it is open in a partition for longer than any may last and its coordinator does not know\n" +
-			"of it: readers with read_committed wait there for ever. Exits 6 when there are some.\n\n" +
-			"Examples:\n" +
-			"  balsa txn find-hanging\n" +
-			"  balsa txn find-hanging orders --max-transaction-timeout 1h",
+		Name: "find-hanging", Usage: "find open transactions that are unknown to their coordinator",
+		ArgsUsage: "[TOPIC[:PARTITION]...]",
+		Description: `A transaction hangs if it has been open in a partition for longer than the maximum timeout and
+its coordinator has no record of it. Consumers with read_committed cannot read past it. The command exits with 6 if it
+finds any.
+
+Examples:
+  balsa txn find-hanging
+  balsa txn find-hanging orders --max-transaction-timeout 1h`,
 		Flags: base.ClientFlags(
-			&cli.DurationFlag{Name: "max-transaction-timeout", Value: 15 * time.Minute, Usage: "the brokers' transaction.max.timeout.ms; younger ones may still end by themselves"},
+			&cli.DurationFlag{
+				Name: "max-transaction-timeout", Value: 15 * time.Minute,
+				Usage: "the brokers' transaction.max.timeout.ms; younger transactions are ignored",
+			},
 			base.OutputFlag(),
 		),
 		Action: txnFindHanging,

@@ -23,7 +23,7 @@ import (
 
 func CertCommand() *cli.Command {
 	return &cli.Command{
-		Name: "cert", Usage: "make and look at certificates",
+		Name: "cert", Usage: "create and inspect TLS certificates",
 		Subcommands: []*cli.Command{certCreateCommand(), certShowCommand()},
 	}
 }
@@ -38,24 +38,36 @@ const (
 
 func certCreateCommand() *cli.Command {
 	return &cli.Command{
-		Name: "create", Usage: "make the certificates, keys and first user of a secured cluster", ArgsUsage: "DIR",
-		Description: "The first call makes an authority (ca.crt, ca.key), a certificate for each host (HOST.pem), the key for gossip, and the user " + firstUser +
-			" with configurations of clients to copy. Later calls add certificates by the same authority. " +
-			"Give each broker its HOST.pem, ca.crt, gossip.keys and users. Keep ca.key and admin.password to yourself.\n\n" +
-			"Brokers take a new HOST.pem into use within 10 seconds, without a restart.\n\n" +
-			"Examples:\n" +
-			"  balsa cert create secure/ --hosts broker-1,broker-2,broker-3\n" +
-			"  balsa cert create secure/ --hosts broker-4              one more broker\n" +
-			"  balsa cert create secure/ --hosts broker-1 --force      a new certificate\n" +
-			"  balsa cert create secure/ --clients alice               for a client\n" +
-			"  balsa cert create secure/ --hosts broker-1 --also kafka.example.com",
+		Name: "create", Usage: "create the certificates, keys and first user of a secured cluster", ArgsUsage: "DIR",
+		Description: `The first run creates a certificate authority (ca.crt, ca.key), a certificate for each host
+(HOST.pem), the gossip key, and the user admin with sample client configurations. Later runs add certificates signed by
+the same CA.
+
+Give each broker its HOST.pem, ca.crt, gossip.keys and users. Keep ca.key and admin.password secret. Brokers load a new
+HOST.pem within 10 seconds, without a restart.
+
+Examples:
+  balsa cert create secure/ --hosts broker-1,broker-2,broker-3
+  balsa cert create secure/ --hosts broker-4  # add a broker
+  balsa cert create secure/ --hosts broker-1 --force  # renew
+  balsa cert create secure/ --clients alice  # a client certificate
+  balsa cert create secure/ --hosts broker-1 --also kafka.example.com`,
 		Flags: []cli.Flag{
-			&cli.StringSliceFlag{Name: "hosts", Usage: "the `NAMES` or IP addresses of brokers, as clients and other brokers connect to them"},
-			&cli.StringSliceFlag{Name: "also", Usage: "more `NAMES` for each of these certificates, such as a load balancer's"},
-			&cli.StringSliceFlag{Name: "clients", Usage: "`NAMES` of clients that show a certificate; ALICE is the user CN=ALICE"},
-			&cli.StringSliceFlag{Name: "brokers", Usage: "`HOST:PORT,...` for the configurations of clients", DefaultText: "port 9092 of each host"},
-			&cli.IntFlag{Name: "days", Value: certificateDays, Usage: "how many days the certificates are valid"},
-			&cli.BoolFlag{Name: "force", Usage: "replace files that exist; the authority stays"},
+			&cli.StringSliceFlag{
+				Name: "hosts", Usage: "`NAMES` or IP addresses by which clients and other brokers reach the brokers",
+			},
+			&cli.StringSliceFlag{
+				Name: "also", Usage: "additional `NAMES` for each host certificate, such as that of a load balancer",
+			},
+			&cli.StringSliceFlag{
+				Name: "clients", Usage: "`NAMES` for client certificates; alice becomes the user CN=alice",
+			},
+			&cli.StringSliceFlag{
+				Name: "brokers", Usage: "`HOST:PORT,...` for the sample client configurations",
+				DefaultText: "port 9092 of each host",
+			},
+			&cli.IntFlag{Name: "days", Value: certificateDays, Usage: "validity of the certificates in days"},
+			&cli.BoolFlag{Name: "force", Usage: "replace existing files, except the CA"},
 		},
 		Action: func(c *cli.Context) error {
 			return createCertificates(c, c.Args().First())
@@ -68,15 +80,15 @@ type certFile struct {
 	name        string
 	content     []byte
 	public      bool
-	description string // for the user
+	description string // shown to the user
 }
 
-// certRequest say what to make in a folder.
+// certRequest describes the certificates to create.
 type certRequest struct {
 	hosts, also, clients []string
-	brokers              []string // HOST:PORT, for the configurations of clients; empty: port 9092 of each host
+	brokers              []string // HOST:PORT for the client configurations; by default, port 9092 of each host
 	days                 int
-	force                bool // replace files
+	force                bool // replace existing files
 }
 
 func createCertificates(c *cli.Context, dir string) error {
@@ -94,7 +106,7 @@ func createCertificates(c *cli.Context, dir string) error {
 	return base.PrintTable(c.App.Writer, nil, rows)
 }
 
-// create writes the files into a folder, and returns them.
+// create writes the files to a directory and returns them.
 func (w certRequest) create(dir string) ([]certFile, error) {
 	if err := w.check(); err != nil {
 		return nil, err
@@ -126,7 +138,7 @@ func (w certRequest) create(dir string) ([]certFile, error) {
 func (w certRequest) check() error {
 	hosts, also, clients, days := w.hosts, w.also, w.clients, w.days
 	if len(hosts)+len(clients) == 0 {
-		return base.Usagef("cert create: --hosts names the brokers that get certificates")
+		return base.Usagef("cert create: specify --hosts or --clients")
 	}
 	for _, name := range slices.Concat(hosts, also, clients) {
 		if strings.ContainsAny(name, "/\\ ") || strings.HasPrefix(name, ".") || strings.Contains(name, "://") {
@@ -134,12 +146,12 @@ func (w certRequest) check() error {
 		}
 	}
 	if days < 1 || days > caYears*365-1 {
-		return base.Usagef("cert create: --days is from 1 to %d", caYears*365-1)
+		return base.Usagef("cert create: --days must be from 1 to %d", caYears*365-1)
 	}
 	return nil
 }
 
-// issue makes the certificates.
+// issue signs the host and client certificates.
 func (w certRequest) issue(authority *certs.Authority) (files []certFile, err error) {
 	from, until := time.Now().Add(-clockSkew), time.Now().AddDate(0, 0, w.days)
 	issue := func(name string, hosts []string) error {
@@ -189,12 +201,14 @@ func distinct(list []string) []string {
 	return out
 }
 
-// certFileName is where the certificate of a host stands. Colons and stars are not for every file system.
+// certFileName returns the file name of a host's certificate. It replaces colons and asterisks, which some file systems
+// forbid.
 func certFileName(host string) string {
 	return strings.NewReplacer(":", "_", "*", "_").Replace(host) + ".pem"
 }
 
-// loadOrCreateCA reads the authority in a folder. If there is none, it makes one, and returns its files and all others that a new cluster needs.
+// loadOrCreateCA reads the CA in a directory. If there is none, it creates one, and also returns all the files that a
+// new cluster needs.
 func loadOrCreateCA(dir string, brokers []string) (*certs.Authority, []certFile, error) {
 	pub, err := os.ReadFile(filepath.Join(dir, "ca.crt"))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -205,7 +219,7 @@ func loadOrCreateCA(dir string, brokers []string) (*certs.Authority, []certFile,
 	}
 	key, err := os.ReadFile(filepath.Join(dir, "ca.key"))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil, fmt.Errorf("%s has ca.crt, but not ca.key, which signs certificates; bring it here", dir)
+		return nil, nil, fmt.Errorf("%s has ca.crt, but not ca.key, which is needed to sign certificates", dir)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -232,24 +246,32 @@ func createCA(dir string, brokers []string) (*certs.Authority, []certFile, error
 	}
 	clients, err := clientFiles{Brokers: brokers, User: firstUser, Password: password, CA: ca}.files()
 	return a, append([]certFile{
-		{name: "ca.crt", content: pub, public: true, description: "the authority's certificate: for brokers and clients"},
-		{name: "ca.key", content: key, description: "the authority's key: signs further certificates; keep it to yourself"},
-		{name: "gossip.keys", content: append(base64.StdEncoding.AppendEncode(nil, gossip), '\n'), description: "encrypts gossip: the same for all brokers"},
-		{name: "users", content: []byte(base.UserLine(firstUser, meta.ScramSHA256, password)), description: "the first user, for balsa.first.users.location"},
+		{name: "ca.crt", content: pub, public: true, description: "CA certificate, for brokers and clients"},
+		{name: "ca.key", content: key, description: "CA key, which signs further certificates; keep it secret"},
+		{
+			name: "gossip.keys", content: append(base64.StdEncoding.AppendEncode(nil, gossip), '\n'),
+			description: "gossip encryption key, the same for all brokers",
+		},
+		{
+			name: "users", content: []byte(base.UserLine(firstUser, meta.ScramSHA256, password)),
+			description: "the first user, for balsa.first.users.location",
+		},
 		{name: "admin.password", content: []byte(password + "\n"), description: "the password of the user " + firstUser},
 	}, clients...), err
 }
 
-// writeCertFiles writes all files or, if one exists that may not be replaced, none.
+// writeCertFiles writes the files. If one of them exists and force is false, it writes none.
 func writeCertFiles(dir string, files []certFile, force bool) error {
 	if !force {
 		for _, f := range files {
 			if _, err := os.Lstat(filepath.Join(dir, f.name)); err == nil {
-				return base.Errorf(base.ExitExists, "%s is already there; --force replaces it", filepath.Join(dir, f.name))
+				return base.Errorf(base.ExitExists, "%s already exists; use --force to replace it",
+					filepath.Join(dir, f.name))
 			}
 		}
 	}
-	for _, f := range slices.Backward(files) { // ca.crt comes last: once it is there, the others are not made again
+	// ca.crt is written last, because the other files are not generated again once it exists.
+	for _, f := range slices.Backward(files) {
 		if err := replaceFile(filepath.Join(dir, f.name), f.content, f.public); err != nil {
 			return err
 		}
@@ -257,7 +279,7 @@ func writeCertFiles(dir string, files []certFile, force bool) error {
 	return nil
 }
 
-// replaceFile writes a file as a whole: a broker may read it at any moment.
+// replaceFile replaces a file atomically, because a broker may read it at any time.
 func replaceFile(name string, content []byte, public bool) error {
 	f, err := os.CreateTemp(filepath.Dir(name), ".new-") // only its owner can read it
 	if err != nil {

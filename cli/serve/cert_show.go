@@ -23,20 +23,26 @@ import (
 
 const (
 	showTimeout = 10 * time.Second
-	// expiryWarningDays is how long before its end a certificate should be replaced. The alert CertificateExpires has the same number.
+	// expiryWarningDays is how many days before expiry a certificate is reported. The alert CertificateExpires uses the
+	// same number.
 	expiryWarningDays = 14
 )
 
 func certShowCommand() *cli.Command {
 	return &cli.Command{
-		Name: "show", Usage: "print the names and dates of certificates, and what is wrong with them", ArgsUsage: "FILE|HOST:PORT",
-		Description: "A file may contain certificates and their key. HOST:PORT is a port of a broker that is encrypted.\n" +
-			"The exit code is 6 if something is wrong.\n\n" +
-			"Examples:\n" +
-			"  balsa cert show secure/broker-1.pem\n" +
-			"  balsa cert show broker-1:9093 --ca-file secure/ca.crt",
+		Name: "show", Usage: "show the names and dates of certificates, and any problems", ArgsUsage: "FILE|HOST:PORT",
+		Description: `FILE may contain certificates and their key. HOST:PORT is a TLS port of a broker. The command
+exits with 6 if it finds a problem.
+
+Examples:
+  balsa cert show secure/broker-1.pem
+  balsa cert show broker-1:9093 --ca-file secure/ca.crt`,
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "ca-file", Usage: "the `FILE` with the authorities that must have signed; without it, those of this system for HOST:PORT, and any for a file"},
+			&cli.StringFlag{
+				Name: "ca-file",
+				Usage: "`FILE` with the trusted CAs; without it, HOST:PORT is checked against the system's CAs, and " +
+					"a file's issuer is not checked",
+			},
 			base.OutputFlag(),
 		},
 		Action: func(c *cli.Context) error {
@@ -45,7 +51,7 @@ func certShowCommand() *cli.Command {
 	}
 }
 
-// shownCertificate is what cert show prints of one.
+// shownCertificate is one certificate in the output of cert show.
 type shownCertificate struct {
 	Subject string    `json:"subject"`
 	Names   []string  `json:"names"`
@@ -94,7 +100,7 @@ func showCertificates(c *cli.Context, at string) error {
 	return nil
 }
 
-// fetchCertificates returns what the server at an address shows, whether or not it is valid.
+// fetchCertificates returns the certificate chain that a server presents, whether or not it is valid.
 func fetchCertificates(ctx context.Context, address string) ([]*x509.Certificate, error) {
 	ctx, cancel := context.WithTimeout(ctx, showTimeout)
 	defer cancel()
@@ -108,7 +114,7 @@ func fetchCertificates(ctx context.Context, address string) ([]*x509.Certificate
 	if err == nil {
 		_ = nc.Close()
 	}
-	if len(chain) > 0 { // also if the server wants a certificate of the client
+	if len(chain) > 0 { // The handshake may still fail, if the server requires a client certificate.
 		return chain, nil
 	}
 	var record tls.RecordHeaderError
@@ -116,12 +122,12 @@ func fetchCertificates(ctx context.Context, address string) ([]*x509.Certificate
 	case errors.As(err, &record), errors.Is(err, io.EOF):
 		return nil, fmt.Errorf("%s does not speak TLS", address)
 	case err == nil:
-		return nil, fmt.Errorf("%s shows no certificate", address)
+		return nil, fmt.Errorf("%s presents no certificate", address)
 	}
 	return nil, base.Errorf(base.ExitUnreachable, "%s: %w", address, neterr.Cause(err))
 }
 
-// certificateProblems says what clients would refuse. With an empty host any name is right.
+// certificateProblems returns the reasons why clients would reject a chain. An empty host skips the hostname check.
 func certificateProblems(chain []*x509.Certificate, host string, roots *x509.CertPool, verify bool) []string {
 	var out []string
 	now := time.Now()
@@ -130,9 +136,10 @@ func certificateProblems(chain []*x509.Certificate, host string, roots *x509.Cer
 		case now.After(one.NotAfter):
 			out = append(out, fmt.Sprintf("the certificate of %s expired on %s", name, one.NotAfter.Format(time.DateOnly)))
 		case now.Before(one.NotBefore):
-			out = append(out, fmt.Sprintf("the certificate of %s is valid from %s on", name, one.NotBefore.Format(time.DateTime)))
+			out = append(out,
+				fmt.Sprintf("the certificate of %s is not valid before %s", name, one.NotBefore.Format(time.DateTime)))
 		case one.NotAfter.Sub(now) < expiryWarningDays*24*time.Hour:
-			out = append(out, fmt.Sprintf("the certificate of %s ends in %d days", name, daysUntil(one.NotAfter)))
+			out = append(out, fmt.Sprintf("the certificate of %s expires in %d days", name, daysUntil(one.NotAfter)))
 		}
 	}
 	if host != "" {
@@ -149,15 +156,17 @@ func certificateProblems(chain []*x509.Certificate, host string, roots *x509.Cer
 	}
 	at := now
 	if now.Before(chain[0].NotBefore) || now.After(chain[0].NotAfter) {
-		at = chain[0].NotBefore // the dates are judged above
+		at = chain[0].NotBefore // The dates were checked above.
 	}
 	_, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: others, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}, CurrentTime: at})
 	var unknown x509.UnknownAuthorityError
 	switch {
 	case errors.As(err, &unknown) && roots == nil:
-		out = append(out, fmt.Sprintf("this system does not know the authority %s; --ca-file names the file with its certificate", auth.DistinguishedName(chain[len(chain)-1].RawIssuer)))
+		out = append(out, fmt.Sprintf("this system does not trust the CA %s; use --ca-file to trust it",
+			auth.DistinguishedName(chain[len(chain)-1].RawIssuer)))
 	case errors.As(err, &unknown):
-		out = append(out, fmt.Sprintf("the authority %s is not in --ca-file", auth.DistinguishedName(chain[len(chain)-1].RawIssuer)))
+		out = append(out,
+			fmt.Sprintf("the CA %s is not in --ca-file", auth.DistinguishedName(chain[len(chain)-1].RawIssuer)))
 	case err != nil:
 		out = append(out, strings.TrimPrefix(err.Error(), "x509: "))
 	}

@@ -8,17 +8,18 @@ import (
 	"text/template"
 )
 
-// clientFiles are configurations of well-known clients, ready to copy. The password is in them.
+// clientFiles holds the values for the sample configurations of common clients. The generated files contain the
+// password.
 type clientFiles struct {
 	Brokers        []string // HOST:PORT
 	User, Password string
-	CA             string // path of the authority's certificate
+	CA             string // path of the CA certificate
 }
 
 // ClientProperties is the file for Java's clients, and for balsa's own commands.
 const ClientProperties = "client.properties"
 
-// clientTemplates have one file each.
+// clientTemplates holds one template for each generated file.
 var clientTemplates = []struct{ name, about, text string }{
 	{ClientProperties, "for Java's clients, Kafka's own tools and balsa --client-config", `bootstrap.servers={{list .Brokers}}
 security.protocol=SASL_SSL
@@ -97,7 +98,7 @@ with pika.BlockingConnection(parameters) as connection:
 `},
 }
 
-// files returns the contents for all clients.
+// files renders all templates.
 func (f clientFiles) files() ([]certFile, error) {
 	f.CA = filepath.ToSlash(f.CA)
 	functions := template.FuncMap{

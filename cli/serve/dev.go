@@ -32,19 +32,27 @@ const maxDevNodes = 9
 
 func DevCommand() *cli.Command {
 	return &cli.Command{
-		Name: "dev", Usage: "run a cluster in one process, to try things out",
-		Description: "Kafka on 127.0.0.1:9092, 9093, ...; HTTP on 9644, 9645, ... One process is one fate: for data that must live, run\n" +
-			"balsa serve on several machines.\n\n" +
-			"Examples:\n" +
-			"  balsa dev\n" +
-			"  balsa dev --secure       with certificates, a user and configurations for clients in DIR/secure\n" +
-			"  balsa dev --nodes 5 --data-dir /tmp/five --set num.partitions=6",
+		Name: "dev", Usage: "run a test cluster in one process",
+		Description: `The brokers listen for Kafka and AMQP clients on 127.0.0.1:9092, 9093 and so on, and for HTTP
+on 9644, 9645 and so on. They share one process and therefore fail together. For data that must survive, run balsa
+serve on several machines.
+
+Examples:
+  balsa dev
+  balsa dev --secure  # writes client configurations to DIR/secure
+  balsa dev --nodes 5 --data-dir /tmp/five --set num.partitions=6`,
 		Flags: append([]cli.Flag{
-			&cli.IntFlag{Name: "nodes", Aliases: []string{"n"}, Value: 3, Usage: fmt.Sprintf("`N` brokers, 1 to %d", maxDevNodes)},
+			&cli.IntFlag{
+				Name: "nodes", Aliases: []string{"n"}, Value: 3,
+				Usage: fmt.Sprintf("number of brokers `N`, from 1 to %d", maxDevNodes),
+			},
 			&cli.StringFlag{Name: "data-dir", Value: "./balsa-dev", Usage: "`DIR` for the data of all brokers"},
-			&cli.BoolFlag{Name: "secure", Usage: "encrypt everything, ask clients for a login and check their rights"},
+			&cli.BoolFlag{Name: "secure", Usage: "enable TLS, authentication and ACLs"},
 			&cli.StringFlag{Name: "log-level", Value: "warn", Usage: "debug, info, warn or error"},
-			&cli.StringFlag{Name: "memory-limit", Usage: "`SIZE` that all brokers together stay under", DefaultText: words.Bytes(server.MemoryLimit) + " each"},
+			&cli.StringFlag{
+				Name: "memory-limit", Usage: "memory limit `SIZE` for all brokers together",
+				DefaultText: words.Bytes(server.MemoryLimit) + " each",
+			},
 		}, configFlags()...),
 		Action: dev,
 	}
@@ -53,7 +61,7 @@ func DevCommand() *cli.Command {
 func dev(c *cli.Context) error {
 	n := c.Int("nodes")
 	if n < 1 || n > maxDevNodes {
-		return base.Usagef("--nodes is 1 to %d, not %d", maxDevNodes, n)
+		return base.Usagef("--nodes must be 1 to %d, not %d", maxDevNodes, n)
 	}
 	secured := ""
 	if c.Bool("secure") {
@@ -109,7 +117,7 @@ func dev(c *cli.Context) error {
 	go func() {
 		defer close(ready)
 		for _, r := range brokers {
-			_ = r.WaitReady(c.Context) // its error comes through failed
+			_ = r.WaitReady(c.Context) // Errors arrive on failed.
 		}
 	}()
 	select {
@@ -140,17 +148,17 @@ func dev(c *cli.Context) error {
 	}
 }
 
-// silenceWarnings keeps warnings out of the log while all brokers stop: each would tell that it misses the others.
+// silenceWarnings suppresses warnings while all brokers stop, since each would warn that the others are down.
 func silenceWarnings(all []server.Options) {
 	for _, o := range all {
 		loglevel.Of(o.Logger).Set(loglevel.Root, "ERROR")
 	}
 }
 
-// printDevReady says where the brokers are. secured is the folder with the files for clients, or empty.
+// printDevReady prints the brokers' addresses. secured is the directory with the client configurations, or empty.
 func printDevReady(w io.Writer, all []server.Options, dir, secured string) {
 	var kafka []string
-	console := "" // that of the first broker
+	console := "" // the first broker's console
 	for _, o := range all {
 		kafka = append(kafka, clientAddress(o.Config))
 		console = cmp.Or(console, consoleText(o.Config, o.Config.HTTPListen()))
@@ -172,7 +180,7 @@ func printDevReady(w io.Writer, all []server.Options, dir, secured string) {
 	fmt.Fprintln(w, "\nCtrl-C stops them.")
 }
 
-// devSettings are those of the i-th of n brokers. secured is the folder of their certificates, or empty.
+// devSettings returns the options of broker i of n. secured is the directory with their certificates, or empty.
 func devSettings(c *cli.Context, secured string, i, n int) (server.Options, error) {
 	static, err := staticSettings(c)
 	if err != nil {
@@ -185,7 +193,7 @@ func devSettings(c *cli.Context, secured string, i, n int) (server.Options, erro
 	static["balsa.cluster.listen"] = at(9192, 2)
 	static["balsa.gossip.listen"] = at(9193, 2)
 	static["balsa.http.listen"] = at(9644, 1)
-	if i > 0 { // the first has the default port, if nobody else has it
+	if i > 0 { // Only the first broker uses the default AMQP port, if it is free.
 		static["balsa.amqp.listen"] = ""
 	}
 	static["balsa.bootstrap.expect"] = strconv.Itoa(n)
@@ -215,8 +223,8 @@ func devSettings(c *cli.Context, secured string, i, n int) (server.Options, erro
 	return o, nil
 }
 
-// secureDev makes the certificates, the user and the configurations of clients for the brokers of dev, and returns their folder. The authority and the
-// user of an earlier run stay.
+// secureDev creates the certificates, first user and client configurations for balsa dev, and returns their directory.
+// It keeps the CA and user of an earlier run.
 func secureDev(dataDir string, brokers int) (string, error) {
 	dir := filepath.Join(dataDir, "secure")
 	w := certRequest{hosts: []string{"localhost"}, days: certificateDays, force: true}
@@ -227,16 +235,16 @@ func secureDev(dataDir string, brokers int) (string, error) {
 	return dir, err
 }
 
-// printClientFiles names the configurations to copy, and says how a browser gets in. http is the address of an HTTP port.
+// printClientFiles lists the sample client configurations and explains how to log in to the console at address http.
 func printClientFiles(w io.Writer, dir, http string) {
-	fmt.Fprintf(w, "\nConnections are encrypted, and clients log in. Configurations for the user %s, to copy:\n", firstUser)
+	fmt.Fprintf(w, "\nClients need TLS and authentication. Sample configurations for the user %s:\n", firstUser)
 	for _, t := range clientTemplates {
 		fmt.Fprintf(w, "  %-*s  %s\n", len(dir)+len("/client-librdkafka.conf"), filepath.Join(dir, t.name), t.about)
 	}
 	fmt.Fprintf(w, "\nThe console and the manual are at https://%s/. The password of %s is in %s.\n", http, firstUser, filepath.Join(dir, adminPasswordFile))
 }
 
-// portIsFree says whether nobody listens on an address.
+// portIsFree reports whether the address can be bound.
 func portIsFree(address string) bool {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
@@ -249,8 +257,10 @@ func portIsFree(address string) bool {
 // adminPasswordFile is the file with the first user's password, in the directory of certificates.
 const adminPasswordFile = "admin.password"
 
-// EnsureDevAdmin makes the client configurations in the directory secured work. Brokers create the first user only in a cluster that has never had a
-// user, so it is missing if one was created while the cluster ran without --secure. An existing user's password is never replaced: the error then says
+// EnsureDevAdmin makes the client configurations in the directory secured work. Brokers create the first user only in a
+// cluster that has never had a
+// user, so it is missing if one was created while the cluster ran without --secure. An existing user's password is
+// never replaced: the error then says
 // how to do that. dataDir is the data directory of a running broker.
 func EnsureDevAdmin(ctx context.Context, secured, dataDir string) error {
 	ctx, cancel := context.WithTimeout(ctx, operations.AnswerTime)

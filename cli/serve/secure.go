@@ -14,23 +14,26 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// SecureListener is the name, and so the protocol, of listeners of a secured broker that have no other name.
+// SecureListener is the default listener name of a secured broker. The name also selects the security protocol.
 const SecureListener = "SASL_SSL"
 
-// secureAMQP is where AMQP clients expect TLS.
+// secureAMQP is the standard address for AMQP over TLS.
 const secureAMQP = "127.0.0.1:5671"
 
 func secureFlag() cli.Flag {
 	return &cli.StringFlag{
-		Name: "secure", EnvVars: []string{"BALSA_SECURE"}, Usage: "encrypt everything, ask clients for a login and check their rights, with the files of `balsa cert create` in `DIR`; " +
-			"for a new cluster. Other settings win",
+		Name: "secure", EnvVars: []string{"BALSA_SECURE"},
+		Usage: "enable TLS, authentication and ACLs for a new cluster, with the files from balsa cert create in " +
+			"`DIR`; explicit settings take precedence",
 	}
 }
 
-// ApplySecureDefaults puts the settings of a secured broker under those that are there, so that each of them can be another.
+// ApplySecureDefaults adds the settings of a secured broker to static. Settings that are already present take
+// precedence.
 func ApplySecureDefaults(dir string, static map[string]string) error {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-		return base.Usagef("--secure %s: there is no such folder; balsa cert create %s --hosts HOST makes it", dir, dir)
+		return base.Usagef("--secure %s: there is no such directory; create it with balsa cert create %s --hosts HOST",
+			dir, dir)
 	}
 	in := func(name string) string { return filepath.Join(dir, name) }
 	for _, s := range [][2]string{
@@ -57,7 +60,8 @@ func ApplySecureDefaults(dir string, static map[string]string) error {
 	return err
 }
 
-// secureNames gives a protocol to listeners whose name says none, such as EXTERNAL. They would be plain text otherwise.
+// secureNames maps listeners whose name is not a protocol, such as EXTERNAL, to SASL_SSL. They would otherwise be
+// unencrypted.
 func secureNames(static map[string]string) {
 	protocols := config.SplitList(static["listener.security.protocol.map"])
 	for _, l := range append(config.SplitList(static["listeners"]), config.SplitList(static["balsa.amqp.listen"])...) {
@@ -78,8 +82,8 @@ func secureNames(static map[string]string) {
 	}
 }
 
-// ownCertificate finds the file of this broker among those that cert create made: the one for an address that others know, for the name of this machine,
-// or the only one.
+// ownCertificate picks this broker's file among those from cert create. It tries the advertised hosts, the machine's
+// hostname and localhost, and finally accepts the only certificate if there is just one.
 func ownCertificate(dir string, static map[string]string) (string, error) {
 	hosts := []string{hostOf(static["balsa.cluster.advertise"])}
 	for _, l := range append(config.SplitList(static["advertised.listeners"]), static["balsa.cluster.listen"]) {
@@ -107,11 +111,13 @@ func ownCertificate(dir string, static map[string]string) (string, error) {
 	}
 	switch len(all) {
 	case 0:
-		return "", base.Usagef("--secure %s: there is no certificate; balsa cert create %s --hosts HOST makes one", dir, dir)
+		return "", base.Usagef("--secure %s: there is no certificate; create one with balsa cert create %s --hosts "+
+			"HOST", dir, dir)
 	case 1:
 		return all[0], nil
 	}
-	return "", base.Usagef("--secure %s: which certificate is this broker's? --cluster-advertise HOST:PORT names its host, or --set ssl.keystore.location=%s the file", dir, all[0])
+	return "", base.Usagef("--secure %s: no certificate matches this broker; give its host with --cluster-advertise "+
+		"HOST:PORT, or its file with --set ssl.keystore.location=%s", dir, all[0])
 }
 
 func hostOf(address string) string {

@@ -47,7 +47,7 @@ func TestSecureSettings(t *testing.T) {
 			},
 			"",
 		},
-		{"no name fits", map[string]string{"balsa.cluster.listen": "10.0.0.1:9192"}, nil, "--cluster-advertise HOST:PORT names its host"},
+		{"no name fits", map[string]string{"balsa.cluster.listen": "10.0.0.1:9192"}, nil, "give its host with --cluster-advertise HOST:PORT"},
 	} {
 		err := ApplySecureDefaults(dir, c.static)
 		if (err == nil) != (c.err == "") || err != nil && !strings.Contains(err.Error(), c.err) {

@@ -42,26 +42,31 @@ func serveFlags() []cli.Flag {
 func Command() *cli.Command {
 	return &cli.Command{
 		Name: "serve", Usage: "run a broker",
-		Description: "Without flags: a complete single broker on 127.0.0.1 (Kafka 9092, cluster 9192, gossip 9193, HTTP 9644) with its\n" +
-			"data in ./balsa-data. SIGTERM or Ctrl-C stops it gracefully; a second one at once.\n\n" +
-			"Examples:\n" +
-			"  balsa serve\n" +
-			"  balsa serve --node-id 2 --data-dir /var/lib/balsa --kafka-listen 0.0.0.0:9092 --kafka-advertise broker-2:9092 \\\n" +
-			"    --cluster-listen broker-2:9192 --gossip-listen broker-2:9193 --join broker-1:9193,broker-3:9193 --bootstrap-expect 3\n" +
-			"  balsa serve --config-file balsa.yaml --set num.partitions=3\n" +
-			"  balsa cert create secure/ --hosts localhost && balsa serve --secure secure/",
+		Description: `Without flags, runs a single broker on 127.0.0.1 with its data in ./balsa-data. It uses port
+9092 for Kafka and AMQP clients, 5672 for AMQP clients if that port is free, 9192 for traffic between brokers, 9193 for
+gossip, and 9644 for HTTP. SIGTERM or Ctrl-C stops the broker gracefully, and a second signal stops it immediately.
+
+Examples:
+  balsa serve
+  balsa serve --node-id 2 --data-dir /var/lib/balsa \
+    --kafka-listen 0.0.0.0:9092 --kafka-advertise broker-2:9092 \
+    --cluster-listen broker-2:9192 --gossip-listen broker-2:9193 \
+    --join broker-1:9193,broker-3:9193 --bootstrap-expect 3
+  balsa serve --config-file balsa.yaml --set num.partitions=3
+  balsa cert create secure/ --hosts localhost && balsa serve --secure secure/`,
 		Flags: append(serveFlags(),
 			&cli.BoolFlag{Name: "pprof", Usage: "serve Go's profiles under /debug/pprof/ (balsa.http.pprof.enable)"},
 			&cli.StringFlag{
-				Name: "memory-limit", Usage: "`SIZE` that the broker's memory stays under, such as 1GiB", DefaultText: words.Bytes(server.MemoryLimit),
-				EnvVars: []string{"BALSA_MEMORY_LIMIT"},
+				Name: "memory-limit", Usage: "memory limit `SIZE` of the broker, such as 1GiB",
+				DefaultText: words.Bytes(server.MemoryLimit),
+				EnvVars:     []string{"BALSA_MEMORY_LIMIT"},
 			},
 		),
 		Action: serve,
 	}
 }
 
-// loadServe turns flags, environment and file into the checked options of a broker that does not log yet.
+// loadServe builds validated broker options from the flags, environment and file. The options have no logger yet.
 func loadServe(c *cli.Context) (server.Options, error) {
 	b, err := loadSettings(c)
 	if err != nil {
@@ -99,7 +104,7 @@ func serve(c *cli.Context) error {
 	printReady(c.App.Writer, o.Config, s.HTTPAddress(), c.String("secure"))
 	select {
 	case <-c.Context.Done():
-		o.Logger.Info("stopping; once more stops at once")
+		o.Logger.Info("stopping; a second signal stops the broker immediately")
 		return s.Stop()
 	case err := <-s.Failed():
 		_ = s.Stop()
@@ -107,16 +112,19 @@ func serve(c *cli.Context) error {
 	}
 }
 
-// checkPlatform says whether a broker keeps its promises on a system. On Windows the name of a new file cannot be made durable, so
-// what was acknowledged could be gone after a loss of power.
+// checkPlatform returns an error if a broker cannot guarantee durability on this operating system. Windows cannot make
+// the name of a new file durable, so acknowledged records could be lost in a power failure.
 func checkPlatform(system string) error {
 	if system == "windows" {
-		return base.Usagef("balsa serve runs on Linux and macOS: on Windows an acknowledged record may not outlive a loss of power. Here, balsa dev runs a cluster to try things out, and all commands work against brokers elsewhere")
+		return base.Usagef("balsa serve runs only on Linux and macOS, because on Windows an acknowledged record " +
+			"could be lost in a power failure. Use balsa dev for a test cluster; all other commands work with remote " +
+			"brokers")
 	}
 	return nil
 }
 
-// orInterrupted is what ended a start: a signal is not a failure.
+// orInterrupted returns the error of a failed start. If a signal interrupted the start, it returns only the error of
+// stopping.
 func orInterrupted(ctx context.Context, stopErr, err error) error {
 	if ctx.Err() != nil {
 		return stopErr
@@ -124,7 +132,7 @@ func orInterrupted(ctx context.Context, stopErr, err error) error {
 	return err
 }
 
-// clientAddress is the first address that clients are told.
+// clientAddress returns the first advertised Kafka address.
 func clientAddress(b *config.Broker) string {
 	a, err := server.AddressesOf(b)
 	if err != nil {
@@ -133,8 +141,8 @@ func clientAddress(b *config.Broker) string {
 	return a.Kafka[0].Advertise
 }
 
-// printReady says that the broker serves clients, and shows a person at a terminal what to try first. Journals and container logs get one
-// line. secured is the folder of --secure.
+// printReady announces that the broker serves clients. It prints one line, plus some first commands if w is a terminal.
+// secured is the directory of --secure.
 func printReady(w io.Writer, b *config.Broker, httpAddress, secured string) {
 	first := clientAddress(b)
 	brokers := ""
@@ -158,7 +166,7 @@ func printReady(w io.Writer, b *config.Broker, httpAddress, secured string) {
 	fmt.Fprintln(w, "\nCtrl-C stops it.")
 }
 
-// consoleURL is where a browser on this host finds the console. Other clients find health, metrics and status there.
+// consoleURL returns the URL of the console for a browser on this host.
 func consoleURL(b *config.Broker, httpAddress string) string {
 	scheme := "http"
 	if encrypted, _ := b.HTTPSecurity(); encrypted {
@@ -167,7 +175,7 @@ func consoleURL(b *config.Broker, httpAddress string) string {
 	return scheme + "://" + localAddress(httpAddress) + "/"
 }
 
-// consoleText ends the line that says that a broker is ready.
+// consoleText returns the part of the ready message that names the console.
 func consoleText(b *config.Broker, httpAddress string) string {
 	if httpAddress == "" {
 		return ""
@@ -175,7 +183,7 @@ func consoleText(b *config.Broker, httpAddress string) string {
 	return ", console at " + consoleURL(b, httpAddress)
 }
 
-// localAddress is a listening address as a client on this host writes it: a wildcard becomes loopback.
+// localAddress converts a listen address to one that a local client can dial: a wildcard becomes loopback.
 func localAddress(address string) string {
 	host, port, err := net.SplitHostPort(address)
 	if ip := net.ParseIP(host); err == nil && ip != nil && ip.IsUnspecified() {
@@ -184,7 +192,7 @@ func localAddress(address string) string {
 	return address
 }
 
-// prepareProcess sets up what belongs to the process, for this many brokers in it.
+// prepareProcess applies process-wide limits for the given number of brokers.
 func prepareProcess(c *cli.Context, logger *slog.Logger, brokers int) error {
 	limit := int64(server.MemoryLimit) * int64(brokers)
 	if given := c.String("memory-limit"); given != "" {
@@ -193,12 +201,12 @@ func prepareProcess(c *cli.Context, logger *slog.Logger, brokers int) error {
 			return base.Usagef("--memory-limit: %v", err)
 		}
 	} else if os.Getenv("GOMEMLIMIT") != "" {
-		limit = 0 // the runtime has read it
+		limit = 0 // The Go runtime has already applied it.
 	}
 	return server.PrepareProcess(c.Context, logger, limit)
 }
 
-// parseSize reads a size of memory: 512MiB, 1GiB, 400M or a number of bytes.
+// parseSize parses a memory limit between 64 MiB and 1 PiB, such as 512MiB, 1GiB, 400M or a number of bytes.
 func parseSize(s string) (int64, error) {
 	n, err := units.Size(s)
 	if err != nil || n < 64<<20 || n > 1<<50 {
@@ -207,7 +215,8 @@ func parseSize(s string) (int64, error) {
 	return n, nil
 }
 
-// nameAndVersion is the program with its version. A build without one is just balsa: "balsa dev" would be the command.
+// nameAndVersion returns "balsa VERSION". Without a version it returns only "balsa", since "balsa dev" would look like
+// the command.
 func nameAndVersion() string {
 	if base.Version == base.NoVersion {
 		return "balsa"

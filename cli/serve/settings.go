@@ -15,34 +15,35 @@ import (
 	"github.com/balsa-broker/balsa/server"
 )
 
-// settingFlags are the flags that stand for a setting of their own. They win over --set, the environment and the file.
+// settingFlags lists the flags that are shorthands for a setting. They take precedence over --set, the environment and
+// the file.
 var settingFlags = []struct{ flag, setting, usage string }{
-	{"node-id", "node.id", "this broker's `N`, unique in the cluster, for ever the same"},
-	{"data-dir", "log.dirs", "`DIR` for the data"},
+	{"node-id", "node.id", "this broker's ID `N`, unique in the cluster and permanent"},
+	{"data-dir", "log.dirs", "data directory `DIR`"},
 	{"kafka-listen", "listeners", "`[NAME://]HOST:PORT,...` for Kafka clients"},
-	{"kafka-advertise", "advertised.listeners", "`[NAME://]HOST:PORT,...` that clients are told, one per listener"},
+	{"kafka-advertise", "advertised.listeners", "`[NAME://]HOST:PORT,...` advertised to clients, one per listener"},
 	{"cluster-listen", "balsa.cluster.listen", "`HOST:PORT` for the traffic between brokers"},
-	{"cluster-advertise", "balsa.cluster.advertise", "`HOST:PORT` at which the other brokers reach it"},
+	{"cluster-advertise", "balsa.cluster.advertise", "`HOST:PORT` advertised to other brokers"},
 	{"gossip-listen", "balsa.gossip.listen", "`HOST:PORT` for membership gossip, TCP and UDP"},
-	{"gossip-advertise", "balsa.gossip.advertise", "`HOST:PORT` at which the other brokers reach it"},
-	{"amqp-listen", "balsa.amqp.listen", "`HOST:PORT` for AMQP clients, who may also use the Kafka listeners"},
-	{"http-listen", "balsa.http.listen", "`HOST:PORT` for health, metrics and status"},
-	{"join", "balsa.join", "gossip `HOST:PORT,...` of brokers to join; tried for ever"},
-	{"bootstrap-expect", "balsa.bootstrap.expect", "found a cluster once `N` brokers have met"},
+	{"gossip-advertise", "balsa.gossip.advertise", "`HOST:PORT` advertised to other brokers"},
+	{"amqp-listen", "balsa.amqp.listen", "`HOST:PORT` for AMQP clients, which may also use the Kafka listeners"},
+	{"http-listen", "balsa.http.listen", "`HOST:PORT` for the console, HTTP API, health checks and metrics"},
+	{"join", "balsa.join", "gossip `HOST:PORT,...` of brokers to join; retried forever"},
+	{"bootstrap-expect", "balsa.bootstrap.expect", "bootstrap a new cluster once `N` brokers have joined"},
 	{"rack", "broker.rack", "`NAME` of the rack or zone; replicas are spread over racks"},
 	{"log-level", "balsa.log.level", "debug, info, warn or error"},
 	{"log-format", "balsa.log.format", "text or json, on standard error"},
 }
 
-// configFlags are where configuration comes from.
+// configFlags returns --config-file and --set.
 func configFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "config-file", Usage: "`FILE` of settings, in YAML or as Java properties", EnvVars: []string{"BALSA_CONFIG_FILE"}},
-		&cli.StringSliceFlag{Name: "set", Usage: "`NAME=VALUE` of a setting; may be given several times"},
+		&cli.StringSliceFlag{Name: "set", Usage: "`NAME=VALUE` of a setting"},
 	}
 }
 
-// loadSettings resolves file, environment, --set and the flags of their own, in that order; the later wins.
+// loadSettings merges the file, the environment, --set and the shorthand flags. Later sources take precedence.
 func loadSettings(c *cli.Context) (*config.Broker, error) {
 	static, err := staticSettings(c)
 	if err != nil {
@@ -107,8 +108,8 @@ func staticSettings(c *cli.Context) (map[string]string, error) {
 
 const defaultListener = "PLAINTEXT"
 
-// nameListeners puts names where there are none: a single listener gets this name; of several, each needs one of its own.
-// An advertised address without a name belongs to the only listener.
+// nameListeners gives the default name to a single unnamed listener. If there are several listeners, each must have a
+// name. An unnamed advertised address gets the name of the only listener.
 func nameListeners(flag, value, name string, own []string) (string, error) {
 	parts := config.SplitList(value)
 	if flag == "kafka-advertise" {
@@ -123,7 +124,7 @@ func nameListeners(flag, value, name string, own []string) (string, error) {
 			continue
 		}
 		if len(parts) > 1 {
-			return "", base.Usagef("--%s: of several listeners each needs a name, NAME://%s", flag, p)
+			return "", base.Usagef("--%s: with several listeners, each needs a name, as in NAME://%s", flag, p)
 		}
 		parts[i] = name + "://" + p
 	}
@@ -134,11 +135,13 @@ func nameListeners(flag, value, name string, own []string) (string, error) {
 func ConfigCommands() []*cli.Command {
 	return []*cli.Command{
 		{
-			Name: "check", Usage: "check a broker's file, environment and flags; starts nothing",
-			Description: "It also reads the keys, certificates and other files that the settings name.\nExits 0 if everything is valid, and otherwise 2 with a list of the mistakes.\n\n" +
-				"Examples:\n" +
-				"  balsa config check --config-file balsa.yaml\n" +
-				"  balsa config check --set num.partitions=3 --kafka-listen 0.0.0.0:9092 --kafka-advertise broker-1:9092",
+			Name: "check", Usage: "validate a broker's configuration without starting it",
+			Description: `Checks the configuration file, environment and flags, and reads the keys, certificates and
+other files that the settings refer to. Exits with 0 if everything is valid, and otherwise with 2 and a list of errors.
+
+Examples:
+  balsa config check --config-file balsa.yaml
+  balsa config check --set num.partitions=3 --kafka-listen 0.0.0.0:9092 --kafka-advertise broker-1:9092`,
 			Flags: serveFlags(),
 			Action: func(c *cli.Context) error {
 				s, err := loadServe(c)
@@ -161,18 +164,19 @@ func ConfigCommands() []*cli.Command {
 				for _, warning := range server.LoopbackNames(c.Context, s.Config, net.DefaultResolver.LookupNetIP) {
 					fmt.Fprintln(c.App.ErrWriter, warning)
 				}
-				fmt.Fprintln(c.App.Writer, "sound")
+				fmt.Fprintln(c.App.Writer, "valid")
 				return nil
 			},
 		},
 		{
-			Name: "show", Usage: "print what a broker's file, environment and flags set",
-			Description: "With --all it also prints the defaults.\n\n" +
-				"Examples:\n" +
-				"  balsa config show --config-file balsa.yaml\n" +
-				"  balsa config show --all -o json",
+			Name: "show", Usage: "print a broker's settings from its file, environment and flags",
+			Description: `With --all, it also prints the settings that have their default value.
+
+Examples:
+  balsa config show --config-file balsa.yaml
+  balsa config show --all -o json`,
 			Flags: append(serveFlags(),
-				&cli.BoolFlag{Name: "all", Aliases: []string{"a"}, Usage: "also settings that have their default"},
+				&cli.BoolFlag{Name: "all", Aliases: []string{"a"}, Usage: "include settings with their default value"},
 				base.OutputFlag(),
 			),
 			Action: configShow,
@@ -187,7 +191,7 @@ func configShow(c *cli.Context) error {
 	}
 	type row struct {
 		Name    string  `json:"name"`
-		Value   *string `json:"value"` // null: not set, and no default
+		Value   *string `json:"value"` // null if unset and without a default
 		Type    string  `json:"type"`
 		Default bool    `json:"is_default"`
 		Doc     string  `json:"doc"`

@@ -17,14 +17,18 @@ import (
 func topicDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Aliases: []string{"rm"}, Usage: "delete topics with all their records", ArgsUsage: "TOPIC...",
-		Description: "Deleting the topic of a queue deletes the queue and its messages. " + base.RemovalHelp + "\n\n" +
-			"A pattern in quotes, or an expression with --regex, deletes every topic that matches. In a script, that needs --yes. " +
-			"Internal topics never match.\n\n" +
-			"Examples:\n" +
-			"  balsa topic delete orders\n" +
-			"  balsa topic delete orders --if-exists      exits 0 if there is no such topic\n" +
-			"  balsa topic delete 'test-*' --dry-run      shows what would be deleted",
-		Flags:  base.ClientFlags(base.RemovalFlags(&cli.BoolFlag{Name: "if-exists", Usage: "a topic that is not there is not an error"}, base.RegexFlag())...),
+		Description: `Deleting the topic of a queue deletes the queue and its messages. A quoted pattern, or a
+regular expression with --regex, deletes every matching topic except internal ones.
+
+` + base.RemovalHelp + ` Patterns are an exception: in a script, they require --yes.
+
+Examples:
+  balsa topic delete orders
+  balsa topic delete orders --if-exists
+  balsa topic delete 'test-*' --dry-run`,
+		Flags: base.ClientFlags(base.RemovalFlags(&cli.BoolFlag{
+			Name: "if-exists", Usage: "succeed even if a topic does not exist",
+		}, base.RegexFlag())...),
 		Action: topicDelete,
 	}
 }
@@ -125,10 +129,11 @@ func confirmDeletion(c *cli.Context, plan []deletedTopic, byPattern bool) (bool,
 	return true, nil
 }
 
-// planDeletion describes the topics, sorted by name. It omits counts that are not available soon, so that a broken topic can still be deleted.
+// planDeletion describes the topics, sorted by name. It omits counts that are not available soon, so that a broken
+// topic can still be deleted.
 func planDeletion(ctx context.Context, adm operations.Client, topics []string) ([]deletedTopic, error) {
 	details, err := adm.ListTopicsWithInternal(ctx, topics...)
-	if _, refused := errors.AsType[*kadm.AuthError](err); refused { // the deletion says which topics are refused
+	if _, refused := errors.AsType[*kadm.AuthError](err); refused { // The deletion reports which topics are denied.
 		details, err = kadm.TopicDetails{}, nil
 		for _, name := range topics {
 			details[name] = kadm.TopicDetail{Topic: name, Err: kerr.TopicAuthorizationFailed}
@@ -165,7 +170,8 @@ func queueMessages(ctx context.Context, adm operations.Client, queues map[string
 		return nil
 	}
 	var all []base.QueueRow
-	_ = adm.API().Get(ctx, "/api/queues?columns=topic,messages_ready,messages_delayed,messages_unacknowledged", &all) // the counts are optional
+	// The counts are optional.
+	_ = adm.API().Get(ctx, "/api/queues?columns=topic,messages_ready,messages_delayed,messages_unacknowledged", &all)
 	counts := map[string]*int64{}
 	for _, q := range all {
 		counts[q.Topic] = new(q.Waiting() + base.OrZero(q.Held))
@@ -173,7 +179,8 @@ func queueMessages(ctx context.Context, adm operations.Client, queues map[string
 	return counts
 }
 
-// recordsOf counts the offsets in a topic, or returns nil if a partition did not report them. Compaction and transactions make this an upper bound.
+// recordsOf counts the offsets in a topic, or returns nil if a partition did not report them. Compaction and
+// transactions make this an upper bound.
 func recordsOf(d kadm.TopicDetail, starts, ends kadm.ListedOffsets) *int64 {
 	var sum int64
 	for p := range d.Partitions {

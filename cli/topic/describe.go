@@ -18,16 +18,18 @@ import (
 func topicDescribeCommand() *cli.Command {
 	return &cli.Command{
 		Name: "describe", Usage: "show partitions, leaders, replicas, offsets, sizes and configuration", ArgsUsage: "TOPIC...",
-		Description: "Examples:\n" +
-			"  balsa topic describe orders\n" +
-			"  balsa topic describe orders --all-configs\n" +
-			"  balsa topic describe orders --groups        which groups read it, and their lag\n" +
-			"  balsa topic describe '%DLQ%mails'           a queue, by its own name\n" +
-			"  balsa topic describe 'orders-*'\n" +
-			"  balsa topic describe orders -o json | jq '.[0].partitions[] | select(.leader == -1)'",
+		Description: `Examples:
+  balsa topic describe orders
+  balsa topic describe orders --all-configs
+  balsa topic describe orders --groups  # its readers and their lag
+  balsa topic describe '%DLQ%mails'  # the topic of a queue
+  balsa topic describe 'orders-*'
+  balsa topic describe orders -o json | jq '.[0].partitions[] | select(.leader == -1)'`,
 		Flags: base.ClientFlags(
-			&cli.BoolFlag{Name: "all-configs", Aliases: []string{"a"}, Usage: "also configuration that has its default value"},
-			&cli.BoolFlag{Name: "groups", Usage: "also the groups that read the topic"},
+			&cli.BoolFlag{
+				Name: "all-configs", Aliases: []string{"a"}, Usage: "include settings with their default value",
+			},
+			&cli.BoolFlag{Name: "groups", Usage: "also show the groups that read the topic"},
 			base.RegexFlag(), base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
@@ -65,9 +67,9 @@ type partitionDescription struct {
 	Replicas    []int32 `json:"replicas"`
 	InSync      []int32 `json:"in_sync"`
 	Offline     []int32 `json:"offline,omitempty"`
-	Start       *int64  `json:"start_offset"` // null: not known, no leader
+	Start       *int64  `json:"start_offset"` // null if unknown, as without a leader
 	End         *int64  `json:"end_offset"`
-	Bytes       *int64  `json:"bytes"` // of the leader's log; null: not known
+	Bytes       *int64  `json:"bytes"` // size of the leader's log; null if unknown
 	Error       string  `json:"error,omitempty"`
 }
 
@@ -83,7 +85,7 @@ func topicDescribe(ctx context.Context, c *cli.Context, adm operations.Client, t
 	if err != nil {
 		return err
 	}
-	// A partition without a leader has no offsets to tell; the rest of the description is still wanted.
+	// A partition without a leader reports no offsets, but the rest of the description is still useful.
 	starts, startErr := adm.ListStartOffsets(ctx, topics...)
 	ends, endErr := adm.ListEndOffsets(ctx, topics...)
 	var shard *kadm.ShardErrors
@@ -92,7 +94,7 @@ func topicDescribe(ctx context.Context, c *cli.Context, adm operations.Client, t
 			return err
 		}
 	}
-	logs, _ := adm.DescribeAllLogDirs(ctx, nil) // of brokers that do not answer nothing is told
+	logs, _ := adm.DescribeAllLogDirs(ctx, nil) // Sizes on unreachable brokers are omitted.
 	configs, configErr := adm.DescribeTopicConfigs(ctx, topics...)
 
 	descriptions, failures := []topicDescription{}, []error(nil)

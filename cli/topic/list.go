@@ -17,14 +17,16 @@ import (
 func topicListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list topics", ArgsUsage: "[TOPIC...]",
-		Description: "SIZE is that of the leaders' logs: what the records take once. The last column marks the topics that store a queue or a stream.\n\n" +
-			"Examples:\n" +
-			"  balsa topic list\n" +
-			"  balsa topic list 'orders-*'\n" +
-			"  balsa topic list --regex 'orders-[0-9]+'\n" +
-			"  balsa topic list -o json --brokers broker-1:9092,broker-2:9092",
+		Description: `SIZE is the total size of the leaders' logs, so it counts each record once. The last column
+marks topics that store a queue or stream.
+
+Examples:
+  balsa topic list
+  balsa topic list 'orders-*'
+  balsa topic list --regex 'orders-[0-9]+'
+  balsa topic list -o json --brokers broker-1:9092,broker-2:9092`,
 		Flags: base.ClientFlags(
-			&cli.BoolFlag{Name: "internal", Usage: "also the brokers' own topics"},
+			&cli.BoolFlag{Name: "internal", Usage: "include internal topics"},
 			base.RegexFlag(), base.OutputFlag(),
 		),
 		Action: topicList,
@@ -37,7 +39,7 @@ type listedTopic struct {
 	Partitions int    `json:"partitions"`
 	Factor     int    `json:"replication_factor"`
 	Internal   bool   `json:"internal"`
-	Bytes      *int64 `json:"bytes"` // of the leaders' logs; null: not all are known
+	Bytes      *int64 `json:"bytes"` // total size of the leaders' logs; null if any is unknown
 	// Queue is the queue or stream that the topic stores.
 	Queue *operations.TopicQueue `json:"queue,omitempty"`
 }
@@ -94,7 +96,8 @@ func queueNote(q *operations.TopicQueue) string {
 // sizeTimeout bounds the wait for sizes, so that a broker that is down does not delay the list.
 const sizeTimeout = 3 * time.Second
 
-// leaderSizes returns the size of the leaders' logs of each topic. It omits topics with a log whose size no broker reports.
+// leaderSizes returns the size of the leaders' logs of each topic. It omits topics with a log whose size no broker
+// reports.
 func leaderSizes(ctx context.Context, adm operations.Client, topics kadm.TopicDetails) map[string]*int64 {
 	ctx, cancel := context.WithTimeout(ctx, sizeTimeout)
 	defer cancel()

@@ -28,17 +28,27 @@ func Command() *cli.Command {
 func topicCreateCommand() *cli.Command {
 	return &cli.Command{
 		Name: "create", Usage: "create topics", ArgsUsage: "TOPIC...",
-		Description: "Examples:\n" +
-			"  balsa topic create orders\n" +
-			"  balsa topic create orders -p 12 -r 3 -c retention.ms=7d -c min.insync.replicas=2\n" +
-			"  balsa topic create orders --if-not-exists      exits 0 if the topic is there already\n" +
-			"Without -p and -r the broker's num.partitions and default.replication.factor decide.",
+		Description: `Without -p and -r, the broker settings num.partitions and default.replication.factor apply.
+
+Examples:
+  balsa topic create orders
+  balsa topic create orders -p 12 -r 3 -c retention.ms=7d -c min.insync.replicas=2
+  balsa topic create orders --if-not-exists`,
 		Flags: base.ClientFlags(
-			&cli.IntFlag{Name: "partitions", Aliases: []string{"p"}, Value: -1, DefaultText: "the broker's", Usage: "`N` partitions"},
-			&cli.IntFlag{Name: "replication-factor", Aliases: []string{"r"}, Value: -1, DefaultText: "the broker's", Usage: "`N` replicas of each partition"},
-			base.ConfigFlag("`KEY=VALUE` of the topic's configuration; may be given several times"),
-			&cli.BoolFlag{Name: "if-not-exists", Usage: "a topic that is there already is not an error"},
-			&cli.BoolFlag{Name: "validate-only", Aliases: []string{"dry-run"}, Usage: "check the request, create nothing"},
+			&cli.IntFlag{
+				Name: "partitions", Aliases: []string{"p"}, Value: -1, DefaultText: "set by the broker",
+				Usage: "`N` partitions",
+			},
+			&cli.IntFlag{
+				Name: "replication-factor", Aliases: []string{"r"}, Value: -1, DefaultText: "set by the broker",
+				Usage: "`N` replicas of each partition",
+			},
+			base.ConfigFlag("topic setting `KEY=VALUE`"),
+			&cli.BoolFlag{Name: "if-not-exists", Usage: "succeed even if a topic already exists"},
+			&cli.BoolFlag{
+				Name: "validate-only", Aliases: []string{"dry-run"},
+				Usage: "check the request without creating anything",
+			},
 			base.OutputFlag(),
 		),
 		Action: topicCreate,
@@ -121,10 +131,11 @@ func printStatuses(c *cli.Context, all []topicStatus) error {
 	return base.ShowLines(c, all, func(s topicStatus) string { return s.Topic + ": " + s.Status })
 }
 
-// topicID prints a topic's ID as Kafka's tools do.
+// topicID formats a topic ID as Kafka's tools do.
 func topicID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
-// selectTopics returns the topics that the arguments name. It asks for consent if a pattern selected them, except in a dry run. Without consent it returns
+// selectTopics returns the topics that the arguments name. It asks for consent if a pattern selected them, except in a
+// dry run. Without consent it returns
 // none.
 func selectTopics(c *cli.Context, args []string, what string) (topics []string, err error) {
 	names, err := base.NewTopicSelector(args, c.Bool("regex"))
@@ -152,17 +163,17 @@ func selectedTopicsText(topics []string, what string) string {
 func topicAlterCommand() *cli.Command {
 	return &cli.Command{
 		Name: "alter", Usage: "change a topic's configuration or add partitions", ArgsUsage: "TOPIC...",
-		Description: "Examples:\n" +
-			"  balsa topic alter orders -c retention.ms=12h -c retention.bytes=50GB\n" +
-			"  balsa topic alter orders --delete-config retention.ms      back to the default\n" +
-			"  balsa topic alter orders --partitions 24                   partitions can only be added\n" +
-			"  balsa topic alter 'logs-*' -c retention.ms=7d              every topic that matches; it asks first, or wants --yes",
+		Description: `Examples:
+  balsa topic alter orders -c retention.ms=12h -c retention.bytes=50GB
+  balsa topic alter orders --delete-config retention.ms
+  balsa topic alter orders --partitions 24
+  balsa topic alter 'logs-*' -c retention.ms=7d  # asks before it changes all matching topics`,
 		Flags: base.ClientFlags(
-			base.ConfigFlag("set `KEY=VALUE`; may be given several times"),
-			&cli.StringSliceFlag{Name: "delete-config", Aliases: []string{"d"}, Usage: "return `KEY` to its default"},
-			&cli.IntFlag{Name: "partitions", Aliases: []string{"p"}, Usage: "`N` partitions in all"},
+			base.ConfigFlag("set `KEY=VALUE`"),
+			&cli.StringSliceFlag{Name: "delete-config", Aliases: []string{"d"}, Usage: "reset `KEY` to its default"},
+			&cli.IntFlag{Name: "partitions", Aliases: []string{"p"}, Usage: "increase the number of partitions to `N`"},
 			base.RegexFlag(), base.YesFlag(),
-			&cli.BoolFlag{Name: "dry-run", Usage: "have the broker check the changes, and make none"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "validate the changes without applying them"},
 			base.OutputFlag(),
 		),
 		Action: topicAlter,
@@ -180,7 +191,8 @@ func topicAlter(c *cli.Context) error {
 		changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: kv[0], Value: new(kv[1])})
 	}
 	for _, key := range c.StringSlice("delete-config") {
-		if err := config.Known(config.ScopeTopic, key); err != nil { // brokers take the removal of what is not there
+		// Brokers do not reject the removal of an unknown setting.
+		if err := config.Known(config.ScopeTopic, key); err != nil {
 			return base.Usagef("topic alter: %v", err)
 		}
 		changes = append(changes, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: key})

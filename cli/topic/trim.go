@@ -21,12 +21,13 @@ import (
 
 func topicEmptyCommand() *cli.Command {
 	return &cli.Command{
-		Name: "empty", Usage: "delete all records of topics, and keep the topics", ArgsUsage: "TOPIC...",
-		Description: "The settings, the partitions and the offsets stay: the next record goes on where the last one was. It asks first; without a\n" +
-			"terminal it needs --yes.\n\n" +
-			"Examples:\n" +
-			"  balsa topic empty orders\n" +
-			"  balsa topic empty orders --partition 3 --yes",
+		Name: "empty", Usage: "delete all records of topics, but keep the topics", ArgsUsage: "TOPIC...",
+		Description: `Settings and partitions are kept, and offsets continue where they left off. The command asks
+for confirmation; without a terminal, --yes is required.
+
+Examples:
+  balsa topic empty orders
+  balsa topic empty orders --partition 3 --yes`,
 		Flags:  trimFlags(),
 		Action: func(c *cli.Context) error { return topicTrim(c, recordio.Position{Kind: recordio.AtEnd}) },
 	}
@@ -35,19 +36,23 @@ func topicEmptyCommand() *cli.Command {
 func topicTrimCommand() *cli.Command {
 	return &cli.Command{
 		Name: "trim", Aliases: []string{"delete-records"}, Usage: "delete the oldest records of topics, up to an offset or a time", ArgsUsage: "TOPIC...",
-		Description: "The record at the offset, or the first of that time, stays. It asks first; without a terminal it needs --yes.\n\n" +
-			"Examples:\n" +
-			"  balsa topic trim orders --before @2024-05-01T00:00:00Z\n" +
-			"  balsa topic trim orders --before @7d --dry-run      what is older than seven days\n" +
-			"  balsa topic trim orders --partition 3 --before 4711 --yes",
-		Flags: trimFlags(&cli.StringFlag{Name: "before", Usage: "delete what is before this `OFFSET`, @TIME, or end for all"}),
+		Description: `The record at the given offset, or the first record at or after the given time, is kept. The
+command asks for confirmation; without a terminal, --yes is required.
+
+Examples:
+  balsa topic trim orders --before @2024-05-01T00:00:00Z
+  balsa topic trim orders --before @7d --dry-run  # older than seven days
+  balsa topic trim orders --partition 3 --before 4711 --yes`,
+		Flags: trimFlags(
+			&cli.StringFlag{Name: "before", Usage: "delete records before this `OFFSET` or @TIME, or all with end"},
+		),
 		Action: func(c *cli.Context) error {
 			if !c.IsSet("before") {
 				return base.Usagef("--before is missing: an offset, @TIME or end")
 			}
 			before, err := recordio.ReadPosition(c, "before")
 			if err == nil && (before.Kind == recordio.AtStart || before.Kind == recordio.AtLast) {
-				err = base.Usagef("--before is an offset, @TIME or end, not %q", c.String("before"))
+				err = base.Usagef("--before must be an offset, @TIME or end, not %q", c.String("before"))
 			}
 			if err != nil {
 				return err
@@ -59,19 +64,19 @@ func topicTrimCommand() *cli.Command {
 
 func trimFlags(own ...cli.Flag) []cli.Flag {
 	return base.ClientFlags(append(own,
-		&cli.IntSliceFlag{Name: "partition", Aliases: []string{"p"}, Usage: "only partition `N`; may be given several times"},
+		&cli.IntSliceFlag{Name: "partition", Aliases: []string{"p"}, Usage: "only partition `N`"},
 		base.RegexFlag(), base.YesFlag(),
-		&cli.BoolFlag{Name: "dry-run", Usage: "say what would be deleted"},
+		&cli.BoolFlag{Name: "dry-run", Usage: "show what would be deleted"},
 		base.OutputFlag(),
 	)...)
 }
 
-// trimmed is the range of offsets that a partition loses.
+// trimmed is the range of offsets deleted from one partition.
 type trimmed struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	From      int64  `json:"from_offset"`
-	Start     int64  `json:"start_offset"` // the first that stays
+	Start     int64  `json:"start_offset"` // the first offset that is kept
 	Status    string `json:"status"`
 }
 
@@ -97,7 +102,8 @@ func topicTrim(c *cli.Context, before recordio.Position) error {
 	if c.Bool("dry-run") || len(plan) == 0 {
 		return printTrimmed(c, plan)
 	}
-	question := fmt.Sprintf("up to %s of %s would be deleted for good", words.Plural(int(offsets), "record"), base.ShortList(base.SortedKeys(topics)))
+	question := fmt.Sprintf("up to %s of %s would be deleted permanently",
+		words.Plural(int(offsets), "record"), base.ShortList(base.SortedKeys(topics)))
 	if ok, err := base.RequireConsent(c, question); !ok || err != nil {
 		return err
 	}
@@ -186,17 +192,19 @@ func trim(ctx context.Context, adm operations.Client, plan []trimmed) error {
 	return errors.Join(failures...)
 }
 
-// whyNotTrimmed explains why a topic's policy forbids to delete records.
+// whyNotTrimmed explains a POLICY_VIOLATION from DeleteRecords.
 func whyNotTrimmed(ctx context.Context, adm operations.Client, topic string) string {
-	configs, _ := adm.DescribeTopicConfigs(ctx, topic) // without them it is the usual reason
+	configs, _ := adm.DescribeTopicConfigs(ctx, topic) // After an error, assume that compaction is the reason.
 	for _, r := range configs {
 		for _, c := range r.Configs {
 			if c.Key == meta.QueueConfig && c.MaybeValue() != "" {
-				return "it is a queue, and consumers hold messages in it: try again when they have acknowledged them. The others are deleted"
+				return "the topic stores a queue with unacknowledged messages; the other messages were deleted, so " +
+					"try again once these are acknowledged"
 			}
 		}
 	}
-	return "its cleanup.policy keeps the newest record of each key: add delete with balsa topic alter " + topic + " -c cleanup.policy=compact,delete"
+	return "its cleanup.policy keeps the newest record of each key; allow deletion with " +
+		"balsa topic alter " + topic + " -c cleanup.policy=compact,delete"
 }
 
 func printTrimmed(c *cli.Context, plan []trimmed) error {

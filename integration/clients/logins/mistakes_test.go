@@ -51,7 +51,7 @@ func TestMistakes(t *testing.T) {
 			listener: "SASL_SSL", change: map[string]string{"security.protocol": "PLAINTEXT"},
 			franz: "is TLS missing?",
 			kcat:  "might be caused by incorrect security.protocol configuration (connecting to a SSL listener?)",
-			balsa: "this port is probably encrypted; --ca-file names the authority to trust",
+			balsa: "this port is probably encrypted; use --ca-file",
 			log:   `listener=SASL_SSL reason="the client speaks plain text to SASL_SSL"`,
 		},
 		"TLS to plain text": {
@@ -65,14 +65,14 @@ func TestMistakes(t *testing.T) {
 			listener: "SASL_SSL", change: map[string]string{"security.protocol": "SSL"},
 			franz: "is SASL missing?",
 			kcat:  "broker might require SASL authentication",
-			balsa: "it probably asks for a login; --user logs in",
+			balsa: "it probably requires authentication; use --user",
 			log:   "but it has to log in first: the listener's protocol is SASL_SSL",
 		},
 		"wrong mechanism": {
 			listener: "SASL_SSL", change: map[string]string{"sasl.mechanism": "PLAIN"},
 			franz: "UNSUPPORTED_SASL_MECHANISM",
 			kcat:  "Unsupported SASL mechanism: broker's supported mechanisms: SCRAM-SHA-256",
-			balsa: "the broker does not take PLAIN, but SCRAM-SHA-256",
+			balsa: "the broker does not support PLAIN, only SCRAM-SHA-256",
 			log:   `host=127.0.0.1 mechanism=PLAIN err="the listener does not have this SASL mechanism"`,
 		},
 		"wrong user": {
