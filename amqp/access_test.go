@@ -75,8 +75,8 @@ var methodRights = map[string][]struct {
 	"confirm.select": nil, "tx.select": nil, "tx.commit": nil, "tx.rollback": nil, "channel.open": nil, "channel.close": nil, "channel.flow": nil,
 }
 
-// refusal sends a method, and returns the text with which it is refused, or nothing.
-func refusal(t *testing.T, address string, method any) string {
+// refusalText sends a method, and returns the text with which it is refused, or nothing.
+func refusalText(t *testing.T, address string, method any) string {
 	t.Helper()
 	nc, err := net.Dial("tcp", address)
 	if err != nil {
@@ -135,16 +135,16 @@ func TestStranger(t *testing.T) {
 				all = append(all, right)
 			}
 			rights.Only(t, all...)
-			if got := refusal(t, address, c.method); got != "" {
+			if got := refusalText(t, address, c.method); got != "" {
 				t.Errorf("%s %+v with all its rights: %s", name, c.method, got)
 			}
 			rights.Only(t)
-			if got := refusal(t, address, c.method); !strings.HasPrefix(got, "ACCESS_REFUSED - access to ") {
+			if got := refusalText(t, address, c.method); !strings.HasPrefix(got, "ACCESS_REFUSED - access to ") {
 				t.Errorf("%s %+v without rights: %q", name, c.method, got)
 			}
 			for right, what := range c.needs {
 				rights.Only(t, slices.DeleteFunc(slices.Clone(all), func(r string) bool { return r == right })...)
-				if got, want := refusal(t, address, c.method), "ACCESS_REFUSED - access to "+what+" in vhost '/' refused for user 'ANONYMOUS'"; got != want {
+				if got, want := refusalText(t, address, c.method), "ACCESS_REFUSED - access to "+what+" in vhost '/' refused for user 'ANONYMOUS'"; got != want {
 					t.Errorf("%s %+v without %s: %q, want %q", name, c.method, right, got, want)
 				}
 			}

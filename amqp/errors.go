@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"strings"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // Numbers of methods that are named in errors, or looked for by number.
@@ -36,14 +38,29 @@ func (e *methodError) Unwrap() error { return e.err }
 // errClosedByClient ends the reader when the client has said connection.close.
 var errClosedByClient = errors.New("the client closed the connection")
 
+// replyCodes maps the queue engine's kinds of errors to AMQP reply codes.
+var replyCodes = map[refusal.Kind]uint16{
+	refusal.Isolated:    wire.ConnectionForced,
+	refusal.Forbidden:   wire.AccessRefused,
+	refusal.NotFound:    wire.NotFound,
+	refusal.Locked:      wire.ResourceLocked,
+	refusal.Invalid:     wire.PreconditionFailed,
+	refusal.NoVHost:     wire.NotAllowed,
+	refusal.Unsupported: wire.NotImplemented,
+	refusal.Unavailable: wire.InternalError,
+}
+
 // replyOf is how a client is told an error: AMQP's reply code, and a text that begins with the code's name, as in RabbitMQ. The code is 0 if
 // there is nobody to tell.
 func replyOf(err error) (code uint16, text string) {
-	refused, isRefused := errors.AsType[*wire.Error](err)
+	protocolErr, isProtocol := errors.AsType[*wire.Error](err)
+	refused, isRefused := errors.AsType[*refusal.Error](err)
 	_, isNet := errors.AsType[net.Error](err)
 	switch {
+	case isProtocol:
+		code, text = protocolErr.Code, protocolErr.Text
 	case isRefused:
-		code, text = refused.Code, refused.Text
+		code, text = cmp.Or(replyCodes[refused.Kind], wire.InternalError), refused.Text
 	case errors.Is(err, errClosedByClient), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.ErrClosedPipe),
 		errors.Is(err, net.ErrClosed), errors.Is(err, os.ErrDeadlineExceeded), isNet:
 		return 0, ""

@@ -118,7 +118,7 @@ func (ch *channel) publish(body []byte) error {
 	if err != nil {
 		return &methodError{wire.IDPublish, err}
 	}
-	if err := queue.CheckPublished(&p, ch.c.user, ch.mailbox != ""); err != nil {
+	if err := message.CheckPublished(&p, ch.c.user, ch.mailbox != ""); err != nil {
 		return err
 	}
 	if string(p[wire.ReplyTo]) == queue.ReplyTo {

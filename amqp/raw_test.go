@@ -13,6 +13,7 @@ import (
 
 	"github.com/balsa-broker/balsa/auth"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
 // raw is a client that sends what it likes. One goroutine uses it.
@@ -99,7 +100,7 @@ func TestBadInput(t *testing.T) {
 	for range 100 {
 		deep = wire.Table{"t": deep}
 	}
-	table := wire.AppendTable(nil, deep)
+	table := fieldtable.Append(nil, deep)
 	for name, c := range map[string]struct {
 		code uint16
 		sent [][]byte

@@ -15,7 +15,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/share"
 )
 
@@ -171,7 +171,7 @@ func shareCode(err error) int16 {
 	if refused, ok := errors.AsType[*meta.Error](err); ok {
 		return refused.Code
 	}
-	if _, ok := errors.AsType[*wire.Error](err); ok { // a queue refuses the consumer
+	if _, ok := errors.AsType[*queue.Error](err); ok { // a queue refuses the consumer
 		return protocol.InvalidRequest
 	}
 	return codeOf(err)

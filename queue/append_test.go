@@ -12,18 +12,20 @@ import (
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loopback"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 func TestMaxDelayedRefusesNoDeadLetter(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "work", wire.Table{"x-dead-letter-exchange": "later"})
-	declareDurable(t, s, "due", wire.Table{"x-max-delayed": int32(1)})
+	declared(t, s, "work", fieldtable.Table{"x-dead-letter-exchange": "later"})
+	declareDurable(t, s, "due", fieldtable.Table{"x-max-delayed": int32(1)})
 	succeeds(t, s.DeclareExchange(t.Context(), Exchange{
-		VHost: "/", Name: "later", Type: meta.DelayedExchange, Arguments: wire.Table{"x-delayed-type": "fanout"},
+		VHost: "/", Name: "later", Type: meta.DelayedExchange, Arguments: fieldtable.Table{"x-delayed-type": "fanout"},
 	}))
 	bindAll(t, s, "later", "due")
-	late := wire.Properties{Headers: wire.Table{"x-delay": never}}
+	late := wire.Properties{Headers: fieldtable.Table{"x-delay": never}}
 	succeeds(t, send(t, s, "later", "", "fills the queue", late))
 	lacks(t, s, "due") // waits until the message is admitted
 
@@ -108,12 +110,12 @@ func TestStoredMessagesSurviveALowerSizeLimit(t *testing.T) {
 		t.Errorf("%d is not the maximum of %s", maxMessageSetting, setting)
 	}
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "films", wire.Table{})
+	declared(t, s, "films", fieldtable.Table{})
 	film := strings.Repeat("x", maxMessage+2*headerRoom)
 	setForCluster(t, s, setting, fmt.Sprint(2*maxMessage))
 	published(t, s, "films", "", film)
 	setForCluster(t, s, setting, fmt.Sprint(maxMessage))
-	refused(t, send(t, s, "", "films", film, wire.Properties{}), wire.PreconditionFailed, setting)
+	refused(t, send(t, s, "", "films", film, wire.Properties{}), refusal.Invalid, setting)
 	got(t, s, "films", Rejected)
 	drained(t, s, "films")
 	if n := s.deadLetters.dropped.Load(); n != 0 {

@@ -5,7 +5,8 @@ import (
 	"context"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/queue/refusal"
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
@@ -14,7 +15,7 @@ type Binding struct {
 	VHost, Source, Target string
 	ToExchange            bool
 	Key                   string
-	Arguments             wire.Table
+	Arguments             fieldtable.Table
 }
 
 // Bind makes a binding, which may exist already. It returns when every broker routes by it (rule Q9). owner is the client's
@@ -33,10 +34,10 @@ func (s *Service) Bind(ctx context.Context, b Binding, owner string) error {
 	// Programs bind again at each start. A stored binding is not checked again, because the rules may have become stricter.
 	binding, targetErr := s.binding(b, owner)
 	if targetErr == nil && x.Bindings.Has(&binding) {
-		return refusal(s.node.Everywhere(ctx))
+		return clientError(s.node.Everywhere(ctx))
 	}
 	if err := cmp.Or(router.CheckKey(router.Kind(x), b.Key), router.CheckBinding(router.Kind(x), b.Arguments)); err != nil {
-		return wire.Errorf(wire.PreconditionFailed, "%v", err)
+		return refusal.Errorf(refusal.Invalid, "%v", err)
 	}
 	if router.Filters(b.Arguments) {
 		if err := s.checkFilterLevel(); err != nil {

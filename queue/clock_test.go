@@ -5,6 +5,7 @@ import (
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
@@ -18,7 +19,7 @@ func TestOneClockAheadEndsNoDelay(t *testing.T) {
 	s := brokers[0].Service
 	declareDurable(t, s, "q", nil)
 	at := time.Now().Add(3 * time.Minute).UnixMilli()
-	if err := send(t, s, "", "q", "early", wire.Properties{Headers: wire.Table{message.HeaderDeliverAt: at}}); err != nil {
+	if err := send(t, s, "", "q", "early", wire.Properties{Headers: fieldtable.Table{message.HeaderDeliverAt: at}}); err != nil {
 		t.Fatal(err)
 	}
 	lacks(t, s, "q")

@@ -8,8 +8,9 @@ import (
 	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/refusal"
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
@@ -21,7 +22,7 @@ type Consume struct {
 	Prefetch     int    // how many messages it may hold; 0: no limit, which counts as 2,000 in a quorum queue
 	NoAck        bool
 	Exclusive    bool
-	Arguments    wire.Table
+	Arguments    fieldtable.Table
 	Wake         func()      // is called when Take may return something. It must not block
 	Cancelled    func(error) // is called once if the queue is deleted, or the server ends the consumer
 }
@@ -94,7 +95,7 @@ func (s *Service) Consume(ctx context.Context, o Consume) (Consumer, error) {
 		return nil, err
 	}
 	if o.Exclusive && t.Queue.Arguments["x-single-active-consumer"] == true {
-		return nil, wire.Errorf(wire.AccessRefused, "queue '%s' has a single active consumer, so it takes no exclusive one", o.Queue)
+		return nil, refusal.Errorf(refusal.Forbidden, "queue '%s' has a single active consumer, so it takes no exclusive one", o.Queue)
 	}
 	keys := make([]meta.PartitionKey, len(t.Partitions))
 	for i := range keys {
@@ -108,14 +109,14 @@ func (s *Service) Consume(ctx context.Context, o Consume) (Consumer, error) {
 
 // consumable refuses a consumer of a queue that forwards its messages, and one that asks for another filter than the queue has. All consumers of
 // a queue share its messages, so what one of them left out would wait for ever, or be lost to the others.
-func consumable(t *meta.Topic, arguments wire.Table) error {
+func consumable(t *meta.Topic, arguments fieldtable.Table) error {
 	q := t.Queue
 	if q.Forwards() {
-		return wire.Errorf(wire.PreconditionFailed, "queue '%s' forwards its messages, so it takes no consumer", q.Name)
+		return refusal.Errorf(refusal.Invalid, "queue '%s' forwards its messages, so it takes no consumer", q.Name)
 	}
 	for _, name := range []string{router.SQLArgument, router.TagsArgument} {
 		if asked, ok := arguments[name]; ok && plainValue(asked) != q.Arguments[name] {
-			return wire.Errorf(wire.PreconditionFailed, "queue '%s' does not have this %s: give it to the queue when you declare it, or to its binding", q.Name, name)
+			return refusal.Errorf(refusal.Invalid, "queue '%s' does not have this %s: give it to the queue when you declare it, or to its binding", q.Name, name)
 		}
 	}
 	return nil
@@ -135,12 +136,12 @@ func (s *Service) priorityOf(o *Consume) (int32, error) {
 	if argument == nil {
 		return 0, nil
 	}
-	n, ok := wire.Integer(argument)
+	n, ok := fieldtable.Integer(argument)
 	if !ok || n != int64(int32(n)) {
-		return 0, wire.Errorf(wire.PreconditionFailed, "invalid arg 'x-priority' for a consumer of queue '%s': a whole number of 32 bits is expected", o.Queue)
+		return 0, refusal.Errorf(refusal.Invalid, "invalid arg 'x-priority' for a consumer of queue '%s': a whole number of 32 bits is expected", o.Queue)
 	}
 	if n != 0 {
-		return int32(n), refusal(s.node.Image().NeedsLevel(meta.PrioritiesLevel, "consumers with x-priority"))
+		return int32(n), clientError(s.node.Image().NeedsLevel(meta.PrioritiesLevel, "consumers with x-priority"))
 	}
 	return 0, nil
 }

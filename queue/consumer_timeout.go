@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
 // NoTimeout is the consumer timeout that never ends. The current time can be added to it.
@@ -26,6 +26,6 @@ func (s *Service) ConsumerTimeout(vhost, name string) time.Duration {
 
 // TimeoutOf reads a value of x-consumer-timeout. It returns 0 for anything but a positive number of milliseconds.
 func TimeoutOf(value any) time.Duration {
-	ms, _ := wire.Integer(value)
+	ms, _ := fieldtable.Integer(value)
 	return time.Duration(min(max(ms, 0), NoTimeout.Milliseconds())) * time.Millisecond
 }

@@ -12,7 +12,8 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // Declare is a client's queue.declare.
@@ -20,7 +21,7 @@ type Declare struct {
 	VHost, Name string // an empty name: the broker makes one
 	// Passive only asks whether the queue exists.
 	Passive, Durable, Exclusive, AutoDelete bool
-	Arguments                               wire.Table
+	Arguments                               fieldtable.Table
 	Owner                                   string // identifies the client's connection: an exclusive queue belongs to it
 
 	byBroker bool // the broker needs the queue for dead letters or delayed messages, so no default queue type applies
@@ -59,7 +60,7 @@ func (s *Service) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 	} else if d.Passive {
 		return Info{}, noQueue(d.VHost, d.Name)
 	} else if strings.HasPrefix(d.Name, reserved) {
-		return Info{}, wire.Errorf(wire.AccessRefused, "queue name '%s' contains reserved prefix 'amq.*'", d.Name)
+		return Info{}, refusal.Errorf(refusal.Forbidden, "queue name '%s' contains reserved prefix 'amq.*'", d.Name)
 	}
 	q, err := d.queue()
 	if err != nil {
@@ -82,7 +83,7 @@ func (s *Service) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 			}
 		}
 		if !errors.Is(err, meta.ErrTopicExists) {
-			return Info{}, refusal(fmt.Errorf("declare queue '%s' in vhost '%s': %w", d.Name, d.VHost, err))
+			return Info{}, clientError(fmt.Errorf("declare queue '%s' in vhost '%s': %w", d.Name, d.VHost, err))
 		}
 		// Another client was first, with this queue or with the name of its topic. This broker may not know it yet.
 		if info, exists, err := s.existing(ctx, d); exists {
@@ -96,7 +97,7 @@ func (s *Service) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return Info{}, refusal(ctx.Err())
+			return Info{}, clientError(ctx.Err())
 		}
 	}
 }
@@ -111,13 +112,13 @@ func serverNamed() string {
 // queue is what the metadata is to say of a new queue.
 func (d *Declare) queue() (*meta.Queue, error) {
 	if !utf8.ValidString(d.Name) || len(d.Name) > meta.MaxQueueName {
-		return nil, wire.Errorf(wire.PreconditionFailed, "the name of a queue is UTF-8 of up to %d bytes", meta.MaxQueueName)
+		return nil, refusal.Errorf(refusal.Invalid, "the name of a queue is UTF-8 of up to %d bytes", meta.MaxQueueName)
 	}
 	if HasLineBreak(d.Name) && !d.byBroker {
 		return nil, lineBreakInName("queue", d.Name)
 	}
-	if size := len(wire.AppendTable(nil, d.Arguments)); size > meta.MaxArguments {
-		return nil, wire.Errorf(wire.PreconditionFailed, "the arguments of queue '%s' have %d bytes, the limit is %d", d.Name, size, meta.MaxArguments)
+	if size := len(fieldtable.Append(nil, d.Arguments)); size > meta.MaxArguments {
+		return nil, refusal.Errorf(refusal.Invalid, "the arguments of queue '%s' have %d bytes, the limit is %d", d.Name, size, meta.MaxArguments)
 	}
 	q := &meta.Queue{
 		Name: d.Name, VHost: d.VHost, Durable: d.Durable, Exclusive: d.Exclusive, AutoDelete: d.AutoDelete, Arguments: PlainTable(d.Arguments),
@@ -126,14 +127,14 @@ func (d *Declare) queue() (*meta.Queue, error) {
 	if d.Exclusive {
 		q.Owner = d.Owner
 	}
-	return q, refusal(q.Check())
+	return q, clientError(q.Check())
 }
 
 // create makes the topic of a queue.
 func (s *Service) create(ctx context.Context, q *meta.Queue) error {
 	img := s.node.Image()
 	if img.Feature(meta.FeatureBalsa) < meta.QueuesLevel {
-		return wire.Errorf(wire.PreconditionFailed, "%s", meta.NoQueues)
+		return refusal.Errorf(refusal.Invalid, "%s", meta.NoQueues)
 	}
 	spec := cluster.TopicSpec{
 		Name: img.NewTopicName(q.Key()), Partitions: q.Partitions(), ReplicationFactor: q.Factor(len(img.Brokers)), Configs: q.TopicConfigs(),
@@ -172,7 +173,7 @@ func (s *Service) declared(ctx context.Context, topic *meta.Topic, d Declare) (I
 	if err == nil && going {
 		return info, errGoing
 	}
-	return info, refusal(err)
+	return info, clientError(err)
 }
 
 // errGoing says that a queue is being deleted.
@@ -193,7 +194,7 @@ func (s *Service) existing(ctx context.Context, d Declare) (info Info, exists bo
 		}
 		switch {
 		case err == nil: // another client's declaration may not be complete yet
-			return info, true, refusal(s.node.Everywhere(ctx))
+			return info, true, clientError(s.node.Everywhere(ctx))
 		case !errors.Is(err, errGoing):
 			return info, true, err
 		case d.Passive:
@@ -203,7 +204,7 @@ func (s *Service) existing(ctx context.Context, d Declare) (info Info, exists bo
 		case <-changed:
 		case <-time.After(goingRetry):
 		case <-ctx.Done():
-			return Info{}, true, refusal(ctx.Err())
+			return Info{}, true, clientError(ctx.Err())
 		}
 	}
 }

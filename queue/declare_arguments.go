@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"strings"
 
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
 // PlainTable turns AMQP's values into those of meta.Queue.Arguments: integers of any width into int64, the rest into text.
-func PlainTable(t wire.Table) map[string]any {
+func PlainTable(t fieldtable.Table) map[string]any {
 	if len(t) == 0 {
 		return nil
 	}
@@ -54,7 +54,7 @@ func plainValue(v any) any {
 			list[i] = plainValue(v[i])
 		}
 		return list
-	case wire.Table:
+	case fieldtable.Table:
 		return PlainTable(v)
 	}
 	return fmt.Sprint(v)

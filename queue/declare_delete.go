@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // DeleteQueue deletes a queue and the messages in it, and returns how many there were. What does not exist counts as deleted. A stream and
@@ -29,7 +29,7 @@ func (s *Service) deleteTopic(ctx context.Context, topic *meta.Topic, ifUnused, 
 			return 0, nil // another client was first, or nobody used it any more
 		}
 		if err != nil {
-			return 0, refusal(err)
+			return 0, clientError(err)
 		}
 	}
 	limited, cancel := context.WithTimeout(ctx, deletionLimit)
@@ -48,7 +48,7 @@ func (s *Service) deleteTopic(ctx context.Context, topic *meta.Topic, ifUnused, 
 	if err == nil {
 		err = s.node.Everywhere(ctx)
 	}
-	return messages, refusal(err)
+	return messages, clientError(err)
 }
 
 // PurgeQueue settles the messages of a queue that no consumer holds, and returns how many there were.
@@ -61,8 +61,8 @@ func (s *Service) PurgeQueue(ctx context.Context, vhost, name, owner string) (me
 		return 0, err
 	}
 	if !topic.HasLedger() {
-		return 0, wire.Errorf(wire.NotImplemented, "stream '%s' in vhost '%s' cannot be purged: reading removes nothing from a stream", name, vhost)
+		return 0, refusal.Errorf(refusal.Unsupported, "stream '%s' in vhost '%s' cannot be purged: reading removes nothing from a stream", name, vhost)
 	}
 	messages, err = s.purge(ctx, topic)
-	return messages, refusal(err)
+	return messages, clientError(err)
 }

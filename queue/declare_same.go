@@ -8,7 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // equivalent refuses a declaration that differs from the queue or stream which exists, in RabbitMQ's words.
@@ -18,11 +18,11 @@ func (s *Service) equivalent(topic *meta.Topic, d Declare) error {
 		q = &meta.Queue{Name: d.Name, VHost: d.VHost, Durable: true, Stream: true}
 	}
 	differs := func(arg string, received, current any) error {
-		return wire.Errorf(wire.PreconditionFailed, "inequivalent arg '%s' for queue '%s' in vhost '%s': received %v but current is %v", arg, q.Name, q.VHost, received, current)
+		return refusal.Errorf(refusal.Invalid, "inequivalent arg '%s' for queue '%s' in vhost '%s': received %v but current is %v", arg, q.Name, q.VHost, received, current)
 	}
 	switch {
 	case topic.Queue == nil && received["x-queue-type"] != "stream":
-		return wire.Errorf(wire.PreconditionFailed, "'%s' in vhost '%s' is already the Kafka topic %s, so it cannot be a queue: "+
+		return refusal.Errorf(refusal.Invalid, "'%s' in vhost '%s' is already the Kafka topic %s, so it cannot be a queue: "+
 			"choose another name, or read the topic as a stream with x-queue-type=stream", d.Name, d.VHost, topic.Name)
 	case q.Exclusive != d.Exclusive:
 		return locked(q)
@@ -50,7 +50,7 @@ func (s *Service) equivalent(topic *meta.Topic, d Declare) error {
 // given match everything: the topic was not made for AMQP clients.
 func (s *Service) attaches(topic *meta.Topic, stream *meta.Queue) error {
 	if err := stream.Check(); err != nil {
-		return refusal(err)
+		return clientError(err)
 	}
 	asked := stream.ArgumentConfigs()
 	for _, name := range slices.Sorted(maps.Keys(asked)) {
@@ -59,18 +59,18 @@ func (s *Service) attaches(topic *meta.Topic, stream *meta.Queue) error {
 			has = config.InheritedByTopic(name, s.node.Config())
 		}
 		if has != asked[name] {
-			return wire.Errorf(wire.PreconditionFailed, "the arguments of stream '%s' in vhost '%s' ask for %s=%s, but topic %s has %s", stream.Name, stream.VHost, name, asked[name], topic.Name, has)
+			return refusal.Errorf(refusal.Invalid, "the arguments of stream '%s' in vhost '%s' ask for %s=%s, but topic %s has %s", stream.Name, stream.VHost, name, asked[name], topic.Name, has)
 		}
 	}
 	if n := stream.Partitions(); stream.Arguments["x-partitions"] != nil && int(n) != len(topic.Partitions) {
-		return wire.Errorf(wire.PreconditionFailed, "stream '%s' in vhost '%s' asks for %d partitions, but topic %s has %d", stream.Name, stream.VHost, n, topic.Name, len(topic.Partitions))
+		return refusal.Errorf(refusal.Invalid, "stream '%s' in vhost '%s' asks for %d partitions, but topic %s has %d", stream.Name, stream.VHost, n, topic.Name, len(topic.Partitions))
 	}
 	return nil
 }
 
 // locked refuses a connection that an exclusive queue does not belong to.
 func locked(q *meta.Queue) error {
-	return wire.Errorf(wire.ResourceLocked, "cannot obtain exclusive access to locked queue '%s' in vhost '%s'. "+
+	return refusal.Errorf(refusal.Locked, "cannot obtain exclusive access to locked queue '%s' in vhost '%s'. "+
 		"It could be originally declared on another connection or the exclusive property value does not match that of the original declaration.", q.Name, q.VHost)
 }
 

@@ -12,7 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/partition"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // oneBroker starts a cluster of one broker, at a feature level.
@@ -43,24 +44,24 @@ func oneBroker(t testing.TB, level int16) *Service {
 }
 
 // refused checks that an error is a refusal with a code, whose text contains some words.
-func refused(t *testing.T, err error, code uint16, words string) {
+func refused(t *testing.T, err error, code refusal.Kind, words string) {
 	t.Helper()
-	var e *wire.Error
-	if !errors.As(err, &e) || e.Code != code || !strings.Contains(e.Text, words) {
+	var e *refusal.Error
+	if !errors.As(err, &e) || e.Kind != code || !strings.Contains(e.Text, words) {
 		t.Errorf("%v; want %d with %q", err, code, words)
 	}
 }
 
 func TestDeclareQueue(t *testing.T) {
 	s, ctx := oneBroker(t, meta.BalsaLevel), t.Context()
-	first := Declare{VHost: "/", Name: "orders", Durable: true, Arguments: wire.Table{"x-message-ttl": int32(5000), "x-queue-type": "quorum", "note": "mine"}}
+	first := Declare{VHost: "/", Name: "orders", Durable: true, Arguments: fieldtable.Table{"x-message-ttl": int32(5000), "x-queue-type": "quorum", "note": "mine"}}
 	declare := func(change func(*Declare)) error {
 		d := first
 		change(&d)
 		_, err := s.DeclareQueue(ctx, d)
 		return err
 	}
-	refused(t, declare(func(d *Declare) { d.Passive = true }), wire.NotFound, "no queue 'orders' in vhost '/'")
+	refused(t, declare(func(d *Declare) { d.Passive = true }), refusal.NotFound, "no queue 'orders' in vhost '/'")
 	if info, err := s.DeclareQueue(ctx, first); err != nil || info.Name != "orders" {
 		t.Fatal(info, err)
 	}
@@ -74,35 +75,35 @@ func TestDeclareQueue(t *testing.T) {
 	for name, same := range map[string]func(*Declare){
 		"the same again":             func(*Declare) {},
 		"passive, all else differs":  func(d *Declare) { *d = Declare{VHost: "/", Name: "orders", Passive: true} },
-		"another width of an number": func(d *Declare) { d.Arguments = wire.Table{"x-message-ttl": int64(5000)} },
+		"another width of an number": func(d *Declare) { d.Arguments = fieldtable.Table{"x-message-ttl": int64(5000)} },
 	} {
 		if err := declare(same); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	refused(t, declare(func(d *Declare) { d.Durable = false }), wire.PreconditionFailed, "inequivalent arg 'durable' for queue 'orders' in vhost '/': received 'false' but current is 'true'")
-	refused(t, declare(func(d *Declare) { d.AutoDelete = true }), wire.PreconditionFailed, "inequivalent arg 'auto_delete'")
-	refused(t, declare(func(d *Declare) { d.Exclusive = true }), wire.ResourceLocked, "cannot obtain exclusive access to locked queue 'orders'")
-	refused(t, declare(func(d *Declare) { d.Arguments = nil }), wire.PreconditionFailed, "inequivalent arg 'x-message-ttl' for queue 'orders' in vhost '/': received none but current is the value '5000'")
-	refused(t, declare(func(d *Declare) { d.Arguments = wire.Table{"x-message-ttl": []any{int32(1)}} }), wire.PreconditionFailed, "inequivalent arg 'x-message-ttl'")
-	refused(t, declare(func(d *Declare) { d.Arguments = wire.Table{"x-queue-type": "stream"} }), wire.PreconditionFailed, "inequivalent arg 'x-queue-type'")
+	refused(t, declare(func(d *Declare) { d.Durable = false }), refusal.Invalid, "inequivalent arg 'durable' for queue 'orders' in vhost '/': received 'false' but current is 'true'")
+	refused(t, declare(func(d *Declare) { d.AutoDelete = true }), refusal.Invalid, "inequivalent arg 'auto_delete'")
+	refused(t, declare(func(d *Declare) { d.Exclusive = true }), refusal.Locked, "cannot obtain exclusive access to locked queue 'orders'")
+	refused(t, declare(func(d *Declare) { d.Arguments = nil }), refusal.Invalid, "inequivalent arg 'x-message-ttl' for queue 'orders' in vhost '/': received none but current is the value '5000'")
+	refused(t, declare(func(d *Declare) { d.Arguments = fieldtable.Table{"x-message-ttl": []any{int32(1)}} }), refusal.Invalid, "inequivalent arg 'x-message-ttl'")
+	refused(t, declare(func(d *Declare) { d.Arguments = fieldtable.Table{"x-queue-type": "stream"} }), refusal.Invalid, "inequivalent arg 'x-queue-type'")
 
-	refused(t, declare(func(d *Declare) { d.Name = "amq.mine" }), wire.AccessRefused, "reserved prefix")
-	refused(t, declare(func(d *Declare) { d.Name = "\xff" }), wire.PreconditionFailed, "UTF-8")
-	refused(t, declare(func(d *Declare) { d.Name, d.Arguments = "other", wire.Table{"x-max-priority": int32(256)} }), wire.PreconditionFailed, "arg 'x-max-priority' for queue 'other' in vhost '/': 256 is not possible, the most is 255")
-	refused(t, declare(func(d *Declare) { d.Name, d.Arguments = "other", wire.Table{"x-message-ttl": "5000"} }), wire.PreconditionFailed, "5000 is not possible, a whole number is expected, but the value is a string")
+	refused(t, declare(func(d *Declare) { d.Name = "amq.mine" }), refusal.Forbidden, "reserved prefix")
+	refused(t, declare(func(d *Declare) { d.Name = "\xff" }), refusal.Invalid, "UTF-8")
+	refused(t, declare(func(d *Declare) { d.Name, d.Arguments = "other", fieldtable.Table{"x-max-priority": int32(256)} }), refusal.Invalid, "arg 'x-max-priority' for queue 'other' in vhost '/': 256 is not possible, the most is 255")
+	refused(t, declare(func(d *Declare) { d.Name, d.Arguments = "other", fieldtable.Table{"x-message-ttl": "5000"} }), refusal.Invalid, "5000 is not possible, a whole number is expected, but the value is a string")
 	refused(t, declare(func(d *Declare) {
-		d.Name, d.Arguments = "other", wire.Table{"x": strings.Repeat("x", meta.MaxArguments)}
-	}), wire.PreconditionFailed, "the limit is 32768")
+		d.Name, d.Arguments = "other", fieldtable.Table{"x": strings.Repeat("x", meta.MaxArguments)}
+	}), refusal.Invalid, "the limit is 32768")
 
 	made, err := s.DeclareQueue(ctx, Declare{VHost: "/", Exclusive: true, Owner: "me"})
 	if err != nil || !strings.HasPrefix(made.Name, "amq.gen-") {
 		t.Fatal(made, err)
 	}
 	_, err = s.DeclareQueue(ctx, Declare{VHost: "/", Name: made.Name, Passive: true, Owner: "you"})
-	refused(t, err, wire.ResourceLocked, made.Name)
+	refused(t, err, refusal.Locked, made.Name)
 	_, err = s.DeleteQueue(ctx, "/", made.Name, "you", false, false)
-	refused(t, err, wire.ResourceLocked, made.Name)
+	refused(t, err, refusal.Locked, made.Name)
 
 	for range 2 { // what does not exist is deleted
 		if _, err := s.DeleteQueue(ctx, "/", "orders", "", false, false); err != nil {
@@ -153,38 +154,38 @@ func TestStreams(t *testing.T) {
 	if _, errs := s.node.CreateTopics(ctx, []cluster.TopicSpec{{Name: "events", Partitions: 2, ReplicationFactor: 1, Configs: map[string]string{"retention.ms": "60000"}}}, false); errs[0] != nil {
 		t.Fatal(errs)
 	}
-	declare := func(name string, args wire.Table) error {
+	declare := func(name string, args fieldtable.Table) error {
 		args["x-queue-type"] = "stream"
 		_, err := s.DeclareQueue(ctx, Declare{VHost: "/", Name: name, Durable: true, Arguments: args})
 		return err
 	}
-	for _, args := range []wire.Table{{}, {"x-max-age": "1m"}, {"x-partitions": int32(2)}} {
+	for _, args := range []fieldtable.Table{{}, {"x-max-age": "1m"}, {"x-partitions": int32(2)}} {
 		if err := declare("events", args); err != nil {
 			t.Errorf("%v: %v", args, err)
 		}
 	}
-	refused(t, declare("events", wire.Table{"x-max-age": "7D"}), wire.PreconditionFailed, "ask for retention.ms=604800000, but topic events has 60000")
-	refused(t, declare("events", wire.Table{"x-partitions": 3}), wire.PreconditionFailed, "asks for 3 partitions")
+	refused(t, declare("events", fieldtable.Table{"x-max-age": "7D"}), refusal.Invalid, "ask for retention.ms=604800000, but topic events has 60000")
+	refused(t, declare("events", fieldtable.Table{"x-partitions": 3}), refusal.Invalid, "asks for 3 partitions")
 	_, err := s.DeclareQueue(ctx, Declare{VHost: "/", Name: "events", Durable: true})
-	refused(t, err, wire.PreconditionFailed, "'events' in vhost '/' is already the Kafka topic events, so it cannot be a queue")
+	refused(t, err, refusal.Invalid, "'events' in vhost '/' is already the Kafka topic events, so it cannot be a queue")
 
-	if err := declare("log", wire.Table{"x-max-length-bytes": int64(5 << 20), "x-stream-max-segment-size-bytes": int32(1 << 20)}); err != nil {
+	if err := declare("log", fieldtable.Table{"x-max-length-bytes": int64(5 << 20), "x-stream-max-segment-size-bytes": int32(1 << 20)}); err != nil {
 		t.Fatal(err)
 	}
 	if topic := s.node.Image().Queue("/", "log"); topic == nil || topic.HasLedger() || topic.Configs["retention.bytes"] != "5242880" || topic.Configs["segment.bytes"] != "1048576" || topic.Configs["retention.ms"] != "-1" {
 		t.Fatalf("%+v", topic)
 	}
-	refused(t, declare("log", wire.Table{}), wire.PreconditionFailed, "inequivalent arg 'x-max-length-bytes'")
-	refused(t, declare("short", wire.Table{"x-message-ttl": int32(1)}), wire.PreconditionFailed, "a stream does not have it")
+	refused(t, declare("log", fieldtable.Table{}), refusal.Invalid, "inequivalent arg 'x-max-length-bytes'")
+	refused(t, declare("short", fieldtable.Table{"x-message-ttl": int32(1)}), refusal.Invalid, "a stream does not have it")
 	_, err = s.PurgeQueue(ctx, "/", "log", "")
-	refused(t, err, wire.NotImplemented, "stream 'log'")
+	refused(t, err, refusal.Unsupported, "stream 'log'")
 }
 
 // Clients are told what to do in a cluster that was upgraded and is not raised yet.
 func TestNoQueuesBeforeTheirLevel(t *testing.T) {
 	s := oneBroker(t, meta.QueuesLevel-1)
 	_, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "q", Durable: true})
-	refused(t, err, wire.PreconditionFailed, "balsa feature upgrade")
+	refused(t, err, refusal.Invalid, "balsa feature upgrade")
 	_, errs := s.node.CreateTopics(t.Context(), []cluster.TopicSpec{{Name: "q", Partitions: 1, ReplicationFactor: 1, Configs: map[string]string{
 		meta.QueueConfig: `{"durable":true}`, "message.timestamp.type": "LogAppendTime", "cleanup.policy": "delete",
 	}}}, false)
@@ -257,14 +258,14 @@ func TestDeletionByKilledBroker(t *testing.T) {
 // A basic.get is not told that a queue is empty which is being deleted, and has messages.
 func TestGetWhileDeleted(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "work", wire.Table{})
+	declared(t, s, "work", fieldtable.Table{})
 	published(t, s, "work", "", "1")
 	topic := s.node.Image().Queue("/", "work")
 	if _, err := s.closeQueue(t.Context(), topic, false, false); err != nil {
 		t.Fatal(err)
 	}
 	d, _, _, err := s.Get(t.Context(), "/", "work", "")
-	if refused, ok := errors.AsType[*wire.Error](err); !ok || refused.Code != wire.NotFound {
+	if refused, ok := errors.AsType[*refusal.Error](err); !ok || refused.Kind != refusal.NotFound {
 		t.Errorf("%+v, %v", d, err)
 	}
 	if err := s.reopen(t.Context(), topic); err != nil {

@@ -5,7 +5,7 @@ import (
 	"maps"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
 // withDefaultType adds the default queue type of the virtual host or the cluster to a declaration that names no type. As in RabbitMQ,
@@ -20,7 +20,7 @@ func (s *Service) withDefaultType(d Declare) Declare {
 	if t := img.Queue(d.VHost, d.Name); kind == "classic" || (t != nil && t.HasLedger()) {
 		return d
 	}
-	arguments := wire.Table{}
+	arguments := fieldtable.Table{}
 	maps.Copy(arguments, d.Arguments)
 	arguments["x-queue-type"] = kind
 	d.Arguments = arguments

@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
@@ -39,7 +39,7 @@ func (s *Service) delayed(vhost string, m *message.Message, to []router.Target) 
 			continue
 		}
 		if err := s.node.Image().NeedsLevel(meta.PrioritiesLevel, "delayed messages"); err != nil {
-			return refusal(err)
+			return clientError(err)
 		}
 		to[i].Message = version
 		if err := s.holdDelayed(vhost, to[i:i+1]); err != nil {
@@ -87,7 +87,7 @@ func (s *Service) deliverAt(m *message.Message, x bool) (int64, error) {
 		at, err = m.DeliverAt(now, x)
 	}
 	if err != nil {
-		return 0, wire.Errorf(wire.PreconditionFailed, "%v", err)
+		return 0, refusal.Errorf(refusal.Invalid, "%v", err)
 	}
 	return at, nil
 }
@@ -114,7 +114,7 @@ func (s *Service) CancelDelayed(ctx context.Context, vhost, queue string, partit
 		return 0, noQueue(vhost, queue)
 	}
 	if err := img.NeedsLevel(meta.PrioritiesLevel, "delayed messages"); err != nil {
-		return 0, refusal(err)
+		return 0, clientError(err)
 	}
 	if !t.HasLedger() {
 		if t = img.Queue(vhost, ownName(delayPrefix, queue)); t == nil || !t.HasLedger() {
@@ -122,7 +122,7 @@ func (s *Service) CancelDelayed(ctx context.Context, vhost, queue string, partit
 		}
 	}
 	if partition < 0 || int(partition) >= len(t.Partitions) {
-		return 0, wire.Errorf(wire.PreconditionFailed, "queue '%s' has no partition %d", queue, partition)
+		return 0, refusal.Errorf(refusal.Invalid, "queue '%s' has no partition %d", queue, partition)
 	}
 	op := append(binary.AppendVarint([]byte{opCancel}, offset), id...)
 	if offset < 0 {
@@ -175,8 +175,7 @@ func (l *lead) cancellations(offset int64, id string) (commands []ledger.Command
 		if err != nil {
 			return nil, err
 		}
-		p, _ := wire.ScanProperties(m.message.Properties)
-		if d.offset == offset || m.first() == offset || (offset < 0 && string(p[wire.MessageID]) == id) {
+		if d.offset == offset || m.first() == offset || (offset < 0 && string(message.Property(m.message.Properties, "message_id")) == id) {
 			commands = append(commands, ledger.Command{Kind: ledger.EndDelay, First: d.offset, Until: d.due, Discard: true})
 		}
 	}

@@ -7,7 +7,9 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // send publishes one message with properties and waits for its confirm.
@@ -39,24 +41,24 @@ func punctual(t *testing.T, s *Service, queue, body string) Delivery {
 func TestDelayedExchange(t *testing.T) {
 	s, ctx := oneBroker(t, meta.BalsaLevel), t.Context()
 	x := Exchange{VHost: "/", Name: "later", Type: "x-delayed-message", Durable: true}
-	refused(t, s.DeclareExchange(ctx, x), wire.PreconditionFailed, "x-delayed-type")
-	x.Arguments = wire.Table{"x-delayed-type": "topic"}
+	refused(t, s.DeclareExchange(ctx, x), refusal.Invalid, "x-delayed-type")
+	x.Arguments = fieldtable.Table{"x-delayed-type": "topic"}
 	for range 2 {
 		if err := s.DeclareExchange(ctx, x); err != nil {
 			t.Fatal(err)
 		}
 	}
-	x.Arguments = wire.Table{"x-delayed-type": "direct"}
-	refused(t, s.DeclareExchange(ctx, x), wire.PreconditionFailed, "x-delayed-type")
+	x.Arguments = fieldtable.Table{"x-delayed-type": "direct"}
+	refused(t, s.DeclareExchange(ctx, x), refusal.Invalid, "x-delayed-type")
 
 	// The queue was declared without delays, and had a message before.
-	declared(t, s, "plain", wire.Table{"x-max-length": int32(3)})
+	declared(t, s, "plain", fieldtable.Table{"x-max-length": int32(3)})
 	published(t, s, "plain", "", "before")
 	if err := s.Bind(ctx, Binding{VHost: "/", Source: "later", Target: "plain", Key: "order.*"}, ""); err != nil {
 		t.Fatal(err)
 	}
 	for body, delay := range map[string]int32{"second": 500, "first": 250, "at once": 0, "never": 3_600_000} {
-		if err := send(t, s, "later", "order.new", body, wire.Properties{Headers: wire.Table{"x-delay": delay}}); err != nil {
+		if err := send(t, s, "later", "order.new", body, wire.Properties{Headers: fieldtable.Table{"x-delay": delay}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -72,7 +74,7 @@ func TestDelayedExchange(t *testing.T) {
 
 func TestDelayHeaders(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "jobs", wire.Table{"x-message-ttl": int32(60_000)})
+	declared(t, s, "jobs", fieldtable.Table{"x-message-ttl": int32(60_000)})
 	now, _ := s.clock()
 	year := message.MaxDelay.Milliseconds()
 	for _, c := range []struct {
@@ -90,9 +92,9 @@ func TestDelayHeaders(t *testing.T) {
 		{"balsa-delay-level", int32(-1), "from 1 to 18"},
 		{"balsa-delay", "soon", "whole number"},
 	} {
-		err := send(t, s, "", "jobs", c.header, wire.Properties{Headers: wire.Table{c.header: c.value}})
+		err := send(t, s, "", "jobs", c.header, wire.Properties{Headers: fieldtable.Table{c.header: c.value}})
 		if c.err != "" {
-			refused(t, err, wire.PreconditionFailed, c.err)
+			refused(t, err, refusal.Invalid, c.err)
 		} else if err != nil {
 			t.Errorf("%s: %v", c.header, err)
 		}
@@ -109,9 +111,9 @@ func TestDelayHeaders(t *testing.T) {
 // The time to live of a delayed message begins when it could be delivered.
 func TestDelayedMessageExpires(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "jobs", wire.Table{"x-message-ttl": int32(1)})
+	declared(t, s, "jobs", fieldtable.Table{"x-message-ttl": int32(1)})
 	began := time.Now()
-	if err := send(t, s, "", "jobs", "late", wire.Properties{Headers: wire.Table{"balsa-delay": int32(300)}}); err != nil {
+	if err := send(t, s, "", "jobs", "late", wire.Properties{Headers: fieldtable.Table{"balsa-delay": int32(300)}}); err != nil {
 		t.Fatal(err)
 	}
 	died(t, got(t, s, "dead", Done), "late", "jobs", "expired")
@@ -122,9 +124,9 @@ func TestDelayedMessageExpires(t *testing.T) {
 
 func TestCancelDelayed(t *testing.T) {
 	s, ctx := oneBroker(t, meta.BalsaLevel), t.Context()
-	declared(t, s, "jobs", wire.Table{})
+	declared(t, s, "jobs", fieldtable.Table{})
 	for _, id := range []string{"a", "b", "b", "c"} {
-		if err := send(t, s, "", "jobs", id, wire.Properties{MessageID: id, Headers: wire.Table{"balsa-delay": int64(3_600_000)}}); err != nil {
+		if err := send(t, s, "", "jobs", id, wire.Properties{MessageID: id, Headers: fieldtable.Table{"balsa-delay": int64(3_600_000)}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -146,7 +148,7 @@ func TestCancelDelayed(t *testing.T) {
 
 func TestOrderByKey(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "jobs", wire.Table{"x-order-by-key": true})
+	declared(t, s, "jobs", fieldtable.Table{"x-order-by-key": true})
 	if err := s.DeclareExchange(t.Context(), Exchange{VHost: "/", Name: "keys", Type: "fanout", Durable: true}); err != nil {
 		t.Fatal(err)
 	}

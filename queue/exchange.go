@@ -8,7 +8,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/queue/refusal"
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
@@ -17,7 +18,7 @@ type Exchange struct {
 	VHost, Name, Type string
 	// Passive only asks whether the exchange exists.
 	Passive, Durable, AutoDelete, Internal bool
-	Arguments                              wire.Table
+	Arguments                              fieldtable.Table
 }
 
 var exchangeTypes = []string{"direct", "fanout", "topic", "headers", meta.HashExchange}
@@ -36,9 +37,9 @@ func (s *Service) DeclareExchange(ctx context.Context, x Exchange) error {
 	case x.Name == "":
 		return errDefaultExchange
 	case strings.HasPrefix(x.Name, reserved):
-		return wire.Errorf(wire.AccessRefused, "exchange name '%s' contains reserved prefix 'amq.*'", x.Name)
+		return refusal.Errorf(refusal.Forbidden, "exchange name '%s' contains reserved prefix 'amq.*'", x.Name)
 	case !utf8.ValidString(x.Name) || len(x.Name) > meta.MaxQueueName:
-		return wire.Errorf(wire.PreconditionFailed, "the name of an exchange is UTF-8 of up to %d bytes", meta.MaxQueueName)
+		return refusal.Errorf(refusal.Invalid, "the name of an exchange is UTF-8 of up to %d bytes", meta.MaxQueueName)
 	case HasLineBreak(x.Name):
 		return lineBreakInName("exchange", x.Name)
 	}
@@ -51,7 +52,7 @@ func (s *Service) DeclareExchange(ctx context.Context, x Exchange) error {
 	}
 	if value, given := x.Arguments[alternateExchange]; given {
 		if _, isText := value.(string); !isText {
-			return wire.Errorf(wire.PreconditionFailed, "invalid arg '%s' for exchange '%s' in vhost '%s'", alternateExchange, x.Name, x.VHost)
+			return refusal.Errorf(refusal.Invalid, "invalid arg '%s' for exchange '%s' in vhost '%s'", alternateExchange, x.Name, x.VHost)
 		}
 	}
 	err = s.propose(ctx, meta.SetExchange{Name: meta.QueueName{VHost: x.VHost, Name: x.Name}, Exchange: meta.Exchange{
@@ -68,7 +69,7 @@ func (s *Service) DeclareExchange(ctx context.Context, x Exchange) error {
 			err = ctx.Err()
 		}
 	}
-	return refusal(err)
+	return clientError(err)
 }
 
 // redeclared answers the declaration of an exchange that exists. The declaration that made it may not be complete yet.
@@ -76,7 +77,7 @@ func (s *Service) redeclared(ctx context.Context, old *meta.Exchange, x *Exchang
 	if err := sameExchange(old, x); err != nil {
 		return err
 	}
-	return refusal(s.node.Everywhere(ctx))
+	return clientError(s.node.Everywhere(ctx))
 }
 
 // checkType refuses a type that the cluster cannot route by, and arguments that do not suit the type.
@@ -85,43 +86,43 @@ func (x *Exchange) checkType(img *meta.Image) error {
 	if x.Type == router.Delayed {
 		kind, _ = x.Arguments[router.DelayedTypeArgument].(string)
 		if !slices.Contains(exchangeTypes, kind) {
-			return wire.Errorf(wire.PreconditionFailed, "exchange '%s' of type %s needs the argument %s: one of %s", x.Name, x.Type, router.DelayedTypeArgument, all)
+			return refusal.Errorf(refusal.Invalid, "exchange '%s' of type %s needs the argument %s: one of %s", x.Name, x.Type, router.DelayedTypeArgument, all)
 		}
 		if err := img.NeedsLevel(meta.PrioritiesLevel, "exchanges of type "+x.Type); err != nil {
-			return refusal(err)
+			return clientError(err)
 		}
 	}
 	if !slices.Contains(exchangeTypes, kind) {
-		return wire.Errorf(wire.PreconditionFailed, "unknown exchange type '%s': this version has %s, %s", x.Type, all, router.Delayed)
+		return refusal.Errorf(refusal.Invalid, "unknown exchange type '%s': this version has %s, %s", x.Type, all, router.Delayed)
 	}
 	if kind != meta.HashExchange {
 		return nil
 	}
 	if err := router.CheckHashArguments(x.Arguments); err != nil {
-		return wire.Errorf(wire.PreconditionFailed, "exchange '%s' in vhost '%s': %v", x.Name, x.VHost, err)
+		return refusal.Errorf(refusal.Invalid, "exchange '%s' in vhost '%s': %v", x.Name, x.VHost, err)
 	}
-	return refusal(img.NeedsLevel(meta.TrustLevel, "exchanges of type "+kind))
+	return clientError(img.NeedsLevel(meta.TrustLevel, "exchanges of type "+kind))
 }
 
-var errDefaultExchange = wire.Errorf(wire.AccessRefused, "operation not permitted on the default exchange")
+var errDefaultExchange = refusal.Errorf(refusal.Forbidden, "operation not permitted on the default exchange")
 
 // encodeArguments is the form in which the metadata has arguments.
-func encodeArguments(t wire.Table) (string, error) {
+func encodeArguments(t fieldtable.Table) (string, error) {
 	if len(t) == 0 {
 		return "", nil
 	}
-	b := wire.AppendTable(nil, t)
+	b := fieldtable.Append(nil, t)
 	if len(b) > meta.MaxArguments {
-		return "", wire.Errorf(wire.PreconditionFailed, "the arguments have %d bytes, the limit is %d", len(b), meta.MaxArguments)
+		return "", refusal.Errorf(refusal.Invalid, "the arguments have %d bytes, the limit is %d", len(b), meta.MaxArguments)
 	}
 	return string(b), nil
 }
 
-func decodeArguments(b string) wire.Table {
+func decodeArguments(b string) fieldtable.Table {
 	if b == "" {
 		return nil
 	}
-	t, _, _ := wire.ReadTable([]byte(b)) // encodeArguments has written it
+	t, _, _ := fieldtable.Read([]byte(b)) // encodeArguments has written it
 	return t
 }
 
@@ -131,7 +132,7 @@ func sameExchange(old *meta.Exchange, x *Exchange) error {
 		return nil
 	}
 	differs := func(arg string, received, current any) error {
-		return wire.Errorf(wire.PreconditionFailed, "inequivalent arg '%s' for exchange '%s' in vhost '%s': received %v but current is %v", arg, x.Name, x.VHost, received, current)
+		return refusal.Errorf(refusal.Invalid, "inequivalent arg '%s' for exchange '%s' in vhost '%s': received %v but current is %v", arg, x.Name, x.VHost, received, current)
 	}
 	has := decodeArguments(old.Arguments)
 	now, asked := plainValue(has[alternateExchange]), plainValue(x.Arguments[alternateExchange])
@@ -159,7 +160,7 @@ func (s *Service) DeleteExchange(ctx context.Context, vhost, name string, ifUnus
 	case name == "":
 		return errDefaultExchange
 	case strings.HasPrefix(name, reserved):
-		return wire.Errorf(wire.AccessRefused, "exchange name '%s' contains reserved prefix 'amq.*'", name)
+		return refusal.Errorf(refusal.Forbidden, "exchange name '%s' contains reserved prefix 'amq.*'", name)
 	}
 	return s.change(ctx, meta.DeleteExchange{Name: meta.QueueName{VHost: vhost, Name: name}, IfUnused: ifUnused})
 }

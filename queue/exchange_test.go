@@ -7,9 +7,10 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 func declareQueues(t testing.TB, s *Service, names ...string) {
@@ -23,13 +24,13 @@ func declareQueues(t testing.TB, s *Service, names ...string) {
 
 func TestDeclareExchange(t *testing.T) {
 	s, ctx := oneBroker(t, meta.BalsaLevel), t.Context()
-	first := Exchange{VHost: "/", Name: "x", Type: "topic", Durable: true, Arguments: wire.Table{"alternate-exchange": "lost", "note": int32(1)}}
+	first := Exchange{VHost: "/", Name: "x", Type: "topic", Durable: true, Arguments: fieldtable.Table{"alternate-exchange": "lost", "note": int32(1)}}
 	declare := func(change func(*Exchange)) error {
 		x := first
 		change(&x)
 		return s.DeclareExchange(ctx, x)
 	}
-	refused(t, declare(func(x *Exchange) { x.Passive = true }), wire.NotFound, "no exchange 'x' in vhost '/'")
+	refused(t, declare(func(x *Exchange) { x.Passive = true }), refusal.NotFound, "no exchange 'x' in vhost '/'")
 	for range 2 {
 		if err := s.DeclareExchange(ctx, first); err != nil {
 			t.Fatal(err)
@@ -37,7 +38,7 @@ func TestDeclareExchange(t *testing.T) {
 	}
 	for what, same := range map[string]func(*Exchange){
 		"passive, all else differs": func(x *Exchange) { *x = Exchange{VHost: "/", Name: "x", Passive: true} },
-		"other notes":               func(x *Exchange) { x.Arguments = wire.Table{"alternate-exchange": "lost"} },
+		"other notes":               func(x *Exchange) { x.Arguments = fieldtable.Table{"alternate-exchange": "lost"} },
 		"a predeclared one":         func(x *Exchange) { *x = Exchange{VHost: "/", Name: "amq.topic", Type: "topic", Durable: true} },
 		"the default one, passive":  func(x *Exchange) { *x = Exchange{VHost: "/", Passive: true} },
 	} {
@@ -45,24 +46,24 @@ func TestDeclareExchange(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	refused(t, declare(func(x *Exchange) { x.Type = "direct" }), wire.PreconditionFailed, "inequivalent arg 'type' for exchange 'x' in vhost '/': received 'direct' but current is 'topic'")
-	refused(t, declare(func(x *Exchange) { x.Durable = false }), wire.PreconditionFailed, "inequivalent arg 'durable'")
-	refused(t, declare(func(x *Exchange) { x.AutoDelete = true }), wire.PreconditionFailed, "inequivalent arg 'auto_delete'")
-	refused(t, declare(func(x *Exchange) { x.Internal = true }), wire.PreconditionFailed, "inequivalent arg 'internal'")
-	refused(t, declare(func(x *Exchange) { x.Arguments = nil }), wire.PreconditionFailed, "inequivalent arg 'alternate-exchange'")
-	refused(t, declare(func(x *Exchange) { x.Name = "" }), wire.AccessRefused, "default exchange")
-	refused(t, declare(func(x *Exchange) { x.Name = "amq.new" }), wire.AccessRefused, "reserved prefix")
-	refused(t, declare(func(x *Exchange) { x.Name, x.Type = "y", "x-random" }), wire.PreconditionFailed, "unknown exchange type 'x-random'")
-	refused(t, declare(func(x *Exchange) { x.Name, x.Arguments = "y", wire.Table{"alternate-exchange": int32(1)} }), wire.PreconditionFailed, "alternate-exchange")
-	refused(t, declare(func(x *Exchange) { x.Name, x.VHost = "y", "none" }), wire.NotFound, "no vhost 'none'")
+	refused(t, declare(func(x *Exchange) { x.Type = "direct" }), refusal.Invalid, "inequivalent arg 'type' for exchange 'x' in vhost '/': received 'direct' but current is 'topic'")
+	refused(t, declare(func(x *Exchange) { x.Durable = false }), refusal.Invalid, "inequivalent arg 'durable'")
+	refused(t, declare(func(x *Exchange) { x.AutoDelete = true }), refusal.Invalid, "inequivalent arg 'auto_delete'")
+	refused(t, declare(func(x *Exchange) { x.Internal = true }), refusal.Invalid, "inequivalent arg 'internal'")
+	refused(t, declare(func(x *Exchange) { x.Arguments = nil }), refusal.Invalid, "inequivalent arg 'alternate-exchange'")
+	refused(t, declare(func(x *Exchange) { x.Name = "" }), refusal.Forbidden, "default exchange")
+	refused(t, declare(func(x *Exchange) { x.Name = "amq.new" }), refusal.Forbidden, "reserved prefix")
+	refused(t, declare(func(x *Exchange) { x.Name, x.Type = "y", "x-random" }), refusal.Invalid, "unknown exchange type 'x-random'")
+	refused(t, declare(func(x *Exchange) { x.Name, x.Arguments = "y", fieldtable.Table{"alternate-exchange": int32(1)} }), refusal.Invalid, "alternate-exchange")
+	refused(t, declare(func(x *Exchange) { x.Name, x.VHost = "y", "none" }), refusal.NotFound, "no vhost 'none'")
 
-	refused(t, s.DeleteExchange(ctx, "/", "", false), wire.AccessRefused, "default exchange")
-	refused(t, s.DeleteExchange(ctx, "/", "amq.topic", false), wire.AccessRefused, "reserved prefix")
+	refused(t, s.DeleteExchange(ctx, "/", "", false), refusal.Forbidden, "default exchange")
+	refused(t, s.DeleteExchange(ctx, "/", "amq.topic", false), refusal.Forbidden, "reserved prefix")
 	declareQueues(t, s, "q")
 	if err := s.Bind(ctx, Binding{VHost: "/", Source: "x", Target: "q", Key: "#"}, ""); err != nil {
 		t.Fatal(err)
 	}
-	refused(t, s.DeleteExchange(ctx, "/", "x", true), wire.PreconditionFailed, "exchange 'x' in vhost '/' in use")
+	refused(t, s.DeleteExchange(ctx, "/", "x", true), refusal.Invalid, "exchange 'x' in vhost '/' in use")
 	for range 2 {
 		if err := s.DeleteExchange(ctx, "/", "x", false); err != nil {
 			t.Fatal(err)
@@ -80,15 +81,15 @@ func TestBind(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	refused(t, s.Bind(ctx, Binding{VHost: "/", Source: "none", Target: "q"}, ""), wire.NotFound, "no exchange 'none' in vhost '/'")
-	refused(t, s.Bind(ctx, Binding{VHost: "/", Source: "amq.topic", Target: "none"}, ""), wire.NotFound, "no queue 'none' in vhost '/'")
-	refused(t, s.Bind(ctx, Binding{VHost: "/", Source: "amq.topic", Target: "none", ToExchange: true}, ""), wire.NotFound, "no exchange 'none' in vhost '/'")
-	refused(t, s.Bind(ctx, Binding{VHost: "/", Target: "q"}, ""), wire.AccessRefused, "default exchange")
-	refused(t, s.Bind(ctx, Binding{VHost: "/", Source: "amq.topic", Target: mine.Name}, "you"), wire.ResourceLocked, mine.Name)
-	refused(t, s.Bind(ctx, Binding{VHost: "/", Source: "amq.headers", Target: "q", Arguments: wire.Table{"x-match": "most"}}, ""), wire.PreconditionFailed, "x-match")
+	refused(t, s.Bind(ctx, Binding{VHost: "/", Source: "none", Target: "q"}, ""), refusal.NotFound, "no exchange 'none' in vhost '/'")
+	refused(t, s.Bind(ctx, Binding{VHost: "/", Source: "amq.topic", Target: "none"}, ""), refusal.NotFound, "no queue 'none' in vhost '/'")
+	refused(t, s.Bind(ctx, Binding{VHost: "/", Source: "amq.topic", Target: "none", ToExchange: true}, ""), refusal.NotFound, "no exchange 'none' in vhost '/'")
+	refused(t, s.Bind(ctx, Binding{VHost: "/", Target: "q"}, ""), refusal.Forbidden, "default exchange")
+	refused(t, s.Bind(ctx, Binding{VHost: "/", Source: "amq.topic", Target: mine.Name}, "you"), refusal.Locked, mine.Name)
+	refused(t, s.Bind(ctx, Binding{VHost: "/", Source: "amq.headers", Target: "q", Arguments: fieldtable.Table{"x-match": "most"}}, ""), refusal.Invalid, "x-match")
 	bindings := []Binding{
 		{VHost: "/", Source: "amq.direct", Target: "amq.topic", ToExchange: true, Key: "k"},
-		{VHost: "/", Source: "amq.headers", Target: "q", Arguments: wire.Table{"x-match": "any", "a": int64(1)}},
+		{VHost: "/", Source: "amq.headers", Target: "q", Arguments: fieldtable.Table{"x-match": "any", "a": int64(1)}},
 		{VHost: "/", Source: "amq.topic", Target: "q", Key: "a.*"},
 	}
 	for range 2 {
@@ -135,11 +136,11 @@ func TestSetPolicy(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	p.Definition = map[string]any{"federation-upstream": "east"}
-	refused(t, s.SetPolicy(ctx, p), wire.PreconditionFailed, "federation-upstream")
+	refused(t, s.SetPolicy(ctx, p), refusal.Invalid, "federation-upstream")
 	if err := s.DeletePolicy(ctx, "/", "short"); err != nil {
 		t.Fatal(err)
 	}
-	refused(t, s.DeletePolicy(ctx, "/", "short"), wire.NotFound, "no policy 'short'")
+	refused(t, s.DeletePolicy(ctx, "/", "short"), refusal.NotFound, "no policy 'short'")
 }
 
 // A message reaches each queue that its exchange chooses once, and is confirmed when all have it.
@@ -169,7 +170,7 @@ func TestPublishThroughExchanges(t *testing.T) {
 		})
 	}
 	_, err := s.Publish("/", &message.Message{Exchange: "none"}, &heard, 1000)
-	refused(t, err, wire.NotFound, "no exchange 'none' in vhost '/'")
+	refused(t, err, refusal.NotFound, "no exchange 'none' in vhost '/'")
 	if routed, err := s.Publish("/", &message.Message{Exchange: "amq.direct", RoutingKey: "k"}, &heard, 1000); err != nil || routed {
 		t.Error(routed, err)
 	}

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // Search asks for messages of a queue or stream, settled ones too, as long as its log has them.
@@ -52,9 +52,9 @@ func (s *Service) searchIn(o *Search) (*meta.Topic, error) {
 	case err != nil:
 		return nil, err
 	case o.Trace && !t.HasLedger():
-		return nil, wire.Errorf(wire.PreconditionFailed, "'%s' is a stream: the broker does not know who has read its messages", o.Queue)
+		return nil, refusal.Errorf(refusal.Invalid, "'%s' is a stream: the broker does not know who has read its messages", o.Queue)
 	case o.Partition != nil && (*o.Partition < 0 || int(*o.Partition) >= len(t.Partitions)):
-		return nil, wire.Errorf(wire.PreconditionFailed, "'%s' has no partition %d", o.Queue, *o.Partition)
+		return nil, refusal.Errorf(refusal.Invalid, "'%s' has no partition %d", o.Queue, *o.Partition)
 	}
 	_, err = o.Selection.compile()
 	return t, err

@@ -10,7 +10,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // searched runs a search to its end, or to its limit if that is set.
@@ -50,9 +52,9 @@ func configure(t *testing.T, s *Service, topic, name, value string) {
 // A search tells how each message of a queue stands, and changes nothing.
 func TestFindInQueue(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "work", wire.Table{})
+	declared(t, s, "work", fieldtable.Table{})
 	numbered(t, s, "work", 0, 4, "")
-	if err := send(t, s, "", "work", "later", wire.Properties{Headers: wire.Table{"balsa-delay": int32(3_600_000)}}); err != nil {
+	if err := send(t, s, "", "work", "later", wire.Properties{Headers: fieldtable.Table{"balsa-delay": int32(3_600_000)}}); err != nil {
 		t.Fatal(err)
 	}
 	got(t, s, "work", Done)
@@ -69,14 +71,14 @@ func TestFindInQueue(t *testing.T) {
 		t.Errorf("%+v", d)
 	}
 	_, err := s.Find(t.Context(), Search{VHost: "/", Queue: "work", Partition: new(int32(1))})
-	refused(t, err, wire.PreconditionFailed, "no partition 1")
+	refused(t, err, refusal.Invalid, "no partition 1")
 }
 
 // Records of Kafka clients are found in all partitions: compressed, with times in any order, and without those of aborted transactions.
 func TestFindInTopic(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	s.lookups.time = 0 // one step for each request
-	d := Declare{VHost: "/", Name: "log", Durable: true, Arguments: wire.Table{"x-queue-type": "stream", "x-partitions": int32(2)}}
+	d := Declare{VHost: "/", Name: "log", Durable: true, Arguments: fieldtable.Table{"x-queue-type": "stream", "x-partitions": int32(2)}}
 	if _, err := s.DeclareQueue(t.Context(), d); err != nil {
 		t.Fatal(err)
 	}
@@ -117,7 +119,7 @@ func TestFindInTopic(t *testing.T) {
 		wantText(t, foundText(searched(t, s, o)), want)
 	}
 	_, err := s.Find(t.Context(), Search{VHost: "/", Queue: "log", Trace: true})
-	refused(t, err, wire.PreconditionFailed, "is a stream")
+	refused(t, err, refusal.Invalid, "is a stream")
 }
 
 // Older brokers do not know the call, so nobody is asked before all have this version.
@@ -125,7 +127,7 @@ func TestLookupsWaitForTheirLevel(t *testing.T) {
 	s := oneBroker(t, meta.ShareLevel-1)
 	declareQueues(t, s, "dead")
 	_, err := s.Find(t.Context(), Search{VHost: "/", Queue: "dead", Limit: 1})
-	refused(t, err, wire.PreconditionFailed, "balsa.version 8")
+	refused(t, err, refusal.Invalid, "balsa.version 8")
 	_, err = s.Redrive(t.Context(), Redrive{VHost: "/", Queue: "dead"})
-	refused(t, err, wire.PreconditionFailed, "balsa.version 8")
+	refused(t, err, refusal.Invalid, "balsa.version 8")
 }

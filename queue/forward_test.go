@@ -9,11 +9,12 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-var aStream = wire.Table{"x-queue-type": "stream"}
+var aStream = fieldtable.Table{"x-queue-type": "stream"}
 
 func bindAll(t *testing.T, s *Service, exchange string, queues ...string) {
 	t.Helper()
@@ -40,7 +41,7 @@ func TestHalfMessageBesideOtherTargets(t *testing.T) {
 	declareDurable(t, s, "audit", aStream)
 	declareDurable(t, s, "plain", nil)
 	bindAll(t, s, "amq.fanout", "tx", "audit", "plain")
-	if err := send(t, s, "amq.fanout", "", "paid", wire.Properties{Headers: wire.Table{message.HeaderHalfID: "a"}}); err != nil {
+	if err := send(t, s, "amq.fanout", "", "paid", wire.Properties{Headers: fieldtable.Table{message.HeaderHalfID: "a"}}); err != nil {
 		t.Fatal(err)
 	}
 	if n := len(storedIn(t, s, "audit")); n != 1 {
@@ -58,12 +59,12 @@ func TestHalfMessageBesideOtherTargets(t *testing.T) {
 func TestFullHalfQueueTakesDecisions(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	declareDurable(t, s, "orders", nil)
-	declareDurable(t, s, "tx", wire.Table{
+	declareDurable(t, s, "tx", fieldtable.Table{
 		meta.ForwardExchange: "", meta.ForwardKey: "orders", meta.HalfCheck: "checks", "x-half-check-after": never, "x-max-delayed": int64(1),
 	})
 	sendHalf(t, s, "a", "first")
 	leadNamed(t, s, "tx").awaitScreened(t.Context())
-	heard, p := make(outcomeTo, 1), wire.Properties{Headers: wire.Table{message.HeaderHalfID: "b"}}
+	heard, p := make(outcomeTo, 1), wire.Properties{Headers: fieldtable.Table{message.HeaderHalfID: "b"}}
 	if _, err := s.Publish("/", &message.Message{RoutingKey: "tx", Properties: p.Append(nil)}, heard, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +77,7 @@ func TestFullHalfQueueTakesDecisions(t *testing.T) {
 
 // While one target is full, the others do not get the message again with each attempt.
 func TestFullTargetDoublesNothing(t *testing.T) {
-	for name, arguments := range map[string]wire.Table{
+	for name, arguments := range map[string]fieldtable.Table{
 		"forwarded":   {meta.ForwardExchange: "amq.fanout"},
 		"dead letter": {"x-dead-letter-exchange": "amq.fanout", "x-dead-letter-strategy": "at-least-once", "x-message-ttl": int64(0)},
 	} {
@@ -85,7 +86,7 @@ func TestFullTargetDoublesNothing(t *testing.T) {
 			declareDurable(t, s, "source", arguments)
 			declareDurable(t, s, "audit", aStream)
 			declareDurable(t, s, "refusals", nil)
-			declareDurable(t, s, "full", wire.Table{
+			declareDurable(t, s, "full", fieldtable.Table{
 				"x-max-length": int64(1), "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "refusals",
 			})
 			bindAll(t, s, "amq.fanout", "audit", "full")
@@ -108,7 +109,7 @@ func TestForwardToTopicWithSmallBatches(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	declareDurable(t, s, "audit", aStream)
 	configure(t, s, "audit", "max.message.bytes", "2000")
-	declareDurable(t, s, "later", wire.Table{meta.ForwardExchange: "", meta.ForwardKey: "audit"})
+	declareDurable(t, s, "later", fieldtable.Table{meta.ForwardExchange: "", meta.ForwardKey: "audit"})
 	list := []string{strings.Repeat("x", 2000)}
 	for i := range 500 {
 		list = append(list, strconv.Itoa(i))
@@ -125,8 +126,8 @@ func TestForwardToTopicWithSmallBatches(t *testing.T) {
 func TestForwardEndsCycles(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	for from, to := range map[string]string{"a": "b", "b": "a"} {
-		declareDurable(t, s, from, wire.Table{"x-message-ttl": int64(0), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "to-" + to})
-		declareDurable(t, s, "to-"+to, wire.Table{meta.ForwardExchange: "", meta.ForwardKey: to})
+		declareDurable(t, s, from, fieldtable.Table{"x-message-ttl": int64(0), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "to-" + to})
+		declareDurable(t, s, "to-"+to, fieldtable.Table{meta.ForwardExchange: "", meta.ForwardKey: to})
 	}
 	published(t, s, "a", "", "round")
 	until(t, "the message is a dead letter", func() bool {
@@ -142,7 +143,7 @@ func TestForwardEndsCycles(t *testing.T) {
 func TestLettersWithoutRouteDoNotStopForwarding(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	declareDurable(t, s, "orders", nil)
-	declareDurable(t, s, "later", wire.Table{meta.ForwardExchange: "amq.direct", "x-dead-letter-exchange": "amq.fanout"})
+	declareDurable(t, s, "later", fieldtable.Table{meta.ForwardExchange: "amq.direct", "x-dead-letter-exchange": "amq.fanout"})
 	if err := s.Bind(t.Context(), Binding{VHost: "/", Source: "amq.direct", Target: "orders", Key: "good"}, ""); err != nil {
 		t.Fatal(err)
 	}
@@ -174,7 +175,7 @@ func TestCommittedDelayWithWrongClock(t *testing.T) {
 	brokers := testClusterWith(t, 2, func() time.Time { return time.Now().Add(2 * time.Hour) })
 	tx := declareHalfQueue(t, brokers[0].Service, never, never, 15).node.Image().Queue("/", "tx")
 	s := leaderOf(t, brokers, meta.PartitionKey{Topic: tx.ID}).Service
-	if err := send(t, s, "", "tx", "later", wire.Properties{Headers: wire.Table{message.HeaderHalfID: "a", message.HeaderDelay: never}}); err != nil {
+	if err := send(t, s, "", "tx", "later", wire.Properties{Headers: fieldtable.Table{message.HeaderHalfID: "a", message.HeaderDelay: never}}); err != nil {
 		t.Fatal(err)
 	}
 	sendHalf(t, s, "a", "commit")

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
 )
@@ -256,7 +256,7 @@ func TestFreshInEachWatch(t *testing.T) {
 // A consumer of a queue with several partitions holds no more than its prefetch in all, and gets the rest when it settles.
 func TestPrefetchOfAllPartitions(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "wide", wire.Table{"x-partitions": int32(4)})
+	declared(t, s, "wide", fieldtable.Table{"x-partitions": int32(4)})
 	const count = 4 * messagesInTurn
 	published(t, s, "wide", "", strings.Split(strings.Repeat("x", count), "")...)
 	wake := make(chan struct{}, 1)
@@ -303,7 +303,7 @@ func TestPrefetchOfAllPartitions(t *testing.T) {
 // A client that goes on with what it got in an earlier session gets more when it is done.
 func TestNewSessionWithUnacked(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "work", wire.Table{})
+	declared(t, s, "work", fieldtable.Table{})
 	published(t, s, "work", "", "1", "2")
 	key := meta.PartitionKey{Topic: s.node.Image().Queue("/", "work").ID}
 	c, wake := consume(t, &testBroker{Service: s}, key, 1)
@@ -330,7 +330,7 @@ func TestNewSessionWithUnacked(t *testing.T) {
 // What a cancelled consumer was not sent goes back to the queue, also when its window was full.
 func TestCancelWithFullWindow(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "work", wire.Table{})
+	declared(t, s, "work", fieldtable.Table{})
 	key := meta.PartitionKey{Topic: s.node.Image().Queue("/", "work").ID}
 	c, wake := consume(t, &testBroker{Service: s}, key, 10)
 	body := strings.Repeat("x", windowBytes/3)

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // Get takes one message (basic.get). d is nil if none is ready; otherwise c settles it. ready counts the messages that remain.
@@ -15,7 +15,7 @@ func (s *Service) Get(ctx context.Context, vhost, queue, owner string) (d *Deliv
 		return nil, nil, 0, err
 	}
 	if !t.HasLedger() {
-		return nil, nil, 0, wire.Errorf(wire.NotImplemented, "basic.get not supported by stream queues: consume from '%s'", queue)
+		return nil, nil, 0, refusal.Errorf(refusal.Unsupported, "basic.get not supported by stream queues: consume from '%s'", queue)
 	}
 	if err := consumable(t, nil); err != nil {
 		return nil, nil, 0, err

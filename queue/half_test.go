@@ -8,11 +8,13 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
-func declareDurable(t *testing.T, s *Service, name string, arguments wire.Table) {
+func declareDurable(t *testing.T, s *Service, name string, arguments fieldtable.Table) {
 	t.Helper()
 	if _, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: name, Durable: true, Arguments: arguments}); err != nil {
 		t.Fatal(err)
@@ -29,7 +31,7 @@ func declareHalfQueue(t *testing.T, s *Service, after, interval, limit int64) *S
 	t.Helper()
 	declareDurable(t, s, "orders", nil)
 	declareDurable(t, s, "checks", nil)
-	declareDurable(t, s, "tx", wire.Table{
+	declareDurable(t, s, "tx", fieldtable.Table{
 		meta.ForwardExchange: "", meta.ForwardKey: "orders", meta.HalfCheck: "checks",
 		"x-half-check-after": after, "x-half-check-interval": interval, "x-half-check-limit": limit,
 	})
@@ -39,7 +41,7 @@ func declareHalfQueue(t *testing.T, s *Service, after, interval, limit int64) *S
 // sendHalf publishes a half message, or a decision if the body is one.
 func sendHalf(t *testing.T, s *Service, id, body string) {
 	t.Helper()
-	headers := wire.Table{message.HeaderHalfID: id}
+	headers := fieldtable.Table{message.HeaderHalfID: id}
 	if body == message.Commit || body == message.Rollback {
 		headers[message.HeaderHalfDecision] = body
 	}
@@ -158,11 +160,11 @@ func TestForwardIgnoresCC(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	declareDurable(t, s, "orders", nil)
 	declareDurable(t, s, "private", nil)
-	declareDurable(t, s, "later", wire.Table{meta.ForwardExchange: "", meta.ForwardKey: "orders"})
+	declareDurable(t, s, "later", fieldtable.Table{meta.ForwardExchange: "", meta.ForwardKey: "orders"})
 	if err := s.Bind(t.Context(), Binding{VHost: "/", Source: "amq.fanout", Target: "later"}, ""); err != nil {
 		t.Fatal(err)
 	}
-	if err := send(t, s, "amq.fanout", "new", "x", wire.Properties{Headers: wire.Table{"CC": []any{"private"}}}); err != nil {
+	if err := send(t, s, "amq.fanout", "new", "x", wire.Properties{Headers: fieldtable.Table{"CC": []any{"private"}}}); err != nil {
 		t.Fatal(err)
 	}
 	drained(t, s, "later")
@@ -174,14 +176,14 @@ func TestForwardIgnoresCC(t *testing.T) {
 
 func TestForwardingRefusals(t *testing.T) {
 	s, ctx := halfQueue(t, never, never, 15), t.Context()
-	refused(t, send(t, s, "", "tx", "x", wire.Properties{}), wire.PreconditionFailed, "balsa-half-id")
-	wrong := wire.Table{message.HeaderHalfID: "a", message.HeaderHalfDecision: "yes"}
-	refused(t, send(t, s, "", "tx", "x", wire.Properties{Headers: wrong}), wire.PreconditionFailed, "commit or rollback")
+	refused(t, send(t, s, "", "tx", "x", wire.Properties{}), refusal.Invalid, "balsa-half-id")
+	wrong := fieldtable.Table{message.HeaderHalfID: "a", message.HeaderHalfDecision: "yes"}
+	refused(t, send(t, s, "", "tx", "x", wire.Properties{Headers: wrong}), refusal.Invalid, "commit or rollback")
 	_, _, _, err := s.Get(ctx, "/", "tx", "")
-	refused(t, err, wire.PreconditionFailed, "takes no consumer")
+	refused(t, err, refusal.Invalid, "takes no consumer")
 	_, err = s.Consume(ctx, Consume{VHost: "/", Queue: "tx"})
-	refused(t, err, wire.PreconditionFailed, "takes no consumer")
-	for words, arguments := range map[string]wire.Table{
+	refused(t, err, refusal.Invalid, "takes no consumer")
+	for words, arguments := range map[string]fieldtable.Table{
 		"there is no x-forward-exchange": {meta.HalfCheck: "checks"},
 		"names another queue":            {meta.ForwardExchange: ""},
 		"does not have it":               {meta.ForwardExchange: "x", "x-message-ttl": int32(5)},
@@ -190,7 +192,7 @@ func TestForwardingRefusals(t *testing.T) {
 		"at character 9":                 {"x-filter-sql": "a = 1 OR"},
 	} {
 		_, err := s.DeclareQueue(ctx, Declare{VHost: "/", Name: "wrong", Durable: true, Arguments: arguments})
-		refused(t, err, wire.PreconditionFailed, words)
+		refused(t, err, refusal.Invalid, words)
 	}
 }
 
@@ -250,7 +252,7 @@ func leavesAlive(t *testing.T, l *lead) {
 func TestRuleQ20StoredDecisionCounts(t *testing.T) {
 	s, l := afterLastQuestion(t)
 	var heard confirms
-	other := wire.Properties{Headers: wire.Table{message.HeaderHalfID: "other", message.HeaderHalfDecision: message.Commit}}
+	other := wire.Properties{Headers: fieldtable.Table{message.HeaderHalfID: "other", message.HeaderHalfDecision: message.Commit}}
 	for range examineAtOnce {
 		if _, err := s.Publish("/", &message.Message{RoutingKey: "tx", Properties: other.Append(nil)}, &heard, 0); err != nil {
 			t.Fatal(err)

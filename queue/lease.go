@@ -8,15 +8,15 @@ import (
 	"sync"
 
 	"github.com/balsa-broker/balsa/cluster"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // errIsolated ends the connection of a client, which then connects to another broker.
-var errIsolated = wire.Errorf(wire.ConnectionForced, "%v", cluster.ErrIsolated)
+var errIsolated = refusal.Errorf(refusal.Isolated, "%v", cluster.ErrIsolated)
 
 // AwaitLease waits until this broker's metadata is known to include every completed change (rule Q9). If the broker is isolated, it returns a
-// *wire.Error that closes the connection.
+// *refusal.Error that closes the connection.
 func (s *Service) AwaitLease(ctx context.Context) error {
 	err := s.node.AwaitLease(ctx)
 	if errors.Is(err, cluster.ErrIsolated) {

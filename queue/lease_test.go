@@ -5,13 +5,13 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
 // The leader began its work with the limits of a policy that is deleted meanwhile. Messages that were confirmed after the deletion must stay.
 func TestDeletedPolicyRemovesNoLaterMessage(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declareDurable(t, s, "q", wire.Table{"x-max-priority": int32(1)})
+	declareDurable(t, s, "q", fieldtable.Table{"x-max-priority": int32(1)})
 	policy := Policy{VHost: "/", Name: "p", Pattern: "q", Definition: map[string]any{"max-length": 1, "max-length-bytes": 1, "message-ttl": 1}}
 	if err := s.SetPolicy(t.Context(), policy); err != nil {
 		t.Fatal(err)

@@ -6,8 +6,8 @@ import (
 	"errors"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // each does something at the leader of each partition of a queue, one after another.
@@ -28,7 +28,7 @@ func (s *Service) purge(ctx context.Context, t *meta.Topic) (messages int64, err
 	return messages, err
 }
 
-// closeQueue closes a queue for consumers and publishers, so that it can be deleted (rule Q11). It refuses with a *wire.Error if the queue has consumers or
+// closeQueue closes a queue for consumers and publishers, so that it can be deleted (rule Q11). It refuses with a *refusal.Error if the queue has consumers or
 // messages that it must not have. It returns the messages that the queue had.
 func (s *Service) closeQueue(ctx context.Context, t *meta.Topic, ifUnused, ifEmpty bool) (messages int64, err error) {
 	condition := uint64(ledger.CloseAlways)
@@ -48,9 +48,9 @@ func (s *Service) closeQueue(ctx context.Context, t *meta.Topic, ifUnused, ifEmp
 		switch {
 		case st.closed || refused != nil:
 		case ifUnused && st.members > 0:
-			refused = wire.Errorf(wire.PreconditionFailed, "queue '%s' in use", t.Name)
+			refused = refusal.Errorf(refusal.Invalid, "queue '%s' in use", t.Name)
 		default:
-			refused = wire.Errorf(wire.PreconditionFailed, "queue '%s' not empty", t.Name)
+			refused = refusal.Errorf(refusal.Invalid, "queue '%s' not empty", t.Name)
 		}
 	}, op...)
 	if refused != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/partition"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // People look for messages and move dead letters through any broker. That broker asks the leaders of the partitions, one short step after another. The
@@ -32,7 +32,7 @@ type lookupQuestion struct {
 
 // lookupAnswer has Refused, or what belongs to the question.
 type lookupAnswer struct {
-	Refused *wire.Error        `json:"refused,omitempty"` // to ask again does not help
+	Refused *refusal.Error     `json:"refused,omitempty"` // to ask again does not help
 	End     int64              `json:"end,omitempty"`
 	Scan    scanAnswer         `json:"scan,omitzero"`
 	Dropped int64              `json:"dropped,omitempty"`
@@ -85,7 +85,7 @@ func (s *Service) lookedUp(vhost, name, what string) (*meta.Topic, error) {
 	if err != nil {
 		return nil, err
 	}
-	return t, refusal(s.node.Image().NeedsLevel(meta.ShareLevel, what))
+	return t, clientError(s.node.Image().NeedsLevel(meta.ShareLevel, what))
 }
 
 // inquire has the leader of a partition take one step.
@@ -125,10 +125,10 @@ func (s *Service) serveLookup(ctx context.Context, _ int32, payload []byte) ([]b
 		return nil, err
 	}
 	a, err := at.answer(ctx, &q)
-	if refused, ok := errors.AsType[*wire.Error](err); ok {
+	if refused, ok := errors.AsType[*refusal.Error](err); ok {
 		a = lookupAnswer{Refused: refused}
 	} else if errors.Is(err, partition.ErrStorage) {
-		a = lookupAnswer{Refused: wire.Errorf(wire.InternalError, "the log of '%s' cannot be read: %v", name(at.topic), err)}
+		a = lookupAnswer{Refused: refusal.Errorf(refusal.Unavailable, "the log of '%s' cannot be read: %v", name(at.topic), err)}
 	} else if err != nil {
 		return nil, err
 	}
@@ -174,7 +174,7 @@ func (at *site) answer(ctx context.Context, q *lookupQuestion) (a lookupAnswer, 
 	case q.Trace != nil && at.lead != nil:
 		a.History, err = at.trace(ctx, *q.Trace)
 	default:
-		err = wire.Errorf(wire.NotImplemented, "the leader of '%s' does not know this request", name(at.topic))
+		err = refusal.Errorf(refusal.Unsupported, "the leader of '%s' does not know this request", name(at.topic))
 	}
 	return a, err
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/fields"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // cursor has for each partition of a topic the offsets that a search has still to look at. Their ends are fixed when the search begins, so it ends
@@ -61,7 +61,7 @@ func readCursor(t *meta.Topic, text string) (c cursor, err error) {
 		c = append(c, span{int64(min(r.Uvarint(), math.MaxInt64)), int64(min(r.Uvarint(), math.MaxInt64))})
 	}
 	if !ours || r.Bad || len(c) > len(t.Partitions) {
-		return nil, wire.Errorf(wire.PreconditionFailed, "the cursor is not one of '%s'", name(t))
+		return nil, refusal.Errorf(refusal.Invalid, "the cursor is not one of '%s'", name(t))
 	}
 	return c, nil
 }

@@ -8,9 +8,10 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/partition"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
@@ -33,18 +34,18 @@ type selector struct {
 	filter *router.Filter
 }
 
-// compile refuses a Selection that is not understood with a *wire.Error.
+// compile refuses a Selection that is not understood with a *refusal.Error.
 func (s *Selection) compile() (x *selector, err error) {
 	if len(s.MessageIDs) > maxMessageIDs {
-		return nil, wire.Errorf(wire.PreconditionFailed, "%d message IDs, the limit is %d", len(s.MessageIDs), maxMessageIDs)
+		return nil, refusal.Errorf(refusal.Invalid, "%d message IDs, the limit is %d", len(s.MessageIDs), maxMessageIDs)
 	}
 	x = &selector{Selection: s, ids: map[string]bool{}}
 	for _, id := range s.MessageIDs {
 		x.ids[id] = true
 	}
 	if s.Condition != "" {
-		if x.filter, err = router.NewFilter(wire.Table{router.SQLArgument: s.Condition}); err != nil {
-			return nil, wire.Errorf(wire.PreconditionFailed, "the condition is not understood: %v", errors.Unwrap(err))
+		if x.filter, err = router.NewFilter(fieldtable.Table{router.SQLArgument: s.Condition}); err != nil {
+			return nil, refusal.Errorf(refusal.Invalid, "the condition is not understood: %v", errors.Unwrap(err))
 		}
 	}
 	return x, nil
@@ -63,7 +64,7 @@ func (x *selector) takes(m *message.Message) bool {
 }
 
 func (x *selector) hasID(m *message.Message) bool {
-	if p, _ := wire.ScanProperties(m.Properties); p[wire.MessageID] != nil && x.ids[string(p[wire.MessageID])] {
+	if id := message.Property(m.Properties, "message_id"); id != nil && x.ids[string(id)] {
 		return true
 	}
 	id, ok := message.HeaderText(m.Properties, "message_id") // Kafka clients have no properties
@@ -206,7 +207,7 @@ func (r *scanner) read(ctx context.Context) error {
 				return whole
 			})
 			if err != nil {
-				return wire.Errorf(wire.InternalError, "the batch at offset %d cannot be read: %v", b.BaseOffset(), err)
+				return refusal.Errorf(refusal.Unavailable, "the batch at offset %d cannot be read: %v", b.BaseOffset(), err)
 			}
 		}
 		if whole {

@@ -3,7 +3,7 @@ package queue
 import (
 	"strings"
 
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // HasLineBreak reports whether a name contains a carriage return or a line feed. No new queue or exchange gets such a name.
@@ -21,5 +21,5 @@ func (s *Service) CleanName(vhost, name string) string {
 }
 
 func lineBreakInName(what, name string) error {
-	return wire.Errorf(wire.PreconditionFailed, "the %s name %q contains a line break", what, name)
+	return refusal.Errorf(refusal.Invalid, "the %s name %q contains a line break", what, name)
 }

@@ -10,8 +10,8 @@ import (
 
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fields"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // What a gateway asks the leader of a queue, or has it do. The call is topic (16), partition (4), one of these and its arguments. The
@@ -70,15 +70,15 @@ func reasonOf(err error) refusalReason {
 func (r refusalReason) err(queue string) error {
 	switch r {
 	case refusedClosed:
-		return wire.Errorf(wire.NotFound, "no queue '%s': it is being deleted", queue)
+		return refusal.Errorf(refusal.NotFound, "no queue '%s': it is being deleted", queue)
 	case refusedExclusive:
-		return wire.Errorf(wire.AccessRefused, "queue '%s' has an exclusive consumer", queue)
+		return refusal.Errorf(refusal.Forbidden, "queue '%s' has an exclusive consumer", queue)
 	case refusedConsumers:
-		return wire.Errorf(wire.AccessRefused, "queue '%s' has consumers, so it takes no exclusive one", queue)
+		return refusal.Errorf(refusal.Forbidden, "queue '%s' has consumers, so it takes no exclusive one", queue)
 	case refusedEmpty:
 		return errEmpty
 	}
-	return wire.Errorf(wire.PreconditionFailed, "queue '%s' has as many consumers as it can", queue)
+	return refusal.Errorf(refusal.Invalid, "queue '%s' has as many consumers as it can", queue)
 }
 
 var errEmpty = errors.New("queue: no message is ready")

@@ -4,12 +4,12 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
 func TestOnlyDoneAcknowledges(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "work", wire.Table{})
+	declared(t, s, "work", fieldtable.Table{})
 	published(t, s, "work", "", "job")
 	var unset Outcome
 	got(t, s, "work", unset)

@@ -8,7 +8,8 @@ import (
 	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // The broker declares two kinds of queues by itself, when they get their first message. Their names are RocketMQ's style: a prefix, and the
@@ -30,7 +31,7 @@ func ownName(prefix, name string) string {
 }
 
 // ensure returns a queue, and declares it if there is none. Calls for the same queue share one declaration.
-func (s *Service) ensure(vhost, name string, arguments wire.Table) (*meta.Topic, error) {
+func (s *Service) ensure(vhost, name string, arguments fieldtable.Table) (*meta.Topic, error) {
 	if t := s.node.Image().Queue(vhost, name); t != nil {
 		return t, nil
 	}
@@ -51,7 +52,7 @@ func (s *Service) ensure(vhost, name string, arguments wire.Table) (*meta.Topic,
 // delayQueue returns the queue in which the delayed messages of a stream or topic wait.
 func (s *Service) delayQueue(vhost string, stream *meta.Topic) (*meta.Topic, error) {
 	if err := s.node.Image().NeedsLevel(meta.ShareLevel, "delayed messages for streams and topics"); err != nil {
-		return nil, refusal(err)
+		return nil, clientError(err)
 	}
 	target := nameIn(vhost, stream)
 	arguments := map[string]any{meta.ForwardExchange: "", meta.ForwardKey: target}
@@ -61,7 +62,7 @@ func (s *Service) delayQueue(vhost string, stream *meta.Topic) (*meta.Topic, err
 	}
 	// A client may have taken the name, for a queue that sends the messages elsewhere.
 	if !t.HasLedger() || !t.Queue.Durable || t.Queue.Exclusive || !reflect.DeepEqual(t.Queue.Arguments, arguments) {
-		return nil, wire.Errorf(wire.PreconditionFailed, "queue '%s' is needed for the delayed messages of '%s', but has other arguments: delete it", t.Queue.Name, target)
+		return nil, refusal.Errorf(refusal.Invalid, "queue '%s' is needed for the delayed messages of '%s', but has other arguments: delete it", t.Queue.Name, target)
 	}
 	return t, nil
 }

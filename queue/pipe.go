@@ -9,9 +9,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 const (
@@ -304,5 +304,5 @@ func (p *pipe) send(out *outgoing) error {
 
 var (
 	errQueueFull = errors.New("queue: the queue is full, and refuses new messages")
-	errTooLarge  = wire.Errorf(wire.PreconditionFailed, "message is larger than the queue's topic takes")
+	errTooLarge  = refusal.Errorf(refusal.Invalid, "message is larger than the queue's topic takes")
 )

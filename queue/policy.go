@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // Policy gives settings to the queues or exchanges of a vhost whose names match its pattern.
@@ -32,21 +32,21 @@ func policyKey(vhost, name string, operator bool) meta.QueueName {
 func (s *Service) SetPolicy(ctx context.Context, p Policy) error {
 	definition, err := json.Marshal(p.Definition)
 	if err != nil {
-		return wire.Errorf(wire.PreconditionFailed, "the definition of policy '%s': %v", p.Name, err)
+		return refusal.Errorf(refusal.Invalid, "the definition of policy '%s': %v", p.Name, err)
 	}
 	if p.ApplyTo == "" {
 		p.ApplyTo = "all"
 	}
 	policy := meta.QueuePolicy{Pattern: p.Pattern, ApplyTo: p.ApplyTo, Priority: p.Priority, Definition: string(definition)}
 	if err := cmp.Or(policy.Check(), policy.CheckLevel(s.node.Image())); err != nil {
-		return refusal(err)
+		return clientError(err)
 	}
 	if p.Name == "" || strings.HasPrefix(p.Name, meta.OperatorPrefix) {
-		return wire.Errorf(wire.PreconditionFailed, "%q is not a valid name for a policy", p.Name)
+		return refusal.Errorf(refusal.Invalid, "%q is not a valid name for a policy", p.Name)
 	}
 	if p.Operator {
 		if err := policy.CheckOperator(s.node.Image()); err != nil {
-			return refusal(err)
+			return clientError(err)
 		}
 	}
 	return s.change(ctx, meta.SetPolicy{Name: policyKey(p.VHost, p.Name, p.Operator), Policy: policy})
@@ -65,7 +65,7 @@ func (s *Service) DeleteOperatorPolicy(ctx context.Context, vhost, name string) 
 func (s *Service) deletePolicy(ctx context.Context, vhost, name string, operator bool) error {
 	key := policyKey(vhost, name, operator)
 	if s.node.Image().Policies.Get(key) == nil {
-		return wire.Errorf(wire.NotFound, "no policy '%s' in vhost '%s'", name, vhost)
+		return refusal.Errorf(refusal.NotFound, "no policy '%s' in vhost '%s'", name, vhost)
 	}
 	return s.change(ctx, meta.SetPolicy{Name: key})
 }

@@ -8,13 +8,13 @@ import (
 	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
 // Publish sends a message to the queues and streams that its exchange chooses. routed is false if there is none; then c hears nothing. The
-// error is a *wire.Error if the message can go nowhere. The message is copied. What one goroutine publishes keeps its order in each queue.
+// error is a *refusal.Error if the message can go nowhere. The message is copied. What one goroutine publishes keeps its order in each queue.
 // It waits while the broker has no metadata lease.
 func (s *Service) Publish(vhost string, m *message.Message, c Confirmer, tag uint64) (routed bool, err error) {
 	if err := s.AwaitLease(s.ctx); err != nil {
@@ -71,7 +71,7 @@ func (s *Service) publish(vhost string, m *message.Message, without func(queue s
 func checkHalf(m *message.Message) (*message.Message, error) {
 	_, decision, err := m.Half()
 	if err != nil {
-		return nil, wire.Errorf(wire.PreconditionFailed, "a queue of half messages refuses the message: %v", err)
+		return nil, refusal.Errorf(refusal.Invalid, "a queue of half messages refuses the message: %v", err)
 	}
 	counted := *m
 	counted.Undecided = decision == ""
@@ -133,9 +133,9 @@ func unroutable(err error, vhost, exchange string) error {
 	case errors.Is(err, router.ErrNoExchange):
 		return noExchange(vhost, exchange)
 	case errors.Is(err, router.ErrInternal):
-		return wire.Errorf(wire.AccessRefused, "cannot publish to internal exchange '%s' in vhost '%s'", exchange, vhost)
+		return refusal.Errorf(refusal.Forbidden, "cannot publish to internal exchange '%s' in vhost '%s'", exchange, vhost)
 	}
-	return wire.Errorf(wire.PreconditionFailed, "%v", err)
+	return refusal.Errorf(refusal.Invalid, "%v", err)
 }
 
 // recordOverhead is room for a message's names and for the record and batch around it.

@@ -6,13 +6,13 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
 // Kafka's DeleteRecords purges a queue up to an offset. What a consumer holds stays until it is settled.
 func TestDeleteRecordsPurges(t *testing.T) {
 	s, ctx := oneBroker(t, meta.BalsaLevel), t.Context()
-	declared(t, s, "work", wire.Table{})
+	declared(t, s, "work", fieldtable.Table{})
 	published(t, s, "work", "", "a", "b", "c", "d")
 	key := meta.PartitionKey{Topic: s.node.Image().Queue("/", "work").ID}
 	log, ok := s.node.Partition(key.Topic, key.Partition)

@@ -10,9 +10,11 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 func succeeds(t *testing.T, errs ...error) {
@@ -44,7 +46,7 @@ func kafkaBatch(body, header, value string) record.Batch {
 func TestKafkaHeadersDoNotLoseADeadLetter(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	succeeds(t, s.DeclareExchange(t.Context(), Exchange{VHost: "/", Name: "dlx", Type: "fanout"}))
-	declared(t, s, "mails", wire.Table{"x-dead-letter-exchange": "dlx"})
+	declared(t, s, "mails", fieldtable.Table{"x-dead-letter-exchange": "dlx"})
 	succeeds(t, s.Bind(t.Context(), Binding{VHost: "/", Source: "dlx", Target: "dead"}, ""))
 	for _, header := range []string{"CC", "BCC", "x-death", "x-delay", "balsa-delay", "balsa-half-id", message.HeaderLetterAt} {
 		succeeds(t, s.Store(t.Context(), keyOf(s, "mails"), kafkaBatch(header, header, "boss@example.test")))
@@ -60,7 +62,7 @@ func TestExpirationMayBeTenYears(t *testing.T) {
 		p := wire.Properties{Expiration: expiration}
 		scanned, err := wire.ScanProperties(p.Append(nil))
 		succeeds(t, err)
-		if err := CheckPublished(&scanned, "guest", false); (err == nil) != valid {
+		if err := message.CheckPublished(&scanned, "guest", false); (err == nil) != valid {
 			t.Errorf("expiration %s: %v", expiration, err)
 		}
 	}
@@ -68,9 +70,9 @@ func TestExpirationMayBeTenYears(t *testing.T) {
 
 func TestConsumerTimeoutOfQueuePolicyAndBroker(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "long", wire.Table{"x-consumer-timeout": int32(7_200_000)})
-	declared(t, s, "longer", wire.Table{"x-consumer-timeout": int64(36_000_000)})
-	declared(t, s, "loose", wire.Table{})
+	declared(t, s, "long", fieldtable.Table{"x-consumer-timeout": int32(7_200_000)})
+	declared(t, s, "longer", fieldtable.Table{"x-consumer-timeout": int64(36_000_000)})
+	declared(t, s, "loose", fieldtable.Table{})
 	expect := func(want string) {
 		t.Helper()
 		var list []time.Duration
@@ -89,22 +91,22 @@ func TestConsumerTimeoutOfQueuePolicyAndBroker(t *testing.T) {
 
 func TestDelayedExchangeAppliesOnEveryRoute(t *testing.T) {
 	s, ctx := oneBroker(t, meta.BalsaLevel), t.Context()
-	declared(t, s, "work", wire.Table{"x-dead-letter-exchange": "later"})
+	declared(t, s, "work", fieldtable.Table{"x-dead-letter-exchange": "later"})
 	declareQueues(t, s, "now", "due")
 	succeeds(t,
-		s.DeclareExchange(ctx, Exchange{VHost: "/", Name: "later", Type: "x-delayed-message", Arguments: wire.Table{"x-delayed-type": "fanout"}}),
-		s.DeclareExchange(ctx, Exchange{VHost: "/", Name: "front", Type: "fanout", Arguments: wire.Table{"x-expires": int32(1)}}),
-		s.DeclareExchange(ctx, Exchange{VHost: "/", Name: "strict", Type: "direct", Arguments: wire.Table{"alternate-exchange": "later"}}),
+		s.DeclareExchange(ctx, Exchange{VHost: "/", Name: "later", Type: "x-delayed-message", Arguments: fieldtable.Table{"x-delayed-type": "fanout"}}),
+		s.DeclareExchange(ctx, Exchange{VHost: "/", Name: "front", Type: "fanout", Arguments: fieldtable.Table{"x-expires": int32(1)}}),
+		s.DeclareExchange(ctx, Exchange{VHost: "/", Name: "strict", Type: "direct", Arguments: fieldtable.Table{"alternate-exchange": "later"}}),
 		s.Bind(ctx, Binding{VHost: "/", Source: "front", Target: "later", ToExchange: true}, ""),
 		s.Bind(ctx, Binding{VHost: "/", Source: "front", Target: "now"}, ""),
 		s.Bind(ctx, Binding{VHost: "/", Source: "later", Target: "due"}, ""),
 	)
-	delay := func(value any) wire.Properties { return wire.Properties{Headers: wire.Table{"x-delay": value}} }
+	delay := func(value any) wire.Properties { return wire.Properties{Headers: fieldtable.Table{"x-delay": value}} }
 	succeeds(t,
 		send(t, s, "front", "", "bound", delay(int32(3_600_000))),
 		send(t, s, "strict", "", "alternate", delay(3_600_000.6)),
 		send(t, s, "", "work", "letter", delay("3600000")),
-		send(t, s, "", "due", "level", wire.Properties{Headers: wire.Table{"balsa-delay-level": int32(19)}}),
+		send(t, s, "", "due", "level", wire.Properties{Headers: fieldtable.Table{"balsa-delay-level": int32(19)}}),
 		send(t, s, "later", "", "null", delay(nil)),
 	)
 	got(t, s, "now", Done) // it is not behind the delayed exchange
@@ -146,7 +148,7 @@ func TestUnreadableDelayOfAKafkaClientIsRefused(t *testing.T) {
 func TestQuorumQueueDeliversHighPriorityFirst(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	for kind, want := range map[string][]string{"quorum": {"5", "9", "1", "4", "0"}, "classic": {"1", "4", "5", "0", "9"}} {
-		declared(t, s, kind, wire.Table{"x-queue-type": kind})
+		declared(t, s, kind, fieldtable.Table{"x-queue-type": kind})
 		for i, priority := range []uint8{1, 4, 5, 0, 9} {
 			succeeds(t, send(t, s, "", kind, fmt.Sprint(priority), wire.Properties{Priority: priority}))
 			s.leadOf(keyOf(s, kind)).view(func(book *ledger.Ledger) {
@@ -183,9 +185,9 @@ func TestDefaultQueueType(t *testing.T) {
 	}))
 	expect(Declare{Name: "new", Durable: true}, "quorum")
 	_, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "log", Durable: true})
-	refused(t, err, wire.PreconditionFailed, "inequivalent arg 'x-queue-type'") // as in RabbitMQ
+	refused(t, err, refusal.Invalid, "inequivalent arg 'x-queue-type'") // as in RabbitMQ
 	expect(Declare{Name: "log", Durable: true, Arguments: aStream}, "stream")
-	expect(Declare{Name: "named", Durable: true, Arguments: wire.Table{"x-queue-type": "classic"}}, "classic")
+	expect(Declare{Name: "named", Durable: true, Arguments: fieldtable.Table{"x-queue-type": "classic"}}, "classic")
 	expect(Declare{Name: "transient"}, "classic")
 	expect(Declare{Name: "temporary", Durable: true, AutoDelete: true}, "classic")
 	if own, err := s.ensure("/", deadPrefix+"new", nil); err != nil || own.Queue.Type() != "classic" {
@@ -195,7 +197,7 @@ func TestDefaultQueueType(t *testing.T) {
 
 func TestStreamHasALengthAndFollowsItsPolicy(t *testing.T) {
 	s, ctx := oneBroker(t, meta.BalsaLevel), t.Context()
-	d := Declare{VHost: "/", Name: "clicks", Durable: true, Arguments: wire.Table{"x-queue-type": "stream", "x-partitions": int32(2)}}
+	d := Declare{VHost: "/", Name: "clicks", Durable: true, Arguments: fieldtable.Table{"x-queue-type": "stream", "x-partitions": int32(2)}}
 	_, err := s.DeclareQueue(ctx, d)
 	succeeds(t, err)
 	published(t, s, "clicks", "", slices.Repeat([]string{"click"}, 3*messagesInTurn)...)
@@ -213,7 +215,7 @@ func TestOnlyClassicQueuesHaveNoDefaultPrefetch(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	const count = 3*unlimited + 1
 	for kind, want := range map[string]int{"classic": count, "quorum": unlimited} {
-		declared(t, s, kind, wire.Table{"x-queue-type": kind})
+		declared(t, s, kind, fieldtable.Table{"x-queue-type": kind})
 		published(t, s, kind, "", make([]string, count)...)
 		c, err := s.Consume(t.Context(), Consume{VHost: "/", Queue: kind, Wake: func() {}})
 		succeeds(t, err)
@@ -235,7 +237,7 @@ func TestOnlyClassicQueuesHaveNoDefaultPrefetch(t *testing.T) {
 func TestClassicQueueRefusesExactlyWhatDoesNotFit(t *testing.T) {
 	brokers := testCluster(t, 3)
 	s := brokers[0].Service
-	declared(t, s, "tickets", wire.Table{"x-max-length": int32(70), "x-overflow": "reject-publish"})
+	declared(t, s, "tickets", fieldtable.Table{"x-max-length": int32(70), "x-overflow": "reject-publish"})
 	heard := make([]confirms, len(brokers))
 	for i := range uint64(200) {
 		for at, b := range brokers {
@@ -269,7 +271,7 @@ func TestClassicQueueRefusesExactlyWhatDoesNotFit(t *testing.T) {
 // The outcomes are those of RabbitMQ 4.2.
 func TestClassicQueueRefusesExactlyTheBytesThatDoNotFit(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "small", wire.Table{"x-max-length-bytes": int32(10), "x-overflow": "reject-publish-dlx"})
+	declared(t, s, "small", fieldtable.Table{"x-max-length-bytes": int32(10), "x-overflow": "reject-publish-dlx"})
 	var heard confirms
 	var out outgoing
 	bodies := []string{"aaaa", "bbbb", "cccc", "d", "e", "f"}
@@ -292,9 +294,9 @@ func TestClassicQueueRefusesExactlyTheBytesThatDoNotFit(t *testing.T) {
 func TestLargerMessagesCanBeAllowedForExistingQueues(t *testing.T) {
 	brokers := testCluster(t, 2)
 	s := brokers[0].Service
-	declared(t, s, "films", wire.Table{})
+	declared(t, s, "films", fieldtable.Table{})
 	film := strings.Repeat("x", 33<<20)
-	refused(t, send(t, s, "", "films", film, wire.Properties{}), wire.PreconditionFailed, "balsa.amqp.message.max.bytes")
+	refused(t, send(t, s, "", "films", film, wire.Properties{}), refusal.Invalid, "balsa.amqp.message.max.bytes")
 	setForCluster(t, s, "balsa.amqp.message.max.bytes", fmt.Sprint(34<<20))
 	until(t, "the other broker has the setting", func() bool { return brokers[1].MaxMessageBytes() == 34<<20 })
 	published(t, s, "films", "", film)
@@ -307,27 +309,27 @@ func TestLargerMessagesCanBeAllowedForExistingQueues(t *testing.T) {
 func TestConsistentHashExchangeIsChecked(t *testing.T) {
 	s, ctx := oneBroker(t, meta.BalsaLevel), t.Context()
 	x := Exchange{VHost: "/", Name: "hash", Type: meta.HashExchange}
-	refused(t, oneBroker(t, meta.ShareLevel).DeclareExchange(ctx, x), wire.PreconditionFailed, "balsa.version 9")
-	for words, arguments := range map[string]wire.Table{
+	refused(t, oneBroker(t, meta.ShareLevel).DeclareExchange(ctx, x), refusal.Invalid, "balsa.version 9")
+	for words, arguments := range map[string]fieldtable.Table{
 		"mutually exclusive":        {"hash-header": "a", "hash-property": "message_id"},
 		"unsupported hash-property": {"hash-property": "type"},
 	} {
 		wrong := x
 		wrong.Arguments = arguments
-		refused(t, s.DeclareExchange(ctx, wrong), wire.PreconditionFailed, words)
+		refused(t, s.DeclareExchange(ctx, wrong), refusal.Invalid, words)
 	}
 	succeeds(t, s.DeclareExchange(ctx, x))
 	declareQueues(t, s, "q")
 	for _, key := range []string{"", "0", "-1", "orders"} {
-		refused(t, s.Bind(ctx, Binding{VHost: "/", Source: "hash", Target: "q", Key: key}, ""), wire.PreconditionFailed, "is a weight")
+		refused(t, s.Bind(ctx, Binding{VHost: "/", Source: "hash", Target: "q", Key: key}, ""), refusal.Invalid, "is a weight")
 	}
 }
 
 func TestNamesWithLineBreaks(t *testing.T) {
 	s, ctx := oneBroker(t, meta.BalsaLevel), t.Context()
 	_, err := s.DeclareQueue(ctx, Declare{VHost: "/", Name: "orders\r"})
-	refused(t, err, wire.PreconditionFailed, "line break")
-	refused(t, s.DeclareExchange(ctx, Exchange{VHost: "/", Name: "orders\n", Type: "topic"}), wire.PreconditionFailed, "line break")
+	refused(t, err, refusal.Invalid, "line break")
+	refused(t, s.DeclareExchange(ctx, Exchange{VHost: "/", Name: "orders\n", Type: "topic"}), refusal.Invalid, "line break")
 	succeeds(t, s.create(ctx, &meta.Queue{VHost: "/", Name: "old\n", Durable: true})) // as an older version did
 	for name, want := range map[string]string{"or\r\nders\n": "orders", "old\n": "old\n"} {
 		if got := s.CleanName("/", name); got != want {

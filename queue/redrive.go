@@ -9,9 +9,9 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/deadletter"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
@@ -42,7 +42,7 @@ func (s *Service) Redrive(ctx context.Context, o Redrive) (api.RedriveResult, er
 	select {
 	case err = <-over:
 	case <-ctx.Done():
-		err = wire.Errorf(wire.InternalError, "queue '%s' or a target has no leader, or no room on its disk; the move ends with the messages that are on their way", o.Queue)
+		err = refusal.Errorf(refusal.Unavailable, "queue '%s' or a target has no leader, or no room on its disk; the move ends with the messages that are on their way", o.Queue)
 	case <-s.ctx.Done():
 		err = errStopping
 	}
@@ -51,7 +51,7 @@ func (s *Service) Redrive(ctx context.Context, o Redrive) (api.RedriveResult, er
 	}
 	err = s.explain(err, o.Queue)
 	if moved := m.moved.Load(); moved > 0 {
-		err = wire.Errorf(wire.InternalError, "%v (after %d messages were moved)", err, moved)
+		err = refusal.Errorf(refusal.Unavailable, "%v (after %d messages were moved)", err, moved)
 	}
 	return api.RedriveResult{}, err
 }
@@ -63,7 +63,7 @@ func (s *Service) redriveFrom(o *Redrive) (*meta.Topic, error) {
 		return nil, err
 	}
 	if !t.HasLedger() {
-		return nil, wire.Errorf(wire.PreconditionFailed, "'%s' is a stream: its messages cannot be taken out", o.Queue)
+		return nil, refusal.Errorf(refusal.Invalid, "'%s' is a stream: its messages cannot be taken out", o.Queue)
 	}
 	if o.To != "" {
 		to := s.node.Image().Queue(o.VHost, o.To)
@@ -71,7 +71,7 @@ func (s *Service) redriveFrom(o *Redrive) (*meta.Topic, error) {
 			return nil, noQueue(o.VHost, o.To)
 		}
 		if to.ID == t.ID {
-			return nil, wire.Errorf(wire.PreconditionFailed, "the messages are in '%s' already", o.To)
+			return nil, refusal.Errorf(refusal.Invalid, "the messages are in '%s' already", o.To)
 		}
 	}
 	_, err = o.Selection.compile()

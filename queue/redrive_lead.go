@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // What the leader of a dead-letter queue does for a redrive. The letters are not assigned to anybody: the leader reads them, and removes those that
@@ -42,10 +42,10 @@ const waitingAtOnce = 20_000
 func (at *site) waiting(ctx context.Context, q *scanQuestion) (offsets []int64, rest int64, err error) {
 	l := at.lead
 	if l == nil {
-		return nil, 0, wire.Errorf(wire.PreconditionFailed, "'%s' is a stream", name(at.topic))
+		return nil, 0, refusal.Errorf(refusal.Invalid, "'%s' is a stream", name(at.topic))
 	}
 	if q.Mover != 0 && !at.s.lookups.claim(at.key, q.Mover, claimTime) {
-		return nil, 0, wire.Errorf(wire.ResourceLocked, "the messages of queue '%s' are being moved already", name(at.topic))
+		return nil, 0, refusal.Errorf(refusal.Locked, "the messages of queue '%s' are being moved already", name(at.topic))
 	}
 	l.awaitScreened(ctx)
 	var limit int64
@@ -69,7 +69,7 @@ func (at *site) waiting(ctx context.Context, q *scanQuestion) (offsets []int64, 
 		return nil, 0, errNotLeader
 	}
 	if rest <= q.From {
-		return nil, 0, wire.Errorf(wire.PreconditionFailed, "only the first %d messages of queue '%s' can be chosen from", limit, name(at.topic))
+		return nil, 0, refusal.Errorf(refusal.Invalid, "only the first %d messages of queue '%s' can be chosen from", limit, name(at.topic))
 	}
 	return offsets, rest, nil
 }
@@ -92,7 +92,7 @@ func (at *site) drop(ctx context.Context, q *dropQuestion) (dropped int64, err e
 		return 0, nil
 	}
 	if len(q.Offsets) > scanMessages {
-		return 0, wire.Errorf(wire.PreconditionFailed, "%d messages are too many for one step", len(q.Offsets))
+		return 0, refusal.Errorf(refusal.Invalid, "%d messages are too many for one step", len(q.Offsets))
 	}
 	var ranges []ledger.Range
 	for _, offset := range q.Offsets {

@@ -11,7 +11,9 @@ import (
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // numbered publishes the messages first to last to a queue. The number is the body, the message ID and the header n.
@@ -19,7 +21,7 @@ func numbered(t *testing.T, s *Service, queue string, first, last int, expiratio
 	t.Helper()
 	var heard confirms
 	for i := first; i <= last; i++ {
-		p := wire.Properties{MessageID: strconv.Itoa(i), Headers: wire.Table{"n": int64(i)}, Expiration: expiration}
+		p := wire.Properties{MessageID: strconv.Itoa(i), Headers: fieldtable.Table{"n": int64(i)}, Expiration: expiration}
 		if routed, err := s.Publish("/", &message.Message{RoutingKey: queue, Properties: p.Append(nil), Body: []byte(p.MessageID)}, &heard, uint64(i)); !routed || err != nil {
 			t.Fatal(routed, err)
 		}
@@ -72,15 +74,15 @@ func wantText(t *testing.T, got, want string) {
 // A letter goes back to the queue in which it died and to no other, as the message that it was.
 func TestRedriveReturnsTheMessage(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "work", wire.Table{"x-delivery-limit": int32(1)})
+	declared(t, s, "work", fieldtable.Table{"x-delivery-limit": int32(1)})
 	declareQueues(t, s, "audit")
 	for _, queue := range []string{"work", "audit"} {
-		b := Binding{VHost: "/", Source: "amq.topic", Target: queue, Key: "#", Arguments: wire.Table{"x-record-key": "header:customer"}}
+		b := Binding{VHost: "/", Source: "amq.topic", Target: queue, Key: "#", Arguments: fieldtable.Table{"x-record-key": "header:customer"}}
 		if err := s.Bind(t.Context(), b, ""); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := send(t, s, "amq.topic", "order.new", "tea", wire.Properties{MessageID: "7", Headers: wire.Table{"customer": "ann"}}); err != nil {
+	if err := send(t, s, "amq.topic", "order.new", "tea", wire.Properties{MessageID: "7", Headers: fieldtable.Table{"customer": "ann"}}); err != nil {
 		t.Fatal(err)
 	}
 	got(t, s, "audit", Done)
@@ -97,7 +99,7 @@ func TestRedriveReturnsTheMessage(t *testing.T) {
 		d := got(t, s, "work", Returned)
 		p, _ := wire.ReadProperties(d.Message.Properties)
 		if d.Count != 1 || d.Failed != 0 || d.Message.Exchange != "amq.topic" || d.Message.RoutingKey != "order.new" || string(d.Message.Body) != "tea" ||
-			p.MessageID != "7" || !maps.Equal(p.Headers, wire.Table{"customer": "ann", "balsa-redriven": round + 1}) {
+			p.MessageID != "7" || !maps.Equal(p.Headers, fieldtable.Table{"customer": "ann", "balsa-redriven": round + 1}) {
 			t.Errorf("%+v with %+v", d, p)
 		}
 		lacks(t, s, "dead")
@@ -107,13 +109,13 @@ func TestRedriveReturnsTheMessage(t *testing.T) {
 
 // Letters that are not chosen keep their place, and come as if nothing had happened.
 func TestRedriveOfSome(t *testing.T) {
-	for name, arguments := range map[string]wire.Table{"plain": nil, "priorities": {"x-max-priority": int32(5)}} {
+	for name, arguments := range map[string]fieldtable.Table{"plain": nil, "priorities": {"x-max-priority": int32(5)}} {
 		t.Run(name, func(t *testing.T) {
 			s := oneBroker(t, meta.BalsaLevel)
 			if _, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "dead", Durable: true, Arguments: arguments}); err != nil {
 				t.Fatal(err)
 			}
-			work := wire.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+			work := fieldtable.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
 			if _, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "work", Durable: true, Arguments: work}); err != nil {
 				t.Fatal(err)
 			}
@@ -148,11 +150,11 @@ func TestRedriveOfSome(t *testing.T) {
 func TestRedriveLeavesWhatCannotGo(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	for i, queue := range []string{"gone", "secret", "full", "fine"} {
-		declared(t, s, queue, wire.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"})
+		declared(t, s, queue, fieldtable.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"})
 		numbered(t, s, queue, i, i, "1")
 		awaitReady(t, s, "dead", int64(i+1))
 	}
-	forged := wire.Table{"x-death": []any{wire.Table{"queue": "fine"}}}
+	forged := fieldtable.Table{"x-death": []any{fieldtable.Table{"queue": "fine"}}}
 	if err := send(t, s, "", "dead", "4", wire.Properties{Headers: forged}); err != nil {
 		t.Fatal(err)
 	}
@@ -171,14 +173,14 @@ func TestRedriveLeavesWhatCannotGo(t *testing.T) {
 
 	for _, c := range []struct {
 		o     Redrive
-		code  uint16
+		code  refusal.Kind
 		words string
 	}{
-		{Redrive{Queue: "nope"}, wire.NotFound, "no queue 'nope'"},
-		{Redrive{Queue: "dead", To: "nope"}, wire.NotFound, "no queue 'nope'"},
-		{Redrive{Queue: "dead", To: "dead"}, wire.PreconditionFailed, "already"},
-		{Redrive{Queue: "dead", Selection: Selection{Condition: "n >"}}, wire.PreconditionFailed, "at character 4"},
-		{Redrive{Queue: "dead", Cursor: "AAAA"}, wire.PreconditionFailed, "cursor"},
+		{Redrive{Queue: "nope"}, refusal.NotFound, "no queue 'nope'"},
+		{Redrive{Queue: "dead", To: "nope"}, refusal.NotFound, "no queue 'nope'"},
+		{Redrive{Queue: "dead", To: "dead"}, refusal.Invalid, "already"},
+		{Redrive{Queue: "dead", Selection: Selection{Condition: "n >"}}, refusal.Invalid, "at character 4"},
+		{Redrive{Queue: "dead", Cursor: "AAAA"}, refusal.Invalid, "cursor"},
 	} {
 		c.o.VHost = "/"
 		_, err := s.Redrive(t.Context(), c.o)
@@ -189,7 +191,7 @@ func TestRedriveLeavesWhatCannotGo(t *testing.T) {
 	key := meta.PartitionKey{Topic: s.node.Image().Queue("/", "dead").ID}
 	s.lookups.claim(key, 2, hangs)
 	_, err := s.Redrive(t.Context(), Redrive{VHost: "/", Queue: "dead"})
-	refused(t, err, wire.ResourceLocked, "being moved already")
+	refused(t, err, refusal.Locked, "being moved already")
 	s.lookups.claim(key, 2, 0)
 	wantText(t, redriven(t, s, Redrive{}), "map[] [] 0")
 }
@@ -199,8 +201,8 @@ func TestRedriveEndsIfLettersDieAgain(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	s.lookups.time = 0 // one step for each request
 	for _, d := range []Declare{
-		{Name: "dead", Arguments: wire.Table{"x-partitions": int32(2)}},
-		{Name: "work", Arguments: wire.Table{"x-max-length": int32(0), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}},
+		{Name: "dead", Arguments: fieldtable.Table{"x-partitions": int32(2)}},
+		{Name: "work", Arguments: fieldtable.Table{"x-max-length": int32(0), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}},
 	} {
 		d.VHost, d.Durable = "/", true
 		if _, err := s.DeclareQueue(t.Context(), d); err != nil {
@@ -220,7 +222,7 @@ func TestRedriveLosesNothingInACrash(t *testing.T) {
 	for _, victim := range []string{"mover", "leader"} {
 		t.Run(victim, func(t *testing.T) {
 			brokers := testCluster(t, 3)
-			declared(t, brokers[0].Service, "work", wire.Table{})
+			declared(t, brokers[0].Service, "work", fieldtable.Table{})
 			const count = 3 * scanMessages
 			numbered(t, brokers[0].Service, "work", 1, count, "1")
 			awaitReady(t, brokers[0].Service, "dead", count)

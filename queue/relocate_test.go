@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
@@ -59,7 +60,7 @@ func TestDelayedMessagesLetTheLogGo(t *testing.T) {
 	s, l := smallSegments(t)
 	produce(t, l, "of Kafka", "balsa-delay", "3600000")
 	produce(t, l, "cancelled", "balsa-delay", "3700000")
-	if err := send(t, s, "", "jobs", "of AMQP", wire.Properties{Headers: wire.Table{message.HeaderDelay: 2 * never}}); err != nil {
+	if err := send(t, s, "", "jobs", "of AMQP", wire.Properties{Headers: fieldtable.Table{message.HeaderDelay: 2 * never}}); err != nil {
 		t.Fatal(err)
 	}
 	lacks(t, s, "jobs")

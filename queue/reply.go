@@ -1,9 +1,5 @@
 package queue
 
-// Direct reply-to: a client that asks others for something consumes the answers from amq.rabbitmq.reply-to. There is no queue. The broker replaces that
-// name in the property reply-to of its requests by the name of the client's mailbox, which says at which broker it is. Whoever answers publishes to this
-// name through the default exchange, and the message goes from broker to broker. Nothing is stored, so an answer comes once or never.
-
 import (
 	"context"
 	"crypto/rand"
@@ -16,13 +12,13 @@ import (
 
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fields"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // ReplyTo is the name from which a client consumes answers.
-const ReplyTo = "amq.rabbitmq.reply-to"
+const ReplyTo = message.ReplyTo
 
 const (
 	mailboxPrefix = ReplyTo + "."
@@ -55,7 +51,7 @@ func (m *Mailbox) Name() string { return m.name }
 // openMailbox is Consume for ReplyTo.
 func (s *Service) openMailbox(o Consume) (*Mailbox, error) {
 	if !o.NoAck {
-		return nil, wire.Errorf(wire.PreconditionFailed, "reply consumer cannot acknowledge")
+		return nil, refusal.Errorf(refusal.Invalid, "reply consumer cannot acknowledge")
 	}
 	var token [16]byte
 	_, _ = rand.Read(token[:])
@@ -281,7 +277,7 @@ func (s *Service) mailboxExists(ctx context.Context, name string) (bool, error) 
 	defer cancel()
 	answer, err := s.node.Call(ctx, id, clusterwire.KindReply, append([]byte{opIsThere}, name...))
 	if err != nil {
-		return false, wire.Errorf(wire.InternalError, "%s", fmt.Sprintf("broker %d does not answer", id))
+		return false, refusal.Errorf(refusal.Unavailable, "%s", fmt.Sprintf("broker %d does not answer", id))
 	}
 	return len(answer) == 1 && answer[0] == 1, nil
 }

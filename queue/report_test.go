@@ -8,6 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
@@ -78,7 +79,7 @@ func TestWaiting(t *testing.T) {
 func TestDelayedMessageIsNotTheOldest(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	declareDurable(t, s, "jobs", nil)
-	if err := send(t, s, "", "jobs", "late", wire.Properties{Headers: wire.Table{"balsa-delay": never}}); err != nil {
+	if err := send(t, s, "", "jobs", "late", wire.Properties{Headers: fieldtable.Table{"balsa-delay": never}}); err != nil {
 		t.Fatal(err)
 	}
 	lacks(t, s, "jobs")

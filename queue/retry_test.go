@@ -9,15 +9,17 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // A message comes back later each time, and then goes to a dead-letter queue that nobody has declared.
 func TestRetries(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declareDurable(t, s, "jobs", wire.Table{"x-retries": int32(3), "x-delayed-retry-min": int32(40)})
+	declareDurable(t, s, "jobs", fieldtable.Table{"x-retries": int32(3), "x-delayed-retry-min": int32(40)})
 	published(t, s, "jobs", "", "poison")
 	began := time.Now()
 	for failed, o := range []Outcome{Nacked, Failed, Nacked, Nacked} {
@@ -35,7 +37,7 @@ func TestRetries(t *testing.T) {
 // A Kafka client may fill max.message.bytes, and then the dead letter is larger than that. The letter waits until its queue takes it.
 func TestLetterOfTheLargestRecord(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declareDurable(t, s, "jobs", wire.Table{"x-retries": int32(0)})
+	declareDurable(t, s, "jobs", fieldtable.Table{"x-retries": int32(0)})
 	large := strings.Repeat("x", maxMessage-100)
 	failLarge := func() {
 		produce := record.Builder{}
@@ -70,7 +72,7 @@ func TestLetterOfTheLargestRecord(t *testing.T) {
 
 func TestRetriesHaveRocketMQsTable(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declareDurable(t, s, "jobs", wire.Table{"x-retries": int32(16)})
+	declareDurable(t, s, "jobs", fieldtable.Table{"x-retries": int32(16)})
 	published(t, s, "jobs", "", "slow")
 	before, _ := s.clock()
 	got(t, s, "jobs", Nacked)
@@ -91,9 +93,9 @@ func TestOwnNamesFit(t *testing.T) {
 
 func TestFilterOfAQueue(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declareDurable(t, s, "large", wire.Table{"x-filter-sql": "amount > 100"})
+	declareDurable(t, s, "large", fieldtable.Table{"x-filter-sql": "amount > 100"})
 	for _, amount := range []string{"5", "500", "100", "101"} {
-		if err := send(t, s, "", "large", amount, wire.Properties{Headers: wire.Table{"amount": amount}}); err != nil {
+		if err := send(t, s, "", "large", amount, wire.Properties{Headers: fieldtable.Table{"amount": amount}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -101,9 +103,9 @@ func TestFilterOfAQueue(t *testing.T) {
 		t.Error(list)
 	}
 	drained(t, s, "large")
-	o := Consume{VHost: "/", Queue: "large", Wake: func() {}, Cancelled: func(error) {}, Arguments: wire.Table{"x-filter-sql": "amount > 5"}}
+	o := Consume{VHost: "/", Queue: "large", Wake: func() {}, Cancelled: func(error) {}, Arguments: fieldtable.Table{"x-filter-sql": "amount > 5"}}
 	_, err := s.Consume(t.Context(), o)
-	refused(t, err, wire.PreconditionFailed, "does not have this x-filter-sql")
+	refused(t, err, refusal.Invalid, "does not have this x-filter-sql")
 	o.Arguments["x-filter-sql"] = "amount > 100"
 	if _, err := s.Consume(t.Context(), o); err != nil {
 		t.Error(err)
@@ -113,19 +115,19 @@ func TestFilterOfAQueue(t *testing.T) {
 // What older brokers cannot do is refused until the feature level is raised.
 func TestShareLevel(t *testing.T) {
 	s := oneBroker(t, meta.ShareLevel-1)
-	for _, arguments := range []wire.Table{{"x-retries": int32(1)}, {"x-filter-tags": "a"}, {meta.ForwardExchange: "x"}, {"x-max-delayed": int32(5)}} {
+	for _, arguments := range []fieldtable.Table{{"x-retries": int32(1)}, {"x-filter-tags": "a"}, {meta.ForwardExchange: "x"}, {"x-max-delayed": int32(5)}} {
 		_, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "q", Durable: true, Arguments: arguments})
-		refused(t, err, wire.PreconditionFailed, "balsa feature upgrade")
+		refused(t, err, refusal.Invalid, "balsa feature upgrade")
 	}
-	declareDurable(t, s, "audit", wire.Table{"x-queue-type": "stream"})
-	refused(t, send(t, s, "", "audit", "x", wire.Properties{Headers: wire.Table{message.HeaderDelay: int32(500)}}), wire.PreconditionFailed, "balsa feature upgrade")
+	declareDurable(t, s, "audit", fieldtable.Table{"x-queue-type": "stream"})
+	refused(t, send(t, s, "", "audit", "x", wire.Properties{Headers: fieldtable.Table{message.HeaderDelay: int32(500)}}), refusal.Invalid, "balsa feature upgrade")
 }
 
 // A queue that is full of delayed messages refuses more of them, and still delivers others.
 func TestMaxDelayed(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declareDurable(t, s, "jobs", wire.Table{"x-max-delayed": int32(2)})
-	late := wire.Properties{Headers: wire.Table{message.HeaderDelay: never}}
+	declareDurable(t, s, "jobs", fieldtable.Table{"x-max-delayed": int32(2)})
+	late := wire.Properties{Headers: fieldtable.Table{message.HeaderDelay: never}}
 	outcomes := make(chan error, 1)
 	for _, want := range []error{nil, nil, errQueueFull} {
 		if _, err := s.Publish("/", &message.Message{RoutingKey: "jobs", Properties: late.Append(nil)}, outcomeTo(outcomes), 0); err != nil {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
 	"github.com/balsa-broker/balsa/queue/router"
@@ -19,7 +19,7 @@ import (
 // ruleQueue declares a queue on a single broker, and returns its partition once that has a leader.
 func ruleQueue(t *testing.T, s *Service, name string) meta.PartitionKey {
 	t.Helper()
-	declared(t, s, name, wire.Table{})
+	declared(t, s, name, fieldtable.Table{})
 	key := meta.PartitionKey{Topic: s.node.Image().Queue("/", name).ID}
 	leaderOf(t, []*testBroker{{Service: s}}, key)
 	return key

@@ -8,9 +8,11 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // prioritized publishes messages whose bodies are their priorities and numbers, and returns when they are confirmed.
@@ -38,7 +40,7 @@ func bodies(t *testing.T, s *Service, queue string, n int) (list []string) {
 
 func TestPriorities(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "jobs", wire.Table{"x-max-priority": int32(5)})
+	declared(t, s, "jobs", fieldtable.Table{"x-max-priority": int32(5)})
 	prioritized(t, s, "jobs", 0, 3, 9, 3, 5)
 	if ready, _, err := s.counts(t.Context(), s.node.Image().Queue("/", "jobs")); ready != 5 || err != nil {
 		t.Fatal(ready, err)
@@ -55,7 +57,7 @@ func TestPriorities(t *testing.T) {
 	}
 
 	// A queue without priorities keeps the order.
-	declared(t, s, "plain", wire.Table{})
+	declared(t, s, "plain", fieldtable.Table{})
 	prioritized(t, s, "plain", 1, 9)
 	if list := bodies(t, s, "plain", 2); !slices.Equal(list, []string{"1.0", "9.1"}) {
 		t.Error(list)
@@ -65,14 +67,14 @@ func TestPriorities(t *testing.T) {
 // A queue that is too long drops the first message that it would deliver, as RabbitMQ does.
 func TestPrioritiesWithLimits(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "short", wire.Table{"x-max-priority": int32(5), "x-max-length": int32(2)})
+	declared(t, s, "short", fieldtable.Table{"x-max-priority": int32(5), "x-max-length": int32(2)})
 	prioritized(t, s, "short", 1, 2, 3)
 	died(t, got(t, s, "dead", Done), "3.2", "short", "maxlen")
 	if list := bodies(t, s, "short", 2); !slices.Equal(list, []string{"2.1", "1.0"}) {
 		t.Error(list)
 	}
 
-	declared(t, s, "brief", wire.Table{"x-max-priority": int32(5), "x-message-ttl": int32(1)})
+	declared(t, s, "brief", fieldtable.Table{"x-max-priority": int32(5), "x-message-ttl": int32(1)})
 	prioritized(t, s, "brief", 1, 2)
 	for _, body := range []string{"2.1", "1.0"} {
 		died(t, got(t, s, "dead", Done), body, "brief", "expired")
@@ -82,14 +84,14 @@ func TestPrioritiesWithLimits(t *testing.T) {
 // Below their level, ledgers of older brokers would not understand what is new.
 func TestNoPrioritiesBeforeTheirLevel(t *testing.T) {
 	s, ctx := oneBroker(t, meta.PrioritiesLevel-1), t.Context()
-	for _, arguments := range []wire.Table{{"x-max-priority": int32(5)}, {"x-single-active-consumer": true}} {
+	for _, arguments := range []fieldtable.Table{{"x-max-priority": int32(5)}, {"x-single-active-consumer": true}} {
 		_, err := s.DeclareQueue(ctx, Declare{VHost: "/", Name: "jobs", Durable: true, Arguments: arguments})
-		refused(t, err, wire.PreconditionFailed, "`balsa feature upgrade`")
+		refused(t, err, refusal.Invalid, "`balsa feature upgrade`")
 	}
-	declared(t, s, "jobs", wire.Table{})
-	_, err := s.Consume(ctx, Consume{VHost: "/", Queue: "jobs", Arguments: wire.Table{"x-priority": int32(1)}, Wake: func() {}})
-	refused(t, err, wire.PreconditionFailed, "`balsa feature upgrade`")
-	c, err := s.Consume(ctx, Consume{VHost: "/", Queue: "jobs", Arguments: wire.Table{"x-priority": int32(0)}, Wake: func() {}})
+	declared(t, s, "jobs", fieldtable.Table{})
+	_, err := s.Consume(ctx, Consume{VHost: "/", Queue: "jobs", Arguments: fieldtable.Table{"x-priority": int32(1)}, Wake: func() {}})
+	refused(t, err, refusal.Invalid, "`balsa feature upgrade`")
+	c, err := s.Consume(ctx, Consume{VHost: "/", Queue: "jobs", Arguments: fieldtable.Table{"x-priority": int32(0)}, Wake: func() {}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +99,7 @@ func TestNoPrioritiesBeforeTheirLevel(t *testing.T) {
 }
 
 // consuming adds a consumer with arguments, which takes one message at a time.
-func consuming(t *testing.T, s *Service, queue string, arguments wire.Table) (*member, <-chan struct{}) {
+func consuming(t *testing.T, s *Service, queue string, arguments fieldtable.Table) (*member, <-chan struct{}) {
 	t.Helper()
 	return consumingAs(t.Context(), t, s, Consume{Queue: queue, Arguments: arguments})
 }
@@ -122,9 +124,9 @@ func consumingAs(ctx context.Context, t *testing.T, s *Service, o Consume) (*mem
 
 func TestConsumerPriorities(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "jobs", wire.Table{})
+	declared(t, s, "jobs", fieldtable.Table{})
 	low, lowWake := consuming(t, s, "jobs", nil)
-	high, highWake := consuming(t, s, "jobs", wire.Table{"x-priority": int32(10)})
+	high, highWake := consuming(t, s, "jobs", fieldtable.Table{"x-priority": int32(10)})
 	published(t, s, "jobs", "", "first", "second")
 	if d := takeOne(t, high, highWake); string(d.Message.Body) != "first" {
 		t.Errorf("%s", d.Message.Body)
@@ -132,18 +134,18 @@ func TestConsumerPriorities(t *testing.T) {
 	if d := takeOne(t, low, lowWake); string(d.Message.Body) != "second" { // the other one has its prefetch
 		t.Errorf("%s", d.Message.Body)
 	}
-	_, err := s.Consume(t.Context(), Consume{VHost: "/", Queue: "jobs", Arguments: wire.Table{"x-priority": "high"}, Wake: func() {}})
-	refused(t, err, wire.PreconditionFailed, "x-priority")
+	_, err := s.Consume(t.Context(), Consume{VHost: "/", Queue: "jobs", Arguments: fieldtable.Table{"x-priority": "high"}, Wake: func() {}})
+	refused(t, err, refusal.Invalid, "x-priority")
 }
 
 func TestSingleActiveConsumer(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "jobs", wire.Table{"x-single-active-consumer": true})
+	declared(t, s, "jobs", fieldtable.Table{"x-single-active-consumer": true})
 	first, firstWake := consuming(t, s, "jobs", nil)
 	second, secondWake := consuming(t, s, "jobs", nil)
 	published(t, s, "jobs", "", "1", "2", "3", "4")
 	d := takeOne(t, first, firstWake)
-	preferred, preferredWake := consuming(t, s, "jobs", wire.Table{"x-priority": int32(1)})
+	preferred, preferredWake := consuming(t, s, "jobs", fieldtable.Table{"x-priority": int32(1)})
 	first.Settle(Done, d.Number) // it holds nothing, so the preferred one takes over
 	d = takeOne(t, preferred, preferredWake)
 	if string(d.Message.Body) != "2" {
@@ -158,13 +160,13 @@ func TestSingleActiveConsumer(t *testing.T) {
 		t.Errorf("%s", d.Message.Body)
 	}
 	_, err := s.Consume(t.Context(), Consume{VHost: "/", Queue: "jobs", Exclusive: true, Wake: func() {}})
-	refused(t, err, wire.AccessRefused, "single active consumer")
+	refused(t, err, refusal.Forbidden, "single active consumer")
 }
 
 // One batch has more messages with different priorities than a command of the ledger takes.
 func TestLargeBatchIsScreenedInParts(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declareDurable(t, s, "jobs", wire.Table{"x-max-priority": int32(1)})
+	declareDurable(t, s, "jobs", fieldtable.Table{"x-max-priority": int32(1)})
 	l := leadNamed(t, s, "jobs")
 	var b record.Builder
 	const count = ledger.MaxRanges + 1
@@ -183,7 +185,7 @@ func TestLargeBatchIsScreenedInParts(t *testing.T) {
 // An older leader would ignore the priorities, so the order would depend on which broker leads.
 func TestScreenedQuorumQueueHasNoPrioritiesBeforeTheirLevel(t *testing.T) {
 	s := oneBroker(t, meta.TrustLevel-1)
-	declared(t, s, "jobs", wire.Table{"x-queue-type": "quorum", "x-delayed": true})
+	declared(t, s, "jobs", fieldtable.Table{"x-queue-type": "quorum", "x-delayed": true})
 	prioritized(t, s, "jobs", 1, 9)
 	if list := bodies(t, s, "jobs", 2); !slices.Equal(list, []string{"1.0", "9.1"}) {
 		t.Error(list)

@@ -19,7 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/partition"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // Options of a Service.
@@ -244,14 +244,14 @@ func (s *Service) ask(ctx context.Context, key meta.PartitionKey, k clusterwire.
 
 // explain is what a client is told.
 func (s *Service) explain(err error, queue string) error {
-	if _, ok := errors.AsType[*wire.Error](err); ok {
+	if _, ok := errors.AsType[*refusal.Error](err); ok {
 		return err
 	}
 	switch {
 	case errors.Is(err, errDeleted):
-		return wire.Errorf(wire.NotFound, "no queue '%s'", queue)
+		return refusal.Errorf(refusal.NotFound, "no queue '%s'", queue)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, errStopping), errors.Is(err, errSessionEnded):
-		return wire.Errorf(wire.InternalError, "queue '%s' has no leader at the moment", queue)
+		return refusal.Errorf(refusal.Unavailable, "queue '%s' has no leader at the moment", queue)
 	}
-	return wire.Errorf(wire.InternalError, "queue '%s': %v", queue, err)
+	return refusal.Errorf(refusal.Unavailable, "queue '%s': %v", queue, err)
 }

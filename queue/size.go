@@ -2,8 +2,8 @@ package queue
 
 import (
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // headerRoom is the room that a queue has beyond the largest message. A record repeats the headers as text, and a dead letter repeats
@@ -30,7 +30,7 @@ func (s *Service) checkSize(m *message.Message) error {
 		return nil
 	}
 	if limit := s.MaxMessageBytes() - reserve; size > limit {
-		return wire.Errorf(wire.PreconditionFailed, "message size %d is larger than the limit of %d (balsa.amqp.message.max.bytes)", size, limit)
+		return refusal.Errorf(refusal.Invalid, "message size %d is larger than the limit of %d (balsa.amqp.message.max.bytes)", size, limit)
 	}
 	return nil
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fields"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/queue/refusal"
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
@@ -35,10 +36,10 @@ type follower struct {
 // follow adds a consumer to a stream. It returns when it is certain where the consumer begins.
 func (s *Service) follow(ctx context.Context, o Consume, t *meta.Topic) (Consumer, error) {
 	if o.NoAck {
-		return nil, wire.Errorf(wire.NotImplemented, "consuming from stream '%s' with no-ack", o.Queue)
+		return nil, refusal.Errorf(refusal.Unsupported, "consuming from stream '%s' with no-ack", o.Queue)
 	}
 	if o.Prefetch <= 0 {
-		return nil, wire.Errorf(wire.PreconditionFailed, "consumer prefetch count is not set for stream '%s'", o.Queue)
+		return nil, refusal.Errorf(refusal.Invalid, "consumer prefetch count is not set for stream '%s'", o.Queue)
 	}
 	where, at, err := streamOffset(o.Arguments)
 	if err != nil {
@@ -86,28 +87,28 @@ func (s *Service) follow(ctx context.Context, o Consume, t *meta.Topic) (Consume
 }
 
 // filterOf returns the arguments of a consumer that filter, as the leader reads them.
-func (s *Service) filterOf(arguments wire.Table) ([]byte, error) {
+func (s *Service) filterOf(arguments fieldtable.Table) ([]byte, error) {
 	if !router.Filters(arguments) {
 		return nil, nil
 	}
 	if _, err := router.NewFilter(arguments); err != nil {
-		return nil, wire.Errorf(wire.PreconditionFailed, "%v", err)
+		return nil, refusal.Errorf(refusal.Invalid, "%v", err)
 	}
 	if err := s.checkFilterLevel(); err != nil {
 		return nil, err
 	}
-	wanted := wire.Table{}
+	wanted := fieldtable.Table{}
 	for _, name := range []string{router.SQLArgument, router.TagsArgument} {
 		if v, ok := arguments[name]; ok {
 			wanted[name] = v
 		}
 	}
-	return wire.AppendTable(nil, wanted), nil
+	return fieldtable.Append(nil, wanted), nil
 }
 
 // checkFilterLevel refuses filters while some broker may not know them: it would let everything through.
 func (s *Service) checkFilterLevel() error {
-	return refusal(s.node.Image().NeedsLevel(meta.PrioritiesLevel, "Filters"))
+	return clientError(s.node.Image().NeedsLevel(meta.PrioritiesLevel, "Filters"))
 }
 
 // streamEnd asks the leader of a partition where the next message goes.
@@ -125,7 +126,7 @@ func (s *Service) streamEnd(ctx context.Context, key meta.PartitionKey) (int64, 
 }
 
 // streamOffset reads the consumer's argument x-stream-offset.
-func streamOffset(arguments wire.Table) (where byte, at int64, err error) {
+func streamOffset(arguments fieldtable.Table) (where byte, at int64, err error) {
 	value := arguments["x-stream-offset"]
 	switch v := value.(type) {
 	case nil:
@@ -145,22 +146,22 @@ func streamOffset(arguments wire.Table) (where byte, at int64, err error) {
 			return fromTime, time.Now().Add(-age).UnixMilli(), nil
 		}
 	default:
-		if n, ok := wire.Integer(v); ok && n >= 0 {
+		if n, ok := fieldtable.Integer(v); ok && n >= 0 {
 			return fromOffset, n, nil
 		}
 	}
-	return 0, 0, wire.Errorf(wire.PreconditionFailed, "invalid arg 'x-stream-offset' with value '%v': first, last, next, an offset, a timestamp, or an age such as 1h", value)
+	return 0, 0, refusal.Errorf(refusal.Invalid, "invalid arg 'x-stream-offset' with value '%v': first, last, next, an offset, a timestamp, or an age such as 1h", value)
 }
 
-func streamPartition(arguments wire.Table, count int) (int, error) {
+func streamPartition(arguments fieldtable.Table, count int) (int, error) {
 	value, given := arguments["x-partition"]
 	if !given {
 		return -1, nil
 	}
-	if n, ok := wire.Integer(value); ok && n >= 0 && n < int64(count) {
+	if n, ok := fieldtable.Integer(value); ok && n >= 0 && n < int64(count) {
 		return int(n), nil
 	}
-	return 0, wire.Errorf(wire.PreconditionFailed, "invalid arg 'x-partition' with value '%v': the stream has %d partitions", value, count)
+	return 0, refusal.Errorf(refusal.Invalid, "invalid arg 'x-partition' with value '%v': the stream has %d partitions", value, count)
 }
 
 // read reads one partition until the consumer ends.

@@ -9,7 +9,7 @@ import (
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fields"
 	"github.com/balsa-broker/balsa/partition"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
@@ -64,7 +64,7 @@ func (s *Service) serveStream(ctx context.Context, _ int32, question []byte) ([]
 	}
 	reader := streamReader{p: p, parser: message.Parser{Queue: t.Name, Partition: key.Partition}, next: offset}
 	if len(r.Rest) > 0 {
-		arguments, _, err := wire.ReadTable(r.Rest)
+		arguments, _, err := fieldtable.Read(r.Rest)
 		if err != nil {
 			return nil, clusterwire.ErrMalformed
 		}

@@ -9,14 +9,14 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/fields"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
 // largeBatches returns a stream whose batches need many answers each. The body of a message begins with its offset.
 func largeBatches(t testing.TB, count int) (*Service, meta.PartitionKey) {
 	s := oneBroker(t, meta.BalsaLevel)
-	if _, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "log", Durable: true, Arguments: wire.Table{"x-queue-type": "stream"}}); err != nil {
+	if _, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "log", Durable: true, Arguments: fieldtable.Table{"x-queue-type": "stream"}}); err != nil {
 		t.Fatal(err)
 	}
 	key := meta.PartitionKey{Topic: s.node.Image().Queue("/", "log").ID}
@@ -83,7 +83,7 @@ func (x *begunBatches) size() int {
 func BenchmarkStreamRead(b *testing.B) {
 	const count = 20_000
 	s, key := largeBatches(b, count)
-	for name, filter := range map[string][]byte{"all": nil, "filtered": wire.AppendTable(nil, wire.Table{"x-filter-sql": "amount > 98"})} {
+	for name, filter := range map[string][]byte{"all": nil, "filtered": fieldtable.Append(nil, fieldtable.Table{"x-filter-sql": "amount > 98"})} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
@@ -31,7 +32,7 @@ func TestStream(t *testing.T) {
 		first  int
 	}{{"first", 0}, {int32(700), 700}, {"next", 1000}, {time.Now().Add(-time.Hour), 0}, {"1h", 0}} {
 		wake := make(chan struct{}, 1)
-		f, err := brokers[1].follow(t.Context(), Consume{Queue: "events", Prefetch: 10, Arguments: wire.Table{"x-stream-offset": c.offset}, Wake: func() {
+		f, err := brokers[1].follow(t.Context(), Consume{Queue: "events", Prefetch: 10, Arguments: fieldtable.Table{"x-stream-offset": c.offset}, Wake: func() {
 			select {
 			case wake <- struct{}{}:
 			default:
@@ -68,7 +69,7 @@ func TestStream(t *testing.T) {
 		f.Close()
 	}
 	for _, wrong := range []any{"tomorrow", int32(-1), "5x", "", true} {
-		if _, _, err := streamOffset(wire.Table{"x-stream-offset": wrong}); err == nil {
+		if _, _, err := streamOffset(fieldtable.Table{"x-stream-offset": wrong}); err == nil {
 			t.Errorf("x-stream-offset %v is taken", wrong)
 		}
 	}
@@ -83,17 +84,17 @@ func TestStreamFilter(t *testing.T) {
 	key := testQueue(t, brokers[0], "events")
 	var heard confirms
 	for i := range 2000 {
-		p := wire.Properties{Headers: wire.Table{"n": int32(i), "TAGS": []string{"odd", "even"}[(i+1)%2]}}
+		p := wire.Properties{Headers: fieldtable.Table{"n": int32(i), "TAGS": []string{"odd", "even"}[(i+1)%2]}}
 		brokers[0].pipeTo(key, nil, &message.Message{RoutingKey: "events", Properties: p.Append(nil), Body: fmt.Append(nil, i)}, &heard, uint64(i))
 	}
 	until(t, "all are confirmed", func() bool { return heard.count() == 2000 })
 	topic := brokers[0].node.Image().TopicsByID[key.Topic]
 	for i, c := range []struct {
-		arguments wire.Table
+		arguments fieldtable.Table
 		want      []int
 	}{
-		{wire.Table{"x-filter-sql": "n IN (1999, 700) OR n < 2"}, []int{0, 1, 700, 1999}},
-		{wire.Table{"x-filter-tags": "even || other", "x-stream-offset": int32(1995)}, []int{1996, 1998}},
+		{fieldtable.Table{"x-filter-sql": "n IN (1999, 700) OR n < 2"}, []int{0, 1, 700, 1999}},
+		{fieldtable.Table{"x-filter-tags": "even || other", "x-stream-offset": int32(1995)}, []int{1996, 1998}},
 	} {
 		wake := make(chan struct{}, 1)
 		if c.arguments["x-stream-offset"] == nil {
@@ -125,7 +126,7 @@ func TestStreamFilter(t *testing.T) {
 		}
 		f.Close()
 	}
-	if _, err := brokers[0].follow(t.Context(), Consume{Queue: "events", Prefetch: 1, Arguments: wire.Table{"x-filter-sql": "n ="}}, topic); err == nil {
+	if _, err := brokers[0].follow(t.Context(), Consume{Queue: "events", Prefetch: 1, Arguments: fieldtable.Table{"x-filter-sql": "n ="}}, topic); err == nil {
 		t.Error("an expression without an end is taken")
 	}
 }
@@ -135,7 +136,7 @@ func TestMorePartitions(t *testing.T) {
 	b := testCluster(t, 1)[0]
 	ctx, cancel := context.WithTimeout(t.Context(), hangs)
 	defer cancel()
-	for name, arguments := range map[string]wire.Table{"queue": nil, "stream": {"x-queue-type": "stream"}} {
+	for name, arguments := range map[string]fieldtable.Table{"queue": nil, "stream": {"x-queue-type": "stream"}} {
 		if _, err := b.DeclareQueue(ctx, Declare{VHost: "/", Name: name, Durable: true, Arguments: arguments}); err != nil {
 			t.Fatal(err)
 		}

@@ -31,7 +31,7 @@ type Taken struct {
 var ErrTakerEnded = errors.New("the queue has taken its messages back from the consumer")
 
 // NewTaker attaches a taker that may hold one message. wake is called when Take may return something, and when the taker has ended; it must not
-// block. The error is partition.ErrNotLeader, or a *wire.Error if the queue refuses the consumer.
+// block. The error is partition.ErrNotLeader, or a *refusal.Error if the queue refuses the consumer.
 func (s *Service) NewTaker(ctx context.Context, key meta.PartitionKey, tag string, wake func()) (*Taker, error) {
 	l, topic := s.leadOf(key), s.node.Image().TopicsByID[key.Topic]
 	if l == nil || topic == nil || !l.leads() {

@@ -8,11 +8,12 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
 // declared makes a queue whose dead letters go to the queue "dead".
-func declared(t *testing.T, s *Service, name string, arguments wire.Table) {
+func declared(t *testing.T, s *Service, name string, arguments fieldtable.Table) {
 	t.Helper()
 	for _, d := range []Declare{{Name: "dead"}, {Name: name, Arguments: arguments}} {
 		d.VHost, d.Durable = "/", true
@@ -72,9 +73,9 @@ func died(t *testing.T, d Delivery, body, queue, reason string) {
 		t.Fatal(err)
 	}
 	deaths, _ := p.Headers["x-death"].([]any)
-	last := wire.Table{}
+	last := fieldtable.Table{}
 	if len(deaths) > 0 {
-		last, _ = deaths[0].(wire.Table)
+		last, _ = deaths[0].(fieldtable.Table)
 	}
 	if got := fmt.Sprintf("%s %v %v", d.Message.Body, last["queue"], last["reason"]); got != body+" "+queue+" "+reason {
 		t.Errorf("the dead letter is %q, want %s %s %s", got, body, queue, reason)
@@ -85,7 +86,7 @@ func TestDeadLetters(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 
 	// Rejected, and rejected too often.
-	declared(t, s, "work", wire.Table{"x-delivery-limit": int32(1)})
+	declared(t, s, "work", fieldtable.Table{"x-delivery-limit": int32(1)})
 	published(t, s, "work", "", "no", "poison")
 	got(t, s, "work", Rejected)
 	died(t, got(t, s, "dead", Done), "no", "work", "rejected")
@@ -97,7 +98,7 @@ func TestDeadLetters(t *testing.T) {
 	died(t, got(t, s, "dead", Done), "poison", "work", "delivery_limit")
 
 	// Too many.
-	declared(t, s, "short", wire.Table{"x-max-length": int32(2)})
+	declared(t, s, "short", fieldtable.Table{"x-max-length": int32(2)})
 	published(t, s, "short", "", "1", "2", "3", "4")
 	for _, body := range []string{"1", "2"} {
 		died(t, got(t, s, "dead", Done), body, "short", "maxlen")
@@ -107,7 +108,7 @@ func TestDeadLetters(t *testing.T) {
 	}
 
 	// A message that would go round for ever is dropped.
-	declared(t, s, "round", wire.Table{"x-message-ttl": int32(1), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "round"})
+	declared(t, s, "round", fieldtable.Table{"x-message-ttl": int32(1), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "round"})
 	published(t, s, "round", "", "dropped")
 	until(t, "it is gone", func() bool {
 		l := s.leadOf(meta.PartitionKey{Topic: s.node.Image().Queue("/", "round").ID})
@@ -120,18 +121,18 @@ func TestDeadLetters(t *testing.T) {
 
 func TestExpiry(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "ttl", wire.Table{"x-message-ttl": int32(1)})
+	declared(t, s, "ttl", fieldtable.Table{"x-message-ttl": int32(1)})
 	published(t, s, "ttl", "3600000", "1", "2", "3")
 	for _, body := range []string{"1", "2", "3"} {
 		died(t, got(t, s, "dead", Done), body, "ttl", "expired")
 	}
 
 	// Messages expire at the head. The one in front has no time to live.
-	declared(t, s, "head", wire.Table{})
+	declared(t, s, "head", fieldtable.Table{})
 	published(t, s, "head", "", "first")
 	published(t, s, "head", "1", "behind")
 	published(t, s, "head", "", "last")
-	declared(t, s, "clock", wire.Table{})
+	declared(t, s, "clock", fieldtable.Table{})
 	published(t, s, "clock", "1", "tick")
 	died(t, got(t, s, "dead", Done), "tick", "clock", "expired") // so the time of "behind" is over, too
 	if ready, _, err := s.counts(t.Context(), s.node.Image().Queue("/", "head")); err != nil || ready != 3 {
@@ -180,7 +181,7 @@ func TestExpiry(t *testing.T) {
 func TestRuleQ16NothingExpiresByADoubtfulClock(t *testing.T) {
 	brokers := testClusterWith(t, 2, func() time.Time { return time.Now().Add(time.Hour) })
 	s := brokers[0].Service
-	declared(t, s, "q", wire.Table{"x-message-ttl": int32(1)})
+	declared(t, s, "q", fieldtable.Table{"x-message-ttl": int32(1)})
 	published(t, s, "q", "", "m")
 	stored := time.Now()
 	until(t, "its time to live is over", func() bool { return time.Since(stored) > 50*time.Millisecond })
@@ -196,7 +197,7 @@ func TestRuleQ16NothingExpiresByADoubtfulClock(t *testing.T) {
 func TestUnusedQueuesGo(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	exists := func(name string) bool { return s.node.Image().Queue("/", name) != nil }
-	for _, d := range []Declare{{Name: "auto", AutoDelete: true}, {Name: "short", Arguments: wire.Table{"x-expires": int32(300)}}} {
+	for _, d := range []Declare{{Name: "auto", AutoDelete: true}, {Name: "short", Arguments: fieldtable.Table{"x-expires": int32(300)}}} {
 		d.VHost, d.Durable = "/", true
 		if _, err := s.DeclareQueue(t.Context(), d); err != nil {
 			t.Fatal(err)
@@ -230,7 +231,7 @@ func TestUnusedQueuesGo(t *testing.T) {
 // x-max-length-bytes counts the bodies of ready messages. The oldest go, or the newest are refused.
 func TestMaxLengthBytes(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "heavy", wire.Table{"x-max-length-bytes": int32(10)})
+	declared(t, s, "heavy", fieldtable.Table{"x-max-length-bytes": int32(10)})
 	published(t, s, "heavy", "", "1234", "5678")
 	held, c, _, err := s.Get(t.Context(), "/", "heavy", "")
 	if err != nil || string(held.Message.Body) != "1234" {
@@ -255,7 +256,7 @@ func TestRejectPublish(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	for _, limit := range []string{"x-max-length", "x-max-length-bytes"} {
 		name := "full" + limit
-		declared(t, s, name, wire.Table{limit: int32(2), "x-overflow": "reject-publish-dlx"})
+		declared(t, s, name, fieldtable.Table{limit: int32(2), "x-overflow": "reject-publish-dlx"})
 		publish := func(body string) error {
 			var heard confirms
 			if _, err := s.Publish("/", &message.Message{RoutingKey: name, Body: []byte(body)}, &heard, 0); err != nil {
@@ -294,7 +295,7 @@ func TestRejectPublish(t *testing.T) {
 // A queue's failed messages wait before the next try, longer each time.
 func TestDelayedRetries(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "retry", wire.Table{"x-delayed-retry-type": "failed", "x-delayed-retry-min": int32(100)})
+	declared(t, s, "retry", fieldtable.Table{"x-delayed-retry-type": "failed", "x-delayed-retry-min": int32(100)})
 	published(t, s, "retry", "", "m")
 	for failures := range 3 {
 		began := time.Now()
@@ -310,14 +311,14 @@ func TestDeadLettersSurviveLeaders(t *testing.T) {
 	brokers := testCluster(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), hangs)
 	defer cancel()
-	declare := func(name string, arguments wire.Table) meta.PartitionKey {
+	declare := func(name string, arguments fieldtable.Table) meta.PartitionKey {
 		if _, err := brokers[1].DeclareQueue(ctx, Declare{VHost: "/", Name: name, Durable: true, Arguments: arguments}); err != nil {
 			t.Fatal(err)
 		}
 		return meta.PartitionKey{Topic: brokers[1].node.Image().Queue("/", name).ID}
 	}
 	declare("dead", nil)
-	key := declare("work", wire.Table{"x-max-length": int32(0), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	key := declare("work", fieldtable.Table{"x-max-length": int32(0), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
 	const count = 3000
 	seen := map[string]bool{}
 	for i := range count {
@@ -361,7 +362,7 @@ func TestDeadLettersSurviveLeaders(t *testing.T) {
 // Dead letters wait while many others have not reached their targets, and then go on.
 func TestLettersWaitForRoom(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "work", wire.Table{})
+	declared(t, s, "work", fieldtable.Table{})
 	l := s.leadOf(meta.PartitionKey{Topic: s.node.Image().Queue("/", "work").ID})
 	l.letters.bytes.Store(letterBytes)
 	published(t, s, "work", "", "1", "2")

@@ -10,9 +10,9 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/partition"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/refusal"
 	"github.com/balsa-broker/balsa/segment"
 )
 
@@ -65,7 +65,7 @@ func (t *tracer) run(ctx context.Context) error {
 			return partition.ErrOffsetOutOfRange // the log begins later now: the broker that asked asks again
 		}
 		if t.replica == nil {
-			return wire.Errorf(wire.InternalError, "the leader of '%s' has no checkpoint from before this message", name(t.at.topic))
+			return refusal.Errorf(refusal.Unavailable, "the leader of '%s' has no checkpoint from before this message", name(t.at.topic))
 		}
 		upTo := uint64(math.MaxUint64)
 		if len(checkpoints) > 0 {
@@ -108,7 +108,7 @@ func (t *tracer) replay(ctx context.Context, upTo uint64) error {
 	var failed error
 	err := t.at.log.ReplayLedger(t.index, upTo, func(e segment.Entry, frame []byte) bool {
 		if failed, _ = t.replica.Apply(e, frame).(error); failed != nil {
-			failed = wire.Errorf(wire.InternalError, "entry %d of '%s' cannot be replayed: %v", e.Index, name(t.at.topic), failed)
+			failed = refusal.Errorf(refusal.Unavailable, "entry %d of '%s' cannot be replayed: %v", e.Index, name(t.at.topic), failed)
 			return false
 		}
 		book, before := t.replica.ledger, t.tracker

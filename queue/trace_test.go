@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
 // traced returns the history of the message at an offset; nil if the log does not have it.
@@ -82,7 +83,7 @@ func tagged(t *testing.T, s *Service, queue, tag string) (*member, <-chan struct
 // Each entry that ends a delivery also assigns the message again, to the same consumer: the trace has both.
 func TestTraceOfRetries(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "work", wire.Table{"x-delivery-limit": int32(2)})
+	declared(t, s, "work", fieldtable.Table{"x-delivery-limit": int32(2)})
 	began := time.Now().UnixMilli()
 	c, wake := tagged(t, s, "work", "first")
 	published(t, s, "work", "", "poison")
@@ -106,7 +107,7 @@ func TestTraceOfRetries(t *testing.T) {
 func TestTraceOfEachEnd(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	for i, c := range []struct {
-		arguments  wire.Table
+		arguments  fieldtable.Table
 		properties wire.Properties
 		do         func(queue string) error
 		want       string
@@ -114,12 +115,12 @@ func TestTraceOfEachEnd(t *testing.T) {
 		{want: "stored"},
 		{do: settles(t, s, Done), want: "stored delivered settled"},
 		{do: settles(t, s, Rejected), want: "stored delivered rejected dropped:rejected"},
-		{arguments: wire.Table{"x-delivery-limit": int32(0)}, do: settles(t, s, Failed), want: "stored delivered failed dropped:delivery_limit"},
-		{arguments: wire.Table{"x-max-length": int32(0)}, want: "stored dropped:maxlen"},
-		{arguments: wire.Table{"x-message-ttl": int32(1)}, want: "stored expired dropped:expired"},
-		{arguments: wire.Table{"x-message-ttl": int32(1), "x-dead-letter-exchange": "amq.fanout"}, want: "stored expired dead:expired settled:dead_letter"},
+		{arguments: fieldtable.Table{"x-delivery-limit": int32(0)}, do: settles(t, s, Failed), want: "stored delivered failed dropped:delivery_limit"},
+		{arguments: fieldtable.Table{"x-max-length": int32(0)}, want: "stored dropped:maxlen"},
+		{arguments: fieldtable.Table{"x-message-ttl": int32(1)}, want: "stored expired dropped:expired"},
+		{arguments: fieldtable.Table{"x-message-ttl": int32(1), "x-dead-letter-exchange": "amq.fanout"}, want: "stored expired dead:expired settled:dead_letter"},
 		{
-			arguments: wire.Table{"x-delayed-retry-type": "all", "x-delayed-retry-min": int32(1)}, do: settles(t, s, Failed, Done),
+			arguments: fieldtable.Table{"x-delayed-retry-type": "all", "x-delayed-retry-min": int32(1)}, do: settles(t, s, Failed, Done),
 			want: "stored delivered failed delayed ready repeated settled",
 		},
 		{
@@ -127,7 +128,7 @@ func TestTraceOfEachEnd(t *testing.T) {
 			want: "stored removed:purged",
 		},
 		{
-			properties: wire.Properties{Headers: wire.Table{"balsa-delay": int32(3_600_000)}}, want: "stored delayed removed:cancelled",
+			properties: wire.Properties{Headers: fieldtable.Table{"balsa-delay": int32(3_600_000)}}, want: "stored delayed removed:cancelled",
 			do: func(queue string) error {
 				awaitStory(t, s, queue, 0, "stored delayed")
 				_, err := s.CancelDelayed(t.Context(), "/", queue, 0, 0, "")
@@ -299,33 +300,33 @@ func TestTraceHasALimit(t *testing.T) {
 func TestTraceOfHalfMessages(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	declareQueues(t, s, "orders", "questions")
-	half := wire.Table{"x-forward-exchange": "", "x-forward-routing-key": "orders", "x-half-check": "questions"}
+	half := fieldtable.Table{"x-forward-exchange": "", "x-forward-routing-key": "orders", "x-half-check": "questions"}
 	half["x-half-check-after"] = int32(3_600_000)
 	declared(t, s, "patient", maps.Clone(half))
-	maps.Copy(half, wire.Table{"x-half-check-after": int32(100), "x-half-check-interval": int32(100), "x-half-check-limit": int32(2)})
+	maps.Copy(half, fieldtable.Table{"x-half-check-after": int32(100), "x-half-check-interval": int32(100), "x-half-check-limit": int32(2)})
 	declared(t, s, "hasty", half)
-	tell := func(queue string, headers wire.Table) {
+	tell := func(queue string, headers fieldtable.Table) {
 		t.Helper()
 		if err := send(t, s, "", queue, "m", wire.Properties{Headers: headers}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	tell("hasty", wire.Table{"balsa-half-id": "a"})
+	tell("hasty", fieldtable.Table{"balsa-half-id": "a"})
 	awaitStory(t, s, "hasty", 0, "stored waiting:decision asked asked dead:unanswered settled:dead_letter")
 	tell("dead", nil)
 	wantText(t, redriven(t, s, Redrive{To: "patient"}), "map[patient:1] [{patient refused 1}] 0")
-	tell("patient", wire.Table{"balsa-half-id": "a", "balsa-half-decision": "commit"})
+	tell("patient", fieldtable.Table{"balsa-half-id": "a", "balsa-half-decision": "commit"})
 	got(t, s, "orders", Done)
 	awaitStory(t, s, "patient", 0, "stored waiting:decision ready:committed forwarded")
-	tell("patient", wire.Table{"balsa-half-id": "b"})
-	tell("patient", wire.Table{"balsa-half-id": "b", "balsa-half-decision": "rollback"})
+	tell("patient", fieldtable.Table{"balsa-half-id": "b"})
+	tell("patient", fieldtable.Table{"balsa-half-id": "b", "balsa-half-decision": "rollback"})
 	awaitStory(t, s, "patient", 2, "stored waiting:decision removed:decided")
 }
 
 // A message goes through its retries to the queue's own dead letters. After a redrive it has all its retries again.
 func TestTraceOfARedrive(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	arguments := wire.Table{"x-retries": int32(1), "x-delayed-retry-min": int32(1), "x-filter-sql": "n IS NULL"}
+	arguments := fieldtable.Table{"x-retries": int32(1), "x-delayed-retry-min": int32(1), "x-filter-sql": "n IS NULL"}
 	if _, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "work", Durable: true, Arguments: arguments}); err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
 // A rate is that of the last rateTime, and changes no earlier.
@@ -31,7 +31,7 @@ func TestMeter(t *testing.T) {
 // Messages that return count as delivered again, and only acknowledgements count as such.
 func TestTraffic(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declared(t, s, "work", wire.Table{})
+	declared(t, s, "work", fieldtable.Table{})
 	published(t, s, "work", "", "a", "b", "c")
 	got(t, s, "work", Returned)
 	got(t, s, "work", Done)

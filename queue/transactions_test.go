@@ -9,7 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/ledger"
 )
@@ -66,7 +66,7 @@ func TestAbortedRecordsDoNotDie(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := oneBroker(t, meta.BalsaLevel)
 			declareDurable(t, s, "dead", nil)
-			declareDurable(t, s, "jobs", wire.Table{name: limit, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+			declareDurable(t, s, "jobs", fieldtable.Table{name: limit, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
 			l := leadNamed(t, s, "jobs")
 			end := openTransaction(t, l, 7, "aborted", "aborted too")
 			published(t, s, "jobs", "", "older", "newer")
@@ -130,7 +130,7 @@ func TestTransactionsOverAFailover(t *testing.T) {
 // A queue that refuses messages when it is full also counts those behind an open transaction.
 func TestFullBehindAnOpenTransaction(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
-	declareDurable(t, s, "jobs", wire.Table{"x-max-length-bytes": int64(10), "x-overflow": "reject-publish"})
+	declareDurable(t, s, "jobs", fieldtable.Table{"x-max-length-bytes": int64(10), "x-overflow": "reject-publish"})
 	l := leadNamed(t, s, "jobs")
 	openTransaction(t, l, 7, "open")
 	published(t, s, "jobs", "", "6 more")
@@ -141,7 +141,7 @@ func TestFullBehindAnOpenTransaction(t *testing.T) {
 func TestExpiryBehindAnOpenTransaction(t *testing.T) {
 	s := oneBroker(t, meta.BalsaLevel)
 	declareDurable(t, s, "dead", nil)
-	declareDurable(t, s, "jobs", wire.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	declareDurable(t, s, "jobs", fieldtable.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
 	l := leadNamed(t, s, "jobs")
 	end := openTransaction(t, l, 7, "aborted")
 	published(t, s, "jobs", "0", "stale")
@@ -159,7 +159,7 @@ func TestLimitsBeyondWhatIsAdmitted(t *testing.T) {
 		t.Run(limit, func(t *testing.T) {
 			s := oneBroker(t, meta.BalsaLevel)
 			declareDurable(t, s, "dead", nil)
-			declareDurable(t, s, "jobs", wire.Table{limit: int64(4), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+			declareDurable(t, s, "jobs", fieldtable.Table{limit: int64(4), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
 			l := leadNamed(t, s, "jobs")
 			openTransaction(t, l, 7, "a")(true)
 			until(t, "the ledger has its settings", func() bool { return l.tending.image.Load() != nil })

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // Confirmer hears what became of the messages that it published. Calls must not block. They may come on any goroutine, also before Publish
@@ -30,3 +31,6 @@ const (
 	Rejected                // to the dead letters, or dropped (reject and nack without requeue)
 	Nacked                  // nack with requeue: Failed in a queue with x-retries, otherwise Returned
 )
+
+// Error is a refused request. Its kind says why.
+type Error = refusal.Error

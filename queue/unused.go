@@ -4,8 +4,8 @@ import (
 	"errors"
 	"time"
 
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // deleteRetry is the pause after a queue that nobody uses could not be deleted.
@@ -65,7 +65,7 @@ func (l *lead) leaveUnused(limits *limits) {
 			return
 		}
 		_, err := l.s.deleteTopic(l.s.ctx, t, true, false)
-		if _, refused := errors.AsType[*wire.Error](err); err != nil && !refused {
+		if _, refused := errors.AsType[*refusal.Error](err); err != nil && !refused {
 			l.s.log.Warn("A queue that nobody uses cannot be deleted", "queue", l.queue, "err", err)
 		}
 		if err != nil {

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // CreateVHost makes a virtual host. It may exist already.
@@ -27,20 +27,20 @@ func (s *Service) VHosts() []string { return s.node.Image().VHostNames() }
 // CheckVHost refuses a virtual host that does not exist.
 func (s *Service) CheckVHost(name string) error {
 	if !s.node.Image().HasVHost(name) {
-		return wire.Errorf(wire.NotAllowed, "vhost %s not found", name)
+		return refusal.Errorf(refusal.NoVHost, "vhost %s not found", name)
 	}
 	return nil
 }
 
 // change changes the metadata, and returns when the change is in effect on every broker (rule Q9).
 func (s *Service) change(ctx context.Context, c meta.Command) error {
-	return refusal(s.propose(ctx, c))
+	return clientError(s.propose(ctx, c))
 }
 
 // propose is change with the metadata's own errors.
 func (s *Service) propose(ctx context.Context, c meta.Command) error {
 	if s.node.Image().Feature(meta.FeatureBalsa) < meta.QueuesLevel {
-		return wire.Errorf(wire.PreconditionFailed, "%s", meta.NoQueues) // an older broker could not read the command
+		return refusal.Errorf(refusal.Invalid, "%s", meta.NoQueues) // an older broker could not read the command
 	}
 	if err := s.node.Change(ctx, c)[0]; err != nil {
 		return err

@@ -2,7 +2,7 @@ package queue
 
 import (
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 // checkQueueLimit refuses a new queue in a virtual host that has as many as its limit max-queues allows. Declarations that
@@ -19,7 +19,7 @@ func checkQueueLimit(img *meta.Image, d *Declare) error {
 		}
 	}
 	if queues >= limit {
-		return wire.Errorf(wire.PreconditionFailed, "cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", d.Name, d.VHost, limit)
+		return refusal.Errorf(refusal.Invalid, "cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", d.Name, d.VHost, limit)
 	}
 	return nil
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/balsa-broker/balsa/listener"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 const (
@@ -186,11 +187,13 @@ func (a *handlers) writeError(w http.ResponseWriter, r *http.Request, err error)
 		code = f.status
 	} else if _, ok := errors.AsType[*meta.Error](err); ok {
 		code = http.StatusBadRequest
-	} else if q, ok := errors.AsType[*wire.Error](err); ok {
-		switch q.Code {
-		case wire.NotFound:
+	} else if _, ok := errors.AsType[*wire.Error](err); ok { // a value that an AMQP client could not send
+		code = http.StatusBadRequest
+	} else if q, ok := errors.AsType[*refusal.Error](err); ok {
+		switch q.Kind {
+		case refusal.NotFound:
 			code = http.StatusNotFound
-		case wire.InternalError:
+		case refusal.Unavailable:
 			code = http.StatusServiceUnavailable
 		default:
 			code = http.StatusBadRequest

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
 // flag is a boolean. Some clients send it as text.
@@ -93,7 +94,7 @@ func toJSON(v any) any {
 		return string(v)
 	case time.Time:
 		return v.Unix()
-	case wire.Decimal:
+	case fieldtable.Decimal:
 		f := float64(v.Value)
 		for range v.Scale {
 			f /= 10

@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue"
 )
 
@@ -196,7 +197,7 @@ func (a *handlers) bind(r *http.Request) (any, error) {
 		return nil, err
 	}
 	// The location is relative to the request's path. Tools take the binding's ID from it.
-	key := propertiesKey(b.Key, string(wire.AppendTable(nil, table(b.Arguments))))
+	key := propertiesKey(b.Key, string(fieldtable.Append(nil, table(b.Arguments))))
 	return createdAt(url.PathEscape(b.Target) + "/" + url.QueryEscape(key)), nil
 }
 

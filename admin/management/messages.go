@@ -59,7 +59,7 @@ func (p *properties) encode(user string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return encoded, queue.CheckPublished(&scanned, user, false)
+	return encoded, message.CheckPublished(&scanned, user, false)
 }
 
 func describeProperties(b []byte) (*properties, error) {

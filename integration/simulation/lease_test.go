@@ -12,6 +12,7 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 const fanout = "amq.fanout"
@@ -153,7 +154,7 @@ func TestIsolatedBrokerRefusesItsClients(t *testing.T) {
 		heal := s.cut(victim, controller, third)
 		s.within(9*time.Second, "the refusal", func() {
 			time.Sleep(3 * time.Second)
-			if e, ok := errors.AsType[*wire.Error](s.publish(victim)); !ok || e.Code != wire.ConnectionForced {
+			if e, ok := errors.AsType[*refusal.Error](s.publish(victim)); !ok || e.Kind != refusal.Isolated {
 				s.t.Errorf("a publish at the isolated broker: %v", e)
 			}
 		})

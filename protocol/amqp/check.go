@@ -1,6 +1,10 @@
 package amqp
 
-import "math"
+import (
+	"math"
+
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+)
 
 // FrameMax is the frame-max that the broker offers. No client can send or receive a larger frame.
 const FrameMax = 128 << 10
@@ -9,10 +13,10 @@ const FrameMax = 128 << 10
 // the class, the weight and the size of the body.
 const maxProperties = FrameMax - FrameOverhead - 12
 
-// The functions of this file check values that did not come from an AMQP connection, where the encoding itself bounds
-// them. The Append functions would cut what is too long.
+// The functions in this file validate values that did not arrive over an AMQP connection, where the encoding itself
+// bounds them. The Append functions would silently truncate a value that is too long.
 
-// CheckShort refuses a string that does not fit into a short string. what names it in the error.
+// CheckShort returns an error if s does not fit into a short string. what names the value in the error.
 func CheckShort(what, s string) error {
 	if len(s) > math.MaxUint8 {
 		return Errorf(SyntaxError, "%s has %d bytes, and AMQP allows at most %d", what, len(s), math.MaxUint8)
@@ -25,8 +29,8 @@ func CheckTable(t Table) error {
 	if err := checkNames(t); err != nil {
 		return err
 	}
-	_, err := skipTable(AppendTable(nil, t), 1)
-	return err
+	_, err := fieldtable.Skip(fieldtable.Append(nil, t))
+	return syntaxError(err)
 }
 
 func checkNames(v any) error {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
 // peer is the server's side of a connection with amqp091-go. One goroutine uses it.
@@ -105,7 +107,7 @@ func TestAgainstAClient(t *testing.T) {
 			MessageID: "m", Timestamp: time.Unix(1700000000, 0).UTC(), Type: "t", UserID: "guest", AppID: "a",
 			Headers: Table{
 				"bool": true, "int8": int8(-8), "uint8": uint8(200), "int16": int16(-16), "uint16": uint16(60000), "int32": int32(-32), "uint32": uint32(4e9),
-				"int64": int64(-64), "float32": float32(1.5), "float64": 2.5, "decimal": Decimal{2, 314}, "string": "text", "bytes": []byte{0, 1, 2},
+				"int64": int64(-64), "float32": float32(1.5), "float64": 2.5, "decimal": fieldtable.Decimal{Scale: 2, Value: 314}, "string": "text", "bytes": []byte{0, 1, 2},
 				"time": time.Unix(1600000000, 0).UTC(), "array": []any{int32(1), "two", nil}, "table": Table{"deep": true}, "nil": nil,
 			},
 		}

@@ -5,7 +5,8 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
-	"unicode/utf8"
+
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
 // MethodID is a class and the number of one of its methods: class<<16 | number.
@@ -17,7 +18,7 @@ func (id MethodID) Class() uint16 { return uint16(id >> 16) }
 // Method is the number of the method in its class.
 func (id MethodID) Method() uint16 { return uint16(id) }
 
-// HasContent tells whether a message follows the method.
+// HasContent reports whether content frames follow the method.
 func (id MethodID) HasContent() bool { return byID[id] != nil && byID[id].content }
 
 // String is the method's name in the protocol: "queue.declare-ok".
@@ -28,7 +29,7 @@ func (id MethodID) String() string {
 	return fmt.Sprintf("method %d.%d", id.Class(), id.Method())
 }
 
-// method is a row of the table of methods. init fills in what follows from its type.
+// method is a row of the method table. init derives name, typ and fields from the type of zero.
 type method struct {
 	class, id uint16
 	zero      any
@@ -62,7 +63,7 @@ func init() {
 	}
 }
 
-// methodName makes "queue.declare-ok" of "QueueDeclareOk".
+// methodName converts "QueueDeclareOk" to "queue.declare-ok".
 func methodName(typ string) string {
 	var b strings.Builder
 	words := 0
@@ -128,6 +129,23 @@ func ReadMethod(payload []byte) (any, error) {
 
 func truncated(id MethodID) error { return Errorf(SyntaxError, "%v ends too early", id) }
 
+// Table is a field table.
+type Table = fieldtable.Table
+
+// ReadTable reads a field table, which begins with its size.
+func ReadTable(b []byte) (t Table, rest []byte, err error) {
+	t, rest, err = fieldtable.Read(b)
+	return t, rest, syntaxError(err)
+}
+
+// syntaxError gives an error of package fieldtable its reply code. It returns nil for nil.
+func syntaxError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &Error{Code: SyntaxError, Text: err.Error()}
+}
+
 var tableType = reflect.TypeFor[Table]()
 
 // readField reads a field that is not a bit.
@@ -168,7 +186,8 @@ func readField(b []byte, typ reflect.Type) (v any, rest []byte, err error) {
 	return v, b[size:], nil
 }
 
-// AppendMethod appends a method as a whole frame. m is a pointer to one of the structs of methods.go. Short strings are cut at 255 bytes.
+// AppendMethod appends a complete method frame. m is a pointer to one of the structs in methods.go. Short strings are
+// truncated to 255 bytes.
 func AppendMethod(dst []byte, channel uint16, m any) []byte {
 	v := reflect.ValueOf(m)
 	row := byType[v.Type()]
@@ -179,7 +198,7 @@ func AppendMethod(dst []byte, channel uint16, m any) []byte {
 	dst = beginFrame(dst, FrameMethod, channel)
 	dst = binary.BigEndian.AppendUint16(dst, row.class)
 	dst = binary.BigEndian.AppendUint16(dst, row.id)
-	bits := 0 // how many bits of the last byte are taken
+	bits := 0 // bits used in the last byte
 	for i, f := range row.fields {
 		x := v.Elem().Field(i)
 		if f.typ.Kind() == reflect.Bool {
@@ -203,25 +222,13 @@ func AppendMethod(dst []byte, channel uint16, m any) []byte {
 		case reflect.Uint64:
 			dst = binary.BigEndian.AppendUint64(dst, x.Uint())
 		case reflect.String:
-			dst = appendShort(dst, x.String())
+			dst = fieldtable.AppendShort(dst, x.String())
 		case reflect.Slice:
 			dst = binary.BigEndian.AppendUint32(dst, uint32(x.Len()))
 			dst = append(dst, x.Bytes()...)
 		case reflect.Map:
-			dst = AppendTable(dst, x.Interface().(Table))
+			dst = fieldtable.Append(dst, x.Interface().(Table))
 		}
 	}
 	return endFrame(dst, at)
-}
-
-// appendShort appends a short string. It cuts s at 255 bytes, and not within a character.
-func appendShort[S string | []byte](dst []byte, s S) []byte {
-	n := len(s)
-	if n > 255 {
-		n = 255
-		for n > 252 && !utf8.RuneStart(s[n]) {
-			n--
-		}
-	}
-	return append(append(dst, byte(n)), s[:n]...)
 }

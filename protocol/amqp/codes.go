@@ -52,5 +52,5 @@ var replies = map[uint16]struct {
 // ReplyName is the name of a reply code, as RabbitMQ writes it in front of its reply texts: "NOT_FOUND".
 func ReplyName(code uint16) string { return replies[code].name }
 
-// ClosesChannel tells whether an error with this reply code closes only the channel. All others close the connection.
+// ClosesChannel reports whether an error with this reply code closes only the channel. All others close the connection.
 func ClosesChannel(code uint16) bool { return replies[code].soft }

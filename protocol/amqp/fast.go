@@ -1,9 +1,13 @@
 package amqp
 
-import "encoding/binary"
+import (
+	"encoding/binary"
 
-// The methods that accompany each message are also coded by hand, without reflection and without memory of their own. What the Read functions
-// return is part of the slice that they read.
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+)
+
+// The methods that accompany every message also have hand-written codecs, which use no reflection and do not allocate.
+// The results of the Read functions alias their input.
 const (
 	IDPublish MethodID = classBasic<<16 | 40
 	IDDeliver MethodID = classBasic<<16 | 60
@@ -31,8 +35,8 @@ func ReadPublish(b []byte) (p Publish, err error) {
 	ok := len(b) >= 2
 	if ok {
 		b = b[2:]
-		p.Exchange, b, ok = readShort(b, ok)
-		p.RoutingKey, b, ok = readShort(b, ok)
+		p.Exchange, b, ok = fieldtable.ReadShort(b, ok)
+		p.RoutingKey, b, ok = fieldtable.ReadShort(b, ok)
 	}
 	if !ok || len(b) < 1 {
 		return p, truncated(IDPublish)
@@ -44,33 +48,24 @@ func ReadPublish(b []byte) (p Publish, err error) {
 // ReadDeliver reads the arguments of basic.deliver.
 func ReadDeliver(b []byte) (d Deliver, err error) {
 	var ok bool
-	if d.ConsumerTag, b, ok = readShort(b, true); !ok || len(b) < 9 {
+	if d.ConsumerTag, b, ok = fieldtable.ReadShort(b, true); !ok || len(b) < 9 {
 		return d, truncated(IDDeliver)
 	}
 	d.DeliveryTag, d.Redelivered = binary.BigEndian.Uint64(b), b[8]&1 != 0
-	d.Exchange, b, ok = readShort(b[9:], true)
-	if d.RoutingKey, _, ok = readShort(b, ok); !ok {
+	d.Exchange, b, ok = fieldtable.ReadShort(b[9:], true)
+	if d.RoutingKey, _, ok = fieldtable.ReadShort(b, ok); !ok {
 		return d, truncated(IDDeliver)
 	}
 	return d, nil
 }
 
-// ReadAck reads the arguments of basic.ack, basic.nack and basic.reject. Ack and nack have the bit multiple first, and nack has requeue second;
-// the only bit of reject is requeue.
+// ReadAck reads the arguments of basic.ack, basic.nack and basic.reject. The first flag is multiple for ack and nack,
+// and requeue for reject. The second flag is the requeue of nack.
 func ReadAck(b []byte) (tag uint64, first, second bool, err error) {
 	if len(b) < 9 {
 		return 0, false, false, truncated(IDAck)
 	}
 	return binary.BigEndian.Uint64(b), b[8]&1 != 0, b[8]&2 != 0, nil
-}
-
-// readShort reads a short string, unless an earlier read failed.
-func readShort(b []byte, ok bool) (s, rest []byte, still bool) {
-	if !ok || len(b) < 1 || len(b) < 1+int(b[0]) {
-		return nil, nil, false
-	}
-	n := 1 + int(b[0])
-	return b[1:n:n], b[n:], true
 }
 
 func beginMethod(dst []byte, channel uint16, id MethodID) []byte {
@@ -81,23 +76,23 @@ func beginMethod(dst []byte, channel uint16, id MethodID) []byte {
 func AppendPublish(dst []byte, channel uint16, exchange, routingKey string, mandatory bool) []byte {
 	at := len(dst)
 	dst = append(beginMethod(dst, channel, IDPublish), 0, 0)
-	dst = appendShort(appendShort(dst, exchange), routingKey)
+	dst = fieldtable.AppendShort(fieldtable.AppendShort(dst, exchange), routingKey)
 	return endFrame(append(dst, bit(mandatory, 1)), at)
 }
 
 // AppendDeliver appends basic.deliver. AppendContent appends the message that must follow.
 func AppendDeliver(dst []byte, channel uint16, consumerTag string, tag uint64, redelivered bool, exchange, routingKey string) []byte {
 	at := len(dst)
-	dst = appendShort(beginMethod(dst, channel, IDDeliver), consumerTag)
+	dst = fieldtable.AppendShort(beginMethod(dst, channel, IDDeliver), consumerTag)
 	dst = append(binary.BigEndian.AppendUint64(dst, tag), bit(redelivered, 1))
-	return endFrame(appendShort(appendShort(dst, exchange), routingKey), at)
+	return endFrame(fieldtable.AppendShort(fieldtable.AppendShort(dst, exchange), routingKey), at)
 }
 
 // AppendGetOk appends basic.get-ok. ready is how many messages the queue still has. AppendContent appends the message that must follow.
 func AppendGetOk(dst []byte, channel uint16, tag uint64, redelivered bool, exchange, routingKey string, ready uint32) []byte {
 	at := len(dst)
 	dst = binary.BigEndian.AppendUint64(beginMethod(dst, channel, IDGetOk), tag)
-	dst = appendShort(appendShort(append(dst, bit(redelivered, 1)), exchange), routingKey)
+	dst = fieldtable.AppendShort(fieldtable.AppendShort(append(dst, bit(redelivered, 1)), exchange), routingKey)
 	return endFrame(binary.BigEndian.AppendUint32(dst, ready), at)
 }
 

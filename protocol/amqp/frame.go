@@ -1,6 +1,6 @@
-// Package amqp codes AMQP 0-9-1: frames, methods, field tables and the properties of messages. It does no I/O.
+// Package amqp encodes and decodes AMQP 0-9-1 frames, methods and message properties. It does no I/O.
 //
-// Each Append function appends to a slice, each Read function reads from the beginning of one. Errors of Read functions are *Error.
+// Append functions append to a slice. Read functions read from the start of a slice, and their errors are *Error.
 package amqp
 
 import (
@@ -8,7 +8,7 @@ import (
 	"fmt"
 )
 
-// Preamble is what a client sends first.
+// Preamble is the protocol header, which a client sends first.
 const Preamble = "AMQP\x00\x00\x09\x01"
 
 // Kinds of frames.
@@ -20,7 +20,7 @@ const (
 )
 
 const (
-	// FrameOverhead is how many bytes stand around the payload of a frame. A connection's frame-max includes them.
+	// FrameOverhead is the size of a frame's header and end marker. A connection's frame-max includes it.
 	FrameOverhead = frameHead + 1
 	// FrameMin is the lowest frame-max that a peer may ask for.
 	FrameMin = 4096
@@ -29,7 +29,7 @@ const (
 	frameEnd  = 0xCE
 )
 
-// Frame is one frame. Its payload is part of the slice that it was read from.
+// Frame is one frame. Its payload aliases the slice from which it was read.
 //
 //	kind uint8, channel uint16, size uint32, payload, 0xCE
 type Frame struct {
@@ -38,8 +38,8 @@ type Frame struct {
 	Payload []byte
 }
 
-// ReadFrame returns the first frame of b and its size with all that stands around the payload. The size is 0 while b has only a part of the
-// frame. A frame of more than maxSize bytes is refused as soon as its length is there.
+// ReadFrame returns the first frame in b and its total size. The size is 0 if the frame is incomplete. A frame larger
+// than maxSize is rejected as soon as its length has arrived.
 func ReadFrame(b []byte, maxSize int) (f Frame, size int, err error) {
 	if len(b) < frameHead {
 		return f, 0, nil
@@ -63,7 +63,7 @@ func ReadFrame(b []byte, maxSize int) (f Frame, size int, err error) {
 	return f, size, nil
 }
 
-// beginFrame appends the head of a frame. endFrame fills in the size, when the payload that follows is complete.
+// beginFrame appends a frame header. endFrame fills in the size once the payload has been appended.
 func beginFrame(dst []byte, kind byte, channel uint16) []byte {
 	return append(dst, kind, byte(channel>>8), byte(channel), 0, 0, 0, 0)
 }
@@ -78,8 +78,9 @@ func AppendHeartbeat(dst []byte) []byte {
 	return append(dst, FrameHeartbeat, 0, 0, 0, 0, 0, 0, frameEnd)
 }
 
-// AppendContent appends a message as it follows publish, return, deliver and get-ok: a header frame, then as many body frames as frameMax
-// asks for. There is none for an empty body. The properties are a property list as ReadHeader returns it; nil stands for none.
+// AppendContent appends the content that follows publish, return, deliver and get-ok: a header frame, then body frames
+// of at most frameMax bytes. An empty body has no body frame. properties is a property list as ReadHeader returns it,
+// or nil.
 func AppendContent(dst []byte, channel uint16, properties, body []byte, frameMax int) []byte {
 	at := len(dst)
 	dst = append(beginFrame(dst, FrameHeader, channel), 0, classBasic, 0, 0)
@@ -97,7 +98,8 @@ func AppendContent(dst []byte, channel uint16, properties, body []byte, frameMax
 	return dst
 }
 
-// ReadHeader reads the payload of a header frame. The properties are part of it, and are not checked: ScanProperties does that.
+// ReadHeader reads the payload of a content header frame. The properties alias the payload and are not validated; see
+// ScanProperties.
 //
 //	class uint16, weight uint16, size of the body uint64, properties
 func ReadHeader(payload []byte) (bodySize uint64, properties []byte, err error) {
@@ -110,7 +112,7 @@ func ReadHeader(payload []byte) (bodySize uint64, properties []byte, err error) 
 	return binary.BigEndian.Uint64(payload[4:]), payload[12:], nil
 }
 
-// Error is a refusal, or what a peer did wrong. Code is AMQP's reply code for it. The text is for the peer. It need not begin with the name of
+// Error is a protocol error with its AMQP reply code. The text is sent to the peer, and need not begin with the name of
 // the code.
 type Error struct {
 	Code uint16

@@ -54,7 +54,7 @@ func TestMethodsAreTheProtocols(t *testing.T) {
 		domains[d.Name] = d.Type
 	}
 	goTypes := map[string]string{
-		"bit": "bool", "octet": "uint8", "short": "uint16", "long": "uint32", "longlong": "uint64", "shortstr": "string", "longstr": "[]uint8", "table": "wire.Table",
+		"bit": "bool", "octet": "uint8", "short": "uint16", "long": "uint32", "longlong": "uint64", "shortstr": "string", "longstr": "[]uint8", "table": "fieldtable.Table",
 	}
 	plain := func(name string) string { return strings.ToLower(strings.ReplaceAll(name, "-", "")) }
 

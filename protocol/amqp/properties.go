@@ -4,9 +4,11 @@ import (
 	"encoding/binary"
 	"math/bits"
 	"time"
+
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
-// Properties are those of a message.
+// Properties are the decoded properties of a message.
 type Properties struct {
 	ContentType, ContentEncoding string
 	Headers                      Table // nil: the message has none
@@ -19,7 +21,7 @@ type Properties struct {
 	Type, UserID, AppID          string
 }
 
-// Property is the place of a property in the property list. Its flag is 0x8000 >> Property.
+// Property is the index of a property in the property list. Its flag is 0x8000 >> Property.
 type Property int
 
 // The properties of the class basic.
@@ -42,11 +44,11 @@ const (
 	properties
 )
 
-// Scanned has where each property stands in a property list: a string without its length, a table with it. What the message does not have is
-// nil.
+// Scanned holds the encoded value of each property: a string without its length prefix, or a table with it. A missing
+// property is nil.
 type Scanned [properties][]byte
 
-// ScanProperties checks a property list and finds its properties. It needs no memory.
+// ScanProperties validates a property list and locates its properties. It does not allocate.
 //
 //	flags uint16, the properties whose flags are set
 func ScanProperties(b []byte) (s Scanned, err error) {
@@ -64,8 +66,8 @@ func ScanProperties(b []byte) (s Scanned, err error) {
 		rest, ok := b, true
 		switch p {
 		case Headers:
-			if rest, err = skipTable(b, 1); err != nil {
-				return s, err
+			if rest, err = fieldtable.Skip(b); err != nil {
+				return s, syntaxError(err)
 			}
 			s[p] = b[:len(b)-len(rest)]
 		case DeliveryMode, Priority:
@@ -77,7 +79,7 @@ func ScanProperties(b []byte) (s Scanned, err error) {
 				s[p], rest = b[:8], b[8:]
 			}
 		default:
-			s[p], rest, ok = readShort(b, true)
+			s[p], rest, ok = fieldtable.ReadShort(b, true)
 		}
 		if !ok {
 			return s, Errorf(SyntaxError, "the property list ends too early")
@@ -90,7 +92,7 @@ func ScanProperties(b []byte) (s Scanned, err error) {
 	return s, nil
 }
 
-// ReadProperties decodes a property list. Nil is one without properties.
+// ReadProperties decodes a property list. An empty slice has no properties.
 func ReadProperties(b []byte) (p Properties, err error) {
 	if len(b) == 0 {
 		return p, nil
@@ -105,7 +107,7 @@ func ReadProperties(b []byte) (p Properties, err error) {
 		}
 	}
 	if s[Headers] != nil {
-		p.Headers = table(s[Headers][4:])
+		p.Headers = fieldtable.Decode(s[Headers])
 	}
 	if s[DeliveryMode] != nil {
 		p.DeliveryMode = s[DeliveryMode][0]
@@ -114,12 +116,12 @@ func ReadProperties(b []byte) (p Properties, err error) {
 		p.Priority = s[Priority][0]
 	}
 	if s[Timestamp] != nil {
-		p.Timestamp = timestamp(s[Timestamp])
+		p.Timestamp = time.Unix(int64(binary.BigEndian.Uint64(s[Timestamp])), 0).UTC()
 	}
 	return p, nil
 }
 
-// strings has the fields of p that are short strings, each at its place.
+// strings returns pointers to the short-string fields of p, indexed by Property.
 func (p *Properties) strings() [properties]*string {
 	return [properties]*string{
 		ContentType: &p.ContentType, ContentEncoding: &p.ContentEncoding, CorrelationID: &p.CorrelationID, ReplyTo: &p.ReplyTo,
@@ -136,9 +138,9 @@ func (p *Properties) Append(dst []byte) []byte {
 		before := len(dst)
 		switch i := Property(i); {
 		case text != nil && *text != "":
-			dst = appendShort(dst, *text)
+			dst = fieldtable.AppendShort(dst, *text)
 		case i == Headers && p.Headers != nil:
-			dst = AppendTable(dst, p.Headers)
+			dst = fieldtable.Append(dst, p.Headers)
 		case i == DeliveryMode && p.DeliveryMode != 0:
 			dst = append(dst, p.DeliveryMode)
 		case i == Priority && p.Priority != 0:

@@ -1,5 +1,5 @@
 package amqp
 
-// RabbitMQVersion is the version of RabbitMQ whose behaviour the broker has. Clients decide by it what they may ask for, so
-// the AMQP handshake and the management API announce the same one.
+// RabbitMQVersion is the version of RabbitMQ that the broker behaves like. Clients choose features by it, so the AMQP
+// handshake and the management API announce the same value.
 const RabbitMQVersion = "4.3.0"

@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
 func codeOf(err error) uint16 {
@@ -103,22 +105,22 @@ func TestTableLimits(t *testing.T) {
 		for range depth - 1 {
 			t = Table{"t": t}
 		}
-		return AppendTable(nil, t)
+		return fieldtable.Append(nil, t)
 	}
-	if _, _, err := ReadTable(nested(maxDepth)); err != nil {
+	if _, _, err := ReadTable(nested(fieldtable.MaxDepth)); err != nil {
 		t.Error(err)
 	}
 	for name, b := range map[string][]byte{
-		"33 tables":       nested(maxDepth + 1),
+		"33 tables":       nested(fieldtable.MaxDepth + 1),
 		"a thousand":      nested(1000),
-		"many values":     AppendTable(nil, Table{"a": make([]any, maxElements+1)}),
-		"an unknown type": AppendTable(nil, Table{"a": true})[:6],
+		"many values":     fieldtable.Append(nil, Table{"a": make([]any, fieldtable.MaxElements+1)}),
+		"an unknown type": fieldtable.Append(nil, Table{"a": true})[:6],
 	} {
 		if _, _, err := ReadTable(b); codeOf(err) != SyntaxError {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, _, err := ReadTable(AppendTable(nil, Table{"a": make([]any, maxElements)})); err != nil {
+	if _, _, err := ReadTable(fieldtable.Append(nil, Table{"a": make([]any, fieldtable.MaxElements)})); err != nil {
 		t.Error(err)
 	}
 }

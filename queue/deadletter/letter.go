@@ -1,5 +1,5 @@
-// Package deadletter has what the leader of a queue decides by the content of its messages and by the clock: which messages have expired or
-// are too many, and what a dead letter says. It needs no I/O. The leader logs the decisions as commands of the ledger.
+// Package deadletter builds dead-lettered messages with RabbitMQ's x-death headers, and restores the original messages
+// from them. It does no I/O.
 package deadletter
 
 import (
@@ -7,20 +7,21 @@ import (
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// Death tells how a message died, and where its dead letter goes.
+// Death describes why a message is dead-lettered, and where it goes.
 type Death struct {
-	Queue    string // in which it died
+	Queue    string // the queue that dead-letters the message
 	Reason   ledger.Reason
 	Time     time.Time
 	Exchange string  // x-dead-letter-exchange
-	Key      *string // x-dead-letter-routing-key; nil: the letter keeps the routing keys of the message
+	Key      *string // x-dead-letter-routing-key; nil keeps the message's routing keys
 }
 
-// Letter is a dead letter, ready to be published.
+// Letter is a dead-lettered message, ready to be published.
 type Letter struct {
 	Message message.Message
 	deaths  []any // the header x-death: tables, the latest death first
@@ -32,29 +33,29 @@ const (
 	bccHeader   = "BCC"
 )
 
-// reasons are the words in x-death. RabbitMQ has the first four.
+// reasons are the values of the reason field in x-death. RabbitMQ has the first four.
 var reasons = map[ledger.Reason]string{
 	ledger.ReasonRejected:      "rejected",
 	ledger.ReasonExpired:       "expired",
 	ledger.ReasonMaxLength:     "maxlen",
 	ledger.ReasonDeliveryLimit: "delivery_limit",
-	ledger.ReasonForward:       "unroutable", // nothing takes a message that was to be forwarded
+	ledger.ReasonForward:       "unroutable", // a message that was to be forwarded has no target
 	ledger.ReasonUnanswered:    "unanswered",
 }
 
-// New makes the dead letter of m. Its header x-death has one entry for each queue and reason, with a count. The expiration of m moves
-// there, so that the letter does not expire again.
+// New builds the dead-lettered form of m. Its header x-death has one entry, with a count, for each queue and reason.
+// The expiration of m moves into that entry, so that the message does not expire again.
 func New(m *message.Message, d Death) (*Letter, error) {
 	p, err := wire.ReadProperties(m.Properties)
 	if err != nil {
 		return nil, fmt.Errorf("queue: a dead letter: %w", err)
 	}
 	if p.Headers == nil {
-		p.Headers = wire.Table{}
+		p.Headers = fieldtable.Table{}
 	}
 	reason := reasons[d.Reason]
 	l := &Letter{}
-	if m.Letter { // otherwise a client made the header up, or copied it from a letter that it publishes as a new message
+	if m.Letter { // otherwise a client wrote the header, and it is not trusted
 		l.deaths, _ = p.Headers[deathHeader].([]any)
 	}
 	if len(l.deaths) == 0 {
@@ -67,7 +68,7 @@ func New(m *message.Message, d Death) (*Letter, error) {
 	delete(p.Headers, message.HeaderLetterAt)
 
 	key := m.RoutingKey
-	delete(p.Headers, bccHeader) // only a Kafka client that makes up a message of AMQP can have put it there
+	delete(p.Headers, bccHeader) // only a Kafka client that imitates the stored form can have set it
 	if d.Key != nil {
 		key = *d.Key
 		delete(p.Headers, ccHeader)
@@ -78,26 +79,26 @@ func New(m *message.Message, d Death) (*Letter, error) {
 	return l, nil
 }
 
-// Of returns the letter that a stored message is. If it is none, it has no deaths.
+// Of returns a stored message as a Letter. A message that was never dead-lettered has no deaths.
 func Of(m *message.Message) *Letter {
 	l := &Letter{Message: *m}
 	if m.Letter {
-		p, _ := wire.ReadProperties(m.Properties) // without headers it has no deaths
+		p, _ := wire.ReadProperties(m.Properties) // malformed properties yield no deaths
 		l.deaths, _ = p.Headers[deathHeader].([]any)
 	}
 	return l
 }
 
-func setDeath(headers wire.Table, prefix, queue, reason, exchange string) {
+func setDeath(headers fieldtable.Table, prefix, queue, reason, exchange string) {
 	headers[prefix+"queue"], headers[prefix+"reason"], headers[prefix+"exchange"] = queue, reason, exchange
 }
 
-// count moves the entry of this queue and reason to the front, or makes one.
+// count increments the x-death entry for this queue and reason, creating it if necessary, and moves it to the front.
 func (l *Letter) count(m *message.Message, p *wire.Properties, d Death, reason string) {
-	var entry wire.Table
+	var entry fieldtable.Table
 	others := make([]any, 1, len(l.deaths)+1)
 	for _, death := range l.deaths {
-		if t, ok := death.(wire.Table); ok && entry == nil && t["queue"] == d.Queue && t["reason"] == reason {
+		if t, ok := death.(fieldtable.Table); ok && entry == nil && t["queue"] == d.Queue && t["reason"] == reason {
 			entry = t
 		} else {
 			others = append(others, death)
@@ -108,7 +109,7 @@ func (l *Letter) count(m *message.Message, p *wire.Properties, d Death, reason s
 		if cc, ok := p.Headers[ccHeader].([]any); ok {
 			keys = append(keys, cc...)
 		}
-		entry = wire.Table{"queue": d.Queue, "reason": reason, "time": d.Time, "exchange": m.Exchange, "routing-keys": keys}
+		entry = fieldtable.Table{"queue": d.Queue, "reason": reason, "time": d.Time, "exchange": m.Exchange, "routing-keys": keys}
 		if p.Expiration != "" {
 			entry["original-expiration"] = p.Expiration
 		}
@@ -118,11 +119,11 @@ func (l *Letter) count(m *message.Message, p *wire.Properties, d Death, reason s
 	others[0], l.deaths = entry, others
 }
 
-// Cycles says that the letter must not reach a queue: the message died there before, and since then no client has rejected it. So it would
-// go round for ever.
+// Cycles reports whether routing the message to a queue would form an endless cycle: that queue has dead-lettered it
+// before, and no client has rejected it since.
 func (l *Letter) Cycles(queue string) bool {
 	for _, death := range l.deaths {
-		t, _ := death.(wire.Table)
+		t, _ := death.(fieldtable.Table)
 		if t["reason"] == reasons[ledger.ReasonRejected] {
 			return false
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
 )
@@ -28,7 +29,7 @@ func die(t *testing.T, m message.Message, d Death) (*Letter, wire.Properties) {
 func shown(p wire.Properties) (s string) {
 	deaths, _ := p.Headers["x-death"].([]any)
 	for _, d := range deaths {
-		t := d.(wire.Table)
+		t := d.(fieldtable.Table)
 		s += fmt.Sprintf("%v %v %v; ", t["queue"], t["reason"], t["count"])
 	}
 	return s
@@ -36,7 +37,7 @@ func shown(p wire.Properties) (s string) {
 
 // A message goes round between a queue whose consumer rejects it and a queue in which it waits for the next try.
 func TestDeathsAreCounted(t *testing.T) {
-	properties := wire.Properties{Expiration: "60000", Headers: wire.Table{"mine": "kept", "CC": []any{"copy"}}}
+	properties := wire.Properties{Expiration: "60000", Headers: fieldtable.Table{"mine": "kept", "CC": []any{"copy"}}}
 	m := message.Message{Exchange: "orders", RoutingKey: "eu", Properties: properties.Append(nil), Body: []byte("m")}
 	at := time.Unix(1_700_000_000, 0).UTC()
 	for round := 1; round <= 3; round++ {
@@ -58,7 +59,7 @@ func TestDeathsAreCounted(t *testing.T) {
 		if l.Cycles("work") {
 			t.Error("the rejection lies in the cycle")
 		}
-		first := wire.Table{
+		first := fieldtable.Table{
 			"queue": "work", "reason": "rejected", "count": int64(round), "time": at, "exchange": "orders", "routing-keys": []any{"eu", "copy"},
 			"original-expiration": "60000",
 		}
@@ -106,7 +107,7 @@ func TestHistoryOfClientsDoesNotCount(t *testing.T) {
 
 // Without a dead-letter key all keys of the message count again, those in CC and BCC too. With one only that counts.
 func TestKeysOfLetters(t *testing.T) {
-	properties := wire.Properties{Headers: wire.Table{"CC": []any{"cc"}}}
+	properties := wire.Properties{Headers: fieldtable.Table{"CC": []any{"cc"}}}
 	m := message.Message{RoutingKey: "key", Properties: properties.Append(nil), BCC: []any{"bcc"}}
 	l, p := die(t, m, Death{})
 	if l.Message.RoutingKey != "key" || p.Headers["CC"] == nil || !reflect.DeepEqual(p.Headers["BCC"], m.BCC) {
@@ -125,7 +126,7 @@ func FuzzNew(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(l.Message.Properties)
-	odd := wire.Properties{Headers: wire.Table{"x-death": []any{"text", wire.Table{"queue": "a", "reason": "expired", "count": "many"}}}}
+	odd := wire.Properties{Headers: fieldtable.Table{"x-death": []any{"text", fieldtable.Table{"queue": "a", "reason": "expired", "count": "many"}}}}
 	f.Add(odd.Append(nil))
 	f.Fuzz(func(t *testing.T, properties []byte) {
 		l, err := New(&message.Message{Properties: properties, Letter: true}, Death{Queue: "a", Reason: ledger.ReasonExpired})
@@ -140,7 +141,7 @@ func FuzzNew(f *testing.F) {
 
 // A Kafka client can write a message whose properties have a header BCC. With a routing key of its own, the letter goes to no other queue.
 func TestLettersDropForgedKeys(t *testing.T) {
-	properties := wire.Properties{Headers: wire.Table{"CC": []any{"secret"}, "BCC": []any{"secret"}}}
+	properties := wire.Properties{Headers: fieldtable.Table{"CC": []any{"secret"}, "BCC": []any{"secret"}}}
 	m := message.Message{RoutingKey: "work", Properties: properties.Append(nil)}
 	_, p := die(t, m, Death{Queue: "work", Reason: ledger.ReasonRejected, Time: time.Unix(1, 0), Key: new("dead")})
 	if p.Headers["CC"] != nil || p.Headers["BCC"] != nil {

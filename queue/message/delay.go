@@ -10,14 +10,15 @@ import (
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
 // Headers that delay a message. Their values are numbers, or numbers as text.
 const (
-	HeaderDeliverAt  = "balsa-deliver-at"  // when it is delivered, in ms since 1970. Queues go by this one
-	HeaderDelay      = "balsa-delay"       // ms from now on
-	HeaderDelayLevel = "balsa-delay-level" // one of RocketMQ's levels, from 1 on
-	HeaderXDelay     = "x-delay"           // ms, for exchanges of the type x-delayed-message
+	HeaderDeliverAt  = "balsa-deliver-at"  // the delivery time in Unix ms; queues read this header
+	HeaderDelay      = "balsa-delay"       // the delay in ms
+	HeaderDelayLevel = "balsa-delay-level" // one of RocketMQ's delay levels, starting at 1
+	HeaderXDelay     = "x-delay"           // the delay in ms, for exchanges of type x-delayed-message
 )
 
 // HeaderLetterAt is HeaderDeliverAt for a dead letter that a delayed exchange has routed. Only brokers set it.
@@ -34,14 +35,16 @@ var levels = [...]time.Duration{
 
 var errTooLate = errors.New("a message can be delayed for 365 days at most")
 
-// MayDelay says whether properties may have one of the headers. It is quick, because each message is asked.
+// MayDelay reports whether the properties may contain a delay header. It runs for every message, so it is only a quick
+// search and can return false positives.
 func MayDelay(properties []byte) bool {
 	return len(properties) >= 2 && binary.BigEndian.Uint16(properties)&flagHeaders != 0 &&
 		(bytes.Contains(properties, []byte(HeaderDelay[:len("balsa-de")])) || bytes.Contains(properties, []byte(HeaderXDelay)))
 }
 
-// DeliverAt returns when a message is to be delivered, in ms since 1970; 0: at once. now is when it was published. x says that x-delay counts. A
-// delay counts before a time: programs that publish a copy of a message also copy the header that tells when the first one was delivered.
+// DeliverAt returns the delivery time of a message that is published at now, in Unix ms, or 0 for immediate delivery.
+// x-delay is honoured only if x is set. A relative delay overrides an absolute time, because an application that
+// republishes a message also copies its old delivery time.
 func (m *Message) DeliverAt(now int64, x bool) (int64, error) {
 	if !MayDelay(m.Properties) {
 		return 0, nil
@@ -52,7 +55,7 @@ func (m *Message) DeliverAt(now int64, x bool) (int64, error) {
 	}
 	var text textHeaders
 	at, delay := int64(0), int64(0)
-	wire.EachField(scanned[wire.Headers], func(name, value []byte) bool {
+	fieldtable.Each(scanned[wire.Headers], func(name, value []byte) bool {
 		to := &delay
 		switch string(name) {
 		case HeaderDeliverAt:
@@ -72,7 +75,7 @@ func (m *Message) DeliverAt(now int64, x bool) (int64, error) {
 				return false
 			}
 		}
-		*to = n // the last one of a name counts, as for clients
+		*to = n // the last header of a name wins, as it does for clients
 		return true
 	})
 	switch {
@@ -88,8 +91,8 @@ func (m *Message) DeliverAt(now int64, x bool) (int64, error) {
 	return 0, nil
 }
 
-// delayValue reads the value of a header that delays a message, in milliseconds. A fraction is cut off, as in RabbitMQ's plugin, and a
-// level above the highest one counts as the highest, as in RocketMQ.
+// delayValue parses the value of a delay header into milliseconds. A fraction is truncated, as in RabbitMQ's plugin,
+// and a level above the highest one is treated as the highest, as in RocketMQ.
 func delayValue(name string, text []byte) (int64, error) {
 	f, err := strconv.ParseFloat(string(text), 64)
 	if err != nil || math.IsNaN(f) {
@@ -106,7 +109,7 @@ func delayValue(name string, text []byte) (int64, error) {
 	return levels[min(n, int64(len(levels)))-1].Milliseconds(), nil
 }
 
-// CheckDelayHeader refuses a header of a Kafka record that asks for a delay, but has a value that cannot be read.
+// CheckDelayHeader returns an error if a header of a Kafka record is a delay header with an invalid value.
 func CheckDelayHeader(name, value []byte) (err error) {
 	switch string(name) {
 	case HeaderDeliverAt, HeaderDelay, HeaderDelayLevel, HeaderXDelay:
@@ -127,15 +130,15 @@ func (m *Message) XDelay() int64 {
 	return min(max(n, 0), MaxDelay.Milliseconds())
 }
 
-// Delay returns m with the time of its delivery in a header. x-delay becomes negative, as in RabbitMQ: a consumer may publish the
-// message again with the same headers, and wants no delay then.
+// Delay returns a copy of m with its delivery time in a header. As in RabbitMQ, x-delay is negated, so that a consumer
+// can republish the message with the same headers without delaying it again.
 func (m *Message) Delay(at int64) *Message {
 	d := *m
 	d.Delayed = true
 	d.Properties = AddInt64(m.Properties, m.dueHeader(), at)
 	scanned, _ := wire.ScanProperties(d.Properties) // AddInt64 has made a copy
 	otherType := false
-	wire.EachField(scanned[wire.Headers], func(name, value []byte) bool {
+	fieldtable.Each(scanned[wire.Headers], func(name, value []byte) bool {
 		switch {
 		case string(name) != HeaderXDelay:
 		case bytes.IndexByte([]byte("bsIlL"), value[0]) >= 0:
@@ -154,8 +157,8 @@ func (m *Message) Delay(at int64) *Message {
 	return &d
 }
 
-// dueHeader names the header with the time of the delivery. A dead letter keeps balsa-deliver-at from the queue in which it died,
-// and must not wait for that time again.
+// dueHeader returns the name of the header that holds the delivery time. A dead-lettered message uses its own header,
+// because it keeps balsa-deliver-at from its original queue and must not wait for that time again.
 func (m *Message) dueHeader() string {
 	if m.Letter {
 		return HeaderLetterAt
@@ -163,7 +166,7 @@ func (m *Message) dueHeader() string {
 	return HeaderDeliverAt
 }
 
-// negate changes the sign of a number, unless it is negative.
+// negate negates a big-endian integer in place, unless it is already negative.
 func negate(b []byte) {
 	if b[0] > math.MaxInt8 {
 		return
@@ -177,8 +180,9 @@ func negate(b []byte) {
 	}
 }
 
-// StoredDelay is when a stored message is to be delivered, in ms since 1970; 0: at once. time is when it was stored. own says that the queue takes
-// delays from Kafka clients, whose messages no broker has looked at.
+// StoredDelay returns the delivery time of a message that was stored at time, in Unix ms, or 0 for immediate delivery.
+// own means that the queue also honours the delay headers of Kafka clients, which no gateway has converted to a
+// delivery time.
 func (m *Message) StoredDelay(time int64, own bool) int64 {
 	if !MayDelay(m.Properties) {
 		return 0
@@ -197,14 +201,14 @@ func (m *Message) StoredDelay(time int64, own bool) int64 {
 	return at
 }
 
-// lastHeader returns the header of a name as text. Of several it is the last one, as for clients.
+// lastHeader returns a header as text. If the name occurs several times, the last one wins, as it does for clients.
 func lastHeader(properties []byte, name string) (last string, ok bool) {
 	scanned, err := wire.ScanProperties(properties)
 	if err != nil {
 		return "", false
 	}
 	var t textHeaders
-	wire.EachField(scanned[wire.Headers], func(n, value []byte) bool {
+	fieldtable.Each(scanned[wire.Headers], func(n, value []byte) bool {
 		if string(n) == name {
 			var b []byte
 			b, ok = t.text(value)

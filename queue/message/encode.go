@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
 // Property flags.
@@ -16,10 +17,10 @@ const (
 	flagTimestamp  = 0x8000 >> wire.Timestamp
 )
 
-// AppendRecord appends m to dst as one record of a batch, with its length, as record.Record draws it. key is the record's key; nil is null.
-// The record's offset is the batch's base offset plus offsetDelta. The caller adds the header of the batch: record.Batch.Seal.
+// AppendRecord appends m to dst as one length-prefixed record of a batch. A nil key is stored as null. The record's
+// offset is the batch's base offset plus offsetDelta. The caller writes the batch header with record.Batch.Seal.
 //
-// A message without headers, priority and expiration is the fast path: it costs no allocation beyond dst.
+// A message without headers, priority and expiration takes the fast path, which allocates nothing beyond dst.
 func AppendRecord(dst []byte, timestampDelta int64, offsetDelta int32, key []byte, m *Message) []byte {
 	if m.Kafka != nil {
 		return appendKafkaRecord(dst, timestampDelta, offsetDelta, key, m)
@@ -79,7 +80,7 @@ func AppendRecord(dst []byte, timestampDelta int64, offsetDelta int32, key []byt
 	return dst
 }
 
-// appendRecordHead appends what stands before the value of a record.
+// appendRecordHead appends the fields that precede the value of a record.
 func appendRecordHead(dst []byte, size int, timestampDelta int64, offsetDelta int32, key []byte) []byte {
 	dst = binary.AppendVarint(dst, int64(size))
 	dst = append(dst, 0) // attributes: none are defined
@@ -95,7 +96,7 @@ func appendNullable(dst, b []byte) []byte {
 	return appendBytes(dst, b)
 }
 
-var emptyTable = wire.AppendTable(nil, nil)
+var emptyTable = fieldtable.Append(nil, nil)
 
 func appendBytes[T string | []byte](dst []byte, b T) []byte {
 	return append(binary.AppendVarint(dst, int64(len(b))), b...)
@@ -114,7 +115,8 @@ func varintSize(v int64) int {
 	return (bits.Len64(zigzag|1) + 6) / 7
 }
 
-// textHeaders are the record headers that repeat parts of the properties as text. Its buffer is used again.
+// textHeaders holds the record headers that repeat message properties as text, for Kafka clients. Its buffers are
+// reused.
 type textHeaders struct {
 	bytes   []byte
 	count   int

@@ -6,20 +6,20 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// Fields reads the properties of messages that filters ask for, as text. It is used by one goroutine at a time.
+// Fields gives filters access to the headers and properties of a message, as text. It is not safe for concurrent use.
 type Fields struct {
 	m       *Message
 	scanned wire.Scanned
 	text    textHeaders
 }
 
-// Read makes m the message that Get looks at.
+// Read selects the message that Get reads from.
 func (f *Fields) Read(m *Message) {
 	f.m = m
-	f.scanned, _ = wire.ScanProperties(m.Properties) // of malformed ones there are none
+	f.scanned, _ = wire.ScanProperties(m.Properties) // a malformed list has no properties
 }
 
-// names are the properties that are no headers, as RabbitMQ's HTTP API calls them.
+// names maps the property names of RabbitMQ's HTTP API to properties.
 var names = map[string]wire.Property{
 	"content_type": wire.ContentType, "content_encoding": wire.ContentEncoding, "correlation_id": wire.CorrelationID, "reply_to": wire.ReplyTo,
 	"expiration": wire.Expiration, "message_id": wire.MessageID, "type": wire.Type, "user_id": wire.UserID, "app_id": wire.AppID, "priority": wire.Priority,

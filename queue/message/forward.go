@@ -9,10 +9,11 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// Kafka is what a record of a Kafka client has beside its key and value. A message with it is stored as that record again.
+// Kafka holds the original headers of a record that a Kafka client wrote. AppendRecord stores such a message as the
+// same record again.
 type Kafka struct{ Headers []record.Header }
 
-// Clone returns a message that shares no memory with the batch of m.
+// Clone returns a deep copy of m.
 func (m *Message) Clone() Message {
 	c := *m
 	c.Properties, c.Body = bytes.Clone(m.Properties), bytes.Clone(m.Body)
@@ -25,7 +26,7 @@ func (m *Message) Clone() Message {
 	return c
 }
 
-// With returns m with one more header. It hides earlier headers of the same name.
+// With returns a copy of m with one more header, which overrides earlier headers of the same name.
 func (m *Message) With(name string, value int64) *Message {
 	c := *m
 	c.Properties = AddInt64(m.Properties, name, value)

@@ -4,9 +4,9 @@ import "fmt"
 
 // Headers of half messages.
 const (
-	HeaderHalfID       = "balsa-half-id"       // names the sender's transaction. Half messages and decisions have it
-	HeaderHalfDecision = "balsa-half-decision" // makes a message the decision about a transaction
-	HeaderHalfQuestion = "balsa-half-question" // counts the broker's questions about a half message, from 1
+	HeaderHalfID       = "balsa-half-id"       // the transaction ID, on half messages and on decisions
+	HeaderHalfDecision = "balsa-half-decision" // marks a message as the decision of a transaction
+	HeaderHalfQuestion = "balsa-half-question" // the number of a check request, starting at 1
 )
 
 // Values of the header balsa-half-decision.

@@ -6,8 +6,8 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// AddHeader returns properties with one more header. value is encoded with its type, as in a field table. A header of the same name that stands
-// before it is hidden: clients keep the last one. Malformed properties are returned as they are.
+// AddHeader returns properties with one more header, which overrides earlier headers of the same name because clients
+// keep the last one. value includes its type tag, as in a field table. Malformed properties are returned unchanged.
 func AddHeader(properties []byte, name string, value []byte) []byte {
 	if len(properties) == 0 {
 		properties = []byte{0, 0}
@@ -16,7 +16,7 @@ func AddHeader(properties []byte, name string, value []byte) []byte {
 	if err != nil || len(name) > maxName {
 		return properties
 	}
-	at := 2 // where the table stands, or is to stand
+	at := 2 // the position of the header table
 	for _, p := range [...]wire.Property{wire.ContentType, wire.ContentEncoding} {
 		if s[p] != nil {
 			at += 1 + len(s[p])

@@ -5,14 +5,15 @@ import (
 	"testing"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
 func TestAddHeader(t *testing.T) {
 	for name, p := range map[string]wire.Properties{
 		"nothing":   {},
-		"all":       {ContentType: "text/plain", ContentEncoding: "gzip", Headers: wire.Table{"a": "b"}, DeliveryMode: 2, AppID: "app"},
+		"all":       {ContentType: "text/plain", ContentEncoding: "gzip", Headers: fieldtable.Table{"a": "b"}, DeliveryMode: 2, AppID: "app"},
 		"no table":  {ContentEncoding: "gzip", Priority: 3},
-		"the table": {Headers: wire.Table{"a": int32(1), "offset": "old"}},
+		"the table": {Headers: fieldtable.Table{"a": int32(1), "offset": "old"}},
 	} {
 		got, err := wire.ReadProperties(AddInt64(p.Append(nil), "offset", 77))
 		if err != nil {
@@ -20,7 +21,7 @@ func TestAddHeader(t *testing.T) {
 		}
 		want := maps.Clone(p.Headers)
 		if want == nil {
-			want = wire.Table{}
+			want = fieldtable.Table{}
 		}
 		want["offset"] = int64(77)
 		if !maps.Equal(got.Headers, want) {

@@ -8,24 +8,24 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// Limits of the headers of a message that a Kafka client wrote. AMQP sends all properties in one frame, which is seldom larger than 128 KiB.
-// Headers beyond a limit are left out and counted.
+// Limits on the headers of a message that a Kafka client wrote. AMQP sends all properties in one frame, which is rarely
+// larger than 128 KiB. Headers beyond a limit are omitted and counted.
 const (
 	maxKafkaHeaders     = 1000
 	maxKafkaHeaderBytes = 64 << 10
 )
 
-// Headers of messages that Kafka clients wrote, beside the record's own.
+// Headers that are added to a message that a Kafka client wrote.
 const (
 	headerKey       = "x-kafka-key"
-	headerNull      = "x-kafka-null" // true: the record's value was null, which AMQP does not have
+	headerNull      = "x-kafka-null" // true if the record's value was null, which AMQP cannot express
 	headerPartition = "x-kafka-partition"
 	headerOffset    = "x-kafka-offset"
 	headerLeftOut   = "x-kafka-headers-left-out"
 )
 
-// kafkaProperties makes the properties of a message from a record that a Kafka client wrote: its headers, its time, and where it is stored.
-// Headers of one name are all there, in order; AMQP clients keep the last one, as Kafka clients do.
+// kafkaProperties builds message properties from the headers, timestamp, partition and offset of a record that a Kafka
+// client wrote. Duplicate headers are kept in order; AMQP clients use the last one, as Kafka clients do.
 func kafkaProperties(r *record.Record, partition int32) []byte {
 	flags := uint16(flagHeaders)
 	var priority uint8
@@ -63,7 +63,7 @@ func kafkaProperties(r *record.Record, partition int32) []byte {
 	if r.Key != nil {
 		add([]byte(headerKey), r.Key)
 	}
-	// These are last, so that no header of the record takes their place.
+	// These headers come last, so that a header of the record cannot override them.
 	if r.Value == nil {
 		out = append(appendName(out, headerNull), 't', 1)
 	}
@@ -92,7 +92,7 @@ func appendName(dst []byte, name string) []byte {
 	return append(append(dst, byte(len(name))), name...)
 }
 
-// appendText appends a field with a long string, or with a byte array if value is not UTF-8. Null is void.
+// appendText appends a field whose value is a long string, a byte array if value is not UTF-8, or void if it is nil.
 func appendText(dst, name, value []byte) []byte {
 	dst = append(append(dst, byte(len(name))), name...)
 	if value == nil {

@@ -1,4 +1,6 @@
-// Package message says how an AMQP message is stored as a Kafka record, and how a record is delivered as an AMQP message.
+// Package message defines how a message is stored as a Kafka record, and how a record is delivered as a message.
+// Properties are stored in their AMQP encoding. The rest of the queue engine reads them only through this package and
+// package deadletter.
 //
 //	AMQP                                      Kafka record
 //	body                                      value
@@ -7,16 +9,16 @@
 //	headers with one value                    a header of the same name, as text
 //	priority, expiration                      headers "priority" and "expiration", as text
 //
-// The text headers are for Kafka clients. A message becomes itself again from the header "amqp":
+// The text headers are for Kafka clients. The message itself is restored from the header "amqp":
 //
 //	version        1 byte: 1
 //	exchange       1 byte length, bytes
 //	routing key    1 byte length, bytes
 //	properties     property flags and property list of the content header, as the client sent them
 //
-// What consumers may not see stands behind the version, which is 2 then:
+// Version 2 has two more fields directly after the version. Consumers never see them:
 //
-//	letter         1 byte: 1 if the message is a dead letter
+//	letter         1 byte: 1 if the message was dead-lettered
 //	hidden         field table with the header BCC, or an empty one
 package message
 
@@ -27,29 +29,32 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// Message is one AMQP message. Its slices belong to whoever made it.
+// Message is one message. Its slices belong to the code that created it.
 type Message struct {
 	Exchange   string
 	RoutingKey string
-	Properties []byte // property flags and property list of the content header, as the client sent them
+	Properties []byte // the encoded property list; nil if there are no properties
 	Body       []byte
 
-	// Letter says that the message is a dead letter: its header x-death is the broker's, and not one that a client made up.
+	// Letter is set if the broker dead-lettered the message. Only then is the header x-death trusted, because any
+	// client can set it.
 	Letter bool
-	// Delayed says that the message has to wait in its queue, until the time in its header balsa-deliver-at. Parse does not set it.
+	// Delayed is set if the message must wait in its queue until the time in balsa-deliver-at. Parse does not set it.
 	Delayed bool
-	// Undecided says that the message has to wait for a decision, in those of its targets that are half queues. Parse does not set it.
+	// Undecided is set if the message must wait for a commit or rollback in the targets that are half queues. Parse
+	// does not set it.
 	Undecided bool
-	// BCC is the value of the header BCC, routing keys that no consumer sees. Parse sets it. AppendRecord takes it from the properties.
+	// BCC is the value of the header BCC: routing keys that are hidden from consumers. Parse sets it. AppendRecord
+	// ignores it and reads the header from the properties.
 	BCC any
 	// Kafka is set if a Kafka client wrote the message, and the Parser was asked to keep its headers.
 	Kafka *Kafka
 }
 
-// Size is what a message counts where bytes are limited.
+// Size returns the number of bytes that count against limits.
 func (m *Message) Size() int { return len(m.Body) + len(m.Properties) }
 
-// Expiration returns the property expiration, in ms. ok is false if the message has none, or one that is no number.
+// Expiration returns the expiration property in ms. ok is false if it is missing or not a number.
 func (m *Message) Expiration() (ms int64, ok bool) {
 	if len(m.Properties) < 2 || binary.BigEndian.Uint16(m.Properties)&flagExpiration == 0 {
 		return 0, false
@@ -103,3 +108,21 @@ const (
 
 // maxName is the longest name of an exchange and the longest routing key: AMQP sends them as short strings.
 const maxName = 255
+
+// ReplyTo is the pseudo-queue from which a client consumes direct replies.
+const ReplyTo = "amq.rabbitmq.reply-to"
+
+// CheckPublished checks the properties of a message that a client publishes, over AMQP or over HTTP. user is the name
+// with which the client has logged in, and hasMailbox says that the client consumes direct replies. It does not allocate.
+func CheckPublished(p *wire.Scanned, user string, hasMailbox bool) error {
+	if claimed := p[wire.UserID]; claimed != nil && string(claimed) != user {
+		return wire.Errorf(wire.PreconditionFailed, "user_id property set to '%s' but authenticated user was '%s'", claimed, user)
+	}
+	if e := p[wire.Expiration]; e != nil && !ValidExpiration(e) {
+		return wire.Errorf(wire.PreconditionFailed, "invalid expiration '%s': it must be a number of milliseconds, up to ten years", e)
+	}
+	if !hasMailbox && string(p[wire.ReplyTo]) == ReplyTo {
+		return wire.Errorf(wire.PreconditionFailed, "fast reply consumer does not exist")
+	}
+	return nil
+}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -49,9 +50,9 @@ func headersOf(r *record.Record) []string {
 func TestWhatKafkaClientsSee(t *testing.T) {
 	p := wire.Properties{
 		ContentType: "text/plain", Priority: 7, Expiration: "60000", DeliveryMode: 2,
-		Headers: wire.Table{
-			"text": "käse", "bytes": []byte{0xff}, "yes": true, "small": int8(-3), "big": int64(1) << 40, "float": 1.5, "price": wire.Decimal{Scale: 2, Value: -5},
-			"time": time.Unix(1700000000, 0), "x-delay": int32(500), "none": nil, "deep": wire.Table{"a": "b"}, "list": []any{"c"}, "BCC": []any{"secret"},
+		Headers: fieldtable.Table{
+			"text": "käse", "bytes": []byte{0xff}, "yes": true, "small": int8(-3), "big": int64(1) << 40, "float": 1.5, "price": fieldtable.Decimal{Scale: 2, Value: -5},
+			"time": time.Unix(1700000000, 0), "x-delay": int32(500), "none": nil, "deep": fieldtable.Table{"a": "b"}, "list": []any{"c"}, "BCC": []any{"secret"},
 		},
 	}
 	m := Message{Exchange: "orders", RoutingKey: "eu.new", Properties: p.Append(nil), Body: []byte("hello")}
@@ -92,7 +93,7 @@ func TestExpiration(t *testing.T) {
 }
 
 func TestDeadLettersAreMarked(t *testing.T) {
-	for _, p := range []wire.Properties{{}, {Headers: wire.Table{"BCC": []any{"k"}}}} {
+	for _, p := range []wire.Properties{{}, {Headers: fieldtable.Table{"BCC": []any{"k"}}}} {
 		m := Message{Properties: p.Append(nil), Letter: true}
 		each(t, batch(AppendRecord(nil, 0, 0, nil, &m), 1), func(r *record.Record) {
 			if back := (&Parser{}).Parse(r); !back.Letter || (back.BCC != nil) != (p.Headers != nil) {
@@ -119,32 +120,32 @@ func TestKafkaRecordsAsMessages(t *testing.T) {
 		{
 			"a key and headers", []byte("k"), []byte("v"),
 			[]record.Header{text("trace", "1"), text("raw", "\xff"), {Key: []byte("null")}, text("priority", "9"), text("expiration", "1000"), text("x-delay", "5")},
-			wire.Properties{Priority: 9, Expiration: "1000", Headers: wire.Table{"trace": "1", "raw": []byte{0xff}, "null": nil, "x-kafka-key": "k", "x-delay": "5"}},
+			wire.Properties{Priority: 9, Expiration: "1000", Headers: fieldtable.Table{"trace": "1", "raw": []byte{0xff}, "null": nil, "x-kafka-key": "k", "x-delay": "5"}},
 			"v",
 		},
-		{"null", nil, nil, nil, wire.Properties{Headers: wire.Table{"x-kafka-null": true}}, ""},
-		{"an empty body", nil, []byte{}, nil, wire.Properties{Headers: wire.Table{}}, ""},
+		{"null", nil, nil, nil, wire.Properties{Headers: fieldtable.Table{"x-kafka-null": true}}, ""},
+		{"an empty body", nil, []byte{}, nil, wire.Properties{Headers: fieldtable.Table{}}, ""},
 		{
 			"not what AMQP calls a priority or an expiration", nil, []byte("v"),
 			[]record.Header{text("priority", "high"), text("expiration", "-1")},
-			wire.Properties{Headers: wire.Table{"priority": "high", "expiration": "-1"}},
+			wire.Properties{Headers: fieldtable.Table{"priority": "high", "expiration": "-1"}},
 			"v",
 		},
 		{
 			"a header amqp of another program", nil, []byte("v"),
 			[]record.Header{text("amqp", "\x01\x00\x00\xff\xff")},
-			wire.Properties{Headers: wire.Table{"amqp": []byte("\x01\x00\x00\xff\xff")}},
+			wire.Properties{Headers: fieldtable.Table{"amqp": []byte("\x01\x00\x00\xff\xff")}},
 			"v",
 		},
 		{
 			"headers that AMQP cannot carry", nil, []byte("v"),
 			[]record.Header{text(long, "x"), text("large", strings.Repeat("x", maxKafkaHeaderBytes)), text("a", "b")},
-			wire.Properties{Headers: wire.Table{"x-kafka-headers-left-out": int32(2), "a": "b"}},
+			wire.Properties{Headers: fieldtable.Table{"x-kafka-headers-left-out": int32(2), "a": "b"}},
 			"v",
 		},
 		{
 			"too many headers", nil, []byte("v"), many,
-			wire.Properties{Headers: wire.Table{"x-kafka-headers-left-out": int32(5), "a": "b"}},
+			wire.Properties{Headers: fieldtable.Table{"x-kafka-headers-left-out": int32(5), "a": "b"}},
 			"v",
 		},
 	} {
@@ -188,7 +189,7 @@ func TestMessagesComeBack(t *testing.T) {
 		for i := range 1 + random.IntN(20) {
 			p := wire.Properties{ContentType: string(bytesOf(10)), Priority: uint8(random.IntN(3)), UserID: string(bytesOf(256))}
 			if random.IntN(2) == 0 {
-				p.Headers = wire.Table{string(bytesOf(256)): string(bytesOf(300)), "n": int64(random.Uint64())}
+				p.Headers = fieldtable.Table{string(bytesOf(256)): string(bytesOf(300)), "n": int64(random.Uint64())}
 			}
 			m := Message{Exchange: string(bytesOf(256)), RoutingKey: string(bytesOf(256)), Properties: p.Append(nil), Body: bytesOf(1 << random.IntN(16)), Letter: random.IntN(2) == 0}
 			messages = append(messages, m)
@@ -234,7 +235,7 @@ func TestNoAllocations(t *testing.T) {
 }
 
 func BenchmarkAppendRecord(b *testing.B) {
-	headers := wire.Properties{DeliveryMode: 2, Headers: wire.Table{"id": "0123456789", "count": int32(3), "task": "tasks.add"}}
+	headers := wire.Properties{DeliveryMode: 2, Headers: fieldtable.Table{"id": "0123456789", "count": int32(3), "task": "tasks.add"}}
 	for name, m := range map[string]*Message{"plain": plain(), "headers": {Exchange: "exchange", RoutingKey: "routing.key", Properties: headers.Append(nil), Body: make([]byte, 100)}} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()

@@ -2,20 +2,22 @@ package message
 
 import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// Parser turns the records of one partition of a queue into messages. It is used by one goroutine at a time.
+// Parser turns the records of one partition into messages. It is not safe for concurrent use.
 type Parser struct {
 	Queue     string // the routing key of records that Kafka clients wrote
 	Partition int32
 	KeepKafka bool // sets Message.Kafka
 
-	// Names of the last message. Most messages have the names of the one before, and then cost no allocation.
+	// The exchange and routing key of the previous message. Most messages repeat them, which saves two allocations.
 	exchange, routingKey string
 }
 
-// Parse returns the message that r stores. Its properties are well-formed whoever wrote r, and its body and most properties alias r.
+// Parse returns the message stored in r. Its properties are always well-formed. Its body, and usually its properties,
+// alias r.
 func (p *Parser) Parse(r *record.Record) Message {
 	if m, ok := p.published(r); ok {
 		return m
@@ -29,8 +31,8 @@ func (p *Parser) Parse(r *record.Record) Message {
 	return m
 }
 
-// published returns the message of a record that AppendRecord made. Kafka clients can write a header "amqp" too: so everything is checked,
-// and if it is malformed, the header is one like any other.
+// published decodes a record that AppendRecord wrote. Kafka clients can also write a header "amqp", so it is fully
+// validated. A malformed one is treated as an ordinary header.
 func (p *Parser) published(r *record.Record) (Message, bool) {
 	var b []byte
 	r.Headers(func(h record.Header) bool {
@@ -44,7 +46,7 @@ func (p *Parser) published(r *record.Record) (Message, bool) {
 	}
 	m := Message{Body: r.Value}
 	if b[0] == versionHidden {
-		hidden, rest, err := wire.ReadTable(b[2:])
+		hidden, rest, err := fieldtable.Read(b[2:])
 		if err != nil || b[1] > 1 {
 			return Message{}, false
 		}

@@ -7,21 +7,21 @@ import (
 	"strconv"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
-// hiddenHeader has routing keys that no consumer may see. They count again if the message becomes a dead letter.
+// hiddenHeader holds routing keys that consumers must not see. They apply again if the message is dead-lettered.
 const hiddenHeader = "BCC"
 
-// fill makes the text headers for the properties of a message. It returns the properties to store: those that it got, without the header
-// BCC.
+// fill builds the text headers for a message. It returns the properties to store, which lack the header BCC.
 func (t *textHeaders) fill(properties []byte) []byte {
 	t.bytes, t.count, t.hidden = t.bytes[:0], 0, t.hidden[:0]
 	scanned, err := wire.ScanProperties(properties)
 	if err != nil {
-		return properties // the AMQP server refuses such a message, so there is nobody to tell
+		return properties // not reached: front ends refuse malformed properties
 	}
 	hidden := false
-	wire.EachField(scanned[wire.Headers], func(name, value []byte) bool {
+	fieldtable.Each(scanned[wire.Headers], func(name, value []byte) bool {
 		if string(name) == hiddenHeader {
 			hidden = true
 		} else if text, ok := t.text(value); ok {
@@ -30,7 +30,7 @@ func (t *textHeaders) fill(properties []byte) []byte {
 		}
 		return true
 	})
-	// Kafka clients take the last header of a name. So the properties stand behind the headers.
+	// Kafka clients use the last header of a name, so the properties are written after the headers.
 	if p := scanned[wire.Priority]; p != nil {
 		t.scratch = strconv.AppendUint(t.scratch[:0], uint64(p[0]), 10)
 		t.bytes = appendBytes(appendBytes(t.bytes, headerPriority), t.scratch)
@@ -42,7 +42,7 @@ func (t *textHeaders) fill(properties []byte) []byte {
 	}
 	if hidden {
 		if p, err := wire.ReadProperties(properties); err == nil {
-			t.hidden = wire.AppendTable(t.hidden, wire.Table{hiddenHeader: p.Headers[hiddenHeader]})
+			t.hidden = fieldtable.Append(t.hidden, fieldtable.Table{hiddenHeader: p.Headers[hiddenHeader]})
 			delete(p.Headers, hiddenHeader)
 			return p.Append(nil)
 		}
@@ -50,8 +50,8 @@ func (t *textHeaders) fill(properties []byte) []byte {
 	return properties
 }
 
-// text returns a value of a table as text: strings and byte arrays as they are, numbers in decimal, times in seconds since 1970. It returns
-// false for tables, arrays and void. The text is good until the next call.
+// text formats a field value: strings and byte arrays unchanged, numbers in decimal, and times in Unix seconds. It
+// returns false for tables, arrays and void. The result is valid until the next call.
 func (t *textHeaders) text(value []byte) ([]byte, bool) {
 	b, out := value[1:], t.scratch[:0]
 	switch value[0] {

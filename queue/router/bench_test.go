@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
@@ -46,7 +46,7 @@ func BenchmarkDirect(b *testing.B) {
 
 func BenchmarkDirectWithHeaders(b *testing.B) {
 	w := manyBindings(b, "amq.direct", func(i int) string { return fmt.Sprint("key.", i) })
-	benchmarkRoute(b, w, &message.Message{Exchange: "amq.direct", RoutingKey: "key.777", Properties: properties(wire.Table{"id": 5, "trace": "0123456789abcdef0123456789abcdef"})}, 1)
+	benchmarkRoute(b, w, &message.Message{Exchange: "amq.direct", RoutingKey: "key.777", Properties: properties(fieldtable.Table{"id": 5, "trace": "0123456789abcdef0123456789abcdef"})}, 1)
 }
 
 func BenchmarkTopic(b *testing.B) {
@@ -59,9 +59,9 @@ func BenchmarkTopic(b *testing.B) {
 func BenchmarkHeaders(b *testing.B) {
 	w := newWorld(b)
 	for i := range 100 {
-		w.bind("amq.headers", fmt.Sprint("q", i), "", wire.Table{"id": i, "kind": "x"})
+		w.bind("amq.headers", fmt.Sprint("q", i), "", fieldtable.Table{"id": i, "kind": "x"})
 	}
-	benchmarkRoute(b, w, &message.Message{Exchange: "amq.headers", Properties: properties(wire.Table{"id": 5, "kind": "x"})}, 1)
+	benchmarkRoute(b, w, &message.Message{Exchange: "amq.headers", Properties: properties(fieldtable.Table{"id": 5, "kind": "x"})}, 1)
 }
 
 // BenchmarkCompile is the first message of all.

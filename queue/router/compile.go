@@ -9,22 +9,22 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/filter"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// exchange is an exchange with its bindings in tables. It is made when the exchange is first used after a change, and never changes.
+// exchange is the compiled, immutable form of an exchange and its bindings. It is built on first use after a change.
 //
-// Tables of many bindings take milliseconds, and an exchange may get a binding for each client that connects. So the tables stay, and what has
-// changed since stands beside them until it is too much.
+// Building tables for many bindings takes milliseconds, and an exchange may gain a binding for every client that
+// connects. The main tables are therefore reused, and changes are kept beside them until there are too many.
 type exchange struct {
 	alternate string // the argument alternate-exchange
 	main      *tables
-	later     *tables                // bindings that main lacks; nil: none
-	gone      map[*meta.Binding]bool // those of main that were removed
+	later     *tables                // bindings added since main was built; nil if there are none
+	gone      map[*meta.Binding]bool // bindings of main that were removed
 }
 
-// tables have bindings in the form that the exchange's type needs.
+// tables index bindings in the form that the exchange type needs.
 type tables struct {
 	kind      string
 	of        meta.Bindings
@@ -35,7 +35,7 @@ type tables struct {
 	hashed    hashTable            // x-consistent-hash
 }
 
-// binding is where a binding leads, and how it makes the record's key.
+// binding is a compiled binding: its destination, its filter and the source of the record key.
 type binding struct {
 	of       *meta.Binding
 	exchange string
@@ -53,7 +53,7 @@ const (
 	noKey
 )
 
-// Arguments of bindings and exchanges that have a meaning here.
+// Arguments of bindings and exchanges that the router reads.
 const (
 	recordKeyArgument = "x-record-key"
 	matchArgument     = "x-match"
@@ -62,7 +62,7 @@ const (
 	DelayedTypeArgument = meta.DelayedTypeArgument
 )
 
-// Delayed is the type of exchanges that delay messages. How they route is the type in their argument x-delayed-type.
+// Delayed is the type of exchanges that delay messages. They route like the type in their argument x-delayed-type.
 const Delayed = meta.DelayedExchange
 
 // Kind is the type by which an exchange routes.
@@ -74,8 +74,8 @@ func Kind(x *meta.Exchange) string {
 	return kind
 }
 
-// CheckBinding says whether an exchange of some type can have a binding with these arguments.
-func CheckBinding(kind string, arguments wire.Table) error {
+// CheckBinding validates the arguments of a binding for an exchange of the given type.
+func CheckBinding(kind string, arguments fieldtable.Table) error {
 	if _, _, err := recordKeySource(arguments); err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func CheckBinding(kind string, arguments wire.Table) error {
 	return nil
 }
 
-func recordKeySource(arguments wire.Table) (source keySource, header string, err error) {
+func recordKeySource(arguments fieldtable.Table) (source keySource, header string, err error) {
 	value, given := arguments[recordKeyArgument]
 	text, _ := value.(string)
 	header, isHeader := strings.CutPrefix(text, "header:")
@@ -104,13 +104,15 @@ func recordKeySource(arguments wire.Table) (source keySource, header string, err
 	return 0, "", fmt.Errorf("invalid %s '%v': expected is routing-key, none or header:NAME", recordKeyArgument, value)
 }
 
-// compile makes the tables of an exchange, from those that it had before (an *exchange or nil). Bindings were checked before they were logged.
+// compile builds the tables of an exchange. before is its previous compiled form (an *exchange) or nil. The bindings
+// were validated when they were created.
 func compile(x *meta.Exchange, before any) any {
 	c := &exchange{}
 	c.alternate, _ = readArguments(x.Arguments)[alternateArgument].(string)
 	kind := Kind(x)
-	if old, ok := before.(*exchange); ok && old.main.kind == kind && kind != meta.HashExchange { // a hash chooses among all bindings at once
-		// With this limit the small tables and the rare large ones cost the same.
+	// A consistent hash exchange chooses among all its bindings, so they must be in one table.
+	if old, ok := before.(*exchange); ok && old.main.kind == kind && kind != meta.HashExchange {
+		// This limit balances the cost of the frequent small rebuilds against that of the rare full ones.
 		limit := int(math.Sqrt(float64(2 * old.main.of.Len())))
 		if added, removed, ok := x.Bindings.Changes(old.main.of, limit); ok {
 			c.main = old.main
@@ -162,15 +164,15 @@ func newTables(kind string, count int, bindings iter.Seq[*meta.Binding]) *tables
 	return t
 }
 
-func readArguments(b string) wire.Table {
+func readArguments(b string) fieldtable.Table {
 	if b == "" {
 		return nil
 	}
-	t, _, _ := wire.ReadTable([]byte(b))
+	t, _, _ := fieldtable.Read([]byte(b))
 	return t
 }
 
-// match follows the bindings that fit the message.
+// match follows the bindings that match the message.
 func (c *exchange) match(r *run) {
 	r.gone = c.gone
 	c.main.match(r)
@@ -206,7 +208,7 @@ func (c *tables) match(r *run) {
 	}
 }
 
-// recordKey is the key that the binding gives to the record of a message. key is the routing key that fits.
+// recordKey returns the record key that the binding gives to the message. key is the routing key that matched.
 func (b *binding) recordKey(r *run, key string) (text string, keyed bool) {
 	switch b.source {
 	case fromHeader:

@@ -4,33 +4,33 @@ import (
 	"fmt"
 
 	"github.com/balsa-broker/balsa/internal/filter"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// Arguments that filter: of a binding, of a queue, and of a consumer of a stream.
+// Filter arguments of bindings, queues and stream consumers.
 const (
 	SQLArgument  = "x-filter-sql"  // a condition over the properties of messages
 	TagsArgument = "x-filter-tags" // "a || b"
 )
 
-// Filters says whether arguments ask for a filter.
-func Filters(arguments wire.Table) bool {
+// Filters reports whether the arguments contain a filter.
+func Filters(arguments fieldtable.Table) bool {
 	_, sql := arguments[SQLArgument]
 	_, tags := arguments[TagsArgument]
 	return sql || tags
 }
 
-// Filter lets some messages through.
+// Filter selects messages by an expression. It is not safe for concurrent use.
 type Filter struct {
 	f      *filter.Filter
 	fields message.Fields
 	get    func(string) filter.Value
 }
 
-// NewFilter makes the filter that a client's arguments ask for, and returns nil if they ask for none. It refuses an expression that is
-// too expensive. The filter is used by one goroutine at a time.
-func NewFilter(arguments wire.Table) (*Filter, error) {
+// NewFilter returns the filter in a client's arguments, or nil if there is none. It rejects an expression that is too
+// expensive to evaluate.
+func NewFilter(arguments fieldtable.Table) (*Filter, error) {
 	f, err := CompileFilter(arguments)
 	if f == nil {
 		return nil, err
@@ -41,7 +41,7 @@ func NewFilter(arguments wire.Table) (*Filter, error) {
 	return Matcher(f), nil
 }
 
-// Matcher returns a Filter for a compiled expression, or nil for nil. It is used by one goroutine at a time.
+// Matcher returns a Filter for a compiled expression, or nil for nil.
 func Matcher(f *filter.Filter) *Filter {
 	if f == nil {
 		return nil
@@ -51,8 +51,8 @@ func Matcher(f *filter.Filter) *Filter {
 	return x
 }
 
-// CompileFilter compiles the expression that the arguments have. It returns nil if they have none.
-func CompileFilter(arguments wire.Table) (*filter.Filter, error) {
+// CompileFilter compiles the filter expression in the arguments. It returns nil if there is none.
+func CompileFilter(arguments fieldtable.Table) (*filter.Filter, error) {
 	sql, bySQL := arguments[SQLArgument]
 	tags, byTags := arguments[TagsArgument]
 	name, value, compile := SQLArgument, sql, filter.SQL
@@ -75,7 +75,7 @@ func CompileFilter(arguments wire.Table) (*filter.Filter, error) {
 	return f, nil
 }
 
-// Match says whether m comes through.
+// Match reports whether m passes the filter.
 func (f *Filter) Match(m *message.Message) bool {
 	f.fields.Read(m)
 	return f.f.Match(f.get)
@@ -91,7 +91,7 @@ func valueOf(fields *message.Fields) func(string) filter.Value {
 	}
 }
 
-// passes says whether a binding's filter lets the message of this run through.
+// passes reports whether the message passes a binding's filter.
 func (r *run) passes(f *filter.Filter) bool {
 	if r.get == nil {
 		fields := &message.Fields{}

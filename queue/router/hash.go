@@ -4,16 +4,18 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// hashTable holds the bindings of a consistent hash exchange. It uses weighted rendezvous hashing: each binding draws a score from the
-// hashed value and its target, and the best score wins. The result does not depend on the order of the bindings, and adding or removing
-// a binding moves only the values that this binding wins. All brokers must choose alike, so the functions here never change.
+// hashTable holds the bindings of a consistent hash exchange. It uses weighted rendezvous hashing: each binding derives
+// a score from the hashed value and its target, and the best score wins. The result does not depend on the order of the
+// bindings, and adding or removing a binding moves only the values that this binding wins. All brokers must make the
+// same choice, so the hash functions must never change.
 type hashTable struct {
 	source  hashSource
 	entries []hashEntry
@@ -28,22 +30,20 @@ type hashEntry struct {
 // hashSource says what is hashed. The zero value stands for the routing key.
 type hashSource struct{ header, property string }
 
-var hashProperties = map[string]wire.Property{
-	"message_id": wire.MessageID, "correlation_id": wire.CorrelationID, "timestamp": wire.Timestamp,
-}
+var hashProperties = []string{"message_id", "correlation_id", "timestamp"}
 
 // CheckHashArguments refuses invalid arguments of a consistent hash exchange.
-func CheckHashArguments(arguments wire.Table) error {
+func CheckHashArguments(arguments fieldtable.Table) error {
 	_, err := hashSourceOf(arguments)
 	return err
 }
 
-func hashSourceOf(arguments wire.Table) (hashSource, error) {
+func hashSourceOf(arguments fieldtable.Table) (hashSource, error) {
 	header, property := arguments[meta.HashHeaderArgument], arguments[meta.HashPropertyArgument]
 	var s hashSource
 	s.header, _ = header.(string)
 	s.property, _ = property.(string)
-	_, supported := hashProperties[s.property]
+	supported := slices.Contains(hashProperties, s.property)
 	switch {
 	case header != nil && property != nil:
 		return s, errors.New("hash-header and hash-property are mutually exclusive")
@@ -74,7 +74,7 @@ func (t *hashTable) add(to binding) {
 	t.entries = append(t.entries, hashEntry{[1]binding{to}, seed, float64(max(weightOf(to.of.Key), 1))})
 }
 
-// match follows the binding that wins the message.
+// match follows the binding with the best score.
 func (t *hashTable) match(r *run) {
 	value := t.source.hash(r.m)
 	var winner []binding
@@ -96,8 +96,7 @@ func (s hashSource) hash(m *message.Message) uint64 {
 		text, _ := message.HeaderText(m.Properties, s.header)
 		return hashOf(text)
 	case s.property != "":
-		p, _ := wire.ScanProperties(m.Properties) // malformed properties were refused when the message was published
-		return hashOf(p[hashProperties[s.property]])
+		return hashOf(message.Property(m.Properties, s.property))
 	}
 	return hashOf(m.RoutingKey)
 }

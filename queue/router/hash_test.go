@@ -7,6 +7,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
@@ -46,13 +47,13 @@ func TestConsistentHashFollowsWeightsAndMovesFewKeys(t *testing.T) {
 
 func TestConsistentHashOfHeaderOrProperty(t *testing.T) {
 	for _, c := range []struct {
-		arguments wire.Table
+		arguments fieldtable.Table
 		with      func(i int) wire.Properties
 	}{
-		{wire.Table{"hash-header": "h"}, func(i int) wire.Properties { return wire.Properties{Headers: wire.Table{"h": int32(i)}} }},
-		{wire.Table{"hash-property": "message_id"}, func(i int) wire.Properties { return wire.Properties{MessageID: fmt.Sprint(i)} }},
-		{wire.Table{"hash-property": "correlation_id"}, func(i int) wire.Properties { return wire.Properties{CorrelationID: fmt.Sprint(i)} }},
-		{wire.Table{"hash-property": "timestamp"}, func(i int) wire.Properties { return wire.Properties{Timestamp: time.Unix(int64(i+1), 0)} }},
+		{fieldtable.Table{"hash-header": "h"}, func(i int) wire.Properties { return wire.Properties{Headers: fieldtable.Table{"h": int32(i)}} }},
+		{fieldtable.Table{"hash-property": "message_id"}, func(i int) wire.Properties { return wire.Properties{MessageID: fmt.Sprint(i)} }},
+		{fieldtable.Table{"hash-property": "correlation_id"}, func(i int) wire.Properties { return wire.Properties{CorrelationID: fmt.Sprint(i)} }},
+		{fieldtable.Table{"hash-property": "timestamp"}, func(i int) wire.Properties { return wire.Properties{Timestamp: time.Unix(int64(i+1), 0)} }},
 	} {
 		w := newWorld(t)
 		w.exchange("hash", meta.HashExchange, c.arguments)
@@ -81,8 +82,8 @@ func TestConsistentHashOfHeaderOrProperty(t *testing.T) {
 
 func TestOnlyTargetsBehindADelayedExchangeAreDelayed(t *testing.T) {
 	w := newWorld(t)
-	w.exchange("later", Delayed, wire.Table{DelayedTypeArgument: "fanout"})
-	w.exchange("fallback", "direct", wire.Table{"alternate-exchange": "later"})
+	w.exchange("later", Delayed, fieldtable.Table{DelayedTypeArgument: "fanout"})
+	w.exchange("fallback", "direct", fieldtable.Table{"alternate-exchange": "later"})
 	for _, name := range []string{"front", "side", "back"} {
 		w.exchange(name, "fanout", nil)
 	}

@@ -6,12 +6,13 @@ import (
 	"strings"
 	"time"
 
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// matcher is a binding of a headers exchange: which headers a message must have.
+// matcher is a compiled binding of a headers exchange.
 type matcher struct {
-	any    bool // one field is enough
+	any    bool // one matching field is enough
 	fields []field
 	to     [1]binding
 }
@@ -21,8 +22,9 @@ type field struct {
 	value any // comparable; nil: the header may have any value
 }
 
-// matchKind reads the argument x-match: all (the default), any, and both with the arguments that begin with x-.
-func matchKind(arguments wire.Table) (string, error) {
+// matchKind reads x-match: all (the default) or any. With the suffix -with-x, arguments that begin with x- are compared
+// too.
+func matchKind(arguments fieldtable.Table) (string, error) {
 	switch value := arguments[matchArgument]; value {
 	case nil:
 		return "all", nil
@@ -33,7 +35,7 @@ func matchKind(arguments wire.Table) (string, error) {
 	}
 }
 
-func newMatcher(arguments wire.Table, to binding) matcher {
+func newMatcher(arguments fieldtable.Table, to binding) matcher {
 	kind, _ := matchKind(arguments)
 	m := matcher{any: strings.HasPrefix(kind, "any"), to: [1]binding{to}}
 	for name, value := range arguments {
@@ -58,21 +60,22 @@ func (m *matcher) fits(headers map[string]any) bool {
 // readHeaders returns the headers of the message, as comparable values.
 func (r *run) readHeaders() map[string]any {
 	if r.headers == nil {
-		p, _ := wire.ReadProperties(r.m.Properties) // the AMQP server refuses those that are malformed
-		r.headers = make(map[string]any, len(p.Headers))
-		for name, value := range p.Headers {
+		headers, _ := message.Headers(r.m.Properties) // front ends refuse malformed properties
+		r.headers = make(map[string]any, len(headers))
+		for name, value := range headers {
 			r.headers[name] = plain(value)
 		}
 	}
 	return r.headers
 }
 
-// encoded is a value that has parts.
+// encoded is a table or an array in its encoded form, which is comparable.
 type encoded string
 
-// plain makes equal values of different types the same: 5 is 5 in each width and as a float, and text is text. Nil stays nil.
+// plain normalizes a value for comparison. The number 5 is equal in every width and as a float, and a byte array equals
+// the same string.
 func plain(v any) any {
-	if n, ok := wire.Integer(v); ok {
+	if n, ok := fieldtable.Integer(v); ok {
 		return n
 	}
 	switch v := v.(type) {
@@ -86,8 +89,8 @@ func plain(v any) any {
 		return string(v)
 	case time.Time:
 		return v.Unix()
-	case wire.Table, []any:
-		return encoded(wire.AppendValue(nil, v))
+	case fieldtable.Table, []any:
+		return encoded(fieldtable.AppendValue(nil, v))
 	}
 	return v
 }

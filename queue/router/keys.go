@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/queue/message"
 )
 
 // maxKeyWords bounds the words of all routing keys in CC and BCC, because a topic exchange does some work for each word.
@@ -23,24 +23,24 @@ var (
 
 var ccHeader, bccHeader = []byte("\x02CC"), []byte("\x03BCC")
 
-// hasMoreKeys is false for most messages, and costs them little.
+// hasMoreKeys is a quick test that rules out CC and BCC headers for most messages.
 func hasMoreKeys(properties []byte) bool {
 	return len(properties) > 2 && (bytes.Contains(properties, ccHeader) || bytes.Contains(properties, bccHeader))
 }
 
-// MoreKeys returns the routing keys that a message has beside its own: those in the headers CC and BCC. If some are invalid, it
-// returns the valid ones together with the error.
+// MoreKeys returns the additional routing keys in the headers CC and BCC. If some are invalid, it returns the valid
+// ones together with the error.
 func MoreKeys(properties []byte) (more []string, invalid error) {
 	if !hasMoreKeys(properties) {
 		return nil, nil
 	}
-	p, err := wire.ReadProperties(properties)
+	headers, err := message.Headers(properties)
 	if err != nil {
 		return nil, err
 	}
 	words := 0
 	for _, name := range []string{"CC", "BCC"} {
-		value, present := p.Headers[name]
+		value, present := headers[name]
 		keys, wellFormed := value.([]any)
 		for _, key := range keys {
 			text, isText := key.(string)

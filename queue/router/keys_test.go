@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/internal/filter"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
@@ -24,7 +24,7 @@ func TestInvalidKeysRefuseAPublisherButNoDeadLetter(t *testing.T) {
 		"a long key":     {[]any{strings.Repeat("a", 256), "copy"}, 2},
 		"too many words": {slices.Repeat([]any{strings.Repeat(".", 255)}, maxKeyWords/256+1), 1},
 	} {
-		m := &message.Message{Exchange: "amq.topic", RoutingKey: "k", Properties: properties(wire.Table{"CC": c.cc})}
+		m := &message.Message{Exchange: "amq.topic", RoutingKey: "k", Properties: properties(fieldtable.Table{"CC": c.cc})}
 		if _, err := Route(w.img, "/", m, nil); err == nil {
 			t.Errorf("%s: a publisher is not refused", what)
 		}
@@ -36,7 +36,7 @@ func TestInvalidKeysRefuseAPublisherButNoDeadLetter(t *testing.T) {
 
 func TestFilterRunsOnceForManyKeys(t *testing.T) {
 	w := newWorld(t)
-	w.bind("amq.topic", "q", "#", wire.Table{SQLArgument: "a = 1"})
+	w.bind("amq.topic", "q", "#", fieldtable.Table{SQLArgument: "a = 1"})
 	reads := 0
 	r := run{img: w.img, m: &message.Message{}, more: []string{"a", "b", "b"}, get: func(string) filter.Value { reads++; return filter.Int(1) }}
 	r.through("amq.topic", w.img.Exchange("/", "amq.topic"))
@@ -46,14 +46,14 @@ func TestFilterRunsOnceForManyKeys(t *testing.T) {
 }
 
 func TestExpensiveFilterIsRefusedButRoutesOnceStored(t *testing.T) {
-	arguments := wire.Table{SQLArgument: strings.Repeat("a = 2 OR ", filter.MaxCost) + "a = 1"}
+	arguments := fieldtable.Table{SQLArgument: strings.Repeat("a = 2 OR ", filter.MaxCost) + "a = 1"}
 	if err := CheckBinding("fanout", arguments); err == nil || !strings.Contains(err.Error(), "too expensive") {
 		t.Errorf("the binding is checked with %v", err)
 	}
 	w := newWorld(t)
 	w.bind("amq.fanout", "q", "", arguments)
 	for value, want := range map[string]string{"1": "q", "3": ""} {
-		if got := w.route("amq.fanout", "", wire.Table{"a": value}); got != want {
+		if got := w.route("amq.fanout", "", fieldtable.Table{"a": value}); got != want {
 			t.Errorf("a = %s goes to %q, want %q", value, got, want)
 		}
 	}

@@ -1,14 +1,16 @@
-// Package router says to which queues and streams an exchange sends a message. It is a pure function of the metadata and the message:
+// Package router computes the queues and streams to which an exchange routes a message. Routing is a pure function of
+// the metadata and the message:
 //
-//	default exchange    the queue with the name of the routing key
-//	direct              bindings whose key is the routing key
+//	default exchange    the queue that the routing key names
+//	direct              bindings whose key equals the routing key
 //	fanout              all bindings
-//	topic               bindings whose pattern fits the routing key (topic.go)
-//	headers             bindings whose arguments fit the headers (headers.go)
-//	x-consistent-hash   the one binding that the hash of the routing key, a header or a property chooses (hash.go)
+//	topic               bindings whose pattern matches the routing key (topic.go)
+//	headers             bindings whose arguments match the headers (headers.go)
+//	x-consistent-hash   one binding, chosen by a hash of the routing key, a header or a property (hash.go)
 //
-// A binding may have a filter over the message's properties, too (filter.go). The headers CC and BCC bring more routing keys. A binding may lead to another exchange, which routes by the same keys and headers. If
-// nothing at an exchange fits, its alternate exchange gets the message. Each queue gets one copy, however many bindings fit.
+// A binding can also have a filter on the message's properties (filter.go). The headers CC and BCC add routing keys. A
+// binding can lead to another exchange, which routes by the same keys and headers. If no binding of an exchange
+// matches, the message goes to its alternate exchange. Each queue gets one copy, however many bindings match.
 package router
 
 import (
@@ -27,10 +29,11 @@ type Target struct {
 	Keyed bool
 	// Delays says that every route to the target leads through an exchange of the type x-delayed-message.
 	Delays bool
-	// Message is for callers that give this target another version of the message than the others. The router leaves it nil.
+	// Message lets the caller give this target its own version of the message. The router leaves it nil.
 	Message *message.Message
 
-	by *meta.Binding // that has chosen the key: the first of those that fit, in the order of all brokers
+	// by is the binding that chose the key: the first matching one, in an order that is the same on all brokers.
+	by *meta.Binding
 }
 
 var (
@@ -38,7 +41,7 @@ var (
 	ErrInternal   = errors.New("the exchange is internal")
 )
 
-// Route appends the targets of a message to to, which is empty. Exchange and routing key are those of m.
+// Route appends the targets of m to the empty slice to.
 func Route(img *meta.Image, vhost string, m *message.Message, to []Target) ([]Target, error) {
 	x := img.Exchange(vhost, m.Exchange)
 	if x == nil {
@@ -54,9 +57,9 @@ func Route(img *meta.Image, vhost string, m *message.Message, to []Target) ([]Ta
 	return route(img, vhost, m, more, x, to), nil
 }
 
-// RouteLetter is Route for messages of the broker itself, such as dead letters. They may go to internal exchanges. An exchange that does not
-// exist takes nothing. Routing keys in CC and BCC that a publisher would be refused are ignored, because no publisher is there to
-// correct them: a Kafka client may use a header of that name for something else.
+// RouteLetter is Route for messages that the broker itself publishes, such as dead-lettered ones. They may go to
+// internal exchanges, and a missing exchange yields no targets. Invalid keys in CC and BCC are ignored, because there
+// is no publisher to correct them and a Kafka client may use these header names for something else.
 func RouteLetter(img *meta.Image, vhost string, m *message.Message, to []Target) ([]Target, error) {
 	x := img.Exchange(vhost, m.Exchange)
 	if x == nil {
@@ -77,7 +80,8 @@ func route(img *meta.Image, vhost string, m *message.Message, more []string, x *
 	}
 	r.delays = x.Type == Delayed
 	r.through(m.Exchange, x)
-	// Delayed exchanges come last, so that whatever is also reachable without them gets the message at once.
+	// Delayed exchanges are visited last, so that a target that is also reachable without them gets the message
+	// immediately.
 	var postponed []string
 	for len(r.pending) > 0 {
 		name := r.pending[len(r.pending)-1]
@@ -94,23 +98,23 @@ func route(img *meta.Image, vhost string, m *message.Message, more []string, x *
 	return r.targets
 }
 
-// run is the routing of one message.
+// run is the state of routing one message.
 type run struct {
 	img     *meta.Image
 	vhost   string
 	m       *message.Message
-	more    []string // routing keys beside that of the message
+	more    []string // routing keys from CC and BCC
 	headers map[string]any
 	get     func(string) filter.Value // for filters; nil: not needed yet
 	targets []Target
-	known   map[*meta.Topic]int // the place of each target, if they are many
+	known   map[*meta.Topic]int // the index of each target, once there are many
 
-	pending []string               // exchanges to go through
-	visited map[string]bool        // exchanges that were pending at some time
-	delays  bool                   // the present exchange is a delayed one, or is reached only through one
-	taken   map[*binding]bool      // the lists of bindings that were followed, by their first element, if there are several keys
-	fits    bool                   // a binding of the present exchange fits
-	gone    map[*meta.Binding]bool // bindings in the present tables that do not count any more
+	pending []string               // exchanges still to visit
+	visited map[string]bool        // exchanges that were ever added to pending
+	delays  bool                   // the current exchange is delayed, or is reachable only through a delayed one
+	taken   map[*binding]bool      // with several routing keys: the binding lists already followed, by first element
+	fits    bool                   // a binding of the current exchange has matched
+	gone    map[*meta.Binding]bool // removed bindings that the current tables still contain
 }
 
 // through applies the bindings of one exchange.
@@ -130,7 +134,7 @@ func (r *run) through(name string, x *meta.Exchange) {
 	}
 }
 
-// follow takes the bindings that fit.
+// follow routes the message along bindings that have matched.
 func (r *run) follow(bindings []binding, key string) {
 	if len(r.more) > 0 && len(bindings) > 0 { // no filter runs twice, however many keys match
 		if r.taken[&bindings[0]] {
@@ -166,17 +170,17 @@ func (r *run) toExchange(name string) {
 	}
 }
 
-// toQueue is what the default exchange does.
+// toQueue routes like the default exchange.
 func (r *run) toQueue(name string) {
 	if t := r.img.Queue(r.vhost, name); t != nil {
 		r.add(Target{Topic: t})
 	}
 }
 
-// fewTargets are found faster one by one than in a map.
+// Up to fewTargets targets, a linear search is faster than a map.
 const fewTargets = 16
 
-// add adds a target, once.
+// add adds a target unless it is already present.
 func (r *run) add(t Target) {
 	at := -1
 	if len(r.targets) <= fewTargets {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
@@ -47,18 +48,18 @@ func (w *world) queue(name string) meta.TopicID {
 	return id
 }
 
-func encoded1(t wire.Table) string {
+func encoded1(t fieldtable.Table) string {
 	if len(t) == 0 {
 		return ""
 	}
-	return string(wire.AppendTable(nil, t))
+	return string(fieldtable.Append(nil, t))
 }
 
-func (w *world) exchange(name, kind string, arguments wire.Table) {
+func (w *world) exchange(name, kind string, arguments fieldtable.Table) {
 	w.apply(meta.SetExchange{Name: meta.QueueName{VHost: "/", Name: name}, Exchange: meta.Exchange{Type: kind, Arguments: encoded1(arguments)}})
 }
 
-func (w *world) bind(source, queue, key string, arguments wire.Table) {
+func (w *world) bind(source, queue, key string, arguments fieldtable.Table) {
 	w.apply(meta.Bind{Source: meta.QueueName{VHost: "/", Name: source}, Binding: meta.Binding{Topic: w.queue(queue), Key: key, Arguments: encoded1(arguments)}})
 }
 
@@ -66,7 +67,7 @@ func (w *world) bindExchange(source, target, key string) {
 	w.apply(meta.Bind{Source: meta.QueueName{VHost: "/", Name: source}, Binding: meta.Binding{Exchange: target, Key: key}})
 }
 
-func properties(headers wire.Table) []byte {
+func properties(headers fieldtable.Table) []byte {
 	if headers == nil {
 		return nil
 	}
@@ -75,7 +76,7 @@ func properties(headers wire.Table) []byte {
 }
 
 // route returns the names of the queues that get a message, sorted, each as often as it gets one.
-func (w *world) route(exchange, key string, headers wire.Table) string {
+func (w *world) route(exchange, key string, headers fieldtable.Table) string {
 	w.t.Helper()
 	to, err := Route(w.img, "/", &message.Message{Exchange: exchange, RoutingKey: key, Properties: properties(headers)}, nil)
 	if err != nil {
@@ -112,22 +113,22 @@ func TestRoute(t *testing.T) {
 	w.bindExchange("inside", "secret", "in")
 	for _, c := range []struct {
 		what, exchange, key string
-		headers             wire.Table
+		headers             fieldtable.Table
 		want                string
 	}{
 		{"default exchange: the queue of that name", "", "q", nil, "q"},
 		{"default exchange: no such queue", "", "none of them", nil, ""},
-		{"default exchange: CC, too", "", "q", wire.Table{"CC": []any{"a", "q"}}, "a q"},
+		{"default exchange: CC, too", "", "q", fieldtable.Table{"CC": []any{"a", "q"}}, "a q"},
 		{"unknown exchange", "unknown", "k", nil, ErrNoExchange.Error()},
 		{"internal exchange", "secret", "k", nil, ErrInternal.Error()},
 		{"an internal exchange behind another", "inside", "in", nil, "a"},
 		{"direct", "amq.direct", "k", nil, "a b"},
 		{"direct: no route", "amq.direct", "none", nil, ""},
 		{"direct: the empty key", "amq.direct", "", nil, "empty"},
-		{"direct: one copy, however many keys fit", "amq.direct", "k", wire.Table{"CC": []any{"other"}, "BCC": []any{"k", "other"}}, "a b"},
-		{"direct: BCC alone fits", "amq.direct", "none", wire.Table{"BCC": []any{"other"}}, "b"},
-		{"CC of a wrong type", "amq.direct", "k", wire.Table{"CC": "other"}, ErrKeys.Error() + ": CC"},
-		{"CC with a wrong element", "amq.direct", "k", wire.Table{"BCC": []any{int32(1)}}, ErrKeys.Error() + ": BCC"},
+		{"direct: one copy, however many keys fit", "amq.direct", "k", fieldtable.Table{"CC": []any{"other"}, "BCC": []any{"k", "other"}}, "a b"},
+		{"direct: BCC alone fits", "amq.direct", "none", fieldtable.Table{"BCC": []any{"other"}}, "b"},
+		{"CC of a wrong type", "amq.direct", "k", fieldtable.Table{"CC": "other"}, ErrKeys.Error() + ": CC"},
+		{"CC with a wrong element", "amq.direct", "k", fieldtable.Table{"BCC": []any{int32(1)}}, ErrKeys.Error() + ": BCC"},
 		{"fanout: one copy, however many bindings", "amq.fanout", "any", nil, "a b"},
 		{"topic: three words", "amq.topic", "a.b.c", nil, "all around atleast exact head many middle tail"},
 		{"topic: one word", "amq.topic", "a", nil, "all head many one"},
@@ -136,7 +137,7 @@ func TestRoute(t *testing.T) {
 		{"topic: the empty key has no words", "amq.topic", "", nil, "all many none"},
 		{"topic: empty words count", "amq.topic", ".", nil, "all atleast many two"},
 		{"topic: a word with # in it is a word", "amq.topic", "a.b#", nil, "all atleast head many two word"},
-		{"topic: CC", "amq.topic", "x.y.z", wire.Table{"CC": []any{"a.b.c"}}, "all around atleast exact head many middle tail"},
+		{"topic: CC", "amq.topic", "x.y.z", fieldtable.Table{"CC": []any{"a.b.c"}}, "all around atleast exact head many middle tail"},
 	} {
 		if got := w.route(c.exchange, c.key, c.headers); got != c.want {
 			t.Errorf("%s: %q, want %q", c.what, got, c.want)
@@ -146,7 +147,7 @@ func TestRoute(t *testing.T) {
 
 func TestHeadersExchange(t *testing.T) {
 	w := newWorld(t)
-	for queue, arguments := range map[string]wire.Table{
+	for queue, arguments := range map[string]fieldtable.Table{
 		"all":      {"a": int32(5), "b": "x"},
 		"explicit": {"x-match": "all", "a": int64(5), "b": "x"},
 		"any":      {"x-match": "any", "a": int8(5), "b": "x"},
@@ -161,23 +162,23 @@ func TestHeadersExchange(t *testing.T) {
 	}
 	for _, c := range []struct {
 		what    string
-		headers wire.Table
+		headers fieldtable.Table
 		want    string
 	}{
 		{"no headers", nil, "nothing"},
-		{"all fit", wire.Table{"a": int32(5), "b": "x"}, "all any explicit nothing present x"},
-		{"5 is 5 of any width", wire.Table{"a": uint8(5), "b": "x"}, "all any explicit nothing present x"},
-		{"5 is not \"5\"", wire.Table{"a": "5", "b": "x"}, "any nothing present"},
-		{"a void argument asks for presence", wire.Table{"b": int32(1)}, "nothing present"},
-		{"arguments that begin with x- count only with -with-x", wire.Table{"a": int32(5), "x-c": "1"}, "allx any anyx nothing x"},
-		{"a header that is void", wire.Table{"a": nil, "b": nil}, "nothing present"},
+		{"all fit", fieldtable.Table{"a": int32(5), "b": "x"}, "all any explicit nothing present x"},
+		{"5 is 5 of any width", fieldtable.Table{"a": uint8(5), "b": "x"}, "all any explicit nothing present x"},
+		{"5 is not \"5\"", fieldtable.Table{"a": "5", "b": "x"}, "any nothing present"},
+		{"a void argument asks for presence", fieldtable.Table{"b": int32(1)}, "nothing present"},
+		{"arguments that begin with x- count only with -with-x", fieldtable.Table{"a": int32(5), "x-c": "1"}, "allx any anyx nothing x"},
+		{"a header that is void", fieldtable.Table{"a": nil, "b": nil}, "nothing present"},
 	} {
 		if got := w.route("amq.headers", "", c.headers); got != c.want {
 			t.Errorf("%s: %q, want %q", c.what, got, c.want)
 		}
 	}
 	for _, value := range []any{"some", int32(1)} {
-		if CheckBinding("headers", wire.Table{"x-match": value}) == nil || CheckBinding("direct", wire.Table{"x-match": value}) != nil {
+		if CheckBinding("headers", fieldtable.Table{"x-match": value}) == nil || CheckBinding("direct", fieldtable.Table{"x-match": value}) != nil {
 			t.Errorf("x-match %v", value)
 		}
 	}
@@ -188,10 +189,10 @@ func TestExchangesBehindExchanges(t *testing.T) {
 	w := newWorld(t)
 	w.exchange("lost", "fanout", nil)
 	w.bind("lost", "dead", "", nil)
-	w.exchange("first", "direct", wire.Table{"alternate-exchange": "lost"})
-	w.exchange("second", "topic", wire.Table{"alternate-exchange": "first"})
-	w.exchange("loop", "direct", wire.Table{"alternate-exchange": "loop"})
-	w.exchange("nowhere", "direct", wire.Table{"alternate-exchange": "does not exist"})
+	w.exchange("first", "direct", fieldtable.Table{"alternate-exchange": "lost"})
+	w.exchange("second", "topic", fieldtable.Table{"alternate-exchange": "first"})
+	w.exchange("loop", "direct", fieldtable.Table{"alternate-exchange": "loop"})
+	w.exchange("nowhere", "direct", fieldtable.Table{"alternate-exchange": "does not exist"})
 	w.bind("first", "a", "k", nil)
 	w.bindExchange("first", "second", "k")
 	w.bindExchange("second", "first", "k") // a cycle
@@ -222,12 +223,12 @@ func TestExchangesBehindExchanges(t *testing.T) {
 func TestRecordKeys(t *testing.T) {
 	w := newWorld(t)
 	w.bind("amq.direct", "key", "k", nil)
-	w.bind("amq.direct", "explicit", "k", wire.Table{"x-record-key": "routing-key"})
-	w.bind("amq.direct", "header", "k", wire.Table{"x-record-key": "header:id"})
-	w.bind("amq.direct", "none", "k", wire.Table{"x-record-key": "none"})
+	w.bind("amq.direct", "explicit", "k", fieldtable.Table{"x-record-key": "routing-key"})
+	w.bind("amq.direct", "header", "k", fieldtable.Table{"x-record-key": "header:id"})
+	w.bind("amq.direct", "none", "k", fieldtable.Table{"x-record-key": "none"})
 	w.bind("amq.direct", "cc", "other", nil)
 	w.bind("amq.fanout", "key", "", nil)
-	route := func(exchange, key string, headers wire.Table) map[string]string {
+	route := func(exchange, key string, headers fieldtable.Table) map[string]string {
 		to, err := Route(w.img, "/", &message.Message{Exchange: exchange, RoutingKey: key, Properties: properties(headers)}, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -243,10 +244,10 @@ func TestRecordKeys(t *testing.T) {
 	}
 	for _, c := range []struct {
 		exchange, key string
-		headers       wire.Table
+		headers       fieldtable.Table
 		want          map[string]string
 	}{
-		{"amq.direct", "k", wire.Table{"id": int32(7), "CC": []any{"other"}}, map[string]string{"key": "k", "explicit": "k", "header": "7", "none": "no key", "cc": "other"}},
+		{"amq.direct", "k", fieldtable.Table{"id": int32(7), "CC": []any{"other"}}, map[string]string{"key": "k", "explicit": "k", "header": "7", "none": "no key", "cc": "other"}},
 		{"amq.direct", "k", nil, map[string]string{"key": "k", "explicit": "k", "header": "no key", "none": "no key"}},
 		{"amq.fanout", "", nil, map[string]string{"key": "no key"}},
 		{"", "key", nil, map[string]string{"key": "no key"}},
@@ -256,7 +257,7 @@ func TestRecordKeys(t *testing.T) {
 		}
 	}
 	for _, value := range []any{"header:", "key", int32(1)} {
-		if err := CheckBinding("direct", wire.Table{"x-record-key": value}); err == nil {
+		if err := CheckBinding("direct", fieldtable.Table{"x-record-key": value}); err == nil {
 			t.Errorf("x-record-key %v is taken", value)
 		}
 	}
@@ -264,13 +265,13 @@ func TestRecordKeys(t *testing.T) {
 
 // All brokers choose the same key, in whatever order they have learned of the bindings.
 func TestRecordKeyOfSeveralBindings(t *testing.T) {
-	arguments := []wire.Table{{"x-record-key": "none"}, {"x-record-key": "header:id"}, nil}
+	arguments := []fieldtable.Table{{"x-record-key": "none"}, {"x-record-key": "header:id"}, nil}
 	var keys []string
 	for first := range arguments {
 		w := newWorld(t)
 		for i := range arguments {
 			w.bind("amq.topic", "q", "#", arguments[(first+i)%len(arguments)])
-			to, err := Route(w.img, "/", &message.Message{Exchange: "amq.topic", RoutingKey: "k", Properties: properties(wire.Table{"id": "7"})}, nil)
+			to, err := Route(w.img, "/", &message.Message{Exchange: "amq.topic", RoutingKey: "k", Properties: properties(fieldtable.Table{"id": "7"})}, nil)
 			if err != nil || len(to) != 1 {
 				t.Fatal(to, err)
 			}
@@ -329,7 +330,7 @@ func TestRouteWhileBindingsChange(t *testing.T) {
 		source := meta.QueueName{VHost: "/", Name: "x"}
 		for range 1500 {
 			key := fmt.Sprint("k", random.IntN(40))
-			b := meta.Binding{Topic: w.queue(fmt.Sprint("q", random.IntN(20))), Key: key, Arguments: encoded1(wire.Table{"key": key})}
+			b := meta.Binding{Topic: w.queue(fmt.Sprint("q", random.IntN(20))), Key: key, Arguments: encoded1(fieldtable.Table{"key": key})}
 			if random.IntN(5) < 3 {
 				w.apply(meta.Bind{Source: source, Binding: b})
 			} else {
@@ -346,7 +347,7 @@ func TestRouteWhileBindingsChange(t *testing.T) {
 				}
 			}
 			slices.Sort(want)
-			if got := w.route("x", key, wire.Table{"key": key}); got != strings.Join(want, " ") {
+			if got := w.route("x", key, fieldtable.Table{"key": key}); got != strings.Join(want, " ") {
 				t.Fatalf("%s, key %s: %q, want %q", kind, key, got, want)
 			}
 		}

@@ -5,18 +5,17 @@ import (
 	"strings"
 )
 
-// node is a place in the tree of a topic exchange's patterns. The way from the root to it spells the beginning of some patterns, one word at
-// each step. `*` stands for one word, `#` for any number of them, also none. The words of a routing key or pattern stand between dots; the
-// empty one has no words.
+// node is a node in the trie of a topic exchange's patterns, with one word per edge. `*` matches one word, and `#`
+// matches zero or more. Words are separated by dots, and the empty string has no words.
 type node struct {
 	words    map[string]*node
 	star     *node
 	hash     *node
-	isHash   bool      // the way here ends with #: more words may follow
-	bindings []binding // whose patterns end here
+	isHash   bool      // the path to this node ends with #
+	bindings []binding // bindings whose patterns end here
 }
 
-// at returns the node of a pattern, and makes the way to it.
+// at returns the node of a pattern, creating it if necessary.
 func (n *node) at(pattern string) *node {
 	if pattern == "" {
 		return n
@@ -50,18 +49,18 @@ func (n *node) at(pattern string) *node {
 	return n
 }
 
-// places are the nodes that the words so far can lead to. Each stands there once: so the work for a word is bounded by the size of the tree,
-// whatever the patterns are. Only a node behind # can be reached in two ways.
+// places is the set of nodes that match the words read so far. It has no duplicates, so the work per word is bounded by
+// the size of the trie. Only a # node can be reached in two ways.
 type places struct {
 	nodes []*node
-	seen  map[*node]bool // has the nodes behind #, if the places are many
+	seen  map[*node]bool // the # nodes, once there are many places
 }
 
-// fewPlaces are searched faster one by one than in a map.
+// Below fewPlaces nodes, a linear search is faster than a map.
 const fewPlaces = 32
 
 func (p *places) add(n *node) {
-	for ; n != nil; n = n.hash { // # may stand for no word
+	for ; n != nil; n = n.hash { // # also matches zero words
 		if n.isHash && p.has(n) {
 			return
 		}
@@ -90,7 +89,7 @@ func (p *places) has(n *node) bool {
 	return false
 }
 
-// match follows the bindings whose patterns fit a routing key.
+// match follows the bindings whose patterns match a routing key.
 func (n *node) match(r *run, key string) {
 	var first, second [8]*node
 	now, next := places{nodes: first[:0]}, places{nodes: second[:0]}

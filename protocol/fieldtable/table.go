@@ -1,17 +1,22 @@
-package amqp
+// Package fieldtable encodes tables of typed values. Queues use them for the arguments of declarations and for message
+// headers, whichever protocol a client speaks. The encoding is that of AMQP 0-9-1 field tables, with RabbitMQ's type
+// tags.
+package fieldtable
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
 	"slices"
 	"time"
+	"unicode/utf8"
 )
 
 const (
-	maxDepth    = 32   // how deep tables and arrays may stand in each other
-	maxElements = 8192 // how many values one table or array may have
+	MaxDepth    = 32   // limits the nesting of tables and arrays
+	MaxElements = 8192 // limits the values in one table or array
 )
 
 // Table is a field table. Its values have these Go types, with RabbitMQ's letter for each:
@@ -19,7 +24,7 @@ const (
 //	t bool | b int8 | B uint8 | s int16 | u uint16 | I int32 | i uint32 | l, L int64 | f float32 | d float64
 //	D Decimal | S string | x []byte | T time.Time (whole seconds) | A []any | F Table | V nil
 //
-// AppendTable also takes int and uint64, which become int64. It writes a value of any other type as its text.
+// Append also takes int and uint64, which become int64. It writes a value of any other type as its text.
 type Table map[string]any
 
 // Decimal is Value / 10^Scale.
@@ -28,24 +33,24 @@ type Decimal struct {
 	Value int32
 }
 
-// fixedSize has the size of the values whose size follows from their letter, and 1 more. All others are 0.
+// fixedSize maps the type tag of a fixed-size value to its encoded size, including the tag. Other tags map to 0.
 var fixedSize = [256]uint8{'t': 2, 'b': 2, 'B': 2, 's': 3, 'u': 3, 'I': 5, 'i': 5, 'l': 9, 'L': 9, 'f': 5, 'd': 9, 'D': 6, 'T': 9, 'V': 1}
 
-// ReadTable reads a table, which begins with its size.
-func ReadTable(b []byte) (t Table, rest []byte, err error) {
+// Read reads a table, which begins with its size.
+func Read(b []byte) (t Table, rest []byte, err error) {
 	if rest, err = skipTable(b, 1); err != nil {
 		return nil, nil, err
 	}
 	return table(b[4 : len(b)-len(rest)]), rest, nil
 }
 
-// skipTable returns what follows a table. It checks everything within, so that table and value need not.
+// skipTable returns the bytes after a table. It validates all nested values, so the decoding functions need no checks.
 func skipTable(b []byte, depth int) (rest []byte, err error) {
 	b, rest, err = section(b, depth)
 	for n := 0; err == nil && len(b) > 0; n++ {
 		var ok bool
-		if _, b, ok = readShort(b, n < maxElements); !ok {
-			return nil, Errorf(SyntaxError, "a name in a field table is cut off, or the table has more than %d fields", maxElements)
+		if _, b, ok = ReadShort(b, n < MaxElements); !ok {
+			return nil, fmt.Errorf("a name in a field table is cut off, or the table has more than %d fields", MaxElements)
 		}
 		b, err = skipValue(b, depth)
 	}
@@ -55,21 +60,21 @@ func skipTable(b []byte, depth int) (rest []byte, err error) {
 func skipArray(b []byte, depth int) (rest []byte, err error) {
 	b, rest, err = section(b, depth)
 	for n := 0; err == nil && len(b) > 0; n++ {
-		if n == maxElements {
-			return nil, Errorf(SyntaxError, "an array has more than %d values", maxElements)
+		if n == MaxElements {
+			return nil, fmt.Errorf("an array has more than %d values", MaxElements)
 		}
 		b, err = skipValue(b, depth)
 	}
 	return rest, err
 }
 
-// section splits b into a part that begins with its size, and the rest.
+// section splits b into its first length-prefixed part and the rest.
 func section(b []byte, depth int) (part, rest []byte, err error) {
-	if depth > maxDepth {
-		return nil, nil, Errorf(SyntaxError, "tables stand in each other deeper than %d", maxDepth)
+	if depth > MaxDepth {
+		return nil, nil, fmt.Errorf("tables stand in each other deeper than %d", MaxDepth)
 	}
 	if len(b) < 4 || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-4) {
-		return nil, nil, Errorf(SyntaxError, "a field table ends too early")
+		return nil, nil, errors.New("a field table ends too early")
 	}
 	n := 4 + int(binary.BigEndian.Uint32(b))
 	return b[4:n], b[n:], nil
@@ -77,7 +82,7 @@ func section(b []byte, depth int) (part, rest []byte, err error) {
 
 func skipValue(b []byte, depth int) (rest []byte, err error) {
 	if len(b) == 0 {
-		return nil, Errorf(SyntaxError, "a field has no value")
+		return nil, errors.New("a field has no value")
 	}
 	switch b[0] {
 	case 'S', 'x':
@@ -90,10 +95,10 @@ func skipValue(b []byte, depth int) (rest []byte, err error) {
 	}
 	n := int(fixedSize[b[0]])
 	if n == 0 {
-		return nil, Errorf(SyntaxError, "unknown field type %q", b[0])
+		return nil, fmt.Errorf("unknown field type %q", b[0])
 	}
 	if len(b) < n {
-		return nil, Errorf(SyntaxError, "a field of type %q is cut off", b[0])
+		return nil, fmt.Errorf("a field of type %q is cut off", b[0])
 	}
 	return b[n:], nil
 }
@@ -103,7 +108,7 @@ func table(b []byte) Table {
 	t := Table{}
 	for len(b) > 0 {
 		var name []byte
-		name, b, _ = readShort(b, true)
+		name, b, _ = ReadShort(b, true)
 		t[string(name)], b = value(b)
 	}
 	return t
@@ -153,31 +158,32 @@ func value(b []byte) (v any, rest []byte) {
 	case 'D':
 		v = Decimal{b[0], int32(binary.BigEndian.Uint32(b[1:]))}
 	case 'T':
-		v = timestamp(b)
+		v = time.Unix(int64(binary.BigEndian.Uint64(b)), 0).UTC()
 	}
 	return v, b[fixedSize[kind]-1:]
 }
 
-func timestamp(b []byte) time.Time { return time.Unix(int64(binary.BigEndian.Uint64(b)), 0).UTC() }
-
-// AppendTable appends a table with its size. The fields stand in the order of their names: equal tables give equal bytes.
-func AppendTable(dst []byte, t Table) []byte {
+// Append appends a table, prefixed with its size. Fields are sorted by name, so equal tables have equal encodings.
+func Append(dst []byte, t Table) []byte {
 	at := len(dst)
 	dst = append(dst, 0, 0, 0, 0)
 	for _, name := range slices.Sorted(maps.Keys(t)) {
-		dst = AppendValue(appendShort(dst, name), t[name])
+		dst = AppendValue(AppendShort(dst, name), t[name])
 	}
 	binary.BigEndian.PutUint32(dst[at:], uint32(len(dst)-at-4))
 	return dst
 }
 
-// AppendValue appends one value of a table or an array, with the letter of its type.
+// AppendValue appends one value of a table or an array, prefixed with its type tag.
 func AppendValue(dst []byte, v any) []byte {
 	switch v := v.(type) {
 	case nil:
 		return append(dst, 'V')
 	case bool:
-		return append(dst, 't', bit(v, 1))
+		if v {
+			return append(dst, 't', 1)
+		}
+		return append(dst, 't', 0)
 	case int8:
 		return append(dst, 'b', byte(v))
 	case uint8:
@@ -212,7 +218,7 @@ func AppendValue(dst []byte, v any) []byte {
 	case []byte:
 		return append(binary.BigEndian.AppendUint32(append(dst, 'x'), uint32(len(v))), v...)
 	case Table:
-		return AppendTable(append(dst, 'F'), v)
+		return Append(append(dst, 'F'), v)
 	case []any:
 		dst = append(dst, 'A')
 		at := len(dst)
@@ -224,4 +230,70 @@ func AppendValue(dst []byte, v any) []byte {
 		return dst
 	}
 	return AppendValue(dst, fmt.Sprint(v))
+}
+
+// Each calls f for each field of a validated table, in order, until f returns false. Each value begins with its type
+// tag. Nothing is copied.
+func Each(table []byte, f func(name, value []byte) bool) {
+	if len(table) < 4 {
+		return
+	}
+	for b := table[4:]; len(b) > 0; {
+		name, rest, _ := ReadShort(b, true)
+		after, err := skipValue(rest, 1)
+		if err != nil || !f(name, rest[:len(rest)-len(after)]) {
+			return
+		}
+		b = after
+	}
+}
+
+// Integer converts a value of any integer type to int64.
+func Integer(value any) (n int64, ok bool) {
+	switch v := value.(type) {
+	case int8:
+		return int64(v), true
+	case uint8:
+		return int64(v), true
+	case int16:
+		return int64(v), true
+	case uint16:
+		return int64(v), true
+	case int32:
+		return int64(v), true
+	case uint32:
+		return int64(v), true
+	case int64:
+		return v, true
+	case uint64:
+		return int64(v), v <= math.MaxInt64
+	}
+	return 0, false
+}
+
+// Skip validates the table at the start of b and returns what follows it. It does not allocate.
+func Skip(b []byte) (rest []byte, err error) { return skipTable(b, 1) }
+
+// Decode decodes a table that Skip has validated.
+func Decode(b []byte) Table { return table(b[4:]) }
+
+// ReadShort reads a string with a one-byte length. If ok is false because an earlier read failed, it fails too.
+func ReadShort(b []byte, ok bool) (s, rest []byte, still bool) {
+	if !ok || len(b) < 1 || len(b) < 1+int(b[0]) {
+		return nil, nil, false
+	}
+	n := 1 + int(b[0])
+	return b[1:n:n], b[n:], true
+}
+
+// AppendShort appends a string with a one-byte length. It truncates s to 255 bytes, at a character boundary.
+func AppendShort[S string | []byte](dst []byte, s S) []byte {
+	n := len(s)
+	if n > 255 {
+		n = 255
+		for n > 252 && !utf8.RuneStart(s[n]) {
+			n--
+		}
+	}
+	return append(append(dst, byte(n)), s[:n]...)
 }

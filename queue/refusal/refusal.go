@@ -1,0 +1,32 @@
+// Package refusal defines the errors with which the queue engine refuses a request. Each front end maps their kinds to
+// the codes of its own protocol.
+package refusal
+
+import "fmt"
+
+// Kind classifies an Error. Brokers send these values to each other, so they must never change.
+type Kind uint16
+
+const (
+	Isolated    Kind = 320 // this broker is cut off from the cluster, and the client must connect to another one
+	Forbidden   Kind = 403 // the name is reserved, or the request conflicts with an exclusive consumer
+	NotFound    Kind = 404 // the queue, exchange or policy does not exist
+	Locked      Kind = 405 // another connection or request has exclusive use of the queue
+	Invalid     Kind = 406 // an argument is invalid, or a precondition does not hold
+	NoVHost     Kind = 530 // the virtual host does not exist
+	Unsupported Kind = 540 // this type of queue does not support the operation
+	Unavailable Kind = 541 // a leader or the controller does not answer, or storage has failed
+)
+
+// Error is a refused request. Text is shown to clients, and many texts are RabbitMQ's, which clients parse.
+type Error struct {
+	Kind Kind `json:"Code"`
+	Text string
+}
+
+func (e *Error) Error() string { return e.Text }
+
+// Errorf returns an Error with a formatted text.
+func Errorf(kind Kind, format string, args ...any) *Error {
+	return &Error{Kind: kind, Text: fmt.Sprintf(format, args...)}
+}
