@@ -27,7 +27,15 @@ var floors = [][]string{
 	{"cluster/failover"},
 	{"cluster"}, // the replicas of this broker, and what happens to them
 	{"api"},     // the types and the client of the HTTP API
+	{"queue/ledger", "queue/message", "queue/refusal"},
+	{"queue/deadletter", "queue/host", "queue/router"},
+	{"queue/rpc"},
+	{"queue/options"},
+	{"queue/topology"},
+	{"queue/producer", "queue/consumer", "queue/leader"}, // they reach each other only through rpc and small interfaces
+	{"queue/inspect"},
 	{"queue"},
+	{"queue/share", "queue/queuetest"},
 	{"coordinator", "auth"},
 	{"listener"}, // what the front doors share: sockets, limits, quotas
 	{"kafka", "amqp", "admin"},
@@ -46,6 +54,9 @@ var floors = [][]string{
 // forClients lists all that the clients api and operations may import. These packages hold data and algorithms, and no
 // part of a running broker.
 var forClients = []string{"api", "cluster/meta", "cluster/plan", "config", "internal", "protocol"}
+
+// storeAMQP lists the packages below queue that may import AMQP's codec: message properties are stored in that encoding.
+var storeAMQP = []string{"queue/message", "queue/deadletter", "queue/queuetest"}
 
 func floorOf(tree string) int {
 	return slices.IndexFunc(floors, func(f []string) bool { return slices.Contains(f, tree) })
@@ -110,6 +121,8 @@ func refuse(from, imported string) string {
 	}
 	to := tree(imported)
 	switch lower, upper := floorOf(to), floorOf(from); {
+	case imported == module+"/protocol/amqp" && strings.HasPrefix(from, "queue") && !slices.Contains(storeAMQP, from):
+		return "the queue engine may not import " + imported
 	case to == from:
 		return ""
 	case lower < 0:
@@ -146,6 +159,12 @@ func TestFloorsRefuse(t *testing.T) {
 		{"cluster/gossip", module + "/cluster/leaders", true},
 		{"cluster/votes", module + "/cluster/meta", true},
 		{"cluster/meta", module + "/queue/router", true},
+		{"queue/leader", module + "/amqp", true},
+		{"queue/share", module + "/kafka", true},
+		{"queue/topology", module + "/protocol/amqp", true},
+		{"queue/message", module + "/protocol/amqp", false},
+		{"queue/leader", module + "/queue/consumer", true},
+		{"queue/producer", module + "/queue", true},
 		{"kafka", module + "/coordinator/group", false},
 		{"segment", module + "/internal/vfs", false},
 		{"segment", "github.com/hashicorp/raft", false},

@@ -11,6 +11,7 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/options"
 )
 
 // This file translates AMQP's methods into permissions. Package auth decides on them. RabbitMQ's permissions are these operations:
@@ -63,7 +64,7 @@ func (ch *channel) allowedTopology(id wire.MethodID, method any, name string) er
 		if m.Passive {
 			return c.allowed(id, auth.OnQueue(kmsg.ACLOperationDescribe, c.vhost, name))
 		}
-		return c.allowed(id, auth.ToDeclareQueue(c.vhost, cmp.Or(name, serverNamedQueue), queue.PlainTable(m.Arguments))...)
+		return c.allowed(id, auth.ToDeclareQueue(c.vhost, cmp.Or(name, serverNamedQueue), options.PlainTable(m.Arguments))...)
 	case *wire.QueueDelete:
 		return c.allowed(id, auth.OnQueue(kmsg.ACLOperationDelete, c.vhost, name))
 	case *wire.QueuePurge:
@@ -76,7 +77,7 @@ func (ch *channel) allowedTopology(id wire.MethodID, method any, name string) er
 		if m.Passive {
 			return c.allowed(id, auth.OnExchange(kmsg.ACLOperationDescribe, c.vhost, m.Exchange))
 		}
-		return c.allowed(id, auth.ToDeclareExchange(c.vhost, m.Exchange, queue.PlainTable(m.Arguments))...)
+		return c.allowed(id, auth.ToDeclareExchange(c.vhost, m.Exchange, options.PlainTable(m.Arguments))...)
 	case *wire.ExchangeDelete:
 		return c.allowed(id, auth.OnExchange(kmsg.ACLOperationDelete, c.vhost, m.Exchange))
 	case *wire.ExchangeBind:

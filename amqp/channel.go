@@ -256,7 +256,7 @@ func (ch *channel) handleMethod(id wire.MethodID, arguments, payload []byte) err
 		if err != nil {
 			return err
 		}
-		return ch.settle(tag, multiple, queue.Done)
+		return ch.settle(tag, multiple, queue.Acked)
 	case wire.IDNack, idReject:
 		tag, multiple, requeue, err := wire.ReadAck(arguments)
 		if err != nil {
@@ -264,7 +264,7 @@ func (ch *channel) handleMethod(id wire.MethodID, arguments, payload []byte) err
 		}
 		returned := queue.Nacked
 		if id == idReject {
-			multiple, requeue, returned = false, multiple, queue.Failed
+			multiple, requeue, returned = false, multiple, queue.Modified
 		}
 		if !requeue {
 			returned = queue.Rejected

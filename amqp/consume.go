@@ -9,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/queue/options"
 )
 
 // consumer is one basic.consume, or one basic.get that found a message. The connection's lock guards the fields after get.
@@ -125,7 +126,7 @@ func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
 		if err != nil {
 			return err
 		}
-		k.counts, k.ownTimeout = c.countsFailures(name), queue.TimeoutOf(m.Arguments[meta.ConsumerTimeout])
+		k.counts, k.ownTimeout = c.countsFailures(name), options.TimeoutOf(m.Arguments[meta.ConsumerTimeout])
 		k.refreshTimeout()
 		if m, ok := k.queue.(*queue.Mailbox); ok {
 			ch.mailbox = m.Name()
@@ -299,7 +300,7 @@ func (ch *channel) recover(requeue bool, reply any) error {
 	if !requeue {
 		return notImplemented("requeue=false")
 	}
-	if err := ch.settle(0, true, queue.Returned); err != nil {
+	if err := ch.settle(0, true, queue.Released); err != nil {
 		return err
 	}
 	if reply != nil {
@@ -321,7 +322,7 @@ func (ch *channel) tellQueues(ds []delivery, o queue.Outcome, numbers []uint64) 
 			}
 		}
 		k.queue.Settle(o, numbers...)
-		if o != queue.Done && !slices.Contains(ch.returned, k) {
+		if o != queue.Acked && !slices.Contains(ch.returned, k) {
 			ch.returned = append(ch.returned, k)
 		}
 		ch.c.mu.Lock()

@@ -124,7 +124,7 @@ func (r *writerRound) number(k *consumer, ds []queue.Delivery) (first uint64) {
 func (r *writerRound) settleUnasked() {
 	numbers := r.numbers
 	for _, u := range r.unasked {
-		u.consumer.queue.Settle(queue.Done, numbers[:u.count]...)
+		u.consumer.queue.Settle(queue.Acked, numbers[:u.count]...)
 		numbers = numbers[u.count:]
 		ch := u.consumer.ch
 		ch.c.mu.Lock()

@@ -187,10 +187,10 @@ func (k *memoryConsumer) Settle(o queue.Outcome, numbers ...uint64) {
 			continue
 		}
 		delete(k.held, n)
-		if o == queue.Failed {
+		if o == queue.Modified {
 			msg.failed++
 		}
-		if o == queue.Failed || o == queue.Returned || o == queue.Nacked {
+		if o == queue.Modified || o == queue.Released || o == queue.Nacked {
 			k.q.ready = append(k.q.ready, msg)
 		}
 	}
@@ -233,7 +233,7 @@ func (k *memoryConsumer) Close() {
 		numbers = append(numbers, n)
 	}
 	k.m.mu.Unlock()
-	k.Settle(queue.Failed, numbers...)
+	k.Settle(queue.Modified, numbers...)
 }
 
 func (m *memory) block(reason string) {

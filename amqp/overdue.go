@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/queue/options"
 )
 
 const (
@@ -74,7 +75,7 @@ func (c *conn) applyTimeouts() {
 // The client may still settle these deliveries, which then has no effect. The caller holds the lock.
 func (ch *channel) takeBackOverdue() {
 	ch.overdue.stop()
-	now, next := time.Since(ch.c.started), queue.NoTimeout
+	now, next := time.Since(ch.c.started), options.NoTimeout
 	overdue := map[*consumer][]uint64{}
 	list := ch.unacked.list()
 	for i := range list {
@@ -88,7 +89,7 @@ func (ch *channel) takeBackOverdue() {
 			d.number = takenBack
 		}
 	}
-	if next < queue.NoTimeout {
+	if next < options.NoTimeout {
 		ch.checkOverdueBy(max(next, now+overduePause))
 	}
 	for k, numbers := range overdue {
@@ -107,7 +108,7 @@ func (k *consumer) timedOut(numbers []uint64) {
 		k.ch.tellCancelled(k)
 	}
 	go func() {
-		k.queue.Settle(queue.Returned, numbers...)
+		k.queue.Settle(queue.Released, numbers...)
 		if !cancel {
 			return
 		}

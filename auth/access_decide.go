@@ -11,6 +11,8 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/queue/rpc"
+	"github.com/balsa-broker/balsa/queue/topology"
 )
 
 // everybody is the principal of rules for all users.
@@ -91,7 +93,7 @@ func isReplyName(r Right) bool {
 	if r.Name == queue.ReplyTo {
 		return r.Operation != kmsg.ACLOperationWrite
 	}
-	return r.Operation == kmsg.ACLOperationDescribe && queue.IsMailbox(r.Name)
+	return r.Operation == kmsg.ACLOperationDescribe && rpc.IsMailbox(r.Name)
 }
 
 // byCluster returns what the rules about the cluster grant for a topic, a queue or an exchange.
@@ -117,7 +119,7 @@ const maxOrigins = 64
 func (q inquiry) onResource(op kmsg.ACLOperation, res resource) verdict {
 	v := q.onNames(op, res)
 	for range maxOrigins {
-		name, derived := queue.Origin(q.img, res.queue.VHost, res.queue.Name)
+		name, derived := topology.Origin(q.img, res.queue.VHost, res.queue.Name)
 		if !derived || v.denies() {
 			break
 		}

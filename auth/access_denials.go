@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/queue/topology"
 )
 
 // denialCache holds the denials of one version of the metadata. They are computed when a client with deny rules first asks.
@@ -78,7 +78,7 @@ func (d *denials) addTopic(t *meta.Topic) {
 	vhost := t.Queue.VHost
 	d.addNames(vhost, res)
 	for range maxOrigins {
-		name, derived := queue.Origin(d.img, res.queue.VHost, res.queue.Name)
+		name, derived := topology.Origin(d.img, res.queue.VHost, res.queue.Name)
 		if !derived {
 			break
 		}

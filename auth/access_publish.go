@@ -7,9 +7,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/options"
 	"github.com/balsa-broker/balsa/queue/router"
+	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
 // Publisher checks the messages of one client in one virtual host. It remembers the last exchange and routing key that were allowed,
@@ -37,7 +38,7 @@ func (p *Publisher) decide(g *Guard, id Identity, vhost string, m *message.Messa
 	q := inquiry{g: g, img: img, principal: id.Principal, host: id.Host}
 	entrance := OnExchange(kmsg.ACLOperationWrite, vhost, m.Exchange)
 	if m.Exchange == "" {
-		if queue.IsMailbox(m.RoutingKey) { // the name cannot be guessed, so a client that knows it may reply
+		if rpc.IsMailbox(m.RoutingKey) { // the name cannot be guessed, so a client that knows it may reply
 			return Right{}, verdict{ground: noResource}
 		}
 		entrance = directly(vhost, m.RoutingKey)
@@ -87,7 +88,7 @@ func (g *Guard) ChecksRecords(id Identity, t *meta.Topic) bool {
 		return false
 	}
 	q := g.inquire(id)
-	return q.restricted(t.Queue.VHost) && len(queue.Routes(q.img, t)) > 0
+	return q.restricted(t.Queue.VHost) && len(options.Routes(q.img, t)) > 0
 }
 
 // CheckRecord decides whether a client may write a message straight into the topic of a queue, given where the queue can send it next.

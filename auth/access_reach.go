@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/options"
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
@@ -59,13 +59,13 @@ type walk struct {
 	visited    map[step]bool
 	targets    []router.Target
 	message    message.Message
-	// routes caches queue.Routes for q.img, across walks.
-	routes map[*meta.Topic][]queue.Route
+	// routes caches options.Routes for q.img, across walks.
+	routes map[*meta.Topic][]options.Route
 }
 
 // walks keeps the memory of finished walks, so that a publisher with deny rules allocates nothing per message.
 var walks = sync.Pool{New: func() any {
-	return &walk{visited: map[step]bool{}, routes: map[*meta.Topic][]queue.Route{}}
+	return &walk{visited: map[step]bool{}, routes: map[*meta.Topic][]options.Route{}}
 }}
 
 // walk returns the first deny rule on the way that start begins, or the zero verdict.
@@ -103,7 +103,7 @@ func (w *walk) arrive(s step) {
 	}
 	routes, known := w.routes[s.topic]
 	if !known {
-		routes = queue.Routes(w.q.img, s.topic)
+		routes = options.Routes(w.q.img, s.topic)
 		w.routes[s.topic] = routes
 	}
 	if len(routes) > 0 && !w.visited[s] {
@@ -113,7 +113,7 @@ func (w *walk) arrive(s step) {
 }
 
 // take follows one route for the message that arrived in from.
-func (w *walk) take(route queue.Route, from step) {
+func (w *walk) take(route options.Route, from step) {
 	next := step{exchange: route.Exchange, key: route.Key}
 	if route.KeepsKey {
 		next.key, next.anyKey = from.key, from.anyKey

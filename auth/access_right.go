@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/queue/options"
 )
 
 // DefaultExchange is the name under which ACLs refer to AMQP's default exchange.
@@ -26,7 +26,7 @@ type Right struct {
 	// direct says that a message is published to the queue through the default exchange.
 	direct bool
 	// route is set if the request makes the broker send messages to the resource from now on.
-	route *queue.Route
+	route *options.Route
 	// administrative says that an allow rule for Alter on the cluster grants the permission, too.
 	administrative bool
 }
@@ -74,23 +74,23 @@ func (r Right) resourceName() string {
 	return meta.QueueName{VHost: r.vhost, Name: r.Name}.Resource()
 }
 
-// ToDeclareQueue lists what declaring a queue needs. The arguments have the form that queue.PlainTable returns.
+// ToDeclareQueue lists what declaring a queue needs. The arguments have the form that options.PlainTable returns.
 func ToDeclareQueue(vhost, name string, arguments map[string]any) []Right {
 	create := OnQueue(kmsg.ACLOperationCreate, vhost, name)
-	return withRoutes(create, queue.DeclaredRoutes(arguments))
+	return withRoutes(create, options.DeclaredRoutes(arguments))
 }
 
-// ToDeclareExchange lists what declaring an exchange needs. The arguments have the form that queue.PlainTable returns.
+// ToDeclareExchange lists what declaring an exchange needs. The arguments have the form that options.PlainTable returns.
 func ToDeclareExchange(vhost, name string, arguments map[string]any) []Right {
 	create := OnExchange(kmsg.ACLOperationCreate, vhost, name)
 	if alternate, ok := arguments["alternate-exchange"].(string); ok {
-		return withRoutes(create, []queue.Route{{Exchange: alternate, KeepsKey: true}})
+		return withRoutes(create, []options.Route{{Exchange: alternate, KeepsKey: true}})
 	}
 	return []Right{create}
 }
 
 // withRoutes adds what a declaration needs for its routes: Read on the source and Write on each destination.
-func withRoutes(create Right, routes []queue.Route) []Right {
+func withRoutes(create Right, routes []options.Route) []Right {
 	rights := []Right{create}
 	if len(routes) == 0 {
 		return rights
@@ -113,7 +113,7 @@ func withRoutes(create Right, routes []queue.Route) []Right {
 func ToBind(vhost, source, target string, toExchange bool) []Right {
 	rights := ToUnbind(vhost, source, target, toExchange)
 	if toExchange {
-		rights[0].route = &queue.Route{Exchange: target, KeepsKey: true}
+		rights[0].route = &options.Route{Exchange: target, KeepsKey: true}
 	}
 	return rights
 }

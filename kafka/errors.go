@@ -57,7 +57,7 @@ var errorCodes = []struct {
 	{record.ErrShort, protocol.InvalidRecord},
 	// Where a share consumer should retry, these are codes that Java's consumer retries.
 	{share.ErrNotHeld, protocol.InvalidRecordState},
-	{queue.ErrTakerEnded, protocol.InvalidRecordState},
+	{queue.ErrConsumerEnded, protocol.InvalidRecordState},
 	{share.ErrNoRenew, protocol.InvalidRecordState},
 	{share.ErrNotOpen, protocol.NotLeaderOrFollower},
 	{share.ErrNotGranted, protocol.UnknownTopicOrPartition},

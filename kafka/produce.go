@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/protocol/record"
-	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/queue/producer"
 )
 
 // Produce (key 0, versions 3 to 13; versions 0 to 2 are only advertised, see protocol.Range)
@@ -238,7 +238,7 @@ func (s *Server) checkBatch(id auth.Identity, topic *meta.Topic, tc *config.Topi
 	if err := s.checkMessages(id, topic, tc, batch, info.HasFirstHeader); err != nil {
 		return nil, err
 	}
-	if err := queue.CheckDelays(topic, batch); err != nil {
+	if err := producer.CheckDelays(topic, batch); err != nil {
 		return nil, err
 	}
 	if codec, given := codecOf(tc.CompressionType); given && codec != batch.Codec() {

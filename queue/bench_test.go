@@ -1,10 +1,12 @@
-package queue
+package queue_test
 
 import (
 	"bytes"
 	"testing"
 
+	. "github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/message"
+	. "github.com/balsa-broker/balsa/queue/queuetest"
 )
 
 // window confirms messages to a publisher that has a limited number of them on their way.
@@ -21,8 +23,8 @@ func (w window) Confirmed(tags []uint64, err error) {
 
 // BenchmarkPublish publishes messages of 100 bytes to a queue with three replicas and waits for their confirmations.
 func BenchmarkPublish(b *testing.B) {
-	brokers := testCluster(b, 3)
-	testQueue(b, brokers[0], "orders")
+	brokers := Cluster(b, 3)
+	NewQueue(b, brokers[0], "orders")
 	w := make(window, 20_000)
 	m := message.Message{RoutingKey: "orders", Body: bytes.Repeat([]byte("x"), 100)}
 	for b.Loop() {
@@ -39,21 +41,21 @@ func BenchmarkPublish(b *testing.B) {
 
 // BenchmarkDeliver delivers and acknowledges messages of 100 bytes that wait in a queue with three replicas.
 func BenchmarkDeliver(b *testing.B) {
-	brokers := testCluster(b, 3)
-	key := testQueue(b, brokers[0], "orders")
+	brokers := Cluster(b, 3)
+	key := NewQueue(b, brokers[0], "orders")
 	const batch = 1_000_000
 	fill := func() {
 		w := make(window, 20_000)
 		m := message.Message{RoutingKey: "orders", Body: bytes.Repeat([]byte("x"), 100)}
 		for range batch {
 			w <- struct{}{}
-			brokers[0].pipeTo(key, nil, &m, w, 0)
+			brokers[0].Enqueue(key, nil, &m, w, 0)
 		}
 		for range cap(w) {
 			w <- struct{}{}
 		}
 	}
-	c, wake := consume(b, brokers[0], key, 2000)
+	c, wake := Subscribe(b, brokers[0], key, 2000)
 	left := 0
 	var numbers []uint64
 	for b.Loop() {
@@ -62,7 +64,7 @@ func BenchmarkDeliver(b *testing.B) {
 			c.Close()
 			fill()
 			left = batch
-			c, wake = consume(b, brokers[0], key, 2000)
+			c, wake = Subscribe(b, brokers[0], key, 2000)
 			b.StartTimer()
 		}
 		if len(numbers) == 0 {
@@ -74,7 +76,7 @@ func BenchmarkDeliver(b *testing.B) {
 			for _, d := range list {
 				numbers = append(numbers, d.Number)
 			}
-			c.Settle(Done, numbers...)
+			c.Settle(Acked, numbers...)
 		}
 		numbers = numbers[1:]
 		left--

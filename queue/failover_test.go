@@ -1,4 +1,4 @@
-package queue
+package queue_test
 
 import (
 	"fmt"
@@ -8,7 +8,10 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	. "github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/message"
+	. "github.com/balsa-broker/balsa/queue/queuetest"
 )
 
 // history is what clients saw of one queue.
@@ -43,31 +46,31 @@ func (p *publisher) Confirmed(tags []uint64, err error) {
 
 // While the leader of a queue is killed again and again, every confirmed message is delivered, and each repeated delivery says so.
 func TestKilledLeaders(t *testing.T) {
-	brokers := testCluster(t, 3)
-	key := testQueue(t, brokers[0], "orders")
+	brokers := Cluster(t, 3)
+	key := NewQueue(t, brokers[0], "orders")
 	h := &history{confirmed: map[string]bool{}, delivered: map[string]int{}}
 	stop := make(chan struct{})
 	var publishers, clients sync.WaitGroup
 	for round := range 4 {
-		victim := leaderOf(t, brokers, key)
+		victim := LeaderOf(t, brokers, key)
 		for i, b := range brokers {
 			publishers.Go(func() {
 				publishAt(b, key, &publisher{name: fmt.Sprintf("%d.%d", round, i), h: h, window: make(chan struct{}, 50)}, 400)
 			})
-			clients.Go(func() { consumeAt(t, b, key, h, uint64(round), stop) })
+			clients.Go(func() { consumeAt(b, h, uint64(round), stop) })
 		}
-		until(t, "some messages came", func() bool {
+		testkit.Until(t, "some messages came", func() bool {
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			return len(h.delivered) > round*1000+200
 		})
-		victim.kill()
-		victim.start(t, 0)
+		victim.Kill()
+		victim.Boot(t, 0)
 	}
 	publishers.Wait() // the queue may be empty before
-	until(t, "all confirmed messages were delivered, and the queue is empty", func() bool {
-		st, err := brokers[0].status(t.Context(), key)
-		return err == nil && st.ready+st.held == 0
+	testkit.Until(t, "all confirmed messages were delivered, and the queue is empty", func() bool {
+		st, err := brokers[0].RPC.Status(t.Context(), key)
+		return err == nil && st.Ready+st.Unacked == 0
 	})
 	close(stop)
 	clients.Wait()
@@ -82,52 +85,38 @@ func TestKilledLeaders(t *testing.T) {
 	t.Logf("%d confirmed, %d delivered", len(h.confirmed), len(h.delivered))
 }
 
-func leaderOf(t *testing.T, brokers []*testBroker, key meta.PartitionKey) (leader *testBroker) {
-	t.Helper()
-	until(t, "the queue has a leader", func() bool {
-		for _, b := range brokers {
-			if l := b.leadOf(key); l != nil && l.leads() {
-				leader = b
-				return true
-			}
-		}
-		return false
-	})
-	return leader
-}
-
-func publishAt(b *testBroker, key meta.PartitionKey, p *publisher, count int) {
+func publishAt(b *Broker, key meta.PartitionKey, p *publisher, count int) {
 	s := b.Service
 	for i := range count {
 		select {
 		case p.window <- struct{}{}:
-		case <-s.ctx.Done():
+		case <-s.Ctx.Done():
 			return
 		}
 		m := message.Message{RoutingKey: "orders", Body: fmt.Appendf(nil, "%s-%d", p.name, i)}
-		s.pipeTo(key, nil, &m, p, uint64(i))
+		s.Enqueue(key, nil, &m, p, uint64(i))
 	}
 	for range cap(p.window) { // until all are confirmed
 		select {
 		case p.window <- struct{}{}:
-		case <-s.ctx.Done():
+		case <-s.Ctx.Done():
 			return
 		}
 	}
 }
 
 // consumeAt consumes until stop is closed or the broker is killed. It acknowledges at random times, and returns some messages.
-func consumeAt(t *testing.T, b *testBroker, key meta.PartitionKey, h *history, seed uint64, stop <-chan struct{}) {
+func consumeAt(b *Broker, h *history, seed uint64, stop <-chan struct{}) {
 	s := b.Service
-	random := rand.New(rand.NewPCG(seed, uint64(b.id)))
+	random := rand.New(rand.NewPCG(seed, uint64(b.ID)))
 	wake := make(chan struct{}, 1)
-	c := &member{o: Consume{Queue: "orders", Prefetch: 1 + random.IntN(100), Wake: func() {
+	c, err := s.Consume(s.Ctx, Consume{VHost: "/", Queue: "orders", Prefetch: 1 + random.IntN(100), Wake: func() {
 		select {
 		case wake <- struct{}{}:
 		default:
 		}
-	}}}
-	if err := s.attach(s.ctx, c, []meta.PartitionKey{key}, false); err != nil {
+	}})
+	if err != nil {
 		return
 	}
 	for {
@@ -135,12 +124,12 @@ func consumeAt(t *testing.T, b *testBroker, key meta.PartitionKey, h *history, s
 			id := string(d.Message.Body)
 			h.mu.Lock()
 			if h.delivered[id]++; h.delivered[id] > 1 && d.Count == 1 {
-				h.faultf("message %s came again at broker %d, as if it were new", id, b.id)
+				h.faultf("message %s came again at broker %d, as if it were new", id, b.ID)
 			}
 			h.mu.Unlock()
-			outcome := Done
+			outcome := Acked
 			if random.IntN(20) == 0 {
-				outcome = Returned
+				outcome = Released
 			}
 			c.Settle(outcome, d.Number)
 		}
@@ -149,7 +138,7 @@ func consumeAt(t *testing.T, b *testBroker, key meta.PartitionKey, h *history, s
 		case <-stop:
 			c.Close()
 			return
-		case <-s.ctx.Done():
+		case <-s.Ctx.Done():
 			return
 		case <-time.After(time.Second):
 		}
@@ -158,18 +147,18 @@ func consumeAt(t *testing.T, b *testBroker, key meta.PartitionKey, h *history, s
 
 // What the clients of a broker held returns when it has started again, also if it has no consumers yet. Its end counts as a failure.
 func TestRestartWithoutConsumers(t *testing.T) {
-	b := testCluster(t, 1)[0]
-	key := testQueue(t, b, "work")
-	published(t, b.Service, "work", "", "1")
-	c, wake := consume(t, b, key, 1)
-	takeOne(t, c, wake)
-	b.kill()
-	b.start(t, 0)
-	until(t, "the message is ready", func() bool {
+	b := Cluster(t, 1)[0]
+	key := NewQueue(t, b, "work")
+	PublishBodies(t, b.Service, "work", "", "1")
+	c, wake := Subscribe(t, b, key, 1)
+	TakeOne(t, c, wake)
+	b.Kill()
+	b.Boot(t, 0)
+	testkit.Until(t, "the message is ready", func() bool {
 		reports := b.Reports()
 		return len(reports) == 1 && reports[0].Ready == 1
 	})
-	if d := got(t, b.Service, "work", Done); d.Failed != 1 {
+	if d := GetOne(t, b.Service, "work", Acked); d.Failed != 1 {
 		t.Errorf("the message has failed %d times: its consumer was taken for a silent one", d.Failed)
 	}
 }

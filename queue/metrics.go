@@ -61,7 +61,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 			oldest = max(oldest, now.Sub(r.Oldest))
 		}
 	}
-	waiting, longest := c.s.waiting()
+	waiting, longest := c.s.Unconfirmed()
 	for _, g := range []struct {
 		desc  *prometheus.Desc
 		value float64
@@ -82,16 +82,16 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	count := func(d *prometheus.Desc, n *atomic.Int64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n.Load()), labels...)
 	}
-	count(descLetters, &c.s.deadLetters.stored, "stored")
-	count(descLetters, &c.s.deadLetters.dropped, "dropped")
-	count(descRedriven, &c.s.lookups.redriven)
-	count(descLookedAt, &c.s.lookups.read)
-	count(descReplayed, &c.s.lookups.replayed)
-	count(descForwarded, &c.s.forwarded)
-	count(descRelocated, &c.s.relocated)
-	count(descFiltered, &c.s.filtered)
-	count(descHalves, &c.s.halves.committed, "committed")
-	count(descHalves, &c.s.halves.rolledBack, "rolled_back")
-	count(descHalves, &c.s.halves.unanswered, "unanswered")
-	count(descQuestions, &c.s.halves.questions)
+	count(descLetters, &c.s.Counters.DeadLettersStored, "stored")
+	count(descLetters, &c.s.Counters.DeadLettersDropped, "dropped")
+	count(descRedriven, &c.s.Totals.Redriven)
+	count(descLookedAt, &c.s.Totals.Scanned)
+	count(descReplayed, &c.s.Totals.Replayed)
+	count(descForwarded, &c.s.Counters.Forwarded)
+	count(descRelocated, &c.s.Counters.Relocated)
+	count(descFiltered, &c.s.Counters.Filtered)
+	count(descHalves, &c.s.Counters.Committed, "committed")
+	count(descHalves, &c.s.Counters.RolledBack, "rolled_back")
+	count(descHalves, &c.s.Counters.Unanswered, "unanswered")
+	count(descQuestions, &c.s.Counters.Checks)
 }

@@ -1,36 +1,63 @@
 package queue
 
 import (
+	"context"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/queue/consumer"
+	"github.com/balsa-broker/balsa/queue/inspect"
+	"github.com/balsa-broker/balsa/queue/leader"
 	"github.com/balsa-broker/balsa/queue/message"
 	"github.com/balsa-broker/balsa/queue/refusal"
+	"github.com/balsa-broker/balsa/queue/rpc"
+	"github.com/balsa-broker/balsa/queue/topology"
 )
 
-// Confirmer hears what became of the messages that it published. Calls must not block. They may come on any goroutine, also before Publish
-// has returned.
-type Confirmer interface {
-	// Confirmed tells the outcome of messages, each once, by the tags that Publish was given. err is nil when every target has the message
-	// on a majority of its replicas; otherwise the publisher gets a nack. tags may be used until Confirmed returns.
-	Confirmed(tags []uint64, err error)
-}
+// The types of the Service's API, so that a front end need not know which part defines them.
+type (
+	Error     = refusal.Error
+	Confirmer = message.Confirmer
+	Delivery  = rpc.Delivery
 
-// Delivery is one message for a consumer.
-type Delivery struct {
-	Number  uint64 // names the delivery in Consumer.Settle
-	Count   uint32 // 1 is the first delivery of this message; redelivered is set above that
-	Failed  uint32 // deliveries that count for the queue's delivery limit: the header x-delivery-count
-	Message message.Message
-}
+	Declare  = topology.Declare
+	Declared = topology.Declared
+	Info     = topology.Info
+	Exchange = topology.Exchange
+	Binding  = topology.Binding
+	Policy   = topology.Policy
 
-// Outcome is what a consumer says of a delivery. The zero value requeues the message, so an outcome that was never set loses nothing.
-type Outcome uint8
+	Consume        = consumer.Consume
+	Consumer       = consumer.Consumer
+	Outcome        = consumer.Outcome
+	Mailbox        = consumer.Mailbox
+	OffsetConsumer = consumer.OffsetConsumer
+	OffsetDelivery = consumer.OffsetDelivery
 
+	Report  = leader.Report
+	Traffic = leader.Traffic
+
+	Search    = inspect.Search
+	Selection = inspect.Selection
+	Found     = inspect.Found
+	Redrive   = inspect.Redrive
+)
+
+// The outcomes of a delivery. See consumer.Outcome.
 const (
-	Returned Outcome = iota // ready again, at its old place; not counted as failed (recover, a consumer that took too long)
-	Done                    // acknowledged: never delivered again
-	Failed                  // the same, and counts for the delivery limit (reject with requeue, connection lost)
-	Rejected                // to the dead letters, or dropped (reject and nack without requeue)
-	Nacked                  // nack with requeue: Failed in a queue with x-retries, otherwise Returned
+	Acked    = consumer.Acked
+	Released = consumer.Released
+	Modified = consumer.Modified
+	Rejected = consumer.Rejected
+	Nacked   = consumer.Nacked
 )
 
-// Error is a refused request. Its kind says why.
-type Error = refusal.Error
+// ReplyTo is the pseudo-queue from which a client consumes direct replies.
+const ReplyTo = message.ReplyTo
+
+// ErrConsumerEnded is consumer.ErrConsumerEnded.
+var ErrConsumerEnded = consumer.ErrConsumerEnded
+
+// WithClient is consumer.WithClient.
+func WithClient(ctx context.Context, c api.ConsumerInfo) context.Context {
+	return consumer.WithClient(ctx, c)
+}

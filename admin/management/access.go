@@ -10,8 +10,8 @@ import (
 
 	"github.com/balsa-broker/balsa/auth"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/options"
 )
 
 // This file maps the routes of the API to permissions, which package auth checks.
@@ -240,7 +240,7 @@ func (a *handlers) authorizeDeclare(r *http.Request, d *declaration) error {
 	if strings.HasPrefix(r.URL.Path, "/api/exchanges/") {
 		rights = auth.ToDeclareExchange
 	}
-	return a.authorize(r, rights(pathValue(r, "vhost"), pathValue(r, "name"), queue.PlainTable(table(d.Arguments)))...)
+	return a.authorize(r, rights(pathValue(r, "vhost"), pathValue(r, "name"), options.PlainTable(table(d.Arguments)))...)
 }
 
 // userOf returns the name of the authenticated user, or "" for an anonymous client.

@@ -147,7 +147,7 @@ const (
 
 // ackModes maps each ackmode of a get request to the way its messages are settled.
 var ackModes = map[string]queue.Outcome{
-	"ack_requeue_true": queue.Returned, "reject_requeue_true": queue.Returned, "ack_requeue_false": queue.Done, "reject_requeue_false": queue.Rejected,
+	"ack_requeue_true": queue.Released, "reject_requeue_true": queue.Released, "ack_requeue_false": queue.Acked, "reject_requeue_false": queue.Rejected,
 }
 
 func (a *handlers) getMessages(r *http.Request) (any, error) {

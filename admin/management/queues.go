@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/queue/options"
 )
 
 // vhostOf returns the virtual host in the path, or "" if the path has none. It fails if the virtual host does not
@@ -121,7 +122,7 @@ func (a *handlers) describeQueue(ctx context.Context, t *meta.Topic, reports rep
 	s := reports.of(t)
 	maps.Copy(o, s.counts())
 	o["consumers"] = s.consumers
-	if limit := queue.DeliveryLimit(a.Node.Image(), t); limit >= 0 {
+	if limit := options.DeliveryLimit(a.Node.Image(), t); limit >= 0 {
 		o["delivery_limit"] = limit
 	} else if q.Type() == "quorum" {
 		o["delivery_limit"] = "unlimited"

@@ -228,7 +228,7 @@ func (l *QueueLoad) consumeAt(s session, name string, prefetch int) (more bool) 
 			time.Sleep(l.c.between(0, l.pace)) // the client works
 		}
 		for _, d := range list {
-			outcome := queue.Done
+			outcome := queue.Acked
 			if l.c.intN(30) == 0 {
 				outcome = queue.Nacked
 				seen.Returned(1)

@@ -40,7 +40,7 @@ func (l *QueueLoad) decideAt(s session) (more bool) {
 		list := c.Take(100)
 		for _, d := range list {
 			send(l.History.Answer(d.Message.Body))
-			c.Settle(queue.Done, d.Number)
+			c.Settle(queue.Acked, d.Number)
 		}
 		if len(list) > 0 {
 			continue

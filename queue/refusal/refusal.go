@@ -2,7 +2,13 @@
 // the codes of its own protocol.
 package refusal
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
 
 // Kind classifies an Error. Brokers send these values to each other, so they must never change.
 type Kind uint16
@@ -29,4 +35,32 @@ func (e *Error) Error() string { return e.Text }
 // Errorf returns an Error with a formatted text.
 func Errorf(kind Kind, format string, args ...any) *Error {
 	return &Error{Kind: kind, Text: fmt.Sprintf(format, args...)}
+}
+
+// ErrIsolated ends the connection of a client, which then connects to another broker.
+var ErrIsolated = Errorf(Isolated, "%v", cluster.ErrIsolated)
+
+func NoQueue(vhost, name string) *Error {
+	return Errorf(NotFound, "no queue '%s' in vhost '%s'", name, vhost)
+}
+
+func NoExchange(vhost, name string) *Error {
+	return Errorf(NotFound, "no exchange '%s' in vhost '%s'", name, vhost)
+}
+
+// Of turns an error of the metadata into one for an AMQP client.
+func Of(err error) error {
+	if _, ok := errors.AsType[*Error](err); ok || err == nil {
+		return err
+	}
+	if errors.Is(err, cluster.ErrIsolated) {
+		return ErrIsolated
+	}
+	if errors.Is(err, meta.ErrNotFound) {
+		return Errorf(NotFound, "%v", err)
+	}
+	if e, ok := errors.AsType[*meta.Error](err); ok {
+		return Errorf(Invalid, "%s", e.Message)
+	}
+	return Errorf(Unavailable, "%v", err)
 }

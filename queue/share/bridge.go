@@ -20,14 +20,14 @@ type queueBridge struct {
 	c     *Session
 	key   meta.PartitionKey
 	log   *partition.Partition
-	taker *queue.Taker
+	taker *queue.OffsetConsumer
 
 	wakeMu  sync.Mutex // guards changed
 	changed chan struct{}
 
-	mu       iolock.Mutex   // guards the following fields, and is held while batches are read
-	waiting  []queue.Taken  // assigned messages that did not fit into the last fetch
-	locks    map[int64]lock // by offset
+	mu       iolock.Mutex           // guards the following fields, and is held while batches are read
+	waiting  []queue.OffsetDelivery // assigned messages that did not fit into the last fetch
+	locks    map[int64]lock         // by offset
 	prefetch int
 	fetched  time.Time // when the session last asked for records
 	timer    *time.Timer
@@ -53,7 +53,7 @@ func (c *Session) openBridge(ctx context.Context, l *leadership) (*queueBridge, 
 		return nil, ErrNotGranted
 	}
 	st := &queueBridge{c: c, key: key, log: l.log, locks: map[int64]lock{}, prefetch: 1, fetched: time.Now()}
-	if st.taker, err = c.s.queues.NewTaker(ctx, key, "share group "+c.group, st.wake); err != nil {
+	if st.taker, err = c.s.queues.NewOffsetConsumer(ctx, key, "share group "+c.group, st.wake); err != nil {
 		return nil, err
 	}
 	st.mu.Lock()
@@ -62,7 +62,7 @@ func (c *Session) openBridge(ctx context.Context, l *leadership) (*queueBridge, 
 	return st, nil
 }
 
-func (st *queueBridge) alive() bool { return st.taker.Lives() }
+func (st *queueBridge) alive() bool { return st.taker.Attached() }
 
 func (st *queueBridge) wake() {
 	st.wakeMu.Lock()
@@ -100,7 +100,7 @@ func (st *queueBridge) acquire(c *Session, limits Limits) (Delivery, error) {
 	}
 	n := min(len(st.waiting), int(limits.Records))
 	chosen := st.waiting[:n]
-	slices.SortFunc(chosen, func(a, b queue.Taken) int { return cmp.Compare(a.Offset, b.Offset) })
+	slices.SortFunc(chosen, func(a, b queue.OffsetDelivery) int { return cmp.Compare(a.Offset, b.Offset) })
 	d.batches = partition.BatchIterator{Log: st.log, End: maxOffset, HeadersOnly: true}
 	var err error
 	for _, m := range chosen {
@@ -133,8 +133,8 @@ var queueOutcomes = map[Outcome]struct {
 	outcome queue.Outcome
 	counter counter
 }{
-	Gap: {queue.Done, acceptedRecords}, Accept: {queue.Done, acceptedRecords},
-	Release: {queue.Failed, returnedRecords}, Reject: {queue.Rejected, rejectedRecords},
+	Gap: {queue.Acked, acceptedRecords}, Accept: {queue.Acked, acceptedRecords},
+	Release: {queue.Modified, returnedRecords}, Reject: {queue.Rejected, rejectedRecords},
 }
 
 func (st *queueBridge) acknowledge(acks []Ack, set *settings) (Wait, error) {

@@ -1,0 +1,206 @@
+// Package consumer is the consuming side of a gateway. It polls the leaders for deliveries, buffers them for clients,
+// and sends the clients' acknowledgements to the leaders.
+package consumer
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/queue/host"
+	"github.com/balsa-broker/balsa/queue/options"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+const (
+	// bufferLimit bounds the deliveries that a broker buffers for all its clients. Each consumer may exceed it by one
+	// message.
+	bufferLimit = 256 << 20
+	// bufferShare divides the free part of that buffer to give the window of one consumer.
+	bufferShare = 256
+	// creditBytes is how much a consumer must have received, and its client taken, before the gateway grants new credit.
+	creditBytes = rpc.WindowBytes / 2
+	// gatherChanges is the minimum time between two comparisons of the sessions with the metadata.
+	gatherChanges = 10 * time.Millisecond
+)
+
+// Consumers holds the consumers of all clients of this broker. Its methods may be called concurrently.
+type Consumers struct {
+	*host.Host
+	rpc            *rpc.Client
+	awaitPublishes func(context.Context, meta.PartitionKey)
+	bufferLimit    int64
+
+	buffered     atomic.Int64  // bytes of the deliveries that clients have not taken yet
+	sessionCount atomic.Uint64 // sessions that this process has opened
+	mailboxes    sync.Map      // *Mailbox by name
+	names        clientNames
+
+	mu       sync.Mutex // guards sessions and pollers
+	sessions map[meta.PartitionKey]*session
+	pollers  map[int32]*deliveryPoller
+
+	freshMu   sync.RWMutex       // guards lastPolls and stale
+	lastPolls map[int32]lastPoll // by broker
+	stale     map[*session]int32 // sessions that wait for an answer, with the broker that must give it
+}
+
+// New returns the consumers of a broker. awaitPublishes waits until this broker's pending publishes to a partition are
+// stored. A bufferBytes of 0 selects the default.
+func New(c *rpc.Client, awaitPublishes func(context.Context, meta.PartitionKey), bufferBytes int64) *Consumers {
+	return &Consumers{
+		Host: c.Host, rpc: c, awaitPublishes: awaitPublishes, bufferLimit: cmp.Or(bufferBytes, bufferLimit),
+		sessions: map[meta.PartitionKey]*session{}, pollers: map[int32]*deliveryPoller{},
+		lastPolls: map[int32]lastPoll{}, stale: map[*session]int32{},
+	}
+}
+
+// Start begins to accept direct replies, and to cancel the consumers of deleted queues.
+func (s *Consumers) Start() {
+	s.Node.OnCall(clusterwire.KindReply, s.serveReply)
+	s.Go(s.watchDeletions)
+}
+
+// Maintain starts and stops pollers as brokers come and go. It is called periodically.
+func (s *Consumers) Maintain() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.updatePollersLocked()
+}
+
+// window is how many bytes may wait for a consumer now. It shrinks while clients read nothing, and it is never 0: a client that reads gets at
+// least one message after the other.
+func (s *Consumers) window() int {
+	return int(min(max((s.bufferLimit-s.buffered.Load())/bufferShare, 1), rpc.WindowBytes))
+}
+
+// newSessionNumber returns the number of a new session. Those of later runs and of later sessions are higher.
+func (s *Consumers) newSessionNumber() uint64 {
+	return s.Incarnation.Load()<<rpc.SessionBits + s.sessionCount.Add(1)
+}
+
+// raiseIncarnation hears of a session of this broker that is later than those of this run: the clock was set back before the start. The run gets a number
+// above it.
+func (s *Consumers) raiseIncarnation(session uint64) {
+	for {
+		run := s.Incarnation.Load()
+		if rpc.IncarnationOf(session) <= run {
+			return
+		}
+		if s.Incarnation.CompareAndSwap(run, rpc.IncarnationOf(session)+1) {
+			s.Go(s.restartSessions)
+			return
+		}
+	}
+}
+
+// restartSessions begins all sessions anew that have the number of an earlier run. Leaders take them for those of a process that has ended.
+func (s *Consumers) restartSessions() {
+	s.mu.Lock()
+	sessions := slices.Collect(maps.Values(s.sessions))
+	s.mu.Unlock()
+	for _, x := range sessions {
+		x.mu.Lock()
+		if x.number > 0 && rpc.IncarnationOf(x.number) < s.Incarnation.Load() {
+			x.restartLocked(0)
+			x.sendLocked(true)
+		}
+		x.mu.Unlock()
+	}
+}
+
+// sessionOf returns this broker's session with a ledger.
+func (s *Consumers) sessionOf(key meta.PartitionKey) *session {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	x := s.sessions[key]
+	if x == nil {
+		x = newSession(s, key)
+		s.sessions[key] = x
+		s.updatePollersLocked()
+	}
+	return x
+}
+
+func (s *Consumers) knownSession(key meta.PartitionKey) *session {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.sessions[key]
+}
+
+// dropSession lets the session with a deleted queue go.
+func (s *Consumers) dropSession(x *session) {
+	s.mu.Lock()
+	if s.sessions[x.key] == x {
+		delete(s.sessions, x.key)
+	}
+	s.mu.Unlock()
+	s.freshMu.Lock()
+	delete(s.stale, x)
+	s.freshMu.Unlock()
+}
+
+// updatePollersLocked asks every living broker for deliveries, while there are queues. It does so without consumers, too: a leader learns from the
+// questions that this broker's earlier process has ended, and gives the messages of its consumers to others at once.
+func (s *Consumers) updatePollersLocked() {
+	img := s.Node.Image()
+	for id := range img.Brokers {
+		if s.pollers[id] == nil && len(img.Queues) > 0 && s.Node.Alive(id) {
+			ctx, cancel := context.WithCancel(s.Ctx)
+			k := &deliveryPoller{s: s, node: id, cancel: cancel}
+			s.pollers[id] = k
+			s.Go(func() { k.run(ctx) })
+		}
+	}
+	for id, k := range s.pollers {
+		if len(img.Queues) == 0 || !s.Node.Alive(id) {
+			k.cancel()
+			delete(s.pollers, id)
+		}
+	}
+}
+
+// watchDeletions ends the consumers of queues that were deleted.
+func (s *Consumers) watchDeletions() {
+	for {
+		changed := s.Node.Changed()
+		topics := s.Node.Image().TopicsByID
+		s.mu.Lock()
+		var gone []*session
+		for key, x := range s.sessions {
+			if topics[key.Topic] == nil {
+				gone = append(gone, x)
+			}
+		}
+		s.mu.Unlock()
+		for _, x := range gone {
+			x.end()
+		}
+		select {
+		case <-changed:
+		case <-s.Ctx.Done():
+			return
+		}
+		if s.Sleep(gatherChanges) != nil {
+			return
+		}
+	}
+}
+
+// ConsumerTimeout returns how long the consumers of a queue may leave a message unacknowledged. It is the lower one of the queue's
+// x-consumer-timeout and its policy's consumer-timeout, or the broker's setting if the queue has neither.
+func (s *Consumers) ConsumerTimeout(vhost, name string) time.Duration {
+	img := s.Node.Image()
+	var own, ofPolicy time.Duration
+	if t := img.Queue(vhost, name); t != nil && t.Queue != nil {
+		_, policy := img.PolicyOf(t)
+		own, ofPolicy = options.TimeoutOf(t.Queue.Arguments[meta.ConsumerTimeout]), options.TimeoutOf(policy["consumer-timeout"])
+	}
+	return cmp.Or(min(own, ofPolicy), own, ofPolicy, s.Node.Config().AMQPConsumerTimeout(), options.NoTimeout)
+}

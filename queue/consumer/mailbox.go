@@ -1,0 +1,180 @@
+package consumer
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"strconv"
+	"sync"
+	"time"
+
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+const (
+	// mailboxBytes is what may always wait for a client. More may wait while the broker has room: see fullLocked. Then others that
+	// answer the client have to wait, for mailboxPatience at most.
+	mailboxBytes = 4 << 20
+	mailboxWait  = time.Second
+)
+
+// Mailbox is the consumer of the answers to one client.
+type Mailbox struct {
+	s    *Consumers
+	o    Consume
+	name string
+
+	mu      sync.Mutex // guards the following
+	waiting []rpc.Delivery
+	bytes   int
+	last    uint64
+	slow    bool // the client takes nothing: what comes is dropped until it does
+	closed  bool
+	drained chan struct{} // closed when the client takes something or has gone
+}
+
+// Name is the routing key under which others reach the client.
+func (m *Mailbox) Name() string { return m.name }
+
+// openMailbox is Consume for ReplyTo.
+func (s *Consumers) openMailbox(o Consume) (*Mailbox, error) {
+	if !o.NoAck {
+		return nil, refusal.Errorf(refusal.Invalid, "reply consumer cannot acknowledge")
+	}
+	var token [16]byte
+	_, _ = rand.Read(token[:])
+	m := &Mailbox{
+		s: s, o: o, drained: make(chan struct{}),
+		name: rpc.MailboxPrefix + strconv.Itoa(int(s.Self)) + "." + base64.RawURLEncoding.EncodeToString(token[:]),
+	}
+	s.mailboxes.Store(m.name, m)
+	return m, nil
+}
+
+// receive keeps an answer for the client. It waits while too much waits already.
+func (m *Mailbox) receive(ctx context.Context, x message.Message) {
+	timer := time.NewTimer(mailboxWait)
+	defer timer.Stop()
+	m.mu.Lock()
+	for m.fullLocked() && !m.slow && !m.closed {
+		room := m.drained
+		m.mu.Unlock()
+		late := false
+		select {
+		case <-room:
+		case <-timer.C:
+			late = true
+		case <-ctx.Done():
+			late = true
+		}
+		m.mu.Lock()
+		if late && !m.slow && !m.closed {
+			m.slow = true
+			m.s.Log.Warn("A client does not read the answers to its requests, and they are dropped", "mailbox", m.name)
+		}
+	}
+	keep := !m.fullLocked() && !m.closed
+	if keep {
+		m.last++
+		d := rpc.Delivery{Number: m.last, Count: 1, Message: x}
+		m.waiting = append(m.waiting, d)
+		m.countLocked(d.Message.Size())
+	}
+	m.mu.Unlock()
+	if keep {
+		m.o.Wake()
+	}
+}
+
+// fullLocked reports whether the mailbox accepts no further answer. Mailboxes may use half of the memory that the broker has for
+// messages that wait for its clients, so a client that pauses loses nothing and consumers of queues keep the other half.
+func (m *Mailbox) fullLocked() bool {
+	return m.bytes > mailboxBytes && m.s.buffered.Load() > m.s.bufferLimit/2
+}
+
+func (m *Mailbox) countLocked(bytes int) {
+	m.bytes += bytes
+	m.s.buffered.Add(int64(bytes))
+}
+
+// Take implements Consumer.
+func (m *Mailbox) Take(limit int) []rpc.Delivery {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	n := min(limit, len(m.waiting))
+	if n <= 0 {
+		return nil
+	}
+	list := m.waiting[:n:n]
+	if m.waiting = m.waiting[n:]; len(m.waiting) == 0 {
+		m.waiting = nil
+	}
+	for i := range list {
+		m.countLocked(-list[i].Message.Size())
+	}
+	m.slow = false
+	m.signalDrainedLocked()
+	return list
+}
+
+func (m *Mailbox) signalDrainedLocked() {
+	close(m.drained)
+	m.drained = make(chan struct{})
+}
+
+// Close implements Consumer.
+func (m *Mailbox) Close() {
+	m.s.mailboxes.Delete(m.name)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.closed {
+		m.closed, m.waiting = true, nil
+		m.countLocked(-m.bytes)
+		m.signalDrainedLocked()
+	}
+}
+
+// Cancel implements Consumer.
+func (m *Mailbox) Cancel(context.Context) error {
+	m.Close()
+	return nil
+}
+
+// Settle, Limit and Flush implement Consumer: answers are not acknowledged.
+func (m *Mailbox) Settle(Outcome, ...uint64) {}
+
+func (m *Mailbox) Limit(int) {}
+
+func (m *Mailbox) Reclaimed(...uint64) bool { return false }
+
+func (m *Mailbox) Flush(context.Context) error { return nil }
+
+func (s *Consumers) serveReply(ctx context.Context, _ int32, b []byte) ([]byte, error) {
+	if len(b) == 0 {
+		return nil, clusterwire.ErrMalformed
+	}
+	if b[0] == rpc.OpMailboxExists {
+		if _, ok := s.mailboxes.Load(string(b[1:])); ok {
+			return []byte{1}, nil
+		}
+		return []byte{0}, nil
+	}
+	r := fields.Reader{Rest: b[1:]}
+	for len(r.Rest) > 0 {
+		if r.Byte() != rpc.ItemMessage {
+			return nil, clusterwire.ErrMalformed
+		}
+		_, d := rpc.ReadDelivery(&r, func(b []byte) string { return string(b) })
+		if r.Bad {
+			return nil, clusterwire.ErrMalformed
+		}
+		if m, ok := s.mailboxes.Load(d.Message.RoutingKey); ok {
+			m.(*Mailbox).receive(ctx, d.Message)
+		}
+	}
+	return nil, nil
+}

@@ -1,0 +1,202 @@
+package consumer
+
+import (
+	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+// partitionConsumer is a consumer's share in one partition of the queue. The lock of its session guards it.
+type partitionConsumer struct {
+	session  *session
+	consumer *queueConsumer
+	index    int // of the partition, in the consumer
+	id       uint64
+	once     bool // of a basic.get
+
+	attachedIn uint64 // the number of the session in which it was last attached
+	base       uint64 // added to the ledger's numbers, which begin anew with each session
+	received   uint64 // the ledger's number of the last delivery that came
+	buffer     []rpc.Delivery
+	unsettled  int                                 // deliveries that came, and whose settlement was not sent
+	arrived    int                                 // bytes since the leader was told to go on
+	full       bool                                // the leader waits to be told
+	settled    [ledger.Rejected + 1][]ledger.Range // by ledger.Outcome
+	isListed   bool                                // in session.settling
+	accepted   bool                                // the consumer was told that the ledger has attached it
+	cancelled  bool                                // no new deliveries
+	refused    error
+}
+
+// attached returns a channel that hears when the commands of the present session are committed.
+func (p *partitionConsumer) attached() <-chan error {
+	x := p.session
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if !x.deleted && len(x.commands) > 0 {
+		return x.waitLocked()
+	}
+	over := make(chan error, 1)
+	if x.deleted {
+		over <- rpc.ErrDeleted
+	}
+	close(over)
+	return over
+}
+
+// accept returns why the ledger has not attached the consumer. If it has, a later refusal ends the consumer.
+func (p *partitionConsumer) accept() error {
+	p.session.mu.Lock()
+	defer p.session.mu.Unlock()
+	p.accepted = p.refused == nil
+	return p.refused
+}
+
+func (p *partitionConsumer) attachCommand() ledger.Command {
+	c := ledger.Command{
+		Kind: ledger.Attach, Consumer: p.id, Prefetch: uint32(max(p.prefetch(), 1)),
+		Exclusive: p.consumer.o.Exclusive, Priority: p.consumer.priority,
+	}
+	if p.once {
+		c.Once, c.Prefetch = true, 1
+	}
+	return c
+}
+
+// attachLocked attaches the consumer in the current session, and begins one if there is none.
+func (p *partitionConsumer) attachLocked() {
+	p.session.addLocked(p.attachCommand())
+	p.attachedIn = p.session.number
+}
+
+// reclaimed reports whether a delivery belongs to a session that the ledger has ended.
+func (p *partitionConsumer) reclaimed(number uint64) bool {
+	p.session.mu.Lock()
+	defer p.session.mu.Unlock()
+	return number <= p.base || p.attachedIn != p.session.number
+}
+
+// prefetch returns how many unacknowledged messages the client may have.
+func (p *partitionConsumer) prefetch() int {
+	switch n := int(p.consumer.prefetch.Load()); {
+	case n == ZeroWindow:
+		return 0
+	case n > 0 && !p.consumer.o.NoAck:
+		return min(n, maxPrefetch)
+	}
+	return unlimited + int(p.consumer.extra.Load())
+}
+
+// hasBuffered says whether deliveries wait for the client.
+func (p *partitionConsumer) hasBuffered() bool {
+	p.session.mu.Lock()
+	defer p.session.mu.Unlock()
+	return len(p.buffer) > 0
+}
+
+func (p *partitionConsumer) take(list []rpc.Delivery, limit int) []rpc.Delivery {
+	x := p.session
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if len(p.buffer) == 0 || !x.freshLocked() {
+		return list
+	}
+	n := min(limit-len(list), len(p.buffer))
+	list = append(list, p.buffer[:n]...)
+	p.dropLocked(n)
+	p.grantCreditLocked()
+	return list
+}
+
+// dropLocked removes the first messages that wait for the client.
+func (p *partitionConsumer) dropLocked(n int) {
+	size := 0
+	for i := range p.buffer[:n] {
+		size += p.buffer[i].Message.Size()
+	}
+	p.session.s.buffered.Add(-int64(size))
+	clear(p.buffer[:n])
+	if p.buffer = p.buffer[n:]; len(p.buffer) == 0 {
+		p.buffer = nil
+	}
+}
+
+// storedOutcomes maps outcomes to the values that the ledger stores. member.Settle has resolved Nacked before.
+var storedOutcomes = [...]ledger.Outcome{Released: ledger.Released, Acked: ledger.Acked, Modified: ledger.Modified, Rejected: ledger.Rejected}
+
+func (p *partitionConsumer) settle(o Outcome, numbers []uint64) {
+	x := p.session
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.parts[p.id] != p {
+		return
+	}
+	urgent := 2*p.unsettled >= p.prefetch() || p.once
+	stored := storedOutcomes[o]
+	for _, public := range numbers {
+		n := public & (1<<numberBits - 1)
+		if n <= p.base || n > p.base+p.received {
+			continue // of a session that has ended: others have the message now
+		}
+		n -= p.base
+		p.unsettled--
+		ranges := p.settled[stored]
+		if last := len(ranges) - 1; last >= 0 && ranges[last].Last+1 == n {
+			ranges[last].Last = n
+		} else {
+			p.settled[stored] = append(ranges, ledger.Range{First: n, Last: n})
+		}
+	}
+	if !p.isListed {
+		p.isListed = true
+		x.settling = append(x.settling, p)
+	}
+	p.forgetLocked()
+	x.sendLocked(urgent || o != Acked)
+}
+
+// forgetLocked lets a part go that gets no more deliveries and has none to settle.
+func (p *partitionConsumer) forgetLocked() {
+	if (p.once || p.cancelled) && p.unsettled == 0 {
+		delete(p.session.parts, p.id)
+	}
+}
+
+// takeSettledLocked makes commands of what was settled.
+func (p *partitionConsumer) takeSettledLocked() {
+	p.isListed = false
+	for o, ranges := range p.settled {
+		for len(ranges) > 0 {
+			n := min(len(ranges), ledger.MaxRanges)
+			p.session.addLocked(ledger.Command{Kind: ledger.Settle, Consumer: p.id, Outcome: ledger.Outcome(o), Ranges: ranges[:n:n]})
+			ranges = ranges[n:]
+		}
+		p.settled[o] = nil
+	}
+}
+
+// releaseBufferLocked gives back what waits for the client.
+func (p *partitionConsumer) releaseBufferLocked() {
+	for _, d := range p.buffer {
+		n := d.Number&(1<<numberBits-1) - p.base
+		p.settled[ledger.Released] = append(p.settled[ledger.Released], ledger.Range{First: n, Last: n})
+		p.unsettled--
+	}
+	p.dropLocked(len(p.buffer))
+	p.takeSettledLocked()
+}
+
+// restartLocked attaches the consumer in a new session. It returns false if there is nothing to attach.
+func (p *partitionConsumer) restartLocked() bool {
+	p.dropLocked(len(p.buffer))
+	p.base, p.received, p.unsettled, p.arrived, p.full, p.isListed = p.base+p.received, 0, 0, 0, false, false
+	clear(p.settled[:])
+	if p.once {
+		p.refused = rpc.ErrSessionEnded
+		p.consumer.o.Wake() // getFrom's, which needs no lock
+	}
+	if p.once || p.cancelled {
+		return false
+	}
+	p.attachLocked()
+	return true
+}

@@ -1,0 +1,303 @@
+package consumer
+
+import (
+	"context"
+	"encoding/binary"
+	"math/rand/v2"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/queue/host"
+	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+// deliveryPoller asks one broker for deliveries, question after question.
+type deliveryPoller struct {
+	s      *Consumers
+	node   int32
+	cancel context.CancelFunc
+
+	// Only run uses these.
+	incarnation uint64 // Service.run, as the feed knows it
+	feed        uint64
+	poll        uint64
+	sent        time.Time         // when the last question was sent
+	names       map[string]string // exchanges and routing keys that came, so that equal ones share memory
+}
+
+// run asks until ctx ends.
+func (k *deliveryPoller) run(ctx context.Context) {
+	pause := host.Backoff()
+	for ctx.Err() == nil {
+		sent := time.Now()
+		// After a long silence the leader may have given this broker's messages to others. A new feed tells of each queue.
+		if run := k.s.Incarnation.Load(); k.poll == 0 || run != k.incarnation || sent.Sub(k.sent) >= rpc.FreshFor {
+			k.incarnation, k.feed, k.poll = run, rand.Uint64(), 0
+		}
+		k.sent = sent
+		k.poll++
+		question := binary.BigEndian.AppendUint64(nil, k.incarnation)
+		question = binary.BigEndian.AppendUint64(question, k.feed)
+		question = binary.AppendUvarint(question, k.poll)
+		question = binary.AppendUvarint(question, uint64(k.s.window()))
+		call, done := context.WithTimeout(ctx, rpc.PollTime+rpc.FreshFor)
+		answer, err := k.s.Node.Call(call, k.node, clusterwire.KindDeliver, question)
+		done()
+		if err == nil && len(answer) == 9 && answer[0] == rpc.ItemRestart {
+			k.s.raiseIncarnation(binary.BigEndian.Uint64(answer[1:]) << rpc.SessionBits)
+			k.poll = 0
+			continue
+		}
+		if err == nil {
+			err = k.receive(answer)
+		}
+		if err != nil {
+			k.poll = 0
+			if k.s.Sleep(pause.Next()) != nil {
+				return
+			}
+			continue
+		}
+		pause.Reset()
+		k.s.pollAnswered(k.node, k.feed, sent)
+	}
+}
+
+// receive takes in an answer. Its messages alias the answer.
+func (k *deliveryPoller) receive(answer []byte) error {
+	r := fields.Reader{Rest: answer}
+	for len(r.Rest) > 0 {
+		item := r.Byte()
+		var key meta.PartitionKey
+		copy(key.Topic[:], r.Bytes(16))
+		key.Partition = int32(r.Uint32())
+		epoch := int32(r.Uvarint())
+		if r.Bad {
+			return clusterwire.ErrMalformed
+		}
+		x := k.s.knownSession(key)
+		switch item {
+		case rpc.ItemNotLeader:
+			if x != nil {
+				x.leaderGone(k.node, epoch)
+			}
+		case rpc.ItemLeader:
+			number, open := r.Uvarint(), r.Byte() == 1
+			if !k.receiveFor(x, epoch, number, open, &r) {
+				return clusterwire.ErrMalformed
+			}
+		default:
+			return clusterwire.ErrMalformed
+		}
+	}
+	if r.Bad {
+		return clusterwire.ErrMalformed
+	}
+	return nil
+}
+
+// receiveFor takes in what an answer says of one queue, up to the next item that is no message.
+func (k *deliveryPoller) receiveFor(x *session, epoch int32, number uint64, open bool, r *fields.Reader) bool {
+	var wake []*queueConsumer
+	if x != nil {
+		x.mu.Lock()
+		locked := x // x is nil below when the messages are for nobody
+		defer func() {
+			locked.mu.Unlock()
+			for _, c := range wake {
+				c.o.Wake()
+			}
+		}()
+		if epoch > x.epoch {
+			x.epoch = epoch
+			for _, p := range x.parts {
+				p.arrived, p.full = 0, false // a new leader counts anew
+			}
+		}
+		if epoch == x.epoch && (x.leader != k.node || x.feed != k.feed) {
+			x.leader, x.feed = k.node, k.feed
+			x.s.wakeOnAnswer(x, k.node)
+		}
+		if number != x.number {
+			x = nil // an earlier session, or one that is just beginning
+		} else if !open {
+			x.restartLocked(number)
+			x.sendLocked(true)
+			x = nil
+		}
+	}
+	for len(r.Rest) > 0 && (r.Rest[0] == rpc.ItemMessage || r.Rest[0] == rpc.ItemSkipped || r.Rest[0] == rpc.ItemWindowFull) {
+		switch r.Byte() {
+		case rpc.ItemSkipped:
+			if id, number := r.Uvarint(), r.Uvarint(); x != nil {
+				if c := x.skipLocked(id, number); c != nil {
+					wake = append(wake, c)
+				}
+			}
+			continue
+		case rpc.ItemWindowFull:
+			if id := r.Uvarint(); x != nil && x.parts[id] != nil {
+				x.parts[id].full = true
+				x.parts[id].grantCreditLocked()
+			}
+			continue
+		}
+		id, d := rpc.ReadDelivery(r, k.intern)
+		if r.Bad {
+			return false
+		}
+		if x == nil {
+			continue
+		}
+		if c := x.receiveLocked(id, d); c != nil && (len(wake) == 0 || wake[len(wake)-1] != c) {
+			wake = append(wake, c)
+		}
+	}
+	return true
+}
+
+// maxNames bounds the names that a link remembers.
+const maxNames = 10_000
+
+func (k *deliveryPoller) intern(b []byte) string {
+	if s, ok := k.names[string(b)]; ok {
+		return s
+	}
+	if k.names == nil || len(k.names) == maxNames {
+		k.names = map[string]string{}
+	}
+	s := string(b)
+	k.names[s] = s
+	return s
+}
+
+// receiveLocked keeps a delivery for its consumer, which it returns. One that came before is dropped.
+func (x *session) receiveLocked(id uint64, d rpc.Delivery) *queueConsumer {
+	p := x.parts[id]
+	if p != nil && d.Number <= p.received { // the leader tells everything again, with a new feed
+		p.arrived += d.Message.Size()
+		p.grantCreditLocked()
+		return nil
+	}
+	if p == nil || p.cancelled {
+		// The consumer has ended. The ledger knows, or hears it now, but first what the client has said of the message.
+		x.takeSettledLocked()
+		x.addLocked(ledger.Command{Kind: ledger.Settle, Consumer: id, Outcome: ledger.Released, Ranges: []ledger.Range{{First: d.Number, Last: d.Number}}})
+		x.sendLocked(false)
+		return nil
+	}
+	p.arrived += d.Message.Size()
+	p.received = d.Number
+	p.unsettled++
+	d.Number += p.base
+	d.Number |= uint64(p.index) << numberBits
+	p.buffer = append(p.buffer, d)
+	x.s.buffered.Add(int64(d.Message.Size()))
+	return p.consumer
+}
+
+// skipLocked takes note of a delivery without a message, which the leader has settled. It returns a consumer that waited for nothing else.
+func (x *session) skipLocked(id, number uint64) *queueConsumer {
+	p := x.parts[id]
+	if p == nil || number <= p.received {
+		return nil
+	}
+	p.received = number
+	if !p.once {
+		return nil
+	}
+	p.refused = rpc.ErrNoMessage
+	delete(x.parts, id)
+	return p.consumer
+}
+
+// leaderGone takes note that a broker leads the queue no more.
+func (x *session) leaderGone(node, epoch int32) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.leader == node && x.epoch <= epoch {
+		x.leader = -1
+	}
+}
+
+// freshLocked says whether deliveries may be written to clients: the leader has just confirmed that this broker's consumers hold them. If not,
+// the consumers are woken when it has.
+func (x *session) freshLocked() bool {
+	if x.leader >= 0 && x.s.isFresh(x.leader, x.feed) {
+		return true
+	}
+	x.s.wakeOnAnswer(x, x.leader)
+	return false
+}
+
+// grantCreditLocked tells the leader that there is room for more messages, if the client has taken all that came.
+func (p *partitionConsumer) grantCreditLocked() {
+	if len(p.buffer) > 0 || p.arrived < creditBytes && !p.full {
+		return
+	}
+	p.arrived, p.full = 0, false
+	x := p.session
+	epoch, number, received := x.epoch, x.number, p.received
+	x.s.Go(func() { x.grantCredit(epoch, number, p.id, received) })
+}
+
+// grantCredit has the leader send what a consumer holds behind the last delivery that was received. Only the leader that sent this counts.
+func (x *session) grantCredit(epoch int32, number, consumer, received uint64) {
+	payload := rpc.Request(x.key, rpc.OpGrantCredit)
+	for _, n := range []uint64{uint64(epoch), number, consumer, received} {
+		payload = binary.AppendUvarint(payload, n)
+	}
+	pause := host.Backoff()
+	for {
+		if _, err := x.s.rpc.Ask(x.s.Ctx, clusterwire.KindLedger, payload, rpc.Once); err == nil {
+			return
+		}
+		x.mu.Lock()
+		over := x.deleted || x.epoch != epoch
+		x.mu.Unlock()
+		if over || x.s.Sleep(pause.Next()) != nil {
+			return
+		}
+	}
+}
+
+// lastPoll is the last question that a broker has answered.
+type lastPoll struct {
+	feed uint64
+	sent time.Time
+}
+
+// pollAnswered takes note of an answer to a question that was sent at sent, and wakes the consumers that waited for it.
+func (s *Consumers) pollAnswered(broker int32, feed uint64, sent time.Time) {
+	s.freshMu.Lock()
+	s.lastPolls[broker] = lastPoll{feed, sent}
+	var stale []*session
+	for x, leader := range s.stale {
+		if leader == broker {
+			stale = append(stale, x)
+			delete(s.stale, x)
+		}
+	}
+	s.freshMu.Unlock()
+	for _, x := range stale {
+		x.wake()
+	}
+}
+
+// isFresh says whether a broker has just answered, and in this feed. One that began later may not have told of all queues yet.
+func (s *Consumers) isFresh(broker int32, feed uint64) bool {
+	s.freshMu.RLock()
+	defer s.freshMu.RUnlock()
+	f := s.lastPolls[broker]
+	return f.feed == feed && time.Since(f.sent) < rpc.FreshFor
+}
+
+// wakeOnAnswer has the consumers of x woken when the leader has answered. Without a leader the next one's first answer does it.
+func (s *Consumers) wakeOnAnswer(x *session, leader int32) {
+	s.freshMu.Lock()
+	defer s.freshMu.Unlock()
+	s.stale[x] = leader
+}

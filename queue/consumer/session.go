@@ -1,0 +1,288 @@
+package consumer
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/queue/host"
+	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+const (
+	// gatherAcks is how long acknowledgements wait for others. One that its consumer needs for its next message does not wait.
+	gatherAcks = 20 * time.Millisecond
+	// sendAtOnce bounds the commands of one call.
+	sendAtOnce = 5_000
+)
+
+// session is this broker's session with one ledger: all its consumers of one partition of a queue. It keeps each command until it is
+// committed, and sends it again, to the next leader if there is one (rule Q4).
+type session struct {
+	s   *Consumers
+	key meta.PartitionKey
+
+	mu       sync.Mutex
+	number   uint64                        // of the session, see newNumber; 0: none was begun
+	last     uint64                        // the number of the last command
+	ready    int64                         // messages that no consumer held when the last commands were committed
+	commands []ledger.Command              // not committed yet
+	settling []*partitionConsumer          // parts with settled deliveries that are in no command yet
+	sending  bool                          // send runs
+	urgent   chan struct{}                 // ends the gathering of acknowledgements
+	parts    map[uint64]*partitionConsumer // by consumer ID
+	nextID   uint64
+	waiters  []waiter
+	deleted  bool
+
+	// The leader as the answers to deliver calls name it.
+	leader int32 // -1: none
+	epoch  int32
+	feed   uint64 // in which it said that the session is open
+}
+
+// waiter waits until a command is committed.
+type waiter struct {
+	number  uint64 // of the session
+	command uint64
+	done    chan error
+}
+
+func newSession(s *Consumers, key meta.PartitionKey) *session {
+	return &session{s: s, key: key, parts: map[uint64]*partitionConsumer{}, urgent: make(chan struct{}, 1), leader: -1, epoch: -1}
+}
+
+// addLocked gives a command its number. The first one begins a session.
+func (x *session) addLocked(c ledger.Command) {
+	if x.number == 0 {
+		x.number = x.s.newSessionNumber()
+		x.last = 1
+		x.commands = append(x.commands, ledger.Command{Kind: ledger.Open, Session: x.idLocked(), Seq: 1})
+	}
+	x.last++
+	c.Session, c.Seq = x.idLocked(), x.last
+	x.commands = append(x.commands, c)
+}
+
+func (x *session) idLocked() ledger.Session {
+	return ledger.Session{Broker: x.s.Self, Number: x.number}
+}
+
+// waitLocked returns a channel that gets nil when the last command is committed.
+func (x *session) waitLocked() <-chan error {
+	w := waiter{x.number, x.last, make(chan error, 1)}
+	x.waiters = append(x.waiters, w)
+	return w.done
+}
+
+// hasPendingAcks says whether clients of this broker have settled messages of a queue, or ended consumers, and the ledger may not know it yet.
+func (s *Consumers) hasPendingAcks(key meta.PartitionKey) bool {
+	x := s.knownSession(key)
+	if x == nil {
+		return false
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return len(x.commands) > 0 || len(x.settling) > 0
+}
+
+// FlushAcks waits until the ledger knows it. Then the leader's answers tell a client also of what it has just returned.
+func (s *Consumers) FlushAcks(ctx context.Context, key meta.PartitionKey) error {
+	if x := s.knownSession(key); x != nil {
+		return x.flush(ctx)
+	}
+	return nil
+}
+
+// flush waits until all commands so far are committed.
+func (x *session) flush(ctx context.Context) error {
+	x.mu.Lock()
+	x.takeSettledLocked()
+	if len(x.commands) == 0 {
+		x.mu.Unlock()
+		return nil
+	}
+	committed := x.waitLocked()
+	x.sendLocked(true)
+	x.mu.Unlock()
+	select {
+	case <-committed: //nolint:errcheck // after an error the session has ended, and what it held has returned
+		return nil
+	case <-x.s.Ctx.Done():
+		return host.ErrStopping
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// sendLocked has the commands sent: at once, or with others that come soon.
+func (x *session) sendLocked(urgent bool) {
+	if urgent {
+		select {
+		case x.urgent <- struct{}{}:
+		default:
+		}
+	}
+	if !x.sending {
+		x.sending = true
+		x.s.Go(x.send)
+	}
+}
+
+// send sends commands until all are committed.
+func (x *session) send() {
+	pause := host.Backoff()
+	for {
+		x.mu.Lock()
+		if len(x.commands) == 0 && len(x.settling) > 0 {
+			x.mu.Unlock()
+			select {
+			case <-x.urgent:
+			case <-time.After(gatherAcks):
+			case <-x.s.Ctx.Done():
+				return
+			}
+			x.mu.Lock()
+		}
+		x.takeSettledLocked()
+		if len(x.commands) == 0 {
+			x.sending = false
+			x.mu.Unlock()
+			return
+		}
+		number := x.number
+		some := x.commands[:min(len(x.commands), sendAtOnce)]
+		payload := rpc.Request(x.key, rpc.OpCommands)
+		payload = ledger.AppendCommands(payload, some)
+		x.mu.Unlock()
+
+		answer, err := x.s.rpc.Ask(x.s.Ctx, clusterwire.KindLedger, payload, rpc.Once)
+		if errors.Is(err, rpc.ErrDeleted) {
+			x.end()
+			return
+		}
+		var status rpc.Status
+		if err == nil {
+			status, err = rpc.ReadStatus(answer)
+		}
+		if err != nil {
+			if x.s.Sleep(pause.Next()) != nil {
+				return
+			}
+			continue
+		}
+		pause.Reset()
+		x.mu.Lock()
+		if x.number == number {
+			x.ready = status.Ready
+			if status.Session == number && status.Open {
+				x.refuseLocked(status.Refusals)
+				x.commitLocked(status.LastCommand)
+			} else {
+				x.restartLocked(status.Session)
+			}
+		}
+		x.mu.Unlock()
+	}
+}
+
+// takeSettledLocked makes commands of the deliveries that were settled.
+func (x *session) takeSettledLocked() {
+	for i, p := range x.settling {
+		x.settling[i] = nil
+		p.takeSettledLocked()
+	}
+	x.settling = x.settling[:0]
+}
+
+// refuseLocked takes note of consumers that the ledger has not attached.
+func (x *session) refuseLocked(list []rpc.AttachRefusal) {
+	for _, r := range list {
+		p := x.parts[r.Consumer]
+		if p == nil || p.refused != nil {
+			continue
+		}
+		p.refused = r.Reason.Err(p.consumer.o.Queue)
+		if p.base > 0 || p.received > 0 { // it was attached in an earlier session, and nobody waits for the answer
+			delete(x.parts, p.id)
+			x.s.Go(func() { p.consumer.cancelByServer(p.refused) })
+		}
+	}
+}
+
+// commitLocked drops the commands up to last.
+func (x *session) commitLocked(last uint64) {
+	n := 0
+	for n < len(x.commands) && x.commands[n].Seq <= last {
+		n++
+	}
+	if x.commands = x.commands[n:]; len(x.commands) == 0 {
+		x.commands = nil
+	}
+	kept := x.waiters[:0]
+	for _, w := range x.waiters {
+		if w.command <= last {
+			w.done <- nil
+		} else {
+			kept = append(kept, w)
+		}
+	}
+	x.waiters = kept
+}
+
+// restartLocked begins a new session after the ledger has ended this one: the messages that its consumers held are with others. seen is the
+// latest session that the ledger knows.
+func (x *session) restartLocked(seen uint64) {
+	for _, w := range x.waiters {
+		w.done <- rpc.ErrSessionEnded
+	}
+	x.waiters, x.commands, x.settling = nil, nil, x.settling[:0]
+	x.number = 0
+	if seen > 0 {
+		x.s.raiseIncarnation(seen)
+	}
+	for id, p := range x.parts {
+		if !p.restartLocked() {
+			delete(x.parts, id)
+		}
+	}
+}
+
+// end ends all consumers, because the queue was deleted.
+func (x *session) end() {
+	x.mu.Lock()
+	x.deleted, x.sending = true, false
+	for _, w := range x.waiters {
+		w.done <- rpc.ErrDeleted
+	}
+	x.waiters, x.commands, x.settling = nil, nil, nil
+	parts := x.parts
+	x.parts = map[uint64]*partitionConsumer{}
+	for _, p := range parts {
+		p.dropLocked(len(p.buffer))
+	}
+	x.mu.Unlock()
+	x.s.dropSession(x)
+	for _, p := range parts {
+		p.consumer.cancelByServer(rpc.ErrDeleted)
+	}
+}
+
+// wake has the consumers with messages ask for them again.
+func (x *session) wake() {
+	var list []*queueConsumer
+	x.mu.Lock()
+	for _, p := range x.parts {
+		if len(p.buffer) > 0 {
+			list = append(list, p.consumer)
+		}
+	}
+	x.mu.Unlock()
+	for _, c := range list {
+		c.o.Wake()
+	}
+}

@@ -1,0 +1,229 @@
+package consumer
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"math"
+	"sync"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/queue/host"
+	"github.com/balsa-broker/balsa/queue/options"
+	"github.com/balsa-broker/balsa/queue/refusal"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+// streamConsumer reads a stream for one consumer. Nothing is removed, and nobody else is concerned: it keeps its offsets itself.
+type streamConsumer struct {
+	s       *Consumers
+	o       Consume
+	filter  []byte // its arguments, for the leader; empty: none
+	ctx     context.Context
+	cancel  context.CancelFunc
+	reading int // how many partitions of the topic are read, or more. Only the reader of the first one uses it
+
+	mu      sync.Mutex
+	buffer  []rpc.Delivery
+	bytes   int
+	taken   int // deliveries that the client has not acknowledged
+	stopped bool
+	drained *sync.Cond // signalled when buffer shrinks, or the consumer ends
+}
+
+// consumeStream adds a consumer to a stream. It returns when it is certain where the consumer begins.
+func (s *Consumers) consumeStream(ctx context.Context, o Consume, t *meta.Topic) (Consumer, error) {
+	if o.NoAck {
+		return nil, refusal.Errorf(refusal.Unsupported, "consuming from stream '%s' with no-ack", o.Queue)
+	}
+	if o.Prefetch == 0 {
+		return nil, refusal.Errorf(refusal.Invalid, "consumer prefetch count is not set for stream '%s'", o.Queue)
+	}
+	parsed, err := options.ForStreamConsumer(s.Node.Image(), t, o.Arguments)
+	if err != nil {
+		return nil, err
+	}
+	where, only := parsed.From, parsed.Partition
+	begin := make([]int64, len(t.Partitions))
+	for i := range begin {
+		begin[i] = parsed.At
+		if where == rpc.FromNext && (only < 0 || only == i) { // what is published from now on must come
+			if begin[i], err = s.streamEnd(ctx, meta.PartitionKey{Topic: t.ID, Partition: int32(i)}); err != nil {
+				return nil, rpc.Explain(err, o.Queue)
+			}
+		}
+	}
+	if where == rpc.FromNext {
+		where = rpc.FromOffset
+	}
+	f := &streamConsumer{s: s, o: o, filter: parsed.Filter, reading: len(t.Partitions)}
+	if only >= 0 {
+		f.reading = math.MaxInt
+	}
+	f.drained = sync.NewCond(&f.mu)
+	f.ctx, f.cancel = context.WithCancel(s.Ctx)
+	context.AfterFunc(f.ctx, func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.stopped = true
+		f.dropLocked(len(f.buffer))
+		f.drained.Broadcast()
+	})
+	for i := range t.Partitions {
+		if only < 0 || only == i {
+			s.Go(func() { f.read(s, meta.PartitionKey{Topic: t.ID, Partition: int32(i)}, where, begin[i]) })
+		}
+	}
+	return f, nil
+}
+
+// streamEnd asks the leader of a partition where the next message goes.
+func (s *Consumers) streamEnd(ctx context.Context, key meta.PartitionKey) (int64, error) {
+	answer, err := s.rpc.Ask(ctx, clusterwire.KindStream, binary.AppendVarint(rpc.Request(key, rpc.FromNext), 0), rpc.Retry)
+	if err != nil {
+		return 0, err
+	}
+	r := fields.Reader{Rest: answer}
+	end := int64(r.Uvarint())
+	if r.Bad {
+		return 0, clusterwire.ErrMalformed
+	}
+	return end, nil
+}
+
+// read reads one partition until the consumer ends.
+func (f *streamConsumer) read(s *Consumers, key meta.PartitionKey, where byte, at int64) {
+	pause := host.Backoff()
+	for f.ctx.Err() == nil {
+		if key.Partition == 0 {
+			f.readNewPartitions(s, key.Topic)
+		}
+		f.mu.Lock()
+		for f.bytes >= s.window() && !f.stopped {
+			f.drained.Wait()
+		}
+		f.mu.Unlock()
+		question := rpc.Request(key, where)
+		question = append(binary.AppendVarint(question, at), f.filter...)
+		answer, err := s.rpc.Ask(f.ctx, clusterwire.KindStream, question, rpc.LongPoll)
+		if errors.Is(err, rpc.ErrDeleted) {
+			f.cancel()
+			if f.o.Cancelled != nil {
+				f.o.Cancelled(err)
+			}
+			return
+		}
+		if err == nil {
+			r := fields.Reader{Rest: answer}
+			next := int64(r.Uvarint())
+			if err = f.receive(&r, uint64(key.Partition)<<numberBits); err == nil {
+				where, at = rpc.FromOffset, next
+				pause.Reset()
+				continue
+			}
+			s.Log.Error("A stream cannot be read", "queue", f.o.Queue, "partition", key.Partition, "err", err)
+		}
+		_ = s.Sleep(pause.Next())
+	}
+}
+
+// readNewPartitions reads the partitions that the topic got after the consumer had begun. All that is in them is new.
+func (f *streamConsumer) readNewPartitions(s *Consumers, topic meta.TopicID) {
+	t := s.Node.Image().TopicsByID[topic]
+	for ; t != nil && f.reading < len(t.Partitions); f.reading++ {
+		key := meta.PartitionKey{Topic: topic, Partition: int32(f.reading)}
+		s.Go(func() { f.read(s, key, rpc.FromFirst, 0) })
+	}
+}
+
+// receive keeps the messages of an answer, which they alias.
+func (f *streamConsumer) receive(r *fields.Reader, partition uint64) error {
+	var list []rpc.Delivery
+	size := 0
+	for len(r.Rest) > 0 {
+		if r.Byte() != rpc.ItemMessage {
+			return clusterwire.ErrMalformed
+		}
+		_, d := rpc.ReadDelivery(r, func(b []byte) string { return string(b) })
+		if r.Bad {
+			return clusterwire.ErrMalformed
+		}
+		d.Number |= partition
+		size += d.Message.Size()
+		list = append(list, d)
+	}
+	if len(list) == 0 {
+		return nil
+	}
+	f.mu.Lock()
+	if !f.stopped {
+		f.buffer = append(f.buffer, list...)
+		f.bytes += size
+		f.s.buffered.Add(int64(size))
+	}
+	f.mu.Unlock()
+	f.o.Wake()
+	return nil
+}
+
+// dropLocked removes the first messages that wait for the client.
+func (f *streamConsumer) dropLocked(n int) {
+	size := 0
+	for i := range f.buffer[:n] {
+		size += f.buffer[i].Message.Size()
+	}
+	f.bytes -= size
+	f.s.buffered.Add(-int64(size))
+	if f.buffer = f.buffer[n:]; len(f.buffer) == 0 {
+		f.buffer = nil
+	}
+}
+
+func (f *streamConsumer) Take(limit int) []rpc.Delivery {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	n := min(limit, len(f.buffer), f.o.Prefetch-f.taken)
+	if n <= 0 || f.stopped {
+		return nil
+	}
+	list := f.buffer[:n:n]
+	f.dropLocked(n)
+	f.taken += n
+	f.drained.Broadcast()
+	return list
+}
+
+// Settle makes room in the prefetch. Whatever the outcome, the stream stays as it is.
+func (f *streamConsumer) Settle(_ Outcome, numbers ...uint64) {
+	f.mu.Lock()
+	f.taken = max(f.taken-len(numbers), 0)
+	more := len(f.buffer) > 0
+	f.mu.Unlock()
+	if more {
+		f.o.Wake()
+	}
+}
+
+func (f *streamConsumer) Cancel(context.Context) error {
+	f.cancel()
+	return nil
+}
+
+// Limit implements Consumer.
+func (f *streamConsumer) Limit(prefetch int) {
+	f.mu.Lock()
+	f.o.Prefetch = cmp.Or(prefetch, unlimited)
+	f.mu.Unlock()
+	f.o.Wake()
+}
+
+// Flush implements Consumer: acks of a stream are not stored.
+func (f *streamConsumer) Flush(context.Context) error { return nil }
+
+// Reclaimed implements Consumer: a stream requeues nothing.
+func (f *streamConsumer) Reclaimed(...uint64) bool { return false }
+
+func (f *streamConsumer) Close() { f.cancel() }

@@ -1,0 +1,116 @@
+// Package host holds what all parts of the queue engine share within one broker process: the cluster node, the cluster's
+// clock, and the lifetime of their goroutines.
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/queue/refusal"
+)
+
+// Host is the broker process as the queue engine sees it. Its methods may be called concurrently.
+type Host struct {
+	Log  *slog.Logger
+	Node *cluster.Node   // set by Attach
+	Self int32           // this broker's ID, set by Attach
+	Ctx  context.Context // ends with Stop
+
+	// Incarnation identifies this process among the processes of this broker. It is the start time in Unix ms, and is
+	// raised if a leader knows a higher value, because the clock was set back before the start.
+	Incarnation atomic.Uint64
+
+	cancel   context.CancelFunc
+	serving  atomic.Bool
+	lastTime atomic.Int64 // the last result of Clock
+
+	mu      sync.Mutex // guards stopped, and orders Go before Wait
+	stopped bool
+	wg      sync.WaitGroup
+}
+
+// ErrStopping is the result of a wait that Stop has ended.
+var ErrStopping = errors.New("queue: the broker stops")
+
+// New returns a Host without a node. The logger may be nil.
+func New(log *slog.Logger) *Host {
+	h := &Host{Log: cmp.Or(log, slog.New(slog.DiscardHandler))}
+	h.Ctx, h.cancel = context.WithCancel(context.Background())
+	h.Incarnation.Store(uint64(time.Now().UnixMilli()))
+	return h
+}
+
+// Attach sets the node, which must have started.
+func (h *Host) Attach(n *cluster.Node) {
+	h.Node, h.Self = n, n.Self()
+	h.serving.Store(true)
+}
+
+// Serving reports whether Attach was called. Ledgers are opened before that, while the node starts.
+func (h *Host) Serving() bool { return h.serving.Load() }
+
+// Stop ends Ctx. It does not wait.
+func (h *Host) Stop() { h.cancel() }
+
+// Go runs f in a goroutine, unless Wait was called.
+func (h *Host) Go(f func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.stopped {
+		h.wg.Go(f)
+	}
+}
+
+// Wait waits for all goroutines that Go has started.
+func (h *Host) Wait() {
+	h.mu.Lock()
+	h.stopped = true
+	h.mu.Unlock()
+	h.wg.Wait()
+}
+
+// Sleep waits for d, or returns ErrStopping.
+func (h *Host) Sleep(d time.Duration) error {
+	if retry.Sleep(h.Ctx, d) != nil {
+		return ErrStopping
+	}
+	return nil
+}
+
+// Backoff returns the backoff of all retry loops in the engine.
+func Backoff() retry.Backoff {
+	return retry.Backoff{Min: 2 * time.Millisecond, Max: 200 * time.Millisecond}
+}
+
+// AwaitLease waits until this broker's metadata is known to include every completed change (rule Q9). If the broker is isolated, it returns a
+// *refusal.Error that closes the connection.
+func (h *Host) AwaitLease(ctx context.Context) error {
+	err := h.Node.AwaitLease(ctx)
+	if errors.Is(err, cluster.ErrIsolated) {
+		return refusal.ErrIsolated
+	}
+	return err
+}
+
+// Isolated returns the error that closes the connections of an isolated broker, or nil. The channel is closed when the answer may have changed.
+func (h *Host) Isolated() (changed <-chan struct{}, reason error) {
+	isolated, changed := h.Node.Isolated()
+	if isolated {
+		return changed, refusal.ErrIsolated
+	}
+	return changed, nil
+}
+
+// OwnerStopped reports whether a topic is a temporary queue of another broker whose process has ended. Such a queue counts as deleted, although it
+// stays in the metadata until the controller has fenced that broker.
+func (h *Host) OwnerStopped(t *meta.Topic) bool {
+	return t.Temporary() && t.Queue.Broker != h.Self && h.Node.EndedAfter(t.Queue.Broker, t.ID)
+}

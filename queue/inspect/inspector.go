@@ -1,0 +1,204 @@
+// Package inspect lets operators find messages, trace what happened to them, and redrive dead-lettered messages.
+//
+// Any broker accepts such a request and runs it as a series of short steps, each on the leader of a partition. The
+// methods of localPartition are those steps. They are rare, so they are encoded as JSON:
+//
+//	request:  topic (16), partition (4), stepRequest
+//	response: stepResponse
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/queue/consumer"
+	"github.com/balsa-broker/balsa/queue/host"
+	"github.com/balsa-broker/balsa/queue/leader"
+	"github.com/balsa-broker/balsa/queue/producer"
+	"github.com/balsa-broker/balsa/queue/refusal"
+	"github.com/balsa-broker/balsa/queue/rpc"
+	"github.com/balsa-broker/balsa/queue/topology"
+)
+
+// Inspector searches, traces and redrives messages. Its methods may be called concurrently.
+type Inspector struct {
+	*host.Host
+	Totals Totals
+
+	rpc       *rpc.Client
+	producers *producer.Producers
+	consumers *consumer.Consumers
+	leaders   *leader.Leaders
+	time      time.Duration // see lookupTime
+	slots     chan struct{} // one for each step that is reading a log
+
+	mu     sync.Mutex                  // guards claims
+	claims map[meta.PartitionKey]claim // on the partitions that this broker leads
+}
+
+// Totals are the metrics of an Inspector.
+type Totals struct {
+	Redriven atomic.Int64 // messages
+	Scanned  atomic.Int64 // messages
+	Replayed atomic.Int64 // log entries
+}
+
+// New returns an Inspector. searchTime is how long a request runs before it returns a cursor; 0 selects the default.
+func New(c *rpc.Client, p *producer.Producers, k *consumer.Consumers, l *leader.Leaders, searchTime time.Duration) *Inspector {
+	return &Inspector{
+		Host: c.Host, rpc: c, producers: p, consumers: k, leaders: l, time: cmp.Or(searchTime, lookupTime),
+		slots: make(chan struct{}, maxLookups), claims: map[meta.PartitionKey]claim{},
+	}
+}
+
+// Start begins to serve the steps of other brokers' requests.
+func (s *Inspector) Start() { s.Node.OnCall(clusterwire.KindLookup, s.serveLookup) }
+
+// stepRequest has one of its fields.
+type stepRequest struct {
+	End   bool                `json:"end,omitempty"` // where does the partition end?
+	Scan  *scanRequest        `json:"scan,omitempty"`
+	Drop  *dropRequest        `json:"drop,omitempty"`
+	Trace *int64              `json:"trace,omitempty"` // what happened to the message at this offset?
+	Names []api.TraceConsumer `json:"names,omitempty"` // for their broker, not for the leader: who were these consumers?
+}
+
+// stepResponse has Refused, or what belongs to the question.
+type stepResponse struct {
+	Refused *refusal.Error     `json:"refused,omitempty"` // to ask again does not help
+	End     int64              `json:"end,omitempty"`
+	Scan    scanResponse       `json:"scan,omitzero"`
+	Dropped int64              `json:"dropped,omitempty"`
+	History *History           `json:"history,omitempty"`
+	Names   []api.ConsumerInfo `json:"names,omitempty"`
+}
+
+const (
+	// maxLookups bounds the steps that read logs at a broker at the same time. The others wait.
+	maxLookups = 2
+	// lookupTime is how long a request takes further steps. Then it answers with a cursor, from which the next request goes on.
+	lookupTime = 10 * time.Second
+	// lookupTimeout is how long a request waits at most, also for leaders.
+	lookupTimeout = 30 * time.Second
+)
+
+// acquireSlot waits until a step may read. The caller calls leave then.
+func (s *Inspector) acquireSlot(ctx context.Context) error {
+	select {
+	case s.slots <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (s *Inspector) releaseSlot() { <-s.slots }
+
+// searchable finds the queue or stream in which somebody wants to look. what names the feature, in the plural.
+func (s *Inspector) searchable(vhost, name, what string) (*meta.Topic, error) {
+	t, err := topology.Lookup(s.Node.Image(), vhost, name, "")
+	if err != nil {
+		return nil, err
+	}
+	return t, refusal.Of(s.Node.Image().NeedsLevel(meta.ShareLevel, what))
+}
+
+// runStep has the leader of a partition take one step.
+func (s *Inspector) runStep(ctx context.Context, key meta.PartitionKey, q stepRequest) (a stepResponse, err error) {
+	question, err := json.Marshal(q)
+	if err != nil {
+		return a, err
+	}
+	answer, err := s.rpc.Ask(ctx, clusterwire.KindLookup, rpc.Request(key, question...), rpc.Retry)
+	if err != nil {
+		return a, err
+	}
+	if err := json.Unmarshal(answer, &a); err != nil {
+		return a, err
+	}
+	if a.Refused != nil {
+		return a, a.Refused
+	}
+	return a, nil
+}
+
+// serveLookup takes one step for another broker, or for this one. After an error the broker asks again, so only a change of the leader is one.
+func (s *Inspector) serveLookup(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
+	key, rest, err := rpc.ReadKey(payload)
+	if err != nil {
+		return nil, err
+	}
+	var q stepRequest
+	if json.Unmarshal(rest, &q) != nil {
+		return nil, clusterwire.ErrMalformed
+	}
+	if q.Names != nil {
+		return json.Marshal(stepResponse{Names: s.consumers.ClientsOf(key, q.Names)})
+	}
+	at, err := s.localPartition(key)
+	if err != nil {
+		return nil, err
+	}
+	a, err := at.answer(ctx, &q)
+	if refused, ok := errors.AsType[*refusal.Error](err); ok {
+		a = stepResponse{Refused: refused}
+	} else if errors.Is(err, partition.ErrStorage) {
+		a = stepResponse{Refused: refusal.Errorf(refusal.Unavailable, "the log of '%s' cannot be read: %v", topology.Name(at.topic), err)}
+	} else if err != nil {
+		return nil, err
+	}
+	return json.Marshal(a)
+}
+
+// localPartition is a partition that this broker leads, and in which somebody looks.
+type localPartition struct {
+	s          *Inspector
+	key        meta.PartitionKey
+	topic      *meta.Topic
+	log        *partition.Partition
+	leadership *leader.Leadership // nil: it is a stream
+}
+
+func (s *Inspector) localPartition(key meta.PartitionKey) (*localPartition, error) {
+	t := s.Node.Image().TopicsByID[key.Topic]
+	p, ok := s.Node.Partition(key.Topic, key.Partition)
+	if t == nil || !ok {
+		return nil, rpc.ErrNotLeader
+	}
+	at := &localPartition{s: s, key: key, topic: t, log: p}
+	_, leads := p.Leading()
+	if t.HasLedger() {
+		at.leadership = s.leaders.LeadershipOf(key)
+		leads = at.leadership != nil && at.leadership.Active()
+	}
+	if !leads {
+		return nil, rpc.ErrNotLeader
+	}
+	return at, nil
+}
+
+func (at *localPartition) answer(ctx context.Context, q *stepRequest) (a stepResponse, err error) {
+	switch {
+	case q.End:
+		err = at.log.VerifyLeader(ctx)
+		a.End = at.log.LastStableOffset()
+	case q.Scan != nil:
+		a.Scan, err = at.scan(ctx, q.Scan)
+	case q.Drop != nil && at.leadership != nil:
+		a.Dropped, err = at.drop(ctx, q.Drop)
+	case q.Trace != nil && at.leadership != nil:
+		a.History, err = at.trace(ctx, *q.Trace)
+	default:
+		err = refusal.Errorf(refusal.Unsupported, "the leader of '%s' does not know this request", topology.Name(at.topic))
+	}
+	return a, err
+}

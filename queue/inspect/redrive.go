@@ -1,0 +1,308 @@
+package inspect
+
+import (
+	"context"
+	"math"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/queue/deadletter"
+	"github.com/balsa-broker/balsa/queue/host"
+	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/options"
+	"github.com/balsa-broker/balsa/queue/producer"
+	"github.com/balsa-broker/balsa/queue/refusal"
+	"github.com/balsa-broker/balsa/queue/router"
+	"github.com/balsa-broker/balsa/queue/rpc"
+	"github.com/balsa-broker/balsa/queue/topology"
+)
+
+// Redrive asks to move dead letters back to the queues in which they died.
+type Redrive struct {
+	VHost, Queue string
+	Selection    Selection
+	Count        int64  // at most so many; 0: all
+	To           string // the queue or stream that gets all of them; "": each goes where it died
+	DryRun       bool
+	Cursor       string                  // of the Redriven before
+	MayWrite     func(queue string) bool // says whether the client may publish to a queue. It may be called after Redrive has returned
+}
+
+// Redrive moves the chosen letters that wait in a queue now, the oldest of each partition first. A letter leaves the queue after its target has
+// confirmed it. Letters that are on their way when ctx ends are still removed when they are confirmed.
+func (s *Inspector) Redrive(ctx context.Context, o Redrive) (api.RedriveResult, error) {
+	t, err := s.checkRedrive(&o)
+	if err != nil {
+		return api.RedriveResult{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	m := &mover{s: s, o: o, topic: t, id: rand.Uint64() | 1, began: time.Now(), refusing: map[string]bool{}}
+	m.done = api.RedriveResult{Targets: map[string]int64{}, Left: []api.Left{}}
+	over := make(chan error, 1)
+	s.Go(func() { over <- m.run(ctx) })
+	select {
+	case err = <-over:
+	case <-ctx.Done():
+		err = refusal.Errorf(refusal.Unavailable, "queue '%s' or a target has no leader, or no room on its disk; the move ends with the messages that are on their way", o.Queue)
+	case <-s.Ctx.Done():
+		err = host.ErrStopping
+	}
+	if err == nil {
+		return m.done, nil
+	}
+	err = rpc.Explain(err, o.Queue)
+	if moved := m.moved.Load(); moved > 0 {
+		err = refusal.Errorf(refusal.Unavailable, "%v (after %d messages were moved)", err, moved)
+	}
+	return api.RedriveResult{}, err
+}
+
+// checkRedrive checks a request, and returns the dead-letter queue.
+func (s *Inspector) checkRedrive(o *Redrive) (*meta.Topic, error) {
+	t, err := s.searchable(o.VHost, o.Queue, "moves of dead letters")
+	if err != nil {
+		return nil, err
+	}
+	if !t.HasLedger() {
+		return nil, refusal.Errorf(refusal.Invalid, "'%s' is a stream: its messages cannot be taken out", o.Queue)
+	}
+	if o.To != "" {
+		to := s.Node.Image().Queue(o.VHost, o.To)
+		if to == nil {
+			return nil, refusal.NoQueue(o.VHost, o.To)
+		}
+		if to.ID == t.ID {
+			return nil, refusal.Errorf(refusal.Invalid, "the messages are in '%s' already", o.To)
+		}
+	}
+	_, err = o.Selection.compile()
+	return t, err
+}
+
+// mover is one Redrive. It is used by one goroutine; others may read moved.
+type mover struct {
+	s     *Inspector
+	o     Redrive
+	topic *meta.Topic
+	id    uint64
+	began time.Time
+
+	refusing map[string]bool // targets that have refused a letter. They get no later one, so the letters keep their order
+	done     api.RedriveResult
+	moved    atomic.Int64
+}
+
+// remaining is how many letters may still be moved.
+func (m *mover) remaining() int64 {
+	if m.o.Count == 0 {
+		return math.MaxInt64
+	}
+	return m.o.Count - m.done.Moved
+}
+
+func (m *mover) run(ctx context.Context) error {
+	c, err := m.s.cursorOf(ctx, m.topic, m.o.Cursor)
+	if err != nil {
+		return err
+	}
+	for i := range c {
+		if !c[i].left() {
+			continue
+		}
+		if err := m.partition(ctx, meta.PartitionKey{Topic: m.topic.ID, Partition: int32(i)}, &c[i]); err != nil || m.remaining() == 0 {
+			return err
+		}
+		if m.timeIsUp() {
+			break
+		}
+	}
+	m.done.Cursor = c.text(m.topic)
+	return nil
+}
+
+func (m *mover) timeIsUp() bool { return time.Since(m.began) >= m.s.time }
+
+// partition moves letters of one partition: at least one step, and then until none is left or time is up.
+func (m *mover) partition(ctx context.Context, key meta.PartitionKey, todo *span) error {
+	q := scanRequest{Selection: m.o.Selection, Below: todo.below, Waiting: true}
+	if !m.o.DryRun {
+		q.Mover, q.Body = m.id, -1
+		defer m.renewClaim(key, true)
+	}
+	for {
+		q.From, q.Limit = todo.from, scanMessages
+		a, err := m.s.runStep(ctx, key, stepRequest{Scan: &q})
+		if err != nil {
+			return err
+		}
+		if err := m.step(key, a.Scan.Found); err != nil {
+			return err
+		}
+		if todo.from = a.Scan.Next; !todo.left() || m.remaining() == 0 || m.timeIsUp() || ctx.Err() != nil {
+			return ctx.Err()
+		}
+	}
+}
+
+// renewClaim renews the claim on a partition, or ends it. If the leader does not hear it, the claim ends by itself.
+func (m *mover) renewClaim(key meta.PartitionKey, last bool) {
+	ctx, cancel := context.WithTimeout(m.s.Ctx, time.Second)
+	defer cancel()
+	_, _ = m.s.runStep(ctx, key, stepRequest{Drop: &dropRequest{Mover: m.id, Last: last}})
+}
+
+// moving is a letter on its way to its target.
+type moving struct {
+	offset  int64
+	target  string
+	topic   *meta.Topic
+	key     []byte // of its new record
+	message message.Message
+}
+
+// step moves some letters, or leaves them.
+func (m *mover) step(key meta.PartitionKey, found []Found) error {
+	allowed := map[string]bool{} // asked anew for each step: a right may be taken away
+	for len(found) > 0 && m.remaining() > 0 {
+		var list []moving
+		for ; len(found) > 0 && int64(len(list)) < m.remaining(); found = found[1:] {
+			letter, reason := m.resolveTarget(&found[0], allowed)
+			if reason != "" {
+				m.done.Leave(api.Left{Target: letter.target, Reason: reason, Count: 1})
+			} else {
+				list = append(list, letter)
+			}
+		}
+		if m.o.DryRun {
+			m.count(list)
+		} else if err := m.move(key, list); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *mover) count(list []moving) {
+	for i := range list {
+		m.done.Moved++
+		m.done.Targets[list[i].target]++
+	}
+}
+
+// resolveTarget finds the target of a letter, or the reason why it stays.
+func (m *mover) resolveTarget(f *Found, allowed map[string]bool) (letter moving, reason string) {
+	revived, origin, err := deadletter.Revive(&message.Message{
+		Exchange: string(f.Exchange), RoutingKey: string(f.RoutingKey), Properties: f.Properties, Body: f.Body, Letter: f.Letter,
+	})
+	letter = moving{offset: f.Offset, target: m.o.To, message: revived}
+	if letter.target == "" && origin != topology.Name(m.topic) {
+		letter.target = origin
+	}
+	if err != nil || letter.target == "" {
+		return letter, api.LeftNoOrigin
+	}
+	if _, asked := allowed[letter.target]; !asked {
+		allowed[letter.target] = m.o.MayWrite(letter.target)
+	}
+	img := m.s.Node.Image()
+	letter.topic = img.Queue(m.o.VHost, letter.target)
+	switch {
+	case !allowed[letter.target]:
+		return letter, api.LeftForbidden
+	case letter.topic == nil:
+		return letter, api.LeftNoQueue
+	case m.refusing[letter.target]:
+		return letter, api.LeftRefused
+	}
+	if letter.topic.Queue.Half() {
+		half, err := producer.CheckHalf(&revived)
+		if err != nil {
+			return letter, api.LeftRefused
+		}
+		letter.message = *half
+	}
+	letter.key = f.Key
+	if origin != "" {
+		letter.key = formerKey(img, m.o.VHost, origin, &revived)
+	}
+	return letter, ""
+}
+
+// formerKey is the key that a message had in the queue in which it died. Its letter has another one, that of the dead-letter queue's binding.
+func formerKey(img *meta.Image, vhost, origin string, m *message.Message) []byte {
+	if key, ok := message.HeaderText(m.Properties, "x-kafka-key"); ok && m.Exchange == "" {
+		return []byte(key)
+	}
+	to, _ := router.RouteLetter(img, vhost, m, nil) // without a route it has no key
+	for _, t := range to {
+		if target := topology.NameIn(vhost, t.Topic); t.Keyed && (target == origin || options.DerivedName(options.DelayPrefix, target) == origin) {
+			return []byte(t.Key)
+		}
+	}
+	return nil
+}
+
+// moveConfirmer hears what became of the letters of one step. Their tags are their places in errs.
+type moveConfirmer struct {
+	errs []error
+	left atomic.Int64
+	all  chan struct{} // closed when none is left
+}
+
+// Confirmed is called by the pipes of the targets.
+func (o *moveConfirmer) Confirmed(tags []uint64, err error) {
+	for _, tag := range tags {
+		o.errs[tag] = err
+	}
+	if len(tags) > 0 && o.left.Add(-int64(len(tags))) == 0 {
+		close(o.all)
+	}
+}
+
+// move publishes letters, and removes those that are confirmed. It waits for as long as the broker runs: a pipe stores a letter whenever its target
+// has a leader again, and then the letter must leave the dead-letter queue.
+func (m *mover) move(key meta.PartitionKey, list []moving) error {
+	if len(list) == 0 {
+		return nil
+	}
+	heard := &moveConfirmer{errs: make([]error, len(list)), all: make(chan struct{})}
+	heard.left.Store(int64(len(list)))
+	for i := range list {
+		l := &list[i]
+		m.s.producers.Send([]router.Target{{Topic: l.topic, Key: string(l.key), Keyed: l.key != nil}}, &l.message, heard, uint64(i))
+	}
+	renew := time.NewTicker(claimTime / 3)
+	defer renew.Stop()
+	for waits := true; waits; {
+		select {
+		case <-heard.all:
+			waits = false
+		case <-renew.C:
+			m.renewClaim(key, false)
+		case <-m.s.Ctx.Done():
+			return host.ErrStopping
+		}
+	}
+	drop := dropRequest{Mover: m.id}
+	for i, l := range list {
+		switch {
+		case m.s.Node.Image().TopicsByID[l.topic.ID] == nil: // a pipe confirms what it has for a queue that was deleted
+			m.done.Leave(api.Left{Target: l.target, Reason: api.LeftNoQueue, Count: 1})
+		case heard.errs[i] != nil:
+			m.refusing[l.target] = true
+			m.done.Leave(api.Left{Target: l.target, Reason: api.LeftRefused, Count: 1})
+		default:
+			m.count(list[i : i+1])
+			drop.Offsets = append(drop.Offsets, l.offset)
+		}
+	}
+	m.moved.Store(m.done.Moved)
+	m.s.Totals.Redriven.Add(int64(len(drop.Offsets)))
+	a, err := m.s.runStep(m.s.Ctx, key, stepRequest{Drop: &drop})
+	m.done.Doubled += int64(len(drop.Offsets)) - a.Dropped
+	return err
+}

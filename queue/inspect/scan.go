@@ -1,0 +1,246 @@
+package inspect
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/leader"
+	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
+	"github.com/balsa-broker/balsa/queue/router"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+// Selection chooses messages. A message must fit all that is set.
+type Selection struct {
+	Key        []byte   `json:"key"`             // of the record; nil: any
+	MessageIDs []string `json:"ids,omitempty"`   // one of them is the property or the header message_id
+	Condition  string   `json:"sql,omitempty"`   // as x-filter-sql has it
+	Since      int64    `json:"since,omitempty"` // the record's time is this one or later, in ms since 1970
+	Until      int64    `json:"until,omitempty"` // and before this one; 0: any
+}
+
+// maxMessageIDs bounds the IDs of a Selection.
+const maxMessageIDs = 10_000
+
+// selector is a compiled Selection. It is used by one goroutine at a time.
+type selector struct {
+	*Selection
+	ids    map[string]bool
+	filter *router.Filter
+}
+
+// compile refuses a Selection that is not understood with a *refusal.Error.
+func (s *Selection) compile() (x *selector, err error) {
+	if len(s.MessageIDs) > maxMessageIDs {
+		return nil, refusal.Errorf(refusal.Invalid, "%d message IDs, the limit is %d", len(s.MessageIDs), maxMessageIDs)
+	}
+	x = &selector{Selection: s, ids: map[string]bool{}}
+	for _, id := range s.MessageIDs {
+		x.ids[id] = true
+	}
+	if s.Condition != "" {
+		if x.filter, err = router.NewFilter(fieldtable.Table{router.SQLArgument: s.Condition}); err != nil {
+			return nil, refusal.Errorf(refusal.Invalid, "the condition is not understood: %v", errors.Unwrap(err))
+		}
+	}
+	return x, nil
+}
+
+// matchesRecord asks what needs no parsed message.
+func (x *selector) matchesRecord(r *record.Record) bool {
+	if x.Key != nil && (r.Key == nil || !bytes.Equal(x.Key, r.Key)) {
+		return false
+	}
+	return (x.Since == 0 || r.Timestamp >= x.Since) && (x.Until == 0 || r.Timestamp < x.Until)
+}
+
+func (x *selector) matches(m *message.Message) bool {
+	return (len(x.ids) == 0 || x.hasID(m)) && (x.filter == nil || x.filter.Match(m))
+}
+
+func (x *selector) hasID(m *message.Message) bool {
+	if id := message.Property(m.Properties, "message_id"); id != nil && x.ids[string(id)] {
+		return true
+	}
+	id, ok := message.HeaderText(m.Properties, "message_id") // Kafka clients have no properties
+	return ok && x.ids[id]
+}
+
+// Found is a message that was looked up.
+type Found struct {
+	Partition  int32  `json:"partition"`
+	Offset     int64  `json:"offset"`
+	Time       int64  `json:"time"` // of the record, in ms since 1970
+	Key        []byte `json:"key"`  // of the record
+	Exchange   []byte `json:"exchange"`
+	RoutingKey []byte `json:"routing_key"`
+	Properties []byte `json:"properties"`
+	Body       []byte `json:"body"`
+	Size       int    `json:"size"`             // of the whole body
+	Letter     bool   `json:"letter,omitempty"` // the broker has written its header x-death
+
+	State   string   `json:"state,omitempty"`   // in a queue: see stateNames
+	History *History `json:"history,omitempty"` // if Search.Trace
+}
+
+// scanRequest asks for the next messages that a selection takes.
+type scanRequest struct {
+	Selection Selection `json:"selection"`
+	From      int64     `json:"from"`
+	Below     int64     `json:"below"`
+	Limit     int       `json:"limit"`
+	Body      int       `json:"body"`              // how many bytes of each body are wanted; negative: all
+	Waiting   bool      `json:"waiting,omitempty"` // only messages of a queue that wait for a consumer
+	Mover     uint64    `json:"mover,omitempty"`   // who is going to move them: see claim
+}
+
+type scanResponse struct {
+	Found []Found `json:"found,omitempty"`
+	Next  int64   `json:"next,omitempty"` // the first offset that was not looked at
+	Read  int64   `json:"read,omitempty"` // messages that were looked at
+}
+
+// One step ends when it has so many messages, or so many bytes of them, or has read for so long.
+const (
+	scanMessages = 1000
+	scanBytes    = 4 << 20
+	scanTime     = time.Second
+)
+
+// clockSteps is how far the times of a log with LogAppendTime may step back when another broker leads.
+const clockSteps = 60_000 // ms
+
+// scanner reads a log for one step. It has buffers of its own: the batches that the leader keeps for consumers stay.
+type scanner struct {
+	scanResponse
+	log      *partition.Partition
+	q        *scanRequest
+	selector *selector
+	parser   message.Parser
+	below    int64
+	only     []int64 // if q.Waiting: the offsets that are wanted, from Next on
+	bytes    int     // of Found
+}
+
+func (at *localPartition) scan(ctx context.Context, q *scanRequest) (scanResponse, error) {
+	selector, err := q.Selection.compile()
+	if err != nil {
+		return scanResponse{}, err
+	}
+	r := &scanner{log: at.log, q: q, selector: selector, parser: message.Parser{Queue: at.topic.Name, Partition: at.key.Partition}}
+	r.Next, r.below = max(q.From, 0), min(q.Below, at.log.LastStableOffset())
+	rest := q.Below // where to go on when this step has seen all that it can
+	if q.Waiting {
+		if r.only, rest, err = at.waiting(ctx, q); err != nil {
+			return scanResponse{}, err
+		}
+	} else if q.Selection.Since > 0 && q.From == 0 {
+		if r.Next, err = leader.ResolveStart(ctx, at.log, rpc.FromTime, q.Selection.Since); err != nil {
+			return scanResponse{}, err
+		}
+	}
+	if err := at.s.acquireSlot(ctx); err != nil {
+		return scanResponse{}, err
+	}
+	defer at.s.releaseSlot()
+	err = r.read(ctx)
+	if r.Next >= r.below {
+		r.Next = rest
+	}
+	at.s.Totals.Scanned.Add(r.Read)
+	if at.leadership != nil && !q.Waiting {
+		setStates(at.leadership, r.Found)
+	}
+	return r.scanResponse, err
+}
+
+func (r *scanner) full() bool {
+	return len(r.Found) >= min(r.q.Limit, scanMessages) || r.bytes >= scanBytes
+}
+
+// seek moves on to the next offset that is wanted, and says whether there is one.
+func (r *scanner) seek() bool {
+	r.Next = max(r.Next, r.log.LogStart())
+	if r.q.Waiting {
+		i, _ := slices.BinarySearch(r.only, r.Next)
+		r.only, r.Next = r.only[i:], r.below
+		if len(r.only) > 0 {
+			r.Next = r.only[0]
+		}
+	}
+	return r.Next < r.below
+}
+
+func (r *scanner) read(ctx context.Context) error {
+	began := time.Now()
+	batches := partition.BatchIterator{Log: r.log, End: r.log.LastStableOffset(), ReadCommitted: true}
+	for r.seek() && !r.full() && time.Since(began) < scanTime && ctx.Err() == nil {
+		b, err := batches.Seek(ctx, r.Next)
+		if errors.Is(err, partition.ErrOffsetOutOfRange) {
+			continue // retention has deleted the offset, and seek skips it
+		}
+		if err != nil {
+			return err
+		}
+		since, until := r.q.Selection.Since, r.q.Selection.Until
+		if b == nil || (until > 0 && r.log.Config().LogAppendTime && b.Data.MaxTimestamp() > until+clockSteps) {
+			r.Next = r.below
+			continue
+		}
+		whole := true
+		if !b.Control && !b.Aborted && (since == 0 || b.Data.MaxTimestamp() >= since) {
+			err = record.ForEach(b.Data, record.Limits{}, func(rec *record.Record) bool {
+				// One batch can hold so many records that a condition takes long.
+				late := r.selector.filter != nil && r.Read > 0 && (ctx.Err() != nil || time.Since(began) >= scanTime)
+				whole = !late && r.visit(rec)
+				return whole
+			})
+			if err != nil {
+				return refusal.Errorf(refusal.Unavailable, "the batch at offset %d cannot be read: %v", b.First, err)
+			}
+		}
+		if whole {
+			r.Next = max(r.Next, b.Last+1)
+		}
+	}
+	return ctx.Err()
+}
+
+// visit takes a record if it is wanted. It returns false if the step ends before this record.
+func (r *scanner) visit(rec *record.Record) bool {
+	if rec.Offset < r.Next {
+		return true
+	}
+	if r.Next = rec.Offset; r.full() || rec.Offset >= r.below {
+		return false
+	}
+	r.Next++
+	if _, waits := slices.BinarySearch(r.only, rec.Offset); r.q.Waiting && !waits {
+		return true
+	}
+	r.Read++
+	if !r.selector.matchesRecord(rec) {
+		return true
+	}
+	m := r.parser.Parse(rec)
+	if !r.selector.matches(&m) {
+		return true
+	}
+	body := m.Body
+	if r.q.Body >= 0 {
+		body = body[:min(len(body), r.q.Body)]
+	}
+	r.bytes += len(rec.Key) + len(m.Properties) + len(body)
+	r.Found = append(r.Found, Found{
+		Partition: r.parser.Partition, Offset: rec.Offset, Time: rec.Timestamp, Key: bytes.Clone(rec.Key), Exchange: []byte(m.Exchange),
+		RoutingKey: []byte(m.RoutingKey), Properties: bytes.Clone(m.Properties), Body: bytes.Clone(body), Size: len(m.Body), Letter: m.Letter,
+	})
+	return true
+}

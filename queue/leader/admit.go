@@ -1,0 +1,303 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"hash/fnv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/options"
+	"github.com/balsa-broker/balsa/queue/router"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+// admitter reads the new messages of a queue, and logs how its ledger has to take them (ledger.Admit). Consumers get nothing before that. Only
+// queues with priorities, delayed messages, order by key, a filter or Kafka's transactions start it.
+type admitter struct {
+	mu      sync.Mutex
+	running bool
+	step    chan struct{} // closed when the next Admit is applied, or has failed; nil: nobody waits for it
+	needs   int64         // the last stable offset that the next step waits for; 0: it waits for no transaction
+
+	heldBack atomic.Int64 // the messages below this offset may have waited for a transaction
+}
+
+const (
+	// admitBytes bounds what is read for one Admit, so that the first messages of a long backlog come soon.
+	admitBytes = 4 << 20
+	// admitSize bounds the admissions of one step.
+	admitSize = ledger.MaxRanges / 2
+	// readRetry is the pause after messages could not be read.
+	readRetry = time.Second
+)
+
+// startAdmitting has new messages read, unless that is being done.
+func (l *Leadership) startAdmitting() {
+	x := &l.admitter
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if !x.running && l.ctx.Err() == nil && l.s.Serving() {
+		x.running = true
+		l.s.Go(l.admitAll)
+	}
+}
+
+// admitAll reads and admits messages until the ledger takes no more.
+func (l *Leadership) admitAll() {
+	x := &l.admitter
+	for {
+		from, err := l.admitStep()
+		undecided := errors.Is(err, errOpenTransaction)
+		x.mu.Lock()
+		if x.needs = 0; undecided {
+			x.needs = from + 1
+		}
+		if x.step != nil {
+			close(x.step)
+			x.step = nil
+		}
+		var unread int64
+		l.View(func(state *ledger.Ledger) { unread = state.Unadmitted() })
+		if unread == 0 || !l.Active() {
+			x.running = false // a message that comes from here on finds it so
+			x.mu.Unlock()
+			return
+		}
+		x.mu.Unlock()
+		if undecided {
+			l.awaitStable(from + 1)
+			l.View(func(state *ledger.Ledger) { x.heldBack.Store(state.End()) })
+		} else if err != nil && l.s.Sleep(readRetry) != nil {
+			return
+		}
+	}
+}
+
+// admitStep reads and admits the next messages. It returns the offset at which it began.
+func (l *Leadership) admitStep() (next int64, err error) {
+	limits := l.limits()
+	if limits == nil {
+		return 0, rpc.ErrNotLeader // the queue is being deleted
+	}
+	var end int64
+	l.View(func(state *ledger.Ledger) { next, end = state.Next(), state.End() })
+	var x admitCommands
+	err = l.admit(&x, limits, next, end)
+	if len(x.commands) == 0 {
+		return next, err
+	}
+	return next, l.propose(&proposal{commands: x.commands})
+}
+
+// admitCommands gathers the commands of one step.
+type admitCommands struct {
+	commands []ledger.Command
+	size     int // admissions and other commands
+}
+
+// add has n records admitted alike, from an offset on. It is the offset behind those that were added before.
+func (x *admitCommands) add(offset, n int64, a ledger.Admission) {
+	if len(x.commands) == 0 || x.commands[len(x.commands)-1].Kind != ledger.Admit {
+		x.commands = append(x.commands, ledger.Command{Kind: ledger.Admit, First: offset})
+	}
+	c := &x.commands[len(x.commands)-1]
+	if last := len(c.Admitted) - 1; last >= 0 {
+		a.N = c.Admitted[last].N
+		if a == c.Admitted[last] {
+			c.Admitted[last].N += uint32(n)
+			return
+		}
+	}
+	a.N = uint32(n)
+	c.Admitted = append(c.Admitted, a)
+	x.size++
+}
+
+// admit says in x how the ledger has to take the messages from offset next on.
+func (l *Leadership) admit(x *admitCommands, limits *options.Queue, next, end int64) error {
+	absent := ledger.Admission{Discard: true}
+	match := router.Matcher(limits.Filter)
+	for read := 0; next < end && x.size < admitSize && read < admitBytes && l.ctx.Err() == nil; {
+		b, err := l.messages.batch(l, next, end)
+		if errors.Is(err, rpc.ErrNoMessage) {
+			x.add(next, 1, absent)
+			next++
+			continue
+		}
+		if err != nil {
+			l.s.Log.Error("New messages cannot be read", "queue", l.queue, "offset", next, "err", err)
+			return err
+		}
+		withdrawn, err := l.aborted(b.data)
+		if err != nil {
+			return err
+		}
+		if withdrawn {
+			x.add(next, b.next-next, absent)
+			next, read = b.next, read+len(b.data)
+			continue
+		}
+		for i := range b.stored {
+			m := &b.stored[i]
+			if m.offset < next {
+				continue
+			}
+			if m.offset > next {
+				x.add(next, m.offset-next, absent)
+			}
+			switch {
+			case m.origin != nil && l.replaces(m, end):
+				x.commands = append(x.commands, ledger.Command{Kind: ledger.Relocate, First: m.origin.offset, Until: m.origin.due, Copy: m.offset})
+				x.size++
+			case m.origin != nil:
+				x.add(m.offset, 1, absent)
+			case match == nil || match.Match(&m.message):
+				x.add(m.offset, 1, m.admission(limits, l.s.Node.Image()))
+			default:
+				x.add(m.offset, 1, absent)
+				l.s.Counters.Filtered.Add(1)
+			}
+			next = m.offset + 1
+			read += len(m.message.Body) + len(m.message.Properties)
+			if x.size >= admitSize || (match != nil && l.ctx.Err() != nil) {
+				return nil //nolint:nilerr // one batch may have more records than a command takes, and the caller notices the end of the leadership
+			}
+		}
+		if next < b.next {
+			x.add(next, b.next-next, absent)
+			next = b.next
+		}
+	}
+	return nil
+}
+
+// admission says how the ledger has to take one message.
+func (m *stored) admission(l *options.Queue, img *meta.Image) (a ledger.Admission) {
+	if l.HalfCheck != nil {
+		return ledger.Admission{Due: Undecided}
+	}
+	if l.MaxPriority > 0 {
+		a.Priority = uint8(min(int64(m.message.Priority()), l.MaxPriority))
+	} else if l.TwoPriorities(img) && m.message.Priority() > options.NormalPriority {
+		a.Priority = 1
+	}
+	a.Due = m.due(l)
+	if l.Ledger[ledger.OrderByKey] != 0 && len(m.key) > 0 {
+		a.Key = keyNumber(m.key)
+	}
+	return a
+}
+
+// keyNumber is the same for a key for ever: ledgers keep it.
+func keyNumber(key []byte) uint64 {
+	h := fnv.New64a()
+	_, _ = h.Write(key)
+	return max(h.Sum64(), 1)
+}
+
+// due is the time before which a message must not be delivered; 0: there is none.
+func (m *stored) due(l *options.Queue) int64 { return max(m.message.StoredDelay(m.time, l.Delayed), 0) }
+
+// fullOfDelayed says that the queue refuses further delayed messages.
+func (l *Leadership) fullOfDelayed(limits *options.Queue) (full bool) {
+	l.View(func(state *ledger.Ledger) { full = state.Delayed() >= limits.MaxDelayed })
+	return full
+}
+
+// RequireAdmission has the ledger wait for the leader before it assigns new messages, and says whether it does. A queue stores its first delayed
+// message after that, and its first record of a transaction.
+func (l *Leadership) RequireAdmission() bool {
+	limits := l.limits()
+	if limits == nil {
+		return false
+	}
+	screened := false
+	l.View(func(state *ledger.Ledger) { screened = state.Setting(ledger.NeedsAdmission) != 0 })
+	if screened {
+		return true
+	}
+	l.maintenance.settingsMu.Lock()
+	defer l.maintenance.settingsMu.Unlock()
+	return l.propose(&proposal{commands: []ledger.Command{
+		{Kind: ledger.Set, Setting: ledger.NeedsAdmission, Value: 1},
+		{Kind: ledger.Set, Setting: ledger.MaxLength, Value: -1}, // see shorten
+		{Kind: ledger.Set, Setting: ledger.PendingLimit, Value: limits.PendingLimit()},
+		{Kind: ledger.Set, Setting: ledger.Forward, Value: limits.Ledger[ledger.Forward]}, // a new queue may not have its settings yet
+	}}) == nil
+}
+
+// AwaitAdmitted waits until the ledger has taken the messages that are stored now, or takes no more: a client that asks for what it has published
+// is to find it. It does not wait for an open transaction.
+func (l *Leadership) AwaitAdmitted(ctx context.Context) {
+	x := &l.admitter
+	l.startAdmitting()
+	for wanted := int64(-1); ; {
+		x.mu.Lock()
+		done := false
+		l.View(func(state *ledger.Ledger) {
+			if wanted < 0 {
+				wanted = state.End()
+			}
+			done = state.Unadmitted() == 0 || state.Next() >= wanted
+		})
+		if done || !x.running || l.log.LastStableOffset() < x.needs {
+			x.mu.Unlock()
+			return
+		}
+		if x.step == nil {
+			x.step = make(chan struct{})
+		}
+		step := x.step
+		x.mu.Unlock()
+		select {
+		case <-step:
+		case <-ctx.Done():
+			return
+		case <-l.ctx.Done():
+			return
+		}
+	}
+}
+
+// A ledger knows nothing of Kafka's transactions. So a queue is screened before it stores its first record of one. The leader admits such a record
+// when its transaction is committed, and discards it when that is aborted (rule Q21). The messages behind it wait, as they do for Kafka's consumers.
+
+// errOpenTransaction says that the next message is at or behind the last stable offset.
+var errOpenTransaction = errors.New("queue: a transaction is open")
+
+// ExpectTransaction makes a partition of a queue ready for records of transactions. It returns false if this broker does not lead the queue.
+func (s *Leaders) ExpectTransaction(key meta.PartitionKey) bool {
+	l := s.LeadershipOf(key)
+	if l == nil {
+		return false
+	}
+	// Older brokers cannot screen. Until the feature level is raised the queue delivers every record, as they do.
+	return s.Node.Image().Feature(meta.FeatureBalsa) < meta.PrioritiesLevel || l.RequireAdmission()
+}
+
+// aborted says whether a batch belongs to an aborted transaction. It returns errUndecided while that is not known.
+func (l *Leadership) aborted(b record.Batch) (bool, error) {
+	if b.Transactional() && !b.Control() && b.NextOffset() > l.log.LastStableOffset() {
+		return false, errOpenTransaction
+	}
+	return l.log.Aborted(b)
+}
+
+// awaitStable returns when the last stable offset has reached a value, or the leadership has ended.
+func (l *Leadership) awaitStable(offset int64) {
+	for {
+		changed := l.log.Changed()
+		if l.log.LastStableOffset() >= offset || !l.Active() {
+			return
+		}
+		select {
+		case <-changed:
+		case <-l.ctx.Done():
+		}
+	}
+}

@@ -1,0 +1,187 @@
+package leader
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/options"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+// serveAppend appends a pipe's batch to a partition that this broker leads.
+//
+//	topic (16), partition (4), flags (1), batch -> outcome (1)
+func (s *Leaders) serveAppend(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
+	key, data, err := rpc.ReadKey(payload)
+	if err != nil {
+		return nil, err
+	}
+	if len(data) == 0 {
+		return nil, clusterwire.ErrMalformed
+	}
+	batch, err := record.Check(data[1:])
+	if err != nil {
+		return nil, err
+	}
+	l := s.LeadershipOf(key)
+	if l != nil && !l.acceptsAppends() {
+		return rpc.AppendNotStored.Answer(data[0]), nil
+	}
+	var refused bool
+	if limits := l.limits(); data[0]&(rpc.FlagResent|rpc.FlagSplittable) == rpc.FlagSplittable && limits.ExactLimit() {
+		l.appendMu.Lock()
+		defer l.appendMu.Unlock()
+		fits, count := l.fittingPrefix(limits, batch)
+		if count < batch.Count() {
+			return rpc.SplitAnswer(count), nil
+		}
+		refused = !fits
+	} else {
+		refused = data[0]&rpc.FlagResent == 0 && l != nil && l.isFull()
+	}
+	if refused {
+		l.deadLetterRefused(batch)
+		return []byte{byte(rpc.AppendRefused)}, nil
+	}
+	if data[0]&rpc.FlagHighPriority != 0 && l.limits().TwoPriorities(s.Node.Image()) && !l.RequireAdmission() {
+		return rpc.AppendNotStored.Answer(data[0]), nil
+	}
+	if data[0]&rpc.FlagDelayed != 0 {
+		limits := l.limits()
+		if limits == nil || !l.RequireAdmission() {
+			return rpc.AppendNotStored.Answer(data[0]), nil
+		}
+		if data[0]&rpc.FlagResent == 0 && l.fullOfDelayed(limits) {
+			// Dead letters are exempt from x-max-delayed, because no publisher could send them again.
+			letters, count := l.deadLetterPrefix(batch)
+			if count < batch.Count() && data[0]&rpc.FlagSplittable != 0 {
+				return rpc.SplitAnswer(count), nil
+			}
+			if count < batch.Count() || !letters {
+				return []byte{byte(rpc.AppendRefused)}, nil
+			}
+		}
+	}
+	messages, bytes := int(batch.Count()), len(batch)
+	outcome, offset := s.appendBatch(ctx, key, batch)
+	if outcome == rpc.AppendStored {
+		s.volumes.stored(key.Topic, messages, bytes)
+	}
+	answer := outcome.Answer(data[0])
+	if outcome == rpc.AppendStored && data[0]&rpc.FlagWantsOffset != 0 {
+		answer = binary.AppendUvarint(answer, uint64(offset))
+	}
+	return answer, nil
+}
+
+// appendBatch appends a batch and waits for its commit. It returns the offset of the first record.
+func (s *Leaders) appendBatch(ctx context.Context, key meta.PartitionKey, batch record.Batch) (rpc.AppendOutcome, int64) {
+	part, ok := s.Node.Partition(key.Topic, key.Partition)
+	if !ok {
+		return rpc.AppendNotStored, -1
+	}
+	settings := part.Config()
+	if !s.acceptsSize(key.Topic, len(batch), settings.MaxMessageBytes) {
+		return rpc.AppendTooLarge, -1
+	}
+	if settings.LogAppendTime {
+		now, err := s.StartTime(ctx) // messages expire by the same clock
+		if err != nil {
+			return rpc.AppendNotStored, -1
+		}
+		batch.SetLogAppendTime(now.UnixMilli())
+	}
+	timeout := rpc.AttemptTimeout
+	if d, ok := ctx.Deadline(); ok {
+		timeout = max(time.Until(d), time.Millisecond)
+	}
+	result := part.Append(batch, -1, timeout).Result()
+	switch err := result.Err; {
+	case err == nil:
+		return rpc.AppendStored, result.BaseOffset
+	case errors.Is(err, partition.ErrOutOfOrderSequence), errors.Is(err, partition.ErrProducerFenced), errors.Is(err, partition.ErrDuplicateSequence):
+		return rpc.AppendUnknownProducer, -1
+	case errors.Is(err, record.ErrTooLarge):
+		return rpc.AppendTooLarge, -1
+	case errors.Is(err, partition.ErrDiskFull):
+		return rpc.AppendDiskFull, -1
+	default:
+		return rpc.AppendRetry, -1
+	}
+}
+
+// fittingPrefix tells whether the first message of a batch fits into the queue, and for how many messages in a row the same holds. The caller
+// holds l.admission until the batch is stored, so that no other gateway takes the same room.
+func (l *Leadership) fittingPrefix(limits *options.Queue, b record.Batch) (fits bool, count int32) {
+	messages := int64(b.Count())
+	if limits.MaxLength >= 0 {
+		l.View(func(state *ledger.Ledger) { messages = min(messages, limits.MaxLength-state.Ready()) })
+	}
+	if messages <= 0 {
+		return false, b.Count()
+	}
+	if limits.MaxBytes < 0 {
+		return true, int32(messages)
+	}
+	l.enforceMaxBytes(limits)
+	bytes := limits.MaxBytes - l.maintenance.bytes.Load()
+	_ = record.ForEach(b, record.Limits{}, func(r *record.Record) bool { // the batch was checked
+		size := int64(len(r.Value))
+		if count == 0 {
+			fits = size <= bytes
+		}
+		if fits != (size <= bytes) {
+			return false
+		}
+		count++
+		if fits {
+			bytes -= size
+		}
+		return !fits || int64(count) < messages
+	})
+	return fits, count
+}
+
+// deadLetterPrefix tells whether the first message of a batch is a dead letter, and for how many messages in a row the same holds.
+func (l *Leadership) deadLetterPrefix(b record.Batch) (letters bool, count int32) {
+	parser := l.parser()
+	_ = record.ForEach(b, record.Limits{}, func(r *record.Record) bool { // the batch was checked
+		letter := parser.Parse(r).Letter
+		if count > 0 && letter != letters {
+			return false
+		}
+		letters = letter
+		count++
+		return true
+	})
+	return letters, count
+}
+
+// headerRoom is the room that a queue has beyond the largest message. A record repeats the headers as text, and a dead letter repeats
+// the routing keys of CC in x-death.
+const headerRoom = 1 << 20
+
+// maxMessageSetting is the highest value of balsa.amqp.message.max.bytes.
+const maxMessageSetting = 96 << 20
+
+// acceptsSize reports whether a topic accepts a batch of a gateway. limit is the topic's max.message.bytes. A queue or stream that still has
+// the value with which it was declared accepts whatever balsa.amqp.message.max.bytes can allow. The current value of that setting
+// applies only to publishers (see checkSize): a message that was stored under a higher value must still be dead-lettered or forwarded.
+func (s *Leaders) acceptsSize(id meta.TopicID, size, limit int) bool {
+	if size <= limit {
+		return true
+	}
+	img, largest := s.Node.Image(), rpc.MaxMessage
+	if img.Feature(meta.FeatureBalsa) >= meta.TrustLevel {
+		largest = maxMessageSetting
+	}
+	t := img.TopicsByID[id]
+	return t != nil && t.Queue != nil && limit == rpc.MaxMessage && size <= largest+headerRoom
+}

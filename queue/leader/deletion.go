@@ -1,0 +1,106 @@
+package leader
+
+import (
+	"errors"
+	"time"
+
+	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/options"
+	"github.com/balsa-broker/balsa/queue/refusal"
+	"github.com/balsa-broker/balsa/queue/topology"
+)
+
+const (
+	// closedTimeout is the time after which a leader reopens a closed queue, because its deletion must have failed.
+	closedTimeout = 3 * topology.DeletionTimeout
+	// endedTimeout replaces it if the deleting process has ended. Its last request may still be in flight.
+	endedTimeout = 2 * time.Second
+)
+
+// deleteRetry is the pause after a queue that nobody uses could not be deleted.
+const deleteRetry = time.Second
+
+// reattachTime is how long a queue waits for its consumers after its log was recovered.
+const reattachTime = 10 * time.Second
+
+// markUsed says that a client has asked for the queue: it does not expire soon (x-expires).
+func (l *Leadership) markUsed() { l.maintenance.used.Store(time.Now().UnixNano()) }
+
+// autoDeleting says that the queue is about to go with its last consumer. For clients it has gone already.
+func (l *Leadership) autoDeleting() (autoDeleting bool) {
+	if !l.autoDelete {
+		return false
+	}
+	l.View(func(state *ledger.Ledger) { autoDeleting = state.HadConsumer() && state.Consumers() == 0 })
+	return autoDeleting
+}
+
+// deleteIfUnused deletes the queue if it is one that goes with its last consumer, or when nobody has used it for long. The leader of the first
+// partition decides.
+func (l *Leadership) deleteIfUnused(limits *options.Queue) {
+	if l.key.Partition != 0 || !l.autoDelete && limits.Expires < 0 {
+		return
+	}
+	consumers, had, closed := 0, false, false
+	l.View(func(state *ledger.Ledger) {
+		consumers, had, closed = state.Consumers(), state.HadConsumer(), state.Closed()
+	})
+	if consumers > 0 {
+		l.markUsed()
+		return
+	}
+	unused := time.Since(time.Unix(0, max(l.maintenance.used.Load(), l.began.UnixNano())))
+	expires := time.Duration(limits.Expires) * time.Millisecond
+	if !l.autoDelete || !had {
+		if limits.Expires < 0 {
+			return
+		}
+		if unused < expires {
+			l.schedule(expires - unused)
+			return
+		}
+	}
+	if wait := reattachTime - time.Since(time.Unix(0, l.recovered.Load())); wait > 0 {
+		l.schedule(wait) // a recovered log has ended all sessions, and the consumers come back
+		return
+	}
+	if closed || l.maintenance.deleting.Swap(true) {
+		return // somebody deletes it
+	}
+	l.s.Go(func() {
+		defer l.maintenance.deleting.Store(false)
+		t := l.s.Node.Image().TopicsByID[l.key.Topic]
+		if t == nil {
+			return
+		}
+		_, err := l.s.topology.DeleteTopic(l.s.Ctx, t, true, false)
+		if _, refused := errors.AsType[*refusal.Error](err); err != nil && !refused {
+			l.s.Log.Warn("A queue that nobody uses cannot be deleted", "queue", l.queue, "err", err)
+		}
+		if err != nil {
+			l.schedule(deleteRetry)
+		}
+	})
+}
+
+// reopenAbandoned opens the queue again if it still exists, and the broker that wanted to delete it has ended or takes too long.
+func (l *Leadership) reopenAbandoned() {
+	closed, closer := false, int64(0)
+	l.View(func(state *ledger.Ledger) { closed, closer = state.Closed(), state.ClosedBy() })
+	if !closed {
+		l.maintenance.closed.Store(0)
+		return
+	}
+	l.maintenance.closed.CompareAndSwap(0, time.Now().UnixNano())
+	limit := l.s.closedTimeout
+	if l.s.hasEnded(closer) {
+		limit = min(limit, endedTimeout)
+	}
+	if rest := limit - time.Since(time.Unix(0, l.maintenance.closed.Load())); rest > 0 {
+		l.schedule(rest)
+		return
+	}
+	if l.propose(&proposal{commands: []ledger.Command{{Kind: ledger.Set, Setting: ledger.Closed}}}) == nil {
+		l.s.Log.Warn("A queue that was to be deleted takes consumers again: its deletion was not finished", "queue", l.queue)
+	}
+}

@@ -1,0 +1,149 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"math"
+
+	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/options"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+// head is a message at the head of the queue, and when it expires.
+type head struct {
+	offset, deadline int64
+	limits           *options.Queue
+}
+
+// deadline is when a message expires, in ms since 1970.
+func (m *stored) deadline(l *options.Queue) int64 {
+	ttl, ok := m.message.Expiration()
+	if !ok || l.TTL >= 0 && l.TTL < ttl {
+		ttl = l.TTL
+	}
+	if ttl < 0 {
+		return math.MaxInt64
+	}
+	from := max(m.time, m.due(l)) // a delayed message begins to age when its time has come
+	if ttl > math.MaxInt64-from {
+		return math.MaxInt64
+	}
+	return from + ttl
+}
+
+// expired says whether a message that was assigned must not be delivered any more. What a consumer waited for when it was stored does not
+// expire, unless a transaction has held it back.
+func (l *Leadership) expired(d *ledger.Delivery, m *stored) bool {
+	limits := l.maintenance.limits.Load()
+	if (d.Immediate && d.Offset >= l.admitter.heldBack.Load()) || limits == nil {
+		return false
+	}
+	deadline := m.deadline(limits)
+	if deadline == math.MaxInt64 {
+		return false
+	}
+	now, trusted := l.clock()
+	return trusted && deadline <= now
+}
+
+// expireNow removes what has expired before somebody counts the messages, or takes one.
+func (l *Leadership) expireNow(ctx context.Context) {
+	limits, ready := l.syncSettings(), int64(0)
+	l.View(func(state *ledger.Ledger) { ready = state.Ready() })
+	if limits != nil && ready > 0 {
+		l.enforceMaxLength(limits)
+		l.expire(ctx, limits)
+	}
+}
+
+// expire removes the expired messages at the head of the queue, and plans the next look.
+func (l *Leadership) expire(ctx context.Context, limits *options.Queue) {
+	for l.Active() && ctx.Err() == nil {
+		now, trusted := l.clock()
+		if !trusted {
+			return
+		}
+		gone, absent, next := l.findExpired(ctx, limits, now)
+		var commands []ledger.Command
+		if len(gone) > 0 {
+			commands = append(commands, ledger.Command{Kind: ledger.Remove, Reason: ledger.ReasonExpired, Ranges: gone})
+		}
+		if len(absent) > 0 {
+			commands = append(commands, ledger.Command{Kind: ledger.Remove, Reason: ledger.ReasonPurged, Ranges: absent})
+		}
+		if next > now && next < math.MaxInt64 {
+			l.scheduleIn(next - now)
+		}
+		if len(commands) == 0 || !l.limitsCurrent(limits) || l.propose(&proposal{commands: commands}) != nil {
+			return
+		}
+	}
+}
+
+// headDeadline returns the deadline of the oldest ready message; 0 if it is not known yet. A message is looked at once.
+func (t *maintenance) headDeadline(offset int64, limits *options.Queue) int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.head.offset != offset || t.head.limits != limits {
+		return 0
+	}
+	return t.head.deadline
+}
+
+func (t *maintenance) setHead(h head) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.head = h
+}
+
+// findExpired finds the messages at the head of the queue that have expired, and offsets without a message. next is when the first of the others
+// expires.
+func (l *Leadership) findExpired(ctx context.Context, limits *options.Queue, now int64) (gone, absent []ledger.Range, next int64) {
+	var oldest []ledger.Range
+	var end int64
+	screened := false
+	l.View(func(state *ledger.Ledger) {
+		end, screened = state.End(), state.Setting(ledger.NeedsAdmission) != 0
+		oldest = state.OldestReady(deliverAtOnce, knownBelow(state))
+	})
+	if len(oldest) > 0 {
+		if next = l.maintenance.headDeadline(int64(oldest[0].First), limits); next > now {
+			return nil, nil, next
+		}
+	}
+	for _, r := range oldest {
+		for offset := r.First; offset <= r.Last; offset++ {
+			m, err := l.messages.read(l, int64(offset), end)
+			if errors.Is(err, rpc.ErrNoMessage) {
+				absent = append(absent, ledger.Range{First: offset, Last: offset})
+				continue
+			}
+			if err != nil {
+				return gone, absent, math.MaxInt64 // a consumer's delivery tells of it
+			}
+			if next = m.deadline(limits); next > now {
+				l.maintenance.setHead(head{int64(offset), next, limits})
+				return gone, absent, next
+			}
+			if !screened && limits.TTL >= 0 && m.time+limits.TTL <= now { // so have all that are as old
+				return l.storedUntil(ctx, now-limits.TTL, end), absent, 0
+			}
+			gone = append(gone, ledger.Range{First: offset, Last: offset})
+		}
+	}
+	return gone, absent, 0
+}
+
+// storedUntil returns the oldest ready messages that were stored at a time or before it. All are below end.
+func (l *Leadership) storedUntil(ctx context.Context, time, end int64) (ranges []ledger.Range) {
+	newer, _, _, err := l.log.OffsetForTime(ctx, time+1)
+	if err != nil {
+		return nil
+	}
+	if newer >= 0 {
+		end = min(end, newer)
+	}
+	l.View(func(state *ledger.Ledger) { ranges = state.OldestReady(expireAtOnce, end) })
+	return ranges
+}

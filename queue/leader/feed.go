@@ -1,0 +1,403 @@
+package leader
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/queue/host"
+	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+const (
+	// answerBytes is the size at which an answer to a poll is closed.
+	answerBytes = 64 << 10
+	// deliverAtOnce bounds the deliveries that an answer takes from one queue before it turns to the next.
+	deliverAtOnce = 1000
+)
+
+// deliveryFeed is what one gateway was told by this broker. Its questions come one after another.
+type deliveryFeed struct {
+	broker      int32
+	id          uint64
+	incarnation uint64
+	began       time.Time
+
+	poll uint64 // the last one; Service.mu guards it
+
+	// replaced says that the gateway has a newer watch. This one must not take news from a ledger any more: they come only once.
+	replaced atomic.Bool
+
+	mu      sync.Mutex    // guards news, queued and room
+	dirty   []*Leadership // leaderships to look at
+	queued  map[*Leadership]bool
+	wake    chan struct{}
+	credits []credit // consumers whose gateway has room again
+
+	queues map[*Leadership]*feedState // of the goroutine that answers
+}
+
+// credit names a consumer that takes more messages, and the last delivery that its gateway has.
+type credit struct {
+	l                           *Leadership
+	session, consumer, received uint64
+}
+
+// feedState is what the gateway knows of one queue.
+type feedState struct {
+	session   uint64
+	open      bool
+	sent      map[uint64]sentState // by consumer
+	pending   []uint64             // consumers that have deliveries to be sent, each once
+	isPending map[uint64]bool
+	pruneAt   int // the size of sent at which consumers that are gone are looked for
+}
+
+// sentState is what a consumer was sent: the number of its last delivery, and the bytes since its gateway has told that it has room.
+type sentState struct {
+	number uint64
+	bytes  int
+	full   bool // the gateway was told that it has to say when to go on
+}
+
+// appendFull tells the gateway of a consumer that has no room.
+func (t *feedState) appendFull(b []byte, consumer uint64, window int) []byte {
+	was := t.sent[consumer]
+	if was.full || window >= rpc.WindowBytes {
+		return b
+	}
+	was.full = true
+	t.sent[consumer] = was
+	return binary.AppendUvarint(append(b, rpc.ItemWindowFull), consumer)
+}
+
+func newFeedState(session uint64) *feedState {
+	return &feedState{session: session, sent: map[uint64]sentState{}, isPending: map[uint64]bool{}, pruneAt: pruneSent}
+}
+
+// pruneSent: each basic.get is a consumer of its own.
+const pruneSent = 1000
+
+// prune forgets the consumers that are gone.
+func (t *feedState) prune(state *ledger.Ledger, broker int32) {
+	if len(t.sent) < t.pruneAt {
+		return
+	}
+	kept := map[uint64]sentState{}
+	state.EachConsumer(broker, func(id uint64) {
+		if n, ok := t.sent[id]; ok {
+			kept[id] = n
+		}
+	})
+	t.sent, t.pruneAt = kept, 2*len(kept)+pruneSent
+}
+
+func (t *feedState) add(consumer uint64) {
+	if !t.isPending[consumer] {
+		t.isPending[consumer] = true
+		t.pending = append(t.pending, consumer)
+	}
+}
+
+func newFeed(broker int32, run, id uint64) *deliveryFeed {
+	return &deliveryFeed{broker: broker, incarnation: run, id: id, poll: 1, began: time.Now(), queued: map[*Leadership]bool{}, wake: make(chan struct{}, 1), queues: map[*Leadership]*feedState{}}
+}
+
+// markDirty has the watch look at l again.
+func (w *deliveryFeed) markDirty(l *Leadership) {
+	w.mu.Lock()
+	if !w.queued[l] {
+		w.queued[l] = true
+		w.dirty = append(w.dirty, l)
+	}
+	w.mu.Unlock()
+	select {
+	case w.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (w *deliveryFeed) next() *Leadership {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.dirty) == 0 {
+		return nil
+	}
+	l := w.dirty[0]
+	w.dirty[0] = nil
+	w.dirty = w.dirty[1:]
+	delete(w.queued, l)
+	return l
+}
+
+// serveDeliver answers a gateway's question.
+func (s *Leaders) serveDeliver(ctx context.Context, from int32, question []byte) ([]byte, error) {
+	if len(question) < 16 {
+		return nil, clusterwire.ErrMalformed
+	}
+	run, id := binary.BigEndian.Uint64(question), binary.BigEndian.Uint64(question[8:])
+	r := fields.Reader{Rest: question[16:]}
+	number, window := r.Uvarint(), rpc.WindowBytes
+	if len(r.Rest) > 0 {
+		window = int(min(r.Uvarint(), rpc.WindowBytes))
+	}
+	if r.Bad {
+		return nil, clusterwire.ErrMalformed
+	}
+	latest := s.noteContact(from, run)
+	again := binary.BigEndian.AppendUint64([]byte{rpc.ItemRestart}, latest)
+	if run < latest {
+		return again, nil
+	}
+	w := s.feedOf(from, run, id, number)
+	if w == nil {
+		return again, nil
+	}
+	timer := time.NewTimer(rpc.PollTime)
+	defer timer.Stop()
+	for {
+		answer := w.collect(nil, window)
+		if s.predatesPause(w) {
+			return again, nil
+		}
+		if len(answer) > 0 {
+			return answer, nil
+		}
+		select {
+		case <-w.wake:
+		case <-timer.C:
+			return nil, nil
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-s.Ctx.Done():
+			return nil, host.ErrStopping
+		}
+	}
+}
+
+// grantCredit lets a consumer have more messages, because its gateway has room for them.
+func (s *Leaders) grantCredit(broker int32, r credit) {
+	for _, w := range s.allFeeds() {
+		if w.broker == broker {
+			w.mu.Lock()
+			w.credits = append(w.credits, r)
+			w.mu.Unlock()
+			w.markDirty(r.l)
+		}
+	}
+}
+
+func (w *deliveryFeed) applyCredits() {
+	w.mu.Lock()
+	list := w.credits
+	w.credits = nil
+	w.mu.Unlock()
+	for _, r := range list {
+		if t := w.queues[r.l]; t != nil && t.session == r.session {
+			t.sent[r.consumer] = sentState{number: max(t.sent[r.consumer].number, r.received)}
+			t.add(r.consumer)
+		}
+	}
+}
+
+// collect appends what is new to an answer. No consumer gets more when window bytes are on their way to it.
+func (w *deliveryFeed) collect(b []byte, window int) []byte {
+	w.applyCredits()
+	var again []*Leadership
+	for len(b) < answerBytes {
+		l := w.next()
+		if l == nil {
+			break
+		}
+		if !l.Active() {
+			if w.queues[l] != nil {
+				delete(w.queues, l)
+				b = appendLeaderItem(b, rpc.ItemNotLeader, l)
+			}
+			continue
+		}
+		if !l.verifiedSince(l.s.pauses.tick()) {
+			l.s.Go(func() {
+				if l.verify(l.ctx) == nil {
+					w.markDirty(l)
+				}
+			})
+			continue
+		}
+		var more bool
+		if b, more = w.deliver(b, l, window); more {
+			again = append(again, l)
+		}
+	}
+	for _, l := range again {
+		w.markDirty(l)
+	}
+	return b
+}
+
+func appendLeaderItem(b []byte, item byte, l *Leadership) []byte {
+	b = rpc.AppendKey(append(b, item), l.key)
+	return binary.AppendUvarint(b, uint64(l.epoch))
+}
+
+// assigned is a delivery to a consumer.
+type assigned struct {
+	consumer uint64
+	ledger.Delivery
+}
+
+// deliver appends the news of one queue. more says that something is left.
+func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, more bool) {
+	t := w.queues[l]
+	var full []uint64
+	var list []assigned
+	var session uint64
+	var open bool
+	var end int64
+	l.View(func(state *ledger.Ledger) {
+		session, _, open = state.Session(w.broker)
+		if w.replaced.Load() || session == 0 || rpc.IncarnationOf(session) != w.incarnation {
+			t = nil
+			return
+		}
+		if t == nil || t.session != session {
+			t = newFeedState(session)
+			state.EachConsumer(w.broker, t.add)
+		}
+		t.prune(state, w.broker)
+		end = state.End()
+		state.DrainAssigned(w.broker, t.add)
+		for len(t.pending) > 0 && len(list) < deliverAtOnce {
+			id := t.pending[0]
+			t.pending = t.pending[1:]
+			delete(t.isPending, id)
+			if t.sent[id].bytes >= window {
+				full = append(full, id)
+				continue // goOn brings it back
+			}
+			state.EachUnacked(ledger.Consumer{Session: ledger.Session{Broker: w.broker, Number: session}, ID: id}, t.sent[id].number, func(d ledger.Delivery) bool {
+				if len(list) == deliverAtOnce {
+					t.add(id)
+					return false
+				}
+				list = append(list, assigned{id, d})
+				return true
+			})
+		}
+	})
+	if t == nil {
+		delete(w.queues, l)
+		return b, false
+	}
+	header := len(b)
+	b = appendLeaderItem(b, rpc.ItemLeader, l)
+	b = binary.AppendUvarint(b, session)
+	if open {
+		b = append(b, 1)
+	} else {
+		b = append(b, 0)
+	}
+	start := len(b)
+	var skipped []ledger.Command
+	unreadable := false
+	delivered := 0 // bytes
+	for _, id := range full {
+		b = t.appendFull(b, id, window)
+	}
+	for i, a := range list {
+		if t.sent[a.consumer].bytes >= window {
+			b = t.appendFull(b, a.consumer, window)
+			continue
+		}
+		if len(b) >= answerBytes {
+			t.resume(list[i:])
+			more = true
+			break
+		}
+		m, err := l.messages.read(l, a.Offset, end)
+		if expired := err == nil && l.expired(&a.Delivery, &m); expired || errors.Is(err, rpc.ErrNoMessage) {
+			outcome := ledger.Acked
+			if expired {
+				outcome = ledger.Expired
+			}
+			skipped = append(skipped, ledger.Command{
+				Kind: ledger.Settle, Session: ledger.Session{Broker: w.broker, Number: session}, Consumer: a.consumer, Outcome: outcome,
+				Ranges: []ledger.Range{{First: a.Number, Last: a.Number}},
+			})
+			m = stored{}
+			b = binary.AppendUvarint(append(b, rpc.ItemSkipped), a.consumer)
+			b = binary.AppendUvarint(b, a.Number)
+		} else if err != nil {
+			l.s.Log.Error("A message cannot be read", "queue", l.queue, "offset", a.Offset, "err", err)
+			t.resume(list[i:])
+			unreadable = true
+			time.AfterFunc(time.Second, func() { w.markDirty(l) })
+			break
+		} else {
+			b = rpc.AppendDelivery(b, a.consumer, &a.Delivery, &m.message)
+			delivered += m.message.Size()
+		}
+		was := t.sent[a.consumer]
+		t.sent[a.consumer] = sentState{number: a.Number, bytes: was.bytes + m.message.Size()}
+	}
+	l.s.volumes.delivered(l.key.Topic, delivered)
+	if len(skipped) > 0 {
+		l.s.Go(func() { _ = l.propose(&proposal{commands: skipped}) }) // the next leader would find them, too
+	}
+	known := w.queues[l]
+	w.queues[l] = t
+	more = (more || len(t.pending) > 0) && !unreadable
+	if len(b) == start && known == t && t.open == open {
+		return b[:header], more // nothing is new
+	}
+	t.open = open
+	return b, more
+}
+
+// resume has the next answer go on with deliveries that were not sent.
+func (t *feedState) resume(rest []assigned) {
+	for _, a := range rest {
+		t.add(a.consumer)
+	}
+}
+
+// notifyFeeds tells the watches of all gateways that the ledger was changed, or the leadership has ended.
+func (l *Leadership) notifyFeeds() {
+	for _, w := range l.s.allFeeds() {
+		w.markDirty(l)
+	}
+}
+
+// feedOf returns the watch to which a question belongs; nil if the gateway has to begin a new one.
+func (s *Leaders) feedOf(broker int32, run, id, question uint64) *deliveryFeed {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	w := s.feeds[broker]
+	switch {
+	case w != nil && w.id == id && w.poll+1 == question:
+		w.poll = question
+		return w
+	case question != 1:
+		return nil
+	}
+	if w != nil {
+		w.replaced.Store(true)
+	}
+	w = newFeed(broker, run, id)
+	s.feeds[broker] = w
+	s.feedList.Store(new(slices.Collect(maps.Values(s.feeds))))
+	for _, l := range s.leaderships {
+		w.markDirty(l)
+	}
+	return w
+}
+
+func (s *Leaders) allFeeds() []*deliveryFeed { return *s.feedList.Load() }

@@ -1,0 +1,131 @@
+// Package leader runs on the leader of a partition. It appends the batches of producers, logs ledger commands, and sends
+// assigned messages to gateways. It also makes every decision that needs a clock, a policy or the content of a message.
+//
+// Only Replica, the Raft state machine that holds the ledger, also runs on followers.
+package leader
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/queue/host"
+	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/router"
+	"github.com/balsa-broker/balsa/queue/topology"
+)
+
+// Publisher publishes the messages that a leader creates: dead-lettered and forwarded messages, and the check requests
+// of half queues. It is this broker's producer.Producers.
+type Publisher interface {
+	Route(vhost string, m *message.Message, without func(queue string) bool, c message.Confirmer, tag uint64) (bool, error)
+	Send(to []router.Target, m *message.Message, c message.Confirmer, tag uint64)
+}
+
+// Counters are the metrics of the queues that this broker has led since it started.
+type Counters struct {
+	DeadLettersStored, DeadLettersDropped     atomic.Int64
+	Forwarded, Relocated, Filtered            atomic.Int64
+	Committed, RolledBack, Unanswered, Checks atomic.Int64 // half messages
+}
+
+// Leaders holds all leaderships of this broker, and serves the requests of gateways. Its methods may be called
+// concurrently.
+type Leaders struct {
+	*host.Host
+	Counters Counters
+
+	publisher     Publisher
+	topology      *topology.Topology
+	closedTimeout time.Duration
+
+	pauses          pauseDetector
+	policiesApplied atomic.Pointer[meta.Image] // see applyPolicies
+	readAheadBytes  atomic.Int64               // the size of all read-ahead caches
+	partialBatches  partialBatches
+	volumes         volumes
+
+	mu          sync.Mutex // guards the maps
+	leaderships map[meta.PartitionKey]*Leadership
+	feeds       map[int32]*deliveryFeed // by gateway
+	contacts    map[int32]contact       // by gateway
+
+	feedList atomic.Pointer[[]*deliveryFeed] // the values of feeds, for readers without the lock
+}
+
+// New returns the leaders of a broker. Machine may be called before Start. reopenAfter is how long a queue stays closed
+// if its deletion is never finished; 0 selects the default.
+func New(h *host.Host, p Publisher, t *topology.Topology, reopenAfter time.Duration) *Leaders {
+	s := &Leaders{
+		Host: h, publisher: p, topology: t, closedTimeout: cmp.Or(reopenAfter, closedTimeout),
+		leaderships: map[meta.PartitionKey]*Leadership{}, feeds: map[int32]*deliveryFeed{}, contacts: map[int32]contact{},
+	}
+	s.feedList.Store(new([]*deliveryFeed))
+	return s
+}
+
+// Machine returns the state machine for a partition of a queue that is being opened.
+func (s *Leaders) Machine(t *meta.Topic, p int32) partition.StateMachine { return NewReplica(s, t, p) }
+
+// Start begins to serve gateways.
+func (s *Leaders) Start() {
+	s.pauses.tick()
+	s.Node.OnCall(clusterwire.KindAppend, s.serveAppend)
+	s.Node.OnCall(clusterwire.KindLedger, s.serveLedger)
+	s.Node.OnCall(clusterwire.KindDeliver, s.serveDeliver)
+	s.Node.OnCall(clusterwire.KindStream, s.serveStream)
+	s.Node.OnChange(s.applyPolicies)
+	s.Go(s.detectPauses)
+}
+
+// Maintain does the periodic work of all leaderships.
+func (s *Leaders) Maintain() {
+	now := time.Now()
+	for _, l := range s.all() {
+		if l.Active() {
+			l.detachSilent(now)
+			l.scheduleIfStale()
+			l.measure(now)
+			l.relocateIfDue(now)
+			if l.messages.idle.Load() >= 0 {
+				s.Go(l.messages.evictIdle)
+			}
+		} else if l.ctx.Err() == nil {
+			l.notifyFeeds() // gateways must learn that it no longer leads, even if a hung disk delays the callback
+		}
+	}
+}
+
+func (s *Leaders) all() []*Leadership {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Values(s.leaderships))
+}
+
+// register adds a leadership of this broker.
+func (s *Leaders) register(l *Leadership) {
+	s.mu.Lock()
+	s.leaderships[l.key] = l
+	s.mu.Unlock()
+	l.notifyFeeds()
+	context.AfterFunc(l.ctx, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.leaderships[l.key] == l {
+			delete(s.leaderships, l.key)
+		}
+	})
+}
+
+func (s *Leaders) LeadershipOf(key meta.PartitionKey) *Leadership {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.leaderships[key]
+}

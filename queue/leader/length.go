@@ -1,0 +1,181 @@
+package leader
+
+import (
+	"errors"
+
+	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/options"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+// admitted counts the ready messages below Next.
+func admitted(state *ledger.Ledger) int64 { return state.Ready() - (state.End() - state.Next()) }
+
+// countedBelow is the offset below which messages count when the oldest ones of a full queue are dropped. Unread messages do not count, because they
+// may be delayed, filtered or aborted. But a screened ledger admits no more at its ReturnedLimit. If it is mostly ready messages that fill it, its
+// backlog counts.
+func countedBelow(state *ledger.Ledger) int64 {
+	if state.Setting(ledger.NeedsAdmission) != 0 && (state.Unadmitted() > 0 || state.Delayed() > admitted(state)) {
+		return state.Next()
+	}
+	return state.End()
+}
+
+// counted is the number of ready messages below countedBelow.
+func counted(state *ledger.Ledger) int64 { return admitted(state) + countedBelow(state) - state.Next() }
+
+// knownBelow is the offset below which the ledger knows which records are ready. A screened one has to admit them first.
+func knownBelow(state *ledger.Ledger) int64 {
+	if state.Setting(ledger.NeedsAdmission) != 0 {
+		return state.Next()
+	}
+	return state.End()
+}
+
+// enforceMaxLength drops messages of a screened ledger that are too many. The setting MaxLength does it for all other ledgers: it also counts messages
+// that the leader has not read, which may be delayed.
+func (l *Leadership) enforceMaxLength(limits *options.Queue) {
+	for l.Active() {
+		var gone []ledger.Range
+		l.View(func(state *ledger.Ledger) {
+			if excess := limits.Excess(counted(state)); excess > 0 && state.Setting(ledger.NeedsAdmission) != 0 {
+				gone = state.OldestReady(excess, state.Next())
+			}
+		})
+		if !l.dropExcess(limits, gone) {
+			return
+		}
+	}
+}
+
+const (
+	// measureAtOnce bounds the bytes that are read in one go to learn the sizes of messages. A new leader reads the whole backlog.
+	measureAtOnce = 32 << 20
+	// sampleSize bounds the returned messages that are weighed one by one. The others count as much as these on average.
+	sampleSize = 100
+)
+
+// backlogBytes is the size of the bodies of the messages that were never assigned, by batch. Only queues that limit it have one
+// (x-max-length-bytes), and tending.weighing guards it.
+type backlogBytes struct {
+	next    int64 // the batches before were weighed
+	batches []batchBytes
+}
+
+type batchBytes struct{ next, bytes int64 }
+
+// enforceMaxBytes finds out how heavy the ready messages are, and removes the oldest ones while they are too heavy.
+func (l *Leadership) enforceMaxBytes(limits *options.Queue) {
+	l.maintenance.backlogMu.Lock()
+	defer l.maintenance.backlogMu.Unlock()
+	w := &l.maintenance.backlog
+	if limits.MaxBytes < 0 {
+		*w = backlogBytes{}
+		return
+	}
+	for l.Active() {
+		var next, below, end, returned int64
+		var oldest []ledger.Range
+		l.View(func(state *ledger.Ledger) {
+			next, below, end, returned = state.Next(), countedBelow(state), state.End(), admitted(state)
+			oldest = state.OldestReady(deliverAtOnce, knownBelow(state))
+		})
+		if limits.RejectPublish {
+			below = end
+		}
+		total, more := w.sum(l, next, below, end)
+		if more {
+			l.schedule(0)
+			return
+		}
+		if returned > 0 {
+			sum, count := int64(0), int64(0)
+			l.eachBodySize(oldest, end, func(_ uint64, bytes int64) bool {
+				sum, count = sum+bytes, count+1
+				return count < min(returned, sampleSize)
+			})
+			if count > 0 {
+				total += sum * returned / count
+			}
+		}
+		l.maintenance.bytes.Store(total)
+		excess := total - limits.MaxBytes
+		if excess <= 0 || limits.RejectPublish || len(oldest) == 0 {
+			return
+		}
+		var gone []ledger.Range
+		l.eachBodySize(oldest, end, func(offset uint64, bytes int64) bool {
+			gone = append(gone, ledger.Range{First: offset, Last: offset})
+			excess -= bytes
+			return excess > 0
+		})
+		if !l.dropExcess(limits, gone) {
+			return
+		}
+	}
+}
+
+// sum returns the size of the bodies from offset next to below. more says that some of them were not weighed yet. end is that of the ledger.
+func (w *backlogBytes) sum(l *Leadership, next, below, end int64) (total int64, more bool) {
+	for len(w.batches) > 0 && w.batches[0].next <= next {
+		w.batches = w.batches[1:]
+	}
+	if w.next = max(w.next, next); len(w.batches) > 0 { // some of the first batch may be assigned by now
+		if b, err := l.messages.batch(l, next, end); err == nil {
+			w.batches[0].bytes = b.bytes(next)
+		}
+	}
+	for read := int64(0); w.next < below; {
+		if read >= measureAtOnce {
+			return 0, true
+		}
+		b, err := l.messages.batch(l, w.next, end)
+		if err != nil {
+			return 0, !errors.Is(err, rpc.ErrNoMessage) && l.s.Sleep(republishRetry) == nil
+		}
+		bytes := b.bytes(w.next)
+		w.batches = append(w.batches, batchBytes{b.next, bytes})
+		w.next = b.next
+		read += bytes
+	}
+	for _, b := range w.batches {
+		total += b.bytes
+	}
+	return total, false
+}
+
+// bytes returns the size of the bodies from an offset on.
+func (b *cachedBatch) bytes(from int64) (sum int64) {
+	for i := range b.stored {
+		if b.stored[i].offset >= from {
+			sum += int64(len(b.stored[i].message.Body))
+		}
+	}
+	return sum
+}
+
+// eachBodySize calls f with the size of each body until it returns false.
+func (l *Leadership) eachBodySize(ranges []ledger.Range, end int64, f func(offset uint64, bytes int64) bool) {
+	for _, r := range ranges {
+		for offset := r.First; offset <= r.Last; offset++ {
+			m, err := l.messages.read(l, int64(offset), end)
+			if err != nil && !errors.Is(err, rpc.ErrNoMessage) || !f(offset, int64(len(m.message.Body))) {
+				return
+			}
+		}
+	}
+}
+
+// isFull says that the queue refuses new messages.
+func (l *Leadership) isFull() bool {
+	limits := l.maintenance.limits.Load()
+	if limits == nil || !limits.RejectPublish {
+		return false
+	}
+	if limits.MaxBytes >= 0 && l.maintenance.bytes.Load() >= limits.MaxBytes {
+		return true
+	}
+	ready := int64(0)
+	l.View(func(state *ledger.Ledger) { ready = state.Ready() })
+	return limits.MaxLength >= 0 && ready >= limits.MaxLength
+}

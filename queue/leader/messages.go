@@ -1,0 +1,207 @@
+package leader
+
+import (
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/iolock"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+// messageCache reads a queue's messages from the log. It keeps the batches that were read last, because consumers take turns with the messages
+// of one batch.
+type messageCache struct {
+	mu      iolock.Mutex   // held while the disk reads
+	batches []*cachedBatch // the one that was used last stands last
+	parser  message.Parser
+	ahead   readAheadCache
+	idle    atomic.Int32 // how often tidy was called since a batch was used; -1: none is kept
+}
+
+// keptBatches bounds the batches that are kept. A batch is 1 MiB at most, unless a single message is larger.
+const keptBatches = 4
+
+// cachedBatch is a batch of the log with its messages. It is immutable.
+type cachedBatch struct {
+	base, next int64 // it holds the offsets from base to next-1
+	stored     []stored
+	data       record.Batch // uncompressed
+}
+
+type stored struct {
+	offset  int64
+	time    int64 // when the leader appended it, in ms since 1970
+	message message.Message
+	key     []byte  // of the record
+	origin  *origin // nil: the record is no copy
+}
+
+// read returns the message at a committed offset. It aliases the batch, which never changes. end is behind the last offset that is known
+// to be committed.
+func (m *messageCache) read(l *Leadership, offset, end int64) (stored, error) {
+	if kept, ok := m.ahead.find(offset); ok {
+		return kept, nil
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	b, err := m.find(l, offset, end)
+	if err != nil {
+		return stored{}, err
+	}
+	i, ok := slices.BinarySearchFunc(b.stored, offset, func(s stored, offset int64) int { return int(s.offset - offset) })
+	if !ok {
+		return stored{}, rpc.ErrNoMessage
+	}
+	return b.stored[i], nil
+}
+
+// batch returns the batch that has an offset.
+func (m *messageCache) batch(l *Leadership, offset, end int64) (*cachedBatch, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.find(l, offset, end)
+}
+
+func (m *messageCache) find(l *Leadership, offset, end int64) (*cachedBatch, error) {
+	m.idle.Store(0)
+	for i, b := range m.batches {
+		if b.base <= offset && offset < b.next {
+			if last := len(m.batches) - 1; i < last {
+				copy(m.batches[i:], m.batches[i+1:])
+				m.batches[last] = b
+			}
+			return b, nil
+		}
+	}
+	data, err := l.log.ReadBatch(offset, end, nil)
+	if errors.Is(err, partition.ErrOffsetOutOfRange) {
+		return nil, rpc.ErrNoMessage
+	}
+	if err == nil && data.Codec() != record.CodecNone {
+		data, err = record.Rewrite(data, record.CodecNone, 0, record.Limits{})
+	}
+	if err != nil {
+		return nil, err
+	}
+	b := &cachedBatch{base: min(offset, data.BaseOffset()), next: data.NextOffset(), data: data}
+	if !data.Control() {
+		b.stored = make([]stored, 0, data.Count())
+		err = record.ForEach(data, record.Limits{}, func(r *record.Record) bool { // not compressed: the records alias data
+			s, _ := asStored(&m.parser, data, r)
+			b.stored = append(b.stored, s)
+			return true
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	if len(m.batches) == keptBatches {
+		copy(m.batches, m.batches[1:])
+		m.batches = m.batches[:keptBatches-1]
+	}
+	m.batches = append(m.batches, b)
+	return b, nil
+}
+
+// eachStored calls f with the message and the record at each of the sorted offsets. Both are valid until f returns. It
+// reads each batch once, and returns false if f returns false or the log cannot be read.
+func (l *Leadership) eachStored(offsets []int64, end int64, f func(*stored, *record.Record) bool) (complete bool) {
+	parser, batches := l.parser(), partition.BatchIterator{Log: l.log, End: end}
+	skip := func(below int64) {
+		for len(offsets) > 0 && offsets[0] < below {
+			offsets = offsets[1:]
+		}
+	}
+	for more := true; len(offsets) > 0; {
+		b, err := batches.Seek(l.ctx, offsets[0])
+		if errors.Is(err, partition.ErrOffsetOutOfRange) || (err == nil && b == nil) {
+			offsets = offsets[1:]
+			continue
+		}
+		if err == nil && !b.Control {
+			err = record.ForEach(b.Data, record.Limits{}, func(r *record.Record) bool {
+				skip(r.Offset)
+				if len(offsets) > 0 && offsets[0] == r.Offset {
+					m, plain := asStored(&parser, b.Data, r)
+					more = f(&m, plain)
+				}
+				return more && len(offsets) > 0
+			})
+		}
+		if err != nil || !more || l.ctx.Err() != nil {
+			return false
+		}
+		skip(b.Last + 1)
+	}
+	return true
+}
+
+// parser returns a parser for the records of this queue.
+func (l *Leadership) parser() message.Parser {
+	return message.Parser{Queue: l.queue, Partition: l.key.Partition, KeepKafka: l.forwards}
+}
+
+// evictIdle lets the batches go if none was used since the call before: an idle queue keeps none. It may wait for the disk.
+func (m *messageCache) evictIdle() {
+	if m.idle.Load() < 0 || m.idle.Add(1) < 2 {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.idle.Load() >= 2 {
+		m.batches = nil
+		m.idle.Store(-1)
+	}
+}
+
+// Peeked is a message that was read without taking it.
+type Peeked struct {
+	Offset  int64
+	Message message.Message
+}
+
+// peekBytes is the size at which Peek takes no further message.
+const peekBytes = 8 << 20
+
+// Peek returns up to limit messages of a partition that no consumer holds, in the order in which they will be delivered or forwarded. There are fewer if
+// they are large. The queue does not notice. led is false if this broker does not lead the partition.
+func (s *Leaders) Peek(key meta.PartitionKey, limit int) (list []Peeked, led bool, err error) {
+	l := s.LeadershipOf(key)
+	if l == nil || !l.Active() {
+		return nil, false, nil
+	}
+	var ranges []ledger.Range
+	var end int64
+	l.AwaitAdmitted(l.ctx)
+	l.View(func(state *ledger.Ledger) {
+		if end = state.End(); !l.forwards {
+			ranges = state.OldestReady(int64(limit), knownBelow(state))
+			return
+		}
+		state.EachDelayed(func(offset, _ int64) bool {
+			ranges = append(ranges, ledger.Range{First: uint64(offset), Last: uint64(offset)})
+			return len(ranges) < limit
+		})
+	})
+	size := 0
+	for _, r := range ranges {
+		for offset := int64(r.First); offset <= int64(r.Last) && size < peekBytes; offset++ {
+			m, err := l.messages.read(l, offset, end)
+			if errors.Is(err, rpc.ErrNoMessage) { // a marker of a transaction, or it was settled meanwhile
+				continue
+			}
+			if err != nil {
+				return nil, true, err
+			}
+			size += m.message.Size()
+			list = append(list, Peeked{offset, m.message})
+		}
+	}
+	return list, true, nil
+}

@@ -1,0 +1,126 @@
+package leader
+
+import (
+	"bytes"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/ledger"
+)
+
+// Delayed messages become ready by their times, so each one may stand in another batch. To read a whole batch for each would be too slow. The
+// leader reads the messages that are due soon in one pass over the log, and keeps copies of them.
+const (
+	// aheadTime is how far one pass looks ahead. The next pass begins when half of that time is over.
+	aheadTime = 3 * time.Second
+	// aheadKept is how long the copies of a pass are kept.
+	aheadKept = 2 * aheadTime
+	// aheadMinimum messages are not worth a pass.
+	aheadMinimum = 16
+	// aheadMessages and aheadBytes bound one pass. aheadLimit bounds the copies of all queues of a broker.
+	aheadMessages = 100_000
+	aheadBytes    = 32 << 20
+	aheadLimit    = 256 << 20
+	// copyOverhead is what a copy takes beside its bytes.
+	copyOverhead = 256
+)
+
+// readAheadCache has the copies of one queue. Readers take no lock.
+type readAheadCache struct {
+	mu     sync.Mutex                   // is held to replace passes
+	passes atomic.Pointer[[]*aheadPass] // nil: there is none
+
+	running atomic.Bool
+	horizon atomic.Int64 // ms since 1970: the messages that are due until then were read, or are being read
+}
+
+// aheadPass are the messages of one pass, by offset. They are immutable.
+type aheadPass struct{ stored map[int64]stored }
+
+func (a *readAheadCache) find(offset int64) (stored, bool) {
+	if passes := a.passes.Load(); passes != nil {
+		for _, c := range *passes {
+			if m, ok := c.stored[offset]; ok {
+				return m, true
+			}
+		}
+	}
+	return stored{}, false
+}
+
+func (a *readAheadCache) change(f func([]*aheadPass) []*aheadPass) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	var passes []*aheadPass
+	if old := a.passes.Load(); old != nil {
+		passes = slices.Clone(*old)
+	}
+	if passes = f(passes); len(passes) == 0 {
+		a.passes.Store(nil)
+		return
+	}
+	a.passes.Store(&passes)
+}
+
+// nextPass returns when the next pass is to begin, in ms since 1970. due is when the next delayed message becomes ready.
+func (a *readAheadCache) nextPass(due int64) int64 {
+	return max(due, a.horizon.Load()) - aheadTime.Milliseconds()/2
+}
+
+// readAhead begins a pass if it is time for one. due is when the next delayed message becomes ready.
+func (l *Leadership) readAhead(now, due int64) {
+	a, span := &l.messages.ahead, aheadTime.Milliseconds()
+	from := a.horizon.Load()
+	if wait := a.nextPass(due) - now; wait > 0 {
+		l.scheduleIn(wait)
+		return
+	}
+	if a.running.Swap(true) {
+		return
+	}
+	a.horizon.Store(now + span)
+	l.s.Go(func() {
+		defer a.running.Store(false)
+		var offsets []int64
+		var end int64
+		l.View(func(state *ledger.Ledger) {
+			end = state.End()
+			state.EachDelayed(func(offset, due int64) bool {
+				if due > from && due <= now+span {
+					offsets = append(offsets, offset)
+				}
+				return due <= now+span && len(offsets) < aheadMessages
+			})
+		})
+		l.cacheMessages(offsets, end)
+	})
+}
+
+// cacheMessages keeps copies of messages for a while, as far as there is room. It reads each batch once. What it leaves out is read when it is needed,
+// and errors are reported then.
+func (l *Leadership) cacheMessages(offsets []int64, end int64) {
+	a := &l.messages.ahead
+	offsets = slices.DeleteFunc(offsets, func(offset int64) bool { _, ok := a.find(offset); return ok })
+	if len(offsets) < aheadMinimum {
+		return
+	}
+	slices.Sort(offsets)
+	c, size := &aheadPass{make(map[int64]stored, len(offsets))}, int64(0)
+	l.eachStored(offsets, end, func(m *stored, _ *record.Record) bool {
+		m.message, m.key = m.message.Clone(), bytes.Clone(m.key)
+		c.stored[m.offset] = *m
+		n := int64(m.message.Size() + len(m.key) + copyOverhead)
+		size += n
+		return l.s.readAheadBytes.Add(n) < aheadLimit && size < aheadBytes
+	})
+	a.change(func(passes []*aheadPass) []*aheadPass { return append(passes, c) })
+	time.AfterFunc(aheadKept, func() {
+		a.change(func(passes []*aheadPass) []*aheadPass {
+			return slices.DeleteFunc(passes, func(p *aheadPass) bool { return p == c })
+		})
+		l.s.readAheadBytes.Add(-size)
+	})
+}

@@ -1,0 +1,212 @@
+package leader
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/queue/ledger"
+)
+
+// Report says how one partition of a queue stands, as its leader sees it.
+type Report struct {
+	Topic     string    `json:"topic"`
+	Partition int32     `json:"partition"`
+	Stored    int64     `json:"stored"`            // messages since the queue was declared
+	Ready     int64     `json:"ready"`             // messages that no consumer holds
+	Held      int64     `json:"held"`              // messages that consumers hold
+	Delayed   int64     `json:"delayed,omitempty"` // messages whose time has not come
+	Behind    int64     `json:"behind,omitempty"`  // messages that wait for an older one with the same key
+	Dead      int64     `json:"dead,omitempty"`    // messages on their way to a dead-letter exchange
+	Consumers int       `json:"consumers"`         // that get messages
+	Memory    int64     `json:"-"`                 // of the ledger
+	Oldest    time.Time `json:"oldest,omitzero"`   // when the oldest message was stored; beside delayed ones, when the next became ready; zero: none
+	Total     Traffic   `json:"total"`             // published since the queue was declared, the others since the leader's broker has started
+	PerSecond Traffic   `json:"per_second"`        // lately
+}
+
+// Reports returns how the queues stand that this broker leads.
+func (s *Leaders) Reports() []Report {
+	leads := s.all()
+	reports := make([]Report, 0, len(leads))
+	for _, l := range leads {
+		if l.Active() {
+			reports = append(reports, l.Report())
+		}
+	}
+	return reports
+}
+
+func (l *Leadership) Report() Report {
+	r := Report{Topic: l.queue, Partition: l.key.Partition, PerSecond: l.meter.perSecond()}
+	var start, end int64
+	var first []ledger.Range
+	l.View(func(state *ledger.Ledger) {
+		r.Ready, r.Held, r.Delayed, r.Dead, r.Consumers = state.Ready(), state.Unacked(), state.Delayed(), state.Dead(), state.Consumers()
+		r.Behind = state.Blocked()
+		start, end, r.Memory = state.Start(), state.End(), state.Memory()
+		r.Stored, r.Total = end, trafficOf(state)
+		if r.Delayed > 0 {
+			first = state.OldestReady(1, end)
+		}
+	})
+	switch {
+	case len(first) > 0:
+		r.Oldest = l.readySince(int64(first[0].First), end)
+	case r.Delayed == 0 && r.Ready+r.Held+r.Behind+r.Dead > 0:
+		r.Oldest = l.oldest.at(l, start, end)
+	}
+	return r
+}
+
+// readySince returns when a message was stored, or when its delay ended. It returns zero if the message is gone.
+func (l *Leadership) readySince(offset, end int64) time.Time {
+	m, err := l.messages.read(l, offset, end)
+	limits := l.limits()
+	if err != nil || limits == nil {
+		return time.Time{}
+	}
+	return time.UnixMilli(max(m.time, m.due(limits)))
+}
+
+// oldestCache remembers when the message at the ledger's start was stored. While that message stays, nothing is read again.
+type oldestCache struct{ known atomic.Pointer[storedAt] }
+
+type storedAt struct {
+	offset int64
+	time   time.Time
+}
+
+func (o *oldestCache) at(l *Leadership, offset, end int64) time.Time {
+	if k := o.known.Load(); k != nil && k.offset == offset {
+		return k.time
+	}
+	b, err := l.log.ReadBatch(offset, end, nil)
+	if err != nil {
+		return time.Time{} // it was settled meanwhile, or the log is closed
+	}
+	k := &storedAt{offset, time.UnixMilli(b.MaxTimestamp())} // queues have LogAppendTime
+	o.known.Store(k)
+	return k.time
+}
+
+// Traffic says how many messages of a queue were published, delivered and acknowledged: in all, or in a second.
+type Traffic struct {
+	Published    float64 `json:"published"`
+	Delivered    float64 `json:"delivered"` // a message counts each time that it was delivered
+	Acknowledged float64 `json:"acknowledged"`
+}
+
+// Add adds the traffic of another queue or partition.
+func (t *Traffic) Add(o Traffic) {
+	t.Published, t.Delivered, t.Acknowledged = t.Published+o.Published, t.Delivered+o.Delivered, t.Acknowledged+o.Acknowledged
+}
+
+func trafficOf(state *ledger.Ledger) Traffic {
+	delivered, done := state.Traffic()
+	return Traffic{float64(state.End()), float64(delivered), float64(done)}
+}
+
+// rateTime is the time over which a rate is measured.
+const rateTime = 5 * time.Second
+
+// meter measures the traffic of a leadership in a second. Nothing is counted for it: it compares what the ledger knows anyway.
+type meter struct {
+	mu    sync.Mutex // guards the following
+	at    time.Time  // of total
+	total Traffic
+	rate  Traffic
+}
+
+// measure is called often. It asks for the total when rateTime has passed since the last time.
+func (m *meter) measure(now time.Time, total func() Traffic) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	passed := now.Sub(m.at)
+	if !m.at.IsZero() && passed < rateTime {
+		return
+	}
+	next := total()
+	if !m.at.IsZero() {
+		s := passed.Seconds()
+		m.rate = Traffic{
+			Published: (next.Published - m.total.Published) / s, Delivered: (next.Delivered - m.total.Delivered) / s,
+			Acknowledged: (next.Acknowledged - m.total.Acknowledged) / s,
+		}
+	}
+	m.at, m.total = now, next
+}
+
+func (m *meter) perSecond() Traffic {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.rate
+}
+
+// measure keeps the rates of the queue.
+func (l *Leadership) measure(now time.Time) {
+	l.meter.measure(now, func() (t Traffic) {
+		l.View(func(state *ledger.Ledger) { t = trafficOf(state) })
+		return t
+	})
+}
+
+// Volume counts the messages that this broker has stored in a topic or delivered from it, as the leader, for clients other than Kafka's.
+// The Kafka front door counts its own.
+type Volume struct {
+	Topic                                       string
+	StoredMessages, StoredBytes, DeliveredBytes int64
+}
+
+// volumes has the counters of each topic. They are updated once for each batch, never for each message. The zero value is empty.
+type volumes struct{ topics sync.Map } // meta.TopicID -> *volumeCounters
+
+type volumeCounters struct{ storedMessages, storedBytes, deliveredBytes atomic.Int64 }
+
+func (v *volumes) of(id meta.TopicID) *volumeCounters {
+	c, ok := v.topics.Load(id)
+	if !ok {
+		c, _ = v.topics.LoadOrStore(id, &volumeCounters{})
+	}
+	return c.(*volumeCounters)
+}
+
+func (v *volumes) stored(id meta.TopicID, messages, bytes int) {
+	c := v.of(id)
+	c.storedMessages.Add(int64(messages))
+	c.storedBytes.Add(int64(bytes))
+}
+
+func (v *volumes) delivered(id meta.TopicID, bytes int) {
+	if bytes > 0 {
+		v.of(id).deliveredBytes.Add(int64(bytes))
+	}
+}
+
+// Volumes returns the counters since the broker started, in no order. It forgets those of deleted topics.
+func (s *Leaders) Volumes() []Volume {
+	img := s.Node.Image()
+	var list []Volume
+	for id, counters := range s.volumes.topics.Range {
+		t, c := img.TopicsByID[id.(meta.TopicID)], counters.(*volumeCounters)
+		if t == nil {
+			s.volumes.topics.Delete(id)
+			continue
+		}
+		list = append(list, Volume{t.Name, c.storedMessages.Load(), c.storedBytes.Load(), c.deliveredBytes.Load()})
+	}
+	return list
+}
+
+// Backlog returns the lowest offset that is not settled in a partition of a queue that this broker leads, and how many messages are not.
+func (s *Leaders) Backlog(key meta.PartitionKey) (start, messages int64, ok bool) {
+	l := s.LeadershipOf(key)
+	if l == nil {
+		return 0, 0, false
+	}
+	l.View(func(state *ledger.Ledger) {
+		start, messages = state.Start(), state.Ready()+state.Unacked()+state.Delayed()+state.Blocked()
+	})
+	return start, messages, true
+}

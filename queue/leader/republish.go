@@ -1,0 +1,390 @@
+package leader
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/deadletter"
+	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/options"
+	"github.com/balsa-broker/balsa/queue/router"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+const (
+	// maxInFlight bounds the dead letters of a queue that are on their way.
+	maxInFlight = 1000
+	// maxInFlightBytes is the size of a queue's letters that wait for their targets at which no further one is published. A target without a leader
+	// may take none for long.
+	maxInFlightBytes = 16 << 20
+	// republishRetry is the pause after which a dead letter is published again.
+	republishRetry = time.Second
+)
+
+// republisher publishes the messages that the ledger's Worker holds: dead letters, and what the queue forwards. It settles each when all its targets have it.
+// If the leader fails before, the next one publishes the letter again.
+type republisher struct {
+	inFlight atomic.Int64 // letters that were taken and are not settled
+	bytes    atomic.Int64 // of the letters that were published and not confirmed
+	warned   atomic.Bool  // the log has told of a letter that is too large
+
+	mu      sync.Mutex // guards the following
+	after   uint64     // the delivery number of the last one that was taken
+	done    []ledger.Range
+	logging bool
+}
+
+// publishDeadLetters publishes the letters of messages that have died.
+func (l *Leadership) publishDeadLetters(limits *options.Queue) {
+	b := &l.republisher
+	var list []ledger.Delivery
+	var end int64
+	l.View(func(state *ledger.Ledger) {
+		end = state.End()
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		room := maxInFlight - int(b.inFlight.Load())
+		state.EachUnacked(ledger.Republisher, b.after, func(d ledger.Delivery) bool {
+			if room--; room < 0 {
+				return false
+			}
+			list = append(list, d)
+			b.after = d.Number
+			return true
+		})
+		b.inFlight.Add(int64(len(list)))
+	})
+	if limits.Forwarding != nil && !l.half { // they stand in the order of their times
+		offsets := make([]int64, len(list))
+		for i := range list {
+			offsets[i] = list[i].Offset
+		}
+		l.cacheMessages(offsets, end)
+	}
+	for i := range list {
+		if b.bytes.Load() >= maxInFlightBytes {
+			b.mu.Lock()
+			b.after = list[i].Number - 1
+			b.mu.Unlock()
+			b.inFlight.Add(-int64(len(list) - i))
+			l.schedule(republishRetry)
+			return
+		}
+		confirm := &republication{l: l, delivery: list[i], end: end, destination: toExchange}
+		if list[i].Reason == ledger.ReasonForward && limits.Forwarding != nil {
+			confirm.destination = toTarget
+		}
+		l.republish(limits, confirm)
+	}
+}
+
+// republish forwards one message, or publishes its dead letter. It is one attempt, whose outcome confirm hears.
+func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
+	if l.ctx.Err() != nil {
+		return
+	}
+	if confirm.destination == toOwnQueue {
+		limits = limits.WithOwnDLQ(l.name().Name)
+	}
+	d := &confirm.delivery
+	confirm.limits = limits
+	if l.republisher.bytes.Load() >= maxInFlightBytes || !l.s.Node.Leased() {
+		confirm.retry()
+		return
+	}
+	m, err := l.messages.read(l, d.Offset, confirm.end)
+	if errors.Is(err, rpc.ErrNoMessage) || (err == nil && !limits.DeadLetters) {
+		confirm.settle()
+		return
+	}
+	if err != nil {
+		l.s.Log.Error("A dead message cannot be read", "queue", l.queue, "offset", d.Offset, "err", err)
+		confirm.retry()
+		return
+	}
+	confirm.size = inFlightSize(&m.message)
+	l.republisher.bytes.Add(confirm.size)
+	if confirm.destination == toTarget {
+		if err := l.forward(limits.Forwarding, &m, confirm); err != nil {
+			confirm.Confirmed(nil, err)
+		}
+		return
+	}
+	vhost := l.name().VHost
+	publish := func() {
+		letter, err := l.deadLetter(&m.message, d.Reason, limits)
+		routed := false
+		if err == nil {
+			routed, err = l.s.publisher.Route(vhost, &letter.Message, letter.Cycles, confirm, d.Number)
+		}
+		if !routed {
+			if limits.Forwarding != nil { // letters that wait in large numbers would stop the forwarding
+				confirm.destination = toOwnQueue
+			}
+			confirm.Confirmed(nil, errors.Join(err, errNoRoute))
+		}
+	}
+	if !limits.OwnDLQ || l.s.Node.Image().Queue(vhost, *limits.DeadLetterKey) != nil {
+		publish()
+		return
+	}
+	l.s.Go(func() { // the declaration may take long, and the queue has other work
+		if _, err := l.s.topology.Ensure(vhost, *limits.DeadLetterKey, nil); err != nil {
+			l.s.Log.Debug("A dead-letter queue cannot be declared", "queue", *limits.DeadLetterKey, "err", err)
+		}
+		publish()
+	})
+}
+
+// deadLetterRefused publishes dead letters of messages that the full queue has refused, if it is to. Each is tried once, and dropped
+// if too many wait for their targets: its publisher was told that it was refused.
+func (l *Leadership) deadLetterRefused(b record.Batch) {
+	limits := l.maintenance.limits.Load()
+	if limits == nil || !limits.DeadLetterRejected || !limits.DeadLetters {
+		return
+	}
+	parser := l.parser()
+	_ = record.ForEach(b, record.Limits{}, func(r *record.Record) bool { // the batch was checked
+		m := parser.Parse(r)
+		if l.republisher.bytes.Load() >= maxInFlightBytes {
+			return false
+		}
+		if letter, err := l.deadLetter(&m, ledger.ReasonMaxLength, limits); err == nil {
+			size := refusedConfirmer{&l.republisher, inFlightSize(&m)}
+			l.republisher.bytes.Add(size.bytes)
+			if routed, _ := l.s.publisher.Route(l.name().VHost, &letter.Message, letter.Cycles, size, 0); !routed {
+				size.Confirmed(nil, nil)
+			}
+		}
+		return true
+	})
+}
+
+// inFlightSize is what a letter of m takes while it waits, about.
+func inFlightSize(m *message.Message) int64 { return int64(m.Size() + 1<<10) }
+
+// refusedConfirmer counts while it waits for its targets. What becomes of it is nobody's concern.
+type refusedConfirmer struct {
+	republisher *republisher
+	bytes       int64
+}
+
+func (r refusedConfirmer) Confirmed([]uint64, error) { r.republisher.bytes.Add(-r.bytes) }
+
+// name is what AMQP clients call the queue.
+func (l *Leadership) name() meta.QueueName {
+	if t := l.s.Node.Image().TopicsByID[l.key.Topic]; t != nil && t.Queue != nil {
+		return t.Queue.Key()
+	}
+	return meta.QueueName{VHost: meta.DefaultVHost, Name: l.queue}
+}
+
+func (l *Leadership) deadLetter(m *message.Message, reason ledger.Reason, limits *options.Queue) (*deadletter.Letter, error) {
+	now, _ := l.s.Clock()
+	return deadletter.New(m, deadletter.Death{
+		Queue: l.name().Name, Reason: reason, Time: time.UnixMilli(now), Exchange: limits.DeadLetterExchange, Key: limits.DeadLetterKey,
+	})
+}
+
+var errNoRoute = errors.New("queue: no queue takes the dead letter")
+
+// destination says where the leader sends a message that the Republisher holds. A queue that forwards tries the ways in this order.
+type destination int
+
+const (
+	toTarget   destination = iota // the message itself is forwarded
+	toExchange                    // its dead letter goes to the dead-letter exchange
+	toOwnQueue                    // its dead letter goes to a queue that the broker declares
+)
+
+// republication hears what became of one letter, in all attempts. They follow one another.
+type republication struct {
+	l           *Leadership
+	limits      *options.Queue
+	delivery    ledger.Delivery
+	end         int64
+	size        int64       // counts in letters.bytes
+	destination destination // of the present attempt
+
+	storedIn sync.Map // the topics that have the letter, if it has several targets. They do not get it again
+}
+
+// targetConfirmer hears what became of a letter at one of several targets.
+type targetConfirmer struct {
+	all      message.Confirmer
+	storedIn *sync.Map
+	topic    meta.TopicID
+}
+
+// Confirmed is called by the target's pipe.
+func (c targetConfirmer) Confirmed(tags []uint64, err error) {
+	if err == nil {
+		c.storedIn.Store(c.topic, nil)
+	}
+	c.all.Confirmed(tags, err)
+}
+
+// ForTarget implements message.RetryConfirmer.
+func (c *republication) ForTarget(target [16]byte, all message.Confirmer) message.Confirmer {
+	if _, ok := c.storedIn.Load(meta.TopicID(target)); ok {
+		return nil
+	}
+	return targetConfirmer{all, &c.storedIn, target}
+}
+
+// Confirmed settles the message. If a target has refused it, it is tried again when the queue's strategy is at-least-once. A message
+// that is forwarded is tried until it is taken, and becomes a dead letter if that can never be.
+func (c *republication) Confirmed(_ []uint64, err error) {
+	c.l.republisher.bytes.Add(-c.size)
+	switch {
+	case c.destination == toTarget && err == nil:
+		c.l.s.Counters.Forwarded.Add(1)
+	case c.destination == toTarget:
+		if errors.Is(err, errNoTarget) || errors.Is(err, rpc.ErrTooLarge) {
+			c.destination = toExchange
+			c.storedIn.Clear() // its dead letter is another message
+		}
+		c.retry()
+		return
+	case err == nil:
+		c.l.s.Counters.DeadLettersStored.Add(1)
+	case c.limits.AtLeastOnce:
+		if errors.Is(err, rpc.ErrTooLarge) && !c.l.republisher.warned.Swap(true) {
+			c.l.s.Log.Warn("A dead letter waits because it is too large: raise max.message.bytes of the dead-letter queue's topic",
+				"queue", c.l.queue, "offset", c.delivery.Offset, "bytes", c.size)
+		}
+		c.retry()
+		return
+	default:
+		c.l.s.Counters.DeadLettersDropped.Add(1)
+	}
+	c.settle()
+}
+
+func (c *republication) retry() {
+	time.AfterFunc(republishRetry, func() {
+		c.l.s.Go(func() {
+			if limits := c.l.maintenance.limits.Load(); limits != nil { // they may have changed
+				c.l.republish(limits, c)
+			}
+		})
+	})
+}
+
+func (c *republication) settle() {
+	b, n := &c.l.republisher, c.delivery.Number
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if last := len(b.done) - 1; last >= 0 && b.done[last].Last+1 == n {
+		b.done[last].Last = n
+	} else {
+		b.done = append(b.done, ledger.Range{First: n, Last: n})
+	}
+	if !b.logging {
+		b.logging = true
+		c.l.s.Go(c.l.settleRepublished)
+	}
+}
+
+// settleRepublished logs which dead messages are settled, until none is left.
+func (l *Leadership) settleRepublished() {
+	b := &l.republisher
+	for {
+		b.mu.Lock()
+		done := b.done
+		b.done = nil
+		if len(done) == 0 || l.ctx.Err() != nil {
+			b.logging = false
+			b.mu.Unlock()
+			return
+		}
+		b.mu.Unlock()
+		var count int64
+		var commands []ledger.Command
+		for some := range slices.Chunk(done, ledger.MaxRanges) {
+			commands = append(commands, ledger.Command{Kind: ledger.Settle, Ranges: some})
+		}
+		for _, r := range done {
+			count += int64(r.Last - r.First + 1)
+		}
+		if l.propose(&proposal{commands: commands}) != nil {
+			b.mu.Lock()
+			b.done = append(done, b.done...)
+			b.mu.Unlock()
+			if l.s.Sleep(republishRetry) != nil {
+				return
+			}
+			continue
+		}
+		b.inFlight.Add(-count)
+		l.schedule(0) // there may be more
+	}
+}
+
+// errNoTarget says that nothing takes a message which is to be forwarded.
+var errNoTarget = errors.New("queue: nothing takes the forwarded message")
+
+// forward publishes a message whose time has come, or that was committed. It keeps the record's key and headers. After an error c hears nothing.
+func (l *Leadership) forward(f *options.Forwarding, from *stored, c message.Confirmer) (err error) {
+	vhost, m := l.name().VHost, &message.Message{}
+	*m = from.message
+	var to []router.Target
+	if f.Exchange == "" {
+		to = l.s.queueTarget(vhost, *f.Key)
+		if m.Exchange == "" {
+			m.RoutingKey = *f.Key
+		}
+	} else {
+		m.Exchange = f.Exchange
+		if f.Key != nil {
+			m.RoutingKey = *f.Key
+		}
+		if to, err = router.RouteLetter(l.s.Node.Image(), vhost, m, nil); err != nil {
+			return errors.Join(errNoTarget, err)
+		}
+		to = slices.DeleteFunc(to, forwards) // the message could go round for ever
+	}
+	if m.Letter { // it stays one, so that the next queue knows its deaths, too
+		letter := deadletter.Of(m)
+		to = slices.DeleteFunc(to, func(t router.Target) bool { return t.Topic.Queue != nil && letter.Cycles(t.Topic.Queue.Name) })
+	}
+	if len(to) == 0 {
+		return errNoTarget
+	}
+	if from.key != nil {
+		for i := range to {
+			to[i].Key, to[i].Keyed = string(from.key), true
+		}
+	}
+	if due := from.message.StoredDelay(from.time, true); due > 0 {
+		if m.StoredDelay(from.time, false) != due { // a Kafka client gave a delay, which must not begin again at the target
+			m = m.With(message.HeaderDeliverAt, due)
+		}
+		if now, trusted := l.clock(); l.half && (due > now || !trusted) {
+			m.Delayed = true
+			if err := l.s.topology.RedirectDelayed(vhost, to); err != nil {
+				return err
+			}
+		}
+	}
+	l.s.publisher.Send(to, m, c, 0)
+	return nil
+}
+
+// queueTarget returns the queue or stream of a name as the only target, unless it forwards. The default exchange would also follow the header CC, to
+// queues for which nobody has checked the rights.
+func (s *Leaders) queueTarget(vhost, name string) []router.Target {
+	t := s.Node.Image().Queue(vhost, name)
+	if t == nil || t.Queue.Forwards() {
+		return nil
+	}
+	return []router.Target{{Topic: t}}
+}
+
+func forwards(t router.Target) bool { return t.Topic.Queue.Forwards() }

@@ -1,0 +1,67 @@
+package options
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"strings"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// The broker declares two kinds of queues by itself, when they get their first message. Their names are RocketMQ's style: a prefix, and the
+// name of what they belong to.
+const (
+	DLQPrefix   = "%DLQ%"   // has the dead letters of a queue with retries, or of one that forwards
+	DelayPrefix = "%DELAY%" // holds the delayed messages of a stream or topic
+)
+
+// DerivedName joins a prefix and a name. A result that is too long is cut, and ends in a hash.
+func DerivedName(prefix, name string) string {
+	whole := prefix + name
+	if len(whole) <= meta.MaxQueueName {
+		return whole
+	}
+	sum := sha256.Sum256([]byte(name))
+	hash := "-" + hex.EncodeToString(sum[:6])
+	return strings.ToValidUTF8(whole[:meta.MaxQueueName-len(hash)], "") + hash
+}
+
+// Route is a destination to which the broker republishes the messages of a queue.
+type Route struct {
+	Exchange string
+	Key      string
+	KeepsKey bool // each message keeps its own routing key, and Key is not used
+	Forwards bool // the message itself is passed on, rather than a dead letter
+}
+
+// Routes lists where the messages of a queue can go next, according to its arguments and its policy. The queue's own %DLQ% queue is
+// not listed. Routes evaluates the patterns of all policies, so callers keep the result for as long as the image is the same.
+func Routes(img *meta.Image, t *meta.Topic) []Route {
+	if !t.HasLedger() {
+		return nil
+	}
+	_, policy := img.PolicyOf(t)
+	return arguments{own: t.Queue.Arguments, policy: policy}.routes()
+}
+
+// DeclaredRoutes is Routes for the arguments of a declaration, in the form that PlainTable returns.
+func DeclaredRoutes(own map[string]any) []Route { return arguments{own: own}.routes() }
+
+func (a arguments) routes() (list []Route) {
+	add := func(exchange, key *string, forwards bool) {
+		if exchange == nil {
+			return
+		}
+		r := Route{Exchange: *exchange, KeepsKey: key == nil, Forwards: forwards}
+		if key != nil {
+			r.Key = *key
+		}
+		list = append(list, r)
+	}
+	add(a.text("dead-letter-exchange"), a.text("dead-letter-routing-key"), false)
+	add(a.text("forward-exchange"), a.text("forward-routing-key"), true)
+	if check := a.text("half-check"); check != nil {
+		add(new(""), check, false)
+	}
+	return list
+}

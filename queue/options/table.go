@@ -1,0 +1,61 @@
+package options
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+)
+
+// PlainTable turns AMQP's values into those of meta.Queue.Arguments: integers of any width into int64, the rest into text.
+func PlainTable(t fieldtable.Table) map[string]any {
+	if len(t) == 0 {
+		return nil
+	}
+	m := make(map[string]any, len(t))
+	for k, v := range t {
+		m[strings.ToValidUTF8(k, "?")] = PlainValue(v)
+	}
+	return m
+}
+
+func PlainValue(v any) any {
+	switch v := v.(type) {
+	case nil, bool, int64:
+		return v
+	case int8:
+		return int64(v)
+	case uint8:
+		return int64(v)
+	case int16:
+		return int64(v)
+	case uint16:
+		return int64(v)
+	case int32:
+		return int64(v)
+	case uint32:
+		return int64(v)
+	case int:
+		return int64(v)
+	case float32:
+		return PlainValue(float64(v))
+	case float64:
+		if v-v != 0 { // infinite or no number: JSON has neither
+			return fmt.Sprint(v)
+		}
+		return v
+	case string:
+		return strings.ToValidUTF8(v, "?")
+	case []byte:
+		return strings.ToValidUTF8(string(v), "?")
+	case []any:
+		list := make([]any, len(v))
+		for i := range v {
+			list[i] = PlainValue(v[i])
+		}
+		return list
+	case fieldtable.Table:
+		return PlainTable(v)
+	}
+	return fmt.Sprint(v)
+}

@@ -1,0 +1,111 @@
+package producer
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/options"
+	"github.com/balsa-broker/balsa/queue/refusal"
+	"github.com/balsa-broker/balsa/queue/router"
+)
+
+// applyDelays prepares the targets of a message that may have headers which delay it. Each target that must hold the message back gets a
+// version with the time of its delivery, and a stream is replaced by the queue in which the message waits for it.
+func (s *Producers) applyDelays(vhost string, m *message.Message, to []router.Target) error {
+	if m.Letter {
+		s.delayDeadLetter(vhost, m, to)
+		return nil
+	}
+	versions := map[bool]*message.Message{} // by whether x-delay applies; nil: no delay
+	for i := range to {
+		x := to[i].Delays || options.ReadsDelays(to[i].Topic)
+		version, known := versions[x]
+		if !known {
+			at, err := s.deliverAt(m, x)
+			if err != nil {
+				return err
+			}
+			if at > 0 {
+				version = m.Delay(at)
+			}
+			versions[x] = version
+		}
+		if version == nil {
+			continue
+		}
+		if err := s.Node.Image().NeedsLevel(meta.PrioritiesLevel, "delayed messages"); err != nil {
+			return refusal.Of(err)
+		}
+		to[i].Message = version
+		if err := s.topology.RedirectDelayed(vhost, to[i:i+1]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// delayDeadLetter is delayed for a dead letter, which only x-delay at a delayed exchange holds back. A letter that cannot be delayed is
+// delivered at once, because the alternative is to lose it.
+func (s *Producers) delayDeadLetter(vhost string, m *message.Message, to []router.Target) {
+	delay := m.XDelay()
+	applies := delay > 0 && slices.ContainsFunc(to, func(t router.Target) bool { return t.Delays })
+	if !applies || s.Node.Image().Feature(meta.FeatureBalsa) < meta.TrustLevel {
+		return
+	}
+	now, _ := s.Clock()
+	if start, err := s.StartTime(s.Ctx); err == nil {
+		now = start.UnixMilli() + 1 // rounded up
+	}
+	version := m.Delay(now + delay)
+	for i := range to {
+		if !to[i].Delays {
+			continue
+		}
+		held := []router.Target{to[i]}
+		if err := s.topology.RedirectDelayed(vhost, held); err != nil {
+			s.Log.Warn("A dead letter is delivered without its delay", "stream", to[i].Topic.Name, "err", err)
+			continue
+		}
+		to[i].Topic, to[i].Message = held[0].Topic, version
+	}
+}
+
+// deliverAt returns when a message is to be delivered, or 0 for at once. x says that x-delay applies.
+func (s *Producers) deliverAt(m *message.Message, x bool) (int64, error) {
+	start, err := s.StartTime(s.Ctx)
+	if err != nil {
+		return 0, err
+	}
+	at, err := m.DeliverAt(start.UnixMilli()+1, x) // rounded up
+	if at == 0 && err == nil {
+		now, _ := s.Clock() // a time of delivery has passed only if it has by the earliest estimate
+		at, err = m.DeliverAt(now, x)
+	}
+	if err != nil {
+		return 0, refusal.Errorf(refusal.Invalid, "%v", err)
+	}
+	return at, nil
+}
+
+// CheckDelays refuses a valid batch of a Kafka client if the queue reads delays and cannot read that of a record. The record would
+// otherwise be delivered at once. The error wraps record.ErrInvalid.
+func CheckDelays(t *meta.Topic, b record.Batch) error {
+	if !options.ReadsDelays(t) {
+		return nil
+	}
+	var invalid error
+	err := record.ForEach(b, record.Limits{MaxDecompressedBytes: meta.MaxQueueBatch}, func(r *record.Record) bool {
+		r.Headers(func(h record.Header) bool {
+			invalid = message.CheckDelayHeader(h.Key, h.Value)
+			return invalid == nil
+		})
+		return invalid == nil
+	})
+	if invalid != nil {
+		return fmt.Errorf("%w: %w", record.ErrInvalid, invalid)
+	}
+	return err
+}

@@ -1,0 +1,293 @@
+package producer
+
+import (
+	"encoding/binary"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/host"
+	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/options"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+// idleTimeout is how long an unused producer is kept. It is far below the time after which a partition forgets one.
+const idleTimeout = time.Hour
+
+// producer appends the messages of all this broker's publishers to one partition. It is an idempotent producer with one batch on its way: what
+// comes meanwhile makes up the next batch. So messages keep their order, a retry after a failover stores nothing twice (rule Q7), and many
+// small messages share an entry of the log.
+type producer struct {
+	s         *Producers
+	key       meta.PartitionKey
+	queue     *meta.Queue // as it was declared; nil for a plain topic
+	temporary bool
+
+	mu         sync.Mutex // guards the following
+	full       []batch    // batches that wait to be sent
+	next       batch      // the one behind them, which takes messages
+	free       []batch    // empty ones, to be used again
+	running    bool
+	used       time.Time       // when run last ended
+	sending    int32           // messages of the batch on its way
+	waiters    []chan struct{} // closed when that is stored
+	since      time.Time       // when that was sent first
+	retired    bool
+	batchLimit batchLimit
+
+	// Only run uses these.
+	producerID int64 // -1: none yet
+	sequence   int32
+}
+
+// batchLimit is max.message.bytes of a topic, and the settings from which it follows.
+type batchLimit struct {
+	bytes  int
+	topic  *meta.Topic
+	broker *config.Broker
+}
+
+func (l *batchLimit) refresh(t *meta.Topic, b *config.Broker) {
+	if t != nil && (t != l.topic || b != l.broker) {
+		settings, _ := config.ResolveTopic(t.Configs, b) // it is usable after an error, too
+		*l = batchLimit{settings.MaxMessageBytes, t, b}
+	}
+}
+
+// batch is a batch under construction, and who waits for it.
+type batch struct {
+	data    []byte // HeaderSize free bytes, then the records
+	count   int32
+	tags    []uint64
+	runs    []confirmRun
+	waiters []chan struct{} // closed when the batch is stored
+
+	flags  byte  // appendDelayed and appendUrgent
+	offset int64 // of the first record, once the batch is stored; -1 if the leader did not report it
+}
+
+// confirmRun is the part of a batch that one publisher sent without others in between.
+type confirmRun struct {
+	c     message.Confirmer
+	count int
+}
+
+func (o *batch) reset() {
+	if cap(o.data) > 4*rpc.BatchBytes {
+		o.data = nil
+	}
+	clear(o.runs)
+	o.data, o.count, o.tags, o.runs, o.waiters = o.data[:0], 0, o.tags[:0], o.runs[:0], nil
+	o.flags = 0
+}
+
+// add returns false if the batch would have more than limit bytes. An empty batch takes any message.
+func (o *batch) add(key []byte, m *message.Message, c message.Confirmer, tag uint64, limit int) bool {
+	if o.count > 0 && len(o.data)+m.Size() > rpc.BatchBytes {
+		return false
+	}
+	if len(o.data) == 0 {
+		o.data = append(o.data, make([]byte, record.HeaderSize)...)
+	}
+	batch := message.AppendRecord(o.data, 0, o.count, key, m)
+	if o.count > 0 && len(batch) > limit {
+		return false
+	}
+	o.data = batch
+	o.count++
+	o.flags |= appendFlags(m)
+	o.tags = append(o.tags, tag)
+	if n := len(o.runs); n > 0 && o.runs[n-1].c == c {
+		o.runs[n-1].count++
+		return true
+	}
+	if _, ok := c.(message.OffsetConfirmer); ok {
+		o.flags |= rpc.FlagWantsOffset
+	}
+	o.runs = append(o.runs, confirmRun{c, 1})
+	return true
+}
+
+// confirm tells all publishers the outcome.
+func (o *batch) confirm(err error) {
+	tags := o.tags
+	for _, r := range o.runs {
+		r.c.Confirmed(tags[:r.count], err)
+		tags = tags[r.count:]
+	}
+}
+
+// add takes a message, which it copies. The confirmation comes from another goroutine. It returns false if another pipe has taken over.
+func (p *producer) add(key []byte, m *message.Message, c message.Confirmer, tag uint64) bool {
+	p.mu.Lock()
+	if p.retired {
+		p.mu.Unlock()
+		return false
+	}
+	if p.next.count == 1 { // a single message needs no limit
+		p.batchLimit.refresh(p.s.Node.Image().TopicsByID[p.key.Topic], p.s.Node.Config())
+	}
+	for !p.next.add(key, m, c, tag, p.batchLimit.bytes) {
+		p.full = append(p.full, p.next)
+		p.next = p.emptyLocked()
+	}
+	start := !p.running
+	p.running = true
+	p.mu.Unlock()
+	if start {
+		p.s.Go(p.run)
+	}
+	return true
+}
+
+// flushed returns a channel that is closed when all that the pipe has now is stored; nil: it has nothing.
+func (p *producer) flushed() <-chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.running {
+		return nil
+	}
+	done := make(chan struct{})
+	switch {
+	case p.next.count > 0:
+		p.next.waiters = append(p.next.waiters, done)
+	case len(p.full) > 0:
+		last := &p.full[len(p.full)-1]
+		last.waiters = append(last.waiters, done)
+	default:
+		p.waiters = append(p.waiters, done)
+	}
+	return done
+}
+
+// retire ends the pipe if it was not used for long, or its queue was deleted.
+func (p *producer) retire() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.retired = !p.running && (time.Since(p.used) > idleTimeout || p.s.Node.Image().TopicsByID[p.key.Topic] == nil)
+	return p.retired
+}
+
+// emptyLocked returns a batch without messages, with an old buffer if there is one.
+func (p *producer) emptyLocked() (o batch) {
+	if n := len(p.free); n > 0 {
+		o = p.free[n-1]
+		p.free = p.free[:n-1]
+	}
+	return o
+}
+
+// run sends batch after batch until no message waits.
+func (p *producer) run() {
+	for {
+		p.mu.Lock()
+		var out batch
+		switch {
+		case len(p.full) > 0:
+			out = p.full[0]
+			p.full[0] = batch{}
+			p.full = p.full[1:]
+		case p.next.count > 0:
+			out, p.next = p.next, p.emptyLocked()
+		default:
+			p.running, p.full, p.free = false, nil, nil
+			p.used, p.next = time.Now(), batch{} // an idle pipe has no buffers
+			p.mu.Unlock()
+			return
+		}
+		p.sending, p.since, p.waiters = out.count, time.Now(), out.waiters
+		p.mu.Unlock()
+		p.sendInParts(&out)
+		out.reset()
+		p.mu.Lock()
+		for _, done := range p.waiters {
+			close(done)
+		}
+		p.sending, p.waiters = 0, nil
+		if len(p.free) < 2 {
+			p.free = append(p.free, out)
+		}
+		p.mu.Unlock()
+	}
+}
+
+// send returns when the batch is committed, or can never be. It tries again for as long as its queue exists: the publisher waits for a
+// leader.
+func (p *producer) send(out *batch) error {
+	if len(out.data) > meta.MaxQueueBatch {
+		return rpc.ErrTooLarge // no frame could carry it, and the messages behind it would wait for ever
+	}
+	defer p.s.diskFull.set(p, false)
+	payload := make([]byte, 0, 21+len(out.data))
+	flags := out.flags | rpc.FlagSplittable
+	pause := host.Backoff()
+	for {
+		if err := p.s.Ctx.Err(); err != nil {
+			return host.ErrStopping
+		}
+		if p.producerID < 0 {
+			id, err := p.s.ids.next(p.s)
+			if err != nil {
+				_ = p.s.Sleep(pause.Next())
+				continue
+			}
+			p.producerID, p.sequence = id, 0
+		}
+		// Raft keeps the bytes that the partition was given, also after an error: each attempt has its own.
+		now := time.Now().UnixMilli()
+		record.Batch(out.data).Seal(0, out.count, now, now, p.producerID, 0, p.sequence)
+		payload = append(rpc.AppendKey(payload[:0], p.key), flags)
+		payload = append(payload, out.data...)
+		answer, err := p.s.rpc.Ask(p.s.Ctx, clusterwire.KindAppend, payload, rpc.Once)
+		notYet := err == nil && len(answer) > 0 && rpc.AppendOutcome(answer[0]) == rpc.AppendNotStored
+		if !notYet && !errors.Is(err, rpc.ErrNoLeader) {
+			flags |= rpc.FlagResent
+		}
+		if errors.Is(err, rpc.ErrDeleted) {
+			return err
+		}
+		if err == nil && len(answer) > 0 {
+			switch rpc.AppendOutcome(answer[0]) {
+			case rpc.AppendSplit:
+				return readSplit(answer[1:])
+			case rpc.AppendStored:
+				out.offset = -1
+				if offset, n := binary.Uvarint(answer[1:]); n > 0 {
+					out.offset = int64(offset)
+				}
+				p.sequence = int32((int64(p.sequence) + int64(out.count)) & 0x7fffffff)
+				return nil
+			case rpc.AppendUnknownProducer:
+				p.producerID = -1 // no other batch is on its way, and this one is not in the log
+				continue
+			case rpc.AppendDiskFull:
+				if p.temporary { // it has no other replica, and would block the publishers of all queues on its exchanges
+					return rpc.ErrQueueFull
+				}
+				p.s.diskFull.set(p, true)
+			case rpc.AppendRefused:
+				return rpc.ErrQueueFull
+			case rpc.AppendTooLarge:
+				return rpc.ErrTooLarge
+			case rpc.AppendRetry, rpc.AppendNotStored:
+			}
+		}
+		_ = p.s.Sleep(pause.Next())
+	}
+}
+
+// appendFlags returns the flags that a batch needs because of one of its messages. An older leader ignores those that it does not know.
+func appendFlags(m *message.Message) (flags byte) {
+	if m.Delayed {
+		flags |= rpc.FlagDelayed
+	}
+	if m.Priority() > options.NormalPriority {
+		flags |= rpc.FlagHighPriority
+	}
+	return flags
+}

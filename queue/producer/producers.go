@@ -1,0 +1,199 @@
+// Package producer is the publishing side of a gateway. It routes messages, batches them for each partition, sends the
+// batches to the partitions' leaders, and confirms them.
+package producer
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/host"
+	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/rpc"
+	"github.com/balsa-broker/balsa/queue/topology"
+)
+
+// Producers publishes the messages of all clients of this broker. Its methods may be called concurrently.
+type Producers struct {
+	*host.Host
+	rpc      *rpc.Client
+	topology *topology.Topology
+
+	ids      producerIDs
+	diskFull diskFull
+	replies  sync.Map      // *replySender by broker
+	keyless  atomic.Uint64 // counts the messages without a key, to spread them over partitions
+
+	mu        sync.RWMutex // guards producers
+	producers map[meta.PartitionKey]*producer
+}
+
+// New returns the producers of a broker.
+func New(c *rpc.Client, t *topology.Topology) *Producers {
+	return &Producers{Host: c.Host, rpc: c, topology: t, producers: map[meta.PartitionKey]*producer{}}
+}
+
+// Maintain drops idle producers and requests producer IDs before they run out. It is called periodically.
+func (s *Producers) Maintain() {
+	s.dropIdle()
+	if len(s.Node.Image().Queues) > 0 {
+		s.ids.refill(s)
+	}
+}
+
+func (s *Producers) Enqueue(key meta.PartitionKey, recordKey []byte, m *message.Message, c message.Confirmer, tag uint64) {
+	for !s.producerOf(key).add(recordKey, m, c, tag) {
+	}
+}
+
+func (s *Producers) producerOf(key meta.PartitionKey) *producer {
+	s.mu.RLock()
+	p := s.producers[key]
+	s.mu.RUnlock()
+	if p != nil {
+		return p
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p = s.producers[key]; p == nil {
+		p = &producer{s: s, key: key, producerID: -1, batchLimit: batchLimit{bytes: rpc.MaxMessage}}
+		if t := s.Node.Image().TopicsByID[key.Topic]; t != nil {
+			p.queue, p.temporary = t.Queue, t.Temporary()
+		}
+		s.producers[key] = p
+	}
+	return p
+}
+
+// dropIdle lets go of the pipes that were not used for long.
+func (s *Producers) dropIdle() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key, p := range s.producers {
+		if p.retire() {
+			delete(s.producers, key)
+		}
+	}
+}
+
+// AwaitPublishes waits until the messages are stored that clients of this broker have published to a queue so far: a client may ask for what it has
+// just published. If the queue has no leader, or no room, the answer does not wait for them.
+func (s *Producers) AwaitPublishes(ctx context.Context, key meta.PartitionKey) {
+	s.mu.RLock()
+	p := s.producers[key]
+	s.mu.RUnlock()
+	if p == nil {
+		return
+	}
+	if _, blocked := s.Blocked(); blocked {
+		return
+	}
+	patience := time.NewTimer(time.Second)
+	defer patience.Stop()
+	if done := p.flushed(); done != nil {
+		select {
+		case <-done:
+		case <-patience.C:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// Unconfirmed returns how many messages of this broker's publishers are not stored yet, and for how long the first of them has waited.
+func (s *Producers) Unconfirmed() (messages int64, longest time.Duration) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	now := time.Now()
+	for _, p := range s.producers {
+		p.mu.Lock()
+		if p.running {
+			messages += int64(p.next.count) + int64(p.sending)
+			for i := range p.full {
+				messages += int64(p.full[i].count)
+			}
+			if p.sending > 0 {
+				longest = max(longest, now.Sub(p.since))
+			}
+		}
+		p.mu.Unlock()
+	}
+	return messages, longest
+}
+
+// Store appends a batch without a producer to a partition, wherever that is led, and returns when it is committed. After an error the batch
+// may be stored all the same.
+func (s *Producers) Store(ctx context.Context, key meta.PartitionKey, batch record.Batch) error {
+	for pause := host.Backoff(); ctx.Err() == nil; {
+		// Raft keeps the bytes that the partition was given: each attempt has its own.
+		answer, err := s.rpc.Ask(ctx, clusterwire.KindAppend, append(rpc.Request(key, 0), batch...), rpc.Retry)
+		if err != nil {
+			return err
+		}
+		if len(answer) != 1 {
+			return clusterwire.ErrMalformed
+		}
+		switch rpc.AppendOutcome(answer[0]) {
+		case rpc.AppendStored:
+			return nil
+		case rpc.AppendTooLarge:
+			return record.ErrTooLarge
+		case rpc.AppendRefused:
+			return rpc.ErrQueueFull
+		case rpc.AppendDiskFull:
+			return errors.New("queue: the leader's disk is full")
+		case rpc.AppendRetry, rpc.AppendUnknownProducer:
+		}
+		if err := s.Sleep(pause.Next()); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// diskFull knows which pipes wait because their leader's disk is full. AMQP clients are told that their connections are blocked.
+type diskFull struct {
+	mu        sync.Mutex
+	producers map[*producer]bool
+	changed   chan struct{} // closed when the first pipe is blocked, or the last one goes on
+}
+
+func (b *diskFull) set(p *producer, wait bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	before := len(b.producers) > 0
+	if !wait {
+		delete(b.producers, p)
+	} else if b.producers == nil {
+		b.producers = map[*producer]bool{p: true}
+	} else {
+		b.producers[p] = true
+	}
+	if before != (len(b.producers) > 0) && b.changed != nil {
+		close(b.changed)
+		b.changed = nil
+	}
+}
+
+// Blocked says whether publishers wait because a disk is full, and why in words for the client.
+func (s *Producers) Blocked() (reason string, blocked bool) {
+	b := &s.diskFull
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return "low on disk", len(b.producers) > 0
+}
+
+// BlockedChanged returns a channel that is closed when the answer of Blocked changes next.
+func (s *Producers) BlockedChanged() <-chan struct{} {
+	b := &s.diskFull
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.changed == nil {
+		b.changed = make(chan struct{})
+	}
+	return b.changed
+}

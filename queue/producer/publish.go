@@ -1,0 +1,224 @@
+package producer
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
+	"github.com/balsa-broker/balsa/queue/router"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+// Publish sends a message to the queues and streams that its exchange chooses. routed is false if there is none; then c hears nothing. The
+// error is a *refusal.Error if the message can go nowhere. The message is copied. What one goroutine publishes keeps its order in each queue.
+// It waits while the broker has no metadata lease.
+func (s *Producers) Publish(vhost string, m *message.Message, c message.Confirmer, tag uint64) (routed bool, err error) {
+	if err := s.AwaitLease(s.Ctx); err != nil {
+		return false, err
+	}
+	return s.Route(vhost, m, nil, c, tag)
+}
+
+// Route is Publish, but leaves out the queues for which without returns true. It may be nil.
+func (s *Producers) Route(vhost string, m *message.Message, without func(queue string) bool, c message.Confirmer, tag uint64) (routed bool, err error) {
+	if err := s.checkSize(m); err != nil {
+		return false, err
+	}
+	if id, ok := rpc.MailboxBroker(m.RoutingKey); ok && m.Exchange == "" {
+		known := s.Node.Image().Brokers[id] != nil
+		if known {
+			s.sendReply(id, m, c, tag)
+		}
+		return known, nil
+	}
+	list := targets.Get().(*[]router.Target)
+	to, err := (*list)[:0], error(nil)
+	defer func() {
+		clear(to) // so that they hold no metadata
+		*list = to
+		targets.Put(list)
+	}()
+	if m.Letter {
+		to, err = router.RouteLetter(s.Node.Image(), vhost, m, to)
+	} else {
+		to, err = router.Route(s.Node.Image(), vhost, m, to)
+	}
+	if err != nil {
+		return false, routingError(err, vhost, m.Exchange)
+	}
+	to = slices.DeleteFunc(to, func(t router.Target) bool {
+		return s.OwnerStopped(t.Topic) || (without != nil && t.Topic.Queue != nil && without(t.Topic.Queue.Name))
+	})
+	if m, err = s.prepare(vhost, m, to); err != nil {
+		return false, err
+	}
+	s.Send(to, m, c, tag)
+	return len(to) > 0, nil
+}
+
+// PublishTo is Publish for one named partition of a queue or stream, without routing. key is the record key and may be
+// nil. To learn the offset, pass a message.OffsetConfirmer.
+func (s *Producers) PublishTo(
+	vhost, queue string, partition int32, key []byte, m *message.Message, c message.Confirmer, tag uint64,
+) error {
+	if err := cmp.Or(s.AwaitLease(s.Ctx), s.checkSize(m)); err != nil {
+		return err
+	}
+	t := s.Node.Image().Queue(vhost, queue)
+	if t == nil || s.OwnerStopped(t) {
+		return refusal.NoQueue(vhost, queue)
+	}
+	if partition < 0 || int(partition) >= len(t.Partitions) {
+		return refusal.Errorf(refusal.Invalid, "queue '%s' has no partition %d", queue, partition)
+	}
+	if !t.HasLedger() && message.MayDelay(m.Properties) {
+		if at, _ := s.deliverAt(m, false); at > 0 { // prepare reports the error
+			return refusal.Errorf(refusal.Unsupported, "a delayed message cannot choose its partition in stream '%s'", queue)
+		}
+	}
+	to := []router.Target{{Topic: t}}
+	m, err := s.prepare(vhost, m, to)
+	if err == nil {
+		s.Enqueue(meta.PartitionKey{Topic: t.ID, Partition: partition}, key, forTarget(t, cmp.Or(to[0].Message, m)), c, tag)
+	}
+	return err
+}
+
+// prepare applies the delay headers of a message to its targets, and validates the message for half queues.
+func (s *Producers) prepare(vhost string, m *message.Message, to []router.Target) (*message.Message, error) {
+	if len(to) > 0 && message.MayDelay(m.Properties) {
+		if err := s.applyDelays(vhost, m, to); err != nil {
+			return nil, err
+		}
+	}
+	if !m.Letter && slices.ContainsFunc(to, func(t router.Target) bool { return t.Topic.Queue.Half() }) {
+		return CheckHalf(m)
+	}
+	return m, nil
+}
+
+// CheckHalf refuses a message that a half queue cannot use. A half message counts for x-max-delayed, and a decision does not.
+func CheckHalf(m *message.Message) (*message.Message, error) {
+	_, decision, err := m.Half()
+	if err != nil {
+		return nil, refusal.Errorf(refusal.Invalid, "a queue of half messages refuses the message: %v", err)
+	}
+	counted := *m
+	counted.Undecided = decision == ""
+	return &counted, nil
+}
+
+// Send gives a message to the pipes of its targets.
+func (s *Producers) Send(to []router.Target, m *message.Message, c message.Confirmer, tag uint64) {
+	var retried message.RetryConfirmer
+	if len(to) > 1 {
+		retried, _ = c.(message.RetryConfirmer)
+		all := &fanoutConfirmer{c: c, tag: [1]uint64{tag}}
+		all.left.Store(int32(len(to)))
+		c = all
+	}
+	for i := range to {
+		t, c := &to[i], c
+		if retried != nil {
+			wrapped := retried.ForTarget(t.Topic.ID, c)
+			if wrapped == nil {
+				c.Confirmed([]uint64{tag}, nil)
+				continue
+			}
+			c = wrapped
+		}
+		key := meta.PartitionKey{Topic: t.Topic.ID}
+		var recordKey []byte
+		if t.Keyed {
+			recordKey = []byte(t.Key)
+		}
+		if n := len(t.Topic.Partitions); n > 1 && t.Keyed {
+			key.Partition = router.Partition(t.Key, n)
+		} else if n > 1 {
+			key.Partition = int32(s.keyless.Add(1) / StickyMessages % uint64(n))
+		}
+		s.Enqueue(key, recordKey, forTarget(t.Topic, cmp.Or(t.Message, m)), c, tag)
+	}
+}
+
+// forTarget returns a message as one target takes it. Only a half queue holds a half message back: a stream takes no delayed message at all.
+func forTarget(t *meta.Topic, m *message.Message) *message.Message {
+	if !m.Undecided || !t.Queue.Half() {
+		return m
+	}
+	waiting := *m
+	waiting.Delayed = true
+	return &waiting
+}
+
+// targets has lists for the router, so that a message needs no new one.
+var targets = sync.Pool{New: func() any { return new([]router.Target) }}
+
+// StickyMessages is how many messages without a key follow each other in one partition: batches should not become small.
+const StickyMessages = 64
+
+// routingError is what a client is told of an exchange that takes no message.
+func routingError(err error, vhost, exchange string) error {
+	switch {
+	case errors.Is(err, router.ErrNoExchange):
+		return refusal.NoExchange(vhost, exchange)
+	case errors.Is(err, router.ErrInternal):
+		return refusal.Errorf(refusal.Forbidden, "cannot publish to internal exchange '%s' in vhost '%s'", exchange, vhost)
+	}
+	return refusal.Errorf(refusal.Invalid, "%v", err)
+}
+
+// recordOverhead is room for a message's names and for the record and batch around it.
+const recordOverhead = 2 << 10
+
+// deathHeadroom is room for the headers of a dead letter: a message that was published must fit when it dies.
+const deathHeadroom = 64 << 10
+
+// fanoutConfirmer confirms a message to its publisher when all targets have it.
+type fanoutConfirmer struct {
+	c    message.Confirmer
+	tag  [1]uint64
+	left atomic.Int32
+	err  atomic.Pointer[error]
+}
+
+// Confirmed is called by each target's pipe.
+func (s *fanoutConfirmer) Confirmed(tags []uint64, err error) {
+	if err != nil {
+		s.err.Store(&err)
+	}
+	if s.left.Add(-int32(len(tags))) > 0 {
+		return
+	}
+	if failed := s.err.Load(); failed != nil {
+		err = *failed
+	}
+	s.c.Confirmed(s.tag[:], err)
+}
+
+// MaxMessageBytes returns the setting balsa.amqp.message.max.bytes. It has no effect below TrustLevel, because older brokers refuse
+// the large calls that carry such messages.
+func (s *Producers) MaxMessageBytes() int {
+	if s.Node.Image().Feature(meta.FeatureBalsa) < meta.TrustLevel {
+		return rpc.MaxMessage
+	}
+	return s.Node.Config().AMQPMaxMessageBytes()
+}
+
+// checkSize refuses a message that is too large to be published. Only its target limits the size of a dead letter.
+func (s *Producers) checkSize(m *message.Message) error {
+	const reserve = recordOverhead + deathHeadroom
+	size := m.Size()
+	if size <= rpc.MaxMessage-reserve || m.Letter { // the setting is never below maxMessage
+		return nil
+	}
+	if limit := s.MaxMessageBytes() - reserve; size > limit {
+		return refusal.Errorf(refusal.Invalid, "message size %d is larger than the limit of %d (balsa.amqp.message.max.bytes)", size, limit)
+	}
+	return nil
+}

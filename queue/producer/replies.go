@@ -1,0 +1,78 @@
+package producer
+
+import (
+	"context"
+	"sync"
+
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+// repliesBytes is the size at which a batch of direct replies is closed.
+const repliesBytes = 1 << 20
+
+// replySender takes answers to one broker. One call is under way, and what comes meanwhile makes up the next one.
+type replySender struct {
+	s  *Producers
+	to int32
+
+	mu      sync.Mutex
+	waiting []replyBatch // what the next calls take
+	sending bool
+}
+
+// replyBatch is what one call takes, and whom to tell afterwards.
+type replyBatch struct {
+	payload  []byte
+	confirms []confirmation
+}
+
+type confirmation struct {
+	c   message.Confirmer
+	tag uint64
+}
+
+// sendReply publishes a message to a mailbox. It is confirmed when the mailbox has it, or nobody will ever have it.
+func (s *Producers) sendReply(to int32, m *message.Message, c message.Confirmer, tag uint64) {
+	v, ok := s.replies.Load(to)
+	if !ok {
+		v, _ = s.replies.LoadOrStore(to, &replySender{s: s, to: to})
+	}
+	r := v.(*replySender)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if n := len(r.waiting); n == 0 || len(r.waiting[n-1].payload) > repliesBytes {
+		r.waiting = append(r.waiting, replyBatch{payload: []byte{rpc.OpReply}})
+	}
+	last := &r.waiting[len(r.waiting)-1]
+	last.payload = rpc.AppendDelivery(last.payload, 0, &ledger.Delivery{Count: 1}, m)
+	last.confirms = append(last.confirms, confirmation{c, tag})
+	if !r.sending {
+		r.sending = true
+		s.Go(r.send)
+	}
+}
+
+func (r *replySender) send() {
+	for {
+		r.mu.Lock()
+		if len(r.waiting) == 0 {
+			r.sending = false
+			r.mu.Unlock()
+			return
+		}
+		next := r.waiting[0]
+		r.waiting = r.waiting[1:]
+		r.mu.Unlock()
+		ctx, cancel := context.WithTimeout(r.s.Ctx, rpc.AttemptTimeout)
+		if _, err := r.s.Node.Call(ctx, r.to, clusterwire.KindReply, next.payload); err != nil {
+			r.s.Log.Debug("Answers to requests are lost", "broker", r.to, "messages", len(next.confirms), "err", err)
+		}
+		cancel()
+		for _, h := range next.confirms {
+			h.c.Confirmed([]uint64{h.tag}, nil)
+		}
+	}
+}

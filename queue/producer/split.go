@@ -1,0 +1,159 @@
+package producer
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/router"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+// A leader stores or refuses a batch as a whole. A classic queue that refuses messages when it is full must not exceed its limit, so
+// its leader asks the pipe to split a batch of which only some messages fit (see overflow.go). A queue that has reached
+// x-max-delayed does the same to separate dead letters from the messages that it refuses.
+
+// splitError says that nothing was stored, and how many messages from the start of the batch are to be sent by themselves.
+type splitError struct{ count int32 }
+
+func (splitError) Error() string { return "queue: the batch has to be split" }
+
+func readSplit(answer []byte) error {
+	count, _ := binary.Uvarint(answer)
+	return splitError{max(int32(count), 1)}
+}
+
+// sendInParts sends a batch, in parts if the leader asks for that, and tells the publishers the outcomes.
+func (p *producer) sendInParts(out *batch) {
+	err := p.send(out)
+	split, ok := errors.AsType[splitError](err)
+	if !ok {
+		p.finish(out, err)
+		return
+	}
+	for rest, size := *out, split.count; rest.count > 0; {
+		part, behind := rest.cut(min(size, rest.count))
+		err := p.send(&part)
+		if split, ok := errors.AsType[splitError](err); ok {
+			size = split.count
+			continue
+		}
+		p.finish(&part, err)
+		// While the queue makes room, parts stay near the size that fitted. Otherwise the whole rest would be sent for each of them.
+		rest, size = behind, 2*part.count
+		if err != nil {
+			size = rest.count
+		}
+	}
+}
+
+// finish reports the outcome of a batch to its publishers, or routes the batch again if its queue was deleted.
+func (p *producer) finish(out *batch, err error) {
+	if errors.Is(err, rpc.ErrDeleted) {
+		p.reroute(out)
+		return
+	}
+	if err == nil && out.flags&rpc.FlagWantsOffset != 0 {
+		out.reportOffsets(p.key.Partition)
+	}
+	out.confirm(err)
+}
+
+func (o *batch) reportOffsets(partition int32) {
+	tags, first := o.tags, o.offset
+	for _, r := range o.runs {
+		if c, ok := r.c.(message.OffsetConfirmer); ok {
+			c.Stored(tags[:r.count], partition, first)
+		}
+		tags = tags[r.count:]
+		if first >= 0 {
+			first += int64(r.count)
+		}
+	}
+}
+
+// cut returns the first n messages as a batch of their own, and the others. It does not change o. The others share the memory of o,
+// and serve only to be cut again.
+func (o *batch) cut(n int32) (first, rest batch) {
+	first = batch{data: make([]byte, record.HeaderSize), count: n, tags: o.tags[:n], flags: o.flags}
+	rest = batch{data: o.data, count: o.count - n, tags: o.tags[n:], flags: o.flags}
+	for delta := range n {
+		var size int
+		first.data, size = appendRenumbered(first.data, rest.data[record.HeaderSize:], delta)
+		rest.data = rest.data[size:]
+	}
+	left := int(n)
+	for _, r := range o.runs {
+		taken := min(left, r.count)
+		left -= taken
+		if taken > 0 {
+			first.runs = append(first.runs, confirmRun{r.c, taken})
+		}
+		if taken < r.count {
+			rest.runs = append(rest.runs, confirmRun{r.c, r.count - taken})
+		}
+	}
+	return first, rest
+}
+
+// appendRenumbered appends the first of some records with another offset delta. It also returns the size of the original.
+//
+//	length (varint), attributes (1), timestamp delta (varint), offset delta (varint), key, value, headers
+func appendRenumbered(dst, records []byte, delta int32) (out []byte, size int) {
+	length, lengthSize := binary.Varint(records)
+	body := records[lengthSize : lengthSize+int(length)]
+	_, timeSize := binary.Varint(body[1:])
+	_, deltaSize := binary.Varint(body[1+timeSize:])
+	head, tail := body[:1+timeSize], body[1+timeSize+deltaSize:]
+	number := binary.AppendVarint(make([]byte, 0, binary.MaxVarintLen32), int64(delta))
+	dst = binary.AppendVarint(dst, int64(len(head)+len(number)+len(tail)))
+	return append(append(append(dst, head...), number...), tail...), lengthSize + len(body)
+}
+
+// reroute handles a batch whose queue was deleted while the batch was on its way. If a queue of the same name exists again, the messages are routed
+// again, and it gets those that its bindings select. The other targets of a message have their copies already. Every message is confirmed in the end.
+func (p *producer) reroute(out *batch) {
+	img := p.s.Node.Image()
+	successor := p.successor(img)
+	if successor == nil {
+		out.confirm(nil)
+		return
+	}
+	var confirmers []message.Confirmer
+	for _, r := range out.runs {
+		confirmers = append(confirmers, slices.Repeat([]message.Confirmer{r.c}, r.count)...)
+	}
+	parser, next := message.Parser{Queue: successor.Queue.Name}, 0
+	err := record.ForEach(out.data, record.Limits{}, func(r *record.Record) bool {
+		m, c, tag := parser.Parse(r), confirmers[next], out.tags[next]
+		next++
+		to, _ := router.RouteLetter(img, successor.Queue.VHost, &m, nil) // an exchange that is gone selects nothing
+		to = slices.DeleteFunc(to, func(t router.Target) bool { return t.Topic != successor })
+		if len(to) == 0 {
+			c.Confirmed([]uint64{tag}, nil)
+			return true
+		}
+		m.Delayed = out.flags&rpc.FlagDelayed != 0
+		p.s.Send(to, &m, c, tag)
+		return true
+	})
+	for ; next < len(confirmers); next++ {
+		confirmers[next].Confirmed(out.tags[next:next+1], err)
+	}
+}
+
+// successor returns the queue that has taken the name of the pipe's queue, if it can store the same messages.
+func (p *producer) successor(img *meta.Image) *meta.Topic {
+	old := p.queue
+	if old == nil {
+		return nil
+	}
+	t := img.Queue(old.VHost, old.Name)
+	if t == nil || t.ID == p.key.Topic || t.Queue == nil || t.Queue.Stream != old.Stream || t.Queue.Forwards() || old.Forwards() {
+		return nil
+	}
+	return t
+}

@@ -1,0 +1,241 @@
+// Package queuetest starts clusters of queue engines without front ends, for the tests of the engine's parts.
+package queuetest
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/queue/leader"
+)
+
+// Broker is a broker without a front door: its part of the cluster and its queues.
+type Broker struct {
+	*queue.Service
+	ID   int32
+	dir  string
+	Join []string
+	now  func() time.Time // default: time.Now
+
+	options queue.Options
+
+	SetBack uint64 // ms by which its clock was set back before its start
+}
+
+// Hangs bounds waits that only a fault can make longer.
+const Hangs = 90 * time.Second
+
+func Logger() *slog.Logger {
+	w := io.Discard
+	if os.Getenv("BALSA_TEST_LOG") != "" {
+		w = os.Stderr
+	}
+	return slog.New(slog.NewTextHandler(w, nil))
+}
+
+func (b *Broker) Boot(t testing.TB, expect int) {
+	t.Helper()
+	b.options.Logger = Logger().With("on", b.ID)
+	s := queue.New(b.options)
+	s.Incarnation.Store(s.Incarnation.Load() - b.SetBack)
+	n, err := cluster.Start(t.Context(), cluster.Options{
+		NodeID: b.ID, DataDir: b.dir, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), Join: b.Join, BootstrapExpect: expect,
+		Version: "test", Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9000 + b.ID}}, Logger: Logger().With("on", b.ID), Now: b.now,
+		Machine: func(t *meta.Topic, p int32) partition.StateMachine { return s.Machine(t, p) },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Start(n)
+	b.Service = s
+}
+
+// Kill ends the broker as a crash would.
+func (b *Broker) Kill() {
+	b.Stop()
+	b.Node.Kill()
+	b.Close()
+}
+
+// Cluster starts a cluster and waits until its brokers are ready.
+func Cluster(t testing.TB, size int, options ...queue.Options) []*Broker {
+	return ClusterWith(t, size, nil, options...)
+}
+
+// ClusterWith starts a cluster whose last broker has another clock.
+func ClusterWith(t testing.TB, size int, now func() time.Time, options ...queue.Options) []*Broker {
+	t.Helper()
+	var brokers []*Broker
+	var join []string
+	for i := range size {
+		b := &Broker{ID: int32(i + 1), dir: t.TempDir(), Join: slices.Clone(join)}
+		if len(options) > 0 {
+			b.options = options[0]
+		}
+		if i == size-1 {
+			b.now = now
+		}
+		b.Boot(t, size)
+		t.Cleanup(func() { b.Kill() })
+		_, gossip := b.Node.Addresses()
+		join = append(join, gossip)
+		brokers = append(brokers, b)
+	}
+	for _, b := range brokers {
+		b.Join = join
+		testkit.Until(t, "a broker is ready", func() bool { return b.Node.Ready() == nil && len(b.Node.Image().Brokers) == size })
+	}
+	return brokers
+}
+
+// OneBroker starts a cluster of one broker, at a feature level.
+func OneBroker(t testing.TB, level int16, options ...queue.Options) *queue.Service {
+	t.Helper()
+	o := append(options, queue.Options{})[0]
+	o.Logger = Logger()
+	s := queue.New(o)
+	n, err := cluster.Start(t.Context(), cluster.Options{
+		NodeID: 1, DataDir: t.TempDir(), ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), BootstrapExpect: 1, Logger: Logger(),
+		Features: map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: level}},
+		Machine: func(t *meta.Topic, p int32) partition.StateMachine {
+			if t.HasLedger() {
+				return s.Machine(t, p)
+			}
+			return nil
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Start(n)
+	t.Cleanup(func() {
+		s.Stop()
+		n.Kill()
+		s.Close()
+	})
+	testkit.Until(t, "the broker is ready", func() bool { return n.Ready() == nil && n.Image().Features.Epoch > 0 })
+	return s
+}
+
+func Succeeds(t *testing.T, errs ...error) {
+	t.Helper()
+	testkit.Must(t, errors.Join(errs...))
+}
+
+func LeaderOf(t *testing.T, brokers []*Broker, key meta.PartitionKey) (leader *Broker) {
+	t.Helper()
+	testkit.Until(t, "the queue has a leader", func() bool {
+		for _, b := range brokers {
+			if l := b.LeadershipOf(key); l != nil && l.Active() {
+				leader = b
+				return true
+			}
+		}
+		return false
+	})
+	return leader
+}
+
+func LeadershipNamed(t *testing.T, s *queue.Service, name string) (l *leader.Leadership) {
+	t.Helper()
+	testkit.Until(t, name+" is declared and led", func() bool {
+		if topic := s.Node.Image().Queue("/", name); topic != nil {
+			l = s.LeadershipOf(meta.PartitionKey{Topic: topic.ID})
+		}
+		return l != nil
+	})
+	return l
+}
+
+func KeyOf(s *queue.Service, name string) meta.PartitionKey {
+	return meta.PartitionKey{Topic: s.Node.Image().Queue("/", name).ID}
+}
+
+// Configure changes a setting of a topic.
+func Configure(t *testing.T, s *queue.Service, topic, name, value string) {
+	t.Helper()
+	if err := s.Node.AlterConfigs(t.Context(), cluster.ResourceTopic, topic, map[string]*string{name: &value}, false); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// SetForCluster changes a setting of all brokers, and waits until it applies.
+func SetForCluster(t *testing.T, s *queue.Service, name, value string) {
+	t.Helper()
+	before := s.Node.Config()
+	Succeeds(t, s.Node.Change(t.Context(), meta.SetBrokerConfigs{Node: -1, Set: map[string]*string{name: &value}})...)
+	testkit.Until(t, name+" applies", func() bool { return s.Node.Config() != before })
+}
+
+// NewQueue makes a queue with one replica on each broker.
+func NewQueue(t testing.TB, b *Broker, name string) meta.PartitionKey {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), Hangs)
+	defer cancel()
+	if _, err := b.DeclareQueue(ctx, queue.Declare{VHost: "/", Name: name, Durable: true}); err != nil {
+		t.Fatal(err)
+	}
+	return meta.PartitionKey{Topic: b.Node.Image().Queue("/", name).ID}
+}
+
+// LedQueue declares a queue on a single broker, and returns its partition once that has a leader.
+func LedQueue(t *testing.T, s *queue.Service, name string) meta.PartitionKey {
+	t.Helper()
+	DeclareWithDLQ(t, s, name, fieldtable.Table{})
+	key := meta.PartitionKey{Topic: s.Node.Image().Queue("/", name).ID}
+	LeaderOf(t, []*Broker{{Service: s}}, key)
+	return key
+}
+
+func DeclareQueues(t testing.TB, s *queue.Service, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if _, err := s.DeclareQueue(t.Context(), queue.Declare{VHost: "/", Name: name, Durable: true}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func DeclareDurable(t *testing.T, s *queue.Service, name string, arguments fieldtable.Table) {
+	t.Helper()
+	if _, err := s.DeclareQueue(t.Context(), queue.Declare{VHost: "/", Name: name, Durable: true, Arguments: arguments}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// DeclareWithDLQ makes a queue whose dead letters go to the queue "dead".
+func DeclareWithDLQ(t *testing.T, s *queue.Service, name string, arguments fieldtable.Table) {
+	t.Helper()
+	for _, d := range []queue.Declare{{Name: "dead"}, {Name: name, Arguments: arguments}} {
+		d.VHost, d.Durable = "/", true
+		if d.Name != "dead" && d.Arguments["x-dead-letter-exchange"] == nil {
+			d.Arguments["x-dead-letter-exchange"], d.Arguments["x-dead-letter-routing-key"] = "", "dead"
+		}
+		if _, err := s.DeclareQueue(t.Context(), d); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+var StreamType = fieldtable.Table{"x-queue-type": "stream"}
+
+func BindAll(t *testing.T, s *queue.Service, exchange string, queues ...string) {
+	t.Helper()
+	for _, name := range queues {
+		if err := s.Bind(t.Context(), queue.Binding{VHost: "/", Source: exchange, Target: name}, ""); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

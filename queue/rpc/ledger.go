@@ -1,0 +1,147 @@
+package rpc
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"math"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/refusal"
+)
+
+// What a gateway asks the leader of a queue, or has it do. The call is topic (16), partition (4), one of these and its arguments. The
+// answer is a status.
+const (
+	OpCommands      = 1 // commands of the gateway's session. Answered when they are committed
+	OpStatus        = 2 // nothing. Answered when a majority has confirmed the leader
+	OpPurge         = 3 // settle all ready messages
+	OpClose         = 4 // condition (varint): take no consumers any more, if the condition is met
+	OpReopen        = 5 // take consumers again
+	OpCancelDelayed = 7 // offset (varint), or -1 and a message ID: remove delayed messages
+	OpGrantCredit   = 6 // epoch, session, consumer, number (varints): the gateway has room for messages behind this delivery
+)
+
+// Status is what the leader says of a queue.
+type Status struct {
+	Session     uint64 // the latest session of the asking gateway
+	LastCommand uint64 // its last command
+	Open        bool
+	Closed      bool // the queue takes no consumers
+	Ready       int64
+	Unacked     int64
+	Consumers   int64 // consumers
+	Removed     int64 // by opPurge and opCancel
+	Refusals    []AttachRefusal
+}
+
+// AttachRefusal names a consumer that the ledger has not attached, or that got nothing from a basic.get.
+type AttachRefusal struct {
+	Consumer uint64
+	Reason   RefusalReason
+}
+
+type RefusalReason byte
+
+const (
+	refusedClosed RefusalReason = iota + 1
+	refusedExclusive
+	refusedConsumers
+	refusedTooMany
+	RefusedEmpty
+)
+
+func ReasonOf(err error) RefusalReason {
+	switch {
+	case errors.Is(err, ledger.ErrClosed):
+		return refusedClosed
+	case errors.Is(err, ledger.ErrExclusive):
+		return refusedExclusive
+	case errors.Is(err, ledger.ErrConsumers):
+		return refusedConsumers
+	}
+	return refusedTooMany
+}
+
+func (r RefusalReason) Err(queue string) error {
+	switch r {
+	case refusedClosed:
+		return refusal.Errorf(refusal.NotFound, "no queue '%s': it is being deleted", queue)
+	case refusedExclusive:
+		return refusal.Errorf(refusal.Forbidden, "queue '%s' has an exclusive consumer", queue)
+	case refusedConsumers:
+		return refusal.Errorf(refusal.Forbidden, "queue '%s' has consumers, so it takes no exclusive one", queue)
+	case RefusedEmpty:
+		return ErrEmpty
+	}
+	return refusal.Errorf(refusal.Invalid, "queue '%s' has as many consumers as it can", queue)
+}
+
+var ErrEmpty = errors.New("queue: no message is ready")
+
+func (st *Status) Append(b []byte) []byte {
+	flags := byte(0)
+	if st.Open {
+		flags |= 1
+	}
+	if st.Closed {
+		flags |= 2
+	}
+	b = append(b, flags)
+	for _, n := range []uint64{st.Session, st.LastCommand, uint64(st.Ready), uint64(st.Unacked), uint64(st.Consumers), uint64(st.Removed), uint64(len(st.Refusals))} {
+		b = binary.AppendUvarint(b, n)
+	}
+	for _, r := range st.Refusals {
+		b = append(binary.AppendUvarint(b, r.Consumer), byte(r.Reason))
+	}
+	return b
+}
+
+func ReadStatus(b []byte) (st Status, err error) {
+	r := fields.Reader{Rest: b}
+	flags := r.Byte()
+	st.Open, st.Closed = flags&1 != 0, flags&2 != 0
+	st.Session, st.LastCommand = r.Uvarint(), r.Uvarint()
+	for _, n := range []*int64{&st.Ready, &st.Unacked, &st.Consumers, &st.Removed} {
+		*n = int64(min(r.Uvarint(), math.MaxInt64))
+	}
+	for range r.Count(r.Uvarint(), 2) {
+		st.Refusals = append(st.Refusals, AttachRefusal{r.Uvarint(), RefusalReason(r.Byte())})
+	}
+	if r.Bad {
+		return Status{}, clusterwire.ErrMalformed
+	}
+	return st, nil
+}
+
+// Ledger has the leader of a partition do something, after all that this broker's clients have published and settled so far.
+func (s *Client) Ledger(ctx context.Context, key meta.PartitionKey, op ...byte) (Status, error) {
+	if err := s.Flush(ctx, key); err != nil {
+		return Status{}, err
+	}
+	answer, err := s.Ask(ctx, clusterwire.KindLedger, Request(key, op...), Retry)
+	if err != nil {
+		return Status{}, err
+	}
+	return ReadStatus(answer)
+}
+
+// Status asks the leader how a partition of a queue stands.
+func (s *Client) Status(ctx context.Context, key meta.PartitionKey) (Status, error) {
+	return s.Ledger(ctx, key, OpStatus)
+}
+
+// EachLedger does something at the leader of each partition of a queue, one after another.
+func (s *Client) EachLedger(ctx context.Context, t *meta.Topic, f func(Status), op ...byte) error {
+	for i := range t.Partitions {
+		st, err := s.Ledger(ctx, meta.PartitionKey{Topic: t.ID, Partition: int32(i)}, op...)
+		if err != nil {
+			return Explain(err, t.Name)
+		}
+		f(st)
+	}
+	return nil
+}

@@ -1,0 +1,88 @@
+package topology
+
+import (
+	"context"
+	"reflect"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/queue/options"
+	"github.com/balsa-broker/balsa/queue/refusal"
+	"github.com/balsa-broker/balsa/queue/router"
+)
+
+// Ensure returns a queue, and declares it if there is none. Calls for the same queue share one declaration.
+func (s *Topology) Ensure(vhost, name string, arguments fieldtable.Table) (*meta.Topic, error) {
+	if t := s.Node.Image().Queue(vhost, name); t != nil {
+		return t, nil
+	}
+	_, err, _ := s.declaring.Do(vhost+"\x00"+name, func() (any, error) {
+		ctx, cancel := context.WithTimeout(s.Ctx, 2*brokerWait)
+		defer cancel()
+		return s.DeclareQueue(ctx, Declare{VHost: vhost, Name: name, Durable: true, Arguments: arguments, byBroker: true})
+	})
+	if t := s.Node.Image().Queue(vhost, name); t != nil {
+		return t, nil
+	}
+	if err == nil {
+		err = refusal.NoQueue(vhost, name) // it was deleted at once
+	}
+	return nil, err
+}
+
+// delayQueue returns the queue in which the delayed messages of a stream or topic wait.
+func (s *Topology) delayQueue(vhost string, stream *meta.Topic) (*meta.Topic, error) {
+	if err := s.Node.Image().NeedsLevel(meta.ShareLevel, "delayed messages for streams and topics"); err != nil {
+		return nil, refusal.Of(err)
+	}
+	target := NameIn(vhost, stream)
+	arguments := map[string]any{meta.ForwardExchange: "", meta.ForwardKey: target}
+	t, err := s.Ensure(vhost, options.DerivedName(options.DelayPrefix, target), arguments)
+	if err != nil {
+		return nil, err
+	}
+	// A client may have taken the name, for a queue that sends the messages elsewhere.
+	if !t.HasLedger() || !t.Queue.Durable || t.Queue.Exclusive || !reflect.DeepEqual(t.Queue.Arguments, arguments) {
+		return nil, refusal.Errorf(refusal.Invalid, "queue '%s' is needed for the delayed messages of '%s', but has other arguments: delete it", t.Queue.Name, target)
+	}
+	return t, nil
+}
+
+// RedirectDelayed replaces each stream or topic among the targets of a delayed message by the queue in which the message waits for it.
+func (s *Topology) RedirectDelayed(vhost string, to []router.Target) (err error) {
+	for i := range to {
+		if to[i].Topic.HasLedger() {
+			continue
+		}
+		if to[i].Topic, err = s.delayQueue(vhost, to[i].Topic); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Origin returns the name of the queue, stream or topic that a derived queue belongs to: "orders" for "%DLQ%orders" and for
+// "%DELAY%orders". It returns false for any other name. Neither of the two has to exist.
+func Origin(img *meta.Image, vhost, name string) (origin string, ok bool) {
+	prefix := options.DLQPrefix
+	if strings.HasPrefix(name, options.DelayPrefix) {
+		prefix = options.DelayPrefix
+	}
+	origin, ok = strings.CutPrefix(name, prefix)
+	if !ok || origin == "" {
+		return "", false
+	}
+	const hashLength = 13 // of the suffix that ownName appends to a name that it has truncated
+	if len(name) <= meta.MaxQueueName-utf8.UTFMax || len(name) > meta.MaxQueueName || name[len(name)-hashLength] != '-' {
+		return origin, true
+	}
+	kept := origin[:len(origin)-hashLength]
+	for _, t := range img.Topics {
+		if whole := NameIn(vhost, t); strings.HasPrefix(whole, kept) && options.DerivedName(prefix, whole) == name {
+			return whole, true
+		}
+	}
+	return origin, true
+}

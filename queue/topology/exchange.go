@@ -1,0 +1,167 @@
+package topology
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/queue/options"
+	"github.com/balsa-broker/balsa/queue/refusal"
+	"github.com/balsa-broker/balsa/queue/router"
+)
+
+// Exchange is an exchange, and a client's exchange.declare.
+type Exchange struct {
+	VHost, Name, Type string
+	// Passive only asks whether the exchange exists.
+	Passive, Durable, AutoDelete, Internal bool
+	Arguments                              fieldtable.Table
+}
+
+var exchangeTypes = []string{"direct", "fanout", "topic", "headers", meta.HashExchange}
+
+const alternateExchange = meta.AlternateArgument
+
+// DeclareExchange makes an exchange, or checks that the one of this name is the same. It returns when every broker knows it.
+func (s *Topology) DeclareExchange(ctx context.Context, x Exchange) error {
+	img := s.Node.Image()
+	if old := img.Exchange(x.VHost, x.Name); old != nil && (x.Name != "" || x.Passive) {
+		return s.redeclareExchange(ctx, old, &x)
+	}
+	switch {
+	case x.Passive:
+		return refusal.NoExchange(x.VHost, x.Name)
+	case x.Name == "":
+		return errDefaultExchange
+	case strings.HasPrefix(x.Name, reserved):
+		return refusal.Errorf(refusal.Forbidden, "exchange name '%s' contains reserved prefix 'amq.*'", x.Name)
+	case !utf8.ValidString(x.Name) || len(x.Name) > meta.MaxQueueName:
+		return refusal.Errorf(refusal.Invalid, "the name of an exchange is UTF-8 of up to %d bytes", meta.MaxQueueName)
+	case hasLineBreak(x.Name):
+		return lineBreakInName("exchange", x.Name)
+	}
+	if err := x.checkType(img); err != nil {
+		return err
+	}
+	arguments, err := encodeArguments(x.Arguments)
+	if err != nil {
+		return err
+	}
+	if value, given := x.Arguments[alternateExchange]; given {
+		if _, isText := value.(string); !isText {
+			return refusal.Errorf(refusal.Invalid, "invalid arg '%s' for exchange '%s' in vhost '%s'", alternateExchange, x.Name, x.VHost)
+		}
+	}
+	err = s.propose(ctx, meta.SetExchange{Name: meta.QueueName{VHost: x.VHost, Name: x.Name}, Exchange: meta.Exchange{
+		Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: arguments,
+	}})
+	for errors.Is(err, meta.ErrExists) { // another client was first; this broker may not know yet
+		changed := s.Node.Changed()
+		if old := s.Node.Image().Exchange(x.VHost, x.Name); old != nil {
+			return s.redeclareExchange(ctx, old, &x)
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
+	return refusal.Of(err)
+}
+
+// redeclareExchange answers the declaration of an exchange that exists. The declaration that made it may not be complete yet.
+func (s *Topology) redeclareExchange(ctx context.Context, old *meta.Exchange, x *Exchange) error {
+	if err := sameExchange(old, x); err != nil {
+		return err
+	}
+	return refusal.Of(s.Node.Everywhere(ctx))
+}
+
+// checkType refuses a type that the cluster cannot route by, and arguments that do not suit the type.
+func (x *Exchange) checkType(img *meta.Image) error {
+	kind, all := x.Type, strings.Join(exchangeTypes, ", ")
+	if x.Type == router.Delayed {
+		kind, _ = x.Arguments[router.DelayedTypeArgument].(string)
+		if !slices.Contains(exchangeTypes, kind) {
+			return refusal.Errorf(refusal.Invalid, "exchange '%s' of type %s needs the argument %s: one of %s", x.Name, x.Type, router.DelayedTypeArgument, all)
+		}
+		if err := img.NeedsLevel(meta.PrioritiesLevel, "exchanges of type "+x.Type); err != nil {
+			return refusal.Of(err)
+		}
+	}
+	if !slices.Contains(exchangeTypes, kind) {
+		return refusal.Errorf(refusal.Invalid, "unknown exchange type '%s': this version has %s, %s", x.Type, all, router.Delayed)
+	}
+	if kind != meta.HashExchange {
+		return nil
+	}
+	if err := router.CheckHashArguments(x.Arguments); err != nil {
+		return refusal.Errorf(refusal.Invalid, "exchange '%s' in vhost '%s': %v", x.Name, x.VHost, err)
+	}
+	return refusal.Of(img.NeedsLevel(meta.TrustLevel, "exchanges of type "+kind))
+}
+
+var errDefaultExchange = refusal.Errorf(refusal.Forbidden, "operation not permitted on the default exchange")
+
+// encodeArguments is the form in which the metadata has arguments.
+func encodeArguments(t fieldtable.Table) (string, error) {
+	if len(t) == 0 {
+		return "", nil
+	}
+	b := fieldtable.Append(nil, t)
+	if len(b) > meta.MaxArguments {
+		return "", refusal.Errorf(refusal.Invalid, "the arguments have %d bytes, the limit is %d", len(b), meta.MaxArguments)
+	}
+	return string(b), nil
+}
+
+func decodeArguments(b string) fieldtable.Table {
+	if b == "" {
+		return nil
+	}
+	t, _, _ := fieldtable.Read([]byte(b)) // encodeArguments has written it
+	return t
+}
+
+// sameExchange refuses a declaration that differs from the exchange, in RabbitMQ's words.
+func sameExchange(old *meta.Exchange, x *Exchange) error {
+	if x.Passive {
+		return nil
+	}
+	differs := func(arg string, received, current any) error {
+		return refusal.Errorf(refusal.Invalid, "inequivalent arg '%s' for exchange '%s' in vhost '%s': received %v but current is %v", arg, x.Name, x.VHost, received, current)
+	}
+	has := decodeArguments(old.Arguments)
+	now, asked := options.PlainValue(has[alternateExchange]), options.PlainValue(x.Arguments[alternateExchange])
+	nowType, askedType := options.PlainValue(has[router.DelayedTypeArgument]), options.PlainValue(x.Arguments[router.DelayedTypeArgument])
+	switch {
+	case old.Type != x.Type:
+		return differs("type", quoted(x.Type), quoted(old.Type))
+	case old.Durable != x.Durable:
+		return differs("durable", quoted(x.Durable), quoted(old.Durable))
+	case old.AutoDelete != x.AutoDelete:
+		return differs("auto_delete", quoted(x.AutoDelete), quoted(old.AutoDelete))
+	case old.Internal != x.Internal:
+		return differs("internal", quoted(x.Internal), quoted(old.Internal))
+	case described(nowType) != described(askedType):
+		return differs(router.DelayedTypeArgument, described(askedType), described(nowType))
+	case described(now) != described(asked):
+		return differs(alternateExchange, described(asked), described(now))
+	}
+	return nil
+}
+
+// DeleteExchange deletes an exchange with its bindings. What does not exist counts as deleted.
+func (s *Topology) DeleteExchange(ctx context.Context, vhost, name string, ifUnused bool) error {
+	switch {
+	case name == "":
+		return errDefaultExchange
+	case strings.HasPrefix(name, reserved):
+		return refusal.Errorf(refusal.Forbidden, "exchange name '%s' contains reserved prefix 'amq.*'", name)
+	}
+	return s.change(ctx, meta.DeleteExchange{Name: meta.QueueName{VHost: vhost, Name: name}, IfUnused: ifUnused})
+}

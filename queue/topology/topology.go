@@ -1,0 +1,144 @@
+// Package topology changes and checks the definitions of queues, exchanges, bindings, policies and virtual hosts, which
+// the cluster metadata stores. It runs on whichever broker receives the request.
+package topology
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/queue/host"
+	"github.com/balsa-broker/balsa/queue/refusal"
+	"github.com/balsa-broker/balsa/queue/rpc"
+)
+
+// Topology declares and deletes queues, exchanges, bindings, policies and virtual hosts. Its methods may be called
+// concurrently.
+type Topology struct {
+	*host.Host
+	rpc *rpc.Client
+
+	process   uint64 // identifies this process in the declarations of temporary queues
+	owners    owners
+	declaring singleflight.Group // see Ensure
+}
+
+// New returns a Topology. Start makes it serve.
+func New(c *rpc.Client) *Topology {
+	return &Topology{Host: c.Host, rpc: c, process: uint64(time.Now().UnixNano())}
+}
+
+// Start begins to delete the temporary queues whose owners are gone.
+func (s *Topology) Start() { s.Go(s.watchOrphans) }
+
+// Lookup returns the topic of a queue or stream that the connection owner may use.
+func Lookup(img *meta.Image, vhost, name, owner string) (*meta.Topic, error) {
+	t := img.Queue(vhost, name)
+	if t == nil {
+		return nil, refusal.NoQueue(vhost, name)
+	}
+	return t, CheckOwner(t, owner)
+}
+
+// CreateVHost makes a virtual host. It may exist already.
+func (s *Topology) CreateVHost(ctx context.Context, name string) error {
+	return s.change(ctx, meta.SetVHost{Name: name, Exists: true})
+}
+
+// DeleteVHost deletes a virtual host with all that is in it: queues and their messages, streams that were declared there, exchanges,
+// bindings and policies. Topics that no AMQP client declared stay.
+func (s *Topology) DeleteVHost(ctx context.Context, name string) error {
+	if err := s.CheckVHost(name); err != nil {
+		return err
+	}
+	return s.change(ctx, meta.SetVHost{Name: name})
+}
+
+// VHosts lists the virtual hosts in the order of their names.
+func (s *Topology) VHosts() []string { return s.Node.Image().VHostNames() }
+
+// CheckVHost refuses a virtual host that does not exist.
+func (s *Topology) CheckVHost(name string) error {
+	if !s.Node.Image().HasVHost(name) {
+		return refusal.Errorf(refusal.NoVHost, "vhost %s not found", name)
+	}
+	return nil
+}
+
+// change changes the metadata, and returns when the change is in effect on every broker (rule Q9).
+func (s *Topology) change(ctx context.Context, c meta.Command) error {
+	return refusal.Of(s.propose(ctx, c))
+}
+
+// propose is change with the metadata's own errors.
+func (s *Topology) propose(ctx context.Context, c meta.Command) error {
+	if s.Node.Image().Feature(meta.FeatureBalsa) < meta.QueuesLevel {
+		return refusal.Errorf(refusal.Invalid, "%s", meta.NoQueues) // an older broker could not read the command
+	}
+	if err := s.Node.Change(ctx, c)[0]; err != nil {
+		return err
+	}
+	return s.Node.Everywhere(ctx)
+}
+
+// Declared is a queue or stream as it was declared.
+type Declared struct {
+	VHost, Name                    string
+	Type                           string // classic, quorum or stream
+	Durable, Exclusive, AutoDelete bool
+	Arguments                      map[string]any // numbers are int64 or float64
+	Policy                         string         // the name of the policy that matches
+	Topic                          *meta.Topic
+}
+
+// Queue finds a queue or stream. It returns false if there is none.
+func (s *Topology) Queue(vhost, name string) (Declared, bool) {
+	img := s.Node.Image()
+	t := img.Queue(vhost, name)
+	if t == nil {
+		return Declared{}, false
+	}
+	d := Declared{VHost: vhost, Name: NameIn(vhost, t), Type: "stream", Durable: true, Topic: t}
+	if q := t.Queue; q != nil {
+		d.Type, d.Durable, d.Exclusive, d.AutoDelete, d.Arguments = q.Type(), q.Durable, q.Exclusive, q.AutoDelete, q.Arguments
+		d.Policy, _ = img.PolicyOf(t)
+	}
+	return d, true
+}
+
+// Name is what a message about a queue, a stream or a topic calls it.
+func Name(t *meta.Topic) string { return NameIn(meta.DefaultVHost, t) }
+
+// NameIn is the name that AMQP clients of a vhost have for the queue or stream of a topic.
+func NameIn(vhost string, t *meta.Topic) string {
+	switch {
+	case t == nil:
+		return ""
+	case t.Queue != nil:
+		return t.Queue.Name
+	case vhost != meta.DefaultVHost:
+		return strings.TrimPrefix(t.Name, vhost+".")
+	}
+	return t.Name
+}
+
+// hasLineBreak reports whether a name contains a carriage return or a line feed. No new queue or exchange gets such a name.
+func hasLineBreak(name string) bool { return strings.ContainsAny(name, "\r\n") }
+
+var lineBreaks = strings.NewReplacer("\r", "", "\n", "")
+
+// CleanName removes line breaks from the name of a queue or exchange, as RabbitMQ does when one is declared, bound or deleted. It keeps
+// the name if an older version has created something under it. Permissions must be checked on the result.
+func (s *Topology) CleanName(vhost, name string) string {
+	if img := s.Node.Image(); !hasLineBreak(name) || img.Queue(vhost, name) != nil || img.Exchange(vhost, name) != nil {
+		return name
+	}
+	return lineBreaks.Replace(name)
+}
+
+func lineBreakInName(what, name string) error {
+	return refusal.Errorf(refusal.Invalid, "the %s name %q contains a line break", what, name)
+}
