@@ -361,7 +361,7 @@ func TestCreateTopicsAnswers(t *testing.T) {
 		{newTopic("defaults", -1, -1), 0, ""},
 		{newTopic("there", 1, 1), protocol.TopicAlreadyExists, "already exists"},
 		{newTopic("a_b", 1, 1), protocol.InvalidTopicException, "collides"},
-		{newTopic("__cluster_metadata", 1, 1), protocol.InvalidTopicException, "brokers' own"},
+		{newTopic("__cluster_metadata", 1, 1), protocol.InvalidTopicException, "internal topic"},
 		{newTopic("sp ace", 1, 1), protocol.InvalidTopicException, "character"},
 		{newTopic("", 1, 1), protocol.InvalidTopicException, "empty"},
 		{newTopic(strings.Repeat("x", 250), 1, 1), protocol.InvalidTopicException, "249"},
