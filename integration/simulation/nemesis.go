@@ -16,10 +16,10 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// Kind of a fault.
+// Kind is a kind of fault.
 type Kind string
 
-// The faults. What each does stands at its case in Cluster.inflict.
+// The kinds of faults. Nemesis.inflict implements them.
 const (
 	Kill      Kind = "kill"
 	KillAll   Kind = "kill all"
@@ -43,10 +43,10 @@ const (
 	Flip      Kind = "flipped bit"
 	Rebuild   Kind = "rebuild by command"
 	Drain     Kind = "drain"
-	Leave     Kind = "decommission" // and come back, or stay after all; of five brokers
+	Leave     Kind = "decommission" // only with five brokers; the broker returns, or the decommission is cancelled
 )
 
-// weights say how often each kind comes. Those that lose what is not synced at a majority are left out under the
+// weights give the relative frequency of each kind. Faults that lose unsynced data on a majority are left out with the
 // policy `replicated`, which does not survive them.
 var weights = []struct {
 	kind   Kind
@@ -83,18 +83,18 @@ const longestSkew = 10 * time.Minute
 
 // Fault is one fault of a schedule.
 type Fault struct {
-	At, For time.Duration // since the start; how long
+	At, For time.Duration // its start time and its duration
 	Kind    Kind
-	A, B    int    // brokers, as positions
-	Seed    uint64 // of what else is drawn for it
+	A, B    int    // indexes into Cluster.Brokers
+	Seed    uint64 // for the fault's own random choices
 }
 
 func (f Fault) String() string {
 	return fmt.Sprintf("%v %s: broker %d, %d, for %v", f.At.Round(time.Millisecond), f.Kind, f.A+1, f.B+1, f.For.Round(time.Millisecond))
 }
 
-// Schedule makes the faults of a simulation: always the same for a seed. They last for meanFor, but for those that are
-// over at once.
+// Schedule generates the faults of a simulation, which are the same for the same seed. Faults that are not
+// instantaneous last meanFor on average.
 func Schedule(seed uint64, brokers int, policy string, length, meanGap, meanFor time.Duration) []Fault {
 	rng := rand.New(rand.NewPCG(seed, 2))
 	sum := 0
@@ -103,7 +103,7 @@ func Schedule(seed uint64, brokers int, policy string, length, meanGap, meanFor 
 	}
 	var out []Fault
 	for at := time.Duration(0); ; {
-		// Most come one after the other, some on the heels of the one before.
+		// Most faults are well separated, and some follow the previous one closely.
 		gap := time.Duration(rng.ExpFloat64() * float64(meanGap))
 		if rng.IntN(3) == 0 {
 			gap = time.Duration(rng.ExpFloat64() * float64(2*time.Second))
@@ -126,7 +126,8 @@ func Schedule(seed uint64, brokers int, policy string, length, meanGap, meanFor 
 				}
 				f.Kind = w.kind
 				if f.Kind == Wipe || f.Kind == Flip || f.Kind == Rebuild || f.Kind == Power && policy != "fsync" {
-					f.A = weak // damage that nobody has met yet is a copy lost, as is one that is made anew: only ever of one broker
+					// Undetected damage and a rebuild each lose a copy, so they always hit the same broker.
+					f.A = weak
 				}
 				out = append(out, f)
 				break
@@ -135,7 +136,7 @@ func Schedule(seed uint64, brokers int, policy string, length, meanGap, meanFor 
 	}
 }
 
-// Nemesis carries a schedule out.
+// Nemesis executes a schedule of faults.
 type Nemesis struct {
 	c    *Cluster
 	load *Load
@@ -149,7 +150,7 @@ type Nemesis struct {
 	leaving sync.Mutex // one broker leaves at a time
 }
 
-// StartNemesis begins the schedule; Wait returns when the last fault has been undone.
+// StartNemesis starts executing the schedule.
 func (c *Cluster) StartNemesis(load *Load, schedule []Fault) *Nemesis {
 	n := &Nemesis{c: c, load: load, counts: map[Kind]int{}}
 	began := time.Now()
@@ -165,10 +166,10 @@ func (c *Cluster) StartNemesis(load *Load, schedule []Fault) *Nemesis {
 // Wait returns when all faults are undone.
 func (n *Nemesis) Wait() { n.wg.Wait() }
 
-// Counts of the faults that were carried out, by kind.
+// Counts returns the number of injected faults by kind.
 func (n *Nemesis) Counts() map[Kind]int { return n.counts }
 
-// Log says what was done when; Errors what should not have happened to the brokers themselves.
+// Log returns the log of faults. Errors returns unexpected failures of the brokers themselves.
 func (n *Nemesis) Log() []string    { return n.log }
 func (n *Nemesis) Errors() []string { return n.errs }
 
@@ -186,8 +187,8 @@ func (n *Nemesis) failed(err error) {
 	n.mu.Unlock()
 }
 
-// inflict does one fault, waits, and undoes it. A broker that another fault has down or is about to bring back is
-// left alone.
+// inflict injects one fault, waits, and undoes it. It skips a broker that another fault has stopped or is about to
+// restart.
 func (n *Nemesis) inflict(f Fault) {
 	c := n.c
 	a, b := c.Brokers[f.A], c.Brokers[f.B]
@@ -222,7 +223,7 @@ func (n *Nemesis) inflict(f Fault) {
 	switch f.Kind {
 	case Kill, Power:
 		if f.Kind == Power && c.o.Policy != "fsync" {
-			// What only the others have is not to be in their caches alone when the next power goes.
+			// A second power loss must not hit data that exists only in the page caches of the other brokers.
 			if err := n.load.Whole(); err != nil {
 				n.note(f, "left out: %v", err)
 				return
@@ -239,7 +240,7 @@ func (n *Nemesis) inflict(f Fault) {
 			return b.Stop(ctx)
 		})
 	case Pause:
-		// The process stands still for all others: nothing is heard of it, nothing gets on its disk. Its own timers go on.
+		// The other brokers see a frozen process that sends nothing and writes nothing. Its own timers keep running.
 		undo := cut(slices.Concat(in, out)...)
 		a.paused.close()
 		during(func() {
@@ -283,7 +284,7 @@ func (n *Nemesis) inflict(f Fault) {
 		n.note(f, "broker %d, %d of them", a.ID, syncs)
 		time.Sleep(f.For)
 		a.failSync.Store(0)
-		// What stopped for it starts again with the broker.
+		// A restart reopens the replicas that the failed sync has stopped.
 		n.down(a, f, nil, func(b *Broker) error { return b.Kill(false) })
 	case Wipe:
 		if err := n.load.Whole(); err != nil {
@@ -369,7 +370,8 @@ func (n *Nemesis) inflict(f Fault) {
 	}
 }
 
-// operate has some broker do what an operator asked for, again and again until it is done or refused; false: refused.
+// operate runs an operator's request at a random broker, and retries until it succeeds or is refused. It reports
+// whether the request succeeded.
 func (n *Nemesis) operate(f Fault, do func(context.Context, *cluster.Node) error) bool {
 	var refused *meta.Error
 	err := n.c.wait(heals, func() error {
@@ -396,7 +398,8 @@ func (n *Nemesis) operate(f Fault, do func(context.Context, *cluster.Node) error
 	return true
 }
 
-// leave decommissions a broker. Some time later it is let stay, should it not have left; else it comes back with an empty disk.
+// leave decommissions a broker. Later it either cancels the decommission, or restarts the removed broker with an empty
+// disk.
 func (n *Nemesis) leave(b *Broker, f Fault, rng *rand.Rand, count func()) {
 	id := b.ID
 	if !n.operate(f, func(ctx context.Context, node *cluster.Node) error { return node.Decommission(ctx, id, false) }) {
@@ -421,7 +424,7 @@ func (n *Nemesis) leave(b *Broker, f Fault, rng *rand.Rand, count func()) {
 		return err
 	}
 	if err := n.c.wait(2*heals, gone); err != nil {
-		// Faults may go on for longer than that. It is let stay, and that must work.
+		// Other faults can delay the decommission for longer than that. Cancelling it must then work.
 		n.note(f, "broker %d has not left: %v", id, err)
 		if n.operate(f, func(ctx context.Context, node *cluster.Node) error { return node.Decommission(ctx, id, true) }) {
 			return
@@ -437,7 +440,7 @@ func (n *Nemesis) leave(b *Broker, f Fault, rng *rand.Rand, count func()) {
 	n.restart(b, f, int64(f.For))
 }
 
-// take claims the brokers that no other fault has down.
+// take claims the brokers that no other fault is keeping down.
 func take(brokers ...*Broker) (taken []*Broker) {
 	for _, b := range brokers {
 		if b.busy.CompareAndSwap(false, true) {
@@ -447,7 +450,7 @@ func take(brokers ...*Broker) (taken []*Broker) {
 	return taken
 }
 
-// crash kills brokers at one instant: now, or in the middle of what the first of them does.
+// crash kills brokers at the same instant, either now or during a file modification of the first one.
 func (n *Nemesis) crash(brokers []*Broker, f Fault, rng *rand.Rand, count func()) {
 	taken := take(brokers...)
 	if len(taken) == 0 {
@@ -481,7 +484,7 @@ func (n *Nemesis) crash(brokers []*Broker, f Fault, rng *rand.Rand, count func()
 	}
 }
 
-// down ends one broker that is free, keeps it down, and starts it again.
+// down stops a broker that no other fault has claimed, keeps it down, and restarts it.
 func (n *Nemesis) down(b *Broker, f Fault, count func(), end func(*Broker) error) {
 	if len(take(b)) == 0 {
 		return

@@ -36,7 +36,7 @@ const (
 	routingLimit = time.Minute
 )
 
-// StartRoutingLoad declares a queue and begins to change what leads to it, about once in pace.
+// StartRoutingLoad declares a queue and starts making changes, on average one per pace.
 func (c *Cluster) StartRoutingLoad(ctx context.Context, pace time.Duration) (*RoutingLoad, error) {
 	l := &RoutingLoad{c: c, pace: pace, stop: make(chan struct{})}
 	s, _ := c.connect(nil)
@@ -114,7 +114,7 @@ func (l *RoutingLoad) binding(ctx context.Context, s session, key string) {
 	}
 }
 
-// expectImage checks the metadata by which each broker would serve a request that arrives now.
+// expectImage checks the metadata with which each broker would serve a request that arrives now.
 func (l *RoutingLoad) expectImage(ctx context.Context, what string, holds func(*meta.Image) bool) {
 	l.everywhere(func(s session) string {
 		n, _ := s.broker.Node()

@@ -42,7 +42,7 @@ var sections = []section{
 	column(report.KafkaTable, "kafka-flush", "Kafka with flush", 110, apacheKafka("log.flush.interval.messages=1")),
 	column(report.RabbitMQTable, "balsa-queues", "Balsa", 35, balsaQueues),
 	column(report.RabbitMQTable, "rabbitmq", "RabbitMQ", 85, rabbitMQ),
-	column(report.SizingTable, "sizing", "Balsa", 175, sizing),
+	column(report.SizingTable, "sizing", "Balsa", 190, sizing),
 	check("ready", "Startup of a single broker", 2, ready),
 	check("stop", "Graceful shutdown of all brokers in turn", 4, stopAll),
 	check("bytes", "Write amplification", 8, diskBytes),
