@@ -14,7 +14,8 @@ import (
 	"github.com/balsa-broker/balsa/auth/authtest"
 )
 
-// A client without rights gets nothing from any path but those that are for everybody. Each path has a row in the table, and its right opens it.
+// A client without permissions is denied every route except the public ones. Each route is in routePermissions, and
+// that permission grants access to it.
 func TestStranger(t *testing.T) {
 	var rights authtest.Rights
 	called := func() any { return "secret" }
@@ -37,7 +38,7 @@ func TestStranger(t *testing.T) {
 		path = regexp.MustCompile(`\{\w+\}`).ReplaceAllString(path, "1")
 		w := httptest.NewRecorder()
 		r := httptest.NewRequest(method, path, nil)
-		if strings.Contains(pattern, "pprof") { // with the right they would take half a minute
+		if strings.Contains(pattern, "pprof") { // with the permission these would take half a minute
 			ctx, cancel := context.WithCancel(r.Context())
 			cancel()
 			r = r.WithContext(ctx)
@@ -64,7 +65,7 @@ func TestStranger(t *testing.T) {
 	}
 }
 
-// A path without a row is for super users only.
+// A route that is not in the table is for super users only.
 func TestPathWithoutRow(t *testing.T) {
 	var rights authtest.Rights
 	m := &authorizingMux{mux: http.NewServeMux(), guard: rights.Guard(t)}

@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/api"
 )
 
-// Who only looks changes nothing, and nothing changes without the header.
+// A GET changes nothing, and neither does a request without the confirmation header.
 func TestBroker(t *testing.T) {
 	asked := ""
 	s := New(Options{Broker: func(_ context.Context, node int32, do api.BrokerAction) (any, error) {

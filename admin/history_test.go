@@ -34,7 +34,7 @@ func TestHistoryKeepsAnHour(t *testing.T) {
 	var want api.Series
 	var pulse *api.Pulse
 	for i := range int64(3 * historyPoints) {
-		lag := i/7%5 - 1 // it stays the same for a while, and is sometimes not known
+		lag := i/7%5 - 1 // constant for a while, and sometimes unknown
 		want = append(want, float64(lag))
 		pulse = c.step(Counters{Topics: map[string]TopicCounters{"orders": {RecordsIn: 30 * i}}}, billing(1, i, lag))
 		got := c.Lag("billing", []GroupPartition{orders0})
@@ -114,7 +114,7 @@ func TestMemberThatCommitsInAnyPartitionIsNotStuck(t *testing.T) {
 	orders1 := GroupPartition{"orders", 1}
 	for name, c := range map[string]struct {
 		owners  map[GroupPartition]string
-		stopsAt int64 // the step from which the first partition stands still, too
+		stopsAt int64 // the step from which the first partition is also stalled
 		want    int   // stuck partitions after the last step
 	}{
 		"one member catches up one partition at a time": {nil, 20, 0},

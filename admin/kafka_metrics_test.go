@@ -51,7 +51,7 @@ func scrapeKafka(t *testing.T, v kafkaView, groups []group.Committed, query stri
 	return w.Code, lines
 }
 
-// Every series comes from one broker only: over all brokers each is there once, whoever is the controller.
+// Every series is reported by exactly one broker, whichever broker is the controller.
 func TestKafkaMetricsComeFromOneBroker(t *testing.T) {
 	v := newView(t)
 	seen := map[string]int32{}
@@ -91,7 +91,7 @@ func TestKafkaMetricsOfGroups(t *testing.T) {
 		`kafka_consumergroup_current_offset{consumergroup="billing",partition="1",topic="t"} 7`,
 		`kafka_consumergroup_lag{consumergroup="billing",partition="0",topic="t"} 8`,
 		`kafka_consumergroup_lag{consumergroup="billing",partition="2",topic="t"} 0`, // the leader is behind what was committed
-		`kafka_consumergroup_lag{consumergroup="behind",partition="0",topic="t"} 15`, // its next records are deleted
+		`kafka_consumergroup_lag{consumergroup="behind",partition="0",topic="t"} 15`, // its next records were deleted by retention
 		`kafka_consumergroup_lag_sum{consumergroup="billing",topic="t"} 8`,
 		`kafka_consumergroup_current_offset_sum{consumergroup="billing",topic="t"} 49`,
 		`kafka_brokers 2`, `kafka_broker_info{address="h:9092",id="2"} 1`,
@@ -113,7 +113,7 @@ func TestKafkaMetricsOfGroups(t *testing.T) {
 	}
 }
 
-// Filters that are none are refused, and so is more than the limit.
+// Invalid filters are rejected, and so is a scrape with too many series.
 func TestKafkaMetricsLimits(t *testing.T) {
 	v := kafkaView{newView(t), 1, 1}
 	for query, want := range map[string]int{"?topic=(": 400, "?group=" + strings.Repeat("x", 2000): 400, "?topic=t": 200} {

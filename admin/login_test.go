@@ -238,7 +238,7 @@ func TestEncryptedWithoutLogin(t *testing.T) {
 	}
 }
 
-// The handlers learn who asks.
+// The handlers receive the client's identity.
 func TestIdentity(t *testing.T) {
 	p := newSecuredPort(t, map[string]string{"balsa.http.security": "login"})
 	security := Security{Guard: p.guard, TLS: true, Login: true}

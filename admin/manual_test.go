@@ -29,7 +29,7 @@ func get(s *Server, path, accept string) *httptest.ResponseRecorder {
 	return w
 }
 
-// Every page answers, and every link and anchor in it leads somewhere: to another page of the manual, or to another site.
+// Every page is served, and every link and anchor in it resolves to a page of the manual or points to another site.
 func TestManual(t *testing.T) {
 	s := New(Options{Version: "v1"})
 	pages := map[string]string{manualRoot: ""} // path -> HTML
@@ -143,7 +143,7 @@ func TestRunbooksOfAlerts(t *testing.T) {
 	}
 }
 
-// The page about Kafka's APIs has each that is served, with its versions.
+// The page about Kafka's APIs lists every supported API with its versions.
 func TestCompatibilityPageHasEveryAPI(t *testing.T) {
 	page, err := fs.ReadFile(docs.Pages, "kafka-compatibility.md")
 	if err != nil {

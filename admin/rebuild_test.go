@@ -12,7 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/api"
 )
 
-// A rebuild is judged by GET and done by POST, and only with the header that no web page can send.
+// GET plans a rebuild. POST executes it, but only with the confirmation header.
 func TestRebuild(t *testing.T) {
 	asked := ""
 	s := New(Options{Rebuild: func(_ context.Context, topic string, part, node int32, do bool) (any, error) {

@@ -12,7 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/api"
 )
 
-// A recovery is asked for by GET and carried out by POST, and only with the header that no web page can send.
+// GET plans a recovery. POST executes it, but only with the confirmation header.
 func TestRecovery(t *testing.T) {
 	asked := ""
 	s := New(Options{Recovery: func(_ context.Context, topic string, part, node int32, accept bool) (any, error) {

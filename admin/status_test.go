@@ -16,8 +16,8 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// view is a cluster of three brokers, of which 3 is dead, with one topic: partition 0 is sound, 1 has lost a follower,
-// 2 has no leader.
+// view is a cluster of three brokers, of which broker 3 is dead. It has one topic: partition 0 is healthy, 1 has lost a
+// follower, and 2 has no leader.
 type view struct{ img *meta.Image }
 
 func (v view) Self() int32                                                { return 1 }
@@ -68,7 +68,8 @@ func newView(t *testing.T) view {
 	return view{img}
 }
 
-// A broker that was restarted without a controller has no metadata, and still tells who votes and who of them is gone.
+// A broker that was restarted without a controller has no metadata, but still reports the voters and which of them are
+// down.
 func TestSummaryWithoutMetadata(t *testing.T) {
 	s := Summary(view{meta.NewImage()}, nil)
 	if len(s.Brokers) != 2 || !s.Brokers[0].Alive || !s.Brokers[0].Voter || s.Brokers[1].ID != 3 || s.Brokers[1].Alive || !s.Brokers[1].Voter {
@@ -127,13 +128,13 @@ func TestCollector(t *testing.T) {
 	}
 }
 
-// A scrape of many partitions costs no memory for each: it comes every few seconds.
+// A scrape runs every few seconds, so it must not allocate per partition.
 func TestScrapeAllocatesNothingPerPartition(t *testing.T) {
 	v := newView(t)
 	topic := v.img.Topics["t"]
 	for i := range topic.Partitions {
 		p := &topic.Partitions[i]
-		if n := testing.AllocsPerRun(100, func() { healthOf(v, topic.ID, p) }); n > 2 { // the view's own
+		if n := testing.AllocsPerRun(100, func() { healthOf(v, topic.ID, p) }); n > 2 { // the allocations of the view itself
 			t.Errorf("partition %d: %v allocations", i, n)
 		}
 	}

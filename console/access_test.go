@@ -37,7 +37,8 @@ func TestRootIsTextUnlessHTMLIsAskedFor(t *testing.T) {
 	b.expect("the search", b.send("GET", "/console/search?q=something+STOLEN", ""), http.StatusOK, `href="/docs/security#when-something-was-stolen"`)
 }
 
-// A form changes something only with its token, under the broker's own name, from the console's own site, and after the question.
+// A form changes something only with its token, under the broker's own host name, from the console's own site, and
+// after the confirmation.
 func TestChangesNeedTokenHostAndConfirmation(t *testing.T) {
 	b := start(t, "balsa.console.hosts", "console.example")
 	b.createTopic("orders", 1)
@@ -110,7 +111,7 @@ func TestAnonymousVisitorsSeeRecordsOnlyWhereAllowed(t *testing.T) {
 	}
 }
 
-// startSecured runs a broker with a login on its HTTP port, rights, and the user shop, who has none.
+// startSecured runs a broker with authentication on its HTTP port, ACLs, and the user shop, who has no permissions.
 func startSecured(t *testing.T, set ...string) *testBroker {
 	ca, err := certs.NewAuthority("test", time.Now().Add(-time.Hour), time.Now().Add(2*time.Hour))
 	testkit.Must(t, err)
@@ -179,7 +180,8 @@ func TestLoginAndItsEnds(t *testing.T) {
 	b.expect("after the user was deleted", other.send("GET", page, ""), http.StatusSeeOther, "login")
 }
 
-// A user without rights learns no name and changes nothing, through any view or action. Each right then opens what it opens for a Kafka client.
+// A user without permissions learns no names and changes nothing through any view or action. Each permission then
+// allows the same as it does for a Kafka client.
 func TestRightsAreThoseOfClients(t *testing.T) {
 	b := startSecured(t)
 	b.fill("orders", "billing", "jobs", "a-secret")

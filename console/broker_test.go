@@ -34,10 +34,10 @@ type testBroker struct {
 	t      *testing.T
 	server *server.Server
 	stop   func()
-	root   string // of URLs
+	root   string // the prefix of all URLs
 	http   *http.Client
-	header http.Header // of every request; Host too
-	kafka  *kgo.Client // it may do everything
+	header http.Header // sent with every request, including Host
+	kafka  *kgo.Client // has all permissions
 	log    *logtail.Tail
 	socket string
 }
@@ -171,7 +171,8 @@ func (b *testBroker) createTopic(name string, partitions int32) {
 	testkit.Must(b.t, err)
 }
 
-// fill makes a topic, a group, and a queue with an exchange and a policy of its name. text stands wherever a client can put one.
+// fill creates a topic, a group, and a queue with an exchange and a policy of the same name. It puts text into every
+// field that a client controls.
 func (b *testBroker) fill(topic, group, queue, text string) {
 	b.t.Helper()
 	ctx := b.t.Context()

@@ -7,7 +7,8 @@ import (
 	"github.com/balsa-broker/balsa/console"
 )
 
-// The console of one broker reads from the leaders on others, writes to them, and shows what is left when one of them has gone.
+// The console of one broker reads from and writes to leaders on other brokers, and shows the remaining data when one of
+// them is down.
 func TestOneConsoleReachesAllBrokers(t *testing.T) {
 	first := start(t)
 	second := start(t, "node.id", "2", "balsa.join", first.server.GossipAddress())

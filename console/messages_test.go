@@ -35,7 +35,7 @@ func (b *testBroker) pages(query string) (all []string) {
 	}
 }
 
-// Whatever the sizes of records and batches are, the pages have every record once, in the order of the times.
+// For any sizes of records and batches, the pages list every record once, in timestamp order.
 func TestPagesHaveEveryRecordInOrder(t *testing.T) {
 	b := start(t)
 	b.createTopic("orders", 4) // the last stays empty
@@ -84,7 +84,7 @@ func TestPagesHaveEveryRecordInOrder(t *testing.T) {
 	}
 }
 
-// A page stops when it has read enough, also of records that are small on disk. The next pages have the rest.
+// A page stops at its read limit, even for records that are small on disk. The next pages have the rest.
 func TestLargeRecordsSpendTheBudget(t *testing.T) {
 	b := start(t)
 	b.createTopic("orders", 1)
@@ -129,7 +129,7 @@ func TestTransactionsAndTheirMarkers(t *testing.T) {
 	b.expect("a marker", b.send("GET", "/console/message?topic=orders&partition=0&offset=1", ""), http.StatusNotFound, "no record at offset 1")
 }
 
-// No page has a tag that a client wrote, and wrong parameters get an error of their own.
+// No page contains markup that a client wrote, and invalid parameters get a specific error.
 func TestPagesKeepTextAsText(t *testing.T) {
 	const markup = `"'><blink>&`
 	b := start(t)

@@ -26,7 +26,7 @@ var update = flag.Bool("update", false, "write docs/openapi.json, and the tables
 // operation is one method of one path.
 type operation struct {
 	pattern, about string
-	answers        []reflect.Type // one of them; none: it is no JSON
+	answers        []reflect.Type // the possible response types; empty if the response is not JSON
 	query          []console.Field
 	consent        string // the header that must be "yes"
 	body           []console.Field
@@ -41,7 +41,8 @@ func query(names ...string) (all []console.Field) {
 	return all
 }
 
-// brokerOperations are the paths of package admin. It takes their answers as values of any type, so the types are named here.
+// brokerOperations lists the routes of package admin. Its options return values of type any, so the types are named
+// here.
 func brokerOperations() []operation {
 	all := []operation{
 		{pattern: "GET /v1/cluster", about: "Brokers, controller, unhealthy partitions and local replicas, as this broker sees them.", answers: answer[api.ClusterStatus](), query: query("local")},
@@ -205,7 +206,7 @@ func table(header string, all []operation) string {
 	return strings.Join(lines, "\n") + "\n"
 }
 
-// The description and the tables of the manual are made of the tables and the types of the code.
+// The OpenAPI description and the tables of the manual are generated from the tables and types of the code.
 func TestOpenAPIIsThatOfTheCode(t *testing.T) {
 	page, err := docs.Pages.ReadFile("http.md")
 	testkit.Must(t, err)
@@ -227,7 +228,7 @@ func TestOpenAPIIsThatOfTheCode(t *testing.T) {
 	}
 }
 
-// Every path of a broker below /v1 is described, but for those on which brokers ask each other.
+// Every route below /v1 is described, except those that brokers use among themselves.
 func TestOpenAPIHasEveryPath(t *testing.T) {
 	b := start(t)
 	var want, got []string
@@ -245,7 +246,7 @@ func TestOpenAPIHasEveryPath(t *testing.T) {
 	}
 }
 
-// What a running broker answers fits the description that it serves, and every view has a page.
+// The responses of a running broker match the description that it serves, and every view has a page.
 func TestAnswersFitOpenAPI(t *testing.T) {
 	b := start(t)
 	b.fill("orders", "billing", "jobs", "text")

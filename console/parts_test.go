@@ -38,7 +38,7 @@ func TestKindsOfContent(t *testing.T) {
 	}
 }
 
-// Without its own marks, highlighted JSON is what encoding/json makes of it. Of any input it has no other markup.
+// Without its span tags, highlighted JSON equals the output of encoding/json. No input produces any other markup.
 func FuzzHighlight(f *testing.F) {
 	for _, seed := range []string{`{"a":[1,2.50,{"b":null}],"<b>":"</span>\"\\","e":{ },"l":[]}`, `["cut`, `[<i>]`, `]]"\`} {
 		f.Add(seed)
@@ -108,7 +108,7 @@ func TestSessionsExpireAndHaveALimit(t *testing.T) {
 	}
 }
 
-// One update that had to wait does not slow a page down. Updates that all take long do.
+// One slow update does not slow a page down, but consistently slow updates do.
 func TestPauseFollowsTheCostOfUpdates(t *testing.T) {
 	var p pace
 	var got []time.Duration

@@ -8,7 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/api"
 )
 
-// Each trouble is told with its cause first and with the next command, and --check fails for what makes it unsafe to stop a broker.
+// Each problem is reported with its cause first and with the next command. --check fails whenever it is unsafe to stop
+// a broker.
 func TestDiagnosis(t *testing.T) {
 	now := time.UnixMilli(10_000_000)
 	free := int64(1 << 20)

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// What cannot be known is not 0, and what cannot be read any more is not counted.
+// An unknown lag is not reported as 0, and deleted records do not count as lag.
 func TestLagOfPartition(t *testing.T) {
 	at := func(n int64) *int64 { return &n }
 	for _, c := range []struct {
@@ -45,7 +45,7 @@ func TestLagInAll(t *testing.T) {
 		want      string
 	}{
 		{[]*int64{at(1), at(4)}, "7"},
-		{[]*int64{at(5), at(5)}, "-"}, // of the third partition nothing is known
+		{[]*int64{at(5), at(5)}, "-"}, // the lag of the third partition is unknown
 		{[]*int64{at(1), nil}, "4"},
 		{[]*int64{nil, nil}, "-"},
 		{nil, "-"},

@@ -6,7 +6,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/plan"
 )
 
-// A plan for one topic makes that topic even, whatever else the brokers hold: a new broker gets its share, and no more.
+// A plan for one topic balances that topic regardless of the brokers' other load. A new broker gets its share and no
+// more.
 func TestPlanForOneTopic(t *testing.T) {
 	v := &View{}
 	for id := range int32(4) {
@@ -28,7 +29,7 @@ func TestPlanForOneTopic(t *testing.T) {
 	}
 }
 
-// The costs name what there is to do, and nothing that there is not.
+// The cost text mentions only the kinds of moves that the plan has.
 func TestCostsOfPlan(t *testing.T) {
 	copied, turned := plan.Move{Added: []int32{4}, Bytes: 1024}, plan.Move{}
 	for want, moves := range map[string][]plan.Move{

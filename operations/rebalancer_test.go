@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A partition that has no leader at this moment may get one that is not preferred: a rebalance does not end before it has one.
+// A leaderless partition may elect a leader that is not the preferred one, so a rebalance waits until it has a leader.
 func TestUnpreferred(t *testing.T) {
 	v := &View{
 		Nodes: []Node{{ID: 1, Up: true}, {ID: 2, Up: true}, {ID: 3}},
@@ -24,7 +24,8 @@ func TestUnpreferred(t *testing.T) {
 	}
 }
 
-// A plan leaves out what has no leader: a new one waits until all have one, or it would leave out the same partitions again.
+// A plan omits leaderless partitions. The next plan waits for their leaders, or it would omit the same partitions
+// again.
 func TestReplanWaitsForLeaders(t *testing.T) {
 	v := &View{
 		Nodes: []Node{{ID: 1, Up: true}, {ID: 2, Up: true}},
@@ -55,8 +56,8 @@ func TestReplanWaitsForLeaders(t *testing.T) {
 	}
 }
 
-// A plan gives up on a broker that stays away. When it comes back during the moves of that plan, the rebalance must plan again before it ends.
-// A cluster that never stays even ends it, too.
+// A plan omits a broker that stays down. If the broker returns while that plan runs, the rebalance must plan again
+// before it ends. A rebalance also ends if the cluster never stays balanced.
 func TestRebalanceEndsWithAnEmptyPlan(t *testing.T) {
 	v := &View{
 		Nodes: []Node{{ID: 1, Up: true}, {ID: 2}},
@@ -80,7 +81,8 @@ func TestRebalanceEndsWithAnEmptyPlan(t *testing.T) {
 	}
 }
 
-// A reassignment towards a broker that died, or of a partition without a leader, takes no room and is not waited for for ever.
+// A reassignment to a dead broker, or of a leaderless partition, does not count against the limit and is not awaited
+// forever.
 func TestRebalancePassesTheStalled(t *testing.T) {
 	copies := PartitionState{Topic: "t", Partition: 0, Leader: 1, Replicas: []int32{1, 2}, Adding: []int32{2}}
 	dead := PartitionState{Topic: "t", Partition: 1, Leader: 1, Replicas: []int32{1, 5}, Adding: []int32{5}, Offline: []int32{5}}

@@ -8,7 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/api"
 )
 
-// Stuck consumers come before the word that the brokers are well, and keep nobody from restarting one.
+// Stuck consumers are listed before the finding that the brokers are healthy, and do not make a restart unsafe.
 func TestDiagnosisOfStuckConsumers(t *testing.T) {
 	stuck := func(name string, state *GroupState) StuckGroup {
 		g := StuckGroup{StuckGroup: api.StuckGroup{Group: name, Members: 1, Partitions: []api.StuckPartition{

@@ -11,7 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The lists are those of kafka-reassign-partitions.sh: who is there sends, who comes gets; what is under way already is counted in.
+// The lists match those of kafka-reassign-partitions.sh: existing replicas are leaders, and new ones are followers.
+// Reassignments in progress are included.
 func TestThrottleOf(t *testing.T) {
 	reassignment := func(part int32, replicas, adding []int32) kmsg.ListPartitionReassignmentsResponseTopicPartition {
 		return kmsg.ListPartitionReassignmentsResponseTopicPartition{Partition: part, Replicas: replicas, AddingReplicas: adding}
@@ -19,7 +20,7 @@ func TestThrottleOf(t *testing.T) {
 	th := ThrottleOf([]Move{
 		{Topic: "t", Partition: 0, From: []int32{1, 2, 3}, To: []int32{3, 4, 5}},
 		{Topic: "t", Partition: 1, From: []int32{1, 2, 3}, To: []int32{3, 2, 1}},    // nothing is copied
-		{Topic: "t", Partition: 2, From: []int32{7, 1, 2, 3}, To: []int32{7, 8, 1}}, // 7 is on its way already
+		{Topic: "t", Partition: 2, From: []int32{7, 1, 2, 3}, To: []int32{7, 8, 1}}, // broker 7 is already being added
 		{Topic: "u", Partition: 0, From: []int32{1, 2, 3}, To: nil},                 // a cancellation
 		{Topic: "v", Partition: 10, From: []int32{1}, To: []int32{1, 2}, Error: "none"},
 	}, Reassignments{
@@ -40,7 +41,7 @@ func TestThrottleOf(t *testing.T) {
 	}
 }
 
-// Where nothing is copied no rate is set: one without brokers would be that of the whole cluster.
+// If nothing is copied, no rate is set. A rate without brokers would apply to the whole cluster.
 func TestNoThrottleForNothing(t *testing.T) {
 	if err := (Throttle{}).Set(t.Context(), Client{}, 1000); err != nil {
 		t.Error(err)
@@ -81,7 +82,7 @@ func TestProgressMeter(t *testing.T) {
 	if p.Left != 700 || *p.PerSecond != 50 || math.Abs(*p.ETA-700.0/40) > 1e-9 {
 		t.Errorf("left %d, %v B/s, %v s", p.Left, *p.PerSecond, *p.ETA)
 	}
-	// Retention takes 600 bytes away that the learner had or would have had.
+	// Retention deletes 600 bytes that the learner had copied or would have copied.
 	if p = look(450, map[int32]int64{4: 400}, nil); p.Copied != 50 || p.Left != 400 || *p.PerSecond < 0 {
 		t.Errorf("%+v", p)
 	}
@@ -92,7 +93,7 @@ func TestProgressMeter(t *testing.T) {
 	if p = look(450, map[int32]int64{4: 0}, map[int32]int64{4: 5000}); p.Copied != 450 || p.Left != 0 {
 		t.Errorf("%+v", p)
 	}
-	// A leader that does not tell: sizes are compared.
+	// If the leader does not report the lag, the sizes are compared.
 	if p = look(450, nil, map[int32]int64{4: 150}); p.Copied != 150 || p.Left != 300 {
 		t.Errorf("%+v", p)
 	}

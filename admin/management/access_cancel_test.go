@@ -6,7 +6,7 @@ import (
 	"github.com/balsa-broker/balsa/auth/authtest"
 )
 
-// Who may only read a topic cannot take messages away from its other readers.
+// A user who may only read a topic cannot remove messages from its other readers.
 func TestCancelOfTopicNeedsDelete(t *testing.T) {
 	var rights authtest.Rights
 	const cancel = "DELETE /api/queues/%2F/audit/delayed?message-id=m1"

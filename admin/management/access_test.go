@@ -29,7 +29,7 @@ func ask(t *testing.T, server, method, path, body string) (status int, answer st
 	return resp.StatusCode, string(b)
 }
 
-// A client without rights is refused every path, or gets an empty list, and hears no name.
+// A client without permissions is denied every route or gets an empty list, and learns no names.
 func TestStranger(t *testing.T) {
 	var rights authtest.Rights
 	server := startWith(t, rights.Guard(t)).URL
@@ -65,7 +65,7 @@ func TestStranger(t *testing.T) {
 	}
 }
 
-// The rights of AMQP's clients count here, too.
+// The permissions of AMQP clients also apply to this API.
 func TestRightsOfAPI(t *testing.T) {
 	var rights authtest.Rights
 	server := startWith(t, rights.Guard(t)).URL

@@ -9,7 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// step is a request of a client with some rights, and what it gets. want is a part of the answer.
+// step is a request of a client with some permissions, and the expected response. want is a part of the body.
 type step struct {
 	rights        []string
 	request, body string
@@ -28,7 +28,8 @@ func runSteps(t *testing.T, server string, rights *authtest.Rights, steps []step
 	}
 }
 
-// withLetter has the queues work, dead and other. The message with the ID m1 has died in work.
+// withLetter starts a broker with the queues work, dead and other. The message with the ID m1 was dead-lettered from
+// work.
 func withLetter(t *testing.T, rights *authtest.Rights) (server string) {
 	t.Helper()
 	server = startWith(t, rights.Guard(t)).URL
@@ -51,7 +52,7 @@ func withLetter(t *testing.T, rights *authtest.Rights) (server string) {
 	return server
 }
 
-// A redrive needs Read on the dead letters and Write on each target. A request that is not understood moves nothing.
+// A redrive needs Read on the dead-letter queue and Write on each target. An invalid request moves nothing.
 func TestRedrive(t *testing.T) {
 	var rights authtest.Rights
 	const redrive = "POST /api/queues/%2F/dead/redrive"
