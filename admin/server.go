@@ -156,11 +156,12 @@ func (s *Server) routes() http.Handler {
 	if s.o.Status != nil {
 		mux.Handle("GET /v1/cluster", s.cluster())
 	}
-	if s.o.Config != nil {
-		mux.Handle("GET /v1/config", s.json(s.o.Config))
-	}
-	if s.o.Traffic != nil {
-		mux.Handle("GET /v1/traffic", s.json(s.o.Traffic))
+	for path, get := range map[string]func() any{
+		"config": s.o.Config, "traffic": s.o.Traffic, "metadata": s.o.Metadata, "raft": s.o.Raft,
+	} {
+		if get != nil {
+			mux.Handle("GET /v1/"+path, s.json(get))
+		}
 	}
 	if s.o.History != nil {
 		mux.HandleFunc("GET /v1/pulse", s.pulse)
@@ -170,14 +171,8 @@ func (s *Server) routes() http.Handler {
 		mux.HandleFunc("GET /v1/clients", s.listClients)
 		mux.HandleFunc("DELETE /v1/clients/{name}", s.closeClient)
 	}
-	if s.o.Metadata != nil {
-		mux.Handle("GET /v1/metadata", s.json(s.o.Metadata))
-	}
 	if s.o.Guard != nil {
 		mux.HandleFunc("GET /v1/access", s.access)
-	}
-	if s.o.Raft != nil {
-		mux.Handle("GET /v1/raft", s.json(s.o.Raft))
 	}
 	if s.o.Log != nil {
 		mux.HandleFunc("GET /v1/log", s.log)

@@ -253,10 +253,7 @@ func usersFirst(list []Partition) []Partition {
 
 // brokersText returns "broker 2" or "brokers 1, 2 and 3".
 func brokersText(ids []int32) string {
-	if len(ids) == 1 {
-		return fmt.Sprintf("broker %d", ids[0])
-	}
-	return "brokers " + idsText(ids)
+	return agree(len(ids), "broker ", "brokers ") + idsText(ids)
 }
 
 func idsText(ids []int32) string {
@@ -270,23 +267,14 @@ func idsText(ids []int32) string {
 	return strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
 }
 
-func isAre(ids []int32) string {
-	if len(ids) == 1 {
-		return idsText(ids) + " is"
+// agree returns the form of a word that agrees with the number n.
+func agree(n int, singular, plural string) string {
+	if n == 1 {
+		return singular
 	}
-	return idsText(ids) + " are"
+	return plural
 }
 
-func areText(n int, noun string) string {
-	if n == 1 {
-		return words.Plural(n, noun) + " is"
-	}
-	return words.Plural(n, noun) + " are"
-}
-
-func hasText(n int, noun string) string {
-	if n == 1 {
-		return words.Plural(n, noun) + " has"
-	}
-	return words.Plural(n, noun) + " have"
-}
+func isAre(ids []int32) string          { return idsText(ids) + agree(len(ids), " is", " are") }
+func areText(n int, noun string) string { return words.Plural(n, noun) + agree(n, " is", " are") }
+func hasText(n int, noun string) string { return words.Plural(n, noun) + agree(n, " has", " have") }

@@ -68,10 +68,7 @@ func (d *diagnosis) security() {
 			d.note(fmt.Sprintf("All brokers %s, but encryption is not required yet.", securityWords[first][1]), "one after the other: "+restart(at[first], first+1))
 		}
 	case 1:
-		not := "does"
-		if len(at[first]) > 1 {
-			not = "do"
-		}
+		not := agree(len(at[first]), "does", "do")
 		d.note(fmt.Sprintf("%s, %s %s not yet.", securityText(at[last], last), brokersText(at[first]), not),
 			restart(at[first], last), "or, to go back: "+restart(at[last], first))
 	default:
@@ -81,9 +78,6 @@ func (d *diagnosis) security() {
 
 // securityText returns the start of a sentence that describes the brokers at a step.
 func securityText(ids []int32, step int) string {
-	words := securityWords[step][0]
-	if len(ids) > 1 {
-		words = securityWords[step][1]
-	}
+	words := agree(len(ids), securityWords[step][0], securityWords[step][1])
 	return "B" + strings.TrimPrefix(brokersText(ids), "b") + " " + words
 }

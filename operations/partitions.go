@@ -86,6 +86,19 @@ func (s *PartitionState) health() string {
 	return strings.Join(out, ", ")
 }
 
+// newPartitionState returns the state of a partition without offsets and sizes.
+func newPartitionState(p kadm.PartitionDetail, moves Reassignments) PartitionState {
+	s := PartitionState{
+		Topic: p.Topic, Partition: p.Partition, Leader: p.Leader, Epoch: p.LeaderEpoch, Replicas: p.Replicas,
+		InSync: p.ISR, Offline: p.OfflineReplicas, Sizes: map[int32]int64{},
+	}
+	if m, ok := moves[s.Name()]; ok {
+		s.Adding, s.Removing, s.Moving = m.AddingReplicas, m.RemovingReplicas, true
+	}
+	s.Health = s.health()
+	return s
+}
+
 // PartitionStates returns the state of the partitions of the given topics, or of all topics if there are none. The
 // result is sorted by topic and partition. With an error it still has the topics that could be described.
 func PartitionStates(ctx context.Context, adm Client, topics []string) ([]PartitionState, error) {
@@ -120,18 +133,11 @@ func PartitionStates(ctx context.Context, adm Client, topics []string) ([]Partit
 	}
 	for _, name := range names {
 		for _, p := range details[name].Partitions.Sorted() {
-			s := PartitionState{
-				Topic: name, Partition: p.Partition, Leader: p.Leader, Epoch: p.LeaderEpoch, Replicas: p.Replicas, InSync: p.ISR,
-				Offline: p.OfflineReplicas, Start: OffsetOf(starts, name, p.Partition), End: OffsetOf(ends, name, p.Partition),
-				Sizes: map[int32]int64{},
-			}
-			if m, ok := moves[s.Name()]; ok {
-				s.Adding, s.Removing, s.Moving = m.AddingReplicas, m.RemovingReplicas, true
-			}
+			s := newPartitionState(p, moves)
+			s.Start, s.End = OffsetOf(starts, name, p.Partition), OffsetOf(ends, name, p.Partition)
 			if l, ok := logs[s.Name()]; ok {
 				s.Sizes, s.Lacks = l.Sizes, l.lacks[p.Leader]
 			}
-			s.Health = s.health()
 			states = append(states, s)
 		}
 	}

@@ -206,18 +206,11 @@ func (r *Rebalancer) throttle(ctx context.Context, moves []Move) (Throttle, erro
 	if r.Rate == 0 {
 		return Throttle{}, nil
 	}
-	now, err := ListReassignments(ctx, r.Adm)
-	if err != nil {
-		return Throttle{}, err
-	}
-	th := ThrottleOf(moves, now)
-	if len(th.Brokers) == 0 {
-		return th, nil
-	}
+	th, err := ThrottleMoves(ctx, r.Adm, moves, r.Rate)
 	r.Throttled = append(r.Throttled, th.Brokers...)
 	slices.Sort(r.Throttled)
 	r.Throttled = slices.Compact(r.Throttled)
-	return th, th.Set(ctx, r.Adm, r.Rate)
+	return th, err
 }
 
 // show prints the progress if it has changed.

@@ -19,22 +19,18 @@ func Redrive(count int64, request map[string]any, send func(moved int64, answer 
 		if err := send(all.Moved, &some); err != nil {
 			return all, err
 		}
-		addRedriven(&all, &some)
+		all.Moved += some.Moved
+		all.Doubled += some.Doubled
+		for target, n := range some.Targets {
+			all.Targets[target] += n
+		}
+		for _, l := range some.Left {
+			all.Leave(l)
+		}
 		request["cursor"] = some.Cursor
 		if some.Cursor == "" {
 			return all, nil
 		}
-	}
-}
-
-func addRedriven(all, some *api.RedriveResult) {
-	all.Moved += some.Moved
-	all.Doubled += some.Doubled
-	for target, n := range some.Targets {
-		all.Targets[target] += n
-	}
-	for _, l := range some.Left {
-		all.Leave(l)
 	}
 }
 

@@ -23,9 +23,7 @@ func ReadAccess(ctx context.Context, adm Client) *api.AccessStatus {
 }
 
 // State returns a text such as "up" or "down, drained".
-func (b *Broker) State() string {
-	return stateText(b.Up, b.Leaving, b.Drained, b.DiskFull)
-}
+func (b *Broker) State() string { return stateText(b.Up, b.Leaving, b.Drained, b.DiskFull) }
 
 // stateText returns "up" or "down", followed by the conditions that matter to an operator.
 func stateText(up, leaving, drained, full bool) string {

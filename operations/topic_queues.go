@@ -2,13 +2,11 @@ package operations
 
 import (
 	"context"
-	"net/http"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
@@ -96,16 +94,4 @@ func addListedQueues(ctx context.Context, adm Client, topics map[string]bool, qu
 			queues[q.Topic] = &q.TopicQueue
 		}
 	}
-}
-
-// TopicOfQueue returns the name of the topic that stores a queue or stream. The error is ErrNotFound if there is no such queue.
-func TopicOfQueue(ctx context.Context, adm Client, vhost, name string) (string, error) {
-	var q struct {
-		Topic string `json:"topic"`
-	}
-	err := adm.API().Get(ctx, api.Path("queues", vhost, name), &q)
-	if api.HasStatus(err, http.StatusNotFound) {
-		return "", Missing("there is no queue %s in virtual host %s", name, vhost)
-	}
-	return q.Topic, err
 }

@@ -101,15 +101,7 @@ func ViewCluster(ctx context.Context, adm Client) (*View, error) {
 	}
 	for _, d := range details.Sorted() {
 		for _, p := range d.Partitions.Sorted() {
-			s := PartitionState{
-				Topic: d.Topic, Partition: p.Partition, Leader: p.Leader, Epoch: p.LeaderEpoch, Replicas: p.Replicas, InSync: p.ISR,
-				Offline: p.OfflineReplicas, Sizes: map[int32]int64{},
-			}
-			if m, ok := moves[s.Name()]; ok {
-				s.Adding, s.Removing, s.Moving = m.AddingReplicas, m.RemovingReplicas, true
-			}
-			s.Health = s.health()
-			v.Partitions = append(v.Partitions, s)
+			v.Partitions = append(v.Partitions, newPartitionState(p, moves))
 		}
 	}
 	v.count(logs)
