@@ -69,7 +69,7 @@ func (g *Guard) Allowed(id Identity, t kmsg.ACLResourceType, name string) Operat
 }
 
 func (g *Guard) byRules(id Identity, t kmsg.ACLResourceType, name string) (allowed Operations) {
-	q := g.inquire(id)
+	q := g.evaluatorFor(id)
 	for op := kmsg.ACLOperationRead; op <= meta.ACLOperationTwoPhaseCommit; op++ {
 		if q.decide(Right{Operation: op, Type: t, Name: name, contents: true}).allows() {
 			allowed |= 1 << op
@@ -80,7 +80,7 @@ func (g *Guard) byRules(id Identity, t kmsg.ACLResourceType, name string) (allow
 
 // Permits reports whether a client has a permission, without logging a denial. Use it to filter listings.
 func (g *Guard) Permits(id Identity, r Right) bool {
-	return g.Everything(id) || g.inquire(id).decide(r).allows()
+	return g.Everything(id) || g.evaluatorFor(id).decide(r).allows()
 }
 
 // Allows is Permits for a resource that is named as in Kafka's protocol.
@@ -90,7 +90,7 @@ func (g *Guard) Allows(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType
 
 // AddsPermissions reports whether a client would gain a permission on a queue if the queue were stored in a topic of this name.
 func (g *Guard) AddsPermissions(id Identity, topic string, name meta.QueueName) bool {
-	q := g.inquire(id)
+	q := g.evaluatorFor(id)
 	for op := kmsg.ACLOperationRead; op <= kmsg.ACLOperationAlterConfigs; op++ {
 		if q.decide(Right{Operation: op, Type: kmsg.ACLResourceTypeTopic, Name: topic}).allows() && !q.decide(OnQueue(op, name.VHost, name.Name)).allows() {
 			return true
@@ -106,7 +106,7 @@ func (g *Guard) AllowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResource
 }
 
 func (g *Guard) allowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType) bool {
-	q := g.inquire(id)
+	q := g.evaluatorFor(id)
 	if q.allowsSomeWith(op, t, "") {
 		return true
 	}
@@ -124,11 +124,11 @@ func (g *Guard) allowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResource
 }
 
 // allowsSomeWith evaluates op for a hypothetical name that starts with prefix and has no ACLs of its own.
-func (q inquiry) allowsSomeWith(op kmsg.ACLOperation, t kmsg.ACLResourceType, prefix string) bool {
+func (q evaluator) allowsSomeWith(op kmsg.ACLOperation, t kmsg.ACLResourceType, prefix string) bool {
 	var v verdict
 	for s := range q.img.ACLs.About(t, prefix) {
 		if s.Prefixed || s.Name == "*" {
-			q.weigh(&v, op, s)
+			q.applyACLs(&v, op, s)
 		}
 	}
 	return v.allows() || (v.ground == noRules && q.open)

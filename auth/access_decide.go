@@ -1,6 +1,6 @@
 package auth
 
-// The authorization decision. Every protocol and `balsa acl explain` end in inquiry.decide. docs/design/security.md has the reasons.
+// The authorization decision. Every protocol and `balsa acl explain` use evaluator.decide. See docs/design/security.md.
 
 import (
 	"net/netip"
@@ -15,31 +15,31 @@ import (
 	"github.com/balsa-broker/balsa/queue/topology"
 )
 
-// everybody is the principal of rules for all users.
+// everybody is the wildcard principal.
 const everybody = "User:*"
 
-// inquiry decides for one client who is not a super user, on one version of the metadata and the settings.
-type inquiry struct {
+// evaluator authorizes one client that is not a super user, against one version of the metadata and settings.
+type evaluator struct {
 	g               *Guard
 	img             *meta.Image
 	principal, host string
 	open            bool // allow.everyone.if.no.acl.found
 }
 
-func (g *Guard) inquire(id Identity) inquiry {
-	return inquiry{g: g, img: g.o.Image(), principal: id.Principal, host: id.Host, open: g.o.Config().AllowWithoutACL()}
+func (g *Guard) evaluatorFor(id Identity) evaluator {
+	return evaluator{g: g, img: g.o.Image(), principal: id.Principal, host: id.Host, open: g.o.Config().AllowWithoutACL()}
 }
 
-// ground is the reason for a decision.
+// ground is the reason for a verdict.
 type ground uint8
 
 const (
-	noRules      ground = iota // no rule is about the resource
-	notAllowed                 // rules are about the resource, and none allows the operation
+	noRules      ground = iota // the resource has no ACLs
+	notAllowed                 // the resource has ACLs, but none allows the operation
 	deniedByRule               // verdict.rule denies it
 	// The following grounds allow the operation.
 	allowedByRule // verdict.rule allows it
-	openToAll     // no rule is about the resource, and allow.everyone.if.no.acl.found is true
+	openToAll     // the resource has no ACLs, and allow.everyone.if.no.acl.found is true
 	noResource    // the name belongs to direct reply-to, which stores nothing
 )
 
@@ -47,15 +47,15 @@ const (
 type verdict struct {
 	ground ground
 	rule   meta.ACL // for deniedByRule and allowedByRule
-	// target is set if the rule is about another resource than the one that was asked for: a message could reach that one.
+	// target is set if the rule applies not to the requested resource, but to another one that a message could reach.
 	target string
 }
 
 func (v verdict) allows() bool { return v.ground >= allowedByRule }
 func (v verdict) denies() bool { return v.ground == deniedByRule }
 
-// decide makes the decision on one permission. A deny rule is looked for first, and nothing overrides it.
-func (q inquiry) decide(r Right) verdict {
+// decide evaluates one permission. A deny rule always wins.
+func (q evaluator) decide(r Right) verdict {
 	res := r.resolve(q.img)
 	if r.kind == queueName && res.topic == nil && isReplyName(r) {
 		return verdict{ground: noResource}
@@ -79,7 +79,7 @@ func (q inquiry) decide(r Right) verdict {
 			v = c
 		}
 	}
-	// The targets of a published message are checked with the message itself.
+	// For a published message, Publisher checks the targets using the message itself.
 	if v.allows() && r.Operation == kmsg.ACLOperationWrite && !r.direct {
 		if further := q.beyond(r, res); further.denies() {
 			return further
@@ -88,7 +88,7 @@ func (q inquiry) decide(r Right) verdict {
 	return v
 }
 
-// isReplyName reports whether a permission is one that direct reply-to clients need for names that are no queues.
+// isReplyName reports whether r is a permission that direct reply-to clients need on a name that is not a real queue.
 func isReplyName(r Right) bool {
 	if r.Name == queue.ReplyTo {
 		return r.Operation != kmsg.ACLOperationWrite
@@ -96,8 +96,8 @@ func isReplyName(r Right) bool {
 	return r.Operation == kmsg.ACLOperationDescribe && rpc.IsMailbox(r.Name)
 }
 
-// byCluster returns what the rules about the cluster grant for a topic, a queue or an exchange.
-func (q inquiry) byCluster(r Right) verdict {
+// byCluster returns what the cluster's ACLs grant on a topic, queue or exchange.
+func (q evaluator) byCluster(r Right) verdict {
 	cluster := resource{t: kmsg.ACLResourceTypeCluster, name: ClusterName}
 	switch {
 	case r.Type != kmsg.ACLResourceTypeTopic || r.contents:
@@ -114,9 +114,9 @@ func (q inquiry) byCluster(r Right) verdict {
 // maxOrigins bounds a chain such as %DLQ%%DELAY%orders. No name is long enough for more prefixes.
 const maxOrigins = 64
 
-// onResource applies the rules of a resource. A derived queue is also subject to the deny rules of its origin, and is open to everybody
-// only as far as its origin is.
-func (q inquiry) onResource(op kmsg.ACLOperation, res resource) verdict {
+// onResource applies a resource's ACLs. A derived queue also inherits the deny rules of its origin. If it has no ACLs
+// of its own and allow.everyone.if.no.acl.found is set, the origin's verdict applies.
+func (q evaluator) onResource(op kmsg.ACLOperation, res resource) verdict {
 	v := q.onNames(op, res)
 	for range maxOrigins {
 		name, derived := topology.Origin(q.img, res.queue.VHost, res.queue.Name)
@@ -132,14 +132,14 @@ func (q inquiry) onResource(op kmsg.ACLOperation, res resource) verdict {
 }
 
 // onNames applies the rules under all names of a resource, as one set.
-func (q inquiry) onNames(op kmsg.ACLOperation, res resource) verdict {
+func (q evaluator) onNames(op kmsg.ACLOperation, res resource) verdict {
 	var v verdict
 	for s := range q.img.ACLs.About(res.t, res.name) {
-		q.weigh(&v, op, s)
+		q.applyACLs(&v, op, s)
 	}
 	if res.alias != "" {
 		for s := range q.img.ACLs.About(res.t, res.alias) {
-			q.weigh(&v, op, s)
+			q.applyACLs(&v, op, s)
 		}
 	}
 	if v.ground == noRules && q.open {
@@ -148,22 +148,22 @@ func (q inquiry) onNames(op kmsg.ACLOperation, res resource) verdict {
 	return v
 }
 
-// onDefaultExchange decides on Write to the default exchange, which stands for all queues of a virtual host. Only a rule can grant
-// that. A prefix that merely happens to match, such as "a", is not about the default exchange.
-func (q inquiry) onDefaultExchange(vhost string) verdict {
+// onDefaultExchange evaluates Write on the default exchange, which covers all queues of a virtual host. Only an
+// explicit ACL can grant it. A prefix that matches only by accident, such as "a", is ignored.
+func (q evaluator) onDefaultExchange(vhost string) verdict {
 	name := meta.QueueName{VHost: vhost, Name: DefaultExchange}.Resource()
 	start := len(name) - len(DefaultExchange)
 	v := verdict{ground: notAllowed}
 	for s := range q.img.ACLs.About(kmsg.ACLResourceTypeTopic, name) {
 		if accidental := s.Prefixed && len(s.Name) > start && len(s.Name) < start+len("amq."); !accidental {
-			q.weigh(&v, kmsg.ACLOperationWrite, s)
+			q.applyACLs(&v, kmsg.ACLOperationWrite, s)
 		}
 	}
 	return v
 }
 
-// weigh adds the rules about one name or prefix to a verdict.
-func (q inquiry) weigh(v *verdict, op kmsg.ACLOperation, s meta.ACLResource) {
+// applyACLs adds the ACLs of one name or prefix to a verdict.
+func (q evaluator) applyACLs(v *verdict, op kmsg.ACLOperation, s meta.ACLResource) {
 	if q.img.ACLs == nil || v.denies() {
 		return
 	}

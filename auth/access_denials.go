@@ -10,14 +10,16 @@ import (
 	"github.com/balsa-broker/balsa/queue/topology"
 )
 
-// denialCache holds the denials of one version of the metadata. They are computed when a client with deny rules first asks.
+// denialCache holds the denials of one metadata version. They are computed on the first request of a client with deny
+// rules.
 type denialCache struct {
 	mu  sync.Mutex // held while now is computed, so that concurrent clients compute it once
 	now atomic.Pointer[denials]
 }
 
-// denials records which of the rules that deny Write match an existing queue or topic of each virtual host. The name in a rule
-// does not tell: "shop." also matches the queue "shop.x" of "/", and every plain topic is a stream in "/". It is immutable.
+// denials records, for each virtual host, the rules that deny Write on an existing queue or topic in it. A rule's name
+// alone does not determine the virtual host: "shop." also matches the queue "shop.x" in "/", and every plain topic is a
+// stream in "/". It is immutable.
 type denials struct {
 	img *meta.Image
 	// vhosts has an entry for the resource of each such rule, with the virtual hosts in which it matches something.
@@ -63,7 +65,8 @@ func newDenials(img *meta.Image, index *grants) *denials {
 	return d
 }
 
-// addTopic adds a topic to each virtual host in which Image.Queue finds it, under all names that inquiry.onResource checks.
+// addTopic adds a topic to each virtual host in which Image.Queue finds it, under all names that evaluator.onResource
+// checks.
 func (d *denials) addTopic(t *meta.Topic) {
 	res := topicResource(t)
 	if t.Queue == nil {

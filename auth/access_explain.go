@@ -19,7 +19,7 @@ func (g *Guard) Explain(id Identity, r Right) Decision {
 	if g.super(id) {
 		return Decision{Allowed: true, Reason: id.Principal + " is a super user"}
 	}
-	q := g.inquire(id)
+	q := g.evaluatorFor(id)
 	v := q.decide(r)
 	d := v.decision()
 	if r.kind == kafkaName && r.Type == kmsg.ACLResourceTypeTopic && r.Operation == kmsg.ACLOperationWrite && !v.allows() {

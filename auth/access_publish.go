@@ -13,18 +13,18 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// Publisher checks the messages of one client in one virtual host. It remembers the last exchange and routing key that were allowed,
-// until the metadata or the settings change. The zero value is ready. It is used by one goroutine at a time.
+// Publisher authorizes the messages of one client in one virtual host. It caches the last allowed exchange and routing
+// key until the metadata or settings change. The zero value is ready to use. It is not safe for concurrent use.
 type Publisher struct {
 	known         bool
 	rules         Rules
-	version       uint64 // of the metadata: it says which names a queue has
+	version       uint64 // metadata version, which determines a queue's names
 	exchange, key string
 	restricted    bool
 }
 
-// Check decides whether a client may publish a message, and logs a refusal. If it may not, refused is the exchange or the queue that
-// the client named.
+// Check reports whether a client may publish a message, and logs a denial. After a denial, refused is the exchange or
+// queue that the client named.
 func (p *Publisher) Check(g *Guard, id Identity, api, vhost string, m *message.Message) (refused Right, ok bool) {
 	if !g.Checks(id) {
 		return Right{}, true
@@ -35,7 +35,7 @@ func (p *Publisher) Check(g *Guard, id Identity, api, vhost string, m *message.M
 
 func (p *Publisher) decide(g *Guard, id Identity, vhost string, m *message.Message) (Right, verdict) {
 	settings, img := g.o.Config(), g.o.Image()
-	q := inquiry{g: g, img: img, principal: id.Principal, host: id.Host}
+	q := evaluator{g: g, img: img, principal: id.Principal, host: id.Host}
 	entrance := OnExchange(kmsg.ACLOperationWrite, vhost, m.Exchange)
 	if m.Exchange == "" {
 		if rpc.IsMailbox(m.RoutingKey) { // the name cannot be guessed, so a client that knows it may reply
@@ -81,22 +81,23 @@ func directly(vhost, name string) Right {
 	return r
 }
 
-// ChecksRecords reports whether the content of a client's records decides where they may go: the topic is a queue that passes messages
-// on, and a rule denies the client Write in its virtual host. Each record then has to pass CheckRecord.
+// ChecksRecords reports whether a client's records must each pass CheckRecord. That is so if the topic is a queue with
+// routes, and a rule denies the client Write in its virtual host.
 func (g *Guard) ChecksRecords(id Identity, t *meta.Topic) bool {
 	if !t.HasLedger() || !g.Checks(id) {
 		return false
 	}
-	q := g.inquire(id)
+	q := g.evaluatorFor(id)
 	return q.restricted(t.Queue.VHost) && len(options.Routes(q.img, t)) > 0
 }
 
-// CheckRecord decides whether a client may write a message straight into the topic of a queue, given where the queue can send it next.
+// CheckRecord reports whether a client may write a message directly to a queue's topic, given where the queue can route
+// it next.
 func (g *Guard) CheckRecord(id Identity, api string, t *meta.Topic, m *message.Message) bool {
-	q := g.inquire(id)
+	q := g.evaluatorFor(id)
 	v := q.walk(t.Queue.VHost, m.Properties, func(w *walk) {
 		w.arrive(step{topic: t, exchange: m.Exchange, key: m.RoutingKey})
-		if keys, hidden := m.BCC.([]any); hidden { // a dead letter is routed by these keys, too
+		if keys, hidden := m.BCC.([]any); hidden { // these keys also route a dead-lettered message
 			for _, key := range keys {
 				if key, ok := key.(string); ok {
 					w.arrive(step{topic: t, exchange: m.Exchange, key: key})
@@ -107,9 +108,9 @@ func (g *Guard) CheckRecord(id Identity, api string, t *meta.Topic, m *message.M
 	return !v.denies() || g.enforce(id, api, OnRecords(kmsg.ACLOperationWrite, t.Name), v)
 }
 
-// MayClaim reports whether a client may set the user_id property of a message to a name. Consumers trust that property, so an
-// authenticated client may only name itself. An anonymous client cannot prove any name. It is refused all of them if the other clients
-// have to authenticate, and the names of the cluster's users if permissions are enforced.
+// MayClaim reports whether a client may set a message's user_id to user. Consumers trust that property, so an
+// authenticated client may name only itself. An anonymous client may name no user if all listeners require
+// authentication, and no existing user if ACLs are enforced.
 func (g *Guard) MayClaim(id Identity, user string) bool {
 	if id.Operator {
 		return true

@@ -1,7 +1,8 @@
 package auth
 
-// A message does not stop at the name that its publisher used. Exchanges route it, and queues forward it or turn it into a dead letter.
-// The broker takes those later steps without a client, so the deny rules of every queue on the way are applied when the message enters.
+// A message can travel beyond the name that its publisher used: exchanges route it, and queues forward or dead-letter
+// it. The broker performs those steps without a client, so the deny rules of every reachable queue are checked when the
+// message is published.
 
 import (
 	"strings"
@@ -16,14 +17,14 @@ import (
 )
 
 // hasWriteDenials reports whether any rule denies the client Write on a topic.
-func (q inquiry) hasWriteDenials() bool {
+func (q evaluator) hasWriteDenials() bool {
 	index := q.g.granted.of(q.img.ACLs)
 	return len(index.writeDenials[q.principal]) > 0 || len(index.writeDenials[everybody]) > 0
 }
 
-// restricted reports whether a rule denies the client Write on an existing queue or topic of a virtual host. The messages of other
-// clients never pay for a walk.
-func (q inquiry) restricted(vhost string) bool {
+// restricted reports whether a rule denies the client Write on an existing queue or topic of a virtual host. Only such
+// clients incur a walk.
+func (q evaluator) restricted(vhost string) bool {
 	if !q.hasWriteDenials() {
 		return false
 	}
@@ -31,8 +32,8 @@ func (q inquiry) restricted(vhost string) bool {
 	return d.restricted[principalInVHost{q.principal, vhost}] || d.restricted[principalInVHost{everybody, vhost}]
 }
 
-// beyond looks for a deny rule on what lies behind the resource of a Write permission.
-func (q inquiry) beyond(r Right, res resource) verdict {
+// beyond looks for a deny rule on the queues that are reachable from the resource of a Write permission.
+func (q evaluator) beyond(r Right, res resource) verdict {
 	switch {
 	case r.route != nil && q.hasWriteDenials():
 		return q.walk(r.vhost, nil, func(w *walk) { w.take(*r.route, step{anyKey: true}) })
@@ -51,7 +52,7 @@ type step struct {
 
 // walk follows a message, or all messages of a route, to every queue that they can reach. It is used by one goroutine at a time.
 type walk struct {
-	q          inquiry
+	q          evaluator
 	vhost      string
 	properties []byte
 	found      verdict
@@ -63,13 +64,13 @@ type walk struct {
 	routes map[*meta.Topic][]options.Route
 }
 
-// walks keeps the memory of finished walks, so that a publisher with deny rules allocates nothing per message.
+// walks pools finished walks, so that a publisher with deny rules allocates nothing per message.
 var walks = sync.Pool{New: func() any {
 	return &walk{visited: map[step]bool{}, routes: map[*meta.Topic][]options.Route{}}
 }}
 
-// walk returns the first deny rule on the way that start begins, or the zero verdict.
-func (q inquiry) walk(vhost string, properties []byte, start func(*walk)) verdict {
+// walk calls start to seed a walk, follows all routes and returns the first deny verdict, or the zero verdict.
+func (q evaluator) walk(vhost string, properties []byte, start func(*walk)) verdict {
 	w := walks.Get().(*walk)
 	defer walks.Put(w)
 	if w.q.img != q.img {
@@ -119,8 +120,8 @@ func (w *walk) take(route options.Route, from step) {
 		next.key, next.anyKey = from.key, from.anyKey
 	}
 	switch {
-	case route.Exchange == "" && !route.KeepsKey: // the header CC does not apply
-		if route.Forwards && (from.exchange != "" || from.anyKey) { // a forwarded message keeps the names that it came with
+	case route.Exchange == "" && !route.KeepsKey: // the CC header does not apply
+		if route.Forwards && (from.exchange != "" || from.anyKey) { // a forwarded message keeps its exchange and routing key
 			next = from
 		}
 		next.topic = w.q.img.Queue(w.vhost, route.Key)
@@ -138,7 +139,7 @@ func (w *walk) take(route options.Route, from step) {
 // route follows the message through an exchange.
 func (w *walk) route(next step) {
 	w.message = message.Message{Exchange: next.exchange, RoutingKey: next.key, Properties: w.properties, Letter: true}
-	// The router ignores malformed headers of a dead letter, as it will when the message really is one.
+	// The router ignores malformed headers here, as it does when it really dead-letters the message.
 	w.targets, _ = router.RouteLetter(w.q.img, w.vhost, &w.message, w.targets[:0])
 	w.arriveAtTargets(next)
 }
@@ -150,8 +151,8 @@ func (w *walk) arriveAtTargets(next step) {
 	}
 }
 
-// anyQueue checks a route that can lead to every queue of the virtual host, including those that do not exist yet. A rule
-// for the names of another virtual host counts only if it matches something that exists in this one.
+// anyQueue checks a route that can lead to every queue of the virtual host, including future ones. A rule on another
+// virtual host's names applies only if it matches something that exists in this one.
 func (w *walk) anyQueue() {
 	prefix := meta.QueueName{VHost: w.vhost}.Resource()
 	index := w.q.g.granted.of(w.q.img.ACLs)

@@ -10,10 +10,10 @@ import (
 // DefaultExchange is the name under which ACLs refer to AMQP's default exchange.
 const DefaultExchange = "amq.default"
 
-// Right is one permission that a request needs: an operation on a resource, under the name that the client used. A protocol only
-// translates its requests into Rights. Which rules apply to them is decided in this package.
+// Right is one permission that a request needs: an operation on a resource, under the name that the client used. Each
+// protocol translates its requests into Rights, and this package decides which ACLs apply to them.
 //
-// A literal of the exported fields names a resource as Kafka's protocol does. The functions below name queues and exchanges.
+// A struct literal names a resource as Kafka's protocol does. The functions below name queues and exchanges.
 type Right struct {
 	Operation kmsg.ACLOperation
 	Type      kmsg.ACLResourceType
@@ -25,7 +25,7 @@ type Right struct {
 	contents bool
 	// direct says that a message is published to the queue through the default exchange.
 	direct bool
-	// route is set if the request makes the broker send messages to the resource from now on.
+	// route is set if the request creates a route to the resource.
 	route *options.Route
 	// administrative says that an allow rule for Alter on the cluster grants the permission, too.
 	administrative bool
@@ -127,7 +127,7 @@ func ToUnbind(vhost, source, target string, toExchange bool) []Right {
 	return []Right{write, OnExchange(kmsg.ACLOperationRead, vhost, source)}
 }
 
-// resource is what a name refers to in the metadata: the thing that is finally read or written.
+// resource is the object in the metadata that a name resolves to, and that is actually read or written.
 type resource struct {
 	t kmsg.ACLResourceType
 	// name and alias are the names under which ACLs can refer to it. A queue has an alias if its topic has another name.

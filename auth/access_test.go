@@ -227,7 +227,7 @@ func BenchmarkAllowed(b *testing.B) {
 	g, id := guard(b, nil, rules...), Identity{Principal: "User:user7", Host: "10.0.0.1"}
 	b.ReportAllocs()
 	for b.Loop() {
-		g.inquire(id).decide(Right{Operation: kmsg.ACLOperationRead, Type: topic, Name: "topic31007"})
+		g.evaluatorFor(id).decide(Right{Operation: kmsg.ACLOperationRead, Type: topic, Name: "topic31007"})
 	}
 }
 

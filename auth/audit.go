@@ -34,7 +34,7 @@ func (g *Guard) Authorize(id Identity, api string, rights ...Right) (refused Rig
 	if !g.Checks(id) {
 		return Right{}, true
 	}
-	q := g.inquire(id)
+	q := g.evaluatorFor(id)
 	for _, r := range rights {
 		if !g.enforce(id, api, r, q.decide(r)) {
 			return r, false
@@ -66,7 +66,7 @@ func (g *Guard) CheckAny(id Identity, api string, rights ...Right) bool {
 	if !g.Checks(id) {
 		return true
 	}
-	q, last := g.inquire(id), rights[len(rights)-1]
+	q, last := g.evaluatorFor(id), rights[len(rights)-1]
 	v := q.decide(last)
 	if !v.allows() && (!v.denies() || last.Type == kmsg.ACLResourceTypeCluster) {
 		if slices.ContainsFunc(rights[:len(rights)-1], func(r Right) bool { return q.decide(r).allows() }) {

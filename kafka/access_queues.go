@@ -62,7 +62,7 @@ func checkShadowing(img *meta.Image, spec *cluster.TopicSpec) error {
 		return nil
 	}
 	if t := img.Queue(q.VHost, q.Name); t != nil && t.Queue == nil && t.Name != spec.Name {
-		return refusal(protocol.InvalidConfig, fmt.Sprintf("The queue name '%s' is taken: AMQP clients use it for the topic %s.", q.Name, t.Name))
+		return apiError(protocol.InvalidConfig, fmt.Sprintf("The queue name '%s' is taken: AMQP clients use it for the topic %s.", q.Name, t.Name))
 	}
 	return nil
 }

@@ -25,10 +25,10 @@ func newACLFilter(f kmsg.DeleteACLsRequestFilter) (aclFilter, error) {
 	switch {
 	case f.ResourceType < kmsg.ACLResourceTypeAny || f.ResourceType > kmsg.ACLResourceTypeUser,
 		f.ResourcePatternType < kmsg.ACLResourcePatternTypeAny || f.ResourcePatternType > kmsg.ACLResourcePatternTypePrefixed:
-		return aclFilter{}, refusal(protocol.InvalidRequest, "Unknown patternFilter: the type of the resource or of the pattern is unknown.")
+		return aclFilter{}, apiError(protocol.InvalidRequest, "Unknown patternFilter: the type of the resource or of the pattern is unknown.")
 	case f.Operation < kmsg.ACLOperationAny || f.Operation > meta.ACLOperationTwoPhaseCommit,
 		f.PermissionType < kmsg.ACLPermissionTypeAny || f.PermissionType > kmsg.ACLPermissionTypeAllow:
-		return aclFilter{}, refusal(protocol.InvalidRequest, "Unknown entryFilter: the operation or the permission is unknown.")
+		return aclFilter{}, apiError(protocol.InvalidRequest, "Unknown entryFilter: the operation or the permission is unknown.")
 	}
 	if f.ResourceName != nil {
 		f.ResourceName = new(detach(*f.ResourceName)) // it outlives the request frame

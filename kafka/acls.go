@@ -24,7 +24,7 @@ func (s *Server) withoutACLs() error {
 	if on, _ := s.config().Authorizer(); on || s.node.Image().ACLs != nil {
 		return nil
 	}
-	return refusal(protocol.SecurityDisabled, noAuthorizer)
+	return apiError(protocol.SecurityDisabled, noAuthorizer)
 }
 
 func handleDescribeACLs(s *Server, _ *requestContext, req *kmsg.DescribeACLsRequest, resp *kmsg.DescribeACLsResponse) {
@@ -103,10 +103,10 @@ func newACL(c kmsg.CreateACLsRequestCreation) (meta.ACL, error) {
 		},
 	}
 	if !a.Prefixed && c.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral {
-		return a, refusal(protocol.InvalidRequest, "Invalid patternType: an ACL is LITERAL or PREFIXED")
+		return a, apiError(protocol.InvalidRequest, "Invalid patternType: an ACL is LITERAL or PREFIXED")
 	}
 	if !a.Allow && c.PermissionType != kmsg.ACLPermissionTypeDeny {
-		return a, refusal(protocol.InvalidRequest, "Invalid permissionType: an ACL is ALLOW or DENY")
+		return a, apiError(protocol.InvalidRequest, "Invalid permissionType: an ACL is ALLOW or DENY")
 	}
 	return a, a.CheckNew()
 }
@@ -165,7 +165,7 @@ func (d *deletion) match(filter kmsg.DeleteACLsRequestFilter) ([]meta.ACL, error
 	}
 	if f.name == nil {
 		if d.walks++; d.walks > maxWalks {
-			return nil, refusal(protocol.InvalidRequest, "A request may have at most 100 filters without a resource name. Send the others separately.")
+			return nil, apiError(protocol.InvalidRequest, "A request may have at most 100 filters without a resource name. Send the others separately.")
 		}
 	}
 	first := len(d.all)
@@ -213,7 +213,7 @@ func (s *Server) logACLs(r *requestContext, api, done string, rules []meta.ACL) 
 // level.
 func (s *Server) withoutLevel(err error) error {
 	if disabled := s.withoutACLs(); disabled != nil && s.node.Image().NeedsSecurityLevel() != nil {
-		return refusal(protocol.SecurityDisabled, disabled.Error()+". "+err.Error())
+		return apiError(protocol.SecurityDisabled, disabled.Error()+". "+err.Error())
 	}
 	return err
 }

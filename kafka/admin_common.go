@@ -31,7 +31,7 @@ func (r *requestContext) adminTimeout(timeoutMillis int32) (context.Context, con
 }
 
 // apiError returns an error with a Kafka error code and message.
-func refusal(code int16, msg string) error { return &meta.Error{Code: code, Message: msg} }
+func apiError(code int16, msg string) error { return &meta.Error{Code: code, Message: msg} }
 
 // adminError returns the Kafka code and message for err, or 0 and nil if err is nil.
 func adminError(err error) (int16, *string) {

@@ -39,10 +39,10 @@ func handleAlterConfigs(s *Server, r *requestContext, req *kmsg.AlterConfigsRequ
 			for _, c := range a.Configs {
 				name := detach(c.Name)
 				if _, twice := set[name]; twice {
-					return nil, refusal(protocol.InvalidRequest, "Error due to duplicate config keys: "+name)
+					return nil, apiError(protocol.InvalidRequest, "Error due to duplicate config keys: "+name)
 				}
 				if c.Value == nil {
-					return nil, refusal(protocol.InvalidRequest, "Null value not supported for : "+name)
+					return nil, apiError(protocol.InvalidRequest, "Null value not supported for : "+name)
 				}
 				set[name] = new(detach(*c.Value))
 			}
@@ -98,7 +98,7 @@ type target struct {
 // alter validates and applies the change that want computes.
 func (s *Server) alter(ctx context.Context, res resource, twice, validateOnly, replaceAll bool, want func(target) (map[string]*string, error)) error {
 	if twice {
-		return refusal(protocol.InvalidRequest, "Each resource must appear at most once.")
+		return apiError(protocol.InvalidRequest, "Each resource must appear at most once.")
 	}
 	t, err := s.target(res)
 	if err != nil {
@@ -131,7 +131,7 @@ func (s *Server) target(res resource) (target, error) {
 		}
 		topic := img.Topics[res.name]
 		if topic == nil {
-			return target{}, refusal(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
+			return target{}, apiError(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 		}
 		return target{scope: config.ScopeTopic, broker: b, current: topic.Configs, inherited: func(name string) string {
 			return config.InheritedByTopic(name, b)
@@ -149,7 +149,7 @@ func (s *Server) target(res resource) (target, error) {
 		}
 		id, err := strconv.ParseInt(res.name, 10, 32)
 		if err != nil {
-			return t, refusal(protocol.InvalidRequest, fmt.Sprintf("Unable to parse broker name as integer: %.100s", res.name))
+			return t, apiError(protocol.InvalidRequest, fmt.Sprintf("Unable to parse broker name as integer: %.100s", res.name))
 		}
 		t.current = img.BrokerConfig[int32(id)]
 		t.together = func(next map[string]string, changed func(string) bool) error {
@@ -161,17 +161,17 @@ func (s *Server) target(res resource) (target, error) {
 		return t, nil
 	case kmsg.ConfigResourceTypeGroupConfig:
 		if res.name == "" {
-			return target{}, refusal(protocol.InvalidRequest, "Default group resources are not allowed.")
+			return target{}, apiError(protocol.InvalidRequest, "Default group resources are not allowed.")
 		}
 		if _, taken := meta.ClientMetricsName(res.name); taken {
-			return target{}, refusal(protocol.InvalidGroupID, "This name is reserved.")
+			return target{}, apiError(protocol.InvalidGroupID, "This name is reserved.")
 		}
 		return target{scope: config.ScopeGroup, broker: b, image: img, current: img.GroupConfig[res.name], inherited: func(name string) string {
 			return config.InheritedByGroup(name, b)
 		}}, nil
 	case kmsg.ConfigResourceTypeClientMetrics:
 		if res.name == "" {
-			return target{}, refusal(protocol.InvalidRequest, "Subscription name can't be empty")
+			return target{}, apiError(protocol.InvalidRequest, "Subscription name can't be empty")
 		}
 		return target{
 			scope: config.ScopeClientMetrics, current: img.GroupConfig[meta.ClientMetricsKey(res.name)],
@@ -179,9 +179,9 @@ func (s *Server) target(res resource) (target, error) {
 		}, nil
 	}
 	if res.kind == kmsg.ConfigResourceTypeBrokerLogger { // IncrementalAlterConfigs uses alterLoggers
-		return target{}, refusal(protocol.InvalidRequest, "AlterConfigs is deprecated and does not support the resource type BROKER_LOGGER.")
+		return target{}, apiError(protocol.InvalidRequest, "AlterConfigs is deprecated and does not support the resource type BROKER_LOGGER.")
 	}
-	return target{}, refusal(protocol.InvalidRequest, fmt.Sprintf("Unsupported resource type: %d", res.kind))
+	return target{}, apiError(protocol.InvalidRequest, fmt.Sprintf("Unsupported resource type: %d", res.kind))
 }
 
 // incremental turns operations into new values; nil deletes a setting.
@@ -190,14 +190,14 @@ func (t target) incremental(ops []kmsg.IncrementalAlterConfigsRequestResourceCon
 	for _, op := range ops {
 		name := detach(op.Name)
 		if _, twice := set[name]; twice {
-			return nil, refusal(protocol.InvalidRequest, "Error due to duplicate config keys: "+name)
+			return nil, apiError(protocol.InvalidRequest, "Error due to duplicate config keys: "+name)
 		}
 		if op.Op == kmsg.IncrementalAlterConfigOpDelete {
 			set[name] = nil
 			continue
 		}
 		if op.Value == nil {
-			return nil, refusal(protocol.InvalidRequest, "Null value not supported for : "+name)
+			return nil, apiError(protocol.InvalidRequest, "Null value not supported for : "+name)
 		}
 		value := detach(*op.Value)
 		switch op.Op {
@@ -205,7 +205,7 @@ func (t target) incremental(ops []kmsg.IncrementalAlterConfigsRequestResourceCon
 		case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:
 			st := config.Lookup(t.scope, name)
 			if st != nil && st.Type != config.List {
-				return nil, refusal(protocol.InvalidConfig, fmt.Sprintf("Can't %s to key %s because its type is not LIST.", op.Op, name))
+				return nil, apiError(protocol.InvalidConfig, fmt.Sprintf("Can't %s to key %s because its type is not LIST.", op.Op, name))
 			}
 			old, ok := t.current[name]
 			if !ok && st != nil {
@@ -213,7 +213,7 @@ func (t target) incremental(ops []kmsg.IncrementalAlterConfigsRequestResourceCon
 			}
 			value = edited(old, value, op.Op == kmsg.IncrementalAlterConfigOpAppend)
 		default:
-			return nil, refusal(protocol.InvalidRequest, fmt.Sprintf("Unknown operation type %d", op.Op))
+			return nil, apiError(protocol.InvalidRequest, fmt.Sprintf("Unknown operation type %d", op.Op))
 		}
 		set[name] = &value
 	}

@@ -26,7 +26,7 @@ func handleAlterPartitionReassignments(s *Server, r *requestContext, req *kmsg.A
 			var err error
 			switch {
 			case answered.again(topicPartition{rt.Topic, p.Partition}):
-				err = refusal(protocol.InvalidRequest, "Duplicate partition.")
+				err = apiError(protocol.InvalidRequest, "Duplicate partition.")
 			case ctx.Err() != nil:
 				err = ctx.Err()
 			default:

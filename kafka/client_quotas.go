@@ -85,14 +85,14 @@ type quotaFilter struct {
 func newQuotaFilter(req *kmsg.DescribeClientQuotasRequest) (quotaFilter, error) {
 	f := quotaFilter{want: map[string]kmsg.DescribeClientQuotasRequestComponent{}, strict: req.Strict}
 	no := func(format string, args ...any) (quotaFilter, error) {
-		return f, refusal(protocol.InvalidRequest, fmt.Sprintf(format, args...))
+		return f, apiError(protocol.InvalidRequest, fmt.Sprintf(format, args...))
 	}
 	for _, c := range req.Components {
 		switch {
 		case c.EntityType == "":
 			return no("Unexpected empty filter component entity type")
 		case !slices.Contains(entityTypes, c.EntityType):
-			return f, refusal(protocol.UnsupportedVersion, fmt.Sprintf("Custom entity type '%.100s' not supported", c.EntityType))
+			return f, apiError(protocol.UnsupportedVersion, fmt.Sprintf("Custom entity type '%.100s' not supported", c.EntityType))
 		}
 		if _, twice := f.want[c.EntityType]; twice {
 			return no("Duplicate filter component entity type '%s'", c.EntityType)
@@ -144,7 +144,7 @@ func handleAlterClientQuotas(s *Server, r *requestContext, req *kmsg.AlterClient
 	for i := range req.Entries {
 		c, err := quotaChange(&req.Entries[i])
 		if err == nil && named[c.Entity] {
-			err = refusal(protocol.InvalidRequest, "An entity is named twice.")
+			err = apiError(protocol.InvalidRequest, "An entity is named twice.")
 		}
 		out := kmsg.NewAlterClientQuotasResponseEntry()
 		for _, e := range req.Entries[i].Entity {
@@ -174,9 +174,9 @@ func quotaChange(entry *kmsg.AlterClientQuotasRequestEntry) (meta.SetClientQuota
 		n := component(&c.Entity, e.Type)
 		switch {
 		case n == nil:
-			return c, refusal(protocol.InvalidRequest, fmt.Sprintf("Unhandled client quota entity type: %.100s", e.Type))
+			return c, apiError(protocol.InvalidRequest, fmt.Sprintf("Unhandled client quota entity type: %.100s", e.Type))
 		case n.Kind != meta.Absent:
-			return c, refusal(protocol.InvalidRequest, "Client quota entity type "+strings.Clone(e.Type)+" was given twice")
+			return c, apiError(protocol.InvalidRequest, "Client quota entity type "+strings.Clone(e.Type)+" was given twice")
 		case e.Name == nil:
 			n.Kind = meta.DefaultName
 		default:
@@ -187,14 +187,14 @@ func quotaChange(entry *kmsg.AlterClientQuotasRequestEntry) (meta.SetClientQuota
 		op := &entry.Ops[i]
 		key := detach(op.Key)
 		if _, twice := c.Set[key]; twice {
-			return c, refusal(protocol.InvalidRequest, fmt.Sprintf("Duplicate quota key %.100s", key))
+			return c, apiError(protocol.InvalidRequest, fmt.Sprintf("Duplicate quota key %.100s", key))
 		}
 		c.Set[key] = nil
 		if op.Remove {
 			continue
 		}
 		if !(op.Value > 0) { // a quota of 0 would stall the client for ever
-			return c, refusal(protocol.InvalidRequest, fmt.Sprintf("Quota %.100s must be greater than 0", key))
+			return c, apiError(protocol.InvalidRequest, fmt.Sprintf("Quota %.100s must be greater than 0", key))
 		}
 		c.Set[key] = new(op.Value)
 	}

@@ -41,13 +41,13 @@ func handleCreatePartitions(s *Server, r *requestContext, req *kmsg.CreatePartit
 		var err error
 		switch {
 		case twice[name]:
-			err = refusal(protocol.InvalidRequest, "Duplicate topic name.")
+			err = apiError(protocol.InvalidRequest, "Duplicate topic name.")
 		case topic == nil:
-			err = refusal(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
+			err = apiError(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 		case topic.Internal:
 			err = refuseInternal(name)
 		case grown > maxPartitionsPerRequest:
-			err = refusal(protocol.PolicyViolation, fmt.Sprintf("Excessively large number of partitions per request: the limit is %d.", maxPartitionsPerRequest))
+			err = apiError(protocol.PolicyViolation, fmt.Sprintf("Excessively large number of partitions per request: the limit is %d.", maxPartitionsPerRequest))
 		case !req.ValidateOnly && !quota.Take(max(0, int(t.Count)-len(topic.Partitions))):
 			err = mutationRefused()
 		case ctx.Err() != nil:

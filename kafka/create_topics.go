@@ -44,9 +44,9 @@ func handleCreateTopics(s *Server, r *requestContext, req *kmsg.CreateTopicsRequ
 		var err error
 		switch {
 		case twice[name]:
-			err = refusal(protocol.InvalidRequest, "Duplicate topic name.")
+			err = apiError(protocol.InvalidRequest, "Duplicate topic name.")
 		case tooMany:
-			err = refusal(protocol.PolicyViolation, fmt.Sprintf("Excessively large number of partitions per request: the limit is %d.", maxPartitionsPerRequest))
+			err = apiError(protocol.PolicyViolation, fmt.Sprintf("Excessively large number of partitions per request: the limit is %d.", maxPartitionsPerRequest))
 		case internalTopics[name]:
 			err = refuseInternal(name)
 		default:
@@ -106,29 +106,29 @@ func topicSpec(t *kmsg.CreateTopicsRequestTopic, b *config.Broker) (cluster.Topi
 	if len(t.ReplicaAssignment) > 0 {
 		switch {
 		case t.NumPartitions != -1:
-			return spec, refusal(protocol.InvalidRequest, "A manual partition assignment was specified, but numPartitions was not set to -1.")
+			return spec, apiError(protocol.InvalidRequest, "A manual partition assignment was specified, but numPartitions was not set to -1.")
 		case t.ReplicationFactor != -1:
-			return spec, refusal(protocol.InvalidRequest, "A manual partition assignment was specified, but replication factor was not set to -1.")
+			return spec, apiError(protocol.InvalidRequest, "A manual partition assignment was specified, but replication factor was not set to -1.")
 		}
 		spec.Assignment = make(map[int32][]int32, len(t.ReplicaAssignment))
 		for _, a := range t.ReplicaAssignment {
 			if _, ok := spec.Assignment[a.Partition]; ok {
-				return spec, refusal(protocol.InvalidReplicaAssignment, fmt.Sprintf("Found multiple manual partition assignments for partition %d", a.Partition))
+				return spec, apiError(protocol.InvalidReplicaAssignment, fmt.Sprintf("Found multiple manual partition assignments for partition %d", a.Partition))
 			}
 			spec.Assignment[a.Partition] = a.Replicas
 		}
 	} else {
 		switch {
 		case t.NumPartitions == 0 || t.NumPartitions < -1:
-			return spec, refusal(protocol.InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
+			return spec, apiError(protocol.InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
 		case t.ReplicationFactor == 0 || t.ReplicationFactor < -1:
-			return spec, refusal(protocol.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
+			return spec, apiError(protocol.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
 		}
 	}
 	spec.Configs = make(map[string]string, len(t.Configs))
 	for _, c := range t.Configs {
 		if c.Value == nil {
-			return spec, refusal(protocol.InvalidConfig, "Null value not supported for topic configs: "+c.Name)
+			return spec, apiError(protocol.InvalidConfig, "Null value not supported for topic configs: "+c.Name)
 		}
 		spec.Configs[detach(c.Name)] = detach(*c.Value)
 	}

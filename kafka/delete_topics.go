@@ -50,27 +50,27 @@ func handleDeleteTopics(s *Server, r *requestContext, req *kmsg.DeleteTopicsRequ
 		var err error
 		switch {
 		case a.Topic != nil && a.TopicID != (meta.TopicID{}):
-			err = refusal(protocol.InvalidRequest, "You may not specify both topic name and topic id.")
+			err = apiError(protocol.InvalidRequest, "You may not specify both topic name and topic id.")
 		case a.Topic == nil && a.TopicID == (meta.TopicID{}):
-			err = refusal(protocol.InvalidRequest, "Neither topic name nor id were specified.")
+			err = apiError(protocol.InvalidRequest, "Neither topic name nor id were specified.")
 		case !s.config().DeleteTopics():
 			code := protocol.TopicDeletionDisabled
 			if req.Version < 3 {
 				code = protocol.InvalidRequest
 			}
-			err = refusal(code, "Topic deletion is disabled.")
+			err = apiError(code, "Topic deletion is disabled.")
 		case a.Topic != nil && twice["name "+*a.Topic]:
-			err = refusal(protocol.InvalidRequest, "Duplicate topic name.")
+			err = apiError(protocol.InvalidRequest, "Duplicate topic name.")
 		case a.Topic == nil && twice["id "+string(a.TopicID[:])]:
-			err = refusal(protocol.InvalidRequest, "Duplicate topic id.")
+			err = apiError(protocol.InvalidRequest, "Duplicate topic id.")
 		case t == nil && a.Topic != nil:
-			err = refusal(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
+			err = apiError(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 		case t == nil:
-			err = refusal(protocol.UnknownTopicID, fmt.Sprintf("There is no topic with ID %s.", meta.TopicID(a.TopicID)))
+			err = apiError(protocol.UnknownTopicID, fmt.Sprintf("There is no topic with ID %s.", meta.TopicID(a.TopicID)))
 		case t.Internal:
 			err = refuseInternal(t.Name)
 		case meant[t.ID] > 1:
-			err = refusal(protocol.InvalidRequest, "The provided topic name maps to an ID that was already supplied.")
+			err = apiError(protocol.InvalidRequest, "The provided topic name maps to an ID that was already supplied.")
 		case !quota.Take(len(t.Partitions)):
 			err = mutationRefused()
 		default:

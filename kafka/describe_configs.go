@@ -33,7 +33,7 @@ func handleDescribeConfigs(s *Server, _ *requestContext, req *kmsg.DescribeConfi
 		rr := kmsg.NewDescribeConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName = res.ResourceType, detach(res.ResourceName)
 		var entries []config.Entry
-		err := refusal(protocol.PolicyViolation, fmt.Sprintf("The response would exceed %d MiB: ask for fewer resources at once.", maxDescribedBytes>>20))
+		err := apiError(protocol.PolicyViolation, fmt.Sprintf("The response would exceed %d MiB: ask for fewer resources at once.", maxDescribedBytes>>20))
 		if size < maxDescribedBytes {
 			entries, err = s.describe(rr.ResourceType, rr.ResourceName)
 		}
@@ -60,7 +60,7 @@ func (s *Server) describe(t kmsg.ConfigResourceType, name string) ([]config.Entr
 		}
 		topic := img.Topics[name]
 		if topic == nil {
-			return nil, refusal(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
+			return nil, apiError(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 		}
 		return config.DescribeTopic(s.node.Image().EffectiveConfigs(topic), s.config()), nil
 	case kmsg.ConfigResourceTypeBroker:
@@ -78,26 +78,26 @@ func (s *Server) describe(t kmsg.ConfigResourceType, name string) ([]config.Entr
 		return s.describeLoggers(), nil
 	case kmsg.ConfigResourceTypeClientMetrics:
 		if name == "" {
-			return nil, refusal(protocol.InvalidRequest, "Client metrics subscription name must not be empty")
+			return nil, apiError(protocol.InvalidRequest, "Client metrics subscription name must not be empty")
 		}
 		return config.DescribeClientMetrics(img.GroupConfig[meta.ClientMetricsKey(name)]), nil
 	case kmsg.ConfigResourceTypeGroupConfig:
 		if name == "" {
-			return nil, refusal(protocol.InvalidRequest, "Default group resources are not allowed.")
+			return nil, apiError(protocol.InvalidRequest, "Default group resources are not allowed.")
 		}
 		return config.DescribeGroup(img.GroupConfig[name], s.config()), nil
 	}
-	return nil, refusal(protocol.InvalidRequest, fmt.Sprintf("Unsupported resource type: %d", t))
+	return nil, apiError(protocol.InvalidRequest, fmt.Sprintf("Unsupported resource type: %d", t))
 }
 
 // isSelf refuses a broker resource that is not this broker.
 func (s *Server) isSelf(name string) error {
 	id, err := strconv.ParseInt(name, 10, 32)
 	if err != nil {
-		return refusal(protocol.InvalidRequest, fmt.Sprintf("Broker id must be an integer, but it is: %.100s", name))
+		return apiError(protocol.InvalidRequest, fmt.Sprintf("Broker id must be an integer, but it is: %.100s", name))
 	}
 	if int32(id) != s.node.Self() {
-		return refusal(protocol.InvalidRequest, fmt.Sprintf("Unexpected broker id, expected %d or empty string, but received %d", s.node.Self(), id))
+		return apiError(protocol.InvalidRequest, fmt.Sprintf("Unexpected broker id, expected %d or empty string, but received %d", s.node.Self(), id))
 	}
 	return nil
 }

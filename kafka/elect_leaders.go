@@ -89,7 +89,7 @@ func (s *Server) elect(ctx context.Context, img *meta.Image, all []*election, ki
 		e.err, e.again = nil, false
 		t := img.Topics[e.topic]
 		if !knownPartition(t, e.id) {
-			e.err = refusal(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
+			e.err = apiError(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 			continue
 		}
 		l, ok := s.node.Leader(t.ID, e.id)
@@ -97,13 +97,13 @@ func (s *Server) elect(ctx context.Context, img *meta.Image, all []*election, ki
 		case ctx.Err() != nil:
 			e.err = ctx.Err()
 		case !ok && kind == uncleanElection:
-			e.err = refusal(protocol.EligibleLeadersNotAvailable, "There is no leader, and none is elected uncleanly: see balsa partition recover.")
+			e.err = apiError(protocol.EligibleLeadersNotAvailable, "There is no leader, and none is elected uncleanly: see balsa partition recover.")
 		case !ok && forward:
-			e.err, e.again = refusal(protocol.PreferredLeaderNotAvailable, "The partition has no leader."), true
+			e.err, e.again = apiError(protocol.PreferredLeaderNotAvailable, "The partition has no leader."), true
 		case !ok:
-			e.err = refusal(protocol.NotLeaderOrFollower, "The leadership has moved.")
+			e.err = apiError(protocol.NotLeaderOrFollower, "The leadership has moved.")
 		case kind == uncleanElection || l.Node == t.Partitions[e.id].Replicas[0].Node:
-			e.err = refusal(protocol.ElectionNotNeeded, "Leader election not needed for topic partition.")
+			e.err = apiError(protocol.ElectionNotNeeded, "Leader election not needed for topic partition.")
 		case l.Node == s.node.Self():
 			e.err = s.node.ElectPreferred(ctx, t, e.id)
 			code, _ := adminError(e.err)
@@ -111,7 +111,7 @@ func (s *Server) elect(ctx context.Context, img *meta.Image, all []*election, ki
 		case forward:
 			elsewhere[l.Node] = append(elsewhere[l.Node], e)
 		default:
-			e.err = refusal(protocol.NotLeaderOrFollower, "The leadership has moved.")
+			e.err = apiError(protocol.NotLeaderOrFollower, "The leadership has moved.")
 		}
 	}
 	var wg sync.WaitGroup
@@ -150,7 +150,7 @@ func (s *Server) askToElect(ctx context.Context, node int32, some []*election) {
 	byKey := map[topicPartition]*election{}
 	for _, e := range some {
 		byKey[topicPartition{e.topic, e.id}] = e
-		e.err = refusal(protocol.UnknownServerError, "The leader did not answer for this partition.")
+		e.err = apiError(protocol.UnknownServerError, "The leader did not answer for this partition.")
 		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != e.topic {
 			t := kmsg.NewElectLeadersRequestTopic()
 			t.Topic = e.topic
@@ -178,7 +178,7 @@ func (s *Server) askToElect(ctx context.Context, node int32, some []*election) {
 				if p.ErrorMessage != nil {
 					message = *p.ErrorMessage
 				}
-				e.err, e.again = refusal(p.ErrorCode, message), p.ErrorCode == protocol.NotLeaderOrFollower
+				e.err, e.again = apiError(p.ErrorCode, message), p.ErrorCode == protocol.NotLeaderOrFollower
 			}
 		}
 	}

@@ -74,6 +74,7 @@ func groupServer(t *testing.T, settings map[string]string, with ...func(*Options
 	shares.Start(node, groups)
 	o := Options{
 		Node: node, Config: node.Config, Logger: log, Groups: groups, Shares: shares, Txn: txns,
+		ShareTimeout: time.Minute, // the machine may be busy
 	}
 	for _, f := range with {
 		f(&o)

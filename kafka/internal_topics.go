@@ -14,5 +14,5 @@ var internalTopics = map[string]bool{group.Topic: true, "__transaction_state": t
 
 // refuseInternal is the error for a client that would change an internal topic.
 func refuseInternal(name string) error {
-	return refusal(protocol.InvalidTopicException, fmt.Sprintf("%s is an internal topic.", name))
+	return apiError(protocol.InvalidTopicException, fmt.Sprintf("%s is an internal topic.", name))
 }

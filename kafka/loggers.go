@@ -60,16 +60,16 @@ func (s *Server) checkLogger(op *kmsg.IncrementalAlterConfigsRequestResourceConf
 	switch op.Op {
 	case kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpDelete:
 	case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:
-		return refusal(protocol.InvalidRequest, fmt.Sprintf("%s operation is not allowed for the BROKER_LOGGER resource", op.Op))
+		return apiError(protocol.InvalidRequest, fmt.Sprintf("%s operation is not allowed for the BROKER_LOGGER resource", op.Op))
 	default:
-		return refusal(protocol.InvalidRequest, fmt.Sprintf("Unknown operation type %d is not allowed for the BROKER_LOGGER resource", op.Op))
+		return apiError(protocol.InvalidRequest, fmt.Sprintf("Unknown operation type %d is not allowed for the BROKER_LOGGER resource", op.Op))
 	}
 	if s.levels == nil || s.levels.Get(op.Name) == "" {
-		return refusal(protocol.InvalidConfig, fmt.Sprintf("Logger %.100s does not exist! There are %s.", op.Name, strings.Join(loglevel.Names(), ", ")))
+		return apiError(protocol.InvalidConfig, fmt.Sprintf("Logger %.100s does not exist! There are %s.", op.Name, strings.Join(loglevel.Names(), ", ")))
 	}
 	if op.Op == kmsg.IncrementalAlterConfigOpDelete {
 		if op.Name == loglevel.Root {
-			return refusal(protocol.InvalidRequest, "Removing the log level of the root logger is not allowed")
+			return apiError(protocol.InvalidRequest, "Removing the log level of the root logger is not allowed")
 		}
 		return nil
 	}
@@ -78,7 +78,7 @@ func (s *Server) checkLogger(op *kmsg.IncrementalAlterConfigsRequestResourceConf
 		if op.Value != nil {
 			value = *op.Value
 		}
-		return refusal(protocol.InvalidConfig, fmt.Sprintf("Cannot set the log level of %s to %.100s as it is not a supported log level. Valid log levels are %s",
+		return apiError(protocol.InvalidConfig, fmt.Sprintf("Cannot set the log level of %s to %.100s as it is not a supported log level. Valid log levels are %s",
 			op.Name, value, strings.Join(loglevel.LevelNames(), ", ")))
 	}
 	return nil

@@ -84,6 +84,8 @@ type Options struct {
 	Groups *group.Coordinator
 	// Shares delivers records to share groups. If it is nil, ShareFetch and ShareAcknowledge are rejected.
 	Shares *share.Service
+	// ShareTimeout overrides the timeouts of share requests for opening partitions (3 s) and committing (10 s).
+	ShareTimeout time.Duration
 	// ExpectTransaction is called before transactional records are appended to a queue's partition. It returns false if
 	// this broker does not lead the queue. It may be nil if no queue has consumers.
 	ExpectTransaction func(meta.PartitionKey) bool
@@ -124,6 +126,7 @@ type Server struct {
 	topics                     atomic.Pointer[topicConfigs]
 	groups                     *group.Coordinator
 	shares                     *share.Service
+	shareTimeout               time.Duration
 	expectTxn                  func(meta.PartitionKey) bool
 	queueTime                  func() cluster.TimeRange
 	shareSessions              shareSessions
@@ -180,7 +183,7 @@ func New(o Options) (*Server, error) {
 		m:        newMetrics(),
 		sessions: newSessionCache(c.FetchSessionSlots()),
 		conns:    map[*conn]struct{}{},
-		quotas:   o.Listener.Quotas(), after: o.After,
+		quotas:   o.Listener.Quotas(), after: o.After, shareTimeout: o.ShareTimeout,
 	}
 	s.budgetMax = c.QueuedMaxBytes()
 	s.produceBudget, s.otherBudget = semaphore.NewWeighted(s.budgetMax), semaphore.NewWeighted(s.budgetMax)

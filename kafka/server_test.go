@@ -22,7 +22,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	openTime, shareCommitTime = time.Minute, time.Minute
 	// sarama leaves one goroutine for its metrics.
 	goleak.VerifyTestMain(m,
 		goleak.IgnoreAnyFunction("github.com/rcrowley/go-metrics.(*meterArbiter).tick"),

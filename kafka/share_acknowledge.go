@@ -2,10 +2,12 @@ package kafka
 
 // ShareAcknowledge (key 79, versions 1 to 2)
 //
-// A member of a share group accepts, releases, rejects or renews records that it holds. The answer comes when that is committed. It also waits
-// briefly for the dead letters of rejected records, but does not depend on them. ShareFetch takes acknowledgements in the same way.
+// A share consumer accepts, releases, rejects or renews the records that it has acquired. The response is sent once
+// that is committed. It also waits briefly for rejected records to be dead-lettered, but succeeds regardless.
+// ShareFetch handles acknowledgements in the same way.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -19,19 +21,19 @@ import (
 	"github.com/balsa-broker/balsa/queue/share"
 )
 
-// shareCommitTime bounds the wait for what a request of a share session has decided. The tests raise it, as they do openTime.
-var shareCommitTime = 10 * time.Second
+// shareCommitTime limits the wait for a share request's changes to be committed.
+const shareCommitTime = 10 * time.Second
 
-// ackBatch is what both APIs have in their requests, under different names.
+// ackBatch is the acknowledgement batch of both APIs, for which kmsg has two identical types.
 type ackBatch = kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch
 
-// shareCall is what a ShareFetch and a ShareAcknowledge have in common while they are under way.
+// shareCall is the state common to ShareFetch and ShareAcknowledge requests.
 type shareCall struct {
 	s       *Server
 	r       *requestContext
 	session *shareSession
-	renews  bool // the request says that it renews locks
-	final   bool // it closes the session
+	renews  bool // the request has IsRenewAck set
+	final   bool // the request closes the session
 	parts   []*sharePart
 	byKey   map[meta.PartitionKey]*sharePart
 	hints   hintSet
@@ -39,8 +41,8 @@ type shareCall struct {
 
 // sharePart is the outcome for one partition.
 type sharePart struct {
-	key  meta.PartitionKey
-	told bool // the answer has it, also without news
+	key     meta.PartitionKey
+	include bool // the response includes it even without records or an error
 
 	acks    []ackBatch
 	ackWait share.Wait
@@ -54,22 +56,22 @@ func newShareCall(s *Server, r *requestContext, renews bool) shareCall {
 	return shareCall{s: s, r: r, renews: renews, byKey: map[meta.PartitionKey]*sharePart{}, hints: hintSet{s: s, listener: r.listener, on: true}}
 }
 
-// admit checks who asks.
+// admit validates and authorizes the group and member ids.
 func (c *shareCall) admit(group, member *string) (shareMember, error) {
 	if group == nil || *group == "" {
-		return shareMember{}, refusal(protocol.InvalidRequest, "The group id is empty.")
+		return shareMember{}, apiError(protocol.InvalidRequest, "The group id is empty.")
 	}
 	if !c.may(aGroup, *group) {
-		return shareMember{}, refusal(protocol.GroupAuthorizationFailed, "Group authorization failed.")
+		return shareMember{}, apiError(protocol.GroupAuthorizationFailed, "Group authorization failed.")
 	}
 	if member == nil || *member == "" {
-		return shareMember{}, refusal(protocol.InvalidRequest, "The member id is empty.")
+		return shareMember{}, apiError(protocol.InvalidRequest, "The member id is empty.")
 	}
 	if c.s.shares == nil {
-		return shareMember{}, refusal(protocol.UnsupportedVersion, "This broker serves no share groups.")
+		return shareMember{}, apiError(protocol.UnsupportedVersion, "This broker serves no share groups.")
 	}
 	if err := share.Enabled(c.s.image()); err != nil {
-		return shareMember{}, refusal(protocol.UnsupportedVersion, err.Error())
+		return shareMember{}, apiError(protocol.UnsupportedVersion, err.Error())
 	}
 	return shareMember{strings.Clone(*group), strings.Clone(*member)}, nil
 }
@@ -88,24 +90,24 @@ func (c *shareCall) part(key meta.PartitionKey) *sharePart {
 	return p
 }
 
-// check says why the client cannot use a partition.
+// check returns an error if the client cannot use a partition.
 func (c *shareCall) check(img *meta.Image, key meta.PartitionKey) error {
 	t := img.TopicsByID[key.Topic]
 	switch {
 	case t == nil:
-		return refusal(protocol.UnknownTopicID, "There is no topic with this ID.")
+		return apiError(protocol.UnknownTopicID, "There is no topic with this ID.")
 	case !c.may(aTopic, t.Name):
-		return refusal(protocol.TopicAuthorizationFailed, "Topic authorization failed.")
+		return apiError(protocol.TopicAuthorizationFailed, "Topic authorization failed.")
 	case key.Partition < 0 || int(key.Partition) >= len(t.Partitions):
-		return refusal(protocol.UnknownTopicOrPartition, "The topic has no such partition.")
+		return apiError(protocol.UnknownTopicOrPartition, "The topic has no such partition.")
 	}
 	if err := share.Readable(img, c.session.key.group, t); err != nil {
-		return refusal(protocol.InvalidRequest, err.Error())
+		return apiError(protocol.InvalidRequest, err.Error())
 	}
 	return nil
 }
 
-// acknowledge decides on the acknowledgements of all partitions. finish waits for their commits.
+// acknowledge starts applying the acknowledgements of all partitions. finish waits until they are committed.
 func (c *shareCall) acknowledge() {
 	img := c.s.image()
 	for _, p := range c.parts {
@@ -145,13 +147,13 @@ func readAcks(batches []ackBatch, renews bool) (acks []share.Ack, _ error) {
 	for _, b := range batches {
 		n := int64(len(b.AcknowledgeTypes))
 		if b.FirstOffset <= before || b.LastOffset < b.FirstOffset || n == 0 || (n > 1 && n-1 != b.LastOffset-b.FirstOffset) {
-			return nil, refusal(protocol.InvalidRequest, "Acknowledgement batches must be in order, and have one type, or one for each offset.")
+			return nil, apiError(protocol.InvalidRequest, "Acknowledgement batches must be in order, and have one type, or one for each offset.")
 		}
 		before = b.LastOffset
 		for i, t := range b.AcknowledgeTypes {
 			a := share.Ack{First: b.FirstOffset + int64(i), Last: b.FirstOffset + int64(i), Outcome: share.Outcome(t)}
 			if a.Outcome < share.Gap || a.Outcome > highest {
-				return nil, refusal(protocol.InvalidRequest, "An acknowledge type is not known, or it is Renew and the request does not say so.")
+				return nil, apiError(protocol.InvalidRequest, "An acknowledge type is not known, or it is Renew without IsRenewAck.")
 			}
 			if n == 1 {
 				a.Last = b.LastOffset
@@ -166,7 +168,7 @@ func readAcks(batches []ackBatch, renews bool) (acks []share.Ack, _ error) {
 	return acks, nil
 }
 
-// shareCode is codeOf for what the requests of a share session meet.
+// shareCode extends codeOf to the errors of share requests.
 func shareCode(err error) int16 {
 	if refused, ok := errors.AsType[*meta.Error](err); ok {
 		return refused.Code
@@ -177,7 +179,7 @@ func shareCode(err error) int16 {
 	return codeOf(err)
 }
 
-// explain counts an error, and returns it as the answer has it.
+// explain counts an error and returns its code and message for the response.
 func (c *shareCall) explain(err error) (code int16, message *string) {
 	if err == nil {
 		return 0, nil
@@ -190,7 +192,7 @@ func (c *shareCall) explain(err error) (code int16, message *string) {
 	return code, message
 }
 
-// leader returns the leader of a partition if one of the codes says that this broker is not; else -1 twice.
+// leader returns a partition's leader and epoch if either code is NOT_LEADER_OR_FOLLOWER, and otherwise -1, -1.
 func (c *shareCall) leader(key meta.PartitionKey, code, other int16) (node, epoch int32) {
 	if code == protocol.NotLeaderOrFollower || other == protocol.NotLeaderOrFollower {
 		if l, ok := c.hints.add(key.Topic, key.Partition); ok && l.Node != c.s.node.Self() {
@@ -204,20 +206,18 @@ func (c *shareCall) lockMillis() int32 {
 	return int32(c.s.shares.LockDuration(c.session.key.group).Milliseconds())
 }
 
-func handleShareAcknowledge(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := kreq.(*kmsg.ShareAcknowledgeRequest)
-	resp := req.ResponseKind().(*kmsg.ShareAcknowledgeResponse)
+func handleShareAcknowledge(s *Server, r *requestContext, req *kmsg.ShareAcknowledgeRequest, resp *kmsg.ShareAcknowledgeResponse) {
 	c := newShareCall(s, r, req.IsRenewAck)
 	key, err := c.admit(req.GroupID, req.MemberID)
 	if err == nil && req.ShareSessionEpoch == initialEpoch {
-		err = refusal(protocol.InvalidShareSessionEpoch, "Only a ShareFetch opens a share session.")
+		err = apiError(protocol.InvalidShareSessionEpoch, "Only a ShareFetch opens a share session.")
 	}
 	if err == nil {
 		c.session, err = s.shareSessions.use(key, req.ShareSessionEpoch)
 	}
 	if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = c.explain(err)
-		return resp, nil
+		return
 	}
 	for _, t := range req.Topics {
 		for _, rp := range t.Partitions {
@@ -227,7 +227,7 @@ func handleShareAcknowledge(s *Server, r *requestContext, kreq kmsg.Request) (km
 	}
 	c.acknowledge()
 	c.final = req.ShareSessionEpoch == finalEpoch
-	ctx, cancel := context.WithTimeout(r.ctx, shareCommitTime)
+	ctx, cancel := context.WithTimeout(r.ctx, cmp.Or(s.shareTimeout, shareCommitTime))
 	defer cancel()
 	c.finish(ctx)
 
@@ -245,7 +245,6 @@ func handleShareAcknowledge(s *Server, r *requestContext, kreq kmsg.Request) (km
 	for _, e := range c.hints.brokers {
 		resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareAcknowledgeResponseNodeEndpoint{NodeID: e.id, Host: e.host, Port: e.port, Rack: e.rack})
 	}
-	return resp, nil
 }
 
 // byTopic groups partitions by their topics.

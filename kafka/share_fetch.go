@@ -11,6 +11,7 @@ package kafka
 // on another broker.
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -26,10 +27,9 @@ import (
 	"github.com/balsa-broker/balsa/queue/share"
 )
 
-// openTime bounds how long a fetch takes to open its partitions. The tests raise it, because their machine may be busy.
-var openTime = 3 * time.Second
-
 const (
+	// openTime limits the time that a fetch takes to open its partitions.
+	openTime = 3 * time.Second
 	// opensAtOnce limits the partitions that a fetch opens concurrently.
 	opensAtOnce = 16
 	// errorWait is how long a fetch still waits for records when it has a non-urgent error to report. Without the wait,
@@ -85,7 +85,7 @@ func (c *shareFetchCall) begin(req *kmsg.ShareFetchRequest, start time.Time) err
 	for _, t := range req.Topics {
 		for _, rp := range t.Partitions {
 			p := c.part(meta.PartitionKey{Topic: t.TopicID, Partition: rp.Partition})
-			p.told, add = true, append(add, p.key)
+			p.include, add = true, append(add, p.key)
 			for _, b := range rp.AcknowledgementBatches {
 				p.acks, acks = append(p.acks, ackBatch(b)), true
 			}
@@ -98,15 +98,15 @@ func (c *shareFetchCall) begin(req *kmsg.ShareFetchRequest, start time.Time) err
 	}
 	switch {
 	case req.ShareAcquireMode < 0 || req.ShareAcquireMode > recordLimitMode:
-		err = refusal(protocol.InvalidRequest, "The acquire mode is not known.")
+		err = apiError(protocol.InvalidRequest, "The acquire mode is not known.")
 	case req.IsRenewAck && (req.MaxBytes != 0 || req.MinBytes != 0 || req.MaxRecords != 0 || req.MaxWaitMillis != 0):
-		err = refusal(protocol.InvalidRequest, "A ShareFetch that renews locks must set its limits and its wait to 0.")
+		err = apiError(protocol.InvalidRequest, "A ShareFetch that renews locks must set its limits and its wait to 0.")
 	case len(c.parts) > maxSharePartitions:
-		err = refusal(protocol.InvalidRequest, fmt.Sprintf("A ShareFetch may name at most %d partitions.", maxSharePartitions))
+		err = apiError(protocol.InvalidRequest, fmt.Sprintf("A ShareFetch may name at most %d partitions.", maxSharePartitions))
 	case req.ShareSessionEpoch != initialEpoch:
 		c.session, err = c.s.shareSessions.use(key, req.ShareSessionEpoch)
 	case acks:
-		err = refusal(protocol.InvalidRequest, "A request that opens a share session must not contain acknowledgements.")
+		err = apiError(protocol.InvalidRequest, "A request that opens a share session must not contain acknowledgements.")
 	default:
 		c.session, err = c.s.shareSessions.open(c.k, key)
 	}
@@ -120,7 +120,7 @@ func (c *shareFetchCall) begin(req *kmsg.ShareFetchRequest, start time.Time) err
 	}
 	keys, ok := c.s.shareSessions.update(c.session, add, forget)
 	if !ok {
-		return refusal(protocol.InvalidRequest, fmt.Sprintf("A share session may have at most %d partitions.", maxSharePartitions))
+		return apiError(protocol.InvalidRequest, fmt.Sprintf("A share session may have at most %d partitions.", maxSharePartitions))
 	}
 	if req.ShareAcquireMode == recordLimitMode {
 		c.session.Announce(key.member, keys)
@@ -208,7 +208,7 @@ func (c *shareFetchCall) open() {
 	if len(closed) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(c.r.waitCtx, openTime)
+	ctx, cancel := context.WithTimeout(c.r.waitCtx, cmp.Or(c.s.shareTimeout, openTime))
 	defer cancel()
 	var g errgroup.Group
 	g.SetLimit(opensAtOnce)
@@ -250,7 +250,7 @@ func (c *shareFetchCall) acquireFrom(p *sharePart, limits share.Limits) {
 	if p.delivery, p.err = c.session.Acquire(p.key, limits); !errors.Is(p.err, share.ErrNotOpen) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(c.r.waitCtx, openTime)
+	ctx, cancel := context.WithTimeout(c.r.waitCtx, cmp.Or(c.s.shareTimeout, openTime))
 	defer cancel()
 	if p.err = c.session.Open(ctx, p.key); p.err == nil {
 		p.delivery, p.err = c.session.Acquire(p.key, limits)
@@ -273,7 +273,7 @@ func (w *waiter) shorten(d time.Duration) {
 
 // await waits for the commits. Records whose acquisition is not committed are not sent.
 func (c *shareFetchCall) await() {
-	ctx, cancel := context.WithTimeout(c.r.ctx, shareCommitTime)
+	ctx, cancel := context.WithTimeout(c.r.ctx, cmp.Or(c.s.shareTimeout, shareCommitTime))
 	defer cancel()
 	for _, p := range c.wanted {
 		if p.delivery.Records == 0 {
@@ -295,12 +295,12 @@ func (c *shareFetchCall) await() {
 //	endpoints: id int32, host, port int32, rack
 func (c *shareFetchCall) send(r *request, refused error, work time.Duration) {
 	k, bytes, lock := c.k, 0, int32(0)
-	var told []*sharePart
+	var included []*sharePart
 	if refused == nil {
-		told = slices.DeleteFunc(slices.Clone(c.parts), func(p *sharePart) bool { return !p.told && p.err == nil && p.delivery.Records == 0 })
+		included = slices.DeleteFunc(slices.Clone(c.parts), func(p *sharePart) bool { return !p.include && p.err == nil && p.delivery.Records == 0 })
 		lock = c.lockMillis()
 	}
-	for _, p := range told {
+	for _, p := range included {
 		bytes += p.delivery.Bytes
 	}
 	r.throttle = c.s.quotas.Record(meta.QuotaConsumerRate, c.r.quotaClient(), float64(bytes))
@@ -318,7 +318,7 @@ func (c *shareFetchCall) send(r *request, refused error, work time.Duration) {
 	c.appendError(&e, refused)
 	e.i32(lock)
 	var pieces []piece
-	topics := byTopic(told)
+	topics := byTopic(included)
 	e.array(len(topics))
 	for _, parts := range topics {
 		e.b = append(e.b, parts[0].key.Topic[:]...)

@@ -22,7 +22,7 @@ var shareAPIs = []apiHandler{
 	{key: protocol.ShareGroupHeartbeat, handle: handleShareGroupHeartbeat},
 	{key: protocol.ShareGroupDescribe, handle: withOperations(handleShareGroupDescribe)},
 	{key: protocol.ShareFetch, maxBytes: 1 << 20}, // encoded by hand, see share_fetch.go
-	{key: protocol.ShareAcknowledge, handle: handleShareAcknowledge, maxBytes: 1 << 20},
+	{key: protocol.ShareAcknowledge, handle: typed(handleShareAcknowledge), maxBytes: 1 << 20},
 	{key: protocol.DescribeShareOffsets, handle: handleDescribeShareOffsets},
 	{key: protocol.AlterShareOffsets, handle: byGroups((*group.Coordinator).AlterShareGroupOffsets)},
 	{key: protocol.DeleteShareOffsets, handle: byGroups((*group.Coordinator).DeleteShareGroupOffsets)},

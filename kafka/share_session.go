@@ -48,7 +48,7 @@ func (t *shareSessions) open(k *conn, key shareMember) (*shareSession, error) {
 	old := t.all[key]
 	if old == nil && len(t.all) >= k.s.config().ShareSessions() {
 		t.mu.Unlock()
-		return nil, refusal(protocol.ShareSessionLimitReached, "The broker has as many share sessions as group.share.max.share.sessions allows.")
+		return nil, apiError(protocol.ShareSessionLimitReached, "The broker has as many share sessions as group.share.max.share.sessions allows.")
 	}
 	if t.all == nil {
 		t.all = map[shareMember]*shareSession{}
@@ -70,11 +70,11 @@ func (t *shareSessions) use(key shareMember, epoch int32) (*shareSession, error)
 	session := t.all[key]
 	switch {
 	case session == nil:
-		return nil, refusal(protocol.ShareSessionNotFound, "The member has no share session with this broker.")
+		return nil, apiError(protocol.ShareSessionNotFound, "The member has no share session with this broker.")
 	case epoch == finalEpoch:
 		delete(t.all, key)
 	case epoch != session.epoch:
-		return nil, refusal(protocol.InvalidShareSessionEpoch, "The share session expects another epoch.")
+		return nil, apiError(protocol.InvalidShareSessionEpoch, "The share session expects another epoch.")
 	default:
 		session.epoch = epoch%math.MaxInt32 + 1
 	}

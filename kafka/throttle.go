@@ -98,7 +98,7 @@ func (s *Server) mutations(r *requestContext, strict bool) *quota.Mutations {
 
 // mutationRefused is the error for an operation that exceeds controller_mutation_rate.
 func mutationRefused() error {
-	return refusal(protocol.ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
+	return apiError(protocol.ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
 }
 
 // mutated records the throttle time that a request has incurred under controller_mutation_rate.

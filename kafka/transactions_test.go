@@ -39,7 +39,7 @@ func errCode(code int16) error {
 	if code == 0 {
 		return nil
 	}
-	return refusal(code, protocol.ErrorName(code))
+	return apiError(code, protocol.ErrorName(code))
 }
 
 func (a *txnAsker) init(id int64, epoch, version int16) (*kmsg.InitProducerIDResponse, int16) {

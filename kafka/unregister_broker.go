@@ -31,17 +31,17 @@ func handleUnregisterBroker(s *Server, r *requestContext, req *kmsg.UnregisterBr
 
 func (s *Server) unregister(ctx context.Context, id int32) error {
 	if s.image().Brokers[id] == nil {
-		return refusal(protocol.BrokerIDNotRegistered, fmt.Sprintf("Broker %d is not registered.", id))
+		return apiError(protocol.BrokerIDNotRegistered, fmt.Sprintf("Broker %d is not registered.", id))
 	}
 	if s.node.Alive(id) {
-		return refusal(protocol.InvalidRequest, fmt.Sprintf("Broker %d is alive. Stop it first, or decommission it.", id))
+		return apiError(protocol.InvalidRequest, fmt.Sprintf("Broker %d is alive. Stop it first, or decommission it.", id))
 	}
 	if err := s.node.Decommission(ctx, id, false); err != nil && !errors.Is(err, meta.ErrUnknownBroker) {
 		return err
 	}
 	for s.image().Brokers[id] != nil {
 		if retry.Sleep(ctx, 50*time.Millisecond) != nil {
-			return refusal(protocol.RequestTimedOut, fmt.Sprintf("Broker %d is being decommissioned: its replicas are moving to other brokers.", id))
+			return apiError(protocol.RequestTimedOut, fmt.Sprintf("Broker %d is being decommissioned: its replicas are moving to other brokers.", id))
 		}
 	}
 	return nil

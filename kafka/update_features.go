@@ -30,7 +30,7 @@ func handleUpdateFeatures(s *Server, r *requestContext, req *kmsg.UpdateFeatures
 		}
 	}
 	twice := duplicates(updates, func(u meta.FeatureUpdate) string { return u.Name })
-	err := refusal(protocol.InvalidRequest, "A feature is named twice.")
+	err := apiError(protocol.InvalidRequest, "A feature is named twice.")
 	if len(twice) == 0 {
 		err = s.node.UpdateFeatures(ctx, updates, req.ValidateOnly)
 	}

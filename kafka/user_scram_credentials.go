@@ -115,9 +115,9 @@ func (s *Server) checkUserChanges(changes []meta.UserChange) (valid []meta.UserC
 		switch {
 		case err != nil:
 		case named.again(credential{c.Name, c.Mechanism}):
-			err = refusal(protocol.DuplicateResource, "A user credential cannot be altered twice in the same request")
+			err = apiError(protocol.DuplicateResource, "A user credential cannot be altered twice in the same request")
 		case c.Credential == nil && (users == nil || users.ByName[c.Name][c.Mechanism] == meta.Credential{}):
-			err = refusal(protocol.ResourceNotFound, "Attempt to delete a user credential that does not exist")
+			err = apiError(protocol.ResourceNotFound, "Attempt to delete a user credential that does not exist")
 		}
 		if err != nil && errs[c.Name] == nil {
 			errs[c.Name] = err

@@ -13,14 +13,14 @@ import (
 
 var errStarting = errors.New("the broker is starting")
 
-// startHTTP makes the HTTP server and lets it listen, if the configuration has an address for it. Its routes answer before the node has
-// started. The Kafka front door serves the same routes to operators.
+// startHTTP creates the HTTP server, and listens if an address is configured. Its routes are available before the node
+// has started. The Kafka listeners serve the same routes to operators.
 func (s *Server) startHTTP() error {
 	encrypted, login := s.o.Config.HTTPSecurity()
 	security := admin.Security{Guard: s.guard, TLS: encrypted, Login: login}
 	s.http = admin.New(admin.Options{
 		Security: security, Listener: s.listener, Console: s.newConsole(security).Before, History: &s.history, Counters: s.counters,
-		Ready: s.offered, Registry: s.registry, Pprof: s.o.Pprof, Version: s.o.Version, Logger: loglevel.For(s.o.Logger, loglevel.HTTP), Log: s.o.Tail,
+		Ready: s.acceptsClients, Registry: s.registry, Pprof: s.o.Pprof, Version: s.o.Version, Logger: loglevel.For(s.o.Logger, loglevel.HTTP), Log: s.o.Tail,
 		Config:   func() any { return admin.Settings(s.config()) },
 		Status:   s.whenStarted(func(n *cluster.Node) any { return admin.Status(n, admin.MinISR(n.Config)) }),
 		Summary:  s.whenStarted(func(n *cluster.Node) any { return admin.Summary(n, admin.MinISR(n.Config)) }),
@@ -63,7 +63,7 @@ func (s *Server) startHTTP() error {
 	return nil
 }
 
-// whenStarted returns a function that asks the node, and returns nil while there is none.
+// whenStarted returns a function that calls ask with the node, or returns nil if the node has not started yet.
 func (s *Server) whenStarted(ask func(*cluster.Node) any) func() any {
 	return func() any {
 		if n := s.node.Load(); n != nil {
@@ -73,7 +73,8 @@ func (s *Server) whenStarted(ask func(*cluster.Node) any) func() any {
 	}
 }
 
-// recover answers the route for partitions that lost the majority of their replicas. A partition below 0 means all of the topic.
+// recover handles the route that recovers partitions which have lost a majority of their replicas. A negative partition
+// means the whole topic.
 func (s *Server) recover(ctx context.Context, topic string, partition, id int32, accept bool) (any, error) {
 	n := s.node.Load()
 	if n == nil {
@@ -93,7 +94,7 @@ func (s *Server) rebuild(ctx context.Context, topic string, partition, id int32,
 	return n.Repair.RebuildReplica(ctx, topic, partition, id, do)
 }
 
-// actOnBroker drains or decommissions a broker, or looks how far that is.
+// actOnBroker drains or decommissions a broker, or only reports the progress.
 func (s *Server) actOnBroker(ctx context.Context, id int32, do admin.BrokerAction) (any, error) {
 	n := s.node.Load()
 	if n == nil {

@@ -144,7 +144,7 @@ func Start(ctx context.Context, o Options) (_ *Server, err error) {
 		return nil, err
 	}
 	s.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	s.registry.MustRegister(processMetrics(&s.o, s.offered)...)
+	s.registry.MustRegister(processMetrics(&s.o, s.acceptsClients)...)
 	s.registry.MustRegister(s.guard.Collectors()...)
 	s.registry.MustRegister(s.listener.Collectors()...)
 	if err := s.startHTTP(); err != nil {
@@ -352,8 +352,8 @@ func (s *Server) Ready() error {
 	}
 }
 
-// offered is Ready for load balancers. A drained broker still works, but should get no new clients.
-func (s *Server) offered() error {
+// acceptsClients is the readiness check for load balancers. Unlike Ready, it also fails on a drained broker.
+func (s *Server) acceptsClients() error {
 	err := s.Ready()
 	if id := s.o.Config.NodeID(); err == nil && s.node.Load().Image().Draining(id) {
 		err = fmt.Errorf("drained: balsa cluster undrain %d ends it", id)
@@ -361,7 +361,7 @@ func (s *Server) offered() error {
 	return err
 }
 
-// WaitReady returns when the broker serves clients. Otherwise it returns the error that ended the wait: the context's or the broker's.
+// WaitReady waits until the broker serves clients. It returns an error if the context ends or the broker fails first.
 func (s *Server) WaitReady(ctx context.Context) error {
 	tick := time.NewTicker(readyPoll)
 	defer tick.Stop()
