@@ -215,7 +215,7 @@ func (l *QueueLoad) Names() (names []string) {
 	return names
 }
 
-var silentBroker = regexp.MustCompile(`A broker is silent.* silent=(\d+)`)
+var silentBroker = regexp.MustCompile(`\bsilent=(\d+)`)
 
 // silentBrokers calls f for each running broker whose consumers' messages the queue's leader redelivered after losing
 // contact with it. It finds these brokers in the leaders' logs.

@@ -88,7 +88,7 @@ func (b *Broker) Start() error {
 	}
 	now := func() time.Time { return time.Now().Add(time.Duration(b.skew.Load())) }
 	groups := group.New(group.Options{Config: func() *config.Broker { return b.c.o.config }, Now: now, Logger: b.c.logger.With("on", b.ID)})
-	queues := queue.New(queue.Options{Logger: slog.New(b.c.overhear(b.c.logger.With("on", b.ID).Handler()))})
+	queues := queue.New(queue.Options{Logger: slog.New(b.c.watchSilence(b.c.logger.With("on", b.ID).Handler()))})
 	machines := coordinator.Machines(groups)
 	n, err := cluster.Start(context.Background(), cluster.Options{
 		NodeID: b.ID, DataDir: b.disk.Dir(), FS: fs, ClusterListen: b.ip() + ":9300", GossipListen: b.ip() + ":7946",

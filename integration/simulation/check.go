@@ -14,9 +14,9 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// Whole returns an error unless a topic is fully replicated: every broker is running, every replica is an open voter
+// CheckReplicated returns an error unless a topic is fully replicated: every broker is running, every replica is an open voter
 // that is in sync, and no replica is waiting to be removed.
-func (c *Cluster) Whole(id meta.TopicID) error {
+func (c *Cluster) CheckReplicated(id meta.TopicID) error {
 	for _, b := range c.Brokers {
 		n, _ := b.Node()
 		if n == nil {
@@ -73,9 +73,9 @@ func (c *Cluster) Whole(id meta.TopicID) error {
 	return nil
 }
 
-// Whole returns an error unless the load's topic and the offsets topic are fully replicated.
-func (l *Load) Whole() error {
-	if err := l.c.Whole(l.Topic.ID); err != nil {
+// CheckReplicated returns an error unless the load's topic and the offsets topic are fully replicated.
+func (l *Load) CheckReplicated() error {
+	if err := l.c.CheckReplicated(l.Topic.ID); err != nil {
 		return err
 	}
 	n := l.c.any()
@@ -83,7 +83,7 @@ func (l *Load) Whole() error {
 		return errors.New("no broker runs")
 	}
 	if t := n.Image().Topics[group.Topic]; t != nil {
-		return l.c.Whole(t.ID)
+		return l.c.CheckReplicated(t.ID)
 	}
 	return nil
 }
@@ -104,24 +104,24 @@ func (c *Cluster) leading(id meta.TopicID, part int32) (*Broker, *partition.Part
 	return b, p, nil
 }
 
-// damageHides is how long a broker trusts data that it wrote or verified itself (twice the checkedFor of package
+// trustPeriod is how long a broker trusts data that it wrote or verified itself (twice the checkedFor of package
 // segment). A leader detects a flipped bit only after that time. Readers detect it at once by the checksum.
-const damageHides = time.Minute
+const trustPeriod = time.Minute
 
 // Verify checks the final state, after the load has finished and all faults have ended. Every replica must catch up
 // within limit. Each replica is then made the leader in turn and read completely. All replicas must have the same
 // records, and these must match the history. Verify returns the violations.
 func (l *Load) Verify(limit time.Duration) []string {
 	c := l.c
-	if err := c.wait(limit, l.Whole); err != nil {
-		return append(l.Violations(), fmt.Sprintf("stuck: not whole %v after all faults ended: %v", limit, err))
+	if err := c.wait(limit, l.CheckReplicated); err != nil {
+		return append(l.Violations(), fmt.Sprintf("stuck: not fully replicated %v after all faults ended: %v", limit, err))
 	}
 	final := map[int32][]history.Final{}
 	var bad []string
 	for part := range int32(len(l.Topic.Partitions)) {
 		_, mp, _ := c.any().Image().Lookup(l.Topic.ID, part)
 		for _, r := range mp.Replicas {
-			got, err := l.readFrom(part, r.Node, limit+damageHides)
+			got, err := l.readFrom(part, r.Node, limit+trustPeriod)
 			if err != nil {
 				bad = append(bad, fmt.Sprintf("stuck: partition %d, replica on broker %d: %v", part, r.Node, err))
 				continue
@@ -137,7 +137,7 @@ func (l *Load) Verify(limit time.Duration) []string {
 			}
 		}
 	}
-	bad = append(bad, l.verifyOffsets(limit+damageHides)...)
+	bad = append(bad, l.verifyOffsets(limit+trustPeriod)...)
 	l.mu.Lock()
 	bad = append(bad, l.bad...)
 	l.mu.Unlock()

@@ -22,7 +22,7 @@ func TestRule19JumpedClockDeletesNothing(t *testing.T) {
 			o := Options{Seed: 19, Brokers: 3, Dir: dir, Policy: "fsync"}
 			o.Timing.Retention = 10 * time.Second
 			c := startCluster(t, o)
-			ctx, cancel := context.WithTimeout(t.Context(), heals)
+			ctx, cancel := context.WithTimeout(t.Context(), recoveryLimit)
 			defer cancel()
 			n := c.any()
 			if err := n.AlterConfigs(ctx, cluster.ResourceBroker, "", map[string]*string{"balsa.clock.max.offset.ms": &limit}, false); err != nil {
@@ -38,7 +38,7 @@ func TestRule19JumpedClockDeletesNothing(t *testing.T) {
 			topic := topics[0]
 			load := c.StartLoad(topic, 1, time.Second)
 			time.Sleep(2 * time.Minute)
-			if err := load.Finish(heals); err != nil {
+			if err := load.Finish(recoveryLimit); err != nil {
 				t.Fatal(err)
 			}
 			deleted := func() (list []string) {

@@ -113,7 +113,7 @@ func losePart(t *testing.T, dir string, part lostPart, with string, seed uint64)
 			t.Fatalf("seed %d: %s: %v", seed, what, err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), heals)
+	ctx, cancel := context.WithTimeout(t.Context(), recoveryLimit)
 	defer cancel()
 	const partitions = 8
 	topic, err := c.CreateTopic(ctx, "orders", partitions)
@@ -154,7 +154,7 @@ func losePart(t *testing.T, dir string, part lostPart, with string, seed uint64)
 			must("start", b.Start())
 		}
 	}
-	must("whole again", c.wait(heals, func() error { return c.Whole(topic.ID) }))
+	must("whole again", c.wait(recoveryLimit, func() error { return c.CheckReplicated(topic.ID) }))
 	time.Sleep(2 * time.Second)
 	end()
 	img := c.any().Image()

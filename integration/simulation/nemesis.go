@@ -224,7 +224,7 @@ func (n *Nemesis) inflict(f Fault) {
 	case Kill, Power:
 		if f.Kind == Power && c.o.Policy != "fsync" {
 			// A second power loss must not hit data that exists only in the page caches of the other brokers.
-			if err := n.load.Whole(); err != nil {
+			if err := n.load.CheckReplicated(); err != nil {
 				n.note(f, "left out: %v", err)
 				return
 			}
@@ -287,7 +287,7 @@ func (n *Nemesis) inflict(f Fault) {
 		// A restart reopens the replicas that the failed sync has stopped.
 		n.down(a, f, nil, func(b *Broker) error { return b.Kill(false) })
 	case Wipe:
-		if err := n.load.Whole(); err != nil {
+		if err := n.load.CheckReplicated(); err != nil {
 			n.note(f, "left out: %v", err)
 			return
 		}
@@ -374,7 +374,7 @@ func (n *Nemesis) inflict(f Fault) {
 // whether the request succeeded.
 func (n *Nemesis) operate(f Fault, do func(context.Context, *cluster.Node) error) bool {
 	var refused *meta.Error
-	err := n.c.wait(heals, func() error {
+	err := n.c.wait(recoveryLimit, func() error {
 		node := n.c.any()
 		if node == nil {
 			return errors.New("no broker runs")
@@ -423,7 +423,7 @@ func (n *Nemesis) leave(b *Broker, f Fault, rng *rand.Rand, count func()) {
 		}
 		return err
 	}
-	if err := n.c.wait(2*heals, gone); err != nil {
+	if err := n.c.wait(2*recoveryLimit, gone); err != nil {
 		// Other faults can delay the decommission for longer than that. Cancelling it must then work.
 		n.note(f, "broker %d has not left: %v", id, err)
 		if n.operate(f, func(ctx context.Context, node *cluster.Node) error { return node.Decommission(ctx, id, true) }) {

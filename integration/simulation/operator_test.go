@@ -77,18 +77,18 @@ func TestRule13OperatorDecides(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := c.wait(heals, func() error { return c.Whole(topic.ID) }); err != nil {
+		if err := c.wait(recoveryLimit, func() error { return c.CheckReplicated(topic.ID) }); err != nil {
 			t.Fatal(err)
 		}
 		var mp *meta.Partition
 		if _, mp, _ = c.any().Image().Lookup(topic.ID, 0); mp.Losses != 1 || mp.Loss.Unheard != 2 {
 			t.Fatalf("%+v", mp)
 		}
-		unheard := *mp
+		ignoreConfirms := *mp
 		loss := *mp.Loss
 		loss.Unheard = 0
-		unheard.Loss = &loss
-		t.Logf("%d records lost", w.check(t, c, topic.ID, &unheard))
+		ignoreConfirms.Loss = &loss
+		t.Logf("%d records lost", w.check(t, c, topic.ID, &ignoreConfirms))
 	})
 }
 
@@ -128,7 +128,7 @@ func TestRecoverAllWaitsForTheLiving(t *testing.T) {
 			}
 		}
 		late.paused.open()
-		if err := c.wait(heals, func() error { _, _, err := c.leading(topic.ID, 0); return err }); err != nil {
+		if err := c.wait(recoveryLimit, func() error { _, _, err := c.leading(topic.ID, 0); return err }); err != nil {
 			t.Fatal(err)
 		}
 		if plans, err := n.Recovery.RecoverPartitions(t.Context(), "", true); err != nil || len(plans) != 0 {
@@ -208,7 +208,7 @@ func choiceFalls(t *testing.T, to []int32) {
 			w.run(c, topic.ID, 0, stop)
 			close(ended)
 		}()
-		if err := c.wait(heals, func() error { _, _, err := c.leading(topic.ID, 0); return err }); err != nil {
+		if err := c.wait(recoveryLimit, func() error { _, _, err := c.leading(topic.ID, 0); return err }); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Second)
@@ -216,7 +216,7 @@ func choiceFalls(t *testing.T, to []int32) {
 		time.Sleep(10 * time.Second)
 		close(stop)
 		<-ended
-		if err := c.wait(heals, func() error { return c.Whole(topic.ID) }); err != nil {
+		if err := c.wait(recoveryLimit, func() error { return c.CheckReplicated(topic.ID) }); err != nil {
 			t.Fatal(err)
 		}
 		_, mp, _ := c.any().Image().Lookup(topic.ID, 0)

@@ -99,7 +99,7 @@ func losePower(t *testing.T, dir, policy string, count int, seed uint64) (lost i
 			t.Fatalf("seed %d: %s: %v", seed, what, err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), heals)
+	ctx, cancel := context.WithTimeout(t.Context(), recoveryLimit)
 	defer cancel()
 	const partitions = 4
 	topic, err := c.CreateTopic(ctx, "orders", partitions)
@@ -120,7 +120,7 @@ func losePower(t *testing.T, dir, policy string, count int, seed uint64) (lost i
 		must("start again", b.Start())
 	}
 	back := time.Now()
-	must("whole again", c.wait(heals, func() error { return c.Whole(topic.ID) }))
+	must("whole again", c.wait(recoveryLimit, func() error { return c.CheckReplicated(topic.ID) }))
 	t.Logf("seed %d: whole after %v", seed, time.Since(back).Round(time.Millisecond))
 	time.Sleep(2 * time.Second)
 	close(stop)
@@ -196,7 +196,7 @@ func losePowerAgain(t *testing.T, dir string, seed uint64) {
 			t.Fatalf("seed %d: %s: %v", seed, what, err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), heals)
+	ctx, cancel := context.WithTimeout(t.Context(), recoveryLimit)
 	defer cancel()
 	const partitions = 4
 	topic, err := c.CreateTopic(ctx, "orders", partitions)
@@ -224,7 +224,7 @@ func losePowerAgain(t *testing.T, dir string, seed uint64) {
 		time.Sleep(c.between(0, 1500*time.Millisecond))
 	}
 	must("heal", c.Heal())
-	must("whole again", c.wait(heals, func() error { return c.Whole(topic.ID) }))
+	must("whole again", c.wait(recoveryLimit, func() error { return c.CheckReplicated(topic.ID) }))
 	img := c.any().Image()
 	for part, w := range writers {
 		_, mp, _ := img.Lookup(topic.ID, int32(part))

@@ -17,8 +17,9 @@ import (
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// QueueLoad is a publisher with confirms and consumers with acks on one queue. Each is connected to some broker, and to another one when it is
-// gone. They call the broker's queue.Service as the AMQP server does.
+// QueueLoad runs a publisher with confirms and consumers with acknowledgements on one queue. Each client uses a random
+// broker, and moves to another when that one goes down. The clients call the broker's queue.Service as the AMQP server
+// does.
 type QueueLoad struct {
 	History *deliveries.History
 
@@ -27,8 +28,8 @@ type QueueLoad struct {
 	layout     deliveries.Layout
 	pace       time.Duration
 	publishers int
-	stop       chan struct{} // the publisher sends nothing new
-	done       chan struct{} // consumers end
+	stop       chan struct{} // closed to stop publishing
+	done       chan struct{} // closed to end the consumers
 	publishing sync.WaitGroup
 	consuming  sync.WaitGroup
 }
@@ -43,7 +44,8 @@ func (c *Cluster) StartQueueLoad(ctx context.Context, name string, style deliver
 	}
 	layout := style.Layout(name)
 	for _, q := range layout.Queues {
-		delete(q.Arguments, "x-queue-type") // its limit of deliveries is too low for so many faults
+		// The delivery limit of a quorum queue is too low for so many faults.
+		delete(q.Arguments, "x-queue-type")
 		if _, err := s.DeclareQueue(ctx, queue.Declare{VHost: vhost, Name: q.Queue, Durable: true, Arguments: q.Arguments}); err != nil {
 			return nil, err
 		}
@@ -67,7 +69,7 @@ func (c *Cluster) StartQueueLoad(ctx context.Context, name string, style deliver
 	return l, nil
 }
 
-// session is one client's connection to a broker's life.
+// session is one client's connection to one broker process.
 type session struct {
 	*queue.Service
 	broker *Broker
@@ -89,7 +91,8 @@ func (c *Cluster) connect(end <-chan struct{}) (session, bool) {
 	}
 }
 
-// answered waits while the broker stands still. It returns false if the client never gets what the broker says.
+// answered blocks while the broker is paused. It returns false if the broker has ended, so that its response never
+// reaches the client.
 func (s session) answered() bool {
 	s.broker.paused.wait()
 	select {
@@ -100,7 +103,7 @@ func (s session) answered() bool {
 	}
 }
 
-// confirms hears for one connection of the publisher.
+// confirms receives the confirms of one publisher connection.
 type confirms struct {
 	l         *QueueLoad
 	s         session
@@ -108,7 +111,7 @@ type confirms struct {
 	slots     chan struct{}
 }
 
-// Confirmed is called by the broker, which must not wait.
+// Confirmed is called by the broker, and must not block.
 func (c *confirms) Confirmed(tags []uint64, err error) {
 	own := append([]uint64(nil), tags...)
 	go func() {
@@ -124,7 +127,7 @@ func (c *confirms) Confirmed(tags []uint64, err error) {
 	}()
 }
 
-// publish publishes until the load is stopped, and until all is confirmed or its broker is gone.
+// publish publishes until the load is stopped. It then waits for the remaining confirms, unless its broker ends.
 func (l *QueueLoad) publish() {
 	for {
 		s, ok := l.c.connect(l.stop)
@@ -182,7 +185,7 @@ func (l *QueueLoad) consume(index, prefetch int) {
 	}
 }
 
-// consume begins a consumer. wake tells when it may have messages.
+// consume starts a consumer. wake signals that it may have messages.
 func (s session) consume(ctx context.Context, o queue.Consume) (c queue.Consumer, wake, cancelled chan struct{}, err error) {
 	wake, cancelled = make(chan struct{}, 1), make(chan struct{})
 	o.VHost, o.Cancelled = vhost, func(error) { close(cancelled) }
@@ -256,8 +259,8 @@ func (l *QueueLoad) consumeAt(s session, name string, prefetch int) (more bool) 
 	}
 }
 
-// Finish ends the publisher, and returns when every message was settled, for at most limit. Call it when all faults are over. It returns
-// what was wrong.
+// Finish stops the publisher, and waits up to limit until every message is settled. Call it after all faults have
+// ended. It returns the violations.
 func (l *QueueLoad) Finish(limit time.Duration) (bad []string) {
 	close(l.stop)
 	err := l.c.wait(limit, func() error {
@@ -303,7 +306,7 @@ func (c *Cluster) deleteQueue(name string) error {
 	return err
 }
 
-// settled returns an error unless the leader of a queue says that it has no message.
+// settled returns an error unless the queue's leader reports that the queue is empty.
 func (c *Cluster) settled(name string) error {
 	for _, b := range c.Brokers {
 		s, _ := b.Queues()
@@ -331,17 +334,18 @@ func (c *Cluster) queueLoads() []*QueueLoad {
 	return c.queues
 }
 
-// overheard is a log handler that hears when a leader gives up on a broker that lives. The checker of the queues has to know.
-type overheard struct {
+// silenceWatcher is a log handler that notices when a leader loses contact with a running broker and redelivers its
+// consumers' messages. The history checker needs to know that.
+type silenceWatcher struct {
 	slog.Handler
 	c *Cluster
 }
 
-func (c *Cluster) overhear(h slog.Handler) slog.Handler { return &overheard{h, c} }
+func (c *Cluster) watchSilence(h slog.Handler) slog.Handler { return &silenceWatcher{h, c} }
 
-func (h *overheard) Enabled(context.Context, slog.Level) bool { return true }
+func (h *silenceWatcher) Enabled(context.Context, slog.Level) bool { return true }
 
-func (h *overheard) Handle(ctx context.Context, r slog.Record) error {
+func (h *silenceWatcher) Handle(ctx context.Context, r slog.Record) error {
 	r.Attrs(func(a slog.Attr) bool {
 		if a.Key == "silent" {
 			for _, l := range h.c.queueLoads() {

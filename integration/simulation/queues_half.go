@@ -10,12 +10,12 @@ import (
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// unheard takes the confirms of decisions. The broker asks again for a decision that was lost.
-type unheard struct{}
+// ignoreConfirms discards the confirms of decisions. The broker checks again if a decision is lost.
+type ignoreConfirms struct{}
 
-func (unheard) Confirmed([]uint64, error) {}
+func (ignoreConfirms) Confirmed([]uint64, error) {}
 
-// decide publishes the decisions about half messages and answers the broker's questions, until the load has ended.
+// decide publishes the decisions about half messages and answers the broker's checks, until the load ends.
 func (l *QueueLoad) decide() {
 	for {
 		s, ok := l.c.connect(l.done)
@@ -25,7 +25,7 @@ func (l *QueueLoad) decide() {
 	}
 }
 
-// decideAt works with one connection. It returns false at the end of the load.
+// decideAt uses one connection. It returns false at the end of the load.
 func (l *QueueLoad) decideAt(s session) (more bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -34,7 +34,7 @@ func (l *QueueLoad) decideAt(s session) (more bool) {
 		return l.pause()
 	}
 	send := func(properties []byte) {
-		_, _ = s.Publish(vhost, &message.Message{RoutingKey: l.layout.Key, Properties: properties}, unheard{}, 0)
+		_, _ = s.Publish(vhost, &message.Message{RoutingKey: l.layout.Key, Properties: properties}, ignoreConfirms{}, 0)
 	}
 	for s.answered() {
 		list := c.Take(100)

@@ -97,7 +97,7 @@ func (l *RoutingLoad) violated(what string) {
 func (l *RoutingLoad) binding(ctx context.Context, s session, key string) {
 	expect := func(want bool) {
 		l.everywhere(func(s session) string {
-			routed, err := s.Publish(vhost, &message.Message{Exchange: routingExchange, RoutingKey: key}, unheard{}, 0)
+			routed, err := s.Publish(vhost, &message.Message{Exchange: routingExchange, RoutingKey: key}, ignoreConfirms{}, 0)
 			if err == nil && routed != want {
 				return fmt.Sprintf("answers routed=%v for key %s", routed, key)
 			}

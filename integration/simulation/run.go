@@ -27,8 +27,8 @@ type Plan struct {
 	Schedule   []Fault       // if nil, it is generated from the seed
 }
 
-// heals is the simulated time within which a cluster must be fully replicated and writable after all faults have ended.
-const heals = 5 * time.Minute
+// recoveryLimit is the simulated time within which a cluster must be fully replicated and writable after all faults have ended.
+const recoveryLimit = 5 * time.Minute
 
 // Report is the result of one simulation.
 type Report struct {
@@ -65,10 +65,10 @@ func Run(p Plan) (Report, error) {
 }
 
 func (r *Report) run(c *Cluster, p Plan) error {
-	if err := c.WaitReady(heals); err != nil {
+	if err := c.WaitReady(recoveryLimit); err != nil {
 		return fmt.Errorf("the cluster does not form: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), heals)
+	ctx, cancel := context.WithTimeout(context.Background(), recoveryLimit)
 	defer cancel()
 	topic, err := c.CreateTopic(ctx, "orders", p.Partitions)
 	if err != nil {
@@ -104,19 +104,19 @@ func (r *Report) run(c *Cluster, p Plan) error {
 	if err := c.Heal(); err != nil {
 		r.Bad = append(r.Bad, "stuck: "+err.Error())
 	}
-	stale, checks := routing.Finish(heals)
+	stale, checks := routing.Finish(recoveryLimit)
 	r.Bad, r.Changes = append(r.Bad, stale...), checks
-	if err := load.Finish(heals); err != nil {
-		r.Bad = append(r.Bad, fmt.Sprintf("stuck: %v (%v)", err, load.Whole()))
+	if err := load.Finish(recoveryLimit); err != nil {
+		r.Bad = append(r.Bad, fmt.Sprintf("stuck: %v (%v)", err, load.CheckReplicated()))
 	}
-	r.Bad = append(r.Bad, queues.Finish(heals)...)
+	r.Bad = append(r.Bad, queues.Finish(recoveryLimit)...)
 	// Retries are suspended while clocks disagree, possibly for the whole run. The messages of a key are then delivered
 	// one at a time.
-	r.Bad = append(r.Bad, styled.Finish(heals+longestSkew+p.Length)...)
+	r.Bad = append(r.Bad, styled.Finish(recoveryLimit+longestSkew+p.Length)...)
 	r.Messages, _ = queues.History.Counts()
 	if len(r.Bad) == 0 {
-		r.Bad = load.Verify(heals)
-		if err := c.WaitDeleted(topic.ID, heals); err != nil {
+		r.Bad = load.Verify(recoveryLimit)
+		if err := c.WaitDeleted(topic.ID, recoveryLimit); err != nil {
 			r.Bad = append(r.Bad, "stuck: topics are not deleted: "+err.Error())
 		}
 		for part := range p.Partitions {

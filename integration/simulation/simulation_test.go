@@ -64,9 +64,9 @@ func startCluster(t *testing.T, o Options) *Cluster {
 		if err := c.Close(); err != nil {
 			t.Error(err)
 		}
-		time.Sleep(heals) // what waits for a time limit of its own gets there before the bubble ends
+		time.Sleep(recoveryLimit) // what waits for a time limit of its own gets there before the bubble ends
 	})
-	if err := c.WaitReady(heals); err != nil {
+	if err := c.WaitReady(recoveryLimit); err != nil {
 		t.Fatalf("seed %d: start: %v", o.Seed, err)
 	}
 	return c

@@ -14,7 +14,7 @@ import (
 // CPU time.
 //
 // The Raft timers of partitions are already slow, and are at most doubled. They are the fallback when other mechanisms
-// fail, and recovery must finish within heals.
+// fail, and recovery must finish within recoveryLimit.
 func Slower(x int) timing.Settings {
 	d := func(v time.Duration) time.Duration { return time.Duration(x) * v }
 	raft := func(v time.Duration) time.Duration { return time.Duration(min(x, 2)) * v }
