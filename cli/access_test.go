@@ -34,7 +34,7 @@ func testAuthority(t *testing.T, name string) *signer {
 	return &signer{t, writeFile(t, string(certificate)), ca}
 }
 
-// sign returns a file with a key and its certificate for a host, which ends then.
+// sign returns a file with a key and a certificate for a host that expires at end.
 func (a *signer) sign(host string, end time.Time) string {
 	a.t.Helper()
 	pair, err := a.ca.Issue(pkix.Name{CommonName: host}, []string{host}, end.Add(-time.Hour), end)
@@ -51,7 +51,7 @@ func serverTLS(t *testing.T, pair string) *tls.Config {
 	return &tls.Config{Certificates: []tls.Certificate{c}}
 }
 
-// otherBroker is a server that is not ours, with a topic called orders.
+// otherBroker starts a kfake broker with a topic called orders.
 func otherBroker(t *testing.T, opts ...kfake.Opt) commands {
 	t.Helper()
 	c, err := kfake.NewCluster(append(opts, kfake.NumBrokers(1), kfake.SeedTopics(1, "orders"))...)
@@ -132,7 +132,7 @@ func TestClientCertificate(t *testing.T) {
 	c.fails("topic list --client-config "+with(testAuthority(t, "x").sign("alice", time.Now().Add(time.Hour))), base.ExitRefused, "does not trust the CA that signed ssl.keystore.location")
 }
 
-// The HTTP port gets the login with each request, and only if it is encrypted.
+// Credentials are sent with each HTTP request, but only over TLS.
 func TestLoginOverHTTP(t *testing.T) {
 	ca := testAuthority(t, "our-authority")
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

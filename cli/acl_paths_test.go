@@ -187,7 +187,7 @@ func TestChangesLeaveAuditLines(t *testing.T) {
 		_, purged := ch.QueuePurge("by-amqp", false)
 		_, deleted := ch.QueueDelete("by-amqp", false, false, false)
 		_, absent := ch.QueueDelete("missing", false, false, false)
-		// A channel takes its next method when the last one is over, audit line included.
+		// A channel handles its next method only after the previous one has written its audit line.
 		return errors.Join(purged, deleted, absent, ch.ExchangeDelete("x", false, false), ch.Qos(1, 0, false))
 	}))
 	log, err := s.fetch("root", http.MethodGet, "/v1/log", nil)

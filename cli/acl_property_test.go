@@ -23,7 +23,7 @@ import (
 
 var aclSeed = flag.Uint64("acl-seed", 1, "the seed of TestBrokerAndExplainAgreeAndDenyWins")
 
-// aclResource is a resource of the test, as the test itself understands it.
+// aclResource is the test's own model of a resource.
 type aclResource struct {
 	vhost, name string
 	topic       string // empty for an exchange

@@ -26,7 +26,8 @@ func eachLeaf(commands []*cli.Command, path []string, f func(path []string, c *c
 	}
 }
 
-// sampleLeaves is eachLeaf, but with -short it takes every tenth command. Parsing has no goroutines, and is slow under the race detector.
+// sampleLeaves is like eachLeaf, but visits only every tenth command with -short. Parsing has no goroutines, and is
+// slow under the race detector.
 func sampleLeaves(commands []*cli.Command, f func(path []string, c *cli.Command)) {
 	n := 0
 	eachLeaf(commands, nil, func(path []string, c *cli.Command) {
@@ -36,8 +37,8 @@ func sampleLeaves(commands []*cli.Command, f func(path []string, c *cli.Command)
 	})
 }
 
-// Every flag of every command may stand before the command, before the arguments, between them and after them, with
-// its value apart or behind "="; the command always sees the same.
+// A flag may appear before the command or anywhere among the arguments, with its value separate or after "=". The
+// command receives the same arguments in each case.
 func TestFlagsAnywhere(t *testing.T) {
 	app := testApp()
 	sampleLeaves(app.Commands, func(path []string, command *cli.Command) {

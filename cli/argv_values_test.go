@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Numbers are decimal, though the library that reads the flags takes 010 for 8; a list of numbers is several values.
+// Numbers are decimal, although urfave reads 010 as 8. A list of numbers becomes several values.
 func TestValuesOfFlags(t *testing.T) {
 	for line, want := range map[string]string{
 		"balsa topic create t -p 010":                   "balsa topic create -p 10 -- t",

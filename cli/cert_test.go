@@ -17,7 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// cert runs a cert command and returns its exit code with all that it says.
+// cert runs a cert command and returns its exit code and output.
 func cert(t *testing.T, args ...string) (int, string) {
 	t.Helper()
 	var out bytes.Buffer
@@ -53,7 +53,7 @@ func TestCertCreate(t *testing.T) {
 		t.Error("client.properties has another password than admin.password")
 	}
 
-	// The authority and the first certificates stay, unless somebody says otherwise.
+	// Existing files are kept unless --force is given.
 	ca, first := read("ca.crt"), read("broker-1.pem")
 	must(base.ExitExists, "--hosts", "broker-3,broker-1")
 	if _, err := os.Stat(filepath.Join(dir, "broker-3.pem")); err == nil {

@@ -20,14 +20,14 @@ import (
 	"github.com/balsa-broker/balsa/server"
 )
 
-// testBroker is a whole single broker in this process; the result is its address.
+// testBroker starts a single broker in this process and returns its address.
 func testBroker(t *testing.T, set map[string]string) string {
 	t.Helper()
 	addr, _ := runBroker(t, set)
 	return addr
 }
 
-// runBroker is testBroker for those who look inside.
+// runBroker is like testBroker, and also returns the server.
 func runBroker(t *testing.T, set map[string]string) (string, *server.Server) {
 	t.Helper()
 	addr, r := launch(t, set)
@@ -37,7 +37,7 @@ func runBroker(t *testing.T, set map[string]string) (string, *server.Server) {
 	return addr, r
 }
 
-// launch is runBroker that does not wait until the broker is ready.
+// launch is like runBroker, but does not wait until the broker is ready.
 func launch(t *testing.T, set map[string]string) (string, *server.Server) {
 	t.Helper()
 	ports, err := harness.FreePorts(1) // the broker listens when it is ready, and others here take ports meanwhile
@@ -63,7 +63,7 @@ func launch(t *testing.T, set map[string]string) (string, *server.Server) {
 	return addr, r
 }
 
-// commands runs lines of commands against a broker.
+// commands runs command lines against a broker.
 type commands struct {
 	t    *testing.T
 	addr string
@@ -89,7 +89,7 @@ func (c commands) runWith(stdin, line string) (code int, stdout, stderr string) 
 	return code, o.String(), e.String()
 }
 
-// must runs a command that succeeds and says these things.
+// must runs a command that must succeed and print each of the given texts.
 func (c commands) must(line string, says ...string) string {
 	c.t.Helper()
 	code, stdout, stderr := c.run(line)
@@ -104,7 +104,7 @@ func (c commands) must(line string, says ...string) string {
 	return stdout
 }
 
-// fails runs a command that fails with a code, and one line that says this.
+// fails runs a command that must fail with the given exit code and a one-line error that contains the given text.
 func (c commands) fails(line string, code int, says string) {
 	c.t.Helper()
 	got, stdout, stderr := c.run(line)
@@ -123,7 +123,7 @@ func (c commands) feed(line, input string) {
 	}
 }
 
-// send runs balsa produce with an input, and returns its exit code and what it says.
+// send runs balsa produce with an input, and returns its exit code and standard error.
 func (c commands) send(line, input string) (code int, said string) {
 	c.t.Helper()
 	var o, e bytes.Buffer
@@ -143,7 +143,7 @@ func (c commands) awaits(line, words string) {
 	})
 }
 
-// squeezed makes one blank of many.
+// squeezed collapses each run of white space into one space.
 func squeezed(s string) string { return strings.Join(strings.Fields(s), " ") }
 
 func (c commands) client(opts ...kgo.Opt) *kgo.Client {

@@ -12,7 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// front stands before a broker, as a published port or a load balancer does. While the broker is away it takes connections and closes them.
+// front is a proxy for a broker, like a published port or a load balancer. While the broker is away, it accepts
+// connections and closes them.
 type front struct {
 	t        *testing.T
 	listener net.Listener
@@ -94,7 +95,7 @@ func (f *front) refused() int {
 	return f.closed
 }
 
-// lockedBuffer is an output that a test reads meanwhile.
+// lockedBuffer is a buffer that a test can read while a command writes to it.
 type lockedBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -112,7 +113,8 @@ func (b *lockedBuffer) String() string {
 	return b.b.String()
 }
 
-// A producer and a consumer go on when the broker comes back, though something took their connections meanwhile.
+// A producer and a consumer resume when the broker returns, although a proxy accepted and closed their connections in
+// the meantime.
 func TestClientsOutliveABrokerBehindAPort(t *testing.T) {
 	f, c := frontedBroker(t)
 	c.must("topic create t -p 1")
@@ -148,7 +150,7 @@ func TestClientsOutliveABrokerBehindAPort(t *testing.T) {
 	}
 }
 
-// A broker that does not come back ends the producer after its time-out.
+// The producer fails after its timeout if the broker does not return.
 func TestProduceEndsWhenTheBrokerIsGone(t *testing.T) {
 	f, c := frontedBroker(t)
 	c.must("topic create t -p 1")

@@ -17,7 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// A frozen broker takes connections and says nothing. Named first it does not keep commands from the others.
+// A frozen broker accepts connections but never responds. Even as the first seed, it does not block commands.
 func TestFrozenBrokerAmongThose(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	frozen, err := net.Listen("tcp", "127.0.0.1:0")
@@ -28,7 +28,7 @@ func TestFrozenBrokerAmongThose(t *testing.T) {
 	c.must("topic list", "t")
 }
 
-// A leadership is handed to and fro, and the command returns when it has been.
+// transfer-leader returns only after the leadership has moved.
 func TestTransferLeader(t *testing.T) {
 	address, r := runBroker(t, nil)
 	gossip := r.GossipAddress()
@@ -51,7 +51,7 @@ func TestTransferLeader(t *testing.T) {
 	}
 	c.fails("partition reassign two --cancel", base.ExitFailed, "none of these partitions is being reassigned")
 
-	// Right after a cancellation the replica that goes is listed still. It does not come back for good.
+	// Right after a cancellation, the replica being removed is still listed. A transfer to it must not keep it.
 	replicas := func() []int32 {
 		var states []operations.PartitionState
 		testkit.Must(t, json.Unmarshal([]byte(c.must("partition list one -o json")), &states))
@@ -78,7 +78,7 @@ func TestTransferLeader(t *testing.T) {
 	}
 }
 
-// Who follows a topic also reads partitions that it gets later.
+// consume --follow also reads partitions that are added later.
 func TestConsumeNewPartitions(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create t -p 1 -r 1")

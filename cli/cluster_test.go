@@ -16,7 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// One broker becomes two: a plan shows what would move, a question is asked before it does, and afterwards nothing is left to do.
+// After a second broker joins, plan shows the moves, rebalance asks before it makes them, and the next plan is empty.
 func TestRebalanceCommand(t *testing.T) {
 	address, r := runBroker(t, nil)
 	gossip := r.GossipAddress()
@@ -65,7 +65,7 @@ func TestRebalanceCommand(t *testing.T) {
 		}
 	}
 
-	// --watch goes on until it is interrupted. Its pages replace one another only on a terminal.
+	// --watch continues until interrupted. It clears the screen only on a terminal.
 	ctx, cancel := context.WithCancel(t.Context())
 	shown := &shownTwice{done: cancel}
 	code := run(ctx, []string{"balsa", "cluster", "status", "--watch", "--brokers", c.addr}, strings.NewReader(""), shown, shown)
@@ -88,7 +88,7 @@ func (s *shownTwice) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// A move that somebody else cancelled, or followed by another, has not done what was asked for.
+// A move that was cancelled or replaced by another is reported as an error.
 func TestMoveThatEndsElsewhere(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders")

@@ -54,7 +54,7 @@ func TestComplete(t *testing.T) {
 	}
 }
 
-// Names come from the cluster. Nobody is told anything when no broker answers.
+// Completion gets names from the cluster, and prints nothing if no broker responds.
 func TestCompleteFromCluster(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1")

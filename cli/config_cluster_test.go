@@ -79,7 +79,7 @@ func TestFeatureCommands(t *testing.T) {
 	c.fails("feature upgrade group.version=9 --dry-run", base.ExitFailed, "group.version")
 }
 
-// What a setting would be otherwise has its own unit, also where a broker's setting of another unit decides.
+// OTHERWISE uses the unit of the setting, even if the fallback setting has another unit.
 func TestOtherwiseHasTheUnitOfTheSetting(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1 -c retention.ms=7200000")

@@ -104,7 +104,7 @@ func TestClosedPipe(t *testing.T) {
 	}
 }
 
-// A static member that died keeps its partitions until it is put out.
+// A static member that died keeps its partitions until it is removed.
 func TestRemoveMember(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1")
@@ -128,7 +128,8 @@ func TestRemoveMember(t *testing.T) {
 	}
 }
 
-// A member that gets nothing, behind a quota or over a slow link, is not at the end: it ends when what is left was committed.
+// A member that receives nothing, because of a quota or a slow link, has not reached the end. It ends only once the
+// remaining records are committed.
 func TestMemberKnowsWhatIsLeft(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1")

@@ -15,8 +15,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// The last record that a plan has may be one that was aborted: the client passes it and says nothing, and what is open behind it
-// keeps the next record from coming.
+// The last record of a plan may be aborted. The client skips it silently, and an open transaction after it blocks all
+// later records.
 func TestConsumeEndsBehindAnAbortedRecord(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1")
@@ -35,7 +35,7 @@ func TestConsumeEndsBehindAnAbortedRecord(t *testing.T) {
 	}
 }
 
-// Nothing is skipped but what is gone.
+// Skip passes only over deleted records.
 func TestConsumePlanSkips(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 2")
@@ -111,7 +111,7 @@ func TestConsumeParts(t *testing.T) {
 	}
 }
 
-// The last record is not the last offset: behind a transaction stands its marker.
+// The last record is not at the last offset, because a transaction's marker follows it.
 func TestLastRecordsOfTransactions(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create t -p 1")
@@ -128,7 +128,7 @@ func TestLastRecordsOfTransactions(t *testing.T) {
 	}
 }
 
-// A topic that is deleted and made again while it is followed is read on from its start.
+// consume --follow reads a recreated topic from its start.
 func TestFollowRecreatedTopic(t *testing.T) {
 	for _, what := range []string{"t", "t --group g", "t*"} {
 		c := commands{t, testBroker(t, nil)}

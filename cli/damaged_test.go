@@ -24,7 +24,7 @@ func statusServer(t *testing.T, damaged ...api.ReplicaFailure) (address string) 
 	return strings.TrimPrefix(s.URL, "http://")
 }
 
-// What a replica has, besides being out of sync, stands where the alerts send people.
+// partition describe, to which the alerts refer, shows damaged replicas.
 func TestDescribeTellsOfDamage(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 2 -r 1")

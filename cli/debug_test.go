@@ -18,7 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// A bundle has everything of the brokers that answer, the error of those that do not, and nothing that clients wrote.
+// A bundle has all files of the brokers that respond, the errors of the others, and no records.
 func TestDebugBundle(t *testing.T) {
 	address, r := runBroker(t, map[string]string{"balsa.http.listen": "127.0.0.1:0", "balsa.log.level": "info"})
 	c := commands{t, address}

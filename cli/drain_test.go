@@ -15,8 +15,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// The commands and the broker's HTTP server understand each other; --wait asks until nothing is left to do, and says on the way what
-// stands in the way.
+// The commands work against the real HTTP handlers. --wait polls until the operation is complete, and prints what
+// blocks it.
 func TestClusterDrain(t *testing.T) {
 	var asked []string
 	left, leaving := 0, false

@@ -14,7 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// fakeTerminal is a stream that commands take for a terminal.
+// fakeTerminal is a stream that commands treat as a terminal.
 type fakeTerminal struct{ bytes.Buffer }
 
 func (*fakeTerminal) IsTerminal() bool { return true }

@@ -10,7 +10,8 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
-// The broker pushes messages to get --follow. Those that it has not acknowledged stay in the queue, and have not failed.
+// get --follow consumes pushed messages. Those that it does not acknowledge stay in the queue and do not count as
+// failed.
 func TestGetFollows(t *testing.T) {
 	address, _ := runBroker(t, nil)
 	c := commands{t, address}

@@ -53,7 +53,7 @@ func TestGroupCommands(t *testing.T) {
 		t.Errorf("three looks:\n%s", out)
 	}
 
-	// Resetting says what it would do, and does it when it is told to.
+	// A reset is only previewed unless --execute is given.
 	c.must("group reset-offsets billing --to-start", "orders 0 6 0", "orders 1 3 0", "Nothing was changed")
 	c.must("group lag billing", "lag in all: 1")
 	c.must("group reset-offsets billing --to-start --execute", "orders 0 6 0")

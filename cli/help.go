@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -130,7 +131,10 @@ func flagHelp(f cli.Flag) string {
 		left += " " + value
 	}
 	if text := d.GetDefaultText(); d.TakesValue() && text != "" && text != `""` && text != "0" && text != "0s" && text != "false" {
-		usage += fmt.Sprintf(" (default: %s)", strings.Trim(text, `"`))
+		if unquoted, err := strconv.Unquote(text); err == nil {
+			text = unquoted
+		}
+		usage += " (default: " + text + ")"
 	}
 	if s, ok := f.(cli.DocGenerationSliceFlag); ok && s.IsSliceFlag() {
 		usage += " (repeatable)"

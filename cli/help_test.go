@@ -92,3 +92,8 @@ func TestExamplesAreValidCommandLines(t *testing.T) {
 		}
 	}
 }
+
+// The default of a flag is shown as the user would type it.
+func TestHelpShowsDefaultsAsTyped(t *testing.T) {
+	commands{t, ""}.must("consume --help", `(default: %v\n)`)
+}

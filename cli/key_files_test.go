@@ -185,7 +185,7 @@ func advisedCommand(t *testing.T, message string) string {
 	return found[1]
 }
 
-// Whoever adds advice for another tool finds TestAdvisedCommandsWork here.
+// Advice for another external tool must be added to TestAdvisedCommandsWork.
 func TestEveryAdvisedCommandIsTested(t *testing.T) {
 	tested := []string{"openssl pkey", "openssl pkcs12", "openssl rand", "keytool -importkeystore"}
 	sources := []string{"auth/advice.go", "cluster/gossip/keys.go"}

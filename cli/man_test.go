@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
-// Every visible command, flag and exit code stands in the page; a formatter that is here has nothing to complain of.
+// The page has every visible command, flag and exit code. If groff is installed, it reports no warnings.
 func TestManPage(t *testing.T) {
 	var out bytes.Buffer
 	if code := run(t.Context(), []string{"balsa", "__man"}, strings.NewReader(""), &out, &out); code != base.ExitOK {

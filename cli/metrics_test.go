@@ -67,7 +67,7 @@ func scrape(t *testing.T, url string) []metricFamily {
 	return all
 }
 
-// exercised is a broker in which everything has happened once that makes a metric appear; the result is its HTTP address.
+// exercised starts a broker, triggers every metric once, and returns the broker's HTTP address.
 func exercised(t *testing.T) string {
 	t.Helper()
 	store := filepath.Join("..", "auth", "testdata", "pem", "bags.pem")
@@ -171,7 +171,7 @@ var (
 	metricName = regexp.MustCompile(`\b(balsa|kafka|process|go)_[a-z_0-9]+`)
 )
 
-// What the alerts and the dashboard ask for is what a broker shows.
+// A broker exports every metric that the alerts and the dashboard query.
 func TestDeployedQueriesAskForWhatIsThere(t *testing.T) {
 	http := exercised(t)
 	shown := map[string]bool{}
@@ -233,7 +233,8 @@ func TestDeployedQueriesAskForWhatIsThere(t *testing.T) {
 	}
 }
 
-// checkName keeps Prometheus' conventions: counters end in _total, and only they; units are base units; a sentence of help.
+// checkName enforces Prometheus conventions: exactly the counters end in _total, units are base units, and the help is
+// a sentence.
 func checkName(t *testing.T, f metricFamily) {
 	t.Helper()
 	if f.help == "" || !strings.HasSuffix(f.help, ".") {
@@ -252,10 +253,10 @@ func checkName(t *testing.T, f metricFamily) {
 	}
 }
 
-// ofAPIs are the lines of which there is one for each of Kafka's APIs and errors, once it is met: a heartbeat, say, by a slow client.
+// ofAPIs matches the series that appear when an API or error first occurs, such as a heartbeat from a slow client.
 var ofAPIs = regexp.MustCompile(`balsa_kafka_(requests|request_duration|errors)_`)
 
-// What clients name is no label of /metrics: its size does not grow with topics, partitions and groups.
+// No label of /metrics holds a client-chosen name, so its size does not grow with topics, partitions and groups.
 func TestMetricsDoNotGrow(t *testing.T) {
 	address, r := runBroker(t, map[string]string{"balsa.http.listen": "127.0.0.1:0"})
 	c := commands{t, address}

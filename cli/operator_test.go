@@ -24,7 +24,7 @@ func TestOperatorCommandsThroughKafka(t *testing.T) {
 	c.fails("partition rebuild orders:0 --node 1 --dry-run", base.ExitFailed, "not done")
 }
 
-// A broker that serves no Kafka clients is asked at --http, and --brokers is not looked at.
+// With --http, --brokers is ignored.
 func TestHTTPFlagWins(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, `{"broker": 7, "state": "active"}`)
@@ -34,7 +34,7 @@ func TestHTTPFlagWins(t *testing.T) {
 	c.must("cluster undrain 7 --http "+strings.TrimPrefix(s.URL, "http://"), "broker 7: active")
 }
 
-// The status needs one look at a sound cluster, also when it is to wait, and says so first.
+// For a healthy cluster, status --wait returns at once and prints the diagnosis first.
 func TestClusterStatus(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 2 -r 1")
@@ -45,7 +45,7 @@ func TestClusterStatus(t *testing.T) {
 	c.fails("cluster status --wait", base.ExitUsage, "--wait needs --check")
 }
 
-// A broker without a controller takes no Kafka clients. Its HTTP server tells who is missing.
+// A broker without a controller accepts no Kafka clients, but its HTTP port reports the missing voters.
 func TestStatusOfBrokerWithoutController(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(w).Encode(api.ClusterStatus{Controller: -1, Brokers: []api.BrokerStatus{
@@ -61,7 +61,7 @@ func TestStatusOfBrokerWithoutController(t *testing.T) {
 	c.fails("cluster status", base.ExitUnreachable, "no broker answers at 127.0.0.1:1")
 }
 
-// Why a broker is not ready is said once.
+// The error of balsa health says "not ready" only once.
 func TestHealthSaysWhyOnce(t *testing.T) {
 	s := httptest.NewServer(admin.New(admin.Options{Ready: func() error { return errors.New("no controller is known") }}).Handler())
 	defer s.Close()

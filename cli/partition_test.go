@@ -15,8 +15,8 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
-// The command and the broker's HTTP server understand each other: a dry run asks, without it the broker acts, and a refusal is an
-// exit code and one line.
+// The command works against the real HTTP handlers. A dry run only asks, a real run acts, and a refusal gives an exit
+// code and one line.
 func TestPartitionRebuild(t *testing.T) {
 	asked := ""
 	s := httptest.NewServer(admin.New(admin.Options{Rebuild: func(_ context.Context, topic string, part, node int32, do bool) (any, error) {
@@ -57,7 +57,7 @@ func TestPartitionRebuild(t *testing.T) {
 	}
 }
 
-// A name that a URL takes for a way up (".") would be all partitions of the cluster, and give up their data.
+// A topic name such as "." would change the URL path to that of all partitions, and discard their data.
 func TestPartitionRecoverNamesATopic(t *testing.T) {
 	var asked []string
 	s := httptest.NewServer(admin.New(admin.Options{Recovery: func(_ context.Context, topic string, part, _ int32, accept bool) (any, error) {
@@ -76,7 +76,7 @@ func TestPartitionRecoverNamesATopic(t *testing.T) {
 	}
 }
 
-// The last line counts what was asked for: it names no other partitions if there are none.
+// The last line mentions the total number of partitions only if some could be recovered.
 func TestPartitionRecoverCountsWhatItRefuses(t *testing.T) {
 	no, loss := "no log was heard of", &api.RecoveryLoss{Unheard: 1}
 	for want, plans := range map[string][]*api.RecoveryPlan{
@@ -89,7 +89,7 @@ func TestPartitionRecoverCountsWhatItRefuses(t *testing.T) {
 	}
 }
 
-// What was asked for is done, or nothing: a command is not sent on to another path.
+// Commands do not follow redirects, because another path may have another effect.
 func TestCommandsAreNotRedirected(t *testing.T) {
 	var asked []string
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// A long input goes out in batches that the topic takes, whatever it takes, and also when the topic is still to be made.
+// A long input is sent in batches within the topic's size limit, even if the topic does not exist yet.
 func TestProduceManyLines(t *testing.T) {
 	c := commands{t, testBroker(t, map[string]string{"message.max.bytes": "262144"})}
 	c.must("topic create usual --config max.message.bytes=1048588")
@@ -29,7 +29,7 @@ func TestProduceManyLines(t *testing.T) {
 	}
 }
 
-// The records are those of the clean file, however it was saved.
+// Byte-order marks, line ends and encodings do not change the records.
 func TestProduceFilesAsPeopleSaveThem(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	for i, v := range []struct{ flags, input, want string }{
@@ -55,7 +55,7 @@ func TestProduceFilesAsPeopleSaveThem(t *testing.T) {
 	}
 }
 
-// A record that cannot be is an error with its line and the cause, also when it is the last.
+// The error for an invalid record names its line and the cause, even for the last record.
 func TestProduceNamesTheLine(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create t -p 1 -c max.message.bytes=20000")
@@ -85,7 +85,7 @@ func TestProduceNamesTheLine(t *testing.T) {
 	}
 }
 
-// A topic with too few replicas in sync takes nothing; the broker's reason is told, not only that time is over.
+// If a topic has too few in-sync replicas, the error gives the broker's reason and not only the timeout.
 func TestProduceSaysWhyNothingIsAcknowledged(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create t -p 1 -c min.insync.replicas=2")

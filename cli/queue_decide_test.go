@@ -8,7 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
-// comes takes a message from a queue as soon as there is one.
+// comes waits for a message in a queue and checks its body.
 func (c commands) comes(queue, want string) {
 	c.t.Helper()
 	for end := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {

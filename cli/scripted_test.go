@@ -12,8 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// scriptedBroker is a Kafka server of one broker whose answers a test makes up. answer fills in the response to a request. It is called for
-// one request at a time, and not for those by which a client finds its way.
+// scriptedBroker is a fake Kafka broker. answer fills in the response to each request, one at a time, except for the
+// discovery requests.
 func scriptedBroker(t *testing.T, answer func(kmsg.Request, kmsg.Response)) commands {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -11,7 +11,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// The files of cert create and one flag make a broker that lets in nobody without a login, and everybody who copies a configuration.
+// With the files from cert create and --secure, a broker rejects unauthenticated clients and accepts the generated
+// client configuration.
 func TestSecuredBroker(t *testing.T) {
 	ports, err := harness.FreePorts(3)
 	testkit.Must(t, err)

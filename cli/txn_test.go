@@ -63,13 +63,13 @@ func TestTxnCommands(t *testing.T) {
 			t.Error("the producer was not fenced")
 		}
 	}
-	// What was aborted is not read, what is open no more does not stop a reader.
+	// Aborted records are not read, and the ended transaction no longer blocks a reader.
 	if out := c.must("consume orders --read-committed"); out != "" {
 		t.Errorf("%q", out)
 	}
 }
 
-// A transaction of which no coordinator knows is found, told how to abort, and aborted.
+// find-hanging reports a transaction that no coordinator knows, and prints a command that aborts it.
 func TestHangingTransaction(t *testing.T) {
 	c := commands{t, testBroker(t, map[string]string{"transaction.partition.verification.enable": "false"})}
 	c.must("topic create orders -p 1")
@@ -117,7 +117,7 @@ func produceOrphan(c commands, topic string, part int32, producer int64) error {
 	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// An abort that comes too late says that the transaction was committed: whoever takes it for aborted sends its records again.
+// An abort that comes too late must report the commit. Otherwise the user would send the records again.
 func TestAbortOfACommittedTransaction(t *testing.T) {
 	for _, c := range []struct {
 		name   string

@@ -9,7 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// Go ends a process that panics with status 2, which is also that of wrong settings. systemd has to start the broker again after either.
+// A Go panic exits with status 2, as invalid settings do. systemd must restart the broker after either.
 func TestUnitRestartsAfterAPanic(t *testing.T) {
 	unit, err := os.ReadFile(filepath.Join("..", "deploy", "systemd", "balsa.service"))
 	testkit.Must(t, err)

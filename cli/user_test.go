@@ -55,7 +55,7 @@ func TestWrongUsers(t *testing.T) {
 	c.fails("user list --local --data-dir "+t.TempDir(), base.ExitUnreachable, "no broker runs in")
 }
 
-// The lines of --print are what balsa.first.users.location reads: keys that fit the password, and no password.
+// --print writes credentials in the format of balsa.first.users.location, without the password.
 func TestPrintUser(t *testing.T) {
 	code, out, stderr := commands{t, "127.0.0.1:1"}.runWith("secret", "user create admin --print --password-file -")
 	lines := strings.Split(strings.TrimSpace(out), "\n")
@@ -73,7 +73,7 @@ func TestPrintUser(t *testing.T) {
 	}
 }
 
-// The path of the data folder may be longer than that of a socket.
+// The path of the data directory may exceed the length limit of a socket path.
 func TestLocalSocketOfALongPath(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), strings.Repeat("long", 40))
 	c := commands{t, testBroker(t, map[string]string{"log.dirs": dir})}

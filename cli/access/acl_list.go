@@ -306,8 +306,8 @@ func parseResource(s string) (kind, name string, err error) {
 	t, err := kmsg.ParseACLResourceType(kind)
 	if err != nil || t <= kmsg.ACLResourceTypeAny || t == kmsg.ACLResourceTypeCluster || name == "" {
 		return "", "", base.Usagef(
-			"%q is not a resource; use a topic name, queue:NAME, exchange:NAME, group:NAME, transactional-id:NAME or "+
-				"cluster", s)
+			"%q is not a resource; "+
+				"use a topic name, queue:NAME, exchange:NAME, group:NAME, transactional-id:NAME or cluster", s)
 	}
 	return api.EnumName(t), name, nil
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// What the brokers tell becomes a plan: drained brokers are left alone, those that leave are emptied, partitions count where they
-// are on their way to, and the file is one that partition reassign reads.
+// A plan leaves drained brokers alone, empties leaving brokers, and counts moving partitions at their target. partition
+// reassign can read the plan's file.
 func TestPlanOfView(t *testing.T) {
 	node := func(id int32, up, drained, leaving bool) operations.Node {
 		return operations.Node{ID: id, Up: up, NodeInfo: api.NodeInfo{Drained: drained, Leaving: leaving}}

@@ -10,7 +10,8 @@ import (
 	"github.com/balsa-broker/balsa/server"
 )
 
-// Rates are differences of counters over the brokers' own time, added up over brokers. One that was restarted has no rate.
+// Rates are counter differences divided by each broker's own uptime, summed over brokers. A restarted broker has no
+// rate.
 func TestLoadBetween(t *testing.T) {
 	traffic := func(uptime int64, produced int64, group ...server.GroupTraffic) *server.Traffic {
 		return &server.Traffic{

@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
@@ -86,4 +87,9 @@ func eachNamed(c *cli.Context, do func(name string) (done string, err error)) er
 		results = append(results, result{name, done})
 	}
 	return errors.Join(append(failures, base.ShowLines(c, results, func(r result) string { return r.Name + ": " + r.Status }))...)
+}
+
+// vhostPath returns the management API path of a resource in the virtual host that --vhost names.
+func vhostPath(c *cli.Context, kind string, parts ...string) string {
+	return api.Path(append([]string{kind, c.String("vhost")}, parts...)...)
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/amqp/client"
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/internal/words"
@@ -83,8 +82,7 @@ Examples:
 			}
 			return eachNamed(c, func(name string) (string, error) {
 				body := map[string]any{"durable": !c.Bool("transient"), "auto_delete": c.Bool("auto-delete"), "arguments": arguments}
-				return declareStatus(base.Manage(c, http.MethodPut, api.Path("queues", c.String("vhost"), name), body,
-					nil))
+				return declareStatus(base.Manage(c, http.MethodPut, vhostPath(c, "queues", name), body, nil))
 			})
 		},
 	}
@@ -135,7 +133,7 @@ Examples:
   balsa queue peek orders
   balsa queue peek orders --count 100 -o json
 
-` + messageFormatHelp + ``,
+` + messageFormatHelp,
 		Flags: managementFlags(
 			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Value: 10, Usage: "up to `N` messages, at most 1000"},
 			messageFormatFlag(), base.OutputFlag(),
@@ -156,7 +154,7 @@ Examples:
 				Properties []byte `json:"properties"`
 				Body       []byte `json:"body"`
 			}
-			path := api.Path("queues", c.String("vhost"), args[0], "peek") + "?count=" + strconv.Itoa(c.Int("count"))
+			path := vhostPath(c, "queues", args[0], "peek") + "?count=" + strconv.Itoa(c.Int("count"))
 			if _, err := base.Manage(c, http.MethodGet, path, nil, &messages); err != nil {
 				return base.ReplaceNotFound(err, base.NoQueue(c, args[0]))
 			}
@@ -201,8 +199,8 @@ Examples:
 			var answer struct {
 				Cancelled int64 `json:"cancelled"`
 			}
-			if _, err := base.Manage(c, http.MethodDelete, api.Path("queues",
-				c.String("vhost"), args[0], "delayed")+"?"+query.Encode(), nil, &answer); err != nil {
+			path := vhostPath(c, "queues", args[0], "delayed") + "?" + query.Encode()
+			if _, err := base.Manage(c, http.MethodDelete, path, nil, &answer); err != nil {
 				return base.ReplaceNotFound(err, base.NoQueue(c, args[0]))
 			}
 			if answer.Cancelled == 0 {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/words"
 )
@@ -85,7 +84,7 @@ Examples:
 }
 
 func readQueue(c *cli.Context, name string) (q base.QueueRow, err error) {
-	_, err = base.Manage(c, http.MethodGet, api.Path("queues", c.String("vhost"), name), nil, &q)
+	_, err = base.Manage(c, http.MethodGet, vhostPath(c, "queues", name), nil, &q)
 	return q, base.ReplaceNotFound(err, base.NoQueue(c, name))
 }
 
@@ -93,7 +92,7 @@ func readQueue(c *cli.Context, name string) (q base.QueueRow, err error) {
 // version.
 func removeMessages(c *cli.Context, name, below string, query url.Values) (n base.Contents, err error) {
 	query.Set("count", "true")
-	_, err = base.Manage(c, http.MethodDelete, api.Path("queues", c.String("vhost"), name)+below+"?"+query.Encode(),
+	_, err = base.Manage(c, http.MethodDelete, vhostPath(c, "queues", name)+below+"?"+query.Encode(),
 		nil, &n)
 	if base.ExitCode(err) == base.ExitNotFound {
 		err = base.Errorf(base.ExitNotFound, "%s", base.NoQueue(c, name))

@@ -44,7 +44,7 @@ func exchangeListCommand() *cli.Command {
 				Internal   bool           `json:"internal"`
 				Arguments  map[string]any `json:"arguments"`
 			}
-			if _, err := base.Manage(c, http.MethodGet, api.Path("exchanges", c.String("vhost")), nil,
+			if _, err := base.Manage(c, http.MethodGet, vhostPath(c, "exchanges"), nil,
 				&all); err != nil {
 				return base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 			}
@@ -61,7 +61,7 @@ func exchangeListCommand() *cli.Command {
 func listBindings(c *cli.Context, exchange string) error {
 	all := []bindingRow{}
 	if _, err := base.Manage(c, http.MethodGet,
-		api.Path("exchanges", c.String("vhost"), exchange, "bindings", "source"), nil, &all); err != nil {
+		vhostPath(c, "exchanges", exchange, "bindings", "source"), nil, &all); err != nil {
 		return base.ReplaceNotFound(err, noExchange(c, exchange))
 	}
 	var rows [][]string
@@ -94,10 +94,9 @@ Examples:
 				return err
 			}
 			return eachNamed(c, func(name string) (string, error) {
-				return declareStatus(base.Manage(c, http.MethodPut, api.Path("exchanges", c.String("vhost"), name),
-					map[string]any{
-						"type": c.String("type"), "durable": true, "auto_delete": c.Bool("auto-delete"), "internal": c.Bool("internal"), "arguments": arguments,
-					}, nil))
+				return declareStatus(base.Manage(c, http.MethodPut, vhostPath(c, "exchanges", name), map[string]any{
+					"type": c.String("type"), "durable": true, "auto_delete": c.Bool("auto-delete"), "internal": c.Bool("internal"), "arguments": arguments,
+				}, nil))
 			})
 		},
 	}
@@ -119,8 +118,7 @@ Examples:
 			look := func(name string) (base.Contents, error) { return exchangeContents(c, name) }
 			return removal{noun: "exchange", done: "deleted", inspect: look, remove: func(name string) (base.Contents, error) {
 				n, _ := look(name) // The deletion reports any error.
-				path := api.Path("exchanges",
-					c.String("vhost"), name) + "?if-unused=" + strconv.FormatBool(c.Bool("if-unused"))
+				path := vhostPath(c, "exchanges", name) + "?if-unused=" + strconv.FormatBool(c.Bool("if-unused"))
 				_, err := base.Manage(c, http.MethodDelete, path, nil, nil)
 				return n, base.ReplaceNotFound(err, noExchange(c, name))
 			}}.run(c)
@@ -131,7 +129,7 @@ Examples:
 // exchangeContents counts the bindings from and to an exchange.
 func exchangeContents(c *cli.Context, name string) (base.Contents, error) {
 	var from, to []bindingRow
-	path := api.Path("exchanges", c.String("vhost"), name, "bindings")
+	path := vhostPath(c, "exchanges", name, "bindings")
 	_, err := base.Manage(c, http.MethodGet, path+"/source", nil, &from)
 	if err == nil {
 		_, err = base.Manage(c, http.MethodGet, path+"/destination", nil, &to)
@@ -162,7 +160,7 @@ func bindingsPath(c *cli.Context, source, target string) string {
 	if c.Bool("to-exchange") {
 		kind = "e"
 	}
-	return api.Path("bindings", c.String("vhost"), "e", source, kind, target)
+	return vhostPath(c, "bindings", "e", source, kind, target)
 }
 
 func noBindingEnds(c *cli.Context, source, target string) string {

@@ -122,7 +122,7 @@ func searchQueue(c *cli.Context, route string, atOnce int, text func(io.Writer, 
 			}
 			query.Set("count", strconv.Itoa(min(c.Int("count")-len(all), atOnce)))
 			if _, err := client.Do(c.Context, http.MethodGet,
-				api.Path("queues", c.String("vhost"), args[0], route)+"?"+query.Encode(), nil, &answer); err != nil {
+				vhostPath(c, "queues", args[0], route)+"?"+query.Encode(), nil, &answer); err != nil {
 				return base.ReplaceNotFound(err, base.NoQueue(c, args[0]))
 			}
 			all, read = append(all, answer.Messages...), read+answer.Read

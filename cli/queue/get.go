@@ -33,7 +33,7 @@ Examples:
   balsa get events --follow --argument x-stream-offset=first  # read a stream
   balsa get orders -o json  # include properties and headers
 
-` + messageFormatHelp + ``,
+` + messageFormatHelp,
 		Flags: base.ClientFlags(
 			&cli.BoolFlag{Name: "ack", Usage: "remove the messages from the queue"},
 			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Value: 1, Usage: "get up to `N` messages"},
@@ -228,8 +228,8 @@ func followQueue(c *cli.Context, queue string, show func(*client.Delivery) error
 	case prefetch < 1 || prefetch > math.MaxUint16:
 		return base.Usagef("--prefetch must be a number from 1 to 65535")
 	case !f.ack && f.left > math.MaxUint16:
-		return base.Usagef("--follow without --ack leaves every message unacknowledged: add --ack, or a --count up " +
-			"to 65535")
+		return base.Usagef("--follow without --ack leaves every message unacknowledged: " +
+			"add --ack, or a --count up to 65535")
 	case !f.ack:
 		prefetch = f.left
 	}

@@ -55,7 +55,7 @@ Examples:
 				Queues []string `json:"queues"`
 			}
 			all := []listed{}
-			if _, err := base.Manage(c, http.MethodGet, api.Path("policies", c.String("vhost")), nil,
+			if _, err := base.Manage(c, http.MethodGet, vhostPath(c, "policies"), nil,
 				&all); err != nil {
 				return base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 			}
@@ -268,7 +268,7 @@ Examples:
 		Action: func(c *cli.Context) error {
 			request := func(method string) func(string) (base.Contents, error) {
 				return func(name string) (base.Contents, error) {
-					_, err := base.Manage(c, method, api.Path("policies", c.String("vhost"), name), nil, nil)
+					_, err := base.Manage(c, method, vhostPath(c, "policies", name), nil, nil)
 					if base.ExitCode(err) == base.ExitNotFound {
 						err = base.Errorf(base.ExitNotFound, "there is no policy %s in virtual host %s; balsa policy list shows those that exist", name, c.String("vhost"))
 					}

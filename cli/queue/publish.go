@@ -33,7 +33,7 @@ Examples:
   balsa publish orders --key-separator : < orders.txt  # each line begins with its routing key
   echo soon | balsa publish --queue jobs --expiration 60s
   echo later | balsa publish --queue jobs --delay 5m
-  echo morning | balsa publish --queue jobs --at 2030-01-01T08:00:00Z --message-id alarm-7
+  echo tonight | balsa publish --queue jobs --at "$(date -u +%F)T23:00:00Z" --message-id alarm-7
   echo paid | balsa publish --queue checkout --half-id order-7  # held until balsa queue commit`,
 		Flags: base.ClientFlags(
 			&cli.StringFlag{

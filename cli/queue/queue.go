@@ -12,7 +12,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
@@ -45,7 +44,7 @@ Examples:
 		),
 		Action: func(c *cli.Context) error {
 			var all []base.QueueRow
-			if _, err := base.Manage(c, http.MethodGet, api.Path("queues", c.String("vhost")), nil, &all); err != nil {
+			if _, err := base.Manage(c, http.MethodGet, vhostPath(c, "queues"), nil, &all); err != nil {
 				return base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 			}
 			queues, rows := []base.QueueRow{}, [][]string{}
@@ -86,11 +85,11 @@ func queueDescribeCommand() *cli.Command {
 			var all []description
 			for _, name := range c.Args().Slice() {
 				d := description{}
-				if _, err := base.Manage(c, http.MethodGet, api.Path("queues", c.String("vhost"), name), nil,
+				if _, err := base.Manage(c, http.MethodGet, vhostPath(c, "queues", name), nil,
 					&d.QueueRow); err != nil {
 					return base.ReplaceNotFound(err, base.NoQueue(c, name))
 				}
-				if _, err := base.Manage(c, http.MethodGet, api.Path("queues", c.String("vhost"), name, "bindings"),
+				if _, err := base.Manage(c, http.MethodGet, vhostPath(c, "queues", name, "bindings"),
 					nil, &d.Bindings); err != nil {
 					return err
 				}

@@ -71,7 +71,7 @@ func redrive(c *cli.Context) error {
 			if request["cursor"] != nil {
 				fmt.Fprintf(c.App.ErrWriter, "%s so far\n", words.Plural(int(moved), "message"))
 			}
-			_, err := client.Do(c.Context, http.MethodPost, api.Path("queues", c.String("vhost"), args[0], "redrive"),
+			_, err := client.Do(c.Context, http.MethodPost, vhostPath(c, "queues", args[0], "redrive"),
 				request, answer)
 			return base.ReplaceNotFound(err, base.NoQueue(c, args[0]))
 		})

@@ -27,7 +27,7 @@ Examples:
   echo 21 | balsa request --queue double
   echo '{"id":7}' | balsa request prices --key eu --timeout 5s -o json
 
-` + messageFormatHelp + ``,
+` + messageFormatHelp,
 		Flags: base.ClientFlags(
 			&cli.StringFlag{
 				Name: "queue", Aliases: []string{"q"}, Usage: "send to this `QUEUE` instead of an exchange",

@@ -17,7 +17,7 @@ import (
 // control characters escaped.
 func RecordWriter(c *cli.Context) io.Writer {
 	if styledFormat(c) {
-		return base.Unescaped(c.App.Writer) // recordPrinter escapes the fields instead
+		return base.Unescaped(c.App.Writer) // RecordPrinter escapes the fields instead
 	}
 	return base.DataWriter(c.App.Writer)
 }

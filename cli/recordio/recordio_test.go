@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// A partition without a leader is named as such, and not as a part of a request.
+// The error says that a partition has no leader, instead of naming a failed shard of the request.
 func TestListedSaysThatALeaderIsMissing(t *testing.T) {
 	_, err := CheckOffsets(nil, &kadm.ShardErrors{Name: "ListOffsets", Errs: []kadm.ShardError{{Err: kerr.LeaderNotAvailable}}})
 	if !errors.Is(err, kerr.LeaderNotAvailable) || err.Error() != "a partition has no leader; see balsa partition list --unhealthy (LEADER_NOT_AVAILABLE)" {

@@ -304,8 +304,7 @@ func GroupOptions(group, protocol string, topics []string, from recordio.Positio
 	case recordio.AtTime:
 		opts = append(opts, kgo.ConsumeResetOffset(kgo.NewOffset().AfterMilli(from.Value)))
 	default:
-		return nil, base.Usagef("with --group, --from must be start, end or @TIME; it applies where the group has no " +
-			"offsets")
+		return nil, base.Usagef("with --group, --from must be start, end or @TIME")
 	}
 	switch protocol {
 	case "classic":

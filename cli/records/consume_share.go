@@ -131,8 +131,7 @@ func beginShareGroup(c *cli.Context, group string, topics []string, from recordi
 		recordio.AtTime: "to-time",
 	}[from.Kind]
 	if flag == "" {
-		return base.Usagef("with --share-group, --from must be start, end or @TIME; it applies where the group has " +
-			"no offsets")
+		return base.Usagef("with --share-group, --from must be start, end or @TIME")
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		s, err := operations.DescribeGroup(ctx, adm, group)

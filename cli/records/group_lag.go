@@ -102,7 +102,7 @@ func groupLagAction(c *cli.Context) error {
 			fmt.Fprintln(c.App.Writer)
 		}
 		if retry.Sleep(c.Context, c.Duration("interval")) != nil {
-			return nil
+			return nil // An interruption is the normal end of --watch.
 		}
 	}
 }

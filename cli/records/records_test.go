@@ -13,8 +13,9 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// The client asks again for a record's partition when it begins a new batch, and has written its first choice into the record by then. That choice
-// is none of the user's: fewer partitions may have a leader now, and the records would all go to one.
+// The client asks for a record's partition again when it begins a new batch, after writing its first choice into the
+// record. That value must not count as the user's choice: fewer partitions may have a leader by then, and all records
+// would go to one partition.
 func TestPartitionerTakesOnlyTheUsersChoice(t *testing.T) {
 	p := newExplicitPartitioner().ForTopic("orders")
 	free := &kgo.Record{Partition: -1}

@@ -107,7 +107,7 @@ func fetchCertificates(ctx context.Context, address string) ([]*x509.Certificate
 	host, _, _ := net.SplitHostPort(address)
 	var chain []*x509.Certificate
 	d := tls.Dialer{Config: &tls.Config{
-		ServerName: host, InsecureSkipVerify: true, //nolint:gosec // problemsOf verifies it; nothing is sent
+		ServerName: host, InsecureSkipVerify: true, //nolint:gosec // certificateProblems verifies it; nothing is sent
 		VerifyConnection: func(s tls.ConnectionState) error { chain = s.PeerCertificates; return nil },
 	}}
 	nc, err := d.DialContext(ctx, "tcp", address)

@@ -73,7 +73,7 @@ func TestSecureSettings(t *testing.T) {
 	}
 }
 
-// The files that people copy have every value in the form that the client wants.
+// The generated client files quote each value as their client requires.
 func TestClientFiles(t *testing.T) {
 	files, err := clientFiles{Brokers: []string{"a:1", "[::1]:2"}, User: "admin", Password: `se"cret`, CA: "/x/ca.crt"}.files()
 	if err != nil {

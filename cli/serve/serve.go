@@ -117,7 +117,7 @@ func serve(c *cli.Context) error {
 func checkPlatform(system string) error {
 	if system == "windows" {
 		return base.Usagef("balsa serve runs only on Linux and macOS, because on Windows an acknowledged record " +
-			"could be lost in a power failure. Use balsa dev for a test cluster; all other commands work with remote " +
+			"could be lost in a power failure. Use balsa dev for a test cluster; other commands work with remote " +
 			"brokers")
 	}
 	return nil

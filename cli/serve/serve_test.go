@@ -10,7 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/server"
 )
 
-// What a broker prints is for a browser on the same host, which knows no wildcard.
+// The printed console address is for a local browser, which cannot use a wildcard.
 func TestFromHere(t *testing.T) {
 	for address, want := range map[string]string{
 		"[::]:9644":        "127.0.0.1:9644",
@@ -27,7 +27,7 @@ func TestFromHere(t *testing.T) {
 	}
 }
 
-// A broker is refused where it could lose what it acknowledged, and told what works there.
+// serve refuses to run on a system where acknowledged records could be lost, and suggests balsa dev.
 func TestServable(t *testing.T) {
 	for _, system := range []string{"linux", "darwin"} {
 		if err := checkPlatform(system); err != nil {
@@ -39,7 +39,7 @@ func TestServable(t *testing.T) {
 	}
 }
 
-// Whoever stops a cluster for trying things out hears of errors, and not that brokers miss one another.
+// While balsa dev stops, it logs errors but no warnings about missing brokers.
 func TestDevStopsWithoutWarnings(t *testing.T) {
 	b, err := config.NewBroker(map[string]string{"balsa.log.level": "warn"})
 	if err != nil {
