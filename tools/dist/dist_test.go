@@ -299,7 +299,7 @@ func unpacked(t *testing.T, deb string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, three, ok := strings.Cut(string(text), "has, say:\n#\n")
+	_, three, ok := strings.Cut(string(text), "a cluster of three:\n#\n")
 	three, _, ok2 := strings.Cut(three, "#\n")
 	if !ok || !ok2 {
 		t.Fatal("the settings of three are not there")
