@@ -49,6 +49,7 @@ var floors = [][]string{
 	{"cli"},
 	{""}, // main
 	{"integration", "examples"},
+	{"docs/commandtest"}, // runs the commands of the manual
 }
 
 // forClients lists all that the clients api and operations may import. These packages hold data and algorithms, and no
