@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 )
@@ -95,18 +96,18 @@ func (s *Server) rebuild(ctx context.Context, topic string, partition, id int32,
 }
 
 // actOnBroker drains or decommissions a broker, or only reports the progress.
-func (s *Server) actOnBroker(ctx context.Context, id int32, do admin.BrokerAction) (any, error) {
+func (s *Server) actOnBroker(ctx context.Context, id int32, do api.BrokerAction) (any, error) {
 	n := s.node.Load()
 	if n == nil {
 		return nil, errStarting
 	}
 	var err error
 	switch do {
-	case admin.Drain, admin.Undrain:
-		err = n.Drain(ctx, id, do == admin.Drain)
-	case admin.Decommission, admin.CancelDecommission:
-		err = n.Decommission(ctx, id, do == admin.CancelDecommission)
-	case admin.Look:
+	case api.Drain, api.Undrain:
+		err = n.Drain(ctx, id, do == api.Drain)
+	case api.Decommission, api.CancelDecommission:
+		err = n.Decommission(ctx, id, do == api.CancelDecommission)
+	case api.Inspect:
 	}
 	if err != nil {
 		return nil, err
