@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"sync"
@@ -321,7 +320,7 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 		if t == nil {
 			return meta.ErrUnknownTopic
 		}
-		next := altered(t.Configs, set, replaceAll)
+		next := meta.Altered(t.Configs, set, replaceAll)
 		if err := meta.KeepQueue(t.Configs, next, replaceAll); err != nil {
 			return err
 		}
@@ -355,7 +354,7 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 		if resourceType == ResourceClientMetrics {
 			resource, validate = meta.ClientMetricsKey(resource), config.ValidateClientMetrics
 		}
-		if err := validate(altered(img.GroupConfig[resource], set, replaceAll)); err != nil {
+		if err := validate(meta.Altered(img.GroupConfig[resource], set, replaceAll)); err != nil {
 			return invalidConfig(err)
 		}
 		cmd = meta.SetGroupConfigs{Group: resource, Set: set, ReplaceAll: replaceAll}
@@ -373,21 +372,6 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 		err = n.Everywhere(ctx)
 	}
 	return err
-}
-
-func altered(old map[string]string, set map[string]*string, replaceAll bool) map[string]string {
-	out := make(map[string]string)
-	if !replaceAll {
-		maps.Copy(out, old)
-	}
-	for k, v := range set {
-		if v == nil {
-			delete(out, k)
-		} else {
-			out[k] = *v
-		}
-	}
-	return out
 }
 
 func invalidConfig(err error) error {

@@ -64,11 +64,8 @@ func (pl *planner) rebalanceMoves(img *meta.Image) (next []meta.SetReplicas, lef
 			if pl.copying(t, p) {
 				room--
 			}
-			nodes := make([]int32, len(p.Replicas))
-			for k, r := range p.Replicas {
-				nodes[k] = r.Node
-			}
-			parts = append(parts, plan.Partition{Topic: name, ID: p.ID, Replicas: nodes, Fixed: !led || t.Temporary() || p.Reassign != nil || p.Recovery != nil})
+			fixed := !led || t.Temporary() || p.Reassign != nil || p.Recovery != nil
+			parts = append(parts, plan.Partition{Topic: name, ID: p.ID, Replicas: p.Nodes(), Fixed: fixed})
 		}
 	}
 	p := plan.Make(brokers, parts, plan.Options{SlackBytes: math.MaxInt64 / 4})

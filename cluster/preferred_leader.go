@@ -33,7 +33,7 @@ func (b *Balancer) rebalance(ctx context.Context, limit int, wanted func(node in
 			return moved
 		}
 		p, leads := r.led()
-		to, ok := r.preferredLeader()
+		to, ok := r.PreferredLeader()
 		if !leads || !ok {
 			continue
 		}
@@ -71,7 +71,7 @@ func (b *Balancer) ElectPreferred(ctx context.Context, t *meta.Topic, part int32
 	r, p, leads := b.replicas.led(meta.PartitionKey{Topic: t.ID, Partition: part})
 	var to partition.Replica
 	if leads {
-		to, leads = r.preferredLeader()
+		to, leads = r.PreferredLeader()
 	}
 	if !leads {
 		return refused(kerr.NotLeaderForPartition, "broker %d does not lead %s-%d", b.self, t.Name, part)

@@ -37,7 +37,7 @@ func (n *Node) Reassign(ctx context.Context, r Reassignment, factorMayChange boo
 	// Skip a target that is already set, so that resending a large plan resumes it. Only the controller's image is sure
 	// to be the newest.
 	if s, ok := c.(meta.SetReplicas); ok && n.ctl.IsLeader() {
-		if _, p, ok := img.Lookup(s.Topic, s.Partition); ok && slices.EqualFunc(p.Replicas, s.Nodes, func(r meta.Replica, node int32) bool { return r.Node == node }) {
+		if _, p, ok := img.Lookup(s.Topic, s.Partition); ok && slices.Equal(p.Nodes(), s.Nodes) {
 			return nil
 		}
 	}

@@ -43,13 +43,6 @@ func (r *replica) led() (p *partition.Partition, ok bool) {
 	return p, ok
 }
 
-func (r *replica) preferredLeader() (partition.Replica, bool) {
-	if order := r.Order.Load(); order != nil && len(*order) > 0 {
-		return (*order)[0], true
-	}
-	return partition.Replica{}, false
-}
-
 // preference is the order in which a partition's replicas are to lead. It is the order of the metadata, but replicas on drained
 // brokers come last.
 func preference(img *meta.Image, p *meta.Partition) []partition.Replica {

@@ -22,6 +22,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func TestMain(m *testing.M) {
@@ -102,7 +103,7 @@ func (n *testNet) tryStart(m Member, dir string, timing Timing, opt func(*Option
 	n.mu.Lock()
 	n.at[m.Node] = l.Addr().String()
 	n.mu.Unlock()
-	o := Options{Dir: Dir(dir), Node: m.Node, Incarnation: m.Incarnation, Mux: mux, Timing: timing, Logger: logger, Peers: n.peers}
+	o := Options{Dir: controllerDir(dir), Node: m.Node, Incarnation: m.Incarnation, Mux: mux, Timing: timing, Logger: logger, Peers: n.peers}
 	if opt != nil {
 		opt(&o)
 	}
@@ -148,16 +149,6 @@ func registration(m Member) meta.RegisterBroker {
 	return meta.RegisterBroker{Broker: meta.Broker{ID: m.Node, Incarnation: m.Incarnation, ClusterAddr: fmt.Sprint("h", m.Node)}}
 }
 
-// eventually waits for a condition that other goroutines bring about.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(5 * time.Minute); !ok(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not in time: %s", what)
-		}
-	}
-}
-
 func members(nodes ...int32) (ms []Member) {
 	for _, n := range nodes {
 		ms = append(ms, Member{Node: n, Incarnation: uint64(1000 + n)})
@@ -187,7 +178,7 @@ func startThreeTimed(t *testing.T, timing Timing, opt func(*Options)) []*testBro
 func leaderOf(t *testing.T, bs []*testBroker) *testBroker {
 	t.Helper()
 	var leader *testBroker
-	eventually(t, "a controller", func() bool {
+	testkit.Until(t, "a controller", func() bool {
 		for _, b := range bs {
 			if b.IsLeader() {
 				leader = b
@@ -238,7 +229,7 @@ func TestSingleBroker(t *testing.T) {
 	if err := b.WaitVersion(testContext(t), version); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "leadership", b.IsLeader)
+	testkit.Until(t, "leadership", b.IsLeader)
 	if b.Image().Topics["a"] == nil || b.Image().ClusterID != "cid" {
 		t.Error("the metadata is gone")
 	}
@@ -316,7 +307,7 @@ func TestLeadershipIsTriedAgain(t *testing.T) {
 	if err := b.Bootstrap(t.Context(), []Member{m}, "cid", nil); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "leadership", b.IsLeader)
+	testkit.Until(t, "leadership", b.IsLeader)
 	b.register()
 }
 
@@ -338,7 +329,7 @@ func TestThreeBrokers(t *testing.T) {
 			t.Errorf("%+v, given out up to %d", ids, next)
 		}
 		next = ids.First + int64(ids.Count)
-		eventually(t, "an unknown topic is not deleted", func() bool { // unless the answer was lost: then it may have been
+		testkit.Until(t, "an unknown topic is not deleted", func() bool { // unless the answer was lost: then it may have been
 			_, err := b.Propose(testContext(t), meta.DeleteTopic{ID: meta.TopicID{9}})
 			return errors.Is(err, meta.ErrUnknownTopicID)
 		})
@@ -396,7 +387,7 @@ func TestDecisionsSpreadAtOnce(t *testing.T) {
 
 func same(t *testing.T, a, b *testBroker) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("brokers %d and %d have the same image", a.self.Node, b.self.Node), func() bool {
+	testkit.Until(t, fmt.Sprintf("brokers %d and %d have the same image", a.self.Node, b.self.Node), func() bool {
 		return string(meta.EncodeImage(a.Image())) == string(meta.EncodeImage(b.Image()))
 	})
 }
@@ -464,7 +455,7 @@ func TestSnapshotThatIsNotRestored(t *testing.T) {
 	}
 	first.propose(topic("more", 1))
 	second = second.restart(fast)
-	eventually(t, "all of the metadata", func() bool { return len(second.Image().Topics) == 21 })
+	testkit.Until(t, "all of the metadata", func() bool { return len(second.Image().Topics) == 21 })
 	same(t, first, second)
 }
 
@@ -495,7 +486,7 @@ func TestSnapshotToNewMember(t *testing.T) {
 		_, err := second.Propose(testContext(t), registration(m2))
 		registered <- err
 	}()
-	eventually(t, "registration", func() bool { return first.Image().Brokers[2] != nil })
+	testkit.Until(t, "registration", func() bool { return first.Image().Brokers[2] != nil })
 	if changed, err := first.Reconcile(testContext(t), []Member{m, m2}); !changed || err != nil {
 		t.Fatal(changed, err)
 	}
@@ -545,7 +536,7 @@ func TestReconcile(t *testing.T) {
 	}
 	settle := func(alive []Member, ok func(map[Member]bool) bool) {
 		t.Helper()
-		eventually(t, fmt.Sprint("members settle: ", bs[0].Members()), func() bool {
+		testkit.Until(t, fmt.Sprint("members settle: ", bs[0].Members()), func() bool {
 			leader := leaderOf(t, bs)
 			voters := map[Member]bool{}
 			before := leader.Members()
@@ -623,7 +614,7 @@ func TestElectionAfterAChangeInAbsence(t *testing.T) {
 	bs[1].kill()
 	change := func(f func(*Controller, context.Context, Member) error, m Member) {
 		t.Helper()
-		eventually(t, "the members change", func() bool {
+		testkit.Until(t, "the members change", func() bool {
 			return f(leaderOf(t, []*testBroker{bs[0], bs[2], four}).Controller, testContext(t), m) == nil
 		})
 	}
@@ -650,14 +641,14 @@ func TestWipedDisk(t *testing.T) {
 	victim.kill()
 
 	// Only the controller's folder is gone: the member file says that there was one.
-	if err := os.RemoveAll(Dir(victim.dir)); err != nil {
+	if err := os.RemoveAll(controllerDir(victim.dir)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := victim.net.tryStart(victim.self, victim.dir, fast, nil); !errors.Is(err, ErrLost) {
 		t.Fatalf("a member without its log starts: %v", err)
 	}
 	// The member file, too: that the disk belongs to the cluster says that there was a log. It stays so.
-	if err := os.Remove(memberFile(Dir(victim.dir))); err != nil {
+	if err := os.Remove(memberFile(controllerDir(victim.dir))); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
@@ -701,7 +692,7 @@ func TestDataDirOfAnother(t *testing.T) {
 	}
 	b = n.start(m, b.dir, hidden, nil) // as after a crash right behind the first entry
 	b.kill()
-	if got, err := wasMember(Dir(b.dir)); err != nil || got != string(m.ServerID()) {
+	if got, err := wasMember(controllerDir(b.dir)); err != nil || got != string(m.ServerID()) {
 		t.Errorf("%q %v", got, err)
 	}
 }
@@ -709,10 +700,10 @@ func TestDataDirOfAnother(t *testing.T) {
 // A crash between the two writes of a bootstrap leaves a term alone; the next start may found a cluster all the same.
 func TestHalfABootstrap(t *testing.T) {
 	dir, m := t.TempDir(), members(1)[0]
-	if err := os.MkdirAll(Dir(dir), 0o755); err != nil {
+	if err := os.MkdirAll(controllerDir(dir), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	s := openTestStore(t, Dir(dir))
+	s := openTestStore(t, controllerDir(dir))
 	if err := errors.Join(s.SetUint64([]byte(keyTerm), 1), s.close()); err != nil {
 		t.Fatal(err)
 	}
@@ -722,3 +713,6 @@ func TestHalfABootstrap(t *testing.T) {
 	}
 	b.register()
 }
+
+// controllerDir is where the controller of a data dir lives.
+func controllerDir(dataDir string) string { return filepath.Join(dataDir, "controller") }

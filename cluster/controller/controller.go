@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -488,10 +487,8 @@ func (c *Controller) Campaign() error {
 	if r.State() != raft.Follower || !c.mayVote() {
 		return fmt.Errorf("controller: a %s cannot stand for election", r.State())
 	}
-	for _, v := range c.voters() {
-		if v == c.self.ServerID() {
-			return c.o.Mux.TimeoutNow(c.self.ReplicaID())
-		}
+	if slices.Contains(c.voters(), c.self.ServerID()) {
+		return c.o.Mux.TimeoutNow(c.self.ReplicaID())
 	}
 	return errors.New("controller: this member does not vote")
 }
@@ -506,6 +503,3 @@ func (c *Controller) Close() error {
 	})
 	return c.closeErr
 }
-
-// Dir is where the controller of a data dir lives.
-func Dir(dataDir string) string { return filepath.Join(dataDir, "controller") }

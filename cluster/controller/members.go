@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -161,18 +162,14 @@ func (c *Controller) caughtUp(ctx context.Context, candidates []Member) []Member
 	defer cancel()
 	last := c.store.lastIndex.Load()
 	ok := make([]bool, len(candidates))
-	answered := make(chan struct{}, len(candidates))
+	var wg sync.WaitGroup
 	for i, m := range candidates {
-		go func() {
-			defer func() { answered <- struct{}{} }()
-			b, err := c.o.Mux.Call(ctx, m.Node, kindStatus, nil)
-			ok[i] = err == nil && len(b) == 16 && binary.BigEndian.Uint64(b) == m.Incarnation &&
-				caughtUp(binary.BigEndian.Uint64(b[8:]), last)
-		}()
+		wg.Go(func() {
+			applied, answered := c.appliedIndex(ctx, m)
+			ok[i] = answered && caughtUp(applied, last)
+		})
 	}
-	for range candidates {
-		<-answered
-	}
+	wg.Wait()
 	var list []Member
 	for i, m := range candidates {
 		if ok[i] {

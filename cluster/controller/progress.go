@@ -3,6 +3,7 @@ package controller
 import (
 	"context"
 	"encoding/binary"
+	"sync"
 	"time"
 )
 
@@ -19,25 +20,24 @@ func (c *Controller) Progress(ctx context.Context) []Progress {
 	defer cancel()
 	members := c.Members()
 	out := make([]Progress, len(members))
-	answered := make(chan struct{}, len(members))
+	var wg sync.WaitGroup
 	for i, m := range members {
 		out[i].MemberStatus = m
-		go func() {
-			defer func() { answered <- struct{}{} }()
-			var b []byte
-			var err error
-			if m.Node == c.self.Node {
-				b, err = c.handleStatus(ctx, m.Node, nil)
-			} else {
-				b, err = c.o.Mux.Call(ctx, m.Node, kindStatus, nil)
+		wg.Go(func() {
+			if applied, ok := c.appliedIndex(ctx, m.Member); ok {
+				out[i].Applied, out[i].At = applied, time.Now()
 			}
-			if err == nil && len(b) == 16 && binary.BigEndian.Uint64(b) == m.Incarnation {
-				out[i].Applied, out[i].At = binary.BigEndian.Uint64(b[8:]), time.Now()
-			}
-		}()
+		})
 	}
-	for range members {
-		<-answered
-	}
+	wg.Wait()
 	return out
+}
+
+// appliedIndex asks a member for the index of the last entry that it has applied.
+func (c *Controller) appliedIndex(ctx context.Context, m Member) (index uint64, ok bool) {
+	b, err := c.o.Mux.Call(ctx, m.Node, kindStatus, nil)
+	if err != nil || len(b) != 16 || binary.BigEndian.Uint64(b) != m.Incarnation {
+		return 0, false
+	}
+	return binary.BigEndian.Uint64(b[8:]), true
 }

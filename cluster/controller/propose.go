@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 const (
@@ -35,7 +36,7 @@ func (c *Controller) Propose(ctx context.Context, cmd meta.Command) (any, error)
 	if len(entry) > meta.MaxCommand {
 		return nil, fmt.Errorf("controller: a command of %d bytes, the limit is %d", len(entry), meta.MaxCommand)
 	}
-	retry := retryMin
+	backoff := retry.Backoff{Min: retryMin, Max: retryMax}
 	hint, hinted := int32(-1), false
 	ambiguous := false
 	var last error
@@ -75,10 +76,9 @@ func (c *Controller) Propose(ctx context.Context, cmd meta.Command) (any, error)
 			ambiguous = true
 		}
 		last = err
-		if err := c.pause(ctx, retry); err != nil {
+		if err := c.pause(ctx, backoff.Next()); err != nil {
 			return nil, fmt.Errorf("%w (last attempt: %w)", err, last)
 		}
-		retry = min(2*retry, retryMax)
 	}
 }
 

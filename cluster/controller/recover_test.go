@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // An ID that follows from another shows from which, and from where in its log; no other does.
@@ -66,7 +67,7 @@ func TestGoOn(t *testing.T) {
 				b.kill()
 			}
 			// An entry that nobody has committed.
-			s, err := openStore(Dir(bs[2].dir), reserveBytes)
+			s, err := openStore(controllerDir(bs[2].dir), reserveBytes)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -76,18 +77,18 @@ func TestGoOn(t *testing.T) {
 			if err := errors.Join(s.StoreLog(&raft.Log{Index: last + 1, Term: term, Type: raft.LogCommand, Data: encodeEntry(tail)}), s.close()); err != nil {
 				t.Fatal(err)
 			}
-			left, err := ReadLeft(Dir(bs[2].dir), slog.New(slog.DiscardHandler))
+			left, err := ReadLeft(controllerDir(bs[2].dir), slog.New(slog.DiscardHandler))
 			if err != nil || left.LastIndex != last+1 || left.LastTerm != term || len(left.Members) != 3 || left.Image.Topics["tail"] == nil || len(left.Image.Topics) != 4 {
 				t.Fatalf("%+v %v", left, err)
 			}
 			dir := t.TempDir()
 			alone := MemberOf(3, bs[2].self.Incarnation, 1)
-			if err := errors.Join(GoOn(Dir(dir), alone, left, "next", slog.New(slog.DiscardHandler)), MarkMember(Dir(dir), alone)); err != nil {
+			if err := errors.Join(GoOn(controllerDir(dir), alone, left, "next", slog.New(slog.DiscardHandler)), MarkMember(controllerDir(dir), alone)); err != nil {
 				t.Fatal(err)
 			}
 			n := newNet(t)
 			b := n.start(alone, dir, fast, nil)
-			eventually(t, "it leads alone", b.IsLeader)
+			testkit.Until(t, "it leads alone", b.IsLeader)
 			img := b.Image()
 			if img.ClusterID != "next" || img.Version != last+2 || len(img.Topics) != 4 || len(img.Brokers) != 3 || b.Raft().Term <= term+unheardTerms-1 {
 				t.Errorf("%+v", img)

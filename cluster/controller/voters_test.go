@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // group of seats as a test writes it: "1 2 3d 4-" is three voters, the last drained, and a member without a vote. Marks: d drained,
@@ -244,7 +245,7 @@ func TestHandOverPassesAHangingDisk(t *testing.T) {
 	hangs.store.recent.mu.Lock() // StoreLogs waits for it
 	t.Cleanup(hangs.store.recent.mu.Unlock)
 	l.propose(meta.DrainBroker{ID: l.self.Node, Drained: true})
-	eventually(t, "the healthy voter leads", func() bool {
+	testkit.Until(t, "the healthy voter leads", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, _ = l.Reconcile(ctx, members(1, 2, 3))

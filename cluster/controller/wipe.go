@@ -113,20 +113,7 @@ func wasMember(dir string) (string, error) {
 // markMember writes it; durable on return.
 func markMember(dir, id string) error {
 	name := memberFile(dir)
-	tmp := name + ".tmp"
-	f, err := os.Create(tmp)
-	if err != nil {
-		return fmt.Errorf("write the controller's member file: %w", err)
-	}
-	_, err = f.WriteString(id)
-	err = errors.Join(err, f.Sync(), f.Close())
-	if err == nil {
-		err = os.Rename(tmp, name)
-	}
-	if err == nil {
-		err = syncDir(filepath.Dir(name))
-	}
-	if err != nil {
+	if err := vfs.WriteFile(vfs.OS(), filepath.Dir(name), name, []byte(id)); err != nil {
 		return fmt.Errorf("write the controller's member file: %w", err)
 	}
 	return nil

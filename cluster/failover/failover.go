@@ -181,13 +181,7 @@ func (f *Driver) NodeUp(node int32) {
 			continue
 		}
 		if leader := Leader(ra); leader.Node == node && node != f.self {
-			o := f.orphans[r.Self.ID]
-			if o == nil {
-				o = &orphan{r: r}
-				f.orphans[r.Self.ID] = o
-			}
-			r.lastLeader.Store(nil)
-			o.next, o.suspect = now, suspicion{leader: leader, term: ra.CurrentTerm()}
+			f.suspectLocked(r, suspicion{leader: leader, term: ra.CurrentTerm()}, now)
 		}
 	}
 	f.mu.Unlock()
@@ -206,15 +200,20 @@ func (f *Driver) Resigned(r *Replica, node int32) {
 		return
 	}
 	f.mu.Lock()
+	f.suspectLocked(r, suspicion{leader: leader, term: ra.CurrentTerm()}, time.Now().Add(f.t.DeferFor))
+	f.mu.Unlock()
+	f.Kick()
+}
+
+// suspectLocked schedules a round that asks whether the leader of a local replica still leads.
+func (f *Driver) suspectLocked(r *Replica, s suspicion, at time.Time) {
 	o := f.orphans[r.Self.ID]
 	if o == nil {
 		o = &orphan{r: r}
 		f.orphans[r.Self.ID] = o
 	}
 	r.lastLeader.Store(nil)
-	o.next, o.suspect = time.Now().Add(f.t.DeferFor), suspicion{leader: leader, term: ra.CurrentTerm()}
-	f.mu.Unlock()
-	f.Kick()
+	o.next, o.suspect = at, s
 }
 
 // isLed says that a replica still has the leader of the last look, and that the leader's broker is alive. It is cheap.
@@ -269,11 +268,12 @@ func (f *Driver) look(r *Replica, now time.Time) {
 		return // a learner waits for the voters
 	}
 	o = &orphan{r: r, next: now}
+	preferred, ordered := r.PreferredLeader()
 	switch {
 	case leader != (partition.Replica{}): // and gone
 	case r.HadLeader.Load():
 		o.next = now.Add(f.t.DeferFor) // an election that is under way ends within that
-	case r.preferred():
+	case ordered && preferred == r.Self:
 		o.next = r.Opened.Add(f.t.ColdPreferred)
 	default:
 		o.next = r.Opened.Add(f.t.ColdOther)

@@ -37,9 +37,12 @@ func (r *Replica) Raft() *raft.Raft {
 	return nil
 }
 
-func (r *Replica) preferred() bool {
-	o := r.Order.Load()
-	return o != nil && len(*o) > 0 && (*o)[0] == r.Self
+// PreferredLeader returns the first replica of Order.
+func (r *Replica) PreferredLeader() (partition.Replica, bool) {
+	if order := r.Order.Load(); order != nil && len(*order) > 0 {
+		return (*order)[0], true
+	}
+	return partition.Replica{}, false
 }
 
 // Voters are the voters of the group as Raft has them, in the order of the metadata. The order is the same on every broker, and so

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 func SplitHostPort(a string) (host string, port int, err error) {
@@ -45,10 +47,8 @@ func resolveIP(ctx context.Context, host string) (string, error) {
 			}
 			return slices.MinFunc(ips, func(a, b net.IP) int { return cmp.Compare(rank(a), rank(b)) }).String(), nil
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 250*time.Millisecond) != nil {
 			return "", fmt.Errorf("%s: %w", host, err)
-		case <-time.After(250 * time.Millisecond):
 		}
 	}
 }

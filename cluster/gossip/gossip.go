@@ -21,6 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/raftlog"
 	"github.com/balsa-broker/balsa/internal/refusals"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // Membership is this broker's membership in Serf. It finds the other brokers and notices when they fall silent. It keeps out brokers of
@@ -74,12 +75,17 @@ type Options struct {
 }
 
 // Start joins the gossip, or begins it. The membership lasts until Leave or Kill, whatever becomes of ctx.
-func Start(ctx context.Context, opt Options) (*Membership, error) {
+func Start(ctx context.Context, opt Options) (_ *Membership, err error) {
 	host, port, err := SplitHostPort(opt.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("cluster: gossip listener: %w", err)
 	}
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer func() {
+		if err != nil {
+			stop()
+		}
+	}()
 	g := &Membership{
 		Asked: make(chan struct{}),
 		opt:   opt, log: opt.Logger, name: opt.Self.name(), members: make(map[string]Member), hints: make(map[int32]Hint),
@@ -90,7 +96,6 @@ func Start(ctx context.Context, opt Options) (*Membership, error) {
 	ml := memberlist.DefaultLANConfig()
 	if host != "" && opt.Transport == nil { // memberlist takes a name for all interfaces, and tells the others an address that is none
 		if host, err = resolveIP(ctx, host); err != nil {
-			stop()
 			return nil, fmt.Errorf("cluster: gossip listener: %w", err)
 		}
 	}
@@ -99,14 +104,12 @@ func Start(ctx context.Context, opt Options) (*Membership, error) {
 	if opt.Advertise != "" {
 		ahost, aport, err := SplitHostPort(opt.Advertise)
 		if err != nil {
-			stop()
 			return nil, fmt.Errorf("cluster: advertised gossip address: %w", err)
 		}
 		if aport != 0 {
 			ml.AdvertisePort = aport
 		}
 		if ml.AdvertiseAddr, err = resolveIP(ctx, ahost); err != nil {
-			stop()
 			return nil, fmt.Errorf("cluster: advertised gossip address: %w", err)
 		}
 	}
@@ -123,7 +126,6 @@ func Start(ctx context.Context, opt Options) (*Membership, error) {
 	var keys *keyring
 	if opt.KeyFile != "" {
 		if keys, err = openKeyring(opt.KeyFile); err != nil {
-			stop()
 			return nil, err
 		}
 		ml.Keyring = keys.Keyring
@@ -155,11 +157,9 @@ func Start(ctx context.Context, opt Options) (*Membership, error) {
 	g.tags = self.encodeTags()
 	cfg.Tags = g.tags
 	if n := tagsSize(g.tags); n > memberlist.MetaMaxSize-40 {
-		stop()
 		return nil, fmt.Errorf("cluster: rack, version and addresses take %d bytes of gossip's %d", n, memberlist.MetaMaxSize-40)
 	}
-	g.wg.Add(1)
-	go g.eventLoop(ctx)
+	g.wg.Go(func() { g.eventLoop(ctx) })
 	s, err := serf.Create(cfg)
 	if err != nil {
 		stop()
@@ -180,8 +180,7 @@ func Start(ctx context.Context, opt Options) (*Membership, error) {
 			return nil, err
 		}
 	}
-	g.wg.Add(1)
-	go g.joinLoop(ctx)
+	g.wg.Go(func() { g.joinLoop(ctx) })
 	if keys != nil {
 		g.wg.Go(func() { g.followKeys(ctx, keys, cmp.Or(opt.keysEvery, keysEvery)) })
 	}
@@ -268,7 +267,6 @@ func (g *Membership) Hint(node int32) (Hint, bool) {
 }
 
 func (g *Membership) eventLoop(ctx context.Context) {
-	defer g.wg.Done()
 	for {
 		select {
 		case <-ctx.Done():
@@ -303,8 +301,7 @@ func (g *Membership) apply(t serf.EventType, sm serf.Member) {
 		h := Hint{Gossip: m.GossipAddr, Cluster: m.ClusterAddr}
 		if g.hints[m.Node] != h {
 			g.hints[m.Node] = h
-			hints = make(map[int32]Hint, len(g.hints))
-			maps.Copy(hints, g.hints)
+			hints = maps.Clone(g.hints)
 		}
 	}
 	g.mu.Unlock()
@@ -330,8 +327,7 @@ func (g *Membership) apply(t serf.EventType, sm serf.Member) {
 
 // joinLoop looks for brokers that are not here, for ever: those of --join, and those seen before.
 func (g *Membership) joinLoop(ctx context.Context) {
-	defer g.wg.Done()
-	wait := 100 * time.Millisecond
+	pause := retry.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
 	last := ""
 	for asked := false; ; {
 		targets := g.Targets()
@@ -350,21 +346,14 @@ func (g *Membership) joinLoop(ctx context.Context) {
 		if !asked && (g.opt.Self.Expect != 1 || len(g.opt.Join) == 0 || len(g.serf.Members()) > 1 || g.onlyItself(ctx, targets)) {
 			asked = true
 			for g.unheard() { // the events are on their way
-				select {
-				case <-ctx.Done():
+				if retry.Sleep(ctx, time.Millisecond) != nil {
 					return
-				case <-time.After(time.Millisecond):
 				}
 			}
 			close(g.Asked)
 		}
-		select {
-		case <-ctx.Done():
+		if pause.Wait(ctx) != nil {
 			return
-		case <-time.After(wait):
-		}
-		if wait *= 2; wait > 5*time.Second {
-			wait = 5 * time.Second
 		}
 	}
 }

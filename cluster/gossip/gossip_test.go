@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func testGossip(t *testing.T, m Member, join ...string) *Membership {
@@ -38,7 +39,7 @@ func TestGossipFindsAndLoses(t *testing.T) {
 	a := testGossip(t, Member{Node: 1, Incarnation: 1, Rack: "r1", Expect: 3})
 	b := testGossip(t, Member{Node: 2, Incarnation: 2}, a.Addr)
 	c := testGossip(t, Member{Node: 3, Incarnation: 3}, a.Addr)
-	until(t, "all see all", func() bool {
+	testkit.Until(t, "all see all", func() bool {
 		return a.sees(2) && a.sees(3) && b.sees(1) && b.sees(3) && c.sees(1) && c.sees(2)
 	})
 	if m, _ := b.Member(1); m.Rack != "r1" || m.Expect != 3 || m.GossipAddr != a.Addr {
@@ -47,19 +48,19 @@ func TestGossipFindsAndLoses(t *testing.T) {
 	if err := a.setTags(map[string]string{tagClusterID: "x"}); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "tags travel", func() bool { m, _ := c.Member(1); return m.ClusterID == "x" })
+	testkit.Until(t, "tags travel", func() bool { m, _ := c.Member(1); return m.ClusterID == "x" })
 	c.Kill()
-	until(t, "a silent broker is failed", func() bool { return !a.sees(3) && !b.sees(3) })
+	testkit.Until(t, "a silent broker is failed", func() bool { return !a.sees(3) && !b.sees(3) })
 	// The same disk at another address, before or after its former self has been given up.
 	b.Kill()
 	b2 := testGossip(t, Member{Node: 2, Incarnation: 2}, a.Addr)
-	until(t, "restarted elsewhere", func() bool { m, ok := a.Member(2); return ok && m.Alive && m.GossipAddr == b2.Addr })
+	testkit.Until(t, "restarted elsewhere", func() bool { m, ok := a.Member(2); return ok && m.Alive && m.GossipAddr == b2.Addr })
 }
 
 func TestGossipRefusesAnotherClusterAndASecondHolder(t *testing.T) {
 	a := testGossip(t, Member{Node: 1, Incarnation: 1, ClusterID: "one"})
 	other := testGossip(t, Member{Node: 2, Incarnation: 2, ClusterID: "two"}, a.Addr)
-	until(t, "another cluster is refused", func() bool { return other.RefusedLately() != nil })
+	testkit.Until(t, "another cluster is refused", func() bool { return other.RefusedLately() != nil })
 	err := other.RefusedLately()
 	if !errors.Is(err, datadir.ErrWrongCluster) || !strings.Contains(err.Error(), "one") || !strings.Contains(err.Error(), "two") {
 		t.Fatal(err)
@@ -68,7 +69,7 @@ func TestGossipRefusesAnotherClusterAndASecondHolder(t *testing.T) {
 		t.Fatal("members of two clusters see each other")
 	}
 	twin := testGossip(t, Member{Node: 1, Incarnation: 9, ClusterID: "one"}, a.Addr)
-	until(t, "a second holder of a node id is refused", func() bool { return twin.RefusedLately() != nil })
+	testkit.Until(t, "a second holder of a node id is refused", func() bool { return twin.RefusedLately() != nil })
 	if err := twin.RefusedLately(); !strings.Contains(err.Error(), a.Addr) || !strings.Contains(err.Error(), "node id 1 is used twice") {
 		t.Fatal(err)
 	}
@@ -86,11 +87,11 @@ func TestGossipOfTagsIsSlow(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(b.Kill)
-	until(t, "they see each other", func() bool { return a.sees(2) && b.sees(1) })
+	testkit.Until(t, "they see each other", func() bool { return a.sees(2) && b.sees(1) })
 	if err := b.setTags(map[string]string{tagClusterID: "x"}); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "tags travel", func() bool { m, _ := a.Member(2); return m.ClusterID == "x" })
+	testkit.Until(t, "tags travel", func() bool { m, _ := a.Member(2); return m.ClusterID == "x" })
 }
 
 // A broker has joined another one, and stands still before it has taken note of that: nothing is founded meanwhile, also when the other has
@@ -116,9 +117,9 @@ func TestAskedWaitsForWhoWasFound(t *testing.T) {
 	has := func(status serf.MemberStatus) bool {
 		return slices.ContainsFunc(b.serf.Members(), func(m serf.Member) bool { return m.Tags[tagNode] == "1" && m.Status == status })
 	}
-	until(t, "it has joined", func() bool { return has(serf.StatusAlive) })
+	testkit.Until(t, "it has joined", func() bool { return has(serf.StatusAlive) })
 	a.Kill()
-	until(t, "the other has failed", func() bool { return has(serf.StatusFailed) })
+	testkit.Until(t, "the other has failed", func() bool { return has(serf.StatusFailed) })
 	if !b.unheard() {
 		t.Error("a broker that may know a cluster is not waited for")
 	}
@@ -148,9 +149,9 @@ func TestForgetBrokersThatAreGone(t *testing.T) {
 	a := testGossip(t, Member{Node: 1, Incarnation: 1})
 	b := testGossip(t, Member{Node: 2, Incarnation: 2}, a.Addr)
 	c := testGossip(t, Member{Node: 3, Incarnation: 3}, a.Addr)
-	until(t, "all are known", func() bool { return a.sees(2) && a.sees(3) })
+	testkit.Until(t, "all are known", func() bool { return a.sees(2) && a.sees(3) })
 	c.Kill()
-	until(t, "one is gone", func() bool { return !a.sees(3) })
+	testkit.Until(t, "one is gone", func() bool { return !a.sees(3) })
 	if !slices.Contains(a.Targets(), c.Addr) {
 		t.Errorf("nobody looks for a broker that may come back: %v", a.Targets())
 	}

@@ -156,3 +156,9 @@ func (g *Membership) followKeys(ctx context.Context, k *keyring, every time.Dura
 		g.log.Info("The keys of gossip have changed", "keys", len(keys))
 	}
 }
+
+// CheckKeyFile reads a file of gossip keys, and reports whether a broker could start with it.
+func CheckKeyFile(file string) error {
+	_, err := (&keyring{file: file}).read()
+	return err
+}

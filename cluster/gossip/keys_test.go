@@ -18,6 +18,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // key is a valid line of a key file.
@@ -147,7 +148,7 @@ func TestNeighboursGossip(t *testing.T) {
 			}
 			a, _ := secured(t, 1, rows[i])
 			b, _ := secured(t, 2, rows[k], a.Addr)
-			until(t, "neighbours find each other", func() bool { return a.sees(2) && b.sees(1) })
+			testkit.Until(t, "neighbours find each other", func() bool { return a.sees(2) && b.sees(1) })
 			if len(a.Strangers())+len(b.Strangers()) > 0 {
 				t.Errorf("rows %d and %d: %v, %v", i, k, a.Strangers(), b.Strangers())
 			}
@@ -178,7 +179,7 @@ func TestStrangersStayOut(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			a, here := secured(t, 1, c.here)
 			b, there := secured(t, 2, c.there, a.Addr)
-			until(t, "both say why", func() bool { return here.count(c.says) > 0 && there.count(c.hears) > 0 })
+			testkit.Until(t, "both say why", func() bool { return here.count(c.says) > 0 && there.count(c.hears) > 0 })
 			if len(a.Strangers()) == 0 || len(b.Strangers()) == 0 || b.RefusedLately() == nil {
 				t.Errorf("%v, %v, %v", a.Strangers(), b.Strangers(), b.RefusedLately())
 			}
@@ -201,13 +202,13 @@ func TestRotateKeys(t *testing.T) {
 	files := []string{keyFile(t, old), keyFile(t, old)}
 	a, la := secured(t, 1, Encryption{files[0], true, true})
 	b, lb := secured(t, 2, Encryption{files[1], true, true}, a.Addr)
-	until(t, "they find each other", func() bool { return a.sees(2) && b.sees(1) })
+	testkit.Until(t, "they find each other", func() bool { return a.sees(2) && b.sees(1) })
 	writeKeys(t, files[0], "not a key")
-	until(t, "a mistake is told", func() bool { return la.count("line 1 is not a key") == 1 })
+	testkit.Until(t, "a mistake is told", func() bool { return la.count("line 1 is not a key") == 1 })
 	for i, lines := range [][]string{{old, next}, {next, old}, {next}} {
 		for k, l := range []*log{la, lb} {
 			writeKeys(t, files[k], lines...)
-			until(t, "the keys are taken over", func() bool { return l.count("keys of gossip have changed") == i+1 })
+			testkit.Until(t, "the keys are taken over", func() bool { return l.count("keys of gossip have changed") == i+1 })
 			if _, err := b.serf.Join([]string{a.Addr}, true); err != nil {
 				t.Fatalf("step %d: %v", i, err)
 			}
@@ -217,7 +218,7 @@ func TestRotateKeys(t *testing.T) {
 		t.Errorf("they lost each other: %v, %v", a.Strangers(), b.Strangers())
 	}
 	c, _ := secured(t, 3, Encryption{keyFile(t, next), true, true}, a.Addr)
-	until(t, "a broker with the new key alone comes in", func() bool { return c.sees(1) && c.sees(2) })
+	testkit.Until(t, "a broker with the new key alone comes in", func() bool { return c.sees(1) && c.sees(2) })
 	if la.count("line 1 is not a key") != 1 {
 		t.Error("a mistake is told again and again")
 	}

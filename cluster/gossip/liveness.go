@@ -50,12 +50,7 @@ func (l *Liveness) Peers() []int32 {
 
 // List returns the brokers that are alive, this one among them.
 func (l *Liveness) List() []int32 {
-	m := *l.alive.Load()
-	out := make([]int32, 0, len(m))
-	for n := range m {
-		out = append(out, n)
-	}
-	return out
+	return slices.Collect(maps.Keys(*l.alive.Load()))
 }
 
 // Silent says that nothing is heard of a broker that still counts as alive, because gossip has not decided yet. It is true

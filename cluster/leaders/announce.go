@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // Announcer tells the other brokers what this one leads, and learns what they lead. There are three ways, and each makes up for what the
@@ -94,12 +95,7 @@ func (a *Announcer) peerLocked(node int32) *announcePeer {
 // send empties a peer's queue and ends. If the peer is gone, the rest is dropped: the peer pulls the table when it is back.
 func (a *Announcer) send(node int32) {
 	wait := a.t.Announce
-	for {
-		select {
-		case <-a.ctx.Done():
-			return
-		case <-time.After(wait):
-		}
+	for retry.Sleep(a.ctx, wait) == nil {
 		a.mu.Lock()
 		p := a.peers[node]
 		if len(p.pending) == 0 || !a.brokers.IsAlive(node) {
@@ -192,10 +188,7 @@ func (a *Announcer) Pull(node int32) {
 				return
 			}
 			a.mu.Unlock()
-			select {
-			case <-a.ctx.Done():
-			case <-time.After(100 * time.Millisecond):
-			}
+			_ = retry.Sleep(a.ctx, 100*time.Millisecond)
 		}
 	})
 }

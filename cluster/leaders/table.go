@@ -4,6 +4,8 @@ package leaders
 import (
 	"encoding/binary"
 	"hash/maphash"
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -82,23 +84,10 @@ func (t *Table) put(l *Leadership) bool {
 	return true
 }
 
-// each calls f with every entry of the shards from first on. No lock is held meanwhile.
-func (t *Table) each(first int, f func(*Leadership)) {
-	for i := first; i < leaderShards; i++ {
-		for _, l := range t.shards[i].list() {
-			f(l)
-		}
-	}
-}
-
 func (s *leaderShard) list() []*Leadership {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	out := make([]*Leadership, 0, len(s.m))
-	for _, l := range s.m {
-		out = append(out, l)
-	}
-	return out
+	return slices.AppendSeq(make([]*Leadership, 0, len(s.m)), maps.Values(s.m))
 }
 
 // Prune forgets partitions for which keep is false.
@@ -116,14 +105,15 @@ func (t *Table) Prune(keep func(meta.PartitionKey) bool) {
 	}
 }
 
-// ledBy lists the partitions that node leads.
-func (t *Table) ledBy(node int32) []*Leadership {
-	var out []*Leadership
-	t.each(0, func(l *Leadership) {
-		if l.Node == node && !l.Resigned {
-			out = append(out, l)
+// ledBy returns the partitions that a broker leads.
+func (t *Table) ledBy(node int32) (out []*Leadership) {
+	for i := range t.shards {
+		for _, l := range t.shards[i].list() {
+			if l.Node == node && !l.Resigned {
+				out = append(out, l)
+			}
 		}
-	})
+	}
 	return out
 }
 

@@ -126,25 +126,23 @@ func (r *reader) aclRule() ACLRule {
 
 // CompareACLResources orders resources as they are written and listed.
 func CompareACLResources(a, b ACLResource) int {
-	prefixed := 0
-	if a.Prefixed != b.Prefixed {
-		prefixed = 1
-		if b.Prefixed {
-			prefixed = -1
-		}
-	}
-	return cmp.Or(cmp.Compare(a.Type, b.Type), strings.Compare(a.Name, b.Name), prefixed)
+	return cmp.Or(cmp.Compare(a.Type, b.Type), strings.Compare(a.Name, b.Name), compareBool(a.Prefixed, b.Prefixed))
 }
 
 func compareRules(a, b ACLRule) int {
-	allow := 0
-	if a.Allow != b.Allow {
-		allow = 1
-		if b.Allow {
-			allow = -1
-		}
+	return cmp.Or(strings.Compare(a.Principal, b.Principal), strings.Compare(a.Host, b.Host),
+		cmp.Compare(a.Operation, b.Operation), compareBool(a.Allow, b.Allow))
+}
+
+// compareBool orders false before true.
+func compareBool(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
 	}
-	return cmp.Or(strings.Compare(a.Principal, b.Principal), strings.Compare(a.Host, b.Host), cmp.Compare(a.Operation, b.Operation), allow)
+	return -1
 }
 
 // note counts a resource that came (by 1) or went (by -1).

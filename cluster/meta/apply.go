@@ -286,9 +286,10 @@ func checkConfigs(m map[string]string) error {
 	return nil
 }
 
-// changed applies set to m, which stays as it is.
-func changed(m map[string]string, set map[string]*string, replaceAll bool) (map[string]string, error) {
-	next := map[string]string{}
+// Altered returns a copy of m with the changes in set: a nil value removes its key. With replaceAll, keys that set does
+// not name are removed too.
+func Altered[V any](m map[string]V, set map[string]*V, replaceAll bool) map[string]V {
+	next := map[string]V{}
 	if !replaceAll {
 		maps.Copy(next, m)
 	}
@@ -299,7 +300,21 @@ func changed(m map[string]string, set map[string]*string, replaceAll bool) (map[
 			next[k] = *v
 		}
 	}
+	return next
+}
+
+// alterConfigs is Altered with a check of the limits.
+func alterConfigs(m map[string]string, set map[string]*string, replaceAll bool) (map[string]string, error) {
+	next := Altered(m, set, replaceAll)
 	return next, checkConfigs(next)
+}
+
+// cloneMap is like maps.Clone, but never returns nil.
+func cloneMap[K comparable, V any](m map[K]V) map[K]V {
+	if m == nil {
+		return map[K]V{}
+	}
+	return maps.Clone(m)
 }
 
 func (c SetTopicConfigs) apply(e *edit) (any, error) {
@@ -307,7 +322,7 @@ func (c SetTopicConfigs) apply(e *edit) (any, error) {
 	if t == nil {
 		return nil, e.img.unknownTopic(c.Topic)
 	}
-	configs, err := changed(t.Configs, c.Set, c.ReplaceAll)
+	configs, err := alterConfigs(t.Configs, c.Set, c.ReplaceAll)
 	if err == nil {
 		err = KeepQueue(t.Configs, configs, c.ReplaceAll)
 	}
@@ -327,7 +342,7 @@ func (c SetBrokerConfigs) apply(e *edit) (any, error) {
 		return nil, refuse(kerr.InvalidRequest, "there is no broker %d", c.Node)
 	}
 	if c.Node == -1 {
-		configs, err := changed(e.img.ClusterConfig, c.Set, c.ReplaceAll)
+		configs, err := alterConfigs(e.img.ClusterConfig, c.Set, c.ReplaceAll)
 		if err != nil {
 			return nil, err
 		}
@@ -337,7 +352,7 @@ func (c SetBrokerConfigs) apply(e *edit) (any, error) {
 	if e.img.Brokers[c.Node] == nil {
 		return nil, e.img.unknownBroker(c.Node)
 	}
-	configs, err := changed(e.img.BrokerConfig[c.Node], c.Set, c.ReplaceAll)
+	configs, err := alterConfigs(e.img.BrokerConfig[c.Node], c.Set, c.ReplaceAll)
 	if err != nil {
 		return nil, err
 	}

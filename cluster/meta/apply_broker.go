@@ -252,7 +252,7 @@ func (e *edit) setReplicas(c SetReplicas, raised bool) error {
 	if err := e.img.checkNodes(c.Nodes, e.img.keeps(p)...); err != nil {
 		return err
 	}
-	if slices.EqualFunc(p.Replicas, c.Nodes, func(r Replica, n int32) bool { return r.Node == n }) {
+	if slices.Equal(p.Nodes(), c.Nodes) {
 		return nil
 	}
 	if err := p.checkEpoch(t, c.Epoch); err != nil {
@@ -304,13 +304,9 @@ func (e *edit) setReplicas(c SetReplicas, raised bool) error {
 
 // reassignment that a new target begins, or goes on with; nil when it goes back to where the one under way began.
 func (p *Partition) reassignment(nodes []int32) *Reassignment {
-	var before []int32
+	before := p.Nodes()
 	if p.Reassign != nil {
 		before = p.Reassign.Before
-	} else {
-		for _, r := range p.Replicas {
-			before = append(before, r.Node)
-		}
 	}
 	if slices.Equal(before, nodes) {
 		return nil

@@ -28,13 +28,7 @@ func (w *writer) uvarint(v uint64) { w.b = binary.AppendUvarint(w.b, v) }
 func (w *writer) varint(v int64)   { w.b = binary.AppendVarint(w.b, v) }
 func (w *writer) fixed64(v uint64) { w.b = binary.BigEndian.AppendUint64(w.b, v) }
 
-func (w *writer) bool(v bool) {
-	if v {
-		w.byte(1)
-	} else {
-		w.byte(0)
-	}
-}
+func (w *writer) bool(v bool) { w.flags(v) }
 
 func (w *writer) string(s string) {
 	w.uvarint(uint64(len(s)))
@@ -48,25 +42,39 @@ func (w *writer) nodes(nodes []int32) {
 	}
 }
 
-func (w *writer) strings(m map[string]string) {
+// writeMap writes the number of entries, and then each key and value in the order of the keys.
+func writeMap[V any](w *writer, m map[string]V, value func(V)) {
 	w.uvarint(uint64(len(m)))
 	for _, k := range slices.Sorted(maps.Keys(m)) {
 		w.string(k)
-		w.string(m[k])
+		value(m[k])
 	}
 }
 
-// changes writes a map whose nil values mean "remove".
-func (w *writer) changes(m map[string]*string) {
-	w.uvarint(uint64(len(m)))
-	for _, k := range slices.Sorted(maps.Keys(m)) {
-		w.string(k)
-		w.bool(m[k] != nil)
-		if m[k] != nil {
-			w.string(*m[k])
+// writeChanges writes a map whose nil values mean "remove".
+func writeChanges[V any](w *writer, m map[string]*V, value func(V)) {
+	writeMap(w, m, func(v *V) {
+		w.bool(v != nil)
+		if v != nil {
+			value(*v)
+		}
+	})
+}
+
+// flags writes one byte, in which bit i is set if bits[i] is true.
+func (w *writer) flags(bits ...bool) {
+	var flags byte
+	for i, set := range bits {
+		if set {
+			flags |= 1 << i
 		}
 	}
+	w.byte(flags)
 }
+
+func (w *writer) strings(m map[string]string) { writeMap(w, m, w.string) }
+
+func (w *writer) changes(m map[string]*string) { writeChanges(w, m, w.string) }
 
 // reader never panics and never allocates more than a small multiple of what it was given; the first error sticks.
 type reader struct {
@@ -147,43 +155,34 @@ func (w *writer) assignment(parts [][]int32) {
 	}
 }
 
-// sortedKey refuses keys out of order: a map has one encoding.
-func (r *reader) sortedKey(i int, last, key string) {
-	if i > 0 && key <= last {
-		r.fail("map order")
-	}
-}
-
-func (r *reader) strings() map[string]string {
-	n := r.count(2)
-	m := make(map[string]string, n)
+// readMap reads a map whose entries take at least size bytes each. It rejects keys that are out of order, so that a map
+// has only one encoding. The result is never nil.
+func readMap[V any](r *reader, size int, value func() V) map[string]V {
+	n := r.count(size)
+	m := make(map[string]V, n)
 	last := ""
 	for i := 0; i < n && !r.Bad; i++ {
 		k := r.string()
-		r.sortedKey(i, last, k)
-		last = k
-		m[k] = r.string()
-	}
-	return m
-}
-
-func (r *reader) changes() map[string]*string {
-	n := r.count(2)
-	m := make(map[string]*string, n)
-	last := ""
-	for i := 0; i < n && !r.Bad; i++ {
-		k := r.string()
-		r.sortedKey(i, last, k)
-		last = k
-		if r.bool() {
-			v := r.string()
-			m[k] = &v
-		} else {
-			m[k] = nil
+		if i > 0 && k <= last {
+			r.fail("map order")
 		}
+		m[k], last = value(), k
 	}
 	return m
 }
+
+func readChanges[V any](r *reader, value func() V) map[string]*V {
+	return readMap(r, 2, func() *V {
+		if !r.bool() {
+			return nil
+		}
+		return new(value())
+	})
+}
+
+func (r *reader) strings() map[string]string { return readMap(r, 2, r.string) }
+
+func (r *reader) changes() map[string]*string { return readChanges(r, r.string) }
 
 // end refuses what is left over.
 func (r *reader) end() error {

@@ -40,13 +40,7 @@ const (
 // exchange: type, flags, arguments.
 func (w *writer) exchange(x *Exchange) {
 	w.string(x.Type)
-	flags := byte(0)
-	for i, set := range []bool{x.Durable, x.AutoDelete, x.Internal} {
-		if set {
-			flags |= 1 << i
-		}
-	}
-	w.byte(flags)
+	w.flags(x.Durable, x.AutoDelete, x.Internal)
 	w.string(x.Arguments)
 }
 

@@ -216,14 +216,7 @@ const (
 func (w *writer) topic(t *Topic) {
 	w.b = append(w.b, t.ID[:]...)
 	w.string(t.Name)
-	flags := byte(0)
-	if t.Internal {
-		flags |= topicInternal
-	}
-	if t.DefaultFactor {
-		flags |= topicDefaultFactor
-	}
-	w.byte(flags)
+	w.flags(t.Internal, t.DefaultFactor)
 	w.strings(t.Configs)
 	w.uvarint(uint64(len(t.Partitions)))
 	for i := range t.Partitions {
@@ -262,13 +255,7 @@ const (
 // under way, the losses, and the reassignment under way. The id is the place in the list.
 func (w *writer) partition(p *Partition) {
 	w.varint(int64(p.Epoch))
-	flags := byte(0)
-	for i, set := range []bool{p.Created, p.Recovery != nil, p.Loss != nil, p.Reassign != nil} {
-		if set {
-			flags |= 1 << i
-		}
-	}
-	w.byte(flags)
+	w.flags(p.Created, p.Recovery != nil, p.Loss != nil, p.Reassign != nil)
 	w.replicas(p.Initial)
 	if !p.Created {
 		w.replicas(p.Replicas)

@@ -176,15 +176,8 @@ func (i *Image) marks() []brokerMark {
 func (w *writer) marks(list []brokerMark) {
 	w.uvarint(uint64(len(list)))
 	for _, m := range list {
-		flags := byte(0)
-		if m.drained {
-			flags |= 1
-		}
-		if m.leaving {
-			flags |= 2
-		}
 		w.varint(int64(m.id))
-		w.byte(flags)
+		w.flags(m.drained, m.leaving)
 	}
 }
 

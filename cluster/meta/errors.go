@@ -36,7 +36,6 @@ var (
 	ErrDuplicateBroker   = &Error{Code: kerr.DuplicateBrokerRegistration.Code, Message: "broker id is taken"}
 	ErrUnknownBroker     = &Error{Code: kerr.BrokerIDNotRegistered.Code, Message: "broker is not registered"}
 	ErrStaleBroker       = &Error{Code: kerr.StaleBrokerEpoch.Code, Message: "broker has another incarnation"}
-	ErrLimit             = &Error{Code: kerr.PolicyViolation.Code, Message: "limit reached"}
 	ErrWrongCluster      = &Error{Code: kerr.InconsistentClusterID.Code, Message: "another cluster ID"}
 	ErrUnsupported       = &Error{Code: kerr.UnsupportedVersion.Code, Message: "not every broker supports it"}
 	ErrInvalidUpdate     = &Error{Code: kerr.InvalidUpdateVersion.Code, Message: "invalid level of a feature"}

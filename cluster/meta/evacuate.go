@@ -76,10 +76,7 @@ func Evacuate(img *Image, node int32, alive, lost func(int32) bool) Evacuation {
 // replaced is the command that moves the replica at a place to another broker, where it is counted.
 func (p *Partition) replaced(t *Topic, at int, to *load) SetReplicas {
 	to.replicas++
-	nodes := make([]int32, len(p.Replicas))
-	for k, r := range p.Replicas {
-		nodes[k] = r.Node
-	}
+	nodes := p.Nodes()
 	nodes[at] = to.id
 	return SetReplicas{Topic: t.ID, Partition: p.ID, Epoch: p.Epoch, Nodes: nodes}
 }

@@ -236,19 +236,14 @@ func (e *edit) forgetSource(source QueueName, b *Binding) {
 }
 
 func (e *edit) copySources() {
-	if e.ownSources {
-		return
-	}
-	if e.img.sources, e.ownSources = maps.Clone(e.img.sources), true; e.img.sources == nil {
-		e.img.sources = map[target][]QueueName{}
+	if !e.ownSources {
+		e.img.sources, e.ownSources = cloneMap(e.img.sources), true
 	}
 }
 
 func (e *edit) putExchange(name QueueName, x *Exchange) {
 	if !e.ownExchanges {
-		if e.img.Exchanges, e.ownExchanges = maps.Clone(e.img.Exchanges), true; e.img.Exchanges == nil {
-			e.img.Exchanges = map[QueueName]*Exchange{}
-		}
+		e.img.Exchanges, e.ownExchanges = cloneMap(e.img.Exchanges), true
 	}
 	if x == nil || predeclared[name.Name] != nil && x.Bindings.Len() == 0 {
 		delete(e.img.Exchanges, name)

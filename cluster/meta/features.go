@@ -104,48 +104,19 @@ func (r *reader) updateFeatures() UpdateFeatures {
 	return c
 }
 
-func (w *writer) levels(m map[string]int16) {
-	w.uvarint(uint64(len(m)))
-	for _, name := range slices.Sorted(maps.Keys(m)) {
-		w.string(name)
-		w.varint(int64(m[name]))
-	}
-}
+func (w *writer) levels(m map[string]int16) { writeMap(w, m, w.int16) }
 
-func (r *reader) levels() map[string]int16 {
-	n := r.count(2)
-	m := make(map[string]int16, n)
-	last := ""
-	for i := 0; i < n && !r.Bad; i++ {
-		name := r.string()
-		r.sortedKey(i, last, name)
-		last = name
-		m[name] = r.int16()
-	}
-	return m
-}
+func (r *reader) levels() map[string]int16 { return readMap(r, 2, r.int16) }
 
 func (w *writer) ranges(m map[string]FeatureRange) {
-	w.uvarint(uint64(len(m)))
-	for _, name := range slices.Sorted(maps.Keys(m)) {
-		w.string(name)
-		w.varint(int64(m[name].Min))
-		w.varint(int64(m[name].Max))
-	}
+	writeMap(w, m, func(r FeatureRange) { w.int16(r.Min); w.int16(r.Max) })
 }
 
 func (r *reader) ranges() map[string]FeatureRange {
-	n := r.count(3)
-	m := make(map[string]FeatureRange, n)
-	last := ""
-	for i := 0; i < n && !r.Bad; i++ {
-		name := r.string()
-		r.sortedKey(i, last, name)
-		last = name
-		m[name] = FeatureRange{Min: r.int16(), Max: r.int16()}
-	}
-	return m
+	return readMap(r, 3, func() FeatureRange { return FeatureRange{Min: r.int16(), Max: r.int16()} })
 }
+
+func (w *writer) int16(v int16) { w.varint(int64(v)) }
 
 func (r *reader) int16() int16 {
 	v := r.varint()

@@ -50,28 +50,13 @@ func (c SetGroupConfigs) encode(w *writer) {
 	w.bool(c.ReplaceAll)
 }
 
-func (w *writer) groupConfigs(m map[string]map[string]string) {
-	w.uvarint(uint64(len(m)))
-	for _, g := range slices.Sorted(maps.Keys(m)) {
-		w.string(g)
-		w.strings(m[g])
-	}
-}
+func (w *writer) groupConfigs(m map[string]map[string]string) { writeMap(w, m, w.strings) }
 
 func (r *reader) groupConfigs() map[string]map[string]string {
-	n := r.count(2)
-	if n == 0 {
-		return nil
+	if m := readMap(r, 2, r.strings); len(m) > 0 {
+		return m
 	}
-	m := make(map[string]map[string]string, n)
-	last := ""
-	for i := 0; i < n && !r.Bad; i++ {
-		g := r.string()
-		r.sortedKey(i, last, g)
-		last = g
-		m[g] = r.strings()
-	}
-	return m
+	return nil
 }
 
 func (c SetGroupConfigs) apply(e *edit) (any, error) {
@@ -81,17 +66,14 @@ func (c SetGroupConfigs) apply(e *edit) (any, error) {
 	if c.Group == "" || len(c.Group) > maxStringLength {
 		return nil, refuse(kerr.InvalidRequest, "a group's name has 1 to %d characters", maxStringLength)
 	}
-	configs, err := changed(e.img.GroupConfig[c.Group], c.Set, c.ReplaceAll)
+	configs, err := alterConfigs(e.img.GroupConfig[c.Group], c.Set, c.ReplaceAll)
 	if err != nil {
 		return nil, err
 	}
 	if maps.Equal(configs, e.img.GroupConfig[c.Group]) {
 		return nil, nil
 	}
-	next := maps.Clone(e.img.GroupConfig)
-	if next == nil {
-		next = map[string]map[string]string{}
-	}
+	next := cloneMap(e.img.GroupConfig)
 	if len(configs) == 0 {
 		delete(next, c.Group)
 	} else {

@@ -115,6 +115,15 @@ func (p *Partition) InitialReplica(id uint64) bool {
 	return slices.ContainsFunc(p.Initial, func(r Replica) bool { return r.ID == id })
 }
 
+// Nodes returns the brokers of Replicas, preferred leader first.
+func (p *Partition) Nodes() []int32 {
+	nodes := make([]int32, len(p.Replicas))
+	for i, r := range p.Replicas {
+		nodes[i] = r.Node
+	}
+	return nodes
+}
+
 // Members are the brokers that hold a replica, or are to: those wanted, then those on their way out.
 func (p *Partition) Members() []int32 {
 	nodes := make([]int32, 0, len(p.Replicas)+len(p.Removing))
@@ -261,4 +270,21 @@ func (i *Image) Lookup(t TopicID, p int32) (*Topic, *Partition, bool) {
 		return nil, nil, false
 	}
 	return topic, &topic.Partitions[p], true
+}
+
+// PartitionKey names a partition. Topic IDs are never given twice, so a key outlives its topic without naming another one.
+type PartitionKey struct {
+	Topic     TopicID
+	Partition int32
+}
+
+// GoOn is the image from which a cluster goes on that lost the majority of its controller group, under another cluster ID. What the
+// lost ones may have decided is not known, replica and producer ids that they gave among it. Such an id must not be given again, so
+// the counters skip some. Both skips are to be random: the cluster may be recovered twice, from two members.
+func (i *Image) GoOn(clusterID string, version, skipReplicas uint64, skipProducerBlocks int64) *Image {
+	next := *i
+	next.Version, next.ClusterID = version, clusterID
+	next.NextReplicaID += skipReplicas
+	next.NextProducerID += skipProducerBlocks * ProducerIDBlock
+	return &next
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"maps"
 	"strings"
 	"unicode/utf8"
 
@@ -233,10 +232,7 @@ func (e *edit) dropQueue(t *Topic) {
 }
 
 func (e *edit) copyQueues() {
-	if e.ownQueues {
-		return
-	}
-	if e.img.Queues, e.ownQueues = maps.Clone(e.img.Queues), true; e.img.Queues == nil {
-		e.img.Queues = map[QueueName]*Topic{}
+	if !e.ownQueues {
+		e.img.Queues, e.ownQueues = cloneMap(e.img.Queues), true
 	}
 }

@@ -20,24 +20,6 @@ func (q *Queue) Forwards() bool { return q != nil && q.Arguments[ForwardExchange
 // Half says that the queue holds half messages.
 func (q *Queue) Half() bool { return q != nil && q.Arguments[HalfCheck] != nil }
 
-// Outlet is a place to which the broker publishes for a queue. Key is empty if each message has its own.
-type Outlet struct{ Exchange, Key string }
-
-// Outlets lists the places that the arguments of a queue name. Whoever declares the queue must be allowed to publish there.
-func Outlets(arguments map[string]any) (list []Outlet) {
-	for _, names := range [][2]string{{"x-dead-letter-exchange", "x-dead-letter-routing-key"}, {ForwardExchange, ForwardKey}} {
-		if arguments[names[0]] != nil {
-			exchange, _ := arguments[names[0]].(string)
-			key, _ := arguments[names[1]].(string)
-			list = append(list, Outlet{exchange, key})
-		}
-	}
-	if check, ok := arguments[HalfCheck].(string); ok {
-		list = append(list, Outlet{Key: check})
-	}
-	return list
-}
-
 // checkTogether refuses arguments that do not go together. It returns the name of the one that is wrong.
 func (q *Queue) checkTogether() (name string, err error) {
 	for _, name := range slices.Sorted(maps.Keys(q.Arguments)) {

@@ -57,32 +57,15 @@ func (SetClientQuotas) kind() kind { return kindSetClientQuotas }
 
 func (c SetClientQuotas) encode(w *writer) {
 	w.entity(c.Entity)
-	w.uvarint(uint64(len(c.Set)))
-	for _, k := range slices.Sorted(maps.Keys(c.Set)) {
-		w.string(k)
-		w.bool(c.Set[k] != nil)
-		if v := c.Set[k]; v != nil {
-			w.fixed64(math.Float64bits(*v))
-		}
-	}
+	writeChanges(w, c.Set, w.float64)
 }
 
 func (r *reader) setClientQuotas() SetClientQuotas {
-	c := SetClientQuotas{Entity: r.entity(), Set: map[string]*float64{}}
-	n := r.count(2)
-	last := ""
-	for i := 0; i < n && !r.Bad; i++ {
-		k := r.string()
-		r.sortedKey(i, last, k)
-		last = k
-		c.Set[k] = nil
-		if r.bool() {
-			v := math.Float64frombits(r.Uint64())
-			c.Set[k] = &v
-		}
-	}
-	return c
+	return SetClientQuotas{Entity: r.entity(), Set: readChanges(r, r.float64)}
 }
+
+func (w *writer) float64(v float64) { w.fixed64(math.Float64bits(v)) }
+func (r *reader) float64() float64  { return math.Float64frombits(r.Uint64()) }
 
 // entity: user, client id, IP; each its kind, and a name if it is a named one.
 func (w *writer) entity(e QuotaEntity) {
@@ -115,12 +98,7 @@ func (w *writer) quotas(q *Quotas) {
 	w.uvarint(uint64(len(q.Values)))
 	for _, e := range slices.SortedFunc(maps.Keys(q.Values), CompareQuotaEntities) {
 		w.entity(e)
-		m := q.Values[e]
-		w.uvarint(uint64(len(m)))
-		for _, k := range slices.Sorted(maps.Keys(m)) {
-			w.string(k)
-			w.fixed64(math.Float64bits(m[k]))
-		}
+		writeMap(w, q.Values[e], w.float64)
 	}
 }
 
@@ -137,15 +115,7 @@ func (r *reader) quotas() *Quotas {
 			r.fail("order of quotas")
 		}
 		last = e
-		m := map[string]float64{}
-		lastKey := ""
-		for j, keys := 0, r.count(9); j < keys && !r.Bad; j++ {
-			k := r.string()
-			r.sortedKey(j, lastKey, k)
-			lastKey = k
-			m[k] = math.Float64frombits(r.Uint64())
-		}
-		q.Values[e] = m
+		q.Values[e] = readMap(r, 9, r.float64)
 	}
 	return q
 }
@@ -170,24 +140,11 @@ func (c SetClientQuotas) apply(e *edit) (any, error) {
 	if e.img.ClientQuotas != nil {
 		old = e.img.ClientQuotas.Values
 	}
-	values := maps.Clone(old[c.Entity])
-	if values == nil {
-		values = map[string]float64{}
-	}
-	for k, v := range c.Set {
-		if v == nil {
-			delete(values, k)
-		} else {
-			values[k] = *v
-		}
-	}
-	if maps.Equal(values, old[c.Entity]) || len(values) == 0 && len(old[c.Entity]) == 0 {
+	values := Altered(old[c.Entity], c.Set, false)
+	if maps.Equal(values, old[c.Entity]) {
 		return nil, nil
 	}
-	next := maps.Clone(old)
-	if next == nil {
-		next = map[QuotaEntity]map[string]float64{}
-	}
+	next := cloneMap(old)
 	if len(values) == 0 {
 		delete(next, c.Entity)
 	} else {

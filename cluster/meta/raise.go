@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -32,13 +33,7 @@ func Raise(img *Image, factor, limit int, alive func(int32) bool, led func(Topic
 		return nil
 	}
 	slices.SortFunc(topics, func(a, b *Topic) int {
-		if a.Internal != b.Internal {
-			if a.Internal {
-				return -1
-			}
-			return 1
-		}
-		return strings.Compare(a.Name, b.Name)
+		return cmp.Or(compareBool(b.Internal, a.Internal), strings.Compare(a.Name, b.Name))
 	})
 	var loads []load // counted when something is to be done
 	var out []RaiseFactor

@@ -105,29 +105,18 @@ func (w *writer) users(u *Users) {
 		u = &Users{}
 	}
 	w.string(u.Secret)
-	w.uvarint(uint64(len(u.ByName)))
-	for _, name := range slices.Sorted(maps.Keys(u.ByName)) {
-		w.string(name)
-		user := u.ByName[name]
+	writeMap(w, u.ByName, func(user User) {
 		w.uvarint(uint64(len(user)))
 		for _, m := range slices.Sorted(maps.Keys(user)) {
 			w.byte(byte(m))
 			w.credential(user[m])
 		}
-	}
+	})
 }
 
 func (r *reader) users() *Users {
 	u := &Users{Secret: r.string()}
-	n := r.count(7)
-	if n > 0 {
-		u.ByName = make(map[string]User, n)
-	}
-	last := ""
-	for i := 0; i < n && !r.Bad; i++ {
-		name := r.string()
-		r.sortedKey(i, last, name)
-		last = name
+	users := readMap(r, 7, func() User {
 		user := User{}
 		for k, lastMechanism := r.count(5), int8(0); k > 0 && !r.Bad; k-- {
 			m := int8(r.Byte())
@@ -137,10 +126,13 @@ func (r *reader) users() *Users {
 			lastMechanism = m
 			user[m] = r.credential()
 		}
-		u.ByName[name] = user
+		return user
+	})
+	if len(users) > 0 {
+		u.ByName = users
 	}
 	if u.Secret == "" {
-		if n > 0 {
+		if len(users) > 0 {
 			r.fail("secret")
 		}
 		return nil
@@ -174,10 +166,7 @@ func (c SetUsers) apply(e *edit) (any, error) {
 	if old.Secret == "" {
 		return nil, refuse(kerr.InvalidRequest, "the first users come with a secret")
 	}
-	next := maps.Clone(old.ByName)
-	if next == nil {
-		next = map[string]User{}
-	}
+	next := cloneMap(old.ByName)
 	for _, u := range c.Changes {
 		if err := u.Check(); err != nil {
 			return nil, err
@@ -239,9 +228,4 @@ func (u UserChange) Check() error {
 }
 
 // NeedsSecurityLevel refuses what an older broker could not read.
-func (i *Image) NeedsSecurityLevel() error {
-	if i.Feature(FeatureBalsa) < SecurityLevel {
-		return refuse(kerr.UnsupportedVersion, "Users and ACLs need balsa.version %d: `balsa feature upgrade` raises it when every broker has this version.", SecurityLevel)
-	}
-	return nil
-}
+func (i *Image) NeedsSecurityLevel() error { return i.NeedsLevel(SecurityLevel, "Users and ACLs") }

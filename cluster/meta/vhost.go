@@ -70,10 +70,7 @@ func (c SetVHost) apply(e *edit) (any, error) {
 	case c.Exists && len(img.VHosts) >= MaxVHosts:
 		return nil, refuse(kerr.PolicyViolation, "the cluster has %d vhosts, which is the limit", MaxVHosts)
 	}
-	next := maps.Clone(img.VHosts)
-	if next == nil {
-		next = map[string]struct{}{}
-	}
+	next := cloneMap(img.VHosts)
 	if c.Exists {
 		next[c.Name] = struct{}{}
 		img.VHosts = next

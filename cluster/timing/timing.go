@@ -2,6 +2,7 @@
 package timing
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/controller"
@@ -94,13 +95,9 @@ func (t Settings) WithDefaults() Settings {
 	def(&t.Controller.Heartbeat, 2*time.Second)
 	def(&t.GossipProbeInterval, 500*time.Millisecond)
 	def(&t.GossipProbeTimeout, 250*time.Millisecond)
-	if t.GossipSuspicionMult == 0 {
-		// A false alarm costs nothing by itself: silence on our own connections must say the same.
-		t.GossipSuspicionMult = 2
-	}
-	if t.GossipSuspicionMaxMult == 0 {
-		t.GossipSuspicionMaxMult = 2
-	}
+	// A false alarm costs nothing by itself: silence on our own connections must say the same.
+	t.GossipSuspicionMult = cmp.Or(t.GossipSuspicionMult, 2)
+	t.GossipSuspicionMaxMult = cmp.Or(t.GossipSuspicionMaxMult, 2)
 	def(&t.Gossip, 100*time.Millisecond)
 	def(&t.GossipExchange, 10*time.Second)
 	def(&t.GossipReconnect, 5*time.Second)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // answerAll plays a follower's Raft that agrees with everything.
@@ -44,12 +46,12 @@ func BenchmarkPipeline(b *testing.B) {
 
 func benchmarkPipeline(b *testing.B, n *network, size, batch int) {
 	l, err := n.mux(1, nil).Register(1, 1, &modelLog{})
-	must(b, err)
+	testkit.Must(b, err)
 	f, err := n.mux(2, nil).Register(2, 2, &modelLog{})
-	must(b, err)
+	testkit.Must(b, err)
 	answerAll(b, f)
 	p, err := l.AppendEntriesPipeline("", "2/2")
-	must(b, err)
+	testkit.Must(b, err)
 	defer p.Close()
 	data := make([]byte, size)
 	q := &raft.AppendEntriesRequest{RPCHeader: header3(), Term: 1, PrevLogEntry: 1, PrevLogTerm: 1}
@@ -84,12 +86,12 @@ func BenchmarkManyGroups(b *testing.B) {
 	var ps []raft.AppendPipeline
 	for i := range uint64(64) {
 		l, err := m1.Register(1, 100+i, &modelLog{})
-		must(b, err)
+		testkit.Must(b, err)
 		f, err := m2.Register(2, 200+i, &modelLog{})
-		must(b, err)
+		testkit.Must(b, err)
 		answerAll(b, f)
 		p, err := l.AppendEntriesPipeline("", Address(2, 200+i))
-		must(b, err)
+		testkit.Must(b, err)
 		ps = append(ps, p)
 	}
 	q := &raft.AppendEntriesRequest{
@@ -120,9 +122,9 @@ func BenchmarkManyGroups(b *testing.B) {
 func BenchmarkHeartbeat(b *testing.B) {
 	n := newNetwork(b)
 	l, err := n.mux(1, nil).Register(1, 1, &modelLog{})
-	must(b, err)
+	testkit.Must(b, err)
 	f, err := n.mux(2, nil).Register(2, 2, &modelLog{})
-	must(b, err)
+	testkit.Must(b, err)
 	answerAll(b, f)
 	f.SetHeartbeatHandler(func(rpc raft.RPC) {
 		rpc.Respond(&raft.AppendEntriesResponse{Term: 1, Success: true}, nil)
@@ -158,12 +160,12 @@ func BenchmarkIdleTraffic(b *testing.B) {
 	for g := range uint64(groups) {
 		lead := int(g % 3)
 		l, err := muxes[lead].Register(int32(lead+1), 3*g+1, &modelLog{})
-		must(b, err)
+		testkit.Must(b, err)
 		for k := range 2 {
 			node := (lead + k + 1) % 3
 			id := 3*g + 2 + uint64(k)
 			f, err := muxes[node].Register(int32(node+1), id, &modelLog{})
-			must(b, err)
+			testkit.Must(b, err)
 			f.SetHeartbeatHandler(func(rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{Term: 1, Success: true}, nil) })
 			to := Address(int32(node+1), id)
 			wg.Go(func() { // the follower's Raft
@@ -177,7 +179,7 @@ func BenchmarkIdleTraffic(b *testing.B) {
 				}
 			})
 			p, err := l.AppendEntriesPipeline("", to)
-			must(b, err)
+			testkit.Must(b, err)
 			pairs = append(pairs, pair{l, p, to})
 		}
 	}

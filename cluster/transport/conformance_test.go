@@ -8,6 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // history is Raft as in the paper, seen from outside: a row of leaders, each with the log it had, and one sequence of
@@ -52,7 +54,7 @@ func TestInboxConformance(t *testing.T) {
 		from, to := next, next+1
 		next += 2
 		l, err := a.Register(1, from, &modelLog{})
-		must(t, err)
+		testkit.Must(t, err)
 		defer l.Close()
 		// The follower is no voter of its configuration and never stands for election.
 		servers := []raft.Server{{ID: raft.ServerID(Address(1, from)), Address: Address(1, from)}}
@@ -135,7 +137,7 @@ func TestInboxConformance(t *testing.T) {
 				if first == 0 || upTo <= first {
 					return
 				}
-				must(t, store{f.log}.DeleteRange(first, rapid.Uint64Range(first, upTo-1).Draw(rt, "deleted")))
+				testkit.Must(t, store{f.log}.DeleteRange(first, rapid.Uint64Range(first, upTo-1).Draw(rt, "deleted")))
 			},
 			"": func(*rapid.T) { check() },
 		})

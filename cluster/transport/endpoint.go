@@ -12,6 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/semaphore"
+
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // inboxSize is the capacity of the channel that Raft consumes. More wait in the endpoint's queue, which an idle group does without: the
@@ -349,9 +351,7 @@ func (e *Endpoint) awaitReplica(t *target, q *raft.AppendEntriesRequest) bool {
 	}
 	h := header{typ: frameHeartbeat, kind: uint8(q.ProtocolVersion), flags: flagLazy}
 	for time.Since(start) < e.m.o.ConnectWait {
-		select {
-		case <-time.After(min(max(time.Since(*since)/8, minUnknownPause), maxUnknownPause)):
-		case <-e.ctx.Done():
+		if retry.Sleep(e.ctx, min(max(time.Since(*since)/8, minUnknownPause), maxUnknownPause)) != nil {
 			return false
 		}
 		if e.group.Stalled() || !e.group.Leads(q.Term) {

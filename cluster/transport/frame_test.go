@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // The bytes on the wire, so that a change of the format is one that somebody meant.
@@ -40,7 +42,7 @@ func TestGoldenFrames(t *testing.T) {
 		},
 	} {
 		want, err := hex.DecodeString(strings.ReplaceAll(c.want, " ", ""))
-		must(t, err)
+		testkit.Must(t, err)
 		if !bytes.Equal(c.got, want) {
 			t.Errorf("%s:\n got %x\nwant %x", name, c.got, want)
 		}
@@ -68,13 +70,13 @@ func FuzzFrames(f *testing.F) {
 	f.Add(frame(header{typ: framePartDone, id: 1}, nil), true)
 
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(f, err)
+	testkit.Must(f, err)
 	m, err := New(Options{Node: 2, Listener: l, Resolve: func(int32) (string, bool) { return "", false }})
-	must(f, err)
+	testkit.Must(f, err)
 	f.Cleanup(func() { _ = m.Close() })
 	m.Handle(1, echo)
 	e, err := m.Register(2, 2, &modelLog{})
-	must(f, err)
+	testkit.Must(f, err)
 	stop := make(chan struct{})
 	done := make(chan struct{})
 	go func() {
@@ -101,7 +103,7 @@ func FuzzFrames(f *testing.F) {
 		c := m.newConn(here, classControl, outbound, hello{node: 1})
 		if outbound {
 			_, err := c.register(&request{expect: frameAppendAnswer, timeout: time.Second, done: func(header, []byte, *buffer, error) {}})
-			must(t, err)
+			testkit.Must(t, err)
 		}
 		m.wg.Go(c.write)
 		drained := make(chan struct{})

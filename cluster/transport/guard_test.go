@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // inboxTest is a leader's endpoint (replica 1 on broker 1) and a follower's (replica 2 on broker 2) whose Raft is the
@@ -35,9 +37,9 @@ func inboxOn(t *testing.T, n *network, change func(*Options)) *inboxTest {
 	it := &inboxTest{leaderLog: &modelLog{}, log: &modelLog{}, to: Address(2, 2)}
 	var err error
 	it.leader, err = n.mux(1, change).Register(1, 1, it.leaderLog)
-	must(t, err)
+	testkit.Must(t, err)
 	it.follower, err = n.mux(2, change).Register(2, 2, it.log)
-	must(t, err)
+	testkit.Must(t, err)
 	stop := make(chan struct{})
 	done := make(chan struct{})
 	go func() {
@@ -131,10 +133,10 @@ func TestRule1VotesNeedAConfiguration(t *testing.T) {
 	it.log.noConfig = false
 	it.log.voter = "7/8"
 	it.log.mu.Unlock()
-	must(t, it.leader.RequestVote("", it.to, &raft.RequestVoteRequest{
+	testkit.Must(t, it.leader.RequestVote("", it.to, &raft.RequestVoteRequest{
 		RPCHeader: header3(), Term: 3, LastLogIndex: 7, LastLogTerm: 2, LeadershipTransfer: true,
 	}, &vote))
-	must(t, it.leader.RequestPreVote("", it.to, &raft.RequestPreVoteRequest{RPCHeader: header3(), Term: 4, LastLogIndex: 8, LastLogTerm: 3}, &pre))
+	testkit.Must(t, it.leader.RequestPreVote("", it.to, &raft.RequestPreVoteRequest{RPCHeader: header3(), Term: 4, LastLogIndex: 8, LastLogTerm: 3}, &pre))
 	if !vote.Granted || vote.Term != 3 || !pre.Granted || pre.Term != 4 {
 		t.Fatalf("%+v %+v", vote, pre)
 	}
@@ -162,7 +164,7 @@ func TestRule17EmptyReplicaDoesNotStand(t *testing.T) {
 	it.log.mu.Lock()
 	it.log.noConfig = false
 	it.log.mu.Unlock()
-	must(t, it.follower.m.TimeoutNow(2))
+	testkit.Must(t, it.follower.m.TimeoutNow(2))
 	if seen := it.take(); len(seen) != 1 {
 		t.Fatalf("Raft saw %v", seen)
 	}
@@ -206,7 +208,7 @@ func TestRule1Identity(t *testing.T) {
 func TestRule4CommitIndexIsClamped(t *testing.T) {
 	it := newInboxTest(t, func(o *Options) { o.MaxPartBytes = 60 }) // two entries each
 	_, err := it.append(10, 2, 2, 100, "a", "b", "c", "d", "e")
-	must(t, err)
+	testkit.Must(t, err)
 	var got [][3]uint64
 	for _, s := range it.take() {
 		q := s.(*raft.AppendEntriesRequest)
@@ -217,12 +219,12 @@ func TestRule4CommitIndexIsClamped(t *testing.T) {
 		t.Fatalf("(previous, entries, commit) = %v, want %v", got, want)
 	}
 	_, err = it.append(10, 2, 2, 100) // stepped back, no entries
-	must(t, err)
+	testkit.Must(t, err)
 	if q := it.take()[0].(*raft.AppendEntriesRequest); q.LeaderCommitIndex != 10 {
 		t.Fatalf("commit %d behind entry 10", q.LeaderCommitIndex)
 	}
 	_, err = it.append(10, 2, 2, 7, "a")
-	must(t, err)
+	testkit.Must(t, err)
 	if q := it.take()[0].(*raft.AppendEntriesRequest); q.LeaderCommitIndex != 7 {
 		t.Fatalf("commit 7 became %d", q.LeaderCommitIndex)
 	}
@@ -235,14 +237,14 @@ func TestRule5BelowTheLogStart(t *testing.T) {
 
 	// Partly below: what is committed and local is dropped.
 	resp, err := it.append(18, 3, 5, 22, "19", "20", "21", "22")
-	must(t, err)
+	testkit.Must(t, err)
 	q := it.take()[0].(*raft.AppendEntriesRequest)
 	if !resp.Success || q.PrevLogEntry != 20 || q.PrevLogTerm != 4 || len(q.Entries) != 2 || q.Entries[0].Index != 21 || q.LeaderCommitIndex != 22 {
 		t.Fatalf("%+v", q)
 	}
 	// All below: success, and Raft only checks the term.
 	resp, err = it.append(10, 3, 5, 22, "11", "12")
-	must(t, err)
+	testkit.Must(t, err)
 	q = it.take()[0].(*raft.AppendEntriesRequest)
 	if !resp.Success || q.PrevLogEntry != 0 || len(q.Entries) != 0 || q.LeaderCommitIndex != 0 {
 		t.Fatalf("%+v", q)
@@ -260,7 +262,7 @@ func TestRule5BelowTheLogStart(t *testing.T) {
 	it.take()
 	// At the log start and above: untouched.
 	_, err = it.append(20, 4, 5, 22, "21")
-	must(t, err)
+	testkit.Must(t, err)
 	if q := it.take()[0].(*raft.AppendEntriesRequest); q.PrevLogEntry != 20 || len(q.Entries) != 1 {
 		t.Fatalf("%+v", q)
 	}
@@ -269,7 +271,7 @@ func TestRule5BelowTheLogStart(t *testing.T) {
 	it.log.logs, it.log.committed = nil, 20
 	it.log.mu.Unlock()
 	_, err = it.append(19, 4, 5, 22, "20", "21")
-	must(t, err)
+	testkit.Must(t, err)
 	if q := it.take()[0].(*raft.AppendEntriesRequest); q.PrevLogEntry != 20 || q.PrevLogTerm != 4 || len(q.Entries) != 1 {
 		t.Fatalf("%+v", q)
 	}
@@ -357,7 +359,7 @@ func TestSnapshotBrokenOff(t *testing.T) {
 		t.Fatal("a snapshot that broke off succeeded")
 	}
 	_, err = it.append(0, 0, 7, 0, "a")
-	must(t, err)
+	testkit.Must(t, err)
 }
 
 // A leader's host falls silent while it sends a snapshot: Raft here, which reads it, is free to vote soon, not after AppendTimeout.
@@ -370,9 +372,9 @@ func testSnapshotOfASilentLeader(t *testing.T) {
 	px := newProxy(t, n, b.o.Listener.Addr().String())
 	n.addrs[2] = px.l.Addr().String()
 	leader, err := n.mux(1, quick).Register(1, 1, &modelLog{})
-	must(t, err)
+	testkit.Must(t, err)
 	follower, err := b.Register(2, 2, &modelLog{})
-	must(t, err)
+	testkit.Must(t, err)
 	data, end := io.Pipe()
 	defer end.Close()
 	go func() {
@@ -392,7 +394,7 @@ func testSnapshotOfASilentLeader(t *testing.T) {
 	}()
 	for range 15 { // slow, but there
 		_, err := end.Write([]byte("snapshot"))
-		must(t, err)
+		testkit.Must(t, err)
 		time.Sleep(100 * time.Millisecond)
 	}
 	select {
@@ -423,7 +425,7 @@ func TestPartsOfARequestFailAsOne(t *testing.T) {
 		}
 		it.mu.Unlock()
 		resp, err := it.append(10, 2, 2, 0, "a", "b", "c", "d", "e")
-		must(t, err)
+		testkit.Must(t, err)
 		if resp.Success != want || (!want && resp.LastLog != uint64(fail+1)) {
 			t.Fatalf("part %d failed: %+v", fail, resp)
 		}
@@ -483,7 +485,7 @@ func TestHeartbeatsPassABusyRaft(t *testing.T) {
 	})
 	beat := func(term uint64) (resp raft.AppendEntriesResponse) {
 		t.Helper()
-		must(t, it.leader.AppendEntries("", it.to, &raft.AppendEntriesRequest{RPCHeader: header3(), Term: term}, &resp))
+		testkit.Must(t, it.leader.AppendEntries("", it.to, &raft.AppendEntriesRequest{RPCHeader: header3(), Term: term}, &resp))
 		return resp
 	}
 	beat(3)
@@ -502,7 +504,7 @@ func TestHeartbeatsPassABusyRaft(t *testing.T) {
 		_, err := it.append(10, 2, 3, 0, "slow disk")
 		done <- err
 	}()
-	eventually(t, "Raft is busy", func() bool { it.mu.Lock(); defer it.mu.Unlock(); return len(it.seen) == 1 })
+	testkit.Until(t, "Raft is busy", func() bool { it.mu.Lock(); defer it.mu.Unlock(); return len(it.seen) == 1 })
 	for range 3 {
 		if resp := beat(3); !resp.Success || resp.Term != 3 || resp.LastLog != 42 {
 			t.Fatalf("%+v", resp)
@@ -512,8 +514,8 @@ func TestHeartbeatsPassABusyRaft(t *testing.T) {
 		t.Fatalf("%+v", q)
 	}
 	close(busy)
-	must(t, <-done)
-	eventually(t, "the worker is free", func() bool { return !it.follower.m.beats.beat.Longer(0) })
+	testkit.Must(t, <-done)
+	testkit.Until(t, "the worker is free", func() bool { return !it.follower.m.beats.beat.Longer(0) })
 
 	// One group's stuck handler holds up no other's heartbeats.
 	stuck := make(chan struct{})
@@ -526,13 +528,13 @@ func TestHeartbeatsPassABusyRaft(t *testing.T) {
 		late <- it.leader.AppendEntries("", it.to, &raft.AppendEntriesRequest{RPCHeader: header3(), Term: 3}, &raft.AppendEntriesResponse{})
 	}()
 	other, err := it.follower.m.Register(2, 3, &modelLog{})
-	must(t, err)
+	testkit.Must(t, err)
 	other.term.Store(3)
 	other.SetHeartbeatHandler(func(rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{Term: 3, Success: true}, nil) })
-	eventually(t, "the worker is held up", func() bool { return it.follower.m.beats.beat.Longer(heldUp) })
-	must(t, it.leader.AppendEntries("", "2/3", &raft.AppendEntriesRequest{RPCHeader: header3(), Term: 3}, &raft.AppendEntriesResponse{}))
+	testkit.Until(t, "the worker is held up", func() bool { return it.follower.m.beats.beat.Longer(heldUp) })
+	testkit.Must(t, it.leader.AppendEntries("", "2/3", &raft.AppendEntriesRequest{RPCHeader: header3(), Term: 3}, &raft.AppendEntriesResponse{}))
 	close(stuck)
-	must(t, <-late)
+	testkit.Must(t, <-late)
 
 	// A handler that panics (the store refused a lower term) or does not answer (shut down) costs that heartbeat.
 	for _, f := range []func(raft.RPC){func(raft.RPC) { panic("failed to save current term") }, func(raft.RPC) {}} {
@@ -549,11 +551,11 @@ func TestFullInboxRefuses(t *testing.T) {
 	n := newNetwork(t)
 	a, b := n.mux(1, nil), n.mux(2, nil)
 	l, err := a.Register(1, 1, &modelLog{})
-	must(t, err)
+	testkit.Must(t, err)
 	_, err = b.Register(2, 2, &modelLog{}) // whose Raft never reads
-	must(t, err)
+	testkit.Must(t, err)
 	other, err := b.Register(2, 3, &modelLog{})
-	must(t, err)
+	testkit.Must(t, err)
 	const requests = 2000 // above the channel, the queue and what was just taken from it
 	refused := make(chan error, requests)
 	for range requests {
@@ -573,7 +575,7 @@ func TestFullInboxRefuses(t *testing.T) {
 	}()
 	var resp raft.AppendEntriesResponse
 	begin := time.Now()
-	must(t, l.AppendEntries("", "2/3", &raft.AppendEntriesRequest{
+	testkit.Must(t, l.AppendEntries("", "2/3", &raft.AppendEntriesRequest{
 		RPCHeader: header3(), Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: entries(2, 2, "x"),
 	}, &resp))
 	if d := time.Since(begin); d > 20*time.Second { // those that wait in the full inbox give up after 30
@@ -597,9 +599,9 @@ func TestSnapshotForASilentFollower(t *testing.T) {
 		px := newProxy(t, n, b.o.Listener.Addr().String())
 		n.addrs[2] = px.l.Addr().String()
 		leader, err := n.mux(1, quick).Register(1, 1, &modelLog{})
-		must(t, err)
+		testkit.Must(t, err)
 		follower, err := b.Register(2, 2, &modelLog{})
-		must(t, err)
+		testkit.Must(t, err)
 		const data = "a snapshot"
 		sent := make(chan error, 1)
 		go func() {
@@ -612,7 +614,7 @@ func TestSnapshotForASilentFollower(t *testing.T) {
 		rpc.Respond(&raft.AppendEntriesResponse{Term: 7, Success: true}, nil)
 		rpc = <-follower.Consumer()
 		_, err = io.ReadFull(rpc.Reader, make([]byte, len(data)))
-		must(t, err)
+		testkit.Must(t, err)
 		time.Sleep(10 * silence) // its disk takes a while
 		select {
 		case err := <-sent:

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // hangTest is a leader's broker and a follower's, with replicas i and i^64 of some groups.
@@ -22,9 +24,9 @@ type hangTest struct {
 func (h hangTest) group(i uint64, hangs bool) *Endpoint {
 	h.t.Helper()
 	l, err := h.from.Register(1, i, &modelLog{})
-	must(h.t, err)
+	testkit.Must(h.t, err)
 	f, err := h.to.Register(2, i^64, &modelLog{})
-	must(h.t, err)
+	testkit.Must(h.t, err)
 	if !hangs {
 		go func() {
 			for {
@@ -62,8 +64,8 @@ func TestHangingGroupKeepsItsShare(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	must(t, send(well, 5))
-	must(t, send(well, 50)) // more than a group may hold, but alone
+	testkit.Must(t, send(well, 5))
+	testkit.Must(t, send(well, 50)) // more than a group may hold, but alone
 }
 
 // Followers that hang take the connection's window once, not for ever; and never the controller's.
@@ -76,7 +78,7 @@ func testHangingFollowers(t *testing.T) {
 	small := func(o *Options) { o.MaxPartBytes, o.MaxFollowerBytes, o.MaxInFlightBytes = 1<<10, 16<<10, 48<<10 }
 	h := hangTest{t, n.mux(1, small), n.mux(2, small)}
 	well, controller := h.group(9, false), h.group(ControllerBit|9, false)
-	must(t, send(well, 1))
+	testkit.Must(t, send(well, 1))
 	for i := range uint64(4) {
 		e := h.group(i+1, true)
 		wg.Go(func() {
@@ -88,7 +90,7 @@ func testHangingFollowers(t *testing.T) {
 	}
 	time.Sleep(time.Second)
 	start := time.Now()
-	must(t, send(controller, 20))
+	testkit.Must(t, send(controller, 20))
 	if took := time.Since(start); took > time.Second {
 		t.Errorf("the controller waited for %v", took)
 	}
@@ -96,7 +98,7 @@ func testHangingFollowers(t *testing.T) {
 	var longest time.Duration
 	for range 600 {
 		start := time.Now()
-		must(t, send(well, 20))
+		testkit.Must(t, send(well, 20))
 		longest = max(longest, time.Since(start))
 		time.Sleep(time.Second)
 	}
@@ -112,7 +114,7 @@ func TestRefusedPartIsTheLast(t *testing.T) {
 	h := hangTest{t, n.mux(1, small), n.mux(2, small)}
 	l := h.group(1, true)
 	f, err := h.to.endpoint(1 ^ 64)
-	must(t, err)
+	testkit.Must(t, err)
 	var got atomic.Int64
 	go func() {
 		for {
@@ -127,7 +129,7 @@ func TestRefusedPartIsTheLast(t *testing.T) {
 		}
 	}()
 	for _, most := range []int64{16, 1, 1} { // a window, then a part
-		must(t, send(l, 200))
+		testkit.Must(t, send(l, 200))
 		if n := got.Swap(0); n > most {
 			t.Errorf("%d entries were sent, not %d", n, most)
 		}

@@ -251,19 +251,27 @@ func (e *Endpoint) hand(it *inbound, cmd any) {
 // sender's term count: success says that Raft follows that leader in that term now.
 func (e *Endpoint) probe(it *inbound, term uint64) (*raft.AppendEntriesResponse, error) {
 	h := it.rpcHeader()
-	got := make(chan raft.RPCResponse, 1)
-	a := &pendingAnswer{it: it, resp: make(chan raft.RPCResponse, 1), after: func(r raft.RPCResponse) { got <- r }}
-	select {
-	case e.consumer <- raft.RPC{Command: &raft.AppendEntriesRequest{RPCHeader: h, Term: term, Leader: h.Addr}, RespChan: a.resp}: //nolint:staticcheck // deprecated, and raft's handlers still read it
-		e.answers.push(a)
-	case <-e.ctx.Done():
-		return nil, ErrClosed
-	}
-	r := <-got
+	q := &raft.AppendEntriesRequest{RPCHeader: h, Term: term}
+	q.Leader = h.Addr //nolint:staticcheck // deprecated, and raft's handlers still read it
+	r := e.roundTrip(it, raft.RPC{Command: q})
 	if r.Error != nil {
 		return nil, r.Error
 	}
 	return r.Response.(*raft.AppendEntriesResponse), nil
+}
+
+// roundTrip passes a request to Raft and waits for its response, which follows those of all earlier requests.
+func (e *Endpoint) roundTrip(it *inbound, rpc raft.RPC) raft.RPCResponse {
+	got := make(chan raft.RPCResponse, 1)
+	a := &pendingAnswer{it: it, resp: make(chan raft.RPCResponse, 1), after: func(r raft.RPCResponse) { got <- r }}
+	rpc.RespChan = a.resp
+	select {
+	case e.consumer <- rpc:
+		e.answers.push(a)
+		return <-got
+	case <-e.ctx.Done():
+		return raft.RPCResponse{Error: ErrClosed}
+	}
 }
 
 // finish queues a result that Raft was not asked for, behind the answers that are awaited.

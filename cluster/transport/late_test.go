@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A replica that is opened late hears of its leader soon, and one that never comes is asked for ever more seldom.
@@ -14,10 +16,10 @@ func TestLateReplica(t *testing.T) { synctest.Test(t, testLateReplica) }
 func testLateReplica(t *testing.T) {
 	muxes, servers, l, _ := twoOfThree(t)
 	time.Sleep(23 * time.Second) // Raft itself would try at 20 s and 31 s
-	must(t, l.raft.Apply([]byte("x"), 0).Error())
+	testkit.Must(t, l.raft.Apply([]byte("x"), 0).Error())
 	start := time.Now()
 	late := join(t, muxes[2], 3, &modelLog{}, servers, nil)
-	eventually(t, "the late replica is equal", func() bool { return sameData([]*member{l, late}) })
+	testkit.Until(t, "the late replica is equal", func() bool { return sameData([]*member{l, late}) })
 	if took := time.Since(start); took > 4*time.Second {
 		t.Errorf("it was left alone for %v", took)
 	}
@@ -39,7 +41,7 @@ func twoOfThree(t *testing.T) (muxes []*Mux, servers []raft.Server, leads, follo
 		servers = append(servers, raft.Server{ID: raft.ServerID(a), Address: a})
 	}
 	ms := []*member{join(t, muxes[0], 1, &modelLog{}, servers, nil), join(t, muxes[1], 2, &modelLog{}, servers, nil)}
-	must(t, muxes[0].TimeoutNow(1))
+	testkit.Must(t, muxes[0].TimeoutNow(1))
 	if leads = leader(t, ms); leads == ms[0] {
 		return muxes, servers, leads, ms[1]
 	}
@@ -52,7 +54,7 @@ func TestLateReplicaOfADeposedLeader(t *testing.T) {
 		muxes, servers, l, other := twoOfThree(t)
 		time.Sleep(23 * time.Second)
 		other.stop()
-		eventually(t, "the leader steps down", func() bool { return l.raft.State() != raft.Leader })
+		testkit.Until(t, "the leader steps down", func() bool { return l.raft.State() != raft.Leader })
 		late := join(t, muxes[2], 3, &modelLog{}, servers, nil)
 		for range 500 { // before anybody stands
 			if a, _ := late.raft.LeaderWithID(); a != "" {
@@ -72,7 +74,7 @@ func TestVerificationDoesNotWait(t *testing.T) {
 		for i := range 200 {
 			time.Sleep(time.Second + time.Duration(i)*7*time.Millisecond)
 			start := time.Now()
-			must(t, l.raft.VerifyLeader().Error())
+			testkit.Must(t, l.raft.VerifyLeader().Error())
 			if took := time.Since(start); took > 10*time.Millisecond {
 				t.Fatalf("verification %d took %v", i, took)
 			}

@@ -19,6 +19,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -315,7 +316,7 @@ func (n *network) listen() net.Listener {
 	n.t.Helper()
 	if n.pipes == nil {
 		l, err := net.Listen("tcp", loopback.Any(n.t))
-		must(n.t, err)
+		testkit.Must(n.t, err)
 		return l
 	}
 	n.mu.Lock()
@@ -369,7 +370,7 @@ func (n *network) mux(node int32, change func(*Options)) *Mux {
 		change(&o)
 	}
 	m, err := New(o)
-	must(n.t, err)
+	testkit.Must(n.t, err)
 	n.mu.Lock()
 	n.addrs[node] = l.Addr().String()
 	n.mu.Unlock()
@@ -384,27 +385,8 @@ func testLog(t testing.TB) *slog.Logger {
 	return slog.New(slog.NewTextHandler(t.Output(), nil))
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // hangs is when a test gives up. It says nothing of how fast anything is: the machine may be busy.
 const hangs = 2 * time.Minute
-
-// eventually waits for a condition; the limit only ends a test that failed.
-func eventually(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(hangs)
-	for !f() {
-		if time.Now().After(deadline) {
-			t.Fatalf("never: %s", what)
-		}
-		time.Sleep(time.Millisecond)
-	}
-}
 
 // member is one replica with its Raft.
 type member struct {
@@ -444,7 +426,7 @@ func group(t testing.TB, muxes []*Mux, base uint64, change func(*raft.Config)) [
 	for i, m := range muxes {
 		out = append(out, join(t, m, base+uint64(i), &modelLog{}, servers, change))
 	}
-	must(t, muxes[0].TimeoutNow(base))
+	testkit.Must(t, muxes[0].TimeoutNow(base))
 	return out
 }
 
@@ -459,16 +441,16 @@ func joinOn(t testing.TB, m *Mux, replica uint64, log *modelLog, servers []raft.
 	r := &member{id: raft.ServerID(a), m: m, log: log, fsm: &fsm{log: log, keep: true}, snap: raft.NewInmemSnapshotStore()}
 	var err error
 	r.e, err = m.Register(m.o.Node, replica, r.log)
-	must(t, err)
+	testkit.Must(t, err)
 	c := raftConfig(r.id)
 	if change != nil {
 		change(c)
 	}
 	if len(servers) > 0 {
-		must(t, raft.BootstrapCluster(c, store{r.log}, stable, r.snap, r.e, raft.Configuration{Servers: servers}))
+		testkit.Must(t, raft.BootstrapCluster(c, store{r.log}, stable, r.snap, r.e, raft.Configuration{Servers: servers}))
 	}
 	r.raft, err = raft.NewRaft(c, r.fsm, store{r.log}, r.e.Stable(stable), r.snap, r.e)
-	must(t, err)
+	testkit.Must(t, err)
 	log.raft.Store(r.raft)
 	t.Cleanup(r.stop)
 	return r
@@ -483,7 +465,7 @@ func (r *member) stop() {
 func leader(t testing.TB, ms []*member) *member {
 	t.Helper()
 	var l *member
-	eventually(t, "a leader", func() bool {
+	testkit.Until(t, "a leader", func() bool {
 		for _, m := range ms {
 			if m.raft.State() == raft.Leader && m.raft.VerifyLeader().Error() == nil {
 				l = m

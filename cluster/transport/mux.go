@@ -8,11 +8,13 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/refusals"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // Mux is a broker's end of all connections between brokers. It serves the other brokers from New on.
@@ -73,14 +75,7 @@ func (m *Mux) Close() error {
 	m.closed = true
 	m.cancel()
 	err := m.o.Listener.Close()
-	var endpoints []*Endpoint
-	for _, e := range m.endpoints {
-		endpoints = append(endpoints, e)
-	}
-	var conns []*conn
-	for c := range m.inbound {
-		conns = append(conns, c)
-	}
+	endpoints, conns := slices.Collect(maps.Values(m.endpoints)), slices.Collect(maps.Keys(m.inbound))
 	var links []*link
 	for _, p := range m.peers {
 		if l := p.link.Load(); l != nil {
@@ -149,23 +144,20 @@ func (m *Mux) endpoint(id uint64) (*Endpoint, error) {
 }
 
 func (m *Mux) accept() {
-	pause := time.Duration(0)
+	pause := retry.Backoff{Min: 5 * time.Millisecond, Max: time.Second}
 	for {
 		nc, err := m.o.Listener.Accept()
 		if err != nil {
 			if m.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 				return
 			}
-			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
 			m.log.Error("cannot accept connections from brokers", "error", err)
-			select {
-			case <-time.After(pause):
-				continue
-			case <-m.ctx.Done():
+			if pause.Wait(m.ctx) != nil {
 				return
 			}
+			continue
 		}
-		pause = 0
+		pause.Reset()
 		m.mu.Lock()
 		full := m.accepted >= m.o.MaxConns && !m.displace()
 		if !full {

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func short(t testing.TB) context.Context {
@@ -152,7 +154,7 @@ func TestCalls(t *testing.T) {
 		t.Fatalf("%d bytes, %v", len(got), err)
 	}
 	// What was sent is counted when the write returns: the answer may be here before.
-	eventually(t, "all is counted", func() bool {
+	testkit.Until(t, "all is counted", func() bool {
 		s := a.Stats()
 		return s.Sent["data"] >= uint64(len(big)) && s.Sent["control"] > 0
 	})
@@ -191,7 +193,7 @@ func TestCalls(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "calls are refused", func() bool { return refused.Load() >= 11 })
+	testkit.Until(t, "calls are refused", func() bool { return refused.Load() >= 11 })
 	cancel()
 	wg.Wait()
 }
@@ -212,18 +214,18 @@ func TestNotify(t *testing.T) {
 		a.Notify(2, 7, fmt.Appendf(nil, "%d", i))
 	}
 	count := func() int { mu.Lock(); defer mu.Unlock(); return len(got) }
-	eventually(t, "all arrive", func() bool { return count() == 100 })
+	testkit.Until(t, "all arrive", func() bool { return count() == 100 })
 	for i, s := range got {
 		if s != fmt.Sprintf("1%d", i) {
 			t.Fatalf("notification %d is %s", i, s)
 		}
 	}
 	b.Notify(2, 7, []byte("self"))
-	eventually(t, "the own one arrives", func() bool { return count() == 101 })
+	testkit.Until(t, "the own one arrives", func() bool { return count() == 101 })
 	a.Notify(5, 7, nil) // nobody: dropped
 	a.Notify(2, 8, nil) // no handler: dropped
 	_, err := a.Call(short(t), 2, 7, nil)
-	must(t, err)
+	testkit.Must(t, err)
 }
 
 // events collects a Mux's PeerEvents.
@@ -247,9 +249,9 @@ func TestPeerDiesAndComesBack(t *testing.T) {
 	b := n.mux(2, nil)
 	b.Handle(9, func(ctx context.Context, _ int32, _ []byte) ([]byte, error) { <-ctx.Done(); return nil, ctx.Err() })
 	e, err := a.Register(1, 1, &modelLog{})
-	must(t, err)
+	testkit.Must(t, err)
 	_, err = b.Register(2, 2, &modelLog{}) // nobody answers there
-	must(t, err)
+	testkit.Must(t, err)
 	errs := make(chan error, 3)
 	go func() { _, err := a.Call(context.Background(), 2, 9, nil); errs <- err }()
 	go func() {
@@ -261,7 +263,7 @@ func TestPeerDiesAndComesBack(t *testing.T) {
 	if got := ev.next(t); !got.Up || got.Node != 2 {
 		t.Fatalf("%+v", got)
 	}
-	eventually(t, "all are under way", func() bool {
+	testkit.Until(t, "all are under way", func() bool {
 		b.mu.RLock()
 		defer b.mu.RUnlock()
 		return len(b.calls) == 1 && len(b.endpoints[2].consumer) == 2
@@ -269,8 +271,8 @@ func TestPeerDiesAndComesBack(t *testing.T) {
 	begin := time.Now()
 	// Close's first step, and its effect on a handler: that is not an answer.
 	b.cancel()
-	eventually(t, "the handler ends", func() bool { return len(b.calls) == 0 })
-	must(t, b.Close())
+	testkit.Until(t, "the handler ends", func() bool { return len(b.calls) == 0 })
+	testkit.Must(t, b.Close())
 	for range 3 {
 		if err := <-errs; !errors.Is(err, ErrDisconnected) && !errors.Is(err, ErrClosed) {
 			t.Fatalf("a request of a dead broker ended with %v", err)
@@ -307,7 +309,7 @@ func TestWaitForPeer(t *testing.T) {
 	ev := make(events, 100)
 	a := n.mux(1, func(o *Options) { o.OnPeer = func(e PeerEvent) { ev <- e } })
 	e, err := a.Register(1, 1, &modelLog{})
-	must(t, err)
+	testkit.Must(t, err)
 	done := make(chan error, 1)
 	go func() {
 		err := ErrUnknownReplica // the broker may be found before it has the replica
@@ -321,10 +323,10 @@ func TestWaitForPeer(t *testing.T) {
 	}
 	b := n.mux(2, nil)
 	f, err := b.Register(2, 2, &modelLog{})
-	must(t, err)
+	testkit.Must(t, err)
 	rpc := <-f.Consumer()
 	rpc.Respond(&raft.AppendEntriesResponse{Term: 1, Success: true}, nil)
-	must(t, <-done)
+	testkit.Must(t, <-done)
 }
 
 func TestSilenceIsNoticed(t *testing.T) { synctest.Test(t, testSilenceIsNoticed) }
@@ -343,7 +345,7 @@ func testSilenceIsNoticed(t *testing.T) {
 	})
 	b.Handle(9, func(context.Context, int32, []byte) ([]byte, error) { return nil, nil })
 	_, err := a.Call(short(t), 2, 9, nil)
-	must(t, err)
+	testkit.Must(t, err)
 	if got := ev.next(t); !got.Up {
 		t.Fatalf("%+v", got)
 	}
@@ -398,7 +400,7 @@ func TestHandshakeRefusals(t *testing.T) {
 	other := n.mux(2, func(o *Options) { o.ClusterID = func() string { return "c2" } })
 	refused(other, 1, "cluster c1", "cluster c2", "broker 1", "broker 2")
 	refused(a, 2, "cluster c1", "cluster c2")
-	must(t, other.Close())
+	testkit.Must(t, other.Close())
 
 	// Before the bootstrap nobody knows the ID; when both do, they must agree.
 	fresh := ""
@@ -407,16 +409,16 @@ func TestHandshakeRefusals(t *testing.T) {
 		o.PingInterval = 20 * time.Millisecond
 	})
 	b.Handle(1, func(context.Context, int32, []byte) ([]byte, error) { return nil, nil })
-	eventually(t, "it answers", func() bool { _, err := a.Call(short(t), 2, 1, nil); return err == nil }) // the old address may still be dialled
+	testkit.Until(t, "it answers", func() bool { _, err := a.Call(short(t), 2, 1, nil); return err == nil }) // the old address may still be dialled
 	mu.Lock()
 	fresh = "c3"
 	mu.Unlock()
-	eventually(t, "the clusters part", func() bool { return !a.Connected(2) })
+	testkit.Until(t, "the clusters part", func() bool { return !a.Connected(2) })
 	refused(a, 2, "cluster c1", "cluster c3")
 	mu.Lock()
 	fresh = "c1"
 	mu.Unlock()
-	eventually(t, "they join", func() bool {
+	testkit.Until(t, "they join", func() bool {
 		_, err := b.Call(short(t), 1, 99, nil) // answered: a has entered b's connection, and knows the node id by it
 		return errors.Is(err, ErrNoHandler) && a.Connected(2)
 	})
@@ -442,7 +444,7 @@ func TestForeignBytesAreRefused(t *testing.T) {
 	a := n.mux(1, func(o *Options) { o.HandshakeTimeout = 200 * time.Millisecond; o.MaxConns = 4 })
 	for _, s := range []string{"GET / HTTP/1.1\r\n\r\n", "\x00\x00\x00\x40" + strings.Repeat("x", 64), "\x7f\xff\xff\xff", "", "\x00\x00\x00\x30"} {
 		nc, err := net.Dial("tcp", a.o.Listener.Addr().String())
-		must(t, err)
+		testkit.Must(t, err)
 		_, _ = nc.Write([]byte(s))
 		_ = nc.SetDeadline(time.Now().Add(hangs))
 		if _, err := io.Copy(io.Discard, nc); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -452,18 +454,18 @@ func TestForeignBytesAreRefused(t *testing.T) {
 	}
 	// A frame above its limit, after a good handshake.
 	a = n.mux(1, nil)
-	eventually(t, "a reason is given", func() bool { // none is when the writer stands still for 300 ms
+	testkit.Until(t, "a reason is given", func() bool { // none is when the writer stands still for 300 ms
 		nc, err := net.Dial("tcp", a.o.Listener.Addr().String())
-		must(t, err)
+		testkit.Must(t, err)
 		defer nc.Close()
 		_, err = nc.Write(appendHello(nil, hello{low: 1, high: 9, class: classControl, node: 3, want: 1, session: 5, cluster: "c1"}))
-		must(t, err)
+		testkit.Must(t, err)
 		h, err := readHello(nc)
 		if err != nil || h.high != 0 || h.low != 1 {
 			t.Fatalf("a dialler of later versions: %+v %v", h, err)
 		}
 		_, err = nc.Write(appendHeader(nil, header{typ: frameHeartbeat, length: 1 << 30}))
-		must(t, err)
+		testkit.Must(t, err)
 		_ = nc.SetDeadline(time.Now().Add(hangs))
 		rest, _ := io.ReadAll(nc)
 		return bytes.Contains(rest, []byte("malformed"))

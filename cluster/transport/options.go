@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -123,10 +124,7 @@ func (o *Options) setDefaults() error {
 }
 
 func def[T comparable](v *T, d T) {
-	var zero T
-	if *v == zero {
-		*v = d
-	}
+	*v = cmp.Or(*v, d)
 }
 
 // keepAlive is a second line behind the pings.

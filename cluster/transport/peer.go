@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // peer is another broker as this one reaches it: a pair of connections that this side dialled, or the endeavour to
@@ -214,17 +216,11 @@ func (p *peer) run() {
 
 // pause waits for d, or for somebody who wants the peer and the shortest pause.
 func (p *peer) pause(d time.Duration) {
-	t := time.NewTimer(minBackoff)
+	if retry.Sleep(p.m.ctx, minBackoff) != nil || d <= minBackoff {
+		return
+	}
+	t := time.NewTimer(d - minBackoff)
 	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-p.m.ctx.Done():
-		return
-	}
-	if d <= minBackoff {
-		return
-	}
-	t.Reset(d - minBackoff)
 	select {
 	case <-t.C:
 	case <-p.kick:

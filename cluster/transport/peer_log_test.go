@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A broker whose address is not known yet, as when a cluster is founded, is nothing that an operator has to look at.
@@ -15,7 +17,7 @@ func TestUnknownAddressIsNoWarning(t *testing.T) {
 	if _, err := a.Call(short(t), 5, 7, nil); !errors.Is(err, ErrUnreachable) {
 		t.Fatal(err)
 	}
-	must(t, a.Close())
+	testkit.Must(t, a.Close())
 	if s := out.String(); !strings.Contains(s, "no address of broker 5") || strings.Contains(s, "WARN") {
 		t.Errorf("%s", s)
 	}

@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func pipelined(t *testing.T, it *inboxTest) raft.AppendPipeline {
 	t.Helper()
 	p, err := it.leader.AppendEntriesPipeline("", it.to)
-	must(t, err)
+	testkit.Must(t, err)
 	t.Cleanup(func() { _ = p.Close() })
 	return p
 }
@@ -41,7 +43,7 @@ func TestPipelineOrder(t *testing.T) {
 	}()
 	for i := range uint64(1000) {
 		f := <-p.Consumer()
-		must(t, f.Error())
+		testkit.Must(t, f.Error())
 		if f.Request().PrevLogEntry != 10*i+1 || !f.Response().Success || f.Response().LastLog != 10*i+1+uint64(len(f.Request().Entries)) {
 			t.Fatalf("answer %d is for the request behind %d: %+v", i, f.Request().PrevLogEntry, f.Response())
 		}
@@ -67,7 +69,7 @@ func TestPipelineWindowAndErrors(t *testing.T) {
 	var futures []raft.AppendFuture
 	for i := range uint64(4) {
 		f, err := p.AppendEntries(appendReq(i+1, 1, "x"), &raft.AppendEntriesResponse{})
-		must(t, err)
+		testkit.Must(t, err)
 		futures = append(futures, f)
 	}
 	fifth := make(chan error, 1)
@@ -135,11 +137,11 @@ func TestPipelineConnectionLost(t *testing.T) {
 	var futures []raft.AppendFuture
 	for i := range uint64(100) {
 		f, err := p.AppendEntries(appendReq(i+1, 1, strings.Repeat("x", 10<<10)), &raft.AppendEntriesResponse{})
-		must(t, err)
+		testkit.Must(t, err)
 		futures = append(futures, f)
 	}
 	pr, err := it.leader.m.peer(2)
-	must(t, err)
+	testkit.Must(t, err)
 	pr.connected().fail(errors.New("cable cut"))
 	for _, f := range futures {
 		// The other side may end the data connection before this side does: the reason is either's.
@@ -184,7 +186,7 @@ func TestEncodeFailsMidway(t *testing.T) {
 	}
 	it.leader.group = it.leaderLog
 	_, err = it.append(10, 1, 1, 0, "a")
-	must(t, err)
+	testkit.Must(t, err)
 	if len(p.Consumer()) != 0 {
 		t.Fatal("half a request succeeded")
 	}
@@ -237,7 +239,7 @@ func TestPipelineTellsOnce(t *testing.T) {
 	send := func(q *raft.AppendEntriesRequest, goesOut bool) {
 		t.Helper()
 		_, err := p.AppendEntries(q, &raft.AppendEntriesResponse{})
-		must(t, err)
+		testkit.Must(t, err)
 		if !goesOut {
 			if n := len(p.Consumer()) + len(it.take()); n != 0 {
 				t.Fatalf("%d signs of a request that tells nothing new", n)
@@ -278,7 +280,7 @@ func TestPipelineTellsOnce(t *testing.T) {
 	for range 2 {
 		p = pipelined(t, it)
 		_, err := p.AppendEntries(empty(7, 6), &raft.AppendEntriesResponse{})
-		must(t, err)
+		testkit.Must(t, err)
 		if f := <-p.Consumer(); f.Response().Success {
 			t.Fatal("success")
 		}
@@ -299,7 +301,7 @@ func TestPipelineTellsOnce(t *testing.T) {
 	p = pipelined(t, it)
 	send(empty(7, 6), true)
 	pr, err := it.leader.m.peer(2)
-	must(t, err)
+	testkit.Must(t, err)
 	l := pr.connected()
 	l.fail(errors.New("cable cut"))
 	<-l.data.ctx.Done() // one of its own goroutines may be the one that ends it

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func three(t testing.TB, change func(*Options)) (*network, []*Mux) {
@@ -40,9 +42,9 @@ func TestRaftGroupReplicates(t *testing.T) {
 		fs = append(fs, l.raft.Apply(fmt.Appendf(nil, "%d", i), 0))
 	}
 	for _, f := range fs {
-		must(t, f.Error())
+		testkit.Must(t, f.Error())
 	}
-	eventually(t, "all replicas equal", func() bool { return len(ms[0].fsm.applied()) == 500 && sameData(ms) })
+	testkit.Until(t, "all replicas equal", func() bool { return len(ms[0].fsm.applied()) == 500 && sameData(ms) })
 	for i, d := range l.fsm.applied() {
 		if d != fmt.Sprint(i) {
 			t.Fatalf("entry %d is %q", i, d)
@@ -53,14 +55,14 @@ func TestRaftGroupReplicates(t *testing.T) {
 			continue
 		}
 		_, replica, err := ParseAddress(raft.ServerAddress(m.id))
-		must(t, err)
-		eventually(t, "progress", func() bool {
+		testkit.Must(t, err)
+		testkit.Until(t, "progress", func() bool {
 			match, last, ok := l.e.Progress(replica)
 			return ok && match == l.log.LastIndex() && time.Since(last) < time.Second
 		})
 	}
-	must(t, l.raft.LeadershipTransfer().Error())
-	eventually(t, "another leader", func() bool { return leader(t, ms) != l })
+	testkit.Must(t, l.raft.LeadershipTransfer().Error())
+	testkit.Until(t, "another leader", func() bool { return leader(t, ms) != l })
 }
 
 // A request larger than a part is split; the follower sees every entry once and in order, with a bounded number of
@@ -80,9 +82,9 @@ func TestLargeEntriesAreSplit(t *testing.T) {
 		fs = append(fs, l.raft.Apply([]byte(strings.Repeat(fmt.Sprint(i%10), size)), 0))
 	}
 	for _, f := range fs {
-		must(t, f.Error())
+		testkit.Must(t, f.Error())
 	}
-	eventually(t, "all replicas equal", func() bool { return len(ms[0].fsm.applied()) == 200 && sameData(ms) })
+	testkit.Until(t, "all replicas equal", func() bool { return len(ms[0].fsm.applied()) == 200 && sameData(ms) })
 }
 
 // A replica that was away catches up, and one far behind gets a snapshot.
@@ -91,17 +93,17 @@ func TestCatchUpAndSnapshot(t *testing.T) {
 	ms := group(t, muxes[:2], 10, nil)
 	l := leader(t, ms)
 	for i := range 50 {
-		must(t, l.raft.Apply(fmt.Appendf(nil, "%d", i), 0).Error())
+		testkit.Must(t, l.raft.Apply(fmt.Appendf(nil, "%d", i), 0).Error())
 	}
-	must(t, l.raft.Snapshot().Error())
+	testkit.Must(t, l.raft.Snapshot().Error())
 	if l.log.FirstIndex() < 10 {
 		t.Fatalf("the log was not compacted: %d", l.log.FirstIndex())
 	}
 	late := join(t, muxes[2], 12, &modelLog{}, nil, nil)
-	must(t, l.raft.AddNonvoter(late.id, raft.ServerAddress(late.id), 0, 0).Error())
-	eventually(t, "the new replica is equal", func() bool { return sameData([]*member{l, late}) })
-	must(t, l.raft.Apply([]byte("more"), 0).Error())
-	eventually(t, "the new replica is equal", func() bool { return sameData([]*member{l, late}) })
+	testkit.Must(t, l.raft.AddNonvoter(late.id, raft.ServerAddress(late.id), 0, 0).Error())
+	testkit.Until(t, "the new replica is equal", func() bool { return sameData([]*member{l, late}) })
+	testkit.Must(t, l.raft.Apply([]byte("more"), 0).Error())
+	testkit.Until(t, "the new replica is equal", func() bool { return sameData([]*member{l, late}) })
 	if match, _, ok := l.e.Progress(12); !ok || match == 0 {
 		t.Fatal("no progress of the new replica")
 	}
@@ -113,11 +115,11 @@ func TestInjectTimeoutNow(t *testing.T) {
 	_, muxes := three(t, nil)
 	ms := group(t, muxes, 10, nil)
 	l := leader(t, ms)
-	must(t, l.raft.Barrier(0).Error())
+	testkit.Must(t, l.raft.Barrier(0).Error())
 	i := (slices.Index(ms, l) + 1) % 3
-	eventually(t, "the follower has everything", func() bool { return ms[i].log.LastIndex() == l.log.LastIndex() })
-	must(t, muxes[i].TimeoutNow(10+uint64(i)))
-	eventually(t, "it leads", func() bool { return ms[i].raft.State() == raft.Leader })
+	testkit.Until(t, "the follower has everything", func() bool { return ms[i].log.LastIndex() == l.log.LastIndex() })
+	testkit.Must(t, muxes[i].TimeoutNow(10+uint64(i)))
+	testkit.Until(t, "it leads", func() bool { return ms[i].raft.State() == raft.Leader })
 	if err := muxes[i].TimeoutNow(99); err == nil {
 		t.Fatal("TimeoutNow for an unknown replica")
 	}
@@ -158,8 +160,8 @@ func TestRaftOverBreakingConnections(t *testing.T) {
 	}
 	close(stop)
 	<-done
-	must(t, leader(t, ms).raft.Barrier(0).Error())
-	eventually(t, "all replicas equal", func() bool { return sameData(ms) })
+	testkit.Must(t, leader(t, ms).raft.Barrier(0).Error())
+	testkit.Until(t, "all replicas equal", func() bool { return sameData(ms) })
 	seen := map[string]int{}
 	for _, d := range ms[0].fsm.applied() {
 		seen[d]++
@@ -190,7 +192,7 @@ func TestRaftOverBreakingConnections(t *testing.T) {
 		}
 		return true
 	}
-	eventually(t, "nothing is in flight", idle)
+	testkit.Until(t, "nothing is in flight", idle)
 }
 
 // A pipeline refuses to serve a follower that is far behind: Raft would send it a few entries per CommitTimeout.
@@ -203,11 +205,11 @@ func TestPipelineLeavesLaggardsToSingleRequests(t *testing.T) {
 		fs = append(fs, l.raft.Apply(fmt.Appendf(nil, "%d", i), 0))
 	}
 	for _, f := range fs {
-		must(t, f.Error())
+		testkit.Must(t, f.Error())
 	}
 	other := ms[(slices.Index(ms, l)+1)%3]
 	p, err := l.e.AppendEntriesPipeline(other.id, raft.ServerAddress(other.id))
-	must(t, err)
+	testkit.Must(t, err)
 	defer p.Close()
 	req := &raft.AppendEntriesRequest{Term: l.raft.CurrentTerm(), PrevLogEntry: 3}
 	if _, err := p.AppendEntries(req, new(raft.AppendEntriesResponse)); !errors.Is(err, errBehind) {
@@ -215,7 +217,7 @@ func TestPipelineLeavesLaggardsToSingleRequests(t *testing.T) {
 	}
 	req.PrevLogEntry = l.log.LastIndex() - behindEntries
 	_, err = p.AppendEntries(req, new(raft.AppendEntriesResponse))
-	must(t, err)
+	testkit.Must(t, err)
 }
 
 // heldTerm is a stable store that keeps Raft waiting after it has taken a term.
@@ -239,9 +241,9 @@ func (s *heldTerm) SetUint64(key []byte, v uint64) error {
 func TestVoteDuringAHeartbeat(t *testing.T) {
 	_, muxes := three(t, nil)
 	old, err := muxes[0].Register(1, 1, &modelLog{})
-	must(t, err)
+	testkit.Must(t, err)
 	next, err := muxes[2].Register(3, 3, &modelLog{})
-	must(t, err)
+	testkit.Must(t, err)
 	var servers []raft.Server
 	for i := range 3 {
 		a := Address(int32(i+1), uint64(i+1))
@@ -256,13 +258,13 @@ func TestVoteDuringAHeartbeat(t *testing.T) {
 		if len(entries) > 0 {
 			q.PrevLogEntry, q.PrevLogTerm = 1, 1
 		}
-		must(t, old.AppendEntries(r.id, raft.ServerAddress(r.id), q, &resp))
+		testkit.Must(t, old.AppendEntries(r.id, raft.ServerAddress(r.id), q, &resp))
 		return resp
 	}
 	if !send().Success {
 		t.Fatal("the leader is refused")
 	}
-	eventually(t, "the replica stands for election", func() bool { return r.raft.State() == raft.Candidate })
+	testkit.Until(t, "the replica stands for election", func() bool { return r.raft.State() == raft.Candidate })
 	s.term.Store(2)
 	go func() {
 		_ = old.AppendEntries(r.id, raft.ServerAddress(r.id), &raft.AppendEntriesRequest{RPCHeader: header3(), Term: 2}, new(raft.AppendEntriesResponse))
@@ -274,14 +276,14 @@ func TestVoteDuringAHeartbeat(t *testing.T) {
 		q := &raft.RequestVoteRequest{RPCHeader: header3(), Term: 3, LastLogIndex: 9, LastLogTerm: 2, LeadershipTransfer: true} // also when the heartbeat was first
 		voted <- next.RequestVote(r.id, raft.ServerAddress(r.id), q, &vote)
 	}()
-	eventually(t, "Raft has the vote", func() bool {
+	testkit.Until(t, "Raft has the vote", func() bool {
 		r.e.answers.mu.Lock()
 		defer r.e.answers.mu.Unlock()
 		return len(voted) > 0 || r.e.answers.running && len(r.e.consumer) == 0
 	})
 	time.Sleep(100 * time.Millisecond) // it waits for the heartbeat
 	close(s.let)
-	must(t, <-voted)
+	testkit.Must(t, <-voted)
 	if !vote.Granted {
 		t.Fatalf("no vote: %+v", vote)
 	}

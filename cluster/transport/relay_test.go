@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // Broker 1 has no route to broker 2, and broker 3 reaches both.
@@ -42,19 +44,19 @@ func TestCallsPassThroughARelay(t *testing.T) {
 			}
 			m.Connect(3)
 			relay.Connect(2)
-			eventually(t, "broker 2 answers through the relay", answers)
+			testkit.Until(t, "broker 2 answers through the relay", answers)
 			if direct := m.Stats().Connected; direct != 1 {
 				t.Errorf("%d direct links", direct)
 			}
 
-			must(t, relay.Close())
-			eventually(t, "the link ends with the relay", func() bool { return !m.Connected(2) })
+			testkit.Must(t, relay.Close())
+			testkit.Until(t, "the link ends with the relay", func() bool { return !m.Connected(2) })
 			relay = n.mux(3, nil)
 			relay.Connect(2)
-			eventually(t, "broker 2 answers through the restarted relay", answers)
+			testkit.Until(t, "broker 2 answers through the restarted relay", answers)
 
 			healed.Store(true)
-			eventually(t, "the link is direct again", func() bool { return m.directLink(2) != nil && answers() })
+			testkit.Until(t, "the link is direct again", func() bool { return m.directLink(2) != nil && answers() })
 			if takenForGone.Load() {
 				t.Error("the end of a relayed link was taken for the end of broker 2")
 			}
@@ -73,7 +75,7 @@ func TestVitalCallsAreNotCrowdedOut(t *testing.T) {
 		return nil, ctx.Err()
 	})
 	go func() { _, _ = a.Call(t.Context(), 2, poll, nil) }()
-	eventually(t, "the slot is taken", func() bool { return b.Stats().Calls == 1 })
+	testkit.Until(t, "the slot is taken", func() bool { return b.Stats().Calls == 1 })
 	if _, err := a.Call(t.Context(), 2, vital, nil); err != nil {
 		t.Error(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/balsa-broker/balsa/internal/certs"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/tlsconn"
 )
 
@@ -30,7 +31,7 @@ type authority struct {
 func newAuthority(t testing.TB, name string) *authority {
 	t.Helper()
 	a, err := certs.NewAuthority(name, time.Now().Add(-time.Hour), time.Now().Add(time.Hour))
-	must(t, err)
+	testkit.Must(t, err)
 	pool := x509.NewCertPool()
 	pool.AddCert(a.Certificate)
 	return &authority{a, pool}
@@ -40,9 +41,9 @@ func newAuthority(t testing.TB, name string) *authority {
 func (a *authority) issue(t testing.TB, d time.Duration, hosts ...string) tls.Certificate {
 	t.Helper()
 	pem, err := a.Issue(pkix.Name{CommonName: "alice"}, hosts, time.Now().Add(-time.Hour), time.Now().Add(d))
-	must(t, err)
+	testkit.Must(t, err)
 	pair, err := tls.X509KeyPair(pem, pem)
-	must(t, err)
+	testkit.Must(t, err)
 	return pair
 }
 
@@ -113,9 +114,9 @@ func TestNeighbouringRowsConnect(t *testing.T) {
 				}
 				// One of the two directions fails, and both sides say what to do.
 				p, err := b.peer(1)
-				must(t, err)
+				testkit.Must(t, err)
 				q, err := a.peer(2)
-				must(t, err)
+				testkit.Must(t, err)
 				if p.connected() != nil && q.connected() != nil {
 					t.Error("they understand each other")
 				}
@@ -160,7 +161,7 @@ func TestWrongCertificates(t *testing.T) {
 			})
 			b.Connect(1)
 			a.Connect(2)
-			eventually(t, "both say what is wrong", func() bool { return here.count(c.here) > 0 && there.count(c.there) > 0 })
+			testkit.Until(t, "both say what is wrong", func() bool { return here.count(c.here) > 0 && there.count(c.there) > 0 })
 			for range 5 {
 				if _, err := b.Call(short(t), 1, 7, nil); err == nil || !strings.Contains(err.Error(), "refuse") {
 					t.Errorf("called with %v", err)
@@ -249,7 +250,7 @@ func TestGatheredWrites(t *testing.T) {
 		b, _ := io.ReadAll(to)
 		got <- b
 	}()
-	must(t, from.Handshake())
+	testkit.Must(t, from.Handshake())
 	counted.writes = 0
 	var list net.Buffers
 	var want []byte
@@ -279,9 +280,9 @@ func TestEntriesThroughTLS(t *testing.T) {
 	n := newNetwork(t)
 	n.ca = newAuthority(t, "ca")
 	l, err := n.mux(1, nil).Register(1, 1, &modelLog{})
-	must(t, err)
+	testkit.Must(t, err)
 	f, err := n.mux(2, nil).Register(2, 2, &modelLog{})
-	must(t, err)
+	testkit.Must(t, err)
 	answerAll(t, f)
 	q := &raft.AppendEntriesRequest{RPCHeader: header3(), Term: 1, PrevLogEntry: 1, PrevLogTerm: 1}
 	for i := range uint64(20) {

@@ -226,14 +226,5 @@ func (e *Endpoint) processSnapshot(it *inbound) {
 		e.finish(it, raft.RPCResponse{Error: err})
 		return
 	}
-	got := make(chan raft.RPCResponse, 1)
-	a := &pendingAnswer{it: it, resp: make(chan raft.RPCResponse, 1), after: func(r raft.RPCResponse) { got <- r }}
-	select {
-	case e.consumer <- raft.RPC{Command: q, Reader: io.LimitReader(progressReader{it.c}, q.Size), RespChan: a.resp}:
-		e.answers.push(a)
-	case <-e.ctx.Done():
-		e.finish(it, raft.RPCResponse{Error: ErrClosed})
-		return
-	}
-	e.finish(it, <-got)
+	e.finish(it, e.roundTrip(it, raft.RPC{Command: q, Reader: io.LimitReader(progressReader{it.c}, q.Size)}))
 }

@@ -4,6 +4,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // Whoever only holds connections does not keep brokers out.
@@ -14,7 +16,7 @@ func TestStrangersTakeAllConnections(t *testing.T) {
 	address, _ := n.resolve(1)
 	for range 20 {
 		nc, err := net.Dial("tcp", address)
-		must(t, err)
+		testkit.Must(t, err)
 		defer nc.Close()
 	}
 	if _, err := n.mux(2, nil).Call(short(t), 1, 7, []byte("x")); err != nil {

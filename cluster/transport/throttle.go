@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // Throttle paces what goes to one replica that is not in sync. It belongs to one caller.
@@ -56,14 +58,8 @@ func (f *follower) pay(ctx context.Context, th Throttle, n int, waited func()) e
 		if err != nil {
 			return err
 		}
-		if wait > 0 {
-			timer := time.NewTimer(wait)
-			select {
-			case <-timer.C:
-			case <-ctx.Done():
-				timer.Stop()
-				return ctx.Err()
-			}
+		if wait > 0 && retry.Sleep(ctx, wait) != nil {
+			return ctx.Err()
 		}
 		if ok {
 			f.mu.Lock()

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // gate is a Throttle that gives so many bytes as the test lets it.
@@ -85,9 +87,9 @@ func testThrottledAppend(t *testing.T) {
 		}
 		done <- err
 	}()
-	eventually(t, "it asks", func() bool { _, asked := g.state(); return asked > 0 })
+	testkit.Until(t, "it asks", func() bool { _, asked := g.state(); return asked > 0 })
 	beat := &raft.AppendEntriesResponse{}
-	must(t, it.leader.AppendEntries("", it.to, &raft.AppendEntriesRequest{RPCHeader: header3(), Term: 4}, beat))
+	testkit.Must(t, it.leader.AppendEntries("", it.to, &raft.AppendEntriesRequest{RPCHeader: header3(), Term: 4}, beat))
 	time.Sleep(time.Second) // three times the timeout of a request
 	count := func() (n, parts, largest int) {
 		it.mu.Lock()
@@ -110,7 +112,7 @@ func testThrottledAppend(t *testing.T) {
 		t.Fatalf("%d entries went without leave", n)
 	}
 	g.open(40_000)
-	eventually(t, "a part of it goes", func() bool { n, _, _ := count(); return n >= 9 })
+	testkit.Until(t, "a part of it goes", func() bool { n, _, _ := count(); return n >= 9 })
 	time.Sleep(500 * time.Millisecond)
 	n, _, _ := count()
 	if n > 13 {
@@ -120,7 +122,7 @@ func testThrottledAppend(t *testing.T) {
 		t.Fatalf("%d entries are held, progress tells %d, %v", n, match, ok)
 	}
 	g.open(200_000)
-	must(t, <-done)
+	testkit.Must(t, <-done)
 	var parts, largest int
 	if n, parts, largest = count(); n != len(data) || parts < 10 || largest > g.step {
 		t.Fatalf("%d entries in %d parts, the largest of several entries %d bytes", n, parts, largest)
@@ -155,7 +157,7 @@ func TestThrottledAppendEnds(t *testing.T) {
 		_, err := it.append(1, 1, 4, 0, data...)
 		done <- err
 	}()
-	eventually(t, "the leave is used up", func() bool { given, asked := g.state(); return given > 3000 && asked > 10 })
+	testkit.Until(t, "the leave is used up", func() bool { given, asked := g.state(); return given > 3000 && asked > 10 })
 	gone := errors.New("deposed")
 	g.fail(gone)
 	if err := <-done; !errors.Is(err, gone) {
@@ -176,8 +178,8 @@ func TestThrottledAppendEnds(t *testing.T) {
 		done <- err
 	}()
 	_, before := g.state()
-	eventually(t, "it waits", func() bool { _, asked := g.state(); return asked > before+2 })
-	must(t, it.leader.Close())
+	testkit.Until(t, "it waits", func() bool { _, asked := g.state(); return asked > before+2 })
+	testkit.Must(t, it.leader.Close())
 	if err := <-done; err == nil {
 		t.Fatal("sent without leave")
 	}
@@ -199,14 +201,14 @@ func testThrottledSnapshot(t *testing.T) {
 			RPCHeader: header3(), SnapshotVersion: 1, Term: 4, LastLogIndex: 9, LastLogTerm: 3, Size: int64(len(body)), Configuration: conf, ConfigurationIndex: 3,
 		}, &resp, io.NopCloser(strings.NewReader(body)))
 	}()
-	eventually(t, "it asks", func() bool { _, asked := g.state(); return asked > 0 })
+	testkit.Until(t, "it asks", func() bool { _, asked := g.state(); return asked > 0 })
 	select {
 	case err := <-done:
 		t.Fatalf("it did not wait: %v", err)
 	case <-time.After(time.Second): // more than three times what a reader waits for a byte
 	}
 	g.open(len(body))
-	must(t, <-done)
+	testkit.Must(t, <-done)
 	if given, _ := g.state(); given < len(body)-100 || given > len(body) {
 		t.Fatalf("%d bytes were given for %d", given, len(body))
 	}

@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A small file: what is damaged is what counts.
@@ -156,11 +158,11 @@ func TestFlippedBits(t *testing.T) {
 			damaged++
 			continue
 		}
-		must(t, err)
+		testkit.Must(t, err)
 		if !maps.Equal(contents(s), holds) {
 			t.Fatalf("byte %d flipped: the file says something else", pos)
 		}
-		must(t, s.Close())
+		testkit.Must(t, s.Close())
 	}
 	if damaged == 0 {
 		t.Fatal("no flip was noticed")
@@ -198,11 +200,11 @@ func TestTornTransaction(t *testing.T) {
 	for round := 0; round < rounds || len(seen) < 3 && round < 1_000; round++ { // which pages bbolt takes differs from run to run
 		before, old := readUsed(t, path), contents(s)
 		id, term := uint64(round%40+1), uint64(round+2)
-		must(t, s.Replica(id).SetUint64([]byte(keyCurrentTerm), term))
+		testkit.Must(t, s.Replica(id).SetUint64([]byte(keyCurrentTerm), term))
 		if round%2 == 0 { // one transaction with the vote: the two keys go together
 			before, old = readUsed(t, path), contents(s)
-			must(t, s.Replica(id).SetUint64([]byte(keyLastVoteTerm), term))
-			must(t, s.Replica(id).Set([]byte(keyLastVoteCand), fmt.Append(nil, "2/", round)))
+			testkit.Must(t, s.Replica(id).SetUint64([]byte(keyLastVoteTerm), term))
+			testkit.Must(t, s.Replica(id).Set([]byte(keyLastVoteCand), fmt.Append(nil, "2/", round)))
 		}
 		after, now := readUsed(t, path), contents(s)
 		older = append(older, old)
@@ -246,7 +248,7 @@ func TestTornTransaction(t *testing.T) {
 		default:
 			t.Fatalf("round %d: neither the old votes nor the new ones", round)
 		}
-		must(t, got.Close())
+		testkit.Must(t, got.Close())
 	}
 	if len(seen) != 3 {
 		t.Fatalf("not every outcome was met: %v", seen)

@@ -9,6 +9,7 @@ package votes
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -118,15 +119,9 @@ func Open(path string, o Options) (*Store, error) {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	o.Logger = loglevel.For(o.Logger, loglevel.Storage)
-	if o.ReserveBytes == 0 {
-		o.ReserveBytes = 16 << 20
-	}
-	if o.LockTimeout == 0 {
-		o.LockTimeout = time.Second
-	}
-	if o.Perm == 0 {
-		o.Perm = 0o600
-	}
+	o.ReserveBytes = cmp.Or(o.ReserveBytes, 16<<20)
+	o.LockTimeout = cmp.Or(o.LockTimeout, time.Second)
+	o.Perm = cmp.Or(o.Perm, 0o600)
 	db, err := openFile(path, o)
 	if errors.Is(err, bolterrors.ErrTimeout) {
 		return nil, fmt.Errorf("votes: open %s: held by another process", path)

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -22,13 +24,6 @@ func open(t *testing.T, path string, o Options) *Store {
 	}
 	t.Cleanup(func() { _ = s.Close() })
 	return s
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func number(t *testing.T, r *Stable, key string) uint64 {
@@ -53,14 +48,14 @@ func TestStoreReopen(t *testing.T) {
 	if _, err := r.GetUint64([]byte(keyCurrentTerm)); err == nil || err.Error() != "not found" {
 		t.Fatalf("Raft compares this text: %v", err)
 	}
-	must(t, r.SetUint64([]byte(keyCurrentTerm), 3))
-	must(t, r.SetUint64([]byte(keyLastVoteTerm), 3))
-	must(t, r.Set([]byte(keyLastVoteCand), []byte("1/4")))
-	must(t, s.Replica(8).SetUint64([]byte(keyCurrentTerm), 9))
+	testkit.Must(t, r.SetUint64([]byte(keyCurrentTerm), 3))
+	testkit.Must(t, r.SetUint64([]byte(keyLastVoteTerm), 3))
+	testkit.Must(t, r.Set([]byte(keyLastVoteCand), []byte("1/4")))
+	testkit.Must(t, s.Replica(8).SetUint64([]byte(keyCurrentTerm), 9))
 	if _, err := Open(path, Options{LockTimeout: 1}); err == nil {
 		t.Fatal("two processes hold the file")
 	}
-	must(t, s.Close())
+	testkit.Must(t, s.Close())
 	if err := r.Set([]byte("k"), nil); !errors.Is(err, ErrClosed) {
 		t.Fatalf("write after Close: %v", err)
 	}
@@ -74,16 +69,16 @@ func TestStoreReopen(t *testing.T) {
 	if !s.Has(7) || !s.Has(8) || s.Has(9) {
 		t.Fatal("Has is wrong")
 	}
-	must(t, s.Delete(7))
+	testkit.Must(t, s.Delete(7))
 	if s.Has(7) || !s.Has(8) {
 		t.Fatal("Delete is wrong")
 	}
 	// What the deleted replica's Raft still writes leaves nothing, and does not make it panic.
-	must(t, r.SetUint64([]byte(keyCurrentTerm), 4))
+	testkit.Must(t, r.SetUint64([]byte(keyCurrentTerm), 4))
 	if err := r.Set([]byte(keyLastVoteCand), []byte("1/4")); !errors.Is(err, ErrDeleted) {
 		t.Fatalf("a deleted replica votes: %v", err)
 	}
-	must(t, s.Close())
+	testkit.Must(t, s.Close())
 	s = open(t, path, Options{})
 	if s.Has(7) || !s.Has(8) {
 		t.Fatal("Delete was not durable")
@@ -101,15 +96,15 @@ func TestRule1LostFile(t *testing.T) {
 		}
 		return s
 	}
-	must(t, want(false, 0).Close())
-	must(t, want(true, 0).Close()) // it is there
-	must(t, os.Remove(path))
-	must(t, want(true, AllForgotten).Close())
+	testkit.Must(t, want(false, 0).Close())
+	testkit.Must(t, want(true, 0).Close()) // it is there
+	testkit.Must(t, os.Remove(path))
+	testkit.Must(t, want(true, AllForgotten).Close())
 	s := want(true, AllForgotten)
-	must(t, s.SetForgottenBelow(7))
-	must(t, s.Replica(7).SetUint64([]byte(keyCurrentTerm), 1))
-	must(t, s.Close())
-	must(t, want(true, 7).Close())
+	testkit.Must(t, s.SetForgottenBelow(7))
+	testkit.Must(t, s.Replica(7).SetUint64([]byte(keyCurrentTerm), 1))
+	testkit.Must(t, s.Close())
+	testkit.Must(t, want(true, 7).Close())
 }
 
 // Safety rule 2: a crash between the two writes of a vote must leave the old vote whole.
@@ -117,11 +112,11 @@ func TestTornVote(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "votes")
 	s := open(t, path, Options{})
 	r := s.Replica(1)
-	must(t, r.SetUint64([]byte(keyCurrentTerm), 5))
-	must(t, r.SetUint64([]byte(keyLastVoteTerm), 5))
-	must(t, r.Set([]byte(keyLastVoteCand), []byte("2/9")))
-	must(t, r.SetUint64([]byte(keyCurrentTerm), 6))
-	must(t, r.SetUint64([]byte(keyLastVoteTerm), 6)) // and here the process dies
+	testkit.Must(t, r.SetUint64([]byte(keyCurrentTerm), 5))
+	testkit.Must(t, r.SetUint64([]byte(keyLastVoteTerm), 5))
+	testkit.Must(t, r.Set([]byte(keyLastVoteCand), []byte("2/9")))
+	testkit.Must(t, r.SetUint64([]byte(keyCurrentTerm), 6))
+	testkit.Must(t, r.SetUint64([]byte(keyLastVoteTerm), 6)) // and here the process dies
 
 	crashed := filepath.Join(t.TempDir(), "votes")
 	copyFile(t, path, crashed)
@@ -137,7 +132,7 @@ func TestTornVote(t *testing.T) {
 	}
 
 	// The same candidate again: it is the term that changed.
-	must(t, r.Set([]byte(keyLastVoteCand), []byte("2/9")))
+	testkit.Must(t, r.Set([]byte(keyLastVoteCand), []byte("2/9")))
 	crashed = filepath.Join(t.TempDir(), "votes")
 	copyFile(t, path, crashed)
 	after = open(t, crashed, Options{}).Replica(1)
@@ -149,8 +144,8 @@ func TestTornVote(t *testing.T) {
 func copyFile(t *testing.T, from, to string) {
 	t.Helper()
 	b, err := os.ReadFile(from)
-	must(t, err)
-	must(t, os.WriteFile(to, b, 0o600))
+	testkit.Must(t, err)
+	testkit.Must(t, os.WriteFile(to, b, 0o600))
 }
 
 func TestConcurrentWritersShareCommits(t *testing.T) {
@@ -171,7 +166,7 @@ func TestConcurrentWritersShareCommits(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	must(t, s.Close())
+	testkit.Must(t, s.Close())
 	if commits > writers {
 		t.Errorf("%d commits for %d writes", commits, 2*writers*rounds)
 	}
@@ -191,9 +186,9 @@ func TestEqualValuesAreNotWritten(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "votes"), Options{beforeCommit: func() error { commits++; return nil }})
 	r := s.Replica(1)
 	for range 5 {
-		must(t, r.SetUint64([]byte(keyCurrentTerm), 2))
-		must(t, r.SetUint64([]byte(keyLastVoteTerm), 2))
-		must(t, r.Set([]byte(keyLastVoteCand), []byte("1/1")))
+		testkit.Must(t, r.SetUint64([]byte(keyCurrentTerm), 2))
+		testkit.Must(t, r.SetUint64([]byte(keyLastVoteTerm), 2))
+		testkit.Must(t, r.Set([]byte(keyLastVoteCand), []byte("1/1")))
 	}
 	if commits != 2 {
 		t.Fatalf("%d commits for a term and a vote", commits)
@@ -203,15 +198,15 @@ func TestEqualValuesAreNotWritten(t *testing.T) {
 func TestTermDoesNotGoBack(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "votes"), Options{})
 	r := s.Replica(1)
-	must(t, r.SetUint64([]byte(keyCurrentTerm), 6))
+	testkit.Must(t, r.SetUint64([]byte(keyCurrentTerm), 6))
 	if err := r.SetUint64([]byte(keyCurrentTerm), 5); !errors.Is(err, ErrTermBack) {
 		t.Fatalf("term set back: %v", err)
 	}
 	if number(t, r, keyCurrentTerm) != 6 {
 		t.Fatal("term set back")
 	}
-	must(t, r.SetUint64([]byte(keyCurrentTerm), 6)) // no later one
-	must(t, s.Replica(2).SetUint64([]byte(keyCurrentTerm), 1))
+	testkit.Must(t, r.SetUint64([]byte(keyCurrentTerm), 6)) // no later one
+	testkit.Must(t, s.Replica(2).SetUint64([]byte(keyCurrentTerm), 1))
 	if n := s.TermChanges(); n != 2 {
 		t.Errorf("%d changes of terms", n)
 	}
@@ -233,7 +228,7 @@ func TestFailedWrite(t *testing.T) {
 		OnFailure: func(err error) { told <- err },
 	})
 	r := s.Replica(1)
-	must(t, r.SetUint64([]byte(keyCurrentTerm), 1))
+	testkit.Must(t, r.SetUint64([]byte(keyCurrentTerm), 1))
 	failing = true
 	if err := r.SetUint64([]byte(keyCurrentTerm), 2); !errors.Is(err, ErrFailed) || !errors.Is(err, full) {
 		t.Fatalf("failed write: %v", err)
@@ -253,25 +248,25 @@ func TestFailedWrite(t *testing.T) {
 func TestReserve(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "votes")
 	s := open(t, path, Options{ReserveBytes: 4 << 20})
-	must(t, s.Replica(1).SetUint64([]byte(keyCurrentTerm), 1))
-	must(t, s.Close())
+	testkit.Must(t, s.Replica(1).SetUint64([]byte(keyCurrentTerm), 1))
+	testkit.Must(t, s.Close())
 	s = open(t, path, Options{ReserveBytes: 4 << 20})
 	for i := range uint64(2000) {
 		if i%500 == 0 {
-			must(t, s.Replica(i+10).SetUint64([]byte(keyCurrentTerm), 1))
+			testkit.Must(t, s.Replica(i+10).SetUint64([]byte(keyCurrentTerm), 1))
 		}
 	}
-	must(t, s.Close())
+	testkit.Must(t, s.Close())
 	info, err := os.Stat(path)
-	must(t, err)
+	testkit.Must(t, err)
 	if info.Size() != 4<<20 {
 		t.Fatalf("the file has %d bytes", info.Size())
 	}
 	// fill does what fallocate does.
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
-	must(t, err)
-	must(t, fill(f, 5<<20+1))
-	must(t, f.Close())
+	testkit.Must(t, err)
+	testkit.Must(t, fill(f, 5<<20+1))
+	testkit.Must(t, f.Close())
 	s = open(t, path, Options{})
 	if number(t, s.Replica(1), keyCurrentTerm) != 1 {
 		t.Fatal("filling changed the data")
@@ -281,7 +276,7 @@ func TestReserve(t *testing.T) {
 func TestCorruptNumber(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "votes"), Options{})
 	r := s.Replica(1)
-	must(t, r.Set([]byte("x"), binary.BigEndian.AppendUint32(nil, 1)))
+	testkit.Must(t, r.Set([]byte("x"), binary.BigEndian.AppendUint32(nil, 1)))
 	if _, err := r.GetUint64([]byte("x")); err == nil {
 		t.Fatal("four bytes are no number")
 	}
