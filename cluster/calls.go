@@ -19,7 +19,7 @@ func (n *Node) OnCall(k wire.Kind, f ServeCall) {
 			return nil, transport.ErrClosed
 		}
 		if from != n.self {
-			n.alive.Hear(from)
+			n.alive.RecordContact(from)
 		}
 		return f(ctx, from, payload)
 	})

@@ -96,7 +96,7 @@ func TestControllerGoesOnWithoutItsMajority(t *testing.T) {
 		t.Fatalf("the plan changed the disk: %+v %v", id, err)
 	}
 	done := recoverCrashing(t, 4, datadir.RecoverOptions{DataDir: dirs[3]})
-	if term, index, ok := controller.GoesOnFrom(done.Next, old); !ok || term != plan.LastTerm || index != plan.LastIndex || done.ClusterID != old {
+	if term, index, ok := controller.RecoveredFrom(done.Next, old); !ok || term != plan.LastTerm || index != plan.LastIndex || done.ClusterID != old {
 		t.Fatalf("%+v", done)
 	}
 	if _, err := datadir.Recover(datadir.RecoverOptions{DataDir: dirs[3], Accept: true}); !errors.Is(err, datadir.ErrRecovery) {

@@ -114,10 +114,10 @@ func TestRule14FullLeaderHandsOver(t *testing.T) {
 	elsewhere := func() bool { return leads(nodes[1], topic, 1) == 0 && led(topic, nodes...) }
 	testkit.Until(t, "others lead", elsewhere)
 	disks[0].free.Store(littleRoom)
-	stood := nodes[0].failover.Stood.Load()
+	stood := nodes[0].failover.Elections.Load()
 	for range 100 { // ten rounds of balancing
 		// The others may hand over among themselves; when one stands still this one may be elected, and hands over again.
-		if leads(nodes[1], topic, 1) > 0 && nodes[0].failover.Stood.Load() == stood {
+		if leads(nodes[1], topic, 1) > 0 && nodes[0].failover.Elections.Load() == stood {
 			t.Fatal("a leadership went back to the full disk")
 		}
 		time.Sleep(10 * time.Millisecond)

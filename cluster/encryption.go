@@ -35,7 +35,7 @@ type Security struct {
 func (n *Node) Security(id int32) Security {
 	if id == n.self {
 		refused := n.mux.Insecure()
-		maps.Copy(refused, n.gossip.Strangers())
+		maps.Copy(refused, n.gossip.Incompatible())
 		return Security{Cluster: securityTag(n.opt.Config), Refused: refused}
 	}
 	if m, ok := n.gossip.Member(id); (ok && m.Alive) || securityTag(n.opt.Config) == "" {

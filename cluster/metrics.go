@@ -34,7 +34,7 @@ var (
 	descClock      = describe("broker_clock_offset_seconds", "The median of the live brokers' wall clocks minus this broker's.")
 	descSuspended  = describe("broker_retention_suspended", "1 while nothing is deleted by age because this broker's clock is far from the others'.")
 
-	descStood       = describe("raft_elections_started_total", "Times that the failover driver started an election for a replica on this broker.")
+	descElections   = describe("raft_elections_started_total", "Times that the failover driver started an election for a replica on this broker.")
 	descTerms       = describe("raft_term_changes_total", "Times that a replica on this broker entered a later term because of an election.")
 	descWon         = describe("raft_leaderships_won_total", "Times that a replica on this broker became its partition's leader.")
 	descLost        = describe("raft_leaderships_lost_total", "Times that a replica on this broker stopped being its partition's leader.")
@@ -139,7 +139,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(descClock, s.ClockOffset.Seconds())
 	gauge(descSuspended, flag(s.ClockErr != nil))
 
-	counter(descStood, n.failover.Stood.Load())
+	counter(descElections, n.failover.Elections.Load())
 	counter(descTerms, n.store.votes.TermChanges())
 	counter(descWon, n.won.Load())
 	counter(descLost, n.lost.Load())

@@ -46,7 +46,7 @@ const (
 //     because two voters are less available than one.
 //  4. Remove the old replicas that still run.
 func nextStep(img *meta.Image, self partition.Replica, p *meta.Partition, servers []raft.Server) memberStep {
-	if r, leaving, ok := img.Rival(p, self.ID); ok {
+	if r, leaving, ok := img.OtherChosen(p, self.ID); ok {
 		if own, _, member := p.Find(self.ID); !member || own.Incarnation == 0 {
 			return memberStep{} // this replica leads an obsolete group, so the recovery continues
 		}

@@ -244,7 +244,7 @@ func overruled(img *meta.Image, r *replica) bool {
 		return false
 	}
 	self, _, ok := p.Find(r.Self.ID)
-	_, _, other := img.Rival(p, r.Self.ID)
+	_, _, other := img.OtherChosen(p, r.Self.ID)
 	return other || !ok || self.Incarnation == 0
 }
 

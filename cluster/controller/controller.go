@@ -54,12 +54,12 @@ type Controller struct {
 	deleted deletions
 	decided chan struct{} // has one when a command was committed here since spread last looked
 
-	failure   atomic.Pointer[error]
-	failedCh  chan struct{}
-	marked    atomic.Bool  // the member file names this member
-	membersMu iolock.Mutex // one change of the group's members at a time
-	absent    map[raft.ServerID]time.Time
-	declined  map[Member]time.Time // when a hand-over to them failed
+	failure        atomic.Pointer[error]
+	failedCh       chan struct{}
+	marked         atomic.Bool  // the member file names this member
+	membersMu      iolock.Mutex // one change of the group's members at a time
+	absent         map[raft.ServerID]time.Time
+	transferFailed map[Member]time.Time // when a hand-over to them failed
 }
 
 // Open starts this broker's member. With an empty Dir it waits: for Bootstrap, or for a leader that adds it. A member
@@ -76,7 +76,7 @@ func Open(o Options) (*Controller, error) {
 	c := &Controller{
 		o: o, self: self, logger: loglevel.For(o.Logger, loglevel.Controller).With("group", "controller"),
 		closed: make(chan struct{}), failedCh: make(chan struct{}), next: make(chan struct{}),
-		decided: make(chan struct{}, 1), absent: map[raft.ServerID]time.Time{}, declined: map[Member]time.Time{},
+		decided: make(chan struct{}, 1), absent: map[raft.ServerID]time.Time{}, transferFailed: map[Member]time.Time{},
 	}
 	c.image.Store(meta.NewImage())
 	if err := c.openDir(); err != nil {
@@ -197,7 +197,7 @@ func (c *Controller) start() error {
 	c.o.Mux.Handle(kindPropose, c.handlePropose)
 	c.o.Mux.Handle(kindStatus, c.handleStatus)
 	c.done.Go(c.watchLeadership)
-	c.done.Go(c.spread)
+	c.done.Go(c.propagateCommits)
 	if voters := c.voters(); len(voters) == 1 && voters[0] == id {
 		c.timeoutNow()
 	}
@@ -383,16 +383,16 @@ func (c *Controller) watchLeadership() {
 		case <-c.failedCh:
 			return
 		}
-		if leader && !c.takeOver(r) {
+		if leader && !c.becomeLeader(r) {
 			continue // lost again meanwhile: the next event says so
 		}
 		tell(leader)
 	}
 }
 
-// spread has the other brokers apply at once what was decided here. Raft tells them that an entry is committed with the next one, or
+// propagateCommits has the other brokers apply at once what was decided here. Raft tells them that an entry is committed with the next one, or
 // after CommitTimeout: so another one follows.
-func (c *Controller) spread() {
+func (c *Controller) propagateCommits() {
 	for {
 		select {
 		case <-c.decided:
@@ -407,8 +407,8 @@ func (c *Controller) spread() {
 	}
 }
 
-// takeOver makes a new leader ready, again and again while raft leads: raft says only once that it does.
-func (c *Controller) takeOver(r *raft.Raft) bool {
+// becomeLeader makes a new leader ready, again and again while raft leads: raft says only once that it does.
+func (c *Controller) becomeLeader(r *raft.Raft) bool {
 	if c.o.elected != nil {
 		c.o.elected()
 	}

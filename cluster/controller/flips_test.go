@@ -55,13 +55,13 @@ func TestFlips(t *testing.T) {
 		want := picture(t, s)
 		must(s.close())
 		path := filepath.Join(dir, "raft.db")
-		sound, err := os.ReadFile(path)
+		healthy, err := os.ReadFile(path)
 		must(err)
-		used := len(bytes.TrimRight(sound, "\x00"))
+		used := len(bytes.TrimRight(healthy, "\x00"))
 		damaged := 0
 		for range flips {
 			pos, bit := rnd.IntN(used), rnd.IntN(8)
-			b := bytes.Clone(sound)
+			b := bytes.Clone(healthy)
 			b[pos] ^= 1 << bit
 			must(os.WriteFile(path, b, 0o600))
 			s, err := openStore(dir, reserveBytes)
@@ -103,11 +103,11 @@ func TestFlips(t *testing.T) {
 		}
 		for range flips {
 			name := filepath.Join(dir, "snapshots", sink.ID(), []string{"meta.json", "state.bin", snapshotSum}[rnd.IntN(3)])
-			sound, err := os.ReadFile(name)
+			healthy, err := os.ReadFile(name)
 			if err != nil {
 				t.Fatal(err)
 			}
-			b := bytes.Clone(sound)
+			b := bytes.Clone(healthy)
 			pos, bit := rnd.IntN(len(b)), rnd.IntN(8)
 			b[pos] ^= 1 << bit
 			if err := os.WriteFile(name, b, 0o600); err != nil {
@@ -116,7 +116,7 @@ func TestFlips(t *testing.T) {
 			if _, err := open(); !errors.Is(err, votes.ErrDamaged) {
 				t.Fatalf("%s, flip at %d bit %d: %v", name, pos, bit, err)
 			}
-			if err := os.WriteFile(name, sound, 0o600); err != nil {
+			if err := os.WriteFile(name, healthy, 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -139,20 +139,20 @@ func TestFlipInBucketName(t *testing.T) {
 		t.Fatal(err)
 	}
 	path := filepath.Join(dir, "raft.db")
-	sound, err := os.ReadFile(path)
+	healthy, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"conf", "logs"} {
 		flipped := 0
 		for at := 0; ; at++ { // also where bbolt's older pages have it
-			next := bytes.Index(sound[at:], []byte(name))
+			next := bytes.Index(healthy[at:], []byte(name))
 			if next < 0 {
 				break
 			}
 			at += next
 			for bit := range 8 * len(name) {
-				b := bytes.Clone(sound)
+				b := bytes.Clone(healthy)
 				b[at+bit/8] ^= 1 << (bit % 8)
 				if err := os.WriteFile(path, b, 0o600); err != nil {
 					t.Fatal(err)

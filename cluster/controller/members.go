@@ -139,7 +139,7 @@ func (c *Controller) Reconcile(ctx context.Context, alive []Member) (changed boo
 			return true, c.AddNonvoter(ctx, m)
 		}
 	}
-	return c.takeVoterStep(ctx, nextVoter(c.self, c.wantedVoters(), c.seats(img, members, alive)))
+	return c.takeVoterStep(ctx, nextVoter(c.self, c.wantedVoters(), c.states(img, members, alive)))
 }
 
 func registered(img *meta.Image, m Member) bool {

@@ -82,8 +82,8 @@ func (c *Controller) Propose(ctx context.Context, cmd meta.Command) (any, error)
 	}
 }
 
-// proposalsOnce bounds the commands of one request that are under way together. Raft stores as many in one write.
-const proposalsOnce = 256
+// maxProposals bounds the commands of one request that are under way together. Raft stores as many in one write.
+const maxProposals = 256
 
 // ProposeAll has commands applied that do not depend on each other's order. The controller's leader stores those that arrive
 // while it writes together, so a hundred cost about two commits. Results and errors stand in the order of the commands; a nil command is
@@ -91,7 +91,7 @@ const proposalsOnce = 256
 func (c *Controller) ProposeAll(ctx context.Context, cmds []meta.Command) ([]any, []error) {
 	results, errs := make([]any, len(cmds)), make([]error, len(cmds))
 	var wg sync.WaitGroup
-	slots := make(chan struct{}, proposalsOnce)
+	slots := make(chan struct{}, maxProposals)
 	for i, cmd := range cmds {
 		if cmd == nil {
 			continue

@@ -25,7 +25,7 @@ import (
 // Going on without the majority of the group, by an operator's word (docs/design/metadata.md). The member does not run.
 
 // Left is what a member that does not run has on its disk.
-type Left struct {
+type Survivor struct {
 	Term                uint64 // the highest that it knows
 	LastTerm, LastIndex uint64 // of its log
 	// Promised is not 0 when the member was being filled anew: what was decided up to that entry may be missing.
@@ -34,9 +34,9 @@ type Left struct {
 	Image    *meta.Image    // all of the log applied, also what it does not know to be committed
 }
 
-// ReadLeft reads a member's folder, which nothing else may use. fs.ErrNotExist: there is no log. ErrDamaged and others: it cannot be
+// ReadSurvivor reads a member's folder, which nothing else may use. fs.ErrNotExist: there is no log. ErrDamaged and others: it cannot be
 // gone on from.
-func ReadLeft(dir string, logger *slog.Logger) (*Left, error) {
+func ReadSurvivor(dir string, logger *slog.Logger) (*Survivor, error) {
 	if _, err := vfs.OS().Stat(filepath.Join(dir, "raft.db")); err != nil {
 		return nil, fmt.Errorf("read the controller's log: %w", err)
 	}
@@ -44,16 +44,16 @@ func ReadLeft(dir string, logger *slog.Logger) (*Left, error) {
 	if err != nil {
 		return nil, err
 	}
-	l, err := readLeft(s, dir, logger)
+	l, err := readSurvivor(s, dir, logger)
 	return l, errors.Join(err, s.close())
 }
 
-func readLeft(s *store, dir string, logger *slog.Logger) (*Left, error) {
+func readSurvivor(s *store, dir string, logger *slog.Logger) (*Survivor, error) {
 	snaps, err := openSnapshots(dir, logger)
 	if err != nil {
 		return nil, err
 	}
-	l := &Left{Term: s.term, Image: meta.NewImage()}
+	l := &Survivor{Term: s.term, Image: meta.NewImage()}
 	if l.Promised, _, err = readWipe(s); err != nil {
 		return nil, err
 	}
@@ -112,13 +112,13 @@ func readLeft(s *store, dir string, logger *slog.Logger) (*Left, error) {
 	return l, nil
 }
 
-// unheardTerms is added to the term: one that was lost may have seen a higher one.
-const unheardTerms = 1000
+// termMargin is added to the term: one that was lost may have seen a higher one.
+const termMargin = 1000
 
-// GoOn makes, in a folder that is not there yet, the state of a group whose only voter is self, with all that left has, under
+// WriteRecovered makes, in a folder that is not there yet, the state of a group whose only voter is self, with all that left has, under
 // another cluster ID. It is one snapshot, at an index and in a term that the old group never had: whoever joins later begins with
 // it. Durable on return, but for the folder's name.
-func GoOn(dir string, self Member, left *Left, clusterID string, logger *slog.Logger) (err error) {
+func WriteRecovered(dir string, self Member, left *Survivor, clusterID string, logger *slog.Logger) (err error) {
 	if err := vfs.OS().MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("make the controller's folder: %w", err)
 	}
@@ -127,7 +127,7 @@ func GoOn(dir string, self Member, left *Left, clusterID string, logger *slog.Lo
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
-	index, term := left.LastIndex+1, left.Term+unheardTerms
+	index, term := left.LastIndex+1, left.Term+termMargin
 	if err := s.SetUint64([]byte(keyTerm), term); err != nil {
 		return err
 	}
@@ -148,7 +148,7 @@ func GoOn(dir string, self Member, left *Left, clusterID string, logger *slog.Lo
 	if err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
-	if err := (snapshot{left.Image.GoOn(clusterID, index, replicas, producers)}).Persist(sink); err != nil {
+	if err := (snapshot{left.Image.Recovered(clusterID, index, replicas, producers)}).Persist(sink); err != nil {
 		return fmt.Errorf("write the controller's snapshot: %w", err)
 	}
 	return syncDir(dir)
@@ -159,7 +159,7 @@ type peerNames struct{ raft.Transport }
 
 func (peerNames) EncodePeer(_ raft.ServerID, a raft.ServerAddress) []byte { return []byte(a) }
 
-// skips are what the counters of an image skip, see meta.Image.GoOn: beyond all that a lost majority may have given, and below
+// skips are what the counters of an image skip, see meta.Image.Recovered: beyond all that a lost majority may have given, and below
 // 2^50, so that ids stay exact where JSON's numbers are floats.
 func skips() (replicas uint64, producerBlocks int64, err error) {
 	var b [16]byte
@@ -174,7 +174,7 @@ func skips() (replicas uint64, producerBlocks int64, err error) {
 func MarkMember(dir string, m Member) error { return markMember(dir, string(m.ServerID())) }
 
 // SuccessorID makes the ID under which a cluster goes on without the majority of its controller group, from a log that ends with that
-// entry. It looks like any other. Whoever knows the old ID sees that it follows from it, and from where (GoesOnFrom):
+// entry. It looks like any other. Whoever knows the old ID sees that it follows from it, and from where (RecoveredFrom):
 //
 //	| random, 4 bytes | term, 3 bytes | index, 5 bytes | check, 4 bytes |
 //
@@ -199,9 +199,9 @@ const (
 	maxIndex = 1<<40 - 1
 )
 
-// GoesOnFrom says whether a cluster ID was made by SuccessorID from the old one, and where the log ended from which that cluster went
+// RecoveredFrom says whether a cluster ID was made by SuccessorID from the old one, and where the log ended from which that cluster went
 // on: MaxUint64 stands for more than an ID can say.
-func GoesOnFrom(id, old string) (term, index uint64, ok bool) {
+func RecoveredFrom(id, old string) (term, index uint64, ok bool) {
 	b, err := base64.RawURLEncoding.Strict().DecodeString(id) // a typing error in the last letter is one, too
 	if err != nil || len(b) != 16 || old == "" || string(b[12:]) != string(digest(b[:12], old)[:4]) {
 		return 0, 0, false

@@ -18,13 +18,13 @@ import (
 func TestSuccessorID(t *testing.T) {
 	old := NewClusterID()
 	follows := func(id, old string) bool {
-		_, _, ok := GoesOnFrom(id, old)
+		_, _, ok := RecoveredFrom(id, old)
 		return ok
 	}
 	for i := range 200 {
 		wantTerm, wantIndex := uint64(i), uint64(i)<<20
 		id, err := SuccessorID(old, wantTerm, wantIndex)
-		if term, index, ok := GoesOnFrom(id, old); err != nil || len(id) != len(old) || id[0] == '-' || !ok || term != wantTerm || index != wantIndex {
+		if term, index, ok := RecoveredFrom(id, old); err != nil || len(id) != len(old) || id[0] == '-' || !ok || term != wantTerm || index != wantIndex {
 			t.Fatalf("%q from %q: entry %d of term %d, want %d of %d: %v", id, old, index, term, wantIndex, wantTerm, err)
 		}
 		other, err := SuccessorID(old, wantTerm, wantIndex)
@@ -38,7 +38,7 @@ func TestSuccessorID(t *testing.T) {
 		}
 	}
 	id, err := SuccessorID(old, 1<<24, 1<<40)
-	if term, index, ok := GoesOnFrom(id, old); err != nil || !ok || term != math.MaxUint64 || index != math.MaxUint64 {
+	if term, index, ok := RecoveredFrom(id, old); err != nil || !ok || term != math.MaxUint64 || index != math.MaxUint64 {
 		t.Errorf("more than fits: entry %d of term %d, %v", index, term, err)
 	}
 }
@@ -77,20 +77,20 @@ func TestGoOn(t *testing.T) {
 			if err := errors.Join(s.StoreLog(&raft.Log{Index: last + 1, Term: term, Type: raft.LogCommand, Data: encodeEntry(tail)}), s.close()); err != nil {
 				t.Fatal(err)
 			}
-			left, err := ReadLeft(controllerDir(bs[2].dir), slog.New(slog.DiscardHandler))
+			left, err := ReadSurvivor(controllerDir(bs[2].dir), slog.New(slog.DiscardHandler))
 			if err != nil || left.LastIndex != last+1 || left.LastTerm != term || len(left.Members) != 3 || left.Image.Topics["tail"] == nil || len(left.Image.Topics) != 4 {
 				t.Fatalf("%+v %v", left, err)
 			}
 			dir := t.TempDir()
 			alone := MemberOf(3, bs[2].self.Incarnation, 1)
-			if err := errors.Join(GoOn(controllerDir(dir), alone, left, "next", slog.New(slog.DiscardHandler)), MarkMember(controllerDir(dir), alone)); err != nil {
+			if err := errors.Join(WriteRecovered(controllerDir(dir), alone, left, "next", slog.New(slog.DiscardHandler)), MarkMember(controllerDir(dir), alone)); err != nil {
 				t.Fatal(err)
 			}
 			n := newNet(t)
 			b := n.start(alone, dir, fast, nil)
 			testkit.Until(t, "it leads alone", b.IsLeader)
 			img := b.Image()
-			if img.ClusterID != "next" || img.Version != last+2 || len(img.Topics) != 4 || len(img.Brokers) != 3 || b.Raft().Term <= term+unheardTerms-1 {
+			if img.ClusterID != "next" || img.Version != last+2 || len(img.Topics) != 4 || len(img.Brokers) != 3 || b.Raft().Term <= term+termMargin-1 {
 				t.Errorf("%+v", img)
 			}
 			if img.NextReplicaID < was.NextReplicaID+1<<32 || img.NextReplicaID >= 1<<51 {
@@ -111,7 +111,7 @@ func TestGoOn(t *testing.T) {
 			same(t, fresh, b)
 		})
 	}
-	if _, err := ReadLeft(filepath.Join(t.TempDir(), "controller"), slog.New(slog.DiscardHandler)); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := ReadSurvivor(filepath.Join(t.TempDir(), "controller"), slog.New(slog.DiscardHandler)); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("no folder: %v", err)
 	}
 }

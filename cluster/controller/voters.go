@@ -9,17 +9,17 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// seat is a member of the group as the choice of voters sees it.
-type seat struct {
+// memberState is a member of the group as the choice of voters sees it.
+type memberState struct {
 	Member
-	voter   bool
-	alive   bool
-	lost    time.Duration // beyond the timeout for so long: its vote is another's; 0: it is not
-	fit     bool          // its broker is registered with this disk: it may vote
-	unready bool          // cannot take over now
-	drained bool          // votes only for want of others
-	leaving bool          // is to vote no more
-	rack    string
+	voter    bool
+	alive    bool
+	lost     time.Duration // beyond the timeout for so long: its vote is another's; 0: it is not
+	eligible bool          // its broker is registered with this disk: it may vote
+	unready  bool          // cannot take over now
+	drained  bool          // votes only for want of others
+	leaving  bool          // is to vote no more
+	rack     string
 }
 
 // voterStep is the next change of the voters. At most one field is set.
@@ -41,72 +41,72 @@ type voterStep struct {
 //  5. Two voters in one rack, and a good member in a rack without: that one gets a vote.
 //
 // From one voter to three only when two can be had: two voters survive less than one. want is odd.
-func nextVoter(self Member, want int, seats []seat) voterStep {
-	var voters, good, spare []seat
-	solid, sound := 0, 0 // voters that are not lost or leaving, and those of them that are not drained
-	for _, s := range seats {
+func nextVoter(self Member, want int, states []memberState) voterStep {
+	var voters, good, spare []memberState
+	usable, healthy := 0, 0 // voters that are not lost or leaving, and those of them that are not drained
+	for _, s := range states {
 		switch {
 		case s.voter:
 			voters = append(voters, s)
 			if s.lost == 0 && !s.leaving {
-				solid++
+				usable++
 				if !s.drained {
-					sound++
+					healthy++
 				}
 			}
-		case !s.alive || !s.fit || s.leaving:
+		case !s.alive || !s.eligible || s.leaving:
 		case s.drained:
 			spare = append(spare, s)
 		default:
 			good = append(good, s)
 		}
 	}
-	if to := successor(self, voters); to != nil {
+	if to := nextLeader(self, voters); to != nil {
 		return voterStep{handOver: to}
 	}
 	ranked := rank(self, voters)
 	if len(voters) > want {
-		if s := taking(self, ranked, 0); s.demote != nil {
+		if s := demotion(self, ranked, 0); s.demote != nil {
 			return s
 		}
 	}
-	reach := min(want, sound+len(good))
+	reach := min(want, healthy+len(good))
 	if reach%2 == 0 {
 		reach--
 	}
-	bad := badness(ranked[0], voters)
-	if sound < reach || bad > badShared && len(good) > 0 {
-		return voterStep{add: spread(voters, good), pair: len(voters) == 1 && sound == 1}
+	bad := penalty(ranked[0], voters)
+	if healthy < reach || bad > penaltySameRack && len(good) > 0 {
+		return voterStep{add: rankCandidates(voters, good), pair: len(voters) == 1 && healthy == 1}
 	}
-	if reach = min(want, solid+len(good)+len(spare)); solid < reach && reach%2 == 1 && len(voters) > 1 && len(good) == 0 {
-		return voterStep{add: spread(voters, spare)}
+	if reach = min(want, usable+len(good)+len(spare)); usable < reach && reach%2 == 1 && len(voters) > 1 && len(good) == 0 {
+		return voterStep{add: rankCandidates(voters, spare)}
 	}
-	least := badLeaving
+	least := penaltyLeaving
 	if len(voters)%2 == 0 {
-		least = badDrained
+		least = penaltyDrained
 	}
-	if s := taking(self, ranked, least); s.demote != nil {
+	if s := demotion(self, ranked, least); s.demote != nil {
 		return s
 	}
-	if len(voters) == want && bad == badShared {
-		free := slices.DeleteFunc(good, func(g seat) bool {
-			return slices.ContainsFunc(voters, func(v seat) bool { return v.rack == g.rack })
+	if len(voters) == want && bad == penaltySameRack {
+		free := slices.DeleteFunc(good, func(g memberState) bool {
+			return slices.ContainsFunc(voters, func(v memberState) bool { return v.rack == g.rack })
 		})
-		return voterStep{add: spread(voters, free)}
+		return voterStep{add: rankCandidates(voters, free)}
 	}
 	return voterStep{}
 }
 
-// successor is who takes the controller over from a leader that is drained or leaving; nil: nobody, or no need. A drained one
+// nextLeader is who takes the controller over from a leader that is drained or leaving; nil: nobody, or no need. A drained one
 // only from one that is leaving.
-func successor(self Member, voters []seat) *Member {
-	i := slices.IndexFunc(voters, func(s seat) bool { return s.Member == self && (s.drained || s.leaving) })
+func nextLeader(self Member, voters []memberState) *Member {
+	i := slices.IndexFunc(voters, func(s memberState) bool { return s.Member == self && (s.drained || s.leaving) })
 	if i < 0 {
 		return nil
 	}
 	for _, drained := range []bool{false, true} {
 		for _, s := range voters {
-			if s.alive && s.fit && !s.unready && !s.leaving && s.drained == drained && (!drained || voters[i].leaving) {
+			if s.alive && s.eligible && !s.unready && !s.leaving && s.drained == drained && (!drained || voters[i].leaving) {
 				return &s.Member
 			}
 		}
@@ -116,34 +116,34 @@ func successor(self Member, voters []seat) *Member {
 
 // How bad a voter is.
 const (
-	badShared  = 1 // its rack has another voter
-	badDrained = 2
-	badLost    = 3
-	badLeaving = 4
+	penaltySameRack = 1 // its rack has another voter
+	penaltyDrained  = 2
+	penaltyLost     = 3
+	penaltyLeaving  = 4
 )
 
-func badness(s seat, voters []seat) int {
+func penalty(s memberState, voters []memberState) int {
 	switch {
 	case s.leaving:
-		return badLeaving
+		return penaltyLeaving
 	case s.lost > 0:
-		return badLost
+		return penaltyLost
 	case s.drained:
-		return badDrained
+		return penaltyDrained
 	}
 	for _, o := range voters {
 		if o.Member != s.Member && o.rack == s.rack {
-			return badShared
+			return penaltySameRack
 		}
 	}
 	return 0
 }
 
 // rank orders voters, the worst first; of equal ones the longest lost, one that is away, not the leader, the highest node.
-func rank(self Member, voters []seat) []seat {
-	return slices.SortedFunc(slices.Values(voters), func(a, b seat) int {
+func rank(self Member, voters []memberState) []memberState {
+	return slices.SortedFunc(slices.Values(voters), func(a, b memberState) int {
 		return -cmp.Or(
-			cmp.Compare(badness(a, voters), badness(b, voters)), cmp.Compare(a.lost, b.lost),
+			cmp.Compare(penalty(a, voters), penalty(b, voters)), cmp.Compare(a.lost, b.lost),
 			compareBool(b.alive, a.alive), compareBool(b.Member == self, a.Member == self), cmp.Compare(a.Node, b.Node),
 		)
 	})
@@ -159,9 +159,9 @@ func compareBool(a, b bool) int {
 	return -1
 }
 
-// taking takes the vote of the worst of those at least so bad, without whom a majority of the others is alive. A leader never
+// demotion takes the vote of the worst of those at least so bad, without whom a majority of the others is alive. A leader never
 // takes its own.
-func taking(self Member, ranked []seat, least int) voterStep {
+func demotion(self Member, ranked []memberState, least int) voterStep {
 	alive := 0
 	for _, s := range ranked {
 		if s.alive {
@@ -173,15 +173,15 @@ func taking(self Member, ranked []seat, least int) voterStep {
 		if s.alive {
 			left--
 		}
-		if s.Member != self && badness(s, ranked) >= least && left > (len(ranked)-1)/2 {
+		if s.Member != self && penalty(s, ranked) >= least && left > (len(ranked)-1)/2 {
 			return voterStep{demote: &s.Member}
 		}
 	}
 	return voterStep{}
 }
 
-// spread orders candidates: those in racks with fewest voters first, then by node.
-func spread(voters, candidates []seat) []Member {
+// rankCandidates orders candidates: those in racks with fewest voters first, then by node.
+func rankCandidates(voters, candidates []memberState) []Member {
 	racks := map[string]int{}
 	for _, s := range voters {
 		if s.lost == 0 && !s.leaving && !s.drained {
@@ -189,7 +189,7 @@ func spread(voters, candidates []seat) []Member {
 		}
 	}
 	candidates = slices.Clone(candidates)
-	slices.SortFunc(candidates, func(a, b seat) int {
+	slices.SortFunc(candidates, func(a, b memberState) int {
 		return cmp.Or(cmp.Compare(racks[a.rack], racks[b.rack]), cmp.Compare(a.Node, b.Node))
 	})
 	list := make([]Member, len(candidates))
@@ -199,12 +199,12 @@ func spread(voters, candidates []seat) []Member {
 	return list
 }
 
-// seats of the group, as this leader sees them.
-func (c *Controller) seats(img *meta.Image, members []MemberStatus, alive []Member) []seat {
-	list := make([]seat, 0, len(members))
+// states of the group, as this leader sees them.
+func (c *Controller) states(img *meta.Image, members []MemberStatus, alive []Member) []memberState {
+	list := make([]memberState, 0, len(members))
 	for _, m := range members {
-		s := seat{Member: m.Member, voter: m.Voter, alive: m.Member == c.self || slices.Contains(alive, m.Member), fit: registered(img, m.Member)}
-		s.unready = !c.Follows(m.Member) || time.Since(c.declined[m.Member]) < handOverPause
+		s := memberState{Member: m.Member, voter: m.Voter, alive: m.Member == c.self || slices.Contains(alive, m.Member), eligible: registered(img, m.Member)}
+		s.unready = !c.Follows(m.Member) || time.Since(c.transferFailed[m.Member]) < handOverPause
 		if b := img.Brokers[m.Node]; b != nil {
 			s.rack, s.drained, s.leaving = b.Rack, b.Drained, b.Leaving
 		}
@@ -221,7 +221,7 @@ func (c *Controller) takeVoterStep(ctx context.Context, s voterStep) (changed bo
 	switch {
 	case s.handOver != nil:
 		if err := c.HandOver(ctx, *s.handOver); err != nil {
-			c.declined[*s.handOver] = time.Now()
+			c.transferFailed[*s.handOver] = time.Now()
 			return false, err
 		}
 		c.logger.Info("this broker is drained: another one is the controller", "member", *s.handOver)

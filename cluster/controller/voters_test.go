@@ -15,10 +15,10 @@ import (
 
 // group of seats as a test writes it: "1 2 3d 4-" is three voters, the last drained, and a member without a vote. Marks: d drained,
 // l leaving, x lost (and so not alive), z not alive for a moment, - no vote, :r in rack r. The first voter leads.
-func seatsOf(t *testing.T, words ...string) []seat {
-	var list []seat
+func seatsOf(t *testing.T, words ...string) []memberState {
+	var list []memberState
 	for _, w := range words {
-		s := seat{voter: true, alive: true, fit: true}
+		s := memberState{voter: true, alive: true, eligible: true}
 		for i, r := range w {
 			switch {
 			case r >= '0' && r <= '9':
@@ -68,9 +68,9 @@ func stepString(s voterStep) string {
 
 func TestNextVoter(t *testing.T) {
 	for _, c := range []struct {
-		want  int
-		seats []string
-		step  string
+		want   int
+		states []string
+		step   string
 	}{
 		{3, []string{"1"}, ""},
 		{3, []string{"1", "2-"}, ""}, // two survive less than one
@@ -115,9 +115,9 @@ func TestNextVoter(t *testing.T) {
 		{3, []string{"1:a", "2:b", "3-:a", "4-:c"}, "+43"},
 		{3, []string{"1:a", "2:a", "3:b", "4-d:c"}, ""},
 	} {
-		seats := seatsOf(t, c.seats...)
-		if got := stepString(nextVoter(seats[0].Member, c.want, seats)); got != c.step {
-			t.Errorf("%d of %v: %q, want %q", c.want, c.seats, got, c.step)
+		states := seatsOf(t, c.states...)
+		if got := stepString(nextVoter(states[0].Member, c.want, states)); got != c.step {
+			t.Errorf("%d of %v: %q, want %q", c.want, c.states, got, c.step)
 		}
 	}
 }
@@ -131,8 +131,8 @@ func TestNextVoter(t *testing.T) {
 func TestNextVoterProperties(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := rapid.SampledFrom([]int{1, 3, 5}).Draw(t, "want")
-		seats := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) seat {
-			s := seat{voter: rapid.Bool().Draw(t, "votes"), alive: rapid.IntRange(0, 3).Draw(t, "alive") > 0, fit: true}
+		states := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) memberState {
+			s := memberState{voter: rapid.Bool().Draw(t, "votes"), alive: rapid.IntRange(0, 3).Draw(t, "alive") > 0, eligible: true}
 			s.rack = rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "rack")
 			s.drained, s.leaving = rapid.IntRange(0, 4).Draw(t, "drained") == 0, rapid.IntRange(0, 5).Draw(t, "leaving") == 0
 			if !s.alive {
@@ -140,13 +140,13 @@ func TestNextVoterProperties(t *testing.T) {
 			}
 			return s
 		}), 1, 9).Draw(t, "seats")
-		for i := range seats {
-			seats[i].Member = Member{Node: int32(i), Incarnation: 1}
+		for i := range states {
+			states[i].Member = Member{Node: int32(i), Incarnation: 1}
 		}
-		seats[0].voter, seats[0].alive, seats[0].lost = true, true, 0
-		self := seats[0].Member
+		states[0].voter, states[0].alive, states[0].lost = true, true, 0
+		self := states[0].Member
 		count := func() (voters, alive int) {
-			for _, s := range seats {
+			for _, s := range states {
 				if s.voter {
 					voters++
 					if s.alive {
@@ -159,11 +159,11 @@ func TestNextVoterProperties(t *testing.T) {
 		if v, a := count(); a <= v/2 {
 			return // nobody leads
 		}
-		at := func(m Member) *seat {
-			return &seats[slices.IndexFunc(seats, func(s seat) bool { return s.Member == m })]
+		at := func(m Member) *memberState {
+			return &states[slices.IndexFunc(states, func(s memberState) bool { return s.Member == m })]
 		}
 		for steps := 0; ; steps++ {
-			s := nextVoter(self, want, seats)
+			s := nextVoter(self, want, states)
 			switch {
 			case s.handOver != nil:
 				if to := at(*s.handOver); !to.voter || !to.alive || to.drained && !at(self).leaving || to.leaving {
@@ -191,18 +191,18 @@ func TestNextVoterProperties(t *testing.T) {
 				break
 			}
 			if steps > 40 {
-				t.Fatalf("it does not end: %+v", seats)
+				t.Fatalf("it does not end: %+v", states)
 			}
 		}
-		good, sound, racks, soundRacks := 0, 0, map[string]bool{}, map[string]bool{}
-		for _, s := range seats {
+		good, healthy, racks, soundRacks := 0, 0, map[string]bool{}, map[string]bool{}
+		for _, s := range states {
 			if !s.alive || s.drained || s.leaving {
 				continue
 			}
 			good++
 			racks[s.rack] = true
 			if s.voter {
-				sound++
+				healthy++
 				soundRacks[s.rack] = true
 			}
 		}
@@ -210,23 +210,23 @@ func TestNextVoterProperties(t *testing.T) {
 		if reach%2 == 0 {
 			reach--
 		}
-		if sound < reach {
-			t.Fatalf("%d of %d good members vote: %+v", sound, good, seats)
+		if healthy < reach {
+			t.Fatalf("%d of %d good members vote: %+v", healthy, good, states)
 		}
 		voters, alive := count()
-		if sound == want && voters == want && len(soundRacks) != min(want, len(racks)) {
-			t.Fatalf("in %d of %d racks: %+v", len(soundRacks), len(racks), seats)
+		if healthy == want && voters == want && len(soundRacks) != min(want, len(racks)) {
+			t.Fatalf("in %d of %d racks: %+v", len(soundRacks), len(racks), states)
 		}
-		if me := at(self); (me.drained || me.leaving) && sound > 0 {
-			t.Fatalf("the leader stays: %+v", seats)
+		if me := at(self); (me.drained || me.leaving) && healthy > 0 {
+			t.Fatalf("the leader stays: %+v", states)
 		}
-		for _, s := range seats {
+		for _, s := range states {
 			left := alive
 			if s.alive {
 				left--
 			}
 			if s.voter && s.leaving && s.Member != self && left > (voters-1)/2 {
-				t.Fatalf("%d is leaving and votes: %+v", s.Node, seats)
+				t.Fatalf("%d is leaving and votes: %+v", s.Node, states)
 			}
 		}
 	})

@@ -36,8 +36,8 @@ func TestRuleQ14MarkIsDurable(t *testing.T) {
 func TestRecoveryKeepsTheFormat(t *testing.T) {
 	for format, want := range map[int][2]int{
 		1: {0, 1}, FormatVersion: {0, FormatVersion}, QueuesFormat: {0, QueuesFormat},
-		1001: {formatGoesOn, FormatVersion}, 1002: {formatJoins, FormatVersion}, 1003: {formatGoesOn, QueuesFormat}, 1004: {formatJoins, QueuesFormat},
-		SharesFormat: {0, SharesFormat}, 1005: {formatGoesOn, SharesFormat}, 1006: {formatJoins, SharesFormat},
+		1001: {formatRecovers, FormatVersion}, 1002: {formatJoins, FormatVersion}, 1003: {formatRecovers, QueuesFormat}, 1004: {formatJoins, QueuesFormat},
+		SharesFormat: {0, SharesFormat}, 1005: {formatRecovers, SharesFormat}, 1006: {formatJoins, SharesFormat},
 	} {
 		if doing, then := (Identity{Format: format}).recovery(); [2]int{doing, then} != want {
 			t.Errorf("format %d: %d, then %d; want %v", format, doing, then, want)

@@ -54,10 +54,10 @@ const (
 	SharesFormat  = 4
 	oldestFormat  = 1
 
-	formatGoesOn = 1001 // Recover makes this disk's member the only voter of the controller group
-	formatJoins  = 1002 // Recover prepares this disk to join the cluster that went on
-	withQueues   = 2    // is added to these two if the folder has format 3
-	withShares   = 4    // or this, if it has format 4
+	formatRecovers = 1001 // Recover makes this disk's member the only voter of the controller group
+	formatJoins    = 1002 // Recover prepares this disk to join the cluster that went on
+	withQueues     = 2    // is added to these two if the folder has format 3
+	withShares     = 4    // or this, if it has format 4
 )
 
 // Errors of opening a data folder.
@@ -93,15 +93,15 @@ func (id Identity) sum() string {
 	return fmt.Sprintf("%08x", crc32.Checksum([]byte(s), crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// recovery returns what Recover does on the folder, formatGoesOn or formatJoins, and the format that the folder has afterwards. It
+// recovery returns what Recover does on the folder, formatRecovers or formatJoins, and the format that the folder has afterwards. It
 // returns 0 and the present format if no recovery is under way.
 func (id Identity) recovery() (doing, then int) {
 	switch id.Format {
-	case formatGoesOn, formatJoins:
+	case formatRecovers, formatJoins:
 		return id.Format, FormatVersion
-	case formatGoesOn + withQueues, formatJoins + withQueues:
+	case formatRecovers + withQueues, formatJoins + withQueues:
 		return id.Format - withQueues, QueuesFormat
-	case formatGoesOn + withShares, formatJoins + withShares:
+	case formatRecovers + withShares, formatJoins + withShares:
 		return id.Format - withShares, SharesFormat
 	}
 	return 0, id.Format
@@ -137,12 +137,12 @@ func Load(fsys vfs.FS, dir string, node int32) (Identity, error) {
 		id.Format = FormatVersion
 		return id, id.Save(fsys, dir)
 	}
-	return id, id.keepTwice(fsys, dir)
+	return id, id.ensureCopy(fsys, dir)
 }
 
-// keepTwice writes the identity again unless both files hold it. A save that was cut short may have left another one in the copy,
-// which must not be read later. If the copy cannot be written, as on a full disk, keepTwice removes it.
-func (id Identity) keepTwice(fsys vfs.FS, dir string) error {
+// ensureCopy writes the identity again unless both files hold it. A save that was cut short may have left another one in the copy,
+// which must not be read later. If the copy cannot be written, as on a full disk, ensureCopy removes it.
+func (id Identity) ensureCopy(fsys vfs.FS, dir string) error {
 	says := func(name string) bool {
 		kept, err := readIdentityFile(fsys, filepath.Join(dir, name))
 		return err == nil && kept == id

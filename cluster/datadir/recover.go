@@ -77,7 +77,7 @@ func Recover(o RecoverOptions) (_ *Recovery, err error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &recoverer{o: o, fs: fsys, id: id, dir: filepath.Join(o.DataDir, ControllerDir), format: formatGoesOn}
+	w := &recoverer{o: o, fs: fsys, id: id, dir: filepath.Join(o.DataDir, ControllerDir), format: formatRecovers}
 	if o.Join != "" {
 		w.format = formatJoins
 	}
@@ -85,7 +85,7 @@ func Recover(o RecoverOptions) (_ *Recovery, err error) {
 	if err != nil || !o.Accept {
 		return plan, err
 	}
-	if err := w.carryOut(); err != nil {
+	if err := w.run(); err != nil {
 		return plan, err
 	}
 	plan.Next, plan.Done = w.id.ClusterID, true
@@ -99,7 +99,7 @@ type recoverer struct {
 	dir    string // of the controller
 	format int    // of the data folder during the recovery
 	begun  bool   // an earlier attempt was interrupted
-	left   *controller.Left
+	left   *controller.Survivor
 }
 
 // plan reads what there is and refuses what cannot be right.
@@ -107,7 +107,7 @@ func (w *recoverer) plan() (*Recovery, error) {
 	join := w.o.Join
 	doing, _ := w.id.recovery()
 	w.begun = doing != 0
-	fromTerm, fromIndex, follows := controller.GoesOnFrom(join, w.id.ClusterID)
+	fromTerm, fromIndex, follows := controller.RecoveredFrom(join, w.id.ClusterID)
 	switch {
 	case w.begun && (doing != w.format || join != "" && join != w.id.ClusterID):
 		how := "without --join"
@@ -127,7 +127,7 @@ func (w *recoverer) plan() (*Recovery, error) {
 		dir += beforeSuffix
 	}
 	p := &Recovery{Node: w.id.NodeID, ClusterID: w.id.ClusterID, Next: join, Resumed: w.begun}
-	left, err := controller.ReadLeft(dir, w.o.Logger)
+	left, err := controller.ReadSurvivor(dir, w.o.Logger)
 	switch {
 	case err == nil:
 	case join != "": // its replicas are what counts
@@ -162,10 +162,10 @@ func (w *recoverer) moved() bool {
 	return err == nil
 }
 
-func (w *recoverer) carryOut() error {
-	steps := []func() error{w.begin, w.make, w.putAside, w.putInPlace, w.end}
+func (w *recoverer) run() error {
+	steps := []func() error{w.begin, w.make, w.moveOld, w.installNew, w.end}
 	if w.format == formatJoins {
-		steps = []func() error{w.forgetVotes, w.begin, w.putAside, w.end}
+		steps = []func() error{w.forgetVotes, w.begin, w.moveOld, w.end}
 	}
 	for _, step := range steps {
 		if err := w.o.BeforeStep(); err != nil {
@@ -220,10 +220,10 @@ func (w *recoverer) make() error {
 	if err := w.fs.RemoveAll(w.dir + newSuffix); err != nil {
 		return err
 	}
-	return controller.GoOn(w.dir+newSuffix, w.id.Member(), w.left, w.id.ClusterID, w.o.Logger)
+	return controller.WriteRecovered(w.dir+newSuffix, w.id.Member(), w.left, w.id.ClusterID, w.o.Logger)
 }
 
-func (w *recoverer) putAside() error {
+func (w *recoverer) moveOld() error {
 	if w.moved() {
 		return nil
 	}
@@ -233,7 +233,7 @@ func (w *recoverer) putAside() error {
 	return w.fs.SyncDir(w.o.DataDir)
 }
 
-func (w *recoverer) putInPlace() error {
+func (w *recoverer) installNew() error {
 	if _, err := w.fs.Stat(w.dir); errors.Is(err, fs.ErrNotExist) {
 		if err := w.fs.Rename(w.dir+newSuffix, w.dir); err != nil {
 			return err

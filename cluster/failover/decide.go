@@ -34,10 +34,10 @@ type verdict uint8
 
 const (
 	verdictRetry     verdict = iota // too few answers: ask again
-	verdictStand                    // stand for election now
+	verdictCampaign                 // stand for election now
 	verdictDefer                    // another replica is better: wait for it, then ask again
 	verdictLed                      // there is a leader
-	verdictUnstick                  // this replica is a candidate that does not win: make it a follower again
+	verdictRestart                  // this replica is a candidate that does not win: make it a follower again
 	verdictCandidate                // a replica is a candidate, and has time to win
 )
 
@@ -90,9 +90,9 @@ func decide(self partition.Replica, voters []partition.Replica, answers map[part
 	case best != self:
 		return verdictDefer
 	case me.state == stateCandidate:
-		return verdictUnstick
+		return verdictRestart
 	}
-	return verdictStand
+	return verdictCampaign
 }
 
 // isGone says that the leader which a replica believes in does not lead: there is none, or it answered this round otherwise.

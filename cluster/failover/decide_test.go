@@ -37,23 +37,23 @@ func TestDecide(t *testing.T) {
 		grace   bool
 		want    verdict
 	}{
-		{"the leader's broker died, both survivors equal: the first goes", r2, ans{r2: lost(3, 10), r3: lost(3, 10)}, true, verdictStand},
+		{"the leader's broker died, both survivors equal: the first goes", r2, ans{r2: lost(3, 10), r3: lost(3, 10)}, true, verdictCampaign},
 		{"... and the second waits", r3, ans{r2: lost(3, 10), r3: lost(3, 10)}, true, verdictDefer},
-		{"the longer log wins", r3, ans{r2: lost(3, 10), r3: lost(3, 11)}, true, verdictStand},
+		{"the longer log wins", r3, ans{r2: lost(3, 10), r3: lost(3, 11)}, true, verdictCampaign},
 		{"the newer term beats the longer log", r2, ans{r2: lost(3, 99), r3: lost(4, 11)}, true, verdictDefer},
 		{"alone is no majority", r2, ans{r2: lost(3, 10)}, true, verdictRetry},
 		{"the other still hears the leader", r2, ans{r2: lost(3, 10), r3: follower(3, 10, false, r1)}, true, verdictRetry},
 		{"the believed leader answers and does not lead", r2, ans{r1: follower(3, 10, true, partition.Replica{}), r2: follower(3, 10, false, r1), r3: follower(3, 10, false, r1)}, true, verdictDefer},
-		{"... then the first in order goes", r1, ans{r1: follower(3, 10, true, partition.Replica{}), r2: follower(3, 10, false, r1), r3: follower(3, 10, false, r1)}, true, verdictStand},
-		{"its broker answers without the replica: it does not lead", r2, ans{r1: {}, r2: follower(3, 10, false, r1), r3: follower(3, 10, false, r1)}, true, verdictStand},
+		{"... then the first in order goes", r1, ans{r1: follower(3, 10, true, partition.Replica{}), r2: follower(3, 10, false, r1), r3: follower(3, 10, false, r1)}, true, verdictCampaign},
+		{"its broker answers without the replica: it does not lead", r2, ans{r1: {}, r2: follower(3, 10, false, r1), r3: follower(3, 10, false, r1)}, true, verdictCampaign},
 		{"someone leads", r2, ans{r2: lost(3, 10), r3: {state: stateLeader, voter: true, term: 4, lastTerm: 4, lastIndex: 11}}, true, verdictLed},
 		{"a leader of an older term does not count", r2, ans{r2: lost(4, 10), r3: {state: stateLeader, voter: true, term: 3, lastTerm: 3, lastIndex: 11}}, true, verdictRetry},
 		{"a candidate is given its time", r2, ans{r2: lost(3, 10), r3: candidate}, true, verdictCandidate},
-		{"... but not for ever", r2, ans{r2: lost(3, 10), r3: candidate}, false, verdictStand},
-		{"this one is candidate and stuck", r2, ans{r2: candidate, r3: lost(3, 10)}, false, verdictUnstick},
+		{"... but not for ever", r2, ans{r2: lost(3, 10), r3: candidate}, false, verdictCampaign},
+		{"this one is candidate and stuck", r2, ans{r2: candidate, r3: lost(3, 10)}, false, verdictRestart},
 		{"this one is candidate and worse: the other goes", r2, ans{r2: candidate, r3: lost(3, 12)}, false, verdictDefer},
 		{"a learner never stands", r2, ans{r2: learner, r3: lost(3, 1)}, true, verdictRetry},
-		{"a learner that is ahead does not hold up a voter", r2, ans{r2: lost(3, 5), r3: learner, r1: lost(3, 1)}, true, verdictStand},
+		{"a learner that is ahead does not hold up a voter", r2, ans{r2: lost(3, 5), r3: learner, r1: lost(3, 1)}, true, verdictCampaign},
 	} {
 		if got := decide(c.self, voters, c.answers, c.grace); got != c.want {
 			t.Errorf("%s: verdict %d, want %d", c.name, got, c.want)
@@ -82,7 +82,7 @@ func TestAtMostOneStands(t *testing.T) {
 		}
 		var stand []partition.Replica
 		for _, v := range voters {
-			if decide(v, voters, answers, rnd.IntN(2) == 0) == verdictStand {
+			if decide(v, voters, answers, rnd.IntN(2) == 0) == verdictCampaign {
 				stand = append(stand, v)
 			}
 		}

@@ -21,8 +21,8 @@ import (
 // The driver only decides when a replica stands for election. Raft decides who wins. So a wrong guess costs a term, never data.
 type Driver struct {
 	net      network
-	brokers  living
-	replicas electables
+	brokers  liveness
+	replicas replicaTable
 	log      *slog.Logger
 	t        timing.Settings
 	self     int32
@@ -31,7 +31,7 @@ type Driver struct {
 	orphans  map[uint64]*orphan
 	promises map[uint64]promise
 
-	Stood atomic.Uint64 // elections that were started here
+	Elections atomic.Uint64 // elections that were started here
 
 	wake chan struct{}
 	wg   sync.WaitGroup
@@ -43,11 +43,11 @@ type network interface {
 	TimeoutNow(replica uint64) error
 }
 
-// living says which brokers are alive.
-type living interface{ IsAlive(node int32) bool }
+// liveness says which brokers are alive.
+type liveness interface{ IsAlive(node int32) bool }
 
-// electables are the local replicas.
-type electables interface {
+// replicaTable are the local replicas.
+type replicaTable interface {
 	Get(id uint64) (*Replica, bool)
 	Open() []*Replica
 	Restart(id uint64)
@@ -78,12 +78,12 @@ type suspicion struct {
 }
 
 const (
-	maxRoundGroups = 1400 // 64 KB: a larger request would wait behind records
-	maxRetry       = 500 * time.Millisecond
-	standTimeout   = 30 * time.Second
+	maxRoundGroups  = 1400 // 64 KB: a larger request would wait behind records
+	maxRetry        = 500 * time.Millisecond
+	campaignTimeout = 30 * time.Second
 )
 
-func New(net network, alive living, replicas electables, self int32, t timing.Settings, logger *slog.Logger) *Driver {
+func New(net network, alive liveness, replicas replicaTable, self int32, t timing.Settings, logger *slog.Logger) *Driver {
 	return &Driver{
 		net: net, brokers: alive, replicas: replicas, log: logger, t: t, self: self, orphans: make(map[uint64]*orphan),
 		promises: make(map[uint64]promise), wake: make(chan struct{}, 1),
@@ -150,7 +150,7 @@ func (f *Driver) scan() {
 	now := time.Now()
 	for _, r := range f.replicas.Open() {
 		if !f.isLed(r) {
-			f.look(r, now)
+			f.inspect(r, now)
 		}
 	}
 	f.mu.Lock()
@@ -227,7 +227,7 @@ func (f *Driver) isLed(r *Replica) bool {
 	return c != nil && c.id == id && id != "" && !f.gone(c.node)
 }
 
-func (f *Driver) look(r *Replica, now time.Time) {
+func (f *Driver) inspect(r *Replica, now time.Time) {
 	ra := r.Raft()
 	if ra == nil {
 		return
@@ -283,7 +283,7 @@ func (f *Driver) look(r *Replica, now time.Time) {
 
 // Opened is called when a replica was opened. So a new topic does not wait for the next scan.
 func (f *Driver) Opened(r *Replica) {
-	f.look(r, time.Now())
+	f.inspect(r, time.Now())
 	f.Kick()
 }
 

@@ -85,7 +85,7 @@ func (f *Driver) round(ctx context.Context, batch []*orphan) {
 			stand = append(stand, g.o.r)
 		}
 	}
-	f.standAll(stand)
+	f.campaign(stand)
 	f.Kick()
 }
 
@@ -101,8 +101,8 @@ func (f *Driver) question(g *asked, node int32) question {
 	return q
 }
 
-// standAll has replicas stand for election, by a TimeoutNow in the inbox of each. It does not wait: Raft may be busy.
-func (f *Driver) standAll(stand []*Replica) {
+// campaign has replicas stand for election, by a TimeoutNow in the inbox of each. It does not wait: Raft may be busy.
+func (f *Driver) campaign(stand []*Replica) {
 	for _, r := range stand {
 		// One at a time: a second TimeoutNow that Raft takes after it has won with the first would depose it.
 		ra := r.Raft()
@@ -115,14 +115,14 @@ func (f *Driver) standAll(stand []*Replica) {
 			over()
 			continue
 		}
-		f.Stood.Add(1)
+		f.Elections.Add(1)
 		f.wg.Go(func() {
 			err := f.net.TimeoutNow(r.Self.ID)
 			if err != nil {
 				f.log.Debug("Standing for election", "replica", r.Self.String(), "err", err)
 			}
 			if errors.Is(err, transport.ErrTimeout) {
-				time.AfterFunc(standTimeout, over) // it may still be in Raft's inbox
+				time.AfterFunc(campaignTimeout, over) // it may still be in Raft's inbox
 				return
 			}
 			over()
@@ -144,10 +144,10 @@ func (f *Driver) conclude(g *asked) (stand bool) {
 	}
 	grace := o.candidate.IsZero() || now.Sub(o.candidate) < f.t.CandidateGrace
 	v := decide(o.r.Self, g.voters, g.answers, grace)
-	if v == verdictStand && f.promisedLocked(o.r.Self, now) {
+	if v == verdictCampaign && f.promisedLocked(o.r.Self, now) {
 		v = verdictDefer
 	}
-	if v != verdictCandidate && v != verdictStand && v != verdictUnstick {
+	if v != verdictCandidate && v != verdictCampaign && v != verdictRestart {
 		o.candidate = time.Time{}
 	}
 	switch v {
@@ -157,7 +157,7 @@ func (f *Driver) conclude(g *asked) (stand bool) {
 		if g.answers[o.r.Self].state == stateLeader {
 			delete(f.orphans, o.r.Self.ID)
 		}
-	case verdictStand:
+	case verdictCampaign:
 		o.candidate = now
 		o.next = now.Add(f.t.CandidateGrace / 4)
 		stand = true
@@ -168,7 +168,7 @@ func (f *Driver) conclude(g *asked) (stand bool) {
 		o.next = now.Add(f.t.RoundRetry)
 	case verdictDefer:
 		o.next = now.Add(f.t.DeferFor)
-	case verdictUnstick:
+	case verdictRestart:
 		o.next = now.Add(f.t.RoundRetry << min(o.rounds, 3))
 		if now.Sub(o.candidate) >= f.t.CandidateStuck {
 			o.candidate = time.Time{}

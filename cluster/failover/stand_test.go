@@ -71,7 +71,7 @@ func TestOneElectionAtATime(t *testing.T) {
 		f, r := driver(net), &Replica{Self: r1}
 		r.Running.Store(p)
 		for range 3 {
-			f.standAll([]*Replica{r})
+			f.campaign([]*Replica{r})
 			synctest.Wait()
 		}
 		if n := net.calls.Load(); n != 1 {
@@ -82,7 +82,7 @@ func TestOneElectionAtATime(t *testing.T) {
 		}
 		close(taken)
 		synctest.Wait()
-		f.standAll([]*Replica{r})
+		f.campaign([]*Replica{r})
 		synctest.Wait()
 		if n := net.calls.Load(); n != 2 {
 			t.Errorf("%d calls after the first was taken", n)
@@ -103,7 +103,7 @@ func TestWinnerDoesNotStandAgain(t *testing.T) {
 		net := &elections{answer: func() error { return nil }}
 		f, r := driver(net), &Replica{Self: r1}
 		r.Running.Store(p)
-		f.standAll([]*Replica{r})
+		f.campaign([]*Replica{r})
 		synctest.Wait()
 		if n := net.calls.Load(); n != 0 {
 			t.Errorf("the leader was told to stand %d times", n)
@@ -123,7 +123,7 @@ func TestRestartedReplicaStandsAtOnce(t *testing.T) {
 		f, r := driver(net), &Replica{Self: r1}
 		r.Running.Store(p)
 		for range 2 {
-			f.standAll([]*Replica{r})
+			f.campaign([]*Replica{r})
 			synctest.Wait()
 		}
 		if n := net.calls.Load(); n != 1 {
@@ -134,7 +134,7 @@ func TestRestartedReplicaStandsAtOnce(t *testing.T) {
 		}
 		p, _ = openReplica(t, crashfs.New(2), r1, r2)
 		r.Running.Store(p)
-		f.standAll([]*Replica{r})
+		f.campaign([]*Replica{r})
 		synctest.Wait()
 		if n := net.calls.Load(); n != 2 {
 			t.Errorf("%d calls: the restarted replica waits for what its predecessor was told", n)

@@ -44,7 +44,7 @@ func (g *Membership) admit(n *memberlist.Node) error {
 	if cid := g.tags[tagClusterID]; cid != "" && m.ClusterID != "" && cid != m.ClusterID {
 		err = fmt.Errorf("%w: broker %d at %s belongs to cluster %s, this broker (%d at %s) to cluster %s",
 			datadir.ErrWrongCluster, m.Node, at, m.ClusterID, own.Node, g.Addr, cid)
-		if _, _, after := controller.GoesOnFrom(m.ClusterID, cid); after {
+		if _, _, after := controller.RecoveredFrom(m.ClusterID, cid); after {
 			err = fmt.Errorf("%w. That one went on without this broker, see `balsa cluster recover --help`: --join %s takes it in", err, m.ClusterID)
 		}
 	} else if m.Node == own.Node && m.Incarnation != own.Incarnation {

@@ -47,8 +47,8 @@ type Membership struct {
 	hints   map[int32]Hint   // last known addresses, also of brokers that are gone
 	refused refusal
 	warned  map[string]time.Time
-	// strangers are brokers whose gossip this one cannot read, or that cannot read its own.
-	strangers refusals.List
+	// mismatches are brokers whose gossip this one cannot read, or that cannot read its own.
+	mismatches refusals.List
 
 	events chan serf.Event
 	stop   context.CancelFunc
@@ -144,7 +144,7 @@ func Start(ctx context.Context, opt Options) (_ *Membership, err error) {
 	cfg.ReconnectTimeout = time.Minute // beyond it we look for the broker ourselves (joinLoop)
 	cfg.TombstoneTimeout = time.Minute
 	cfg.LogOutput = nil
-	cfg.Logger = stdlog.New(strangers{g, raftlog.New(opt.Logger).StandardWriter(nil)}, "", 0)
+	cfg.Logger = stdlog.New(logFilter{g, raftlog.New(opt.Logger).StandardWriter(nil)}, "", 0)
 	ml.LogOutput, ml.Logger = nil, cfg.Logger
 
 	self := opt.Self
@@ -345,7 +345,7 @@ func (g *Membership) joinLoop(ctx context.Context) {
 		}
 		if !asked && (g.opt.Self.Expect != 1 || len(g.opt.Join) == 0 || len(g.serf.Members()) > 1 || g.onlyItself(ctx, targets)) {
 			asked = true
-			for g.unheard() { // the events are on their way
+			for g.eventsPending() { // the events are on their way
 				if retry.Sleep(ctx, time.Millisecond) != nil {
 					return
 				}
@@ -358,8 +358,8 @@ func (g *Membership) joinLoop(ctx context.Context) {
 	}
 }
 
-// unheard says whether there are members whose event has not arrived. One that has failed since may know a cluster, too.
-func (g *Membership) unheard() bool {
+// eventsPending says whether there are members whose event has not arrived. One that has failed since may know a cluster, too.
+func (g *Membership) eventsPending() bool {
 	members := g.serf.Members()
 	g.mu.Lock()
 	defer g.mu.Unlock()

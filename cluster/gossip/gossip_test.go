@@ -120,7 +120,7 @@ func TestAskedWaitsForWhoWasFound(t *testing.T) {
 	testkit.Until(t, "it has joined", func() bool { return has(serf.StatusAlive) })
 	a.Kill()
 	testkit.Until(t, "the other has failed", func() bool { return has(serf.StatusFailed) })
-	if !b.unheard() {
+	if !b.eventsPending() {
 		t.Error("a broker that may know a cluster is not waited for")
 	}
 	close(still)
@@ -164,7 +164,7 @@ func TestForgetBrokersThatAreGone(t *testing.T) {
 	if len(kept) != 1 || kept[2].Gossip != b.Addr {
 		t.Errorf("kept for the next start: %v", kept)
 	}
-	if a.unheard() { // joinLoop would wait, and look for nobody meanwhile
+	if a.eventsPending() { // joinLoop would wait, and look for nobody meanwhile
 		t.Error("a member that was forgotten counts as one that was never heard of")
 	}
 }

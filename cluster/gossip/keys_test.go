@@ -149,8 +149,8 @@ func TestNeighboursGossip(t *testing.T) {
 			a, _ := secured(t, 1, rows[i])
 			b, _ := secured(t, 2, rows[k], a.Addr)
 			testkit.Until(t, "neighbours find each other", func() bool { return a.sees(2) && b.sees(1) })
-			if len(a.Strangers())+len(b.Strangers()) > 0 {
-				t.Errorf("rows %d and %d: %v, %v", i, k, a.Strangers(), b.Strangers())
+			if len(a.Incompatible())+len(b.Incompatible()) > 0 {
+				t.Errorf("rows %d and %d: %v, %v", i, k, a.Incompatible(), b.Incompatible())
 			}
 		}
 	}
@@ -180,8 +180,8 @@ func TestStrangersStayOut(t *testing.T) {
 			a, here := secured(t, 1, c.here)
 			b, there := secured(t, 2, c.there, a.Addr)
 			testkit.Until(t, "both say why", func() bool { return here.count(c.says) > 0 && there.count(c.hears) > 0 })
-			if len(a.Strangers()) == 0 || len(b.Strangers()) == 0 || b.RefusedLately() == nil {
-				t.Errorf("%v, %v, %v", a.Strangers(), b.Strangers(), b.RefusedLately())
+			if len(a.Incompatible()) == 0 || len(b.Incompatible()) == 0 || b.RefusedLately() == nil {
+				t.Errorf("%v, %v, %v", a.Incompatible(), b.Incompatible(), b.RefusedLately())
 			}
 			for range 5 {
 				_, _ = b.serf.Join([]string{a.Addr}, true)
@@ -214,8 +214,8 @@ func TestRotateKeys(t *testing.T) {
 			}
 		}
 	}
-	if len(a.Strangers())+len(b.Strangers()) > 0 || !a.sees(2) || !b.sees(1) {
-		t.Errorf("they lost each other: %v, %v", a.Strangers(), b.Strangers())
+	if len(a.Incompatible())+len(b.Incompatible()) > 0 || !a.sees(2) || !b.sees(1) {
+		t.Errorf("they lost each other: %v, %v", a.Incompatible(), b.Incompatible())
 	}
 	c, _ := secured(t, 3, Encryption{keyFile(t, next), true, true}, a.Addr)
 	testkit.Until(t, "a broker with the new key alone comes in", func() bool { return c.sees(1) && c.sees(2) })

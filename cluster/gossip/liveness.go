@@ -73,7 +73,7 @@ func (l *Liveness) Tick(every time.Duration) {
 	l.Update()
 }
 
-func (l *Liveness) Hear(node int32) {
+func (l *Liveness) RecordContact(node int32) {
 	l.mu.Lock()
 	l.quiet[node] = 0
 	l.mu.Unlock()

@@ -32,7 +32,7 @@ func TestDownSince(t *testing.T) {
 func TestStandingStillIsNotSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := NewLiveness(1, time.Second, func() map[int32]Member { return map[int32]Member{2: {}} }, func(int32, bool) {})
-		l.Hear(2)
+		l.RecordContact(2)
 		time.Sleep(10 * time.Second)
 		if l.Tick(time.Second); !l.IsAlive(2) {
 			t.Error("it was given up")
@@ -46,7 +46,7 @@ func TestStandingStillIsNotSilence(t *testing.T) {
 // A broker that falls silent is doubted until gossip must have decided; if it is alive then, it is only not heard here.
 func TestSilent(t *testing.T) {
 	l := NewLiveness(1, 3*time.Second, func() map[int32]Member { return map[int32]Member{2: {Alive: true}} }, func(int32, bool) {})
-	l.Hear(2)
+	l.RecordContact(2)
 	for second := range 12 {
 		// A client that waits as long as the silence takes finds it doubted when it asks.
 		if got, want := l.Silent(2), second >= 2 && second <= 9; got != want {
@@ -54,7 +54,7 @@ func TestSilent(t *testing.T) {
 		}
 		l.Tick(time.Second)
 	}
-	if l.Hear(2); l.Silent(2) || l.Silent(1) || l.Silent(3) {
+	if l.RecordContact(2); l.Silent(2) || l.Silent(1) || l.Silent(3) {
 		t.Error("heard again, or never")
 	}
 	for range 2 {

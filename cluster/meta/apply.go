@@ -226,7 +226,7 @@ func (c CreatePartitions) apply(e *edit) (any, error) {
 	if t == nil {
 		return nil, e.img.unknownTopic(c.Topic)
 	}
-	if c.already(t) {
+	if c.alreadyApplied(t) {
 		return t, nil
 	}
 	if int(c.From) != len(t.Partitions) {
@@ -250,8 +250,8 @@ func (c CreatePartitions) apply(e *edit) (any, error) {
 	return &next, nil
 }
 
-// already says that this very request was applied before, and its answer lost.
-func (c CreatePartitions) already(t *Topic) bool {
+// alreadyApplied says that this very request was applied before, and its answer lost.
+func (c CreatePartitions) alreadyApplied(t *Topic) bool {
 	if len(c.Partitions) == 0 || c.From < 0 || len(t.Partitions) != int(c.From)+len(c.Partitions) {
 		return false
 	}

@@ -91,12 +91,12 @@ func (e *edit) replaceDisk(node int32) {
 			p := next.Partitions[i]
 			back := slices.IndexFunc(p.Removing, func(o Replica) bool { return o.Node == node && o.Incarnation == incarnation })
 			if back < 0 {
-				next.Partitions[i] = e.succeed(p, r, e.newReplica(node))
+				next.Partitions[i] = e.replaceReplica(p, r, e.newReplica(node))
 				continue
 			}
 			successor := p.Removing[back]
 			p.Removing = slices.Delete(slices.Clone(p.Removing), back, back+1)
-			next.Partitions[i] = e.succeed(p, r, successor)
+			next.Partitions[i] = e.replaceReplica(p, r, successor)
 		}
 		if next != nil {
 			e.putTopic(next)
@@ -104,15 +104,15 @@ func (e *edit) replaceDisk(node int32) {
 	}
 }
 
-// lose is the partition with a new replica in the place of one that is never taken back.
-func (e *edit) lose(p Partition, old Replica) Partition {
-	p = e.succeed(p, old, e.newReplica(old.Node))
+// replaceLost is the partition with a new replica in the place of one that is never taken back.
+func (e *edit) replaceLost(p Partition, old Replica) Partition {
+	p = e.replaceReplica(p, old, e.newReplica(old.Node))
 	p.Removing[len(p.Removing)-1].Incarnation = 0
 	return p
 }
 
-// succeed is the partition with another replica in old's place, which goes.
-func (e *edit) succeed(p Partition, old, successor Replica) Partition {
+// replaceReplica is the partition with another replica in old's place, which goes.
+func (e *edit) replaceReplica(p Partition, old, successor Replica) Partition {
 	p.Replicas = slices.Clone(p.Replicas)
 	p.Replicas[slices.Index(p.Replicas, old)] = successor
 	if p.Recovery != nil && p.Recovery.Replica == old.ID {
@@ -249,7 +249,7 @@ func (e *edit) setReplicas(c SetReplicas, raised bool) error {
 	if !ok {
 		return e.img.unknownPartition(c.Topic, c.Partition)
 	}
-	if err := e.img.checkNodes(c.Nodes, e.img.keeps(p)...); err != nil {
+	if err := e.img.checkNodes(c.Nodes, e.img.replicaHolders(p)...); err != nil {
 		return err
 	}
 	if slices.Equal(p.Nodes(), c.Nodes) {
@@ -292,7 +292,7 @@ func (e *edit) setReplicas(c SetReplicas, raised bool) error {
 	next.Removing = leaving
 	next.Created = false
 	next.Epoch++
-	next.settle()
+	next.endReassignment()
 	if t.DefaultFactor && !raised && len(c.Nodes) != len(p.Replicas) {
 		asked := *t
 		asked.DefaultFactor = false
@@ -314,8 +314,8 @@ func (p *Partition) reassignment(nodes []int32) *Reassignment {
 	return &Reassignment{Before: before}
 }
 
-// settle ends a reassignment whose new replicas vote and whose old ones have gone. Reassign is the caller's own.
-func (p *Partition) settle() {
+// endReassignment ends a reassignment whose new replicas vote and whose old ones have gone. Reassign is the caller's own.
+func (p *Partition) endReassignment() {
 	if p.Reassign != nil && len(p.Reassign.Adding) == 0 && len(p.RemovingNodes()) == 0 {
 		p.Reassign = nil
 	}
@@ -349,7 +349,7 @@ func (c ReplaceReplica) apply(e *edit) (any, error) {
 	if err := p.checkEpoch(t, c.Epoch); err != nil {
 		return nil, err
 	}
-	next := e.lose(*p, old)
+	next := e.replaceLost(*p, old)
 	e.putPartition(t, next)
 	r, _ := next.OnNode(old.Node)
 	return r, nil
@@ -369,7 +369,7 @@ func (c ReplicasRemoved) apply(e *edit) (any, error) {
 	}
 	next := *p
 	next.Removing = slices.DeleteFunc(slices.Clone(p.Removing), gone)
-	next.settle()
+	next.endReassignment()
 	e.putPartition(t, next)
 	return nil, nil
 }
@@ -388,7 +388,7 @@ func (c ReplicasAdded) apply(e *edit) (any, error) {
 	}
 	next := *p
 	next.Reassign = &Reassignment{Before: p.Reassign.Before, Adding: slices.DeleteFunc(slices.Clone(p.Reassign.Adding), votes)}
-	next.settle()
+	next.endReassignment()
 	e.putPartition(t, next)
 	return nil, nil
 }

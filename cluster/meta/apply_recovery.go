@@ -30,9 +30,9 @@ func (c ChooseReplica) apply(e *edit) (any, error) {
 	return nil, nil
 }
 
-// Rival is the replica from which a partition is to go on alone, if that is not the one with this id. leaving: it is on its way out, or
+// OtherChosen is the replica from which a partition is to go on alone, if that is not the one with this id. leaving: it is on its way out, or
 // gone; below balsa.version 3 such a choice cannot be dropped, and counts as none.
-func (i *Image) Rival(p *Partition, self uint64) (r Replica, leaving, ok bool) {
+func (i *Image) OtherChosen(p *Partition, self uint64) (r Replica, leaving, ok bool) {
 	if p.Recovery == nil || p.Recovery.Replica == self {
 		return Replica{}, false, false
 	}
@@ -89,7 +89,7 @@ func (c FinishRecovery) apply(e *edit) (any, error) {
 	}
 	for _, r := range p.Replicas {
 		if r.ID != c.ID {
-			next = e.lose(next, r)
+			next = e.replaceLost(next, r)
 		}
 	}
 	e.putPartition(t, next)

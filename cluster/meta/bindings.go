@@ -72,13 +72,13 @@ func (s Bindings) with(b *Binding) Bindings {
 
 // without returns the set without those bindings that goes is true for, and these. They stand side by side, the first one at from or
 // behind it.
-func (s Bindings) without(from *Binding, goes func(*Binding) bool) (rest Bindings, gone []*Binding) {
+func (s Bindings) without(from *Binding, remove func(*Binding) bool) (rest Bindings, gone []*Binding) {
 	part, at, _ := s.find(from)
 	rest.parts = slices.Clone(s.parts[:part])
 	for ; part < len(s.parts); part, at = part+1, 0 {
 		p := s.parts[part]
 		n := at
-		for n < len(p) && goes(p[n]) {
+		for n < len(p) && remove(p[n]) {
 			n++
 		}
 		gone = append(gone, p[at:n]...)
@@ -145,8 +145,8 @@ func (s Bindings) Changes(old Bindings, limit int) (added, removed []*Binding, o
 	return added, removed, true
 }
 
-// leadTo says whether one of the bindings has this target.
-func (s Bindings) leadTo(t target) bool {
+// hasTarget says whether one of the bindings has this target.
+func (s Bindings) hasTarget(t target) bool {
 	part, at, _ := s.find(t.first())
 	return part < len(s.parts) && s.parts[part][at].target(t.exchange.VHost) == t
 }

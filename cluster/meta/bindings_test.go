@@ -23,13 +23,13 @@ func TestBindings(t *testing.T) {
 		switch random.IntN(1000) {
 		case 0: // all of one target
 			to := b.target("/")
-			goes := func(b *Binding) bool { return b.target("/") == to }
+			remove := func(b *Binding) bool { return b.target("/") == to }
 			var gone []*Binding
-			set, gone = set.without(to.first(), goes)
-			if want := len(model) - len(gone); want != len(slices.DeleteFunc(slices.Clone(model), goes)) {
+			set, gone = set.without(to.first(), remove)
+			if want := len(model) - len(gone); want != len(slices.DeleteFunc(slices.Clone(model), remove)) {
 				t.Fatalf("%d of %d remain", want, len(model))
 			}
-			model = slices.DeleteFunc(model, goes)
+			model = slices.DeleteFunc(model, remove)
 		case 1, 2, 3, 4, 5, 6, 7, 8, 9, 10:
 			set, _ = set.without(b, func(o *Binding) bool { return *o == *b })
 			if found {

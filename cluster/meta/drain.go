@@ -47,8 +47,8 @@ func (b *Broker) drainState() string {
 	return "drained"
 }
 
-// checkMark checks that a broker may be marked; others must be left that are not drained.
-func (i *Image) checkMark(id int32) error {
+// checkDrainable checks that a broker may be marked; others must be left that are not drained.
+func (i *Image) checkDrainable(id int32) error {
 	if i.Features.Epoch == 0 {
 		return refuse(kerr.UnsupportedVersion, "Not every broker of the cluster knows how to drain and decommission brokers yet.")
 	}
@@ -70,7 +70,7 @@ func (c DrainBroker) apply(e *edit) (any, error) {
 	case b.Leaving && !c.Drained:
 		return nil, refuse(kerr.InvalidRequest, "broker %d is being decommissioned: cancel that first", c.ID)
 	case c.Drained:
-		if err := e.img.checkMark(c.ID); err != nil {
+		if err := e.img.checkDrainable(c.ID); err != nil {
 			return nil, err
 		}
 	}
@@ -88,7 +88,7 @@ func (c DecommissionBroker) apply(e *edit) (any, error) {
 	case b.Leaving != c.Cancel:
 		return nil, nil
 	case !c.Cancel:
-		if err := e.img.checkMark(c.ID); err != nil {
+		if err := e.img.checkDrainable(c.ID); err != nil {
 			return nil, err
 		}
 	}
@@ -145,8 +145,8 @@ func (i *Image) retired(node int32, incarnation uint64) bool {
 	return slices.Contains(i.Retired, Retired{node, incarnation})
 }
 
-// keeps lists the brokers on which a partition has a replica, wanted or on its way out, that is not lost.
-func (i *Image) keeps(p *Partition) []int32 {
+// replicaHolders lists the brokers on which a partition has a replica, wanted or on its way out, that is not lost.
+func (i *Image) replicaHolders(p *Partition) []int32 {
 	var nodes []int32
 	for _, r := range slices.Concat(p.Replicas, p.Removing) {
 		if b := i.Brokers[r.Node]; b != nil && b.Incarnation == r.Incarnation {

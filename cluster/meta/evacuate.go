@@ -50,7 +50,7 @@ func Evacuate(img *Image, node int32, alive, lost func(int32) bool) Evacuation {
 					if p.Recovery != nil || p.Reassign == nil || !slices.Contains(p.Reassign.Adding, r.ID) || !lost(r.Node) {
 						continue
 					}
-					if to := img.pickSuccessor(loads, p, r.Node); to != nil {
+					if to := img.pickTarget(loads, p, r.Node); to != nil {
 						out.Again = append(out.Again, p.replaced(t, k, to))
 						break // one at a time
 					}
@@ -60,7 +60,7 @@ func Evacuate(img *Image, node int32, alive, lost func(int32) bool) Evacuation {
 			case p.Reassign != nil && !slices.Contains(p.Reassign.Adding, p.Replicas[at].ID):
 				stuck("another reassignment of it is under way")
 			default:
-				to := img.pickSuccessor(loads, p, node)
+				to := img.pickTarget(loads, p, node)
 				if to == nil {
 					stuck("every broker that is alive and not drained has a replica of it already")
 					out.Nowhere = append(out.Nowhere, out.Stuck[len(out.Stuck)-1])
@@ -81,8 +81,8 @@ func (p *Partition) replaced(t *Topic, at int, to *load) SetReplicas {
 	return SetReplicas{Topic: t.ID, Partition: p.ID, Epoch: p.Epoch, Nodes: nodes}
 }
 
-// pickSuccessor of the partition's replica on a broker, rather on one from which none is being taken; nil: there is none.
-func (i *Image) pickSuccessor(loads []load, p *Partition, node int32) *load {
+// pickTarget of the partition's replica on a broker, rather on one from which none is being taken; nil: there is none.
+func (i *Image) pickTarget(loads []load, p *Partition, node int32) *load {
 	racks := map[string]int{}
 	for _, r := range p.Replicas {
 		if b := i.Brokers[r.Node]; b != nil && r.Node != node {

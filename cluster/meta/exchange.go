@@ -130,7 +130,7 @@ type Unbind struct {
 
 func (c SetExchange) apply(e *edit) (any, error) {
 	img := e.img
-	if err := img.mayHaveQueues(c.Name.VHost); err != nil {
+	if err := img.checkQueuesAllowed(c.Name.VHost); err != nil {
 		return nil, err
 	}
 	if x := img.Exchange(c.Name.VHost, c.Name.Name); x != nil {
@@ -167,7 +167,7 @@ func (c DeleteExchange) apply(e *edit) (any, error) {
 
 func (c Bind) apply(e *edit) (any, error) {
 	img, b := e.img, c.Binding
-	if err := img.mayHaveQueues(c.Source.VHost); err != nil {
+	if err := img.checkQueuesAllowed(c.Source.VHost); err != nil {
 		return nil, err
 	}
 	x := img.Exchange(c.Source.VHost, c.Source.Name)
@@ -223,7 +223,7 @@ func (e *edit) forgetSource(source QueueName, b *Binding) {
 	if !slices.Contains(e.img.sources[to], source) {
 		return
 	}
-	if x := e.img.Exchanges[source]; x != nil && x.Bindings.leadTo(to) {
+	if x := e.img.Exchanges[source]; x != nil && x.Bindings.hasTarget(to) {
 		return
 	}
 	e.copySources()
@@ -258,14 +258,14 @@ func (e *edit) putExchange(name QueueName, x *Exchange) {
 }
 
 // unbind removes bindings of an exchange (see Bindings.without). An auto-delete exchange goes with its last one.
-func (e *edit) unbind(source QueueName, from *Binding, goes func(*Binding) bool) {
+func (e *edit) unbind(source QueueName, from *Binding, remove func(*Binding) bool) {
 	x := e.img.Exchanges[source]
 	if x == nil {
 		return
 	}
 	next := *x
 	var gone []*Binding
-	if next.Bindings, gone = x.Bindings.without(from, goes); len(gone) == 0 {
+	if next.Bindings, gone = x.Bindings.without(from, remove); len(gone) == 0 {
 		return
 	}
 	e.img.BindingCount -= len(gone)

@@ -596,7 +596,7 @@ func TestRule13ChoiceOfALeavingReplicaFalls(t *testing.T) {
 		w.refused(drop(1), ErrInvalidAssignment) // it is not chosen
 		w.must(ChooseReplica{Topic: id, Epoch: 1, ID: 3, Term: 7, Loss: Loss{Replica: 3, Known: -1}})
 		_, p, _ := w.img.Lookup(id, 0)
-		if r, leaving, other := w.img.Rival(p, 1); other != (level >= 3) || !leaving || r.ID != 3 || r.Node != 3 { // brokers of before cannot read it
+		if r, leaving, other := w.img.OtherChosen(p, 1); other != (level >= 3) || !leaving || r.ID != 3 || r.Node != 3 { // brokers of before cannot read it
 			t.Errorf("at level %d: %+v, %v, %v", level, r, leaving, other)
 		}
 		w.refused(drop(1), ErrInvalidAssignment) // decided before

@@ -109,9 +109,9 @@ func ValidateReassign(img *Image, topic string, part int32, nodes []int32, facto
 			return nil, refuse(kerr.NoReassignmentInProgress, "no reassignment of %s-%d is under way", t.Name, p.ID)
 		}
 		c.Nodes = p.Reassign.Before
-		return c, img.checkNodes(c.Nodes, img.keeps(p)...)
+		return c, img.checkNodes(c.Nodes, img.replicaHolders(p)...)
 	}
-	if err := img.checkNodes(nodes, img.keeps(p)...); err != nil {
+	if err := img.checkNodes(nodes, img.replicaHolders(p)...); err != nil {
 		return nil, err
 	}
 	for _, id := range nodes {

@@ -108,7 +108,7 @@ func (p *QueuePolicy) Check() error {
 		return no("the definition of a policy is a JSON object such as {\"max-length\": 1000}")
 	}
 	for _, name := range slices.Sorted(maps.Keys(values)) {
-		if slices.Contains(idlePolicyKeys, name) {
+		if slices.Contains(ignoredPolicyKeys, name) {
 			continue
 		}
 		check, known := text, name == AlternateArgument
@@ -141,7 +141,7 @@ func (p *QueuePolicy) CheckLevel(img *Image) error {
 
 func (c SetPolicy) apply(e *edit) (any, error) {
 	img, p := e.img, c.Policy
-	if err := img.mayHaveQueues(c.Name.VHost); err != nil {
+	if err := img.checkQueuesAllowed(c.Name.VHost); err != nil {
 		return nil, err
 	}
 	old := img.Policies.Get(c.Name)

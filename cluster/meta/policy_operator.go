@@ -24,7 +24,7 @@ var operatorKeys = []string{
 func (p *QueuePolicy) CheckOperator(img *Image) error {
 	values, _ := definition(p.Definition)
 	for _, key := range slices.Sorted(maps.Keys(values)) {
-		if !slices.Contains(operatorKeys, key) && !slices.Contains(idlePolicyKeys, key) {
+		if !slices.Contains(operatorKeys, key) && !slices.Contains(ignoredPolicyKeys, key) {
 			return refuse(kerr.InvalidConfig, "an operator policy cannot set %.100q; it can set %s", key, strings.Join(operatorKeys, ", "))
 		}
 	}

@@ -188,7 +188,7 @@ func (t *Topic) declare(img *Image) error {
 	if q == nil {
 		return err
 	}
-	if err := img.mayHaveQueues(q.VHost); err != nil {
+	if err := img.checkQueuesAllowed(q.VHost); err != nil {
 		return err
 	}
 	if other := img.Queues[q.Key()]; other != nil {

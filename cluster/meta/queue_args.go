@@ -21,9 +21,9 @@ type argument struct {
 	// policy: the same name without `x-` may stand in the definition of a policy.
 	policy bool
 	// first: the argument matters when the queue is made, or never. Another value is no other queue.
-	first bool
+	initial bool
 	// idle: the argument is checked and stored, but has no effect.
-	idle bool
+	ignored bool
 	// lenient: an invalid value is stored and has no effect, because RabbitMQ does not check the argument.
 	lenient bool
 	// forwarding: a queue that forwards its messages may have it.
@@ -52,50 +52,50 @@ const (
 // arguments are those that Balsa or RabbitMQ checks. Any other argument is stored and has no effect, as in RabbitMQ.
 var arguments = map[string]argument{
 	"x-queue-type":                    {queue: true, stream: true, forwarding: true, check: oneOf("classic", "quorum", "stream")},
-	"x-message-ttl":                   {queue: true, policy: true, check: whole(0, maxMillis)},
-	"x-expires":                       {queue: true, policy: true, check: whole(1, maxMillis)},
-	"x-max-length":                    {queue: true, policy: true, check: whole(0, math.MaxInt64)},
-	"x-max-length-bytes":              {queue: true, stream: true, policy: true, check: whole(0, math.MaxInt64)},
+	"x-message-ttl":                   {queue: true, policy: true, check: intRange(0, maxMillis)},
+	"x-expires":                       {queue: true, policy: true, check: intRange(1, maxMillis)},
+	"x-max-length":                    {queue: true, policy: true, check: intRange(0, math.MaxInt64)},
+	"x-max-length-bytes":              {queue: true, stream: true, policy: true, check: intRange(0, math.MaxInt64)},
 	"x-overflow":                      {queue: true, policy: true, check: oneOf("drop-head", "reject-publish", "reject-publish-dlx")},
 	"x-dead-letter-exchange":          {queue: true, policy: true, forwarding: true, check: text},
 	"x-dead-letter-routing-key":       {queue: true, policy: true, forwarding: true, needs: "x-dead-letter-exchange", check: text},
 	"x-dead-letter-strategy":          {queue: true, policy: true, check: oneOf("at-most-once", "at-least-once")},
-	"x-delivery-limit":                {queue: true, policy: true, check: whole(-1, math.MaxInt32)},
+	"x-delivery-limit":                {queue: true, policy: true, check: intRange(-1, math.MaxInt32)},
 	"x-delayed-retry-type":            {queue: true, policy: true, check: oneOf("disabled", "all", "failed", "returned")},
-	"x-delayed-retry-min":             {queue: true, policy: true, check: whole(0, maxMillis)},
-	"x-delayed-retry-max":             {queue: true, policy: true, check: whole(0, maxMillis)},
-	"x-max-priority":                  {queue: true, level: PrioritiesLevel, check: whole(0, math.MaxUint8)},
-	"x-delayed":                       {queue: true, level: PrioritiesLevel, check: yesOrNo},
-	"x-order-by-key":                  {queue: true, level: PrioritiesLevel, check: yesOrNo},
-	"x-single-active-consumer":        {queue: true, level: PrioritiesLevel, check: yesOrNo},
-	"x-max-delayed":                   {queue: true, policy: true, forwarding: true, level: ShareLevel, check: whole(1, maxDelayed)},
-	"x-retries":                       {queue: true, level: ShareLevel, excludes: "x-delivery-limit", check: whole(0, maxRetries)},
+	"x-delayed-retry-min":             {queue: true, policy: true, check: intRange(0, maxMillis)},
+	"x-delayed-retry-max":             {queue: true, policy: true, check: intRange(0, maxMillis)},
+	"x-max-priority":                  {queue: true, level: PrioritiesLevel, check: intRange(0, math.MaxUint8)},
+	"x-delayed":                       {queue: true, level: PrioritiesLevel, check: isBool},
+	"x-order-by-key":                  {queue: true, level: PrioritiesLevel, check: isBool},
+	"x-single-active-consumer":        {queue: true, level: PrioritiesLevel, check: isBool},
+	"x-max-delayed":                   {queue: true, policy: true, forwarding: true, level: ShareLevel, check: intRange(1, maxDelayed)},
+	"x-retries":                       {queue: true, level: ShareLevel, excludes: "x-delivery-limit", check: intRange(0, maxRetries)},
 	"x-filter-sql":                    {queue: true, level: ShareLevel, excludes: "x-filter-tags", check: compiles(filter.SQL)},
 	"x-filter-tags":                   {queue: true, level: ShareLevel, check: compiles(filter.Tags)},
 	ForwardExchange:                   {queue: true, forwarding: true, level: ShareLevel, check: text},
 	ForwardKey:                        {queue: true, forwarding: true, level: ShareLevel, needs: ForwardExchange, check: text},
 	HalfCheck:                         {queue: true, forwarding: true, level: ShareLevel, needs: ForwardExchange, check: text},
-	"x-half-check-after":              {queue: true, forwarding: true, level: ShareLevel, needs: HalfCheck, check: whole(1, maxMillis)},
-	"x-half-check-interval":           {queue: true, forwarding: true, level: ShareLevel, needs: HalfCheck, check: whole(1, maxMillis)},
-	"x-half-check-limit":              {queue: true, forwarding: true, level: ShareLevel, needs: HalfCheck, check: whole(1, maxRetries)},
-	"x-partitions":                    {queue: true, stream: true, forwarding: true, check: whole(1, maxQueuePartitions)},
-	"x-quorum-initial-group-size":     {queue: true, first: true, check: whole(1, HardMaxReplicas)},
-	"x-initial-cluster-size":          {stream: true, first: true, check: whole(1, HardMaxReplicas)},
+	"x-half-check-after":              {queue: true, forwarding: true, level: ShareLevel, needs: HalfCheck, check: intRange(1, maxMillis)},
+	"x-half-check-interval":           {queue: true, forwarding: true, level: ShareLevel, needs: HalfCheck, check: intRange(1, maxMillis)},
+	"x-half-check-limit":              {queue: true, forwarding: true, level: ShareLevel, needs: HalfCheck, check: intRange(1, maxRetries)},
+	"x-partitions":                    {queue: true, stream: true, forwarding: true, check: intRange(1, maxQueuePartitions)},
+	"x-quorum-initial-group-size":     {queue: true, initial: true, check: intRange(1, HardMaxReplicas)},
+	"x-initial-cluster-size":          {stream: true, initial: true, check: intRange(1, HardMaxReplicas)},
 	"x-max-age":                       {stream: true, policy: true, check: func(v any) error { _, err := ageOf(v); return err }},
-	"x-stream-max-segment-size-bytes": {stream: true, policy: true, check: whole(0, math.MaxInt64)},
-	ConsumerTimeout:                   {queue: true, stream: true, policy: true, first: true, lenient: true, level: TrustLevel, check: whole(1, math.MaxInt64)},
-	"x-max-in-memory-length":          {queue: true, policy: true, first: true, idle: true, check: whole(0, math.MaxInt64)},
-	"x-max-in-memory-bytes":           {queue: true, policy: true, first: true, idle: true, check: whole(0, math.MaxInt64)},
-	"x-queue-leader-locator":          {queue: true, stream: true, policy: true, first: true, idle: true, check: oneOf("client-local", "balanced", "random", "least-leaders")},
-	"x-queue-master-locator":          {queue: true, policy: true, first: true, idle: true, check: oneOf("client-local", "min-masters", "random")},
-	"x-queue-mode":                    {queue: true, policy: true, first: true, idle: true, check: oneOf("default", "lazy")},
-	"x-queue-version":                 {queue: true, policy: true, first: true, idle: true, check: whole(1, 2)},
+	"x-stream-max-segment-size-bytes": {stream: true, policy: true, check: intRange(0, math.MaxInt64)},
+	ConsumerTimeout:                   {queue: true, stream: true, policy: true, initial: true, lenient: true, level: TrustLevel, check: intRange(1, math.MaxInt64)},
+	"x-max-in-memory-length":          {queue: true, policy: true, initial: true, ignored: true, check: intRange(0, math.MaxInt64)},
+	"x-max-in-memory-bytes":           {queue: true, policy: true, initial: true, ignored: true, check: intRange(0, math.MaxInt64)},
+	"x-queue-leader-locator":          {queue: true, stream: true, policy: true, initial: true, ignored: true, check: oneOf("client-local", "balanced", "random", "least-leaders")},
+	"x-queue-master-locator":          {queue: true, policy: true, initial: true, ignored: true, check: oneOf("client-local", "min-masters", "random")},
+	"x-queue-mode":                    {queue: true, policy: true, initial: true, ignored: true, check: oneOf("default", "lazy")},
+	"x-queue-version":                 {queue: true, policy: true, initial: true, ignored: true, check: intRange(1, 2)},
 }
 
 // ArgumentStays says that a queue with another value of an argument is another queue.
 func ArgumentStays(name string) bool {
 	a, ok := arguments[name]
-	return ok && !a.first && name != "x-queue-type"
+	return ok && !a.initial && name != "x-queue-type"
 }
 
 func text(v any) error {
@@ -105,7 +105,7 @@ func text(v any) error {
 	return nil
 }
 
-func yesOrNo(v any) error {
+func isBool(v any) error {
 	if _, ok := v.(bool); !ok {
 		return errors.New("expected is true or false")
 	}
@@ -135,7 +135,7 @@ func oneOf(names ...string) func(any) error {
 	}
 }
 
-func whole(least, most int64) func(any) error {
+func intRange(least, most int64) func(any) error {
 	return func(v any) error {
 		n, ok := v.(int64)
 		_, isText := v.(string)
@@ -198,7 +198,7 @@ func (q *Queue) Check() error {
 	if t := q.Arguments["x-queue-type"]; t != nil && (t == "stream") != q.Stream {
 		return invalid("x-queue-type", "it belongs into the setting %s", StreamConfig)
 	}
-	if name, err := q.checkTogether(); err != nil {
+	if name, err := q.checkCombination(); err != nil {
 		return invalid(name, "%v", err)
 	}
 	return nil

@@ -18,9 +18,9 @@ const (
 	HashPropertyArgument = "hash-property"
 )
 
-// idlePolicyKeys are accepted in a policy with any value. They control the mirroring of RabbitMQ 3 and the placement and storage of
+// ignoredPolicyKeys are accepted in a policy with any value. They control the mirroring of RabbitMQ 3 and the placement and storage of
 // replicas, and Balsa replicates every durable queue by its own settings.
-var idlePolicyKeys = []string{
+var ignoredPolicyKeys = []string{
 	"ha-mode", "ha-params", "ha-sync-mode", "ha-sync-batch-size", "ha-promote-on-shutdown", "ha-promote-on-failure",
 	"target-group-size", "initial-cluster-size", "stream-filter-size-bytes",
 }
@@ -42,7 +42,7 @@ func (i *Image) NoEffect(t *Topic) []string {
 func (q *Queue) actsOn(name string, value any) bool {
 	a := arguments[name]
 	switch {
-	case a.idle, a.lenient && a.check(value) != nil:
+	case a.ignored, a.lenient && a.check(value) != nil:
 		return false
 	case q.Stream:
 		return a.stream
@@ -71,7 +71,7 @@ func ExchangeNoEffect(kind string, arguments map[string]any) []string {
 // PolicyNoEffect lists the keys of a policy's definition that have no effect on any queue, stream or exchange.
 func PolicyNoEffect(definition map[string]any) []string {
 	return namesWhere(definition, func(key string, _ any) bool {
-		return slices.Contains(idlePolicyKeys, key) || arguments["x-"+key].idle
+		return slices.Contains(ignoredPolicyKeys, key) || arguments["x-"+key].ignored
 	})
 }
 

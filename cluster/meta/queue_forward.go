@@ -20,15 +20,15 @@ func (q *Queue) Forwards() bool { return q != nil && q.Arguments[ForwardExchange
 // Half says that the queue holds half messages.
 func (q *Queue) Half() bool { return q != nil && q.Arguments[HalfCheck] != nil }
 
-// checkTogether refuses arguments that do not go together. It returns the name of the one that is wrong.
-func (q *Queue) checkTogether() (name string, err error) {
+// checkCombination refuses arguments that do not go together. It returns the name of the one that is wrong.
+func (q *Queue) checkCombination() (name string, err error) {
 	for _, name := range slices.Sorted(maps.Keys(q.Arguments)) {
 		switch a := arguments[name]; {
 		case a.needs != "" && q.Arguments[a.needs] == nil:
 			return name, fmt.Errorf("there is no %s", a.needs)
 		case a.excludes != "" && q.Arguments[a.excludes] != nil:
 			return name, fmt.Errorf("it cannot be together with %s", a.excludes)
-		case q.Forwards() && a.check != nil && !a.forwarding && !a.first:
+		case q.Forwards() && a.check != nil && !a.forwarding && !a.initial:
 			return name, errors.New("a queue that forwards its messages does not have it")
 		}
 	}

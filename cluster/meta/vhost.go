@@ -44,8 +44,8 @@ func (i *Image) VHostNames() []string {
 	return names
 }
 
-// mayHaveQueues refuses what only a cluster with queues has, and a vhost that does not exist.
-func (i *Image) mayHaveQueues(vhost string) error {
+// checkQueuesAllowed refuses what only a cluster with queues has, and a vhost that does not exist.
+func (i *Image) checkQueuesAllowed(vhost string) error {
 	if i.Feature(FeatureBalsa) < QueuesLevel {
 		return refuse(kerr.UnsupportedVersion, "%s", NoQueues)
 	}
@@ -57,7 +57,7 @@ func (i *Image) mayHaveQueues(vhost string) error {
 
 func (c SetVHost) apply(e *edit) (any, error) {
 	img := e.img
-	if err := img.mayHaveQueues(DefaultVHost); err != nil {
+	if err := img.checkQueuesAllowed(DefaultVHost); err != nil {
 		return nil, err
 	}
 	switch {

@@ -79,7 +79,7 @@ func (s *state) evenLeaders() {
 			}
 		}
 	}
-	var homeless []int // the first left, or is to be emptied
+	var displaced []int // the first left, or is to be emptied
 	for i := range s.parts {
 		p := &s.parts[i]
 		p.arrange()
@@ -93,10 +93,10 @@ func (s *state) evenLeaders() {
 				offer(i)
 			}
 		default:
-			homeless = append(homeless, i)
+			displaced = append(displaced, i)
 		}
 	}
-	for _, i := range homeless {
+	for _, i := range displaced {
 		p := &s.parts[i]
 		best := p.now[0]
 		for _, b := range p.now {

@@ -137,7 +137,7 @@ func (s *state) choose(from, to int) int {
 	fair := func(i int) bool { return s.fair(i, to) && s.may(i, from, to) }
 	crowds := func(i int) bool { return s.parts[i].sole && giver.sole > s.share && fair(i) }
 	evens := func(i int) bool { return s.evens(i, from, to) && fair(i) }
-	for _, list := range [2][]int{giver.guests, giver.held} {
+	for _, list := range [2][]int{giver.moved, giver.held} {
 		for _, ok := range []func(i int) bool{crowds, evens, fair, may} {
 			if i := s.nearest(list, size, math.MaxInt64, ok); i >= 0 {
 				return i
@@ -173,7 +173,7 @@ func (s *state) evenChain(stuck map[[2]int]bool) bool {
 				}
 				return true
 			}
-			for n, list := range [2][]int{s.brokers[at].guests, s.brokers[at].held} {
+			for n, list := range [2][]int{s.brokers[at].moved, s.brokers[at].held} {
 				cost := reached[at].cost + n
 				for _, to := range s.open {
 					if reached[to].cost <= cost {

@@ -28,7 +28,7 @@ type broker struct {
 	sole       int  // partitions that only this one can lead
 	bytes      int64
 	held       []int // partitions that may leave it, by bytes
-	guests     []int // those of held that came by this plan: moving one on costs nothing
+	moved      []int // those of held that came by this plan: moving one on costs nothing
 	changes    int   // moves of any partition that it has, or had
 }
 
@@ -87,7 +87,7 @@ func newState(brokers []Broker, partitions []Partition, o Options) *state {
 	for i := range s.brokers {
 		slices.SortFunc(s.brokers[i].held, s.byBytes)
 	}
-	s.weigh()
+	s.findHeavyTopics()
 	return s
 }
 
@@ -169,7 +169,7 @@ func (s *state) move(i, from, to int, why Reason) {
 		b.changes++
 		b.load--
 		b.bytes -= p.Bytes
-		b.held, b.guests = s.without(b.held, i), s.without(b.guests, i)
+		b.held, b.moved = s.without(b.held, i), s.without(b.moved, i)
 		if p.sole {
 			b.sole--
 		}
@@ -183,7 +183,7 @@ func (s *state) move(i, from, to int, why Reason) {
 		b.bytes += p.Bytes
 		b.held = s.with(b.held, i)
 		if !slices.Contains(p.home, to) {
-			b.guests = s.with(b.guests, i)
+			b.moved = s.with(b.moved, i)
 		}
 		if p.sole {
 			b.sole++

@@ -15,8 +15,8 @@ type spread struct {
 	replicas, leads []int // by broker
 }
 
-// weigh finds the heavy topics, the heaviest first. Without any sizes, replicas count as bytes.
-func (s *state) weigh() {
+// findHeavyTopics finds the heavy topics, the heaviest first. Without any sizes, replicas count as bytes.
+func (s *state) findHeavyTopics() {
 	weight, all := map[string]int64{}, int64(0)
 	for _, sized := range []bool{true, false} {
 		for i := range s.parts {

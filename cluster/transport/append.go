@@ -28,7 +28,7 @@ func (e *Endpoint) sendAppend(c *conn, t *target, q *raft.AppendEntriesRequest, 
 				err = parseAppendAnswer(body, &resp)
 			}
 			if err == nil {
-				f.wary.Store(!resp.Success)
+				f.probing.Store(!resp.Success)
 			}
 			if err == nil && resp.Success {
 				f.matched(q.Term, end)
@@ -46,7 +46,7 @@ func (e *Endpoint) sendAppend(c *conn, t *target, q *raft.AppendEntriesRequest, 
 		h.flags = flagLazy | flagLastPart // it carries a commit index, which may wait
 		var b [appendPartSize]byte
 		if err := c.send(h, appendAppendPart(b[:0], part)); err != nil {
-			return id, e.sendFailed(c, id, err)
+			return id, e.abort(c, id, err)
 		}
 		return id, nil
 	}
@@ -63,7 +63,7 @@ func (e *Endpoint) sendAppend(c *conn, t *target, q *raft.AppendEntriesRequest, 
 			if !first {
 				_ = finish()
 			}
-			return id, e.sendFailed(c, id, err)
+			return id, e.abort(c, id, err)
 		}
 		buf, n, err := e.pacedPart(pace, h, part, rest)
 		if err != nil {
@@ -89,9 +89,9 @@ func (e *Endpoint) sendAppend(c *conn, t *target, q *raft.AppendEntriesRequest, 
 	return id, nil
 }
 
-// sendFailed takes the request back. When its done has been called already, with the connection's own error, the
+// abort takes the request back. When its done has been called already, with the connection's own error, the
 // caller of sendAppend still gets the error alone: done of a request that returned one is ignored by all callers.
-func (e *Endpoint) sendFailed(c *conn, id uint64, err error) error {
+func (e *Endpoint) abort(c *conn, id uint64, err error) error {
 	c.forget(id)
 	return err
 }
@@ -151,7 +151,7 @@ func (e *Endpoint) encodePart(h header, part appendPart, entries []*raft.Log, ma
 func (e *Endpoint) sendPart(c *conn, f *follower, id uint64, req *request, buf *buffer, end uint64) error {
 	n := min(int64(len(buf.b)), e.m.o.MaxFollowerBytes, e.m.o.MaxInFlightBytes)
 	part := sentPart{bytes: n, shared: n, end: end}
-	if f.wary.Load() {
+	if f.probing.Load() {
 		part.bytes = e.m.o.MaxFollowerBytes // all that it may have
 	}
 	if err := f.inFlight.Acquire(e.ctx, part.bytes); err != nil {
@@ -211,14 +211,14 @@ type pipeline struct {
 	slots chan struct{} // one per request in flight
 	out   chan raft.AppendFuture
 
-	mu     sync.Mutex
-	err    error
-	told   told
-	closed chan struct{}
+	mu           sync.Mutex
+	err          error
+	followerView followerView
+	closed       chan struct{}
 }
 
-// told is what the follower is known to know: its log equals the leader's up to end, of which commit is committed.
-type told struct {
+// followerView is what the follower is known to know: its log equals the leader's up to end, of which commit is committed.
+type followerView struct {
 	end, commit uint64
 	at          time.Time // when the request that said so was sent
 }
@@ -294,8 +294,8 @@ func (p *pipeline) nothingNew(q *raft.AppendEntriesRequest) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.err == nil && q.PrevLogEntry == p.told.end && q.LeaderCommitIndex <= p.told.commit &&
-		time.Since(p.told.at) < p.e.m.o.Repeat
+	return p.err == nil && q.PrevLogEntry == p.followerView.end && q.LeaderCommitIndex <= p.followerView.commit &&
+		time.Since(p.followerView.at) < p.e.m.o.Repeat
 }
 
 func (p *pipeline) failed() error {
@@ -324,7 +324,7 @@ func (p *pipeline) finish(f *appendFuture, r raft.AppendEntriesResponse, err err
 		if r.Success {
 			end := f.req.PrevLogEntry + uint64(len(f.req.Entries))
 			p.mu.Lock()
-			p.told = told{end: end, commit: min(f.req.LeaderCommitIndex, end), at: f.start}
+			p.followerView = followerView{end: end, commit: min(f.req.LeaderCommitIndex, end), at: f.start}
 			p.mu.Unlock()
 		}
 	}

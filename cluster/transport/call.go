@@ -162,7 +162,7 @@ func (m *Mux) serveCall(c *conn, h header, body []byte) error {
 		}
 		to, flags := c, uint8(0)
 		if h.flags&flagViaData != 0 && len(out) > bigCall {
-			if data := m.dataBeside(c); data != nil {
+			if data := m.dataConnOf(c); data != nil {
 				to, flags = data, flagViaData
 			}
 		}

@@ -493,7 +493,7 @@ func (c *conn) expire(now time.Time) {
 	c.m.counts.timeouts.Add(uint64(len(late)))
 	for _, r := range late {
 		if len(r.parts) > 0 {
-			r.follower.wary.Store(true)
+			r.follower.probing.Store(true)
 		}
 		r.release(c, true)
 		r.done(header{}, nil, nil, fmt.Errorf("%w: %s, %v", ErrTimeout, c, r.timeout))

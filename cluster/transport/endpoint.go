@@ -123,13 +123,13 @@ func (e *Endpoint) hold(n int64) error {
 		return fmt.Errorf("%w: replica %s holds %d bytes of received entries", ErrOverloaded, e.addr, own-n)
 	}
 	if all := e.m.received.Add(n); all > e.m.o.MaxReceivedBytes && all > n && e.replica&ControllerBit == 0 {
-		e.letGo(n)
+		e.releaseReceived(n)
 		return fmt.Errorf("%w: broker %d holds %d bytes of received entries", ErrOverloaded, e.m.o.Node, all-n)
 	}
 	return nil
 }
 
-func (e *Endpoint) letGo(n int64) {
+func (e *Endpoint) releaseReceived(n int64) {
 	e.received.Add(-n)
 	e.m.received.Add(-n)
 }
@@ -145,7 +145,7 @@ func (e *Endpoint) SetHeartbeatHandler(cb func(raft.RPC)) { e.heartbeat.Store(&c
 type follower struct {
 	inFlight *semaphore.Weighted
 	unknown  atomic.Pointer[time.Time] // since when its broker does not know it
-	wary     atomic.Bool               // it let entries time out or refused them: it gets one part at a time until a request succeeds
+	probing  atomic.Bool               // it let entries time out or refused them: it gets one part at a time until a request succeeds
 
 	mu       sync.Mutex
 	lastBeat time.Time

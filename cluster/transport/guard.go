@@ -108,9 +108,9 @@ const (
 	snapshotUnproven                        // the log reaches there, but what it holds is not known: refuse
 )
 
-// judgeSnapshot is safety rule 6. One failed append can step a leader's nextIndex below its first index, so healthy
+// decideSnapshot is safety rule 6. One failed append can step a leader's nextIndex below its first index, so healthy
 // logs are sent snapshots too; and Raft, given one, would discard them or loop.
-func judgeSnapshot(g Group, index, term uint64) snapshotVerdict {
+func decideSnapshot(g Group, index, term uint64) snapshotVerdict {
 	have, known := g.Term(index)
 	switch first, last := g.FirstIndex(), g.LastIndex(); {
 	case known && have == term:

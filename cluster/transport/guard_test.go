@@ -531,7 +531,7 @@ func TestHeartbeatsPassABusyRaft(t *testing.T) {
 	testkit.Must(t, err)
 	other.term.Store(3)
 	other.SetHeartbeatHandler(func(rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{Term: 3, Success: true}, nil) })
-	testkit.Until(t, "the worker is held up", func() bool { return it.follower.m.beats.beat.Longer(heldUp) })
+	testkit.Until(t, "the worker is held up", func() bool { return it.follower.m.beats.beat.Longer(slowHeartbeat) })
 	testkit.Must(t, it.leader.AppendEntries("", "2/3", &raft.AppendEntriesRequest{RPCHeader: header3(), Term: 3}, &raft.AppendEntriesResponse{}))
 	close(stuck)
 	testkit.Must(t, <-late)

@@ -135,8 +135,8 @@ func (m *Mux) hello(class connClass, want int32) hello {
 	}
 }
 
-// greet is the dialler's side. It returns the other side's hello.
-func (m *Mux) greet(nc net.Conn, own hello) (hello, error) {
+// dialHandshake is the dialler's side. It returns the other side's hello.
+func (m *Mux) dialHandshake(nc net.Conn, own hello) (hello, error) {
 	want := own.want
 	_ = nc.SetDeadline(time.Now().Add(m.o.HandshakeTimeout))
 	defer func() { _ = nc.SetDeadline(time.Time{}) }()
@@ -166,9 +166,9 @@ func (m *Mux) greet(nc net.Conn, own hello) (hello, error) {
 	return h, nil
 }
 
-// welcome is the other side's. The connection that it returns is encrypted if the dialler wants that. onward is called before the verdict if the dialler
+// acceptHandshake is the other side's. The connection that it returns is encrypted if the dialler wants that. onward is called before the verdict if the dialler
 // asks for a relay.
-func (m *Mux) welcome(nc net.Conn, onward func(node int32) error) (net.Conn, hello, error) {
+func (m *Mux) acceptHandshake(nc net.Conn, onward func(node int32) error) (net.Conn, hello, error) {
 	_ = nc.SetDeadline(time.Now().Add(m.o.HandshakeTimeout))
 	defer func() { _ = nc.SetDeadline(time.Time{}) }()
 	nc, r, err := m.secureFrom(nc)
@@ -179,7 +179,7 @@ func (m *Mux) welcome(nc net.Conn, onward func(node int32) error) (net.Conn, hel
 	if err != nil {
 		return nc, hello{node: -1}, fmt.Errorf("handshake: %w", err)
 	}
-	if err := m.authentic(nc, h.node); err != nil { // it learns why, and nothing else of this broker
+	if err := m.authenticate(nc, h.node); err != nil { // it learns why, and nothing else of this broker
 		_, _ = nc.Write(appendHello(nil, hello{high: 1, class: h.class, node: m.o.Node, text: err.Error()}))
 		return nc, h, err
 	}
@@ -194,7 +194,7 @@ func (m *Mux) welcome(nc net.Conn, onward func(node int32) error) (net.Conn, hel
 			err = fmt.Errorf("%w: broker %d dialled broker %d, this is broker %d", ErrRefused, h.node, h.want, m.o.Node)
 		}
 		if err == nil {
-			err = m.knownTwice(h)
+			err = m.checkDuplicate(h)
 		}
 		if err == nil && h.class == classRelay && h.relayTo != m.o.Node {
 			err = onward(h.relayTo)

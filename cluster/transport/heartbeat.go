@@ -10,12 +10,12 @@ import (
 	"github.com/balsa-broker/balsa/internal/stopwatch"
 )
 
-// takeBeat sends a heartbeat past Raft's channel to its heartbeat handler, so that a follower busy with its disk
+// tryFastHeartbeat sends a heartbeat past Raft's channel to its heartbeat handler, so that a follower busy with its disk
 // still answers; false when it must go through the channel.
 //
 // Only a heartbeat of the term that Raft's own goroutine has already taken an AppendEntries in may pass: the handler
 // runs beside that goroutine, and changing the term from two goroutines could set it back. See terms.
-func (e *Endpoint) takeBeat(it *inbound) bool {
+func (e *Endpoint) tryFastHeartbeat(it *inbound) bool {
 	if e.heartbeat.Load() == nil || it.part.term != e.term.Load() || it.part.term < e.saved.Load() {
 		it.call = &appendCall{}
 		it.h.flags |= flagLastPart
@@ -62,9 +62,9 @@ type workers struct {
 }
 
 const (
-	maxBeats  = 16 << 10
-	manyBeats = 64
-	heldUp    = 2 * time.Millisecond
+	maxBeats      = 16 << 10
+	manyBeats     = 64
+	slowHeartbeat = 2 * time.Millisecond
 )
 
 func (w *workers) start(m *Mux, n int) {
@@ -90,7 +90,7 @@ func (w *workers) submit(b beat) bool {
 	default:
 		return false
 	}
-	if len(w.queue) > manyBeats || w.beat.Longer(heldUp) {
+	if len(w.queue) > manyBeats || w.beat.Longer(slowHeartbeat) {
 		select {
 		case w.slots <- struct{}{}:
 			w.m.wg.Go(w.help)

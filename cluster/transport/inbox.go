@@ -89,7 +89,7 @@ func (m *Mux) serve(c *conn, h header, body []byte, buf *buffer) error {
 		return nil
 	}
 	it.src = c.source(it.route.source)
-	if h.typ == frameHeartbeat && e.takeBeat(it) {
+	if h.typ == frameHeartbeat && e.tryFastHeartbeat(it) {
 		return nil
 	}
 	if !e.enqueue(it) {
@@ -168,7 +168,7 @@ func (m *Mux) serveAppend(c *conn, it *inbound) error {
 	if err == nil {
 		it.src = c.source(it.route.source)
 		if !e.enqueue(it) {
-			e.letGo(n)
+			e.releaseReceived(n)
 			err = e.full()
 		}
 	}
@@ -195,7 +195,7 @@ func (e *Endpoint) process(it *inbound) {
 			e.finish(it, raft.RPCResponse{Error: err})
 			return
 		}
-		e.hand(it, q)
+		e.deliver(it, q)
 	case frameVote, framePreVote:
 		// Safety rule 1: an empty replica would grant any vote.
 		if !e.group.HasConfiguration() {
@@ -209,7 +209,7 @@ func (e *Endpoint) process(it *inbound) {
 			if id := e.group.Voter(); id != "" {
 				from.ID = []byte(id)
 			}
-			e.hand(it, &raft.RequestPreVoteRequest{RPCHeader: from, Term: v.term, LastLogIndex: v.lastIndex, LastLogTerm: v.lastTerm})
+			e.deliver(it, &raft.RequestPreVoteRequest{RPCHeader: from, Term: v.term, LastLogIndex: v.lastIndex, LastLogTerm: v.lastTerm})
 			return
 		}
 		from.ID = nil
@@ -217,13 +217,13 @@ func (e *Endpoint) process(it *inbound) {
 			RPCHeader: from, Term: v.term, LastLogIndex: v.lastIndex, LastLogTerm: v.lastTerm, LeadershipTransfer: v.transfer,
 		}
 		q.Candidate = q.Addr //nolint:staticcheck // deprecated, and raft's handlers still read it
-		e.hand(it, q)
+		e.deliver(it, q)
 	case frameTimeoutNow:
 		if !e.group.HasConfiguration() {
 			e.finish(it, raft.RPCResponse{Error: fmt.Errorf("%w: %s, asked by %s", ErrNoConfiguration, e.addr, it.from())})
 			return
 		}
-		e.hand(it, &raft.TimeoutNowRequest{RPCHeader: it.rpcHeader()})
+		e.deliver(it, &raft.TimeoutNowRequest{RPCHeader: it.rpcHeader()})
 	case frameSnapshot:
 		e.processSnapshot(it)
 	}
@@ -236,8 +236,8 @@ func (it *inbound) rpcHeader() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersion(it.h.kind), ID: it.src, Addr: it.src}
 }
 
-// hand puts a request into Raft's channel.
-func (e *Endpoint) hand(it *inbound, cmd any) {
+// deliver puts a request into Raft's channel.
+func (e *Endpoint) deliver(it *inbound, cmd any) {
 	a := &pendingAnswer{it: it, resp: make(chan raft.RPCResponse, 1)}
 	select {
 	case e.consumer <- raft.RPC{Command: cmd, RespChan: a.resp}:
@@ -299,7 +299,7 @@ func (e *Endpoint) answer(a *pendingAnswer) {
 	}
 	it := a.it
 	if it.buf != nil {
-		e.letGo(int64(len(it.entries)))
+		e.releaseReceived(int64(len(it.entries)))
 		if answered { // otherwise Raft may still hold the entries
 			it.buf.free()
 		}

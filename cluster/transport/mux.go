@@ -26,17 +26,17 @@ type Mux struct {
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup // every goroutine
 
-	mu        sync.RWMutex
-	closed    bool
-	peers     map[int32]*peer
-	endpoints map[uint64]*Endpoint
-	handlers  map[uint8]Handler
-	inbound   map[*conn]struct{}
-	accepted  int                    // connections, from accept to their end
-	strangers map[net.Conn]time.Time // those of them whose handshake is not over, and since when they are there
+	mu          sync.RWMutex
+	closed      bool
+	peers       map[int32]*peer
+	endpoints   map[uint64]*Endpoint
+	handlers    map[uint8]Handler
+	inbound     map[*conn]struct{}
+	accepted    int                    // connections, from accept to their end
+	handshaking map[net.Conn]time.Time // those of them whose handshake is not over, and since when they are there
 
 	insecure   struct{ from, to refusals.List } // connections that were refused
-	crowd      refusals.List                    // hosts whose connections made room for others
+	evicted    refusals.List                    // hosts whose connections made room for others
 	received   atomic.Int64                     // bytes of entries that wait for Raft
 	calls      chan struct{}
 	vitalCalls chan struct{} // see Options.VitalKinds
@@ -54,7 +54,7 @@ func New(o Options) (*Mux, error) {
 	}
 	m := &Mux{
 		o: o, log: o.Logger, session: rand.Uint64(), peers: map[int32]*peer{}, endpoints: map[uint64]*Endpoint{},
-		handlers: map[uint8]Handler{}, inbound: map[*conn]struct{}{}, strangers: map[net.Conn]time.Time{},
+		handlers: map[uint8]Handler{}, inbound: map[*conn]struct{}{}, handshaking: map[net.Conn]time.Time{},
 		calls: make(chan struct{}, o.MaxConcurrentCall), vitalCalls: make(chan struct{}, o.MaxConcurrentCall),
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
@@ -159,10 +159,10 @@ func (m *Mux) accept() {
 		}
 		pause.Reset()
 		m.mu.Lock()
-		full := m.accepted >= m.o.MaxConns && !m.displace()
+		full := m.accepted >= m.o.MaxConns && !m.evictOldest()
 		if !full {
 			m.accepted++
-			m.strangers[nc] = time.Now()
+			m.handshaking[nc] = time.Now()
 		}
 		m.mu.Unlock()
 		if full {
@@ -179,29 +179,29 @@ func (m *Mux) accept() {
 	}
 }
 
-// displace closes the connection that has been in its handshake for longest, in favour of a new one: whoever only holds connections keeps no broker
+// evictOldest closes the connection that has been in its handshake for longest, in favour of a new one: whoever only holds connections keeps no broker
 // out. It returns false if there is none. The caller holds mu.
-func (m *Mux) displace() bool {
+func (m *Mux) evictOldest() bool {
 	var oldest net.Conn
-	for nc, since := range m.strangers {
-		if oldest == nil || since.Before(m.strangers[oldest]) {
+	for nc, since := range m.handshaking {
+		if oldest == nil || since.Before(m.handshaking[oldest]) {
 			oldest = nc
 		}
 	}
 	if oldest == nil {
 		return false
 	}
-	delete(m.strangers, oldest)
+	delete(m.handshaking, oldest)
 	_ = oldest.Close()
 	return true
 }
 
-// known says that the handshake of a connection is over. It returns false if displace has closed the connection.
-func (m *Mux) known(nc net.Conn) bool {
+// endHandshake says that the handshake of a connection is over. It returns false if displace has closed the connection.
+func (m *Mux) endHandshake(nc net.Conn) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	_, there := m.strangers[nc]
-	delete(m.strangers, nc)
+	_, there := m.handshaking[nc]
+	delete(m.handshaking, nc)
 	return there
 }
 
@@ -211,7 +211,7 @@ func (m *Mux) handle(nc net.Conn) {
 	socket := nc
 	stop := context.AfterFunc(m.ctx, func() { _ = socket.Close() })
 	var target net.Conn // of a connection that this broker relays
-	nc, h, err := m.welcome(nc, func(node int32) (err error) {
+	nc, h, err := m.acceptHandshake(nc, func(node int32) (err error) {
 		target, err = m.dialTarget(node)
 		return err
 	})
@@ -221,8 +221,8 @@ func (m *Mux) handle(nc net.Conn) {
 	if !stop() && err == nil {
 		err = ErrClosed
 	}
-	if !m.known(socket) {
-		if host, _, _ := net.SplitHostPort(socket.RemoteAddr().String()); m.crowd.Add(host, "") {
+	if !m.endHandshake(socket) {
+		if host, _, _ := net.SplitHostPort(socket.RemoteAddr().String()); m.evicted.Add(host, "") {
 			m.log.Error("too many connections from brokers, so one that had not said who it is was closed", "limit", m.o.MaxConns, "from", host)
 		}
 		return
@@ -231,7 +231,7 @@ func (m *Mux) handle(nc net.Conn) {
 		if m.ctx.Err() == nil && !errors.Is(err, errNoRelay) {
 			m.refuse(socket.RemoteAddr(), h, err)
 		}
-		part(socket)
+		lingerClose(socket)
 		return
 	}
 	if h.class == classRelay {
@@ -312,8 +312,8 @@ func (m *Mux) enter(c *conn) bool {
 	return true
 }
 
-// dataBeside returns the inbound data connection of the link to which the control connection c belongs; nil if there is none.
-func (m *Mux) dataBeside(c *conn) *conn {
+// dataConnOf returns the inbound data connection of the link to which the control connection c belongs; nil if there is none.
+func (m *Mux) dataConnOf(c *conn) *conn {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	for o := range m.inbound {
@@ -330,9 +330,9 @@ func (m *Mux) leave(c *conn) {
 	m.mu.Unlock()
 }
 
-// knownTwice refuses a second process under one node id: one whose session differs from that of a connection on
+// checkDuplicate refuses a second process under one node id: one whose session differs from that of a connection on
 // which something was heard just now. A restarted broker is let in: its old connections have ended, or fall silent.
-func (m *Mux) knownTwice(h hello) error {
+func (m *Mux) checkDuplicate(h hello) error {
 	fresh := time.Now().Add(-2 * m.o.PingInterval).UnixNano()
 	var other *conn
 	m.mu.RLock()

@@ -331,7 +331,7 @@ func (m *Mux) connect(ctx context.Context, via int32, own hello) (nc net.Conn, h
 	socket := nc
 	stop := context.AfterFunc(ctx, func() { _ = socket.Close() })
 	if nc, err = m.secureTo(nc, addr); err == nil {
-		h, err = m.greet(nc, own)
+		h, err = m.dialHandshake(nc, own)
 	}
 	if !stop() && err == nil {
 		err = ErrClosed

@@ -24,8 +24,8 @@ const tlsHandshake = 0x16
 // addressPause is how often an accepting broker looks again for the address of one that has just started.
 const addressPause = 20 * time.Millisecond
 
-// partTime is how long a refused broker has to read why.
-const partTime = 300 * time.Millisecond
+// lingerTime is how long a refused broker has to read why.
+const lingerTime = 300 * time.Millisecond
 
 // insecure is an ErrRefused because of encryption or a certificate.
 type insecure struct{ why string }
@@ -47,11 +47,11 @@ func (m *Mux) secureTo(nc net.Conn, addr string) (net.Conn, error) {
 		return nil, err
 	}
 	e := newEncrypted(nc, bytes.NewReader(nil), config, tlsconn.Client)
-	return e, m.shake(e, config.ServerName)
+	return e, m.handshakeTLS(e, config.ServerName)
 }
 
-// shake makes the TLS handshake. host is what the other side's certificate must be for; empty: the hello will tell.
-func (m *Mux) shake(e *encrypted, host string) error {
+// handshakeTLS makes the TLS handshake. host is what the other side's certificate must be for; empty: the hello will tell.
+func (m *Mux) handshakeTLS(e *encrypted, host string) error {
 	ctx, cancel := context.WithTimeout(m.ctx, m.o.HandshakeTimeout)
 	defer cancel()
 	if err := e.HandshakeContext(ctx); err != nil {
@@ -76,12 +76,12 @@ func (m *Mux) secureFrom(nc net.Conn) (_ net.Conn, rest io.Reader, err error) {
 	}
 	config := m.o.ServerTLS()
 	e := newEncrypted(nc, again, config, tlsconn.Server)
-	return e, e, m.shake(e, "")
+	return e, e, m.handshakeTLS(e, "")
 }
 
-// authentic checks what an accepted connection shows. A broker's certificate is for the host at which others reach that broker. A client's certificate
+// authenticate checks what an accepted connection shows. A broker's certificate is for the host at which others reach that broker. A client's certificate
 // may come from the same authority, and is for no host. The address of a broker that has just started, or has moved, may still be on its way.
-func (m *Mux) authentic(nc net.Conn, node int32) error {
+func (m *Mux) authenticate(nc net.Conn, node int32) error {
 	e, ok := nc.(*encrypted)
 	if !ok {
 		if m.o.RequireTLS {
@@ -115,11 +115,11 @@ func (m *Mux) authentic(nc net.Conn, node int32) error {
 	}
 }
 
-// part closes a connection that was refused. The system would take back what the other side has not read yet, such as the reason, if bytes of that side
+// lingerClose closes a connection that was refused. The system would take back what the other side has not read yet, such as the reason, if bytes of that side
 // were left unread here.
-func part(nc net.Conn) {
+func lingerClose(nc net.Conn) {
 	if t, ok := nc.(*net.TCPConn); ok && t.CloseWrite() == nil {
-		_ = nc.SetReadDeadline(time.Now().Add(partTime))
+		_ = nc.SetReadDeadline(time.Now().Add(lingerTime))
 		_, _ = io.CopyN(io.Discard, nc, readBufferBytes)
 	}
 	_ = nc.Close()
@@ -140,10 +140,10 @@ func hostsOf(c *x509.Certificate) string {
 // refusedTLS says in words why a handshake failed. It is an ErrRefused: the other broker lives. The text is the same each time, so that it is logged
 // once. host is that of the other side; empty: it has dialled.
 func refusedTLS(err error, host string) error {
-	return &insecure{tlsInWords(err, host)}
+	return &insecure{describeTLSError(err, host)}
 }
 
-func tlsInWords(err error, host string) string {
+func describeTLSError(err error, host string) string {
 	var (
 		checked   *tls.CertificateVerificationError
 		noRecord  tls.RecordHeaderError
@@ -151,7 +151,7 @@ func tlsInWords(err error, host string) string {
 	)
 	switch {
 	case errors.As(err, &checked) && len(checked.UnverifiedCertificates) > 0:
-		return certificateInWords(checked, host)
+		return describeCertificateError(checked, host)
 	case errors.As(err, &noRecord):
 		return "it does not speak TLS"
 	case errors.As(err, &otherSide) && otherSide.Op == "remote error":
@@ -164,7 +164,7 @@ func tlsInWords(err error, host string) string {
 	return "TLS handshake: " + strings.TrimPrefix(neterr.Cause(err).Error(), "tls: ")
 }
 
-func certificateInWords(err *tls.CertificateVerificationError, host string) string {
+func describeCertificateError(err *tls.CertificateVerificationError, host string) string {
 	c := err.UnverifiedCertificates[0]
 	whose := "its certificate, which is for " + hostsOf(c) + ","
 	var (

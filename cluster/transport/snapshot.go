@@ -205,7 +205,7 @@ func (e *Endpoint) processSnapshot(it *inbound) {
 		return
 	}
 	log := e.m.log.With("replica", e.addr, "from", it.from(), "index", q.LastLogIndex, "term", q.LastLogTerm)
-	switch judgeSnapshot(e.group, q.LastLogIndex, q.LastLogTerm) {
+	switch decideSnapshot(e.group, q.LastLogIndex, q.LastLogTerm) {
 	case snapshotHave:
 		e.finish(it, raft.RPCResponse{Response: &raft.InstallSnapshotResponse{Term: resp.Term, Success: true}})
 		return

@@ -43,9 +43,9 @@ func (e *Endpoint) throttleOf(t *target, term, prev uint64) Throttle {
 	return e.throttle(c)
 }
 
-// pay waits until n bytes may go to the follower. What it has got and is not sent yet stays its own. waited is called from time
+// acquire waits until n bytes may go to the follower. What it has got and is not sent yet stays its own. waited is called from time
 // to time.
-func (f *follower) pay(ctx context.Context, th Throttle, n int, waited func()) error {
+func (f *follower) acquire(ctx context.Context, th Throttle, n int, waited func()) error {
 	for {
 		f.mu.Lock()
 		need := n - f.credit
@@ -125,7 +125,7 @@ func (a *throttledAppend) wait(n int) error {
 	if a == nil {
 		return nil
 	}
-	return a.f.pay(a.ctx, a, n, a.keep)
+	return a.f.acquire(a.ctx, a, n, a.keep)
 }
 
 // sent says that n bytes went.
@@ -150,7 +150,7 @@ func (w *throttledWriter) Write(b []byte) (written int, err error) {
 	for written < len(b) {
 		n := min(len(b)-written, w.th.Step())
 		patient, cancel := context.WithTimeout(ctx, w.e.m.o.AppendTimeout/3)
-		err := w.f.pay(patient, w.th, n, func() {})
+		err := w.f.acquire(patient, w.th, n, func() {})
 		cancel()
 		switch {
 		case ctx.Err() != nil:

@@ -522,7 +522,7 @@ var ofLogs = []removal{
 	},
 	{
 		13, "the others come back as new replicas", "cluster/meta/apply_recovery.go",
-		"			next = e.lose(next, r)\n", "			_ = r\n",
+		"			next = e.replaceLost(next, r)\n", "			_ = r\n",
 		"cluster/meta", "TestRule13Recovery",
 	},
 	{
@@ -532,7 +532,7 @@ var ofLogs = []removal{
 	},
 	{
 		13, "who leads has the choice of another log dropped", "cluster/reassigner.go",
-		"	if r, leaving, ok := img.Rival(p, self.ID); ok {", "	if r, leaving, ok := img.Rival(p, self.ID); ok && false {",
+		"	if r, leaving, ok := img.OtherChosen(p, self.ID); ok {", "	if r, leaving, ok := img.OtherChosen(p, self.ID); ok && false {",
 		"cluster", "TestRule13NextStepDropsTheChoice",
 	},
 	{
@@ -776,7 +776,7 @@ var ofLogs = []removal{
 	},
 	{
 		17, "a promise to wait is kept", "cluster/failover/round.go",
-		"	if v == verdictStand && f.promisedLocked(o.r.Self, now) {", "	if false {",
+		"	if v == verdictCampaign && f.promisedLocked(o.r.Self, now) {", "	if false {",
 		"cluster/failover", "TestPromiseToWaitIsKept",
 	},
 	{

@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// memberlist tells only its log that it cannot read what another broker sends. strangers reads the log's lines, says in words what is wrong, and
+// memberlist tells only its log that it cannot read what another broker sends. logFilter reads the log's lines, says in words what is wrong, and
 // passes all others on.
-type strangers struct {
+type logFilter struct {
 	g    *Membership
 	next io.Writer
 }
 
-// misunderstandings are parts of memberlist's messages, and what they mean. The first one that fits counts.
-var misunderstandings = []struct{ line, means string }{
+// encryptionErrors are parts of memberlist's messages, and what they mean. The first one that fits counts.
+var encryptionErrors = []struct{ line, means string }{
 	{"remote error: no installed keys", "it does not have the key with which this broker encrypts gossip: the first in balsa.gossip.keys.location"},
 	{"remote error: remote state is encrypted", "it does not take encrypted gossip: restart it with balsa.cluster.security=accept before others send"},
 	{"remote error: encryption is configured", "it requires encrypted gossip: this broker needs balsa.cluster.security=send before others require"},
@@ -27,14 +27,14 @@ var misunderstandings = []struct{ line, means string }{
 	{"failed to decode indirect ping request", "its gossip is encrypted with a key that this broker does not have"},
 }
 
-func (s strangers) Write(p []byte) (int, error) {
+func (s logFilter) Write(p []byte) (int, error) {
 	line := strings.ToLower(string(p))
-	for _, m := range misunderstandings {
+	for _, m := range encryptionErrors {
 		if !strings.Contains(line, m.line) {
 			continue
 		}
 		if from, ok := sender(line); ok {
-			s.g.misunderstood(from, m.means)
+			s.g.recordMismatch(from, m.means)
 			return len(p), nil
 		}
 	}
@@ -59,16 +59,16 @@ func sender(line string) (string, bool) {
 	return address, true
 }
 
-// misunderstood notes that gossip with an address fails, and logs that once a minute.
-func (g *Membership) misunderstood(from, means string) {
+// recordMismatch notes that gossip with an address fails, and logs that once a minute.
+func (g *Membership) recordMismatch(from, means string) {
 	err := fmt.Errorf("no gossip with the broker at %s: %s", from, means)
 	g.mu.Lock()
 	g.refused = refusal{err: err, at: time.Now()}
 	g.mu.Unlock()
-	if g.strangers.Add("the broker at "+from, means) {
+	if g.mismatches.Add("the broker at "+from, means) {
 		g.log.Error("Broker refused", "err", err)
 	}
 }
 
-// Strangers says with whom this broker could not gossip in the last seconds, and why.
-func (g *Membership) Strangers() map[string]string { return g.strangers.Recent() }
+// Incompatible says with whom this broker could not gossip in the last seconds, and why.
+func (g *Membership) Incompatible() map[string]string { return g.mismatches.Recent() }
